@@ -20,43 +20,45 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// Requester is the user who requested an attachment. An agent that runs as root makes the
-// link with this user's file permissions.
+// Requester is the user who requested an attachment. An agent that runs as root creates the link with
+// this user's file permissions.
 type Requester struct {
-	User   int   // user ID; 0: root
+	User   int   // user ID; 0 means root
 	Groups []int // group IDs of User
-	// MakeDirs makes missing directories in the link's path.
+	// MakeDirs creates missing directories in the link's path.
 	MakeDirs bool
-	// Claim is as in session.Open.
+	// Claim names the user to which a scheduler has assigned the device; see session.Open.
 	Claim string
 }
 
-// ErrPlaceTaken is wrapped when two attachments have the same path or address.
+// ErrPlaceTaken is wrapped by Attach if another attachment already has the same path or address.
 var ErrPlaceTaken = errors.New("another attachment already exists there")
 
 // ErrNoAttachment is wrapped by Detach if there is no attachment with that ID.
 var ErrNoAttachment = errors.New("no such attachment")
 
-// Attacher makes devices usable for local applications; see the package comment. All methods
-// are safe for concurrent use.
+// Attacher makes devices usable for local programs; see the package comment. All methods are safe for
+// concurrent use.
 type Attacher struct {
 	config  Config
 	memory  *remembered
 	devices *local.Devices
-	// browsers is how many connections of browsers were closed.
+	// browsers counts the connections that were closed because they came from a browser.
 	browsers atomic.Uint64
 	started  chan struct{} // closed by the first Run
 	first    sync.Once     // closes started
 
 	mu sync.Mutex
-	// newContext makes a context for one attachment, which ends with Run. Run joins workers.
-	// Both are nil while Run does not run.
+	// newContext returns a context for one attachment, which ends when Run does. workers tracks the
+	// goroutines that Run waits for. Both are nil while Run is not running.
 	newContext  func() (context.Context, context.CancelFunc)
 	workers     *sync.WaitGroup
-	attachments map[string]*attachment // by ID
-	byPlace     map[string]*attachment // by the path or address of the spec
-	lastID      map[string]int         // the number in the newest ID of an address with a free port, until a Detach frees one
-	system      system
+	attachments map[string]*attachment // keyed by ID
+	byPlace     map[string]*attachment // keyed by the path or address in the spec
+	// lastID holds the numeric suffix of the newest ID for each address whose port the system chooses.
+	// Detach deletes the entry, so that the freed ID can be reused.
+	lastID map[string]int
+	system system
 }
 
 // New returns an Attacher that does nothing until Run.
@@ -71,8 +73,8 @@ func New(config Config) *Attacher {
 	return a
 }
 
-// Run keeps the attachments working until ctx is done, and then returns nil. It sets up
-// attachments that were made before. If one fails, Run tries again.
+// Run keeps the attachments working until ctx is done, and then returns nil. It also sets up the
+// attachments that were added before it started. If setting one up fails, Run retries.
 func (a *Attacher) Run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	a.mu.Lock()
@@ -99,11 +101,11 @@ func (a *Attacher) Run(ctx context.Context) error {
 	return nil
 }
 
-// Started returns a channel that is closed once Run runs. From then on, Attach reports whether
-// the attachment could be set up, and the port that the system chose.
+// Started returns a channel that is closed once Run has started. From then on, Attach reports whether
+// the attachment could be set up, and which port the system chose.
 func (a *Attacher) Started() <-chan struct{} { return a.started }
 
-// startLocked runs the attachment on the workers of Run. mu is held.
+// startLocked runs the attachment in one of Run's worker goroutines. The caller holds mu.
 func (a *Attacher) startLocked(t *attachment) {
 	ctx, cancel := a.newContext()
 	stopped := make(chan struct{})
@@ -116,9 +118,9 @@ func (a *Attacher) startLocked(t *attachment) {
 	})
 }
 
-// Attach makes an attachment. While Run runs, Attach waits until the link or the listener is
-// there, a matter of milliseconds, and fails if they cannot be made. Otherwise Run makes them
-// later. Attaching the same device at the same place again changes nothing.
+// Attach adds an attachment. While Run is running, Attach waits until the link or the listener has been
+// created, which takes milliseconds, and fails if that is not possible. Otherwise Run creates them when
+// it starts. Attaching the same device at the same path or address again changes nothing.
 func (a *Attacher) Attach(s client.AttachmentSpec, by Requester) (use.Status, error) {
 	if err := s.Err(); err != nil {
 		return use.Status{}, err
@@ -158,7 +160,7 @@ func (a *Attacher) Attach(s client.AttachmentSpec, by Requester) (use.Status, er
 	return t.side.Status(), nil
 }
 
-// freeID makes an ID from an attachment's path or address. mu is held.
+// freeID derives an unused ID from an attachment's path or address. The caller holds mu.
 func (a *Attacher) freeID(where string) string {
 	id := where
 	for n := max(2, a.lastID[where]); a.attachments[id] != nil; n++ {
@@ -190,8 +192,8 @@ func (a *Attacher) Detach(id string) error {
 	return nil
 }
 
-// Take makes an attachment take its device from the present user, once. Its application stays connected.
-// Take does nothing if there is no attachment with this ID.
+// Take makes an attachment take over its device from the current consumer, once. The attachment's
+// program stays connected. Take does nothing if there is no attachment with this ID.
 func (a *Attacher) Take(id string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -204,7 +206,7 @@ func (a *Attacher) Take(id string) {
 // pages must not reach a device.
 func (a *Attacher) Browsers() uint64 { return a.browsers.Load() }
 
-// Status returns the attachment with this ID; false: there is none.
+// Status returns the status of the attachment with this ID. It returns false if there is no such attachment.
 func (a *Attacher) Status(id string) (use.Status, bool) {
 	a.mu.Lock()
 	t := a.attachments[id]
@@ -215,7 +217,7 @@ func (a *Attacher) Status(id string) (use.Status, bool) {
 	return t.side.Status(), true
 }
 
-// Statuses returns all attachments, sorted by ID.
+// Statuses returns the status of every attachment, sorted by ID.
 func (a *Attacher) Statuses() []use.Status {
 	all := a.all()
 	statuses := make([]use.Status, 0, len(all))
@@ -225,11 +227,11 @@ func (a *Attacher) Statuses() []use.Status {
 	return statuses
 }
 
-// Problems returns those of Diagnose, each as "object: cause; what to do".
+// Problems returns the results of Diagnose as text, each in the form "object: cause; what to do".
 func (a *Attacher) Problems() []string { return problem.Texts(a.Diagnose()) }
 
-// Diagnose returns what keeps going wrong on the local side of attachments. What goes wrong between
-// an attachment and its device is in Statuses.
+// Diagnose returns the persistent problems on the local side of the attachments. Statuses reports
+// failures between an attachment and its device.
 func (a *Attacher) Diagnose() []problem.Problem {
 	a.mu.Lock()
 	system, attachments := a.system, maps.Clone(a.attachments)
@@ -269,16 +271,16 @@ func shutdownContext(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// attachment is one member of an Attacher's set.
+// attachment is an Attacher's entry for one attachment.
 type attachment struct {
 	*local.Attachment
 	side      local.Side
 	requester Requester
-	cancel    context.CancelFunc // nil: not started; guarded by Attacher.mu, like stopped
-	stopped   chan struct{}      // closed at the end of side.Run
+	cancel    context.CancelFunc // nil until the attachment is started; Attacher.mu guards cancel and stopped
+	stopped   chan struct{}      // closed when side.Run has returned
 }
 
-// newAttachment returns an attachment with the side of its kind.
+// newAttachment returns an attachment with the local.Side implementation for its kind.
 func (a *Attacher) newAttachment(id string, s client.AttachmentSpec, by Requester) *attachment {
 	t := &attachment{Attachment: local.New(id, s, by.Claim, a.devices, a.config.Logger), requester: by}
 	switch {
@@ -294,7 +296,7 @@ func (a *Attacher) newAttachment(id string, s client.AttachmentSpec, by Requeste
 	return t
 }
 
-// isTerminal reports whether applications open the attachment as a terminal.
+// isTerminal reports whether programs open the attachment as a terminal.
 func isTerminal(s client.AttachmentSpec) bool {
 	return s.Kind() == client.KindPTY || s.Kind() == client.KindUSB
 }

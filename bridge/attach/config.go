@@ -19,44 +19,47 @@ import (
 
 // Config configures an Attacher.
 type Config struct {
-	// Resolve is as in use.Config. Required.
+	// Resolve finds a device by name; see use.Config. Required.
 	Resolve func(ctx context.Context, query string) (use.Target, error)
-	// Opened is as in use.Config. Default: nothing is called.
+	// Opened is called when a session begins; see use.Config. Default: nothing is called.
 	Opened func(query string, target use.Target)
-	// Watch is as in use.Config. Default: no signals, only retries with growing pauses.
+	// Watch signals when Resolve or Dial may have a different result; see use.Config. Default: there are
+	// no signals, and failed attempts are retried with growing pauses.
 	Watch func() (changes <-chan struct{}, stop func())
-	// Dial is as in use.Config. Required.
+	// Dial opens a stream to a device's owner; see use.Config. Required.
 	Dial func(ctx context.Context, owner identity.NodeID) (net.Conn, error)
-	// Report is as in use.Config. Default: nothing is called.
+	// Report is called for each outage, hang-up and gap; see use.Config. Default: nothing is called.
 	Report func(use.Incident)
-	// Agent is for a program that is not the agent: the agent finds the devices and dials
-	// their nodes. Then the five fields above, Hold and Window have no effect. Default: nil.
+	// Agent is for a process other than the agent. If it is set, the agent finds the devices and
+	// connects to their owners. The five fields above, Hold and Window then have no effect. Default:
+	// nil.
 	Agent *client.Client
-	// Query is for a program with Agent that decides itself which stick a name means. It
-	// returns what to ask the agent for, such as NAME@NODE. It is called before each attempt
-	// to reach the device of an attachment. After an error the application waits, as for a
-	// device that is away. Default: the attachment's device as it is.
+	// Query lets a process that uses Agent decide which device a name refers to. It returns the name to
+	// request from the agent, such as NAME@NODE. It is called before each attempt to reach an
+	// attachment's device. If it fails, the program waits as it would for an unavailable device.
+	// Default: the attachment's device name is used unchanged.
 	Query func(ctx context.Context, device string) (string, error)
-	// Observe may replace the Resolve and Dial with which an application of an attachment uses
-	// its device. where is the attachment's path or address. Default: they stay.
+	// Observe may replace the Resolve and Dial functions through which an attachment's program reaches
+	// its device. where is the attachment's path or address. Default: config is used unchanged.
 	Observe func(where, device string, config use.Config) use.Config
-	// Devpts returns the absolute path of the devpts in which to make the terminal for a
-	// link, "" for /dev/pts. Default: always /dev/pts.
+	// Devpts returns the absolute path of the devpts mount in which to create the terminal for a link,
+	// or "" for /dev/pts. Default: always /dev/pts.
 	Devpts func(link string) string
-	// Hold is how long an application does not notice an outage, before it is hung up. It
-	// counts until the owner sends the hold time of the device's rule. Default 15 s.
+	// Hold is how long an outage is hidden from a program before the program is hung up. It applies
+	// until the owner sends the hold time from the device's rule. Default 15 s.
 	Hold time.Duration
 	// Window is how many bytes a session keeps in each direction. Default
 	// session.DefaultWindow.
 	Window int
-	// Files keeps terminals and sessions of PTY attachments over a restart of this process.
-	// Default: none; then applications are hung up when Run ends.
+	// Files keeps the terminals and sessions of PTY attachments across a restart of this process.
+	// Default: nil, so programs are hung up when Run ends.
 	Files FileStore
-	// Memory is what OnMemory last got in an earlier process. Default: nothing is known.
+	// Memory is the value that an earlier process last passed to OnMemory. Default: empty.
 	Memory Memory
-	// OnMemory is called when the Memory changes, to store it. Default: nothing is called.
+	// OnMemory is called whenever the Memory changes, so that the caller can store it. Default: nothing
+	// is called.
 	OnMemory func(Memory)
-	// Logger. Default: discard.
+	// Logger receives the log messages. Default: they are discarded.
 	Logger *slog.Logger
 }
 
@@ -102,14 +105,14 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// FileStore keeps open files for the next process: the file-descriptor store of a service
-// manager, or that of package handover. Names are ASCII without colons, at most 255 bytes. It
-// is safe for concurrent use.
+// FileStore keeps files open for the next process. It is the file descriptor store of a service manager,
+// or of package handover. Names are ASCII without colons, and at most 255 bytes long. A FileStore is
+// safe for concurrent use.
 type FileStore interface {
-	// Names returns the names of files from earlier processes that were not taken yet.
+	// Names returns the names under which earlier processes stored files that Take has not returned yet.
 	Names() []string
-	// Take returns the files under a name, once; nil: none. The caller closes them. The store
-	// keeps its own copies.
+	// Take returns the files stored under a name, or nil if there are none. It returns them only once,
+	// and the caller must close them. The store keeps its own copies.
 	Take(name string) []*os.File
 	// Keep adds copies of files under a name.
 	Keep(name string, files ...syscall.Conn) error

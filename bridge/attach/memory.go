@@ -9,36 +9,37 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// Memory is what an Attacher needs at its next start, before it has reached any owner. A program
-// stores it as JSON. Its maps are never changed in place.
+// Memory is the state that an Attacher needs at its next start, before it has reached any owner. The
+// caller stores it as JSON. Its maps are never modified in place.
 type Memory struct {
-	// Version is 1. An Attacher ignores the Memory of another version.
+	// Version is 1. An Attacher ignores a Memory with any other version.
 	Version int `json:"version"`
-	// Lines has the line settings of the rules, by the device of PTY attachments.
+	// Lines holds the line settings from each device's rule, keyed by the device name of a PTY attachment.
 	Lines map[string]line.Settings `json:"lines,omitempty"`
-	// Links has the links of PTY attachments, by their path. A killed process cannot remove them.
+	// Links holds the links of PTY attachments, keyed by path. A killed process cannot remove its links,
+	// so the next process does.
 	Links map[string]MadeLink `json:"links,omitempty"`
 }
 
-// MadeLink is a link to a PTY.
+// MadeLink describes a link to a PTY that an Attacher has created.
 type MadeLink struct {
 	Node   string `json:"node"`             // the PTY, such as /dev/pts/130
-	User   int    `json:"user,omitempty"`   // as in Requester
-	Groups []int  `json:"groups,omitempty"` // as in Requester
+	User   int    `json:"user,omitempty"`   // the Requester's user ID
+	Groups []int  `json:"groups,omitempty"` // the Requester's group IDs
 }
 
 const (
 	memoryVersion = 1
-	// maxRemembered bounds each map of a Memory: local users can attach under many names. A new
-	// entry then replaces an arbitrary one.
+	// maxRemembered limits the size of each map in a Memory, because local users can attach under any
+	// number of names. In a full map, a new entry replaces an arbitrary one.
 	maxRemembered = 1000
 )
 
-// remembered has the Memory of an Attacher. It is safe for concurrent use.
+// remembered holds the Memory of an Attacher, and stores each change. It is safe for concurrent use.
 type remembered struct {
 	store func(Memory)
 
-	mu sync.Mutex // held during store, so that the last call has the newest Memory
+	mu sync.Mutex // also held while store runs, so that its last call gets the newest Memory
 	Memory
 }
 
@@ -50,15 +51,16 @@ func recall(c Config) *remembered {
 	return m
 }
 
-// line returns the line settings of a device's rule; zero: they are not known.
+// line returns the line settings of a device's rule, or zero if they are unknown.
 func (m *remembered) line(device string) line.Settings {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.Lines[device]
 }
 
-// noteRule notes the line settings of a device's rule. An owner of 0.1.0 publishes only those in
-// force, which a session may have left. So these count only while no others are known.
+// noteRule records the line settings of a device's rule. An owner running 0.1.0 publishes only the
+// current settings, which an earlier session may have changed. So those are used only while no other
+// settings are known.
 func (m *remembered) noteRule(device string, target use.Target) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,7 +80,7 @@ func (m *remembered) links() map[string]MadeLink {
 	return m.Links
 }
 
-// noteLink notes that the link at path was made.
+// noteLink records that the link at path was created.
 func (m *remembered) noteLink(path string, made MadeLink) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -88,7 +90,7 @@ func (m *remembered) noteLink(path string, made MadeLink) {
 	}
 }
 
-// forgetLink notes that the link at path is gone for good.
+// forgetLink records that the link at path was removed permanently.
 func (m *remembered) forgetLink(path string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -99,7 +101,7 @@ func (m *remembered) forgetLink(path string) {
 	}
 }
 
-// with returns a copy of all that has this entry.
+// with returns a copy of all in which key maps to value. It drops other entries to stay within maxRemembered.
 func with[V any](all map[string]V, key string, value V) map[string]V {
 	next := map[string]V{}
 	maps.Copy(next, all)

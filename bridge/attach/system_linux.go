@@ -22,8 +22,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// system has the kinds of attachments that need Linux: PTYs, virtual USB sticks and UNIX sockets. No
-// other file of this package imports their packages. Attacher.mu guards it.
+// system implements the kinds of attachments that need Linux: PTYs, virtual USB sticks and UNIX sockets.
+// No other file of this package imports their packages. Attacher.mu guards it.
 type system struct {
 	config     *Config
 	memory     *remembered
@@ -31,7 +31,7 @@ type system struct {
 	staleLinks []staleLink
 }
 
-// staleLink is a link of a killed process that could not be removed.
+// staleLink is a link that a killed process left behind, and that this process could not remove.
 type staleLink struct {
 	path, node string
 	err        error
@@ -41,13 +41,13 @@ func newSystem(config *Config, memory *remembered) system {
 	return system{config: config, memory: memory, usb: usbport.RealKernel()}
 }
 
-// HasPTYs says whether this system has the attachments at a path: PTYs, virtual USB sticks and UNIX sockets.
+// HasPTYs is true if this system supports attachments at a path: PTYs, virtual USB sticks and UNIX sockets.
 const HasPTYs = true
 
-// check returns nil: Linux has all kinds.
+// check returns nil, because Linux supports every kind of attachment.
 func (s *system) check(client.AttachmentSpec) error { return nil }
 
-// newTerminal returns the side of a PTY or of a virtual USB stick.
+// newTerminal returns the local.Side for a PTY or a virtual USB stick.
 func (s *system) newTerminal(a *local.Attachment, by Requester) local.Side {
 	t := &tty.Terminal{
 		Attachment: a, Store: s.config.Files,
@@ -62,18 +62,19 @@ func (s *system) newTerminal(a *local.Attachment, by Requester) local.Side {
 	return ptyport.New(t)
 }
 
-// unixSocket returns the listener of an attachment at a path.
+// unixSocket returns a function that creates the listener of a UNIX socket attachment.
 func (s *system) unixSocket(spec client.AttachmentSpec, by Requester) listener.Open {
 	return func(context.Context) (net.Listener, error) { return unixsocket.Listen(s.link(spec, by), spec.File()) }
 }
 
-// link is an attachment's path, with the rights of its requester.
+// link returns the pty.Link for an attachment's path, with the permissions of the user who requested it.
 func (s *system) link(spec client.AttachmentSpec, by Requester) pty.Link {
 	return pty.Link{Path: spec.Where(), User: by.User, Groups: by.Groups, MakeDirs: by.MakeDirs, Devpts: s.config.Devpts(spec.Where())}
 }
 
-// cleanUp removes what an earlier process has left and no attachment takes over. It runs before the
-// first new terminal, which could get the number or the path of an old one.
+// cleanUp removes the links and terminals that an earlier process left behind, unless an attachment
+// takes them over. It must run before the first terminal is created, because a new terminal could get
+// the number or path of an old one.
 func (s *system) cleanUp(all map[string]*attachment) {
 	s.usb.RemoveStale()
 	var stored []string
@@ -89,7 +90,8 @@ func (s *system) cleanUp(all map[string]*attachment) {
 		paths[t.Spec.Where()] = true
 		names[name] = true
 		if !slices.Contains(stored, name) {
-			_ = s.link(t.Spec, t.requester).RemoveStale("") // if this fails, so does the attachment, and its status says why
+			// If this fails, setting up the attachment fails too, and its status shows the cause.
+			_ = s.link(t.Spec, t.requester).RemoveStale("")
 		}
 	}
 	for path, made := range s.memory.links() {
@@ -129,7 +131,7 @@ func (s *system) release(name string) {
 	s.config.Logger.Info("closed the terminal of a removed attachment", "path", path)
 }
 
-// problems returns the stale links that are still there.
+// problems returns a problem for each stale link that still exists.
 func (s *system) problems(attachments map[string]*attachment) (all []problem.Problem) {
 	for _, l := range s.staleLinks {
 		if node, _ := os.Readlink(l.path); node == l.node && attachments[l.path] == nil {

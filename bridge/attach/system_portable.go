@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// HasPTYs says whether this system has the attachments at a path: PTYs, virtual USB sticks and UNIX sockets.
+// HasPTYs is true if this system supports attachments at a path: PTYs, virtual USB sticks and UNIX sockets.
 const HasPTYs = false
 
 // system refuses the kinds of attachments that need Linux.
@@ -17,7 +17,7 @@ type system struct{}
 
 func newSystem(*Config, *remembered) system { return system{} }
 
-// check returns an error for a kind that needs Linux, with the kind to take instead.
+// check returns an error for a kind of attachment that needs Linux. The error suggests another kind to use.
 func (system) check(s client.AttachmentSpec) error {
 	const rfc2217 = "attach it with rfc2217 at an address such as 127.0.0.1:2217, and give the program the URL rfc2217://127.0.0.1:2217"
 	switch s.Kind() {

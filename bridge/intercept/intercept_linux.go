@@ -18,10 +18,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// Ports are open devices with their PTYs.
+// Ports is a set of open devices with their PTYs.
 type Ports struct {
-	// Paths are the links to the PTYs, in the order of the devices. Each works again after a hang-up. If
-	// a device has no Link and no temporary directory can be made, its path is the PTY itself.
+	// Paths holds the links to the PTYs, in the order of the devices. A link can be opened again after a
+	// hang-up. If a device has no Link and no temporary directory can be created, its path is the PTY
+	// itself.
 	Paths []string
 
 	note     func(error)
@@ -31,9 +32,9 @@ type Ports struct {
 	serving  sync.WaitGroup
 }
 
-// Open opens the devices. It fails before that if the kernel or a policy does not let it answer
-// ioctls. ctx is for the open only. note gets what a person should know later, such as lost
-// bytes; it must not block. The caller must Close the result.
+// Open opens the devices. It fails without opening any if the kernel or a security policy prevents
+// intercepting ioctls. ctx applies only to this call. note is called later with events that the user
+// should know about, such as lost bytes, and must not block. The caller must Close the result.
 func Open(ctx context.Context, agent *client.Client, devices []Device, note func(error)) (*Ports, error) {
 	for _, d := range devices {
 		if d.AnswerWithin < 0 || d.AnswerWithin > session.MaxAnswerWithin {
@@ -67,8 +68,9 @@ func Open(ctx context.Context, agent *client.Client, devices []Device, note func
 	return p, nil
 }
 
-// openOrder returns the indexes of the devices in the order in which to open them. Jobs that wait all use
-// the same order, however they spell the names. Otherwise two of them could wait for each other for ever.
+// openOrder returns the indexes of the devices in the order in which to open them. All jobs that wait
+// for devices use the same order, regardless of how they spell the names. Otherwise two jobs could
+// deadlock, each waiting for a device that the other holds.
 func openOrder(ctx context.Context, agent *client.Client, devices []Device) ([]int, error) {
 	mayDeadlock := len(devices) > 1 && slices.ContainsFunc(devices, func(d Device) bool { return d.Wait })
 	order, keys := make([]int, len(devices)), make([]string, len(devices))
@@ -119,12 +121,13 @@ func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) (strin
 	return port.Path(), nil
 }
 
-// Do calls start on a thread whose child processes, and all their descendants, have their ioctls
-// answered. Where Yama is on, this process must stay their ancestor: it has to be a subreaper.
+// Do calls start on a thread that has the seccomp filter. The ioctls of the processes that start
+// creates, and of all their descendants, are intercepted. If Yama is enabled, this process must remain
+// their ancestor, so it has to be a subreaper.
 func (p *Ports) Do(start func()) { p.listener.Do(start) }
 
-// Close delivers what the programs have written, and closes the devices. It drops the rest when ctx is done.
-// Call it after the last program has ended.
+// Close delivers the bytes that the programs have written, and closes the devices. When ctx is done, it
+// drops any bytes that are still undelivered. Call it after the last program has exited.
 func (p *Ports) Close(ctx context.Context) {
 	p.listener.Close()
 	p.serving.Wait()
@@ -136,7 +139,8 @@ func (p *Ports) Close(ctx context.Context) {
 	p.links.remove()
 }
 
-// serve passes each call to its port, or else to the kernel.
+// serve passes each intercepted ioctl to the port that it targets. The kernel executes all other ioctls
+// normally.
 func (p *Ports) serve() {
 	var hidden, foreign sync.Once
 	for {

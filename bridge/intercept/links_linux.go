@@ -9,17 +9,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// linkDirPrefix begins the name of each linkDir.
+// linkDirPrefix is the prefix of the name of every linkDir.
 const linkDirPrefix = "serialspan-run-"
 
-// linkDir is a temporary directory for the links of devices that have none of their own. A PTY's own
-// path would not work again after a hang-up. The zero value makes the directory when it is needed.
+// linkDir is a temporary directory that holds the links of devices without a Device.Link. Links are
+// needed because a PTY's own path cannot be opened again after a hang-up. The zero value creates the
+// directory when it is first needed.
 type linkDir struct {
-	dir   *os.File // locked by flock while this process lives; nil: none
+	dir   *os.File // the directory, locked with flock while this process runs; nil until it is created
 	links int
 }
 
-// path returns the path for the link of a device; empty: no directory can be made.
+// path returns the path for a device's link, or "" if the directory cannot be created.
 func (d *linkDir) path(device string) string {
 	hasLogind := unix.Access("/run/systemd/seats", unix.F_OK) == nil
 	for _, parent := range linkParents(os.Geteuid(), hasLogind) {
@@ -31,7 +32,7 @@ func (d *linkDir) path(device string) string {
 	if d.dir == nil {
 		return ""
 	}
-	// Programs name their lock files after the last element, so each device has its own.
+	// Programs name their lock files after the last element of the path, so each device needs a distinct name.
 	name := "tty-" + strings.Map(func(r rune) rune {
 		isLower := r >= 'a' && r <= 'z'
 		isDigit := r >= '0' && r <= '9'
@@ -47,14 +48,16 @@ func (d *linkDir) path(device string) string {
 	return filepath.Join(d.dir.Name(), name)
 }
 
-// lastSystemUser is the highest user ID that systemd takes for a system user by default.
+// lastSystemUser is the highest user ID that systemd treats as a system user by default.
 const lastSystemUser = 999
 
-// linkParents returns where a linkDir may be made, the best place first.
+// linkParents returns the directories in which a linkDir may be created, in order of preference.
 //
-// Some programs, such as agetty, put /dev before any other path. But systemd-logind empties /dev/shm of a
-// person's files at each last logout, also while a service of that user runs (RemoveIPC in logind.conf(5)).
-// Another user could then take the path. In /tmp, the lock keeps systemd-tmpfiles away.
+// /dev/shm normally comes first, because some programs, such as agetty, prepend /dev to any path outside
+// it. But systemd-logind removes a regular user's files from /dev/shm when that user's last session
+// ends, even if one of the user's services is still running (RemoveIPC in logind.conf(5)). Another user
+// could then claim the path. So regular users prefer /tmp, where the lock keeps systemd-tmpfiles from
+// removing the directory.
 func linkParents(user int, hasLogind bool) []string {
 	if hasLogind && user > lastSystemUser {
 		return []string{os.TempDir(), "/dev/shm"}
@@ -62,7 +65,7 @@ func linkParents(user int, hasLogind bool) []string {
 	return []string{"/dev/shm", os.TempDir()}
 }
 
-// makeLinkDir returns a new directory that all users may enter, or nil.
+// makeLinkDir creates and locks a directory that all users may enter. It returns nil on failure.
 func makeLinkDir(parent string) *os.File {
 	path, err := os.MkdirTemp(parent, linkDirPrefix)
 	if err != nil {
@@ -77,7 +80,8 @@ func makeLinkDir(parent string) *os.File {
 	return dir
 }
 
-// removeLeftDirs removes the directories of this user's killed processes. Those have a link and no lock.
+// removeLeftDirs removes the directories that killed processes of this user have left behind. Such a
+// directory contains a link, but is not locked.
 func removeLeftDirs(parent string) {
 	entries, _ := os.ReadDir(parent)
 	for _, e := range entries {
@@ -104,12 +108,12 @@ func removeIfLeft(path string) {
 			_ = unix.Unlinkat(fd, link.Name(), 0)
 		}
 	}
-	if len(links) > 0 { // an empty one may be new, and about to be locked
+	if len(links) > 0 { // an empty directory may be new, and about to be locked
 		_ = unix.Rmdir(path)
 	}
 }
 
-// remove removes the directory, after its links.
+// remove removes the directory. Its links must already have been removed.
 func (d *linkDir) remove() {
 	if d.dir != nil {
 		_ = os.Remove(d.dir.Name())

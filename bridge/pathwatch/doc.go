@@ -2,15 +2,14 @@
 // that a rule names by its path, and the configuration file.
 // This package is part of the agent, and is not designed for use in other programs.
 //
-// The file may change although its own directory does not. The path may lead through
-// symbolic links, which udev sets (/dev/serial/by-id) and Kubernetes replaces (..data in a
-// ConfigMap), and through directories that do not exist yet. So the package watches the
-// directory of each step by inotify(7), for the names that the kernel looks up there. If
-// the contents matter, it also watches the file for writes. After each change it follows
-// the path again. inotify does not report a mount over one of the directories, so callers
-// should check the path now and then.
+// The file may change although its own directory does not. The path may lead through symbolic links,
+// which udev creates (/dev/serial/by-id) and Kubernetes replaces (..data in a ConfigMap). It may also
+// lead through directories that do not exist yet. So the package uses inotify(7) to watch every
+// directory along the path, for the names that the kernel looks up in it. If the contents matter, it
+// also watches the file for writes. After each change it resolves the path again. inotify does not
+// report a mount over one of the directories, so callers should also check the path periodically.
 //
-// Other systems than Linux look at the paths twice a second.
+// On systems other than Linux, the package polls the paths twice a second.
 //
 // # Goroutines
 //

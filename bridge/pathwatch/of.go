@@ -1,11 +1,11 @@
 package pathwatch
 
-// Of says which changes Watch reports.
+// Of selects which kinds of changes Watch reports.
 type Of int
 
 const (
-	// Existence reports another file at the path, and changed permissions. It does not report
-	// writes: for a tty that would be each byte.
+	// Existence reports when the file at the path appears, disappears or is replaced, and when its
+	// permissions change. It does not report writes, because a tty would cause an event for each byte.
 	Existence Of = iota
 	// Contents also reports writes.
 	Contents

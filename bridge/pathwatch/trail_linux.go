@@ -9,11 +9,12 @@ import (
 	"strings"
 )
 
-// maxLinks is how many symbolic links a path may have, as for the kernel. It ends loops of links.
+// maxLinks is the maximum number of symbolic links in a path, the same as in the kernel. The limit stops
+// loops of links.
 const maxLinks = 40
 
-// end is the name that trail uses for the end of a path. It is empty, because inotify gives
-// no name for events of the watched file itself.
+// end is the name with which trail marks the file at the end of a path. It is empty, because inotify
+// events for the watched file itself carry no name.
 const end = ""
 
 // trails merges the results of trail for all paths.
@@ -31,9 +32,9 @@ func trails(paths []string) map[string]map[string]bool {
 	return all
 }
 
-// trail returns the directories that the kernel goes through for an absolute path, each
-// with the names that it looks up there. The end of the path is among them, with the name
-// end.
+// trail returns the directories that the kernel visits when it resolves an absolute path. It maps each
+// directory to the set of names that the kernel looks up there. The result also includes the final file,
+// with the name end in its set.
 func trail(path string) map[string]map[string]bool {
 	steps := map[string]map[string]bool{}
 	dir := "/"

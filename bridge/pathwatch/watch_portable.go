@@ -12,11 +12,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
-// pollInterval is the time between two looks at the paths.
+// pollInterval is the interval at which Watch checks the paths.
 const pollInterval = 500 * time.Millisecond
 
-// Watch calls changed when it has begun to watch, and then each time that the file at one of the
-// absolute paths may have changed. The paths need not exist. It returns nil when ctx is done.
+// Watch calls changed once it has started watching, and again whenever the file at one of the absolute
+// paths may have changed. The paths need not exist. Watch returns nil when ctx is done.
 func Watch(ctx context.Context, of Of, changed func(), paths ...string) error {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
@@ -32,12 +32,12 @@ func Watch(ctx context.Context, of Of, changed func(), paths ...string) error {
 	return nil
 }
 
-// statAll returns the file at each path; nil where there is none.
+// statAll returns the FileInfo for each path, with nil for a path at which there is no file.
 func statAll(paths []string) []fs.FileInfo {
 	files := make([]fs.FileInfo, len(paths))
 	for i, path := range paths {
 		if info, err := os.Stat(path); err == nil {
-			os.SameFile(info, info) // Windows reads the file's ID only now, by its path
+			os.SameFile(info, info) // makes Windows load the file's ID now; it would otherwise do so later, by path
 			files[i] = info
 		}
 	}

@@ -14,11 +14,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// A terminal outlives the process that made it as long as another process keeps its master
-// open. Meanwhile the kernel keeps bytes, settings and unread reports, and knows whether an
-// app has the terminal open. State has the rest.
+// A terminal outlives the process that created it, as long as another process keeps its master open.
+// Meanwhile the kernel keeps the queued bytes, the settings and unread status reports. It also knows
+// whether a program has the terminal open. State holds the remaining information.
 
-// State is what Read has returned so far, for the next process.
+// State describes what Read has returned so far. Suspend returns it, and the next process passes it to Adopt.
 type State struct {
 	Opened bool // Read has returned Opened, and not Closed since
 	Fresh  bool // Read has returned no bytes since Opened
@@ -29,7 +29,8 @@ type State struct {
 // first one. It must not be called at the same time as Read.
 func (p *PTY) Last() Event { return p.reader.last }
 
-// LastAtClose is Last after Close. It also has settings that Read has not returned any more.
+// LastAtClose is like Last, but for use after Close. It includes settings that a program changed too
+// late for Read to return them.
 func (p *PTY) LastAtClose() Event {
 	event := p.reader.last
 	if p.closedModes != nil {
@@ -42,16 +43,18 @@ func (p *PTY) LastAtClose() Event {
 // process. The caller must not read or write it.
 func (p *PTY) SyscallConn() (syscall.RawConn, error) { return p.master, nil }
 
-// Interrupt makes Read return os.ErrDeadlineExceeded from now on. Before that Read still
-// returns everything that it has taken from the kernel.
+// Interrupt makes Read fail with os.ErrDeadlineExceeded. Read first returns all the bytes and events
+// that it has already read from the kernel.
 func (p *PTY) Interrupt() {
-	p.watch.end(os.ErrDeadlineExceeded)           // must come first, or setReadDeadline could undo the next line
-	_ = p.master.SetReadDeadline(time.Unix(1, 0)) // in the past; fails only if closed, and then Read ends too
+	// End the watch first. Otherwise setReadDeadline could undo the deadline that is set below.
+	p.watch.end(os.ErrDeadlineExceeded)
+	// The deadline is in the past. The call fails only if the master is closed, which also ends Read.
+	_ = p.master.SetReadDeadline(time.Unix(1, 0))
 }
 
-// Suspend closes our descriptors, and leaves terminal and link as they are, for Adopt. Call
-// it after Read has returned the error of Interrupt, and when nothing writes any more. It
-// returns ErrClosed if the terminal was closed before; then apps have been hung up.
+// Suspend closes this process's descriptors, but leaves the terminal and its link in place for Adopt.
+// Call it after Interrupt has made Read fail, and after all writes have ended. It returns ErrClosed if
+// the terminal was already closed; its programs have then been hung up.
 func (p *PTY) Suspend() (State, error) {
 	err := ErrClosed
 	p.closeOnce.Do(func() {
@@ -63,12 +66,12 @@ func (p *PTY) Suspend() (State, error) {
 	return State{Opened: p.reader.attached, Fresh: p.reader.noBytesYet, Last: p.reader.last}, nil
 }
 
-// Adopt continues with a terminal that another process opened by Open. It takes over the
-// master, also if it fails. c is as for Open: Adopt sets owner, mode and link again.
+// Adopt takes over a terminal that another process created with Open. It takes ownership of master, even
+// if it fails. c has the same meaning as for Open: Adopt sets the owner, the mode and the link again.
 //
-// s is nil if the other process was killed. Then the first event is Opened if an app has the
-// terminal open, and bytes that the killed process had read are lost. If the app has closed
-// meanwhile, bytes that it did not read are dropped.
+// s is nil if the other process was killed. In that case, bytes that the killed process had read are
+// lost, and the first event is Opened if a program has the terminal open. If the program has closed the
+// terminal in the meantime, Adopt drops the bytes that it left unread.
 func Adopt(c Config, master *os.File, s *State) (*PTY, error) {
 	p, err := newPTY(&c)
 	if err == nil {
@@ -86,7 +89,8 @@ func Adopt(c Config, master *os.File, s *State) (*PTY, error) {
 	return p, nil
 }
 
-// duplicateMaster returns a duplicate of the master, because master itself is in the runtime's poller.
+// duplicateMaster returns a duplicate of the master's descriptor. The original cannot be used, because
+// it is already registered with the Go runtime's poller.
 func duplicateMaster(master *os.File) (*rawio.File, error) {
 	fd, err := rawio.Duplicate(master)
 	if err != nil {
@@ -121,7 +125,7 @@ func (p *PTY) adopt(c Config, s *State) error {
 	}
 	return p.control(func(fd int) error {
 		p.order.begin(fd, p.path, p.reader.guessFirst())
-		p.order.forgetHandled(fd, new(unix.Termios)) // Read has not read the modes yet
+		p.order.forgetHandled(fd, new(unix.Termios)) // empty modes, because Read has not read any yet
 		return nil
 	})
 }
@@ -130,10 +134,11 @@ func (p *PTY) adoptState(fd int, s *State) error {
 	if err := p.findNode(fd); err != nil {
 		return err
 	}
-	if err := unix.IoctlSetPointerInt(fd, unix.TIOCPKT, 1); err != nil { // keeps waiting reports, since it is on already
+	// Packet mode is already on, so this call keeps pending status reports.
+	if err := unix.IoctlSetPointerInt(fd, unix.TIOCPKT, 1); err != nil {
 		return err
 	}
-	now := Event{Line: p.reader.framing} // its baud rate counts if an app has set B0
+	now := Event{Line: p.reader.framing} // supplies the baud rate if a program has set B0
 	if err := p.reader.snapshot(fd, &now); err != nil {
 		return fmt.Errorf("read terminal: %w", err)
 	}
@@ -156,11 +161,11 @@ func (p *PTY) adoptState(fd int, s *State) error {
 	return err
 }
 
-// findNode checks that p.path is the slave of the master, and makes openPeer use that path
-// from now on. openPeer can't use TIOCGPTPEER for an adopted terminal. That opens the slave
-// through the mounts of the process that opened the master. If that process had a mount
-// namespace of its own, as systemd gives to services with ProtectSystem, these mounts vanish
-// some time after its end.
+// findNode checks that p.path is the slave of the master, and makes openPeer use that path from now on.
+//
+// openPeer cannot use TIOCGPTPEER for an adopted terminal, because that ioctl opens the slave through
+// the mounts of the process that opened the master. That process may have had its own mount namespace,
+// as systemd services with ProtectSystem do. Such mounts vanish some time after the process exits.
 func (p *PTY) findNode(fd int) error {
 	p.opensByPath = true
 	peer, err := p.openPeer(fd)
@@ -174,10 +179,10 @@ func (p *PTY) findNode(fd int) error {
 	return checkPair(fd, peer, p.path)
 }
 
-// checkPair checks that peer is the slave of master. It could be a terminal with the same
-// number in another devpts. A master and its slave share the window size, so checkPair
-// changes it on the master and reads it on the slave. It changes only the size in pixels,
-// which means nothing on a serial line. Only apps that the terminal controls are notified.
+// checkPair checks that peer is the slave of master, and not a terminal with the same number in another
+// devpts. A master and its slave share the window size, so checkPair changes the size on the master and
+// reads it back on the slave. It changes only the size in pixels, which has no meaning for a serial
+// port. The kernel signals the change only to programs for which this is the controlling terminal.
 func checkPair(master, peer int, path string) error {
 	size, err := unix.IoctlGetWinsize(master, unix.TIOCGWINSZ)
 	if err != nil {
@@ -200,9 +205,9 @@ func checkPair(master, peer int, path string) error {
 	return unix.IoctlSetWinsize(master, unix.TIOCSWINSZ, size)
 }
 
-// Release gives up a terminal that is no longer wanted. It removes the link if that leads to
-// this terminal, and closes the master. Apps are hung up as soon as no other process has the
-// master open.
+// Release disposes of a terminal that is no longer needed. It removes the link if the link points to
+// this terminal, and closes the master. Programs are hung up as soon as no other process has the master
+// open.
 func Release(master *os.File, link Link) error {
 	err := controlFile(master, func(fd int) error {
 		node, err := link.nodeOf(fd)
@@ -214,7 +219,7 @@ func Release(master *os.File, link Link) error {
 	return errors.Join(err, master.Close())
 }
 
-// nodeOf returns the path of the slave of a master.
+// nodeOf returns the path of the slave that belongs to the master fd.
 func (l Link) nodeOf(fd int) (string, error) {
 	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
 	if err != nil {
@@ -232,8 +237,8 @@ func IsMaster(f *os.File) bool {
 	return err == nil
 }
 
-// newPTY fills in the defaults of c, checks all of it but the link, and returns a PTY that has
-// no terminal yet.
+// newPTY fills in the defaults of c and validates its line settings. It returns a PTY whose master is
+// not open yet.
 func newPTY(c *Config) (*PTY, error) {
 	c.Line = cmp.Or(c.Line, line.Default())
 	if err := c.Line.Check(); err != nil {

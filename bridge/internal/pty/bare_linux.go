@@ -11,17 +11,17 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// Bare is a pseudoterminal without packet mode and EXTPROC, for a caller that sees the ioctls of
-// apps itself. It holds the slave open, so the master never reports a hang-up.
+// Bare is a pseudoterminal without packet mode and EXTPROC. It is for a caller that intercepts the
+// ioctls of programs itself. Bare keeps the slave open, so the master never reports a hang-up.
 type Bare struct {
 	Master *rawio.File
 	Slave  *rawio.File
-	Node   string // such as /dev/pts/7
+	Node   string // the path of the slave, such as /dev/pts/7
 	link   Link
 }
 
-// CheckLink reports whether MakeLink can make the link. A link to a terminal that exists is in use,
-// and is not replaced. Errors may wrap ErrLinkTaken.
+// CheckLink returns an error if MakeLink could not create the link. An existing link whose terminal
+// still exists counts as in use, and is not replaced. Errors may wrap ErrLinkTaken.
 func CheckLink(l Link) error {
 	if err := l.check(); err != nil {
 		return err
@@ -34,17 +34,19 @@ func CheckLink(l Link) error {
 
 // BareConfig describes a Bare.
 type BareConfig struct {
-	Link Link          // for MakeLink; zero: none
+	Link Link          // the link that MakeLink creates; zero means no link
 	Line line.Settings // initial settings; required
-	Mode fs.FileMode   // permission bits of the node; 0: 0600
-	// GID is the group of the node if HasGID. Otherwise the mount options of devpts decide.
+	Mode fs.FileMode   // permission bits of the node; 0 means 0600
+	// GID is the group of the node if HasGID is set. Otherwise the mount options of devpts determine the
+	// group.
 	GID    int
-	HasGID bool // default: false
+	HasGID bool // whether to apply GID; default: false
 	// IsLocked makes each open of the terminal fail with EIO.
 	IsLocked bool
 }
 
-// OpenBare makes a pseudoterminal of our own user: raw, with HUPCL and CLOCAL. It does not make the link.
+// OpenBare creates a pseudoterminal that belongs to this process's user. The terminal is in raw mode,
+// with HUPCL and CLOCAL set. OpenBare does not create the link.
 func OpenBare(c BareConfig) (*Bare, error) {
 	p := &PTY{link: c.Link}
 	if err := p.openMaster(); err != nil {
@@ -79,7 +81,7 @@ func OpenBare(c BareConfig) (*Bare, error) {
 	return b, nil
 }
 
-// MakeLink makes the link lead to the terminal, in place of an earlier one.
+// MakeLink points the link to the terminal. It replaces a link to an earlier terminal.
 func (b *Bare) MakeLink() error { return b.link.make(b.Node) }
 
 func setBare(fd int, s line.Settings) error {
@@ -104,7 +106,8 @@ func setBare(fd int, s line.Settings) error {
 	return unix.IoctlSetTermios(fd, unix.TCSETS2, t)
 }
 
-// Close removes the link if it still leads here, and hangs the terminal up. It may be called twice.
+// Close removes the link if it still points to this terminal, and hangs the terminal up. It is safe to
+// call Close twice.
 func (b *Bare) Close() error {
 	err := errors.Join(b.link.remove(b.Node), b.Master.Close())
 	if b.Slave != nil {

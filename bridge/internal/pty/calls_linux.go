@@ -14,21 +14,22 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// call is a kind of call by an app.
+// call is a kind of system call that a program makes on the terminal.
 type call int32
 
 const (
 	callNone   call = iota
-	callWrite       // write
-	callSet         // tcsetattr; only with the slave
-	callReport      // tcflush, or tcsetattr with EXTPROC
+	callWrite       // write(2)
+	callSet         // tcsetattr; recorded only while the package holds the slave open
+	callReport      // a call that causes a status report: tcflush, or tcsetattr with EXTPROC
 	callKinds
 )
 
-// calls says in which order each kind of call has happened first: by rising numbers; 0: it has not happened.
+// calls records the order in which each kind of call first occurred. A lower number means an earlier
+// call, and 0 means that no call of this kind has occurred.
 type calls [callKinds]int
 
-// add adds later calls.
+// add merges in calls that occurred after those in c. A kind that is already in c keeps its position.
 func (c *calls) add(later calls) {
 	last := slices.Max(c[:])
 	for kind, at := range later {
@@ -38,34 +39,37 @@ func (c *calls) add(later calls) {
 	}
 }
 
-// precedesWrite reports whether this kind has happened, and no write before it.
+// precedesWrite reports whether a call of this kind has occurred, and no write came before it.
 func (c calls) precedesWrite(kind call) bool {
 	return c[kind] != 0 && (c[callWrite] == 0 || c[kind] < c[callWrite])
 }
 
-// maxRecorders bounds the inotify instances for order. It is a quarter of what Linux allows a user by
-// default, and root's other services need theirs.
+// maxRecorders limits the number of inotify instances that recorders use. It is a quarter of Linux's
+// default limit per user, because root's other services need instances too.
 const maxRecorders = 32
 
 var errNoRecorder = fmt.Errorf("more than %d PTYs are open at once; use --usb or serialspan run for its program", maxRecorders)
 
-// recorder records the order of calls on one terminal. Each kind of call wakes another entry of an epoll
-// instance before the call returns, and epoll lists its ready entries in the order of these wake-ups.
-// Nobody waits on the instance.
+// recorder records the order of the calls that programs make on one terminal. It uses an epoll instance
+// with one entry for each kind of call. The kernel wakes that entry before the call returns, and epoll
+// lists ready entries in the order of their wake-ups. No goroutine blocks on the instance. The entries
+// are:
 //
 //	callWrite   an inotify instance with IN_MODIFY for the slave
 //	callSet     the slave, with EPOLLWRNORM
 //	callReport  the master, with EPOLLWRNORM
 //
-// Wake-ups for bytes and for room name their event, and that is never EPOLLWRNORM. So only the others,
-// which name none, list the last two entries. epoll leaves an entry out if it has no room at the moment.
+// When bytes or buffer space become available, the kernel's wake-up carries an event mask, and that mask
+// is never EPOLLWRNORM. So only wake-ups without a mask put the last two entries on the ready list.
+// epoll omits such an entry if its descriptor has no room for writing at that moment.
 type recorder struct {
 	epoll, inotify, watch int
-	writes                [8 * unix.SizeofInotifyEvent]byte // for forgetWrites; equal events are merged
+	// writes is the read buffer of forgetWrites. It can be small, because inotify merges equal events.
+	writes [8 * unix.SizeofInotifyEvent]byte
 }
 
-// instances are the inotify instances of recorders. They are used again, because closing one takes
-// milliseconds.
+// instances is the pool of inotify instances for recorders. They are reused, because closing an instance
+// takes milliseconds.
 var instances instancePool
 
 type instancePool struct {
@@ -109,14 +113,14 @@ func (p *instancePool) closeUnused() {
 	}
 }
 
-// newRecorder records the calls on a terminal from now on. Its errors say what to do.
+// newRecorder starts recording the calls on a terminal. Its errors include advice for the operator.
 func newRecorder(master int, path string) (*recorder, error) {
 	inotify, err := instances.get()
 	if err != nil {
 		return nil, err
 	}
 	r := &recorder{inotify: inotify, watch: -1}
-	r.forgetWrites() // of the terminal before
+	r.forgetWrites() // discard events of the terminal that used this instance before
 	if r.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err == nil {
 		r.watch, err = unix.InotifyAddWatch(inotify, path, unix.IN_MODIFY)
 		if errors.Is(err, unix.ENOSPC) {
@@ -134,12 +138,14 @@ func newRecorder(master int, path string) (*recorder, error) {
 	return r, nil
 }
 
-// add adds an entry. It is listed at once if it is ready, and ends when its descriptor is closed.
+// add adds an epoll entry for one kind of call. If fd is already ready, epoll lists the entry
+// immediately. The kernel removes the entry when fd is closed.
 func (r *recorder) add(fd int, events uint32, kind call) error {
 	return unix.EpollCtl(r.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events | unix.EPOLLET, Fd: int32(kind)})
 }
 
-// collect returns the calls since the last take. It makes raw system calls, for the reasons of package rawio.
+// collect returns the calls that have occurred since the previous collect. It uses raw system calls;
+// package rawio explains why.
 func (r *recorder) collect() (c calls) {
 	var events [callKinds]unix.EpollEvent
 	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(r.epoll), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 0, 0, 0)
@@ -155,21 +161,23 @@ func (r *recorder) collect() (c calls) {
 	return c
 }
 
-// forgetWrites empties the inotify instance, which wakes nobody for an event that it has already. It
-// reports whether there was a write.
+// forgetWrites empties the inotify instance, and reports whether it held a write event. The instance
+// must be emptied, because it causes no wake-up for an event that equals one in its queue.
 func (r *recorder) forgetWrites() bool {
 	n, _ := rawio.Read(uintptr(r.inotify), r.writes[:])
 	return n > 0
 }
 
-// isQuiet reports whether no call is recorded and the master has nothing to read. Like take, a poll of the
-// epoll instance takes the entry of forgotten writes off the list.
+// isQuiet reports whether no call is recorded and the master has nothing to read. Like collect, it has a
+// side effect: after forgetWrites, polling the epoll instance removes the callWrite entry from the ready
+// list.
 func (r *recorder) isQuiet(master int) bool {
 	fds := [2]unix.PollFd{{Fd: int32(r.epoll), Events: unix.POLLIN}, {Fd: int32(master), Events: unix.POLLIN | unix.POLLPRI}}
 	return countReady(fds[:]) == 0
 }
 
-// awaitWrite reports whether a write ends within the time, or goes on with more bytes.
+// awaitWrite waits at most limit for a program's write to finish or to deliver more bytes. It reports
+// whether either happened.
 func (r *recorder) awaitWrite(master int, limit time.Duration) bool {
 	fds := []unix.PollFd{{Fd: int32(r.inotify), Events: unix.POLLIN}, {Fd: int32(master), Events: unix.POLLIN}}
 	for {
@@ -180,7 +188,7 @@ func (r *recorder) awaitWrite(master int, limit time.Duration) bool {
 }
 
 func (r *recorder) close() {
-	_ = unix.Close(r.epoll)                                // may be -1
-	_, _ = unix.InotifyRmWatch(r.inotify, uint32(r.watch)) // fails if there is none, or the terminal is gone
+	_ = unix.Close(r.epoll)                                // the descriptor may be -1
+	_, _ = unix.InotifyRmWatch(r.inotify, uint32(r.watch)) // fails if there is no watch, or the terminal is gone
 	instances.put(r.inotify)
 }

@@ -14,23 +14,22 @@ import (
 // the owner of files whose real owner does not exist in this user namespace.
 const nobody = 65534
 
-// credentials are what a user may do with files.
+// credentials are the user and groups whose permissions apply to file operations.
 type credentials struct {
-	user   int // 0: those of this process
+	user   int // user ID; 0 means the credentials of this process
 	groups []int
 }
 
-// use runs f with these rights. A process that does not run as root can't change its rights:
-// there f runs with those of the process.
+// use runs f with these credentials. Only root can change credentials, so in any other process f runs
+// with the process's own.
 func (r credentials) use(f func() error) error {
 	if r.user == 0 || os.Geteuid() != 0 {
 		return f()
 	}
 	done := make(chan error, 1)
 	go func() {
-		// On Linux each thread has its own rights (setfsuid(2), credentials(7)). If the
-		// thread does not get its old rights back, it stays locked and ends with this
-		// goroutine.
+		// On Linux each thread has its own credentials (setfsuid(2), credentials(7)). If the old
+		// credentials cannot be restored, the thread stays locked and exits with this goroutine.
 		runtime.LockOSThread()
 		own, err := unix.Getgroups()
 		if err == nil {
@@ -47,8 +46,8 @@ func (r credentials) use(f func() error) error {
 	return <-done
 }
 
-// apply gives the rights to the calling thread. For any user but root the kernel also removes the
-// capabilities that override permissions (capabilities(7)).
+// apply switches the calling thread to these credentials. For any user but root, the kernel also removes
+// the capabilities that override file permissions (capabilities(7)).
 func (r credentials) apply() error {
 	group := nobody
 	if r.user == 0 {
@@ -59,8 +58,8 @@ func (r credentials) apply() error {
 	err := unix.Setgroups(r.groups)
 	_, _ = unix.SetfsgidRetGid(group)
 	_, _ = unix.SetfsuidRetUid(r.user)
-	// These calls don't report errors. A further call with -1 changes nothing and returns the
-	// ID in force.
+	// setfsuid and setfsgid do not report errors. So verify the result: a call with -1 changes nothing
+	// and returns the current ID.
 	if now, _ := unix.SetfsuidRetUid(-1); err == nil && now != r.user {
 		err = unix.EPERM
 	}
@@ -73,15 +72,17 @@ func (r credentials) apply() error {
 	return nil
 }
 
-// maxLinks is how many symbolic links a path may have. The kernel has the same limit
+// maxLinks is the maximum number of symbolic links in a path. The kernel has the same limit
 // (path_resolution(7)).
 const maxLinks = 40
 
-// followAsRoot opens a path to a directory step by step, with root's rights. It stops where another
-// user could make the path lead elsewhere. It returns a descriptor of the directory where it
-// stopped, which the caller closes (-1: none), the rest of the path, and that user's rights for
-// the rest. rest is empty if it reached the directory. With makeDirs it makes missing directories
-// until it stops.
+// followAsRoot resolves the path of a directory one component at a time, with root's permissions. It
+// stops at the first point where another user could redirect the path. If makeDirs is set, it creates
+// missing directories up to that point.
+//
+// at is a descriptor of the directory where it stopped, or -1. The caller must close it. rest is the
+// unresolved part of the path, and is empty if the whole path was resolved. creds are the other user's
+// credentials, with which the caller must resolve rest.
 func followAsRoot(dir string, makeDirs bool) (at int, rest string, creds credentials, err error) {
 	if at, err = unix.Open("/", unix.O_PATH|unix.O_CLOEXEC, 0); err != nil {
 		return -1, "", credentials{}, err
@@ -93,9 +94,9 @@ func followAsRoot(dir string, makeDirs bool) (at int, rest string, creds credent
 		}
 		next, info, err := openStep(at, name)
 		if errors.Is(err, unix.ENOENT) && makeDirs && links < maxLinks {
-			links++ // another process may remove it again and again
+			links++ // limits the retries if another process keeps removing the directory
 			if err = unix.Mkdirat(at, name, 0o755); err == nil || errors.Is(err, unix.EEXIST) {
-				continue // open it and check its owner
+				continue // open the new directory and check its owner
 			}
 		}
 		if err != nil {
@@ -132,10 +133,10 @@ func followAsRoot(dir string, makeDirs bool) (at int, rest string, creds credent
 	}
 }
 
-// openStep opens an entry of a directory. It does not follow a link.
+// openStep opens the entry name in the directory at, without following a symbolic link.
 func openStep(at int, name string) (fd int, info unix.Stat_t, err error) {
 	const how = unix.O_PATH | unix.O_NOFOLLOW | unix.O_CLOEXEC
-	fd, err = unix.Openat(at, name, how|unix.O_DIRECTORY, 0) // mounts it, if need be (open(2), O_PATH)
+	fd, err = unix.Openat(at, name, how|unix.O_DIRECTORY, 0) // O_DIRECTORY triggers an automount (open(2), O_PATH)
 	if errors.Is(err, unix.ENOTDIR) {
 		fd, err = unix.Openat(at, name, how, 0)
 	}
@@ -147,8 +148,9 @@ func openStep(at int, name string) (fd int, info unix.Stat_t, err error) {
 	return fd, info, err
 }
 
-// whoCanReplace returns the rights of a user, other than root, who can replace entries of a directory.
-// In a directory with the sticky bit only the owner of an entry can replace it.
+// whoCanReplace returns the credentials of a user other than root who can replace the entries of a
+// directory. ok is false if there is no such user. In a directory with the sticky bit, write permission
+// is not enough to replace another user's entry.
 func whoCanReplace(dir unix.Stat_t) (creds credentials, ok bool) {
 	free := dir.Mode&unix.S_ISVTX == 0
 	switch {

@@ -2,44 +2,56 @@ package pty
 
 import "github.com/serialspan/serialspan/bridge/line"
 
-// What says what has happened. It is a set, because one flush may purge both directions.
+// What is a set of event kinds. It is a set because one flush can purge both directions.
 type What uint8
 
 // The kinds of events.
 const (
-	Opened       What = 1 << iota // the first app opened the terminal
-	Closed                        // the last app closed it; Read has returned all its bytes before
-	LineChanged                   // an app changed the settings, or set them for the first time; bytes that Read returned before belong to the old ones
-	PurgeInput                    // an app dropped what it had not read yet (tcflush TCIFLUSH)
-	PurgeOutput                   // an app dropped what it had written (tcflush TCOFLUSH); bytes that Read returns later are valid
-	LineRepeated                  // an app set the settings that an app had set before
-	LineShown                     // Show has changed the settings; no app did
+	// Opened means that the first program has opened the terminal.
+	Opened What = 1 << iota
+	// Closed means that the last program has closed the terminal. Read has already returned all of that
+	// program's bytes.
+	Closed
+	// LineChanged means that a program has changed the settings, or set them for the first time. Bytes
+	// that Read returned earlier belong to the old settings.
+	LineChanged
+	// PurgeInput means that a program has discarded its unread input (tcflush with TCIFLUSH).
+	PurgeInput
+	// PurgeOutput means that a program has discarded its pending output (tcflush with TCOFLUSH). Bytes
+	// that Read returns later are still valid.
+	PurgeOutput
+	// LineRepeated means that a program has set the same settings that a program had set before.
+	LineRepeated
+	// LineShown means that the settings were changed by Show, and not by a program.
+	LineShown
 )
 
 // Has reports whether all the given kinds are in the set.
 func (w What) Has(kinds What) bool { return w&kinds == kinds }
 
-// Event is anything that happens to the terminal except writing. It always has the settings in
-// force, whatever its kind.
+// Event describes anything that happens to the terminal, other than a write. Events of every kind carry
+// the current settings.
 type Event struct {
 	What What
-	// Line has the app's baud rate, stop bits and flow control. Data bits and
-	// parity are those of Config.Line or Show: the kernel does not let an app
-	// change them on a pseudoterminal.
+	// Line holds the program's baud rate, stop bits and flow control. The data bits and parity come from
+	// Config.Line or Show, because the kernel does not let a program change them on a pseudoterminal.
 	Line line.Settings
-	// HangUpOnClose: the app has set HUPCL, so it wants DTR and RTS off after its close.
+	// HangUpOnClose is true if the program has set HUPCL, which asks for DTR and RTS to be switched off
+	// when it closes the terminal.
 	HangUpOnClose bool
-	// LinesOff: the app has set the baud rate 0, so it wants DTR and RTS off now. Line
-	// has the rate from before.
+	// LinesOff is true if the program has set the baud rate 0, which asks for DTR and RTS to be switched
+	// off now. Line keeps the previous rate.
 	LinesOff bool
-	// WantedParity is the parity that the app has asked for, as far as the modes show it. Many
-	// apps with even parity leave no sign. Adopt reads it from the terminal.
+	// WantedParity is the parity that the program has asked for, as far as the modes show it. Even
+	// parity often leaves no trace in the modes. The field is not stored; Adopt reads it from the
+	// terminal again.
 	WantedParity line.Parity `cbor:"-"`
 }
 
-// heldEvent is a change of settings that Read returns after bytes that were written before
-// it.
+// heldEvent is a change of settings that Read holds back until it has returned the bytes that were
+// written before the change.
 type heldEvent struct {
-	bytes int // how many of reader.held come first, after those of earlier heldEvents
+	// bytes is how many bytes of reader.held Read returns between the previous heldEvent and this one.
+	bytes int
 	event Event
 }

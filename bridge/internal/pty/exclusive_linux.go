@@ -7,11 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrExclusive is the error of Read for a closed terminal that no app can open any more: the last one
-// has left TIOCEXCL set, and this process may not clear it. The caller has to make a new terminal.
+// ErrExclusive is returned by Read when programs can no longer open the terminal. The last program left
+// TIOCEXCL set, and this process is not permitted to clear it. The caller must create a new terminal.
 var ErrExclusive = errors.New("pseudoterminal is closed, but still exclusive")
 
-// clearExclusive clears TIOCEXCL of a closed terminal, as the last close of a serial port does. While
+// clearExclusive clears TIOCEXCL on a closed terminal, as the last close of a serial port does. While
 // the flag is set, only a process with CAP_SYS_ADMIN can open the slave; others get EBUSY.
 func (p *PTY) clearExclusive(master int) error {
 	var wasSet bool
@@ -29,30 +29,32 @@ func (p *PTY) clearExclusive(master int) error {
 	if events, err := poll(master); err != nil || events&unix.POLLHUP != 0 {
 		return err
 	}
-	// The next app has opened the terminal meanwhile, so the flag was probably its own.
+	// The next program has opened the terminal in the meantime, and probably set the flag itself.
+	// Restore the flag.
 	return p.withSlave(master, func(slave int) error { return unix.IoctlSetInt(slave, unix.TIOCEXCL, 0) })
 }
 
-// checkExclusive calls clearExclusive after each close by an app, also by one that Read has never
-// noticed.
+// checkExclusive calls clearExclusive if a program has closed the terminal since the last check. That
+// includes a close for which Read returned no event.
 func (p *PTY) checkExclusive(master int) error {
 	if !p.closedByProgram.Swap(false) {
 		return nil
 	}
 	if err := p.clearExclusive(master); !errors.Is(err, unix.EBUSY) {
-		return nil // after another error the next app's close gives the next chance
+		return nil // other errors are retried after the next program's close
 	}
 	if events, err := poll(master); err != nil || !isIdle(events) {
-		return err // the flag is that of the next app
+		return err // a new program has opened the terminal, and the flag may be its own
 	}
 	return ErrExclusive
 }
 
-// resetAfterClose prepares a closed terminal for the next app. It leaves an exclusive one to checkExclusive.
+// resetAfterClose prepares a closed terminal for the next program. If TIOCEXCL prevents that, it returns
+// nil, and checkExclusive handles the terminal later.
 func (p *PTY) resetAfterClose(master int) error {
 	err := p.discardInput(master)
 	if err == nil {
-		_ = p.clearExclusive(master) // checkExclusive tries again
+		_ = p.clearExclusive(master) // if this fails, checkExclusive tries again
 	}
 	p.closedByProgram.Store(true)
 	if errors.Is(err, unix.EBUSY) {
@@ -61,10 +63,12 @@ func (p *PTY) resetAfterClose(master int) error {
 	return err
 }
 
-// withSlave opens the slave for a moment. It opens for reading, so that noteUse can tell that close from
-// those of nearly all apps.
+// withSlave opens the slave, calls f, and closes the slave again. It opens the slave read-only. Nearly
+// all programs open it for writing, so handleWatchEvent can distinguish this close from theirs.
 func (p *PTY) withSlave(master int, f func(slave int) error) error {
-	syscall.ForkLock.RLock() // until its exec, a new child would have the slave too, and pass for an app
+	// Prevent forks. A new child process would share the slave until its exec, and would be mistaken for
+	// a program that uses the terminal.
+	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	slave, err := p.openSlave(master, unix.O_RDONLY)
 	if err != nil {
@@ -75,9 +79,10 @@ func (p *PTY) withSlave(master int, f func(slave int) error) error {
 	return f(slave)
 }
 
-// checkExclusiveNode is checkPair for a slave that can't be opened. O_PATH gives its identity without an
-// open. If the mounts for that are gone (see findNode), the path counts: it has our number, and it is
-// exclusive too.
+// checkExclusiveNode does the job of checkPair for a slave that cannot be opened because of TIOCEXCL. It
+// identifies the slave with O_PATH, which does not open the device. That fails if the original mounts
+// are gone (see findNode). The path is then accepted, because it has the right number and is also
+// exclusive.
 func checkExclusiveNode(master int, path string) error {
 	peer, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(master), unix.TIOCGPTPEER, unix.O_PATH|unix.O_CLOEXEC)
 	if errno != 0 {

@@ -9,17 +9,18 @@ import (
 	"sync"
 )
 
-// holders counts the apps that have a terminal open, by a search of /proc. That finds what inotify
-// misses: it reports two opens at the same moment as one. Processes of other PID namespaces, and without
-// root those of other users, are not found. It is safe for concurrent use.
+// holders counts the programs that have a terminal open, by searching /proc. The search finds opens that
+// inotify misses, because inotify merges two simultaneous opens into one event. It does not find
+// processes in other PID namespaces, or those of other users unless this process runs as root. holders
+// is safe for concurrent use.
 type holders struct {
 	mu            sync.Mutex
-	searchStarted bool // since the last open or close
+	searchStarted bool // a search has been started since the last open or close
 	changes       uint64
 	count         int
 }
 
-// invalidate is called for each open and close.
+// invalidate discards the cached count. It is called for each open and close.
 func (h *holders) invalidate() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -28,8 +29,8 @@ func (h *holders) invalidate() {
 	h.changes++
 }
 
-// cachedCount returns the count, or 0 until the search has ended. A search takes milliseconds, so it runs in the
-// background, and once for each change.
+// cachedCount returns the result of the latest search, or 0 while the search is still running. A search
+// takes milliseconds, so it runs in the background, and only once after each open or close.
 func (h *holders) cachedCount(path string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -47,8 +48,8 @@ func (h *holders) cachedCount(path string) int {
 	return h.count
 }
 
-// countHolders returns how many other processes have the terminal open. One whose parent has it too has
-// probably inherited it, and does not count.
+// countHolders returns how many other processes have the terminal open. It does not count a process
+// whose parent also has the terminal open, because that process has probably inherited the descriptor.
 func countHolders(path string) (count int) {
 	terminal, err := os.Stat(path)
 	if err != nil {
@@ -69,7 +70,8 @@ func countHolders(path string) (count int) {
 	return count
 }
 
-// holds calls stat only for terminals, since it may hang on a network file system.
+// holds reports whether a process has the terminal open. It calls stat only for descriptors that appear
+// to be this terminal, because stat may hang on a network file system.
 func holds(pid string, terminal os.FileInfo) bool {
 	dir := filepath.Join("/proc", pid, "fd")
 	descriptors, _ := os.ReadDir(dir)
@@ -84,7 +86,8 @@ func holds(pid string, terminal os.FileInfo) bool {
 	return false
 }
 
-// parentOf reads "PID (NAME) STATE PARENT …", proc_pid_stat(5). The name may have any byte.
+// parentOf returns the parent's PID from /proc/PID/stat. The format is "PID (NAME) STATE PARENT …", and
+// NAME may contain any byte (proc_pid_stat(5)).
 func parentOf(pid string) string {
 	stat, _ := os.ReadFile(filepath.Join("/proc", pid, "stat"))
 	if fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]); len(fields) > 1 {

@@ -14,41 +14,42 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrLinkTaken is wrapped if the path of the link has something that may not be replaced.
+// ErrLinkTaken is wrapped by errors that report a file at the link's path that must not be replaced.
 //
-// Only a link to a terminal is replaced: an earlier run has left it. The number of that
-// terminal does not matter, since the kernel uses numbers again.
+// Only a link to a terminal is replaced, because an earlier run must have left it there. The number of
+// that terminal does not matter, since the kernel reuses numbers.
 var ErrLinkTaken = errors.New("the path is taken")
 
 // Link describes a symbolic link to a terminal. The zero value means no link.
 //
-// An attachment makes the link, replaces it and removes it, at different times. Between these
-// times its path may begin to lead elsewhere. Example: a user owns a directory on the path, and
-// replaces it by a link to a directory of root's. So an agent that runs as root does not use
-// root's rights there. It uses the rights of the user who asked for the link, or of the user
-// who could have changed the path. The kernel then refuses what that user may not do.
+// An attachment creates, replaces and removes the link at different times, and the path may be
+// redirected in between. For example, a user who owns a directory on the path can replace it with a link
+// to one of root's directories. So an agent that runs as root does not use root's permissions there. It
+// uses the permissions of the user who requested the link, or of the user who could have changed the
+// path. The kernel then refuses anything that this user may not do.
 type Link struct {
-	Path string // absolute
-	// User is the ID of the user who asked for the link, and Groups that user's groups. 0
-	// means root, or a user who may ask for anything that root may do. An agent that does
-	// not run as root ignores both, and uses its own rights.
+	Path string // the absolute path of the link
+	// User is the ID of the user who requested the link, and Groups are that user's groups. 0 means
+	// root, or a user who may request anything that root may do. An agent that does not run as root
+	// ignores both fields, and uses its own permissions.
 	User   int
 	Groups []int
-	// MakeDirs also makes missing directories. An agent that runs as root makes them only where
-	// no other user can change the path.
+	// MakeDirs creates missing directories on the path. An agent that runs as root creates them only
+	// where no other user can change the path.
 	MakeDirs bool
-	// Devpts is the absolute path of the devpts with the terminal; empty: /dev/pts. If that
-	// is below the directory of the link, the link is relative, so that both can be mounted
-	// together at another place.
+	// Devpts is the absolute path of the devpts mount that contains the terminal; empty means /dev/pts.
+	// If the mount is below the link's directory, the link is relative, so that both can be mounted
+	// together elsewhere.
 	Devpts string
 }
 
-// node returns the path of a terminal by its number.
+// node returns the path of the terminal with this number.
 func (l Link) node(number int) string {
 	return filepath.Join(cmp.Or(l.Devpts, "/dev/pts"), strconv.Itoa(number))
 }
 
-// target returns the text of a link that leads to path.
+// target returns what the link must contain in order to point to path. See Link.Devpts for when that is
+// a relative path.
 func (l Link) target(path string) string {
 	below, ok := strings.CutPrefix(path, filepath.Dir(l.Path)+"/")
 	if l.Devpts == "" || !ok {
@@ -57,8 +58,8 @@ func (l Link) target(path string) string {
 	return below
 }
 
-// In opens the link's directory, and calls work with its descriptor and the link's name. work
-// runs on a thread with the rights that the comment of Link explains.
+// In opens the link's directory, and calls work with the directory's descriptor and the link's name.
+// work runs on a thread with restricted permissions; see Link.
 func (l Link) In(work func(dir int, name string) error) error {
 	if !filepath.IsAbs(l.Path) {
 		return errors.New("the path must be absolute")
@@ -72,7 +73,7 @@ func (l Link) In(work func(dir int, name string) error) error {
 		err = os.MkdirAll(rest, 0o755)
 	case os.Geteuid() == 0 && l.User == 0:
 		base, rest, creds, err = followAsRoot(rest, l.MakeDirs)
-		defer func() { _ = unix.Close(base) }() // may be -1
+		defer func() { _ = unix.Close(base) }() // base may be -1
 	}
 	if err == nil {
 		err = creds.use(func() error {
@@ -90,7 +91,7 @@ func (l Link) In(work func(dir int, name string) error) error {
 	return err
 }
 
-// check finds out whether the link can be made, before there is a terminal.
+// check returns an error if the link could not be created. It can be called before the terminal exists.
 func (l Link) check() error {
 	if l.Path == "" {
 		return nil
@@ -109,8 +110,8 @@ func (l Link) wrap(verb string, err error) error {
 	return fmt.Errorf("%s link %q: %w", verb, l.Path, err)
 }
 
-// existing returns the target of the link that is at the path now, or "" if there is nothing. If
-// it is anything but a link to a terminal, it fails with ErrLinkTaken.
+// existing returns the target of the link that is at the path now, or "" if the path is free. It fails
+// with ErrLinkTaken if the path holds anything other than a link to a terminal.
 func (l Link) existing(dir int, name string) (target string, err error) {
 	target, err = readLink(dir, name)
 	switch {
@@ -136,8 +137,8 @@ func readLink(dir int, name string) (string, error) {
 	return string(target[:max(n, 0)]), err
 }
 
-// make makes the link lead to node. It replaces a link to another terminal atomically, and
-// nothing else.
+// make points the link to node. It atomically replaces an existing link to another terminal, but never
+// any other file.
 func (l Link) make(node string) error {
 	if l.Path == "" {
 		return nil
@@ -145,7 +146,7 @@ func (l Link) make(node string) error {
 	node = l.target(node)
 	err := l.In(func(dir int, name string) error {
 		target, err := l.existing(dir, name)
-		if err != nil || target == node { // the same if the terminal was adopted
+		if err != nil || target == node { // an adopted terminal already has the right link
 			return err
 		}
 		if target == "" {
@@ -166,8 +167,8 @@ func (l Link) make(node string) error {
 	return l.wrap("create", err)
 }
 
-// RemoveStale removes a link that an ended process has left, if it still leads to node. An empty
-// node stands for any terminal.
+// RemoveStale removes a link that an earlier process left behind, if the link still points to node. If
+// node is empty, it removes a link to any terminal.
 func (l Link) RemoveStale(node string) error {
 	if node != "" {
 		return l.remove(node)
@@ -175,7 +176,7 @@ func (l Link) RemoveStale(node string) error {
 	l.MakeDirs = false
 	err := l.In(func(dir int, name string) error {
 		if target, err := l.existing(dir, name); err != nil || target == "" {
-			return nil // it is no link to a terminal
+			return nil // the path holds no link to a terminal
 		}
 		return unix.Unlinkat(dir, name, 0)
 	})
@@ -185,7 +186,7 @@ func (l Link) RemoveStale(node string) error {
 	return l.wrap("remove", err)
 }
 
-// remove removes the link if it still leads to node.
+// remove removes the link if it still points to node.
 func (l Link) remove(node string) error {
 	if l.Path == "" {
 		return nil
@@ -193,7 +194,7 @@ func (l Link) remove(node string) error {
 	node = l.target(node)
 	err := l.In(func(dir int, name string) error {
 		if target, err := readLink(dir, name); err != nil || target != node {
-			return nil // it is gone, or leads to another terminal now
+			return nil // the link is gone, or points to another terminal now
 		}
 		return unix.Unlinkat(dir, name, 0)
 	})

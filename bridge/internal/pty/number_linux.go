@@ -8,22 +8,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A link stays when its process is killed, and the kernel then gives the terminal's number to
-// others: each new terminal gets the lowest free number. So a terminal with a link takes a high
-// number, which other programs get only if that many terminals are open at once. The number
-// depends on the link's path. So the next process takes the same one for the same link, and
-// most likely not that of another link.
+// When a process is killed, its link remains, and the kernel may give the terminal's number to another
+// program: each new terminal gets the lowest free number. So a terminal with a link uses a high number,
+// which other programs get only if that many terminals are open at the same time. The number is derived
+// from the link's path. So the next process picks the same number for the same link, and most likely not
+// the number of another link.
 const (
 	firstHighNumber = 128
 	highNumbers     = 128
-	// minOpenFiles is the limit of open files below which a process can't spare the descriptors.
+	// minOpenFiles is the lowest open file limit at which a process uses high numbers. Reaching a high
+	// number temporarily needs a descriptor for each lower one.
 	minOpenFiles = 1024
 )
 
-// wantedNumber returns the lowest number that the link's terminal should have.
+// wantedNumber returns the lowest number that the link's terminal should have, or 0 if any number will do.
 func (l Link) wantedNumber() int {
 	if l.Path == "" || l.Devpts != "" || !canSpareDescriptors() {
-		return 0 // in a devpts of its own, no other program makes terminals
+		// In a private devpts any number is safe, because no other program creates terminals there.
+		return 0
 	}
 	return firstHighNumber + int(crc32.ChecksumIEEE([]byte(l.Path))%highNumbers)
 }
@@ -34,12 +36,12 @@ func canSpareDescriptors() bool {
 	return unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil && files.Cur >= minOpenFiles
 }
 
-// spares are the masters in /dev/pts that keep the low numbers busy while terminals are being made.
-// Their slaves stay locked. Terminals that are made at the same time share them.
+// spares holds extra masters in /dev/pts, which occupy the low numbers while terminals are being
+// created. Their slaves stay locked. Terminals that are created at the same time share the spares.
 var spares masterPool
 
 type masterPool struct {
-	users atomic.Int32 // calls of take; the last one closes the rest
+	users atomic.Int32 // the number of running acquire calls; the last one closes the unused masters
 
 	mu       sync.Mutex
 	byNumber map[int]int
@@ -49,8 +51,8 @@ func openPtmx(path string) (int, error) {
 	return unix.Open(path, unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 }
 
-// acquire returns a new master with the first free number from wanted on. If the system allows no
-// more terminals, it returns the one with the highest number that it got.
+// acquire returns a new master with the lowest free number that is at least wanted. If the system runs
+// out of terminals first, it returns the master with the highest number that it could open.
 func (m *masterPool) acquire(ptmx string, wanted int) (fd int, err error) {
 	m.users.Add(1)
 	m.mu.Lock()
@@ -76,7 +78,8 @@ func (m *masterPool) acquire(ptmx string, wanted int) (fd int, err error) {
 	return fd, err
 }
 
-// nearest returns the lowest number from wanted on, else the highest one, else -1. mu is held.
+// nearest returns the lowest number in the pool that is at least wanted. If there is none, it returns
+// the highest number, or -1 if the pool is empty. The caller holds mu.
 func (m *masterPool) nearest(wanted int) int {
 	best := -1
 	for number := range m.byNumber {
@@ -89,7 +92,7 @@ func (m *masterPool) nearest(wanted int) int {
 	return best
 }
 
-// add opens one more master. mu is held.
+// add opens one more master and returns its number. The caller holds mu.
 func (m *masterPool) add(ptmx string) (number int, err error) {
 	fd, err := openPtmx(ptmx)
 	if err != nil {

@@ -9,40 +9,53 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writeEndTimeout is how long Read waits for the end of a write whose bytes it has already.
+// writeEndTimeout is how long Read waits for a program's write call to finish, after it has already
+// received bytes from that call.
 const writeEndTimeout = 5 * time.Millisecond
 
-// order finds out whether the bytes that wait in the master were written before a change of settings or
-// after it; see "Order" in the package comment. Read calls its methods, inside PTY.control.
+// order determines whether the bytes queued in the master were written before or after a change of
+// settings; see "Order" in the package comment. Read calls its methods inside PTY.control.
 type order struct {
-	slave       heldSlave
-	openSlave   func(master int) (int, error)
-	guessReason atomic.Pointer[error] // see PTY.OrderDoubt
+	slave     heldSlave
+	openSlave func(master int) (int, error)
+	// guessReason says why Read had to guess the order. PTY.OrderProblem returns it.
+	guessReason atomic.Pointer[error]
 
-	recorder         *recorder // nil: no app has the terminal open, or see lacking
-	recorderErr      error     // why there is no recorder
-	slaveErr         error     // of the last open of the slave; a close that inotify reports late does not end it
-	closes           uint64    // of slave, before the last take
-	writesUnrecorded bool      // the last bytes came without a callWrite, as those written to /dev/tty do
+	// recorder is nil while no program has the terminal open, or if it could not be created.
+	recorder *recorder
+	// recorderErr says why the recorder could not be created.
+	recorderErr error
+	// slaveErr is the error of the last attempt to open the slave. It is not cleared by a close, because
+	// inotify may report a close late.
+	slaveErr error
+	// closes is the slave's count of closes, as read just before the recorder was last queried.
+	closes uint64
+	// writesUnrecorded is true if the last bytes arrived without a callWrite. That happens when a
+	// program writes through /dev/tty.
+	writesUnrecorded bool
 	since            history
 }
 
-// history is what has happened since the master was last empty.
+// history describes what has happened since the master was last empty.
 type history struct {
-	calls         calls
-	hasOlderBytes bool // bytes waited while the settings were still those that Read knows
+	calls calls
+	// hasOlderBytes is true if bytes were already queued while the settings that Read last saw were
+	// still in force.
+	hasOlderBytes bool
 	flushed       bool // the kernel has reported a flush
-	mayMissSets   bool // the slave was not open all the time
+	// mayMissSets is true if the slave was not held open all the time, so a callSet may be missing from calls.
+	mayMissSets bool
 }
 
-// begin starts to record. first is assumed for calls that wait already.
+// begin starts recording. The order of calls made before now is unknown, so begin assumes that a call of
+// kind first was the earliest.
 func (o *order) begin(master int, path string, first call) {
 	o.guessReason.Store(nil)
 	o.slaveErr = nil
 	_, o.closes = o.slave.state()
 	o.recorder, o.recorderErr = newRecorder(master, path)
 	if o.recorder != nil {
-		o.collect(master) // a new entry is listed without a call
+		o.collect(master) // discard the initial readiness of the new epoll entries, which is not a call
 	}
 	o.writesUnrecorded = false
 	o.since = history{hasOlderBytes: first == callWrite}
@@ -57,7 +70,8 @@ func (o *order) end() {
 	}
 }
 
-// collect adds the recorder's calls to the history, and gets the slave if that is safe.
+// collect adds the newly recorded calls to the history. It also opens the slave if that is safe; see
+// heldSlave.
 func (o *order) collect(master int) {
 	before := o.closes
 	_, o.closes = o.slave.state()
@@ -79,19 +93,19 @@ func (o *order) collect(master int) {
 	})
 	if isOpened {
 		collected = o.recorder.collect()
-		collected[callSet] = 0 // a new entry is listed without a call
+		collected[callSet] = 0 // epoll lists the new entry even though no tcsetattr was called
 		o.since.calls.add(collected)
 	}
 }
 
-// afterBytes forgets the calls whose bytes Read has just taken. It reports whether it has seen that the
+// afterBytes clears the history after Read has received bytes. It returns true if it found that the
 // master has nothing more to read: no bytes, no report and no hang-up.
 func (o *order) afterBytes(master int) (isDrained bool) {
 	if o.recorder == nil {
 		return false
 	}
 	if isHeld, closes := o.slave.state(); isHeld && o.recorder.forgetWrites() {
-		if o.recorder.isQuiet(master) { // the usual case, with one system call less
+		if o.recorder.isQuiet(master) { // the usual case, which saves one system call
 			o.closes = closes
 			o.writesUnrecorded = false
 			o.since = history{}
@@ -106,7 +120,8 @@ func (o *order) afterBytes(master int) (isDrained bool) {
 		o.writesUnrecorded = false
 	case ready&unix.POLLIN != 0 || o.since.hasOlderBytes || o.writesUnrecorded:
 	case o.recorder.awaitWrite(master, writeEndTimeout):
-		// The app was interrupted within its write. That callWrite must not count for later bytes.
+		// The program was preempted inside its write call. Consume that callWrite now, so that it is not
+		// attributed to later bytes.
 		o.collect(master)
 		ready = pollNow(master)
 	default:
@@ -116,7 +131,8 @@ func (o *order) afterBytes(master int) (isDrained bool) {
 	return ready == 0
 }
 
-// forgetHandled forgets the calls that Read has dealt with. known are the modes that it has read last.
+// forgetHandled removes the calls that Read has already handled from the history. known holds the modes
+// that Read saw last.
 func (o *order) forgetHandled(master int, known *unix.Termios) {
 	if o.recorder == nil {
 		o.since = history{}
@@ -132,8 +148,9 @@ func (o *order) forgetHandled(master int, known *unix.Termios) {
 	}
 }
 
-// cameFirst returns callSet or callWrite for the settings that Read has just found, or callNone if that
-// is not known. doubt is why it is not known, if the operator should learn that.
+// cameFirst reports which came first: the change of settings that Read has just found (callSet), or the
+// queued bytes (callWrite). It returns callNone if the order is unknown. In that case, a non-nil reason
+// explains the cause to the operator.
 func (o *order) cameFirst(master int) (first call, reason error) {
 	if o.recorder == nil {
 		return callNone, o.recorderErr
@@ -148,7 +165,9 @@ func (o *order) cameFirst(master int) (first call, reason error) {
 		return callSet, nil
 	case !h.mayMissSets && c[callSet] != 0, c[callReport] > c[callWrite]:
 		return callWrite, nil
-	case !h.mayMissSets: // the app is in a later write, so epoll has left callSet out; or settle has taken it
+	// No callSet was recorded although the slave was open. Either the program is blocked in a later
+	// write, so epoll omitted the entry, or forgetHandled has already consumed it.
+	case !h.mayMissSets:
 		return callSet, nil
 	case c[callReport] != 0 && !h.flushed:
 		return callSet, nil
@@ -159,8 +178,9 @@ func (o *order) cameFirst(master int) (first call, reason error) {
 	return callNone, reason
 }
 
-// OrderProblem returns an error if Read had to guess whether bytes were written before a change of the line
-// settings, since the last Opened. The error says why, and what to do. It is safe for concurrent use.
+// OrderProblem returns an error if, since the last Opened, Read had to guess whether bytes were written
+// before or after a change of the line settings. The error gives the cause and what to do. OrderProblem
+// is safe for concurrent use.
 func (p *PTY) OrderProblem() error {
 	if reason := p.order.guessReason.Load(); reason != nil {
 		return *reason
@@ -168,7 +188,8 @@ func (p *PTY) OrderProblem() error {
 	return nil
 }
 
-// pollNow is poll by a raw system call. If it fails, it says that bytes wait.
+// pollNow returns the poll(2) events of the descriptor without waiting. It uses a raw system call. If
+// the call fails, it returns POLLIN, as if bytes were queued.
 func pollNow(master int) int16 {
 	fds := [1]unix.PollFd{{Fd: int32(master), Events: unix.POLLIN | unix.POLLPRI}}
 	if countReady(fds[:]) < 0 {
@@ -177,7 +198,7 @@ func pollNow(master int) int16 {
 	return fds[0].Revents
 }
 
-// countReady polls without waiting. It returns -1 if that fails.
+// countReady polls fds without waiting, and returns how many are ready. It returns -1 on failure.
 func countReady(fds []unix.PollFd) int {
 	for {
 		var now unix.Timespec

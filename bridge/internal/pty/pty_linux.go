@@ -18,20 +18,23 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// ErrClosed is the error of all methods after Close. It unwraps to net.ErrClosed.
+// ErrClosed is returned by the methods of a PTY after Close. It unwraps to net.ErrClosed.
 var ErrClosed = fmt.Errorf("pseudoterminal closed: %w", net.ErrClosed)
 
-// ErrNotOpen is the error of Write and TryWrite while no app has the pseudoterminal open.
-// Otherwise the kernel would keep the bytes for the next app.
+// ErrNotOpen is returned by Write and TryWrite while no program has the pseudoterminal open. They must
+// not write then, because the kernel would keep the bytes for the next program.
 var ErrNotOpen = errors.New("no app has the pseudoterminal open")
 
-// Config describes a pseudoterminal. The zero value makes one for our own user, without a link.
+// Config describes a pseudoterminal. With the zero value, the terminal belongs to this process's user
+// and has no link.
 type Config struct {
-	Link Link          // a symbolic link to make; zero: none
-	Mode fs.FileMode   // permission bits of the node; 0: 0600, or 0660 with a GID
-	UID  int           // owner of the node; 0: the user of this process
-	GID  int           // group of the node; 0: as the mount options of devpts say
-	Line line.Settings // initial settings; no app can change data bits and parity; zero: line.Default
+	Link Link        // the symbolic link to create; zero means no link
+	Mode fs.FileMode // permission bits of the node; 0 means 0600, or 0660 if GID is set
+	UID  int         // owner of the node; 0 means the user of this process
+	GID  int         // group of the node; if 0, the mount options of devpts determine it
+	// Line holds the initial settings; zero means line.Default. Programs cannot change the data bits and
+	// parity.
+	Line line.Settings
 }
 
 // PTY is a pseudoterminal. Only one goroutine may Read; the other methods are safe for
@@ -39,57 +42,67 @@ type Config struct {
 type PTY struct {
 	path         string
 	link         Link
-	opensByPath  bool // see findNode
+	opensByPath  bool // the slave is opened by its path, not with TIOCGPTPEER; see findNode
 	master       *rawio.File
 	watch        *watch
-	prepareTimer *time.Timer // runs prepareOpen; it exists as long as watch
+	prepareTimer *time.Timer // runs prepareOpen; created and stopped together with watch
 	order        order
 	closeOnce    sync.Once
 	closeErr     error
-	closedModes  *unix.Termios // as Close found them; nil: unknown
+	closedModes  *unix.Termios // the modes at the time of Close; nil if unknown
 
-	opened        atomic.Bool // an app has it open; changed with mu held
-	pollsModes    atomic.Bool // when Read last looked, the modes needed a repair, or the kernel reported no changes
-	isCustomFrame atomic.Bool // hasFrame of Config.Line, or of the last Show
-	// skipNextReport: the kernel's next report of settings needs no event of its own. It is about a
-	// repair, or about a change that Read has returned already.
+	// opened is true while a program has the terminal open. It is changed only with mu held.
+	opened atomic.Bool
+	// pollsModes is true while Read must poll the modes, because the kernel may not report changes. That
+	// is the case if the modes last needed a repair, or were in line mode.
+	pollsModes atomic.Bool
+	// isCustomFrame is the result of hasCustomFrame for Config.Line, or for the settings last passed to Show.
+	isCustomFrame atomic.Bool
+	// skipNextReport is true if the kernel's next report of settings needs no event of its own. That
+	// report is caused by a repair, or by a change that Read has already returned.
 	skipNextReport atomic.Bool
-	toShow         atomic.Pointer[line.Settings] // from Show; nil: it was not called
-	// isReading: Read may have taken something from the master that its caller has not dealt with.
+	// toShow holds the settings last passed to Show, or nil if Show has not been called.
+	toShow atomic.Pointer[line.Settings]
+	// isReading is true while Read may have consumed something from the master that its caller has not
+	// handled yet.
 	isReading atomic.Bool
-	// isFlushed: the same for the report of an input flush.
+	// isFlushed is like isReading, but only for the report of an input flush.
 	isFlushed atomic.Bool
-	opens     atomic.Int32 // as inotify has reported them, the package's own included; only noteUse changes it
-	holders   holders
-	// closedByProgram: an app has closed since checkExclusive ran. closedByUs: the next close of a reader
-	// is that of withSlave.
+	// opens is the number of open files of the slave according to inotify, including the package's own.
+	// Only handleWatchEvent changes it.
+	opens   atomic.Int32
+	holders holders
+	// closedByProgram is true if a program has closed the terminal since checkExclusive last ran.
+	// closedByUs is true if the next close of a read-only descriptor comes from withSlave.
 	closedByProgram, closedByUs atomic.Bool
 
-	// mu is held during each write system call, so that none begins after opened became
-	// false. It is also held while the modes of a closed terminal are changed or examined.
-	// The fields below are arguments and results of tryOnce. All closures here are
-	// made only once, so that writes allocate nothing.
+	// mu is held during each write system call, so that no write begins after opened has become false.
+	// It is also held while the modes of a closed terminal are changed or examined.
+	//
+	// The fields below are the argument and results of tryOnce. The closures in this struct are created
+	// only once, so that writes do not allocate.
 	mu       sync.Mutex
 	tryBytes []byte
 	tryN     int
 	tryErr   error
 	tryOnce  func(fd uintptr)
 
-	// The same for Write; writeMu lets only one run at a time.
+	// The fields below are the argument and results of writePark, for Write. writeMu allows only one
+	// Write at a time.
 	writeMu   sync.Mutex
 	writeRest []byte
 	writeN    int
 	writeErr  error
 	writePark func(fd uintptr) bool
-	// flushPolls is how often the present Write has waited for the caller of Read.
+	// flushPolls counts how often the current Write has waited for the caller of Read to handle a flush.
 	flushPolls int
-	isOverdue  atomic.Bool // the write deadline was set to a time that has passed
+	isOverdue  atomic.Bool // the write deadline was already in the past when it was set
 
 	reader reader
 }
 
-// Open makes a pseudoterminal: raw, without echo, in packet mode with EXTPROC. The link comes
-// last, when everything is ready. Errors may wrap ErrLinkTaken.
+// Open creates a pseudoterminal in raw mode without echo, with packet mode and EXTPROC on. It creates
+// the link last, when everything else is ready. Errors may wrap ErrLinkTaken.
 func Open(c Config) (*PTY, error) {
 	p, err := newPTY(&c)
 	if err != nil {
@@ -142,9 +155,9 @@ func (p *PTY) openMaster() error {
 // prepare sets up everything but the link.
 func (p *PTY) prepare(c Config) error {
 	err := p.control(func(fd int) error {
-		// A master has POLLHUP while its slave is not open, but only after the slave was
-		// opened once. So open and close it: from now on POLLHUP means that no app has it
-		// open.
+		// A master reports POLLHUP while its slave is not open, but only after the slave has been opened
+		// once. So open and close the slave here. From then on, POLLHUP means that no program has the
+		// terminal open.
 		peer, err := p.openPeer(fd)
 		if err != nil {
 			return err
@@ -179,14 +192,14 @@ func (p *PTY) openWatch() (err error) {
 	return err
 }
 
-// handleWatchEvent gets the events of the watch.
+// handleWatchEvent handles an open or a close of the slave that inotify has reported.
 func (p *PTY) handleWatchEvent(mask uint32) {
 	p.holders.invalidate()
 	if mask&unix.IN_OPEN != 0 {
 		p.opens.Add(1)
 		p.order.slave.noteOpen()
 	} else {
-		p.opens.Store(max(p.opens.Load()-1, 0)) // an adopted terminal was opened before
+		p.opens.Store(max(p.opens.Load()-1, 0)) // an adopted terminal may have been opened before the watch began
 		p.order.slave.release()
 		if mask != unix.IN_CLOSE_NOWRITE || !p.closedByUs.Swap(false) {
 			p.closedByProgram.Store(true)
@@ -195,9 +208,9 @@ func (p *PTY) handleWatchEvent(mask uint32) {
 	p.prepareSoon()
 }
 
-// closeMaster closes the master, and what Read needs beside it.
+// closeMaster closes the master, and releases the resources used for recording the order of calls.
 func (p *PTY) closeMaster() error {
-	err := p.master.Close() // waits for control
+	err := p.master.Close() // waits for running calls of control
 	p.order.end()
 	instances.closeUnused()
 	return err
@@ -208,8 +221,8 @@ func (p *PTY) closeWatch() error {
 	return p.watch.Close()
 }
 
-// checkNode checks that path is our slave. In some containers it is a terminal with the same
-// number in another devpts.
+// checkNode checks that path refers to the same terminal as peer. In some containers, path is a
+// different terminal with the same number in another devpts.
 func checkNode(peer int, path string) error {
 	var ours, found unix.Stat_t
 	if err := unix.Fstat(peer, &ours); err != nil {
@@ -245,8 +258,8 @@ func setNode(path string, c Config) error {
 	return nil
 }
 
-// Path returns the path at which apps open the pseudoterminal: the link if there is one,
-// otherwise the node. It stays the same until Close.
+// Path returns the path at which programs open the pseudoterminal: the link if there is one, otherwise
+// the node. It stays the same until Close.
 func (p *PTY) Path() string {
 	return cmp.Or(p.link.Path, p.path)
 }
@@ -254,9 +267,9 @@ func (p *PTY) Path() string {
 // Node returns the path of the terminal itself, such as /dev/pts/7.
 func (p *PTY) Node() string { return p.path }
 
-// TryWrite gives bytes to the app by one system call that does not block, and returns how many
-// were taken. Fewer than len(b) without an error means that the app's input queue (about 20
-// KiB) is full. Errors: ErrNotOpen, ErrClosed.
+// TryWrite passes bytes to the program with one non-blocking system call, and returns how many were
+// written. A short count without an error means that the program's input queue (about 20 KiB) is full.
+// It may fail with ErrNotOpen or ErrClosed.
 func (p *PTY) TryWrite(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -279,8 +292,8 @@ func (p *PTY) TryWrite(b []byte) (int, error) {
 	return p.tryN, nil
 }
 
-// A Write looks every flushPoll whether the caller of Read has dealt with a flush. It gives up after maxFlushPolls,
-// since that caller may be waiting for a device.
+// After an input flush, Write checks every flushPoll whether the caller of Read has handled the flush.
+// It stops waiting after maxFlushPolls checks, because that caller may be blocked on the device.
 const (
 	flushPoll     = time.Millisecond
 	maxFlushPolls = 500
@@ -288,12 +301,12 @@ const (
 
 var errFlushed = errors.New("the app may have flushed its input")
 
-// Write gives all bytes to the app, and blocks while the app's input queue is full. It fails
-// with ErrClosed after Close, with os.ErrDeadlineExceeded at the write deadline, and with
-// ErrNotOpen when the last app has closed. It notices the latter only while Read runs.
+// Write passes all bytes to the program, and blocks while the program's input queue is full. It fails
+// with ErrClosed after Close, with os.ErrDeadlineExceeded at the write deadline, and with ErrNotOpen
+// when the last program has closed the terminal. It notices that close only while Read is running.
 //
-// After the app has flushed its input, Write waits for the next call of Read. So the caller of Read can end it
-// by a deadline before older bytes fill the emptied queue.
+// After the program has flushed its input, Write waits for the next call of Read. This lets the caller
+// of Read abort the Write with a deadline, before old bytes fill the emptied queue.
 func (p *PTY) Write(b []byte) (int, error) {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
@@ -315,7 +328,8 @@ func (p *PTY) Write(b []byte) (int, error) {
 			return total, p.notOpen()
 		case errors.Is(p.writeErr, errFlushed):
 			if p.isOverdue.Load() {
-				return total, os.ErrDeadlineExceeded // the master looks at its deadline only while the queue is full
+				// The master checks its deadline only while the queue is full, so check it here.
+				return total, os.ErrDeadlineExceeded
 			}
 			p.flushPolls++
 			time.Sleep(flushPoll)
@@ -335,7 +349,8 @@ func (p *PTY) writeAttempt(fd uintptr) bool {
 		p.writeErr = ErrNotOpen
 		return true
 	}
-	// POLLPRI: the kernel has a report. It makes that before it wakes a writer.
+	// POLLPRI means that a status report is pending. The kernel queues the report of a flush before it
+	// wakes a blocked writer.
 	if p.flushPolls < maxFlushPolls && (pollNow(int(fd))&unix.POLLPRI != 0 || p.isFlushed.Load()) {
 		p.writeN, p.writeErr = 0, errFlushed
 		return true
@@ -344,8 +359,8 @@ func (p *PTY) writeAttempt(fd uintptr) bool {
 	return p.writeErr != unix.EAGAIN
 }
 
-// writeMaster is one write that does not block. If a repair makes a difference for the
-// bytes, writeMaster first repairs the modes, without repairDelay.
+// writeMaster performs one non-blocking write. If unrepaired modes would change how the program receives
+// the bytes, it first repairs them, without waiting for repairDelay.
 func (p *PTY) writeMaster(fd uintptr, b []byte) (int, error) {
 	if p.pollsModes.Load() {
 		if err := p.repairIf(int(fd), repairChangesInput); err != nil {
@@ -372,8 +387,8 @@ func (p *PTY) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// Close removes the link if it still leads here, and hangs the terminal up: apps that have it
-// open read end of file. Later calls do nothing.
+// Close removes the link if it still points to this terminal, and hangs the terminal up. Programs that
+// have it open then read end of file. Later calls of Close do nothing.
 func (p *PTY) Close() error {
 	p.closeOnce.Do(func() {
 		p.closeErr = p.link.remove(p.path)
@@ -395,8 +410,7 @@ func (p *PTY) Close() error {
 	return p.closeErr
 }
 
-// control runs f with the master's descriptor. The descriptor can't be closed or reused
-// meanwhile.
+// control runs f with the master's descriptor. The descriptor cannot be closed or reused meanwhile.
 func (p *PTY) control(f func(fd int) error) error {
 	var err error
 	if p.master.Control(func(fd uintptr) { err = f(int(fd)) }) != nil {

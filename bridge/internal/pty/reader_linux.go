@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// MinRead is the size of the smallest buffer for Read: one byte and the kernel's control byte.
+// MinRead is the minimum buffer size for Read: one byte of data plus the kernel's control byte.
 const MinRead = 2
 
 // reader turns what the master returns into bytes and events. It has no lock: while a goroutine
@@ -22,8 +22,8 @@ const MinRead = 2
 type reader struct {
 	pty *PTY
 
-	// The argument and the results of readPark. That closure is made only once, so that reads
-	// allocate nothing.
+	// These are the argument and results of readPark. That closure is created only once, so that reads
+	// do not allocate.
 	readBytes []byte
 	readN     int
 	readErr   error
@@ -31,19 +31,21 @@ type reader struct {
 
 	framing    line.Settings // supplies the data bits and parity of each event
 	last       Event         // the settings of the last event
-	touched    bool          // an app has set the modes
-	modes      unix.Termios  // the modes that Read found last
-	modesSince time.Time     // when the modes last changed, or an app opened the terminal
-	held       []byte        // bytes that Read returns before the last of heldEvents
-	heldEvents []heldEvent   // changes of settings that Read will return
+	touched    bool          // a program has called tcsetattr
+	modes      unix.Termios  // the modes that Read saw last
+	modesSince time.Time     // when the modes last changed, or a program opened the terminal
+	held       []byte        // bytes read from the master that must be returned before one of heldEvents
+	heldEvents []heldEvent   // changes of settings that Read has yet to return
 	attached   bool          // Read has returned Opened, and not Closed since
 	noBytesYet bool          // Read has returned no bytes since Opened
 }
 
-// Read waits until an app does something. It returns either bytes (n > 0) or one event
-// (What != 0); the package comment explains their order. It returns at most 4095 bytes at once.
-// It may also overwrite b beyond n, so a buffer of 4096 bytes is best. Errors: ErrClosed after
-// Close; ErrExclusive; io.ErrShortBuffer if len(b) < MinRead.
+// Read waits until a program does something with the terminal. It returns either bytes (n > 0) or one
+// event (What != 0); the package comment explains their order. It returns at most 4095 bytes per call.
+// It may overwrite b beyond n, so a buffer of 4096 bytes is best.
+//
+// Read fails with ErrClosed after Close, and with io.ErrShortBuffer if len(b) < MinRead. It may also
+// fail with ErrExclusive.
 func (p *PTY) Read(b []byte) (n int, event Event, err error) {
 	if len(b) < MinRead {
 		return 0, Event{}, io.ErrShortBuffer
@@ -72,7 +74,7 @@ func (p *PTY) Read(b []byte) (n int, event Event, err error) {
 // call Read.
 func (p *PTY) Dedicate() { p.master.Dedicate() }
 
-// readMaster waits until the master has something to read.
+// readMaster waits until the master is readable, and then reads from it once.
 func (r *reader) readMaster(b []byte) (int, error) {
 	r.readBytes = b
 	r.pty.isReading.Store(false)
@@ -99,9 +101,11 @@ func (r *reader) readAttempt(fd uintptr) bool {
 	return false
 }
 
-// readOnce is one read that does not block.
+// readOnce performs one non-blocking read of the master, and updates the recorded order of calls.
 func (r *reader) readOnce(fd uintptr, b []byte) (int, error) {
-	r.pty.isFlushed.Store(true) // the read ends POLLPRI before its result is known
+	// The read clears POLLPRI before its result is known. Assume a flush until then, so that a
+	// concurrent Write does not miss one.
+	r.pty.isFlushed.Store(true)
 	n, err := rawio.Read(fd, b)
 	r.pty.isFlushed.Store(err == nil && n > 0 && purges(b[0]).Has(PurgeInput))
 	switch {
@@ -112,22 +116,22 @@ func (r *reader) readOnce(fd uintptr, b []byte) (int, error) {
 		}
 	case purges(b[0]) != 0:
 		r.pty.order.since.flushed = true
-		if b[0]&unix.TIOCPKT_IOCTL == 0 { // else checkSettings needs the calls
+		if b[0]&unix.TIOCPKT_IOCTL == 0 { // if the settings were set too, checkSettings still needs the recorded calls
 			r.pty.order.forgetHandled(int(fd), &r.modes)
 		}
 	}
 	return n, err
 }
 
-// readChecked waits for the master, then checks the settings, and only then reads. So it finds
-// each change that an app made before it wrote, even if the kernel did not report that change.
-// It also repairs the modes after repairDelay. It may return no bytes and no event.
+// readChecked waits until the master is readable, checks the settings, and only then reads. So it finds
+// every change that a program made before writing, even if the kernel did not report the change. It also
+// repairs the modes after repairDelay. It may return neither bytes nor an event.
 func (r *reader) readChecked(b []byte) (int, Event, error) {
 	ready, err := r.awaitReadable()
 	if err != nil {
 		return 0, Event{}, err
 	}
-	if ready&unix.POLLPRI == 0 { // POLLPRI: the kernel has a report, and we must read that first
+	if ready&unix.POLLPRI == 0 { // POLLPRI means that a report is pending, which must be read first
 		if event, err := r.checkSettings(false); err != nil || len(r.heldEvents) > 0 {
 			return 0, event, err
 		}
@@ -140,7 +144,7 @@ func (r *reader) readChecked(b []byte) (int, Event, error) {
 		if err == nil && ready != 0 {
 			n, err = r.readOnce(uintptr(fd), b)
 		} else if err == nil {
-			r.pty.order.forgetHandled(fd, &r.modes) // an app may have set modes that make no event
+			r.pty.order.forgetHandled(fd, &r.modes) // a program may have made a tcsetattr call that causes no event
 		}
 		return err
 	})
@@ -150,8 +154,8 @@ func (r *reader) readChecked(b []byte) (int, Event, error) {
 	return r.interpret(b, n, err)
 }
 
-// awaitReadable waits until the master has something to read, and returns the result of poll(2).
-// While PTY.polled is set, it returns 0 after modesPoll.
+// awaitReadable waits until the master has something to read, and returns the result of poll(2). While
+// PTY.pollsModes is set, it waits at most for modesPoll, and then returns 0.
 func (r *reader) awaitReadable() (ready int16, err error) {
 	if r.pty.pollsModes.Load() {
 		r.pty.setReadDeadline(time.Now().Add(r.modesPoll()))
@@ -176,24 +180,25 @@ func (r *reader) awaitReadable() (ready int16, err error) {
 func (p *PTY) setReadDeadline(t time.Time) {
 	_ = p.master.SetReadDeadline(t) // fails only if closed, and then Read ends too
 	if p.watch.reason() != nil {
-		_ = p.master.SetReadDeadline(time.Unix(1, 0)) // in the past
+		_ = p.master.SetReadDeadline(time.Unix(1, 0)) // a deadline in the past
 	}
 }
 
-// awaitOpen blocks until an app opens the terminal. An app that has opened, written and closed
-// it already counts too.
+// awaitOpen blocks until a program opens the terminal. It also detects a program that has already opened
+// the terminal, written to it and closed it.
 func (r *reader) awaitOpen() (Event, error) {
 	if err := r.pty.watch.reason(); err != nil {
-		return Event{}, err // after Interrupt, an open is left to the process that adopts the terminal
+		return Event{}, err // after Interrupt, the process that adopts the terminal handles any open
 	}
 	var events int16
 	current := r.last
-	r.pty.mu.Lock() // the report of prepareOpen is no sign of an app
+	// Lock out prepareOpen. It causes a report, which would be mistaken for the activity of a program.
+	r.pty.mu.Lock()
 	err := r.pty.control(func(fd int) error {
 		var err error
 		if events, err = poll(fd); err == nil {
-			// An app may have changed the settings and closed already. Without EXTPROC the
-			// kernel does not report that, and refresh may have taken the report.
+			// A program may already have changed the settings and closed the terminal. Without EXTPROC
+			// the kernel does not report that, and refresh may have discarded the report.
 			err = r.snapshot(fd, &current)
 		}
 		return err
@@ -211,16 +216,17 @@ func (r *reader) awaitOpen() (Event, error) {
 	if s := r.pty.toShow.Load(); s != nil && !r.touched && *s != r.last.Line {
 		return r.refresh(*s)
 	}
-	// The watch began in Open, so it also reports an open right after the poll. It reports
-	// our own opens of the slave too, and those of second apps. So after each report the
-	// loop in Read polls again, and only the poll decides.
+	// The watch has been active since Open, so it also reports an open that happens right after the poll
+	// above. But it reports the package's own opens too, and those of additional programs. So the loop
+	// in Read polls again after each watch event, and only the poll decides whether the terminal is
+	// open.
 	return Event{}, r.pty.watch.await()
 }
 
 func (r *reader) attach() (Event, error) {
 	event := r.last
 	r.noBytesYet = true
-	r.pty.watch.catchUp() // order gets the slave only once the open is reported
+	r.pty.watch.catchUp() // order opens the slave only after the watch has reported the program's open
 	if err := r.pty.control(func(fd int) error {
 		r.pty.order.begin(fd, r.pty.path, callSet)
 		defer r.pty.order.forgetHandled(fd, &r.modes)
@@ -234,14 +240,14 @@ func (r *reader) attach() (Event, error) {
 	}
 	r.last = event
 	r.attached = true
-	r.modesSince = time.Now() // delays the repair: apps set their modes right after they open
+	r.modesSince = time.Now() // delays the repair: programs set their modes right after they open
 	r.pty.setOpened(true)
 	event.What = Opened
 	return event, nil
 }
 
-// guessFirst guesses whether a write or a tcsetattr came first. After an open or a flush, apps usually set the
-// modes and then write. At other times they write, drain, and then set the modes.
+// guessFirst guesses whether a write or a tcsetattr came first. After an open or a flush, programs
+// usually set the modes and then write. At other times they write, drain, and then set the modes.
 func (r *reader) guessFirst() call {
 	if r.noBytesYet || r.pty.order.since.flushed {
 		return callSet
@@ -249,8 +255,8 @@ func (r *reader) guessFirst() call {
 	return callWrite
 }
 
-// detach notes the last close. It drops the bytes that no app has read, so that the next app
-// does not get them.
+// detach handles the last close of the terminal. It drops unread input, so that the next program does
+// not receive it.
 func (r *reader) detach() (Event, error) {
 	r.attached = false
 	r.pty.setOpened(false)
@@ -268,8 +274,8 @@ func (p *PTY) setOpened(is bool) {
 	p.mu.Unlock()
 }
 
-// readHeld returns first the bytes that were written before a change of settings, then the
-// change.
+// readHeld returns the held bytes that were written before a change of settings. Once those are used up,
+// it returns the event for the change.
 func (r *reader) readHeld(b []byte) (int, Event) {
 	first := &r.heldEvents[0]
 	if first.bytes > 0 {
@@ -309,8 +315,9 @@ func (r *reader) interpret(b []byte, n int, err error) (int, Event, error) {
 	return 0, event, err
 }
 
-// report handles a control byte. It returns purges and repeated settings at once. Changes of
-// settings wait until Read has returned the bytes before them.
+// report handles the control byte of a status report. It returns purges and repeated settings
+// immediately. A change of settings is held until Read has returned the bytes that were written before
+// it.
 func (r *reader) report(bits byte) (event Event, err error) {
 	event = r.last
 	if bits&unix.TIOCPKT_IOCTL != 0 {
@@ -320,12 +327,12 @@ func (r *reader) report(bits byte) (event Event, err error) {
 	return event, err
 }
 
-// checkSettings reads the settings. If they have changed, it queues an event behind the bytes that the app wrote
-// before the change. isReported says that the kernel has reported a tcsetattr.
+// checkSettings reads the settings. If they have changed, it queues an event behind the bytes that the
+// program wrote before the change. isReported is true if the kernel has reported a tcsetattr.
 func (r *reader) checkSettings(isReported bool) (Event, error) {
 	var what What
 	byProgram := isReported && !r.pty.skipNextReport.Swap(false)
-	event := r.last // a purge comes before the change, so it has the old settings
+	event := r.last // a purge is returned before the change, so it carries the old settings
 	err := r.pty.control(func(fd int) error {
 		changed, err := r.noteSettings(fd, byProgram)
 		if !changed && !isReported {
@@ -350,9 +357,9 @@ func (r *reader) checkSettings(isReported bool) (Event, error) {
 	return event, err
 }
 
-// readQueued reads all bytes that were queued when the kernel reported a change of settings. FIONREAD would miss
-// the last bytes if a kernel worker has not yet moved them to the read buffer. A read that finds nothing waits for
-// that worker (n_tty_read).
+// readQueued reads all the bytes that were queued when the kernel reported a change of settings. It
+// reads until the master is empty, because FIONREAD would miss bytes that a kernel worker has not yet
+// moved to the read buffer. A read that finds nothing waits for that worker (n_tty_read).
 func (r *reader) readQueued(fd int) (purged What, err error) {
 	var scratch [4096]byte
 	for range maxReadQueued {
@@ -360,7 +367,7 @@ func (r *reader) readQueued(fd int) (purged What, err error) {
 		switch {
 		case err == unix.EINTR:
 		case err != nil || n <= 0:
-			return purged, nil // EAGAIN, or EIO, which the next Read sees too
+			return purged, nil // EAGAIN or EIO; the next Read gets an EIO again
 		case scratch[0] == unix.TIOCPKT_DATA:
 			r.noBytesYet = false
 			r.held = append(r.held, scratch[1:n]...)
@@ -378,8 +385,9 @@ func (r *reader) readQueued(fd int) (purged What, err error) {
 	return purged, nil
 }
 
-// maxReadQueued limits the reads in one call of readQueued, in case the app goes on writing. 16 reads of up to
-// 4095 bytes are enough for what was queued before: the kernel queues about 20 KiB.
+// maxReadQueued limits the number of reads in one call of readQueued, in case the program keeps writing.
+// The kernel queues about 20 KiB, so 16 reads of up to 4095 bytes cover everything that was already
+// queued.
 const maxReadQueued = 16
 
 func purges(bits byte) What {
@@ -393,8 +401,9 @@ func purges(bits byte) What {
 	return w
 }
 
-// noteSettings reads the settings, and queues an event if they have changed. The first settings
-// of an app count as a change, even if they are equal: the device may have had others.
+// noteSettings reads the settings. If they have changed, it queues an event and returns true. The first
+// tcsetattr on an untouched terminal counts as a change even if the values are the same, because the
+// device may have different settings.
 func (r *reader) noteSettings(fd int, byProgram bool) (bool, error) {
 	event := r.last
 	if err := r.snapshot(fd, &event); err != nil {
@@ -411,11 +420,11 @@ func (r *reader) noteSettings(fd int, byProgram bool) (bool, error) {
 	return true, nil
 }
 
-// refresh gives an untouched, closed terminal the settings s. It returns no event if an app has
-// opened the terminal meanwhile.
+// refresh applies the settings s to an untouched, closed terminal. It returns no event if a program has
+// opened the terminal in the meantime.
 //
-// Linux can't hold back an open. If an app opens and sets the terminal between two system calls
-// of refresh, its settings are lost, as in a repair.
+// Linux offers no way to delay an open. If a program opens and configures the terminal between two
+// system calls of refresh, its settings are lost. A repair has the same race.
 func (r *reader) refresh(s line.Settings) (event Event, err error) {
 	modes := r.modes
 	makeInitial(&modes, s)
@@ -473,7 +482,8 @@ func (r *reader) describe(t *unix.Termios, event *Event) {
 	event.WantedParity = wantedParity(t)
 }
 
-// noteModes starts repairDelay again if the modes have changed. It also sets PTY.polled.
+// noteModes records the current modes, and restarts repairDelay if they have changed. It also updates
+// PTY.pollsModes.
 func (r *reader) noteModes(t *unix.Termios) {
 	if *t != r.modes {
 		r.modes = *t
@@ -482,7 +492,7 @@ func (r *reader) noteModes(t *unix.Termios) {
 	r.pty.pollsModes.Store(needsRepair(t) || isLineMode(t))
 }
 
-// modesPoll returns how often Read reads the modes while PTY.polled is set.
+// modesPoll returns the interval at which Read polls the modes while PTY.pollsModes is set.
 func (r *reader) modesPoll() time.Duration {
 	if needsRepair(&r.modes) {
 		return repairPoll

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// repairDelay is how long the modes must stay the same before a repair. Apps often wait 20
-	// or 50 ms between two changes. The repair must not come at the same moment.
+	// repairDelay is how long the modes must be unchanged before a repair. Programs often wait 20 or 50
+	// ms between two changes, and this value keeps the repair from coinciding with the second one.
 	repairDelay = 37 * time.Millisecond
 	// repairPoll is how often Read reads the modes while they need a repair.
 	repairPoll = time.Millisecond
@@ -16,18 +16,18 @@ const (
 	lineModePoll = 50 * time.Millisecond
 )
 
-// isLineMode reports whether the app wants the kernel to edit, echo or map its input. EXTPROC
-// would turn that off.
+// isLineMode reports whether the program wants the kernel to edit, echo or map its input. EXTPROC would
+// turn that off.
 func isLineMode(t *unix.Termios) bool {
 	return t.Lflag&(unix.ICANON|unix.ECHO) != 0 || t.Iflag&(unix.ICRNL|unix.INLCR|unix.IGNCR) != 0
 }
 
 // repaired returns t with the modes that the package relies on.
 //
-// With EXTPROC, VSTOP must equal VSTART. With IXON the kernel searches input that waits for a slow
-// reader for the stop character, even with EXTPROC, and then stops the app's output
-// (n_tty_lookahead_flow_ctrl, since Linux 6.0). It compares with the start character first, so
-// with the same character for both it never stops.
+// With EXTPROC, VSTOP must equal VSTART. If IXON is set, the kernel scans input that is waiting for a
+// slow reader for the stop character, even with EXTPROC. When it finds one, it stops the program's
+// output (n_tty_lookahead_flow_ctrl, since Linux 6.0). The kernel checks for the start character first,
+// so it never stops the output if the two are the same.
 func repaired(t unix.Termios) unix.Termios {
 	if isLineMode(&t) {
 		t.Lflag &^= unix.EXTPROC
@@ -40,14 +40,14 @@ func repaired(t unix.Termios) unix.Termios {
 
 func needsRepair(t *unix.Termios) bool { return repaired(*t) != *t }
 
-// repairChangesInput reports whether the app gets other input if these modes are repaired.
+// repairChangesInput reports whether repairing these modes would change the input that the program receives.
 func repairChangesInput(t *unix.Termios) bool {
 	return isLineMode(t) || t.Lflag&unix.ISIG != 0 || t.Iflag&(unix.IXON|unix.PARMRK) != 0
 }
 
-// repairIf repairs the modes if they need it and condition returns true. The kernel reports a
-// repair like any other change. condition must be quick: if an app changes the modes while it
-// runs, the repair overwrites that change.
+// repairIf repairs the modes if they need it and condition returns true. The kernel reports a repair
+// like any other change. condition must be quick: if a program changes the modes while it runs, the
+// repair overwrites that change.
 func (p *PTY) repairIf(fd int, condition func(*unix.Termios) bool) error {
 	t, err := unix.IoctlGetTermios(fd, unix.TCGETS2)
 	if err != nil || !needsRepair(t) || !condition(t) {

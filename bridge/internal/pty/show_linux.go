@@ -5,9 +5,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Show makes an untouched terminal show these settings, as soon as no app has it open. Read does
-// that, and returns LineShown. A touched terminal only learns whether the device has parity. Show
-// does nothing if s is not valid. It does not block.
+// Show gives an untouched terminal the settings s, as soon as no program has it open. Read applies them
+// and returns LineShown. For a touched terminal, Show only records whether the device has parity or
+// fewer than 8 data bits. Show does nothing if s is invalid, and it does not block.
 func (p *PTY) Show(s line.Settings) {
 	if s.Check() != nil {
 		return
@@ -19,6 +19,6 @@ func (p *PTY) Show(s line.Settings) {
 	}
 }
 
-// MarkTouched says that the terminal's settings come from an app, which set them before Open or
-// Adopt. Call it before the first Read.
+// MarkTouched records that the terminal's settings were chosen by a program, before Open or Adopt was
+// called. Call it before the first Read.
 func (p *PTY) MarkTouched() { p.reader.touched = true }

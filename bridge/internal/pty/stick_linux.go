@@ -9,17 +9,18 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// This file gives the tty of a virtual USB stick the link and the first settings that a PTY has.
+// The functions in this file give the tty of a virtual USB stick a link and initial settings, like those
+// of a PTY.
 
-// stickEntries begins the target of each link to a virtual stick.
+// stickEntries is the common prefix of the targets of links to virtual sticks.
 const stickEntries = "/dev/serial/by-id/" + ftdi.EntryPrefix
 
-// Make makes the link lead to target. It replaces a link to a terminal or a virtual stick, and
-// nothing else. RemoveStale removes it.
+// Make points the link to target. It replaces an existing link to a terminal or a virtual stick, but
+// never any other file. RemoveStale removes the link.
 func (l Link) Make(target string) error { return l.make(target) }
 
-// Preset puts the tty of a serial port into raw mode with these settings. Unlike a PTY it keeps
-// HUPCL, as programs expect of a serial port.
+// Preset puts the tty of a serial port into raw mode with these settings. Unlike on a PTY, HUPCL is set,
+// because programs expect that of a serial port.
 func Preset(path string, s line.Settings) error {
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {

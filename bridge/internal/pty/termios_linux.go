@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// speeds has the baud rates with a constant in asm-generic/termbits.h. All other rates need
-// BOTHER, and programs that use plain termios then show a wrong rate.
+// speeds maps baud rates to their constants in asm-generic/termbits.h. All other rates need BOTHER, and
+// programs that use plain termios then display a wrong rate.
 var speeds = map[uint32]uint32{
 	50: unix.B50, 75: unix.B75, 110: unix.B110, 134: unix.B134, 150: unix.B150, 200: unix.B200, 300: unix.B300,
 	600: unix.B600, 1200: unix.B1200, 1800: unix.B1800, 2400: unix.B2400, 4800: unix.B4800, 9600: unix.B9600,
@@ -20,9 +20,9 @@ var speeds = map[uint32]uint32{
 	3000000: unix.B3000000, 3500000: unix.B3500000, 4000000: unix.B4000000,
 }
 
-// setInitial sets the slave to raw mode with EXTPROC; fd is the master. HUPCL is off: DTR resets
-// many sticks, and a program that only looks at the terminal shall not do that. A program that
-// wants DTR to go off at its close can set HUPCL.
+// setInitial puts the slave into raw mode with EXTPROC; fd is the master. It clears HUPCL, because a
+// change of DTR resets many sticks, and a program that only inspects the terminal must not cause that. A
+// program that wants DTR switched off at its close can set HUPCL itself.
 func setInitial(fd int, s line.Settings) error {
 	t, err := unix.IoctlGetTermios(fd, unix.TCGETS2)
 	if err != nil {
@@ -32,7 +32,7 @@ func setInitial(fd int, s line.Settings) error {
 	return unix.IoctlSetTermios(fd, unix.TCSETS2, t)
 }
 
-// makeInitial changes t to the modes of setInitial.
+// makeInitial changes t to the modes that setInitial applies.
 func makeInitial(t *unix.Termios, s line.Settings) {
 	t.Iflag = 0
 	t.Oflag = 0
@@ -60,11 +60,11 @@ func makeInitial(t *unix.Termios, s line.Settings) {
 	}
 	t.Cc[unix.VMIN] = 1
 	t.Cc[unix.VTIME] = 0
-	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, 0 // equal: see repaired
+	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, 0 // these must be equal; see repaired
 }
 
-// wantedParity returns the parity to which the modes point. The kernel clears PARENB, but keeps
-// the bits that only have a meaning with it.
+// wantedParity infers from the modes which parity the program asked for. The kernel clears PARENB on a
+// pseudoterminal, but keeps the other bits that are meaningful only with parity.
 func wantedParity(t *unix.Termios) line.Parity {
 	switch bits := t.Cflag & (unix.PARODD | unix.CMSPAR); {
 	case bits == unix.PARODD|unix.CMSPAR:
@@ -91,16 +91,17 @@ func poll(fd int) (int16, error) {
 	}
 }
 
-// isIdle reports whether a result of poll says that no app has the terminal open, and that no
-// app has left bytes or a report.
+// isIdle reports whether the poll events show that no program has the terminal open, and that no bytes
+// or status report are left to read.
 func isIdle(events int16) bool {
 	return events&unix.POLLHUP != 0 && events&(unix.POLLIN|unix.POLLPRI) == 0
 }
 
-// openPeer opens the slave of a master, without its path if that is possible; see findNode.
+// openPeer opens the slave of a master for reading and writing. It avoids using the slave's path where
+// possible; see findNode.
 func (p *PTY) openPeer(master int) (int, error) { return p.openSlave(master, unix.O_RDWR) }
 
-// openSlave is openPeer with O_RDWR or O_RDONLY.
+// openSlave is like openPeer, but opens the slave with the given access mode: O_RDWR or O_RDONLY.
 func (p *PTY) openSlave(master, access int) (int, error) {
 	flags := access | unix.O_NOCTTY | unix.O_NONBLOCK | unix.O_CLOEXEC
 	if p.opensByPath {
@@ -117,11 +118,12 @@ func (p *PTY) openSlave(master, access int) (int, error) {
 	return int(peer), nil
 }
 
-// discardInput drops bytes that were written to the master and that no app has read. It reads them:
-// a flush would empty only one of the kernel's two buffers. But with ICANON a read gets one line at
-// a time, and no unfinished one. Then a flush comes before each read, and after the last.
+// discardInput drops bytes that were written to the master and that no program has read. It reads them
+// from the slave, because a flush would empty only one of the kernel's two buffers. With ICANON,
+// however, a read returns only one complete line. In that mode discardInput also flushes before each
+// read, and after the last one.
 func (p *PTY) discardInput(master int) error {
-	syscall.ForkLock.RLock() // see withSlave
+	syscall.ForkLock.RLock() // withSlave explains why forks are prevented
 	defer syscall.ForkLock.RUnlock()
 	peer, err := p.openPeer(master)
 	if err != nil {
@@ -135,11 +137,12 @@ func (p *PTY) discardInput(master int) error {
 		defer flush()
 	}
 	var scratch [4096]byte
-	// The kernel holds about 20 KiB. The bound is for an app that opens the terminal meanwhile
-	// and makes it echo.
+	// The kernel holds about 20 KiB. The loop is bounded in case a program opens the terminal in the
+	// meantime and turns echo on.
 	for range 64 {
 		flush()
-		if _, err := unix.Read(peer, scratch[:]); err != nil && err != unix.EINTR { // VEOF and VMIN 0 give no bytes
+		// A read of 0 bytes does not end the loop: VEOF, or a VMIN of 0, can cause one.
+		if _, err := unix.Read(peer, scratch[:]); err != nil && err != unix.EINTR {
 			return nil
 		}
 	}

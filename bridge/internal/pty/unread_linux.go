@@ -2,9 +2,11 @@ package pty
 
 import "golang.org/x/sys/unix"
 
-// Unread returns how many bytes wait for the app. isBusy says that the app may have written or flushed
-// before that, and the caller of Read has not dealt with it yet. Without isSeen nothing is known: the
-// package does not hold the slave, or the app's modes hide single bytes from it.
+// Unread returns the number of bytes that the program has not read yet.
+//
+// isBusy is true if the program may have written or flushed earlier, and the caller of Read has not
+// handled that yet. isKnown is false if the number cannot be determined: either the package does not
+// hold the slave, or the program's modes (ICANON, or VMIN above 1) hide single bytes from the program.
 func (p *PTY) Unread() (n int, isBusy, isKnown bool) {
 	p.order.slave.with(func(slave int) { n, isKnown = unreadOf(slave) })
 	_ = p.control(func(master int) error { // fails only after Close
@@ -14,14 +16,15 @@ func (p *PTY) Unread() (n int, isBusy, isKnown bool) {
 	return n, isBusy || p.isReading.Load(), isKnown
 }
 
-// TakeBack removes the bytes that wait for the app, and returns their number. A flush would look like the
-// app's own.
+// TakeBack removes the bytes that the program has not read yet, and returns their number. It reads them
+// from the slave, because Read would mistake a flush for the program's own.
 func (p *PTY) TakeBack() (n int) {
 	p.order.slave.with(func(slave int) { n = takeBack(slave) })
 	return n
 }
 
-// Opens returns how often apps have the terminal open. It is a hint, and lags.
+// Opens estimates how many times programs currently have the terminal open. The value is only a hint,
+// and may be out of date.
 func (p *PTY) Opens() int {
 	n := int(p.opens.Load())
 	if isHeld, _ := p.order.slave.state(); isHeld {
@@ -30,14 +33,15 @@ func (p *PTY) Opens() int {
 	return max(n, p.holders.cachedCount(p.path))
 }
 
-// Unread is PTY.Unread. The caller knows whether it has dealt with all that it has read from Master.
+// Unread is like PTY.Unread. But isBusy covers only bytes that are still queued in Master, so the caller
+// must account for bytes that it has read and not yet handled.
 func (b *Bare) Unread() (n int, isBusy, isKnown bool) {
 	_ = b.Slave.Control(func(slave uintptr) { n, isKnown = unreadOf(int(slave)) })
 	_ = b.Master.Control(func(master uintptr) { isBusy = pollNow(int(master))&unix.POLLIN != 0 })
 	return n, isBusy, isKnown
 }
 
-// TakeBack is PTY.TakeBack.
+// TakeBack is like PTY.TakeBack.
 func (b *Bare) TakeBack() (n int) {
 	_ = b.Slave.Control(func(slave uintptr) { n = takeBack(int(slave)) })
 	return n
@@ -48,12 +52,14 @@ func unreadOf(slave int) (n int, isKnown bool) {
 	if err != nil || modes.Lflag&unix.ICANON != 0 || modes.Cc[unix.VMIN] > 1 {
 		return 0, false
 	}
-	pollNow(slave) // waits for the kernel's worker, which moves written bytes to where they count
+	// Polling waits for the kernel worker that moves written bytes into the buffer that TIOCINQ counts.
+	pollNow(slave)
 	count, err := unix.IoctlGetUint32(slave, unix.TIOCINQ)
 	return int(count), err == nil
 }
 
-// takeBack reads a slave that does not block. While the app is in a read, the bytes are the app's.
+// takeBack discards the input of a non-blocking slave, and returns the number of bytes. If the program
+// is inside a read call, the program gets the bytes instead.
 func takeBack(slave int) int {
 	var scratch [4096]byte
 	for {

@@ -14,20 +14,20 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// inotify is the instance that reports opens and closes. All terminals share it: a user may have only
-// 128 instances by default (fs.inotify.max_user_instances), but as many watches as memory allows.
-// The first watch opens the instance and starts the goroutine that reads it. The last watch that is
-// closed closes the instance and joins the goroutine.
+// inotify is the instance that reports opens and closes. All terminals share it, because by default a
+// user may have only 128 instances (fs.inotify.max_user_instances), but as many watches as memory
+// allows. Adding the first watch opens the instance and starts the goroutine that reads it. Closing the
+// last watch closes the instance and waits for that goroutine.
 var inotify sharedInotify
 
 type sharedInotify struct {
-	lifecycleMu sync.Mutex // held while watches come and go
-	file        *os.File   // nil: there is none; guarded by change
+	lifecycleMu sync.Mutex // held while a watch is added or removed
+	file        *os.File   // the inotify instance, or nil; guarded by lifecycleMu
 	ended       chan struct{}
 
 	mu      sync.Mutex
-	watches map[int32]*watch // by watch descriptor
-	events  [4096]byte       // for passWaiting
+	watches map[int32]*watch // keyed by watch descriptor
+	events  [4096]byte       // the read buffer of dispatchPending
 }
 
 // watch reports opens and closes of one terminal.
@@ -35,16 +35,16 @@ type watch struct {
 	path     string
 	number   int32
 	instance *os.File
-	activity chan struct{}     // has a value if the terminal was opened or closed since the last await
-	onEvent  func(mask uint32) // is called with the event of each open and close; it must not block
+	activity chan struct{}     // holds a value if the terminal was opened or closed since the last await
+	onEvent  func(mask uint32) // called with the event mask of each open and close; must not block
 
 	done chan struct{} // closed when err is set
 
 	mu  sync.Mutex
-	err error // what await fails with
+	err error // the error that await returns once the watch has ended
 }
 
-// openWatch watches the terminal at path from now on.
+// openWatch starts watching the terminal at path.
 func openWatch(path string, onEvent func(mask uint32)) (*watch, error) {
 	w := &watch{path: path, onEvent: onEvent, activity: make(chan struct{}, 1), done: make(chan struct{})}
 	if err := inotify.add(w); err != nil {
@@ -67,18 +67,19 @@ func (s *sharedInotify) add(w *watch) error {
 		go s.read(s.file, s.ended)
 	}
 	err := controlFile(s.file, func(fd int) error {
-		// mu keeps the reader from handling an event before the watch is in the map.
+		// Holding mu keeps the reader goroutine from handling an event before the watch is in the map.
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		// If an old terminal had the same path, and its watch still exists, the kernel gives
-		// the same number again. Then the new watch replaces the old one in the map.
+		// If an old terminal had the same path and its watch still exists, the kernel returns the same
+		// watch descriptor. The new watch then replaces the old one in the map.
 		number, err := unix.InotifyAddWatch(fd, w.path, unix.IN_OPEN|unix.IN_CLOSE)
 		if err == nil {
 			w.number = int32(number)
 			w.instance = s.file
 			s.watches[w.number] = w
-			// inotify merges an event with an equal one before it. With the directory's event between them,
-			// none is equal, unless two processors report at the same moment. Without this watch, PTY.Opens often miscounts.
+			// Also watch the directory. inotify merges an event with an identical one just before it,
+			// which would often make PTY.Opens miscount. The directory's events separate identical ones,
+			// unless two CPUs report at the same moment.
 			_, _ = unix.InotifyAddWatch(fd, filepath.Dir(w.path), unix.IN_OPEN|unix.IN_CLOSE)
 		}
 		return kernellimit.Watches(err)
@@ -109,7 +110,8 @@ func (s *sharedInotify) remove(w *watch) {
 	s.endIfUnused()
 }
 
-// endIfUnused closes the instance if there is no watch, and joins its reader. change is held.
+// endIfUnused closes the instance and waits for its reader goroutine, if no watch is left. The caller
+// holds lifecycleMu.
 func (s *sharedInotify) endIfUnused() {
 	s.mu.Lock()
 	used := len(s.watches) > 0
@@ -145,14 +147,14 @@ func (s *sharedInotify) read(file *os.File, ended chan struct{}) {
 	}
 }
 
-// catchUp returns when the watch has had all events so far, however late the instance's reader is.
+// catchUp dispatches all pending inotify events now, without waiting for the reader goroutine to do so.
 func (w *watch) catchUp() {
 	if raw, err := w.instance.SyscallConn(); err == nil {
 		_ = raw.Control(inotify.dispatchPending) // fails only after Close
 	}
 }
 
-// dispatchPending passes the events that wait in the instance to the watches.
+// dispatchPending reads the instance's pending events and passes them to their watches.
 func (s *sharedInotify) dispatchPending(fd uintptr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -164,7 +166,7 @@ func (s *sharedInotify) dispatchPending(fd uintptr) {
 		for rest := s.events[:n]; len(rest) >= unix.SizeofInotifyEvent; {
 			event := (*unix.InotifyEvent)(unsafe.Pointer(&rest[0]))
 			rest = rest[unix.SizeofInotifyEvent+int(event.Len):]
-			if event.Mask&unix.IN_Q_OVERFLOW != 0 { // events were lost, for any of them
+			if event.Mask&unix.IN_Q_OVERFLOW != 0 { // events were lost, and any watch may be affected
 				for _, w := range s.watches {
 					w.onEvent(unix.IN_CLOSE)
 					chans.Signal(w.activity)
@@ -177,8 +179,9 @@ func (s *sharedInotify) dispatchPending(fd uintptr) {
 	}
 }
 
-// await blocks until the terminal is opened or closed. An event since the last call, or since the watch began,
-// counts too. After end it returns the error given there.
+// await blocks until the terminal is opened or closed. It returns immediately if that has happened since
+// the previous call, or since the watch began. After end has been called, it returns the error that was
+// passed to end.
 func (w *watch) await() error {
 	if err := w.reason(); err != nil {
 		return err

@@ -9,13 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// abi is a calling convention: its number in seccomp_data, and its number of ioctl(2).
+// abi describes a system call ABI: its architecture number in seccomp_data, and its system call number
+// for ioctl(2).
 type abi struct {
 	goarch      string
 	arch, ioctl uint32
 }
 
-// abis are all little-endian, and have the same numbers and structures for terminals.
+// abis lists the supported ABIs. They are all little-endian, and use the same request numbers and
+// structures for terminals.
 var abis = []abi{
 	{"amd64", unix.AUDIT_ARCH_X86_64, 16},
 	{"386", unix.AUDIT_ARCH_I386, 54},
@@ -23,7 +25,7 @@ var abis = []abi{
 	{"arm", unix.AUDIT_ARCH_ARM, 54},
 }
 
-// ownArch returns the number of this program's ABI; 0: the package does not know it.
+// ownArch returns the architecture number of this process's ABI, or 0 if that ABI is not supported.
 func ownArch() uint32 {
 	for _, a := range abis {
 		if a.goarch == runtime.GOARCH {
@@ -33,8 +35,9 @@ func ownArch() uint32 {
 	return 0
 }
 
-// filter returns a BPF program that reports the ioctls with these requests, and allows all other
-// calls. It reports those of other ABIs too, so that they do not go unnoticed.
+// filter returns a BPF program that intercepts ioctls with these request numbers, and allows all other
+// system calls. It also intercepts the ioctls of the other ABIs in abis, so that the caller can warn
+// about such programs.
 func filter(requests []uint32) []unix.SockFilter {
 	const (
 		number  = uint32(unsafe.Offsetof(data{}.number))
@@ -45,7 +48,7 @@ func filter(requests []uint32) []unix.SockFilter {
 	load := func(offset uint32) {
 		program = append(program, unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: offset})
 	}
-	jump := func(value uint32, equal, other int) { // the targets are indexes in program
+	jump := func(value uint32, equal, other int) { // equal and other are the jump targets, as indexes in program
 		next := len(program) + 1
 		program = append(program, unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: value, Jt: uint8(equal - next), Jf: uint8(other - next)})
 	}
@@ -70,15 +73,16 @@ func filter(requests []uint32) []unix.SockFilter {
 	return program
 }
 
-// install puts the filter on the calling thread, and returns its listener. killable: a signal does
-// not end the wait for an answer to a call that was received.
+// install installs the filter on the calling thread, and returns the descriptor of its listener.
+// killable is true if non-fatal signals do not interrupt a call once it has been received.
 func install(requests []uint32, mayKillable bool) (fd int, killable bool, err error) {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return 0, false, fmt.Errorf("a policy forbids no_new_privs: %w", err)
 	}
 	code := filter(requests)
 	program := unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}
-	// Without SPEC_ALLOW, kernels before 5.16 slow the programs down by a mitigation for sandboxes.
+	// Without SPEC_ALLOW, kernels before 5.16 enable a speculation mitigation for sandboxes, which slows
+	// the programs down.
 	flags := uintptr(unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW)
 	set := func(flags uintptr) (int, unix.Errno) {
 		fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, uintptr(unsafe.Pointer(&program)))
@@ -105,7 +109,7 @@ func install(requests []uint32, mayKillable bool) (fd int, killable bool, err er
 	return 0, false, fmt.Errorf("a policy forbids seccomp filters: %w", errno)
 }
 
-// ErrNested says that this process has a filter with a listener already. Linux allows only one.
+// ErrNested means that this process already has a seccomp filter with a listener. Linux allows only one.
 var ErrNested = errors.New("another program is already intercepting this program's system calls, and Linux allows only one")
 
 var errOldKernel = errors.New("this kernel lacks seccomp user notification (Linux 5.5 or later)")

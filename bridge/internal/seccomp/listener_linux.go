@@ -11,7 +11,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// data, notification and response are struct seccomp_data, seccomp_notif and seccomp_notif_resp.
+// data, notification and response mirror the kernel's structs seccomp_data, seccomp_notif and
+// seccomp_notif_resp.
 type (
 	data struct {
 		number, arch uint32
@@ -26,16 +27,16 @@ type (
 	response struct {
 		id    uint64
 		value int64
-		errno int32 // negative
+		errno int32 // the negated error number, or 0
 		flags uint32
 	}
 )
 
-// Config says which calls a Listener gets.
+// Config specifies which calls a Listener receives.
 type Config struct {
-	// Requests are the ioctls to report, 1 to 200.
+	// Requests lists the ioctl request numbers to intercept. It must have 1 to 200 entries.
 	Requests []uint32
-	// Interruptible makes signals act as before Linux 5.19.
+	// Interruptible lets any signal interrupt an intercepted call, as on kernels before Linux 5.19.
 	Interruptible bool
 }
 
@@ -44,19 +45,19 @@ type Config struct {
 type Listener struct {
 	file     *rawio.File
 	killable bool
-	work     chan func() // for the thread with the filter
+	work     chan func() // functions to run on the thread with the filter
 	thread   sync.WaitGroup
 }
 
-// Listen makes a Listener, and proves with a process of its own that it can answer calls. Its error
-// says what the kernel or a policy does not allow. The caller must Close the Listener.
+// Listen creates a Listener, and verifies with a test process that it can handle calls. Its error says
+// what the kernel or a security policy does not allow. The caller must Close the Listener.
 func Listen(c Config) (*Listener, error) {
 	if ownArch() == 0 {
 		return nil, fmt.Errorf("it is not supported on %s", runtime.GOARCH)
 	}
 	l := &Listener{work: make(chan func())}
 	l.thread.Go(func() {
-		runtime.LockOSThread() // for good: the thread ends with this goroutine, and the filter with it
+		runtime.LockOSThread() // never unlocked, so that the thread and its filter end with this goroutine
 		for f := range l.work {
 			f()
 		}
@@ -77,7 +78,7 @@ func Listen(c Config) (*Listener, error) {
 	return l, nil
 }
 
-// Do runs f on the thread with the filter, and returns after it. The thread lives until Close.
+// Do runs f on the thread with the filter, and waits for f to return. The thread lives until Close.
 func (l *Listener) Do(f func()) {
 	done := make(chan struct{})
 	l.work <- func() {
@@ -87,7 +88,8 @@ func (l *Listener) Do(f func()) {
 	<-done
 }
 
-// Close ends Receive. The reported ioctls of programs that still run fail with ENOSYS from now on.
+// Close makes Receive return. If programs are still running, their intercepted ioctls fail with ENOSYS
+// from now on.
 func (l *Listener) Close() {
 	if l.file != nil {
 		_ = l.file.Close()
@@ -96,17 +98,17 @@ func (l *Listener) Close() {
 	l.thread.Wait()
 }
 
-// Receive waits for the next call. The caller must end it by Answer or Continue. After Close the
-// error is rawio.ErrClosed.
+// Receive waits for the next call. The caller must complete the call with Respond or Continue. After
+// Close, Receive returns rawio.ErrClosed.
 func (l *Listener) Receive() (*Call, error) {
 	var n notification
 	var errno unix.Errno
 	err := l.file.Read(func(fd uintptr) bool {
-		for isReadable(fd) { // the ioctl blocks even with O_NONBLOCK
+		for isReadable(fd) { // poll first, because the ioctl blocks even with O_NONBLOCK
 			n = notification{}
 			errno = ioctl(fd, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&n))
 			if errno != unix.ENOENT && errno != unix.EINTR {
-				return true // ENOENT: a signal has ended the call meanwhile
+				return true // the loop retries on ENOENT, which means that a signal has just ended the call
 			}
 		}
 		return false
@@ -126,7 +128,8 @@ func (l *Listener) Receive() (*Call, error) {
 func isReadable(fd uintptr) bool {
 	fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 	for {
-		// POLLERR: a signal came while the kernel waited for the listener's lock.
+		// Also retry on POLLERR, which means that a signal arrived while the kernel was waiting for the
+		// listener's lock.
 		if _, err := unix.Poll(fds, 0); err != unix.EINTR && fds[0].Revents&unix.POLLERR == 0 {
 			return fds[0].Revents&unix.POLLIN != 0
 		}
@@ -138,8 +141,8 @@ func ioctl(fd uintptr, request uint32, argument unsafe.Pointer) unix.Errno {
 	return errno
 }
 
-// control makes an ioctl on the listener. After Close it fails with ENOENT, as for a call that
-// has ended.
+// control performs an ioctl on the listener. After Close it fails with ENOENT, just as it does for a
+// call that has ended.
 func (l *Listener) control(request uint32, argument unsafe.Pointer) unix.Errno {
 	errno := unix.ENOENT
 	_ = l.file.Control(func(fd uintptr) {

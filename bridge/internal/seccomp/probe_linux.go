@@ -15,11 +15,12 @@ import (
 // probeTimeout is how long the probe's process has to make its call.
 const probeTimeout = 10 * time.Second
 
-// probeWord is the argument of the probe's call.
+// probeWord is the memory that the argument of the probe's ioctl points to.
 var probeWord [4]byte
 
-// probe forks a process that makes one call, and does with it all that an answer needs. No rule
-// can tell beforehand what Yama, a security module or a container's own filter will allow.
+// probe forks a process that makes one ioctl, and tries every operation that handling a call requires.
+// This test is needed because there is no way to predict what Yama, a security module or a container's
+// own filter will allow.
 func (l *Listener) probe(request uint32) error {
 	root, err := os.Open("/")
 	if err != nil {
@@ -75,8 +76,8 @@ func memoryError(err error) error {
 	return fmt.Errorf("the kernel or a policy forbids access to the program's memory (process_vm_readv): %w", err)
 }
 
-// forkCaller forks a process that makes one ioctl and exits. The process has no Go runtime, so it
-// must handle no signal and call nothing that may grow the stack. It sends no SIGCHLD.
+// forkCaller forks a process that makes one ioctl and exits. The child has no Go runtime, so it must not
+// handle signals or call anything that may grow the stack. Its exit sends no SIGCHLD.
 //
 //go:nosplit
 //go:norace

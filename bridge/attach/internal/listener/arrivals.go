@@ -9,14 +9,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
-// slotTimeout is how long a new client waits for the place of one that has closed.
+// slotTimeout is how long a new client waits for the slot of a client that has closed its connection.
 const slotTimeout = 5 * time.Second
 
-// arrivals are the clients of a listener, in the order in which they came. It bounds their number.
-// It also keeps the bytes of short connections in that order: a client waits for each earlier one
-// that has sent bytes, until that one calls Pass. A silent client delays nobody.
+// arrivals holds the clients of a listener in order of arrival, and limits their number. It also keeps
+// the bytes of short connections in that order: a client waits for each earlier client that has sent
+// bytes, until the earlier client calls Pass. A client that has sent nothing delays no other client.
 type arrivals struct {
-	slots chan struct{} // has a token for each client
+	slots chan struct{} // a semaphore that holds one token for each client
 
 	mu  sync.Mutex
 	all []*Conn
@@ -24,8 +24,9 @@ type arrivals struct {
 
 func newArrivals(limit int) *arrivals { return &arrivals{slots: make(chan struct{}, limit)} }
 
-// enter adds a client. It returns false if there is no room. If a client has closed, enter hurries
-// it and waits for its place. Meanwhile later connections wait in the kernel, in their order.
+// enter adds a client, and returns false if no slot is available. If all slots are in use but a client
+// has closed its connection, enter asks that client to finish and waits for its slot. Meanwhile later
+// connections wait in the kernel's queue, in order.
 func (a *arrivals) enter(ctx context.Context, c *Conn) bool {
 	if len(a.slots) == cap(a.slots) && !a.reclaimSlot() {
 		return false
@@ -45,8 +46,8 @@ func (a *arrivals) enter(ctx context.Context, c *Conn) bool {
 	return true
 }
 
-// reclaimSlot makes the oldest client that has closed stop waiting for a reply. It reports whether
-// there will be room.
+// reclaimSlot finds the oldest client that has closed its connection, and makes it stop waiting for a
+// reply. It reports whether a slot is free or will become free.
 func (a *arrivals) reclaimSlot() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -65,8 +66,8 @@ func (a *arrivals) leave(c *Conn) {
 	<-a.slots
 }
 
-// Ahead returns a channel that is closed when the client that c waits for has passed; nil: c waits
-// for none.
+// Ahead returns a channel to wait on if an earlier client has sent bytes and has not called Pass yet.
+// The channel is closed when that client calls Pass. Ahead returns nil if c need not wait.
 func (c *Conn) Ahead() <-chan struct{} {
 	if c.HasPassed() {
 		return nil
@@ -82,7 +83,7 @@ func (c *Conn) Ahead() <-chan struct{} {
 	return nil
 }
 
-// Pass lets later clients go on. Only the client's own goroutine calls it.
+// Pass lets later clients proceed without waiting for c. Only the client's own goroutine may call it.
 func (c *Conn) Pass() {
 	if !c.HasPassed() {
 		close(c.passed)

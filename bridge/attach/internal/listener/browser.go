@@ -5,13 +5,14 @@ import (
 	"strings"
 )
 
-// Any web page can make the browser on this machine connect to a port of 127.0.0.1, directly or
-// by a host name that resolves to it. So a client is closed if its first bytes are those of a
-// browser. A browser sends them at once, and they are checked before they are passed on, so
-// the device gets none of them. If they arrive in pieces, the check does not delay the first
-// pieces: the device gets them, and the connection is closed as soon as the check is sure.
+// Any web page can make a browser on this host connect to a port on 127.0.0.1, either directly or
+// through a host name that resolves to it. So a client is disconnected if its first bytes look like
+// those of a browser. A browser sends these bytes in one piece, and they are checked before they are
+// forwarded, so none of them reach the device. If they arrive in several pieces, the check does not
+// delay the first pieces. The device receives those, and the connection is closed as soon as the check
+// is certain.
 //
-// Browsers begin with these, and no known serial protocol does:
+// Browsers begin a connection in one of these ways, and no known serial protocol does:
 //
 //	HTTP   "POST /unlock HTTP/1.1" (RFC 9112 section 3), also for a WebSocket; or a
 //	       path so long that the rest of the line has not arrived yet
@@ -19,31 +20,32 @@ import (
 //	STUN   its magic cookie (RFC 8489 section 5), as WebRTC sends it to a TURN
 //	       server, or after a length to a peer (RFC 4571)
 //
-// "ls /tmp", for the shell of a device, is none of these. Nor is a Modbus request to unit 22,
-// although its first byte is that of TLS. To speak HTTP with a device, use a PTY.
+// The command "ls /tmp" for a device's shell matches none of these. Neither does a Modbus request to
+// unit 22, although its first byte is the same as in TLS. To speak HTTP with a device, use a PTY.
 
-// longPath is a length in bytes that no path typed by a person has.
+// longPath is the path length, in bytes, at which a request counts as HTTP. No person would type such a
+// long path.
 const longPath = 1024
 
-// browserCheck checks the first bytes of a client. The zero value has seen none.
+// browserCheck detects a browser from the first bytes that a client sends. The zero value is ready to use.
 type browserCheck struct {
-	head []byte // the first bytes, up to helloSize
-	part int    // the part of an HTTP request line that comes next
-	n    int    // bytes of that part so far
+	head []byte // the client's first bytes, at most helloSize
+	part int    // the part of an HTTP request line that is being scanned
+	n    int    // the number of bytes seen in that part
 }
 
-// The parts of an HTTP request line.
+// These are the parts of an HTTP request line.
 const (
 	httpMethod = iota
 	httpPath
 	httpVersion
-	noHTTP // it is not HTTP
+	noHTTP // the input is not an HTTP request
 )
 
-// helloSize is how many bytes identify a ClientHello.
+// helloSize is the number of bytes needed to recognise a TLS ClientHello.
 const helloSize = 11
 
-// detect checks the client's next bytes, and reports whether it is a browser.
+// detect examines the client's next bytes, and reports whether the client is a browser.
 func (b *browserCheck) detect(p []byte) bool {
 	if more := min(len(p), helloSize-len(b.head)); more > 0 {
 		b.head = append(b.head, p[:more]...)
@@ -62,10 +64,10 @@ func (b *browserCheck) detect(p []byte) bool {
 	return false
 }
 
-// scanRequestLine checks the next byte of a possible HTTP request line, and reports whether it is
-// certainly one.
+// scanRequestLine examines the next byte of a possible HTTP request line. It returns true once the input
+// is certainly such a line.
 func (b *browserCheck) scanRequestLine(c byte) bool {
-	const version, marks = "HTTP/1.", "!#$%&'*+-.^_`|~" // in a method, besides letters and digits
+	const version, marks = "HTTP/1.", "!#$%&'*+-.^_`|~" // marks are allowed in a method, besides letters and digits
 	isLetter := 'a' <= c|0x20 && c|0x20 <= 'z'
 	isDigit := '0' <= c && c <= '9'
 	isMethodByte := isLetter || isDigit || strings.IndexByte(marks, c) >= 0
@@ -93,8 +95,8 @@ func (b *browserCheck) scanRequestLine(c byte) bool {
 // precede the STUN message. head has helloSize bytes.
 func isTLSOrSTUN(head []byte) bool { return isClientHello(head) || isSTUN(head) || isSTUN(head[2:]) }
 
-// isClientHello checks type and version of the TLS record, and type, version and length of the
-// message in it. head has helloSize bytes.
+// isClientHello reports whether head begins a TLS ClientHello. It checks the type and version of the TLS
+// record, and the type, version and length of the message inside. head has helloSize bytes.
 func isClientHello(head []byte) bool {
 	isHandshakeRecord := head[0] == 22 && head[1] == 3
 	isHello := head[5] == 1 && head[6] == 0
@@ -103,8 +105,8 @@ func isClientHello(head []byte) bool {
 	return isHandshakeRecord && isHello && isTLS12 && fillsRecord
 }
 
-// isSTUN checks the bits that are zero in each STUN message, and the cookie. head has at least
-// 8 bytes.
+// isSTUN reports whether head begins a STUN message. It checks the magic cookie, and the bits that are
+// zero in every STUN message. head has at least 8 bytes.
 func isSTUN(head []byte) bool {
 	return head[0]>>6 == 0 && head[3]&3 == 0 && binary.BigEndian.Uint32(head[4:]) == 0x2112a442
 }

@@ -1,8 +1,8 @@
-// Package listener has what stream ports and Modbus TCP have in common: it accepts clients, bounds
-// their number, keeps their order, and closes browsers and clients whose machine has died. A refused
-// client is closed without a message, because a raw stream has only the device's bytes.
+// Package listener contains the code that stream ports and Modbus TCP ports share. It accepts clients,
+// limits their number and keeps them in order. It disconnects browsers, and clients whose host has died.
+// A refused client gets no error message, because a raw stream may carry only the device's bytes.
 //
-// Each client has two goroutines, on the workers that the caller of Port.Run joins.
+// Each client has two goroutines. They run in the WaitGroup that the caller passes to Port.Run.
 package listener
 
 import (
@@ -24,17 +24,17 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// Why a client is refused.
+// These errors say why a client is refused.
 var (
 	errBrowser = errors.New("it is a browser, and web pages are not allowed to access devices")
 	errTooMany = &Refusal{"too many other clients are connected", "stop one of them, or raise max_clients (available on Modbus ports and with busy: share)"}
 	errSource  = &Refusal{"its address is not in the from list", "add it to the attachment's from list, or stop that client"}
 )
 
-// Open makes a listener.
+// Open is a function that creates a listener.
 type Open func(context.Context) (net.Listener, error)
 
-// TCP returns the Open of an attachment with an address.
+// TCP returns an Open function that listens on the attachment's TCP address.
 func TCP(s client.AttachmentSpec) Open {
 	return func(ctx context.Context) (net.Listener, error) {
 		config := net.ListenConfig{KeepAliveConfig: keepAlive}
@@ -43,14 +43,15 @@ func TCP(s client.AttachmentSpec) Open {
 		}
 		network := "tcp"
 		if at, err := netip.ParseAddrPort(s.Where()); err == nil && at.Addr().Is4() {
-			network = "tcp4" // with "tcp", Go takes 0.0.0.0 for all addresses, those of IPv6 too
+			network = "tcp4" // with "tcp", Go would also listen on IPv6 for the address 0.0.0.0
 		}
 		return config.Listen(ctx, network, s.Where())
 	}
 }
 
-// keepUrgentData leaves urgent bytes in the stream of each client. Telnet's Synch is IAC DM, with one
-// of the two bytes urgent (RFC 854). The other one alone would be data, or would swallow the next byte.
+// keepUrgentData makes the kernel deliver TCP urgent bytes inline, in each client's normal stream.
+// Telnet's Synch is the sequence IAC DM, and one of the two bytes is sent as urgent data (RFC 854).
+// Without that byte, the remaining one would be treated as data, or would swallow the byte after it.
 func keepUrgentData(_, _ string, raw syscall.RawConn) error {
 	var failed error
 	err := raw.Control(func(fd uintptr) { failed = setUrgentInline(fd) })
@@ -67,19 +68,19 @@ type Port struct {
 	refusals   refusalTracker
 
 	mu        sync.Mutex
-	refusal   error     // why the last client was refused
-	refusedAt time.Time // when that was logged
+	refusal   error     // the refusal that was last logged at level Info
+	refusedAt time.Time // when refusal was logged
 }
 
-// New returns a Port for at most limit clients, waiting ones included. It counts the browsers that it
-// closes in browsers.
+// New returns a Port that accepts at most limit clients, including waiting ones. The Port increments
+// browsers for each browser that it disconnects.
 func New(a *local.Attachment, open Open, limit int, browsers *atomic.Uint64) *Port {
 	return &Port{attachment: a, open: open, browsers: browsers, clients: newArrivals(limit)}
 }
 
-// Run listens until ctx is done. It calls serve for each client, on one of the workers, and closes the
-// client afterwards. The error of serve says why the client is refused. If the listener fails, Run makes
-// a new one, and the clients stay.
+// Run listens until ctx is done. It calls serve for each client in a goroutine of workers, and closes
+// the connection afterwards. An error from serve is the reason for refusing the client. If the listener
+// fails, Run creates a new one, and existing clients stay connected.
 func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(context.Context, *Conn) error) {
 	a := p.attachment
 	a.Repeat(ctx, func(ctx context.Context) error {
@@ -105,10 +106,10 @@ func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(cont
 	})
 }
 
-// Clients returns how many are connected.
+// Clients returns the number of connected clients.
 func (p *Port) Clients() int { return len(p.clients.slots) }
 
-// Problem says why the Port cannot accept clients, or which one it turns away again and again.
+// Problem reports why the Port cannot accept clients, or names a client that it keeps refusing.
 func (p *Port) Problem() problem.Problem {
 	if text := p.loop.Problem(); text != "" {
 		return problem.New(problem.ClientNotAccepted, "", text)
@@ -134,14 +135,14 @@ func (p *Port) serveClient(ctx context.Context, c *Conn, workers *sync.WaitGroup
 	}
 }
 
-// allows reports whether the attachment's from lets a client in.
+// allows reports whether the attachment's "from" list permits the client's address.
 func (p *Port) allows(conn net.Conn) bool {
 	from, _ := conn.RemoteAddr().(*net.TCPAddr)
-	return p.attachment.Spec.From.Allows(from.AddrPort().Addr()) // the zero address for a UNIX socket
+	return p.attachment.Spec.From.Allows(from.AddrPort().Addr()) // a UNIX socket yields the zero address
 }
 
-// refuse closes a client's connection. It logs the same reason at most once a minute, because
-// some clients connect again many times a second.
+// refuse closes a client's connection and logs the reason. It logs a repeated reason at level Info at
+// most once a minute, because some clients reconnect many times a second.
 func (p *Port) refuse(conn net.Conn, why error) {
 	_ = conn.Close()
 	if refusal, ok := errors.AsType[*Refusal](why); ok {

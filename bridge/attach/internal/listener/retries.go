@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	// retryLimit is how long a client may try in vain until that is a problem.
+	// retryLimit is how long a client's attempts must keep failing before they are reported as a problem.
 	retryLimit = 20 * time.Second
-	// retryQuiet is how long the attempts must pause, at least, until their problem ends.
+	// retryQuiet is the minimum time without attempts after which the problem is cleared.
 	retryQuiet = 4 * time.Second
 )
 
-// Retries is a series of a client's attempts that have failed. Its zero value has none. It is not safe
-// for concurrent use.
+// Retries tracks a series of failed attempts by a client. The zero value is an empty series. It is not
+// safe for concurrent use.
 type Retries struct {
 	since, last time.Time
-	pause       time.Duration // the longest between two of them
+	pause       time.Duration // the longest interval between two attempts of the series
 	count       int
 }
 
-// Note counts an attempt. After a pause of more than gap a new series begins.
+// Note records an attempt. It starts a new series if the previous attempt was more than gap ago.
 func (r *Retries) Note(gap time.Duration) {
 	now := time.Now()
 	r.pause = max(r.pause, now.Sub(r.last))
@@ -39,37 +39,42 @@ func (r *Retries) Note(gap time.Duration) {
 	r.count++
 }
 
-// Lasting returns when the series began, if it is long enough to be a problem. It is over after twice
-// its longest pause, or after gap.
+// Lasting returns when the series began, and whether it is still going on and has lasted long enough to
+// be a problem. A series is over when there has been no attempt for twice its longest pause. That time
+// is at least retryQuiet, and at most gap.
 func (r Retries) Lasting(gap time.Duration) (since time.Time, ok bool) {
 	isOver := time.Since(r.last) > min(max(2*r.pause, retryQuiet), gap)
 	return r.since, !isOver && time.Since(r.since) >= retryLimit && r.last.Sub(r.since) >= retryLimit/2
 }
 
-// Refusal is a reason to close a client that a person can remove. A client that meets it again and
-// again is a problem. Refusals are compared by address.
+// Refusal is a reason for refusing a client that the operator can fix. If the same client keeps being
+// refused for it, the Port reports a problem. Refusals are compared by pointer.
 type Refusal struct{ Cause, Next string }
 
 func (r *Refusal) Error() string { return r.Cause + "; " + r.Next }
 
 const (
-	// refusalGap is the longest pause of a client that keeps trying. Pollers often wait for a minute.
+	// refusalGap is the longest pause between two attempts of the same series. Clients that poll often
+	// wait for a minute.
 	refusalGap = 70 * time.Second
-	// minRefusals is how often a client must be turned away until that is a problem.
+	// minRefusals is how many times a client must be refused before that is reported as a problem.
 	minRefusals = 3
-	// maxRefusedClients bounds the clients that are remembered: strangers may have any number of addresses.
+	// maxRefusedClients limits the number of clients that are tracked, because unknown clients can
+	// connect from any number of addresses.
 	maxRefusedClients = 32
 )
 
-// refusalTracker knows the clients of a Port that met a Refusal lately. Its zero value works, and it is safe
-// for concurrent use.
+// refusalTracker tracks the clients that a Port has recently refused with a Refusal. The zero value is
+// ready to use, and it is safe for concurrent use.
 type refusalTracker struct {
 	mu      sync.Mutex
 	clients map[refusedClient]Retries
 }
 
 type refusedClient struct {
-	host string // without the port, which changes with each attempt; empty: of a UNIX socket
+	// host is the client's IP address, or empty for a UNIX socket. The port is left out, because it
+	// changes with each attempt.
+	host string
 	why  *Refusal
 }
 
@@ -90,7 +95,8 @@ func (t *refusalTracker) note(from net.Addr, why *Refusal) {
 	}
 }
 
-// problem returns the problem of the client that has tried for the longest time, if there is one.
+// problem returns a problem for the client that has been refused for the longest time. It returns the
+// zero value if no client has been refused for long enough.
 func (t *refusalTracker) problem() problem.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socket is a client's connection. The kernel answers all questions about it.
+// socket is a client's connection. On Linux, its methods get the connection's state directly from the kernel.
 type socket struct{ streamConn }
 
 // awaitReadable waits until a Read would not block, and reports whether it would return bytes.
@@ -39,18 +39,18 @@ func (s *socket) isReadable() bool { return s.polls(unix.POLLIN) }
 func (s *socket) hasClosed() bool  { return s.polls(unix.POLLRDHUP) }
 func (s *socket) isGone() bool     { return s.polls(0) }
 
-// lostAfter is how long a client's machine may leave data without an answer.
+// lostAfter is how long a client's host may fail to acknowledge data before the client counts as lost.
 const lostAfter = 25 * time.Second
 
-// isLost reports whether the client's machine has not answered for lostAfter, although it should
-// have: to data, or to probes of its closed receive window.
+// isLost reports whether the client's host has sent no ACK for lostAfter, although data or zero window
+// probes are waiting for one.
 func (s *socket) isLost() bool {
 	var info *unix.TCPInfo
 	_ = s.control(func(fd int) (err error) {
 		info, err = unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 		return err
 	})
-	if info == nil { // closed already, or a UNIX socket
+	if info == nil { // the connection is already closed, or is a UNIX socket
 		return false
 	}
 	silent := time.Duration(info.Last_ack_recv) * time.Millisecond

@@ -15,16 +15,18 @@ import (
 )
 
 const (
-	// maxAhead is how many bytes of a client are read ahead, about as many as a kernel keeps. A close
-	// behind more unread bytes is seen only when they are read.
+	// maxAhead is the maximum number of bytes that are read ahead from a client. It is about the size of
+	// a kernel's receive buffer. If a client sends more than that and then closes, the close is noticed
+	// only after Read has made room.
 	maxAhead = 128 << 10
 	// readSize is the size of one read.
 	readSize = 16 << 10
 )
 
-// socket is a client's connection. Only Linux says whether a client has closed behind bytes that
-// are still unread. So a goroutine reads ahead, and each question first waits until that goroutine
-// has all that has arrived. The first read or question starts the goroutine, and Close joins it.
+// socket is a client's connection. Only Linux can report that a client has closed while some of its
+// bytes are still unread. So on other systems a goroutine reads ahead, and each query of the
+// connection's state first waits until that goroutine has read everything that has arrived. The first
+// read or query starts the goroutine, and Close waits for it to end.
 type socket struct {
 	streamConn
 	start  sync.Once
@@ -32,16 +34,16 @@ type socket struct {
 	raw    syscall.RawConn
 
 	mu       sync.Mutex
-	changed  sync.Cond // of the fields below
+	changed  sync.Cond // signals changes of the fields below
 	ahead    bytes.Buffer
-	received uint64      // how many bytes have gone into ahead
-	ended    error       // why no more bytes come; nil: they may
+	received uint64      // the total number of bytes written to ahead
+	ended    error       // the error that ended reading; nil while more bytes may arrive
 	broken   bool        // a write has failed
-	deadline time.Time   // of reads
+	deadline time.Time   // the read deadline
 	timer    *time.Timer // wakes a reader at the deadline
 }
 
-// lock starts the goroutine if it does not run yet, and locks mu.
+// lock starts the read-ahead goroutine if it has not been started yet, and locks mu.
 func (s *socket) lock() {
 	s.start.Do(func() {
 		s.changed.L = &s.mu
@@ -57,7 +59,8 @@ func (s *socket) readAhead() {
 	buf := make([]byte, readSize)
 	for isOpen := true; isOpen; {
 		err := s.raw.Read(canRead)
-		// The read does not block. It holds mu, so that a question finds each byte here or in the system.
+		// This read does not block. mu is held during it, so that check finds each byte either in ahead
+		// or still in the kernel.
 		s.mu.Lock()
 		if err == nil {
 			var n int
@@ -75,18 +78,21 @@ func (s *socket) readAhead() {
 	}
 }
 
-// check returns the result of condition, after the goroutine has read all that has arrived.
+// check waits until the read-ahead goroutine has read everything that has arrived, and then returns the
+// result of condition.
 func (s *socket) check(condition func() bool) bool {
 	s.lock()
 	defer s.mu.Unlock()
-	// The bound is for a client that sends all the time, while Read makes room.
+	// Wait for at most maxAhead more bytes. Otherwise the loop would never end if the client keeps
+	// sending while Read keeps making room.
 	for until := s.received + maxAhead; s.received < until && s.isBehind(); {
 		s.changed.Wait()
 	}
 	return condition()
 }
 
-// isBehind reports whether the goroutine has something to do. mu is held.
+// isBehind reports whether the read-ahead goroutine still has input or a close to process. The caller
+// holds mu.
 func (s *socket) isBehind() bool {
 	if s.ended != nil || s.ahead.Len() >= maxAhead {
 		return false
@@ -110,8 +116,8 @@ func (s *socket) isGone() bool {
 	})
 }
 
-// isLost returns false. Keepalives end an idle connection, and the system's limit of
-// retransmissions ends a busy one.
+// isLost always returns false on these systems. If the client's host dies, keepalives end an idle
+// connection, and the system's retransmission limit ends a busy one.
 func (s *socket) isLost() bool { return false }
 
 // awaitReadable waits until a Read would not block, and reports whether it would return bytes.
@@ -122,7 +128,8 @@ func (s *socket) awaitReadable() (hasBytes bool, err error) {
 	return err == nil && s.ahead.Len() > 0, err
 }
 
-// awaitLocked waits for bytes or for their end. It fails at the deadline. mu is held.
+// awaitLocked waits until bytes are available or the stream has ended. It fails at the read deadline.
+// The caller holds mu.
 func (s *socket) awaitLocked() error {
 	for {
 		switch {

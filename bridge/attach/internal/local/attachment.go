@@ -1,7 +1,10 @@
-// Package local has what all kinds of attachments have in common: the interface Side, the state
-// behind the status, and the way to the device. It knows no kind, and nothing of the operating system.
+// Package local contains the code that all kinds of attachments share: the interface Side, the state
+// from which the status is built, and access to the device. It depends neither on a particular kind nor
+// on the operating system.
 //
-// The only goroutine that it starts is that of a use, on the caller's workers.
+// A Use (see package use) connects a program to its device for as long as the program has the attachment
+// open. The goroutine of a Use is the only one that this package starts, and it runs in the caller's
+// WaitGroup.
 package local
 
 import (
@@ -27,16 +30,17 @@ import (
 // Side is the local side of an attachment. Each kind of attachment implements it. Its methods are
 // safe for concurrent use.
 type Side interface {
-	// Run sets up the side and serves its applications, until ctx is done. It joins its goroutines.
+	// Run sets up the local side and serves its programs until ctx is done. It waits for its goroutines
+	// before it returns.
 	Run(ctx context.Context)
-	// Status returns that of the Attachment, with what only this kind knows.
+	// Status returns the Attachment's status, plus the details that are specific to this kind.
 	Status() use.Status
-	// Problems returns what keeps going wrong on this side; see Attachment.Problems.
+	// Problems returns the persistent problems of the local side; see Attachment.Problems.
 	Problems() []problem.Problem
 }
 
-// Attachment is the state that all kinds have: whether the local side is set up, the present use,
-// and the counters. It is safe for concurrent use. Its exported fields do not change.
+// Attachment holds the state that all kinds of attachments share: whether the local side is set up, the
+// current Use, and the counters. It is safe for concurrent use. Its exported fields do not change.
 type Attachment struct {
 	ID      string
 	Spec    client.AttachmentSpec
@@ -46,35 +50,43 @@ type Attachment struct {
 	Modbus  use.ModbusRecord
 
 	claim string
-	ready chan struct{} // closed after the first attempt to set up
+	ready chan struct{} // closed after the first attempt to set up the local side
 	first sync.Once     // closes ready
 
-	mu        sync.Mutex
-	where     string
-	setupErr  error     // why the local side could not be set up; nil: it is set up
-	waitUntil time.Time // until when a new client may wait for the device; zero: it was never there
-	lastErr   error     // why the last use ended, unless the application closed
-	use       *use.Use  // nil: no application
-	// servedUntil is when the last use that had a session ended.
+	mu    sync.Mutex
+	where string
+	// setupErr says why the last attempt to set up the local side failed. It is nil after a success.
+	setupErr error
+	// waitUntil is the time until which a new client may wait for the device. It is zero if there has
+	// never been a session.
+	waitUntil time.Time
+	// lastErr says why the last Use ended. It is nil if the program closed the port.
+	lastErr error
+	// use is the current Use, or nil while no program has the attachment open.
+	use *use.Use
+	// servedUntil is the end time of the last Use that had a session.
 	servedUntil time.Time
-	// suggested is Status.SuggestedHangup while there is no use.
+	// suggested is the value of Status.SuggestedHangup while there is no Use.
 	suggested  use.Hangup
 	totals     use.Totals
-	state      use.State // in the last Status
-	stateSince time.Time // of state
+	state      use.State // the state that Status last returned
+	stateSince time.Time // when Status first returned that state
 }
 
-// The first and the longest pause before another attempt to set up the local side.
+// FirstSetupPause and MaxSetupPause are the initial and the maximum delay between attempts to set up the
+// local side.
 const (
 	FirstSetupPause = time.Second
 	MaxSetupPause   = 30 * time.Second
 )
 
-// New returns an attachment that is not set up. claim is as in session.Open.
+// New returns an attachment that is not set up yet. See session.Open for the meaning of claim.
 func New(id string, s client.AttachmentSpec, claim string, devices *Devices, log *slog.Logger) *Attachment {
 	take := s.Take
 	if s.Kind() == client.KindModbus {
-		take = session.TakePolite // an older owner does not refuse it, and would kick its device's user
+		// Never take the device. An owner with an older version does not refuse a Modbus attachment, and
+		// would disconnect the device's current consumer.
+		take = session.TakePolite
 	}
 	return &Attachment{
 		ID: id, Spec: s, Log: log.With("attachment", id, "device", s.Device), Devices: devices, Right: use.NewRight(take),
@@ -82,8 +94,8 @@ func New(id string, s client.AttachmentSpec, claim string, devices *Devices, log
 	}
 }
 
-// Repeat calls serve again and again, until ctx is done. serve sets up the local side, calls SetUp,
-// and serves it. Its error is shown in the status, and the next call follows after a pause.
+// Repeat calls serve in a loop until ctx is done. serve must set up the local side, call SetUp, and then
+// serve programs. If it fails, the status shows its error, and the next call follows after a pause.
 func (a *Attachment) Repeat(ctx context.Context, serve func(context.Context) error) {
 	pause := backoff.Backoff{First: FirstSetupPause, Most: MaxSetupPause}
 	for ctx.Err() == nil {
@@ -98,7 +110,7 @@ func (a *Attachment) Repeat(ctx context.Context, serve func(context.Context) err
 	}
 }
 
-// SetUp notes that applications can use the attachment at this path or address.
+// SetUp records that the attachment is ready for programs at this path or address.
 func (a *Attachment) SetUp(where string) { a.noteAttempt(where, nil) }
 
 func (a *Attachment) noteAttempt(where string, err error) {
@@ -109,38 +121,41 @@ func (a *Attachment) noteAttempt(where string, err error) {
 	a.first.Do(func() { close(a.ready) })
 }
 
-// Ready returns a channel that is closed after the first attempt to set up.
+// Ready returns a channel that is closed after the first attempt to set up the local side, whether or
+// not it succeeded.
 func (a *Attachment) Ready() <-chan struct{} { return a.ready }
 
-// SetupError returns why the last attempt to set up has failed; nil: it has not.
+// SetupError returns the error of the last attempt to set up the local side, or nil if that attempt did
+// not fail.
 func (a *Attachment) SetupError() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.setupErr
 }
 
-// Where returns the path, or the address with the port that the system chose.
+// Where returns the attachment's path or address. If the system chose the port, the address includes
+// that port.
 func (a *Attachment) Where() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.where
 }
 
-// UseSpec is what a kind of attachment says about a new use.
+// UseSpec holds the parameters of a new Use that depend on the kind of attachment.
 type UseSpec struct {
 	Sink link.Sink
-	// Options are those that depend on the kind. StartUse adds those of the spec.
+	// Options holds the options that depend on the kind. StartUse adds the options from the attachment's spec.
 	Options use.Options
-	// UnreadSince is the earliest time at which the application may have written bytes that nobody has read yet.
-	// Zero: it has only just opened its port.
+	// UnreadSince is the earliest time at which the program may have written bytes that the attachment
+	// has not read yet. It is zero if the program has only just opened its port.
 	UnreadSince time.Time
-	// Prepare is called before the use starts. It may be nil.
+	// Prepare is called before the Use starts. It may be nil.
 	Prepare func(*use.Use)
-	// Ended is called with the reason when the use ends.
+	// Ended is called with the reason when the Use ends.
 	Ended func(error)
 }
 
-// StartUse starts a use on the workers. An attachment has one use at a time.
+// StartUse starts a Use in a goroutine of workers. An attachment has at most one Use at a time.
 func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec UseSpec) *use.Use {
 	o := spec.Options
 	o.Device = a.Spec.Device
@@ -166,7 +181,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 		o.Waited = a.timeAlreadyWaited(spec.UnreadSince)
 	}
 	config, leave := a.Devices.useConfig(a.Spec.Device)
-	if opened := config.Opened; o.Frameless { // such a terminal shows the rule's line
+	if opened := config.Opened; o.Frameless { // such a terminal displays the line settings of the device's rule
 		config.Opened = func(query string, target use.Target) {
 			a.Devices.NoteRule(a.Spec.Device, target)
 			opened(query, target)
@@ -185,7 +200,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 		leave()
 		seen, suspended := u.View(), u.IsSuspended()
 		a.mu.Lock()
-		if !suspended { // otherwise its totals go to the next process
+		if !suspended { // the totals of a suspended Use are handed over to the next process
 			a.totals.Add(seen.Totals)
 		}
 		if u.HadSession() {
@@ -193,7 +208,8 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 			a.servedUntil = time.Now()
 		}
 		a.suggested = use.HangupOutage
-		if u.Status().SuggestedHangup == use.HangupNever { // the other value is only for an application that still has its port open
+		// Keep only HangupNever. The other suggestion applies only while a program still has its port open.
+		if u.Status().SuggestedHangup == use.HangupNever {
 			a.suggested = use.HangupNever
 		}
 		a.use = nil
@@ -207,8 +223,9 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 	return u
 }
 
-// timeAlreadyWaited returns how long an application has waited behind others that never got the device. That time counts
-// towards its hold time. Otherwise the commands of a queue of applications would be delivered later and later.
+// timeAlreadyWaited returns how long a program has been queued behind other programs that never got the
+// device. That time counts towards its hold time. Otherwise each program in a queue would have its
+// commands delivered later than the one before.
 func (a *Attachment) timeAlreadyWaited(unreadSince time.Time) time.Duration {
 	if unreadSince.IsZero() {
 		return 0
@@ -218,7 +235,7 @@ func (a *Attachment) timeAlreadyWaited(unreadSince time.Time) time.Duration {
 	return min(time.Since(unreadSince), time.Since(a.servedUntil))
 }
 
-// program names the attachment's application in incidents.
+// program returns the description of the attachment's program that is used in incidents.
 func (a *Attachment) program() string {
 	switch {
 	case a.claim != "":
@@ -229,8 +246,8 @@ func (a *Attachment) program() string {
 	return "the client of " + a.Where()
 }
 
-// Report reports an incident that belongs to no use. With Devices.Agent it waits for the agent, for a
-// second at most.
+// Report reports an incident that is not tied to a Use. If Devices.Agent is set, it waits up to a second
+// for the agent.
 func (a *Attachment) Report(i use.Incident) {
 	config, leave := a.Devices.useConfig(a.Spec.Device)
 	defer leave()
@@ -241,7 +258,7 @@ func (a *Attachment) Report(i use.Incident) {
 	}
 }
 
-// SwapError sets the error that the status shows while there is no use, and returns the one before.
+// SwapError sets the error that the status shows while there is no Use, and returns the previous error.
 func (a *Attachment) SwapError(err error) (before error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -249,37 +266,37 @@ func (a *Attachment) SwapError(err error) (before error) {
 	return before
 }
 
-// Totals returns the counters of all uses that have ended.
+// Totals returns the counters of all Uses that have ended.
 func (a *Attachment) Totals() use.Totals {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.totals
 }
 
-// Count adds to the counters.
+// Count adds more to the attachment's counters.
 func (a *Attachment) Count(more use.Totals) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.totals.Add(more)
 }
 
-// MayWait reports whether a new client of a listener may wait for the device, because the last
-// session ended less than the hold time ago. Otherwise its connection is closed at once if the
-// device is away or busy. So a client can find out whether the device is there.
+// MayWait reports whether a new client of a listener may wait for the device. It may if the last session
+// ended less than the hold time ago. Otherwise the client is disconnected immediately if the device is
+// unavailable or busy, which lets the client detect that state.
 func (a *Attachment) MayWait() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return time.Now().Before(a.waitUntil) // the zero time is long ago
+	return time.Now().Before(a.waitUntil) // false while waitUntil is zero
 }
 
-// Status returns the status without the numbers of clients.
+// Status returns the attachment's status, without the client counts.
 func (a *Attachment) Status() use.Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	sum := a.totals
 	s := use.Status{Err: a.lastErr, SuggestedHangup: a.suggested}
 	if a.Spec.Assist != "" {
-		s.Assist = use.AssistOn // at the next open
+		s.Assist = use.AssistOn // assist will be requested when a program next opens the port
 	}
 	s.IsStarting = !chans.IsClosed(a.ready)
 	switch u := a.use; {
@@ -309,8 +326,8 @@ func (a *Attachment) Status() use.Status {
 	return s
 }
 
-// Problems gives problems the object "attachment WHERE". It leaves out zero values, and adds the problem
-// and the note of its Modbus requests.
+// Problems returns the non-zero problems in found, followed by the current problem and note about the
+// attachment's Modbus requests. It sets the object of each to "attachment WHERE".
 func (a *Attachment) Problems(found ...problem.Problem) (all []problem.Problem) {
 	device, _, _ := strings.Cut(a.Spec.Device, "@")
 	for _, p := range append(found, a.Modbus.Problem().HiddenBy(problem.OfDevice(device)), consumer.NotesOf(&a.Modbus).Current()) {
@@ -322,7 +339,7 @@ func (a *Attachment) Problems(found ...problem.Problem) (all []problem.Problem) 
 	return all
 }
 
-// Owners returns the user and the group of an attachment's file.
+// Owners returns the user ID and group ID that an attachment's file should have.
 func Owners(f *client.File) (uid, gid int, err error) {
 	if uid, err = userID(f.Owner); err == nil {
 		gid, err = groupID(f.Group)
@@ -330,8 +347,8 @@ func Owners(f *client.File) (uid, gid int, err error) {
 	return uid, gid, err
 }
 
-// userID returns the ID of a user. It is 0 for no name: then the file belongs to the agent's
-// user.
+// userID returns the ID of a user, given as a name or a number. It returns 0 for an empty name; the file
+// then belongs to the agent's user.
 func userID(name string) (int, error) {
 	if name == "" {
 		return 0, nil
@@ -346,7 +363,7 @@ func userID(name string) (int, error) {
 	return strconv.Atoi(u.Uid)
 }
 
-// groupID returns the ID of a group, 0 for no name.
+// groupID returns the ID of a group, given as a name or a number. It returns 0 for an empty name.
 func groupID(group string) (int, error) {
 	if group == "" {
 		return 0, nil

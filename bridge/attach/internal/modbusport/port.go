@@ -1,6 +1,6 @@
-// Package modbusport is the attachment that serves Modbus TCP for a device that is a Modbus RTU bus.
+// Package modbusport implements the attachment that serves Modbus TCP for a device that is a Modbus RTU bus.
 //
-// Besides those of package listener, each client has a goroutine that writes its answers.
+// In addition to the goroutines of package listener, each client has one that writes its responses.
 package modbusport
 
 import (
@@ -24,15 +24,16 @@ import (
 )
 
 const (
-	// linger is how long the session outlives the last client. Many clients connect for each
-	// request.
+	// linger is how long the session stays open after the last client has disconnected. Many clients
+	// open a new connection for each request.
 	linger = 10 * time.Second
-	// retryPause is the shortest time between two uses, if the owner refuses them.
+	// retryPause is the minimum time between the starts of two Uses. It limits retries when the owner
+	// refuses them.
 	retryPause = 2 * time.Second
-	// maxPipelined is how many requests of one client may wait for their answers.
+	// maxPipelined is the maximum number of outstanding requests per client.
 	maxPipelined = 16
-	// halfCloseWait is how long the reads of a client that has closed its sending side still wait for their turn.
-	// TCP does not tell such a client from one that has left.
+	// halfCloseWait is how long the queued read requests of a client are kept after it has closed its
+	// sending side. TCP cannot distinguish such a client from one that has disconnected completely.
 	halfCloseWait = 2 * time.Second
 )
 
@@ -48,7 +49,7 @@ type Port struct {
 	listener   *listener.Port
 }
 
-// New returns a Port that does nothing until Run. browsers is as in listener.New.
+// New returns a Port that does nothing until Run. It counts refused browsers in browsers.
 func New(a *local.Attachment, browsers *atomic.Uint64) *Port {
 	return &Port{attachment: a, listener: listener.New(a, listener.TCP(a.Spec), cmp.Or(a.Spec.MaxClients, client.DefaultMaxClients), browsers)}
 }
@@ -84,8 +85,8 @@ func (p *Port) Status() use.Status {
 // Problems implements local.Side.
 func (p *Port) Problems() []problem.Problem { return p.attachment.Problems(p.listener.Problem()) }
 
-// server serves the Modbus TCP clients of a listener. They share one use, which begins with
-// the first request. A client stays connected while the device is away, and gets exceptions.
+// server serves the Modbus TCP clients of a listener. They share one Use, which starts with the first
+// request. While the device is unavailable, clients stay connected and receive exception responses.
 type server struct {
 	start   func(to discardSink, ended func(error)) *use.Use
 	workers *sync.WaitGroup
@@ -93,14 +94,14 @@ type server struct {
 
 	mu         sync.Mutex
 	clients    int
-	use        *use.Use    // nil: there is none
-	useStarted time.Time   // of the last use
-	ending     bool        // use is cancelled
-	idle       *time.Timer // ends use; nil: never set
+	use        *use.Use    // the current Use, or nil
+	useStarted time.Time   // when the latest Use was started
+	ending     bool        // use has been cancelled, but has not ended yet
+	idle       *time.Timer // cancels use after linger; nil until first needed
 }
 
-// serve answers one client, until it closes or sends something other than Modbus TCP. It returns an
-// error for the latter.
+// serve handles the requests of one client, until the client disconnects or sends something other than
+// Modbus TCP. It returns an error in the second case.
 func (s *server) serve(conn net.Conn) error {
 	s.addClients(+1)
 	defer s.addClients(-1)
@@ -108,15 +109,15 @@ func (s *server) serve(conn net.Conn) error {
 	s.workers.Go(func() {
 		for response := range responses {
 			if response != nil {
-				_, _ = conn.Write(response) // the reader gets an error too
+				_, _ = conn.Write(response) // if this fails, the read loop below fails too
 			}
 			<-slots
 		}
 	})
 	var requester use.ModbusConnection
-	var latest atomic.Int64 // when the client has last asked, as a duration since began
+	var latest atomic.Int64 // the time of the client's latest request, as a duration since began
 	began := time.Now()
-	defer func() { // a client that has closed its sending side still gets its answers
+	defer func() { // a client that has closed its sending side still gets its responses
 		wait := halfCloseWait
 		if s.hasGivenUp(time.Since(began) - time.Duration(latest.Load())) {
 			wait = 0
@@ -153,7 +154,9 @@ func (s *server) serve(conn net.Conn) error {
 		s.submit(&requester, request, func(response []byte) {
 			isReadTimeout := modbus.IsRead(request) && bytes.Equal(response, modbus.Exception(request, modbus.NoAnswer))
 			untilLatest := time.Duration(latest.Load()) - requestedAt
-			if response == nil || (isReadTimeout && s.hasGivenUp(untilLatest)) { // libmodbus would take it for the next answer
+			// Send no timeout exception for a read that the client has given up on. libmodbus would
+			// mistake it for the response to its next request.
+			if response == nil || (isReadTimeout && s.hasGivenUp(untilLatest)) {
 				responses <- nil
 			} else {
 				responses <- modbus.TCP(transaction, response)
@@ -162,22 +165,24 @@ func (s *server) serve(conn net.Conn) error {
 	}
 }
 
-// isRTU reports whether a client's bytes are Modbus RTU. A request for address 0 also passes for a header
-// of Modbus TCP, and its CRC would be the request. size is that of the Modbus TCP request in p; 0: none.
+// isRTU reports whether a client's bytes are Modbus RTU. size is the length of the Modbus TCP request at
+// the start of p, or 0 if there is none. The size alone does not decide: an RTU request for register
+// address 0 also parses as Modbus TCP, with its CRC in the place of the request.
 func isRTU(p []byte, size int) bool {
 	n := modbus.BeginsWithRequest(p)
 	return n > 0 && (n >= size || modbus.BeginsWithRequest(p[n:]) > 0)
 }
 
-// hasGivenUp reports whether a client of a Modbus TCP server waits no more for a read, if it has closed or asked
-// again this long after it.
+// hasGivenUp reports whether a client has stopped waiting for the response to a read. waited is the time
+// from that read until the client disconnected or sent another request. The result can be true only if
+// the device is itself a Modbus TCP server.
 func (s *server) hasGivenUp(waited time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return waited >= modbus.LeastPatience && s.use != nil && use.IsModbusServer(s.use)
 }
 
-// withUse calls f with the use, if there is one.
+// withUse calls f with the Use, if there is one.
 func (s *server) withUse(f func(*use.Use)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -186,23 +191,23 @@ func (s *server) withUse(f func(*use.Use)) {
 	}
 }
 
-// submit is use.ModbusConnection.Ask, but may call done at once.
+// submit passes a request to use.ModbusConnection.Ask. If there is no Use, it calls done before it returns.
 func (s *server) submit(requester *use.ModbusConnection, request []byte, done func(response []byte)) {
 	if u := s.current(); u != nil {
 		requester.Ask(u, request, done)
 		return
 	}
 	s.record.Count(consumer.Unsent)
-	s.record.Excuse()                               // the attachment's status says why there is no use
-	if request[0] == 0 && !modbus.IsRead(request) { // a broadcast
+	s.record.Excuse()                               // the attachment's status already explains why there is no Use
+	if request[0] == 0 && !modbus.IsRead(request) { // a broadcast gets no response
 		done(nil)
 	} else {
 		done(modbus.Exception(request, modbus.PathUnavailable))
 	}
 }
 
-// current returns the use, and starts one if there is none. It returns nil if the last one has
-// failed just now.
+// current returns the current Use, and starts one if there is none. It returns nil if the previous Use
+// has ended and was started less than retryPause ago.
 func (s *server) current() *use.Use {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -224,7 +229,8 @@ func (s *server) current() *use.Use {
 	return s.use
 }
 
-// requireModbus ends a session that an owner of an older version has accepted.
+// requireModbus cancels the Use unless the owner has confirmed that the device is a Modbus bus. An owner
+// with an older version accepts the session without doing so.
 func (s *server) requireModbus() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -233,7 +239,7 @@ func (s *server) requireModbus() {
 	}
 }
 
-// addClients counts a client that comes or leaves.
+// addClients adjusts the number of clients by change. When no client is left, it schedules the end of the Use.
 func (s *server) addClients(change int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -254,7 +260,8 @@ func (s *server) addClients(change int) {
 	})
 }
 
-// discardSink is the Sink of a use that has only requests and answers.
+// discardSink is the Sink of a Use that carries only Modbus requests and responses. It discards stream
+// data and controls.
 type discardSink struct{ begins func() }
 
 func (s discardSink) SessionBegins(bool)                   { s.begins() }

@@ -15,7 +15,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// open takes over the PTY of the previous process, or makes a new one and puts it into the store.
+// open takes over the PTY of the previous process. If there is none, it creates a new PTY and puts it
+// into the store.
 func (p *Port) open(c pty.Config) (*pty.PTY, error) {
 	if files := p.Terminal.TakeStoredFiles(); len(files) > 0 {
 		master, err := p.adopt(c, files)
@@ -31,8 +32,8 @@ func (p *Port) open(c pty.Config) (*pty.PTY, error) {
 	return master, err
 }
 
-// masterAndMemory finds out which file is the terminal's master and which the record's memory: a
-// store returns them in any order.
+// masterAndMemory identifies which of the files is the terminal's master, and which is the memfd with
+// the record. A store may return them in any order.
 func masterAndMemory(files []*os.File) (master, memory *os.File, err error) {
 	for _, f := range files {
 		switch is := pty.IsMaster(f); {
@@ -65,20 +66,21 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*pty.PTY, error) {
 	if r.Untouched {
 		r.Wanted = line.Settings{}
 	}
-	known := cmp.Or(r.Wanted, r.Initial) // the settings of the terminal, as far as the previous process knew
+	known := cmp.Or(r.Wanted, r.Initial) // the terminal's settings, as last recorded by the previous process
 	c.Line = cmp.Or(known, c.Line).WithFrameOf(p.attachment.Spec.Line)
 	var state *pty.State
 	if r.Left != nil {
 		state = &r.Left.Terminal
 	}
-	r.InUse = r.InUse || readErr != nil // without a record, assume that it was in use
+	r.InUse = r.InUse || readErr != nil // if the record is unreadable, assume that the terminal was in use
 	adopted, err := pty.Adopt(c, master, state)
 	if err != nil {
 		_ = memory.Close()
 		return nil, err
 	}
-	// A killed process may not have noted the last settings. They are an application's only if one
-	// had the terminal open: otherwise the kernel still has its report.
+	// A killed process may not have recorded the latest settings. Treat the current settings as a
+	// program's only if a program had the terminal open. Otherwise the kernel still holds the report of
+	// any change, and Read will return it.
 	now := adopted.Last().Line
 	wasKilledInUse := r.Left == nil && r.InUse
 	missed := wasKilledInUse && (known.IsZero() || now != c.Line)
@@ -89,19 +91,20 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*pty.PTY, error) {
 	if r.Wanted.IsZero() || r.Initial.IsZero() {
 		r.Initial = now
 	}
-	r.IsInLongWait = r.IsInLongWait && (r.Left != nil || isOpen(adopted)) // a later application has a hold time of its own
+	// A long wait ends when its program closes the PTY. A later program gets a new hold time.
+	r.IsInLongWait = r.IsInLongWait && (r.Left != nil || isOpen(adopted))
 	p.Terminal.Adopt(tty.Adopted{Memory: memory, Record: r, ReadErr: readErr, IsContinued: r.InUse && !missed && isOpen(adopted)})
 	return adopted, nil
 }
 
-// resume makes the reader go on where that of the previous process ended.
+// resume continues the Use that the previous process suspended, if there is one.
 func (r *reader) resume(ctx context.Context) {
 	from := r.port.Terminal.Suspended()
 	if from == nil {
 		return
 	}
 	r.linesOff = from.LinesOff
-	if r.linesOff && from.Use.UART == nil { // a record of 0.2.0
+	if r.linesOff && from.Use.UART == nil { // the record was written by 0.2.0
 		from.Use.UART = &uart.Saved{Driven: line.ModemOutputs}
 	}
 	r.begin(ctx)
@@ -110,21 +113,21 @@ func (r *reader) resume(ctx context.Context) {
 	}
 }
 
-// suspendOrClose saves the terminal's state for the next process, if this process ends and a store has
-// the terminal. Otherwise it closes the terminal, which hangs up the application. Reader and
-// writers of the terminal have ended before.
+// suspendOrClose saves the terminal's state for the next process, if this process is shutting down and
+// the terminal is in the store. Otherwise it closes the terminal, which hangs up the program. All reads
+// and writes of the terminal must have ended.
 func (r *reader) suspendOrClose(ctx context.Context) {
 	t := r.port.Terminal
 	if !t.IsKept() || !errors.Is(context.Cause(ctx), use.ErrShutdown) {
 		t.Drop()
 		_ = r.master.Close()
-		if s := r.master.LastAtClose().Line; s != r.eventLine { // the reader has not seen them
+		if s := r.master.LastAtClose().Line; s != r.eventLine { // the program changed the settings after the reader's last event
 			t.SetWanted(s)
 		}
 		return
 	}
 	state, err := r.master.Suspend()
-	if err != nil { // the use ended just now and has closed the terminal
+	if err != nil { // the Use has just ended, and has closed the terminal
 		t.Drop()
 		return
 	}
@@ -136,13 +139,13 @@ func (r *reader) suspendOrClose(ctx context.Context) {
 	t.Leave(final, r.use)
 }
 
-// Release closes a stored PTY whose attachment does not exist any more, and removes its link. devpts
-// is as in attach.Config.
+// Release closes a stored PTY whose attachment no longer exists, and removes its link. See attach.Config
+// for the meaning of devpts.
 func Release(files []*os.File, devpts func(link string) string) (path string, err error) {
 	master, memory, err := masterAndMemory(files)
 	if err != nil {
 		return "", err
 	}
-	r, _ := record.Read(memory) // if it is unreadable, r.Link is empty
+	r, _ := record.Read(memory) // if the record is unreadable, r.Link is empty
 	return r.Link, errors.Join(pty.Release(master, pty.Link{Path: r.Link, Devpts: devpts(r.Link)}), memory.Close())
 }

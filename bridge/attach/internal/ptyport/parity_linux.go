@@ -11,25 +11,27 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// parityRetention is how long the parity of a closed application stays a problem. A person looks at
-// the status after a program has failed.
+// parityRetention is how long a parity mismatch is still reported after the program has closed the PTY.
+// Operators usually check the status only after a program has failed.
 const parityRetention = 10 * time.Minute
 
-// restoreTime is how soon an application closes after it has restored the modes that it found.
+// restoreTime is the longest time that a program is assumed to take between restoring the original modes
+// and closing the PTY.
 const restoreTime = 2 * time.Second
 
-// parityRequest is a sign that an application wants parity, which a PTY does not pass on. It is safe for
-// concurrent use.
+// parityRequest records evidence that a program wants parity, which a PTY cannot pass on to the device.
+// It is safe for concurrent use.
 type parityRequest struct {
 	mu        sync.Mutex
-	line      line.Settings // with the wanted parity; zero: there is no sign
-	withdrawn time.Time     // since when the modes lack the sign; zero: they have it
-	closed    time.Time     // zero: the application has the PTY open
+	line      line.Settings // the settings with the wanted parity; zero if there is no request
+	withdrawn time.Time     // when the modes stopped showing the request; zero while they show it
+	closed    time.Time     // when the program closed the PTY; zero while it is open
 }
 
-// note updates the wish by an event. An application that takes its wish back and goes on has only tried
-// that parity, as gpsd does. One that takes it back and closes has restored the modes, as mbpoll does.
-// Its wish lasts until the next application sets the line.
+// note updates the request from a PTY event. A program that withdraws its request and keeps running has
+// only tried that parity, as gpsd does. A program that withdraws it and then closes the PTY has only
+// restored the original modes, as mbpoll does. In that case the request is kept until the next program
+// sets the line.
 func (w *parityRequest) note(e pty.Event, changed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -52,7 +54,7 @@ func (w *parityRequest) note(e pty.Event, changed bool) {
 	}
 }
 
-// current returns the line settings with the wanted parity; zero: there is no wish.
+// current returns the line settings with the wanted parity, or zero if there is no current request.
 func (w *parityRequest) current() line.Settings {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -64,8 +66,8 @@ func (w *parityRequest) current() line.Settings {
 	return w.line
 }
 
-// parityProblem returns "cause; what to do" if the device lacks the parity that an application
-// wants. Otherwise it returns "".
+// parityProblem returns "cause; what to do" if the device lacks the parity that a program wants.
+// Otherwise it returns "".
 func (p *Port) parityProblem() string {
 	wanted := p.parity.current()
 	if wanted.IsZero() {

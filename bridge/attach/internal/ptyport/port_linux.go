@@ -1,18 +1,20 @@
-// Package ptyport is the attachment that applications open as a PTY. A session begins with the first
+// Package ptyport implements the attachment that programs open as a PTY. A session begins with the first
 // open and ends with the last close.
 //
 // # Line settings
 //
-// An untouched PTY shows the attachment's line, else that of the device's rule, and a session
-// begins with the same. Once an application has called tcsetattr, even with equal values, the
-// PTY's settings go with every open. They also pass to the PTY that replaces a hung-up one.
-// On a shared device each tcsetattr sets the line, and so does each open of a PTY that is
-// touched or has the attachment's line.
+// A PTY is untouched until a program calls tcsetattr on it, even with unchanged values. An untouched PTY
+// shows the attachment's line settings, or else those of the device's rule, and a session begins with
+// the same settings. Once the PTY is touched, every open uses the PTY's own settings. They also carry
+// over to the PTY that replaces it after a hang-up.
+//
+// On a shared device, each tcsetattr sets the line. So does each open, if the PTY is touched or the
+// attachment has its own line settings.
 //
 // # Goroutines
 //
-// Port.Run reads the PTY. One more goroutine follows the device's rule, and one looks for the next
-// application while the bytes of the last one are delivered.
+// Port.Run reads the PTY. A second goroutine tracks changes to the device's rule. A third watches for
+// the next program while the bytes of the previous one are being delivered.
 package ptyport
 
 import (
@@ -34,7 +36,7 @@ type Port struct {
 
 	attachment *local.Attachment
 	parity     parityRequest
-	master     atomic.Pointer[pty.PTY] // the latest; nil: there was none
+	master     atomic.Pointer[pty.PTY] // the most recent PTY; nil before the first
 }
 
 // New returns a Port that does nothing until Run.
@@ -55,7 +57,8 @@ func (p *Port) Problems() []problem.Problem {
 	)
 }
 
-// orderProblem returns "cause; what to do" if bytes of the latest application may have left at a wrong speed.
+// orderProblem returns "cause; what to do" if bytes from the latest program may have been sent at the
+// wrong baud rate. Otherwise it returns "".
 func (p *Port) orderProblem() string {
 	if master := p.master.Load(); master != nil {
 		if err := master.OrderProblem(); err != nil {
@@ -65,8 +68,9 @@ func (p *Port) orderProblem() string {
 	return ""
 }
 
-// serve makes a PTY and serves it until ctx is done, or until an application is hung up or has left
-// the PTY exclusive. That closes the PTY, and the caller makes a new one with the same link. All return nil.
+// serve creates a PTY and serves it. It returns nil when ctx is done, when a program is hung up, or when
+// a program has left the PTY in exclusive mode. In the last two cases the PTY is closed, and the caller
+// creates a new one with the same link.
 func (p *Port) serve(ctx context.Context) error {
 	a, t := p.attachment, p.Terminal
 	uid, gid, err := local.Owners(a.Spec.File())
@@ -80,7 +84,7 @@ func (p *Port) serve(ctx context.Context) error {
 	}
 	p.master.Store(master)
 	defer context.AfterFunc(ctx, master.Interrupt)()
-	if c.Link.Devpts == "" { // a link into a devpts of its own cannot lead to a stranger's PTY
+	if c.Link.Devpts == "" { // a stale link into a private devpts cannot point to another program's PTY
 		t.NoteLink(c.Link, master.Node())
 	}
 	a.SetUp(master.Path())

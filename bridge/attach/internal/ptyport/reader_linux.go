@@ -15,17 +15,17 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// reader reads the PTY, and passes on to a use what applications write and set.
+// reader reads the PTY, and forwards the program's bytes and settings to a Use.
 type reader struct {
 	port      *Port
 	master    *pty.PTY
 	workers   *sync.WaitGroup
-	use       *use.Use      // nil: no application has it open
-	sink      *sink         // of use
-	eventLine line.Settings // in the last event
-	linesOff  bool          // the application has set B0
-	closing   bool          // it has closed, but its last bytes wait for the next process
-	pause     tty.ReadPause // during the last close
+	use       *use.Use      // the current Use; nil while no program has the PTY open
+	sink      *sink         // the Sink of use
+	eventLine line.Settings // the line settings in the last event
+	linesOff  bool          // the program has set B0
+	closing   bool          // the program has closed the PTY, and the next process must deliver its last bytes
+	pause     tty.ReadPause // the time for which the last close kept the reader from reading
 }
 
 func (r *reader) run(ctx context.Context) {
@@ -33,18 +33,18 @@ func (r *reader) run(ctx context.Context) {
 		if r.use == nil {
 			return
 		}
-		if !errors.Is(context.Cause(ctx), use.ErrShutdown) { // which ends the use already
+		if !errors.Is(context.Cause(ctx), use.ErrShutdown) { // a shutdown already ends the Use
 			r.use.Cancel(use.ErrLocalClosed)
 		}
 		r.use.Wait()
 	}()
 	r.resume(ctx)
 	r.master.Dedicate()
-	buf := make([]byte, 4096) // pty.Read returns no more
+	buf := make([]byte, 4096) // pty.Read never returns more than this
 	for {
 		n, event, err := r.master.Read(buf)
 		if n > 0 && r.use != nil {
-			_ = r.use.Send(buf[:n]) // fails if the use is over; then the terminal is hung up next
+			_ = r.use.Send(buf[:n]) // fails if the Use has ended, and the terminal is then hung up
 		}
 		if event.What != 0 {
 			r.handle(ctx, event)
@@ -64,7 +64,7 @@ func (r *reader) handle(ctx context.Context, e pty.Event) {
 	if e.What.Has(pty.Opened) && r.use == nil {
 		r.begin(ctx)
 	}
-	// If an application opens the PTY and sets it at once, the event may lack LineChanged.
+	// If a program configures the PTY immediately after opening it, the event may lack LineChanged.
 	changed := e.What&(pty.LineChanged|pty.LineRepeated) != 0 || e.Line != r.eventLine
 	r.eventLine = e.Line
 	r.port.parity.note(e, changed)
@@ -74,10 +74,10 @@ func (r *reader) handle(ctx context.Context, e pty.Event) {
 	if changed {
 		r.forwardLine(e)
 	}
-	// PurgeOutput is ignored. Some applications write, drain and flush; node-serialport does
-	// so at each change of the baud rate. On a real port the drain waits until the bytes have
-	// left, so the flush drops nothing. On a PTY the drain ends at once, so passing on the
-	// flush would drop bytes that are still on their way.
+	// PurgeOutput is ignored. Some programs write, drain and then flush; node-serialport does so at each
+	// change of the baud rate. On a real port the drain waits until the bytes have been sent, so the
+	// flush drops nothing. On a PTY the drain returns immediately, so forwarding the flush would drop
+	// bytes that are still in flight.
 	if e.What.Has(pty.PurgeInput) {
 		r.sink.handleFlush(r.use)
 	}
@@ -87,11 +87,11 @@ func (r *reader) handle(ctx context.Context, e pty.Event) {
 		}
 		r.linesOff = false
 		r.close(ctx)
-		r.master.Show(r.port.untouchedLine()) // the session may have told the rule's line
+		r.master.Show(r.port.untouchedLine()) // the session may have revealed the rule's line settings
 	}
 }
 
-// begin starts a use for an application that has opened the PTY.
+// begin starts a Use for a program that has opened the PTY.
 func (r *reader) begin(ctx context.Context) {
 	r.sink = &sink{PTY: r.master}
 	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.UseSpec{
@@ -99,14 +99,14 @@ func (r *reader) begin(ctx context.Context) {
 		Ended: func(err error) {
 			if err != use.ErrLocalClosed && !errors.Is(err, use.ErrShutdown) {
 				r.port.Terminal.Drop()
-				_ = r.master.Close() // hangs up the application; the Port then makes a new PTY
+				_ = r.master.Close() // hangs up the program; the Port then creates a new PTY
 			}
 		},
 	})
 	r.pause.ReportTo(r.use)
 }
 
-// close ends the use of an application that has closed the PTY, after its bytes are delivered.
+// close ends the Use of a program that has closed the PTY, after its bytes are delivered.
 func (r *reader) close(ctx context.Context) {
 	defer r.pause.EndsNow(time.Now())
 	next, stopPolling := r.awaitNext()
@@ -120,11 +120,11 @@ func (r *reader) close(ctx context.Context) {
 	}
 }
 
-// nextPoll is how often awaitNext looks for the next application.
+// nextPoll is the interval at which awaitNext checks whether the next program has opened the PTY.
 const nextPoll = 50 * time.Millisecond
 
-// awaitNext returns a channel that is closed when the next application opens the terminal.
-// The reader cannot notice that itself: it does not read while the last bytes are delivered.
+// awaitNext returns a channel that is closed when the next program opens the terminal. The reader cannot
+// notice that itself: it does not read while the last bytes are delivered.
 func (r *reader) awaitNext() (next <-chan struct{}, stop func()) {
 	opened, stopped := make(chan struct{}), make(chan struct{})
 	r.workers.Go(func() {
@@ -141,8 +141,8 @@ func (r *reader) awaitNext() (next <-chan struct{}, stop func()) {
 	return opened, func() { close(stopped) }
 }
 
-// isOpen reports whether an application has the terminal open: then poll(2) does not return
-// POLLHUP for its master.
+// isOpen reports whether a program has the terminal open. In that case poll(2) on the master does not
+// return POLLHUP.
 func isOpen(master *pty.PTY) (is bool) {
 	raw, err := master.SyscallConn()
 	if err != nil {
@@ -152,12 +152,13 @@ func isOpen(master *pty.PTY) (is bool) {
 		fds := []unix.PollFd{{Fd: int32(fd)}}
 		n, err := unix.Poll(fds, 0)
 		is = err == nil && (n == 0 || fds[0].Revents&unix.POLLHUP == 0)
-	}) // fails when the terminal was closed
+	}) // Control fails if the terminal has been closed
 	return is
 }
 
-// forwardLine passes on the line settings that an application has set, after the bytes written before. Speed B0 switches DTR
-// and RTS off until the application sets another speed (termios(3)).
+// forwardLine sends the line settings that a program has set to the device, after the bytes that it
+// wrote earlier. The speed B0 switches DTR and RTS off until the program sets another speed
+// (termios(3)).
 func (r *reader) forwardLine(e pty.Event) {
 	if r.linesOff != e.LinesOff {
 		r.linesOff = e.LinesOff
@@ -168,5 +169,5 @@ func (r *reader) forwardLine(e pty.Event) {
 		r.use.Drive(line.ModemOutputs, on)
 	}
 	r.port.Terminal.SetWanted(e.Line)
-	r.use.SetLine(e.Line) // also equal settings: another consumer may have changed the line
+	r.use.SetLine(e.Line) // even if they are unchanged, because another consumer may have changed the line
 }

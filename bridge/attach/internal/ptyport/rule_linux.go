@@ -12,27 +12,28 @@ import (
 )
 
 const (
-	// firstLookupPause is the shortest pause between two looks. The pause grows to maxLookPause
-	// while the registry changes all the time, and to maxPollPause without signals.
+	// firstLookupPause is the shortest pause between two lookups of the device's rule. The pause grows
+	// to maxLookupPause while the registry keeps changing, and to maxPollPause if the registry does not
+	// signal changes.
 	firstLookupPause = 20 * time.Millisecond
 	maxLookupPause   = 500 * time.Millisecond
 	maxPollPause     = 2 * time.Second
-	// touchedPollPause is the pause without signals for a touched PTY. The rule then matters
-	// only after a restart.
+	// touchedPollPause is the polling interval for a touched PTY, if the registry does not signal
+	// changes. It can be long, because the rule affects a touched PTY only after a restart.
 	touchedPollPause = time.Minute
 )
 
-// followsRule reports whether the PTY shows the line of the device's rule
-// while it is untouched.
+// followsRule reports whether the PTY shows the line settings of the device's rule while it is untouched.
 func (p *Port) followsRule() bool { return p.attachment.Spec.Line.IsZero() }
 
-// untouchedLine returns the line settings that an untouched PTY shows; zero: none are known.
+// untouchedLine returns the line settings that an untouched PTY shows, or zero if none are known.
 func (p *Port) untouchedLine() line.Settings {
 	a := p.attachment
 	return cmp.Or(a.Spec.Line, a.Devices.RuleLine(a.Spec.Device))
 }
 
-// followRule keeps the memory and the PTY up to date with the device's rule, until ctx is done.
+// followRule keeps the remembered line settings and the PTY up to date with the device's rule, until ctx
+// is done.
 func (p *Port) followRule(ctx context.Context, master *pty.PTY) {
 	a := p.attachment
 	changes, stop := a.Devices.Watch()
@@ -42,7 +43,7 @@ func (p *Port) followRule(ctx context.Context, master *pty.PTY) {
 		pause.Most = maxPollPause
 	}
 	for ctx.Err() == nil {
-		_, _ = a.Devices.Lookup(ctx, a.Spec.Device, local.LookupTimeout) // if it fails, the memory stays
+		_, _ = a.Devices.Lookup(ctx, a.Spec.Device, local.LookupTimeout) // on failure, the remembered settings are kept
 		master.Show(p.untouchedLine())
 		pause.Wait(ctx, 0, nil)
 		var poll <-chan time.Time

@@ -13,8 +13,9 @@ import (
 // sink delivers a session's bytes to the PTY. It ignores controls.
 type sink struct {
 	*pty.PTY
-	// isBackedUp: a write has found the PTY full, and no TryWrite has fitted since. A link calls
-	// TryWrite only while no bytes wait.
+	// isBackedUp is set when a write finds the PTY full, and cleared when a TryWrite fits completely. A
+	// Link calls TryWrite only when it has no bytes queued, so such a write shows that the backlog is
+	// gone.
 	isBackedUp atomic.Bool
 }
 
@@ -27,8 +28,8 @@ func (s *sink) TryWrite(p []byte) (int, error) {
 	return n, err
 }
 
-// Write implements link.Sink. It also gets bytes that have only waited for a control, so the call
-// alone does not mean that the PTY is full.
+// Write implements link.Sink. It tries a non-blocking write first, because a call of Write does not
+// prove that the PTY is full: the bytes may only have been queued behind a control.
 func (s *sink) Write(p []byte) (int, error) {
 	n, err := s.PTY.TryWrite(p)
 	if err != nil || n == len(p) {
@@ -43,20 +44,20 @@ func (*sink) Apply(context.Context, session.Control) {}
 
 func (*sink) Purge(uint64) {}
 
-// handleFlush follows the application's flush of its input, with which Linux has emptied the PTY. The
-// agent learns of that late, and the owner later still, so both would also drop newer bytes. Therefore
-// they drop only what is backed up behind a full PTY. Bytes in the PTY stay: if poll has reported them,
-// pyserial takes an empty read for a disconnect.
+// handleFlush reacts to the program flushing its input. Linux has already emptied the PTY. The agent
+// learns of the flush late, and the owner later still, so purging there would also drop newer bytes.
+// They therefore drop only the bytes that are backed up behind a full PTY. Bytes that are in the PTY now
+// are kept: if poll has already reported them, pyserial would mistake the empty read for a disconnect.
 func (s *sink) handleFlush(u *use.Use) {
 	if !s.isBackedUp.Load() {
 		u.Purge(use.PurgeHeld)
 		return
 	}
 	l := u.Link()
-	if l.Waiting() > 0 { // more may wait at the owner
+	if l.Waiting() > 0 { // more bytes may be queued at the owner
 		u.Purge(session.PurgeReceive)
 	}
-	l.DiscardUntil(0) // also ends a Write that waits, which has left the emptied PTY alone
+	l.DiscardUntil(0) // also aborts a blocked Write, which has not written to the PTY since the flush
 	u.Purge(use.PurgeHeld)
 	s.isBackedUp.Store(false)
 }

@@ -1,5 +1,5 @@
-// Package record is the format in which a process tells the next one about a PTY or a virtual USB
-// stick. Both may be of different releases, in either order.
+// Package record defines the format in which a process hands the state of a PTY or a virtual USB stick
+// to its successor. The successor may be an older or a newer release.
 package record
 
 import (
@@ -20,45 +20,44 @@ import (
 	"github.com/serialspan/serialspan/mesh/canonical"
 )
 
-// Record tells the next process about a terminal. It is in memory that survives this
-// process: a memfd, which the store keeps next to the PTY's master or the stick's socket.
+// Record describes a terminal to the next process. It is stored in a memfd, which survives this process
+// because the store keeps it together with the PTY's master or the stick's socket.
 //
-// The record is written whenever an application's use or a session begins or ends. Then Left is
-// nil: the process is running, or was killed. When the process ends in good order, it writes the
-// record once more, with Left.
+// The record is written whenever a Use or a session begins or ends. Left is nil in those records, which
+// means that the process is still running or was killed. On a clean shutdown, the process writes the
+// record once more, with Left set.
 //
-// The record is not updated for each byte. A process can be killed between reading bytes from
-// the terminal and noting that in the record, or between delivering bytes and noting it. Resuming
-// from such a record would lose or repeat bytes without anybody noticing. So the next process
-// resumes a session only from a record with Left. Before it does so, it writes the record without
-// Left, so that no process can resume from it again.
+// The record is not updated for each byte. A process can be killed after it has read or delivered bytes,
+// and before it has recorded that. Resuming from such a record would silently lose or repeat bytes. So
+// the next process resumes a session only from a record with Left. Before it does so, it rewrites the
+// record without Left, so that no process can resume from it a second time.
 //
 //	magic "SSpH" (4) | version (1) | length (4) | CRC-32C of the body (4) | body (length)
 //
-// Numbers are big endian. The body is CBOR, with the names of the fields as keys; unknown keys
-// are ignored. A record of another version, or with a wrong checksum because a kill interrupted
-// the write, is errUnknown. Then the next process assumes that bytes were lost.
+// Numbers are big endian. The body is CBOR, with the field names as keys; unknown keys are ignored.
+// Reading fails with errUnknown if the record has a different version, or a wrong checksum because a
+// kill interrupted the write. The next process then assumes that bytes were lost.
 type Record struct {
 	Device, Link string
-	Initial      line.Settings // of the terminal before an application set it
-	Wanted       line.Settings // for the next session; zero: those of the device's rule
-	Untouched    bool          `cbor:"Untouched,omitempty"` // Wanted is the attachment's line; no application has set it
-	InUse        bool          // an application had the terminal open
+	Initial      line.Settings // the terminal's settings before a program changed them
+	Wanted       line.Settings // the settings for the next session; zero means those of the device's rule
+	Untouched    bool          `cbor:"Untouched,omitempty"` // Wanted comes from the attachment, not from a program
+	InUse        bool          // a program had the terminal open
 	Kicked       bool          // another consumer has taken the device
-	Session      session.ID    // the present one, or the prepared next one; zero: none
+	Session      session.ID    // the ID of the current session, or of the prepared next one; zero if there is none
 	Left         *Final
-	// IsInLongWait says that the hold time has expired with "hangup: never", and that no session has begun since.
+	// IsInLongWait is true if the hold time has expired with "hangup: never", and no session has begun since.
 	IsInLongWait bool `cbor:"IsInLongWait,omitempty"`
 }
 
-// Final is the state of an attachment when its process ended in good order.
+// Final is the state of an attachment at a clean shutdown of its process.
 type Final struct {
-	Use      *use.Saved // nil: no application had the terminal open
-	LinesOff bool       // the application had set B0
-	Closing  bool       // the application has closed; its last bytes are not delivered yet
+	Use      *use.Saved // the suspended Use; nil if no program had the terminal open
+	LinesOff bool       // the program had set B0
+	Closing  bool       // the program has closed the terminal, but its last bytes are not delivered yet
 	Terminal pty.State
-	Totals   use.Totals // over all sessions of the attachment
-	Stick    *Stick     `cbor:"Stick,omitempty"` // nil: it is a PTY
+	Totals   use.Totals // the counters of all of the attachment's sessions
+	Stick    *Stick     `cbor:"Stick,omitempty"` // nil if the terminal is a PTY
 }
 
 // Stick is the part of a Final that only a virtual USB stick has.
@@ -71,14 +70,15 @@ type Stick struct {
 var errUnknown = errors.New("the record is damaged or from a different version")
 
 const (
-	recordMagic  = "SSpH\x02" // with the version
+	recordMagic  = "SSpH\x02" // the last byte is the format's version
 	recordHeader = len(recordMagic) + 4 + 4
-	// maxRecord bounds a record: two windows of bytes, other fields, and room for larger windows.
+	// maxRecord is the maximum size of a record. It allows for a session's window in both directions and
+	// for the other fields, with room to spare for larger windows.
 	maxRecord = 32 << 20
 )
 
 var (
-	// encoding is the deterministic one of RFC 8949 section 4.2.1, for the golden files.
+	// encoding is deterministic (RFC 8949 section 4.2.1), so that tests can compare records with golden files.
 	encoding   = canonical.Encoder()
 	decoding   = canonical.Decoder(canonical.Limits{Levels: 8, Elements: 16, Pairs: 64})
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -96,7 +96,8 @@ func (r Record) encode() ([]byte, error) {
 	return append(binary.BigEndian.AppendUint32(b, crc32.Checksum(body, castagnoli)), body...), nil
 }
 
-// parseRecord reads a record; bytes after it are ignored. Its errors wrap errUnknown.
+// parseRecord decodes the record at the start of b, and ignores any bytes after it. Its errors wrap
+// errUnknown.
 func parseRecord(b []byte) (r Record, err error) {
 	if len(b) < recordHeader || string(b[:len(recordMagic)]) != recordMagic {
 		return Record{}, fmt.Errorf("decode record: %w: %d bytes", errUnknown, len(b))
@@ -112,9 +113,9 @@ func parseRecord(b []byte) (r Record, err error) {
 	return r, nil
 }
 
-// NewMemory makes memory for a record.
+// NewMemory creates a memfd to hold a record.
 func NewMemory() (*os.File, error) {
-	const name = "serialspan" // in /proc/PID/fd
+	const name = "serialspan" // the name appears in /proc/PID/fd
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("allocate memory for a record: %w", err)

@@ -14,15 +14,16 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// A client must send a byte, or stay connected for this time, before it gets the device. So port
-// scans and health checks, which connect and close again, take the device from nobody.
+// Before a client gets the device, it must either send a byte or stay connected for one of these
+// durations. So port scans and health checks, which connect and close again, do not take the device from
+// another client.
 const (
 	silentWhenFree = 100 * time.Millisecond
-	silentWhenBusy = 2 * time.Second // if another client has the device
+	silentWhenBusy = 2 * time.Second // applies if the client would take the device from another client
 )
 
-// rivalTime is how soon a client loses the device again if two clients keep taking it from each
-// other, each time by connecting again.
+// rivalTime is used to detect two clients that keep taking the device from each other by reconnecting.
+// They count as rivals if a client that took the device loses it again within this time.
 const rivalTime = 10 * time.Second
 
 var (
@@ -34,13 +35,13 @@ var (
 type arbiter struct {
 	busy   profile.Busy
 	log    *slog.Logger
-	report func(incident.Incident) // nil: nobody listens
-	next   chan struct{}           // held by the client that gets turn next
-	turn   chan struct{}           // held by a client until its last bytes are delivered
+	report func(incident.Incident) // reports takeovers; may be nil
+	next   chan struct{}           // a semaphore, held by the client that is next in line for turn
+	turn   chan struct{}           // a semaphore, held by the client with the device until its last bytes are delivered
 
 	mu      sync.Mutex
-	holder  *clientConn // of turn
-	waited  bool        // holder.next is closed
+	holder  *clientConn // the client that holds turn, or nil
+	waited  bool        // holder.next has been closed, because another client is waiting
 	contest contest
 }
 
@@ -48,13 +49,13 @@ func newArbiter(busy profile.Busy, log *slog.Logger) *arbiter {
 	return &arbiter{busy: busy, log: log, next: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
 }
 
-// acquire waits until the client gets the device. It has the device until release.
+// acquire waits until the client gets the device. The client keeps the device until release is called.
 func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	kicks := a.busy != profile.BusyRefuse && a.busy != profile.BusyWait
 	before := a.holderNow()
 	c.hasWaited = before != nil
 	if before != nil && a.busy == profile.BusyRefuse {
-		if c.Await(silentWhenFree) == nil { // a health check waits for nothing
+		if c.Await(silentWhenFree) == nil { // a health check closes immediately, and does not count as a waiting client
 			a.noteContest(c, false)
 		}
 		return errTaken
@@ -71,7 +72,7 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	}
 	if before == nil && a.holderNow() != nil && !c.HasSentData() {
 		<-a.next
-		return a.acquire(ctx, c) // another client was first; now the longer silentBehind applies
+		return a.acquire(ctx, c) // another client got the device first, so the longer silentWhenBusy applies
 	}
 	defer func() { <-a.next }()
 	c.Pass()
@@ -96,7 +97,8 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	return nil
 }
 
-// notifyHolder closes next of the client that has the device: another client waits.
+// notifyHolder tells the client that has the device that another client is waiting, by closing the
+// holder's next channel.
 func (a *arbiter) notifyHolder() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -128,9 +130,9 @@ func (a *arbiter) holderNow() *clientConn {
 	return a.holder
 }
 
-// queue waits until the client can put a token into turn, in order of arrival. With busy "wait"
-// that can take long. If the client has closed while it waited for a connected one, its bytes are
-// too old for the device, and queue returns errLeft.
+// queue waits until the client acquires the semaphore turn. Clients acquire it in order of arrival. With
+// busy "wait", that can take a long time. In that mode, queue returns errLeft if the client disconnects
+// after waiting behind a connected client, because its bytes are then too old to send to the device.
 func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) error {
 	if c.Ahead() == nil {
 		select {
@@ -186,14 +188,14 @@ func (a *arbiter) noteContest(c *clientConn, rivals bool) {
 	a.contest.note(c.RemoteAddr().String(), rivals)
 }
 
-// problem returns the text of a contest that has lasted, "" if there is none.
+// problem describes a lasting contest for the device. It returns "" if there is none.
 func (a *arbiter) problem() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.contest.problem()
 }
 
-// logTakeover logs that client c takes the device from the client before.
+// logTakeover logs that client c takes the device from its previous holder, before.
 func (a *arbiter) logTakeover(before, c *clientConn) {
 	if before.replaces && time.Since(before.since) < rivalTime {
 		a.noteContest(c, true)
@@ -203,14 +205,15 @@ func (a *arbiter) logTakeover(before, c *clientConn) {
 	a.log.Info("client took the device from another client", "address", c.RemoteAddr().String())
 }
 
-// reportTakeover reports that client c takes the device from the client before.
+// reportTakeover reports an incident when client c takes the device from its previous holder, before.
 func (a *arbiter) reportTakeover(before, c *clientConn) {
 	if a.report != nil {
 		a.report(incident.Incident{Kind: incident.Taken, Text: "a new client" + from(c) + " took the device from {program}" + from(before)})
 	}
 }
 
-// from returns " (from HOST)" for a client with an IP address. The port differs with each connection.
+// from returns " (from HOST)" for a client with an IP address, and "" otherwise. It omits the port,
+// which differs for each connection.
 func from(c *clientConn) string {
 	if address, ok := c.RemoteAddr().(*net.TCPAddr); ok {
 		return " (from " + address.IP.String() + ")"
@@ -226,17 +229,17 @@ const contestGap = 15 * time.Second
 type contest struct {
 	attempts listener.Retries
 	client   string // the address of the latest client
-	rivals   bool   // clients take the device from each other
+	rivals   bool   // the clients keep taking the device from each other
 }
 
-// note counts a client that is refused, waits, or takes the device back.
+// note records an attempt by a client that is refused, has to wait, or takes the device back.
 func (c *contest) note(client string, rivals bool) {
 	c.attempts.Note(contestGap)
 	c.client = client
 	c.rivals = rivals
 }
 
-// problem returns "cause; what to do", or "" if there is no contest that has lasted.
+// problem returns "cause; what to do" for a lasting contest, or "" if there is none.
 func (c contest) problem() string {
 	const share = ", or set busy: share if both may use it at once, as with a meter"
 	switch since, isLasting := c.attempts.Lasting(contestGap); {

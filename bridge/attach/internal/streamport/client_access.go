@@ -12,26 +12,27 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// A client that has closed its sending side gets the device's bytes until replySilence passes without
-// any, and for at most replyTime. TCP does not tell such a client from one that has left.
+// A client that has closed its sending side still receives the device's bytes, until the device has been
+// silent for replySilence, and for at most replyTime. The limits are needed because TCP cannot
+// distinguish such a client from one that has disconnected completely.
 const (
 	replySilence = time.Second
 	replyTime    = 5 * time.Second
 	replyPoll    = 20 * time.Millisecond
 )
 
-// clientAccess connects one client to the device. The client has a use of its own, or shares the use of a group.
-// Only the client's goroutine calls the methods.
+// clientAccess connects one client to the device. The client either has its own Use, or shares the Use
+// of a group. Only the client's goroutine calls the methods.
 type clientAccess struct {
 	conn    *clientConn
 	use     *use.Use
-	member  *member      // nil: the use is the client's own
-	program *use.Program // of member: on a Modbus bus it gets only its own answers
-	hangsUp bool         // it has closed a serial port in good order, so the rule's hupcl applies
+	member  *member      // the client's membership in a group; nil if the client has its own Use
+	program *use.Program // set for a member, so that on a Modbus bus it receives only its own responses
+	hangsUp bool         // the client used the connection as a serial port and closed it cleanly, so the rule's hupcl applies
 }
 
-// grantAccess gives a client the device. The device's bytes go to the Sink. ended is called when the device or the
-// agent disconnects the client; it must close the connection.
+// grantAccess connects a client to the device. The device's bytes are written to the Sink to. ended is
+// called when the device or the agent disconnects the client, and must close the connection.
 func (p *Port) grantAccess(ctx context.Context, conn *clientConn, to link.Sink, workers *sync.WaitGroup, ended func()) clientAccess {
 	if conn.sharing == nil {
 		return clientAccess{conn: conn, use: p.startUse(ctx, workers, conn, to, func(error) { ended() })}
@@ -40,7 +41,7 @@ func (p *Port) grantAccess(ctx context.Context, conn *clientConn, to link.Sink, 
 	return clientAccess{conn: conn, use: m.group.use, member: m, program: m.group.use.NewProgram(m.put)}
 }
 
-// send sends bytes of the client. It fails if the use is over.
+// send sends the client's bytes to the device. It fails if the Use has ended.
 func (a clientAccess) send(p []byte) error {
 	if a.member == nil {
 		return a.use.Send(p)
@@ -48,7 +49,8 @@ func (a clientAccess) send(p []byte) error {
 	return a.program.Send(p)
 }
 
-// inTurn calls send, which passes one write or one request of the client to the use.
+// inTurn calls send, which must pass one write or request of the client to the Use. A member of a group
+// first waits for earlier clients, and no other member can send during the call.
 func (a clientAccess) inTurn(send func() error) error {
 	if a.member == nil {
 		return send()
@@ -69,7 +71,7 @@ func (a clientAccess) caughtUp() {
 	}
 }
 
-// purge drops waiting bytes. A member of a group drops only those that wait for itself.
+// purge drops queued bytes. A member of a group drops only the bytes that are queued for that member.
 func (a clientAccess) purge(bits uint64) {
 	if a.member == nil {
 		a.use.Purge(bits)
@@ -81,8 +83,8 @@ func (a clientAccess) purge(bits uint64) {
 	a.member.purge(bits)
 }
 
-// leave waits until the client's bytes are delivered and the client has had time to get the reply. readErr is the
-// error that ended the reading of its connection.
+// leave waits until the client's bytes are delivered and the client has had time to receive the reply.
+// readErr is the error that ended reading from its connection.
 func (a clientAccess) leave(readErr error) {
 	a.conn.Pass()
 	listens := readErr == io.EOF && a.conn.HasSentData()
@@ -104,8 +106,8 @@ func (a clientAccess) leave(readErr error) {
 	}
 }
 
-// hangUp switches DTR and RTS off if the device's rule wants that at a client's close, and reports
-// whether it does. A use that has lost the device moves nothing.
+// hangUp switches DTR and RTS off if the device's rule asks for that when a client closes. It reports
+// whether it did so. It does nothing if the Use has lost its session.
 func hangUp(u *use.Use) bool {
 	lowers := u.HasSession() && slices.Contains(u.UART().Capabilities, session.CapabilityHUPCLRFC2217)
 	if lowers {
@@ -114,7 +116,8 @@ func hangUp(u *use.Use) bool {
 	return lowers
 }
 
-// awaitReply waits until the device is silent, the client is gone, or another client needs its place.
+// awaitReply waits until the device is silent, the client is gone, or another client needs the device or
+// this client's slot. It waits for at most replyTime.
 func (a clientAccess) awaitReply() {
 	tick := time.Tick(replyPoll)
 	l := a.use.Link()

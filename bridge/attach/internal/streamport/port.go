@@ -1,9 +1,9 @@
-// Package streamport is the attachment that applications use by a stream: raw TCP, RFC 2217 or a UNIX
-// socket. One client at a time has the device and a session of its own, and the arbiter picks it. With
-// busy "share" all clients are a group with one session.
+// Package streamport implements the attachments that programs reach through a byte stream: raw TCP, RFC
+// 2217 and UNIX sockets. Normally one client at a time has the device, with its own session, and the
+// arbiter picks that client. With busy "share", all clients form a group that shares one session.
 //
-// Besides those of package listener, a client has two goroutines for RFC 2217. With busy "share" it has
-// one more while it has a backlog.
+// In addition to the goroutines of package listener, an RFC 2217 client has two of its own. With busy
+// "share", a client has one more while it has a backlog.
 package streamport
 
 import (
@@ -23,18 +23,19 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// maxClients bounds the clients of a listener that serves one at a time, waiting ones included.
+// maxClients limits the number of clients, including waiting ones, for a listener that serves one client
+// at a time.
 const maxClients = 32
 
 // Port is the local.Side of a TCP port, an RFC 2217 port or a UNIX socket.
 type Port struct {
 	attachment *local.Attachment
 	listener   *listener.Port
-	arbiter    *arbiter     // has no clients with busy "share"
-	dropped    atomic.Int64 // clients that fell behind
+	arbiter    *arbiter     // unused with busy "share"
+	dropped    atomic.Int64 // the number of clients that were disconnected for reading too slowly
 }
 
-// New returns a Port that does nothing until Run. open and browsers are as in listener.New.
+// New returns a Port that does nothing until Run. It passes open and browsers to listener.New.
 func New(a *local.Attachment, open listener.Open, browsers *atomic.Uint64) *Port {
 	limit := maxClients
 	if a.Spec.Busy == profile.BusyShare {
@@ -73,12 +74,13 @@ func (p *Port) Problems() []problem.Problem {
 	return p.attachment.Problems(p.listener.Problem(), problem.New(problem.ClientContest, "", p.arbiter.problem()))
 }
 
-// serve serves one client when it gets the device. Its error says why the client is refused.
+// serve waits until a client gets the device, and then serves it. It returns an error if the client is
+// refused.
 func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	c.end = end
-	stop := context.AfterFunc(ctx, func() { _ = c.Close() }) // ends the wait
+	stop := context.AfterFunc(ctx, func() { _ = c.Close() }) // closing the connection ends the wait below
 	var err error
 	if c.sharing != nil {
 		err = c.sharing.admit(c)
@@ -89,7 +91,7 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 	switch {
 	case errors.Is(err, errTaken):
 		return err
-	case err != nil: // it has left
+	case err != nil: // the client has disconnected
 	case p.attachment.Spec.Kind() == client.KindRFC2217:
 		p.serveRFC2217(ctx, c, workers)
 	default:
@@ -98,31 +100,31 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 	return nil
 }
 
-// startUse starts the use of a client, or of the group that it begins.
+// startUse starts the Use for a single client, or for a group. For a group, first is the client that
+// founds it.
 func (p *Port) startUse(ctx context.Context, workers *sync.WaitGroup, first *clientConn, to link.Sink, ended func(error)) *use.Use {
 	a := p.attachment
 	options := use.Options{Line: a.Spec.Line.String(), FailFast: !a.MayWait()}
 	return a.StartUse(ctx, workers, local.UseSpec{Sink: to, Options: options, UnreadSince: first.arrived, Ended: ended})
 }
 
-// clientConn is a client, with its claim to the device.
+// clientConn is a client's connection, together with the state that controls its access to the device.
 type clientConn struct {
 	*listener.Conn
-	end       context.CancelCauseFunc // ends its use
-	sharing   *sharing                // nil: one client at a time has the device
-	arrived   time.Time               // when it connected
-	hasWaited bool                    // it has waited for a client that was still connected
+	end       context.CancelCauseFunc // ends the client's Use
+	sharing   *sharing                // nil unless busy is "share"
+	arrived   time.Time               // when the client connected
+	hasWaited bool                    // the client has waited behind another client that was still connected
 
-	since    time.Time     // since when it has the device
+	since    time.Time     // when the client got the device
 	next     chan struct{} // closed when another client waits for the device
-	replaces bool          // it took the device from another client
+	replaces bool          // the client took the device from another client
 }
 
-// closeGrace is how long the last bytes of a client may take to reach the device, after another
-// client has taken it.
+// closeGrace is how long an evicted client's last bytes may take to reach the device.
 const closeGrace = 300 * time.Millisecond
 
-// evict ends this client, because another takes the device.
+// evict disconnects this client, because another client is taking the device.
 func (c *clientConn) evict() {
 	_ = c.Close()
 	time.AfterFunc(closeGrace, func() { c.end(use.ErrLocalClosed) })

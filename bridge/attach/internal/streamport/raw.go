@@ -17,7 +17,7 @@ func (p *Port) serveRaw(ctx context.Context, conn *clientConn, workers *sync.Wai
 	for err == nil {
 		var n int
 		if n, err = conn.Read(buf); n > 0 {
-			err = access.inTurn(func() error { return access.send(buf[:n]) }) // fails if the use is over
+			err = access.inTurn(func() error { return access.send(buf[:n]) }) // fails if the Use has ended
 			access.caughtUp()
 		}
 	}
@@ -28,7 +28,7 @@ func (p *Port) serveRaw(ctx context.Context, conn *clientConn, workers *sync.Wai
 // rawSink delivers a session's bytes to a client. It ignores controls.
 type rawSink struct {
 	net.Conn
-	raw syscall.RawConn // nil: TryWrite writes nothing, and Write gets everything
+	raw syscall.RawConn // if raw is nil, TryWrite writes nothing, and all bytes go through Write
 }
 
 func newRawSink(conn net.Conn) *rawSink {

@@ -2,5 +2,5 @@
 
 package streamport
 
-// TryWrite writes nothing, so Write gets everything: package net has no write that does not wait.
+// TryWrite writes nothing, because package net has no non-blocking write. All bytes go through Write instead.
 func (s *rawSink) TryWrite([]byte) (int, error) { return 0, nil }

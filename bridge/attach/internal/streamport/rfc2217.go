@@ -16,20 +16,21 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// Limits of the bytes that wait for an RFC 2217 client.
+// These constants limit the bytes that are queued for an RFC 2217 client.
 const (
-	// rfcMaxData bounds the device's data; the session keeps the rest.
+	// rfcMaxData limits the queued data from the device. Any further data stays in the session.
 	rfcMaxData = 16384
-	// rfcMaxResponses bounds the answers. If a client sends commands without reading the answers,
-	// its commands are not read any more.
+	// rfcMaxResponses limits the queued Telnet responses. If a client sends commands without reading the
+	// responses, the port stops reading its commands.
 	rfcMaxResponses = 65536
 )
 
-// rfcBreak is the length of the break for IAC BRK, which does not name one.
+// rfcBreak is the duration of the break for the Telnet command IAC BRK, which does not specify one.
 const rfcBreak = 250 * time.Millisecond
 
-// serveRFC2217 serves one client. It sends nothing before there is a session, or a long wait. So a refused
-// client sees a connection that closes at once, as if the machine had no such port.
+// serveRFC2217 serves one client. It sends nothing until a session has begun, or until the hold time has
+// expired with "hangup: never". So a refused client sees a connection that closes immediately, as if the
+// host had no such port.
 func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync.WaitGroup) {
 	c := &rfcClient{conn: conn}
 	c.changed = sync.NewCond(&c.mu)
@@ -44,7 +45,8 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 	if err != io.EOF {
 		c.close()
 	}
-	if c.breaking && c.access.member != nil { // the owner ends a break only with the session
+	// End the member's break here. The owner would end it only with the session, which the group keeps open.
+	if c.breaking && c.access.member != nil {
 		_ = c.access.inTurn(func() error { return c.forward(rfc2217.Request{Kind: rfc2217.KindBreak}) })
 	}
 	c.access.hangsUp = err == io.EOF && c.hasNegotiated()
@@ -52,38 +54,39 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 	c.close()
 }
 
-// rfcClient is a client's connection with its RFC 2217 machine. It is the Sink of the session.
-// One goroutine reads the connection, another writes to it.
+// rfcClient is a client's connection with its RFC 2217 state machine. It is the session's Sink. One
+// goroutine reads from the connection, and another writes to it.
 type rfcClient struct {
 	conn     net.Conn
 	access   clientAccess
-	use      *use.Use // of access
-	breaking bool     // it has begun a break and not ended it; only read uses it
+	use      *use.Use // the same as access.use
+	breaking bool     // the client has started a break and not ended it; used only by the reading goroutine
 
-	// updateMu is held from reading the use's UART until the machine has that state. Lock it before mu.
+	// updateMu is held from reading the Use's UART state until that state has been passed to machine.
+	// Lock it before mu.
 	updateMu         sync.Mutex
-	isRequestPending bool          // the machine has granted a request that the use does not have yet
-	readLine         line.Settings // the device's, when they were last read
+	isRequestPending bool          // machine has granted a request that has not been forwarded to the Use yet
+	readLine         line.Settings // the device's line settings when they were last read
 
 	mu             sync.Mutex
 	changed        *sync.Cond       // signals changes of the fields below
-	machine        *rfc2217.Machine // has what the client was told; nil: no session yet
-	modem          line.ModemLines  // the latest report, at its place in the data
-	modemKnown     bool             // the owner has sent modem
-	set            line.ModemLines  // outputs that the client has set
-	responses      []byte           // Telnet commands for the client; they go before data
-	data           []byte           // from the device, encoded
+	machine        *rfc2217.Machine // holds the state that was last reported to the client; nil until start
+	modem          line.ModemLines  // the modem lines as of the current position in the data stream
+	modemKnown     bool             // the owner has reported the modem lines at least once
+	set            line.ModemLines  // the outputs that the client has set
+	responses      []byte           // Telnet commands queued for the client, which are sent before data
+	data           []byte           // encoded device data queued for the client
 	deadlinePassed bool             // the write deadline has passed
 	isClosed       bool
 }
 
-// await blocks as use.Use.Await does. It returns the bytes that the client sent meanwhile,
-// and false if the client has left or the use is over.
+// await blocks until use.Use.Await returns. It returns the bytes that the client sent in the meantime.
+// ok is false if the client has disconnected or the Use has ended.
 func (c *rfcClient) await(workers *sync.WaitGroup) (early []byte, ok bool) {
 	ready := make(chan error, 1)
 	workers.Go(func() {
 		err := c.use.Await()
-		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // long ago: Read returns at once
+		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // a deadline in the past interrupts the Read below
 		ready <- err
 	})
 	buf := make([]byte, 4096)
@@ -95,7 +98,7 @@ func (c *rfcClient) await(workers *sync.WaitGroup) (early []byte, ok bool) {
 		n += more
 	}
 	var giveUp <-chan time.Time
-	if err == io.EOF && n > 0 { // it may wait for a reply
+	if err == io.EOF && n > 0 { // the client has closed its sending side, but may still want a reply
 		giveUp = time.After(replyTime)
 	} else if err != nil && !os.IsTimeout(err) {
 		return nil, false
@@ -111,7 +114,7 @@ func (c *rfcClient) await(workers *sync.WaitGroup) (early []byte, ok bool) {
 	return buf[:n], true
 }
 
-// start makes the RFC 2217 machine, with the present state of the device.
+// start creates the RFC 2217 state machine, with the current state of the device.
 func (c *rfcClient) start() {
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()
@@ -122,14 +125,17 @@ func (c *rfcClient) start() {
 	if !c.modemKnown {
 		c.modem = now.Reported
 	}
-	// A new connection does not change DTR and RTS: the device's rule sets them. The owner
-	// reports them soon. Until then a query is answered with "on", as after an open on Linux.
+	// A new connection does not change DTR and RTS; the device's rule sets them. The owner will soon
+	// report their state. Until then, queries get the response "on", as they would after an open on
+	// Linux.
 	c.machine = rfc2217.New(rfc2217.Config{
 		State:         rfc2217.State{Line: cmp.Or(now.Line, now.Wanted), Outputs: line.ModemOutputs},
 		IsLineUnknown: !now.IsAnswered,
 		Modem:         c.modem,
 		Grant: func(before, wanted rfc2217.State) rfc2217.State {
-			if !now.HasSignals { // a break needs no modem lines; update takes it back if it fails
+			// Without modem lines, refuse changes of the outputs. A break is still granted, because it
+			// needs no modem lines; update withdraws it if it fails.
+			if !now.HasSignals {
 				wanted.Outputs = before.Outputs
 			}
 			return wanted
@@ -138,9 +144,12 @@ func (c *rfcClient) start() {
 	c.flush()
 }
 
-// update gives the machine the state of the UART, unless a request is on its way to the use. The client is
-// told what the device has refused, and a line that another consumer has set. It is not told what a member
-// of its group has set: pyserial would take that for the answer to a request of its own. telling is held.
+// update passes the UART's current state to the state machine, unless a granted request has yet to be
+// forwarded to the Use. The caller holds updateMu.
+//
+// The client is notified of settings that the device has refused, and of line settings that another
+// consumer has set. It is not notified of settings made by another member of its group, because pyserial
+// would mistake that for the response to its own request.
 func (c *rfcClient) update() {
 	if c.isRequestPending {
 		return
@@ -148,7 +157,8 @@ func (c *rfcClient) update() {
 	now := c.use.UART()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// If the rule's settings win, or the client only reads, a correction would make it give up.
+	// The client's settings are ignored on a Modbus bus, where the rule's settings apply, and on a
+	// read-only attachment. Do not correct them there, because the client would give up.
 	isIgnored := c.use.IsModbus() || c.use.ReadOnly
 	isOthersChange := c.use.ReadOnly && now.Line != c.readLine
 	c.readLine = now.Line
@@ -175,13 +185,14 @@ func (c *rfcClient) hasNegotiated() bool {
 	return c.machine.Active()
 }
 
-// flush takes the machine's answers, for write. mu is held.
+// flush moves the state machine's pending responses to the queue that write sends. The caller holds mu.
 func (c *rfcClient) flush() {
 	c.responses = c.machine.Output(c.responses)
 	c.changed.Broadcast()
 }
 
-// read carries out the client's requests, until it closes or the use is over. It returns why.
+// read executes the client's requests until the client disconnects or the Use ends. It returns the error
+// that stopped it.
 func (c *rfcClient) read(early []byte) error {
 	buf := make([]byte, session.MaxData)
 	n := copy(buf, early)
@@ -202,7 +213,8 @@ func (c *rfcClient) read(early []byte) error {
 	}
 }
 
-// next decodes the next request of p, and queues its answer.
+// next decodes the next request in p, and queues its response. It returns the request, the number of
+// bytes consumed, and false if the client has been closed.
 func (c *rfcClient) next(p []byte) (rfc2217.Request, int, bool) {
 	c.mu.Lock()
 	for len(c.responses) > rfcMaxResponses && !c.isClosed {
@@ -211,7 +223,9 @@ func (c *rfcClient) next(p []byte) (rfc2217.Request, int, bool) {
 	c.mu.Unlock()
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()
-	c.update() // the machine makes no request for settings that it takes to be in force
+	// Update first, because the state machine produces no request for settings that it believes are
+	// already in force.
+	c.update()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	request, n := c.machine.Next(p)
@@ -224,7 +238,8 @@ func (c *rfcClient) next(p []byte) (rfc2217.Request, int, bool) {
 	return request, n, !c.isClosed
 }
 
-// noteForwarded notes that the use has the request of next. The device may have refused it already.
+// noteForwarded records that the request returned by next has been forwarded to the Use. It updates the
+// state machine, because the device may already have refused the request.
 func (c *rfcClient) noteForwarded() {
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()
@@ -234,8 +249,8 @@ func (c *rfcClient) noteForwarded() {
 	}
 }
 
-// forward sends a request to the owner, in order with the data. It blocks while the device does not
-// take the data.
+// forward sends a request to the owner, in order with the data. It blocks while the device is not
+// accepting data.
 func (c *rfcClient) forward(r rfc2217.Request) error {
 	switch r.Kind {
 	case rfc2217.KindData:
@@ -266,7 +281,7 @@ func (c *rfcClient) forward(r rfc2217.Request) error {
 	return nil
 }
 
-// write sends answers and data to the client, until close.
+// write sends queued responses and data to the client, until close is called.
 func (c *rfcClient) write() {
 	var out []byte
 	for {
@@ -290,7 +305,7 @@ func (c *rfcClient) write() {
 	}
 }
 
-// close ends read and write. It may be called more than once.
+// close makes the read and write loops return. It may be called more than once.
 func (c *rfcClient) close() {
 	c.mu.Lock()
 	c.isClosed = true
@@ -299,7 +314,7 @@ func (c *rfcClient) close() {
 	_ = c.conn.Close()
 }
 
-// put encodes the part of p that there is room for, and returns its length. mu is held.
+// put encodes and queues as much of p as fits, and returns the number of bytes consumed. The caller holds mu.
 func (c *rfcClient) put(p []byte) int {
 	if c.machine == nil || c.machine.Suspended() {
 		return 0
@@ -312,7 +327,7 @@ func (c *rfcClient) put(p []byte) int {
 	return n
 }
 
-// TryWrite writes what the buffer has room for.
+// TryWrite queues as much of p as fits into the buffer, without blocking.
 func (c *rfcClient) TryWrite(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -322,7 +337,7 @@ func (c *rfcClient) TryWrite(p []byte) (int, error) {
 	return c.put(p), nil
 }
 
-// Write waits for room, also while the client has suspended the flow.
+// Write queues all of p. It blocks while the buffer is full, or while the client has suspended the flow.
 func (c *rfcClient) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -340,8 +355,8 @@ func (c *rfcClient) Write(p []byte) (int, error) {
 	}
 }
 
-// SetWriteDeadline ends Write at once for any time but zero. Package link needs no other
-// deadlines.
+// SetWriteDeadline treats any non-zero time as already passed, so a blocked Write fails immediately.
+// Package link needs no other deadlines.
 func (c *rfcClient) SetWriteDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -350,9 +365,9 @@ func (c *rfcClient) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// Apply reports changes to the client: of modem lines, and of settings that the device did not
-// take. It blocks while the client does not read its answers, because the owner may report any
-// number of changes.
+// Apply notifies the client of changed modem lines, and of settings that the device has refused. It
+// blocks while the client is not reading its responses. Otherwise the queue could grow without limit,
+// because the owner may report any number of changes.
 func (c *rfcClient) Apply(ctx context.Context, control session.Control) {
 	defer context.AfterFunc(ctx, func() {
 		c.mu.Lock()

@@ -13,13 +13,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// Limits of what waits for one client with busy "share", in bytes.
+// These constants limit the data that is queued for one client with busy "share". They are in bytes.
 const (
-	// maxBacklog has room for what a session delivers at once after an outage, and a little more.
+	// maxBacklog is a little more than a session can deliver in one burst after an outage.
 	maxBacklog = session.DefaultWindow + session.DefaultWindow/4
-	// controlSize is what a control counts for in the backlog.
+	// controlSize is the size that a queued control counts as in the backlog.
 	controlSize = 256
-	// sharedSendBuffer is the socket's buffer. Left to itself, the kernel keeps megabytes.
+	// sharedSendBuffer is the size of the socket's send buffer. By default the kernel would buffer megabytes.
 	sharedSendBuffer = 64 << 10
 )
 
@@ -30,30 +30,32 @@ type sharing struct {
 	workers *sync.WaitGroup
 
 	mu      sync.Mutex // also guards the groups and their members
-	group   *group     // nil: there is no use
+	group   *group     // the current group; nil while there is no Use
 	waiting map[*clientConn]waiter
 }
 
-// waiter is a client that has come while the device was not open, and has not joined yet.
+// waiter is a client that connected while no client was using the device, and that has not joined the
+// group yet.
 type waiter struct {
-	wake func()        // ends its wait in admit
-	done chan struct{} // closed when it has joined or left
+	wake func()        // ends the client's wait in admit
+	done chan struct{} // closed when the client has joined or disconnected
 }
 
-// group is one use, from the first client to the last. As the use's Sink it copies the bytes to
-// its members, and never waits for one.
+// group is a set of clients that share one Use, which lasts from the first client's arrival until the
+// last one leaves. The group is the Use's Sink. It copies the device's bytes to each member, and never
+// blocks on a slow member.
 type group struct {
 	sharing *sharing
 	use     *use.Use
-	sending sync.Mutex    // held for one write of a member, so that it stays in one piece
-	next    chan struct{} // closed when a client waits for the end of the use
-	done    chan struct{} // closed at the end of the use
-	lowered bool          // the last sender's close has switched DTR and RTS off; sending guards it
+	sending sync.Mutex    // held during each write by a member, so that writes are not interleaved
+	next    chan struct{} // closed when a new client is waiting for the Use to end
+	done    chan struct{} // closed when the Use has ended
+	lowered bool          // DTR and RTS were switched off when the last sender closed; guarded by sending
 
 	members   []*member
-	senders   int // members that may still send
+	senders   int // the number of members that may still send
 	finishing bool
-	awaited   bool // next is closed
+	awaited   bool // next has been closed
 }
 
 // member is a client in a group. A goroutine runs drain while there is a backlog.
@@ -64,12 +66,12 @@ type member struct {
 	ended   func()
 
 	backlog      []piece
-	size         int // of backlog, and of the piece that drain writes
+	size         int // the bytes in backlog, plus the piece that drain is writing
 	draining     bool
-	isDiscarding bool // it gets nothing any more
+	isDiscarding bool // nothing more is delivered to the client
 }
 
-// piece is bytes, or a control if there are none.
+// piece is one entry of a backlog. It holds either data or, if data is empty, a control.
 type piece struct {
 	data    []byte
 	control session.Control
@@ -93,8 +95,9 @@ func (p *Port) newSharing(ctx context.Context, workers *sync.WaitGroup) *sharing
 	}}
 }
 
-// admit waits until a client may join. Only the client that would open the device has to send or to
-// stay for a moment, so that a port scan takes the device from nobody.
+// admit waits until a client may join the group. If the group already has senders, the client may join
+// immediately. Otherwise it must first send a byte or stay connected for silentWhenFree, so that a port
+// scan does not take the device from another consumer.
 func (s *sharing) admit(c *clientConn) error {
 	c.LimitSendBuffer(sharedSendBuffer)
 	ctx, wake := context.WithTimeout(context.Background(), silentWhenFree)
@@ -122,9 +125,10 @@ func (s *sharing) endWaitLocked(c *clientConn) {
 	}
 }
 
-// join adds a client, which gets what the device sends from now on. If the last client before has
-// left, join waits until its bytes are delivered. The clients that wait in admit join before it
-// returns, so they get the reply to this client's first bytes.
+// join adds a client to the group. The client receives everything that the device sends from now on. If
+// the previous group is finishing, join first waits until that group's bytes are delivered. Clients that
+// are waiting in admit also join before join returns, so that they receive the reply to this client's
+// first bytes.
 func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 	s.mu.Lock()
 	for g := s.group; g != nil && g.finishing; g = s.group {
@@ -159,7 +163,7 @@ func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 	return m
 }
 
-// end closes all members, since the use is over.
+// end disconnects all members. It is called when the Use has ended.
 func (g *group) end(error) {
 	g.sharing.mu.Lock()
 	defer g.sharing.mu.Unlock()
@@ -170,8 +174,10 @@ func (g *group) end(error) {
 	close(g.done)
 }
 
-// updateSenders tells the use whether any member may still send. hangsUp is that of the last member that
-// could. The use outlasts that member by the wait for a reply, so the next one must raise DTR and RTS again.
+// updateSenders tells the Use whether any member may still send. If none may and hangsUp is set, it
+// switches DTR and RTS off as the rule asks; hangsUp comes from the last member that could send. The Use
+// stays open while that member waits for a reply, so if a new sender joins, updateSenders switches DTR
+// and RTS on again.
 func (g *group) updateSenders(hangsUp bool) {
 	g.sending.Lock()
 	defer g.sending.Unlock()
@@ -188,7 +194,7 @@ func (g *group) updateSenders(hangsUp bool) {
 	g.use.SetListening(senders == 0)
 }
 
-// stopSending notes that the client has closed. hangsUp is that of its clientAccess.
+// stopSending records that the client will send no more. hangsUp is the value of its clientAccess.hangsUp.
 func (m *member) stopSending(hangsUp bool) {
 	g := m.group
 	g.sharing.mu.Lock()
@@ -200,7 +206,7 @@ func (m *member) stopSending(hangsUp bool) {
 	}
 }
 
-// leave removes the member. The last one ends the use.
+// leave removes the member from its group. If it was the last member, leave finishes the Use.
 func (m *member) leave() {
 	g := m.group
 	g.sharing.mu.Lock()
@@ -238,19 +244,19 @@ func (g *group) SetWriteDeadline(time.Time) error { return nil }
 
 func (g *group) Purge(uint64) {}
 
-// put gives bytes to this member only.
+// put delivers bytes to this member only.
 func (m *member) put(p []byte) {
 	m.group.sharing.mu.Lock()
 	defer m.group.sharing.mu.Unlock()
 	m.putLocked(piece{data: p})
 }
 
-// putLocked gives the client what it has room for, and keeps a copy of the rest. It closes a client
-// whose backlog would be too large.
+// putLocked writes as much of p as the client accepts without blocking, and adds a copy of the rest to
+// the backlog. It disconnects a client whose backlog would exceed maxBacklog.
 func (m *member) putLocked(p piece) {
 	if len(p.data) > 0 && !m.draining && !m.isDiscarding {
 		n, err := m.to.TryWrite(p.data)
-		m.isDiscarding = err != nil // its goroutine gets an error too, after the client's last bytes
+		m.isDiscarding = err != nil // the client's goroutine also gets an error, after reading the client's last bytes
 		p.data = p.data[n:]
 		if len(p.data) == 0 {
 			return
@@ -279,7 +285,8 @@ func (m *member) putLocked(p piece) {
 	}
 }
 
-// drain writes the backlog to the client. Closing the client ends it.
+// drain writes the backlog to the client. It returns when the backlog is empty, or when the connection
+// is closed.
 func (m *member) drain() {
 	mu := &m.group.sharing.mu
 	mu.Lock()

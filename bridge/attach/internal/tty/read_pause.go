@@ -6,23 +6,25 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// ReadPause is a time in which nobody reads a tty, because the bytes of a closed application wait for
-// the device. The next application may open the tty and write meanwhile.
+// ReadPause records a period in which the attachment did not read the tty, because it was still
+// delivering the bytes of a program that had closed it. The next program may open the tty and write
+// during that period.
 type ReadPause struct {
 	length time.Duration
 	end    time.Time
 }
 
-// noticeWindow is how soon after a pause the reader has noticed an open that happened during it.
+// noticeWindow is how long the reader may take after a pause to notice an open that happened during the pause.
 const noticeWindow = time.Second
 
-// EndsNow notes a pause from began until now.
+// EndsNow records a pause that lasted from began until now.
 func (p *ReadPause) EndsNow(began time.Time) {
 	p.length = time.Since(began)
 	p.end = time.Now()
 }
 
-// UnreadSince returns local.Application.UnreadSince for a use that begins now.
+// UnreadSince returns the value of local.UseSpec.UnreadSince for a Use that begins now. That is the
+// start of the pause if the pause has just ended, and zero otherwise.
 func (p *ReadPause) UnreadSince() time.Time {
 	if time.Since(p.end) >= noticeWindow {
 		return time.Time{}
@@ -30,7 +32,7 @@ func (p *ReadPause) UnreadSince() time.Time {
 	return p.end.Add(-p.length)
 }
 
-// ReportTo tells a new use that its first bytes may have waited.
+// ReportTo tells a new Use how long its first bytes may have been waiting, if the pause has just ended.
 func (p *ReadPause) ReportTo(u *use.Use) {
 	if time.Since(p.end) < noticeWindow {
 		u.NoteUnread(p.length)

@@ -15,25 +15,25 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// Store is as attach.FileStore.
+// Store is the part of attach.FileStore that a Terminal needs.
 type Store interface {
 	Take(name string) []*os.File
 	Keep(name string, files ...syscall.Conn) error
 	Drop(name string) error
 }
 
-// The beginnings of names in the store.
+// These are the prefixes of the names in the store.
 const (
-	// Prefix begins the names of all terminals.
+	// Prefix is the prefix of the names of all terminals.
 	Prefix = "pty-"
-	// StickPrefix begins those of sticks. It begins with Prefix, so that a release without sticks
-	// closes them.
+	// StickPrefix is the prefix of the names of virtual USB sticks. It starts with Prefix, so that an
+	// older release without support for sticks closes their files.
 	StickPrefix = Prefix + "usb-"
 )
 
-// Name is the name of an attachment's files in the store. It depends on device and
-// path: an application must not get the terminal of another device. It also depends on
-// read_only, because a session cannot change between reading and writing.
+// Name returns the name under which an attachment's files are stored. The name depends on the device and
+// the path, because a program must not get the terminal of a different device. It also depends on
+// read_only, because a session cannot switch between read-only and read-write.
 func Name(s client.AttachmentSpec) string {
 	name := s.Where() + "\x00" + s.Device
 	if s.ReadOnly {
@@ -46,8 +46,8 @@ func Name(s client.AttachmentSpec) string {
 	return Prefix + hex.EncodeToString(sum[:8])
 }
 
-// TakeStoredFiles begins with the next terminal. It returns the files that the previous process has left, if
-// any. The caller closes them, and then calls Adopt or Abandon.
+// TakeStoredFiles resets the state for a new terminal, and returns the files that the previous process
+// has left in the store, if any. The caller owns those files, and must then call Adopt or Abandon.
 func (t *Terminal) TakeStoredFiles() []*os.File {
 	t.mu.Lock()
 	t.previous = nil
@@ -59,13 +59,14 @@ func (t *Terminal) TakeStoredFiles() []*os.File {
 	return t.Store.Take(Name(t.Attachment.Spec))
 }
 
-// Abandon removes files from the store that could not be adopted.
+// Abandon removes the terminal's files from the store after they could not be adopted.
 func (t *Terminal) Abandon(why error) {
 	t.Attachment.Log.Warn("could not take over the previous process's terminal; its applications were hung up", "err", why)
 	t.removeFiles()
 }
 
-// ReplaceSession makes the next use end a session of a killed process whose terminal is lost.
+// ReplaceSession makes the next Use replace the session id. That session belongs to a killed process
+// whose terminal could not be taken over.
 func (t *Terminal) ReplaceSession(id session.ID) {
 	t.Attachment.Count(use.Totals{Gaps: 1})
 	t.mu.Lock()
@@ -73,12 +74,13 @@ func (t *Terminal) ReplaceSession(id session.ID) {
 	t.previous = &record.Record{InUse: true, Session: id}
 }
 
-// Adopted is a terminal of the previous process.
+// Adopted describes a terminal that was taken over from the previous process.
 type Adopted struct {
-	Memory  *os.File      // has the record; the Terminal closes it
-	Record  record.Record // its Wanted is zero for an untouched terminal
-	ReadErr error         // why the record is unreadable; nil: it is not
-	// IsContinued says that an application has kept the terminal open, with settings that the owner has.
+	Memory  *os.File      // the memfd that holds the record; the Terminal closes it
+	Record  record.Record // Record.Wanted must be zero for an untouched terminal
+	ReadErr error         // the error from reading the record, or nil
+	// IsContinued is true if a program has kept the terminal open, and the owner already has that
+	// program's settings.
 	IsContinued bool
 }
 
@@ -109,11 +111,11 @@ func (t *Terminal) Adopt(from Adopted) {
 	running.InUse = r.InUse
 	running.Session = r.Session
 	running.IsInLongWait = r.IsInLongWait
-	t.writeLocked(running) // if this process is killed now, the next must not use Left again
+	t.writeLocked(running) // clears Left, so that no later process resumes from it if this one is killed
 }
 
-// Suspended returns the final state of the previous process, if it has left a use that the next
-// StartUse goes on with. Otherwise it returns nil.
+// Suspended returns the final state of the previous process, if that process left a suspended Use for
+// the next StartUse to resume. Otherwise it returns nil.
 func (t *Terminal) Suspended() *record.Final {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -123,7 +125,8 @@ func (t *Terminal) Suspended() *record.Final {
 	return t.previous.Left
 }
 
-// Keep puts the file of a new terminal into the store, if there is one. initial is for the record.
+// Keep puts the file of a new terminal into the store, together with a new record. It does nothing if
+// there is no store. initial is saved as the terminal's initial settings.
 func (t *Terminal) Keep(file syscall.Conn, initial line.Settings) {
 	if t.Store == nil {
 		return
@@ -153,7 +156,8 @@ func (t *Terminal) IsKept() bool {
 	return t.memory != nil
 }
 
-// Problem returns "cause; what to do" if the store did not take the terminal, and otherwise "".
+// Problem returns "cause; what to do" if the terminal could not be put into the store. Otherwise it
+// returns "".
 func (t *Terminal) Problem() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -163,15 +167,15 @@ func (t *Terminal) Problem() string {
 	return fmt.Sprintf("a restart of the agent will hang up its program: %v; check the service manager (for systemd, the unit's FileDescriptorStoreMax)", t.storeErr)
 }
 
-// Leave writes the last record of this process. u is the suspended use; nil: there is none. Leave adds
-// it and the totals to final.
+// Leave writes the last record of this process. u is the suspended Use, or nil. Leave adds the state of
+// u and the attachment's totals to final.
 func (t *Terminal) Leave(final record.Final, u *use.Use) {
 	final.Totals = t.Attachment.Totals()
 	if u != nil {
 		final.Totals.Add(u.View().Totals)
 		final.Use = u.Save()
 		if final.Stick != nil {
-			final.Stick.UART = *final.Use.UART // where 0.2.0 reads it
+			final.Stick.UART = *final.Use.UART // 0.2.0 reads the UART state from this field
 		}
 	}
 	t.mu.Lock()
@@ -188,7 +192,7 @@ func (t *Terminal) Leave(final record.Final, u *use.Use) {
 	t.Attachment.Log.Info("terminal is kept for the next process", "session", r.Session)
 }
 
-// Drop removes the terminal from the store. Then closing the terminal hangs up the application.
+// Drop removes the terminal from the store. After that, closing the terminal hangs up the program.
 func (t *Terminal) Drop() {
 	if t.closeMemory() {
 		t.removeFiles()
@@ -201,8 +205,8 @@ func (t *Terminal) removeFiles() {
 	}
 }
 
-// closeMemory closes our descriptor of the memory; the store has its own. It returns false if there
-// was none.
+// closeMemory closes this process's descriptor of the memfd; the store has its own descriptor. It
+// returns false if no memfd was open.
 func (t *Terminal) closeMemory() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -214,7 +218,7 @@ func (t *Terminal) closeMemory() bool {
 	return true
 }
 
-// save writes the present state to the record.
+// save writes the current state to the record.
 func (t *Terminal) save() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -231,7 +235,8 @@ func (t *Terminal) saveLocked() {
 	t.writeLocked(r)
 }
 
-// recordLocked returns a record with the fields that belong to no use. mu is held.
+// recordLocked returns a record in which only the fields that are independent of a Use are set. The
+// caller holds mu.
 func (t *Terminal) recordLocked() record.Record {
 	s := t.Attachment.Spec
 	return record.Record{

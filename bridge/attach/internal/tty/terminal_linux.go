@@ -1,11 +1,11 @@
-// Package tty has what a PTY and a virtual USB stick have in common as attachments: the link, the line
-// settings that applications have set, and the files that a store keeps for the next process.
+// Package tty contains the code that PTY and virtual USB stick attachments share. It manages the link,
+// the line settings that programs have set, and the files that a store keeps for the next process.
 //
-// The store has two files for each terminal: the PTY's master or the stick's socket, and the memory
-// with its record.
+// The store holds two files for each terminal: the PTY's master or the stick's socket, and a memfd with
+// the terminal's record. The methods of a Terminal are called in this order:
 //
-//	Take ─ no files, or Abandon ─▶ Keep ──┐         ┌─▶ Leave: the next process goes on
-//	  └──────────────────────────▶ Adopt ─┴─ uses ──┴─▶ Drop: closing the terminal hangs up
+//	TakeStoredFiles ─ no files, or Abandon ─▶ Keep ──┐         ┌─▶ Leave: the next process continues
+//	  └─────────────────────────────────────▶ Adopt ─┴─ Uses ──┴─▶ Drop: closing the terminal hangs up
 //
 // The package starts no goroutine of its own.
 package tty
@@ -24,14 +24,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// firstLookupTimeout is how long a new terminal waits for the line of the device's rule.
+// firstLookupTimeout is how long a new terminal waits for the line settings of the device's rule.
 const firstLookupTimeout = 100 * time.Millisecond
 
-// Terminal is the state of a terminal attachment that outlives each PTY or stick. It is safe for
-// concurrent use. Its exported fields do not change.
+// Terminal holds the state of a terminal attachment that must outlive an individual PTY or stick. It is
+// safe for concurrent use. Its exported fields do not change.
 type Terminal struct {
 	Attachment *local.Attachment
-	// Link is the attachment's path, with the rights of its requester.
+	// Link returns the attachment's link, with the permissions of the user who requested it.
 	Link func() pty.Link
 	// NoteLink remembers a link, so that the next process can remove it after a kill.
 	NoteLink func(l pty.Link, target string)
@@ -39,25 +39,25 @@ type Terminal struct {
 	Store Store
 
 	mu sync.Mutex // also held while a record is written, so that an older one cannot replace a newer one
-	// wanted are the line settings that an application has set; zero: the terminal is untouched.
-	// They outlive a hang-up.
+	// wanted holds the line settings that a program has set, or zero while the terminal is untouched.
+	// They are kept across a hang-up.
 	wanted    line.Settings
-	use       *use.Use       // nil: no application
-	memory    *os.File       // of the record; nil: the terminal is not in the store
-	storeErr  error          // why it is not
-	initial   line.Settings  // for the record
-	previous  *record.Record // from the previous process, until the first use takes it
-	continued bool           // the next use is for an application that had the terminal open in the previous process
+	use       *use.Use       // the current Use; nil while no program has the terminal open
+	memory    *os.File       // the memfd with the record; nil if the terminal is not in the store
+	storeErr  error          // why the terminal could not be put into the store
+	initial   line.Settings  // the settings of the untouched terminal, which are saved in the record
+	previous  *record.Record // the previous process's record, until the first Use consumes it
+	continued bool           // the next Use is for a program that already had the terminal open in the previous process
 }
 
-// Wanted returns the line settings that an application has set; zero: the terminal is untouched.
+// Wanted returns the line settings that a program has set, or zero if the terminal is untouched.
 func (t *Terminal) Wanted() line.Settings {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.wanted
 }
 
-// SetWanted keeps the settings of an application for later sessions and the next process.
+// SetWanted saves a program's line settings for later sessions and for the next process.
 func (t *Terminal) SetWanted(s line.Settings) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -67,7 +67,7 @@ func (t *Terminal) SetWanted(s line.Settings) {
 	}
 }
 
-// SetInitial notes that the untouched terminal shows other settings.
+// SetInitial records that the untouched terminal now shows the settings s.
 func (t *Terminal) SetInitial(s line.Settings) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -75,10 +75,10 @@ func (t *Terminal) SetInitial(s line.Settings) {
 	t.saveLocked()
 }
 
-// SessionLine returns the line settings for the next session; zero: those of the rule.
+// SessionLine returns the line settings for the next session. Zero means the settings of the device's rule.
 func (t *Terminal) SessionLine() line.Settings { return cmp.Or(t.Wanted(), t.Attachment.Spec.Line) }
 
-// FirstLine returns the line settings of a new terminal; zero: none are known.
+// FirstLine returns the initial line settings for a new terminal, or zero if none are known.
 func (t *Terminal) FirstLine(ctx context.Context) line.Settings {
 	if s := t.SessionLine(); !s.IsZero() {
 		return s
@@ -87,21 +87,21 @@ func (t *Terminal) FirstLine(ctx context.Context) line.Settings {
 	device := t.Attachment.Spec.Device
 	timeout := firstLookupTimeout
 	if devices.Agent != nil && devices.RuleLine(device).IsZero() {
-		timeout = local.LookupTimeout // the agent asks no other node, but its machine may be busy
+		timeout = local.LookupTimeout // the agent responds without asking another host, but this host may be busy
 	}
-	_, _ = devices.Lookup(ctx, device, timeout) // if it fails, the line that was noted last counts
+	_, _ = devices.Lookup(ctx, device, timeout) // on failure, the last recorded settings are used
 	return devices.RuleLine(device)
 }
 
-// Use returns the present use; nil: there is none.
+// Use returns the current Use, or nil if there is none.
 func (t *Terminal) Use() *use.Use {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.use
 }
 
-// StartUse is that of the Attachment. It adds the line settings, keeps the record up to date, and
-// makes the first use go on with that of the previous process.
+// StartUse wraps Attachment.StartUse. It adds the line settings to the options, and keeps the record up
+// to date. The first Use after a restart continues the Use of the previous process.
 func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, spec local.UseSpec) *use.Use {
 	o := spec.Options
 	o.Line = t.SessionLine().String()
@@ -142,7 +142,8 @@ func (t *Terminal) setUse(u *use.Use) {
 	t.use = u
 }
 
-// continueUse makes a use go on with that in the record, which may be nil.
+// continueUse makes u resume or replace the session in the previous process's record, if a program was
+// using the terminal. r may be nil.
 func (t *Terminal) continueUse(u *use.Use, r *record.Record) {
 	switch {
 	case r == nil || !r.InUse:

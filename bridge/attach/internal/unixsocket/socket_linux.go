@@ -1,5 +1,5 @@
-// Package unixsocket makes the listener of an attachment at a path, where other users may be able to
-// change the directory.
+// Package unixsocket creates the listening UNIX socket of an attachment. It is safe to use in a
+// directory that other users can modify.
 package unixsocket
 
 import (
@@ -26,11 +26,12 @@ const backlog = 32
 type socket struct {
 	net.Listener
 	link    pty.Link
-	file    unix.Stat_t // of the socket
+	file    unix.Stat_t // identifies the socket file, so that Close removes no other file
 	removal sync.Once
 }
 
-// Listen makes a socket at the path of a link, with the link's rights. f has its mode and owners.
+// Listen creates a socket at the link's path, using the permissions of the link's user. f specifies the
+// socket's mode, owner and group.
 func Listen(at pty.Link, f *client.File) (net.Listener, error) {
 	uid, gid, err := local.Owners(f)
 	if err != nil {
@@ -40,7 +41,7 @@ func Listen(at pty.Link, f *client.File) (net.Listener, error) {
 	err = s.link.In(func(dir int, name string) error {
 		renameFlags := uint(unix.RENAME_NOREPLACE)
 		if err := probe(dir, name); err == unix.ECONNREFUSED {
-			renameFlags = 0 // the socket of a dead agent: replace it
+			renameFlags = 0 // no process is listening on the existing socket, so replace it
 		} else if err != unix.ENOENT {
 			return err
 		}
@@ -52,8 +53,8 @@ func Listen(at pty.Link, f *client.File) (net.Listener, error) {
 	return s, nil
 }
 
-// make makes the socket in a private directory first, where no other user can replace it before
-// it has its owner and mode. Then it moves the socket to dir, atomically.
+// make first creates the socket in a private directory, where no other user can replace it before its
+// owner and mode are set. It then moves the socket to dir atomically.
 func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, renameFlags uint) error {
 	own := "." + name + "." + rand.Text()
 	if err := unix.Mkdirat(dir, own, 0o700); err != nil {
@@ -69,7 +70,7 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 	if err := unix.Fstat(at, &info); err != nil {
 		return err
 	}
-	if me, _ := unix.SetfsuidRetUid(-1); int(info.Uid) != me { // -1 only returns the present ID
+	if me, _ := unix.SetfsuidRetUid(-1); int(info.Uid) != me { // with -1, setfsuid only returns the current ID
 		return fmt.Errorf("another user can replace files in that directory: %w; choose a different directory", fs.ErrPermission)
 	}
 	if s.Listener, err = listenIn(at); err != nil {
@@ -104,7 +105,7 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 // socketName is the socket's name in its private directory.
 const socketName = "s"
 
-// listenIn makes a socket in a directory.
+// listenIn creates a listening socket named socketName in the directory dir.
 func listenIn(dir int) (net.Listener, error) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
@@ -121,14 +122,14 @@ func listenIn(dir int) (net.Listener, error) {
 	return net.FileListener(file)
 }
 
-// socketIn is the address of a socket in a directory. It goes by /proc, because bind(2) and
-// connect(2) accept no descriptor of a directory.
+// socketIn returns the address of a socket in the directory dir. The address is a path through /proc,
+// because bind(2) and connect(2) do not accept a directory descriptor.
 func socketIn(dir int, name string) unix.Sockaddr {
 	return &unix.SockaddrUnix{Name: fmt.Sprintf("/proc/self/fd/%d/%s", dir, name)}
 }
 
-// probe returns ENOENT if the name is free, and ECONNREFUSED for a socket on which no program
-// listens any more. Otherwise it returns an error for people.
+// probe checks what exists at name. It returns ENOENT if the name is free, and ECONNREFUSED for a socket
+// on which no program is listening. Any other error is meant to be shown to the user.
 func probe(dir int, name string) error {
 	var existing unix.Stat_t
 	if err := unix.Fstatat(dir, name, &existing, unix.AT_SYMLINK_NOFOLLOW); err != nil {
@@ -143,7 +144,9 @@ func probe(dir int, name string) error {
 	}
 	defer func() { _ = unix.Close(fd) }()
 	err = unix.Connect(fd, socketIn(dir, name))
-	if err == nil || err == unix.EAGAIN || err == unix.EPROTOTYPE { // with a full queue, or for datagrams
+	// EAGAIN means that the listener's queue is full, and EPROTOTYPE that the socket is of another type,
+	// such as a datagram socket.
+	if err == nil || err == unix.EAGAIN || err == unix.EPROTOTYPE {
 		return fmt.Errorf("%w: a program is listening on it; stop that program or choose a different path", pty.ErrLinkTaken)
 	}
 	return err
@@ -152,7 +155,7 @@ func probe(dir int, name string) error {
 // Addr returns the path.
 func (s *socket) Addr() net.Addr { return &net.UnixAddr{Name: s.link.Path, Net: "unix"} }
 
-// Close ends the listener and removes the socket, unless another file has its name now.
+// Close closes the listener and removes the socket, unless another file has replaced it.
 func (s *socket) Close() (err error) {
 	s.removal.Do(func() {
 		err = errors.Join(s.Listener.Close(), s.link.In(func(dir int, name string) error {

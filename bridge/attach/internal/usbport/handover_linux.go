@@ -18,11 +18,12 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// A virtual stick survives a restart as a PTY does: the store has its socket, and a record. The record
-// has the chip's state only if the process has ended in good order. Without that state nobody knows
-// which requests of the kernel wait for a reply, so the next process plugs in a new stick.
+// A virtual stick survives a restart in the same way as a PTY: the store keeps its socket and a record.
+// The record contains the chip's state only after a clean shutdown. Without that state, the next process
+// cannot know which of the kernel's requests are waiting for a reply, so it plugs in a new stick.
 
-// socketAndMemory sorts a stick's files from the store. The socket is nil if there are none, or wrong ones.
+// socketAndMemory identifies the socket and the record's memfd among a stick's files from the store.
+// socket is nil if there are no files, or if they are not the expected ones.
 func socketAndMemory(files []*os.File) (socket *vhci.Socket, memory *os.File, err error) {
 	at := slices.IndexFunc(files, vhci.IsSocket)
 	if len(files) == 2 && at >= 0 {
@@ -80,7 +81,7 @@ func (p *Port) restoreStick(socket Socket, memory *os.File) (*stick, error) {
 		r.Wanted = line.Settings{}
 	}
 	signals := r.Left.Stick.UART
-	if r.Left.Use != nil && r.Left.Use.UART == nil { // a record of 0.2.0
+	if r.Left.Use != nil && r.Left.Use.UART == nil { // the record was written by 0.2.0
 		r.Left.Use.UART = &signals
 	}
 	p.mu.Lock()
@@ -90,8 +91,9 @@ func (p *Port) restoreStick(socket Socket, memory *os.File) (*stick, error) {
 	return newStick(p, socket, r.Left.Stick.Port, chip), nil
 }
 
-// leaveStick saves the stick for the next process and returns true, if why says that this process
-// ends and a store has the stick. Otherwise it unplugs the stick. Its goroutines have ended before.
+// leaveStick saves the stick for the next process and returns true, if why is a shutdown and the stick
+// is in the store. Otherwise, or if its state cannot be saved, it unplugs the stick. The stick's
+// goroutines must have ended.
 func (p *Port) leaveStick(why error, s *stick) (kept bool) {
 	s.mu.Lock()
 	s.isFrozen = true
@@ -117,7 +119,7 @@ func Release(files []*os.File, kernel *Kernel) (path string, err error) {
 	if socket == nil {
 		return "", err
 	}
-	r, _ := record.Read(memory) // if it is unreadable, r.Link is empty
+	r, _ := record.Read(memory) // if the record is unreadable, r.Link is empty
 	identity := ftdi.NewIdentity(r.Device, r.Link)
 	kernel.Unplug(socket, identity.Entry())
 	return r.Link, errors.Join(pty.Link{Path: r.Link}.RemoveStale(entryPath(identity)), memory.Close())

@@ -11,15 +11,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Socket is a chip's connection to the kernel, as a vhci.Socket.
+// Socket is an emulated chip's connection to the kernel. vhci.Socket implements it.
 type Socket interface {
 	io.ReadWriteCloser
 	syscall.Conn
 	SetReadDeadline(time.Time) error
 }
 
-// Kernel is what a virtual stick needs of the kernel. Tests play it. Preset is as pty.Preset, and the
-// others are as the methods of vhci.Controller.
+// Kernel holds the kernel operations that a virtual stick needs, so that tests can replace them. Preset
+// is documented at pty.Preset, and the others at the methods of vhci.Controller.
 type Kernel struct {
 	Plug        func() (socket Socket, port int, err error)
 	Prepare     func(ctx context.Context, port int, node vhci.TTY) (path string, err error)

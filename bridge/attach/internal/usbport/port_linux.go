@@ -1,9 +1,9 @@
-// Package usbport is the attachment that applications open as a USB serial adapter. Package ftdi plays
-// the chip, and package vhci plugs it into the kernel. A session begins with the first open of the tty
-// and ends with the last close.
+// Package usbport implements the attachment that programs open as a USB serial adapter. Package ftdi
+// emulates the chip, and package vhci plugs it into the kernel. A session begins with the first open of
+// the tty and ends with the last close.
 //
-// Port.Run watches the device. A stick has three more goroutines: one answers the kernel, one passes
-// the chip's events on, and one interrupts both at the end.
+// Port.Run monitors the device. Each stick has three more goroutines: one responds to the kernel, one
+// forwards the chip's events, and one interrupts the other two when the stick ends.
 package usbport
 
 import (
@@ -27,13 +27,14 @@ import (
 )
 
 const (
-	// lookupPause is the shortest pause between two looks at the registry, which may change all the time.
+	// lookupPause is the minimum pause between two registry lookups. It limits their rate while the
+	// registry keeps changing.
 	lookupPause = 500 * time.Millisecond
-	// pollPause is the pause if the registry gives no signals.
+	// pollPause is the pause between lookups if the registry does not signal changes.
 	pollPause = 2 * time.Second
 )
 
-// errHungUp is wrapped by the reason for unplugging a stick whose device stays out of reach.
+// errHungUp is wrapped by the error with which a stick is unplugged when its device stays unreachable.
 var errHungUp = errors.New("the stick is unplugged until the device is back")
 
 // Port is the local.Side of a virtual USB stick. It outlives each stick that it plugs in.
@@ -44,8 +45,8 @@ type Port struct {
 	identity   ftdi.Identity
 
 	mu      sync.Mutex
-	last    *use.Use // the latest, also after its end; nil: there was none
-	problem string   // of the previous process's last use
+	last    *use.Use // the most recent Use, even if it has ended; nil before the first
+	problem string   // the refused setting that the previous process reported for its last Use
 }
 
 // New returns a Port that does nothing until Run.
@@ -68,7 +69,7 @@ func (p *Port) Problems() []problem.Problem {
 	)
 }
 
-// settingProblem returns "cause; what to do" if the device has refused a setting of the application.
+// settingProblem returns "cause; what to do" if the device has refused a setting of the program.
 func (p *Port) settingProblem() string {
 	if cause := p.refusal(); cause != "" {
 		return fmt.Sprintf("one of its program's settings was not applied: %s; change the program's settings, or use a different adapter", cause)
@@ -76,7 +77,7 @@ func (p *Port) settingProblem() string {
 	return ""
 }
 
-// refusal returns why a setting of the latest application is not in force; "": all are.
+// refusal returns why a setting of the latest program was not applied, or "" if all its settings were.
 func (p *Port) refusal() string {
 	p.mu.Lock()
 	last, problem := p.last, p.problem
@@ -96,12 +97,13 @@ func (p *Port) noteUse(u *use.Use) {
 	p.last = u
 }
 
-// entryPath is the target of a stick's link. A link to /dev/ttyUSBn could lead to another stick once
-// this one is unplugged.
+// entryPath returns the target of a stick's link, in /dev/serial/by-id. A link to /dev/ttyUSBn could
+// point to a different stick once this one is unplugged.
 func entryPath(i ftdi.Identity) string { return filepath.Join(vhci.EntryDir, i.Entry()) }
 
-// serve plugs in a virtual stick and serves it until ctx is done. If the device stays out of reach, it
-// unplugs the stick and waits for the device; the caller then plugs in the next. Both return nil.
+// serve plugs in a virtual stick and serves it until ctx is done. If the device stays unreachable, serve
+// unplugs the stick and waits for the device to return; the caller then plugs in a new stick. serve
+// returns nil in both cases.
 func (p *Port) serve(ctx context.Context) error {
 	kept, err := p.serveStick(ctx)
 	if errors.Is(err, errHungUp) {
@@ -112,7 +114,7 @@ func (p *Port) serve(ctx context.Context) error {
 		err = nil
 	}
 	if !kept && (err != nil || ctx.Err() != nil) {
-		_ = p.terminal.Link().RemoveStale(entryPath(p.identity)) // if it stays, it leads nowhere
+		_ = p.terminal.Link().RemoveStale(entryPath(p.identity)) // if this fails, the remaining link is dangling and harmless
 	}
 	if err != nil {
 		return fmt.Errorf("virtual USB stick: %w", err)
@@ -120,8 +122,8 @@ func (p *Port) serve(ctx context.Context) error {
 	return nil
 }
 
-// serveStick serves one stick, and returns why that has ended. kept: the stick stays plugged in for
-// the next process.
+// serveStick serves one stick, and returns the reason why it stopped. kept is true if the stick stays
+// plugged in for the next process.
 func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 	uid, gid, err := local.Owners(p.attachment.Spec.File())
 	if err != nil {
@@ -174,18 +176,20 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 	return p.leaveStick(context.Cause(serving), s), context.Cause(serving)
 }
 
-// preset gives a new tty the line settings with which a session begins, unless an application was faster.
+// preset gives a new tty its initial line settings, unless a program has already opened the tty.
 func (s *stick) preset(ctx context.Context, path string, first line.Settings) error {
 	var isOpen bool
 	s.update(func() { isOpen = s.chip.IsOpen() })
 	if isOpen {
 		return nil
 	}
-	defer context.AfterFunc(ctx, func() { _ = s.socket.Close() })() // else the kernel waits for ever for a reply
+	// Close the socket if ctx ends. Otherwise the kernel would wait forever for the chip's reply.
+	defer context.AfterFunc(ctx, func() { _ = s.socket.Close() })()
 	return s.port.kernel.Preset(path, first)
 }
 
-// linkStick makes the attachment's link, and remembers it for the process after a kill.
+// linkStick creates the attachment's link. It records the link, so that the next process can remove it
+// if this one is killed.
 func (p *Port) linkStick() error {
 	l, target := p.terminal.Link(), entryPath(p.identity)
 	if err := l.Make(target); err != nil {
@@ -195,13 +199,13 @@ func (p *Port) linkStick() error {
 	return nil
 }
 
-// watchDevice returns when ctx is done, or when the device could not be found for the hold time while
-// no application had the tty open. A use has its own hold time.
+// watchDevice returns when ctx is done, or when the device has been missing for the hold time while no
+// program had the tty open. While a program has it open, the Use enforces the hold time instead.
 func (s *stick) watchDevice(ctx context.Context) error {
 	p := s.port
 	changes, stop := p.attachment.Devices.Watch()
 	defer stop()
-	var missing time.Time // since when; zero: it is not
+	var missing time.Time // when the device went missing; zero while it is present
 	for ctx.Err() == nil {
 		var again <-chan time.Time
 		_, err := p.lookUpDevice(ctx)
@@ -219,7 +223,7 @@ func (s *stick) watchDevice(ctx context.Context) error {
 		if changes == nil && again == nil {
 			again = time.After(pollPause)
 		}
-		(&backoff.Backoff{First: lookupPause, Most: lookupPause}).Wait(ctx, 0, nil) // the registry may change all the time
+		(&backoff.Backoff{First: lookupPause, Most: lookupPause}).Wait(ctx, 0, nil) // limit the rate of lookups
 		select {
 		case <-changes:
 		case <-again:
@@ -229,7 +233,8 @@ func (s *stick) watchDevice(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// waitUnplugged waits until the device is back, or ctx is done. Meanwhile the status has why.
+// waitUnplugged waits until the device is reachable again, or ctx is done. Meanwhile the attachment's
+// status shows the error why.
 func (p *Port) waitUnplugged(ctx context.Context, why error) {
 	p.attachment.Log.Info("virtual USB stick is unplugged", "err", why)
 	before := p.attachment.SwapError(why)
@@ -240,7 +245,7 @@ func (p *Port) waitUnplugged(ctx context.Context, why error) {
 	for isFound := true; ctx.Err() == nil; {
 		pause.Most = link.MaxRedialPause
 		if !isFound && changes != nil {
-			pause.Most = local.MaxSetupPause // a change will end the pause
+			pause.Most = local.MaxSetupPause // a long pause is fine, because a change in the registry ends it early
 		}
 		pause.Wait(ctx, 0, changes)
 		target, err := p.lookUpDevice(ctx)

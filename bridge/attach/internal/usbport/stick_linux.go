@@ -17,26 +17,27 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// stick connects a chip with the kernel and with the uses of its applications. It is their Sink.
+// stick connects an emulated chip to the kernel on one side, and to the Use of its current program on
+// the other. It is the Sink of that Use.
 //
-// One goroutine, read, answers the kernel. It never waits for a session, because the driver gives up a
-// request after a second. The other one, forward, passes the chip's events on to the use.
+// The read goroutine responds to the kernel. It never waits for a session, because the driver abandons a
+// request after a second. The forward goroutine passes the chip's events to the Use.
 type stick struct {
 	port   *Port
 	socket Socket
-	number int                     // of the controller's port
-	began  time.Time               // of the chip's clock
-	end    context.CancelCauseFunc // ends read and forward
-	pause  tty.ReadPause           // during the last close; only forward uses it
+	number int                     // the controller port that the stick is plugged into
+	began  time.Time               // the zero point of the chip's clock
+	end    context.CancelCauseFunc // stops the read and forward goroutines
+	pause  tty.ReadPause           // the time for which the last close blocked forward; only forward uses it
 
 	mu             sync.Mutex
-	changed        *sync.Cond // signals changes of chip, and the fields below
+	changed        *sync.Cond // signals changes of chip and of the fields below
 	chip           *ftdi.Chip
-	timer          *time.Timer   // calls chip.Tick; nil: none was needed yet
-	wake           time.Duration // when timer fires
-	use            *use.Use      // nil: no application; only forward changes it
-	hold           time.Duration // of the last use; 0: there was none
-	reopened       chan struct{} // is closed when the next application opens; nil: nobody waits for that
+	timer          *time.Timer   // calls chip.Tick; nil until first needed
+	wake           time.Duration // when timer fires, on the chip's clock
+	use            *use.Use      // the current Use; nil while no program has the tty open; only forward changes it
+	hold           time.Duration // the hold time of the last Use; 0 before the first
+	reopened       chan struct{} // closed when the next program opens the tty; nil unless finish is waiting
 	deadlinePassed bool          // the write deadline has passed
 	isFrozen       bool          // the chip must not change any more
 }
@@ -47,7 +48,8 @@ func newStick(p *Port, socket Socket, number int, chip *ftdi.Chip) *stick {
 	return s
 }
 
-// update calls f with mu held, and sends the chip's replies.
+// update calls f with mu held, and then sends the chip's replies to the kernel. It does nothing once the
+// stick is frozen.
 func (s *stick) update(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,7 +59,8 @@ func (s *stick) update(f func()) {
 	}
 }
 
-// flushLocked carries out what follows from a change of the chip. mu is held.
+// flushLocked must be called after each change of the chip. It sends the chip's replies, reschedules the
+// timer, and wakes waiting goroutines. The caller holds mu.
 func (s *stick) flushLocked() {
 	if out := s.chip.Output(); len(out) > 0 {
 		if _, err := s.socket.Write(out); err != nil {
@@ -90,11 +93,11 @@ func errDisconnected(err error) error {
 
 // interrupt makes read and forward notice that their context is done.
 func (s *stick) interrupt() {
-	_ = s.socket.SetReadDeadline(time.Unix(1, 0)) // long ago: Read returns at once
+	_ = s.socket.SetReadDeadline(time.Unix(1, 0)) // a deadline in the past interrupts Read
 	s.update(func() {})
 }
 
-// read gives the chip what the kernel sends, until ctx is done.
+// read passes the kernel's commands to the chip, until ctx is done.
 func (s *stick) read(ctx context.Context) {
 	buf := make([]byte, 4096)
 	for s.await(ctx, func() bool { return !s.chip.IsFull() }) {
@@ -103,12 +106,12 @@ func (s *stick) read(ctx context.Context) {
 			s.update(func() { err = s.chip.Input(time.Since(s.began), buf[:n]) })
 		}
 		if err != nil {
-			s.end(errDisconnected(err)) // without effect if ctx is done
+			s.end(errDisconnected(err)) // has no effect if ctx is already done
 		}
 	}
 }
 
-// await waits until isReady, which it calls with mu held. It returns false when ctx is done.
+// await waits until isReady returns true, and calls it with mu held. It returns false if ctx is done.
 func (s *stick) await(ctx context.Context, isReady func() bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +121,7 @@ func (s *stick) await(ctx context.Context, isReady func() bool) bool {
 	return ctx.Err() == nil
 }
 
-// forward passes on the chip's events until ctx is done. That also ends or suspends the use.
+// forward passes the chip's events to the Use until ctx is done. The end of ctx also ends or suspends the Use.
 func (s *stick) forward(ctx context.Context, workers *sync.WaitGroup) {
 	if s.port.terminal.Suspended() != nil {
 		s.begin(ctx, workers)
@@ -134,12 +137,15 @@ func (s *stick) forward(ctx context.Context, workers *sync.WaitGroup) {
 	}
 }
 
-// forwardEvent gives an event to the use. It returns false if the next process has to go on with it. The
-// kernel has told the application long ago that its call has worked, so only the status shows a refusal.
+// forwardEvent passes one event to the Use. It returns false if the event must be left for the next
+// process to complete.
+//
+// The kernel has already reported success to the program by now. So if the device refuses a setting,
+// only the attachment's status shows it.
 func (s *stick) forwardEvent(e ftdi.Event) bool {
 	switch e.Kind {
 	case ftdi.Written:
-		_ = s.use.Send(e.Data) // fails if the use is over; then the stick is unplugged next
+		_ = s.use.Send(e.Data) // fails if the Use has ended, and the stick is then unplugged
 	case ftdi.LineSet:
 		s.port.terminal.SetWanted(e.Line)
 		s.use.SetLine(e.Line)
@@ -159,13 +165,13 @@ func (s *stick) forwardEvent(e ftdi.Event) bool {
 	return true
 }
 
-// begin starts a use for the application that has opened the tty.
+// begin starts a Use for the program that has opened the tty.
 func (s *stick) begin(ctx context.Context, workers *sync.WaitGroup) {
 	u := s.port.terminal.StartUse(ctx, workers, local.UseSpec{
 		Sink: s, Options: use.Options{OnEvent: s.noteInputs}, Prepare: s.port.noteUse,
 		Ended: func(err error) {
 			if err != use.ErrLocalClosed {
-				s.end(fmt.Errorf("%w: %w", errHungUp, err)) // without effect if ctx has ended the use
+				s.end(fmt.Errorf("%w: %w", errHungUp, err)) // has no effect if the Use ended because ctx is done
 			}
 		},
 	})
@@ -175,8 +181,8 @@ func (s *stick) begin(ctx context.Context, workers *sync.WaitGroup) {
 	s.use = u
 }
 
-// finish ends the use of an application that has closed the tty, after its bytes are delivered. It
-// returns false if the use is suspended.
+// finish ends the Use of a program that has closed the tty, after its bytes are delivered. It returns
+// false if the Use is suspended.
 func (s *stick) finish() bool {
 	defer s.pause.EndsNow(time.Now())
 	next := make(chan struct{})
@@ -194,14 +200,15 @@ func (s *stick) finish() bool {
 	return true
 }
 
-// holdTime returns the hold time of the device as far as it is known, and whether there is a use.
+// holdTime returns the device's last known hold time, or else the default. inUse is true if there is a Use.
 func (s *stick) holdTime() (hold time.Duration, inUse bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return cmp.Or(s.hold, s.port.attachment.Devices.Use.Hold), s.use != nil
 }
 
-// noteInputs gives the chip the inputs for the driver's queries, as soon as the owner reports them.
+// noteInputs passes the modem inputs to the chip as soon as the owner reports them, so that the chip can
+// respond to the driver's queries.
 func (s *stick) noteInputs(e use.Event) {
 	switch {
 	case e.Kind == uart.ModemReported:
@@ -211,20 +218,20 @@ func (s *stick) noteInputs(e use.Event) {
 	}
 }
 
-// Apply reports a change of the inputs at its place in the data.
+// Apply reports a change of the modem inputs to the driver, in order with the data.
 func (s *stick) Apply(_ context.Context, c session.Control) {
 	if c.Kind == session.KindModem {
 		s.update(func() { s.chip.ReportInputs(line.ModemLines(c.Bits)) })
 	}
 }
 
-// TryWrite writes what the driver asks for now.
+// TryWrite writes as much of p as the driver's pending reads can hold, without blocking.
 func (s *stick) TryWrite(p []byte) (n int, err error) {
 	s.update(func() { n = s.chip.Receive(p) })
 	return n, nil
 }
 
-// Write waits until the driver has taken all of p.
+// Write blocks until the driver has accepted all of p.
 func (s *stick) Write(p []byte) (done int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -241,11 +248,12 @@ func (s *stick) Write(p []byte) (done int, err error) {
 	return done, os.ErrDeadlineExceeded
 }
 
-// SetWriteDeadline ends Write at once for any time but zero. Package link needs no other deadlines.
+// SetWriteDeadline treats any non-zero time as already passed, so a blocked Write fails immediately.
+// Package link needs no other deadlines.
 func (s *stick) SetWriteDeadline(t time.Time) error {
 	s.update(func() { s.deadlinePassed = !t.IsZero() })
 	return nil
 }
 
-// Purge does nothing: the chip keeps no bytes.
+// Purge does nothing, because the chip buffers no bytes from the device.
 func (s *stick) Purge(uint64) {}

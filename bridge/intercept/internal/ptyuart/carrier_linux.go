@@ -9,20 +9,22 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/link"
 )
 
-// carrier decides whether a drop of DCD concerns the program that has a terminal open. A modem drops
-// DCD after a close has lowered DTR, and that report may arrive after the next open.
+// carrier decides whether a drop of DCD affects the program that currently has the terminal open. A
+// modem drops DCD when a close lowers DTR, and the report of that drop may arrive after the next
+// program's open.
 type carrier struct {
-	opened atomic.Pointer[position] // of the control for the open; nil: no program has the terminal open
-	lost   chan struct{}            // has a value when the terminal must be hung up
+	opened atomic.Pointer[position] // the position just after the control for the open; nil while no program has the terminal open
+	lost   chan struct{}            // holds a value when the terminal must be hung up
 }
 
-// position is an offset in a session.
+// position is an offset in the stream that a session sends.
 type position struct {
 	link *link.Link
 	end  uint64
 }
 
-// watch notes an open, whose control l has just taken.
+// watch records that a program has opened the terminal. Call it right after the control for that open
+// has been queued on l.
 func (c *carrier) watch(l *link.Link) {
 	sent, _ := l.Offsets()
 	c.opened.Store(&position{l, sent})
@@ -30,7 +32,8 @@ func (c *carrier) watch(l *link.Link) {
 
 func (c *carrier) ignore() { c.opened.Store(nil) }
 
-// noteCarrierDrop asks for a hang-up if a program has cleared CLOCAL (termios(3)). It does not block.
+// noteCarrierDrop requests a hang-up if the program has cleared CLOCAL (termios(3)). It ignores a drop
+// that is reported before the owner has acknowledged the program's open. It does not block.
 func (t *terminal) noteCarrierDrop() {
 	opened := t.carrier.opened.Load()
 	if opened == nil {

@@ -16,21 +16,21 @@ import (
 // modemTimeout is how long connect waits for the first state of the modem lines.
 const modemTimeout = 2 * time.Second
 
-// connection is one use of the device. It lasts until the device is lost, however often programs open
-// the PTY.
+// connection wraps one Use of the device. It lasts until the device is lost, no matter how often
+// programs open and close the PTY.
 type connection struct {
 	note  func(error)
 	use   *use.Use
 	input input
-	ctx   context.Context // done when the use is over; its cause says why
+	ctx   context.Context // done when the Use has ended; its cause gives the reason
 
 	reportMu sync.Mutex
 	changed  chan struct{} // closed and replaced when the owner reports the modem lines
-	changes  uart.Changes  // at the last report
+	changes  uart.Changes  // the change counters in the last report
 }
 
-// connect takes the device, with DTR and RTS off. ctx is for that only. carrierDropped is called on the
-// use's goroutine, which workers joins.
+// connect opens the device, with DTR and RTS off. ctx applies only to this call. carrierDropped is
+// called on the Use's goroutine, which runs in workers.
 func connect(ctx context.Context, config Config, right *use.Right, workers *sync.WaitGroup, carrierDropped func()) (*connection, error) {
 	c := &connection{note: config.Note, changed: make(chan struct{})}
 	config.Options.Unopened = true
@@ -61,7 +61,8 @@ func connect(ctx context.Context, config Config, right *use.Right, workers *sync
 	return c, nil
 }
 
-// awaitModem waits for the first state of the modem lines, so that a program never reads a guess.
+// awaitModem waits for the owner's first report of the modem lines, so that a program never reads
+// guessed values.
 func (c *connection) awaitModem() {
 	timeout := time.NewTimer(modemTimeout)
 	defer timeout.Stop()
@@ -76,7 +77,7 @@ func (c *connection) awaitModem() {
 	}
 }
 
-// end ends the use without waiting for its bytes.
+// end ends the Use without waiting for its bytes to be delivered.
 func (c *connection) end() {
 	c.use.Cancel(use.ErrLocalClosed)
 	c.use.Wait()
@@ -89,7 +90,8 @@ func (c *connection) isModbus() bool {
 	return slices.Contains(c.use.UART().Capabilities, session.CapabilityModbus)
 }
 
-// noteModem wakes all that wait for the modem lines. It reports whether the carrier has dropped.
+// noteModem wakes all goroutines that are waiting for a report of the modem lines. It reports whether
+// the carrier (DCD) has dropped.
 func (c *connection) noteModem(now uart.Status) (hasDropped bool) {
 	c.reportMu.Lock()
 	defer c.reportMu.Unlock()

@@ -12,24 +12,26 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// begin sends a control.
+// begin sends a control to the owner, and returns a Call with which to wait for the result.
 func (t *terminal) begin(c session.Control) use.Call {
 	if c.Kind == session.KindModem && c != uart.Drain() && t.use.IsModbus() {
-		t.use.Control(c) // only the rule moves the lines of a bus, and the program need not know
+		t.use.Control(c) // on a Modbus bus only the rule sets the modem lines, so hide the refusal from the program
 		return use.Call{}
 	}
 	return t.use.Begin(t.ctx, c)
 }
 
-// sendAndWait sends a control after all that programs have done so far, and waits for the owner.
+// sendAndWait sends a control after everything that programs have done so far, and waits for the owner's
+// response.
 func (t *terminal) sendAndWait(c session.Control) error {
 	var call use.Call
 	t.inOrder(func() { call = t.begin(c) })
 	return call.Wait(t.ctx)
 }
 
-// sendAndWaitUnlessStalled is ask for a call that a driver carries out without waiting for its output. If the
-// device takes no bytes, it succeeds early. The control still acts after the bytes that the session has.
+// sendAndWaitUnlessStalled is like sendAndWait, for ioctls that a real driver executes without waiting
+// for its output to drain. If the device has stopped accepting bytes, it returns success early. The
+// control still takes effect after the bytes that are already in the session.
 func (t *terminal) sendAndWaitUnlessStalled(c session.Control) error {
 	begin := sync.OnceValue(func() use.Call { return t.begin(c) })
 	result, left := make(chan error), make(chan struct{})
@@ -64,16 +66,17 @@ func (t *terminal) sendAndWaitUnlessStalled(c session.Control) error {
 }
 
 const (
-	// minStallTime is longer than a session needs to notice an outage, in which calls wait.
+	// minStallTime is longer than a session needs to detect an outage. So an outage is not mistaken for
+	// a stalled device, and calls keep waiting during it.
 	minStallTime = session.UnackedDeadAfter + time.Second
-	// maxBytesPerAck is the most that a device sends between two ACKs: the owner's write, and the buffer of
-	// its driver.
+	// maxBytesPerAck is the most that a device transmits between two ACKs: one write by the owner, plus
+	// the buffer of the device's driver.
 	maxBytesPerAck = 2 * 4096
-	// bitsPerByte has a start bit, a parity bit and two stop bits.
+	// bitsPerByte is the worst case: a start bit, 8 data bits, a parity bit and two stop bits.
 	bitsPerByte = 12
 )
 
-// stallTime returns how long a device that takes bytes may need for its next ACK.
+// stallTime returns the longest time between two ACKs for a device that is still accepting bytes.
 func (t *terminal) stallTime() time.Duration {
 	baud := t.use.UART().Line.Baud
 	least := minStallTime + t.use.View().RoundTrip
@@ -83,18 +86,19 @@ func (t *terminal) stallTime() time.Duration {
 	return least + time.Duration(min(t.undrained(), maxBytesPerAck))*bitsPerByte*time.Second/time.Duration(baud)
 }
 
-// undrained returns how many bytes may not have left the device's driver.
+// undrained returns how many of the sent bytes the device's driver may not have transmitted yet.
 func (t *terminal) undrained() uint64 {
 	drained := t.drained.Load()
 	return t.sent.Load() - drained
 }
 
-// signal asks for modem lines or a break. A device without them is like a tty without them.
+// signal sends a control that sets the modem lines or a break. If the device supports neither, it fails
+// with ENOTTY, as a local tty would.
 func (t *terminal) signal(c session.Control) (err error) {
 	if !t.hasSignals() {
 		return unix.ENOTTY
 	}
-	if c.Kind == session.KindBreak { // Linux drains before a break
+	if c.Kind == session.KindBreak { // Linux drains the output before a break
 		err = t.sendAndWait(c)
 	} else {
 		t.actionMu.Lock()
@@ -119,7 +123,7 @@ func (t *terminal) drain() error {
 	})
 	err := call.Wait(t.ctx)
 	if err == nil {
-		t.drained.Store(sent) // an older value from another thread costs only a needless drain
+		t.drained.Store(sent) // if this overwrites a newer value, the only cost is a needless drain
 	}
 	return err
 }

@@ -9,15 +9,16 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// finish delivers what programs have written, and ends the use. It drops the rest when ctx is done, or
-// as use.Use.Finish does. Bytes for which the session has no room wait while the device takes some within the hold time.
+// finish delivers the bytes that programs have written, and ends the Use. It drops undelivered bytes
+// when ctx is done, or when use.Use.Finish gives up. Bytes that do not fit into the session yet keep
+// waiting, as long as the device accepts some bytes within each hold time.
 func (t *terminal) finish(ctx context.Context) {
 	t.workers.Go(func() { t.giveUpAfter(ctx) })
 	caughtUp := make(chan struct{})
 	t.workers.Go(func() {
 		defer close(caughtUp)
 		t.inOrder(func() {
-			if t.openFiles > 0 { // a process that has ended may not have closed its files yet
+			if t.openFiles > 0 { // a process that has exited may not have closed its files yet
 				t.openFiles = 0
 				t.closed()
 			}
@@ -30,10 +31,12 @@ func (t *terminal) finish(ctx context.Context) {
 	t.use.Wait()
 }
 
-// finalControlTimeout is how long the controls of the last close may take after the bytes were dropped.
+// finalControlTimeout is how long the controls of the last close may take, after the remaining bytes
+// have been dropped.
 const finalControlTimeout = 2 * time.Second
 
-// giveUpAfter drops the output when ctx is done, so that the last close still reaches DTR and RTS.
+// giveUpAfter drops the pending output when ctx is done, so that the last close can still switch DTR and
+// RTS off.
 func (t *terminal) giveUpAfter(ctx context.Context) {
 	select {
 	case <-t.ctx.Done():
@@ -48,7 +51,8 @@ func (t *terminal) giveUpAfter(ctx context.Context) {
 	<-t.ctx.Done()
 }
 
-// awaitProgress waits for done. It returns false if the owner acknowledges nothing for the hold time.
+// awaitProgress waits until done is closed. It gives up and returns false if the owner acknowledges
+// nothing for the hold time.
 func (t *terminal) awaitProgress(done <-chan struct{}) bool {
 	for {
 		_, before := t.use.Link().Offsets()

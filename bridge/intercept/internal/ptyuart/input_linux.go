@@ -18,13 +18,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// input gives the device's bytes to the PTY. It drops them while no program has the PTY open.
+// input writes the device's bytes to the PTY. It drops them while no program has the PTY open.
 type input struct {
 	use       *use.Use
-	isSending atomic.Bool // bytes of a program may be read, and not yet with the use
+	isSending atomic.Bool // bytes may have been read from the PTY that have not been passed to the Use yet
 
 	mu       sync.Mutex // held during each write system call
-	tty      *pty.Bare  // set before isOpen is first true
+	tty      *pty.Bare  // always set before isOpen first becomes true
 	isOpen   bool
 	flushes  int
 	received uint64
@@ -37,21 +37,22 @@ func (in *input) setTerminal(tty *pty.Bare) {
 	in.isOpen = false
 }
 
-// setOpen notes the first open or the last close. The next program gets no unread bytes.
+// setOpen records the first open or the last close. At a close it drops unread input, so that the next
+// program does not receive it.
 func (in *input) setOpen(is bool) {
 	in.mu.Lock()
 	in.isOpen = is
 	in.mu.Unlock()
 	if !is {
-		if in.use.IsModbus() { // nor the answer to a request of this one
+		if in.use.IsModbus() { // also drop the response to any outstanding request of the closing program
 			in.use.Purge(session.PurgeReceive)
 		}
 		in.flush(false)
 	}
 }
 
-// flush drops the unread bytes. With isPurging it also drops all that arrive before the owner has
-// acknowledged the next control.
+// flush drops the bytes that the program has not read. If isPurging is set, it also drops all bytes that
+// arrive before the owner has acknowledged the next control.
 func (in *input) flush(isPurging bool) {
 	l := in.use.Link()
 	var until uint64
@@ -69,7 +70,8 @@ func (in *input) flush(isPurging bool) {
 	}
 }
 
-// writeLocked is one write that does not block. A closed or failed terminal takes everything.
+// writeLocked performs one non-blocking write, and returns the number of bytes consumed. If the terminal
+// is closed or the write fails, it discards b and counts it all as consumed.
 func (in *input) writeLocked(b []byte) int {
 	n := len(b)
 	if in.isOpen {
@@ -154,7 +156,7 @@ func isWritable(fd uintptr) bool {
 	return n > 0 || err != nil
 }
 
-// sink is the Sink of a connection's use.
+// sink is the link.Sink of a connection's Use. It also reports lost bytes to the user.
 type sink struct {
 	*input
 	note func(error)
@@ -166,7 +168,7 @@ var (
 	_ consumer.Terminal   = sink{}
 )
 
-// Purge implements link.Sink. Owners send no purge.
+// Purge implements link.Sink. It does nothing, because owners never send a purge.
 func (sink) Purge(uint64) {}
 
 // Apply implements link.Sink.
@@ -179,14 +181,14 @@ func (s sink) Apply(_ context.Context, c session.Control) {
 	}
 }
 
-// SessionBegins reports the bytes that the device sent between two sessions.
+// SessionBegins warns that bytes from the device may have been lost between two sessions, if afterGap is set.
 func (s sink) SessionBegins(afterGap bool) {
 	if afterGap {
 		s.noteLoss("from", 0, true)
 	}
 }
 
-// BytesLost reports the bytes that were lost with a session.
+// BytesLost warns that up to n bytes for the device were lost when a session ended.
 func (s sink) BytesLost(n uint64) { s.noteLoss("for", n, false) }
 
 func (s sink) noteLoss(direction string, n uint64, unknown bool) {

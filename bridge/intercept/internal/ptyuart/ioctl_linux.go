@@ -23,12 +23,12 @@ const (
 	maxArgument  = termios2Size
 )
 
-// handler carries out one ioctl. Both functions return what to write to the call's address. A handler
-// without them is that of TIOCMIWAIT.
+// handler implements one ioctl, with either query or act. Both return the bytes to write to the address
+// in the ioctl's argument. The handler of TIOCMIWAIT has neither function.
 type handler struct {
-	reads int                                       // bytes at the call's address
-	query func(*terminal, *request) ([]byte, error) // it does not block
-	act   func(*terminal, *request) ([]byte, error) // it runs as a job
+	reads int                                       // the number of bytes to read from the argument's address
+	query func(*terminal, *request) ([]byte, error) // runs inline, and must not block
+	act   func(*terminal, *request) ([]byte, error) // runs as a job, and may block
 }
 
 var handlers = map[uint32]handler{
@@ -60,14 +60,14 @@ var handlers = map[uint32]handler{
 	unix.TIOCEXCL:    {query: func(*terminal, *request) ([]byte, error) { return nil, nil }},
 }
 
-// Requests returns the ioctls that Serve answers.
+// Requests returns the ioctl requests that Serve handles.
 func Requests() []uint32 { return slices.Sorted(maps.Keys(handlers)) }
 
 func (r *request) isDrain() bool { return r.Request == unix.TCSBRK && r.Argument != 0 }
 
 func (r *request) isFlush() bool { return r.Request == unix.TCFLSH }
 
-// word returns the int with this index in the call's memory.
+// word returns the 32-bit integer with this index in the memory that the ioctl's argument points to.
 func (r *request) word(index int) (value uint32) {
 	copy(bytesOf(&value), r.memory[index*intSize:])
 	return value
@@ -77,7 +77,7 @@ func bytesOf[T any](value *T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(value)), unsafe.Sizeof(*value))
 }
 
-// breakTime is the length of a break for which the program names none, as in Linux.
+// breakTime is the duration of a break if the program does not specify one. Linux uses the same value.
 const breakTime = 250 * time.Millisecond
 
 func (t *terminal) sendBreak(r *request) ([]byte, error) {
@@ -108,10 +108,11 @@ func (t *terminal) flush(r *request) ([]byte, error) {
 	return nil, nil
 }
 
-// purge drops waiting bytes everywhere. It does not wait for the owner, and not for jammed output.
+// purge drops queued bytes in the PTY, the session and the device's driver. It does not wait for the
+// owner, or for jammed output.
 func (t *terminal) purge(bits uint64) {
 	send := func(isInOrder bool) {
-		isBus := t.use.IsModbus() // its use drops the answer itself, and sends no control
+		isBus := t.use.IsModbus() // on a Modbus bus the Use drops the response itself, and sends no control
 		if isBus {
 			t.use.Purge(bits)
 		}
@@ -133,7 +134,7 @@ func (t *terminal) purge(bits uint64) {
 	send(false)
 }
 
-// modemBits has the bit of each modem line in the ioctls.
+// modemBits maps each modem line to its bit in the TIOCM ioctls.
 var modemBits = map[line.ModemLines]uint32{
 	line.DTR: unix.TIOCM_DTR, line.RTS: unix.TIOCM_RTS, line.CTS: unix.TIOCM_CTS,
 	line.DSR: unix.TIOCM_DSR, line.DCD: unix.TIOCM_CD, line.RI: unix.TIOCM_RI,
@@ -153,7 +154,7 @@ func (t *terminal) getLines(*request) ([]byte, error) {
 		return nil, unix.ENOTTY
 	}
 	if !t.isJammed() {
-		t.inOrder(nil) // the program's open raises DTR and RTS
+		t.inOrder(nil) // forward the program's open first, because it raises DTR and RTS
 	}
 	m := t.use.UART()
 	if m.Known == 0 {
@@ -180,7 +181,8 @@ func (t *terminal) setLines(r *request) ([]byte, error) {
 	return nil, t.signal(uart.Drive(mask, on))
 }
 
-// awaitInputs answers TIOCMIWAIT, when an input in its argument has changed since before.
+// awaitInputs implements TIOCMIWAIT. It responds when one of the modem inputs in the call's argument has
+// changed, compared with the counters in before.
 func (t *terminal) awaitInputs(c *seccomp.Call, before uart.Changes, changed <-chan struct{}) {
 	if !t.hasSignals() {
 		c.Respond(unix.ENOTTY)
@@ -225,7 +227,8 @@ func changedInputs(before, now uart.Changes) (changed line.ModemLines) {
 	return changed
 }
 
-// getCounts returns struct serial_icounter_struct. The owner reports no errors of the line.
+// getCounts implements TIOCGICOUNT, and returns a struct serial_icounter_struct. The error counters are
+// zero, because the owner does not report line errors.
 func (t *terminal) getCounts(*request) ([]byte, error) {
 	if !t.hasSignals() {
 		return nil, unix.EINVAL

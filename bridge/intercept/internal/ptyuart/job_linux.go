@@ -11,33 +11,34 @@ import (
 )
 
 const (
-	// signalPoll is how often a waiting call looks for a signal.
+	// signalPoll is the interval at which a blocked ioctl checks for a pending signal.
 	signalPoll = 20 * time.Millisecond
-	// signalDelay is how long a call that acts makes a signal wait. A driver is done at once, so
-	// programs do not expect EINTR there.
+	// signalDelay is how long a job may run before a signal can interrupt its ioctl. A drain can be
+	// interrupted without this delay. A real driver completes the other ioctls immediately, so programs
+	// do not expect EINTR from them.
 	signalDelay = time.Second
-	// resultLifetime is how long the result of a job waits for the repeated call.
+	// resultLifetime is how long the result of a job is kept for a program that repeats the interrupted call.
 	resultLifetime = time.Second
 )
 
-// request is a call with the memory that it passes.
+// request is an ioctl, together with a copy of the memory that its argument points to.
 type request struct {
 	seccomp.Ioctl
 	memory [maxArgument]byte
 }
 
-// job is what a call does.
+// job is the background execution of an ioctl. It continues if a signal interrupts the call.
 type job struct {
 	request request
 	began   time.Time
 	done    chan struct{}
-	// These are valid after done.
-	result []byte // for the call's address; nil: none
+	// The fields below are valid once done is closed.
+	result []byte // the bytes to write to the argument's address, or nil
 	err    error
 	ended  time.Time
 }
 
-// isFresh reports whether a repeated call may take the job's result.
+// isFresh reports whether a repeated call may still use the job's result.
 func (j *job) isFresh() bool {
 	select {
 	case <-j.done:
@@ -47,7 +48,7 @@ func (j *job) isFresh() bool {
 	}
 }
 
-// serve answers a call that is about the terminal. It does not block.
+// serve handles an ioctl on the terminal. It does not block.
 func (t *terminal) serve(c *seccomp.Call) {
 	h, ok := handlers[c.Request]
 	if !ok || t.ctx.Err() != nil {
@@ -73,7 +74,7 @@ func (t *terminal) serve(c *seccomp.Call) {
 	}
 }
 
-// serveJob answers a call with the result of its job.
+// serveJob runs an ioctl as a job, and responds with the job's result.
 func (t *terminal) serveJob(c *seccomp.Call, h handler, r request) {
 	j, isRepeated := t.jobOf(c.Thread, h, r)
 	if !await(c, j) {
@@ -86,7 +87,7 @@ func (t *terminal) serveJob(c *seccomp.Call, h handler, r request) {
 			return
 		}
 	}
-	// mu keeps the thread's next call from finding the job.
+	// Hold mu while responding, so that the thread's next call cannot find the finished job.
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c.Respond(deliver(c, j.result, j.err)) && t.jobs[c.Thread] == j {
@@ -94,7 +95,8 @@ func (t *terminal) serveJob(c *seccomp.Call, h handler, r request) {
 	}
 }
 
-// jobOf returns the job of the same call that a signal has interrupted, or else starts one.
+// jobOf returns the thread's existing job if the thread is repeating a call that a signal interrupted.
+// Otherwise it starts a new job.
 func (t *terminal) jobOf(thread int, h handler, r request) (j *job, isRepeated bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -108,7 +110,7 @@ func (t *terminal) jobOf(thread int, h handler, r request) (j *job, isRepeated b
 	t.workers.Go(func() {
 		defer close(j.done)
 		if earlier != nil && !earlier.request.isDrain() && !r.isFlush() {
-			<-earlier.done // the calls of a thread act in order
+			<-earlier.done // the calls of one thread must take effect in order
 		}
 		j.result, j.err = h.act(t, &r)
 		j.ended = time.Now()
@@ -124,7 +126,7 @@ func (t *terminal) forget(thread int, j *job) {
 	}
 }
 
-// await waits for the end of a job. It returns false if the call has ended before.
+// await waits for a job to finish. It returns false if the call ends first, for example because of a signal.
 func await(c *seccomp.Call, j *job) bool {
 	poll := time.NewTicker(signalPoll)
 	defer poll.Stop()
@@ -140,7 +142,8 @@ func await(c *seccomp.Call, j *job) bool {
 	}
 }
 
-// deliver gives a result to the program, and returns the error of its call.
+// deliver copies a result into the program's memory, and returns the errno with which the ioctl should
+// complete.
 func deliver(c *seccomp.Call, result []byte, err error) unix.Errno {
 	if err == nil && result != nil {
 		err = c.Write(result)

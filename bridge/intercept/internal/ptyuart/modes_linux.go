@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// frameBits are the bits of c_cflag that Linux overrides on a PTY. They are in its first two bytes.
+// frameBits are the bits of c_cflag that Linux overrides on a PTY. They are all in its low 16 bits.
 const frameBits = unix.CSIZE | unix.PARENB
 
 func frameOf(s line.Settings) uint32 {
@@ -31,9 +31,9 @@ func cflagOf(modes []byte) *uint16 {
 	return (*uint16)(unsafe.Pointer(&modes[8]))
 }
 
-// ioctl makes an ioctl on the PTY with the modes in b.
+// ioctl performs an ioctl on the PTY's master, with a pointer to b as the argument.
 func (t *terminal) ioctl(request uint32, b []byte) error {
-	errno := unix.EIO // if the terminal is hung up
+	errno := unix.EIO // the result if the terminal has been hung up
 	_ = t.tty.Master.Control(func(fd uintptr) {
 		_, _, errno = unix.Syscall(unix.SYS_IOCTL, fd, uintptr(request), uintptr(unsafe.Pointer(&b[0])))
 	})
@@ -43,14 +43,15 @@ func (t *terminal) ioctl(request uint32, b []byte) error {
 	return nil
 }
 
-// readModes fills b by a request that gets the modes, with the data bits and the parity of the UART.
+// readModes reads the PTY's modes into b with the given ioctl request. It then replaces the data bits
+// and parity, which a PTY does not keep, with those of the emulated UART.
 func (t *terminal) readModes(request uint32, b []byte) error {
 	err := t.ioctl(request, b)
 	*cflagOf(b) = *cflagOf(b)&^frameBits | uint16(t.frame.Load())
 	return err
 }
 
-// writeModes is the reverse of readModes.
+// writeModes sets the PTY's modes from b, and saves the data bits and parity for readModes.
 func (t *terminal) writeModes(request uint32, b []byte) error {
 	err := t.ioctl(request, b)
 	if err == nil {
@@ -71,7 +72,7 @@ func getModes(size int) func(*terminal, *request) ([]byte, error) {
 	}
 }
 
-// moment is when new modes take effect, as the second argument of tcsetattr(3) says.
+// moment says when new modes take effect. It corresponds to the second argument of tcsetattr(3).
 type moment int
 
 const (
@@ -80,7 +81,8 @@ const (
 	afterFlush
 )
 
-// setModes returns the handler of an ioctl that sets modes. plain is its variant that does not wait.
+// setModes returns the handler for an ioctl that sets the modes. plain is the variant of that ioctl that
+// takes effect immediately.
 func setModes(plain uint32, size int, when moment) handler {
 	return handler{reads: size, act: func(t *terminal, r *request) ([]byte, error) {
 		if when != now {
@@ -97,11 +99,11 @@ func setModes(plain uint32, size int, when moment) handler {
 	}}
 }
 
-// changeModes gives new modes to the PTY and to the device. If the device refuses them, both keep
-// the earlier ones. acting is held.
+// changeModes applies new modes to the PTY and to the device. If the device refuses them, both keep
+// their previous modes. The caller holds actionMu.
 func (t *terminal) changeModes(request uint32, b []byte) error {
 	if !t.isJammed() {
-		t.inOrder(nil) // an earlier close acts by the earlier modes
+		t.inOrder(nil) // handle an earlier close first, while the old modes are still in force
 	}
 	before, err := t.modes()
 	if err == nil {
@@ -110,7 +112,7 @@ func (t *terminal) changeModes(request uint32, b []byte) error {
 	if err != nil {
 		return err
 	}
-	after, err := t.modes() // the kernel has worked out the baud rate
+	after, err := t.modes() // read the modes back, because the kernel calculates the baud rate
 	if err != nil {
 		return err
 	}
@@ -121,8 +123,8 @@ func (t *terminal) changeModes(request uint32, b []byte) error {
 	return err
 }
 
-// apply gives the device what differs between two modes. EINVAL: it has refused them, and has its
-// earlier settings again. acting is held.
+// apply sends the differences between two sets of modes to the device. If the device refuses them, apply
+// restores the device's previous settings and returns EINVAL. The caller holds actionMu.
 func (t *terminal) apply(before, after *unix.Termios) error {
 	earlier := t.use.UART()
 	err := t.applyModes(before, after, earlier)
@@ -130,7 +132,7 @@ func (t *terminal) apply(before, after *unix.Termios) error {
 	if !ok {
 		return err
 	}
-	if refusal.IsBus { // the program works with the rule's line
+	if refusal.IsBus { // a Modbus bus keeps the rule's line settings, and the program still works
 		if t.use.UART().Wanted != earlier.Wanted {
 			t.note(err)
 		}
@@ -138,13 +140,13 @@ func (t *terminal) apply(before, after *unix.Termios) error {
 	}
 	t.note(err)
 	if !earlier.Line.IsZero() {
-		_ = t.sendAndWait(uart.SetLine(earlier.Line)) // the device may have taken a part
+		_ = t.sendAndWait(uart.SetLine(earlier.Line)) // the device may have applied some of the new settings
 	}
 	return unix.EINVAL
 }
 
-// applyModes sends what differs between two modes. Baud rate 0 switches DTR and RTS off until the next
-// rate is set (termios(3)).
+// applyModes sends the controls for the differences between two sets of modes. Baud rate 0 switches DTR
+// and RTS off until another rate is set (termios(3)).
 func (t *terminal) applyModes(before, after *unix.Termios, now uart.Status) (err error) {
 	wasOff, isOff := before.Cflag&unix.CBAUD == unix.B0, after.Cflag&unix.CBAUD == unix.B0
 	s := port.SettingsOf(after)

@@ -10,14 +10,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// opens reports each open and close of a terminal, in order. POLLHUP on the master would miss a
-// close that an open follows at once.
+// opens reports each open and close of a terminal, in order. It uses inotify, because POLLHUP on the
+// master would miss a close that is immediately followed by an open.
 //
-// inotify merges an event with an equal one before it. So opens also watches the terminal's
-// directory: each event then comes twice, and no two equal ones follow each other.
+// inotify merges an event with an identical one just before it. So opens also watches the terminal's
+// directory. Each event is then reported by both watches, and no two consecutive events are identical.
 type opens struct {
 	file  *rawio.File
-	watch int32 // of the terminal
+	watch int32 // the watch descriptor of the terminal itself
 	buf   [1024]uint32
 }
 
@@ -39,8 +39,8 @@ func watchOpens(node string) (*opens, error) {
 	return &opens{file: file, watch: int32(watch)}, err
 }
 
-// changes returns +1 for each open and -1 for each close since the last call. Lost events count as
-// an open, so that no program is cut off.
+// changes returns +1 for each open and -1 for each close since the last call. An overflow of the event
+// queue counts as an open, so that no program is cut off by mistake.
 func (o *opens) changes() (all []int) {
 	buf := unsafe.Slice((*byte)(unsafe.Pointer(&o.buf)), unsafe.Sizeof(o.buf))
 	for {

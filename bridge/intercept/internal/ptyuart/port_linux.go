@@ -18,35 +18,38 @@ import (
 
 // Config describes a Port.
 type Config struct {
-	// Uses returns how one use reaches the device, and a function to call after that use. Required.
+	// Uses returns the configuration for one Use of the device, and a function to call when that Use has
+	// ended. Required.
 	Uses    func() (config use.Config, leave func())
-	Options use.Options  // of each use; the zero value works
-	Take    session.Take // what happens to another user of the device; default: the device's rule decides
-	// Terminal has the link, the mode and the group of each PTY. Without a link, a hang-up is final.
+	Options use.Options  // the options of each Use; the zero value is valid
+	Take    session.Take // whether to take the device from another consumer; by default the device's rule decides
+	// Terminal specifies the link, the mode and the group of each PTY. Without a link, the port cannot
+	// be opened again after a hang-up.
 	Terminal pty.BareConfig
-	// Note gets what a person should know: lost bytes, refused settings, the loss of the device and its
-	// return. It must not block.
+	// Note is called with events that the user should know about: lost bytes, refused settings, and the
+	// loss and return of the device. It must not block.
 	Note func(error)
 }
 
-// Port is a path at which programs open a remote device. It has the device from Open to Close, and
-// takes it again after a loss.
+// Port is a path at which programs open a remote device. It holds the device from Open until Close, and
+// reconnects if it loses the device.
 type Port struct {
 	config   Config
 	path     string
 	isModbus bool
 	right    *use.Right
-	workers  sync.WaitGroup // of the uses
+	workers  sync.WaitGroup // tracks the goroutines of the Uses
 	stop     context.CancelCauseFunc
 	running  sync.WaitGroup
-	// reserved has the path while there is no terminal; nil: none. Only run changes it.
+	// reserved is a placeholder PTY that occupies the path while the port is hung up, or nil. Only run
+	// changes it.
 	reserved *pty.Bare
 
-	mu       sync.Mutex // also held during each serve of terminal
-	terminal *terminal  // nil: the port is hung up
+	mu       sync.Mutex // guards terminal, and is held during each call of terminal.serve
+	terminal *terminal  // nil while the port is hung up
 }
 
-// Open opens the device and makes its PTY. ctx is for the open only. The caller must Close the Port.
+// Open opens the device and creates its PTY. ctx applies only to this call. The caller must Close the Port.
 func Open(ctx context.Context, config Config) (*Port, error) {
 	p := &Port{config: config, path: config.Terminal.Link.Path, right: use.NewRight(config.Take)}
 	config.Options.FailFast = true
@@ -72,19 +75,19 @@ func Open(ctx context.Context, config Config) (*Port, error) {
 	return p, nil
 }
 
-// Path returns the link, or the PTY if there is none.
+// Path returns the path of the link, or the path of the PTY if there is no link.
 func (p *Port) Path() string { return p.path }
 
-// IsModbus reports whether the device was a Modbus bus at the open.
+// IsModbus reports whether the device was a Modbus bus when Open was called.
 func (p *Port) IsModbus() bool { return p.isModbus }
 
-// IsTarget reports whether a call is about the Port's PTY. file is that of the call.
+// IsTarget reports whether an ioctl targets the Port's PTY. file is the result of c.File.
 func (p *Port) IsTarget(c *seccomp.Call, file seccomp.File) bool {
 	t := p.current()
 	return t != nil && t.isTarget(c, file)
 }
 
-// Serve answers a call and returns true, if IsTarget. It does not block.
+// Serve handles an ioctl if it targets the Port's PTY, and reports whether it does. It does not block.
 func (p *Port) Serve(c *seccomp.Call, file seccomp.File) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,8 +98,9 @@ func (p *Port) Serve(c *seccomp.Call, file seccomp.File) bool {
 	return is
 }
 
-// Close delivers what programs have written, and ends the session. It drops the rest when ctx is done,
-// or when the device takes nothing for the hold time. No call of Serve may follow or run.
+// Close delivers the bytes that programs have written, and ends the session. It drops undelivered bytes
+// when ctx is done, or when the device accepts nothing for the hold time. Serve must not be called
+// during or after Close.
 func (p *Port) Close(ctx context.Context) {
 	p.stop(use.ErrLocalClosed)
 	p.running.Wait()
@@ -164,18 +168,18 @@ func (p *Port) run(ctx context.Context) {
 	}
 }
 
-// takesTurns reports whether the port has waited for its turn. A hang-up is then final, because another
-// job may change the device before the program's next step.
+// takesTurns reports whether the port was configured to wait until the device is free. A hang-up is then
+// final, because another job may change the device's state before the program's next step.
 func (p *Port) takesTurns() bool { return p.config.Options.OnBusy != nil }
 
-// plug makes a terminal for c, and puts it in the place of earlier, which may be nil. After an error
-// nothing has changed.
+// plug creates a terminal for c, and replaces the terminal earlier with it. earlier may be nil. If plug
+// fails, nothing has changed.
 func (p *Port) plug(c *connection, earlier *terminal) error {
 	t, err := newTerminal(c, p.config.Terminal, earlier)
 	if err != nil {
 		return err
 	}
-	t.orderMu.Lock() // an open of t follows the close of earlier
+	t.orderMu.Lock() // an open of t must be forwarded after the close of earlier
 	p.swap(t)
 	if err := t.tty.MakeLink(); err != nil {
 		p.swap(earlier)
@@ -195,14 +199,15 @@ func (p *Port) plug(c *connection, earlier *terminal) error {
 	return nil
 }
 
-// unplug hangs the terminal up, and keeps its path from leading to another.
+// unplug hangs up the terminal. It reserves the port's path, so that the path cannot lead to an
+// unrelated terminal.
 func (p *Port) unplug(why error) {
 	config := p.config.Terminal
 	if config.Link.Path == "" {
 		p.config.Note(fmt.Errorf("the port was hung up, and can only be reopened if it has a --link: %w", why))
 		t := p.swap(nil)
 		t.hangUp()
-		p.reserved = t.tty // Linux gives its number to no other PTY while the slave is open
+		p.reserved = t.tty // Linux does not reuse the PTY's number while the slave is open
 		return
 	}
 	until := "the device is back"
@@ -217,17 +222,17 @@ func (p *Port) unplug(why error) {
 		err = p.reserved.MakeLink()
 	}
 	if err != nil {
-		p.config.Note(err) // then the link is removed with the terminal
+		p.config.Note(err) // the link is then removed together with the terminal
 	}
 	t := p.swap(nil)
 	t.hangUp()
 	p.release(t.tty)
 }
 
-// reconnect takes the device again and plugs a terminal in. It gives up only when ctx is done.
+// reconnect opens the device again and creates a new terminal. It retries until it succeeds or ctx is done.
 func (p *Port) reconnect(ctx context.Context) {
 	for ctx.Err() == nil {
-		pause := time.After(link.MaxRedialPause) // an owner may refuse at once
+		pause := time.After(link.MaxRedialPause) // limits the rate of retries, because an owner may refuse immediately
 		if c, err := connect(ctx, p.config, p.right, &p.workers, p.noteCarrierDrop); err == nil {
 			if err = p.plug(c, nil); err == nil {
 				p.config.Note(errors.New("the device is back, and the port can be opened again"))

@@ -2,7 +2,7 @@ package ptyuart
 
 import "golang.org/x/sys/unix"
 
-// serialInfo is struct serial_struct.
+// serialInfo mirrors the kernel's struct serial_struct.
 type serialInfo struct {
 	_        [4]int32
 	flags    uint32
@@ -18,17 +18,18 @@ type serialInfo struct {
 // Flags of serialInfo (setserial(8)).
 const (
 	asyncLowLatency = 0x2000
-	asyncSpeeds     = 0x1030 // ASYNC_SPD_MASK: 38400 baud stand for another rate
-	asyncCustom     = 0x0030 // ASYNC_SPD_CUST: for baudBase divided by the divisor
+	asyncSpeeds     = 0x1030 // ASYNC_SPD_MASK: these bits select a rate that replaces 38400 baud
+	asyncCustom     = 0x0030 // ASYNC_SPD_CUST: that rate is baudBase divided by the divisor
 )
 
-// baudBase is that of an FT232R, which gives most unusual rates to within 1 %.
+// baudBase is the base rate of an FT232R. Dividing it approximates most unusual rates to within 1 %.
 const baudBase = 24_000_000
 
-// customSpeed is what a program has set by TIOCSSERIAL. jssc and RXTX ask for unusual rates that way.
+// customSpeed holds the speed settings that a program has made with TIOCSSERIAL. jssc and RXTX request
+// unusual rates that way.
 type customSpeed struct{ flags, divisor uint32 }
 
-// rate returns the rate that the termios rate baud stands for.
+// rate returns the actual baud rate for the rate in the termios structure. They differ only at 38400 baud.
 func (s *customSpeed) rate(baud uint32) uint32 {
 	if baud != 38400 {
 		return baud
@@ -47,7 +48,8 @@ func (t *terminal) getSerial(*request) ([]byte, error) {
 	return bytesOf(&serialInfo{flags: asyncLowLatency | s.flags, divisor: s.divisor, baudBase: baudBase}), nil
 }
 
-// setSerial takes the custom speed. It acts at once if the terminal is at 38400 baud.
+// setSerial implements TIOCSSERIAL, and stores the custom speed. The speed takes effect immediately if
+// the terminal is set to 38400 baud.
 func (t *terminal) setSerial(r *request) ([]byte, error) {
 	t.actionMu.Lock()
 	defer t.actionMu.Unlock()

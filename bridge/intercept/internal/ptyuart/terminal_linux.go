@@ -19,8 +19,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// terminal is one PTY of a Port, until it is hung up. Linux can't open that PTY again, so the Port
-// then makes the next one.
+// terminal is one PTY of a Port, and lasts until it is hung up. Linux cannot reopen a PTY after a
+// hang-up, so the Port then creates a new terminal.
 type terminal struct {
 	*connection
 	tty     *pty.Bare
@@ -28,29 +28,29 @@ type terminal struct {
 	opens   *opens
 	carrier carrier
 	workers sync.WaitGroup
-	ctx     context.Context // done when the terminal is hung up, or the use is over
+	ctx     context.Context // done when the terminal is hung up, or the Use is over
 	cancel  context.CancelFunc
 	frame   atomic.Uint32 // the bits of c_cflag that a PTY does not keep
 	speed   atomic.Pointer[customSpeed]
-	final   atomic.Pointer[unix.Termios] // the modes before the hang-up, which resets them; nil until then
+	final   atomic.Pointer[unix.Termios] // the modes just before the hang-up, which resets them; nil until then
 
-	// orderMu is held while opens, closes, bytes or a control are passed on.
+	// orderMu is held while opens, closes, bytes or a control are forwarded, to keep them in order.
 	orderMu   sync.Mutex
 	buf       [4096]byte
-	openFiles int           // open files of programs
-	sent      atomic.Uint64 // bytes
+	openFiles int           // how many times programs currently have the PTY open
+	sent      atomic.Uint64 // the number of bytes passed to the Use
 
-	// actionMu is held by a job that changes something, from its control to the owner's answer. It comes
-	// before order.
+	// actionMu is held by a job that changes the device's state, from sending its control until the
+	// owner responds. Lock it before orderMu.
 	actionMu sync.Mutex
-	drained  atomic.Uint64 // how many of the sent bytes have left the device's driver
+	drained  atomic.Uint64 // how many of the sent bytes the device's driver has transmitted
 
 	mu   sync.Mutex
-	jobs map[int]*job // by thread
+	jobs map[int]*job // keyed by thread ID
 }
 
-// newTerminal makes a PTY without its link. It has the modes of earlier, or the device's line settings
-// if that is nil.
+// newTerminal creates a PTY, but not its link. The PTY inherits the modes of earlier. If earlier is nil,
+// it gets the device's line settings.
 func newTerminal(c *connection, config pty.BareConfig, earlier *terminal) (_ *terminal, err error) {
 	t := &terminal{connection: c, jobs: map[int]*job{}, carrier: carrier{lost: make(chan struct{}, 1)}}
 	config.Line = cmp.Or(c.use.UART().Line, line.Default())
@@ -75,25 +75,26 @@ func newTerminal(c *connection, config pty.BareConfig, earlier *terminal) (_ *te
 	return t, nil
 }
 
-// start begins to pass bytes, opens and closes.
+// start starts the goroutines that forward bytes, opens and closes.
 func (t *terminal) start() {
 	t.input.setTerminal(t.tty)
 	t.workers.Go(func() { t.follow(t.tty.Master) })
 	t.workers.Go(func() { t.follow(t.opens.file) })
 }
 
-// isTarget reports whether a call is about this terminal. file is that of the call.
+// isTarget reports whether an ioctl targets this terminal. file is the result of c.File.
 func (t *terminal) isTarget(c *seccomp.Call, file seccomp.File) bool {
 	if !file.IsDevTTY() {
 		return file == t.file
 	}
-	var controlled uint32 // the session whose controlling terminal this is
+	var controlled uint32 // the ID of the process session that has this PTY as its controlling terminal
 	callerSession, err := unix.Getsid(c.Thread)
 	return err == nil && t.ioctl(unix.TIOCGSID, bytesOf(&controlled)) == nil && int(controlled) == callerSession
 }
 
-// hangUp hangs the programs up, which counts as their last close, and joins the goroutines. It leaves
-// the link and the slave to tty.Close. No call of serve may follow or run.
+// hangUp hangs up the programs, which counts as their last close, and waits for the terminal's
+// goroutines. The link and the slave remain until tty.Close. serve must not be called during or after
+// hangUp.
 func (t *terminal) hangUp() {
 	if !t.isJammed() {
 		t.inOrder(nil)
@@ -104,7 +105,7 @@ func (t *terminal) hangUp() {
 	_ = t.tty.Master.Close()
 	_ = t.opens.file.Close()
 	if t.isJammed() {
-		t.use.Purge(session.PurgeTransmit) // as Linux does; it also ends a Send that waits
+		t.use.Purge(session.PurgeTransmit) // Linux does the same at a hang-up; this also aborts a blocked Send
 	}
 	t.workers.Wait()
 	if t.openFiles > 0 {
@@ -113,9 +114,9 @@ func (t *terminal) hangUp() {
 	}
 }
 
-// follow passes on what programs do whenever f has something to read, until f is closed.
+// follow forwards the programs' opens, closes and bytes whenever f becomes readable, until f is closed.
 func (t *terminal) follow(f *rawio.File) {
-	for f.Read(isReadable) == nil { // nothing may block inside Read, since Close waits for it
+	for f.Read(isReadable) == nil { // do the work outside Read, because it may block and Close waits for Read
 		t.inOrder(nil)
 	}
 }
@@ -127,7 +128,7 @@ func isReadable(fd uintptr) bool {
 	return errno == 0 && n > 0
 }
 
-// inOrder runs f after all that programs have done so far. f may be nil.
+// inOrder forwards everything that programs have done so far, and then runs f with orderMu held. f may be nil.
 func (t *terminal) inOrder(f func()) {
 	t.orderMu.Lock()
 	defer t.orderMu.Unlock()
@@ -137,11 +138,12 @@ func (t *terminal) inOrder(f func()) {
 	}
 }
 
-// catchUp passes on opens, closes and bytes. The kernel does not tell their order, so all bytes
-// count as written before a close. order is held.
+// catchUp forwards pending opens, closes and bytes. The kernel does not report their relative order, so
+// all pending bytes count as written before a close. The caller holds orderMu.
 func (t *terminal) catchUp() {
-	// A program may open and write right after the call of changes, and its bytes must wait for its open.
-	// So a closed terminal sends only if it had bytes before that call, as from a write to /dev/tty.
+	// A program may open the PTY and write right after the call of changes below. Its bytes must not be
+	// sent before its open. So a closed terminal sends bytes only if they were already queued before
+	// that call, for example by a write to /dev/tty.
 	maySend := t.openFiles > 0
 	if !maySend {
 		_, maySend, _ = t.tty.Unread()
@@ -162,12 +164,13 @@ func (t *terminal) catchUp() {
 	}
 }
 
-// maxBatch bounds the bytes of one sendBytes, for a program that goes on writing. It is more than a
-// PTY holds.
+// maxBatch limits the bytes that one call of sendBytes sends, in case a program keeps writing. It is
+// more than a PTY can buffer.
 const maxBatch = 80 << 10
 
-// sendBytes sends what programs have written. A read that finds nothing waits for the kernel's
-// worker, so no byte of a finished write is missed. order is held.
+// sendBytes sends the bytes that programs have written. A read that finds nothing first waits for the
+// kernel worker that moves the bytes, so it misses no byte of a completed write. The caller holds
+// orderMu.
 func (t *terminal) sendBytes() {
 	t.input.isSending.Store(true)
 	defer t.input.isSending.Store(false)
@@ -178,15 +181,15 @@ func (t *terminal) sendBytes() {
 			return
 		}
 		total += n
-		_ = t.use.Send(t.buf[:n]) // fails if the use is over; then the terminal is hung up
+		_ = t.use.Send(t.buf[:n]) // fails if the Use has ended, and the terminal is then hung up
 		t.sent.Add(uint64(n))
 	}
 }
 
-// closed does what a driver does at the last close of a tty. order is held.
+// closed emulates what a serial driver does at the last close of a tty. The caller holds orderMu.
 func (t *terminal) closed() {
 	modes, _ := t.modes()
-	modes = cmp.Or(t.final.Load(), modes) // a program may close as soon as it is hung up
+	modes = cmp.Or(t.final.Load(), modes) // prefer the saved modes, because a program may close right after a hang-up has reset them
 	t.carrier.ignore()
 	t.input.setOpen(false)
 	t.sendBytes()
@@ -199,10 +202,10 @@ func (t *terminal) closed() {
 	}
 }
 
-// maxBacklog is how many bytes may wait for the owner before the output counts as jammed.
+// maxBacklog is the number of unacknowledged bytes above which the output counts as jammed.
 const maxBacklog = 16384
 
-// isJammed reports whether inOrder might block.
+// isJammed reports whether so many bytes are unacknowledged that inOrder might block.
 func (t *terminal) isJammed() bool {
 	sent, acknowledged := t.use.Link().Offsets()
 	return sent-acknowledged > maxBacklog

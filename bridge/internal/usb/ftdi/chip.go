@@ -11,48 +11,50 @@ import (
 )
 
 const (
-	// maxPending bounds the bulk-IN URBs, and the requests for the inputs. The driver has two.
+	// maxPending limits the number of pending bulk-IN URBs, and of pending requests for the modem
+	// inputs. The driver uses two bulk-IN URBs.
 	maxPending = 16
-	// maxChanges bounds the changes of the inputs that wait for a URB.
+	// maxChanges limits the number of modem input changes that are waiting for a bulk-IN URB.
 	maxChanges = 64
-	// inputsTimeout is how long after an open a request for the inputs may wait until they are
-	// known. A UPS program takes inputs that are off for a power failure. The driver waits 5 s.
+	// inputsTimeout is how long after an open the chip may delay a request for the modem inputs while
+	// they are still unknown. Responding "off" too early would make a UPS program assume a power
+	// failure. The driver's own timeout is 5 s.
 	inputsTimeout = 2 * time.Second
-	// closeTimeout is how long a step of a close may take until the steps before count as the
-	// program's.
+	// closeTimeout is how long the chip waits for the next step of a possible close. After that, it
+	// treats the earlier steps as the program's own requests.
 	closeTimeout = time.Second
 )
 
-// Chip is one chip; see the package comment. It is not safe for concurrent use. Times are those of
-// any monotonic clock that starts at 0 with New or Restore.
+// Chip is one emulated chip; see the package comment. It is not safe for concurrent use. Its times are
+// on a monotonic clock that starts at 0 with New or Restore.
 type Chip struct {
 	identity        Identity
 	state           state
-	isFirstReturned bool   // Next has returned the first event
-	out             []byte // replies
+	isFirstReturned bool   // Next has returned the first event in the queue
+	out             []byte // replies that Output has yet to return
 }
 
-// state is what Save keeps. The names of its fields are the keys.
+// state is the part of a Chip that Save stores. The field names are the keys of the stored format.
 type state struct {
-	Partial  []byte // the beginning of a command
-	Reads    []urb  // bulk-IN, the oldest first
+	Partial  []byte // the start of a command that has not arrived completely
+	Reads    []urb  // the pending bulk-IN URBs, oldest first
 	Events   []queued
 	HasBegun bool
 	IsOpen   bool
 
 	Line     line.Settings
-	IsStaged bool // DATA or BAUD came, and their FLOW did not
+	IsStaged bool // a DATA or BAUD request has arrived, but not yet the FLOW request that ends a tcsetattr
 	IsBreak  bool
 	Latency  uint8
 
 	Step     step
-	SettleAt time.Duration // when Step counts as the program's; 0: it has been reported
+	SettleAt time.Duration // when to report Step as the program's own request; 0 if nothing is left to report
 
-	Inputs   line.ModemLines   // the latest
-	InputsBy time.Duration     // until when Polls wait; 0: they do not
-	Polls    []urb             // requests for Inputs
-	Reported line.ModemLines   // the inputs in the last packet
-	Changes  []line.ModemLines // for the next packets
+	Inputs   line.ModemLines   // the latest state of the modem inputs
+	InputsBy time.Duration     // the deadline for responding to Polls; 0 if requests are not being delayed
+	Polls    []urb             // delayed requests for Inputs
+	Reported line.ModemLines   // the modem inputs in the last packet sent to the driver
+	Changes  []line.ModemLines // changes of the inputs to send in the next packets
 }
 
 // New returns a chip that is about to be plugged in.
@@ -60,10 +62,10 @@ func New(identity Identity) *Chip {
 	return &Chip{identity: identity, state: state{Line: line.Settings{Baud: 9600, DataBits: 8}, Latency: 1}}
 }
 
-// Save returns the chip's state, for Restore. The caller has taken the Output.
+// Save returns the chip's state, for Restore. Call Output first, because pending replies are not saved.
 func (c *Chip) Save() ([]byte, error) { return canonical.Encoder().Marshal(c.state) }
 
-// Restore returns a chip that goes on where a saved one ended.
+// Restore returns a chip with the state that Save returned.
 func Restore(identity Identity, saved []byte) (*Chip, error) {
 	c := &Chip{identity: identity}
 	decoder := canonical.Decoder(canonical.Limits{Levels: 8, Elements: 4 * maxEvents, Pairs: 64})
@@ -82,8 +84,8 @@ func Restore(identity Identity, saved []byte) (*Chip, error) {
 	return c, nil
 }
 
-// Input takes bytes from the kernel, in pieces of any size. After an error, which wraps ErrProtocol,
-// the caller unplugs the chip.
+// Input processes bytes from the kernel, which may arrive in pieces of any size. Its errors wrap
+// ErrProtocol. After an error, the caller must unplug the chip.
 func (c *Chip) Input(now time.Duration, p []byte) error {
 	if len(c.state.Partial) > 0 {
 		p = append(c.state.Partial, p...)
@@ -102,14 +104,14 @@ func (c *Chip) Input(now time.Duration, p []byte) error {
 	}
 }
 
-// Output returns the bytes for the kernel. They are valid until the next call of a method.
+// Output returns the pending replies for the kernel. The slice is valid only until the next method call.
 func (c *Chip) Output() []byte {
 	out := c.out
 	c.out = c.out[:0]
 	return out
 }
 
-// Wake returns when to call Tick; 0: never.
+// Wake returns the time at which Tick must next be called, or 0 if no call is needed.
 func (c *Chip) Wake() time.Duration {
 	a, b := c.state.SettleAt, c.state.InputsBy
 	if a == 0 || b == 0 {
@@ -118,7 +120,7 @@ func (c *Chip) Wake() time.Duration {
 	return min(a, b)
 }
 
-// Tick ends the waits that are over.
+// Tick handles the timeouts that have expired by now.
 func (c *Chip) Tick(now time.Duration) {
 	if at := c.state.SettleAt; at != 0 && now >= at {
 		c.settle()
@@ -128,7 +130,7 @@ func (c *Chip) Tick(now time.Duration) {
 	}
 }
 
-// IsOpen reports whether a program has the tty open now. The events may be behind.
+// IsOpen reports whether a program has the tty open right now. The events from Next may lag behind this state.
 func (c *Chip) IsOpen() bool { return c.state.IsOpen }
 
 func (c *Chip) execute(now time.Duration, cmd command) {
@@ -140,7 +142,8 @@ func (c *Chip) execute(now time.Duration, cmd command) {
 	case cmd.endpoint == 0:
 		c.control(now, cmd)
 	case isBulkIn && cmd.Length >= packetSize && len(s.Reads) < maxPending:
-		// The driver submits two at an open. A single one may be a late one of a closing tty.
+		// The driver submits two bulk-IN URBs at an open. A single one does not prove an open, because
+		// it may be a late URB from a tty that is closing.
 		s.Reads = append(s.Reads, cmd.urb)
 		if !s.IsOpen && len(s.Reads) > 1 {
 			c.open(now)
@@ -157,7 +160,7 @@ func (c *Chip) execute(now time.Duration, cmd command) {
 	}
 }
 
-// unlink takes back a URB. A URB that has its reply already is no error.
+// unlink cancels a URB. It is not an error if the URB has already been completed.
 func (c *Chip) unlink(cmd command) {
 	s := &c.state
 	isTarget := func(u urb) bool { return u.Number == cmd.target }
@@ -187,7 +190,7 @@ func (c *Chip) open(now time.Duration) {
 
 func (c *Chip) close() {
 	s := &c.state
-	if s.Step == stepNoFlow { // the kernel would have sent MODEM too
+	if s.Step == stepNoFlow { // for a close, the kernel would also have sent MODEM, so this FLOW came from the program
 		c.settle()
 	}
 	c.push(Event{Kind: Closed})
@@ -199,8 +202,8 @@ func (c *Chip) close() {
 	c.SetInputs(s.Inputs)
 }
 
-// Receive gives bytes of the device to the program, and returns how many fit now. It drops all if
-// the program for which they are has closed the tty.
+// Receive passes bytes from the device to the program, and returns how many fit into the pending reads.
+// If the program that they are meant for has closed the tty, it drops them and returns len(p).
 func (c *Chip) Receive(p []byte) int {
 	if !c.IsOpen() || c.hasClosed() {
 		return len(p)
@@ -212,8 +215,8 @@ func (c *Chip) Receive(p []byte) int {
 	return n
 }
 
-// completeRead completes the oldest bulk-IN URB, and returns how many bytes of p fit. Each packet
-// begins with the status.
+// completeRead completes the oldest bulk-IN URB with data from p, and returns how many bytes fit. Each
+// USB packet begins with two status bytes.
 func (c *Chip) completeRead(p []byte) int {
 	const room = packetSize - statusSize
 	read := c.state.Reads[0]
@@ -228,7 +231,7 @@ func (c *Chip) completeRead(p []byte) int {
 	return len(p)
 }
 
-// SetInputs sets the inputs that TIOCMGET returns. Call it as soon as they are known.
+// SetInputs sets the modem inputs that TIOCMGET returns. Call it as soon as they are known.
 func (c *Chip) SetInputs(on line.ModemLines) {
 	s := &c.state
 	s.Inputs = on
@@ -240,8 +243,8 @@ func (c *Chip) SetInputs(on line.ModemLines) {
 	s.Polls = nil
 }
 
-// ReportInputs tells the driver a change of the inputs, after the bytes that Receive has taken. The
-// driver counts it, wakes TIOCMIWAIT, and may hang up.
+// ReportInputs notifies the driver of a change of the modem inputs, after the bytes that Receive has
+// accepted. The driver counts the change, wakes TIOCMIWAIT, and may hang up the tty.
 func (c *Chip) ReportInputs(on line.ModemLines) {
 	s := &c.state
 	last := s.Reported
@@ -265,8 +268,8 @@ func (c *Chip) sendChanges() {
 
 const statusSize = 2
 
-// statusOf returns the modem status and the line status. The transmitter is always empty: a write
-// completes only when the caller has taken its bytes.
+// statusOf returns the modem status byte and the line status byte. The line status always shows an empty
+// transmitter, because a write completes only after the caller has consumed its bytes.
 func statusOf(on line.ModemLines) [statusSize]byte {
 	status := [statusSize]byte{0x01, 0x60}
 	for i, input := range [...]line.ModemLines{line.CTS, line.DSR, line.RI, line.DCD} {

@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// The kinds of control requests: bmRequestType without the recipient.
+// These are the kinds of control requests, as given by bmRequestType without its recipient bits.
 const (
 	standardOut = 0x00
 	standardIn  = 0x80
@@ -16,7 +16,7 @@ const (
 	recipient   = 0x1f
 )
 
-// The standard requests (USB 2.0, table 9-4). vhci-hcd answers SET_ADDRESS itself.
+// These are the standard requests (USB 2.0, table 9-4). vhci-hcd handles SET_ADDRESS itself.
 const (
 	getStatus        = 0
 	clearFeature     = 1
@@ -39,26 +39,27 @@ const (
 	requestGetLatency = 10
 )
 
-// The values of requestModem by which the kernel opens and closes.
+// The kernel sends requestModem with these values when it opens and closes the tty. They switch both DTR
+// and RTS.
 const (
 	bothOn  = 0x0303
 	bothOff = 0x0300
 )
 
-// step is the latest step of what may be an open or a close by the kernel.
+// step records the progress of a sequence of requests that may be the kernel opening or closing the tty.
 type step uint8
 
 const (
 	stepNone    step = 0
-	stepOpened  step = 1 // the bulk-IN URBs came
-	stepNoFlow  step = 2 // FLOW (none) came alone
-	stepDropped step = 3 // MODEM (both off) came after it
+	stepOpened  step = 1 // the bulk-IN URBs of an open have arrived
+	stepNoFlow  step = 2 // FLOW (none) has arrived without DATA or BAUD before it
+	stepDropped step = 3 // MODEM (both off) has followed that FLOW
 )
 
-// control answers a request on endpoint 0.
+// control handles a request on endpoint 0.
 func (c *Chip) control(now time.Duration, cmd command) {
 	s, r := &c.state, cmd.setup
-	var data []byte // nil: refused
+	var data []byte // the request is refused if data stays nil
 	switch kind := r.kind &^ recipient; {
 	case cmd.isIn != (kind&standardIn != 0):
 	case kind == standardIn && r.request == getDescriptor:
@@ -70,7 +71,7 @@ func (c *Chip) control(now time.Duration, cmd command) {
 	case kind == vendorIn && r.request == requestGetLatency:
 		data = []byte{s.Latency}
 	case kind == vendorIn && r.request == requestStatus:
-		if s.SettleAt != 0 { // no close reads the inputs between its steps
+		if s.SettleAt != 0 { // the kernel never reads the inputs during a close, so this is not a close
 			c.endSteps()
 		}
 		if s.InputsBy != 0 && len(s.Polls) < maxPending {
@@ -92,7 +93,7 @@ func isAcceptedStandardRequest(request uint8) bool {
 	return request == setConfiguration || request == setInterface || request == clearFeature
 }
 
-// completeControl completes a control request; without data it refuses the request.
+// completeControl completes a control request with data. If data is nil, it refuses the request.
 func (c *Chip) completeControl(to urb, data []byte) {
 	if data == nil {
 		c.out = appendReply(c.out, retSubmit, to.Number, statusStall, 0)
@@ -102,7 +103,7 @@ func (c *Chip) completeControl(to urb, data []byte) {
 	c.out = append(appendReply(c.out, retSubmit, to.Number, statusOK, len(data)), data...)
 }
 
-// set carries out one of FTDI's requests, and reports whether it is valid.
+// set executes one of FTDI's vendor requests, and reports whether the request is valid.
 func (c *Chip) set(now time.Duration, r setup) bool {
 	s := &c.state
 	if c.isKernelStep(now, r) {
@@ -111,7 +112,7 @@ func (c *Chip) set(now time.Duration, r setup) bool {
 	c.endSteps()
 	switch r.request {
 	case requestReset:
-		if r.value == 0 { // an open begins; the other values purge buffers that this chip does not have
+		if r.value == 0 { // 0 starts an open; the other values purge buffers, which this chip does not have
 			c.close()
 		}
 	case requestModem:
@@ -126,20 +127,21 @@ func (c *Chip) set(now time.Duration, r setup) bool {
 		return c.setData(r.value)
 	case requestSetLatency:
 		s.Latency = uint8(r.value)
-	case requestEventChar: // no byte waits in this chip
+	case requestEventChar: // nothing to do, because this chip never buffers received bytes
 	default:
 		return false
 	}
 	return true
 }
 
-// isKernelStep takes a request that may belong to an open or a close.
+// isKernelStep reports whether a request may be part of the kernel's open or close sequence. If so, it
+// also handles the request.
 func (c *Chip) isKernelStep(now time.Duration, r setup) bool {
 	switch s := &c.state; {
 	case !s.IsOpen:
 		return false
 	case r.request == requestModem && r.value == bothOn && s.Step == stepOpened:
-		s.Step = stepNone // the owner sets the outputs for each new session
+		s.Step = stepNone // nothing to report, because the owner sets the outputs for each new session
 	case r.request == requestFlow && flowOf(r.index) == line.FlowNone && !s.IsStaged:
 		c.endSteps()
 		s.Step = stepNoFlow
@@ -154,7 +156,8 @@ func (c *Chip) isKernelStep(now time.Duration, r setup) bool {
 	return true
 }
 
-// settle reports the steps so far as the program's. After FLOW a slow close can still go on.
+// settle reports the pending steps as the program's own requests. If only FLOW has arrived, Step is
+// kept, so that a slow close can still be recognised.
 func (c *Chip) settle() {
 	s := &c.state
 	if s.SettleAt == 0 {
@@ -169,7 +172,8 @@ func (c *Chip) settle() {
 	}
 }
 
-// endSteps is called for a request that belongs to no open and no close.
+// endSteps abandons a possible open or close sequence. It is called for any request that cannot be part
+// of one.
 func (c *Chip) endSteps() {
 	c.settle()
 	c.state.Step = stepNone
@@ -180,17 +184,18 @@ func (c *Chip) reportLine() {
 	c.push(Event{Kind: LineSet, Line: c.state.Line})
 }
 
-// setData takes the frame and the break, which share a request.
+// setData handles the DATA request, which carries the data bits, parity, stop bits and the break state.
+// It reports whether the values are valid.
 func (c *Chip) setData(value uint16) bool {
 	s := &c.state
 	next := s.Line
 	next.DataBits = uint8(value)
 	next.Parity = line.Parity(value >> 8 & 7)
-	next.StopBits = line.StopBits(value >> 11 & 3) // both have FTDI's order
+	next.StopBits = line.StopBits(value >> 11 & 3) // package line numbers parity and stop bits in the same way as FTDI
 	// The driver sends 0 for CS5.
 	next.DataBits = cmp.Or(next.DataBits, 5)
 	if next.DataBits == 5 && next.StopBits == line.StopTwo {
-		next.StopBits = line.StopOneAndHalf // as termios means it
+		next.StopBits = line.StopOneAndHalf // in termios, CSTOPB with 5 data bits means 1.5 stop bits
 	}
 	if next.Check() != nil {
 		return false

@@ -8,8 +8,9 @@ import (
 
 const manufacturer = "SerialSpan"
 
-// IsVirtual reports whether a USB device is a Chip, by its attributes in sysfs. A Chip has FTDI's IDs,
-// since ftdi_sio serves no others without further setup. The rule in deploy/udev has the same values.
+// IsVirtual reports whether a USB device is an emulated Chip, given its attributes in sysfs. A Chip uses
+// FTDI's vendor and product IDs, because ftdi_sio does not bind to other IDs without extra setup. The
+// rule in deploy/udev matches the same values.
 func IsVirtual(vid, pid, maker, serial string) bool {
 	hasOurIDs := vid == "0403" && pid == "6001" && maker == manufacturer
 	hasOurSerial := len(serial) == 8 && strings.Trim(serial, "0123456789ABCDEF") == ""
@@ -17,7 +18,7 @@ func IsVirtual(vid, pid, maker, serial string) bool {
 }
 
 const (
-	packetSize = 64 // of both bulk endpoints
+	packetSize = 64 // the maximum packet size of both bulk endpoints
 	// The numbers of the bulk endpoints.
 	endpointIn  = 1
 	endpointOut = 2
@@ -25,11 +26,12 @@ const (
 	maxName = 63
 )
 
-// Identity has the texts in which virtual sticks differ. They consist of letters, digits and "-._".
+// Identity holds the USB descriptor strings that distinguish one virtual stick from another. They
+// consist of letters, digits and "-._".
 type Identity struct{ name, serial string }
 
-// NewIdentity returns the identity of the stick for a device, such as NAME@NODE. place tells
-// two sticks for one device apart.
+// NewIdentity returns the identity of the stick for a device, such as NAME@NODE. place is the
+// attachment's path, which distinguishes two sticks for the same device.
 func NewIdentity(device, place string) Identity {
 	sum := sha256.Sum256([]byte(place + "\x00" + device))
 	name, _, _ := strings.Cut(device, "@")
@@ -51,11 +53,11 @@ const EntryPrefix = "usb-" + manufacturer + "_"
 // Entry returns the name that udev gives the stick in /dev/serial/by-id.
 func (i Identity) Entry() string { return EntryPrefix + i.name + "_" + i.serial + "-if00-port0" }
 
-// descriptor returns the answer to GET_DESCRIPTOR (USB 2.0, 9.6), nil if there is none.
+// descriptor returns the response to GET_DESCRIPTOR (USB 2.0, 9.6), or nil if there is no such descriptor.
 func (i Identity) descriptor(kind, index uint8) []byte {
 	const device, configuration, text, usbInterface, endpoint, bulk = 1, 2, 3, 4, 5, 2
 	switch texts := [...]string{1: manufacturer, 2: i.name, 3: i.serial}; {
-	case kind == device: // USB 1.1; release 4.00 means FT232B, which has no GPIO pins to play
+	case kind == device: // USB 1.1; device release 4.00 means an FT232B, which has no GPIO pins to emulate
 		return []byte{18, device, 0x10, 0x01, 0, 0, 0, 64, 0x03, 0x04, 0x01, 0x60, 0x00, 0x04, 1, 2, 3, 1}
 	case kind == configuration && index == 0:
 		return []byte{

@@ -6,21 +6,21 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// EventKind says what has happened at the UART. Saved chips contain the numbers.
+// EventKind says what has happened at the UART. The numbers must not change, because Save stores them.
 type EventKind uint8
 
 // The kinds of events.
 const (
 	Opened       EventKind = 1 // the first program has opened the tty
-	Closed       EventKind = 2 // the last one has closed it
-	Written      EventKind = 3 // Data
-	LineSet      EventKind = 4 // Line: a program has called tcsetattr
-	Driven       EventKind = 5 // Mask and On: a program has set outputs
-	Dropped      EventKind = 6 // the kernel switches both outputs off, probably for a close
-	BreakChanged EventKind = 7 // IsBreak: a break begins or ends
+	Closed       EventKind = 2 // the last program has closed the tty
+	Written      EventKind = 3 // a program has written Data
+	LineSet      EventKind = 4 // a program has called tcsetattr with the settings in Line
+	Driven       EventKind = 5 // a program has set the outputs in Mask to the states in On
+	Dropped      EventKind = 6 // the kernel has switched DTR and RTS off, probably because of a close
+	BreakChanged EventKind = 7 // a break has begun or ended, as IsBreak says
 )
 
-// Event is something that the driver has done.
+// Event describes one action of the driver. Kind determines which of the other fields are set.
 type Event struct {
 	Kind     EventKind
 	Data     []byte
@@ -29,24 +29,25 @@ type Event struct {
 	IsBreak  bool
 }
 
-// queued is an event that Done has not removed.
+// queued is an entry of the event queue. It stays there until Done removes it.
 type queued struct {
 	Event
-	URB    uint32 // with the data
-	IsOwed bool   // URB waits for its reply
+	URB    uint32 // the number of the bulk-OUT URB that carried the data
+	IsOwed bool   // that URB has not been completed yet
 }
 
-// maxEvents is how many events may wait until IsFull.
+// maxEvents is the number of queued events at which IsFull returns true.
 const maxEvents = 1024
 
-// push queues an event. A closed tty has none.
+// push queues an event. It drops the event if the tty is closed.
 func (c *Chip) push(e Event) {
 	if c.IsOpen() {
 		c.state.Events = append(c.state.Events, queued{Event: e})
 	}
 }
 
-// Next returns the oldest event, again and again until Done.
+// Next returns the oldest event, or false if there is none. It keeps returning the same event until Done
+// is called.
 func (c *Chip) Next() (Event, bool) {
 	c.isFirstReturned = len(c.state.Events) > 0
 	if !c.isFirstReturned {
@@ -55,7 +56,8 @@ func (c *Chip) Next() (Event, bool) {
 	return c.state.Events[0].Event, true
 }
 
-// Done removes the event that Next has returned. The driver sends more data only after that.
+// Done removes the event that Next has returned. For a Written event it also completes the URB, which
+// lets the driver send more data.
 func (c *Chip) Done() {
 	e := c.state.Events[0]
 	c.state.Events = slices.Delete(c.state.Events, 0, 1)
@@ -65,11 +67,11 @@ func (c *Chip) Done() {
 	}
 }
 
-// IsFull reports whether so many events wait that the caller should not call Input.
+// IsFull reports whether so many events are queued that the caller should stop calling Input.
 func (c *Chip) IsFull() bool { return len(c.state.Events) >= maxEvents }
 
-// Begin drops the events of all who have closed the tty so far: the caller has prepared the tty with
-// an open of its own. Call it before Next.
+// Begin drops all events up to the most recent close of the tty. They come from the caller, which opens
+// the tty itself to configure it. Call Begin before the first Next.
 func (c *Chip) Begin() {
 	for c.hasClosed() {
 		c.Done()
@@ -77,13 +79,14 @@ func (c *Chip) Begin() {
 	c.state.HasBegun = true
 }
 
-// hasClosed reports whether a Closed waits. Then the caller still serves the programs before it.
+// hasClosed reports whether a Closed event is queued. In that case the caller is still serving a program
+// that has already closed the tty.
 func (c *Chip) hasClosed() bool {
 	return slices.ContainsFunc(c.state.Events, func(e queued) bool { return e.Kind == Closed })
 }
 
-// unlinkWrite takes back a bulk-OUT URB, and reports whether there was one. Its data are dropped
-// unless Next has returned them.
+// unlinkWrite cancels a bulk-OUT URB, and reports whether it was pending. Its data is dropped, unless
+// Next has already returned it.
 func (c *Chip) unlinkWrite(number uint32) bool {
 	at := slices.IndexFunc(c.state.Events, func(e queued) bool { return e.IsOwed && e.URB == number })
 	if at == 0 && c.isFirstReturned {

@@ -6,10 +6,10 @@ import (
 	"fmt"
 )
 
-// ErrProtocol is wrapped by the error for bytes that are no USB/IP command.
+// ErrProtocol is wrapped by the errors for input that is not a valid USB/IP command.
 var ErrProtocol = errors.New("not a USB/IP command")
 
-// The first word of a USB/IP message.
+// These are the message types, from the first word of a USB/IP message.
 const (
 	cmdSubmit = 1
 	cmdUnlink = 2
@@ -23,28 +23,28 @@ const (
 	maxTransfer = 4096
 )
 
-// The results of a URB: negative error numbers of Linux.
+// These are the status codes of a completed URB. Failures are negated Linux error numbers.
 const (
 	statusOK       = 0
 	statusStall    = -32  // EPIPE: the chip refuses the request
 	statusUnlinked = -104 // ECONNRESET
 )
 
-// urb is a USB request block: one transfer that waits for its reply.
+// urb is a USB request block: one transfer that is waiting for its reply.
 type urb struct {
 	Number uint32
-	Length uint32 // of its data, or of its room for data
+	Length uint32 // the size of the data for an OUT transfer, or of the buffer for an IN transfer
 }
 
-// command is a message of the kernel.
+// command is a USB/IP message from the kernel.
 type command struct {
 	urb
 	isUnlink bool
-	target   uint32 // the URB to unlink
+	target   uint32 // the number of the URB to unlink
 	isIn     bool
 	endpoint uint32
-	setup    setup  // for endpoint 0
-	data     []byte // aliases the input
+	setup    setup  // valid only for endpoint 0
+	data     []byte // aliases the buffer that was passed to decode
 }
 
 // setup is a control request (USB 2.0, 9.3).
@@ -53,7 +53,8 @@ type setup struct {
 	value, index  uint16
 }
 
-// decode reads the first command of b, and returns its size: 0 if b has only a part of it.
+// decode decodes the first command in b, and returns it with its size in bytes. The size is 0 if the
+// command is incomplete.
 func decode(b []byte) (c command, size int, err error) {
 	if len(b) < headerSize {
 		return command{}, 0, nil
@@ -86,7 +87,7 @@ func decode(b []byte) (c command, size int, err error) {
 	return c, size, nil
 }
 
-// appendReply appends the header of a reply. length bytes were transferred.
+// appendReply appends the header of a reply to dst. length is the number of bytes that were transferred.
 func appendReply(dst []byte, kind, number uint32, status int32, length int) []byte {
 	var h [headerSize]byte
 	binary.BigEndian.PutUint32(h[0:], kind)

@@ -17,7 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
-// Why a stick cannot be plugged in.
+// These errors say why a stick cannot be plugged in.
 var (
 	ErrNoModule     = errors.New("the kernel module vhci-hcd is not loaded")
 	ErrNotPermitted = errors.New("the agent is not allowed to use vhci-hcd")
@@ -25,25 +25,26 @@ var (
 	ErrNoDriver     = errors.New("the kernel module ftdi_sio is not loaded")
 )
 
-// alternatives ends the errors of a machine that may be unable to have a virtual stick.
+// alternatives is the advice at the end of errors which suggest that this host may not support virtual sticks.
 const alternatives = `"serialspan run" or a PTY`
 
 const (
-	controllerDir = "sys/devices/platform/vhci_hcd.0" // it has the files of all controllers
+	controllerDir = "sys/devices/platform/vhci_hcd.0" // holds the files of all vhci controllers
 	driverDir     = "sys/bus/usb-serial/drivers/ftdi_sio"
 	fullSpeed     = 2 // USB_SPEED_FULL
-	// The states of a port, enum usbip_device_status.
+	// These are the states of a port, from enum usbip_device_status.
 	portFree = 4
 	portUsed = 6
 )
 
-// Controller is the vhci-hcd of a machine. The zero value is that of this machine. It is safe for
+// Controller gives access to the vhci-hcd driver. The zero value uses this host's driver. It is safe for
 // concurrent use.
 type Controller struct {
-	// Root has sys, dev and run. Default: "/".
+	// Root is the directory that contains sys, dev and run. Default: "/".
 	Root string
 
-	// lacksDriver is set when a stick got no driver. Later sticks then fail without the wait.
+	// lacksDriver is set when a stick got no tty because ftdi_sio is not loaded. Later calls of Plug
+	// then fail immediately, until the module is loaded.
 	lacksDriver atomic.Bool
 }
 
@@ -56,7 +57,8 @@ func (c *Controller) exists(name string) bool {
 	return err == nil
 }
 
-// Plug plugs a stick into a free port. The caller answers on the socket, and calls Prepare.
+// Plug plugs a stick into a free port. The caller must respond to the kernel's commands on the socket,
+// and call Prepare.
 func (c *Controller) Plug() (socket *Socket, port int, err error) {
 	attach, err := os.OpenFile(c.path(controllerDir, "attach"), os.O_WRONLY, 0)
 	switch {
@@ -89,11 +91,11 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 		if p.state != portFree {
 			continue
 		}
-		const deviceID = 1 // only a server with several devices needs it
+		const deviceID = 1 // the ID matters only to a USB/IP server with several devices
 		if _, err = fmt.Fprintf(attach, "%d %d %d %d", p.number, pair[1], deviceID, fullSpeed); err == nil {
 			return socket, p.number, nil
 		}
-		if !errors.Is(err, unix.EBUSY) { // another stick was faster
+		if !errors.Is(err, unix.EBUSY) { // EBUSY means that another stick has just taken the port
 			return nil, 0, errors.Join(err, socket.Close())
 		}
 	}
@@ -105,22 +107,22 @@ func errNoDriver() error {
 	return fmt.Errorf(`%w; run "modprobe ftdi_sio" as root; if the kernel has no such module, use %s`, ErrNoDriver, alternatives)
 }
 
-// portStatus is a line of the controller's status.
+// portStatus is one row of the controller's status file.
 type portStatus struct {
 	number, state int
-	busID         string // of its USB device, such as "3-1"
+	busID         string // the bus ID of the USB device in the port, such as "3-1"
 }
 
-// ports returns the ports for USB 2.
+// ports returns the status of the controller's USB 2 ports.
 func (c *Controller) ports() (all []portStatus, err error) {
-	files, _ := filepath.Glob(c.path(controllerDir, "status*")) // the pattern is valid
+	files, _ := filepath.Glob(c.path(controllerDir, "status*")) // Glob fails only for an invalid pattern
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return nil, err
 		}
 		for row := range strings.Lines(string(text)) {
-			f := strings.Fields(row) // hub port sta spd dev sockfd local_busid
+			f := strings.Fields(row) // the columns are: hub port sta spd dev sockfd local_busid
 			if len(f) != 7 || f[0] != "hs" {
 				continue
 			}
@@ -137,7 +139,7 @@ func (c *Controller) ports() (all []portStatus, err error) {
 	return all, nil
 }
 
-// port returns the status of one port; zero if the controller is gone.
+// port returns the status of one port, or the zero value if the controller is gone.
 func (c *Controller) port(number int) portStatus {
 	all, _ := c.ports()
 	for _, p := range all {
@@ -151,8 +153,8 @@ func (c *Controller) port(number int) portStatus {
 // unplugTimeout bounds how long Unplug waits for the kernel.
 const unplugTimeout = 2 * time.Second
 
-// Unplug unplugs a stick and closes its socket, also if other processes have the socket. It waits
-// until the tty is gone, since the next stick may have the same entry.
+// Unplug unplugs a stick and closes its socket, even if other processes also have the socket open. It
+// waits until the tty is gone, because the next stick may have the same entry in EntryDir.
 func (c *Controller) Unplug(socket *Socket, entry string) {
 	node := c.nodeOf(entry)
 	socket.shutDown()
@@ -163,10 +165,11 @@ func (c *Controller) Unplug(socket *Socket, entry string) {
 	c.removeDangling()
 }
 
-// pollPause is the pause between two looks at sysfs, which has no notifications for this.
+// pollPause is the interval at which sysfs is polled. sysfs offers no notifications for these changes.
 const pollPause = 20 * time.Millisecond
 
-// poll waits until isDone. Its errors are those of a context.
+// poll calls isDone repeatedly until it returns true. It returns the context's error if ctx is done or
+// the timeout expires first.
 func poll(ctx context.Context, timeout time.Duration, isDone func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -1,5 +1,5 @@
-// Package vhci plugs a virtual USB stick into this machine. The kernel's USB/IP controller, vhci-hcd,
-// gets one end of a socket pair. The caller answers on the other end, with a chip of package ftdi.
+// Package vhci plugs a virtual USB stick into this host. The kernel's USB/IP controller, vhci-hcd, gets
+// one end of a socket pair. The caller responds on the other end, using a chip from package ftdi.
 //
 //	program ── /dev/ttyUSBn ── ftdi_sio ── vhci-hcd ══ socket pair ══ caller
 //

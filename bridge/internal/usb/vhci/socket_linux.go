@@ -14,7 +14,7 @@ import (
 // Socket is the stick's end of the socket pair. One goroutine at a time may read, and one may write.
 type Socket struct{ file *rawio.File }
 
-// NewSocket makes a Socket of a descriptor, which it then owns.
+// NewSocket wraps a descriptor in a Socket, and takes ownership of the descriptor.
 func NewSocket(fd int) (*Socket, error) {
 	file, err := rawio.NewFile(fd, "USB socket")
 	if err != nil {
@@ -23,7 +23,7 @@ func NewSocket(fd int) (*Socket, error) {
 	return &Socket{file}, nil
 }
 
-// IsSocket reports whether a file of an earlier process is a socket.
+// IsSocket reports whether f, a file handed over by an earlier process, is a socket.
 func IsSocket(f *os.File) bool {
 	info, err := f.Stat()
 	return err == nil && info.Mode()&os.ModeSocket != 0
@@ -43,8 +43,8 @@ func (s *Socket) Read(p []byte) (n int, err error) {
 	return max(n, 0), err
 }
 
-// Write writes all of p. It does not wait in practice: the kernel reads at once, and gets only
-// replies to the few requests that it has made.
+// Write writes all of p. In practice it does not block, because the kernel reads immediately, and p
+// holds only replies to the few requests that the kernel has pending.
 func (s *Socket) Write(p []byte) (done int, err error) {
 	if closed := s.file.Write(func(fd uintptr) bool {
 		for err = nil; done < len(p) && err == nil; {
@@ -59,7 +59,7 @@ func (s *Socket) Write(p []byte) (done int, err error) {
 	return done, err
 }
 
-// SetReadDeadline makes Read fail from t on.
+// SetReadDeadline makes Read fail once the time t is reached.
 func (s *Socket) SetReadDeadline(t time.Time) error { return s.file.SetReadDeadline(t) }
 
 // SyscallConn implements syscall.Conn.
@@ -68,7 +68,7 @@ func (s *Socket) SyscallConn() (syscall.RawConn, error) { return s.file, nil }
 // Close closes this process's descriptor.
 func (s *Socket) Close() error { return s.file.Close() }
 
-// shutDown ends the connection for all who have the socket.
+// shutDown ends the connection for every process that has the socket open.
 func (s *Socket) shutDown() {
-	_ = s.file.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_RDWR) }) // fails if it has ended
+	_ = s.file.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_RDWR) }) // fails if the connection has already ended
 }

@@ -14,28 +14,29 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/usb/ftdi"
 )
 
-// EntryDir has an entry for each USB serial port: a link to its tty, named after its descriptors.
+// EntryDir holds an entry for each USB serial port. An entry is a symbolic link to the port's tty, and
+// is named after the port's USB descriptors.
 const EntryDir = "/dev/serial/by-id"
 
 const (
-	// ttyTimeout is how long the kernel may take to make the tty. It finds new sticks one after the
-	// other, each in about 0.4 s, and udev may have to load the driver.
+	// ttyTimeout is how long the kernel may take to create the tty. It detects new sticks one at a time,
+	// each in about 0.4 s, and udev may first have to load the driver.
 	ttyTimeout = 15 * time.Second
-	// udevTimeout is how long udev may take to make the entry.
+	// udevTimeout is how long udev may take to create the entry.
 	udevTimeout = 5 * time.Second
 )
 
-// TTY says how the tty of a stick shall be.
+// TTY specifies how to set up the tty of a stick.
 type TTY struct {
-	Entry    string      // its name in EntryDir
-	Mode     fs.FileMode // 0: 0600, with a group 0660
+	Entry    string      // the name of the tty's entry in EntryDir
+	Mode     fs.FileMode // permission bits; 0 means 0600, or 0660 if GID is set
 	UID, GID int
 	// Found is called as soon as the tty exists, before programs can find it by its entry. It may be nil.
 	Found func(path string) error
 }
 
-// Prepare waits for the tty of the stick in a port, and returns its path. The tty then has its entry,
-// owner and mode.
+// Prepare waits until the kernel has created the tty for the stick in a port. It then sets up the tty's
+// entry, owner and mode, and returns the tty's path.
 func (c *Controller) Prepare(ctx context.Context, port int, tty TTY) (path string, err error) {
 	var node string
 	err = poll(ctx, ttyTimeout, func() bool {
@@ -59,7 +60,8 @@ func (c *Controller) Prepare(ctx context.Context, port int, tty TTY) (path strin
 		}
 	}
 	if c.exists("run/udev/control") {
-		// udev sets group and mode, and makes the entry after that. Ours must come later.
+		// udev sets the tty's group and mode, and then creates the entry. Wait for the entry, so that
+		// udev does not overwrite the group and mode that are set below.
 		_ = poll(ctx, udevTimeout, func() bool { return c.nodeOf(tty.Entry) == node })
 	}
 	if err := c.makeEntry(tty.Entry, node); err != nil {
@@ -68,7 +70,7 @@ func (c *Controller) Prepare(ctx context.Context, port int, tty TTY) (path strin
 	return c.path(node), setAccess(c.path(node), tty)
 }
 
-// ttyIn returns the tty of the stick in a port, such as "/dev/ttyUSB0"; "" if there is none yet.
+// ttyIn returns the tty of the stick in a port, such as "/dev/ttyUSB0". It returns "" if there is no tty yet.
 func (c *Controller) ttyIn(port int) string {
 	p := c.port(port)
 	if p.state != portUsed {
@@ -92,7 +94,7 @@ func setAccess(path string, tty TTY) error {
 	return os.Chmod(path, mode)
 }
 
-// nodeOf returns the tty to which an entry leads; "" if there is no entry.
+// nodeOf returns the tty that an entry points to, or "" if the entry does not exist.
 func (c *Controller) nodeOf(entry string) string {
 	target, err := os.Readlink(c.path(EntryDir, entry))
 	if err != nil {
@@ -101,8 +103,9 @@ func (c *Controller) nodeOf(entry string) string {
 	return filepath.Join(EntryDir, target)
 }
 
-// makeEntry makes the entry on a machine without udev. It removes the entries of earlier sticks that
-// lead to the same tty.
+// makeEntry creates the entry if udev has not done so, as on a host without udev. It first removes the
+// entries of earlier sticks that point to the same tty, and an entry of this name that points to another
+// tty.
 func (c *Controller) makeEntry(entry, node string) error {
 	c.removeEntries(func(name, to string) bool { return (name == entry) != (to == node) })
 	if err := os.MkdirAll(c.path(EntryDir), 0o755); err != nil {
@@ -119,22 +122,22 @@ func (c *Controller) removeDangling() {
 	c.removeEntries(func(_, node string) bool { return !c.exists(node) })
 }
 
-// RemoveStale removes the entries that an ended process has left on a machine without udev. Their
-// ttys are gone, or belong to other sticks now.
+// RemoveStale removes the entries that an earlier process left behind on a host without udev. The ttys
+// of such entries are gone, or now belong to other sticks.
 func (c *Controller) RemoveStale() {
 	c.removeEntries(func(entry, node string) bool {
-		// Up from the tty's port to its interface, and to the USB device.
+		// Read the serial number of the USB device, which is two levels above the tty's port in sysfs.
 		serial, err := os.ReadFile(c.path("sys/class/tty", filepath.Base(node), "device") + "/../../serial")
 		return err != nil || !strings.Contains(entry, "_"+strings.TrimSpace(string(serial))+"-")
 	})
 }
 
-// removeEntries removes entries of virtual sticks.
+// removeEntries removes each entry of a virtual stick for which isStale returns true.
 func (c *Controller) removeEntries(isStale func(entry, node string) bool) {
-	all, _ := os.ReadDir(c.path(EntryDir)) // it is missing while there are no sticks
+	all, _ := os.ReadDir(c.path(EntryDir)) // the directory does not exist while there are no sticks
 	for _, e := range all {
 		if name := e.Name(); strings.HasPrefix(name, ftdi.EntryPrefix) && isStale(name, c.nodeOf(name)) {
-			_ = os.Remove(c.path(EntryDir, name)) // udev may have been faster
+			_ = os.Remove(c.path(EntryDir, name)) // udev may already have removed it
 		}
 	}
 }
