@@ -51,11 +51,11 @@ type Client struct {
 	address string // for people: "10.0.0.7"
 	name    string // from its hello
 
-	seal     *seal // nil: the connection is not encrypted
-	begun    bool  // its first byte has arrived
-	ended    bool
-	in, out  []byte
-	requests []Request
+	encryption *encryption // nil: the connection is not encrypted
+	begun      bool        // its first byte has arrived
+	ended      bool
+	in, out    []byte
+	requests   []Request
 
 	wantsInfo, wantsStates, wantsUSB bool
 }
@@ -99,14 +99,14 @@ func (c *Client) next() (m message, ok bool, err error) {
 			c.out = append(append(c.out, 0), wrongMode...)
 			return m, false, errors.New("the client is using encryption, but the device has no key")
 		case first == 1:
-			c.seal = &seal{}
+			c.encryption = &encryption{}
 		case first != 0:
 			return m, false, errors.New("the client is using a different protocol")
 		}
 		c.begun = true
 	}
-	if c.seal == nil {
-		m, c.in, ok, err = cutClear(c.in)
+	if c.encryption == nil {
+		m, c.in, ok, err = cutPlain(c.in)
 		return m, ok, err
 	}
 	body, rest, ok, err := cutFrame(c.in)
@@ -114,16 +114,16 @@ func (c *Client) next() (m message, ok bool, err error) {
 		return m, false, err
 	}
 	c.in = rest
-	if c.seal.receive != nil {
-		m, err = c.seal.open(body)
+	if c.encryption.receive != nil {
+		m, err = c.encryption.decrypt(body)
 		return m, true, err
 	}
-	answer, err := c.seal.step(&c.server.device, c.server.random, body)
+	response, err := c.encryption.handshake(&c.server.device, c.server.random, body)
 	if err != nil {
-		answer = append([]byte{1}, err.Error()...)
+		response = append([]byte{1}, err.Error()...)
 		err = fmt.Errorf("handshake failed: %w", err)
 	}
-	c.out = appendFrame(c.out, answer)
+	c.out = appendFrame(c.out, response)
 	return m, true, err
 }
 
@@ -145,13 +145,13 @@ func (c *Client) IsEnded() bool { return c.ended }
 func (c *Client) Close() (had bool) {
 	c.ended, c.in, c.out = true, nil, nil
 	delete(c.server.clients, c)
-	return c.server.free(c)
+	return c.server.release(c)
 }
 
 func (c *Client) addRequest(r Request) { c.requests = append(c.requests, r) }
 
 func (c *Client) end(why string) {
-	if c.server.free(c) {
+	if c.server.release(c) {
 		c.addRequest(Request{Kind: KindClose})
 	}
 	c.ended = true
@@ -163,14 +163,14 @@ func (c *Client) send(m message) {
 	if c.ended {
 		return
 	}
-	if c.seal == nil {
-		c.out = appendClear(c.out, m)
+	if c.encryption == nil {
+		c.out = appendPlain(c.out, m)
 		return
 	}
-	if c.seal.send == nil {
+	if c.encryption.send == nil {
 		return // during the handshake; the client will ask for the state later
 	}
-	if out, err := c.seal.append(c.out, m); err == nil { // it fails only after 2^64 messages
+	if out, err := c.encryption.append(c.out, m); err == nil { // it fails only after 2^64 messages
 		c.out = out
 	}
 }
@@ -179,10 +179,10 @@ func (c *Client) send(m message) {
 // to its own programs.
 func (c *Client) IsHomeAssistant() bool { return strings.HasPrefix(c.name, "Home Assistant") }
 
-// tellNoHome tells a client that a Z-Wave stick has no network yet. Home Assistant takes the ID 0 in
+// sendZeroHomeID tells a client that a Z-Wave stick has no network yet. Home Assistant takes the ID 0 in
 // the device's description for "no stick", and offers to set the stick up only after this message.
 // Z-Wave JS does not need it, and its old versions fail on it.
-func (c *Client) tellNoHome() {
+func (c *Client) sendZeroHomeID() {
 	if s := c.server; s.hasHome && s.home == 0 && c.wantsInfo && s.showsZWave(c) && c.name != "zwave-js" {
 		c.send(homeChanged(0))
 	}
@@ -202,14 +202,14 @@ func (c *Client) handle(m message) {
 		c.addRequest(Request{Kind: KindHello, Text: c.name})
 	case msgDisconnect:
 		// The answer tells the next client that the device is free, so KindClose comes first.
-		c.send(message{number: msgDisconnectAnswer})
+		c.send(message{number: msgDisconnectResponse})
 		c.end("")
 	case msgPing:
-		c.send(message{number: msgPingAnswer})
+		c.send(message{number: msgPingResponse})
 	case msgDeviceInfo:
 		c.send(s.device.info(s.showsZWave(c), s.home))
 		c.wantsInfo = true
-		c.tellNoHome()
+		c.sendZeroHomeID()
 	case msgCapabilities:
 		c.send(s.device.capabilities(s.showsZWave(c), s.home))
 	case msgListEntities:
@@ -224,7 +224,7 @@ func (c *Client) handle(m message) {
 				c.send(e.state(s.states[e.ID]))
 			}
 		}
-		c.tellNoHome() // Home Assistant begins to listen for it just before this request
+		c.sendZeroHomeID() // Home Assistant begins to listen for it just before this request
 	case msgPress:
 		for n, f := range fields(m.body) {
 			for _, e := range s.device.Entities {

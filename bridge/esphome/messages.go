@@ -15,41 +15,41 @@ import (
 
 // The numbers of messages.
 const (
-	msgHello            = 1
-	msgHelloAnswer      = 2
-	msgDisconnect       = 5
-	msgDisconnectAnswer = 6
-	msgPing             = 7
-	msgPingAnswer       = 8
-	msgDeviceInfo       = 9
-	msgDeviceInfoAnswer = 10
-	msgListEntities     = 11
-	msgListBinary       = 12
-	msgListSensor       = 16
-	msgListText         = 18
-	msgListDone         = 19
-	msgSubscribeStates  = 20
-	msgBinaryState      = 21
-	msgSensorState      = 25
-	msgTextState        = 27
-	msgListButton       = 61
-	msgPress            = 62
-	msgZWaveFrame       = 128
-	msgZWaveRequest     = 129
-	msgConfigure        = 138
-	msgData             = 139
-	msgWrite            = 140
-	msgSetPins          = 141
-	msgGetPins          = 142
-	msgPins             = 143
-	msgSerialRequest    = 144
-	msgSerialAnswer     = 147
-	msgCapabilities     = 149
-	msgCapabilityAnswer = 150
-	msgZWaveAnswer      = 151
-	msgSetMode          = 152
-	msgSubscribeUSB     = 154
-	msgUSB              = 155
+	msgHello              = 1
+	msgHelloResponse      = 2
+	msgDisconnect         = 5
+	msgDisconnectResponse = 6
+	msgPing               = 7
+	msgPingResponse       = 8
+	msgDeviceInfo         = 9
+	msgDeviceInfoResponse = 10
+	msgListEntities       = 11
+	msgListBinary         = 12
+	msgListSensor         = 16
+	msgListText           = 18
+	msgListDone           = 19
+	msgSubscribeStates    = 20
+	msgBinaryState        = 21
+	msgSensorState        = 25
+	msgTextState          = 27
+	msgListButton         = 61
+	msgPress              = 62
+	msgZWaveFrame         = 128
+	msgZWaveRequest       = 129
+	msgConfigure          = 138
+	msgData               = 139
+	msgWrite              = 140
+	msgSetPins            = 141
+	msgGetPins            = 142
+	msgPins               = 143
+	msgSerialRequest      = 144
+	msgSerialResponse     = 147
+	msgCapabilities       = 149
+	msgCapabilityResponse = 150
+	msgZWaveResponse      = 151
+	msgSetMode            = 152
+	msgSubscribeUSB       = 154
+	msgUSB                = 155
 )
 
 // The version of the API that the server implements.
@@ -74,12 +74,12 @@ const (
 
 // The kinds of requests about a serial port, as in msgSerialAnswer.
 const (
-	askSubscribe   = 0
-	askUnsubscribe = 1
-	askFlush       = 2
-	askConfigure   = 3
-	askPins        = 4
-	askMode        = 5
+	requestSubscribe   = 0
+	requestUnsubscribe = 1
+	requestFlush       = 2
+	requestConfigure   = 3
+	requestPins        = 4
+	requestMode        = 5
 )
 
 // Device describes the device to clients.
@@ -209,7 +209,7 @@ func (d *Device) hello() message {
 	b.number(2, versionMinor)
 	b.text(3, truncate("SerialSpan "+d.Version, 32))
 	b.text(4, d.Name)
-	return message{msgHelloAnswer, b}
+	return message{msgHelloResponse, b}
 }
 
 // ports adds the description of the serial port to a message, as field n.
@@ -257,7 +257,7 @@ func (d *Device) info(zwave bool, home uint32) message {
 		b.number(24, uint64(home))
 	}
 	d.ports(&b, 25)
-	return message{msgDeviceInfoAnswer, b}
+	return message{msgDeviceInfoResponse, b}
 }
 
 func (d *Device) capabilities(zwave bool, home uint32) message {
@@ -269,7 +269,7 @@ func (d *Device) capabilities(zwave bool, home uint32) message {
 		b.bytes(3, z)
 	}
 	d.ports(&b, 4)
-	return message{msgCapabilityAnswer, b}
+	return message{msgCapabilityResponse, b}
 }
 
 func (u USB) message() message {
@@ -324,8 +324,8 @@ func linesOf(bits uint64) (lines line.ModemLines) {
 	return lines
 }
 
-// settings reads msgConfigure.
-func settings(body []byte) (line.Settings, bool) {
+// parseSettings reads msgConfigure.
+func parseSettings(body []byte) (line.Settings, bool) {
 	s := line.Settings{StopBits: line.StopOne, DataBits: 8}
 	good := true
 	for n, f := range fields(body) {

@@ -24,15 +24,15 @@ type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-// seal is the encryption of a client's connection, from its first byte on.
-type seal struct {
+// encryption is the encryption of a client's connection, from its first byte on.
+type encryption struct {
 	state         *noise.HandshakeState // nil: the handshake has not begun, or is over
 	send, receive *noise.CipherState    // nil: the handshake is not over
 }
 
-// step takes a frame of the handshake and returns the answer. The caller sends the text of an error
+// handshake takes a frame of the handshake and returns the answer. The caller sends the text of an error
 // to the client.
-func (s *seal) step(d *Device, random io.Reader, body []byte) (answer []byte, err error) {
+func (s *encryption) handshake(d *Device, random io.Reader, body []byte) (response []byte, err error) {
 	if s.state == nil {
 		prologue := binary.BigEndian.AppendUint16([]byte("NoiseAPIInit"), uint16(len(body)))
 		s.state, err = noise.NewHandshakeState(noise.Config{
@@ -42,8 +42,8 @@ func (s *seal) step(d *Device, random io.Reader, body []byte) (answer []byte, er
 			Prologue:     append(prologue, body...),
 			PresharedKey: d.Key,
 		})
-		answer = append(append([]byte{1}, d.Name...), 0)
-		return append(hex.AppendEncode(answer, d.MAC[:]), 0), err
+		response = append(append([]byte{1}, d.Name...), 0)
+		return append(hex.AppendEncode(response, d.MAC[:]), 0), err
 	}
 	if len(body) < 1 || body[0] != 0 {
 		return nil, refusal("Bad handshake error byte")
@@ -54,13 +54,13 @@ func (s *seal) step(d *Device, random io.Reader, body []byte) (answer []byte, er
 		}
 		return nil, wrongKey
 	}
-	answer, s.receive, s.send, err = s.state.WriteMessage([]byte{0}, nil)
+	response, s.receive, s.send, err = s.state.WriteMessage([]byte{0}, nil)
 	s.state = nil
-	return answer, err
+	return response, err
 }
 
-// open returns the message of a sealed body.
-func (s *seal) open(body []byte) (message, error) {
+// decrypt returns the message of a sealed body.
+func (s *encryption) decrypt(body []byte) (message, error) {
 	plain, err := s.receive.Decrypt(nil, nil, body)
 	if err != nil {
 		return message{}, errors.New("message cannot be decrypted")
@@ -71,11 +71,11 @@ func (s *seal) open(body []byte) (message, error) {
 	return message{binary.BigEndian.Uint16(plain), plain[4 : 4+int(binary.BigEndian.Uint16(plain[2:]))]}, nil
 }
 
-// maxSealed bounds a message: the length of its frame must fit 16 bits, with 4 bytes of header and
+// maxEncrypted bounds a message: the length of its frame must fit 16 bits, with 4 bytes of header and
 // a tag of 16 bytes.
-const maxSealed = 65535 - 16 - 4
+const maxEncrypted = 65535 - 16 - 4
 
-func (s *seal) append(dst []byte, m message) ([]byte, error) {
+func (s *encryption) append(dst []byte, m message) ([]byte, error) {
 	plain := binary.BigEndian.AppendUint16(nil, m.number)
 	plain = binary.BigEndian.AppendUint16(plain, uint16(len(m.body)))
 	body, err := s.send.Encrypt(nil, nil, append(plain, m.body...))

@@ -6,19 +6,19 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// serialAnswer is the answer to a request about a serial port. A client takes only the answer
+// serialResponse is the answer to a request about a serial port. A client takes only the answer
 // that has the instance of its request. Our port is instance 0.
-func serialAnswer(instance, ask uint64, status Status, text string) message {
+func serialResponse(instance, ask uint64, status Status, text string) message {
 	var b builder
 	b.always(1, instance)
 	b.always(2, ask)
 	b.always(3, uint64(status))
 	b.text(4, text)
-	return message{msgSerialAnswer, b}
+	return message{msgSerialResponse, b}
 }
 
-// askOf maps a request to the protocol's number for it.
-var askOf = map[Kind]uint64{KindOpen: askSubscribe, KindFlush: askFlush, KindLine: askConfigure, KindOutputs: askPins}
+// requestCodes maps a request to the protocol's number for it.
+var requestCodes = map[Kind]uint64{KindOpen: requestSubscribe, KindFlush: requestFlush, KindLine: requestConfigure, KindOutputs: requestPins}
 
 // handleSerial handles a message about the serial port. While no client has the port, any client may
 // set it: older versions of Home Assistant do that before they open it.
@@ -34,50 +34,50 @@ func (c *Client) handleSerial(m message) {
 			value, data = f.value, f.data
 		}
 	}
-	ask, answered := uint64(0), true
+	ask, hasResponse := uint64(0), true
 	switch m.number {
 	case msgSerialRequest:
 		ask = value
 	case msgConfigure:
-		ask = askConfigure
+		ask = requestConfigure
 	case msgSetPins:
-		ask = askPins
+		ask = requestPins
 	case msgSetMode:
-		ask = askMode
+		ask = requestMode
 	default:
-		answered = false
+		hasResponse = false
 	}
-	refuse := func(status Status, text string) {
+	respond := func(status Status, text string) {
 		switch {
-		case answered:
-			c.send(serialAnswer(instance, ask, status, text))
+		case hasResponse:
+			c.send(serialResponse(instance, ask, status, text))
 		case m.number == msgGetPins:
 			c.sendPins(instance, status)
 		}
 	}
 	switch {
 	case instance != 0 || s.device.IsZWave:
-		refuse(StatusInvalid, "there is no such port")
-	case s.owner != nil && s.owner != c && m.number != msgGetPins:
-		refuse(StatusInUse, "in use by "+s.owner.String())
+		respond(StatusInvalid, "there is no such port")
+	case s.holder != nil && s.holder != c && m.number != msgGetPins:
+		respond(StatusInUse, "in use by "+s.holder.String())
 	case m.number == msgSerialRequest:
 		c.handleRequest(value)
 	case m.number == msgWrite:
-		if s.owner == c && len(data) > 0 {
+		if s.holder == c && len(data) > 0 {
 			c.addRequest(Request{Kind: KindData, Data: data})
 		}
 	case m.number == msgConfigure:
-		set, ok := settings(m.body)
+		set, ok := parseSettings(m.body)
 		switch {
 		case !ok:
-			refuse(StatusInvalid, "invalid serial settings")
-		case s.owner == nil:
+			respond(StatusInvalid, "invalid serial settings")
+		case s.holder == nil:
 			s.line.value = set
-			refuse(StatusDone, "")
+			respond(StatusDone, "")
 		case s.line.is(set): // do not set equal settings again: some devices react to that
-			refuse(StatusDone, "")
+			respond(StatusDone, "")
 		default:
-			s.line.ask(set)
+			s.line.request(set)
 			c.addRequest(Request{Kind: KindLine, Line: set})
 		}
 	case m.number == msgSetPins:
@@ -85,20 +85,20 @@ func (c *Client) handleSerial(m message) {
 		mask := s.device.Outputs & line.ModemOutputs
 		switch {
 		case wanted&^mask != 0:
-			refuse(StatusNotSupported, "the device has no such output")
-		case s.owner == nil:
-			s.outputs.value, s.setOutputs = wanted, mask
-			refuse(StatusDone, "")
+			respond(StatusNotSupported, "the device has no such output")
+		case s.holder == nil:
+			s.outputs.value, s.presetOutputs = wanted, mask
+			respond(StatusDone, "")
 		default:
-			s.outputs.ask(wanted)
+			s.outputs.request(wanted)
 			c.addRequest(Request{Kind: KindOutputs, Mask: mask, Outputs: wanted})
 		}
 	case m.number == msgGetPins:
 		c.sendPins(instance, StatusDone)
 	case m.number == msgSetMode && value == 0:
-		refuse(StatusDone, "")
+		respond(StatusDone, "")
 	case m.number == msgSetMode:
-		refuse(StatusNotSupported, "")
+		respond(StatusNotSupported, "")
 	}
 }
 
@@ -113,24 +113,24 @@ func (c *Client) sendPins(instance uint64, status Status) {
 func (c *Client) handleRequest(ask uint64) {
 	s := c.server
 	switch {
-	case ask == askSubscribe && s.owner == c:
+	case ask == requestSubscribe && s.holder == c:
 		if !s.opening {
-			c.send(serialAnswer(0, ask, StatusDone, ""))
+			c.send(serialResponse(0, ask, StatusDone, ""))
 		}
-	case ask == askSubscribe:
-		s.owner, s.opening = c, true
-		c.addRequest(Request{Kind: KindOpen, Line: s.line.value, Mask: s.setOutputs, Outputs: s.outputs.value & s.setOutputs})
-	case ask == askUnsubscribe:
-		if s.free(c) {
+	case ask == requestSubscribe:
+		s.holder, s.opening = c, true
+		c.addRequest(Request{Kind: KindOpen, Line: s.line.value, Mask: s.presetOutputs, Outputs: s.outputs.value & s.presetOutputs})
+	case ask == requestUnsubscribe:
+		if s.release(c) {
 			c.addRequest(Request{Kind: KindClose})
 		}
-		c.send(serialAnswer(0, ask, StatusDone, ""))
-	case ask == askFlush && s.owner == c:
+		c.send(serialResponse(0, ask, StatusDone, ""))
+	case ask == requestFlush && s.holder == c:
 		c.addRequest(Request{Kind: KindFlush})
-	case ask == askFlush:
-		c.send(serialAnswer(0, ask, StatusDone, ""))
+	case ask == requestFlush:
+		c.send(serialResponse(0, ask, StatusDone, ""))
 	default:
-		c.send(serialAnswer(0, ask, StatusNotSupported, ""))
+		c.send(serialResponse(0, ask, StatusNotSupported, ""))
 	}
 }
 
@@ -146,30 +146,30 @@ func (c *Client) handleZWave(m message) {
 	}
 	switch {
 	case m.number == msgZWaveFrame:
-		if s.owner == c && len(data) > 0 {
+		if s.holder == c && len(data) > 0 {
 			c.addRequest(Request{Kind: KindData, Data: data})
 		}
-	case ask == askSubscribe && s.owner != nil && s.owner != c:
+	case ask == requestSubscribe && s.holder != nil && s.holder != c:
 		// Z-Wave JS ignores the reason and would wait for ever, so it is disconnected.
-		c.send(zwaveAnswer(ask, StatusInUse))
-		c.end("the device is in use by " + s.owner.String())
-	case ask == askSubscribe && s.owner == nil:
-		s.owner, s.opening = c, true
-		c.addRequest(Request{Kind: KindOpen, Line: s.line.value, Mask: s.setOutputs, Outputs: s.outputs.value & s.setOutputs})
-	case ask == askSubscribe:
+		c.send(zwaveResponse(ask, StatusInUse))
+		c.end("the device is in use by " + s.holder.String())
+	case ask == requestSubscribe && s.holder == nil:
+		s.holder, s.opening = c, true
+		c.addRequest(Request{Kind: KindOpen, Line: s.line.value, Mask: s.presetOutputs, Outputs: s.outputs.value & s.presetOutputs})
+	case ask == requestSubscribe:
 		if !s.opening {
-			c.send(zwaveAnswer(ask, StatusDone))
+			c.send(zwaveResponse(ask, StatusDone))
 		}
-	case ask == askUnsubscribe:
-		if s.free(c) {
+	case ask == requestUnsubscribe:
+		if s.release(c) {
 			c.addRequest(Request{Kind: KindClose})
 		}
-		c.send(zwaveAnswer(ask, StatusDone))
+		c.send(zwaveResponse(ask, StatusDone))
 	}
 }
 
-// zwaveAnswer is the answer to a request about a Z-Wave stick. Its message has other status numbers.
-func zwaveAnswer(ask uint64, status Status) message {
+// zwaveResponse is the answer to a request about a Z-Wave stick. Its message has other status numbers.
+func zwaveResponse(ask uint64, status Status) message {
 	const done, inUse, notSupported = 0, 1, 2
 	var b builder
 	b.always(1, ask)
@@ -181,5 +181,5 @@ func zwaveAnswer(ask uint64, status Status) message {
 	default:
 		b.always(2, notSupported)
 	}
-	return message{msgZWaveAnswer, b}
+	return message{msgZWaveResponse, b}
 }

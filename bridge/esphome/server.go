@@ -16,17 +16,17 @@ type Server struct {
 	random io.Reader
 
 	clients map[*Client]struct{}
-	owner   *Client // nil: the device is free
+	holder  *Client // nil: the device is free
 	opening bool    // owner waits for Answer
 
-	line       setting[line.Settings]
-	outputs    setting[line.ModemLines]
-	setOutputs line.ModemLines // those that a client has set before an open
-	home       uint32          // ID of a Z-Wave stick's network; 0: none
-	hasHome    bool            // SetHome was called
-	hidden     bool
-	usb        USB
-	states     map[string]any // by entity ID
+	line          setting[line.Settings]
+	outputs       setting[line.ModemLines]
+	presetOutputs line.ModemLines // those that a client has set before an open
+	home          uint32          // ID of a Z-Wave stick's network; 0: none
+	hasHome       bool            // SetHome was called
+	hidden        bool
+	usb           USB
+	states        map[string]any // by entity ID
 }
 
 // NewServer returns a server without clients. If random is nil, it uses crypto/rand.
@@ -56,20 +56,20 @@ func (c *Client) String() string {
 	return fmt.Sprintf("%s (%s)", c.name, c.address)
 }
 
-// free makes the device free if c has it, and reports whether c had it.
-func (s *Server) free(c *Client) bool {
-	if s.owner != c {
+// release makes the device free if c has it, and reports whether c had it.
+func (s *Server) release(c *Client) bool {
+	if s.holder != c {
 		return false
 	}
-	s.owner, s.opening = nil, false
-	s.line.asked, s.outputs.asked = nil, nil
+	s.holder, s.opening = nil, false
+	s.line.pending, s.outputs.pending = nil, nil
 	return true
 }
 
 // Answer answers a request of KindOpen, KindLine, KindOutputs or KindFlush of the client that has the
 // device. text is for people. After a failed KindOpen, the client does not have the device any more.
 func (s *Server) Answer(kind Kind, status Status, text string) {
-	c := s.owner
+	c := s.holder
 	if c == nil {
 		return
 	}
@@ -77,25 +77,25 @@ func (s *Server) Answer(kind Kind, status Status, text string) {
 	case KindOpen:
 		s.opening = false
 		if status != StatusDone {
-			s.free(c)
+			s.release(c)
 		}
 	case KindLine:
-		s.line.answer(status)
+		s.line.complete(status)
 	case KindOutputs:
-		s.outputs.answer(status)
+		s.outputs.complete(status)
 	}
 	if !s.device.IsZWave {
-		c.send(serialAnswer(0, askOf[kind], status, text))
+		c.send(serialResponse(0, requestCodes[kind], status, text))
 		return
 	}
 	if kind == KindOpen {
-		c.send(zwaveAnswer(askSubscribe, status))
+		c.send(zwaveResponse(requestSubscribe, status))
 	}
 }
 
 // DoubtLine says that the port may not have the line settings that were asked for, for example those
 // of a KindOpen. Then a client's next settings reach the device, even if they are the same.
-func (s *Server) DoubtLine() { s.line.doubtful = true }
+func (s *Server) DoubtLine() { s.line.isUncertain = true }
 
 // AddOutputs adds to Device.Outputs. Some ports show only at their first open that they have modem
 // lines. Clients read the outputs when they connect.
@@ -108,9 +108,9 @@ func (s *Server) SetOutputs(on line.ModemLines) { s.outputs.value = on & line.Mo
 // Data sends data from the device to the client that has it. For a Z-Wave stick, data must be one
 // frame, or one byte between frames.
 func (s *Server) Data(data []byte) {
-	c := s.owner
+	c := s.holder
 	for c != nil && len(data) > 0 {
-		part := data[:min(len(data), maxSealed-16)]
+		part := data[:min(len(data), maxEncrypted-16)]
 		data = data[len(part):]
 		var b builder
 		if s.device.IsZWave {
@@ -180,31 +180,33 @@ func (s *Server) SetState(id string, value any) {
 // setting is a setting of the port that clients change. A change counts only when the device has
 // carried it out.
 type setting[T comparable] struct {
-	value    T    // in force, or for the next open
-	asked    []T  // changes that wait for Server.Answer, the oldest first
-	doubtful bool // the last change has failed, so the port may have another value
+	value       T    // in force, or for the next open
+	pending     []T  // changes that wait for Server.Answer, the oldest first
+	isUncertain bool // the last change has failed, so the port may have another value
 }
 
-func (s *setting[T]) ask(value T) { s.asked = append(s.asked, value) }
+func (s *setting[T]) request(value T) { s.pending = append(s.pending, value) }
 
-// answer takes the result of the oldest pending change.
-func (s *setting[T]) answer(status Status) {
-	if len(s.asked) == 0 {
+// complete takes the result of the oldest pending change.
+func (s *setting[T]) complete(status Status) {
+	if len(s.pending) == 0 {
 		return
 	}
-	if s.doubtful = status != StatusDone; !s.doubtful {
-		s.value = s.asked[0]
+	if s.isUncertain = status != StatusDone; !s.isUncertain {
+		s.value = s.pending[0]
 	}
-	s.asked = s.asked[1:]
+	s.pending = s.pending[1:]
 }
 
 // is reports whether the port is known to have this value, and no change is pending.
-func (s *setting[T]) is(value T) bool { return len(s.asked) == 0 && !s.doubtful && s.value == value }
+func (s *setting[T]) is(value T) bool {
+	return len(s.pending) == 0 && !s.isUncertain && s.value == value
+}
 
 // latest returns the value that the port has if all changes succeed.
 func (s *setting[T]) latest() T {
-	if len(s.asked) > 0 {
-		return s.asked[len(s.asked)-1]
+	if len(s.pending) > 0 {
+		return s.pending[len(s.pending)-1]
 	}
 	return s.value
 }

@@ -22,8 +22,8 @@ type message struct {
 	body   []byte
 }
 
-// cutClear takes the first unencrypted message from buf. ok is false if it is incomplete.
-func cutClear(buf []byte) (m message, rest []byte, ok bool, err error) {
+// cutPlain takes the first unencrypted message from buf. ok is false if it is incomplete.
+func cutPlain(buf []byte) (m message, rest []byte, ok bool, err error) {
 	if len(buf) == 0 {
 		return m, buf, false, nil
 	}
@@ -47,7 +47,7 @@ func cutClear(buf []byte) (m message, rest []byte, ok bool, err error) {
 	return m, buf, false, nil
 }
 
-func appendClear(dst []byte, m message) []byte {
+func appendPlain(dst []byte, m message) []byte {
 	dst = binary.AppendUvarint(append(dst, 0), uint64(len(m.body)))
 	return append(binary.AppendUvarint(dst, uint64(m.number)), m.body...)
 }

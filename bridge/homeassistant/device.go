@@ -67,20 +67,20 @@ type device struct {
 	workers              sync.WaitGroup  // of run
 	announcementsChanged chan<- struct{} // that of the Server
 
-	mu            sync.Mutex
-	changed       *sync.Cond      // signals changes of clients and turns
-	api           *esphome.Server // with its clients
-	clients       map[*clientConn]struct{}
-	turn          *turn // nil: no client has the device
-	listenError   error // why it does not listen; nil: it does, or was not started
-	state         DeviceState
-	otherUseSince time.Time // since when another program uses the device; zero: none does
-	unplugged     time.Time // since when state.Connected is false; zero: it is true
-	hidden        bool      // from Home Assistant
-	homeID        uint32    // ID of the Z-Wave network; 0: not known, or the stick was never used
-	hasHomeID     bool      // the stick has reported it
-	homeIDAsked   time.Time // when the stick was last asked for it
-	isSilent      bool      // it did not answer then
+	mu             sync.Mutex
+	changed        *sync.Cond      // signals changes of clients and turns
+	api            *esphome.Server // with its clients
+	clients        map[*clientConn]struct{}
+	turn           *turn // nil: no client has the device
+	listenError    error // why it does not listen; nil: it does, or was not started
+	state          DeviceState
+	otherUseSince  time.Time // since when another program uses the device; zero: none does
+	unpluggedSince time.Time // since when state.Connected is false; zero: it is true
+	hidden         bool      // from Home Assistant
+	homeID         uint32    // ID of the Z-Wave network; 0: not known, or the stick was never used
+	hasHomeID      bool      // the stick has reported it
+	homeIDAsked    time.Time // when the stick was last asked for it
+	isSilent       bool      // it did not answer then
 }
 
 // Status is the present status of an offered device.
@@ -100,9 +100,9 @@ type Status struct {
 	States   map[string]any
 }
 
-func newDevice(config *Config, o Offer, news chan<- struct{}) *device {
+func newDevice(config *Config, o Offer, announcementsChanged chan<- struct{}) *device {
 	d := &device{
-		config: config, offer: o, announcementsChanged: news, log: config.Logger.With("device", o.Device), isZWave: o.Stick.Kind == "zwave",
+		config: config, offer: o, announcementsChanged: announcementsChanged, log: config.Logger.With("device", o.Device), isZWave: o.Stick.Kind == "zwave",
 		inUse: make(chan struct{}, 1), right: use.NewRight(session.TakePolite), clients: map[*clientConn]struct{}{},
 	}
 	d.changed = sync.NewCond(&d.mu)
@@ -187,19 +187,19 @@ func (d *device) update(ctx context.Context) (wait time.Duration) {
 		}
 	}
 	if seen.Connected {
-		d.unplugged = time.Time{}
-	} else if d.unplugged.IsZero() {
-		d.unplugged = time.Now()
+		d.unpluggedSince = time.Time{}
+	} else if d.unpluggedSince.IsZero() {
+		d.unpluggedSince = time.Now()
 	}
 	// An unplugged device has no user, so at most one of the two times runs.
-	wait = max(time.Until(d.otherUseSince.Add(hideAfter)), time.Until(d.unplugged.Add(replugTime)))
+	wait = max(time.Until(d.otherUseSince.Add(hideAfter)), time.Until(d.unpluggedSince.Add(replugTime)))
 	if d.homeID == 0 && d.isUsedElsewhereLocked() {
 		d.hasHomeID = false // the other program may make a network
 	}
 	if seen.HasModemLines {
 		d.api.AddOutputs(line.ModemOutputs)
 	}
-	d.hideLocked()
+	d.updateHiddenLocked()
 	for id, value := range d.statesLocked() {
 		d.api.SetState(id, value)
 	}
@@ -221,8 +221,8 @@ func (d *device) isUsedElsewhereLocked() bool {
 	return !d.otherUseSince.IsZero() && time.Since(d.otherUseSince) >= hideAfter
 }
 
-// hideLocked hides a Z-Wave stick from Home Assistant, or shows it. mu is held.
-func (d *device) hideLocked() {
+// updateHiddenLocked hides a Z-Wave stick from Home Assistant, or shows it. mu is held.
+func (d *device) updateHiddenLocked() {
 	hidden := d.isZWave && (!d.hasHomeID || d.isUsedElsewhereLocked())
 	if hidden == d.hidden {
 		return
@@ -259,7 +259,7 @@ func (d *device) usbLocked() esphome.USB {
 	hw, usb := d.offer.Stick.Hardware, d.offer.Stick.USB
 	hw.Interface, _, _ = strings.Cut(hw.Interface, ".") // "01.2" is a tty of interface 1; usb.Port tells the ttys apart
 	return esphome.USB{
-		Connected: d.state.Connected || d.turn != nil && time.Since(d.unplugged) < replugTime,
+		Connected: d.state.Connected || d.turn != nil && time.Since(d.unpluggedSince) < replugTime,
 		Product:   d.offer.Stick.Product, Serial: hw.Serial,
 		VID: uint16(number(hw.VID)), PID: uint16(number(hw.PID)), Interface: uint8(number(hw.Interface)),
 		Maker: usb.Maker, Release: usb.Release, Class: usb.Class, Port: usb.Port,
@@ -294,8 +294,8 @@ func (d *device) press(ctx context.Context) {
 	d.log.Info("device was reset by Home Assistant")
 }
 
-// homeTime is how long a stick may take to answer.
-const homeTime = 3 * time.Second
+// stickTimeout is how long a stick may take to answer.
+const stickTimeout = 3 * time.Second
 
 // A stick's answers to a frame, and how a refused frame is repeated (INS12350, 6.3).
 const (
@@ -311,7 +311,7 @@ var errSilent = errors.New("the stick is not responding")
 // askHomeID asks an unused Z-Wave stick for the ID of its network: Home Assistant needs it before any
 // program has used the stick.
 func (d *device) askHomeID(ctx context.Context) {
-	err := d.sendOwn(ctx, zwave.AskHome(), func(*turn) bool { return d.hasHomeID })
+	err := d.sendAgentFrame(ctx, zwave.AskHome(), func(*turn) bool { return d.hasHomeID })
 	d.mu.Lock()
 	d.isSilent = err == errSilent
 	d.mu.Unlock()
@@ -330,33 +330,33 @@ func (d *device) resetZWave(ctx context.Context) error {
 		return nil
 	}
 	d.mu.Unlock()
-	return d.sendOwn(ctx, zwave.SoftReset(), func(t *turn) bool { return t.answer == ack })
+	return d.sendAgentFrame(ctx, zwave.SoftReset(), func(t *turn) bool { return t.lastAck == ack })
 }
 
-// sendOwn sends a frame to a stick that no client has. It repeats the frame if the stick refuses it.
+// sendAgentFrame sends a frame to a stick that no client has. It repeats the frame if the stick refuses it.
 // It waits until isDone returns true; mu is held then.
-func (d *device) sendOwn(ctx context.Context, frame []byte, isDone func(*turn) bool) error {
+func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*turn) bool) error {
 	t := &turn{device: d, opening: true}
 	u, err := t.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { <-d.inUse }()
-	defer u.Finish(finishTime, nil)
+	defer u.Finish(finishTimeout, nil)
 	if err := u.Send([]byte{nak}); err != nil { // ends a frame that an earlier program has begun
 		return err
 	}
-	isRefused := func() bool { return t.answer == nak || t.answer == can }
+	isRefused := func() bool { return t.lastAck == nak || t.lastAck == can }
 	for try := range maxTries {
 		t.waitFor(pauseFirst+time.Duration(max(try-1, 0))*pauseMore, func() bool { return false })
 		d.mu.Lock()
-		t.answer = 0
+		t.lastAck = 0
 		d.mu.Unlock()
 		if err := u.Send(frame); err != nil {
 			return err
 		}
 		done, refused := false, false
-		t.waitFor(homeTime, func() bool {
+		t.waitFor(stickTimeout, func() bool {
 			done, refused = isDone(t), isRefused()
 			return done || refused
 		})
@@ -371,7 +371,7 @@ func (d *device) sendOwn(ctx context.Context, frame []byte, isDone func(*turn) b
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return cmp.Or(t.ended, errSilent)
+	return cmp.Or(t.useErr, errSilent)
 }
 
 // waitFor waits until isOver returns true or the use ends, but at most for limit. mu is held while
@@ -387,7 +387,7 @@ func (t *turn) waitFor(limit time.Duration, isOver func() bool) {
 	defer timer.Stop()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for !isOver() && !late && t.ended == nil {
+	for !isOver() && !late && t.useErr == nil {
 		d.changed.Wait()
 	}
 }

@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	// answerTime is how long a request may take. Clients give up after 10 s.
-	answerTime = 8 * time.Second
-	// finishTime is how long the last bytes of a client may take to reach the device.
-	finishTime = 3 * time.Second
+	// requestTimeout is how long a request may take. Clients give up after 10 s.
+	requestTimeout = 8 * time.Second
+	// finishTimeout is how long the last bytes of a client may take to reach the device.
+	finishTimeout = 3 * time.Second
 )
 
 var (
-	errLate     = errors.New("the device did not respond in time")
+	errTimeout  = errors.New("the device did not respond in time")
 	errTurnOver = errors.New("the client no longer holds the device")
 )
 
@@ -44,13 +44,13 @@ type turn struct {
 	// Guarded by device.mu.
 	use            *use.Use    // the present one; nil: none yet
 	cancel         func(error) // ends use; nil: it was not started
-	ended          error       // why use ended; nil: it has not
+	useErr         error       // why use ended; nil: it has not
 	opening        bool        // the client has no answer to its open yet
 	queue          []esphome.Request
-	waiting        int  // bytes in queue
+	queuedBytes    int  // bytes in queue
 	over           bool // the client has closed the device
 	deadlinePassed bool // the write deadline has passed
-	answer         byte // the last ACK, NAK or CAN of a Z-Wave stick; 0: none
+	lastAck        byte // the last ACK, NAK or CAN of a Z-Wave stick; 0: none
 }
 
 func (d *device) beginTurnLocked(ctx context.Context, v *clientConn, open esphome.Request) {
@@ -70,7 +70,7 @@ func (d *device) endTurnLocked() {
 		if t.opening && t.cancel != nil {
 			t.cancel(use.ErrLocalClosed)
 		} else if t.cancel != nil {
-			time.AfterFunc(finishTime, func() { t.cancel(use.ErrLocalClosed) })
+			time.AfterFunc(finishTimeout, func() { t.cancel(use.ErrLocalClosed) })
 		}
 		d.changed.Broadcast()
 	}
@@ -79,7 +79,7 @@ func (d *device) endTurnLocked() {
 // addLocked queues a request of the client that has the device.
 func (t *turn) addLocked(r esphome.Request) {
 	t.queue = append(t.queue, r)
-	t.waiting += len(r.Data)
+	t.queuedBytes += len(r.Data)
 }
 
 // run serves the client until it closes the device, the device's node refuses it, or its Zigbee stick restarts.
@@ -105,7 +105,7 @@ func (t *turn) run(ctx context.Context) {
 		r, err := t.next()
 		switch {
 		case err == errTurnOver || ctx.Err() != nil:
-			u.Finish(finishTime, nil)
+			u.Finish(finishTimeout, nil)
 			return
 		case errors.Is(err, session.CodeRefused), errors.Is(err, session.CodeRemoved):
 			d.log.Warn("client disconnected: this host is no longer allowed to use the device", "address", t.client.RemoteAddr().String(), "err", err)
@@ -117,9 +117,9 @@ func (t *turn) run(ctx context.Context) {
 			return
 		case err != nil:
 			d.log.Info("device is still unreachable; its client stays connected; retrying", "err", err)
-			u = t.begin(ctx, u.UART()) // the client has noticed nothing
+			u = t.startUse(ctx, u.UART()) // the client has noticed nothing
 		default:
-			t.do(ctx, u, r)
+			t.execute(ctx, u, r)
 		}
 	}
 }
@@ -135,28 +135,28 @@ func (t *turn) disconnect() {
 // Z-Wave stick is only out of reach, it returns a use without a session, which keeps trying.
 func (t *turn) open(ctx context.Context) (*use.Use, error) {
 	d := t.device
-	patience := time.NewTimer(answerTime)
-	defer patience.Stop()
+	timeout := time.NewTimer(requestTimeout)
+	defer timeout.Stop()
 	select {
 	case d.inUse <- struct{}{}:
-	case <-patience.C:
-		return nil, errLate
+	case <-timeout.C:
+		return nil, errTimeout
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	u := t.begin(ctx, uart.Status{})
+	u := t.startUse(ctx, uart.Status{})
 	ready := make(chan error, 1)
 	d.workers.Go(func() { ready <- u.Await() })
 	var err error
 	select {
 	case err = <-ready:
-	case <-patience.C:
+	case <-timeout.C:
 		if d.isZWave && t.client != nil {
 			return u, nil
 		}
-		err = errLate
+		err = errTimeout
 		if failure := u.View().Failure; failure != nil {
-			err = fmt.Errorf("%w: %w", errLate, failure)
+			err = fmt.Errorf("%w: %w", errTimeout, failure)
 		}
 		u.Cancel(err)
 	}
@@ -167,7 +167,7 @@ func (t *turn) open(ctx context.Context) (*use.Use, error) {
 	<-d.inUse
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return nil, t.ended
+	return nil, t.useErr
 }
 
 var _ use.StatusObserver = (*turn)(nil)
@@ -188,8 +188,8 @@ func (t *turn) StatusChanged() {
 	}
 }
 
-// begin starts a use, with the outputs that the client has set before.
-func (t *turn) begin(ctx context.Context, before uart.Status) *use.Use {
+// startUse starts a use, with the outputs that the client has set before.
+func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 	d := t.device
 	o := use.Options{Device: d.offer.Device, Kind: string(client.KindESPHome), OnEvent: t.noteEvent, Driven: before.Driven, On: before.On, Previous: t.use}
 	switch {
@@ -212,13 +212,13 @@ func (t *turn) begin(ctx context.Context, before uart.Status) *use.Use {
 		u.Replace(session.ID{})
 	}
 	d.mu.Lock()
-	t.use, t.cancel, t.ended = u, nil, nil
+	t.use, t.cancel, t.useErr = u, nil, nil
 	d.mu.Unlock()
 	u.Start(ctx, &d.workers, func(err error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		if t.use == u {
-			t.ended = err
+			t.useErr = err
 			d.changed.Broadcast()
 		}
 	})
@@ -235,25 +235,25 @@ func (t *turn) next() (esphome.Request, error) {
 	d := t.device
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for len(t.queue) == 0 && !t.over && t.ended == nil {
+	for len(t.queue) == 0 && !t.over && t.useErr == nil {
 		d.changed.Wait()
 	}
 	switch {
-	case t.ended != nil && !t.over:
-		return esphome.Request{}, t.ended
-	case len(t.queue) == 0 || t.ended != nil:
+	case t.useErr != nil && !t.over:
+		return esphome.Request{}, t.useErr
+	case len(t.queue) == 0 || t.useErr != nil:
 		return esphome.Request{}, errTurnOver
 	}
 	r := t.queue[0]
 	t.queue = t.queue[1:]
-	t.waiting -= len(r.Data)
+	t.queuedBytes -= len(r.Data)
 	d.changed.Broadcast()
 	return r, nil
 }
 
-// do carries out a request. It blocks while the device takes no bytes.
-func (t *turn) do(ctx context.Context, u *use.Use, r esphome.Request) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+// execute carries out a request. It blocks while the device takes no bytes.
+func (t *turn) execute(ctx context.Context, u *use.Use, r esphome.Request) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var err error
 	status := esphome.StatusDone
@@ -275,7 +275,7 @@ func (t *turn) do(ctx context.Context, u *use.Use, r esphome.Request) {
 	text := ""
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		status, text = esphome.StatusTimeout, errLate.Error()
+		status, text = esphome.StatusTimeout, errTimeout.Error()
 	case err != nil:
 		status, text = esphome.StatusFailed, err.Error()
 	}
@@ -302,7 +302,7 @@ func (d *device) refuse(t *turn, why error) {
 	text := why.Error()
 	if closed, ok := errors.AsType[*session.CloseError](why); ok && isInUse(closed) {
 		status, text = esphome.StatusInUse, fmt.Sprintf("in use: %s", cmp.Or(closed.Text, closed.Error()))
-	} else if errors.Is(why, errLate) {
+	} else if errors.Is(why, errTimeout) {
 		status = esphome.StatusTimeout
 	}
 	d.log.Info("client could not open the device", "client", t.client.client.Name(), "address", t.client.RemoteAddr().String(), "err", text)
@@ -319,8 +319,8 @@ func isInUse(why *session.CloseError) bool {
 	return errors.Is(why, session.CodeBusy) || errors.Is(why, session.CodeOccupied) || errors.Is(why, session.CodeKicked) || errors.Is(why, session.CodeFull)
 }
 
-// put passes the device's bytes to the client. mu is held.
-func (t *turn) put(p []byte) {
+// deliverLocked passes the device's bytes to the client. mu is held.
+func (t *turn) deliverLocked(p []byte) {
 	d := t.device
 	if !d.isZWave {
 		d.api.Data(p)
@@ -328,11 +328,11 @@ func (t *turn) put(p []byte) {
 	}
 	for _, piece := range t.pieces.Cut(p) {
 		if len(piece) == 1 {
-			t.answer = piece[0]
+			t.lastAck = piece[0]
 		}
 		if home, ok := zwave.Home(piece); ok && (home != d.homeID || !d.hasHomeID) {
 			d.homeID, d.hasHomeID = home, true
-			d.hideLocked()
+			d.updateHiddenLocked()
 			d.api.SetHome(home)
 			chans.Signal(d.announcementsChanged)
 		}
@@ -356,7 +356,7 @@ func (t *turn) TryWrite(p []byte) (int, error) {
 	case t.isFull():
 		return 0, nil
 	}
-	t.put(p)
+	t.deliverLocked(p)
 	d.flushLocked()
 	return len(p), nil
 }

@@ -17,25 +17,25 @@ import (
 )
 
 const (
-	// askRounds times askRound is how long answers are collected. Each round asks for what is still
+	// queryRounds times askRound is how long answers are collected. Each round asks for what is still
 	// missing, and repeats a question that Wi-Fi may have lost.
-	askRounds = 3
-	askRound  = 200 * time.Millisecond
-	// maxHeard bounds the names of each kind that are kept from answers.
-	maxHeard = 256
+	queryRounds   = 3
+	roundDuration = 200 * time.Millisecond
+	// maxRecords bounds the names of each kind that are kept from answers.
+	maxRecords = 256
 )
 
 // Browse returns the services of these types that answer on the networks of this machine, sorted by
 // type and name. Their Address is the IPv4 address of their host. It takes 0.6 s.
 func Browse(ctx context.Context, types ...string) ([]Service, error) {
-	h := newHeard()
+	h := newRecordSet()
 	err := collect(ctx, h, func() []question { return h.missing(types) })
 	return h.services(types), err
 }
 
 // Lookup returns the IPv4 address of a host such as "zigbee.local". It takes at most 0.6 s.
 func Lookup(ctx context.Context, host string) (ip netip.Addr, ok bool) {
-	h, name := newHeard(), strings.ToLower(strings.TrimSuffix(host, "."))+"."
+	h, name := newRecordSet(), strings.ToLower(strings.TrimSuffix(host, "."))+"."
 	_ = collect(ctx, h, func() []question { // after an error nothing is found
 		if ip, ok = h.hosts[name]; ok {
 			return nil
@@ -47,7 +47,7 @@ func Lookup(ctx context.Context, host string) (ip netip.Addr, ok bool) {
 
 // collect sends one-shot queries (RFC 6762, section 5.1) on each link, and adds the answers to h. It ends
 // early when missing returns no question.
-func collect(ctx context.Context, h *heard, missing func() []question) error {
+func collect(ctx context.Context, h *recordSet, missing func() []question) error {
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return fmt.Errorf("list network interfaces: %w", err)
@@ -74,21 +74,21 @@ func collect(ctx context.Context, h *heard, missing func() []question) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer cancel()
-	answers := make(chan []byte)
+	responses := make(chan []byte)
 	for _, s := range sockets {
 		context.AfterFunc(ctx, func() { _ = s.Close() })
-		readers.Go(func() { readAnswers(ctx, s, links, answers) })
+		readers.Go(func() { readResponses(ctx, s, links, responses) })
 	}
 	conn := ipv4.NewPacketConn(socket)
-	for range askRounds {
+	for range queryRounds {
 		for _, q := range missing() {
 			for _, l := range links { // a link that takes no packet has no answers
 				_ = writeOn(conn, q.pack(), l.index, &net.UDPAddr{IP: group.AsSlice(), Port: port})
 			}
 		}
-		for over := time.After(askRound); over != nil; {
+		for over := time.After(roundDuration); over != nil; {
 			select {
-			case message := <-answers:
+			case message := <-responses:
 				if h.add(message); len(missing()) == 0 {
 					return nil
 				}
@@ -114,9 +114,9 @@ func joinGroup(ctx context.Context, links []link) (*net.UDPConn, error) {
 	return conn.(*net.UDPConn), nil
 }
 
-// readAnswers passes on the messages of responders on the links (RFC 6762, sections 6 and 11), until
+// readResponses passes on the messages of responders on the links (RFC 6762, sections 6 and 11), until
 // the socket is closed.
-func readAnswers(ctx context.Context, socket *net.UDPConn, links []link, to chan<- []byte) {
+func readResponses(ctx context.Context, socket *net.UDPConn, links []link, to chan<- []byte) {
 	buf := make([]byte, 9000)
 	for {
 		n, from, err := socket.ReadFromUDPAddrPort(buf)
@@ -149,20 +149,20 @@ func (q question) pack() []byte {
 	return message
 }
 
-// heard has the records of answers. Its keys are full names in lower case.
-type heard struct {
+// recordSet has the records of answers. Its keys are full names in lower case.
+type recordSet struct {
 	instances map[string]string // the name as it was written
-	places    map[string]dnsmessage.SRVResource
+	locations map[string]dnsmessage.SRVResource
 	texts     map[string][]string
 	hosts     map[string]netip.Addr
 }
 
-func newHeard() *heard {
-	return &heard{map[string]string{}, map[string]dnsmessage.SRVResource{}, map[string][]string{}, map[string]netip.Addr{}}
+func newRecordSet() *recordSet {
+	return &recordSet{map[string]string{}, map[string]dnsmessage.SRVResource{}, map[string][]string{}, map[string]netip.Addr{}}
 }
 
 // add takes the records of an answer, up to the first that is damaged.
-func (h *heard) add(message []byte) {
+func (h *recordSet) add(message []byte) {
 	var p dnsmessage.Parser
 	if header, err := p.Start(message); err != nil || !header.Response || p.SkipAllQuestions() != nil {
 		return
@@ -174,40 +174,40 @@ func (h *heard) add(message []byte) {
 			}
 			switch body := r.Body.(type) {
 			case *dnsmessage.PTRResource:
-				keep(h.instances, body.PTR, body.PTR.String())
+				keepFirst(h.instances, body.PTR, body.PTR.String())
 			case *dnsmessage.SRVResource:
-				keep(h.places, r.Header.Name, *body)
+				keepFirst(h.locations, r.Header.Name, *body)
 			case *dnsmessage.TXTResource:
-				keep(h.texts, r.Header.Name, body.TXT)
+				keepFirst(h.texts, r.Header.Name, body.TXT)
 			case *dnsmessage.AResource:
-				keep(h.hosts, r.Header.Name, netip.AddrFrom4(body.A))
+				keepFirst(h.hosts, r.Header.Name, netip.AddrFrom4(body.A))
 			}
 		}
 	}
 }
 
-// keep keeps the first record of a name.
-func keep[V any](in map[string]V, name dnsmessage.Name, value V) {
+// keepFirst keeps the first record of a name.
+func keepFirst[V any](in map[string]V, name dnsmessage.Name, value V) {
 	key := strings.ToLower(name.String())
-	if _, known := in[key]; !known && len(in) < maxHeard {
+	if _, known := in[key]; !known && len(in) < maxRecords {
 		in[key] = value
 	}
 }
 
 // instancesOf returns the keys of the instances of a type, sorted.
-func (h *heard) instancesOf(kind string) []string {
+func (h *recordSet) instancesOf(kind string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(h.instances)), func(key string) bool { return !strings.HasSuffix(key, "."+kind+"."+domain) })
 }
 
 // missing returns the questions for the instances of the types, and for their records that no answer
 // has had yet.
-func (h *heard) missing(types []string) (all []question) {
+func (h *recordSet) missing(types []string) (all []question) {
 	for _, kind := range types {
 		all = append(all, question{kind + "." + domain, dnsmessage.TypePTR})
 		for _, key := range h.instancesOf(kind) {
-			if place, ok := h.places[key]; !ok {
+			if location, ok := h.locations[key]; !ok {
 				all = append(all, question{h.instances[key], dnsmessage.TypeSRV}, question{h.instances[key], dnsmessage.TypeTXT})
-			} else if host := place.Target.String(); !h.hosts[strings.ToLower(host)].IsValid() {
+			} else if host := location.Target.String(); !h.hosts[strings.ToLower(host)].IsValid() {
 				all = append(all, question{host, dnsmessage.TypeA})
 			}
 		}
@@ -216,14 +216,14 @@ func (h *heard) missing(types []string) (all []question) {
 }
 
 // services returns the instances of the types whose port and address are known.
-func (h *heard) services(types []string) (all []Service) {
+func (h *recordSet) services(types []string) (all []Service) {
 	for _, kind := range slices.SortedFunc(slices.Values(types), cmp.Compare) {
 		for _, key := range h.instancesOf(kind) {
-			place := h.places[key]
-			host := strings.ToLower(place.Target.String())
-			if ip := h.hosts[host]; ip.IsValid() && place.Port != 0 {
+			location := h.locations[key]
+			host := strings.ToLower(location.Target.String())
+			if ip := h.hosts[host]; ip.IsValid() && location.Port != 0 {
 				name, _, _ := strings.Cut(h.instances[key], ".")
-				all = append(all, Service{Type: kind, Name: name, Host: strings.TrimSuffix(host, "."+domain), Port: place.Port, Text: h.texts[key], Address: ip})
+				all = append(all, Service{Type: kind, Name: name, Host: strings.TrimSuffix(host, "."+domain), Port: location.Port, Text: h.texts[key], Address: ip})
 			}
 		}
 	}

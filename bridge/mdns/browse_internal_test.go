@@ -18,8 +18,8 @@ func TestBrowseAsksForWhatIsMissing(t *testing.T) {
 	if err := all.Unpack(pack([]Service{coordinator}, coordinator.Address, lifetime, query{})); err != nil {
 		t.Fatal(err)
 	}
-	h, types := newHeard(), []string{"_zwave._tcp", coordinator.Type}
-	for range askRounds {
+	h, types := newRecordSet(), []string{"_zwave._tcp", coordinator.Type}
+	for range queryRounds {
 		if got := h.services(types); got != nil {
 			t.Fatalf("%+v is listed without its address", got)
 		}
@@ -35,7 +35,7 @@ func TestBrowseAsksForWhatIsMissing(t *testing.T) {
 	if got := h.services(types); !reflect.DeepEqual(got, []Service{coordinator}) {
 		t.Errorf("found %+v", got)
 	}
-	gone := newHeard()
+	gone := newRecordSet()
 	if gone.add(pack([]Service{coordinator}, coordinator.Address, 0, query{})); gone.services(types) != nil {
 		t.Error("a revoked service is listed")
 	}
@@ -44,9 +44,9 @@ func TestBrowseAsksForWhatIsMissing(t *testing.T) {
 func FuzzHeard(f *testing.F) {
 	f.Add(pack([]Service{coordinator}, coordinator.Address, lifetime, query{}))
 	f.Fuzz(func(t *testing.T, message []byte) {
-		h, types := newHeard(), []string{coordinator.Type}
+		h, types := newRecordSet(), []string{coordinator.Type}
 		h.add(message)
-		if n := max(len(h.instances), len(h.places), len(h.texts), len(h.hosts)); n > maxHeard {
+		if n := max(len(h.instances), len(h.locations), len(h.texts), len(h.hosts)); n > maxRecords {
 			t.Errorf("%d names are kept", n)
 		}
 		for _, q := range h.missing(types) {

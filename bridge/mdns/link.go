@@ -75,14 +75,14 @@ func defaultRoute() (name string) {
 type batch struct {
 	services []Service
 	address  netip.Addr
-	// loops: programs of this machine get a copy. They hear the copies of all links, and Home
+	// loopback: programs of this machine get a copy. They hear the copies of all links, and Home
 	// Assistant reloads a device whenever its address changes. So only one link's copy has a service.
-	loops bool
+	loopback bool
 }
 
 // batches returns what is announced of all on the link l.
 func (l link) batches(all []Service, main link) []batch {
-	anywhere := batch{address: l.prefixes[0].Addr(), loops: l.index == main.index}
+	anywhere := batch{address: l.prefixes[0].Addr(), loopback: l.index == main.index}
 	if first := main.prefixes[0].Addr(); l.prefixes[0].Contains(first) {
 		anywhere.address = first // cable and Wi-Fi in one network
 	}
@@ -92,9 +92,9 @@ func (l link) batches(all []Service, main link) []batch {
 		case !s.Address.IsValid():
 			out[0].services = append(out[0].services, s)
 		case l.has(s.Address):
-			at := slices.IndexFunc(out, func(b batch) bool { return b.address == s.Address && b.loops })
+			at := slices.IndexFunc(out, func(b batch) bool { return b.address == s.Address && b.loopback })
 			if at < 0 {
-				at, out = len(out), append(out, batch{address: s.Address, loops: true})
+				at, out = len(out), append(out, batch{address: s.Address, loopback: true})
 			}
 			out[at].services = append(out[at].services, s)
 		}

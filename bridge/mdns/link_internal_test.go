@@ -32,7 +32,7 @@ func TestLocalAddress(t *testing.T) {
 	for _, l := range links {
 		for _, b := range l.batches(services, mainLink(links, "")) {
 			for _, s := range b.services {
-				have = append(have, fmt.Sprint(l.name, " ", s.Name, " ", b.address, " ", b.loops))
+				have = append(have, fmt.Sprint(l.name, " ", s.Name, " ", b.address, " ", b.loopback))
 			}
 		}
 	}

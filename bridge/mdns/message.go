@@ -29,9 +29,9 @@ const (
 	lifetimeOther  = 4500
 	lifetimeLegacy = 10 // for plain DNS clients, which miss later announcements (section 6.7)
 
-	// flush is the bit of a record's class that makes others drop their older records of the same
+	// cacheFlush is the bit of a record's class that makes others drop their older records of the same
 	// name and type (RFC 6762, section 10.2).
-	flush = 1 << 15
+	cacheFlush = 1 << 15
 	// maxMessage is in bytes. With its headers, a message fits an MTU of 1500.
 	maxMessage = 1400
 )
@@ -109,9 +109,9 @@ func (q query) wanted(all []Service) []Service {
 	})
 }
 
-// answer returns the messages that answer q on the network where this machine has address. legacy:
+// responses returns the messages that answer q on the network where this machine has address. legacy:
 // the sender is a plain DNS client.
-func (q query) answer(all []Service, address netip.Addr, legacy bool) [][]byte {
+func (q query) responses(all []Service, address netip.Addr, legacy bool) [][]byte {
 	wanted := q.wanted(all)
 	if !legacy {
 		return messages(wanted, address, lifetimeOther, query{})
@@ -121,11 +121,11 @@ func (q query) answer(all []Service, address netip.Addr, legacy bool) [][]byte {
 
 // messages returns the messages that announce services. to is the query of a plain DNS client, else
 // the zero value. most bounds the lifetimes; 0 announces that the services are gone.
-func messages(all []Service, address netip.Addr, most uint32, to query) (out [][]byte) {
+func messages(all []Service, address netip.Addr, maxTTL uint32, to query) (out [][]byte) {
 	for len(all) > 0 {
 		n := len(all)
-		message := pack(all, address, most, to)
-		for ; n > 1 && len(message) > maxMessage; message = pack(all[:n], address, most, to) {
+		message := pack(all, address, maxTTL, to)
+		for ; n > 1 && len(message) > maxMessage; message = pack(all[:n], address, maxTTL, to) {
 			n--
 		}
 		if message != nil { // nil: an invalid name, or a service on another network
@@ -136,16 +136,16 @@ func messages(all []Service, address netip.Addr, most uint32, to query) (out [][
 	return out
 }
 
-func pack(all []Service, address netip.Addr, most uint32, to query) []byte {
+func pack(all []Service, address netip.Addr, maxTTL uint32, to query) []byte {
 	m := dnsmessage.Message{Header: dnsmessage.Header{ID: to.id, Response: true, Authoritative: true}, Questions: to.questions}
 	class := dnsmessage.ClassINET
 	if to.questions == nil {
-		class |= flush
+		class |= cacheFlush
 	}
 	add := func(name string, class dnsmessage.Class, ttl uint32, body dnsmessage.ResourceBody) {
 		n, err := dnsmessage.NewName(name)
 		if err == nil {
-			m.Answers = append(m.Answers, dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: n, Class: class, TTL: min(ttl, most)}, Body: body})
+			m.Answers = append(m.Answers, dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: n, Class: class, TTL: min(ttl, maxTTL)}, Body: body})
 		}
 	}
 	hosts := map[string]bool{}
@@ -159,7 +159,7 @@ func pack(all []Service, address netip.Addr, most uint32, to query) []byte {
 		add(s.typeName(), dnsmessage.ClassINET, lifetimeOther, &dnsmessage.PTRResource{PTR: instance})
 		add(s.instanceName(), class, lifetime, &dnsmessage.SRVResource{Port: s.Port, Target: host})
 		add(s.instanceName(), class, lifetimeOther, &dnsmessage.TXTResource{TXT: s.Text})
-		if most > 0 { // do not revoke the type: it may have other instances
+		if maxTTL > 0 { // do not revoke the type: it may have other instances
 			add(typesName, dnsmessage.ClassINET, lifetimeOther, &dnsmessage.PTRResource{PTR: kind})
 		}
 		if !hosts[s.hostName()] && address.Is4() {

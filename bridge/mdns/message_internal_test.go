@@ -84,7 +84,7 @@ func TestAnswer(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			q, ok := parse(ask(t, test.ask, test.kind, test.known))
-			answers := q.answer(all, here, false)
+			answers := q.responses(all, here, false)
 			var have []string
 			for _, one := range answers {
 				have = append(have, said(t, one)...)
@@ -100,7 +100,7 @@ func TestAnswer(t *testing.T) {
 func TestLegacy(t *testing.T) {
 	q, _ := parse(ask(t, "a.local.", dnsmessage.TypeA, ""))
 	var m dnsmessage.Message
-	if err := m.Unpack(q.answer(all, here, true)[0]); err != nil {
+	if err := m.Unpack(q.responses(all, here, true)[0]); err != nil {
 		t.Fatal(err)
 	}
 	if m.ID != 7 || len(m.Questions) != 1 || m.Answers[0].Header.TTL != lifetimeLegacy || m.Answers[1].Header.Class != dnsmessage.ClassINET {
@@ -152,8 +152,8 @@ func FuzzParse(f *testing.F) {
 	f.Add(messages(all, here, lifetimeOther, query{})[0])
 	f.Fuzz(func(t *testing.T, message []byte) {
 		if q, ok := parse(message); ok {
-			q.answer(all, here, false)
-			q.answer(all, here, true)
+			q.responses(all, here, false)
+			q.responses(all, here, true)
 		}
 	})
 }

@@ -28,8 +28,8 @@ const (
 	// pollInterval is how often Run looks for new network interfaces, and tries again to open the
 	// socket.
 	pollInterval = 30 * time.Second
-	// maxAnswers bounds the questions that are answered in a second.
-	maxAnswers = 50
+	// maxResponses bounds the questions that are answered in a second.
+	maxResponses = 50
 )
 
 // Responder announces services. Its methods are safe for concurrent use.
@@ -37,15 +37,15 @@ type Responder struct {
 	log     *slog.Logger
 	changed chan struct{} // wanted changed
 
-	mu      sync.Mutex
-	wanted  []Service
-	present []Service // announced
-	conn    *ipv4.PacketConn
-	links   []link
-	main    link      // one of links, if there are any
-	err     error     // see Err
-	second  time.Time // since when answers counts
-	answers int
+	mu              sync.Mutex
+	wanted          []Service
+	announced       []Service // announced
+	conn            *ipv4.PacketConn
+	links           []link
+	main            link      // one of links, if there are any
+	err             error     // see Err
+	windowStart     time.Time // since when answers counts
+	windowResponses int
 }
 
 // New returns a Responder that does nothing until Run.
@@ -76,36 +76,36 @@ func (r *Responder) Err() error {
 func (r *Responder) Run(ctx context.Context) {
 	var reading sync.WaitGroup
 	defer reading.Wait()
-	look := time.NewTicker(pollInterval)
-	defer look.Stop()
+	poll := time.NewTicker(pollInterval)
+	defer poll.Stop()
 	repeat := time.NewTimer(repeatAfter)
 	defer repeat.Stop()
-	told := ""
+	lastLogged := ""
 	for {
 		err := r.open(ctx, &reading)
 		r.mu.Lock()
 		r.err = err
 		r.mu.Unlock()
-		if err != nil && err.Error() != told {
+		if err != nil && err.Error() != lastLogged {
 			r.log.Warn("mDNS announcements failed, retrying", "err", err)
 		}
-		if told = ""; err != nil {
-			told = err.Error()
+		if lastLogged = ""; err != nil {
+			lastLogged = err.Error()
 		}
 		if r.update() {
 			repeat.Reset(repeatAfter)
 		}
 		select {
 		case <-r.changed:
-		case <-look.C:
+		case <-poll.C:
 		case <-repeat.C:
 			r.mu.Lock()
-			r.announce(r.present, lifetimeOther)
+			r.announce(r.announced, lifetimeOther)
 			r.mu.Unlock()
 		case <-ctx.Done():
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.announce(r.present, 0)
+			r.announce(r.announced, 0)
 			if r.conn != nil {
 				_ = r.conn.Close()
 			}
@@ -152,7 +152,7 @@ func (r *Responder) open(ctx context.Context, reading *sync.WaitGroup) error {
 	}
 	for _, l := range links {
 		if r.main.index != mainBefore || !slices.ContainsFunc(before, func(o link) bool { return reflect.DeepEqual(o, l) }) {
-			r.send(r.present, l, lifetimeOther)
+			r.send(r.announced, l, lifetimeOther)
 		}
 	}
 	return nil
@@ -170,24 +170,24 @@ func (r *Responder) update() bool {
 			return slices.ContainsFunc(in, func(o Service) bool { return reflect.DeepEqual(s, o) })
 		})
 	}
-	gone, fresh := missing(r.present, r.wanted), missing(r.wanted, r.present)
-	r.present = slices.Clone(r.wanted)
+	gone, fresh := missing(r.announced, r.wanted), missing(r.wanted, r.announced)
+	r.announced = slices.Clone(r.wanted)
 	r.announce(gone, 0)
 	r.announce(fresh, lifetimeOther)
 	return len(fresh) > 0
 }
 
 // announce announces services on all network interfaces. mu is held.
-func (r *Responder) announce(all []Service, most uint32) {
+func (r *Responder) announce(all []Service, maxTTL uint32) {
 	for _, l := range r.links {
-		r.send(all, l, most)
+		r.send(all, l, maxTTL)
 	}
 }
 
-func (r *Responder) send(all []Service, l link, most uint32) {
+func (r *Responder) send(all []Service, l link, maxTTL uint32) {
 	for _, b := range l.batches(all, r.main) {
-		for _, message := range messages(b.services, b.address, most, query{}) {
-			_ = r.conn.SetMulticastLoopback(b.loops) // fails only on a closed socket
+		for _, message := range messages(b.services, b.address, maxTTL, query{}) {
+			_ = r.conn.SetMulticastLoopback(b.loopback) // fails only on a closed socket
 			r.write(message, l.index, &net.UDPAddr{IP: group.AsSlice(), Port: port})
 		}
 	}
@@ -208,13 +208,13 @@ func (r *Responder) read(conn *ipv4.PacketConn) {
 			return
 		}
 		if to, ok := from.(*net.UDPAddr); err == nil && ok {
-			r.answer(buf[:n], about, to)
+			r.respond(buf[:n], about, to)
 		}
 	}
 }
 
-// answer answers a message from one of the links.
-func (r *Responder) answer(message []byte, about *ipv4.ControlMessage, from *net.UDPAddr) {
+// respond answers a message from one of the links.
+func (r *Responder) respond(message []byte, about *ipv4.ControlMessage, from *net.UDPAddr) {
 	q, ok := parse(message)
 	if !ok {
 		return
@@ -222,14 +222,14 @@ func (r *Responder) answer(message []byte, about *ipv4.ControlMessage, from *net
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	at := slices.IndexFunc(r.links, func(l link) bool { return l.hasCarried(about, from) })
-	wanted := q.wanted(r.present)
+	wanted := q.wanted(r.announced)
 	if at < 0 || len(wanted) == 0 {
 		return
 	}
-	if time.Since(r.second) > time.Second {
-		r.second, r.answers = time.Now(), 0
+	if time.Since(r.windowStart) > time.Second {
+		r.windowStart, r.windowResponses = time.Now(), 0
 	}
-	if r.answers++; r.answers > maxAnswers {
+	if r.windowResponses++; r.windowResponses > maxResponses {
 		return // somebody floods the network
 	}
 	l := r.links[at]
@@ -246,7 +246,7 @@ func (r *Responder) answer(message []byte, about *ipv4.ControlMessage, from *net
 		batches[0].address = r.main.prefixes[0].Addr()
 	}
 	for _, b := range batches {
-		for _, one := range q.answer(b.services, b.address, true) {
+		for _, one := range q.responses(b.services, b.address, true) {
 			r.write(one, l.index, from)
 		}
 	}

@@ -18,15 +18,15 @@ const (
 	failed = 2
 )
 
-// sending is the last command that sends (isSend).
-type sending struct {
+// pendingSend is the last command that sends (isSend).
+type pendingSend struct {
 	frame    []byte // nil: the stick has said how it went, or there was no such command
 	at       time.Duration
 	accepted bool // the stick has answered that it will send it
 }
 
-// noteAnswer notes what a frame of the stick says of the command.
-func (s *sending) noteAnswer(frame []byte) {
+// noteReply notes what a frame of the stick says of the command.
+func (s *pendingSend) noteReply(frame []byte) {
 	if s.frame == nil || len(frame) < 6 || command(frame) != command(s.frame) {
 		return
 	}
@@ -39,24 +39,24 @@ func (s *sending) noteAnswer(frame []byte) {
 }
 
 // isAwaited reports whether the program still waits for an answer.
-func (s *sending) isAwaited(now time.Duration) bool {
+func (s *pendingSend) isAwaited(now time.Duration) bool {
 	return s.frame != nil && now-s.at < Patience(s.frame)
 }
 
 // SessionEnds must be called when the session with the stick's node is lost, and with it the answers
 // to the program's frames so far.
-func (h *Host) SessionEnds() { h.isLost = true }
+func (h *Host) SessionEnds() { h.isSessionLost = true }
 
 // SessionBegins must be called when frames reach the stick's node again in a new session. If the program
 // still waits for a command of a lost session, it returns the answer that the stick could not send, as
 // Stick.Unplugged does. The command itself is not sent again: only the program may decide that.
 func (h *Host) SessionBegins(now time.Duration) (answer []byte) {
-	if h.off || !h.isLost || !h.sending.isAwaited(now) {
+	if h.off || !h.isSessionLost || !h.sending.isAwaited(now) {
 		return nil
 	}
 	// After an abort the program waits only for the second answer.
 	answer = failure(h.sending.frame, h.sending.accepted || h.aborted)
-	h.sending, h.last, h.repeats = sending{}, answer, 0
+	h.sending, h.last, h.repeats = pendingSend{}, answer, 0
 	return answer
 }
 

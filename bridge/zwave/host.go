@@ -12,8 +12,8 @@ type Host struct {
 	aborted       bool   // the program's last frame aborts a command
 	gaveUp        bool   // see GaveUp
 
-	sending sending // from when it was acknowledged, until the program goes on with another frame
-	isLost  bool    // its session has ended
+	sending       pendingSend // from when it was acknowledged, until the program goes on with another frame
+	isSessionLost bool        // its session has ended
 }
 
 // maxRepeats is how many times a frame is repeated (INS12350, 6.3).
@@ -85,12 +85,12 @@ func (h *Host) FromProgram(now time.Duration, data []byte, reach Reach) (answer 
 			isAbort := command(p.data) == sendDataAbort
 			h.gaveUp, h.aborted = h.gaveUp || h.aborted && !isAbort, isAbort
 			if !isAbort {
-				h.sending, h.isLost = sending{}, false
+				h.sending, h.isSessionLost = pendingSend{}, false
 			}
 			if reach == Near || reach == Cut && command(p.data) != softReset {
 				answer, forward = append(answer, ack), append(forward, p.data)
 				if isSend(p.data) {
-					h.sending = sending{frame: p.data, at: now}
+					h.sending = pendingSend{frame: p.data, at: now}
 				}
 			}
 		case damaged:
@@ -118,7 +118,7 @@ func (h *Host) FromNode(data []byte) (forward []byte) {
 		switch p.kind {
 		case sof:
 			h.last, h.repeats = p.data, 0
-			h.sending.noteAnswer(p.data)
+			h.sending.noteReply(p.data)
 			forward = append(forward, p.data...)
 		case foreign:
 			h.off = true

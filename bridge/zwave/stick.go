@@ -38,13 +38,13 @@ type Stick struct {
 	acksToDrop  int  // how many ACKs of the program are to be dropped
 	resetting   bool // the last frame to the stick is a soft reset, and has no answer yet
 
-	queue    [][]byte      // frames that the stick has not acknowledged
-	tries    int           // how many times queue[0] was sent
-	deadline time.Duration // if tries > 0: end of the wait for the stick's answer, or of the pause
-	waiting  bool          // in the pause before the next try, not for an answer
-	sending  sending       // from when the stick took it
-	hasSent  bool          // there was such a command
-	lost     int           // see Lost
+	queue     [][]byte      // frames that the stick has not acknowledged
+	tries     int           // how many times queue[0] was sent
+	deadline  time.Duration // if tries > 0: end of the wait for the stick's answer, or of the pause
+	isPausing bool          // in the pause before the next try, not for an answer
+	sending   pendingSend   // from when the stick took it
+	hasSent   bool          // there was such a command
+	lost      int           // see Lost
 }
 
 // IsOff reports whether all bytes pass unchanged; see "Other protocols" in the package comment.
@@ -81,7 +81,7 @@ func (s *Stick) FromStick(now time.Duration, data []byte) (answer, forward []byt
 		}
 	}
 	if s.off {
-		forward = append(append(forward, s.strays.take()...), s.stick.flush(data)...)
+		forward = append(append(forward, s.strays.drain()...), s.stick.flush(data)...)
 	}
 	return answer, forward
 }
@@ -97,12 +97,12 @@ func (s *Stick) handlePiece(now time.Duration, p piece) (answer, forward []byte)
 		}
 		return nil, nil
 	}
-	s.strays.take()
+	s.strays.drain()
 	switch p.kind {
 	case sof:
 		s.strays.count = 0
 		s.acksToDrop++
-		s.sending.noteAnswer(p.data)
+		s.sending.noteReply(p.data)
 		return []byte{ack}, p.data
 	case damaged:
 		return []byte{nak}, nil
@@ -111,7 +111,7 @@ func (s *Stick) handlePiece(now time.Duration, p piece) (answer, forward []byte)
 	if !s.Repeats {
 		return nil, []byte{p.kind}
 	}
-	return s.handleAnswer(now, p.kind), nil
+	return s.handleAck(now, p.kind), nil
 }
 
 // FromNode handles bytes from the program's node, and returns the bytes that the stick gets now.
@@ -133,7 +133,7 @@ func (s *Stick) FromNode(now time.Duration, data []byte) (forward []byte) {
 				s.noteSent(now, p.data)
 			}
 			forward = append(forward, p.data...)
-		case command(p.data) == sendDataAbort && (s.hasSend() || s.hasSent && now-s.sending.at < abortTime):
+		case command(p.data) == sendDataAbort && (s.hasQueuedSend() || s.hasSent && now-s.sending.at < abortTime):
 		case len(s.queue) == maxQueue:
 			s.lost += len(p.data)
 		default:
@@ -154,10 +154,10 @@ func (s *Stick) Tick(now time.Duration) (forward []byte) {
 	switch {
 	case s.tries == 0 || now < s.deadline:
 		return nil
-	case s.waiting:
+	case s.isPausing:
 		return s.send(now)
 	}
-	return s.handleAnswer(now, can)
+	return s.handleAck(now, can)
 }
 
 // AddSleep says that the caller's clock has stood still for this time. If that is longer than the stick may take
@@ -169,25 +169,25 @@ func (s *Stick) AddSleep(slept time.Duration) {
 	}
 }
 
-func (s *Stick) hasSend() bool {
+func (s *Stick) hasQueuedSend() bool {
 	return slices.ContainsFunc(s.queue, isSend)
 }
 
 func (s *Stick) send(now time.Duration) []byte {
 	s.tries++
 	s.resetting = command(s.queue[0]) == softReset
-	s.waiting, s.deadline = false, now+ackTime
+	s.isPausing, s.deadline = false, now+ackTime
 	return s.queue[0]
 }
 
-// handleAnswer handles the stick's answer to queue[0], or its absence. It returns the next
+// handleAck handles the stick's answer to queue[0], or its absence. It returns the next
 // frame for the stick.
-func (s *Stick) handleAnswer(now time.Duration, kind byte) (forward []byte) {
-	if s.tries == 0 || s.waiting {
+func (s *Stick) handleAck(now time.Duration, kind byte) (forward []byte) {
+	if s.tries == 0 || s.isPausing {
 		return nil // no frame is waiting for this answer
 	}
 	if kind != ack && s.tries <= maxRepeats {
-		s.waiting, s.deadline = true, now+pauseFirst+time.Duration(s.tries-1)*pauseMore
+		s.isPausing, s.deadline = true, now+pauseFirst+time.Duration(s.tries-1)*pauseMore
 		return nil
 	}
 	if kind != ack {
@@ -203,13 +203,13 @@ func (s *Stick) handleAnswer(now time.Duration, kind byte) (forward []byte) {
 }
 
 func (s *Stick) noteSent(now time.Duration, frame []byte) {
-	s.sending, s.hasSent = sending{frame: frame, at: now}, true
+	s.sending, s.hasSent = pendingSend{frame: frame, at: now}, true
 }
 
 // switchOff switches the machine off, and returns the frames that waited for the stick.
 func (s *Stick) switchOff() (rest []byte) {
 	for i, frame := range s.queue {
-		if i > 0 || s.tries == 0 || s.waiting {
+		if i > 0 || s.tries == 0 || s.isPausing {
 			rest = append(rest, frame...)
 		}
 	}
@@ -251,8 +251,8 @@ func (s *strays) add(b byte) (isOther bool) {
 
 func isPrintable(b byte) bool { return ' ' <= b && b <= '~' }
 
-// take returns the run, and forgets it.
-func (s *strays) take() []byte {
+// drain returns the run, and forgets it.
+func (s *strays) drain() []byte {
 	run := s.run
 	s.run = nil
 	return run

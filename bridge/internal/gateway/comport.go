@@ -11,9 +11,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/rfc2217"
 )
 
-// answerWait is how long a gateway has for an answer. Some carry out commands and confirm none, so
+// responseTimeout is how long a gateway has for an answer. Some carry out commands and confirm none, so
 // the port then goes on without it.
-const answerWait = 500 * time.Millisecond
+const responseTimeout = 500 * time.Millisecond
 
 var (
 	errNoComPort = fmt.Errorf("the gateway refuses RFC 2217: %w", port.ErrNoModemLines)
@@ -23,7 +23,7 @@ var (
 // ComPort is a Port that speaks RFC 2217, so it has line settings, modem lines and break.
 type ComPort struct {
 	*Port
-	isMute bool // the gateway did not confirm the last line settings; guarded by Port.mu
+	isUnresponsive bool // the gateway did not confirm the last line settings; guarded by Port.mu
 }
 
 // negotiate offers RFC 2217 and sends the settings. If the connection ends meanwhile, Port.err
@@ -31,10 +31,10 @@ type ComPort struct {
 func negotiate(p *Port, spec Spec) *ComPort {
 	c := &ComPort{Port: p}
 	p.mu.Lock()
-	p.waitLocked(answerWait, func() bool { answered, _ := p.telnet.ComPort(); return answered })
+	p.waitLocked(responseTimeout, func() bool { answered, _ := p.telnet.ComPort(); return answered })
 	p.mu.Unlock()
 	// Problem reports what the gateway does not carry out.
-	_ = c.command(func(t *rfc2217.Client) {
+	_ = c.sendCommands(func(t *rfc2217.Client) {
 		t.WatchInputs()
 		for output, drive := range []line.Drive{spec.DTR, spec.RTS} {
 			if mask := []line.ModemLines{line.DTR, line.RTS}[output]; drive == line.DriveOn {
@@ -56,8 +56,8 @@ func (c *ComPort) usableLocked() error {
 	return c.err
 }
 
-// command sends commands behind the data that were written before.
-func (c *ComPort) command(add func(*rfc2217.Client)) error {
+// sendCommands sends commands behind the data that were written before.
+func (c *ComPort) sendCommands(add func(*rfc2217.Client)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.usableLocked(); err != nil {
@@ -79,20 +79,20 @@ func (c *ComPort) SetLine(s line.Settings) error {
 	if err := s.Check(); err != nil {
 		return err
 	}
-	if err := c.command(func(t *rfc2217.Client) {
+	if err := c.sendCommands(func(t *rfc2217.Client) {
 		_, confirmed := t.Line()
-		c.line, c.isMute = s, c.isMute && !confirmed // its last answers may only have been late
+		c.line, c.isUnresponsive = s, c.isUnresponsive && !confirmed // its last answers may only have been late
 		t.SetLine(s)
 	}); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.isMute {
-		c.waitLocked(answerWait, func() bool { _, confirmed := c.telnet.Line(); return confirmed })
+	if !c.isUnresponsive {
+		c.waitLocked(responseTimeout, func() bool { _, confirmed := c.telnet.Line(); return confirmed })
 	}
 	now, confirmed := c.telnet.Line()
-	c.isMute = !confirmed
+	c.isUnresponsive = !confirmed
 	if !now.Near(s) {
 		return fmt.Errorf("the gateway has set %v instead of %v: %w", now, s, line.ErrSettings)
 	}
@@ -135,17 +135,17 @@ func (c *ComPort) IsUnconfirmed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_, confirmed := c.telnet.Line()
-	return c.isMute && !confirmed
+	return c.isUnresponsive && !confirmed
 }
 
 // SetModem sets the outputs in the mask. Both commands leave in one write.
 func (c *ComPort) SetModem(mask, on line.ModemLines) error {
-	return c.command(func(t *rfc2217.Client) { t.SetOutputs(mask, on) })
+	return c.sendCommands(func(t *rfc2217.Client) { t.SetOutputs(mask, on) })
 }
 
 // SetBreak begins (on) or ends (off) a break.
 func (c *ComPort) SetBreak(to line.Drive) error {
-	return c.command(func(t *rfc2217.Client) { t.SetBreak(to) })
+	return c.sendCommands(func(t *rfc2217.Client) { t.SetBreak(to) })
 }
 
 // Modem returns the modem lines that are on.
@@ -161,13 +161,13 @@ func (c *ComPort) Modem() (line.ModemLines, error) {
 func (c *ComPort) WatchModem(ctx context.Context, changed func(line.ModemLines)) error {
 	defer context.AfterFunc(ctx, c.wake)()
 	for ctx.Err() == nil {
-		told, err := c.Modem()
+		reported, err := c.Modem()
 		if err != nil {
 			return err
 		}
-		changed(told)
+		changed(reported)
 		c.mu.Lock()
-		for on, _ := c.telnet.Modem(); on == told && c.err == nil && ctx.Err() == nil; on, _ = c.telnet.Modem() {
+		for on, _ := c.telnet.Modem(); on == reported && c.err == nil && ctx.Err() == nil; on, _ = c.telnet.Modem() {
 			c.changed.Wait()
 		}
 		c.mu.Unlock()
@@ -177,12 +177,12 @@ func (c *ComPort) WatchModem(ctx context.Context, changed func(line.ModemLines))
 
 // PurgeInput drops what has arrived and was not read, here and at the gateway.
 func (c *ComPort) PurgeInput() error {
-	_ = c.command(func(t *rfc2217.Client) { t.Purge(rfc2217.PurgeReceive) }) // Problem or Read reports the cause
+	_ = c.sendCommands(func(t *rfc2217.Client) { t.Purge(rfc2217.PurgeReceive) }) // Problem or Read reports the cause
 	return c.Port.PurgeInput()
 }
 
 // PurgeOutput drops what was written and not sent, here and at the gateway.
 func (c *ComPort) PurgeOutput() error {
 	_ = c.Port.PurgeOutput() // never fails
-	return c.command(func(t *rfc2217.Client) { t.Purge(rfc2217.PurgeTransmit) })
+	return c.sendCommands(func(t *rfc2217.Client) { t.Purge(rfc2217.PurgeTransmit) })
 }

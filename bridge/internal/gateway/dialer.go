@@ -20,8 +20,8 @@ const (
 	probation = 100 * time.Millisecond
 	// longProbation replaces probation after a connection that ended sooner than this.
 	longProbation = 500 * time.Millisecond
-	// leastIdle is less than the shortest idle timeout of a gateway, which is 1 s for ser2net.
-	leastIdle = 750 * time.Millisecond
+	// minIdleTimeout is less than the shortest idle timeout of a gateway, which is 1 s for ser2net.
+	minIdleTimeout = 750 * time.Millisecond
 	// unsteadyCuts is how many connections in a row an unsteady gateway has cut.
 	unsteadyCuts = 3
 )
@@ -85,11 +85,11 @@ func (d *Dialer) Open(ctx context.Context, spec Spec) (slot.Port, error) {
 	}
 	p.mu.Lock()
 	p.waitLocked(wait-time.Since(p.began), func() bool { return false })
-	ended, said := p.err != nil, p.in
+	ended, received := p.err != nil, p.in
 	p.mu.Unlock()
 	if ended {
 		_ = p.Close()
-		return nil, closedEarly(said)
+		return nil, closedEarlyError(received)
 	}
 	return opened, nil
 }

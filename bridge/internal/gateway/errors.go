@@ -57,7 +57,7 @@ func dialError(err error) error {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, system.TimedOut):
 		return &AwayError{Cause: "no route to the gateway, or it is not responding", Next: checkNetwork}
 	case errors.Is(err, system.ConnectionReset):
-		return closedEarly(nil)
+		return closedEarlyError(nil)
 	case errors.Is(err, fs.ErrNotExist):
 		return &AwayError{Cause: "the socket does not exist", Next: "start the program that creates it, or correct the path"}
 	case errors.Is(err, fs.ErrPermission):
@@ -66,12 +66,12 @@ func dialError(err error) error {
 	return &AwayError{Cause: "cannot connect to the gateway: " + innermost(err), Next: checkNetwork}
 }
 
-// closedEarly is the error for a connection that ended right after its begin. said are the bytes
+// closedEarlyError is the error for a connection that ended right after its begin. said are the bytes
 // that came before: ser2net writes its reason there.
-func closedEarly(said []byte) error {
+func closedEarlyError(received []byte) error {
 	const longest = 80
 	cause := "the gateway accepted, then closed the connection"
-	text := strings.Join(strings.Fields(string(said)), " ")
+	text := strings.Join(strings.Fields(string(received)), " ")
 	if text != "" && len(text) <= longest && !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) {
 		cause += fmt.Sprintf(" (it said %q)", text)
 	}

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// probeEvery is the pause between TCP keepalives. A gateway that has restarted answers the
+	// keepaliveInterval is the pause between TCP keepalives. A gateway that has restarted answers the
 	// next one with a reset.
-	probeEvery = 5 * time.Second
+	keepaliveInterval = 5 * time.Second
 	// deadAfter is how long bytes and keepalives may stay unacknowledged (TCP_USER_TIMEOUT).
 	deadAfter = 20 * time.Second
 	// sendBuffer keeps the kernel from taking minutes of bytes for a slow line.
@@ -34,10 +34,10 @@ type Network struct {
 // sets TCP_NODELAY.
 func (n Network) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if host, port, err := net.SplitHostPort(address); err == nil && network == "tcp" {
-		address = net.JoinHostPort(localHost(ctx, host), port)
+		address = net.JoinHostPort(resolveMDNS(ctx, host), port)
 	}
 	dialer := net.Dialer{
-		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: probeEvery, Interval: probeEvery, Count: int(deadAfter/probeEvery) - 1},
+		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: keepaliveInterval, Interval: keepaliveInterval, Count: int(deadAfter/keepaliveInterval) - 1},
 		Control: func(_, address string, socket syscall.RawConn) error {
 			if n.isOwn(address) {
 				return ErrLoop
@@ -52,9 +52,9 @@ func (n Network) Dial(ctx context.Context, network, address string) (net.Conn, e
 	return conn, err
 }
 
-// localHost returns the IP address of a host below .local, which Go's resolver can't find. It returns
+// resolveMDNS returns the IP address of a host below .local, which Go's resolver can't find. It returns
 // other hosts, and those that do not answer by mDNS, unchanged.
-func localHost(ctx context.Context, host string) string {
+func resolveMDNS(ctx context.Context, host string) string {
 	if strings.HasSuffix(strings.TrimSuffix(host, "."), ".local") {
 		if ip, ok := mdns.Lookup(ctx, host); ok {
 			return ip.String()
@@ -74,7 +74,7 @@ func (n Network) IsLoop(ctx context.Context, g profile.Gateway) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	ips, _ := net.DefaultResolver.LookupHost(ctx, localHost(ctx, host)) // each dial checks again
+	ips, _ := net.DefaultResolver.LookupHost(ctx, resolveMDNS(ctx, host)) // each dial checks again
 	return slices.ContainsFunc(ips, func(ip string) bool { return n.isOwn(net.JoinHostPort(ip, port)) })
 }
 

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// buffered bounds the bytes that wait in each direction, as the 4 KiB of a tty's driver do.
-	buffered = 4096
+	// bufferSize bounds the bytes that wait in each direction, as the 4 KiB of a tty's driver do.
+	bufferSize = 4096
 	// maxCommands bounds the Telnet commands that wait for a gateway that does not read.
 	maxCommands = 64 << 10
 	// closeWait is how long Close waits until the socket has taken the last bytes.
@@ -36,25 +36,25 @@ type Port struct {
 	written chan struct{}              // signals watch
 	ended   chan struct{}              // closed when err is set
 
-	mu       sync.Mutex
-	changed  *sync.Cond      // signals changes of the fields below
-	telnet   *rfc2217.Client // nil: raw
-	line     line.Settings   // as last asked for
-	in       []byte          // from the device, for Read
-	out      []byte          // for the device, not encoded yet
-	wire     []byte          // encoded; it goes before out
-	writing  int             // bytes in the write that runs
-	sent     uint64          // bytes that the socket has taken
-	deadline time.Time       // of Write
-	err      error           // why the connection has ended
-	isBrief  bool            // the gateway ended it within longProbation
-	active   time.Time       // when bytes last passed, or began
-	isCut    bool            // the gateway ended it within SteadyTime, and not for being idle
+	mu         sync.Mutex
+	changed    *sync.Cond      // signals changes of the fields below
+	telnet     *rfc2217.Client // nil: raw
+	line       line.Settings   // as last asked for
+	in         []byte          // from the device, for Read
+	out        []byte          // for the device, not encoded yet
+	wire       []byte          // encoded; it goes before out
+	writing    int             // bytes in the write that runs
+	sent       uint64          // bytes that the socket has taken
+	deadline   time.Time       // of Write
+	err        error           // why the connection has ended
+	isBrief    bool            // the gateway ended it within longProbation
+	lastActive time.Time       // when bytes last passed, or began
+	isCut      bool            // the gateway ended it within SteadyTime, and not for being idle
 	transit
 }
 
 func newPort(conn net.Conn, spec Spec) *Port {
-	p := &Port{conn: conn, began: time.Now(), active: time.Now(), line: spec.Line}
+	p := &Port{conn: conn, began: time.Now(), lastActive: time.Now(), line: spec.Line}
 	p.limitOf, p.onStall, p.written, p.ended = spec.LimitOf, spec.OnStall, make(chan struct{}, 1), make(chan struct{})
 	p.changed = sync.NewCond(&p.mu)
 	if spec.Gateway.RFC2217 {
@@ -69,12 +69,12 @@ func newPort(conn net.Conn, spec Spec) *Port {
 
 // receive reads the socket until that fails.
 func (p *Port) receive() error {
-	buf := make([]byte, buffered)
+	buf := make([]byte, bufferSize)
 	for {
 		n, err := p.conn.Read(buf)
 		p.mu.Lock()
 		if n > 0 {
-			p.active = time.Now()
+			p.lastActive = time.Now()
 		}
 		if p.telnet == nil {
 			p.in = append(p.in, buf[:n]...)
@@ -83,7 +83,7 @@ func (p *Port) receive() error {
 			p.wire = p.telnet.Output(p.wire)
 		}
 		p.changed.Broadcast()
-		for err == nil && p.err == nil && (len(p.in) >= buffered || len(p.wire) > maxCommands) {
+		for err == nil && p.err == nil && (len(p.in) >= bufferSize || len(p.wire) > maxCommands) {
 			p.changed.Wait()
 		}
 		p.mu.Unlock()
@@ -118,7 +118,7 @@ func (p *Port) send() {
 			return
 		}
 		p.mu.Lock()
-		p.writing, p.sent, p.active = 0, p.sent+uint64(n), time.Now()
+		p.writing, p.sent, p.lastActive = 0, p.sent+uint64(n), time.Now()
 		p.changed.Broadcast()
 		p.mu.Unlock()
 	}
@@ -144,10 +144,10 @@ func (p *Port) end(why error) {
 	if p.err == nil {
 		byGateway := why != port.ErrClosed && why != error(errReset)
 		p.err, p.isBrief = why, byGateway && time.Since(p.began) < longProbation
-		p.isCut = byGateway && time.Since(p.began) < SteadyTime && time.Since(p.active) < leastIdle
-		waiting := p.waiting // follow reports a stall that ends so
-		p.lookLocked()
-		if p.waiting = waiting; why == error(errReset) {
+		p.isCut = byGateway && time.Since(p.began) < SteadyTime && time.Since(p.lastActive) < minIdleTimeout
+		waitingSince := p.waitingSince // follow reports a stall that ends so
+		p.pollAcksLocked()
+		if p.waitingSince = waitingSince; why == error(errReset) {
 			setLinger(p.conn, 0)
 		} else if len(p.commands) == 0 {
 			setLinger(p.conn, -1)
@@ -185,7 +185,7 @@ func (p *Port) waitLocked(limit time.Duration, done func() bool) {
 func (p *Port) Read(b []byte) (int, error) { return p.ReadTaking(b, func() {}) }
 
 // ReadTaking is Read, but calls taking right before it takes bytes. taking must not block.
-func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
+func (p *Port) ReadTaking(b []byte, beforeCopy func()) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for len(p.in) == 0 {
@@ -194,7 +194,7 @@ func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 		}
 		p.changed.Wait()
 	}
-	taking()
+	beforeCopy()
 	n := copy(b, p.in)
 	p.in = append(p.in[:0], p.in[n:]...)
 	p.changed.Broadcast()
@@ -206,10 +206,10 @@ func (p *Port) putLocked(b []byte) (int, error) {
 	if p.err != nil {
 		return 0, p.err
 	}
-	n := min(len(b), buffered-len(p.out))
+	n := min(len(b), bufferSize-len(p.out))
 	if n > 0 {
 		p.out = append(p.out, b[:n]...)
-		p.noteWriteLocked(b[:n])
+		p.trackWriteLocked(b[:n])
 		p.changed.Broadcast()
 	}
 	return n, nil
@@ -237,7 +237,7 @@ func (p *Port) Write(b []byte) (int, error) {
 		case time.Until(deadline) <= 0:
 			return done, os.ErrDeadlineExceeded
 		default:
-			p.waitLocked(time.Until(deadline), func() bool { return len(p.out) < buffered || !p.deadline.Equal(deadline) })
+			p.waitLocked(time.Until(deadline), func() bool { return len(p.out) < bufferSize || !p.deadline.Equal(deadline) })
 		}
 	}
 }

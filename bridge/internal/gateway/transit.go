@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// watchEvery is how often a Port asks the kernel, while the gateway has not acknowledged everything.
-	watchEvery = 50 * time.Millisecond
+	// watchInterval is how often a Port asks the kernel, while the gateway has not acknowledged everything.
+	watchInterval = 50 * time.Millisecond
 	// stallAfter is how long the gateway may acknowledge nothing until the way to it counts as stalled.
 	stallAfter = 2 * time.Second
 	// sameCommand is the time in which writes count as one command, which bounds the list of commands.
@@ -19,10 +19,10 @@ const (
 
 // transit is what a Port knows of the bytes that the gateway has not acknowledged. Port.mu guards it.
 type transit struct {
-	commands   []command
-	isAbortive bool      // a close of the socket drops its bytes, also at a crash of this process
-	acked      uint64    // bytes of the socket, at the last look
-	waiting    time.Time // since when bytes are under way and acked stands still; zero: none are
+	commands     []command
+	isAbortive   bool      // a close of the socket drops its bytes, also at a crash of this process
+	acked        uint64    // bytes of the socket, at the last look
+	waitingSince time.Time // since when bytes are under way and acked stands still; zero: none are
 }
 
 // command is a write that must reach the gateway before a time, or never.
@@ -31,8 +31,8 @@ type command struct {
 	due time.Time
 }
 
-// noteWriteLocked follows bytes that were added to out. mu is held.
-func (p *Port) noteWriteLocked(b []byte) {
+// trackWriteLocked follows bytes that were added to out. mu is held.
+func (p *Port) trackWriteLocked(b []byte) {
 	chans.Signal(p.written)
 	if p.limitOf == nil {
 		return
@@ -64,16 +64,16 @@ func (p *Port) emptyOutLocked() {
 	}
 }
 
-// lookLocked asks the kernel what the gateway has acknowledged. If that ends a wait, it returns its length. A
+// pollAcksLocked asks the kernel what the gateway has acknowledged. If that ends a wait, it returns its length. A
 // gateway that has closed its window does answer, so nothing waits for it. mu is held.
-func (p *Port) lookLocked() (waited time.Duration) {
+func (p *Port) pollAcksLocked() (waited time.Duration) {
 	n, isFull := unacknowledged(p.conn, p.sent)
 	acked, isWaiting := p.sent-uint64(n), n > 0 && !isFull
-	if !p.waiting.IsZero() && (acked != p.acked || !isWaiting) {
-		waited, p.waiting = time.Since(p.waiting), time.Time{}
+	if !p.waitingSince.IsZero() && (acked != p.acked || !isWaiting) {
+		waited, p.waitingSince = time.Since(p.waitingSince), time.Time{}
 	}
-	if p.acked = acked; isWaiting && p.waiting.IsZero() {
-		p.waiting = time.Now()
+	if p.acked = acked; isWaiting && p.waitingSince.IsZero() {
+		p.waitingSince = time.Now()
 	}
 	p.commands = slices.DeleteFunc(p.commands, func(c command) bool { return c.end != 0 && c.end <= acked })
 	return waited
@@ -84,7 +84,7 @@ func (p *Port) watch() {
 	for {
 		select {
 		case <-p.written:
-			for p.follow() {
+			for p.checkProgress() {
 			}
 		case <-p.ended:
 			return
@@ -92,22 +92,22 @@ func (p *Port) watch() {
 	}
 }
 
-// follow looks at the socket after watchEvery. It resets the connection if a command is overdue, and reports a
+// checkProgress looks at the socket after watchEvery. It resets the connection if a command is overdue, and reports a
 // stall that has ended. It returns whether there is more to follow.
-func (p *Port) follow() bool {
+func (p *Port) checkProgress() bool {
 	select {
-	case <-time.After(watchEvery):
+	case <-time.After(watchInterval):
 	case <-p.ended:
 	}
 	p.mu.Lock()
 	var waited time.Duration
 	if p.err == nil {
-		waited = p.lookLocked()
+		waited = p.pollAcksLocked()
 	}
 	isOverdue := p.err == nil && slices.ContainsFunc(p.commands, func(c command) bool { return time.Now().After(c.due) })
 	isOver := p.err != nil || isOverdue
-	if isOver && !p.waiting.IsZero() {
-		waited, p.waiting = time.Since(p.waiting), time.Time{}
+	if isOver && !p.waitingSince.IsZero() {
+		waited, p.waitingSince = time.Since(p.waitingSince), time.Time{}
 	}
 	isBusy := len(p.out)+len(p.wire)+p.writing > 0 || p.acked < p.sent
 	p.changed.Broadcast()
@@ -125,7 +125,7 @@ func (p *Port) follow() bool {
 func (p *Port) IsStalled() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.waiting.IsZero() && time.Since(p.waiting) >= stallAfter
+	return !p.waitingSince.IsZero() && time.Since(p.waitingSince) >= stallAfter
 }
 
 // unacknowledged returns how many of the sent bytes that conn has taken have not reached the gateway yet, and

@@ -396,7 +396,7 @@ func TestDeafStick(t *testing.T) {
 	b.wait(Patience + repeatMargin)
 	b.want("before the deadline", ack1, wire(0x00, unlock)+strings.Repeat("\x1a"+wire(0x08, unlock), 3))
 	b.fromStick(wire(controlNAK, ""))
-	b.wait(ackPatience)
+	b.wait(ackTimeout)
 	b.want("after it", failed, "")
 }
 

@@ -9,8 +9,8 @@ import (
 const (
 	// Patience is how long a command may take to reach the stick. ZHA gives up after 10 s.
 	Patience = 6 * time.Second
-	// lastingPatience applies to a command that cannot be refused.
-	lastingPatience = 9 * time.Second
+	// unrefusablePatience applies to a command that cannot be refused.
+	unrefusablePatience = 9 * time.Second
 	// refuseMargin after the deadline leaves time for the answer to a command that was just in time.
 	refuseMargin = time.Second
 	// overdueAfter is when a missing answer casts doubt on the stream. Without a check, a stream at
@@ -39,23 +39,23 @@ type command struct {
 }
 
 func (c *command) deadline() time.Duration {
-	if hasPlainHead(c.Frame) {
+	if hasPlainHeader(c.Frame) {
 		return c.Taken + Patience
 	}
-	return c.Taken + lastingPatience
+	return c.Taken + unrefusablePatience
 }
 
-// takeAnswer reports whether the host gets the answer to this command. Zigbee2MQTT would take the answer
+// acceptResponse reports whether the host gets the answer to this command. Zigbee2MQTT would take the answer
 // to a refused one for that of the next.
-func (c *commands) takeAnswer(number uint64) bool {
+func (c *commands) acceptResponse(number uint64) bool {
 	if number == c.Last {
 		c.Waiting = nil
 	}
 	return number > c.LastRefused
 }
 
-// adopted takes the number of the last command that the stick got in an earlier session.
-func (c *commands) adopted(lastTaken uint64) {
+// noteAdopted takes the number of the last command that the stick got in an earlier session.
+func (c *commands) noteAdopted(lastTaken uint64) {
 	if c.Waiting != nil {
 		c.Waiting.Sent = lastTaken == c.Last
 	}
@@ -82,7 +82,7 @@ func (h *Near) AddSleep(now, slept time.Duration) {
 	}
 }
 
-func (h *Near) takeCommand(now time.Duration, p []byte) {
+func (h *Near) handleCommand(now time.Duration, p []byte) {
 	c := &h.s.Commands
 	c.Last++
 	c.Waiting = &command{Frame: p, Taken: now}
@@ -97,28 +97,28 @@ func (h *Near) serveCommand(now time.Duration) {
 	s := &h.s
 	c, w := &s.Commands, s.Commands.Waiting
 	canSend := s.Framed && h.clock.isKnown
-	isThere := canSend && h.IsConnected
-	c.Refusing = c.Refusing && !isThere
+	isReachable := canSend && h.IsConnected
+	c.Refusing = c.Refusing && !isReachable
 	switch {
 	case w == nil:
-	case !w.Sent && (now >= w.deadline() || c.Refusing && hasPlainHead(w.Frame)):
-		c.Refusing = !isThere
+	case !w.Sent && (now >= w.deadline() || c.Refusing && hasPlainHeader(w.Frame)):
+		c.Refusing = !isReachable
 		h.refuse(now)
 	case !w.Sent && canSend:
 		w.Sent = true
 		h.outbox.addControl(session.Control{
 			Kind: session.KindZigbeeCommand, Number: c.Last, Frame: session.ModbusFrame(w.Frame), ClockMillis: h.clock.at(w.deadline()),
 		})
-	case !isThere && now >= w.deadline()+refuseMargin && hasPlainHead(w.Frame):
+	case !isReachable && now >= w.deadline()+refuseMargin && hasPlainHeader(w.Frame):
 		c.Refusing = true
 		h.refuse(now)
-	case isThere && now >= w.Taken+forgetAfter:
+	case isReachable && now >= w.Taken+forgetAfter:
 		c.Waiting = nil
 	}
 }
 
-// dropped takes the owner's word that a command never reaches the stick.
-func (h *Near) dropped(now time.Duration, number uint64) {
+// handleDropped takes the owner's word that a command never reaches the stick.
+func (h *Near) handleDropped(now time.Duration, number uint64) {
 	switch w := h.s.Commands.Waiting; {
 	case w == nil || number != h.s.Commands.Last:
 	case w.Returned:
@@ -132,7 +132,7 @@ func (h *Near) dropped(now time.Duration, number uint64) {
 // refuse ends the waiting command.
 func (h *Near) refuse(now time.Duration) {
 	c := &h.s.Commands
-	if !hasPlainHead(c.Waiting.Frame) || h.s.backlogSize > maxBacklog {
+	if !hasPlainHeader(c.Waiting.Frame) || h.s.backlogSize > maxBacklog {
 		h.fail(now)
 		return
 	}
@@ -146,8 +146,8 @@ const drift = 5000
 
 // ownerClock gives a lower bound of the owner's clock. So a deadline on it is never too late.
 type ownerClock struct {
-	isKnown     bool
-	read, shown time.Duration // at our time read it showed at least shown
+	isKnown         bool
+	readAt, reading time.Duration // at our time read it showed at least shown
 }
 
 // note takes a reading. One that has waited for the end of an outage changes nothing.
@@ -159,6 +159,6 @@ func (c *ownerClock) note(now time.Duration, clockMillis uint64) {
 
 // at returns what the owner's clock shows at least at our time t, in ms.
 func (c *ownerClock) at(t time.Duration) uint64 {
-	since := t - c.read
-	return millis(c.shown + since - since.Abs()/drift)
+	since := t - c.readAt
+	return millis(c.reading + since - since.Abs()/drift)
 }

@@ -32,10 +32,10 @@ type end struct {
 }
 
 func (e *end) isValid() bool {
-	return e.Expected < numbers && e.Oldest < numbers && len(e.Flight) <= maxWindow && areEZSP(e.Flight)
+	return e.Expected < numbers && e.Oldest < numbers && len(e.Flight) <= maxWindow && allEZSP(e.Flight)
 }
 
-func areEZSP(all [][]byte) bool {
+func allEZSP(all [][]byte) bool {
 	return !slices.ContainsFunc(all, func(p []byte) bool { return !isEZSP(p) })
 }
 
@@ -75,8 +75,8 @@ func (e *end) acknowledges(f frame) (frames int, ok bool) {
 	return frames, frames <= len(e.Flight)
 }
 
-// takeAck drops the frames that a numbered frame acknowledges. It returns false if f is void.
-func (e *end) takeAck(now time.Duration, out *[]byte, f frame) bool {
+// handleAck drops the frames that a numbered frame acknowledges. It returns false if f is void.
+func (e *end) handleAck(now time.Duration, out *[]byte, f frame) bool {
 	taken, ok := e.acknowledges(f)
 	if !ok && f.isData() {
 		e.reject(out)
@@ -88,8 +88,8 @@ func (e *end) takeAck(now time.Duration, out *[]byte, f frame) bool {
 	return ok
 }
 
-// takeData answers a DATA frame, and reports whether it is the next one.
-func (e *end) takeData(out *[]byte, f frame) (isNew bool) {
+// handleData answers a DATA frame, and reports whether it is the next one.
+func (e *end) handleData(out *[]byte, f frame) (isNew bool) {
 	isNew = f.number() == e.Expected
 	if isNew {
 		e.Expected, e.Rejecting = (e.Expected+1)%numbers, false

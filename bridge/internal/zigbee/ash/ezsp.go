@@ -20,9 +20,9 @@ const (
 	reasonQueueFull = 0x41
 )
 
-func isEZSP(p []byte) bool       { return len(p) >= minData && len(p) <= maxData }
-func isCallback(p []byte) bool   { return p[1]&ezspCallback != 0 }
-func hasPlainHead(p []byte) bool { return len(p) >= headerSize && p[2] == plainFormat }
+func isEZSP(p []byte) bool         { return len(p) >= minData && len(p) <= maxData }
+func isCallback(p []byte) bool     { return p[1]&ezspCallback != 0 }
+func hasPlainHeader(p []byte) bool { return len(p) >= headerSize && p[2] == plainFormat }
 
 // refusal returns the answer that fails a command with a plain header.
 func refusal(command []byte) []byte {
@@ -32,7 +32,7 @@ func refusal(command []byte) []byte {
 // startsBootloader reports whether the stick agrees in p to start its bootloader. The frame of an
 // older stick has a shorter header; such a run ends at the host's first bytes for the bootloader.
 func startsBootloader(p []byte) bool {
-	return hasPlainHead(p) && !isCallback(p) && bytes.HasPrefix(p[3:], []byte{idLaunchBootloader, 0, 0})
+	return hasPlainHeader(p) && !isCallback(p) && bytes.HasPrefix(p[3:], []byte{idLaunchBootloader, 0, 0})
 }
 
 // record is an EZSP frame of the stick on its way to the consumer; see the package comment.
@@ -48,12 +48,12 @@ func (r record) encode(now time.Duration) []byte {
 	if r.Command != 0 {
 		body = binary.AppendUvarint(body, millis(now))
 	}
-	return appendSealed(nil, append(body, r.Frame...))
+	return appendEncoded(nil, append(body, r.Frame...))
 }
 
 // parseRecord reads the bytes up to and with a flag.
 func parseRecord(raw []byte) (r record, clockMillis uint64, ok bool) {
-	body, ok := unseal(raw[:len(raw)-1])
+	body, ok := decodeBody(raw[:len(raw)-1])
 	number := func() uint64 {
 		n, size := binary.Uvarint(body)
 		body, ok = body[max(size, 0):], ok && size > 0

@@ -11,8 +11,8 @@ const (
 	// repeatMargin is how long after its deadline a command may still be repeated. It is less than
 	// refuseMargin, so no repeat comes after the refusal.
 	repeatMargin = 900 * time.Millisecond
-	// ackPatience is how long a stick may take to acknowledge the last repeat.
-	ackPatience = lastRepeat
+	// ackTimeout is how long a stick may take to acknowledge the last repeat.
+	ackTimeout = lastRepeat
 	// awayCheck is how often waiting commands look whether the port is back.
 	awayCheck = 50 * time.Millisecond
 
@@ -25,15 +25,15 @@ type Far struct {
 	// IsAway says that the port is not open. Commands wait meanwhile, until their deadlines.
 	IsAway bool
 
-	on      bool
-	asked   bool // the host has sent RST
-	nextRun uint64
-	run     run
+	on             bool
+	resetRequested bool // the host has sent RST
+	nextRun        uint64
+	run            run
 
 	fromHost, fromStick splitter
 	commands            []session.Control
 	repeatUntil         time.Duration // for the command in flight
-	kept                []keptRecord  // in the session, and not acknowledged yet
+	unacknowledged      []sentRecord  // in the session, and not acknowledged yet
 	outbox              outbox
 	toStick             []byte
 }
@@ -52,7 +52,7 @@ type unanswered struct {
 	Number   uint64
 }
 
-type keptRecord struct {
+type sentRecord struct {
 	record
 	end uint64 // offset in the session
 }
@@ -71,17 +71,17 @@ func (h *Far) FromStick(now time.Duration, p []byte) {
 		p = rest
 		f, ok := parse(raw)
 		switch {
-		case !h.on && ok && h.asked && f.control == controlRSTACK:
-			h.on, h.asked, h.run = true, false, run{ID: h.nextRun}
+		case !h.on && ok && h.resetRequested && f.control == controlRSTACK:
+			h.on, h.resetRequested, h.run = true, false, run{ID: h.nextRun}
 			h.nextRun++
 			h.announce(piece)
 		case !h.on:
 			h.outbox.addPlain(piece)
 		case ok && f.isNumbered():
-			h.take(now, f)
+			h.handleNumbered(now, f)
 		case ok && f.control == controlRSTACK && h.run.isFresh() && len(h.outbox) < maxOutbox:
 			// The first RSTACK was that of the power-on. A command in flight is still repeated.
-			h.tell(session.Control{Kind: session.KindZigbeeOff})
+			h.sendControl(session.Control{Kind: session.KindZigbeeOff})
 			h.announce(raw)
 		case ok:
 			h.switchOff(session.Control{Kind: session.KindZigbeeOff})
@@ -96,20 +96,20 @@ func (h *Far) FromStick(now time.Duration, p []byte) {
 // the switch, so no command can come between them.
 func (h *Far) announce(rstack []byte) {
 	h.outbox.addPlain(rstack[:len(rstack)-1])
-	h.tell(session.Control{Kind: session.KindZigbeeOn, Number: h.run.ID})
+	h.sendControl(session.Control{Kind: session.KindZigbeeOn, Number: h.run.ID})
 }
 
 // isFresh reports whether the stick has neither sent nor acknowledged DATA. Then a reset does not change its numbers.
 func (r *run) isFresh() bool { return r.Count == 0 && r.End.Oldest == 0 }
 
-func (h *Far) take(now time.Duration, f frame) {
+func (h *Far) handleNumbered(now time.Duration, f frame) {
 	e := &h.run.End
 	switch {
-	case !e.takeAck(now, &h.toStick, f):
+	case !e.handleAck(now, &h.toStick, f):
 	case f.control >= controlNAK && now <= h.repeatUntil:
 		e.repeat(now, &h.toStick)
-	case f.isData() && len(h.outbox) < maxOutbox && e.takeData(&h.toStick, f):
-		h.outbox = append(h.outbox, message{record: &record{Count: h.run.Count, Command: h.run.answered(f.data), Frame: f.data}})
+	case f.isData() && len(h.outbox) < maxOutbox && e.handleData(&h.toStick, f):
+		h.outbox = append(h.outbox, message{record: &record{Count: h.run.Count, Command: h.run.matchResponse(f.data), Frame: f.data}})
 		h.run.Count++
 		if startsBootloader(f.data) {
 			h.switchOff(session.Control{Kind: session.KindZigbeeOff, Bits: session.ZigbeeBootloader})
@@ -117,8 +117,8 @@ func (h *Far) take(now time.Duration, f frame) {
 	}
 }
 
-// answered returns the number of the command that p answers; 0: none.
-func (r *run) answered(p []byte) (number uint64) {
+// matchResponse returns the number of the command that p answers; 0: none.
+func (r *run) matchResponse(p []byte) (number uint64) {
 	r.Unanswered = slices.DeleteFunc(r.Unanswered, func(u unanswered) bool {
 		if isCallback(p) || u.Sequence != p[0] {
 			return false
@@ -146,7 +146,7 @@ func (h *Far) FromHost(p []byte) (forward []byte) {
 			forward = append(f.appendTo([]byte{cancel}), p...)
 		}
 		if !h.on && (isReset || !ok && len(content(raw)) > 0) {
-			h.asked = isReset
+			h.resetRequested = isReset
 		}
 	}
 	return forward
@@ -157,7 +157,7 @@ func (h *Far) Control(c session.Control) {
 	switch {
 	case !h.on: // the consumer learns that from a control that is on its way
 	case c.Kind == session.KindZigbeeOff:
-		held := h.fromStick.take()
+		held := h.fromStick.drain()
 		h.switchOff(session.Control{Kind: session.KindZigbeeOff})
 		h.outbox.addPlain(held)
 	case c.Kind != session.KindZigbeeCommand:
@@ -177,15 +177,15 @@ func (h *Far) Lose() {
 
 func (h *Far) drop(c session.Control) {
 	if len(h.outbox) < 2*maxOutbox { // else the consumer reads nothing
-		h.tell(session.Control{Kind: session.KindZigbeeDropped, Number: c.Number})
+		h.sendControl(session.Control{Kind: session.KindZigbeeDropped, Number: c.Number})
 	}
 }
 
-func (h *Far) tell(c session.Control) { h.outbox.addControl(c) }
+func (h *Far) sendControl(c session.Control) { h.outbox.addControl(c) }
 
 func (h *Far) switchOff(why session.Control) {
-	h.on, h.commands, h.kept = false, nil, nil
-	h.tell(why)
+	h.on, h.commands, h.unacknowledged = false, nil, nil
+	h.sendControl(why)
 }
 
 // Flush does what is due, and gives l the messages that it has room for. It returns the bytes for the
@@ -201,13 +201,13 @@ func (h *Far) Flush(now time.Duration, l Link) (toStick []byte) {
 		}
 		end := l.OfferLasting(m.record.encode(now))
 		if end != 0 && h.on {
-			h.kept = append(h.kept, keptRecord{*m.record, end})
+			h.unacknowledged = append(h.unacknowledged, sentRecord{*m.record, end})
 		}
 		return end != 0
 	})
 	_, acknowledged := l.Offsets()
-	for len(h.kept) > 0 && h.kept[0].end <= acknowledged {
-		h.kept = h.kept[1:]
+	for len(h.unacknowledged) > 0 && h.unacknowledged[0].end <= acknowledged {
+		h.unacknowledged = h.unacknowledged[1:]
 	}
 	toStick, h.toStick = h.toStick, nil
 	return toStick
@@ -216,7 +216,7 @@ func (h *Far) Flush(now time.Duration, l Link) (toStick []byte) {
 func (h *Far) serveStick(now time.Duration) {
 	r := &h.run
 	switch inFlight := len(r.End.Flight) > 0; {
-	case inFlight && now >= h.repeatUntil+ackPatience:
+	case inFlight && now >= h.repeatUntil+ackTimeout:
 		// Nobody knows whether the stick has counted this frame, and a repeat would be late.
 		h.Lose()
 	case now >= r.End.wake() && now <= h.repeatUntil:
@@ -251,7 +251,7 @@ func (h *Far) Wake(now time.Duration) time.Duration {
 	}
 	at := h.run.End.wake()
 	if len(h.run.End.Flight) > 0 {
-		at = min(at, h.repeatUntil+ackPatience)
+		at = min(at, h.repeatUntil+ackTimeout)
 	}
 	if len(h.commands) > 0 {
 		at = min(at, now+awayCheck)

@@ -56,7 +56,7 @@ func (f frame) appendTo(dst []byte) []byte {
 	if f.isData() {
 		scramble(body[1:])
 	}
-	return appendSealed(dst, body)
+	return appendEncoded(dst, body)
 }
 
 // errorFrame makes a host reset the stick.
@@ -66,7 +66,7 @@ func errorFrame() []byte {
 
 // parse reads the bytes up to and with a flag. It returns false if they are no whole frame.
 func parse(raw []byte) (frame, bool) {
-	body, ok := unseal(content(raw))
+	body, ok := decodeBody(content(raw))
 	if !ok {
 		return frame{}, false
 	}
@@ -91,8 +91,8 @@ func content(raw []byte) []byte {
 	return raw
 }
 
-// appendSealed appends body with its CRC, escaped, and the flag.
-func appendSealed(dst, body []byte) []byte {
+// appendEncoded appends body with its CRC, escaped, and the flag.
+func appendEncoded(dst, body []byte) []byte {
 	for _, c := range binary.BigEndian.AppendUint16(slices.Clip(body), crc(body)) {
 		switch c {
 		case flag, escape, xon, xoff, substitute, cancel:
@@ -104,10 +104,10 @@ func appendSealed(dst, body []byte) []byte {
 	return append(dst, flag)
 }
 
-// unseal is the reverse of appendSealed, for its bytes without the flag. The body has at least one byte.
-func unseal(sealed []byte) (body []byte, ok bool) {
+// decodeBody is the reverse of appendSealed, for its bytes without the flag. The body has at least one byte.
+func decodeBody(encoded []byte) (body []byte, ok bool) {
 	var invert byte
-	for _, c := range sealed {
+	for _, c := range encoded {
 		switch c {
 		case substitute:
 			return nil, false
@@ -158,11 +158,11 @@ func (s *splitter) cut(p []byte) (raw, rest []byte) {
 		s.Held = s.Held[max(0, len(s.Held)-maxHeld):]
 		return nil, nil
 	}
-	return append(s.take(), p[:end]...), p[end:]
+	return append(s.drain(), p[:end]...), p[end:]
 }
 
-// take returns the held bytes, and forgets them.
-func (s *splitter) take() []byte {
+// drain returns the held bytes, and forgets them.
+func (s *splitter) drain() []byte {
 	held := s.Held
 	s.Held = nil
 	return held

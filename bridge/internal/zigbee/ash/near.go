@@ -11,12 +11,12 @@ import (
 const (
 	// strayAfter is the silence after which bytes without a flag are no frame. tornAfter applies
 	// if they begin like the host's next frame, or like a repeat of its last: a client on TCP may be slow.
-	strayAfter = 100 * time.Millisecond
-	tornAfter  = 3 * time.Second
+	strayAfter        = 100 * time.Millisecond
+	partialFrameAfter = 3 * time.Second
 	// notReadyTime is how long "not ready" holds callbacks back, as at a stick.
 	notReadyTime = time.Second
-	// endingPatience is how long the end of a run waits for the host's next acknowledgement.
-	endingPatience = time.Second
+	// endingTimeout is how long the end of a run waits for the host's next acknowledgement.
+	endingTimeout = time.Second
 	// bootTime is how long a stick may still send frames after it has agreed to start its bootloader.
 	bootTime = 2 * time.Second
 
@@ -44,12 +44,12 @@ type Near struct {
 	// IsConnected says that the session has a stream, and that the owner has the stick.
 	IsConnected bool
 
-	s        nearState
-	clock    ownerClock
-	outbox   outbox
-	refusals int
-	reset    bool // see TakeCounts
-	obeys    bool // the host has answered ERROR with RST, and the stick has sent nothing since
+	s               nearState
+	clock           ownerClock
+	outbox          outbox
+	refusals        int
+	reset           bool // see TakeCounts
+	resetAfterError bool // the host has answered ERROR with RST, and the stick has sent nothing since
 	// A command that comes before unreadUntil may have waited since unreadSince.
 	unreadSince, unreadUntil time.Duration
 }
@@ -88,7 +88,7 @@ func (h *Near) IsAdopting() bool { return h.s.Mode == modeOn && !h.s.Framed }
 
 // ReportsLostStick reports whether the host learns from Near that its stick has lost power. During a run, the
 // owner ends it with KindZigbeeLost. Otherwise the host must have an ERROR that is newer than the stick's last bytes.
-func (h *Near) ReportsLostStick() bool { return h.s.Mode == modeOn || h.s.Lost || h.obeys }
+func (h *Near) ReportsLostStick() bool { return h.s.Mode == modeOn || h.s.Lost || h.resetAfterError }
 
 // Doubt says that the host may be in a run of which nothing is known. Call it first, after a crash.
 func (h *Near) Doubt() { h.s.Mode, h.s.Parted = modeFailed, true }
@@ -125,20 +125,20 @@ func (h *Near) FromHost(now time.Duration, p []byte) (passes bool) {
 	s.Heard = now
 	for len(p) > 0 && s.Mode != modeOff {
 		if bytes.IndexByte(p, flag) < 0 && len(s.FromHost.Held)+len(p) > maxHeld {
-			h.leave(s.FromHost.take())
+			h.leaveRun(s.FromHost.drain())
 			break
 		}
 		var raw []byte
 		raw, p = s.FromHost.cut(p)
 		switch f, ok := parse(raw); {
 		case ok && f.isNumbered() && s.Mode == modeFailed:
-			h.tellError()
+			h.sendError()
 		case ok && f.isNumbered():
-			h.take(now, f)
+			h.handleNumbered(now, f)
 		case len(content(raw)) > 0:
 			isReset := ok && f.control == controlRST
-			h.obeys = s.Lost && isReset
-			h.leave(raw)
+			h.resetAfterError = s.Lost && isReset
+			h.leaveRun(raw)
 			s.Parted = !isReset
 		}
 	}
@@ -156,18 +156,18 @@ func (h *Near) FromHost(now time.Duration, p []byte) (passes bool) {
 	return passes
 }
 
-func (h *Near) take(now time.Duration, f frame) {
+func (h *Near) handleNumbered(now time.Duration, f frame) {
 	s := &h.s
 	inFlight := len(s.End.Flight)
-	if len(s.ToHost) > maxPending || !s.End.takeAck(now, &s.ToHost, f) {
+	if len(s.ToHost) > maxPending || !s.End.handleAck(now, &s.ToHost, f) {
 		return
 	}
 	if len(s.End.Flight) < inFlight {
-		s.EndBy = now + endingPatience
+		s.EndBy = now + endingTimeout
 	}
 	if f.isData() {
-		if s.End.takeData(&s.ToHost, f) && s.Mode == modeOn {
-			h.takeCommand(now, f.data)
+		if s.End.handleData(&s.ToHost, f) && s.Mode == modeOn {
+			h.handleCommand(now, f.data)
 		}
 		return
 	}
@@ -183,13 +183,13 @@ func (h *Near) take(now time.Duration, f frame) {
 // FromOwner takes DATA of the owner.
 func (h *Near) FromOwner(now time.Duration, p []byte) {
 	s := &h.s
-	h.obeys = h.obeys && len(p) == 0
+	h.resetAfterError = h.resetAfterError && len(p) == 0
 	switch {
 	case s.Framed:
 		for len(p) > 0 && s.Mode == modeOn {
 			var raw []byte
 			if raw, p = s.FromOwner.cut(p); raw != nil {
-				h.takeRecord(now, raw)
+				h.handleRecord(now, raw)
 			}
 		}
 	case s.Mode == modeOn: // the run is not adopted yet, and the stick will repeat these bytes
@@ -202,7 +202,7 @@ func (h *Near) FromOwner(now time.Duration, p []byte) {
 	}
 }
 
-func (h *Near) takeRecord(now time.Duration, raw []byte) {
+func (h *Near) handleRecord(now time.Duration, raw []byte) {
 	s := &h.s
 	r, clockMillis, ok := parseRecord(raw)
 	if !ok || r.Count != s.Count || s.backlogSize > maxBacklog { // a purge can drop records
@@ -213,7 +213,7 @@ func (h *Near) takeRecord(now time.Duration, raw []byte) {
 	if r.Command != 0 {
 		h.clock.note(now, clockMillis)
 	}
-	if r.Command == 0 || s.Commands.takeAnswer(r.Command) {
+	if r.Command == 0 || s.Commands.acceptResponse(r.Command) {
 		h.queue(r.Frame)
 	}
 }
@@ -235,14 +235,14 @@ func (h *Near) Control(now time.Duration, c session.Control) {
 		*s = nearState{Mode: modeOn, Framed: true, Run: c.Number, ToHost: s.ToHost, Commands: s.Commands}
 	case session.KindZigbeeAdopted:
 		s.Framed, s.FromOwner = true, splitter{}
-		s.Commands.adopted(c.Number)
+		s.Commands.noteAdopted(c.Number)
 	case session.KindZigbeeOff, session.KindZigbeeLost:
 		s.Framed, s.FromOwner = false, splitter{}
 		isLost := c.Kind == session.KindZigbeeLost
 		if s.Mode == modeOn {
 			h.beginEnding(now, isLost)
 		} else if isLost && s.Mode == modeFailed && !s.Lost {
-			h.tellError()
+			h.sendError()
 		}
 		if c.Bits&session.ZigbeeBootloader != 0 {
 			s.PartedAt = now + bootTime
@@ -253,7 +253,7 @@ func (h *Near) Control(now time.Duration, c session.Control) {
 	}
 	h.clock.note(now, c.ClockMillis)
 	if c.Kind == session.KindZigbeeDropped {
-		h.dropped(now, c.Number)
+		h.handleDropped(now, c.Number)
 	}
 }
 
@@ -274,7 +274,7 @@ func (h *Near) Flush(now time.Duration, l Link) {
 		h.finishEnding(now)
 	}
 	if now >= h.strayAt() {
-		h.leave(s.FromHost.take())
+		h.leaveRun(s.FromHost.drain())
 	}
 	if s.Mode == modeOff {
 		h.passTail(now)
@@ -312,7 +312,7 @@ func (h *Near) strayAt() time.Duration {
 	isRepeat := f.control&bitRepeated != 0 && (f.number()+1)%numbers == s.End.Expected
 	isNext := f.isData() && (f.number() == s.End.Expected || isRepeat) || !f.isData() && f.isNumbered()
 	if isInRange && isNext || f.control == escape || s.Mode == modeFailed && f.isNumbered() { // its numbers are not known
-		return s.Heard + tornAfter
+		return s.Heard + partialFrameAfter
 	}
 	return s.Heard + strayAfter
 }
@@ -347,8 +347,8 @@ func (h *Near) TakeCounts() (refusals int, reset bool) {
 	return refusals, reset
 }
 
-// leave ends the run at both halves, and sends raw, which are bytes of the host, unchanged to the stick.
-func (h *Near) leave(raw []byte) {
+// leaveRun ends the run at both halves, and sends raw, which are bytes of the host, unchanged to the stick.
+func (h *Near) leaveRun(raw []byte) {
 	h.stopFar()
 	h.s.Lost = false
 	h.finish()
@@ -377,11 +377,11 @@ func (h *Near) passPlain(now time.Duration, p []byte) {
 			if s.Mode == modeOff {
 				s.FromHost = splitter{} // these bytes have passed already
 			}
-			h.tellError()
+			h.sendError()
 		}
 		if ok && f.control == controlRSTACK {
 			if s.Mode == modeFailed {
-				h.leave(s.FromHost.take())
+				h.leaveRun(s.FromHost.drain())
 			}
 			s.Parted = false
 		}
@@ -389,8 +389,8 @@ func (h *Near) passPlain(now time.Duration, p []byte) {
 	s.ToHost = append(s.ToHost, p...)
 }
 
-// tellError makes the host reset the stick.
-func (h *Near) tellError() {
+// sendError makes the host reset the stick.
+func (h *Near) sendError() {
 	s := &h.s
 	h.reset = h.reset || s.Mode != modeFailed || !s.Lost
 	s.Mode, s.Lost = modeFailed, true
@@ -407,7 +407,7 @@ func (h *Near) fail(now time.Duration) {
 
 func (h *Near) beginEnding(now time.Duration, isLost bool) {
 	s := &h.s
-	s.Mode, s.Lost, s.EndBy, s.Commands.Waiting = modeEnding, isLost, now+endingPatience, nil
+	s.Mode, s.Lost, s.EndBy, s.Commands.Waiting = modeEnding, isLost, now+endingTimeout, nil
 }
 
 // finish forgets the run. Flush passes the tail on.
@@ -421,9 +421,9 @@ func (h *Near) finishEnding(now time.Duration) {
 	s := &h.s
 	h.finish()
 	if s.Lost {
-		h.tellError()
+		h.sendError()
 	} else {
-		h.outbox.addPlain(s.FromHost.take())
+		h.outbox.addPlain(s.FromHost.drain())
 	}
 	h.passTail(now)
 }

@@ -56,7 +56,7 @@ func RestoreNear(saved []byte, pause time.Duration) (h *Near, now time.Duration,
 	}
 	now = from.Now + pause
 	h = &Near{s: from.State, unreadSince: from.Now, unreadUntil: now + unreadTime}
-	h.s.Heard, h.s.EndBy = now, now+endingPatience // nobody has read the host meanwhile
+	h.s.Heard, h.s.EndBy = now, now+endingTimeout // nobody has read the host meanwhile
 	for _, p := range h.s.Backlog {
 		h.s.backlogSize += len(p) + frameCost
 	}
@@ -66,7 +66,7 @@ func RestoreNear(saved []byte, pause time.Duration) (h *Near, now time.Duration,
 func (n *savedNear) isValid() bool {
 	s := &n.State
 	w := s.Commands.Waiting
-	return s.Mode <= modeFailed && s.End.isValid() && areEZSP(s.Backlog) && n.Now >= 0 &&
+	return s.Mode <= modeFailed && s.End.isValid() && allEZSP(s.Backlog) && n.Now >= 0 &&
 		(w == nil || s.Mode == modeOn && isEZSP(w.Frame))
 }
 
@@ -83,7 +83,7 @@ func (h *Far) Handover() []byte {
 		return nil
 	}
 	state := handover{Run: h.run}
-	for _, k := range h.kept {
+	for _, k := range h.unacknowledged {
 		state.Records = append(state.Records, k.record)
 	}
 	for _, m := range h.outbox {
@@ -104,11 +104,11 @@ func (h *Far) Adopt(now time.Duration, c session.Control, saved []byte) {
 	err := decode(saved, &from)
 	lacking, ok := from.since(c.Bits)
 	if err != nil || !ok || c.Number == 0 || c.Number != from.Run.ID {
-		h.tell(session.Control{Kind: session.KindZigbeeLost})
+		h.sendControl(session.Control{Kind: session.KindZigbeeLost})
 		return
 	}
-	h.on, h.asked, h.run, h.fromStick = true, false, from.Run, splitter{}
-	h.tell(session.Control{Kind: session.KindZigbeeAdopted, Number: h.run.LastTaken})
+	h.on, h.resetRequested, h.run, h.fromStick = true, false, from.Run, splitter{}
+	h.sendControl(session.Control{Kind: session.KindZigbeeAdopted, Number: h.run.LastTaken})
 	for _, r := range lacking {
 		h.outbox = append(h.outbox, message{record: &r})
 	}
