@@ -41,9 +41,9 @@ const (
 	kindIgnored messageKind = 128
 )
 
-// contexts are signed together with the message, so that a signature for one kind is not valid for
+// signingContexts are signed together with the message, so that a signature for one kind is not valid for
 // another.
-var contexts = map[messageKind]string{
+var signingContexts = map[messageKind]string{
 	kindEntry: "serialspan registry entry v1",
 	kindList:  "serialspan registry list v1",
 	kindHint:  "serialspan registry hint v1",
@@ -135,13 +135,13 @@ func sign(id *identity.Identity, cluster identity.ClusterID, kind messageKind, e
 	wire := make([]byte, 0, 1+len(encoded)+ed25519.SignatureSize)
 	wire = append(wire, byte(kind))
 	wire = append(wire, encoded...)
-	return append(wire, id.Sign(contexts[kind], slices.Concat(cluster[:], encoded))...)
+	return append(wire, id.Sign(signingContexts[kind], slices.Concat(cluster[:], encoded))...)
 }
 
 // verify checks that the owner has signed the message for this cluster.
 func (m *message) verify(cluster identity.ClusterID) error {
 	encoded := m.wire[1 : len(m.wire)-ed25519.SignatureSize]
-	if !identity.Verify(m.key, contexts[m.kind], slices.Concat(cluster[:], encoded), m.wire[len(m.wire)-ed25519.SignatureSize:]) {
+	if !identity.Verify(m.key, signingContexts[m.kind], slices.Concat(cluster[:], encoded), m.wire[len(m.wire)-ed25519.SignatureSize:]) {
 		return fmt.Errorf("%w: not signed by its owner %s for this cluster", ErrMessage, m.owner.Short())
 	}
 	return nil

@@ -139,7 +139,7 @@ func TestTidyDetail(t *testing.T) {
 		strings.Repeat("x", 201): strings.Repeat("x", 197) + "…",
 		strings.Repeat("ü", 101): strings.Repeat("ü", 98) + "…",
 	} {
-		if got := tidyText(in, maxDetail); got != want || checkText("detail", got, maxDetail) != nil {
+		if got := sanitizeText(in, maxDetail); got != want || checkText("detail", got, maxDetail) != nil {
 			t.Errorf("%q: %q, want %q", in, got, want)
 		}
 	}

@@ -116,11 +116,11 @@ func (d Device) clone() Device {
 	return d
 }
 
-// tidy returns a copy of d without the mistakes that texts of drivers and sticks may have.
-func (d Device) tidy() Device {
+// sanitize returns a copy of d without the mistakes that texts of drivers and sticks may have.
+func (d Device) sanitize() Device {
 	d = d.clone()
-	d.Detail, d.Product = tidyText(d.Detail, maxDetail), tidyText(d.Product, maxProduct)
-	d.USB.Maker, d.Silent = tidyText(d.USB.Maker, maxMaker), tidyText(d.Silent, maxSilent)
+	d.Detail, d.Product = sanitizeText(d.Detail, maxDetail), sanitizeText(d.Product, maxProduct)
+	d.USB.Maker, d.Silent = sanitizeText(d.USB.Maker, maxMaker), sanitizeText(d.Silent, maxSilent)
 	d.Hardware.VID, d.Hardware.PID = strings.ToLower(d.Hardware.VID), strings.ToLower(d.Hardware.PID)
 	return d
 }
@@ -178,9 +178,9 @@ func checkText(what, text string, limit int) error {
 	return nil
 }
 
-// tidyText returns text without control characters, cut to limit bytes. Texts of errors may
+// sanitizeText returns text without control characters, cut to limit bytes. Texts of errors may
 // be long or contain line breaks.
-func tidyText(text string, limit int) string {
+func sanitizeText(text string, limit int) string {
 	text = strings.Map(func(c rune) rune {
 		if c < ' ' || 0x7f <= c && c < 0xa0 {
 			return ' '

@@ -78,8 +78,8 @@ func (o *owner) digest() [8]byte {
 }
 
 // live returns the live entries, ordered by name.
-func (o *owner) live() []*held {
-	all := make([]*held, 0, len(o.entries))
+func (o *owner) live() []*storedEntry {
+	all := make([]*storedEntry, 0, len(o.entries))
 	for _, name := range slices.Sorted(maps.Keys(o.entries)) {
 		if h := o.entries[name]; !h.isReplaced {
 			all = append(all, h)

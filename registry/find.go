@@ -44,20 +44,20 @@ type Opened struct {
 func (r *Registry) Find(query string, opened *Opened) ([]Status, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	fit, err := r.matching(strings.TrimSpace(query))
+	matches, err := r.matching(strings.TrimSpace(query))
 	if known, is := r.formerlySerial(query, opened); is {
-		return r.openAgain(query, append(fit, known), *opened)
+		return r.openAgain(query, append(matches, known), *opened)
 	}
 	if err != nil {
-		return nil, cmp.Or(r.standingBy(query), err)
+		return nil, cmp.Or(r.standbyError(query), err)
 	}
 	if opened == nil || NamesNodeID(query) {
-		return r.firstOpen(query, withoutTakenOver(fit))
+		return r.firstOpen(query, withoutTakenOver(matches))
 	}
-	if places, ok, err := r.followTakeover(query, fit, *opened); ok {
+	if places, ok, err := r.followTakeover(query, matches, *opened); ok {
 		return places, err
 	}
-	return r.openAgain(query, fit, *opened)
+	return r.openAgain(query, matches, *opened)
 }
 
 // NamesNodeID reports whether a query has a whole NodeID after the "@".
@@ -69,98 +69,98 @@ func NamesNodeID(query string) bool {
 
 // matching returns all devices that fit a query, ordered by name and owner. It fails if
 // there are none.
-func (r *Registry) matching(query string) (fit []Status, err error) {
+func (r *Registry) matching(query string) (matches []Status, err error) {
 	name, node, at := strings.Cut(query, "@")
 	switch {
 	case isLabels(query):
-		fit = r.withLabels(query)
+		matches = r.withLabels(query)
 		err = &NotFoundError{Query: query}
 	case at:
 		nodes := r.nodesNamed(node)
-		fit = slices.DeleteFunc(r.named(name), func(s Status) bool {
+		matches = slices.DeleteFunc(r.named(name), func(s Status) bool {
 			_, is := slices.BinarySearchFunc(nodes, s.Owner, identity.NodeID.Compare)
 			return !is
 		})
-		err = r.notFoundAt(query, name, node, nodes)
+		err = r.notFoundAtError(query, name, node, nodes)
 	default:
-		fit = r.named(name)
+		matches = r.named(name)
 		err = &NotFoundError{Query: query, Nearest: nearest(name, maps.Keys(r.names))}
 	}
-	if len(fit) == 0 {
+	if len(matches) == 0 {
 		return nil, err
 	}
-	slices.SortFunc(fit, func(a, b Status) int {
+	slices.SortFunc(matches, func(a, b Status) int {
 		return cmp.Or(cmp.Compare(a.Device.Name, b.Device.Name), a.Owner.Compare(b.Owner))
 	})
-	return fit, nil
+	return matches, nil
 }
 
 // firstOpen returns the only stick of fit.
-func (r *Registry) firstOpen(query string, fit []Status) ([]Status, error) {
-	if !areOneStick(fit) {
-		return nil, r.ambiguous(query, fit)
+func (r *Registry) firstOpen(query string, matches []Status) ([]Status, error) {
+	if !areOneStick(matches) {
+		return nil, r.ambiguousError(query, matches)
 	}
-	best := fit[0]
-	for _, s := range fit {
+	best := matches[0]
+	for _, s := range matches {
 		if best.Device.State == StateAway && (s.Device.State != StateAway || best.unplugged && !s.unplugged) {
 			best = s
 		}
 	}
 	if best.unplugged {
-		return nil, r.away(query, best)
+		return nil, r.awayError(query, best)
 	}
 	return []Status{best}, nil
 }
 
 // openAgain returns the stick that this machine has opened before, or the new one at the same node.
-func (r *Registry) openAgain(query string, fit []Status, opened Opened) ([]Status, error) {
-	var there, moved []Status // devices at the known node; the known stick at other nodes
-	for _, s := range fit {
+func (r *Registry) openAgain(query string, matches []Status, opened Opened) ([]Status, error) {
+	var atKnownHost, moved []Status // devices at the known node; the known stick at other nodes
+	for _, s := range matches {
 		switch {
 		case s.Owner == opened.Owner:
-			there = append(there, s)
+			atKnownHost = append(atKnownHost, s)
 		case s.Device.State != StateAway && r.isMoved(s.Device, opened):
 			moved = append(moved, s)
 		}
 	}
-	if there = knownDevice(there, opened); len(there) == 0 && len(moved) > 1 {
-		return nil, r.ambiguous(query, moved)
+	if atKnownHost = knownDevice(atKnownHost, opened); len(atKnownHost) == 0 && len(moved) > 1 {
+		return nil, r.ambiguousError(query, moved)
 	}
 	switch {
-	case len(there) == 1 && !there[0].unplugged && len(moved) == 1 && there[0].Device.Hardware.IsSameStick(opened.Hardware):
-		return []Status{there[0], moved[0]}, nil
-	case len(there) == 1 && !there[0].unplugged:
-		return there, nil
-	case len(there) == 0 && len(moved) == 1:
-		return append(r.stillAt(opened), moved[0]), nil
+	case len(atKnownHost) == 1 && !atKnownHost[0].unplugged && len(moved) == 1 && atKnownHost[0].Device.Hardware.IsSameStick(opened.Hardware):
+		return []Status{atKnownHost[0], moved[0]}, nil
+	case len(atKnownHost) == 1 && !atKnownHost[0].unplugged:
+		return atKnownHost, nil
+	case len(atKnownHost) == 0 && len(moved) == 1:
+		return append(r.findAtKnownHost(opened), moved[0]), nil
 	case len(moved) == 1:
 		return moved, nil
-	case len(there) == 1:
-		return nil, r.away(query, there[0])
+	case len(atKnownHost) == 1:
+		return nil, r.awayError(query, atKnownHost[0])
 	}
-	return nil, &ChangedError{Query: query, Opened: opened, OpenedAt: nodeText(r.nodeName(opened.Owner), opened.Owner), Now: r.places(fit), Devices: fit[:min(len(fit), maxPlaces)]}
+	return nil, &ChangedError{Query: query, Opened: opened, OpenedAt: nodeText(r.nodeName(opened.Owner), opened.Owner), Now: r.uniqueQueries(matches), Devices: matches[:min(len(matches), maxPlaces)]}
 }
 
 // knownDevice returns the device at the known node that the machine means: the stick that it
 // has opened, or else the one that has its name now. A query for labels may fit more
 // devices there.
-func knownDevice(there []Status, opened Opened) []Status {
+func knownDevice(atKnownHost []Status, opened Opened) []Status {
 	for _, is := range []func(d Device) bool{
 		func(d Device) bool { return d.Hardware == opened.Hardware },
 		func(d Device) bool { return !d.HasTwin && d.Hardware.IsSameStick(opened.Hardware) },
 		func(d Device) bool { return d.Name == opened.Name },
 	} {
-		if i := slices.IndexFunc(there, func(s Status) bool { return is(s.Device) }); i >= 0 {
-			return there[i : i+1]
+		if i := slices.IndexFunc(atKnownHost, func(s Status) bool { return is(s.Device) }); i >= 0 {
+			return atKnownHost[i : i+1]
 		}
 	}
 	return nil
 }
 
-// stillAt is for a known stick that the query no longer finds at the known node. The stick
+// findAtKnownHost is for a known stick that the query no longer finds at the known node. The stick
 // may still be there: it may have another name now, or the node may have. Then stillAt
 // returns it. It also returns it if this machine has not got the node's messages yet.
-func (r *Registry) stillAt(opened Opened) []Status {
+func (r *Registry) findAtKnownHost(opened Opened) []Status {
 	o := r.owners[opened.Owner]
 	if o != nil && o.list != nil {
 		for _, h := range o.entries {
@@ -202,10 +202,10 @@ func (r *Registry) Renamed(opened Opened) (stick Status, ok bool) {
 	return stick, ok
 }
 
-// away returns the error for a device that is unplugged.
-func (r *Registry) away(query string, s Status) error {
+// awayError returns the error for a device that is unplugged.
+func (r *Registry) awayError(query string, s Status) error {
 	if !s.OwnerAlive {
-		return r.offline(query, s)
+		return r.offlineError(query, s)
 	}
 	e := &AwayError{Query: query, Device: s}
 	h := s.Device.Hardware
@@ -218,9 +218,9 @@ func (r *Registry) away(query string, s Status) error {
 	return e
 }
 
-func (r *Registry) ambiguous(query string, fit []Status) error {
-	e := &AmbiguousError{Query: query, Sticks: len(fit), Candidates: r.places(fit)}
-	online := r.places(slices.DeleteFunc(slices.Clone(fit), func(s Status) bool { return !s.OwnerAlive }))
+func (r *Registry) ambiguousError(query string, matches []Status) error {
+	e := &AmbiguousError{Query: query, Sticks: len(matches), Candidates: r.uniqueQueries(matches)}
+	online := r.uniqueQueries(slices.DeleteFunc(slices.Clone(matches), func(s Status) bool { return !s.OwnerAlive }))
 	e.Offline = slices.DeleteFunc(slices.Clone(e.Candidates), func(place string) bool { return slices.Contains(online, place) })
 	return e
 }
@@ -228,11 +228,11 @@ func (r *Registry) ambiguous(query string, fit []Status) error {
 // maxPlaces bounds the devices that an error lists: a bad member can publish thousands.
 const maxPlaces = 8
 
-// places returns a query for each of the devices, which finds only that one. If there are
+// uniqueQueries returns a query for each of the devices, which finds only that one. If there are
 // more than maxPlaces, it prefers devices whose owners are alive.
-func (r *Registry) places(fit []Status) (queries []string) {
-	fit = slices.Clone(fit)
-	slices.SortStableFunc(fit, func(a, b Status) int {
+func (r *Registry) uniqueQueries(matches []Status) (queries []string) {
+	matches = slices.Clone(matches)
+	slices.SortStableFunc(matches, func(a, b Status) int {
 		switch {
 		case a.OwnerAlive == b.OwnerAlive:
 			return 0
@@ -241,7 +241,7 @@ func (r *Registry) places(fit []Status) (queries []string) {
 		}
 		return 1
 	})
-	for _, s := range fit[:min(len(fit), maxPlaces)] {
+	for _, s := range matches[:min(len(matches), maxPlaces)] {
 		node := s.OwnerName
 		if node == "" || len(r.nodesNamed(node)) != 1 {
 			node = s.Owner.String()
@@ -252,7 +252,7 @@ func (r *Registry) places(fit []Status) (queries []string) {
 	return queries
 }
 
-func (r *Registry) notFoundAt(query, name, node string, nodes []identity.NodeID) error {
+func (r *Registry) notFoundAtError(query, name, node string, nodes []identity.NodeID) error {
 	if len(nodes) == 0 {
 		return &NotFoundError{Query: query, Node: node, Nearest: nearest(node, r.allNodeNames())}
 	}
@@ -279,16 +279,16 @@ const kindLabel = "kind"
 func isLabels(query string) bool { return strings.Contains(query, "=") }
 
 // withLabels returns the devices with all labels of a query.
-func (r *Registry) withLabels(query string) (fit []Status) {
+func (r *Registry) withLabels(query string) (matches []Status) {
 	wanted := labelsOf(query)
 	for _, owners := range r.names {
 		for _, h := range owners {
 			if h.device.hasLabels(wanted) {
-				fit = append(fit, r.status(h))
+				matches = append(matches, r.status(h))
 			}
 		}
 	}
-	return fit
+	return matches
 }
 
 // labelsOf returns the labels of a query.

@@ -9,7 +9,7 @@ func (r *Registry) LastUsable() []Status {
 	for _, owners := range r.names {
 		for _, h := range owners {
 			if h.lastUsable != nil {
-				all = append(all, r.status(&held{message: h.lastUsable}))
+				all = append(all, r.status(&storedEntry{message: h.lastUsable}))
 			}
 		}
 	}
@@ -17,7 +17,7 @@ func (r *Registry) LastUsable() []Status {
 }
 
 // lastUsableAfter returns held.lastUsable for the entry next, which replaces previous.
-func lastUsableAfter(previous *held, next *message) *message {
+func lastUsableAfter(previous *storedEntry, next *message) *message {
 	switch {
 	case isUsable(next.device.State):
 		return nil

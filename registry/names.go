@@ -52,7 +52,7 @@ func (r *Registry) named(name string) []Status {
 	return all
 }
 
-func (r *Registry) status(h *held) Status {
+func (r *Registry) status(h *storedEntry) Status {
 	s := Status{
 		Device: h.shown().device.clone(), Owner: h.owner, OwnerName: r.nodeName(h.owner), OwnerAlive: r.isAlive(h.owner),
 		Version: h.version, unplugged: h.device.State == StateAway,
@@ -73,16 +73,16 @@ func (r *Registry) status(h *held) Status {
 // of them may be plugged in. It looks at each device only once, because a bad member can
 // publish thousands with one name.
 func areOneStick(all []Status) bool {
-	here := 0
+	pluggedIn := 0
 	for _, s := range all {
 		if len(all) > 1 && !s.Device.IsSameStick(all[0].Device) {
 			return false
 		}
 		if s.Device.State != StateAway {
-			here++
+			pluggedIn++
 		}
 	}
-	return here <= 1
+	return pluggedIn <= 1
 }
 
 func (r *Registry) nodeName(id identity.NodeID) string {

@@ -54,7 +54,7 @@ func (r *Registry) Publish(devices []Device) ([]Message, error) {
 	seen := make(map[string]bool, len(devices))
 	var errs []error
 	for _, d := range devices {
-		d = d.tidy()
+		d = d.sanitize()
 		err := d.check()
 		switch {
 		case err != nil:

@@ -12,10 +12,10 @@ import (
 // How much a registry keeps. A bad member can invent any number of owners and devices, so
 // there must be limits. The worst case is about maxEntries * maxEntry = 8 MB.
 const (
-	maxDevices = 256            // devices that one owner may publish
-	maxHeld    = 2 * maxDevices // entries of one owner; until its new list arrives there are old and new ones
-	maxOwners  = 4096           // the same as the limit of the roster
-	maxEntries = 8192           // entries of all owners
+	maxDevices      = 256            // devices that one owner may publish
+	maxOwnerEntries = 2 * maxDevices // entries of one owner; until its new list arrives there are old and new ones
+	maxOwners       = 4096           // the same as the limit of the roster
+	maxEntries      = 8192           // entries of all owners
 )
 
 // ErrFull is wrapped by the error of Merge if a valid message was dropped because the
@@ -82,9 +82,9 @@ type Registry struct {
 
 	mu       sync.Mutex
 	owners   map[identity.NodeID]*owner
-	names    map[string]map[identity.NodeID]*held // entries by device name and owner
-	root     *[32]byte                            // result of Root; nil: it must be computed
-	entries  int                                  // of all owners
+	names    map[string]map[identity.NodeID]*storedEntry // entries by device name and owner
+	root     *[32]byte                                   // result of Root; nil: it must be computed
+	entries  int                                         // of all owners
 	members  map[identity.NodeID]MemberView
 	own      ownState
 	watchers map[chan struct{}]struct{}
@@ -92,14 +92,14 @@ type Registry struct {
 
 // owner has the messages of one owner.
 type owner struct {
-	list    *message         // nil: none has arrived
-	entries map[string]*held // by device name
-	hinted  Version          // version of the newest list, according to hints
-	sum     *[8]byte         // result of digest; nil: it must be computed
+	list    *message                // nil: none has arrived
+	entries map[string]*storedEntry // by device name
+	hinted  Version                 // version of the newest list, according to hints
+	sum     *[8]byte                // result of digest; nil: it must be computed
 }
 
-// held is an entry that the registry keeps.
-type held struct {
+// storedEntry is an entry that the registry keeps.
+type storedEntry struct {
 	*message
 	// isReplaced: the entry is not live, since the owner's list has another version, which has not
 	// arrived yet. Until then this entry is kept, so that the device keeps its name.
@@ -120,7 +120,7 @@ func New(cfg Config) *Registry {
 		cfg:      cfg,
 		self:     cfg.Identity.ID(),
 		owners:   make(map[identity.NodeID]*owner),
-		names:    make(map[string]map[identity.NodeID]*held),
+		names:    make(map[string]map[identity.NodeID]*storedEntry),
 		watchers: make(map[chan struct{}]struct{}),
 	}
 	r.own.bodies = make(map[string][]byte)
@@ -221,7 +221,7 @@ func (o *owner) isLive(entry *message) bool {
 func (r *Registry) makeRoom(m *message) (*owner, error) {
 	o := r.owners[m.owner]
 	adds := m.kind == kindEntry && (o == nil || o.entries[m.device.Name] == nil)
-	if o != nil && adds && len(o.entries) >= maxHeld {
+	if o != nil && adds && len(o.entries) >= maxOwnerEntries {
 		return nil, fmt.Errorf("%w: %d devices of one owner", ErrFull, len(o.entries))
 	}
 	full := func() bool { return o == nil && len(r.owners) >= maxOwners || adds && r.entries >= maxEntries }
@@ -232,7 +232,7 @@ func (r *Registry) makeRoom(m *message) (*owner, error) {
 		return nil, fmt.Errorf("%w: %d owners, %d devices", ErrFull, len(r.owners), r.entries)
 	}
 	if o == nil {
-		o = &owner{entries: make(map[string]*held)}
+		o = &owner{entries: make(map[string]*storedEntry)}
 		r.owners[m.owner] = o
 	}
 	return o, nil
@@ -270,7 +270,7 @@ func (r *Registry) dropNonMembers() {
 
 func (r *Registry) putEntry(o *owner, m *message) {
 	name := m.device.Name
-	h := &held{message: m}
+	h := &storedEntry{message: m}
 	if previous := o.entries[name]; previous == nil {
 		r.entries++
 	} else {
@@ -284,7 +284,7 @@ func (r *Registry) putEntry(o *owner, m *message) {
 	}
 	o.entries[name] = h
 	if r.names[name] == nil {
-		r.names[name] = make(map[identity.NodeID]*held)
+		r.names[name] = make(map[identity.NodeID]*storedEntry)
 	}
 	r.names[name][m.owner] = h
 	r.changed(o)

@@ -241,10 +241,10 @@ func nearest(want string, names func(yield func(string) bool)) []string {
 func (r *Registry) Offline(query string, place Status) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.offline(query, place)
+	return r.offlineError(query, place)
 }
 
-func (r *Registry) offline(query string, place Status) error {
+func (r *Registry) offlineError(query string, place Status) error {
 	place.OwnerAlive = false
 	var others []Status
 	if NamesNodeID(query) {

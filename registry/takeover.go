@@ -47,12 +47,12 @@ func withoutTakenOver(all []Status) []Status {
 // followTakeover returns the places of a gateway with standby that this machine has opened: the known node,
 // and the hosts that it trusts. The known node comes first unless it has lost the gateway. ok is false if
 // there is no such place.
-func (r *Registry) followTakeover(query string, fit []Status, opened Opened) (places []Status, ok bool, err error) {
+func (r *Registry) followTakeover(query string, matches []Status, opened Opened) (places []Status, ok bool, err error) {
 	address, trusts := r.trusts(opened)
 	if trusts == nil {
 		return nil, false, nil
 	}
-	hosts := slices.DeleteFunc(slices.Clone(fit), func(s Status) bool {
+	hosts := slices.DeleteFunc(slices.Clone(matches), func(s Status) bool {
 		return s.Standby == nil || s.Standby.Name != opened.Name || s.Standby.Address != address || s.Owner != opened.Owner && !trusts.Has(s.Owner)
 	})
 	if len(hosts) == 0 {
@@ -69,7 +69,7 @@ func (r *Registry) followTakeover(query string, fit []Status, opened Opened) (pl
 		}
 	}
 	if len(places) == 0 || hosts[0].unplugged && hosts[0].OwnerAlive { // a host that is alive knows the cause
-		return nil, true, r.away(query, hosts[0])
+		return nil, true, r.awayError(query, hosts[0])
 	}
 	return places, true, nil
 }
@@ -78,9 +78,9 @@ func (r *Registry) followTakeover(query string, fit []Status, opened Opened) (pl
 // it. Only an AwayError has such a Status. Its Device has only a name, an address and a Detail.
 func (s Status) IsUnpublished() bool { return s.Standby != nil && s.Version == Version{} }
 
-// standingBy returns the error for a query that no entry fits, if a host that it means stands by. Otherwise it
+// standbyError returns the error for a query that no entry fits, if a host that it means stands by. Otherwise it
 // returns nil.
-func (r *Registry) standingBy(query string) error {
+func (r *Registry) standbyError(query string) error {
 	name, node, at := strings.Cut(strings.TrimSpace(query), "@")
 	hosts := slices.DeleteFunc(r.standbyHosts(name), func(h StandbyHost) bool { return h.Role == RolePlain })
 	detail := "no host has connected to the gateway yet; wait a few seconds, or run `serialspan status` there"
