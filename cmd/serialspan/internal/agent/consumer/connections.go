@@ -11,8 +11,8 @@ const (
 	// connectPause is the pause between a change and the next look at the owners. By then the members have mostly
 	// exchanged their news, and the connection that they made for it serves.
 	connectPause = 2 * time.Second
-	// connectEvery is the longest time between two looks. A connection can end without any change.
-	connectEvery = 30 * time.Second
+	// connectInterval is the longest time between two looks. A connection can end without any change.
+	connectInterval = 30 * time.Second
 )
 
 // connect connects to the owner of a device. It ignores errors, because the open of a program dials again and reports them.
@@ -37,7 +37,7 @@ func (c *Consumer) keepConnections(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-changes:
-		case <-time.After(connectEvery):
+		case <-time.After(connectInterval):
 		}
 	}
 }

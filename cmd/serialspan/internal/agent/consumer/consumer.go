@@ -84,7 +84,7 @@ func Open(config Config) *Consumer {
 	c.longWaits = metered.NewLongWaits(cl.IsMetered)
 	c.Resolver = resolver.Open(resolver.Config{
 		Dir: dir, Cluster: cl, Registry: c.registry, Logger: log,
-		NodeID: config.Settings.NodeID, SilentFor: c.monitor.Silence.Of, Doubt: config.Owner.Standby.Doubt,
+		NodeID: config.Settings.NodeID, SilentFor: c.monitor.Silence.Of, ReportWaiting: config.Owner.Standby.Doubt,
 		HasSession: c.Waits.HasSession, Refuses: c.Refusals.Refuses, MayPing: c.longWaits.MayPing,
 	})
 	c.terminals = state.Open[attach.Memory](dir, terminalsFile, "PTYs show 115200n81 until their devices are found", log)
@@ -97,7 +97,7 @@ func Open(config Config) *Consumer {
 		Observe:  c.observeAttachment,
 		Files:    config.Files,
 		Memory:   c.terminals.Get(),
-		OnMemory: c.keepTerminals,
+		OnMemory: c.saveTerminals,
 		Logger:   log,
 	})
 	c.openOffers(config.Settings, log)
@@ -116,7 +116,7 @@ func (c *Consumer) openOffers(s *settings.Settings, log *slog.Logger) {
 		Dir: c.cluster.Store.Dir(), Cluster: c.cluster.ID(), Mesh: c.mesh, Members: c.cluster, Logger: log,
 		Settings: s.Current, Policy: s.Policy, Resolve: c.Resolver.Resolve, OnChange: c.cluster.Changes.Notify,
 		Server: homeassistant.Config{
-			Use:     use.Config{Resolve: c.timedTarget, Opened: c.Resolver.Remember, Watch: c.registry.Watch, Dial: c.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow},
+			Use:     use.Config{Resolve: c.targetWithRoundTrip, Opened: c.Resolver.Remember, Watch: c.registry.Watch, Dial: c.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow},
 			Observe: c.observeHomeAssistant, Watch: c.cluster.Changes.Watch, Version: c.cluster.Version,
 			Reset: func(ctx context.Context, device, recipe string) error {
 				_, err := c.Signal(ctx, device, []string{"reset=" + recipe})
@@ -132,7 +132,7 @@ func (c *Consumer) Run(ctx context.Context) error {
 	running.Go(func() error { return c.Attacher.Run(ctx) })
 	running.Go(func() error { return c.Offers.Run(ctx) })
 	running.Go(func() error { c.keepConnections(ctx); return nil })
-	running.Go(func() error { c.followDenials(ctx); return nil })
+	running.Go(func() error { c.recheckDenials(ctx); return nil })
 	return running.Wait()
 }
 
@@ -177,7 +177,7 @@ func (c *Consumer) Detach(ctx context.Context, id string) error {
 	return control.APIError(c.AttachmentSet.Detach(id, control.CallerOf(ctx)))
 }
 
-func (c *Consumer) keepTerminals(m attach.Memory) {
+func (c *Consumer) saveTerminals(m attach.Memory) {
 	c.terminals.Set(func(attach.Memory) (attach.Memory, bool) { return m, true })
 }
 

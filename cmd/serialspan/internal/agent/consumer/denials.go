@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
-// denialPause is the time between two checks whether a denied attachment has been given access.
-const denialPause = time.Minute
+// denialCheckInterval is the time between two checks whether a denied attachment has been given access.
+const denialCheckInterval = time.Minute
 
 func attachmentKey(where, device string) waits.Key {
 	return waits.Key{Consumer: waits.AttachmentConsumer + where, Device: device}
@@ -37,9 +37,9 @@ func (c *Consumer) Denials() map[waits.Key]waits.Denial {
 	return shown
 }
 
-// followDenials ends the denials of attachments that have been removed or given access, until ctx is done.
-func (c *Consumer) followDenials(ctx context.Context) {
-	for chans.Sleep(ctx, denialPause) {
+// recheckDenials ends the denials of attachments that have been removed or given access, until ctx is done.
+func (c *Consumer) recheckDenials(ctx context.Context) {
+	for chans.Sleep(ctx, denialCheckInterval) {
 		all := c.AttachmentSet.List()
 		var checks sync.WaitGroup
 		for key, denial := range c.Waits.Denials() {

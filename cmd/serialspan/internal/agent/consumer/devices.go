@@ -44,11 +44,11 @@ func device(s registry.Status) client.Device {
 
 // withStandby adds the hosts of a device's gateway to d, with the device's owner first. named caches the results
 // of Registry.StandbyHosts by device name.
-func (c *Consumer) withStandby(d client.Device, named map[string][]registry.StandbyHost) client.Device {
-	if named[d.Name] == nil {
-		named[d.Name] = c.registry.StandbyHosts(d.Name)
+func (c *Consumer) withStandby(d client.Device, cache map[string][]registry.StandbyHost) client.Device {
+	if cache[d.Name] == nil {
+		cache[d.Name] = c.registry.StandbyHosts(d.Name)
 	}
-	for _, h := range named[d.Name] {
+	for _, h := range cache[d.Name] {
 		switch {
 		case h.Address != d.Hardware.Path || h.Role == registry.RolePlain:
 		case h.Node == d.NodeID:
@@ -110,16 +110,16 @@ func (c *Consumer) Uses() use.Config {
 // own ports. Then a name that is not found yet waits for that list.
 func (c *Consumer) target(ctx context.Context, query string) (use.Target, error) {
 	if !c.cluster.HasPorts() {
-		if target, err := c.timedTarget(ctx, query); err == nil {
+		if target, err := c.targetWithRoundTrip(ctx, query); err == nil {
 			return target, nil
 		}
 		c.cluster.AwaitPorts(ctx)
 	}
-	return c.timedTarget(ctx, query)
+	return c.targetWithRoundTrip(ctx, query)
 }
 
-// timedTarget finds a device, and the round trip to its owner.
-func (c *Consumer) timedTarget(ctx context.Context, query string) (use.Target, error) {
+// targetWithRoundTrip finds a device, and the round trip to its owner.
+func (c *Consumer) targetWithRoundTrip(ctx context.Context, query string) (use.Target, error) {
 	target, err := c.Resolver.Target(ctx, query)
 	target.RoundTrip = c.mesh.RoundTrip(target.Owner)
 	return target, err

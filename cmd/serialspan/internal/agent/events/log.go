@@ -45,9 +45,9 @@ type Config struct {
 // methods, which store them.
 type Log struct {
 	*journal.Journal
-	config Config
-	file   *state.AppendFile
-	first  []client.Event // of this run, for Start
+	config      Config
+	file        *state.AppendFile
+	startEvents []client.Event // of this run, for Start
 }
 
 // Open reads the stored events. It writes nothing.
@@ -61,10 +61,10 @@ func Open(config Config) *Log {
 		New: func() iter.Seq[[]byte] { return slices.Values(l.NewRecords(time.Now())) },
 		All: func() iter.Seq[[]byte] { return slices.Values(l.AllRecords(time.Now())) },
 	}, func(record []byte) { unread = cmp.Or(unread, l.Restore(record)) })
-	l.first = l.Journal.Start()
+	l.startEvents = l.Journal.Start()
 	if err = cmp.Or(err, unread); err != nil {
 		damage := problem.Newf(problem.StateDamaged, "state file "+fileName, "earlier events may be missing: %v; check the disk", err)
-		l.first = append(l.first, l.Journal.AddProblem(journal.Problem{Code: string(damage.Code), Text: damage.String()}, time.Now()))
+		l.startEvents = append(l.startEvents, l.Journal.AddProblem(journal.Problem{Code: string(damage.Code), Text: damage.String()}, time.Now()))
 	}
 	l.SetClock(config.Clock.Wall(), nil, time.Now())
 	return l
@@ -74,7 +74,7 @@ func (l *Log) path() string { return filepath.Join(l.config.Dir, fileName) }
 
 // Start stores that the agent has started, and waits for the disk.
 func (l *Log) Start() {
-	l.added(l.first...)
+	l.added(l.startEvents...)
 	l.file.Flush()
 }
 
@@ -108,7 +108,7 @@ func (l *Log) Look(now journal.View) {
 	if l.SetClock(l.config.Clock.Wall(), skews, time.Now()) {
 		l.file.Changed()
 	}
-	added := l.Journal.Look(now, time.Now())
+	added := l.Journal.Update(now, time.Now())
 	if slices.ContainsFunc(added, func(e client.Event) bool { return e.Kind == client.EventRenamed }) {
 		l.file.Rewrite()
 	}

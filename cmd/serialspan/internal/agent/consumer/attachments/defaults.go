@@ -19,7 +19,7 @@ import (
 func (s *Set) LinkFor(device string) string {
 	name, _, _ := strings.Cut(device, "@")
 	name = strings.NewReplacer("/", "-", "=", "-", ",", "-").Replace(name)
-	return filepath.Join(s.usualDir(), name)
+	return filepath.Join(s.defaultDir(), name)
 }
 
 // withLink returns spec with the path that client.UsualLink stands for.
@@ -30,18 +30,18 @@ func (s *Set) withLink(spec client.AttachmentSpec) client.AttachmentSpec {
 	return spec
 }
 
-// usualDir returns the first folder of control.link_dirs. If the agent may not write there, it
+// defaultDir returns the first folder of control.link_dirs. If the agent may not write there, it
 // returns a folder beside the control socket.
-func (s *Set) usualDir() string {
+func (s *Set) defaultDir() string {
 	if dirs := s.control.LinkDirs; len(dirs) > 0 && (os.Geteuid() == 0 || system.MayWrite(dirs[0])) {
 		return dirs[0]
 	}
 	return filepath.Join(filepath.Dir(s.control.Socket), "devices")
 }
 
-// usualAccess returns mode and group of an attachment if the user gives none: the group that may
+// defaultAccess returns mode and group of an attachment if the user gives none: the group that may
 // use this machine's own serial ports, if the user is in it. Otherwise it returns zero values.
-func usualAccess(who control.Caller) (mode client.FileMode, group string) {
+func defaultAccess(who control.Caller) (mode client.FileMode, group string) {
 	name, id := publish.SerialGroup()
 	mine, _ := os.Getgroups()
 	switch {

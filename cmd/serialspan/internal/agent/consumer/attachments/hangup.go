@@ -39,7 +39,7 @@ func (s *Set) WithHangupAdvice(notes []problem.Problem) []problem.Problem {
 		}
 		device := s.lastKnown(w.spec.Device)
 		at := slices.IndexFunc(notes, func(p problem.Problem) bool { return isNote(p) && p.Object == "device "+device.Name })
-		if at >= 0 && takesHangupAdvice(w.spec, device) {
+		if at >= 0 && mayNeedHangupAdvice(w.spec, device) {
 			notes[at].Next = w.hangupAdvice(status.SuggestedHangup) + "; " + notes[at].Next
 		}
 	}
@@ -59,9 +59,9 @@ func (s *Set) lastKnown(query string) registry.Device {
 	return registry.Device{Name: name}
 }
 
-// takesHangupAdvice reports whether an attachment can have the key, and its program may need it. The programs for
+// mayNeedHangupAdvice reports whether an attachment can have the key, and its program may need it. The programs for
 // Z-Wave, Zigbee and Modbus are known to reopen their ports.
-func takesHangupAdvice(spec client.AttachmentSpec, device registry.Device) bool {
+func mayNeedHangupAdvice(spec client.AttachmentSpec, device registry.Device) bool {
 	spec.Hangup = client.HangupNever
 	isRadio := device.Kind == "zwave" || device.Kind == "zigbee"
 	isModbus := slices.Contains(device.Capabilities, session.CapabilityModbus)
@@ -69,7 +69,7 @@ func takesHangupAdvice(spec client.AttachmentSpec, device registry.Device) bool 
 }
 
 // hangupAdvice says when and how to change the attachment's hangup. Only the user knows what the program needs.
-func (w *wanted) hangupAdvice(suggested use.Hangup) string {
+func (w *wantedAttachment) hangupAdvice(suggested use.Hangup) string {
 	value := client.HangupNever
 	sign := fmt.Sprintf("no program has reopened %s since its hang-up; if yours cannot", w.spec.Where())
 	if suggested == use.HangupReplug {
@@ -77,7 +77,7 @@ func (w *wanted) hangupAdvice(suggested use.Hangup) string {
 		sign = fmt.Sprintf("the device has sent nothing since it was replugged; if the program at %s sets it up only when it opens the port", w.spec.Where())
 	}
 	if w.origin == client.OriginFile {
-		return fmt.Sprintf("%s, set hangup: %s in its attachment (%s), and restart the program", sign, value, w.place)
+		return fmt.Sprintf("%s, set hangup: %s in its attachment (%s), and restart the program", sign, value, w.configPlace)
 	}
 	command := fmt.Sprintf("serialspan attach %s --%s %s --hangup %s", naming.ShellWord(w.spec.Device), w.spec.Kind(), naming.ShellWord(w.spec.Where()), value)
 	if w.spec.Expose {

@@ -20,8 +20,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// missing has the devices of attachments that can't be found, and since when.
-type missing struct {
+// missingDevices has the devices of attachments that can't be found, and since when.
+type missingDevices struct {
 	mu    sync.Mutex
 	since map[string]time.Time
 }
@@ -73,7 +73,7 @@ func (s *Set) Places() (all []client.Attachment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range s.all {
-		if !w.off {
+		if !w.isDetached {
 			all = append(all, client.Attachment{Device: w.spec.Device, Where: w.spec.Where()})
 		}
 	}
@@ -107,7 +107,7 @@ func (s *Set) modbusProblems() (all []problem.Problem) {
 	var specs []client.AttachmentSpec
 	s.mu.Lock()
 	for _, w := range s.all {
-		if !w.off && (w.spec.Kind() == client.KindModbus || w.spec.AnswerWithin != 0 || !w.spec.Line.IsZero()) {
+		if !w.isDetached && (w.spec.Kind() == client.KindModbus || w.spec.AnswerWithin != 0 || !w.spec.Line.IsZero()) {
 			specs = append(specs, w.spec)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // newName returns the query that finds the device of w after a rename, "" if it was not renamed.
-func (s *Set) newName(w *wanted) string {
+func (s *Set) newName(w *wantedAttachment) string {
 	_, err := s.resolve(w.spec.Device)
 	if renamed, ok := errors.AsType[*resolver.RenamedError](err); ok {
 		return renamed.Now
@@ -19,10 +19,10 @@ func (s *Set) newName(w *wanted) string {
 }
 
 // renameStep says how to give w the new name of its device, with its place and its options.
-func (s *Set) renameStep(w *wanted, name string) string {
+func (s *Set) renameStep(w *wantedAttachment, name string) string {
 	where, isUSB := w.spec.Where(), w.spec.Kind() == client.KindUSB
 	if w.origin == client.OriginFile {
-		step := fmt.Sprintf(`set "device: %s" at %s`, name, w.place)
+		step := fmt.Sprintf(`set "device: %s" at %s`, name, w.configPlace)
 		if isUSB && where == s.LinkFor(w.spec.Device) { // "usb: true" would make a link with the new name
 			step += fmt.Sprintf(", and %s as the usb link", where)
 		}

@@ -57,21 +57,21 @@ type Set struct {
 	control  configs.Control
 	resolve  func(query string) (registry.Status, error)
 	log      *slog.Logger
-	missing  missing
+	missing  missingDevices
 
 	saving sync.Mutex // held by save; taken before mu
 
 	mu  sync.Mutex
-	all []*wanted // in the order of their making
-	// made has those that are made, by path or address. Those with a free port are not in it.
-	made map[string]*wanted
+	all []*wantedAttachment // in the order of their making
+	// byPlace has those that are made, by path or address. Those with a free port are not in it.
+	byPlace map[string]*wantedAttachment
 }
 
 // Open makes the attachments of the configuration file, and then those that were made by command.
 // The section control of file stays in force.
 func Open(config Config, file *configs.Config) *Set {
 	s := &Set{
-		made: map[string]*wanted{}, attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
+		byPlace: map[string]*wantedAttachment{}, attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
 		kept:   state.Open[keptList](config.Dir, keptFile, "attachments created from the command line are lost", config.Logger),
 		keptV2: state.Open[keptV2](config.Dir, keptV2File, "attachments created from the command line are lost", config.Logger),
 	}
@@ -85,23 +85,23 @@ func Open(config Config, file *configs.Config) *Set {
 // Files returns the state files.
 func (s *Set) Files() []state.AnyFile { return []state.AnyFile{s.kept, s.keptV2} }
 
-// wanted is one wanted attachment.
-type wanted struct {
-	spec   client.AttachmentSpec
-	who    control.Caller // the user who asked for it; if it is in the file, the file's owner
-	origin client.Origin
-	key    string // "attachments[1]" if it is in the file
-	place  string // file, line and key
-	id     string // from the attacher; empty: it is not made
-	err    error  // why it is not made
-	off    bool   // it is in the file and was detached by command, until it changes there
+// wantedAttachment is one wanted attachment.
+type wantedAttachment struct {
+	spec        client.AttachmentSpec
+	who         control.Caller // the user who asked for it; if it is in the file, the file's owner
+	origin      client.Origin
+	key         string // "attachments[1]" if it is in the file
+	configPlace string // file, line and key
+	id          string // from the attacher; empty: it is not made
+	err         error  // why it is not made
+	isDetached  bool   // it is in the file and was detached by command, until it changes there
 }
 
-// same reports whether two specs make the same attachment.
-func same(a, b client.AttachmentSpec) bool { return essence(a) == essence(b) }
+// isSameAttachment reports whether two specs make the same attachment.
+func isSameAttachment(a, b client.AttachmentSpec) bool { return normalized(a) == normalized(b) }
 
-// essence returns spec without the fields that do not change the attachment.
-func essence(spec client.AttachmentSpec) client.AttachmentSpec {
+// normalized returns spec without the fields that do not change the attachment.
+func normalized(spec client.AttachmentSpec) client.AttachmentSpec {
 	spec.Expose, spec.Take, spec.Ephemeral = false, client.TakeNormal, false
 	return spec
 }
@@ -116,46 +116,46 @@ func (s *Set) SetFile(config *configs.Config) {
 	who := control.Caller{User: config.Owner()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var before []*wanted
-	unchanged := map[client.AttachmentSpec][]*wanted{} // several may have a free port
-	s.all = slices.DeleteFunc(s.all, func(w *wanted) bool {
+	var before []*wantedAttachment
+	unchanged := map[client.AttachmentSpec][]*wantedAttachment{} // several may have a free port
+	s.all = slices.DeleteFunc(s.all, func(w *wantedAttachment) bool {
 		if w.origin != client.OriginFile {
 			return false
 		}
 		if before = append(before, w); w.who.User == who.User {
-			unchanged[essence(w.spec)] = append(unchanged[essence(w.spec)], w)
+			unchanged[normalized(w.spec)] = append(unchanged[normalized(w.spec)], w)
 		}
 		return true
 	})
-	var next []*wanted
-	stays := map[*wanted]bool{}
+	var next []*wantedAttachment
+	stays := map[*wantedAttachment]bool{}
 	for i, a := range config.Attachments {
 		key := fmt.Sprintf("attachments[%d]", i)
 		a = s.withLink(a)
-		w := &wanted{spec: a, who: who, origin: client.OriginFile}
-		if old := unchanged[essence(a)]; len(old) > 0 {
-			w, unchanged[essence(a)] = old[0], old[1:]
+		w := &wantedAttachment{spec: a, who: who, origin: client.OriginFile}
+		if old := unchanged[normalized(a)]; len(old) > 0 {
+			w, unchanged[normalized(a)] = old[0], old[1:]
 			stays[w] = true
 		}
-		w.key, w.place = key, config.Place(key)
+		w.key, w.configPlace = key, config.Place(key)
 		next = append(next, w)
 	}
 	for _, w := range before {
 		if !stays[w] {
-			s.unmake(w)
+			s.destroy(w)
 		}
 	}
 	s.all = append(next, s.all...)
-	s.makeMissing()
+	s.createMissing()
 }
 
-// makeMissing makes all wanted attachments that are not made. mu is held.
-func (s *Set) makeMissing() {
+// createMissing makes all wanted attachments that are not made. mu is held.
+func (s *Set) createMissing() {
 	for _, w := range s.all {
-		if w.id != "" || w.off {
+		if w.id != "" || w.isDetached {
 			continue
 		}
-		if err := s.make(w); err != nil {
+		if err := s.create(w); err != nil {
 			if w.err == nil || w.err.Error() != err.Error() {
 				s.log.Warn("cannot create attachment, retrying", "attachment", w.spec.Where(), "err", err)
 			}
@@ -164,21 +164,21 @@ func (s *Set) makeMissing() {
 	}
 }
 
-// make hands w to the attacher. mu is held.
-func (s *Set) make(w *wanted) error {
+// create hands w to the attacher. mu is held.
+func (s *Set) create(w *wantedAttachment) error {
 	if err := cmp.Or(w.mayListen(), w.mayPlug()); err != nil {
 		return err
 	}
 	spec, by := w.spec, attach.Requester{User: w.who.User, Groups: w.who.Groups}
 	if file := spec.File(); file != nil {
-		if s.control.IsShared(file.Link) || filepath.Dir(file.Link) == s.usualDir() {
+		if s.control.IsShared(file.Link) || filepath.Dir(file.Link) == s.defaultDir() {
 			by = attach.Requester{MakeDirs: true} // folders in /run are gone after a boot
 		}
 		if w.origin != client.OriginFile && w.who.User > 0 && os.Geteuid() == 0 {
 			file.Owner = strconv.Itoa(w.who.User) // so that this user can open it
 		}
 	}
-	if other := s.at(w); other != nil {
+	if other := s.conflictWith(w); other != nil {
 		return client.Errorf(client.Exists, "choose a different path or address, or remove that attachment: serialspan detach "+naming.ShellWord(other.id),
 			"attach %q at %s: %v, for %s", spec.Device, spec.Where(), attach.ErrPlaceTaken, other.source())
 	}
@@ -187,38 +187,38 @@ func (s *Set) make(w *wanted) error {
 		return err
 	}
 	w.id, w.err = status.ID, nil
-	s.place(w)
+	s.registerPlace(w)
 	return nil
 }
 
-// at returns another attachment that has the path or address of w, nil if there is none.
-func (s *Set) at(w *wanted) *wanted {
+// conflictWith returns another attachment that has the path or address of w, nil if there is none.
+func (s *Set) conflictWith(w *wantedAttachment) *wantedAttachment {
 	if w.spec.HasFreePort() {
 		return nil
 	}
-	if other := s.made[w.spec.Where()]; other != w {
+	if other := s.byPlace[w.spec.Where()]; other != w {
 		return other
 	}
 	return nil
 }
 
-// place notes the path or address of w, which is made. mu is held.
-func (s *Set) place(w *wanted) {
+// registerPlace notes the path or address of w, which is made. mu is held.
+func (s *Set) registerPlace(w *wantedAttachment) {
 	if !w.spec.HasFreePort() {
-		s.made[w.spec.Where()] = w
+		s.byPlace[w.spec.Where()] = w
 	}
 }
 
 // source says where an attachment comes from, for errors.
-func (w *wanted) source() string {
+func (w *wantedAttachment) source() string {
 	if w.origin == client.OriginFile {
-		return w.place
+		return w.configPlace
 	}
 	return fmt.Sprintf("%q, created from the command line by user %d", w.spec.Device, w.who.User)
 }
 
-// unmake detaches w. mu is held.
-func (s *Set) unmake(w *wanted) {
+// destroy detaches w. mu is held.
+func (s *Set) destroy(w *wantedAttachment) {
 	if w.id == "" {
 		return
 	}
@@ -226,7 +226,7 @@ func (s *Set) unmake(w *wanted) {
 		s.log.Warn("attachment cannot be removed", "attachment", w.id, "err", err)
 	}
 	w.id = ""
-	delete(s.made, w.spec.Where())
+	delete(s.byPlace, w.spec.Where())
 }
 
 // Attach makes an attachment by command, or changes its options. An attachment whose device was renamed takes
@@ -248,22 +248,22 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 	defer s.mu.Unlock()
 	spec = withoutDefaultHangup(s.withLink(spec))
 	w := s.find(spec)
-	fresh := w == nil
+	isNew := w == nil
 	if f := spec.File(); f != nil && f.Mode == 0 && f.Group == "" {
-		if fresh {
-			f.Mode, f.Group = usualAccess(who)
+		if isNew {
+			f.Mode, f.Group = defaultAccess(who)
 		} else if spec.Resets("group") {
-			_, f.Group = usualAccess(who)
+			_, f.Group = defaultAccess(who)
 		}
 	}
-	if fresh {
+	if isNew {
 		spec.Reset = ""
-		w = &wanted{spec: spec, who: who, origin: client.OriginCommand}
+		w = &wantedAttachment{spec: spec, who: who, origin: client.OriginCommand}
 		if spec.Ephemeral {
 			w.origin = client.OriginEphemeral
 		}
 	} else if err := w.mayChange("attach", who); err != nil {
-		if w.id != "" && spec.Take == client.TakeNormal && same(merged(w.spec, spec), w.spec) {
+		if w.id != "" && spec.Take == client.TakeNormal && isSameAttachment(merged(w.spec, spec), w.spec) {
 			return s.status(w), nil // it exists already
 		}
 		return client.Attachment{}, err
@@ -277,15 +277,15 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 		if w.origin == client.OriginEphemeral && !spec.Ephemeral {
 			w.origin = client.OriginCommand
 		}
-		if spec.Take == client.TakeForce && s.idle(w) {
-			s.unmake(w)
+		if spec.Take == client.TakeForce && s.isIdle(w) {
+			s.destroy(w)
 		} else if spec.Take == client.TakeForce && s.keepsProgramWaiting(w) {
 			s.attacher.Take(w.id)
 		}
-		w.spec.Take, w.off = spec.Take, false
+		w.spec.Take, w.isDetached = spec.Take, false
 	}
 	if w.id == "" {
-		if err := s.make(w); err != nil {
+		if err := s.create(w); err != nil {
 			if spec.File() != nil && errors.Is(err, fs.ErrPermission) {
 				err = client.Errorf(client.Refused, "or use one of control.link_dirs: "+strings.Join(s.control.LinkDirs, ", "), "%v", err)
 			}
@@ -296,10 +296,10 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 	if spec.Take == client.TakeForce && s.keepsProgramWaiting(w) {
 		status.Error = "" // it is from the last polite attempt
 	}
-	if fresh {
+	if isNew {
 		if spec.HasFreePort() {
 			w.spec.SetWhere(status.Where) // the same port after a restart
-			s.place(w)
+			s.registerPlace(w)
 		}
 		s.all = append(s.all, w)
 	}
@@ -307,7 +307,7 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 }
 
 // change gives w the device and the options in spec. If they are different, it makes the attachment again.
-func (s *Set) change(w *wanted, spec client.AttachmentSpec) error {
+func (s *Set) change(w *wantedAttachment, spec client.AttachmentSpec) error {
 	next := merged(w.spec, spec)
 	switch {
 	case next == w.spec:
@@ -317,24 +317,24 @@ func (s *Set) change(w *wanted, spec client.AttachmentSpec) error {
 	case w.origin == client.OriginFile && next.Device != w.spec.Device:
 		return client.Errorf(client.Exists, s.renameStep(w, next.Device), "attach %q at %s: that attachment is defined in the configuration file", spec.Device, w.spec.Where())
 	case w.origin == client.OriginFile:
-		return client.Errorf(client.Exists, "change it there", "attach %q at %s: %s defines it with different options", spec.Device, w.spec.Where(), w.place)
-	case w.id != "" && !s.idle(w) && next.Device == w.spec.Device: // after a rename the application has lost the device already
+		return client.Errorf(client.Exists, "change it there", "attach %q at %s: %s defines it with different options", spec.Device, w.spec.Where(), w.configPlace)
+	case w.id != "" && !s.isIdle(w) && next.Device == w.spec.Device: // after a rename the application has lost the device already
 		return client.Errorf(client.Busy, "stop that application, and run this again", "attach %q at %s: an application is using it, and changing its options would disconnect that application", spec.Device, w.spec.Where())
 	}
-	s.unmake(w)
+	s.destroy(w)
 	before := w.spec
 	w.spec = next
-	err := s.make(w)
+	err := s.create(w)
 	if err != nil {
 		w.spec = before
-		s.makeMissing()
+		s.createMissing()
 	}
 	return err
 }
 
 // find returns the wanted attachment with the place and device of spec, nil if there is none. spec
 // may have the new name of a renamed device.
-func (s *Set) find(spec client.AttachmentSpec) *wanted {
+func (s *Set) find(spec client.AttachmentSpec) *wantedAttachment {
 	if spec.HasFreePort() {
 		return nil
 	}
@@ -344,21 +344,21 @@ func (s *Set) find(spec client.AttachmentSpec) *wanted {
 		}
 	}
 	for _, w := range s.all {
-		if !w.off && w.spec.Where() == spec.Where() && w.spec.Kind() == spec.Kind() && s.newName(w) == spec.Device {
+		if !w.isDetached && w.spec.Where() == spec.Where() && w.spec.Kind() == spec.Kind() && s.newName(w) == spec.Device {
 			return w
 		}
 	}
 	return nil
 }
 
-// idle reports whether no application would notice if w is made anew.
-func (s *Set) idle(w *wanted) bool {
+// isIdle reports whether no application would notice if w is made anew.
+func (s *Set) isIdle(w *wantedAttachment) bool {
 	state := s.status(w).State
 	return state != client.AttachmentConnected && state != client.AttachmentHolding && !s.keepsProgramWaiting(w)
 }
 
 // keepsProgramWaiting reports whether w has a program that waits for its device, and must never be hung up.
-func (s *Set) keepsProgramWaiting(w *wanted) bool {
+func (s *Set) keepsProgramWaiting(w *wantedAttachment) bool {
 	status, _ := s.attacher.Status(w.id)
 	return w.spec.Hangup == client.HangupNever && (status.State == use.Waiting || status.State == use.Kicked)
 }
@@ -377,7 +377,7 @@ func (s *Set) Detach(id string, who control.Caller) error {
 func (s *Set) detach(id string, who control.Caller) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := slices.IndexFunc(s.all, func(w *wanted) bool { return w.listedID() == id })
+	i := slices.IndexFunc(s.all, func(w *wantedAttachment) bool { return w.listedID() == id })
 	if i < 0 {
 		return fmt.Errorf("detach %q: %w", id, attach.ErrNoAttachment)
 	}
@@ -385,14 +385,14 @@ func (s *Set) detach(id string, who control.Caller) error {
 	if err := w.mayChange("detach", who); err != nil {
 		return err
 	}
-	s.unmake(w)
+	s.destroy(w)
 	w.err = nil
 	if w.origin == client.OriginFile {
-		w.off = true
+		w.isDetached = true
 	} else {
 		s.all = slices.Delete(s.all, i, i+1)
 	}
-	s.makeMissing() // another may have waited for the place
+	s.createMissing() // another may have waited for the place
 	return nil
 }
 
@@ -400,27 +400,27 @@ func (s *Set) detach(id string, who control.Caller) error {
 func (s *Set) Retry() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.makeMissing()
+	s.createMissing()
 }
 
-// firstFreePort is the first port that needs no root rights (ip(7)).
-const firstFreePort = 1024
+// firstUnprivilegedPort is the first port that needs no root rights (ip(7)).
+const firstUnprivilegedPort = 1024
 
 // mayListen refuses an attachment made by command if its user could not listen on that port
 // without the agent.
-func (w *wanted) mayListen() error {
+func (w *wantedAttachment) mayListen() error {
 	_, text, err := net.SplitHostPort(w.spec.Where())
 	port, _ := strconv.Atoi(text)
-	if err != nil || port == 0 || port >= firstFreePort || w.origin == client.OriginFile || w.who.Governs() {
+	if err != nil || port == 0 || port >= firstUnprivilegedPort || w.origin == client.OriginFile || w.who.Governs() {
 		return nil
 	}
-	return client.Errorf(client.Refused, fmt.Sprintf("use port %d or higher, or run it as %s", firstFreePort, system.Admin),
-		"attach %q at %s: user %d may not listen on a port below %d", w.spec.Device, w.spec.Where(), w.who.User, firstFreePort)
+	return client.Errorf(client.Refused, fmt.Sprintf("use port %d or higher, or run it as %s", firstUnprivilegedPort, system.Admin),
+		"attach %q at %s: user %d may not listen on a port below %d", w.spec.Device, w.spec.Where(), w.who.User, firstUnprivilegedPort)
 }
 
 // mayPlug refuses a virtual USB stick by command to a user who does not govern the agent. The whole
 // machine sees such a stick, and its controller has few ports.
-func (w *wanted) mayPlug() error {
+func (w *wantedAttachment) mayPlug() error {
 	if w.spec.Kind() != client.KindUSB || !attach.HasPTYs || w.origin == client.OriginFile || w.who.Governs() {
 		return nil
 	}
@@ -430,7 +430,7 @@ func (w *wanted) mayPlug() error {
 
 // mayChange refuses a caller who neither made the attachment nor governs the agent. The owner of
 // the configuration file has made the attachments in it.
-func (w *wanted) mayChange(verb string, who control.Caller) error {
+func (w *wantedAttachment) mayChange(verb string, who control.Caller) error {
 	if who.Governs() || who.User >= 0 && who.User == w.who.User {
 		return nil
 	}
@@ -442,18 +442,18 @@ func (w *wanted) mayChange(verb string, who control.Caller) error {
 }
 
 // merged returns has with the options that said sets or resets. Both have the same place.
-func merged(has, said client.AttachmentSpec) client.AttachmentSpec {
-	said.SetWhere(*whereField(&has))
-	said.Take, said.Ephemeral = has.Take, has.Ephemeral
-	if said.Busy == cmp.Or(has.Busy, profile.BusyKick) {
-		said.Busy = has.Busy
+func merged(current, requested client.AttachmentSpec) client.AttachmentSpec {
+	requested.SetWhere(*whereField(&current))
+	requested.Take, requested.Ephemeral = current.Take, current.Ephemeral
+	if requested.Busy == cmp.Or(current.Busy, profile.BusyKick) {
+		requested.Busy = current.Busy
 	}
-	if (said.Busy != "" || said.Resets("busy")) && said.Busy != has.Busy {
-		has.MaxClients = 0 // it belongs to busy: share
+	if (requested.Busy != "" || requested.Resets("busy")) && requested.Busy != current.Busy {
+		current.MaxClients = 0 // it belongs to busy: share
 	}
-	overlay(reflect.ValueOf(&has).Elem(), reflect.ValueOf(said), said.Resets)
-	has.Reset = ""
-	return has
+	overlay(reflect.ValueOf(&current).Elem(), reflect.ValueOf(requested), requested.Resets)
+	current.Reset = ""
+	return current
 }
 
 // whereField returns the field with the path or address of s, as it was written.
@@ -478,9 +478,9 @@ func overlay(to, from reflect.Value, resets func(key string) bool) {
 	}
 }
 
-// isOf010 reports whether 0.1.0 knows all keys and values of s. It lists what 0.1.0 has, so a new
+// isKnownTo010 reports whether 0.1.0 knows all keys and values of s. It lists what 0.1.0 has, so a new
 // key needs no change here.
-func isOf010(s client.AttachmentSpec) bool {
+func isKnownTo010(s client.AttachmentSpec) bool {
 	file := func(f client.File) client.File {
 		return client.File{Link: f.Link, Mode: f.Mode, Owner: f.Owner, Group: f.Group}
 	}
@@ -499,7 +499,7 @@ func isOf010(s client.AttachmentSpec) bool {
 
 // listedID returns the ID that List returns. One that is not made needs an ID of its own: the
 // attacher makes IDs from the place, which may belong to another attachment.
-func (w *wanted) listedID() string {
+func (w *wantedAttachment) listedID() string {
 	switch {
 	case w.id != "":
 		return w.id
@@ -519,7 +519,7 @@ func (s *Set) List() []client.Attachment {
 	}
 	var all []client.Attachment
 	for _, w := range s.all {
-		if w.off {
+		if w.isDetached {
 			continue
 		}
 		a, ok := made[w.id]
@@ -534,7 +534,7 @@ func (s *Set) List() []client.Attachment {
 }
 
 // status returns the status of one attachment.
-func (s *Set) status(w *wanted) client.Attachment {
+func (s *Set) status(w *wantedAttachment) client.Attachment {
 	status, ok := s.attacher.Status(w.id)
 	if !ok {
 		return w.failed()
@@ -566,7 +566,7 @@ func attachment(s use.Status) client.Attachment {
 	return out
 }
 
-func (w *wanted) failed() client.Attachment {
+func (w *wantedAttachment) failed() client.Attachment {
 	a := client.Attachment{
 		ID: w.listedID(), Device: w.spec.Device, Kind: w.spec.Kind(), Where: w.spec.Where(), State: client.AttachmentFailed, Origin: w.origin,
 	}

@@ -46,10 +46,10 @@ func (s *Set) load() bool {
 			isStale = true
 			continue
 		}
-		w := &wanted{spec: row.AttachmentSpec, who: control.Caller{User: row.User, Groups: row.Groups}, origin: client.OriginCommand}
+		w := &wantedAttachment{spec: row.AttachmentSpec, who: control.Caller{User: row.User, Groups: row.Groups}, origin: client.OriginCommand}
 		s.all = append(s.all, w)
 	}
-	s.makeMissing()
+	s.createMissing()
 	return isStale
 }
 
@@ -66,7 +66,7 @@ func (s *Set) save() error {
 			if w.spec.Take == client.TakePolite {
 				row.Take = client.TakePolite
 			}
-			if isOf010(row.AttachmentSpec) {
+			if isKnownTo010(row.AttachmentSpec) {
 				older = append(older, row)
 			} else {
 				newer = append(newer, row)
@@ -91,12 +91,12 @@ func (s *Set) failedProblems() []problem.Problem {
 	var all []problem.Problem
 	for _, w := range s.all {
 		status := s.status(w)
-		if w.off || status.State != client.AttachmentFailed {
+		if w.isDetached || status.State != client.AttachmentFailed {
 			continue
 		}
 		name := "attachment " + w.spec.Where()
 		if w.origin == client.OriginFile {
-			name = w.place
+			name = w.configPlace
 		}
 		all = append(all, problem.New(problem.AttachmentFailed, name, status.Error))
 	}

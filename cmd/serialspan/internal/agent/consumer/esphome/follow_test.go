@@ -21,7 +21,7 @@ import (
 func TestOfferFollowsKind(t *testing.T) {
 	for name, hardware := range map[string]registry.Hardware{"same stick": {}, "replacement": {VID: "0658", PID: "0200"}} {
 		o, _ := open(t, func() configs.Config { return listing("lock") })
-		o.asked = true
+		o.hasQueried = true
 		offerOf := func(d registry.Device) homeassistant.Offer {
 			o.config.Resolve = func(string) (registry.Status, error) { return registry.Status{Device: d}, nil }
 			o.Update()
@@ -41,9 +41,9 @@ func TestOfferFollowsListen(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			config := listing("blocked", "working")
 			o, _ := open(t, func() configs.Config { return config })
-			o.asked = true
+			o.hasQueried = true
 			o.server = homeassistant.New(homeassistant.Config{
-				State: o.lookForHome, Watch: o.config.Mesh.Watch, Logger: o.config.Logger,
+				State: o.deviceState, Watch: o.config.Mesh.Watch, Logger: o.config.Logger,
 				Listen: func(ctx context.Context, address string) (net.Listener, error) {
 					if address == ":6060" {
 						return nil, system.AddressInUse
@@ -91,7 +91,7 @@ func TestReplacedStickIsAProblem(t *testing.T) {
 		"agent starting":   {err: &resolver.EarlyError{Query: "lock", Err: changed}},
 	} {
 		o, _ := open(t, func() configs.Config { return listing("lock") })
-		o.asked = true
+		o.hasQueried = true
 		if !c.isNewEntry {
 			o.Update()
 		}

@@ -41,8 +41,8 @@ func (id offerIdentity) isOf(stick registry.Device) bool {
 	return stick.IsSameStick(registry.Device{Hardware: id.Hardware}) || id.Name == stick.Name && id.Hardware == stick.Hardware
 }
 
-// keepIdentity sets the identity of an entry. It gets the highest rank.
-func (o *Set) keepIdentity(entry string, id offerIdentity) {
+// storeIdentity sets the identity of an entry. It gets the highest rank.
+func (o *Set) storeIdentity(entry string, id offerIdentity) {
 	o.identities.Set(func(s identitiesState) (identitiesState, bool) {
 		next, rank := identitiesState{Version: 1, Entries: map[string]keptIdentity{}}, 0
 		for other, kept := range s.Entries {
@@ -53,22 +53,22 @@ func (o *Set) keepIdentity(entry string, id offerIdentity) {
 	})
 }
 
-// keepOldIdentities gives each entry of offeredFile that has no identity the one of release 0.1.0.
+// migrateIdentities gives each entry of offeredFile that has no identity the one of release 0.1.0.
 // Of two entries with one MAC, that release offered the one that is listed first.
-func (o *Set) keepOldIdentities(listed []string) {
+func (o *Set) migrateIdentities(listed []string) {
 	stored := o.state.Get().Devices
 	for _, entry := range slices.Concat(listed, slices.Sorted(maps.Keys(stored))) {
 		_, has := o.identities.Get().Entries[entry]
 		if old, ok := stored[entry]; ok && !has {
 			mac := homeassistant.IdentityOf(o.config.Cluster.Label(), old.Stick).MAC
-			o.keepIdentity(entry, offerIdentity{MAC: mac, Name: old.Stick.Name, Hardware: old.Stick.Hardware})
+			o.storeIdentity(entry, offerIdentity{MAC: mac, Name: old.Stick.Name, Hardware: old.Stick.Hardware})
 		}
 	}
 }
 
-// keepFirstIdentity gives a new entry its identity. If Home Assistant may know the stick already,
+// assignIdentity gives a new entry its identity. If Home Assistant may know the stick already,
 // from another entry or another agent, that identity is used.
-func (o *Set) keepFirstIdentity(entry string, stick registry.Device) {
+func (o *Set) assignIdentity(entry string, stick registry.Device) {
 	own := o.identities.Get().Entries
 	var known []offerIdentity
 	for _, other := range slices.Concat([]string{entry}, slices.Sorted(maps.Keys(own))) {
@@ -80,7 +80,7 @@ func (o *Set) keepFirstIdentity(entry string, stick registry.Device) {
 		known = append(known, other.identity)
 	}
 	if at := slices.IndexFunc(known, func(id offerIdentity) bool { return id.isOf(stick) }); at >= 0 {
-		o.keepIdentity(entry, known[at])
+		o.storeIdentity(entry, known[at])
 		return
 	}
 	id := o.identityByName(stick, stick.Name)
@@ -90,7 +90,7 @@ func (o *Set) keepFirstIdentity(entry string, stick registry.Device) {
 	if other, is := o.others[id.MAC]; is {
 		id.USB = other.identity.USB // an agent of release 0.1.0 sends only the MAC
 	}
-	o.keepIdentity(entry, id)
+	o.storeIdentity(entry, id)
 }
 
 func (o *Set) identityByName(stick registry.Device, name string) offerIdentity {
@@ -118,7 +118,7 @@ func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refu
 			if id = o.identityByName(twin.Device, twin.Device.Name); taken[id.MAC] != "" {
 				id = o.identityByName(twin.Device, twin.Device.Name+"@"+twin.Owner.String())
 			}
-			o.keepIdentity(entry, id)
+			o.storeIdentity(entry, id)
 		}
 		all[entry], taken[id.MAC] = id, entry
 	}

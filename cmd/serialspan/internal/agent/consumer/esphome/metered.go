@@ -19,69 +19,69 @@ const (
 	maxOtherPause = 6 * time.Hour
 )
 
-// meteredAnswers has the last answers of the members that it costs money to ask. Only the goroutine of
+// meteredCache has the last answers of the members that it costs money to ask. Only the goroutine of
 // followOffers uses it. The zero value has none.
-type meteredAnswers struct {
-	own  []string // this agent's entries and offers at the last round
-	kept map[identity.NodeID]*keptAnswer
+type meteredCache struct {
+	own       []string // this agent's entries and offers at the last round
+	responses map[identity.NodeID]*cachedResponse
 }
 
-type keptAnswer struct {
-	offersAnswer
+type cachedResponse struct {
+	offersResponse
 	epoch          uint64
 	failed         bool
 	changed, asked time.Time // asked is zero: not yet
 }
 
-// follow prepares a round. It forgets the answers of members that are not alive or have restarted, and all
+// startRound prepares a round. It forgets the answers of members that are not alive or have restarted, and all
 // answers if own has changed: two agents may have begun to offer a device at the same moment.
-func (a *meteredAnswers) follow(members []mesh.Member, own []string) {
+func (a *meteredCache) startRound(members []mesh.Member, own []string) {
 	if !slices.Equal(a.own, own) {
-		a.own, a.kept = own, nil
+		a.own, a.responses = own, nil
 	}
-	isSelf := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Metered })
-	kept := map[identity.NodeID]*keptAnswer{}
+	isSelfMetered := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Metered })
+	kept := map[identity.NodeID]*cachedResponse{}
 	for _, m := range members {
-		if m.State != mesh.Alive || !m.Metered && !isSelf {
+		if m.State != mesh.Alive || !m.Metered && !isSelfMetered {
 			continue
 		}
-		if kept[m.ID] = a.kept[m.ID]; kept[m.ID] == nil || kept[m.ID].epoch != m.Epoch {
-			kept[m.ID] = &keptAnswer{epoch: m.Epoch, changed: time.Now()}
+		if kept[m.ID] = a.responses[m.ID]; kept[m.ID] == nil || kept[m.ID].epoch != m.Epoch {
+			kept[m.ID] = &cachedResponse{epoch: m.Epoch, changed: time.Now()}
 		}
 	}
-	a.kept = kept
+	a.responses = kept
 }
 
-// answerOf returns a member's last answer with present ages, or calls ask if a new one is due. It may be
+// responseOf returns a member's last answer with present ages, or calls ask if a new one is due. It may be
 // called for different members at once.
-func (a *meteredAnswers) answerOf(node identity.NodeID, ask func() (offersAnswer, error)) (offersAnswer, error) {
-	k := a.kept[node]
+func (a *meteredCache) responseOf(node identity.NodeID, ask func() (offersResponse, error)) (offersResponse, error) {
+	k := a.responses[node]
 	if k == nil {
 		return ask()
 	}
-	most := maxOtherPause
+	maxPause := maxOtherPause
 	if len(k.Offers) > 0 || k.failed {
-		most = maxOfferingPause
+		maxPause = maxOfferingPause
 	}
-	if age := time.Since(k.asked); age < min(k.asked.Sub(k.changed), most) {
+	if age := time.Since(k.asked); age < min(k.asked.Sub(k.changed), maxPause) {
 		aged := slices.Clone(k.Offers)
 		for i := range aged {
 			aged[i].Age += client.Seconds(age)
 		}
-		return offersAnswer{aged}, nil
+		return offersResponse{aged}, nil
 	}
-	answer, err := ask()
+	response, err := ask()
 	if err != nil {
-		answer = offersAnswer{}
+		response = offersResponse{}
 	}
-	if k.asked = time.Now(); !maps.Equal(answer.macs(), k.macs()) {
+	if k.asked = time.Now(); !maps.Equal(response.macs(), k.macs()) {
 		k.changed = k.asked
 	}
-	k.offersAnswer, k.failed = answer, err != nil
-	return answer, err
+	k.offersResponse, k.failed = response, err != nil
+	return response, err
 }
 
-func (a offersAnswer) macs() map[[6]byte]bool {
+func (a offersResponse) macs() map[[6]byte]bool {
 	all := map[[6]byte]bool{}
 	for _, one := range a.Offers {
 		all[one.MAC] = true
@@ -94,7 +94,7 @@ func (o *Set) ownOffers() []string {
 	all := slices.Clone(o.config.Settings().ESPHome.Devices)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for mac := range o.since {
+	for mac := range o.offeredSince {
 		all = append(all, string(mac[:]))
 	}
 	slices.Sort(all)

@@ -12,16 +12,16 @@ import (
 
 func TestMeteredMemberIsAskedRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var answers meteredAnswers
+		var answers meteredCache
 		shed, own, began := mesh.Member{ID: identity.NodeID{1}, State: mesh.Alive, Metered: true}, []string{"lock"}, time.Now()
 		isOffering := false
 		// questions runs rounds for a time, and returns how often they ask the shed.
 		questions := func(during time.Duration) (n int) {
-			for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(askOffersEvery) {
-				answers.follow([]mesh.Member{shed}, own)
-				answer, _ := answers.answerOf(shed.ID, func() (a offersAnswer, _ error) {
+			for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(queryInterval) {
+				answers.startRound([]mesh.Member{shed}, own)
+				answer, _ := answers.responseOf(shed.ID, func() (a offersResponse, _ error) {
 					if n++; isOffering {
-						a.Offers = []offerNews{{Age: client.Seconds(time.Since(began))}}
+						a.Offers = []offerRecord{{Age: client.Seconds(time.Since(began))}}
 					}
 					return a, nil
 				})

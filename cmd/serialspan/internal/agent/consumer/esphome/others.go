@@ -18,11 +18,11 @@ import (
 // side answers with an offersAnswer in JSON and closes the stream.
 const Protocol = "esphome/1"
 
-type offersAnswer struct {
-	Offers []offerNews `json:"offers"`
+type offersResponse struct {
+	Offers []offerRecord `json:"offers"`
 }
 
-type offerNews struct {
+type offerRecord struct {
 	offerIdentity
 	Age client.Seconds `json:"age_s"` // for how long it has been offered
 }
@@ -36,50 +36,50 @@ type otherOffer struct {
 }
 
 const (
-	// askOffersEvery is how often the other agents are asked. They are also asked after changes
+	// queryInterval is how often the other agents are asked. They are also asked after changes
 	// of the members.
-	askOffersEvery = 10 * time.Second
-	// askTimeout is how long an agent has to answer, and askRoundTrips what its handshakes add to that.
-	askTimeout, askRoundTrips = time.Second, 4
+	queryInterval = 10 * time.Second
+	// queryTimeout is how long an agent has to answer, and askRoundTrips what its handshakes add to that.
+	queryTimeout, queryRoundTrips = time.Second, 4
 	// aloneAfter: an agent that has met no member so long after its start doesn't wait any more.
 	aloneAfter = 3 * time.Second
 	// membersPause is the wait after a change of the members before they are asked, since many
 	// may change at once.
 	membersPause = time.Second
-	// maxOffers bounds an answer, in bytes.
-	maxOffers = 64 << 10
+	// maxResponseSize bounds an answer, in bytes.
+	maxResponseSize = 64 << 10
 	// maxIdentities is how many whole identities, of less than 1000 bytes each, an answer has.
 	maxIdentities = 48
-	// sameAge: smaller differences may come from the time of a message between two agents.
-	sameAge = 3 * time.Second
+	// ageTolerance: smaller differences may come from the time of a message between two agents.
+	ageTolerance = 3 * time.Second
 )
 
 // yields reports whether this agent leaves a device to another one that offers it too. The
 // agent that has offered it longer keeps it. If both began at the same time, the smaller NodeID
 // does.
 func yields(mine, theirs time.Duration, self, other identity.NodeID) bool {
-	if difference := theirs - mine; difference.Abs() > sameAge {
+	if difference := theirs - mine; difference.Abs() > ageTolerance {
 		return difference > 0
 	}
 	return other.Compare(self) < 0
 }
 
-// followOffers asks the other agents regularly what they offer, while this one has something to
+// pollOffers asks the other agents regularly what they offer, while this one has something to
 // offer, until ctx is done.
-func (o *Set) followOffers(ctx context.Context) {
+func (o *Set) pollOffers(ctx context.Context) {
 	members, stop := o.config.Mesh.Watch()
 	defer stop()
 	for {
-		pause := askOffersEvery
+		pause := queryInterval
 		switch {
 		case len(o.config.Settings().ESPHome.Devices) == 0:
-			pause, o.metered = time.Hour, meteredAnswers{}
+			pause, o.metered = time.Hour, meteredCache{}
 		case len(o.config.Members.NearPeers()) == 0 && time.Since(o.start) < aloneAfter:
 			pause = aloneAfter - time.Since(o.start)
 		default:
-			others := o.askOffers(ctx)
+			others := o.queryOffers(ctx)
 			o.mu.Lock()
-			o.asked, o.others = true, others
+			o.hasQueried, o.others = true, others
 			o.mu.Unlock()
 			o.Update()
 		}
@@ -87,7 +87,7 @@ func (o *Set) followOffers(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
-		case <-o.wanted:
+		case <-o.pollNow:
 		case <-members:
 			select { // others may follow at once
 			case <-ctx.Done():
@@ -98,29 +98,29 @@ func (o *Set) followOffers(ctx context.Context) {
 	}
 }
 
-// askOffers asks all living members that are not distant. If several offer a device, it returns the one to
+// queryOffers asks all living members that are not distant. If several offer a device, it returns the one to
 // which the others yield.
-func (o *Set) askOffers(ctx context.Context) map[[6]byte]otherOffer {
+func (o *Set) queryOffers(ctx context.Context) map[[6]byte]otherOffer {
 	members, timeouts := o.config.Mesh.Members(), map[identity.NodeID]time.Duration{}
 	for _, m := range members {
-		timeouts[m.ID] = askRoundTrips * m.LatestRoundTrip
+		timeouts[m.ID] = queryRoundTrips * m.LatestRoundTrip
 	}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	all := map[[6]byte]otherOffer{}
-	o.metered.follow(members, o.ownOffers())
+	o.metered.startRound(members, o.ownOffers())
 	for _, node := range o.config.Members.NearPeers() {
 		asking.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, askTimeout+timeouts[node])
+			ctx, cancel := context.WithTimeout(ctx, queryTimeout+timeouts[node])
 			defer cancel()
-			answer, err := o.metered.answerOf(node, func() (offersAnswer, error) { return o.askOffersOf(ctx, node) })
+			response, err := o.metered.responseOf(node, func() (offersResponse, error) { return o.queryOffersOf(ctx, node) })
 			if err != nil {
 				o.config.Logger.Debug("host does not say what it offers to Home Assistant", "node", node.Short(), "err", err)
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			for _, one := range answer.Offers {
+			for _, one := range response.Offers {
 				if other, is := all[one.MAC]; !is || yields(other.age, time.Duration(one.Age), other.node, node) {
 					all[one.MAC] = otherOffer{node, time.Duration(one.Age), one.offerIdentity}
 				}
@@ -131,14 +131,14 @@ func (o *Set) askOffers(ctx context.Context) map[[6]byte]otherOffer {
 	return all
 }
 
-func (o *Set) askOffersOf(ctx context.Context, node identity.NodeID) (answer offersAnswer, err error) {
+func (o *Set) queryOffersOf(ctx context.Context, node identity.NodeID) (response offersResponse, err error) {
 	conn, err := o.config.Mesh.Dial(ctx, node, Protocol)
 	if err != nil {
-		return answer, err
+		return response, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
-	return answer, json.NewDecoder(io.LimitReader(conn, maxOffers)).Decode(&answer)
+	return response, json.NewDecoder(io.LimitReader(conn, maxResponseSize)).Decode(&response)
 }
 
 // serveOffers answers other agents.
@@ -151,31 +151,31 @@ func (o *Set) serveOffers(ctx context.Context) error {
 			return err
 		}
 		running.Go(func() {
-			if err := o.answerOffers(conn); err != nil {
+			if err := o.sendOffers(conn); err != nil {
 				o.config.Logger.Debug("host was not told what is offered to Home Assistant", "node", from.Short(), "err", err)
 			}
 		})
 	}
 }
 
-func (o *Set) answerOffers(conn net.Conn) error {
+func (o *Set) sendOffers(conn net.Conn) error {
 	defer conn.Close()
-	var answer offersAnswer
+	var response offersResponse
 	o.mu.Lock()
-	for mac, since := range o.since {
+	for mac, since := range o.offeredSince {
 		id := offerIdentity{MAC: mac}
 		for _, kept := range o.identities.Get().Entries {
-			if kept.MAC == mac && len(answer.Offers) < maxIdentities {
+			if kept.MAC == mac && len(response.Offers) < maxIdentities {
 				id = kept.offerIdentity
 			}
 		}
-		answer.Offers = append(answer.Offers, offerNews{id, client.Seconds(time.Since(since))})
+		response.Offers = append(response.Offers, offerRecord{id, client.Seconds(time.Since(since))})
 	}
 	o.mu.Unlock()
-	if err := conn.SetDeadline(time.Now().Add(askTimeout)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(queryTimeout)); err != nil {
 		return err
 	}
-	if err := json.NewEncoder(conn).Encode(answer); err != nil {
+	if err := json.NewEncoder(conn).Encode(response); err != nil {
 		return fmt.Errorf("send the list of offers: %w", err)
 	}
 	return nil

@@ -48,9 +48,9 @@ type offeredState struct {
 
 // offeredStick is a device as it was when this agent first saw it.
 type offeredStick struct {
-	Port  uint16          `json:"port"`
-	Stick registry.Device `json:"stick"`
-	first uint16          // only in Set.known: the port of esphome.listen when the offer got Port
+	Port     uint16          `json:"port"`
+	Stick    registry.Device `json:"stick"`
+	basePort uint16          // only in Set.known: the port of esphome.listen when the offer got Port
 }
 
 // Mesh is what a Set needs of mesh.Mesh.
@@ -93,31 +93,31 @@ type Set struct {
 	identities *state.File[identitiesState]
 	server     *homeassistant.Server
 	mdns       *mdns.Responder
-	wanted     chan struct{} // wakes followOffers at the first need
-	metered    meteredAnswers
+	pollNow    chan struct{} // wakes followOffers at the first need
+	metered    meteredCache
 
-	mu     sync.Mutex
-	asked  bool                    // the other agents were asked, or there are none
-	others map[[6]byte]otherOffer  // their devices, by MAC
-	since  map[[6]byte]time.Time   // this agent's devices, by MAC, and since when it offers them
-	why    map[string]offerProblem // entries that are not offered
-	known  map[string]offeredStick // a change disconnects the clients, which read it only once
+	mu           sync.Mutex
+	hasQueried   bool                    // the other agents were asked, or there are none
+	others       map[[6]byte]otherOffer  // their devices, by MAC
+	offeredSince map[[6]byte]time.Time   // this agent's devices, by MAC, and since when it offers them
+	notOffered   map[string]offerProblem // entries that are not offered
+	known        map[string]offeredStick // a change disconnects the clients, which read it only once
 }
 
 // offerProblem is why an entry is not offered.
 type offerProblem struct {
-	silent bool // another agent offers the device
-	text   string
-	lookup error // why the device is not found; nil: it is
+	isOfferedElsewhere bool // another agent offers the device
+	text               string
+	lookup             error // why the device is not found; nil: it is
 }
 
 // Open reads the state files. Nothing is offered before Run.
 func Open(config Config) *Set {
-	o := &Set{config: config, start: time.Now(), wanted: make(chan struct{}, 1), mdns: mdns.New(config.Logger)}
+	o := &Set{config: config, start: time.Now(), pollNow: make(chan struct{}, 1), mdns: mdns.New(config.Logger)}
 	o.state = state.Open[offeredState](config.Dir, offeredFile, "entries in Home Assistant lose their key or port", config.Logger)
 	o.identities = state.Open[identitiesState](config.Dir, identitiesFile, "Home Assistant may not recognise its sticks", config.Logger)
 	server := config.Server
-	server.State, server.Announce, server.Logger = o.lookForHome, o.mdns.Set, config.Logger
+	server.State, server.Announce, server.Logger = o.deviceState, o.mdns.Set, config.Logger
 	o.server = homeassistant.New(server)
 	return o
 }
@@ -127,7 +127,7 @@ func (o *Set) Run(ctx context.Context) error {
 	parts, ctx := errgroup.WithContext(ctx)
 	parts.Go(func() error { return o.serveOffers(ctx) })
 	parts.Go(func() error { return o.server.Run(ctx) })
-	parts.Go(func() error { o.followOffers(ctx); return nil })
+	parts.Go(func() error { o.pollOffers(ctx); return nil })
 	parts.Go(func() error { o.mdns.Run(ctx); return nil })
 	return parts.Wait()
 }
@@ -142,23 +142,23 @@ func (o *Set) Update() {
 	defer o.mu.Unlock()
 	config := o.config.Settings().ESPHome // with mu held, so that an older one cannot replace a newer one
 	if len(config.Devices) == 0 {
-		o.asked = false // followOffers stops asking, so its answers get old
+		o.hasQueried = false // followOffers stops asking, so its answers get old
 	}
-	if !o.asked && len(config.Devices) > 0 { // first ask whether another agent offers them
-		chans.Signal(o.wanted)
+	if !o.hasQueried && len(config.Devices) > 0 { // first ask whether another agent offers them
+		chans.Signal(o.pollNow)
 		return
 	}
-	host, first, err := config.Port()
+	host, basePort, err := config.Port()
 	key, keyErr := config.PSK(o.offerKey(config))
 	if err = errors.Join(err, keyErr); err != nil {
 		return // the configuration was checked
 	}
 	var all []homeassistant.Offer
 	why, since, known := map[string]offerProblem{}, map[[6]byte]time.Time{}, map[string]offeredStick{}
-	o.keepOldIdentities(config.Devices)
+	o.migrateIdentities(config.Devices)
 	var found []string
 	for _, entry := range config.Devices {
-		stick, err := o.stickOf(entry, first, config.Devices)
+		stick, err := o.stickOf(entry, basePort, config.Devices)
 		if resolver.IsEarly(err) {
 			continue
 		}
@@ -171,10 +171,10 @@ func (o *Set) Update() {
 		}
 	}
 	identities, refused := o.identitiesOf(found)
-	_, isCopy := o.config.Mesh.YieldedTo()
+	_, isClone := o.config.Mesh.YieldedTo()
 	for _, entry := range found {
-		if isCopy { // it has the original's MACs and key, so Home Assistant would switch to its sticks
-			why[entry] = offerProblem{silent: true, text: "this host is treated as a copy of the host that offers it; to make it a separate member: serialspan separate"}
+		if isClone { // it has the original's MACs and key, so Home Assistant would switch to its sticks
+			why[entry] = offerProblem{isOfferedElsewhere: true, text: "this host is treated as a copy of the host that offers it; to make it a separate member: serialspan separate"}
 			continue
 		}
 		stick, id := known[entry], identities[entry]
@@ -183,21 +183,21 @@ func (o *Set) Update() {
 			continue
 		}
 		stick.Stick.USB = id.USB
-		if other, is := o.others[id.MAC]; is && yields(age(o.since[id.MAC]), other.age, o.config.Mesh.Self(), other.node) {
-			why[entry] = offerProblem{silent: true, text: fmt.Sprintf("%s offers it; this agent will take over if that host stops", o.config.Members.NameOf(other.node))}
+		if other, is := o.others[id.MAC]; is && yields(age(o.offeredSince[id.MAC]), other.age, o.config.Mesh.Self(), other.node) {
+			why[entry] = offerProblem{isOfferedElsewhere: true, text: fmt.Sprintf("%s offers it; this agent will take over if that host stops", o.config.Members.NameOf(other.node))}
 			continue
 		}
-		since[id.MAC] = cmp.Or(o.since[id.MAC], time.Now())
+		since[id.MAC] = cmp.Or(o.offeredSince[id.MAC], time.Now())
 		coordinator, radio := o.coordinator(entry, stick.Stick)
 		all = append(all, homeassistant.Offer{
 			Coordinator: coordinator.Port(), CoordinatorAddress: coordinator.Addr(), Radio: radio,
 			Device: entry, Listen: host, Port: stick.Port, Key: string(key), Assist: assistFor(stick.Stick.Kind, config.Assist), Announce: config.MDNS, Identity: homeassistant.Identity{MAC: id.MAC}, Stick: stick.Stick,
 		})
 	}
-	if !maps.Equal(why, o.why) {
+	if !maps.Equal(why, o.notOffered) {
 		defer o.config.OnChange()
 	}
-	o.why, o.since, o.known = why, since, known
+	o.notOffered, o.offeredSince, o.known = why, since, known
 	o.server.Set(all)
 }
 
@@ -226,7 +226,7 @@ func (o *Set) offerKey(config configs.ESPHome) string {
 // time, stickOf keeps it. The port then follows from the entry's place in the list; if that
 // port is taken, the next free one is used. A running offer changes only if its kind does, or
 // if it cannot listen and esphome.listen has a new port.
-func (o *Set) stickOf(entry string, first uint16, listed []string) (offeredStick, error) {
+func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredStick, error) {
 	stick, ok := o.state.Get().Devices[entry]
 	status, err := o.deviceOf(entry)
 	if err != nil && !ok {
@@ -236,7 +236,7 @@ func (o *Set) stickOf(entry string, first uint16, listed []string) (offeredStick
 	fresh, d := stick, status.Device
 	switch before := stick.Stick; {
 	case !ok:
-		o.keepFirstIdentity(entry, d)
+		o.assignIdentity(entry, d)
 		fresh.Stick = storedOf(d)
 	case err != nil:
 	case d.IsSameStick(before), d.Hardware == before.Hardware && d.Name == before.Name:
@@ -255,9 +255,9 @@ func (o *Set) stickOf(entry string, first uint16, listed []string) (offeredStick
 	}
 	cannotListen := func(s homeassistant.Status) bool { return s.Offer.Device == entry && s.Err != nil }
 	if !isOffered {
-		now.first = first
-	} else if now.first != first && slices.ContainsFunc(o.Statuses(), cannotListen) {
-		now.first, fresh.Port = first, 0
+		now.basePort = basePort
+	} else if now.basePort != basePort && slices.ContainsFunc(o.Statuses(), cannotListen) {
+		now.basePort, fresh.Port = basePort, 0
 	}
 	o.state.Set(func(s offeredState) (offeredState, bool) {
 		before := s.Devices[entry]
@@ -265,8 +265,8 @@ func (o *Set) stickOf(entry string, first uint16, listed []string) (offeredStick
 		if s.Devices == nil {
 			s.Devices = map[string]offeredStick{}
 		}
-		place := now.first + uint16(slices.Index(listed, entry)) // does not depend on which device is seen first
-		for port := place; fresh.Port < now.first || fresh.Port == homeAssistantPort || isPortTaken(s.Devices, listed, entry, fresh.Port); port++ {
+		place := now.basePort + uint16(slices.Index(listed, entry)) // does not depend on which device is seen first
+		for port := place; fresh.Port < now.basePort || fresh.Port == homeAssistantPort || isPortTaken(s.Devices, listed, entry, fresh.Port); port++ {
 			fresh.Port = port
 		}
 		s.Devices[entry] = fresh
@@ -328,8 +328,8 @@ func assistFor(kind, setting string) session.Assist {
 	return session.AssistStick
 }
 
-// lookForHome returns the present state of a device, for Home Assistant.
-func (o *Set) lookForHome(entry string) homeassistant.DeviceState {
+// deviceState returns the present state of a device, for Home Assistant.
+func (o *Set) deviceState(entry string) homeassistant.DeviceState {
 	seen := homeassistant.DeviceState{Connected: true, Link: homeassistant.Lost}
 	status, err := o.config.Resolve(entry)
 	if away, is := errors.AsType[*registry.AwayError](err); is {

@@ -87,7 +87,7 @@ func FuzzAnswer(f *testing.F) {
 		synctest.Test(t, func(t *testing.T) {
 			o, n := open(t, func() configs.Config { return listing("lock") })
 			n.answer.Store(&answer)
-			go o.followOffers(t.Context())
+			go o.pollOffers(t.Context())
 			synctest.Wait()
 			d := o.Answer().Devices[0]
 			if d.State != client.ESPHomeOffered && (d.State != client.ESPHomeSilent || len(o.Problems()) != 1) {
@@ -114,7 +114,7 @@ func TestUpdatesKeepTheirOrder(t *testing.T) {
 		}
 		return listing("old")
 	})
-	o.asked = true
+	o.hasQueried = true
 	o.Update()
 	reload.Wait()
 	var offered []string
@@ -132,7 +132,7 @@ func TestOthersAreAskedAfterAnEmptyList(t *testing.T) {
 		var config atomic.Pointer[configs.Config]
 		config.Store(new(listing("lock")))
 		o, n := open(t, func() configs.Config { return *config.Load() })
-		go o.followOffers(t.Context())
+		go o.pollOffers(t.Context())
 		synctest.Wait()
 		mac, _ := json.Marshal(o.Statuses()[0].Offer.MAC)
 		reload := func(entries ...string) {

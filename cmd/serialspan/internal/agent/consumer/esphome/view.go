@@ -27,7 +27,7 @@ func (o *Set) Answer() client.ESPHomeAnswer {
 		answer.Key = ""
 	}
 	o.mu.Lock()
-	why := o.why
+	why := o.notOffered
 	o.mu.Unlock()
 	offered := map[string]homeassistant.Status{}
 	for _, s := range o.Statuses() {
@@ -39,7 +39,7 @@ func (o *Set) Answer() client.ESPHomeAnswer {
 			continue
 		}
 		d := client.ESPHomeDevice{Device: entry, State: client.ESPHomeWaiting, Why: why[entry].text}
-		if why[entry].silent {
+		if why[entry].isOfferedElsewhere {
 			d.State = client.ESPHomeSilent
 		}
 		answer.Devices = append(answer.Devices, d)
@@ -69,7 +69,7 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 			d.Why = fmt.Sprintf("another program is using TCP port %d; stop it, or set esphome.listen to a port above %[1]d", o.Port)
 		}
 	}
-	for _, ip := range reachable(o.Listen) {
+	for _, ip := range reachableAddresses(o.Listen) {
 		d.Addresses = append(d.Addresses, net.JoinHostPort(ip, strconv.Itoa(int(o.Port))))
 	}
 	if len(d.Addresses) > 0 {
@@ -103,17 +103,17 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 // kindZWave is the kind of Z-Wave sticks.
 const kindZWave = "zwave"
 
-// reachable returns the addresses at which other machines may reach a listener. The address
+// reachableAddresses returns the addresses at which other machines may reach a listener. The address
 // with the route to the internet comes first, since Docker and others add addresses that other
 // machines can't reach. Then come IPv4 and IPv6.
-func reachable(listen string) []string {
+func reachableAddresses(listen string) []string {
 	if listen != "" {
 		if ip, err := netip.ParseAddr(listen); err != nil || !ip.IsUnspecified() {
 			return []string{listen}
 		}
 	}
 	var first, four, six []string
-	out := outgoing()
+	out := outgoingAddress()
 	addresses, _ := net.InterfaceAddrs() // none: it is not known
 	for _, address := range addresses {
 		prefix, err := netip.ParsePrefix(address.String())
@@ -130,9 +130,9 @@ func reachable(listen string) []string {
 	return slices.Concat(first, four, six)
 }
 
-// outgoing returns the address with which this machine reaches the internet, the zero value if
+// outgoingAddress returns the address with which this machine reaches the internet, the zero value if
 // there is no route. It sends nothing.
-func outgoing() netip.Addr {
+func outgoingAddress() netip.Addr {
 	conn, err := net.Dial("udp4", "192.0.2.1:9") // an address for documentation only (RFC 5737)
 	if err != nil {
 		return netip.Addr{}
@@ -147,7 +147,7 @@ func (o *Set) Problems() []problem.Problem {
 	config := o.config.Settings()
 	_, first, _ := config.ESPHome.Port() // the configuration was checked
 	o.mu.Lock()
-	why, known := o.why, o.known
+	why, known := o.notOffered, o.known
 	o.mu.Unlock()
 	for i, d := range o.Answer().Devices {
 		if d.State != client.ESPHomeOffered && d.Why != "" {
@@ -160,7 +160,7 @@ func (o *Set) Problems() []problem.Problem {
 		}
 	}
 	for _, s := range o.Statuses() {
-		if stick, ok := known[s.Offer.Device]; ok && stick.first != first {
+		if stick, ok := known[s.Offer.Device]; ok && stick.basePort != first {
 			all = append(all, problem.Newf(problem.NoteESPHomePort, config.Place("esphome.listen"), "%q stays on port %d, which still works; if that is below the new port, it will move when the agent restarts, so update its clients then", s.Offer.Device, stick.Port))
 		}
 		// A stick that must be accepted stays unusable until someone acts, so report it even if no client is waiting.

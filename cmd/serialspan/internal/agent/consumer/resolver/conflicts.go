@@ -42,9 +42,9 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 	p := problem.Problem{Code: problem.DeviceNameTwice, Object: fmt.Sprintf("device name %q", name), Device: name, Subject: problem.OfName(name)}
 	p.Cause = fmt.Sprintf("%d sticks share this name, so hosts that have not used it before cannot open it", len(sticks))
 	var online, offline []registry.Status
-	nodes := map[string]int{} // by name
+	sticksByHostName := map[string]int{} // by name
 	for _, s := range sticks {
-		if nodes[s.OwnerName]++; r.isOnline(s) {
+		if sticksByHostName[s.OwnerName]++; r.isOnline(s) {
 			online = append(online, s)
 		} else {
 			offline = append(offline, s)
@@ -55,7 +55,7 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 	for _, s := range slices.Concat(online, offline)[:min(len(sticks), maxListed)] {
 		place := name + "@" + s.OwnerName
 		var remarks []string
-		if s.OwnerName == "" || nodes[s.OwnerName] > 1 {
+		if s.OwnerName == "" || sticksByHostName[s.OwnerName] > 1 {
 			place = name + "@" + s.Owner.String()
 			remarks = append(remarks, "host "+r.config.Cluster.NameOf(s.Owner))
 		}

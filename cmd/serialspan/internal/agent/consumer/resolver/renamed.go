@@ -44,14 +44,14 @@ func (r *Resolver) withRename(query string, err error) error {
 		return err
 	}
 	now := stick.Device.Name + query[len(name):]
-	if !r.leadsTo(now, stick) {
+	if !r.resolvesTo(now, stick) {
 		now = stick.Device.Name + "@" + stick.Owner.String()
 	}
 	return &RenamedError{Query: query, Node: r.config.Cluster.NameOf(stick.Owner), Now: now, Err: err}
 }
 
-// leadsTo reports whether a query means a stick on this machine, also if the stick is away.
-func (r *Resolver) leadsTo(query string, stick registry.Status) bool {
+// resolvesTo reports whether a query means a stick on this machine, also if the stick is away.
+func (r *Resolver) resolvesTo(query string, stick registry.Status) bool {
 	found, err := r.config.Registry.Resolve(r.withNodeID(query), r.known(query))
 	if away, ok := errors.AsType[*registry.AwayError](err); ok {
 		found = away.Device

@@ -52,11 +52,11 @@ type Config struct {
 	Registry *registry.Registry // has the devices
 	Logger   *slog.Logger       // gets warnings
 
-	NodeID     func(alias string) (id string, ok bool) // as cluster.nodes says
-	SilentFor  func(identity.NodeID) time.Duration     // 0 unless a node did not answer lately
-	Doubt      func(name string)                       // tells the hosts of a gateway with standby that a consumer waits; must not block
-	Refuses    func(identity.NodeID) bool              // this machine repeats a refusal of that metered node
-	HasSession func(query string) bool                 // a consumer of this machine has a session by this query
+	NodeID        func(alias string) (id string, ok bool) // as cluster.nodes says
+	SilentFor     func(identity.NodeID) time.Duration     // 0 unless a node did not answer lately
+	ReportWaiting func(name string)                       // tells the hosts of a gateway with standby that a consumer waits; must not block
+	Refuses       func(identity.NodeID) bool              // this machine repeats a refusal of that metered node
+	HasSession    func(query string) bool                 // a consumer of this machine has a session by this query
 	// MayPing reports whether a lookup may spend traffic to check that a node is online.
 	MayPing func(ctx context.Context, node identity.NodeID) bool
 }
@@ -122,7 +122,7 @@ func (r *Resolver) withNodeID(query string) string {
 // node that doesn't answer, but that gossip calls alive, keeps its stick: it may be out of
 // reach for some seconds only.
 func (r *Resolver) Target(ctx context.Context, query string) (use.Target, error) {
-	return judge(r, query, func() (use.Target, error) { return r.target(ctx, query) })
+	return findAndExplain(r, query, func() (use.Target, error) { return r.target(ctx, query) })
 }
 
 func (r *Resolver) target(ctx context.Context, query string) (use.Target, error) {
@@ -167,7 +167,7 @@ func targetOf(s registry.Status) use.Target {
 // Resolve returns the device that a query means on this machine. It asks no node, and its errors
 // are those of registry.Registry.Resolve, a RenamedError or an EarlyError.
 func (r *Resolver) Resolve(query string) (registry.Status, error) {
-	return judge(r, query, func() (registry.Status, error) {
+	return findAndExplain(r, query, func() (registry.Status, error) {
 		return r.config.Registry.Resolve(r.withNodeID(query), r.known(query))
 	})
 }
@@ -191,14 +191,14 @@ func (r *Resolver) Accept(query string) (registry.Status, error) {
 	if bare, _, at := strings.Cut(name, "@"); at {
 		r.Remember(bare, targetOf(status))
 	}
-	r.acceptElsewhere(status)
+	r.acceptForOtherQueries(status)
 	r.opened.Flush()
 	return status, nil
 }
 
-// acceptElsewhere accepts a stick for the other queries that wait for it: they fit the stick, and
+// acceptForOtherQueries accepts a stick for the other queries that wait for it: they fit the stick, and
 // led to one of its name on a node that does not answer.
-func (r *Resolver) acceptElsewhere(accepted registry.Status) {
+func (r *Resolver) acceptForOtherQueries(accepted registry.Status) {
 	as := &registry.Opened{Owner: accepted.Owner, Name: accepted.Device.Name, Hardware: accepted.Device.Hardware}
 	for query, was := range r.opened.Get() {
 		if was.Device != as.Name || was.NodeID == as.Owner {
@@ -257,8 +257,8 @@ func IsEarly(err error) bool {
 	return is
 }
 
-// judge returns what find returns. It names a rename, and makes an EarlyError of an error that cannot be trusted.
-func judge[T any](r *Resolver, query string, find func() (T, error)) (T, error) {
+// findAndExplain returns what find returns. It names a rename, and makes an EarlyError of an error that cannot be trusted.
+func findAndExplain[T any](r *Resolver, query string, find func() (T, error)) (T, error) {
 	isStarting := r.config.Cluster.IsStarting()
 	found, err := find()
 	err = r.withRename(strings.TrimSpace(query), err)

@@ -18,10 +18,10 @@ import (
 const (
 	// takeoverWait is how long Target waits for a host of a gateway with standby. Package use gives an attempt 5 s.
 	takeoverWait = 4500 * time.Millisecond
-	// doubtAfter is how long that host has to answer before the others are told.
-	doubtAfter = 300 * time.Millisecond
-	// lookPause is the least time between two looks at the registry meanwhile.
-	lookPause = 100 * time.Millisecond
+	// reportWaitingAfter is how long that host has to answer before the others are told.
+	reportWaitingAfter = 300 * time.Millisecond
+	// pollInterval is the least time between two looks at the registry meanwhile.
+	pollInterval = 100 * time.Millisecond
 )
 
 // standbyIn returns the record of the gateway that a result of Find is about; nil: it has no standby.
@@ -40,26 +40,26 @@ func standbyIn(places []registry.Status, err error) *registry.Standby {
 func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.Target, error) {
 	ctx, cancel := context.WithTimeout(ctx, takeoverWait)
 	defer cancel()
-	var silent []identity.NodeID
+	var unresponsive []identity.NodeID
 	for {
-		pause := time.After(lookPause)
+		pause := time.After(pollInterval)
 		places, err := r.config.Registry.Find(r.withNodeID(query), r.known(query))
 		away, isAway := errors.AsType[*registry.AwayError](err)
 		switch {
 		case err == nil:
-			at := slices.IndexFunc(places, func(s registry.Status) bool { return !slices.Contains(silent, s.Owner) })
+			at := slices.IndexFunc(places, func(s registry.Status) bool { return !slices.Contains(unresponsive, s.Owner) })
 			if at < 0 {
-				at, silent = 0, nil
+				at, unresponsive = 0, nil
 			}
-			isSpared := places[at].OwnerAlive && r.config.Refuses(places[at].Owner) && !r.config.HasSession(query)
-			if isSpared || r.answersOrDoubt(ctx, places[at].Owner, name) {
+			skipPing := places[at].OwnerAlive && r.config.Refuses(places[at].Owner) && !r.config.HasSession(query)
+			if skipPing || r.pingOrReportWaiting(ctx, places[at].Owner, name) {
 				return targetOf(places[at]), nil
 			}
-			silent, err = append(silent, places[at].Owner), r.config.Registry.Offline(r.withNodeID(query), places[0])
+			unresponsive, err = append(unresponsive, places[at].Owner), r.config.Registry.Offline(r.withNodeID(query), places[0])
 		case !isAway || away.Device.Standby == nil:
 			return use.Target{}, err
 		case away.Device.Standby.Role == registry.RoleListening:
-			r.config.Doubt(name) // that ends a pause
+			r.config.ReportWaiting(name) // that ends a pause
 		case !away.Device.IsUnpublished() || strings.Contains(query, "@"):
 			return use.Target{}, err
 		}
@@ -69,12 +69,12 @@ func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.T
 	}
 }
 
-// answersOrDoubt is Cluster.Answers. If the answer is late, it tells the other hosts of the gateway.
-func (r *Resolver) answersOrDoubt(ctx context.Context, host identity.NodeID, name string) bool {
-	late := time.AfterFunc(doubtAfter, func() { r.config.Doubt(name) })
+// pingOrReportWaiting is Cluster.Answers. If the answer is late, it tells the other hosts of the gateway.
+func (r *Resolver) pingOrReportWaiting(ctx context.Context, host identity.NodeID, name string) bool {
+	late := time.AfterFunc(reportWaitingAfter, func() { r.config.ReportWaiting(name) })
 	answers := r.config.Cluster.Answers(ctx, host)
 	if late.Stop() && !answers {
-		r.config.Doubt(name)
+		r.config.ReportWaiting(name)
 	}
 	return answers
 }

@@ -36,13 +36,13 @@ type shortfall struct {
 	at time.Time
 }
 
-func (s *shortfall) take(f session.Frame) {
+func (s *shortfall) update(f session.Frame) {
 	if short, ok := session.ParseThin(f); ok {
 		*s = shortfall{short, time.Now()}
 	}
 }
 
-func (s *shortfall) valid() session.Shortfall {
+func (s *shortfall) current() session.Shortfall {
 	if time.Since(s.at) > session.ThinLife {
 		return session.Shortfall{}
 	}
@@ -51,21 +51,21 @@ func (s *shortfall) valid() session.Shortfall {
 
 // ThinProblems lists the devices whose line carries less than they or their programs send.
 func (t *Tracker) ThinProblems(nameOf func(identity.NodeID) string) (all []problem.Problem) {
-	type thinLine struct {
+	type slowLink struct {
 		name            string
 		owner           identity.NodeID
 		device, program session.Shortfall
 	}
-	var lines []thinLine
+	var links []slowLink
 	t.mu.Lock()
 	for key, r := range t.records {
-		if l := (thinLine{key.Device, r.owner, r.thinIn.valid(), r.thinOut.valid()}); l.device.Written > 0 || l.program.Written > 0 {
-			lines = append(lines, l)
+		if l := (slowLink{key.Device, r.owner, r.thinIn.current(), r.thinOut.current()}); l.device.Written > 0 || l.program.Written > 0 {
+			links = append(links, l)
 		}
 	}
 	t.mu.Unlock()
-	slices.SortFunc(lines, func(a, b thinLine) int { return strings.Compare(a.name, b.name) })
-	for _, l := range slices.CompactFunc(lines, func(a, b thinLine) bool { return a.name == b.name }) {
+	slices.SortFunc(links, func(a, b slowLink) int { return strings.Compare(a.name, b.name) })
+	for _, l := range slices.CompactFunc(links, func(a, b slowLink) bool { return a.name == b.name }) {
 		all = append(all, problem.New(problem.PathThin, "device "+l.name, session.DescribeThin(nameOf(l.owner), l.device, l.program)))
 	}
 	return all

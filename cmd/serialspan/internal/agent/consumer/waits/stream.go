@@ -16,9 +16,9 @@ import (
 const (
 	// offsetSize is the size of the offset with which DATA and ACK begin.
 	offsetSize = 8
-	// ackPiece is how many bytes a device may have to send until its owner acknowledges more:
+	// maxBytesPerAck is how many bytes a device may have to send until its owner acknowledges more:
 	// the buffer of the tty, and one write of the owner.
-	ackPiece = 2 * 4096
+	maxBytesPerAck = 2 * 4096
 	// bitsPerByte includes start, parity and stop bits.
 	bitsPerByte = 12
 )
@@ -30,29 +30,29 @@ type stream struct {
 	key     Key
 	owner   identity.NodeID
 
-	in, out  frames
-	record   *record // nil: before OPEN, and after the end
-	ended    bool
-	open     session.Open
-	accepted time.Time     // zero: not yet
-	heard    time.Time     // when the owner last sent something
-	ponged   time.Time     // of the last PONG, which follows the owner's kept bytes; zero: none yet
-	slack    time.Duration // how much longer than session.PingAfter the stream may rest
-	advanced bool          // an ACK has covered new bytes
-	isDone   bool          // the program has closed, and its last bytes are under way
-	proven   bool          // bytes flow in both directions
-	// owedSince is the begin of a wait in which bytes got stuck, until the owner acknowledges DATA of
+	in, out          frameSplitter
+	record           *record // nil: before OPEN, and after the end
+	ended            bool
+	open             session.Open
+	acceptedAt       time.Time     // zero: not yet
+	lastHeard        time.Time     // when the owner last sent something
+	lastPong         time.Time     // of the last PONG, which follows the owner's kept bytes; zero: none yet
+	slack            time.Duration // how much longer than session.PingAfter the stream may rest
+	hasAckedNewBytes bool          // an ACK has covered new bytes
+	isDone           bool          // the program has closed, and its last bytes are under way
+	isFlowConfirmed  bool          // bytes flow in both directions
+	// stuckSince is the begin of a wait in which bytes got stuck, until the owner acknowledges DATA of
 	// this stream. Zero: there was none.
-	owedSince time.Time
-	firstData uint64 // offset after the first byte of DATA; 0: none yet
+	stuckSince time.Time
+	firstData  uint64 // offset after the first byte of DATA; 0: none yet
 
-	sent, acked uint64    // offsets after the last DATA, and of the last ACK
-	received    uint64    // offset after the owner's last DATA
-	unacked     time.Time // since when acked stands still behind sent
-	baud        int
-	wanted      string    // line settings that the consumer set last
-	wrongLine   error     // nil: the device has them
-	wrongSince  time.Time // of wrongLine
+	sent, acked  uint64    // offsets after the last DATA, and of the last ACK
+	received     uint64    // offset after the owner's last DATA
+	unackedSince time.Time // since when acked stands still behind sent
+	baud         int
+	wantedLine   string    // line settings that the consumer set last
+	wrongLine    error     // nil: the device has them
+	wrongSince   time.Time // of wrongLine
 }
 
 // awayState says that the owner holds a session whose device is away. The owner reports that only
@@ -62,11 +62,11 @@ type awayState struct {
 	cause   error // nil: the device is there
 }
 
-// frames cuts a byte stream into frames.
-type frames struct{ rest []byte }
+// frameSplitter cuts a byte stream into frames.
+type frameSplitter struct{ rest []byte }
 
 // each calls take for the frames that p completes. After an error the stream is useless.
-func (f *frames) each(p []byte, take func(session.Frame)) error {
+func (f *frameSplitter) each(p []byte, handle func(session.Frame)) error {
 	if len(f.rest) > 0 {
 		f.rest = append(f.rest, p...)
 		p = f.rest
@@ -80,7 +80,7 @@ func (f *frames) each(p []byte, take func(session.Frame)) error {
 			}
 			return err
 		}
-		take(frame)
+		handle(frame)
 		p = p[size:]
 	}
 }
@@ -109,25 +109,25 @@ func (s *stream) RoundTrip() time.Duration {
 func (s *stream) Close() error {
 	s.tracker.mu.Lock()
 	switch {
-	case !s.accepted.IsZero():
+	case !s.acceptedAt.IsZero():
 		// A consumer gives up a silent stream within seconds. If it took far longer, this host has stood still.
 		s.end(time.Now().Add(-min(time.Since(s.lastFlow()), minSpan)), ErrBroken)
-	case time.Since(s.heard) < s.record.answerTime():
-		s.end(s.heard, errAbandoned)
+	case time.Since(s.lastHeard) < s.record.responseTimeout():
+		s.end(s.lastHeard, errAbandoned)
 	default:
-		s.end(s.heard, use.ErrNoAnswer)
+		s.end(s.lastHeard, use.ErrNoAnswer)
 	}
 	s.tracker.mu.Unlock()
 	return s.Conn.Close()
 }
 
-func (s *stream) observe(direction *frames, p []byte, take func(session.Frame)) {
+func (s *stream) observe(direction *frameSplitter, p []byte, handle func(session.Frame)) {
 	s.tracker.mu.Lock()
 	defer s.tracker.mu.Unlock()
 	if s.ended {
 		return
 	}
-	if err := direction.each(p, take); err != nil {
+	if err := direction.each(p, handle); err != nil {
 		s.end(time.Now(), err)
 	}
 }
@@ -139,20 +139,20 @@ func (s *stream) end(since time.Time, cause error) {
 	if r == nil {
 		return
 	}
-	if !s.accepted.IsZero() {
-		s.tracker.closedLocked(Device{s.owner, s.open.Device})
+	if !s.acceptedAt.IsZero() {
+		s.tracker.noteClosedLocked(Device{s.owner, s.open.Device})
 	}
 	if s.tracker.noteDenialLocked(s.key, s.owner, cause) {
 		r.since = time.Time{} // the denial replaces any wait
 	} else if cause != nil {
 		isLost := cause == ErrBroken && s.sent > s.acked
-		if isLost && !s.owedSince.IsZero() && time.Since(s.accepted) < Limit {
-			since = s.owedSince // the wait only seemed to be over
+		if isLost && !s.stuckSince.IsZero() && time.Since(s.acceptedAt) < Limit {
+			since = s.stuckSince // the wait only seemed to be over
 		}
 		s.tracker.waitLocked(r, since, cause)
-		r.isOwed = r.isOwed || isLost
+		r.hasStuckBytes = r.hasStuckBytes || isLost
 	} else if s.isAway(r) {
-		r.last = time.Now()
+		r.lastFailure = time.Now()
 	}
 	delete(r.streams, s)
 	if r.isOver(time.Now()) {
@@ -184,25 +184,25 @@ func (s *stream) fromConsumer(f session.Frame) {
 	if s.record == nil {
 		return
 	}
-	s.record.thinOut.take(f)
+	s.record.thinOut.update(f)
 	switch f.Type {
 	case session.TypeData:
 		if s.sent <= s.acked {
-			s.unacked = time.Now()
+			s.unackedSince = time.Now()
 		}
 		s.firstData = cmp.Or(s.firstData, binary.BigEndian.Uint64(f.Payload)+1)
 		s.sent = binary.BigEndian.Uint64(f.Payload) + uint64(len(f.Payload)-offsetSize)
 	case session.TypeControl:
 		if _, c, err := session.ParseControl(f.Payload); err == nil && c.Kind == session.KindLine {
-			s.wanted, s.wrongLine, s.baud = c.Line, nil, baudOf(c.Line)
+			s.wantedLine, s.wrongLine, s.baud = c.Line, nil, baudOf(c.Line)
 		} else if err == nil && c.Kind == session.KindDone {
 			s.isDone = true
 		}
 	case session.TypeClose:
 		switch now := time.Now(); {
 		case s.isStuck(now, session.UnackedDeadAfter):
-			s.end(s.unacked, ErrStuck)
-		case !s.isAway(s.record) && (s.sent > s.acked && !s.haveArrived() || now.Sub(s.heard) > session.DeadAfter/2+s.slack+s.RoundTrip()):
+			s.end(s.unackedSince, ErrStuck)
+		case !s.isAway(s.record) && (s.sent > s.acked && !s.haveArrived() || now.Sub(s.lastHeard) > session.DeadAfter/2+s.slack+s.RoundTrip()):
 			s.end(s.lastFlow(), ErrBroken)
 		default:
 			s.end(time.Time{}, nil)
@@ -214,90 +214,90 @@ func (s *stream) fromOwner(f session.Frame) {
 	if s.record == nil {
 		return
 	}
-	s.heard = time.Now()
-	s.record.thinIn.take(f)
+	s.lastHeard = time.Now()
+	s.record.thinIn.update(f)
 	switch f.Type {
 	case session.TypeAccept:
 		if accept, err := session.ParseAccept(f.Payload); err == nil {
-			s.accept(accept)
+			s.handleAccept(accept)
 		}
 	case session.TypeData:
 		s.received = binary.BigEndian.Uint64(f.Payload) + uint64(len(f.Payload)-offsetSize)
 	case session.TypePong:
-		s.ponged = s.heard
+		s.lastPong = s.lastHeard
 	case session.TypeAck:
 		if offset := binary.BigEndian.Uint64(f.Payload); offset > s.acked {
-			s.acked, s.advanced, s.unacked = offset, true, s.heard
+			s.acked, s.hasAckedNewBytes, s.unackedSince = offset, true, s.lastHeard
 		}
 		if s.firstData > 0 && s.acked >= s.firstData {
-			s.owedSince = time.Time{}
+			s.stuckSince = time.Time{}
 		}
 	case session.TypeControl:
 		if _, c, err := session.ParseControl(f.Payload); err == nil {
-			s.control(c)
+			s.handleControl(c)
 		}
 	case session.TypeClose:
 		if closed, err := session.ParseClose(f.Payload); err != nil {
-			s.end(s.heard, err)
+			s.end(s.lastHeard, err)
 		} else {
-			s.end(s.heard, closed)
+			s.end(s.lastHeard, closed)
 		}
 		return
 	}
-	s.prove()
+	s.confirmFlow()
 }
 
-// prove ends the wait when the stream has first shown that bytes flow.
-func (s *stream) prove() {
-	if !s.proven && s.flows() {
-		s.proven, s.record.since = true, time.Time{}
+// confirmFlow ends the wait when the stream has first shown that bytes flow.
+func (s *stream) confirmFlow() {
+	if !s.isFlowConfirmed && s.flows() {
+		s.isFlowConfirmed, s.record.since = true, time.Time{}
 	}
 }
 
 // flows reports whether the stream has shown that bytes get through in both directions. On a slow
 // path the PONG may be late behind many bytes; but a silent stream would have ended by then.
 func (s *stream) flows() bool {
-	if s.accepted.IsZero() || s.isAway(s.record) {
+	if s.acceptedAt.IsZero() || s.isAway(s.record) {
 		return false
 	}
-	hasLasted := s.heard.Sub(s.accepted) > session.DeadAfter
+	hasLasted := s.lastHeard.Sub(s.acceptedAt) > session.DeadAfter
 	if r := s.record; !r.since.IsZero() && r.cause == ErrStuck && !hasLasted {
-		return s.advanced // the program may not have written yet
+		return s.hasAckedNewBytes // the program may not have written yet
 	}
-	if !s.owedSince.IsZero() && (s.sent > s.acked || time.Since(s.accepted) < session.PingAfter) {
+	if !s.stuckSince.IsZero() && (s.sent > s.acked || time.Since(s.acceptedAt) < session.PingAfter) {
 		return false // the stuck bytes may have been dropped as stale, and the next ones may get stuck too
 	}
-	return (!s.ponged.IsZero() || hasLasted) && (s.advanced || s.sent <= s.acked)
+	return (!s.lastPong.IsZero() || hasLasted) && (s.hasAckedNewBytes || s.sent <= s.acked)
 }
 
-func (s *stream) accept(a session.Accept) {
+func (s *stream) handleAccept(a session.Accept) {
 	delete(s.tracker.denials, s.key)
-	s.accepted, s.sent, s.acked, s.baud = s.heard, a.Next, a.Next, baudOf(a.Line)
+	s.acceptedAt, s.sent, s.acked, s.baud = s.lastHeard, a.Next, a.Next, baudOf(a.Line)
 	if a.Resumed {
 		s.received = s.open.Next
 	}
 	s.slack = max(0, session.AgreedPing(a.PingMillis, session.MeteredPing)-session.PingAfter)
-	if r := s.record; r.isOwed && !r.dismissed {
-		s.owedSince = r.since
+	if r := s.record; r.hasStuckBytes && !r.dismissed {
+		s.stuckSince = r.since
 	}
 	if r := s.record; s.isAway(r) && a.Resumed {
-		s.tracker.waitLocked(r, s.heard, r.away.cause)
+		s.tracker.waitLocked(r, s.lastHeard, r.away.cause)
 	} else if s.isAway(r) {
 		r.away.cause = nil
 	}
-	if s.wanted = s.open.Line; !s.open.ReadOnly {
+	if s.wantedLine = s.open.Line; !s.open.ReadOnly {
 		s.compareLine(a.Line)
 	}
 }
 
-func (s *stream) control(c session.Control) {
+func (s *stream) handleControl(c session.Control) {
 	switch {
 	case c.Kind == session.KindPort && c.Bits == session.PortAway:
 		cause := &use.AwayError{Device: s.open.Device, Text: cmp.Or(c.Text, registry.DetailUnplugged)}
-		s.proven, s.record.away = false, awayState{s.open.ID, cause}
-		s.tracker.waitLocked(s.record, s.heard, cause)
+		s.isFlowConfirmed, s.record.away = false, awayState{s.open.ID, cause}
+		s.tracker.waitLocked(s.record, s.lastHeard, cause)
 	case c.Kind == session.KindPort:
-		s.record.away.cause, s.unacked = nil, s.heard
+		s.record.away.cause, s.unackedSince = nil, s.lastHeard
 	case c.Kind == session.KindFailed && c.Line != "":
 		s.baud = baudOf(c.Line)
 		s.compareLine(c.Line)
@@ -307,51 +307,51 @@ func (s *stream) control(c session.Control) {
 // compareLine notes whether the device runs at the speed that the consumer set. An owner of 0.2.0
 // reports the rate that its driver has rounded.
 func (s *stream) compareLine(inForce string) {
-	wanted, has := line.Settings{Baud: uint32(baudOf(s.wanted))}, line.Settings{Baud: uint32(baudOf(inForce))}
+	wanted, has := line.Settings{Baud: uint32(baudOf(s.wantedLine))}, line.Settings{Baud: uint32(baudOf(inForce))}
 	if s.wrongLine = nil; !wanted.IsZero() && !has.IsZero() && !has.Near(wanted) {
-		s.wrongLine, s.wrongSince = &LineError{Wanted: s.wanted, InForce: inForce}, s.heard
+		s.wrongLine, s.wrongSince = &LineError{Wanted: s.wantedLine, InForce: inForce}, s.lastHeard
 	}
 }
 
 // isServed reports whether the owner answers and has the device.
 func (s *stream) isServed(now time.Time) bool {
-	return now.Sub(s.heard) <= session.DeadAfter+s.slack+s.RoundTrip() && !s.isAway(s.record)
+	return now.Sub(s.lastHeard) <= session.DeadAfter+s.slack+s.RoundTrip() && !s.isAway(s.record)
 }
 
 // isStuck reports whether the device has taken no bytes for some time. A slow line gets longer.
-func (s *stream) isStuck(now time.Time, patience time.Duration) bool {
+func (s *stream) isStuck(now time.Time, timeout time.Duration) bool {
 	if s.baud > 0 {
-		patience = max(patience, ackPiece*bitsPerByte*time.Second/time.Duration(s.baud))
+		timeout = max(timeout, maxBytesPerAck*bitsPerByte*time.Second/time.Duration(s.baud))
 	}
-	return s.isServed(now) && s.sent > s.acked && s.haveArrived() && now.Sub(s.unacked) >= patience
+	return s.isServed(now) && s.sent > s.acked && s.haveArrived() && now.Sub(s.unackedSince) >= timeout
 }
 
 // haveArrived reports whether the unacknowledged bytes have reached the owner: it has answered a
 // later PING, or has kept the stream for longer than it keeps a silent one.
 func (s *stream) haveArrived() bool {
-	return s.ponged.Sub(s.unacked) >= session.UnackedPingAfter+s.RoundTrip() || s.heard.Sub(s.unacked) > session.DeadAfter+session.PingAfter+s.slack
+	return s.lastPong.Sub(s.unackedSince) >= session.UnackedPingAfter+s.RoundTrip() || s.lastHeard.Sub(s.unackedSince) > session.DeadAfter+session.PingAfter+s.slack
 }
 
 // lastFlow returns when bytes last got through in both directions. Silence at rest is no outage
 // until a PING or bytes are due.
 func (s *stream) lastFlow() time.Time {
-	if s.sent > s.acked && s.unacked.Before(s.heard) && !s.haveArrived() {
-		return s.unacked
+	if s.sent > s.acked && s.unackedSince.Before(s.lastHeard) && !s.haveArrived() {
+		return s.unackedSince
 	}
 	due := time.Now()
 	if s.sent > s.acked {
-		due = s.unacked
+		due = s.unackedSince
 	}
-	return s.heard.Add(min(max(due.Sub(s.heard), 0), s.slack))
+	return s.lastHeard.Add(min(max(due.Sub(s.lastHeard), 0), s.slack))
 }
 
 // fault returns what has been wrong for Limit on a stream whose owner answers, and since when.
 func (s *stream) fault(now time.Time) (since time.Time, cause error) {
 	switch {
 	case s.isStuck(now, Limit) && s.isDone:
-		return s.unacked, ErrTailStuck
+		return s.unackedSince, ErrTailStuck
 	case s.isStuck(now, Limit):
-		return s.unacked, ErrStuck
+		return s.unackedSince, ErrStuck
 	case s.wrongLine != nil && s.isServed(now) && now.Sub(s.wrongSince) >= Limit:
 		return s.wrongSince, s.wrongLine
 	}

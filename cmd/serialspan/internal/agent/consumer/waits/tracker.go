@@ -27,15 +27,15 @@ const (
 	linger = time.Minute
 	// idleAfter is longer than the pause between two attempts of package use.
 	idleAfter = 2500 * time.Millisecond
-	// answerTime is how long an attempt must have lasted to show that the owner does not answer.
-	answerTime = time.Second
-	// queueTime is the same for a device that others have. With busy "wait" its owner answers
+	// responseTimeout is how long an attempt must have lasted to show that the owner does not answer.
+	responseTimeout = time.Second
+	// queueTimeout is the same for a device that others have. With busy "wait" its owner answers
 	// after 3 s, and package use gives an attempt 5 s.
-	queueTime = 4500 * time.Millisecond
+	queueTimeout = 4500 * time.Millisecond
 	// maxRecords bounds the waits without a stream: a local user can ask for any number of names.
 	maxRecords = 1024
-	// maxDevice is how many bytes of Key.Device count.
-	maxDevice = 1000
+	// maxDeviceLen is how many bytes of Key.Device count.
+	maxDeviceLen = 1000
 )
 
 // Causes of a wait, besides the errors of packages use, session and registry.
@@ -86,34 +86,34 @@ type Wait struct {
 	// there, and call Checked.
 	Idle bool
 
-	tried time.Time
+	lastAttempt time.Time
 }
 
 // Tracker observes the consumers of one agent. It is safe for concurrent use.
 type Tracker struct {
 	began chan struct{}
 
-	mu      sync.Mutex // also guards all streams
-	records map[Key]*record
-	denials map[Key]Denial
-	closed  map[Device]time.Time // when the last accepted stream ended
-	swept   time.Time            // when old entries last left closed
+	mu        sync.Mutex // also guards all streams
+	records   map[Key]*record
+	denials   map[Key]Denial
+	closed    map[Device]time.Time // when the last accepted stream ended
+	lastSweep time.Time            // when old entries last left closed
 }
 
 // record is what is known of one Key.
 type record struct {
 	thinIn, thinOut shortfall // of the bytes from the device, and to it
 
-	kind, claim string
-	owner       identity.NodeID
-	since, last time.Time // when the wait began, and when its cause was last met; since is zero: no wait
-	tried       time.Time // when the consumer last began an attempt
-	cause       error
-	dismissed   bool // Checked has found the cause gone
-	isHidden    bool // Checked was wrong about a program that has the port open
-	isOwed      bool // in this wait a stream broke with bytes that were not acknowledged
-	away        awayState
-	streams     map[*stream]struct{}
+	kind, claim        string
+	owner              identity.NodeID
+	since, lastFailure time.Time // when the wait began, and when its cause was last met; since is zero: no wait
+	lastAttempt        time.Time // when the consumer last began an attempt
+	cause              error
+	dismissed          bool // Checked has found the cause gone
+	isHolderHidden     bool // Checked was wrong about a program that has the port open
+	hasStuckBytes      bool // in this wait a stream broke with bytes that were not acknowledged
+	away               awayState
+	streams            map[*stream]struct{}
 }
 
 // New returns a Tracker without waits.
@@ -126,44 +126,44 @@ func (t *Tracker) Began() <-chan struct{} { return t.began }
 
 // Observe returns config with a Resolve and a Dial whose results count for the key.
 func (t *Tracker) Observe(key Key, config use.Config) use.Config {
-	key.Device = strings.Clone(key.Device[:min(len(key.Device), maxDevice)])
+	key.Device = strings.Clone(key.Device[:min(len(key.Device), maxDeviceLen)])
 	resolve, dial := config.Resolve, config.Dial
 	config.Resolve = func(ctx context.Context, query string) (use.Target, error) {
-		began := t.attempt(key)
+		began := t.noteAttempt(key)
 		target, err := resolve(ctx, query)
 		if err != nil {
-			t.failed(key, identity.NodeID{}, began, &use.TargetError{Err: err})
+			t.noteFailure(key, identity.NodeID{}, began, &use.TargetError{Err: err})
 		}
 		return target, err
 	}
 	config.Dial = func(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
-		began := t.attempt(key)
+		began := t.noteAttempt(key)
 		conn, err := dial(ctx, owner)
 		switch {
 		case err == nil:
-			return &stream{Conn: conn, tracker: t, key: key, owner: owner, heard: began}, nil
-		case ctx.Err() != nil && time.Since(began) < answerTime:
-			t.failed(key, owner, began, errAbandoned)
+			return &stream{Conn: conn, tracker: t, key: key, owner: owner, lastHeard: began}, nil
+		case ctx.Err() != nil && time.Since(began) < responseTimeout:
+			t.noteFailure(key, owner, began, errAbandoned)
 		default:
-			t.failed(key, owner, began, fmt.Errorf("%w: %w", use.ErrNoAnswer, err))
+			t.noteFailure(key, owner, began, fmt.Errorf("%w: %w", use.ErrNoAnswer, err))
 		}
 		return nil, err
 	}
 	return config
 }
 
-// attempt notes that the consumer tries now, and returns the time.
-func (t *Tracker) attempt(key Key) time.Time {
+// noteAttempt notes that the consumer tries now, and returns the time.
+func (t *Tracker) noteAttempt(key Key) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
 	if r := t.records[key]; r != nil {
-		r.tried = now
+		r.lastAttempt = now
 	}
 	return now
 }
 
-func (t *Tracker) failed(key Key, owner identity.NodeID, since time.Time, cause error) {
+func (t *Tracker) noteFailure(key Key, owner identity.NodeID, since time.Time, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.recordLocked(key)
@@ -175,29 +175,29 @@ func (t *Tracker) failed(key Key, owner identity.NodeID, since time.Time, cause 
 func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
 	switch {
 	case r.since.IsZero():
-		r.since, r.isHidden, r.isOwed = since, false, false
+		r.since, r.isHolderHidden, r.hasStuckBytes = since, false, false
 	case r.dismissed && errors.Is(r.cause, session.CodeOccupied) && errors.Is(cause, session.CodeOccupied):
-		r.isHidden = true // the other program runs in a container, and only an open shows it
+		r.isHolderHidden = true // the other program runs in a container, and only an open shows it
 	case r.dismissed:
-		r.since, r.isHidden, r.isOwed = since, false, false
+		r.since, r.isHolderHidden, r.hasStuckBytes = since, false, false
 	case cause == errAbandoned:
 		cause = r.cause
 	}
-	r.last, r.cause, r.dismissed = time.Now(), cause, false
+	r.lastFailure, r.cause, r.dismissed = time.Now(), cause, false
 	chans.Signal(t.began)
 }
 
-// answerTime returns how long the owner may take to answer an OPEN. r may be nil.
-func (r *record) answerTime() time.Duration {
+// responseTimeout returns how long the owner may take to answer an OPEN. r may be nil.
+func (r *record) responseTimeout() time.Duration {
 	if r != nil && !r.since.IsZero() && !r.dismissed && (errors.Is(r.cause, session.CodeBusy) || errors.Is(r.cause, session.CodeKicked)) {
-		return queueTime
+		return queueTimeout
 	}
-	return answerTime
+	return responseTimeout
 }
 
 // canBeChecked reports whether the caller can see the end of the cause without using the device.
 func (r *record) canBeChecked() bool {
-	return r.cause != ErrStuck && !(r.isHidden && errors.Is(r.cause, session.CodeOccupied))
+	return r.cause != ErrStuck && !(r.isHolderHidden && errors.Is(r.cause, session.CodeOccupied))
 }
 
 // recordLocked returns the record of a key. It makes one if there is none, and then drops the
@@ -209,7 +209,7 @@ func (t *Tracker) recordLocked(key Key) *record {
 	if len(t.records) >= maxRecords {
 		var oldest Key
 		for k, r := range t.records {
-			if o := t.records[oldest]; len(r.streams) == 0 && (o == nil || r.last.Before(o.last)) {
+			if o := t.records[oldest]; len(r.streams) == 0 && (o == nil || r.lastFailure.Before(o.lastFailure)) {
 				oldest = k
 			}
 		}
@@ -222,7 +222,7 @@ func (t *Tracker) recordLocked(key Key) *record {
 
 // isOver reports whether the record says nothing any more.
 func (r *record) isOver(now time.Time) bool {
-	return len(r.streams) == 0 && (r.since.IsZero() || now.Sub(r.last) > linger)
+	return len(r.streams) == 0 && (r.since.IsZero() || now.Sub(r.lastFailure) > linger)
 }
 
 // Waits returns all waits, sorted by key.
@@ -251,25 +251,25 @@ func (r *record) wait(now time.Time) Wait {
 		if since, cause := s.fault(now); cause != nil {
 			return Wait{For: now.Sub(since), Cause: cause, IsProblem: true}
 		}
-		if !s.owedSince.IsZero() {
-			s.prove() // a stream at rest may carry no frame for long
+		if !s.stuckSince.IsZero() {
+			s.confirmFlow() // a stream at rest may carry no frame for long
 		}
-		if !s.proven {
-			r.tried = now
+		if !s.isFlowConfirmed {
+			r.lastAttempt = now
 		}
 		if s.isAway(r) {
-			r.last = now
+			r.lastFailure = now
 		}
 	}
-	if now.Sub(r.last) > linger { // another program of the same user has a stream
+	if now.Sub(r.lastFailure) > linger { // another program of the same user has a stream
 		r.since = time.Time{}
 	}
 	if r.since.IsZero() || r.dismissed {
 		return Wait{}
 	}
 	return Wait{
-		For: now.Sub(r.since), Cause: r.cause, Idle: r.canBeChecked() && min(now.Sub(r.last), now.Sub(r.tried)) > idleAfter, tried: r.tried,
-		IsProblem: now.Sub(r.since) >= Limit && r.last.Sub(r.since) >= minSpan,
+		For: now.Sub(r.since), Cause: r.cause, Idle: r.canBeChecked() && min(now.Sub(r.lastFailure), now.Sub(r.lastAttempt)) > idleAfter, lastAttempt: r.lastAttempt,
+		IsProblem: now.Sub(r.since) >= Limit && r.lastFailure.Sub(r.since) >= minSpan,
 	}
 }
 
@@ -279,7 +279,7 @@ func (t *Tracker) Checked(w Wait, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.records[w.Key]
-	if r == nil || !r.tried.Equal(w.tried) {
+	if r == nil || !r.lastAttempt.Equal(w.lastAttempt) {
 		return
 	}
 	if r.dismissed = cause == nil; !r.dismissed {

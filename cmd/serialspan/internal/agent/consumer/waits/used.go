@@ -28,7 +28,7 @@ func (t *Tracker) Used() map[Device]bool {
 	}
 	for _, r := range t.records {
 		for s := range r.streams {
-			if !s.accepted.IsZero() {
+			if !s.acceptedAt.IsZero() {
 				used[Device{s.owner, s.open.Device}] = true
 			}
 		}
@@ -43,7 +43,7 @@ func (t *Tracker) HasSession(query string) bool {
 	defer t.mu.Unlock()
 	for key, r := range t.records {
 		for s := range r.streams {
-			if key.Device == query && !s.accepted.IsZero() {
+			if key.Device == query && !s.acceptedAt.IsZero() {
 				return true
 			}
 		}
@@ -59,11 +59,11 @@ func (t *Tracker) ProgramSessions(self identity.NodeID) (all []client.Session) {
 	state := map[bool]string{true: "open", false: "holding"}
 	for key, r := range t.records {
 		for s := range r.streams {
-			if !s.accepted.IsZero() && s.owner != self && !strings.HasPrefix(key.Consumer, AttachmentConsumer) {
+			if !s.acceptedAt.IsZero() && s.owner != self && !strings.HasPrefix(key.Consumer, AttachmentConsumer) {
 				all = append(all, client.Session{
 					ID: s.open.ID.String(), Device: s.open.Device, Role: "consumer", PeerID: s.owner, State: state[s.isServed(time.Now())],
 					Kind: client.Kind(s.open.Kind), User: key.Consumer, ReadOnly: s.open.ReadOnly, Sent: s.sent, Received: s.received,
-					Since: client.Seconds(time.Since(s.accepted)), RTT: s.RoundTrip().Seconds() * 1000,
+					Since: client.Seconds(time.Since(s.acceptedAt)), RTT: s.RoundTrip().Seconds() * 1000,
 				})
 			}
 		}
@@ -72,13 +72,13 @@ func (t *Tracker) ProgramSessions(self identity.NodeID) (all []client.Session) {
 }
 
 // Holder returns a consumer of this node that writes to a device now, other than the one that asks.
-func (t *Tracker) Holder(device Device, asks Key) (holder Wait, ok bool) {
+func (t *Tracker) Holder(device Device, requester Key) (holder Wait, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for key, r := range t.records {
 		for s := range r.streams {
-			isWriter := !s.accepted.IsZero() && !s.open.ReadOnly && s.isServed(time.Now())
-			if isWriter && key != asks && device == (Device{s.owner, s.open.Device}) && (!ok || key.Consumer < holder.Consumer) {
+			isWriter := !s.acceptedAt.IsZero() && !s.open.ReadOnly && s.isServed(time.Now())
+			if isWriter && key != requester && device == (Device{s.owner, s.open.Device}) && (!ok || key.Consumer < holder.Consumer) {
 				holder, ok = Wait{Key: key, Kind: r.kind, Claim: r.claim, Owner: r.owner}, true
 			}
 		}
@@ -86,12 +86,12 @@ func (t *Tracker) Holder(device Device, asks Key) (holder Wait, ok bool) {
 	return holder, ok
 }
 
-// closedLocked notes the end of an accepted stream. mu is held.
-func (t *Tracker) closedLocked(device Device) {
+// noteClosedLocked notes the end of an accepted stream. mu is held.
+func (t *Tracker) noteClosedLocked(device Device) {
 	now := time.Now()
-	if now.Sub(t.swept) > linger {
+	if now.Sub(t.lastSweep) > linger {
 		maps.DeleteFunc(t.closed, func(_ Device, at time.Time) bool { return now.Sub(at) > linger })
-		t.swept = now
+		t.lastSweep = now
 	}
 	t.closed[device] = now
 }

@@ -35,7 +35,7 @@ type day struct {
 	First  int    `cbor:"4,keyasint"` // the number of Cells[0]
 	Cells  []byte `cbor:"5,keyasint"`
 
-	unstored int // the first cell that has changed since it was stored
+	firstUnstored int // the first cell that has changed since it was stored
 }
 
 func (d *day) end() int { return d.First + len(d.Cells) }
@@ -43,7 +43,7 @@ func (d *day) end() int { return d.First + len(d.Cells) }
 // mark gives a cell a state, unless it has a worse one. It keeps the last dayCells.
 func (d *day) mark(cell int, state byte) {
 	if len(d.Cells) == 0 || cell-d.end() >= dayCells {
-		d.First, d.Cells, d.unstored = cell, nil, cell
+		d.First, d.Cells, d.firstUnstored = cell, nil, cell
 	}
 	for d.end() <= cell {
 		d.Cells = append(d.Cells, client.DayUnknown)
@@ -52,14 +52,14 @@ func (d *day) mark(cell int, state byte) {
 		d.First, d.Cells = d.First+over, slices.Delete(d.Cells, 0, over)
 	}
 	if i := cell - d.First; i >= 0 && worse(d.Cells[i], state) != d.Cells[i] {
-		d.Cells[i], d.unstored = state, min(d.unstored, cell)
+		d.Cells[i], d.firstUnstored = state, min(d.firstUnstored, cell)
 	}
 }
 
-// takeUnstored returns the cells that are not stored; nil: there are none.
-func (d *day) takeUnstored() *day {
-	from := max(d.unstored, d.First)
-	if d.unstored = d.end(); from >= d.end() {
+// flushUnstored returns the cells that are not stored; nil: there are none.
+func (d *day) flushUnstored() *day {
+	from := max(d.firstUnstored, d.First)
+	if d.firstUnstored = d.end(); from >= d.end() {
 		return nil
 	}
 	return &day{Run: d.Run, Device: d.Device, Node: d.Node, First: from, Cells: d.Cells[from-d.First:]}
@@ -68,7 +68,7 @@ func (d *day) takeUnstored() *day {
 // days are the days of all devices, the oldest run first.
 type days struct {
 	all     []*day
-	present map[[2]string]*day // those of the present run, by device and node
+	current map[[2]string]*day // those of the present run, by device and node
 }
 
 func (s *days) add(d *day) {
@@ -89,36 +89,36 @@ func (s *days) restore(part *day) error {
 	for i, state := range part.Cells {
 		d.mark(part.First+i, state)
 	}
-	d.unstored = d.end()
+	d.firstUnstored = d.end()
 	return nil
 }
 
 func (j *Journal) cellOf(at time.Time) int { return int(max(0, at.Sub(j.began)) / dayStep) }
 
-// followStates marks the present cell of each device. mu is held.
-func (j *Journal) followStates(now View, at time.Time) {
+// markStates marks the present cell of each device. mu is held.
+func (j *Journal) markStates(now View, at time.Time) {
 	if now.Starting {
 		return // a device may only seem to be away
 	}
 	cell, s := j.cellOf(at), &j.days
-	if s.present == nil {
-		s.present = map[[2]string]*day{}
+	if s.current == nil {
+		s.current = map[[2]string]*day{}
 	}
-	for key, d := range s.present {
+	for key, d := range s.current {
 		if cell-d.end() >= dayCells {
-			delete(s.present, key)
+			delete(s.current, key)
 			s.all = slices.DeleteFunc(s.all, func(o *day) bool { return o == d })
 		}
 	}
 	for _, d := range now.Devices {
 		key := [2]string{d.Device.Name, nodeOf(d)}
 		isOwn := d.Owner == j.host.ID
-		if n := len(s.present); s.present[key] == nil && (n < maxDevices/2 || isOwn && n < maxDevices) {
-			s.present[key] = &day{Run: j.runs.present().Number, Device: clip(key[0], maxName), Node: clip(key[1], maxName)}
-			s.add(s.present[key])
+		if n := len(s.current); s.current[key] == nil && (n < maxDevices/2 || isOwn && n < maxDevices) {
+			s.current[key] = &day{Run: j.runs.current().Number, Device: clip(key[0], maxName), Node: clip(key[1], maxName)}
+			s.add(s.current[key])
 		}
-		if s.present[key] != nil {
-			s.present[key].mark(cell, stateOf(d, isOwn && now.Held[d.Device.Name]))
+		if s.current[key] != nil {
+			s.current[key].mark(cell, stateOf(d, isOwn && now.Held[d.Device.Name]))
 		}
 	}
 }
@@ -137,7 +137,7 @@ func stateOf(d registry.Status, isHeld bool) byte {
 
 // markOutage marks the cells of a program's outage, which ends now. mu is held.
 func (j *Journal) markOutage(device, node string, lasted time.Duration, at time.Time) {
-	if d := j.days.present[[2]string{device, node}]; d != nil {
+	if d := j.days.current[[2]string{device, node}]; d != nil {
 		for cell := j.cellOf(at.Add(-min(lasted, dayCells*dayStep))); cell <= j.cellOf(at); cell++ {
 			d.mark(cell, client.DayOutage)
 		}
@@ -148,7 +148,7 @@ func (j *Journal) markOutage(device, node string, lasted time.Duration, at time.
 func (j *Journal) Day(device, node string, now time.Time) client.Day {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	cells, starts := bytes.Repeat([]byte{client.DayUnknown}, dayCells), j.runs.place()
+	cells, starts := bytes.Repeat([]byte{client.DayUnknown}, dayCells), j.runs.startTimes()
 	begin := time.Duration(j.cellOf(now)+1-dayCells) * dayStep // of cells[0]
 	for _, d := range j.days.all {
 		s := starts[d.Run]
@@ -169,13 +169,13 @@ func (j *Journal) Day(device, node string, now time.Time) client.Day {
 
 // MergeDays returns the owner's day of a device, with what only this host knows: the outages of its
 // programs, and the times in which the owner was out of reach. owners may be nil.
-func MergeDays(own client.Day, owners *client.Day) client.Day {
-	if owners == nil || owners.Step != own.Step || len(owners.States) != len(own.States) {
+func MergeDays(own client.Day, fromOwner *client.Day) client.Day {
+	if fromOwner == nil || fromOwner.Step != own.Step || len(fromOwner.States) != len(own.States) {
 		return own
 	}
 	cells := []byte(own.States)
 	for i, state := range cells {
-		theirs := worse(owners.States[i], client.DayUnknown) // a letter of a later version is unknown
+		theirs := worse(fromOwner.States[i], client.DayUnknown) // a letter of a later version is unknown
 		switch {
 		case theirs == client.DayUnknown:
 		case state == client.DayOutage, state == client.DayAway:

@@ -15,15 +15,15 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// arriving is how long gossip may take to bring all devices of a member that has come online.
-const arriving = time.Minute
+// gossipDelay is how long gossip may take to bring all devices of a member that has come online.
+const gossipDelay = time.Minute
 
-func (s *seen) compareDevices(now View, at time.Time) (events []client.Event) {
-	names, moved := map[place]bool{}, s.followSticks(now)
-	events = s.followGateways(now)
+func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event) {
+	names, moved := map[place]bool{}, s.detectMoves(now)
+	events = s.detectTakeovers(now)
 	s.addMissedStates(now)
-	doubted := s.doubted
-	s.doubted = map[place]bool{}
+	wasUnconfirmed := s.unconfirmedFaults
+	s.unconfirmedFaults = map[place]bool{}
 	for _, d := range now.Devices {
 		p := place{d.Owner, d.Device.Name}
 		names[p] = true
@@ -35,8 +35,8 @@ func (s *seen) compareDevices(now View, at time.Time) (events []client.Event) {
 			continue // compareNodes reports that
 		}
 		before, known := s.devices[p]
-		if known && before.Device.State == registry.StateAway && d.Device.State == registry.StateFault && !doubted[p] {
-			s.doubted[p] = true // a device that is back has its old fault until its port is open
+		if known && before.Device.State == registry.StateAway && d.Device.State == registry.StateFault && !wasUnconfirmed[p] {
+			s.unconfirmedFaults[p] = true // a device that is back has its old fault until its port is open
 			continue
 		}
 		s.devices[p] = d
@@ -44,7 +44,7 @@ func (s *seen) compareDevices(now View, at time.Time) (events []client.Event) {
 		if from := moved[p]; from != "" {
 			e.Kind, e.Text = client.EventMoved, fmt.Sprintf("%s was moved from %s to %s", e.Device, from, e.Node)
 		} else if known {
-			e.Kind, e.Text, e.Wrong = change(before, d)
+			e.Kind, e.Text, e.Wrong = describeChange(before, d)
 		} else if d.Device.State != registry.StateAway && s.isSettled(d, at) && !isTakenOver(d, events) && !hasTwoNames(d, now.Devices) {
 			e.Kind, e.Text = client.EventPublished, fmt.Sprintf("%s has a new device, %s", e.Node, e.Device)
 		}
@@ -66,7 +66,7 @@ func (s *seen) compareDevices(now View, at time.Time) (events []client.Event) {
 
 // addMissedStates gives each device that has both appeared and failed since the last look its last usable
 // state, so that the failure is an event. It skips gateways with standby, which are away on all hosts but one.
-func (s *seen) addMissedStates(now View) {
+func (s *snapshot) addMissedStates(now View) {
 	for _, d := range now.LastUsable {
 		p := place{d.Owner, d.Device.Name}
 		_, isKnown := s.devices[p]
@@ -83,7 +83,7 @@ func nodeOf(d registry.Status) string { return cmp.Or(d.OwnerName, d.Owner.Short
 
 // isSettled reports whether the last look had all devices of d's node, so that an added or a missing device
 // is an event. For a node that is not known, the time counts from the start of this agent.
-func (s *seen) isSettled(d registry.Status, at time.Time) bool {
+func (s *snapshot) isSettled(d registry.Status, at time.Time) bool {
 	if d.Owner == s.selfID && d.Standby == nil { // a gateway with standby depends on what other hosts publish
 		return s.hasOwnList
 	}
@@ -91,23 +91,23 @@ func (s *seen) isSettled(d registry.Status, at time.Time) bool {
 	if n := s.nodes[d.Owner]; n != nil {
 		since = n.since
 	}
-	return at.Sub(since) >= arriving
+	return at.Sub(since) >= gossipDelay
 }
 
-// stick returns the part of the hardware that stays the same when the stick moves to another port.
+// stickIdentity returns the part of the hardware that stays the same when the stick moves to another port.
 // ok is false if another stick may have the same.
-func stick(d registry.Status) (h registry.Hardware, ok bool) {
+func stickIdentity(d registry.Status) (h registry.Hardware, ok bool) {
 	h = d.Device.Hardware
 	h.Port, h.Path = "", ""
 	return h, d.Device.HasUniqueSerial()
 }
 
-// followSticks returns the devices whose stick was at another node before, with the name of that
+// detectMoves returns the devices whose stick was at another node before, with the name of that
 // node.
-func (s *seen) followSticks(now View) (moved map[place]string) {
+func (s *snapshot) detectMoves(now View) (moved map[place]string) {
 	at := map[registry.Hardware][]registry.Status{} // where each is plugged in
 	for _, d := range now.Devices {
-		if h, ok := stick(d); ok && d.Device.State != registry.StateAway {
+		if h, ok := stickIdentity(d); ok && d.Device.State != registry.StateAway {
 			at[h] = append(at[h], d)
 		} else if ok && at[h] == nil {
 			at[h] = nil
@@ -136,8 +136,8 @@ func (s *seen) followSticks(now View) (moved map[place]string) {
 	return moved
 }
 
-// change describes the change of a device whose node is online. kind is "" if there is none.
-func change(before, now registry.Status) (kind client.EventKind, text string, wrong bool) {
+// describeChange describes the change of a device whose node is online. kind is "" if there is none.
+func describeChange(before, now registry.Status) (kind client.EventKind, text string, wrong bool) {
 	name, node, was, is := now.Device.Name, nodeOf(now), before.Device.State, now.Device.State
 	switch isGateway := profile.IsGateway(now.Device.Hardware.Path); {
 	case isGateway && is == registry.StateAway && was != registry.StateAway:
@@ -168,7 +168,7 @@ func change(before, now registry.Status) (kind client.EventKind, text string, wr
 }
 
 // compareNames finds names that several devices have now, but did not have before.
-func (s *seen) compareNames(now View) (events []client.Event) {
+func (s *snapshot) compareNames(now View) (events []client.Event) {
 	places := map[string][]string{}
 	for _, d := range now.Devices {
 		if d.Conflict {
@@ -177,38 +177,38 @@ func (s *seen) compareNames(now View) (events []client.Event) {
 	}
 	shared := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(places)) {
-		if shared[name] = true; !s.shared[name] {
+		if shared[name] = true; !s.conflicts[name] {
 			events = append(events, client.Event{Kind: client.EventConflict, Device: name, Wrong: true, Text: fmt.Sprintf(
-				"%d devices have the name %s, on %s; rename one on its host: serialspan publish %s --name OTHER", len(places[name]), name, few(places[name]), naming.ShellWord(name))})
+				"%d devices have the name %s, on %s; rename one on its host: serialspan publish %s --name OTHER", len(places[name]), name, listNames(places[name]), naming.ShellWord(name))})
 		}
 	}
-	s.shared = shared
+	s.conflicts = shared
 	return events
 }
 
-// followGateways returns an event for each gateway with standby that another host has now.
-func (s *seen) followGateways(now View) (events []client.Event) {
-	diallers := map[[2]string]registry.Status{}
+// detectTakeovers returns an event for each gateway with standby that another host has now.
+func (s *snapshot) detectTakeovers(now View) (events []client.Event) {
+	activeHosts := map[[2]string]registry.Status{}
 	for _, d := range now.Devices {
 		if d.Standby == nil || d.Conflict {
 			continue
 		}
 		key := [2]string{d.Standby.Name, d.Standby.Address}
-		before, known := s.diallers[key]
+		before, known := s.activeHosts[key]
 		if d.Device.State == registry.StateAway {
 			continue
 		}
-		if diallers[key] = d; known && before.Owner != d.Owner {
+		if activeHosts[key] = d; known && before.Owner != d.Owner {
 			text := fmt.Sprintf("%s took over the gateway for %s from %s", nodeOf(d), d.Device.Name, nodeOf(before))
 			events = append(events, client.Event{Kind: client.EventMoved, Node: nodeOf(d), Device: d.Device.Name, Text: text})
 		}
 	}
-	for key, before := range s.diallers { // during a takeover no host may publish the device
-		if _, has := diallers[key]; !has && len(diallers) < maxDevices {
-			diallers[key] = before
+	for key, before := range s.activeHosts { // during a takeover no host may publish the device
+		if _, has := activeHosts[key]; !has && len(activeHosts) < maxDevices {
+			activeHosts[key] = before
 		}
 	}
-	s.diallers = diallers
+	s.activeHosts = activeHosts
 	return events
 }
 

@@ -54,12 +54,12 @@ type entry struct {
 	// Former is the old name in an event of a rename. Releases up to 0.3.0 ignore it, and show the text.
 	Former string `cbor:"21,keyasint,omitempty"`
 
-	object   string // of a problem, whose text may differ between repeats
-	likeness uint64 // see likenessOf
+	object      string // of a problem, whose text may differ between repeats
+	fingerprint uint64 // see likenessOf
 }
 
-// tidy bounds the texts.
-func (e *entry) tidy() {
+// truncate bounds the texts.
+func (e *entry) truncate() {
 	e.Text, e.Group = clip(e.Text, maxText), clip(e.Group, 2*maxName)
 	for _, name := range []*string{(*string)(&e.Kind), &e.Node, &e.Device, &e.Direction, &e.Consumer, &e.Code, &e.Former} {
 		*name = clip(*name, maxName)
@@ -73,13 +73,13 @@ func clip(text string, most int) string {
 	return strings.ToValidUTF8(text, "")
 }
 
-func (e *entry) repeats(before *entry) bool {
+func (e *entry) isRepeatOf(before *entry) bool {
 	return e.Kind == before.Kind && e.Node == before.Node && e.Device == before.Device && e.Group == before.Group &&
 		e.Code == before.Code && cmp.Or(e.object, e.Text) == cmp.Or(before.object, before.Text)
 }
 
-// include makes e the last repeat of an earlier entry.
-func (e *entry) include(before *entry) {
+// mergeRepeat makes e the last repeat of an earlier entry.
+func (e *entry) mergeRepeat(before *entry) {
 	e.ID, e.First, e.Times = before.ID, before.First, min(before.Times, math.MaxInt32-1)+1
 	e.Shortest, e.Longest = min(e.Shortest, before.Shortest), max(e.Longest, before.Longest)
 	e.Count = max(e.Count+before.Count, before.Count) // no overflow
@@ -95,8 +95,8 @@ func (e *entry) event() client.Event {
 		event.Times, event.Over = int(e.Times), client.Seconds(e.At-e.First)
 	}
 	if strings.Contains(e.Text, "{") {
-		lasted := length(e.Longest)
-		if shortest := length(e.Shortest); shortest != lasted {
+		lasted := formatDuration(e.Longest)
+		if shortest := formatDuration(e.Shortest); shortest != lasted {
 			lasted = shortest + " to " + lasted
 		}
 		event.Text = strings.NewReplacer("{time}", lasted, "{count}", strconv.FormatUint(e.Count, 10)).Replace(e.Text)
@@ -104,8 +104,8 @@ func (e *entry) event() client.Event {
 	return event
 }
 
-// length writes a duration for people.
-func length(d time.Duration) string {
+// formatDuration writes a duration for people.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d < 10*time.Second:
 		return strings.TrimSuffix(fmt.Sprintf("%.1f", d.Seconds()), ".0") + " s"

@@ -25,9 +25,9 @@ type hour struct {
 	last  client.Traffic // as of the last look
 }
 
-// look adds the bytes since the last look to the present step. A device counts from 0 when it is published,
+// update adds the bytes since the last look to the present step. A device counts from 0 when it is published,
 // and may carry bytes before the next look.
-func (h *hour) look(now client.Traffic, at time.Time) {
+func (h *hour) update(now client.Traffic, at time.Time) {
 	if h.steps == 0 {
 		h.began, h.steps = at, 1
 	}
@@ -45,8 +45,8 @@ func (h *hour) look(now client.Traffic, at time.Time) {
 	h.last = now
 }
 
-// answer returns the steps, the oldest first.
-func (h *hour) answer() client.Hour {
+// export returns the steps, the oldest first.
+func (h *hour) export() client.Hour {
 	out := client.Hour{Step: client.Seconds(hourStep), FromDevice: []uint32{}, ToDevice: []uint32{}}
 	for step := max(0, h.steps-hourSteps); step < h.steps; step++ {
 		out.FromDevice = append(out.FromDevice, h.from[step%hourSteps])
@@ -55,9 +55,9 @@ func (h *hour) answer() client.Hour {
 	return out
 }
 
-// followTraffic takes the byte counts of this node's devices.
+// recordTraffic takes the byte counts of this node's devices.
 // An hour stays while the registry has its device, since the registry shows a rename later than the counts do.
-func (j *Journal) followTraffic(now View, at time.Time) {
+func (j *Journal) recordTraffic(now View, at time.Time) {
 	maps.DeleteFunc(j.hours, func(name string, _ *hour) bool {
 		isListed := func(d registry.Status) bool { return d.Owner == j.host.ID && d.Device.Name == name }
 		_, present := now.Traffic[name]
@@ -67,7 +67,7 @@ func (j *Journal) followTraffic(now View, at time.Time) {
 		if j.hours[name] == nil {
 			j.hours[name] = &hour{}
 		}
-		j.hours[name].look(traffic, at)
+		j.hours[name].update(traffic, at)
 	}
 }
 
@@ -76,7 +76,7 @@ func (j *Journal) Hour(device string) client.Hour {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if h := j.hours[device]; h != nil {
-		return h.answer()
+		return h.export()
 	}
-	return (&hour{}).answer()
+	return (&hour{}).export()
 }

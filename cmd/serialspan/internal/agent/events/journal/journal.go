@@ -29,8 +29,8 @@ import (
 
 const (
 	maxEvents = 500
-	// sameWithin: if an event happens again so soon, its count goes up, and no new one is added.
-	sameWithin = time.Minute
+	// repeatWindow: if an event happens again so soon, its count goes up, and no new one is added.
+	repeatWindow = time.Minute
 )
 
 // Host is the host of a journal, at the start of its agent.
@@ -60,33 +60,33 @@ type Journal struct {
 	host  Host
 	began time.Time // of the present run
 
-	mu      sync.Mutex
-	number  uint64   // of the last event
-	stored  uint64   // of the last event that is stored
-	lastRun uint64   // the highest number of a stored run, also of one that was dropped
-	entries []*entry // by number
-	runs    runs
-	days    days
-	hours   map[string]*hour // by device of this node
-	holders holders
-	seen    seen
+	mu       sync.Mutex
+	number   uint64   // of the last event
+	stored   uint64   // of the last event that is stored
+	lastRun  uint64   // the highest number of a stored run, also of one that was dropped
+	entries  []*entry // by number
+	runs     runs
+	days     days
+	hours    map[string]*hour // by device of this node
+	holders  nameHolders
+	previous snapshot
 }
 
 // New returns an empty journal, whose present run begins at this time. Call Restore for the stored
 // records, and then Start.
 func New(host Host, at time.Time) *Journal {
-	return &Journal{host: host, began: at, hours: map[string]*hour{}, holders: holders{}, seen: seen{self: host.Name, selfID: host.ID}}
+	return &Journal{host: host, began: at, hours: map[string]*hour{}, holders: nameHolders{}, previous: snapshot{self: host.Name, selfID: host.ID}}
 }
 
 // Start adds the present run with its first event. If the run before it has not stopped, an event says so.
 func (j *Journal) Start() (added []client.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.dropStrays()
+	j.dropOrphans()
 	now := run{Number: j.lastRun + 1, Node: j.host.ID, Boot: j.host.Boot, Uptime: j.host.Uptime}
 	var before *run
 	if len(j.runs) > 0 {
-		before = j.runs.present()
+		before = j.runs.current()
 	}
 	j.runs = append(j.runs, &now)
 	name := j.host.Name
@@ -114,18 +114,18 @@ func (j *Journal) Stop(failure error, at time.Time) {
 		e.Text, e.Wrong = "the agent on "+j.host.Name+" exited with an error: "+failure.Error(), true
 	}
 	j.add(e, at)
-	j.runs.present().HasStopped = true
+	j.runs.current().HasStopped = true
 }
 
-// Look compares now with the state of the last call, and returns the events in between. After
+// Update compares now with the state of the last call, and returns the events in between. After
 // an event of a rename, earlier records are out of date: store AllRecords in their place.
-func (j *Journal) Look(now View, at time.Time) (added []client.Event) {
+func (j *Journal) Update(now View, at time.Time) (added []client.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	renames := j.followRenames(now)
-	j.followTraffic(now, at)
-	j.followStates(now, at)
-	for _, e := range append(renames, j.seen.compare(now, at)...) {
+	renames := j.applyRenames(now)
+	j.recordTraffic(now, at)
+	j.markStates(now, at)
+	for _, e := range append(renames, j.previous.compare(now, at)...) {
 		next := entry{Kind: e.Kind, Node: e.Node, Device: e.Device, Former: e.Former, Text: e.Text, Wrong: e.Wrong, Group: membersGroup, IsPublic: true}
 		if e.Node == j.host.Name && e.Device != "" {
 			next.Group = deviceGroup(e.Device)
@@ -137,22 +137,22 @@ func (j *Journal) Look(now View, at time.Time) (added []client.Event) {
 
 // add adds an event, or counts it as a repeat. mu is held.
 func (j *Journal) add(e entry, at time.Time) client.Event {
-	e.tidy()
-	present := j.runs.present()
+	e.truncate()
+	present := j.runs.current()
 	present.Last = max(present.Last, at.Sub(j.began)) // callers read the clock before they get mu
 	j.number++
 	e.ID, e.Number, e.Run, e.First, e.At, e.Times = j.number, j.number, present.Number, present.Last, present.Last, 1
 	for i, before := range slices.Backward(j.entries) {
-		if before.Run != e.Run || e.At-before.At >= sameWithin {
+		if before.Run != e.Run || e.At-before.At >= repeatWindow {
 			break
 		}
-		if e.repeats(before) {
-			e.include(before)
+		if e.isRepeatOf(before) {
+			e.mergeRepeat(before)
 			j.entries = slices.Delete(j.entries, i, i+1)
 			break
 		}
 	}
-	j.keep(&e)
+	j.insert(&e)
 	return e.event()
 }
 
@@ -172,7 +172,7 @@ func (j *Journal) list(now time.Time, isChosen func(*entry) bool) []client.Event
 			continue
 		}
 		if starts == nil {
-			starts = j.runs.place()
+			starts = j.runs.startTimes()
 		}
 		s, event := starts[e.Run], e.event()
 		if e.IsBeforeRun {
@@ -187,18 +187,18 @@ func (j *Journal) list(now time.Time, isChosen func(*entry) bool) []client.Event
 	return events
 }
 
-// seen is the state at the last look.
-type seen struct {
-	self    string // this node's name
-	selfID  identity.NodeID
-	began   time.Time // zero: there was no look yet
-	nodes   map[identity.NodeID]*node
-	devices map[place]registry.Status             // as they were when their owners were last online
-	sticks  map[registry.Hardware]identity.NodeID // where each is plugged in, or was
-	doubted map[place]bool                        // faults that count if the next look sees them too
-	shared  map[string]bool                       // names that several devices have
+// snapshot is the state at the last look.
+type snapshot struct {
+	self              string // this node's name
+	selfID            identity.NodeID
+	began             time.Time // zero: there was no look yet
+	nodes             map[identity.NodeID]*node
+	devices           map[place]registry.Status             // as they were when their owners were last online
+	sticks            map[registry.Hardware]identity.NodeID // where each is plugged in, or was
+	unconfirmedFaults map[place]bool                        // faults that count if the next look sees them too
+	conflicts         map[string]bool                       // names that several devices have
 
-	diallers map[[2]string]registry.Status // the last host of each gateway with standby, by name and address
+	activeHosts map[[2]string]registry.Status // the last host of each gateway with standby, by name and address
 
 	hasOwnList bool // an earlier look had all the devices with which this node started
 }
@@ -210,7 +210,7 @@ type place struct {
 }
 
 // compare returns what happened since the last call.
-func (s *seen) compare(now View, at time.Time) []client.Event {
+func (s *snapshot) compare(now View, at time.Time) []client.Event {
 	if s.began.IsZero() {
 		s.began, s.nodes, s.devices = at, map[identity.NodeID]*node{}, map[place]registry.Status{}
 	}

@@ -49,7 +49,7 @@ func device(node string, owner byte, name string) registry.Status {
 // look returns what happened in the time that passes.
 func (h *house) look(passes time.Duration) (texts []string) {
 	h.now = h.now.Add(passes)
-	for _, e := range h.j.Look(h.view, h.now) {
+	for _, e := range h.j.Update(h.view, h.now) {
 		texts = append(texts, string(e.Kind)+": "+e.Text)
 	}
 	return texts

@@ -17,16 +17,16 @@ const (
 	maxReported = 30
 )
 
-// likenessOf is the same for events that differ only in numbers, such as a client's port.
-func likenessOf(e *entry) uint64 {
+// fingerprintOf is the same for events that differ only in numbers, such as a client's port.
+func fingerprintOf(e *entry) uint64 {
 	hash := fnv.New64a()
 	hash.Write([]byte(e.Device + " " + strings.Join(strings.FieldsFunc(e.Text, unicode.IsDigit), "")))
 	return hash.Sum64()
 }
 
-// keep appends an entry. If there are too many then, the largest group loses one. mu is held.
-func (j *Journal) keep(e *entry) {
-	e.likeness = likenessOf(e)
+// insert appends an entry. If there are too many then, the largest group loses one. mu is held.
+func (j *Journal) insert(e *entry) {
+	e.fingerprint = fingerprintOf(e)
 	j.entries = append(j.entries, e)
 	if len(j.entries) <= maxEvents {
 		return
@@ -37,46 +37,46 @@ func (j *Journal) keep(e *entry) {
 			largest = e.Group
 		}
 	}
-	i := j.leastNeeded(largest)
+	i := j.evictionIndex(largest)
 	j.entries = slices.Delete(j.entries, i, i+1)
 }
 
-// leastNeeded returns the index of an entry in the middle of a group's flood, or else of its oldest. So
+// evictionIndex returns the index of an entry in the middle of a group's flood, or else of its oldest. So
 // a flood pushes out neither its cause nor its own beginning. mu is held.
-func (j *Journal) leastNeeded(group string) int {
+func (j *Journal) evictionIndex(group string) int {
 	later, before := map[uint64]int{}, map[uint64]*entry{} // by likeness
 	for _, e := range j.entries {
 		if e.Group == group {
-			later[e.likeness]++
+			later[e.fingerprint]++
 		}
 	}
 	for i, e := range j.entries {
 		if e.Group != group {
 			continue
 		}
-		later[e.likeness]--
-		if b := before[e.likeness]; b != nil && b.Run == e.Run && e.At-b.At < floodStep && later[e.likeness] >= floodSize {
+		later[e.fingerprint]--
+		if b := before[e.fingerprint]; b != nil && b.Run == e.Run && e.At-b.At < floodStep && later[e.fingerprint] >= floodSize {
 			return i
 		}
-		before[e.likeness] = e
+		before[e.fingerprint] = e
 	}
 	return slices.IndexFunc(j.entries, func(e *entry) bool { return e.Group == group })
 }
 
 // hasRoomFor reports whether an untrusted user's event is a repeat, or within maxReported. mu is held.
 func (j *Journal) hasRoomFor(e entry, at time.Time) bool {
-	e.tidy()
-	young := 0
+	e.truncate()
+	recent := 0
 	for _, before := range slices.Backward(j.entries) {
-		if before.Run != j.runs.present().Number || at.Sub(j.began)-before.At >= sameWithin {
+		if before.Run != j.runs.current().Number || at.Sub(j.began)-before.At >= repeatWindow {
 			break
 		}
-		if e.repeats(before) {
+		if e.isRepeatOf(before) {
 			return true
 		}
 		if before.Group == e.Group {
-			young++
+			recent++
 		}
 	}
-	return young < maxReported
+	return recent < maxReported
 }

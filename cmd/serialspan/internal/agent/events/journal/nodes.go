@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// settled is how long a new path has to last before it is an event. After the first contact
+	// pathSettleTime is how long a new path has to last before it is an event. After the first contact
 	// and after a cut, several paths are tried.
-	settled = 5 * time.Second
+	pathSettleTime = 5 * time.Second
 	// manyNodes: if the same happens to so many nodes at once, it is one event.
 	manyNodes = 6
 )
@@ -32,7 +32,7 @@ type node struct {
 	pathAt   time.Time
 }
 
-func (s *seen) compareNodes(now View, at time.Time) (events []client.Event) {
+func (s *snapshot) compareNodes(now View, at time.Time) (events []client.Event) {
 	present := map[identity.NodeID]bool{}
 	for _, n := range now.Nodes {
 		present[n.ID] = true
@@ -56,7 +56,7 @@ func (s *seen) compareNodes(now View, at time.Time) (events []client.Event) {
 		}
 	}
 	maps.DeleteFunc(s.nodes, func(id identity.NodeID, _ *node) bool { return !present[id] })
-	return together(events)
+	return combineMassEvents(events)
 }
 
 // compare returns the event if a member came, went or was removed.
@@ -94,7 +94,7 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 }
 
 // withDevices adds to a text which devices of the node cannot be used now, and what to do.
-func (s *seen) withDevices(text string, id identity.NodeID) string {
+func (s *snapshot) withDevices(text string, id identity.NodeID) string {
 	var names []string
 	for p := range s.devices {
 		if p.owner == id {
@@ -103,7 +103,7 @@ func (s *seen) withDevices(text string, id identity.NodeID) string {
 	}
 	if len(names) > 0 {
 		slices.Sort(names)
-		text += ", so " + few(names) + " cannot be used"
+		text += ", so " + listNames(names) + " cannot be used"
 	}
 	return text + "; check that it is on and connected to the network"
 }
@@ -113,7 +113,7 @@ func (b *node) comparePath(n client.Node, at time.Time) (e client.Event, ok bool
 	if n.Path != b.path {
 		b.path, b.pathAt = n.Path, at
 	}
-	if !b.online || b.path == "" || b.path == b.reported || at.Sub(b.pathAt) < settled {
+	if !b.online || b.path == "" || b.path == b.reported || at.Sub(b.pathAt) < pathSettleTime {
 		return e, false
 	}
 	first := b.reported == ""
@@ -123,8 +123,8 @@ func (b *node) comparePath(n client.Node, at time.Time) (e client.Event, ok bool
 	return client.Event{Kind: client.EventPath, Node: n.Name, Text: n.Name + " is now reached " + way}, !first
 }
 
-// together replaces events of one kind by a single one if many nodes have them at once.
-func together(events []client.Event) []client.Event {
+// combineMassEvents replaces events of one kind by a single one if many nodes have them at once.
+func combineMassEvents(events []client.Event) []client.Event {
 	names := map[client.EventKind][]string{}
 	for _, e := range events {
 		names[e.Kind] = append(names[e.Kind], e.Node)
@@ -140,7 +140,7 @@ func together(events []client.Event) []client.Event {
 				client.EventJoined: "are online", client.EventBack: "are online again", client.EventRemoved: "were removed from the cluster",
 				client.EventStopped: "were stopped", client.EventLost: "stopped responding", client.EventPath: "are now reached by a different path",
 			}[e.Kind]
-			e.Text = fmt.Sprintf("%d hosts %s: %s", len(many), what, few(many))
+			e.Text = fmt.Sprintf("%d hosts %s: %s", len(many), what, listNames(many))
 			if e.Kind == client.EventLost {
 				e.Text += "; check this host's network"
 			}
@@ -150,8 +150,8 @@ func together(events []client.Event) []client.Event {
 	return all
 }
 
-// few lists the first four names, and the number of the others.
-func few(names []string) string {
+// listNames lists the first four names, and the number of the others.
+func listNames(names []string) string {
 	const most = 4
 	switch n := len(names); {
 	case n == 1:

@@ -11,9 +11,9 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// holders has the hardware that last had each name at each node. It keeps up to maxDevices names that are
+// nameHolders has the hardware that last had each name at each node. It keeps up to maxDevices names that are
 // withdrawn, because gossip may withdraw the old name of a device before it brings the new one.
-type holders map[place]registry.Hardware
+type nameHolders map[place]registry.Hardware
 
 // rename says that a node publishes a stick under another name.
 type rename struct {
@@ -21,9 +21,9 @@ type rename struct {
 	former   Subject // the device under its old name
 }
 
-// follow returns the renames since the last call, ordered by their old names. A stick is renamed when it
+// detectRenames returns the renames since the last call, ordered by their old names. A stick is renamed when it
 // has lost its name, and its node lists it under another.
-func (h holders) follow(devices []registry.Status) (all []rename) {
+func (h nameHolders) detectRenames(devices []registry.Status) (all []rename) {
 	listed := make(map[place]*registry.Device, len(devices))
 	for i, d := range devices {
 		listed[place{d.Owner, d.Device.Name}] = &devices[i].Device
@@ -60,17 +60,17 @@ func (j *Journal) SetFormerNames(names map[string]registry.Hardware) {
 	}
 }
 
-// followRenames gives all that the journal has of a renamed device its new name, and returns an event for
+// applyRenames gives all that the journal has of a renamed device its new name, and returns an event for
 // each rename. Each thing moves only once, since two devices may have swapped their names. mu is held.
-func (j *Journal) followRenames(now View) (events []client.Event) {
-	renames := j.holders.follow(now.Devices)
+func (j *Journal) applyRenames(now View) (events []client.Event) {
+	renames := j.holders.detectRenames(now.Devices)
 	if len(renames) == 0 {
 		return nil
 	}
 	j.renameEntries(renames)
 	j.renameDays(renames)
 	j.renameHours(renames)
-	j.seen.rename(renames)
+	j.previous.rename(renames)
 	for _, r := range renames {
 		text := fmt.Sprintf("%s on %s was renamed to %s; programs and attachments need the new name", r.from.name, r.former.Node, r.to.name)
 		events = append(events, client.Event{Kind: client.EventRenamed, Node: r.former.Node, Device: r.to.name, Former: r.from.name, Text: text})
@@ -96,7 +96,7 @@ func (j *Journal) renameEntries(renames []rename) {
 			e.Group = deviceGroup(name)
 		}
 		e.Device = name
-		e.likeness = likenessOf(e)
+		e.fingerprint = fingerprintOf(e)
 	}
 }
 
@@ -105,10 +105,10 @@ func (j *Journal) renameDays(renames []rename) {
 		d.Device = newName(renames, d.Device, d.Node)
 	}
 	present := map[[2]string]*day{}
-	for _, d := range j.days.present {
+	for _, d := range j.days.current {
 		present[[2]string{d.Device, d.Node}] = d
 	}
-	j.days.present = present
+	j.days.current = present
 }
 
 func (j *Journal) renameHours(renames []rename) {
@@ -125,7 +125,7 @@ func (j *Journal) renameHours(renames []rename) {
 
 // rename moves the last states of devices to their new names, so that they are neither withdrawn nor new.
 // A name that was in use keeps its own state: a stick that replaces an unplugged one brings the device back.
-func (s *seen) rename(renames []rename) {
+func (s *snapshot) rename(renames []rename) {
 	moved := map[place]registry.Status{}
 	for _, r := range renames {
 		if before, known := s.devices[r.from]; known {

@@ -35,7 +35,7 @@ type run struct {
 // runs are ordered by their numbers. After Journal.Start the last one is the present run.
 type runs []*run
 
-func (all runs) present() *run { return all[len(all)-1] }
+func (all runs) current() *run { return all[len(all)-1] }
 
 // start is when a run began, relative to the start of the present run.
 type start struct {
@@ -43,10 +43,10 @@ type start struct {
 	lastBefore       time.Duration // the earliest time of the last record of the run before
 }
 
-// place returns the start of each run, by its number. Runs of one boot are placed by the kernel's
+// startTimes returns the start of each run, by its number. Runs of one boot are placed by the kernel's
 // uptime, and others by their wall times. If a wall time is missing, or contradicts the order of the
 // runs, only the neighbours bound the start.
-func (all runs) place() map[uint64]start {
+func (all runs) startTimes() map[uint64]start {
 	starts := make([]start, len(all))
 	dated := -1 // the next run whose start and wall time are known
 	for i, r := range slices.Backward(all) {
@@ -91,12 +91,12 @@ func (all runs) place() map[uint64]start {
 func (j *Journal) SetClock(wall int64, skews []time.Duration, at time.Time) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	present, elapsed := j.runs.present(), at.Sub(j.began).Milliseconds()
+	present, elapsed := j.runs.current(), at.Sub(j.began).Milliseconds()
 	start := wall - elapsed
-	if !isSet(start) {
+	if !isPlausibleWall(start) {
 		var others []int64
 		for _, skew := range skews {
-			if other := start + skew.Milliseconds(); isSet(other) {
+			if other := start + skew.Milliseconds(); isPlausibleWall(other) {
 				others = append(others, other)
 			}
 		}
@@ -113,4 +113,4 @@ func (j *Journal) SetClock(wall int64, skews []time.Duration, at time.Time) bool
 	return true
 }
 
-func isSet(wall int64) bool { return firstWall <= wall && wall < lastWall }
+func isPlausibleWall(wall int64) bool { return firstWall <= wall && wall < lastWall }

@@ -51,7 +51,9 @@ func (j *Journal) Restore(data []byte) error {
 	return nil
 }
 
-func areAges(all ...time.Duration) bool { return slices.Min(all) >= 0 && slices.Max(all) <= maxAge }
+func areValidAges(all ...time.Duration) bool {
+	return slices.Min(all) >= 0 && slices.Max(all) <= maxAge
+}
 
 // search returns the index of the run with a number, or where it belongs.
 func (all runs) search(number uint64) (i int, found bool) {
@@ -59,7 +61,7 @@ func (all runs) search(number uint64) (i int, found bool) {
 }
 
 func (j *Journal) restoreRun(r *run) error {
-	if !areAges(r.Uptime, r.Last) || r.Wall != 0 && !isSet(r.Wall) || r.Number > maxNumber || len(r.Boot) > maxName {
+	if !areValidAges(r.Uptime, r.Last) || r.Wall != 0 && !isPlausibleWall(r.Wall) || r.Number > maxNumber || len(r.Boot) > maxName {
 		return errRecord
 	}
 	j.lastRun = max(j.lastRun, r.Number)
@@ -73,39 +75,39 @@ func (j *Journal) restoreRun(r *run) error {
 }
 
 func (j *Journal) restoreEntry(e *entry) error {
-	if !areAges(e.First, e.At, e.Shortest, e.Longest) || e.First > e.At || e.Number <= j.number || max(e.Number, e.Run) > maxNumber {
+	if !areValidAges(e.First, e.At, e.Shortest, e.Longest) || e.First > e.At || e.Number <= j.number || max(e.Number, e.Run) > maxNumber {
 		return errRecord
 	}
 	if n := len(j.entries); n > 0 && cmp.Or(cmp.Compare(e.Run, j.entries[n-1].Run), cmp.Compare(e.At, j.entries[n-1].At)) < 0 {
 		return errRecord
 	}
-	e.tidy()
+	e.truncate()
 	j.number, j.stored, j.lastRun = e.Number, e.Number, max(j.lastRun, e.Run)
 	if e.ID != e.Number {
 		j.entries = slices.DeleteFunc(j.entries, func(before *entry) bool { return before.ID == e.ID })
 	}
-	j.keep(e)
+	j.insert(e)
 	return nil
 }
 
-// dropStrays drops the runs of another node, from which the state directory was copied. It also drops
+// dropOrphans drops the runs of another node, from which the state directory was copied. It also drops
 // entries and days without their run, and runs that nothing needs. mu is held.
-func (j *Journal) dropStrays() {
+func (j *Journal) dropOrphans() {
 	var last uint64
 	j.runs = slices.DeleteFunc(j.runs, func(r *run) bool { return r.Node != j.host.ID })
 	if len(j.runs) > 0 {
-		last = j.runs.present().Number
+		last = j.runs.current().Number
 	}
 	needed := map[uint64]bool{last: true}
-	isStray := func(number uint64, at time.Duration) bool {
+	isOrphan := func(number uint64, at time.Duration) bool {
 		i, found := j.runs.search(number)
 		if found {
 			needed[number], j.runs[i].Last = true, max(j.runs[i].Last, at)
 		}
 		return !found
 	}
-	j.entries = slices.DeleteFunc(j.entries, func(e *entry) bool { return isStray(e.Run, e.At) })
-	j.days.all = slices.DeleteFunc(j.days.all, func(d *day) bool { return isStray(d.Run, 0) })
+	j.entries = slices.DeleteFunc(j.entries, func(e *entry) bool { return isOrphan(e.Run, e.At) })
+	j.days.all = slices.DeleteFunc(j.days.all, func(d *day) bool { return isOrphan(d.Run, 0) })
 	j.runs = slices.DeleteFunc(j.runs, func(r *run) bool { return !needed[r.Number] })
 }
 
@@ -120,14 +122,14 @@ func (j *Journal) NewRecords(now time.Time) [][]byte {
 func (j *Journal) AllRecords(now time.Time) [][]byte {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	starts := j.runs.place()
+	starts := j.runs.startTimes()
 	j.days.all = slices.DeleteFunc(j.days.all, func(d *day) bool {
-		return d.Run != j.runs.present().Number && now.Sub(j.began)-starts[d.Run].latest > time.Duration(d.end()+dayCells)*dayStep
+		return d.Run != j.runs.current().Number && now.Sub(j.began)-starts[d.Run].latest > time.Duration(d.end()+dayCells)*dayStep
 	})
-	j.dropStrays()
+	j.dropOrphans()
 	j.stored = 0
 	for _, d := range j.days.all {
-		d.unstored = d.First
+		d.firstUnstored = d.First
 	}
 	return j.records(j.runs, now)
 }
@@ -139,7 +141,7 @@ func (j *Journal) records(of runs, now time.Time) (all [][]byte) {
 		data, _ := cbor.Marshal(r) // all its types can be encoded
 		all = append(all, data)
 	}
-	present := j.runs.present()
+	present := j.runs.current()
 	present.Last = max(present.Last, now.Sub(j.began))
 	for _, r := range of {
 		add(record{Run: r})
@@ -151,7 +153,7 @@ func (j *Journal) records(of runs, now time.Time) (all [][]byte) {
 	}
 	j.stored = j.number
 	for _, d := range j.days.all {
-		if part := d.takeUnstored(); part != nil {
+		if part := d.flushUnstored(); part != nil {
 			add(record{Day: part})
 		}
 	}

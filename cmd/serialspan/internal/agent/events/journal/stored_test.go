@@ -133,7 +133,7 @@ func TestDay(t *testing.T) {
 		d := device("shed", 1, "lock")
 		d.Device.State = state
 		for range minutes {
-			h.Look(journal.View{Devices: []registry.Status{d}}, h.now)
+			h.Update(journal.View{Devices: []registry.Status{d}}, h.now)
 			h.pass(time.Minute)
 		}
 	}
@@ -170,7 +170,7 @@ func TestStoredSizeIsBounded(t *testing.T) {
 	for i := range 600 {
 		h.pass(5 * time.Minute)
 		if i%100 == 0 {
-			h.Look(view, h.now)
+			h.Update(view, h.now)
 		}
 		h.AddIncident(journal.Incident{Incident: use.Incident{Kind: "gap", Device: fmt.Sprint(i), Text: strings.Repeat("x", 9000)}}, h.now)
 	}

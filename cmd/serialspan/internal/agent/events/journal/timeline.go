@@ -45,7 +45,7 @@ func (j *Journal) Own(device string, now time.Time) []client.Event {
 // an earlier run.
 func (j *Journal) Public(device string, now time.Time) []client.Event {
 	return j.list(now, func(e *entry) bool {
-		return e.IsPublic && e.Run == j.runs.present().Number && e.Device == device && e.Node == j.host.Name
+		return e.IsPublic && e.Run == j.runs.current().Number && e.Device == device && e.Node == j.host.Name
 	})
 }
 
@@ -64,22 +64,24 @@ func (j *Journal) LastNode(device, at string) (node string, ok bool) {
 	return "", ok
 }
 
-// echoWithin is how far apart two hosts may note the same thing: one of them may be cut off for a hold time.
-const echoWithin = 30 * time.Second
+// duplicateWindow is how far apart two hosts may note the same thing: one of them may be cut off for a hold time.
+const duplicateWindow = 30 * time.Second
 
 // Merge returns one timeline of this host's events and those of a device's owner, the oldest first. Each
 // host's events keep their order. What both have noted is told once: a gap by the program's host, and all
 // else by the owner.
-func Merge(self string, own []client.Event, owner string, owners []client.Event) []client.Event {
-	owners = slices.DeleteFunc(owners, func(e client.Event) bool { return e.Kind == client.EventGap && e.Consumer == self && hasEcho(own, e) })
-	own = slices.DeleteFunc(own, func(e client.Event) bool {
-		return e.Kind != client.EventGap && e.Node == owner && isSeenByAll(e.Kind) && hasEcho(owners, e)
+func Merge(self string, own []client.Event, owner string, fromOwner []client.Event) []client.Event {
+	fromOwner = slices.DeleteFunc(fromOwner, func(e client.Event) bool {
+		return e.Kind == client.EventGap && e.Consumer == self && hasDuplicate(own, e)
 	})
-	all := make([]client.Event, 0, len(own)+len(owners))
-	for len(own)+len(owners) > 0 {
+	own = slices.DeleteFunc(own, func(e client.Event) bool {
+		return e.Kind != client.EventGap && e.Node == owner && isSeenByAll(e.Kind) && hasDuplicate(fromOwner, e)
+	})
+	all := make([]client.Event, 0, len(own)+len(fromOwner))
+	for len(own)+len(fromOwner) > 0 {
 		var e client.Event
-		if len(own) == 0 || len(owners) > 0 && owners[0].Ago >= own[0].Ago {
-			e, owners = owners[0], owners[1:]
+		if len(own) == 0 || len(fromOwner) > 0 && fromOwner[0].Ago >= own[0].Ago {
+			e, fromOwner = fromOwner[0], fromOwner[1:]
 			e.Host, e.Ago = owner, min(max(0, e.Ago), client.Seconds(maxAge))
 		} else {
 			e, own = own[0], own[1:]
@@ -98,9 +100,9 @@ func isSeenByAll(kind client.EventKind) bool {
 	}, kind)
 }
 
-// hasEcho reports whether another host has noted the same as e, at about the same time.
-func hasEcho(others []client.Event, e client.Event) bool {
-	const slack = client.Seconds(echoWithin)
+// hasDuplicate reports whether another host has noted the same as e, at about the same time.
+func hasDuplicate(others []client.Event, e client.Event) bool {
+	const slack = client.Seconds(duplicateWindow)
 	return slices.ContainsFunc(others, func(o client.Event) bool {
 		return o.Kind == e.Kind && o.Device == e.Device && o.Direction == e.Direction && o.Within+e.Within == 0 && !o.Undated && !e.Undated &&
 			o.Ago <= e.Ago+e.Over+slack && e.Ago <= o.Ago+o.Over+slack
@@ -147,7 +149,7 @@ func (j *Journal) Recent(now time.Time) (all []Trouble) {
 				parts = append(parts, fmt.Sprint(n, " ", plurals[i]))
 			}
 		}
-		all = append(all, Trouble{device, few(parts)})
+		all = append(all, Trouble{device, listNames(parts)})
 	}
 	return all
 }
