@@ -143,7 +143,9 @@ func (c *Client) IsEnded() bool { return c.ended }
 // Close removes the client. Call it when the connection has ended. If it returns true, the client had
 // the device, and the caller has to close it.
 func (c *Client) Close() (had bool) {
-	c.ended, c.in, c.out = true, nil, nil
+	c.ended = true
+	c.in = nil
+	c.out = nil
 	delete(c.server.clients, c)
 	return c.server.release(c)
 }
@@ -183,7 +185,10 @@ func (c *Client) IsHomeAssistant() bool { return strings.HasPrefix(c.name, "Home
 // the device's description for "no stick", and offers to set the stick up only after this message.
 // Z-Wave JS does not need it, and its old versions fail on it.
 func (c *Client) sendZeroHomeID() {
-	if s := c.server; s.hasHome && s.home == 0 && c.wantsInfo && s.showsZWave(c) && c.name != "zwave-js" {
+	s := c.server
+	hasNoNetwork := s.hasHome && s.home == 0
+	needsMessage := c.wantsInfo && s.showsZWave(c) && c.name != "zwave-js"
+	if hasNoNetwork && needsMessage {
 		c.send(homeChanged(0))
 	}
 }

@@ -340,7 +340,8 @@ func parseSettings(body []byte) (line.Settings, bool) {
 			s.StopBits = line.StopTwo
 		case n == 6 && v >= 5 && v <= 8:
 			s.DataBits = uint8(v)
-		case n >= 2 && n <= 6 && !(n == 5 && v == 1) && n != 3:
+		case n == 5 && v == 1: // one stop bit is the default
+		case n == 2, n == 4, n == 5, n == 6: // the value is out of range
 			good = false
 		}
 	}

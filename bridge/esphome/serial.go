@@ -87,7 +87,8 @@ func (c *Client) handleSerial(m message) {
 		case wanted&^mask != 0:
 			respond(StatusNotSupported, "the device has no such output")
 		case s.holder == nil:
-			s.outputs.value, s.presetOutputs = wanted, mask
+			s.outputs.value = wanted
+			s.presetOutputs = mask
 			respond(StatusDone, "")
 		default:
 			s.outputs.request(wanted)
@@ -118,7 +119,8 @@ func (c *Client) handleRequest(ask uint64) {
 			c.send(serialResponse(0, ask, StatusDone, ""))
 		}
 	case ask == requestSubscribe:
-		s.holder, s.opening = c, true
+		s.holder = c
+		s.opening = true
 		c.addRequest(Request{Kind: KindOpen, Line: s.line.value, Mask: s.presetOutputs, Outputs: s.outputs.value & s.presetOutputs})
 	case ask == requestUnsubscribe:
 		if s.release(c) {
@@ -154,7 +156,8 @@ func (c *Client) handleZWave(m message) {
 		c.send(zwaveResponse(ask, StatusInUse))
 		c.end("the device is in use by " + s.holder.String())
 	case ask == requestSubscribe && s.holder == nil:
-		s.holder, s.opening = c, true
+		s.holder = c
+		s.opening = true
 		c.addRequest(Request{Kind: KindOpen, Line: s.line.value, Mask: s.presetOutputs, Outputs: s.outputs.value & s.presetOutputs})
 	case ask == requestSubscribe:
 		if !s.opening {

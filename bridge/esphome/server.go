@@ -61,8 +61,10 @@ func (s *Server) release(c *Client) bool {
 	if s.holder != c {
 		return false
 	}
-	s.holder, s.opening = nil, false
-	s.line.pending, s.outputs.pending = nil, nil
+	s.holder = nil
+	s.opening = false
+	s.line.pending = nil
+	s.outputs.pending = nil
 	return true
 }
 
@@ -129,7 +131,8 @@ func (s *Server) SetHome(home uint32) {
 	if s.hasHome && s.home == home {
 		return
 	}
-	s.home, s.hasHome = home, true
+	s.home = home
+	s.hasHome = true
 	for c := range s.clients {
 		if c.wantsInfo && s.showsZWave(c) {
 			c.send(homeChanged(home))
@@ -192,7 +195,8 @@ func (s *setting[T]) complete(status Status) {
 	if len(s.pending) == 0 {
 		return
 	}
-	if s.isUncertain = status != StatusDone; !s.isUncertain {
+	s.isUncertain = status != StatusDone
+	if !s.isUncertain {
 		s.value = s.pending[0]
 	}
 	s.pending = s.pending[1:]

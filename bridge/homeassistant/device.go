@@ -206,7 +206,9 @@ func (d *device) update(ctx context.Context) (wait time.Duration) {
 	if !d.isZWave {
 		d.api.SetUSB(d.usbLocked())
 	}
-	if d.isZWave && !d.hasHomeID && seen.Connected && seen.User == "" && time.Since(d.homeIDAsked) >= pollInterval {
+	needsHomeID := d.isZWave && !d.hasHomeID
+	isFree := seen.Connected && seen.User == ""
+	if needsHomeID && isFree && time.Since(d.homeIDAsked) >= pollInterval {
 		d.homeIDAsked = time.Now()
 		d.workers.Go(func() { d.askHomeID(ctx) })
 	}
@@ -239,7 +241,8 @@ func (d *device) updateHiddenLocked() {
 // statesLocked are the present values of the entities. mu is held.
 func (d *device) statesLocked() map[string]any {
 	states := map[string]any{entityConnected: d.state.Connected && d.state.Link != Lost, entityUser: d.state.User, entityLink: string(d.state.Link), entityRoundTrip: nil}
-	if states[entitySilent] = nil; d.state.Link != Lost { // without a path, nothing is known
+	states[entitySilent] = nil
+	if d.state.Link != Lost { // without a path, nothing is known
 		states[entitySilent] = d.state.IsSilent
 	}
 	if d.turn != nil {
@@ -259,7 +262,7 @@ func (d *device) usbLocked() esphome.USB {
 	hw, usb := d.offer.Stick.Hardware, d.offer.Stick.USB
 	hw.Interface, _, _ = strings.Cut(hw.Interface, ".") // "01.2" is a tty of interface 1; usb.Port tells the ttys apart
 	return esphome.USB{
-		Connected: d.state.Connected || d.turn != nil && time.Since(d.unpluggedSince) < replugTime,
+		Connected: d.state.Connected || (d.turn != nil && time.Since(d.unpluggedSince) < replugTime),
 		Product:   d.offer.Stick.Product, Serial: hw.Serial,
 		VID: uint16(number(hw.VID)), PID: uint16(number(hw.PID)), Interface: uint8(number(hw.Interface)),
 		Maker: usb.Maker, Release: usb.Release, Class: usb.Class, Port: usb.Port,
@@ -271,7 +274,8 @@ func (d *device) status() Status {
 	defer d.mu.Unlock()
 	s := Status{Offer: d.offer, Err: d.listenError, DeviceState: d.state, Hidden: d.hidden, HomeID: d.homeID, Records: d.recordsLocked(), Entities: d.entities(), States: d.statesLocked()}
 	s.Problem = d.accepting.Problem()
-	s.Silent = d.isSilent && !d.hasHomeID && d.state.Connected && d.otherUseSince.IsZero()
+	isAvailable := d.state.Connected && d.otherUseSince.IsZero()
+	s.Silent = d.isSilent && !d.hasHomeID && isAvailable
 	for v := range d.clients {
 		s.Clients = append(s.Clients, v.client.String())
 	}
@@ -357,7 +361,8 @@ func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*
 		}
 		done, refused := false, false
 		t.waitFor(stickTimeout, func() bool {
-			done, refused = isDone(t), isRefused()
+			done = isDone(t)
+			refused = isRefused()
 			return done || refused
 		})
 		if done {

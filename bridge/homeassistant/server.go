@@ -159,7 +159,8 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	s.start = func(d *running) {
 		ctx, cancel := context.WithCancel(ctx)
-		d.cancel, d.stopped = cancel, make(chan struct{})
+		d.cancel = cancel
+		d.stopped = make(chan struct{})
 		workers.Go(func() {
 			defer close(d.stopped)
 			defer cancel()

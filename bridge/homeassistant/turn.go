@@ -66,7 +66,8 @@ func (d *device) beginTurnLocked(ctx context.Context, v *clientConn, open esphom
 // endTurnLocked ends the turn of the client that has the device. mu is held.
 func (d *device) endTurnLocked() {
 	if t := d.turn; t != nil {
-		d.turn, t.over = nil, true
+		d.turn = nil
+		t.over = true
 		if t.opening && t.cancel != nil {
 			t.cancel(use.ErrLocalClosed)
 		} else if t.cancel != nil {
@@ -96,7 +97,8 @@ func (t *turn) run(ctx context.Context) {
 	if slices.Contains(can, session.CapabilityModem) {
 		d.api.AddOutputs(line.ModemOutputs)
 	}
-	if t.opening = false; d.turn == t {
+	t.opening = false
+	if d.turn == t {
 		d.api.Answer(esphome.KindOpen, esphome.StatusDone, "")
 		d.flushLocked()
 	}
@@ -183,7 +185,10 @@ func (t *turn) StatusChanged() {
 		return
 	}
 	why, ok := errors.AsType[*session.CloseError](u.View().Failure)
-	if ok && (isInUse(why) || !d.isZWave && errors.Is(why, session.CodeGone)) {
+	if !ok {
+		return
+	}
+	if isInUse(why) || (!d.isZWave && errors.Is(why, session.CodeGone)) {
 		u.Cancel(why)
 	}
 }
@@ -212,7 +217,9 @@ func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 		u.Replace(session.ID{})
 	}
 	d.mu.Lock()
-	t.use, t.cancel, t.useErr = u, nil, nil
+	t.use = u
+	t.cancel = nil
+	t.useErr = nil
 	d.mu.Unlock()
 	u.Start(ctx, &d.workers, func(err error) {
 		d.mu.Lock()
@@ -224,7 +231,8 @@ func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 	})
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if t.cancel = u.Cancel; t.over {
+	t.cancel = u.Cancel
+	if t.over {
 		u.Cancel(use.ErrLocalClosed)
 	}
 	return u
@@ -275,9 +283,11 @@ func (t *turn) execute(ctx context.Context, u *use.Use, r esphome.Request) {
 	text := ""
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		status, text = esphome.StatusTimeout, errTimeout.Error()
+		status = esphome.StatusTimeout
+		text = errTimeout.Error()
 	case err != nil:
-		status, text = esphome.StatusFailed, err.Error()
+		status = esphome.StatusFailed
+		text = err.Error()
 	}
 	if r.Kind == esphome.KindLine && status == esphome.StatusDone {
 		t.line = r.Line
@@ -301,7 +311,8 @@ func (d *device) refuse(t *turn, why error) {
 	status := esphome.StatusFailed
 	text := why.Error()
 	if closed, ok := errors.AsType[*session.CloseError](why); ok && isInUse(closed) {
-		status, text = esphome.StatusInUse, fmt.Sprintf("in use: %s", cmp.Or(closed.Text, closed.Error()))
+		status = esphome.StatusInUse
+		text = fmt.Sprintf("in use: %s", cmp.Or(closed.Text, closed.Error()))
 	} else if errors.Is(why, errTimeout) {
 		status = esphome.StatusTimeout
 	}
@@ -331,7 +342,8 @@ func (t *turn) deliverLocked(p []byte) {
 			t.lastAck = piece[0]
 		}
 		if home, ok := zwave.Home(piece); ok && (home != d.homeID || !d.hasHomeID) {
-			d.homeID, d.hasHomeID = home, true
+			d.homeID = home
+			d.hasHomeID = true
 			d.updateHiddenLocked()
 			d.api.SetHome(home)
 			chans.Signal(d.announcementsChanged)

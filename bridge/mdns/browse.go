@@ -37,7 +37,8 @@ func Browse(ctx context.Context, types ...string) ([]Service, error) {
 func Lookup(ctx context.Context, host string) (ip netip.Addr, ok bool) {
 	h, name := newRecordSet(), strings.ToLower(strings.TrimSuffix(host, "."))+"."
 	_ = collect(ctx, h, func() []question { // after an error nothing is found
-		if ip, ok = h.hosts[name]; ok {
+		ip, ok = h.hosts[name]
+		if ok {
 			return nil
 		}
 		return []question{{name, dnsmessage.TypeA}}
@@ -89,7 +90,8 @@ func collect(ctx context.Context, h *recordSet, missing func() []question) error
 		for over := time.After(roundDuration); over != nil; {
 			select {
 			case message := <-responses:
-				if h.add(message); len(missing()) == 0 {
+				h.add(message)
+				if len(missing()) == 0 {
 					return nil
 				}
 			case <-over:

@@ -64,7 +64,8 @@ func defaultRoute() (name string) {
 		const iface, metric, mask = 0, 6, 7 // columns
 		if f := strings.Fields(row); len(f) > mask && f[mask] == "00000000" {
 			if n, err := strconv.Atoi(f[metric]); err == nil && (name == "" || n < best) {
-				name, best = f[iface], n
+				name = f[iface]
+				best = n
 			}
 		}
 	}

@@ -59,8 +59,12 @@ func (q question) is(name string, kinds ...dnsmessage.Type) bool {
 // wants reports whether the question is about the service. known are the instances that its sender
 // knows. They answer only the question for the instances of a type (RFC 6762, section 7.1).
 func (q question) wants(s Service, known []string) bool {
-	return q.is(s.typeName(), dnsmessage.TypePTR) && !slices.Contains(known, strings.ToLower(s.instanceName())) ||
-		q.is(s.instanceName(), dnsmessage.TypeSRV, dnsmessage.TypeTXT) || q.is(s.hostName(), dnsmessage.TypeA) || q.is(typesName, dnsmessage.TypePTR)
+	if q.is(s.typeName(), dnsmessage.TypePTR) && !slices.Contains(known, strings.ToLower(s.instanceName())) {
+		return true
+	}
+	return q.is(s.instanceName(), dnsmessage.TypeSRV, dnsmessage.TypeTXT) ||
+		q.is(s.hostName(), dnsmessage.TypeA) ||
+		q.is(typesName, dnsmessage.TypePTR)
 }
 
 // query is a received query.
@@ -153,7 +157,9 @@ func pack(all []Service, address netip.Addr, maxTTL uint32, to query) []byte {
 		instance, err := dnsmessage.NewName(s.instanceName())
 		host, hostErr := dnsmessage.NewName(s.hostName())
 		kind, kindErr := dnsmessage.NewName(s.typeName())
-		if err != nil || hostErr != nil || kindErr != nil || s.Address.IsValid() && s.Address != address {
+		hasInvalidName := err != nil || hostErr != nil || kindErr != nil
+		isOnOtherNetwork := s.Address.IsValid() && s.Address != address
+		if hasInvalidName || isOnOtherNetwork {
 			continue
 		}
 		add(s.typeName(), dnsmessage.ClassINET, lifetimeOther, &dnsmessage.PTRResource{PTR: instance})

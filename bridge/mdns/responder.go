@@ -89,7 +89,8 @@ func (r *Responder) Run(ctx context.Context) {
 		if err != nil && err.Error() != lastLogged {
 			r.log.Warn("mDNS announcements failed, retrying", "err", err)
 		}
-		if lastLogged = ""; err != nil {
+		lastLogged = ""
+		if err != nil {
 			lastLogged = err.Error()
 		}
 		if r.update() {
@@ -147,7 +148,8 @@ func (r *Responder) open(ctx context.Context, reading *sync.WaitGroup) error {
 		}
 	}
 	before, mainBefore := r.links, r.main.index
-	if r.links = links; len(links) > 0 {
+	r.links = links
+	if len(links) > 0 {
 		r.main = mainLink(links, defaultRoute())
 	}
 	for _, l := range links {
@@ -227,9 +229,11 @@ func (r *Responder) respond(message []byte, about *ipv4.ControlMessage, from *ne
 		return
 	}
 	if time.Since(r.windowStart) > time.Second {
-		r.windowStart, r.windowResponses = time.Now(), 0
+		r.windowStart = time.Now()
+		r.windowResponses = 0
 	}
-	if r.windowResponses++; r.windowResponses > maxResponses {
+	r.windowResponses++
+	if r.windowResponses > maxResponses {
 		return // somebody floods the network
 	}
 	l := r.links[at]

@@ -56,7 +56,9 @@ func (h *Host) SessionBegins(now time.Duration) (answer []byte) {
 	}
 	// After an abort the program waits only for the second answer.
 	answer = failure(h.sending.frame, h.sending.accepted || h.aborted)
-	h.sending, h.last, h.repeats = pendingSend{}, answer, 0
+	h.sending = pendingSend{}
+	h.last = answer
+	h.repeats = 0
 	return answer
 }
 

@@ -83,12 +83,17 @@ func (h *Host) FromProgram(now time.Duration, data []byte, reach Reach) (answer 
 		switch p.kind {
 		case sof:
 			isAbort := command(p.data) == sendDataAbort
-			h.gaveUp, h.aborted = h.gaveUp || h.aborted && !isAbort, isAbort
-			if !isAbort {
-				h.sending, h.isSessionLost = pendingSend{}, false
+			if h.aborted && !isAbort {
+				h.gaveUp = true
 			}
-			if reach == Near || reach == Cut && command(p.data) != softReset {
-				answer, forward = append(answer, ack), append(forward, p.data)
+			h.aborted = isAbort
+			if !isAbort {
+				h.sending = pendingSend{}
+				h.isSessionLost = false
+			}
+			if reach == Near || (reach == Cut && command(p.data) != softReset) {
+				answer = append(answer, ack)
+				forward = append(forward, p.data)
 				if isSend(p.data) {
 					h.sending = pendingSend{frame: p.data, at: now}
 				}
@@ -117,7 +122,8 @@ func (h *Host) FromNode(data []byte) (forward []byte) {
 	for _, p := range h.node.split(h.node.begun, data) {
 		switch p.kind {
 		case sof:
-			h.last, h.repeats = p.data, 0
+			h.last = p.data
+			h.repeats = 0
 			h.sending.noteReply(p.data)
 			forward = append(forward, p.data...)
 		case foreign:

@@ -77,7 +77,8 @@ func (s *Stick) FromStick(now time.Duration, data []byte) (answer, forward []byt
 				p.data, data = p.data[:1], p.data[1:]
 			}
 			back, on := s.handlePiece(now, p)
-			answer, forward = append(answer, back...), append(forward, on...)
+			answer = append(answer, back...)
+			forward = append(forward, on...)
 		}
 	}
 	if s.off {
@@ -133,7 +134,7 @@ func (s *Stick) FromNode(now time.Duration, data []byte) (forward []byte) {
 				s.noteSent(now, p.data)
 			}
 			forward = append(forward, p.data...)
-		case command(p.data) == sendDataAbort && (s.hasQueuedSend() || s.hasSent && now-s.sending.at < abortTime):
+		case command(p.data) == sendDataAbort && s.isTooEarlyForAbort(now):
 		case len(s.queue) == maxQueue:
 			s.lost += len(p.data)
 		default:
@@ -165,8 +166,15 @@ func (s *Stick) Tick(now time.Duration) (forward []byte) {
 func (s *Stick) AddSleep(slept time.Duration) {
 	if slept > ackTime {
 		s.lost += s.Waiting()
-		s.queue, s.tries = nil, 0
+		s.queue = nil
+		s.tries = 0
 	}
+}
+
+// isTooEarlyForAbort reports whether a send command is still queued, or has reached the stick less than
+// abortTime ago.
+func (s *Stick) isTooEarlyForAbort(now time.Duration) bool {
+	return s.hasQueuedSend() || (s.hasSent && now-s.sending.at < abortTime)
 }
 
 func (s *Stick) hasQueuedSend() bool {
@@ -176,7 +184,8 @@ func (s *Stick) hasQueuedSend() bool {
 func (s *Stick) send(now time.Duration) []byte {
 	s.tries++
 	s.resetting = command(s.queue[0]) == softReset
-	s.isPausing, s.deadline = false, now+ackTime
+	s.isPausing = false
+	s.deadline = now + ackTime
 	return s.queue[0]
 }
 
@@ -187,7 +196,8 @@ func (s *Stick) handleAck(now time.Duration, kind byte) (forward []byte) {
 		return nil // no frame is waiting for this answer
 	}
 	if kind != ack && s.tries <= maxRepeats {
-		s.isPausing, s.deadline = true, now+pauseFirst+time.Duration(s.tries-1)*pauseMore
+		s.isPausing = true
+		s.deadline = now + pauseFirst + time.Duration(s.tries-1)*pauseMore
 		return nil
 	}
 	if kind != ack {
@@ -195,7 +205,8 @@ func (s *Stick) handleAck(now time.Duration, kind byte) (forward []byte) {
 	} else if isSend(s.queue[0]) {
 		s.noteSent(now, s.queue[0])
 	}
-	s.queue, s.tries = s.queue[1:], 0
+	s.queue = s.queue[1:]
+	s.tries = 0
 	if len(s.queue) == 0 {
 		return nil
 	}
@@ -203,7 +214,8 @@ func (s *Stick) handleAck(now time.Duration, kind byte) (forward []byte) {
 }
 
 func (s *Stick) noteSent(now time.Duration, frame []byte) {
-	s.sending, s.hasSent = pendingSend{frame: frame, at: now}, true
+	s.sending = pendingSend{frame: frame, at: now}
+	s.hasSent = true
 }
 
 // switchOff switches the machine off, and returns the frames that waited for the stick.
@@ -213,7 +225,9 @@ func (s *Stick) switchOff() (rest []byte) {
 			rest = append(rest, frame...)
 		}
 	}
-	s.off, s.queue, s.tries = true, nil, 0
+	s.off = true
+	s.queue = nil
+	s.tries = 0
 	return rest
 }
 
@@ -237,7 +251,8 @@ type strays struct {
 // add adds a byte. It reports whether the stick speaks another protocol: a boot loader prints
 // text, XMODEM asks for a file with "C" after "C", and a Zniffer sends no frame at all.
 func (s *strays) add(b byte) (isOther bool) {
-	s.run, s.count = append(s.run, b), s.count+1
+	s.run = append(s.run, b)
+	s.count = s.count + 1
 	text := s.run
 	for i, c := range s.run {
 		if !isPrintable(c) && c != '\r' && c != '\n' {
@@ -245,8 +260,10 @@ func (s *strays) add(b byte) (isOther bool) {
 		}
 	}
 	isWord := len(s.run) == wordLength && !bytes.ContainsFunc(s.run, func(c rune) bool { return c|0x20 < 'a' || c|0x20 > 'z' })
-	return s.count > maxStray || isWord || len(text) >= longText || bytes.HasSuffix(text, []byte("CCC")) ||
-		isPrintable(b) && bytes.Contains(text, []byte("\r\n"))
+	hasWholeLine := isPrintable(b) && bytes.Contains(text, []byte("\r\n"))
+	isText := isWord || len(text) >= longText || hasWholeLine
+	isXMODEM := bytes.HasSuffix(text, []byte("CCC"))
+	return s.count > maxStray || isText || isXMODEM
 }
 
 func isPrintable(b byte) bool { return ' ' <= b && b <= '~' }

@@ -81,7 +81,9 @@ func (c *ComPort) SetLine(s line.Settings) error {
 	}
 	if err := c.sendCommands(func(t *rfc2217.Client) {
 		_, confirmed := t.Line()
-		c.line, c.isUnresponsive = s, c.isUnresponsive && !confirmed // its last answers may only have been late
+		// its last answers may only have been late
+		c.line = s
+		c.isUnresponsive = c.isUnresponsive && !confirmed
 		t.SetLine(s)
 	}); err != nil {
 		return err

@@ -69,11 +69,13 @@ func (d *Dialer) Open(ctx context.Context, spec Spec) (slot.Port, error) {
 		if isBrief {
 			wait = longProbation
 		}
-		if d.cuts++; isBrief || !isCut { // Open reports a gateway whose connections are all brief
+		d.cuts++
+		if isBrief || !isCut { // Open reports a gateway whose connections are all brief
 			d.cuts = 0
 		}
 	}
-	if spec.Line = cmp.Or(spec.Line, line.Default()); spec.Gateway.Modbus {
+	spec.Line = cmp.Or(spec.Line, line.Default())
+	if spec.Gateway.Modbus {
 		spec.Line = line.Settings{} // so that any line of a program is right
 	}
 	p := newPort(conn, spec)

@@ -94,8 +94,11 @@ func (n Network) isOwn(address string) bool {
 			own = "[::]" + own
 		}
 		at, err := netip.ParseAddrPort(own)
+		if err != nil || at.Port() != to.Port() {
+			return false
+		}
 		listens := at.Addr().Unmap().WithZone("")
-		return err == nil && at.Port() == to.Port() && (listens == ip || ip.IsUnspecified() || listens.IsUnspecified() && isLocal(ip))
+		return listens == ip || ip.IsUnspecified() || (listens.IsUnspecified() && isLocal(ip))
 	})
 }
 

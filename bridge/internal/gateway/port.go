@@ -55,7 +55,10 @@ type Port struct {
 
 func newPort(conn net.Conn, spec Spec) *Port {
 	p := &Port{conn: conn, began: time.Now(), lastActive: time.Now(), line: spec.Line}
-	p.limitOf, p.onStall, p.written, p.ended = spec.LimitOf, spec.OnStall, make(chan struct{}, 1), make(chan struct{})
+	p.limitOf = spec.LimitOf
+	p.onStall = spec.OnStall
+	p.written = make(chan struct{}, 1)
+	p.ended = make(chan struct{})
 	p.changed = sync.NewCond(&p.mu)
 	if spec.Gateway.RFC2217 {
 		p.telnet = rfc2217.NewClient()
@@ -83,7 +86,7 @@ func (p *Port) receive() error {
 			p.wire = p.telnet.Output(p.wire)
 		}
 		p.changed.Broadcast()
-		for err == nil && p.err == nil && (len(p.in) >= bufferSize || len(p.wire) > maxCommands) {
+		for err == nil && p.err == nil && p.isBackloggedLocked() {
 			p.changed.Wait()
 		}
 		p.mu.Unlock()
@@ -93,12 +96,16 @@ func (p *Port) receive() error {
 	}
 }
 
+// isBackloggedLocked reports whether receive must pause, because too much input or too many Telnet
+// commands are buffered. mu is held.
+func (p *Port) isBackloggedLocked() bool { return len(p.in) >= bufferSize || len(p.wire) > maxCommands }
+
 // send writes the socket until the connection ends.
 func (p *Port) send() {
 	var buf []byte
 	for {
 		p.mu.Lock()
-		for p.err == nil && len(p.wire) == 0 && (len(p.out) == 0 || p.isSuspendedLocked()) {
+		for p.err == nil && !p.canSendLocked() {
 			p.changed.Wait()
 		}
 		if p.err != nil {
@@ -118,10 +125,17 @@ func (p *Port) send() {
 			return
 		}
 		p.mu.Lock()
-		p.writing, p.sent, p.lastActive = 0, p.sent+uint64(n), time.Now()
+		p.writing = 0
+		p.sent = p.sent + uint64(n)
+		p.lastActive = time.Now()
 		p.changed.Broadcast()
 		p.mu.Unlock()
 	}
+}
+
+// canSendLocked reports whether there are bytes that may be sent now. mu is held.
+func (p *Port) canSendLocked() bool {
+	return len(p.wire) > 0 || (len(p.out) > 0 && !p.isSuspendedLocked())
 }
 
 func (p *Port) isSuspendedLocked() bool { return p.telnet != nil && p.telnet.Suspended() }
@@ -143,11 +157,13 @@ func (p *Port) end(why error) {
 	p.mu.Lock()
 	if p.err == nil {
 		byGateway := why != port.ErrClosed && why != error(errReset)
-		p.err, p.isBrief = why, byGateway && time.Since(p.began) < longProbation
+		p.err = why
+		p.isBrief = byGateway && time.Since(p.began) < longProbation
 		p.isCut = byGateway && time.Since(p.began) < SteadyTime && time.Since(p.lastActive) < minIdleTimeout
 		waitingSince := p.waitingSince // follow reports a stall that ends so
 		p.pollAcksLocked()
-		if p.waitingSince = waitingSince; why == error(errReset) {
+		p.waitingSince = waitingSince
+		if why == error(errReset) {
 			setLinger(p.conn, 0)
 		} else if len(p.commands) == 0 {
 			setLinger(p.conn, -1)
@@ -228,7 +244,8 @@ func (p *Port) Write(b []byte) (int, error) {
 	defer p.mu.Unlock()
 	for done := 0; ; {
 		n, err := p.putLocked(b[done:])
-		if done += n; err != nil || done == len(b) {
+		done += n
+		if err != nil || done == len(b) {
 			return done, err
 		}
 		switch deadline := p.deadline; {

@@ -70,9 +70,11 @@ func (p *Port) pollAcksLocked() (waited time.Duration) {
 	n, isFull := unacknowledged(p.conn, p.sent)
 	acked, isWaiting := p.sent-uint64(n), n > 0 && !isFull
 	if !p.waitingSince.IsZero() && (acked != p.acked || !isWaiting) {
-		waited, p.waitingSince = time.Since(p.waitingSince), time.Time{}
+		waited = time.Since(p.waitingSince)
+		p.waitingSince = time.Time{}
 	}
-	if p.acked = acked; isWaiting && p.waitingSince.IsZero() {
+	p.acked = acked
+	if isWaiting && p.waitingSince.IsZero() {
 		p.waitingSince = time.Now()
 	}
 	p.commands = slices.DeleteFunc(p.commands, func(c command) bool { return c.end != 0 && c.end <= acked })
@@ -107,12 +109,14 @@ func (p *Port) checkProgress() bool {
 	isOverdue := p.err == nil && slices.ContainsFunc(p.commands, func(c command) bool { return time.Now().After(c.due) })
 	isOver := p.err != nil || isOverdue
 	if isOver && !p.waitingSince.IsZero() {
-		waited, p.waitingSince = time.Since(p.waitingSince), time.Time{}
+		waited = time.Since(p.waitingSince)
+		p.waitingSince = time.Time{}
 	}
 	isBusy := len(p.out)+len(p.wire)+p.writing > 0 || p.acked < p.sent
 	p.changed.Broadcast()
 	p.mu.Unlock()
-	if p.onStall != nil && (waited >= stallAfter || isOverdue && waited > 0) {
+	isStall := waited >= stallAfter || (isOverdue && waited > 0)
+	if p.onStall != nil && isStall {
 		p.onStall(waited, isOverdue)
 	}
 	if isOverdue {

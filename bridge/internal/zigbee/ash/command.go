@@ -33,7 +33,7 @@ type commands struct {
 
 type command struct {
 	Frame    []byte
-	Taken    time.Duration
+	Taken    time.Duration // when Near received the command
 	Sent     bool
 	Returned bool // the owner has dropped it before
 }
@@ -87,7 +87,8 @@ func (h *Near) handleCommand(now time.Duration, p []byte) {
 	c.Last++
 	c.Waiting = &command{Frame: p, Taken: now}
 	if now < h.unreadUntil {
-		c.Waiting.Taken, h.unreadUntil = h.unreadSince, 0
+		c.Waiting.Taken = h.unreadSince
+		h.unreadUntil = 0
 	}
 	h.serveCommand(now)
 }
@@ -101,7 +102,7 @@ func (h *Near) serveCommand(now time.Duration) {
 	c.Refusing = c.Refusing && !isReachable
 	switch {
 	case w == nil:
-	case !w.Sent && (now >= w.deadline() || c.Refusing && hasPlainHeader(w.Frame)):
+	case !w.Sent && now >= w.deadline(), !w.Sent && c.Refusing && hasPlainHeader(w.Frame):
 		c.Refusing = !isReachable
 		h.refuse(now)
 	case !w.Sent && canSend:
@@ -125,7 +126,8 @@ func (h *Near) handleDropped(now time.Duration, number uint64) {
 		h.s.Commands.Refusing = !h.IsConnected
 		h.refuse(now)
 	default: // its deadline may have come from an old reading of the owner's clock
-		w.Sent, w.Returned = false, true
+		w.Sent = false
+		w.Returned = true
 	}
 }
 
@@ -137,7 +139,8 @@ func (h *Near) refuse(now time.Duration) {
 		return
 	}
 	h.queue(refusal(c.Waiting.Frame))
-	c.Waiting, c.LastRefused = nil, c.Last
+	c.Waiting = nil
+	c.LastRefused = c.Last
 	h.refusals++
 }
 

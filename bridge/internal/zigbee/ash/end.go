@@ -42,7 +42,8 @@ func allEZSP(all [][]byte) bool {
 // send sends an EZSP frame. The caller keeps the window.
 func (e *end) send(now time.Duration, out *[]byte, p []byte) {
 	if len(e.Flight) == 0 {
-		e.Pause, e.RepeatAt = firstRepeat, now+firstRepeat
+		e.Pause = firstRepeat
+		e.RepeatAt = now + firstRepeat
 	}
 	e.Flight = append(e.Flight, p)
 	e.write(out, len(e.Flight)-1, 0)
@@ -82,8 +83,10 @@ func (e *end) handleAck(now time.Duration, out *[]byte, f frame) bool {
 		e.reject(out)
 	}
 	if ok && taken > 0 {
-		e.Flight, e.Oldest = e.Flight[taken:], f.ackNumber()
-		e.Pause, e.RepeatAt = firstRepeat, now+firstRepeat
+		e.Flight = e.Flight[taken:]
+		e.Oldest = f.ackNumber()
+		e.Pause = firstRepeat
+		e.RepeatAt = now + firstRepeat
 	}
 	return ok
 }
@@ -92,7 +95,8 @@ func (e *end) handleAck(now time.Duration, out *[]byte, f frame) bool {
 func (e *end) handleData(out *[]byte, f frame) (isNew bool) {
 	isNew = f.number() == e.Expected
 	if isNew {
-		e.Expected, e.Rejecting = (e.Expected+1)%numbers, false
+		e.Expected = (e.Expected + 1) % numbers
+		e.Rejecting = false
 	}
 	if isNew || f.control&bitRepeated != 0 {
 		*out = frame{control: controlACK | e.Expected}.appendTo(*out)

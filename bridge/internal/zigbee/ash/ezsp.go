@@ -56,11 +56,13 @@ func parseRecord(raw []byte) (r record, clockMillis uint64, ok bool) {
 	body, ok := decodeBody(raw[:len(raw)-1])
 	number := func() uint64 {
 		n, size := binary.Uvarint(body)
-		body, ok = body[max(size, 0):], ok && size > 0
+		body = body[max(size, 0):]
+		ok = ok && size > 0
 		return n
 	}
 	r.Count = number()
-	if r.Command = number(); r.Command != 0 {
+	r.Command = number()
+	if r.Command != 0 {
 		clockMillis = number()
 	}
 	r.Frame = body

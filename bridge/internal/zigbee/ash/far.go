@@ -70,16 +70,19 @@ func (h *Far) FromStick(now time.Duration, p []byte) {
 		piece := p[:len(p)-len(rest)]
 		p = rest
 		f, ok := parse(raw)
+		isResetAck := ok && f.control == controlRSTACK
 		switch {
-		case !h.on && ok && h.resetRequested && f.control == controlRSTACK:
-			h.on, h.resetRequested, h.run = true, false, run{ID: h.nextRun}
+		case isResetAck && !h.on && h.resetRequested:
+			h.on = true
+			h.resetRequested = false
+			h.run = run{ID: h.nextRun}
 			h.nextRun++
 			h.announce(piece)
 		case !h.on:
 			h.outbox.addPlain(piece)
 		case ok && f.isNumbered():
 			h.handleNumbered(now, f)
-		case ok && f.control == controlRSTACK && h.run.isFresh() && len(h.outbox) < maxOutbox:
+		case isResetAck && h.run.isFresh() && len(h.outbox) < maxOutbox:
 			// The first RSTACK was that of the power-on. A command in flight is still repeated.
 			h.sendControl(session.Control{Kind: session.KindZigbeeOff})
 			h.announce(raw)
@@ -145,7 +148,8 @@ func (h *Far) FromHost(p []byte) (forward []byte) {
 			h.switchOff(session.Control{Kind: session.KindZigbeeOff})
 			forward = append(f.appendTo([]byte{cancel}), p...)
 		}
-		if !h.on && (isReset || !ok && len(content(raw)) > 0) {
+		isStray := !ok && len(content(raw)) > 0
+		if !h.on && (isReset || isStray) {
 			h.resetRequested = isReset
 		}
 	}
@@ -184,7 +188,9 @@ func (h *Far) drop(c session.Control) {
 func (h *Far) sendControl(c session.Control) { h.outbox.addControl(c) }
 
 func (h *Far) switchOff(why session.Control) {
-	h.on, h.commands, h.unacknowledged = false, nil, nil
+	h.on = false
+	h.commands = nil
+	h.unacknowledged = nil
 	h.sendControl(why)
 }
 
@@ -235,7 +241,8 @@ func (h *Far) serveStick(now time.Duration) {
 		default:
 			r.End.send(now, &h.toStick, []byte(c.Frame))
 			r.Unanswered = append(r.Unanswered[max(0, len(r.Unanswered)-maxCommands+1):], unanswered{c.Frame[0], c.Number})
-			r.LastTaken, h.repeatUntil = c.Number, deadline+repeatMargin
+			r.LastTaken = c.Number
+			h.repeatUntil = deadline + repeatMargin
 		}
 		h.commands = h.commands[1:]
 	}

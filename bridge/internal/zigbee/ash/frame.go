@@ -114,7 +114,8 @@ func decodeBody(encoded []byte) (body []byte, ok bool) {
 		case escape:
 			invert = escapeBit
 		default:
-			body, invert = append(body, c^invert), 0
+			body = append(body, c^invert)
+			invert = 0
 		}
 	}
 	if len(body) < 3 || crc(body) != 0 {
@@ -184,7 +185,7 @@ func (w *Failures) Find(p []byte) (fails bool) {
 		if f, ok := parse(raw); ok {
 			before := w.failed
 			w.failed = f.control == controlERROR && f.data[1] == codeAckTimeouts
-			fails = fails || w.failed && !before
+			fails = fails || (w.failed && !before)
 		}
 	}
 	return fails
@@ -199,7 +200,7 @@ func (w *Restarts) Find(p []byte) (restarts bool) {
 		var raw []byte
 		raw, p = w.frames.cut(p)
 		f, ok := parse(raw)
-		restarts = restarts || ok && f.control == controlRSTACK
+		restarts = restarts || (ok && f.control == controlRSTACK)
 	}
 	return restarts
 }

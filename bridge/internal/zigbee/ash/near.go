@@ -91,7 +91,10 @@ func (h *Near) IsAdopting() bool { return h.s.Mode == modeOn && !h.s.Framed }
 func (h *Near) ReportsLostStick() bool { return h.s.Mode == modeOn || h.s.Lost || h.resetAfterError }
 
 // Doubt says that the host may be in a run of which nothing is known. Call it first, after a crash.
-func (h *Near) Doubt() { h.s.Mode, h.s.Parted = modeFailed, true }
+func (h *Near) Doubt() {
+	h.s.Mode = modeFailed
+	h.s.Parted = true
+}
 
 // Accepted takes each ACCEPT of the owner.
 func (h *Near) Accepted(now time.Duration, a session.Accept) {
@@ -114,7 +117,9 @@ func (h *Near) Accepted(now time.Duration, a session.Accept) {
 
 // SessionEnds says that the owner's half is gone.
 func (h *Near) SessionEnds() {
-	h.s.Framed, h.s.FromOwner, h.clock = false, splitter{}, ownerClock{}
+	h.s.Framed = false
+	h.s.FromOwner = splitter{}
+	h.clock = ownerClock{}
 	h.outbox = slices.DeleteFunc(h.outbox, func(m message) bool { return m.control.Kind != 0 })
 }
 
@@ -188,13 +193,15 @@ func (h *Near) FromOwner(now time.Duration, p []byte) {
 	case s.Framed:
 		for len(p) > 0 && s.Mode == modeOn {
 			var raw []byte
-			if raw, p = s.FromOwner.cut(p); raw != nil {
+			raw, p = s.FromOwner.cut(p)
+			if raw != nil {
 				h.handleRecord(now, raw)
 			}
 		}
 	case s.Mode == modeOn: // the run is not adopted yet, and the stick will repeat these bytes
 	case s.Mode == modeEnding:
-		if s.Tail = append(s.Tail, p...); len(s.Tail) > maxPending {
+		s.Tail = append(s.Tail, p...)
+		if len(s.Tail) > maxPending {
 			h.finishEnding(now)
 		}
 	default:
@@ -234,10 +241,12 @@ func (h *Near) Control(now time.Duration, c session.Control) {
 		s.ToHost = append(append(s.ToHost, s.Tail...), flag)
 		*s = nearState{Mode: modeOn, Framed: true, Run: c.Number, ToHost: s.ToHost, Commands: s.Commands}
 	case session.KindZigbeeAdopted:
-		s.Framed, s.FromOwner = true, splitter{}
+		s.Framed = true
+		s.FromOwner = splitter{}
 		s.Commands.noteAdopted(c.Number)
 	case session.KindZigbeeOff, session.KindZigbeeLost:
-		s.Framed, s.FromOwner = false, splitter{}
+		s.Framed = false
+		s.FromOwner = splitter{}
 		isLost := c.Kind == session.KindZigbeeLost
 		if s.Mode == modeOn {
 			h.beginEnding(now, isLost)
@@ -265,7 +274,8 @@ func (h *Near) Flush(now time.Duration, l Link) {
 	}
 	if now >= s.End.wake() {
 		pending := len(s.ToHost)
-		if s.End.repeat(now, &s.ToHost); pending > 0 {
+		s.End.repeat(now, &s.ToHost)
+		if pending > 0 {
 			s.ToHost = s.ToHost[:pending] // the host has not read the first copies
 		}
 	}
@@ -295,7 +305,8 @@ func (h *Near) fillWindow(now time.Duration) {
 		}
 		p := s.Backlog[next]
 		copy(s.Backlog[1:], s.Backlog[:next])
-		s.Backlog, s.backlogSize = s.Backlog[1:], s.backlogSize-len(p)-frameCost
+		s.Backlog = s.Backlog[1:]
+		s.backlogSize = s.backlogSize - len(p) - frameCost
 		s.End.send(now, &s.ToHost, p)
 	}
 }
@@ -310,8 +321,14 @@ func (h *Near) strayAt() time.Duration {
 	f := frame{control: held[0]}
 	_, isInRange := s.End.acknowledges(f)
 	isRepeat := f.control&bitRepeated != 0 && (f.number()+1)%numbers == s.End.Expected
-	isNext := f.isData() && (f.number() == s.End.Expected || isRepeat) || !f.isData() && f.isNumbered()
-	if isInRange && isNext || f.control == escape || s.Mode == modeFailed && f.isNumbered() { // its numbers are not known
+	isNext := f.isNumbered()
+	if f.isData() {
+		isNext = f.number() == s.End.Expected || isRepeat
+	}
+	isExpected := isInRange && isNext
+	// In modeFailed the host's frame numbers are not known.
+	mayBeExpected := s.Mode == modeFailed && f.isNumbered()
+	if isExpected || mayBeExpected || f.control == escape {
 		return s.Heard + partialFrameAfter
 	}
 	return s.Heard + strayAfter
@@ -342,8 +359,10 @@ func (h *Near) Wrote(n int) { h.s.ToHost = h.s.ToHost[n:] }
 // TakeCounts returns what has happened since its last call: how many commands were refused, and whether
 // the host was made to reset the stick.
 func (h *Near) TakeCounts() (refusals int, reset bool) {
-	refusals, reset = h.refusals, h.reset
-	h.refusals, h.reset = 0, false
+	refusals = h.refusals
+	reset = h.reset
+	h.refusals = 0
+	h.reset = false
 	return refusals, reset
 }
 
@@ -393,7 +412,8 @@ func (h *Near) passPlain(now time.Duration, p []byte) {
 func (h *Near) sendError() {
 	s := &h.s
 	h.reset = h.reset || s.Mode != modeFailed || !s.Lost
-	s.Mode, s.Lost = modeFailed, true
+	s.Mode = modeFailed
+	s.Lost = true
 	if len(s.ToHost) <= maxPending {
 		s.ToHost = append(s.ToHost, errorFrame()...)
 	}
@@ -407,14 +427,22 @@ func (h *Near) fail(now time.Duration) {
 
 func (h *Near) beginEnding(now time.Duration, isLost bool) {
 	s := &h.s
-	s.Mode, s.Lost, s.EndBy, s.Commands.Waiting = modeEnding, isLost, now+endingTimeout, nil
+	s.Mode = modeEnding
+	s.Lost = isLost
+	s.EndBy = now + endingTimeout
+	s.Commands.Waiting = nil
 }
 
 // finish forgets the run. Flush passes the tail on.
 func (h *Near) finish() {
 	s := &h.s
-	s.Mode, s.Parted, s.End, s.Backlog, s.backlogSize = modeOff, true, end{}, nil, 0
-	s.Commands.Waiting, s.Commands.Refusing = nil, false
+	s.Mode = modeOff
+	s.Parted = true
+	s.End = end{}
+	s.Backlog = nil
+	s.backlogSize = 0
+	s.Commands.Waiting = nil
+	s.Commands.Refusing = false
 }
 
 func (h *Near) finishEnding(now time.Duration) {

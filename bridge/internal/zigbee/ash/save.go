@@ -56,7 +56,9 @@ func RestoreNear(saved []byte, pause time.Duration) (h *Near, now time.Duration,
 	}
 	now = from.Now + pause
 	h = &Near{s: from.State, unreadSince: from.Now, unreadUntil: now + unreadTime}
-	h.s.Heard, h.s.EndBy = now, now+endingTimeout // nobody has read the host meanwhile
+	// nobody has read the host meanwhile
+	h.s.Heard = now
+	h.s.EndBy = now + endingTimeout
 	for _, p := range h.s.Backlog {
 		h.s.backlogSize += len(p) + frameCost
 	}
@@ -65,9 +67,10 @@ func RestoreNear(saved []byte, pause time.Duration) (h *Near, now time.Duration,
 
 func (n *savedNear) isValid() bool {
 	s := &n.State
-	w := s.Commands.Waiting
-	return s.Mode <= modeFailed && s.End.isValid() && allEZSP(s.Backlog) && n.Now >= 0 &&
-		(w == nil || s.Mode == modeOn && isEZSP(w.Frame))
+	if w := s.Commands.Waiting; w != nil && (s.Mode != modeOn || !isEZSP(w.Frame)) {
+		return false
+	}
+	return s.Mode <= modeFailed && s.End.isValid() && allEZSP(s.Backlog) && n.Now >= 0
 }
 
 // handover is a run that the owner's session has left unfinished.
@@ -97,24 +100,31 @@ func (h *Far) Handover() []byte {
 // Adopt takes a KindZigbeeAdopt. saved is the last Handover for this stick. It must be nil if there is
 // none, or if the stick has got any byte since.
 func (h *Far) Adopt(now time.Duration, c session.Control, saved []byte) {
-	if h.on || c.Number == 0 && saved == nil || len(h.outbox) >= 2*maxOutbox {
+	hasNothingToAdopt := c.Number == 0 && saved == nil
+	if h.on || hasNothingToAdopt || len(h.outbox) >= 2*maxOutbox {
 		return
 	}
 	var from handover
 	err := decode(saved, &from)
 	lacking, ok := from.since(c.Bits)
-	if err != nil || !ok || c.Number == 0 || c.Number != from.Run.ID {
+	isSameRun := c.Number != 0 && c.Number == from.Run.ID
+	if err != nil || !ok || !isSameRun {
 		h.sendControl(session.Control{Kind: session.KindZigbeeLost})
 		return
 	}
-	h.on, h.resetRequested, h.run, h.fromStick = true, false, from.Run, splitter{}
+	h.on = true
+	h.resetRequested = false
+	h.run = from.Run
+	h.fromStick = splitter{}
 	h.sendControl(session.Control{Kind: session.KindZigbeeAdopted, Number: h.run.LastTaken})
 	for _, r := range lacking {
 		h.outbox = append(h.outbox, message{record: &r})
 	}
 	// The deadline of a command in flight was on another clock, so it is not repeated. The NAK makes the
 	// stick repeat its own frames now, and they acknowledge that command.
-	h.repeatUntil, h.run.End.RepeatAt, h.run.End.Rejecting = now-1, Never, false
+	h.repeatUntil = now - 1
+	h.run.End.RepeatAt = Never
+	h.run.End.Rejecting = false
 	h.toStick = append(h.toStick, cancel)
 	h.run.End.reject(&h.toStick)
 }
