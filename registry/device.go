@@ -119,9 +119,12 @@ func (d Device) clone() Device {
 // sanitize returns a copy of d without the mistakes that texts of drivers and sticks may have.
 func (d Device) sanitize() Device {
 	d = d.clone()
-	d.Detail, d.Product = sanitizeText(d.Detail, maxDetail), sanitizeText(d.Product, maxProduct)
-	d.USB.Maker, d.Silent = sanitizeText(d.USB.Maker, maxMaker), sanitizeText(d.Silent, maxSilent)
-	d.Hardware.VID, d.Hardware.PID = strings.ToLower(d.Hardware.VID), strings.ToLower(d.Hardware.PID)
+	d.Detail = sanitizeText(d.Detail, maxDetail)
+	d.Product = sanitizeText(d.Product, maxProduct)
+	d.USB.Maker = sanitizeText(d.USB.Maker, maxMaker)
+	d.Silent = sanitizeText(d.Silent, maxSilent)
+	d.Hardware.VID = strings.ToLower(d.Hardware.VID)
+	d.Hardware.PID = strings.ToLower(d.Hardware.PID)
 	return d
 }
 
@@ -172,7 +175,7 @@ func checkText(what, text string, limit int) error {
 	if !utf8.ValidString(text) {
 		return fmt.Errorf("%s is not valid UTF-8", what)
 	}
-	if strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || 0x7f <= c && c < 0xa0 }) {
+	if strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || (0x7f <= c && c < 0xa0) }) {
 		return fmt.Errorf("%s contains a control character", what)
 	}
 	return nil
@@ -182,7 +185,7 @@ func checkText(what, text string, limit int) error {
 // be long or contain line breaks.
 func sanitizeText(text string, limit int) string {
 	text = strings.Map(func(c rune) rune {
-		if c < ' ' || 0x7f <= c && c < 0xa0 {
+		if c < ' ' || (0x7f <= c && c < 0xa0) {
 			return ' '
 		}
 		return c

@@ -102,7 +102,7 @@ func (r *Registry) Answer(digest []byte) (messages [][]byte, err error) {
 	defer r.mu.Unlock()
 	for _, id := range slices.SortedFunc(maps.Keys(r.owners), identity.NodeID.Compare) {
 		o := r.owners[id]
-		if sum, ok := theirs[id]; o.isEmpty() || ok && sum == o.digest() {
+		if sum, ok := theirs[id]; o.isEmpty() || (ok && sum == o.digest()) {
 			continue
 		}
 		if o.list != nil {

@@ -102,7 +102,8 @@ func (r *Registry) firstOpen(query string, matches []Status) ([]Status, error) {
 	}
 	best := matches[0]
 	for _, s := range matches {
-		if best.Device.State == StateAway && (s.Device.State != StateAway || best.unplugged && !s.unplugged) {
+		isBetter := s.Device.State != StateAway || (best.unplugged && !s.unplugged)
+		if best.Device.State == StateAway && isBetter {
 			best = s
 		}
 	}
@@ -123,13 +124,15 @@ func (r *Registry) openAgain(query string, matches []Status, opened Opened) ([]S
 			moved = append(moved, s)
 		}
 	}
-	if atKnownHost = knownDevice(atKnownHost, opened); len(atKnownHost) == 0 && len(moved) > 1 {
+	atKnownHost = knownDevice(atKnownHost, opened)
+	if len(atKnownHost) == 0 && len(moved) > 1 {
 		return nil, r.ambiguousError(query, moved)
 	}
+	isPluggedIn := len(atKnownHost) == 1 && !atKnownHost[0].unplugged
 	switch {
-	case len(atKnownHost) == 1 && !atKnownHost[0].unplugged && len(moved) == 1 && atKnownHost[0].Device.Hardware.IsSameStick(opened.Hardware):
+	case isPluggedIn && len(moved) == 1 && atKnownHost[0].Device.Hardware.IsSameStick(opened.Hardware):
 		return []Status{atKnownHost[0], moved[0]}, nil
-	case len(atKnownHost) == 1 && !atKnownHost[0].unplugged:
+	case isPluggedIn:
 		return atKnownHost, nil
 	case len(atKnownHost) == 0 && len(moved) == 1:
 		return append(r.findAtKnownHost(opened), moved[0]), nil
@@ -211,7 +214,9 @@ func (r *Registry) awayError(query string, s Status) error {
 	h := s.Device.Hardware
 	for name, other := range r.owners[s.Owner].entries {
 		o := other.device.Hardware
-		if o.VID == h.VID && o.PID == h.PID && o.Interface == h.Interface && h.VID != "" && other.device.State != StateAway && (e.Substitute == "" || name < e.Substitute) {
+		isSameModel := h.VID != "" && o.VID == h.VID && o.PID == h.PID && o.Interface == h.Interface
+		sortsFirst := e.Substitute == "" || name < e.Substitute
+		if isSameModel && other.device.State != StateAway && sortsFirst {
 			e.Substitute = name
 		}
 	}
@@ -341,7 +346,11 @@ func (r *Registry) formerlySerial(query string, opened *Opened) (Status, bool) {
 		return Status{}, false
 	}
 	h := r.owners[opened.Owner].entries[opened.Name]
-	if h == nil || h.device.Hardware != opened.Hardware && !h.device.Hardware.IsSameStick(opened.Hardware) {
+	if h == nil {
+		return Status{}, false
+	}
+	isKnownStick := h.device.Hardware == opened.Hardware || h.device.Hardware.IsSameStick(opened.Hardware)
+	if !isKnownStick {
 		return Status{}, false
 	}
 	wanted, before := labelsOf(query), h.device

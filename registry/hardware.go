@@ -79,5 +79,5 @@ func (d Device) IsSameStick(other Device) bool {
 // HasHardware reports whether d is the stick that its owner has published with h before. A stick with a
 // unique serial number may be at another port now.
 func (d Device) HasHardware(h Hardware) bool {
-	return d.Hardware == h && h != Hardware{} || d.IsSameStick(Device{Hardware: h})
+	return (d.Hardware == h && h != Hardware{}) || d.IsSameStick(Device{Hardware: h})
 }

@@ -64,7 +64,11 @@ func (r *Registry) Publish(devices []Device) ([]Message, error) {
 			err = fmt.Errorf("a host can publish at most %d devices", maxDevices)
 		default:
 			if err = r.checkSize(d); err != nil {
-				d.RuleLine, d.USB, d.Silent, d.LongHold = "", USB{}, "", 0 // consumers can do without them
+				// consumers can do without them
+				d.RuleLine = ""
+				d.USB = USB{}
+				d.Silent = ""
+				d.LongHold = 0
 				err = r.checkSize(d)
 			}
 		}
@@ -89,7 +93,9 @@ func (r *Registry) publish() ([]Message, error) {
 			continue
 		}
 		v := r.nextVersion()
-		b.Key, b.Epoch, b.Sequence = r.cfg.Identity.Public(), v.Epoch, v.Sequence
+		b.Key = r.cfg.Identity.Public()
+		b.Epoch = v.Epoch
+		b.Sequence = v.Sequence
 		m, err := r.putOwn(kindEntry, encode(b))
 		if err != nil {
 			return messages, fmt.Errorf("publish device %q: %w", d.Name, err)
@@ -152,7 +158,8 @@ func (r *Registry) putOwnList() (Message, error) {
 		}
 	}
 	v := r.nextVersion()
-	list.Epoch, list.Sequence = v.Epoch, v.Sequence
+	list.Epoch = v.Epoch
+	list.Sequence = v.Sequence
 	m, err := r.putOwn(kindList, encode(list))
 	if err == nil && len(m.wire) > MaxBroadcast {
 		m, err = r.putOwn(kindHint, encode(hintBody{list.Key, list.Epoch, list.Sequence}))
@@ -170,7 +177,9 @@ func (r *Registry) checkSize(d Device) error {
 		d.User = r.self
 	}
 	b := body{Device: d}
-	b.Key, b.Epoch, b.Sequence = r.cfg.Identity.Public(), math.MaxUint64, math.MaxUint64
+	b.Key = r.cfg.Identity.Public()
+	b.Epoch = math.MaxUint64
+	b.Sequence = math.MaxUint64
 	if size := 1 + len(encode(b)) + ed25519.SignatureSize; size > maxEntry {
 		return fmt.Errorf("its entry would have %d bytes, want at most %d; shorten labels or capabilities", size, maxEntry)
 	}

@@ -200,7 +200,8 @@ func (r *Registry) isNewLocked(m *message) bool {
 	switch m.kind {
 	case kindEntry:
 		have := o.entries[m.device.Name]
-		return o.isLive(m) && (have == nil || have.isReplaced || have.compare(m) < 0)
+		isNewer := have == nil || have.isReplaced || have.compare(m) < 0
+		return o.isLive(m) && isNewer
 	case kindList:
 		return o.list == nil || o.list.compare(m) < 0
 	default:
@@ -224,7 +225,11 @@ func (r *Registry) makeRoom(m *message) (*owner, error) {
 	if o != nil && adds && len(o.entries) >= maxOwnerEntries {
 		return nil, fmt.Errorf("%w: %d devices of one owner", ErrFull, len(o.entries))
 	}
-	full := func() bool { return o == nil && len(r.owners) >= maxOwners || adds && r.entries >= maxEntries }
+	full := func() bool {
+		hasNoRoomForOwner := o == nil && len(r.owners) >= maxOwners
+		hasNoRoomForEntry := adds && r.entries >= maxEntries
+		return hasNoRoomForOwner || hasNoRoomForEntry
+	}
 	if _, member := r.members[m.owner]; full() && member {
 		r.dropNonMembers()
 	}
@@ -314,7 +319,8 @@ func (r *Registry) dropEntry(id identity.NodeID, o *owner, name string) {
 }
 
 func (r *Registry) changed(o *owner) {
-	o.sum, r.root = nil, nil
+	o.sum = nil
+	r.root = nil
 	r.signal()
 }
 

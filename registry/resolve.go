@@ -174,7 +174,10 @@ func (r *Registry) nodesNamed(node string) []identity.NodeID {
 		if err == nil {
 			return id == whole
 		}
-		return node != "" && r.nodeName(id) == node || len(node) >= shortest && strings.HasPrefix(id.String(), prefix)
+		if node != "" && r.nodeName(id) == node {
+			return true
+		}
+		return len(node) >= shortest && strings.HasPrefix(id.String(), prefix)
 	}
 	var nodes []identity.NodeID
 	if is(r.self) {
@@ -222,7 +225,8 @@ func nearest(want string, names func(yield func(string) bool)) []string {
 	for name := range names {
 		lower := strings.ToLower(name)
 		d := naming.Distance(want, lower)
-		if lower != "" && (d <= max(2, len(want)/3) || strings.Contains(lower, want) || strings.Contains(want, lower)) {
+		isSimilar := d <= max(2, len(want)/3) || strings.Contains(lower, want) || strings.Contains(want, lower)
+		if lower != "" && isSimilar {
 			guesses = append(guesses, guess{name, d})
 		}
 	}
@@ -253,7 +257,10 @@ func (r *Registry) offlineError(query string, place Status) error {
 		others, _ = r.matching(strings.TrimSpace(query)) // with an error there are none
 	}
 	others = slices.DeleteFunc(others, func(s Status) bool {
-		return s.Owner == place.Owner || s.Device.State == StateAway || s.Device.IsSameStick(place.Device) && !NamesNodeID(query)
+		if s.Owner == place.Owner || s.Device.State == StateAway {
+			return true
+		}
+		return s.Device.IsSameStick(place.Device) && !NamesNodeID(query)
 	})
 	// Prefer nodes with the owner's name: a reinstalled machine keeps its name, and that is likelier than a moved
 	// stick.
@@ -287,7 +294,8 @@ func (e *AwayError) offlineText() string {
 	}
 	condition := check + ", or, only if you reinstalled it, or moved the stick"
 	if e.Online[0].OwnerName == e.Device.OwnerName {
-		text, condition = fmt.Sprintf("device %q is away: its host %s is offline", e.Query, node), "only if you reinstalled it"
+		text = fmt.Sprintf("device %q is away: its host %s is offline", e.Query, node)
+		condition = "only if you reinstalled it"
 	}
 	return fmt.Sprintf("%s; %s, but may be a different stick; %s: %s", text, strings.Join(online, ", "), condition, strings.Join(steps, " or "))
 }

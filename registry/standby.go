@@ -27,7 +27,7 @@ func (n Nodes) Has(id identity.NodeID) bool { return n.All || slices.Contains(n.
 
 // IsWithin reports whether other has each member of n.
 func (n Nodes) IsWithin(other Nodes) bool {
-	return other.All || !n.All && !slices.ContainsFunc(n.IDs, func(id identity.NodeID) bool { return !other.Has(id) })
+	return other.All || (!n.All && !slices.ContainsFunc(n.IDs, func(id identity.NodeID) bool { return !other.Has(id) }))
 }
 
 func (n Nodes) clone() Nodes { return Nodes{n.All, slices.Clone(n.IDs)} }
@@ -75,7 +75,7 @@ func (r *Role) UnmarshalText(text []byte) error {
 }
 
 // Dials reports whether a host with this role has the gateway, or tries to get it.
-func (r Role) Dials() bool { return r == RolePlain || RoleTrying <= r && r <= RoleConnected }
+func (r Role) Dials() bool { return r == RolePlain || (RoleTrying <= r && r <= RoleConnected) }
 
 // Standby is what one host says of a gateway for which several hosts stand by. Hosts with the same
 // Name and Address make one device. Only one of them publishes a Device for it.
@@ -100,7 +100,9 @@ func (s Standby) IsWithin(other Standby) bool {
 }
 
 func (s Standby) clone() Standby {
-	s.Trusts, s.Allow, s.AllowRead = s.Trusts.clone(), s.Allow.clone(), s.AllowRead.clone()
+	s.Trusts = s.Trusts.clone()
+	s.Allow = s.Allow.clone()
+	s.AllowRead = s.AllowRead.clone()
 	return s
 }
 
@@ -144,7 +146,8 @@ func (r *Registry) SetStandby(all []Standby) ([]Message, error) {
 		}
 	}
 	isSame := bytes.Equal(encode(kept), encode(r.own.standby))
-	if r.own.standby = kept; isSame || !r.own.listPublished {
+	r.own.standby = kept
+	if isSame || !r.own.listPublished {
 		return nil, errors.Join(errs...)
 	}
 	m, err := r.putOwnList()
@@ -188,9 +191,11 @@ func (r *Registry) standbyHosts(name string) (all []StandbyHost) {
 		}
 		h := StandbyHost{Node: id, NodeName: r.nodeName(id), IsAlive: r.isAlive(id), Publishes: entry != nil}
 		if s != nil {
-			h.Standby, h.Version = s.clone(), o.list.version
+			h.Standby = s.clone()
+			h.Version = o.list.version
 		} else {
-			h.Standby, h.Version = Standby{Name: name, Address: entry.device.Hardware.Path}, entry.version
+			h.Standby = Standby{Name: name, Address: entry.device.Hardware.Path}
+			h.Version = entry.version
 		}
 		all = append(all, h)
 	}

@@ -53,7 +53,9 @@ func (r *Registry) followTakeover(query string, matches []Status, opened Opened)
 		return nil, false, nil
 	}
 	hosts := slices.DeleteFunc(slices.Clone(matches), func(s Status) bool {
-		return s.Standby == nil || s.Standby.Name != opened.Name || s.Standby.Address != address || s.Owner != opened.Owner && !trusts.Has(s.Owner)
+		isSameGateway := s.Standby != nil && s.Standby.Name == opened.Name && s.Standby.Address == address
+		isTrusted := s.Owner == opened.Owner || trusts.Has(s.Owner)
+		return !isSameGateway || !isTrusted
 	})
 	if len(hosts) == 0 {
 		return nil, false, nil
@@ -68,7 +70,7 @@ func (r *Registry) followTakeover(query string, matches []Status, opened Opened)
 			places = append(places, s)
 		}
 	}
-	if len(places) == 0 || hosts[0].unplugged && hosts[0].OwnerAlive { // a host that is alive knows the cause
+	if len(places) == 0 || (hosts[0].unplugged && hosts[0].OwnerAlive) { // a host that is alive knows the cause
 		return nil, true, r.awayError(query, hosts[0])
 	}
 	return places, true, nil
