@@ -78,7 +78,9 @@ type Consumer struct {
 
 // Open reads the state files of names, attachments and offers.
 func Open(config Config) *Consumer {
-	cl, dir, log := config.Cluster, config.Cluster.Store.Dir(), config.Logger
+	cl := config.Cluster
+	dir := config.Cluster.Store.Dir()
+	log := config.Logger
 	c := &Consumer{cluster: cl, mesh: cl.Mesh, registry: cl.Registry, events: config.Events, monitor: config.Monitor, Waits: waits.New()}
 	c.Refusals = metered.NewRefusals(metered.RefusalsConfig{Dial: cl.DialSession, Entry: cl.Entry})
 	c.longWaits = metered.NewLongWaits(cl.IsMetered)
@@ -154,7 +156,8 @@ func (c *Consumer) Attachments() []client.Attachment {
 	for i, x := range all {
 		err := cmp.Or(why[x.Device], denials[attachmentKey(x.Where, x.Device)].Cause)
 		if err != nil && x.State == client.AttachmentReady {
-			all[i].State, all[i].Error = client.AttachmentWaiting, err.Error()
+			all[i].State = client.AttachmentWaiting
+			all[i].Error = err.Error()
 		}
 	}
 	return all

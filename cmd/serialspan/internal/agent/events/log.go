@@ -146,7 +146,8 @@ func (l *Log) ReportProgram(i use.Incident, user string, isTrusted bool) {
 }
 
 func (l *Log) report(i journal.Incident) {
-	i.Node, i.ConsumerNode = l.nameOf(i.Owner), l.nameOf(i.Consumer)
+	i.Node = l.nameOf(i.Owner)
+	i.ConsumerNode = l.nameOf(i.Consumer)
 	l.added(l.AddIncident(i, time.Now())...)
 }
 

@@ -56,10 +56,14 @@ func (s *Set) missingProblems(self identity.NodeID) []problem.Problem {
 			continue
 		}
 		p := resolver.Problem(err, self)
-		p.Object, p.Device, p.Since = "attachment "+w.Where, w.Device, since[w.Device]
-		p.Affects, p.Cause = p.Object, fmt.Sprintf("for %v, %s", time.Since(p.Since).Round(time.Second), p.Cause)
+		p.Object = "attachment " + w.Where
+		p.Device = w.Device
+		p.Since = since[w.Device]
+		p.Affects = p.Object
+		p.Cause = fmt.Sprintf("for %v, %s", time.Since(p.Since).Round(time.Second), p.Cause)
 		if renamed, ok := errors.AsType[*resolver.RenamedError](err); ok {
-			p.Next, p.Actions = s.renameStepAt(w, renamed.Now), nil
+			p.Next = s.renameStepAt(w, renamed.Now)
+			p.Actions = nil
 		} else if errors.Is(err, registry.ErrNotFound) {
 			p.Next += ", or remove the attachment: serialspan detach " + naming.ShellWord(w.Where)
 		}
@@ -107,7 +111,8 @@ func (s *Set) modbusProblems() (all []problem.Problem) {
 	var specs []client.AttachmentSpec
 	s.mu.Lock()
 	for _, w := range s.all {
-		if !w.isDetached && (w.spec.Kind() == client.KindModbus || w.spec.AnswerWithin != 0 || !w.spec.Line.IsZero()) {
+		dependsOnBus := w.spec.Kind() == client.KindModbus || w.spec.AnswerWithin != 0 || !w.spec.Line.IsZero()
+		if !w.isDetached && dependsOnBus {
 			specs = append(specs, w.spec)
 		}
 	}

@@ -102,7 +102,9 @@ func isSameAttachment(a, b client.AttachmentSpec) bool { return normalized(a) ==
 
 // normalized returns spec without the fields that do not change the attachment.
 func normalized(spec client.AttachmentSpec) client.AttachmentSpec {
-	spec.Expose, spec.Take, spec.Ephemeral = false, client.TakeNormal, false
+	spec.Expose = false
+	spec.Take = client.TakeNormal
+	spec.Ephemeral = false
 	return spec
 }
 
@@ -122,7 +124,8 @@ func (s *Set) SetFile(config *configs.Config) {
 		if w.origin != client.OriginFile {
 			return false
 		}
-		if before = append(before, w); w.who.User == who.User {
+		before = append(before, w)
+		if w.who.User == who.User {
 			unchanged[normalized(w.spec)] = append(unchanged[normalized(w.spec)], w)
 		}
 		return true
@@ -137,7 +140,8 @@ func (s *Set) SetFile(config *configs.Config) {
 			w, unchanged[normalized(a)] = old[0], old[1:]
 			stays[w] = true
 		}
-		w.key, w.configPlace = key, config.Place(key)
+		w.key = key
+		w.configPlace = config.Place(key)
 		next = append(next, w)
 	}
 	for _, w := range before {
@@ -186,7 +190,8 @@ func (s *Set) create(w *wantedAttachment) error {
 	if err != nil {
 		return err
 	}
-	w.id, w.err = status.ID, nil
+	w.id = status.ID
+	w.err = nil
 	s.registerPlace(w)
 	return nil
 }
@@ -282,7 +287,8 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 		} else if spec.Take == client.TakeForce && s.keepsProgramWaiting(w) {
 			s.attacher.Take(w.id)
 		}
-		w.spec.Take, w.isDetached = spec.Take, false
+		w.spec.Take = spec.Take
+		w.isDetached = false
 	}
 	if w.id == "" {
 		if err := s.create(w); err != nil {
@@ -344,7 +350,8 @@ func (s *Set) find(spec client.AttachmentSpec) *wantedAttachment {
 		}
 	}
 	for _, w := range s.all {
-		if !w.isDetached && w.spec.Where() == spec.Where() && w.spec.Kind() == spec.Kind() && s.newName(w) == spec.Device {
+		isAtPlace := w.spec.Where() == spec.Where() && w.spec.Kind() == spec.Kind()
+		if !w.isDetached && isAtPlace && s.newName(w) == spec.Device {
 			return w
 		}
 	}
@@ -411,7 +418,8 @@ const firstUnprivilegedPort = 1024
 func (w *wantedAttachment) mayListen() error {
 	_, text, err := net.SplitHostPort(w.spec.Where())
 	port, _ := strconv.Atoi(text)
-	if err != nil || port == 0 || port >= firstUnprivilegedPort || w.origin == client.OriginFile || w.who.Governs() {
+	isPrivileged := err == nil && port != 0 && port < firstUnprivilegedPort
+	if !isPrivileged || w.origin == client.OriginFile || w.who.Governs() {
 		return nil
 	}
 	return client.Errorf(client.Refused, fmt.Sprintf("use port %d or higher, or run it as %s", firstUnprivilegedPort, system.Admin),
@@ -421,7 +429,8 @@ func (w *wantedAttachment) mayListen() error {
 // mayPlug refuses a virtual USB stick by command to a user who does not govern the agent. The whole
 // machine sees such a stick, and its controller has few ports.
 func (w *wantedAttachment) mayPlug() error {
-	if w.spec.Kind() != client.KindUSB || !attach.HasPTYs || w.origin == client.OriginFile || w.who.Governs() {
+	isVirtualStick := w.spec.Kind() == client.KindUSB && attach.HasPTYs
+	if !isVirtualStick || w.origin == client.OriginFile || w.who.Governs() {
 		return nil
 	}
 	return client.Errorf(client.Refused, `run it as root, or use "serialspan run", which needs no privileges`,
@@ -431,7 +440,7 @@ func (w *wantedAttachment) mayPlug() error {
 // mayChange refuses a caller who neither made the attachment nor governs the agent. The owner of
 // the configuration file has made the attachments in it.
 func (w *wantedAttachment) mayChange(verb string, who control.Caller) error {
-	if who.Governs() || who.User >= 0 && who.User == w.who.User {
+	if who.Governs() || (who.User >= 0 && who.User == w.who.User) {
 		return nil
 	}
 	next := "run it as " + system.Admin
@@ -444,7 +453,8 @@ func (w *wantedAttachment) mayChange(verb string, who control.Caller) error {
 // merged returns has with the options that said sets or resets. Both have the same place.
 func merged(current, requested client.AttachmentSpec) client.AttachmentSpec {
 	requested.SetWhere(*whereField(&current))
-	requested.Take, requested.Ephemeral = current.Take, current.Ephemeral
+	requested.Take = current.Take
+	requested.Ephemeral = current.Ephemeral
 	if requested.Busy == cmp.Or(current.Busy, profile.BusyKick) {
 		requested.Busy = current.Busy
 	}
@@ -526,7 +536,8 @@ func (s *Set) List() []client.Attachment {
 		if !ok {
 			a = w.failed()
 		}
-		a.Origin, a.ReadOnly = w.origin, w.spec.ReadOnly
+		a.Origin = w.origin
+		a.ReadOnly = w.spec.ReadOnly
 		a.Hangup = w.spec.Hangup
 		all = append(all, a)
 	}
@@ -540,7 +551,8 @@ func (s *Set) status(w *wantedAttachment) client.Attachment {
 		return w.failed()
 	}
 	a := attachment(status)
-	a.Origin, a.ReadOnly = w.origin, w.spec.ReadOnly
+	a.Origin = w.origin
+	a.ReadOnly = w.spec.ReadOnly
 	a.Hangup = w.spec.Hangup
 	return a
 }

@@ -115,7 +115,8 @@ func (l keptList) MarshalJSON() ([]byte, error) { return json.Marshal(l.rows) }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (l *keptList) UnmarshalJSON(text []byte) (err error) {
-	if l.isV1 = bytes.HasPrefix(text, []byte("{")); l.isV1 {
+	l.isV1 = bytes.HasPrefix(text, []byte("{"))
+	if l.isV1 {
 		l.rows, err = parseKeptV1(text)
 		return err
 	}

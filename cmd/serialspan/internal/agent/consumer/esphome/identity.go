@@ -38,7 +38,7 @@ type keptIdentity struct {
 
 // isOf reports whether the identity was made for the stick.
 func (id offerIdentity) isOf(stick registry.Device) bool {
-	return stick.IsSameStick(registry.Device{Hardware: id.Hardware}) || id.Name == stick.Name && id.Hardware == stick.Hardware
+	return stick.IsSameStick(registry.Device{Hardware: id.Hardware}) || (id.Name == stick.Name && id.Hardware == stick.Hardware)
 }
 
 // storeIdentity sets the identity of an entry. It gets the highest rank.
@@ -46,7 +46,8 @@ func (o *Set) storeIdentity(entry string, id offerIdentity) {
 	o.identities.Set(func(s identitiesState) (identitiesState, bool) {
 		next, rank := identitiesState{Version: 1, Entries: map[string]keptIdentity{}}, 0
 		for other, kept := range s.Entries {
-			next.Entries[other], rank = kept, max(rank, kept.Rank+1)
+			next.Entries[other] = kept
+			rank = max(rank, kept.Rank+1)
 		}
 		next.Entries[entry] = keptIdentity{id, rank}
 		return next, true
@@ -105,7 +106,8 @@ func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refu
 	kept := o.identities.Get().Entries
 	entries = slices.Clone(entries)
 	slices.SortStableFunc(entries, func(x, y string) int { return cmp.Compare(kept[x].Rank, kept[y].Rank) })
-	all, refused = map[string]offerIdentity{}, map[string]string{}
+	all = map[string]offerIdentity{}
+	refused = map[string]string{}
 	taken := map[[6]byte]string{}
 	for _, entry := range entries {
 		id := kept[entry].offerIdentity
@@ -115,12 +117,14 @@ func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refu
 				refused[entry] = fmt.Sprintf("%q is the same stick; remove one of them from esphome.devices", first)
 				continue
 			}
-			if id = o.identityByName(twin.Device, twin.Device.Name); taken[id.MAC] != "" {
+			id = o.identityByName(twin.Device, twin.Device.Name)
+			if taken[id.MAC] != "" {
 				id = o.identityByName(twin.Device, twin.Device.Name+"@"+twin.Owner.String())
 			}
 			o.storeIdentity(entry, id)
 		}
-		all[entry], taken[id.MAC] = id, entry
+		all[entry] = id
+		taken[id.MAC] = entry
 	}
 	return all, refused
 }
@@ -129,10 +133,14 @@ func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refu
 func (o *Set) twinOf(first, second string) (registry.Status, bool) {
 	one, err := o.deviceOf(first)
 	two, secondErr := o.deviceOf(second)
-	if err != nil || secondErr != nil || one.Owner == two.Owner && one.Device.Name == two.Device.Name {
+	if err != nil || secondErr != nil {
 		return two, false
 	}
-	return two, !one.Device.IsSameStick(two.Device) || one.Device.State != registry.StateAway && two.Device.State != registry.StateAway
+	if one.Owner == two.Owner && one.Device.Name == two.Device.Name {
+		return two, false
+	}
+	bothPresent := one.Device.State != registry.StateAway && two.Device.State != registry.StateAway
+	return two, !one.Device.IsSameStick(two.Device) || bothPresent
 }
 
 // deviceOf returns the device of an entry, also if it is away.

@@ -37,15 +37,17 @@ type cachedResponse struct {
 // answers if own has changed: two agents may have begun to offer a device at the same moment.
 func (a *meteredCache) startRound(members []mesh.Member, own []string) {
 	if !slices.Equal(a.own, own) {
-		a.own, a.responses = own, nil
+		a.own = own
+		a.responses = nil
 	}
 	isSelfMetered := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Metered })
 	kept := map[identity.NodeID]*cachedResponse{}
 	for _, m := range members {
-		if m.State != mesh.Alive || !m.Metered && !isSelfMetered {
+		if m.State != mesh.Alive || (!m.Metered && !isSelfMetered) {
 			continue
 		}
-		if kept[m.ID] = a.responses[m.ID]; kept[m.ID] == nil || kept[m.ID].epoch != m.Epoch {
+		kept[m.ID] = a.responses[m.ID]
+		if kept[m.ID] == nil || kept[m.ID].epoch != m.Epoch {
 			kept[m.ID] = &cachedResponse{epoch: m.Epoch, changed: time.Now()}
 		}
 	}
@@ -74,10 +76,12 @@ func (a *meteredCache) responseOf(node identity.NodeID, ask func() (offersRespon
 	if err != nil {
 		response = offersResponse{}
 	}
-	if k.asked = time.Now(); !maps.Equal(response.macs(), k.macs()) {
+	k.asked = time.Now()
+	if !maps.Equal(response.macs(), k.macs()) {
 		k.changed = k.asked
 	}
-	k.offersResponse, k.failed = response, err != nil
+	k.offersResponse = response
+	k.failed = err != nil
 	return response, err
 }
 

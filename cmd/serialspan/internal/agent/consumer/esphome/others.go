@@ -73,13 +73,15 @@ func (o *Set) pollOffers(ctx context.Context) {
 		pause := queryInterval
 		switch {
 		case len(o.config.Settings().ESPHome.Devices) == 0:
-			pause, o.metered = time.Hour, meteredCache{}
+			pause = time.Hour
+			o.metered = meteredCache{}
 		case len(o.config.Members.NearPeers()) == 0 && time.Since(o.start) < aloneAfter:
 			pause = aloneAfter - time.Since(o.start)
 		default:
 			others := o.queryOffers(ctx)
 			o.mu.Lock()
-			o.hasQueried, o.others = true, others
+			o.hasQueried = true
+			o.others = others
 			o.mu.Unlock()
 			o.Update()
 		}

@@ -117,7 +117,9 @@ func Open(config Config) *Set {
 	o.state = state.Open[offeredState](config.Dir, offeredFile, "entries in Home Assistant lose their key or port", config.Logger)
 	o.identities = state.Open[identitiesState](config.Dir, identitiesFile, "Home Assistant may not recognise its sticks", config.Logger)
 	server := config.Server
-	server.State, server.Announce, server.Logger = o.deviceState, o.mdns.Set, config.Logger
+	server.State = o.deviceState
+	server.Announce = o.mdns.Set
+	server.Logger = config.Logger
 	o.server = homeassistant.New(server)
 	return o
 }
@@ -154,7 +156,9 @@ func (o *Set) Update() {
 		return // the configuration was checked
 	}
 	var all []homeassistant.Offer
-	why, since, known := map[string]offerProblem{}, map[[6]byte]time.Time{}, map[string]offeredStick{}
+	why := map[string]offerProblem{}
+	since := map[[6]byte]time.Time{}
+	known := map[string]offeredStick{}
 	o.migrateIdentities(config.Devices)
 	var found []string
 	for _, entry := range config.Devices {
@@ -167,7 +171,8 @@ func (o *Set) Update() {
 			continue
 		}
 		if _, twice := known[entry]; !twice {
-			known[entry], found = stick, append(found, entry)
+			known[entry] = stick
+			found = append(found, entry)
 		}
 	}
 	identities, refused := o.identitiesOf(found)
@@ -197,7 +202,9 @@ func (o *Set) Update() {
 	if !maps.Equal(why, o.notOffered) {
 		defer o.config.OnChange()
 	}
-	o.notOffered, o.offeredSince, o.known = why, since, known
+	o.notOffered = why
+	o.offeredSince = since
+	o.known = known
 	o.server.Set(all)
 }
 
@@ -257,7 +264,8 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 	if !isOffered {
 		now.basePort = basePort
 	} else if now.basePort != basePort && slices.ContainsFunc(o.Statuses(), cannotListen) {
-		now.basePort, fresh.Port = basePort, 0
+		now.basePort = basePort
+		fresh.Port = 0
 	}
 	o.state.Set(func(s offeredState) (offeredState, bool) {
 		before := s.Devices[entry]
@@ -343,7 +351,8 @@ func (o *Set) deviceState(entry string) homeassistant.DeviceState {
 		seen.Connected = d.State == registry.StateAvailable || d.State == registry.StateInUse
 		seen.IsSilent = d.Silent != ""
 		if d.State == registry.StateInUse {
-			seen.User, seen.IsHere = cmp.Or(status.UserName, d.User.Short()), d.User == o.config.Mesh.Self()
+			seen.User = cmp.Or(status.UserName, d.User.Short())
+			seen.IsHere = d.User == o.config.Mesh.Self()
 			if d.User == (identity.NodeID{}) {
 				seen.User = "a program on " + o.config.Members.NameOf(status.Owner)
 			}
@@ -353,7 +362,8 @@ func (o *Set) deviceState(entry string) homeassistant.DeviceState {
 		if m.ID != status.Owner || !status.OwnerAlive {
 			continue
 		}
-		switch seen.RoundTrip = m.RoundTrip; {
+		seen.RoundTrip = m.RoundTrip
+		switch {
 		case m.Path == "":
 		case client.RelayOf(m.Path) != "":
 			seen.Link = homeassistant.Relayed

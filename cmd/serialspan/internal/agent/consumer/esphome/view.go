@@ -46,7 +46,9 @@ func (o *Set) Answer() client.ESPHomeAnswer {
 	}
 	for i := range answer.Devices {
 		d := &answer.Devices[i]
-		d.Clients, d.Entities, d.Records = append([]string{}, d.Clients...), append([]client.ESPHomeEntity{}, d.Entities...), append([]client.ESPHomeRecord{}, d.Records...)
+		d.Clients = append([]string{}, d.Clients...)
+		d.Entities = append([]client.ESPHomeEntity{}, d.Entities...)
+		d.Records = append([]client.ESPHomeRecord{}, d.Records...)
 	}
 	return answer
 }
@@ -61,10 +63,12 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 		Port: o.Port, Hidden: s.Hidden, Clients: s.Clients,
 	}
 	if s.Problem != "" {
-		d.State, d.Why = client.ESPHomeFailed, s.Problem
+		d.State = client.ESPHomeFailed
+		d.Why = s.Problem
 	}
 	if s.Err != nil {
-		d.State, d.Why = client.ESPHomeFailed, s.Err.Error()+"; set esphome.listen to an address of this host and a port that the agent may use"
+		d.State = client.ESPHomeFailed
+		d.Why = s.Err.Error() + "; set esphome.listen to an address of this host and a port that the agent may use"
 		if errors.Is(s.Err, system.AddressInUse) {
 			d.Why = fmt.Sprintf("another program is using TCP port %d; stop it, or set esphome.listen to a port above %[1]d", o.Port)
 		}
@@ -154,7 +158,9 @@ func (o *Set) Problems() []problem.Problem {
 			p := problem.Newf(problem.ESPHomeNotOffered, config.Place(fmt.Sprintf("esphome.devices[%d]", i)), "%q is not offered to Home Assistant here: %s", d.Device, d.Why)
 			if err := why[d.Device].lookup; err != nil {
 				cause := resolver.Problem(err, o.config.Mesh.Self())
-				p.Affects, p.Subject, p.Actions = "Home Assistant", cause.Subject, cause.Actions
+				p.Affects = "Home Assistant"
+				p.Subject = cause.Subject
+				p.Actions = cause.Actions
 			}
 			all = append(all, p)
 		}
@@ -166,7 +172,9 @@ func (o *Set) Problems() []problem.Problem {
 		// A stick that must be accepted stays unusable until someone acts, so report it even if no client is waiting.
 		if _, err := o.config.Resolve(s.Offer.Device); err != nil && !resolver.IsEarly(err) {
 			if p := resolver.Problem(err, o.config.Mesh.Self()); len(p.Actions) > 0 {
-				p.Object, p.Device, p.Affects = "ESPHome device "+s.Offer.Device, s.Offer.Device, "Home Assistant"
+				p.Object = "ESPHome device " + s.Offer.Device
+				p.Device = s.Offer.Device
+				p.Affects = "Home Assistant"
 				all = append(all, p)
 			}
 		}

@@ -44,7 +44,8 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 	var online, offline []registry.Status
 	sticksByHostName := map[string]int{} // by name
 	for _, s := range sticks {
-		if sticksByHostName[s.OwnerName]++; r.isOnline(s) {
+		sticksByHostName[s.OwnerName]++
+		if r.isOnline(s) {
 			online = append(online, s)
 		} else {
 			offline = append(offline, s)
@@ -61,11 +62,13 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 		}
 		switch known := r.known(name); {
 		case !r.isOnline(s):
-			remarks, removes = append(remarks, "offline"), append(removes, "serialspan nodes remove "+s.Owner.String())
+			remarks = append(remarks, "offline")
+			removes = append(removes, "serialspan nodes remove "+s.Owner.String())
 			p.Actions = append(p.Actions, control.RemoveNodeAction(s.Owner))
 		case len(offline) == 0:
 		case slices.ContainsFunc(offline, func(old registry.Status) bool { return old.OwnerName == s.OwnerName }):
-			if reinstalled = true; known == nil || known.Owner != s.Owner {
+			reinstalled = true
+			if known == nil || known.Owner != s.Owner {
 				accepts = append(accepts, "serialspan accept "+naming.ShellWord(place))
 				p.Actions = append(p.Actions, control.AcceptAction(name, s.Owner))
 			}
@@ -83,9 +86,11 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 	list, remove := strings.Join(places, ", "), strings.Join(removes, " and ")
 	switch {
 	case len(accepts) > 0:
-		p.Cause, p.Next = p.Cause+": "+list, fmt.Sprintf("%s: %s, and then %s", ifReinstalled, strings.Join(accepts, " or "), remove)
+		p.Cause = p.Cause + ": " + list
+		p.Next = fmt.Sprintf("%s: %s, and then %s", ifReinstalled, strings.Join(accepts, " or "), remove)
 	case reinstalled && remove != "":
-		p.Cause, p.Next = p.Cause+": "+list, ifReinstalled+", remove the old member: "+remove
+		p.Cause = p.Cause + ": " + list
+		p.Next = ifReinstalled + ", remove the old member: " + remove
 	default:
 		p.Next = fmt.Sprintf("open one of %s, or rename one on its host: serialspan publish NAME --name OTHER", list)
 		if remove != "" {

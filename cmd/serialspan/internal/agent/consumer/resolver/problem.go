@@ -15,7 +15,8 @@ import (
 func Problem(err error, self identity.NodeID) problem.Problem {
 	p := problem.New(problem.DeviceUncertain, "", err.Error()).OrNext("see `serialspan devices`")
 	if missing, ok := errors.AsType[*registry.NotFoundError](err); ok {
-		p.Code, p.Subject = problem.DeviceNotFound, problem.OfDevice(missing.Query)
+		p.Code = problem.DeviceNotFound
+		p.Subject = problem.OfDevice(missing.Query)
 	}
 	if ambiguous, ok := errors.AsType[*registry.AmbiguousError](err); ok {
 		p.Subject = problem.OfName(ambiguous.Query)
@@ -31,15 +32,18 @@ func Problem(err error, self identity.NodeID) problem.Problem {
 	switch away, isAway := errors.AsType[*registry.AwayError](err); {
 	case !isAway:
 	case away.Device.OwnerAlive:
-		p.Code, p.Subject = AwayCode(away.Device.Device.Detail), Subject(away.Device.Owner, away.Device.Device.Name, self)
+		p.Code = AwayCode(away.Device.Device.Detail)
+		p.Subject = Subject(away.Device.Owner, away.Device.Device.Name, self)
 		p = p.HiddenBy(problem.OfNode(away.Device.Owner))
 	case len(away.Online) > 0:
-		p.Code, p.Subject = problem.NodeReplaced, problem.OfNode(away.Device.Owner)
+		p.Code = problem.NodeReplaced
+		p.Subject = problem.OfNode(away.Device.Owner)
 		if !registry.NamesNodeID(away.Query) {
 			p.Actions = acceptActions(away.Online)
 		}
 	default:
-		p.Code, p.Subject = problem.NodeOffline, problem.OfNode(away.Device.Owner)
+		p.Code = problem.NodeOffline
+		p.Subject = problem.OfNode(away.Device.Owner)
 	}
 	return p
 }

@@ -94,9 +94,12 @@ func (r *Resolver) Remember(query string, target use.Target) {
 	now := openedStick{Node: r.config.Cluster.NameOf(target.Owner), NodeID: target.Owner, Device: target.Device, Hardware: target.Stick}
 	now.Trusts = r.config.Registry.Trusts(now.opened())
 	r.opened.Set(func(all map[string]openedStick) (map[string]openedStick, bool) {
-		if before, ok := all[query]; ok && before.NodeID == now.NodeID && before.Device == now.Device && before.Hardware == now.Hardware {
+		before, ok := all[query]
+		isUnchanged := before.NodeID == now.NodeID && before.Device == now.Device && before.Hardware == now.Hardware
+		if ok && isUnchanged {
 			return all, false
-		} else if !ok && (len(all) >= maxOpened || len(query) > maxQuery) {
+		}
+		if !ok && (len(all) >= maxOpened || len(query) > maxQuery) {
 			r.config.Logger.Warn("this name may mean another stick later, since too many names are remembered; stop the agent and remove unused names from "+openedFile+"", "device", query[:min(len(query), maxQuery)])
 			return all, false
 		}
@@ -205,7 +208,8 @@ func (r *Resolver) acceptForOtherQueries(accepted registry.Status) {
 			continue
 		}
 		now, err := r.config.Registry.Resolve(r.withNodeID(query), as)
-		if err == nil && now.Owner == as.Owner && now.Device.Name == as.Name && !r.config.Cluster.Answers(context.Background(), was.NodeID) {
+		matches := err == nil && now.Owner == as.Owner && now.Device.Name == as.Name
+		if matches && !r.config.Cluster.Answers(context.Background(), was.NodeID) {
 			r.Remember(query, targetOf(accepted))
 		}
 	}
@@ -263,7 +267,7 @@ func findAndExplain[T any](r *Resolver, query string, find func() (T, error)) (T
 	found, err := find()
 	err = r.withRename(strings.TrimSpace(query), err)
 	away, isAway := errors.AsType[*registry.AwayError](err)
-	isAbsent := errors.Is(err, registry.ErrNotFound) || isAway && !away.Device.OwnerAlive
+	isAbsent := errors.Is(err, registry.ErrNotFound) || (isAway && !away.Device.OwnerAlive)
 	switch {
 	case isAbsent && r.config.HasSession(query):
 		err = &EarlyError{Query: query, IsUsed: true, Err: err}

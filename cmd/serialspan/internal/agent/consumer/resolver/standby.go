@@ -49,13 +49,15 @@ func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.T
 		case err == nil:
 			at := slices.IndexFunc(places, func(s registry.Status) bool { return !slices.Contains(unresponsive, s.Owner) })
 			if at < 0 {
-				at, unresponsive = 0, nil
+				at = 0
+				unresponsive = nil
 			}
 			skipPing := places[at].OwnerAlive && r.config.Refuses(places[at].Owner) && !r.config.HasSession(query)
 			if skipPing || r.pingOrReportWaiting(ctx, places[at].Owner, name) {
 				return targetOf(places[at]), nil
 			}
-			unresponsive, err = append(unresponsive, places[at].Owner), r.config.Registry.Offline(r.withNodeID(query), places[0])
+			unresponsive = append(unresponsive, places[at].Owner)
+			err = r.config.Registry.Offline(r.withNodeID(query), places[0])
 		case !isAway || away.Device.Standby == nil:
 			return use.Target{}, err
 		case away.Device.Standby.Role == registry.RoleListening:

@@ -135,7 +135,8 @@ func (s *stream) observe(direction *frameSplitter, p []byte, handle func(session
 // end ends the observation. A cause begins a wait.
 func (s *stream) end(since time.Time, cause error) {
 	r := s.record
-	s.record, s.ended = nil, true
+	s.record = nil
+	s.ended = true
 	if r == nil {
 		return
 	}
@@ -164,8 +165,11 @@ func (s *stream) end(since time.Time, cause error) {
 // answered, so begin ends earlier streams of the session.
 func (s *stream) begin() {
 	r := s.tracker.recordLocked(s.key)
-	r.kind, r.claim, r.owner = s.open.Kind, s.open.Claim, s.owner
-	s.record, r.streams[s] = r, struct{}{}
+	r.kind = s.open.Kind
+	r.claim = s.open.Claim
+	r.owner = s.owner
+	s.record = r
+	r.streams[s] = struct{}{}
 	for other := range r.streams {
 		if other != s && other.open.ID == s.open.ID {
 			other.end(other.lastFlow(), ErrBroken)
@@ -194,7 +198,9 @@ func (s *stream) fromConsumer(f session.Frame) {
 		s.sent = binary.BigEndian.Uint64(f.Payload) + uint64(len(f.Payload)-offsetSize)
 	case session.TypeControl:
 		if _, c, err := session.ParseControl(f.Payload); err == nil && c.Kind == session.KindLine {
-			s.wantedLine, s.wrongLine, s.baud = c.Line, nil, baudOf(c.Line)
+			s.wantedLine = c.Line
+			s.wrongLine = nil
+			s.baud = baudOf(c.Line)
 		} else if err == nil && c.Kind == session.KindDone {
 			s.isDone = true
 		}
@@ -202,12 +208,21 @@ func (s *stream) fromConsumer(f session.Frame) {
 		switch now := time.Now(); {
 		case s.isStuck(now, session.UnackedDeadAfter):
 			s.end(s.unackedSince, ErrStuck)
-		case !s.isAway(s.record) && (s.sent > s.acked && !s.haveArrived() || now.Sub(s.lastHeard) > session.DeadAfter/2+s.slack+s.RoundTrip()):
+		case !s.isAway(s.record) && s.seemsBroken(now):
 			s.end(s.lastFlow(), ErrBroken)
 		default:
 			s.end(time.Time{}, nil)
 		}
 	}
+}
+
+// seemsBroken reports whether the consumer's bytes have not reached the owner, or the owner has been
+// silent for too long.
+func (s *stream) seemsBroken(now time.Time) bool {
+	if s.sent > s.acked && !s.haveArrived() {
+		return true
+	}
+	return now.Sub(s.lastHeard) > session.DeadAfter/2+s.slack+s.RoundTrip()
 }
 
 func (s *stream) fromOwner(f session.Frame) {
@@ -227,7 +242,9 @@ func (s *stream) fromOwner(f session.Frame) {
 		s.lastPong = s.lastHeard
 	case session.TypeAck:
 		if offset := binary.BigEndian.Uint64(f.Payload); offset > s.acked {
-			s.acked, s.hasAckedNewBytes, s.unackedSince = offset, true, s.lastHeard
+			s.acked = offset
+			s.hasAckedNewBytes = true
+			s.unackedSince = s.lastHeard
 		}
 		if s.firstData > 0 && s.acked >= s.firstData {
 			s.stuckSince = time.Time{}
@@ -250,7 +267,8 @@ func (s *stream) fromOwner(f session.Frame) {
 // confirmFlow ends the wait when the stream has first shown that bytes flow.
 func (s *stream) confirmFlow() {
 	if !s.isFlowConfirmed && s.flows() {
-		s.isFlowConfirmed, s.record.since = true, time.Time{}
+		s.isFlowConfirmed = true
+		s.record.since = time.Time{}
 	}
 }
 
@@ -267,12 +285,17 @@ func (s *stream) flows() bool {
 	if !s.stuckSince.IsZero() && (s.sent > s.acked || time.Since(s.acceptedAt) < session.PingAfter) {
 		return false // the stuck bytes may have been dropped as stale, and the next ones may get stuck too
 	}
-	return (!s.lastPong.IsZero() || hasLasted) && (s.hasAckedNewBytes || s.sent <= s.acked)
+	ownerBytesArrive := !s.lastPong.IsZero() || hasLasted
+	consumerBytesArrive := s.hasAckedNewBytes || s.sent <= s.acked
+	return ownerBytesArrive && consumerBytesArrive
 }
 
 func (s *stream) handleAccept(a session.Accept) {
 	delete(s.tracker.denials, s.key)
-	s.acceptedAt, s.sent, s.acked, s.baud = s.lastHeard, a.Next, a.Next, baudOf(a.Line)
+	s.acceptedAt = s.lastHeard
+	s.sent = a.Next
+	s.acked = a.Next
+	s.baud = baudOf(a.Line)
 	if a.Resumed {
 		s.received = s.open.Next
 	}
@@ -285,7 +308,8 @@ func (s *stream) handleAccept(a session.Accept) {
 	} else if s.isAway(r) {
 		r.away.cause = nil
 	}
-	if s.wantedLine = s.open.Line; !s.open.ReadOnly {
+	s.wantedLine = s.open.Line
+	if !s.open.ReadOnly {
 		s.compareLine(a.Line)
 	}
 }
@@ -294,10 +318,12 @@ func (s *stream) handleControl(c session.Control) {
 	switch {
 	case c.Kind == session.KindPort && c.Bits == session.PortAway:
 		cause := &use.AwayError{Device: s.open.Device, Text: cmp.Or(c.Text, registry.DetailUnplugged)}
-		s.isFlowConfirmed, s.record.away = false, awayState{s.open.ID, cause}
+		s.isFlowConfirmed = false
+		s.record.away = awayState{s.open.ID, cause}
 		s.tracker.waitLocked(s.record, s.lastHeard, cause)
 	case c.Kind == session.KindPort:
-		s.record.away.cause, s.unackedSince = nil, s.lastHeard
+		s.record.away.cause = nil
+		s.unackedSince = s.lastHeard
 	case c.Kind == session.KindFailed && c.Line != "":
 		s.baud = baudOf(c.Line)
 		s.compareLine(c.Line)
@@ -308,8 +334,10 @@ func (s *stream) handleControl(c session.Control) {
 // reports the rate that its driver has rounded.
 func (s *stream) compareLine(inForce string) {
 	wanted, has := line.Settings{Baud: uint32(baudOf(s.wantedLine))}, line.Settings{Baud: uint32(baudOf(inForce))}
-	if s.wrongLine = nil; !wanted.IsZero() && !has.IsZero() && !has.Near(wanted) {
-		s.wrongLine, s.wrongSince = &LineError{Wanted: s.wantedLine, InForce: inForce}, s.lastHeard
+	s.wrongLine = nil
+	if !wanted.IsZero() && !has.IsZero() && !has.Near(wanted) {
+		s.wrongLine = &LineError{Wanted: s.wantedLine, InForce: inForce}
+		s.wrongSince = s.lastHeard
 	}
 }
 

@@ -175,21 +175,28 @@ func (t *Tracker) noteFailure(key Key, owner identity.NodeID, since time.Time, c
 func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
 	switch {
 	case r.since.IsZero():
-		r.since, r.isHolderHidden, r.hasStuckBytes = since, false, false
+		r.since = since
+		r.isHolderHidden = false
+		r.hasStuckBytes = false
 	case r.dismissed && errors.Is(r.cause, session.CodeOccupied) && errors.Is(cause, session.CodeOccupied):
 		r.isHolderHidden = true // the other program runs in a container, and only an open shows it
 	case r.dismissed:
-		r.since, r.isHolderHidden, r.hasStuckBytes = since, false, false
+		r.since = since
+		r.isHolderHidden = false
+		r.hasStuckBytes = false
 	case cause == errAbandoned:
 		cause = r.cause
 	}
-	r.lastFailure, r.cause, r.dismissed = time.Now(), cause, false
+	r.lastFailure = time.Now()
+	r.cause = cause
+	r.dismissed = false
 	chans.Signal(t.began)
 }
 
 // responseTimeout returns how long the owner may take to answer an OPEN. r may be nil.
 func (r *record) responseTimeout() time.Duration {
-	if r != nil && !r.since.IsZero() && !r.dismissed && (errors.Is(r.cause, session.CodeBusy) || errors.Is(r.cause, session.CodeKicked)) {
+	isWaiting := r != nil && !r.since.IsZero() && !r.dismissed
+	if isWaiting && (errors.Is(r.cause, session.CodeBusy) || errors.Is(r.cause, session.CodeKicked)) {
 		return queueTimeout
 	}
 	return responseTimeout
@@ -235,7 +242,10 @@ func (t *Tracker) Waits() []Wait {
 		if r.isOver(now) {
 			delete(t.records, key)
 		} else if w := r.wait(now); w.Cause != nil {
-			w.Key, w.Kind, w.Claim, w.Owner = key, r.kind, r.claim, r.owner
+			w.Key = key
+			w.Kind = r.kind
+			w.Claim = r.claim
+			w.Owner = r.owner
 			all = append(all, w)
 		}
 	}
@@ -282,7 +292,8 @@ func (t *Tracker) Checked(w Wait, cause error) {
 	if r == nil || !r.lastAttempt.Equal(w.lastAttempt) {
 		return
 	}
-	if r.dismissed = cause == nil; !r.dismissed {
+	r.dismissed = cause == nil
+	if !r.dismissed {
 		r.cause = cause
 	}
 }

@@ -78,7 +78,8 @@ func (t *Tracker) Holder(device Device, requester Key) (holder Wait, ok bool) {
 	for key, r := range t.records {
 		for s := range r.streams {
 			isWriter := !s.acceptedAt.IsZero() && !s.open.ReadOnly && s.isServed(time.Now())
-			if isWriter && key != requester && device == (Device{s.owner, s.open.Device}) && (!ok || key.Consumer < holder.Consumer) {
+			isOtherWriter := isWriter && key != requester && device == (Device{s.owner, s.open.Device})
+			if isOtherWriter && (!ok || key.Consumer < holder.Consumer) {
 				holder, ok = Wait{Key: key, Kind: r.kind, Claim: r.claim, Owner: r.owner}, true
 			}
 		}

@@ -43,23 +43,28 @@ func (d *day) end() int { return d.First + len(d.Cells) }
 // mark gives a cell a state, unless it has a worse one. It keeps the last dayCells.
 func (d *day) mark(cell int, state byte) {
 	if len(d.Cells) == 0 || cell-d.end() >= dayCells {
-		d.First, d.Cells, d.firstUnstored = cell, nil, cell
+		d.First = cell
+		d.Cells = nil
+		d.firstUnstored = cell
 	}
 	for d.end() <= cell {
 		d.Cells = append(d.Cells, client.DayUnknown)
 	}
 	if over := len(d.Cells) - dayCells; over > 0 {
-		d.First, d.Cells = d.First+over, slices.Delete(d.Cells, 0, over)
+		d.First = d.First + over
+		d.Cells = slices.Delete(d.Cells, 0, over)
 	}
 	if i := cell - d.First; i >= 0 && worse(d.Cells[i], state) != d.Cells[i] {
-		d.Cells[i], d.firstUnstored = state, min(d.firstUnstored, cell)
+		d.Cells[i] = state
+		d.firstUnstored = min(d.firstUnstored, cell)
 	}
 }
 
 // flushUnstored returns the cells that are not stored; nil: there are none.
 func (d *day) flushUnstored() *day {
 	from := max(d.firstUnstored, d.First)
-	if d.firstUnstored = d.end(); from >= d.end() {
+	d.firstUnstored = d.end()
+	if from >= d.end() {
 		return nil
 	}
 	return &day{Run: d.Run, Device: d.Device, Node: d.Node, First: from, Cells: d.Cells[from-d.First:]}
@@ -77,7 +82,8 @@ func (s *days) add(d *day) {
 }
 
 func (s *days) restore(part *day) error {
-	if part.First < 0 || part.First > int(maxAge/dayStep) || len(part.Cells) > dayCells || max(len(part.Device), len(part.Node)) > maxName {
+	isFirstValid := part.First >= 0 && part.First <= int(maxAge/dayStep)
+	if !isFirstValid || len(part.Cells) > dayCells || max(len(part.Device), len(part.Node)) > maxName {
 		return errRecord
 	}
 	d := &day{Run: part.Run, Device: part.Device, Node: part.Node}
@@ -113,7 +119,8 @@ func (j *Journal) markStates(now View, at time.Time) {
 	for _, d := range now.Devices {
 		key := [2]string{d.Device.Name, nodeOf(d)}
 		isOwn := d.Owner == j.host.ID
-		if n := len(s.current); s.current[key] == nil && (n < maxDevices/2 || isOwn && n < maxDevices) {
+		hasRoom := len(s.current) < maxDevices/2 || (isOwn && len(s.current) < maxDevices)
+		if s.current[key] == nil && hasRoom {
 			s.current[key] = &day{Run: j.runs.current().Number, Device: clip(key[0], maxName), Node: clip(key[1], maxName)}
 			s.add(s.current[key])
 		}

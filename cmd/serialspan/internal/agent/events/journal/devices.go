@@ -35,18 +35,21 @@ func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event
 			continue // compareNodes reports that
 		}
 		before, known := s.devices[p]
-		if known && before.Device.State == registry.StateAway && d.Device.State == registry.StateFault && !wasUnconfirmed[p] {
+		isBackWithFault := known && before.Device.State == registry.StateAway && d.Device.State == registry.StateFault
+		if isBackWithFault && !wasUnconfirmed[p] {
 			s.unconfirmedFaults[p] = true // a device that is back has its old fault until its port is open
 			continue
 		}
 		s.devices[p] = d
 		e := client.Event{Node: nodeOf(d), Device: d.Device.Name}
 		if from := moved[p]; from != "" {
-			e.Kind, e.Text = client.EventMoved, fmt.Sprintf("%s was moved from %s to %s", e.Device, from, e.Node)
+			e.Kind = client.EventMoved
+			e.Text = fmt.Sprintf("%s was moved from %s to %s", e.Device, from, e.Node)
 		} else if known {
 			e.Kind, e.Text, e.Wrong = describeChange(before, d)
-		} else if d.Device.State != registry.StateAway && s.isSettled(d, at) && !isTakenOver(d, events) && !hasTwoNames(d, now.Devices) {
-			e.Kind, e.Text = client.EventPublished, fmt.Sprintf("%s has a new device, %s", e.Node, e.Device)
+		} else if s.isNewlyPublished(d, now, events, at) {
+			e.Kind = client.EventPublished
+			e.Text = fmt.Sprintf("%s has a new device, %s", e.Node, e.Device)
 		}
 		if e.Kind != "" && (e.Kind != client.EventTaken || e.Node != s.self) { // the owner reports its takeovers as incidents
 			events = append(events, e)
@@ -57,11 +60,21 @@ func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event
 			continue
 		}
 		delete(s.devices, p)
-		if d.OwnerAlive && d.Device.State != registry.StateAway && s.isSettled(d, at) && d.Standby == nil {
+		wasPresent := d.OwnerAlive && d.Device.State != registry.StateAway
+		if wasPresent && s.isSettled(d, at) && d.Standby == nil {
 			events = append(events, client.Event{Kind: client.EventWithdrawn, Node: nodeOf(d), Device: p.name, Text: fmt.Sprintf("%s no longer publishes %s", nodeOf(d), p.name)})
 		}
 	}
 	return events
+}
+
+// isNewlyPublished reports whether d, which the previous update did not have, is really a new device.
+// It is not if it has only arrived late, was taken over in events, or is being renamed.
+func (s *snapshot) isNewlyPublished(d registry.Status, now View, events []client.Event, at time.Time) bool {
+	if d.Device.State == registry.StateAway || !s.isSettled(d, at) {
+		return false
+	}
+	return !isTakenOver(d, events) && !hasTwoNames(d, now.Devices)
 }
 
 // addMissedStates gives each device that has both appeared and failed since the last look its last usable
@@ -98,7 +111,8 @@ func (s *snapshot) isSettled(d registry.Status, at time.Time) bool {
 // ok is false if another stick may have the same.
 func stickIdentity(d registry.Status) (h registry.Hardware, ok bool) {
 	h = d.Device.Hardware
-	h.Port, h.Path = "", ""
+	h.Port = ""
+	h.Path = ""
 	return h, d.Device.HasUniqueSerial()
 }
 
@@ -124,7 +138,8 @@ func (s *snapshot) detectMoves(now View) (moved map[place]string) {
 			continue
 		}
 		d := places[0]
-		if sticks[h] = d.Owner; known && before != d.Owner {
+		sticks[h] = d.Owner
+		if known && before != d.Owner {
 			from := s.self
 			if n := s.nodes[before]; n != nil {
 				from = n.name
@@ -138,12 +153,18 @@ func (s *snapshot) detectMoves(now View) (moved map[place]string) {
 
 // describeChange describes the change of a device whose node is online. kind is "" if there is none.
 func describeChange(before, now registry.Status) (kind client.EventKind, text string, wrong bool) {
-	name, node, was, is := now.Device.Name, nodeOf(now), before.Device.State, now.Device.State
-	switch isGateway := profile.IsGateway(now.Device.Hardware.Path); {
+	name := now.Device.Name
+	node := nodeOf(now)
+	was := before.Device.State
+	is := now.Device.State
+	isGateway := profile.IsGateway(now.Device.Hardware.Path)
+	isUsable := is != registry.StateAway && is != registry.StateFault
+	hasOtherUser := !now.Device.User.IsZero() && !before.Device.User.IsZero() && now.Device.User != before.Device.User
+	switch {
 	case isGateway && is == registry.StateAway && was != registry.StateAway:
 		cause := strings.TrimSuffix(now.Device.Detail, registry.DetailHeld)
 		return client.EventUnplugged, fmt.Sprintf("%s on %s has lost its gateway: %s; check the gateway's power and network", name, node, cause), true
-	case isGateway && was == registry.StateAway && is != registry.StateAway && is != registry.StateFault:
+	case isGateway && was == registry.StateAway && isUsable:
 		return client.EventBack, fmt.Sprintf("%s on %s has reconnected to its gateway", name, node), false
 	case is == registry.StateAway && was != registry.StateAway:
 		text = fmt.Sprintf("%s was unplugged from %s", name, node)
@@ -161,7 +182,7 @@ func describeChange(before, now registry.Status) (kind client.EventKind, text st
 		return client.EventBack, fmt.Sprintf("%s on %s can be used again", name, node), false
 	case now.Device.Silent == "" && before.Device.Silent != "":
 		return client.EventBack, fmt.Sprintf("%s on %s is no longer silent", name, node), false
-	case !now.Device.User.IsZero() && !before.Device.User.IsZero() && now.Device.User != before.Device.User && !strings.HasPrefix(before.Device.Detail, registry.DetailShared):
+	case hasOtherUser && !strings.HasPrefix(before.Device.Detail, registry.DetailShared):
 		return client.EventTaken, fmt.Sprintf("%s took %s from %s", cmp.Or(now.UserName, now.Device.User.Short()), name, cmp.Or(before.UserName, before.Device.User.Short())), false
 	}
 	return "", "", false
@@ -177,7 +198,8 @@ func (s *snapshot) compareNames(now View) (events []client.Event) {
 	}
 	shared := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(places)) {
-		if shared[name] = true; !s.conflicts[name] {
+		shared[name] = true
+		if !s.conflicts[name] {
 			events = append(events, client.Event{Kind: client.EventConflict, Device: name, Wrong: true, Text: fmt.Sprintf(
 				"%d devices have the name %s, on %s; rename one on its host: serialspan publish %s --name OTHER", len(places[name]), name, listNames(places[name]), naming.ShellWord(name))})
 		}
@@ -198,7 +220,8 @@ func (s *snapshot) detectTakeovers(now View) (events []client.Event) {
 		if d.Device.State == registry.StateAway {
 			continue
 		}
-		if activeHosts[key] = d; known && before.Owner != d.Owner {
+		activeHosts[key] = d
+		if known && before.Owner != d.Owner {
 			text := fmt.Sprintf("%s took over the gateway for %s from %s", nodeOf(d), d.Device.Name, nodeOf(before))
 			events = append(events, client.Event{Kind: client.EventMoved, Node: nodeOf(d), Device: d.Device.Name, Text: text})
 		}

@@ -60,7 +60,8 @@ type entry struct {
 
 // truncate bounds the texts.
 func (e *entry) truncate() {
-	e.Text, e.Group = clip(e.Text, maxText), clip(e.Group, 2*maxName)
+	e.Text = clip(e.Text, maxText)
+	e.Group = clip(e.Group, 2*maxName)
 	for _, name := range []*string{(*string)(&e.Kind), &e.Node, &e.Device, &e.Direction, &e.Consumer, &e.Code, &e.Former} {
 		*name = clip(*name, maxName)
 	}
@@ -80,8 +81,11 @@ func (e *entry) isRepeatOf(before *entry) bool {
 
 // mergeRepeat makes e the last repeat of an earlier entry.
 func (e *entry) mergeRepeat(before *entry) {
-	e.ID, e.First, e.Times = before.ID, before.First, min(before.Times, math.MaxInt32-1)+1
-	e.Shortest, e.Longest = min(e.Shortest, before.Shortest), max(e.Longest, before.Longest)
+	e.ID = before.ID
+	e.First = before.First
+	e.Times = min(before.Times, math.MaxInt32-1) + 1
+	e.Shortest = min(e.Shortest, before.Shortest)
+	e.Longest = max(e.Longest, before.Longest)
 	e.Count = max(e.Count+before.Count, before.Count) // no overflow
 }
 
@@ -92,7 +96,8 @@ func (e *entry) event() client.Event {
 		Lasted: client.Seconds(e.Longest), Count: e.Count, Direction: e.Direction, Consumer: e.Consumer, Code: e.Code, Former: e.Former,
 	}
 	if e.Times > 1 {
-		event.Times, event.Over = int(e.Times), client.Seconds(e.At-e.First)
+		event.Times = int(e.Times)
+		event.Over = client.Seconds(e.At - e.First)
 	}
 	if strings.Contains(e.Text, "{") {
 		lasted := formatDuration(e.Longest)
@@ -143,7 +148,7 @@ func (j *Journal) AddIncident(i Incident, at time.Time) (added []client.Event) {
 	if i.IsUntrusted && !j.hasRoomFor(e, at) {
 		return nil
 	}
-	if e.Kind == client.EventOutage || e.Kind == client.EventHangup && lasted > 0 {
+	if e.Kind == client.EventOutage || (e.Kind == client.EventHangup && lasted > 0) {
 		j.markOutage(i.Device, i.Node, lasted, at)
 	}
 	return []client.Event{j.add(e, at)}
@@ -164,7 +169,9 @@ func (j *Journal) AddProblem(p Problem, at time.Time) client.Event {
 		Code: p.Code, Group: problemsGroup, object: p.Object, Shortest: p.Lasted, Longest: p.Lasted,
 	}
 	if p.Lasted > 0 {
-		e.Kind, e.Text, e.Wrong = client.EventSolved, "problem ended after {time}: "+p.Text, false
+		e.Kind = client.EventSolved
+		e.Text = "problem ended after {time}: " + p.Text
+		e.Wrong = false
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()

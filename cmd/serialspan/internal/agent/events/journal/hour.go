@@ -29,14 +29,16 @@ type hour struct {
 // and may carry bytes before the next look.
 func (h *hour) update(now client.Traffic, at time.Time) {
 	if h.steps == 0 {
-		h.began, h.steps = at, 1
+		h.began = at
+		h.steps = 1
 	}
 	if now.FromDevice < h.last.FromDevice || now.ToDevice < h.last.ToDevice {
 		h.last = client.Traffic{} // it was published anew
 	}
 	for step := int(at.Sub(h.began) / hourStep); h.steps <= step; h.steps++ {
 		if step-h.steps < hourSteps {
-			h.from[h.steps%hourSteps], h.to[h.steps%hourSteps] = 0, 0
+			h.from[h.steps%hourSteps] = 0
+			h.to[h.steps%hourSteps] = 0
 		}
 	}
 	i := (h.steps - 1) % hourSteps

@@ -111,7 +111,8 @@ func (j *Journal) Stop(failure error, at time.Time) {
 	defer j.mu.Unlock()
 	e := entry{Kind: client.EventStopped, Node: j.host.Name, Text: "the agent on " + j.host.Name + " was stopped", Group: agentGroup}
 	if failure != nil {
-		e.Text, e.Wrong = "the agent on "+j.host.Name+" exited with an error: "+failure.Error(), true
+		e.Text = "the agent on " + j.host.Name + " exited with an error: " + failure.Error()
+		e.Wrong = true
 	}
 	j.add(e, at)
 	j.runs.current().HasStopped = true
@@ -141,7 +142,12 @@ func (j *Journal) add(e entry, at time.Time) client.Event {
 	present := j.runs.current()
 	present.Last = max(present.Last, at.Sub(j.began)) // callers read the clock before they get mu
 	j.number++
-	e.ID, e.Number, e.Run, e.First, e.At, e.Times = j.number, j.number, present.Number, present.Last, present.Last, 1
+	e.ID = j.number
+	e.Number = j.number
+	e.Run = present.Number
+	e.First = present.Last
+	e.At = present.Last
+	e.Times = 1
 	for i, before := range slices.Backward(j.entries) {
 		if before.Run != e.Run || e.At-before.At >= repeatWindow {
 			break
@@ -179,7 +185,8 @@ func (j *Journal) list(now time.Time, isChosen func(*entry) bool) []client.Event
 			s.earliest = s.lastBefore
 		}
 		event.Ago = client.Seconds(max(0, elapsed-s.latest-e.At))
-		if event.Undated = s.earliest == never; !event.Undated {
+		event.Undated = s.earliest == never
+		if !event.Undated {
 			event.Within = client.Seconds(s.latest - s.earliest)
 		}
 		events = append(events, event)
@@ -212,7 +219,9 @@ type place struct {
 // compare returns what happened since the last call.
 func (s *snapshot) compare(now View, at time.Time) []client.Event {
 	if s.began.IsZero() {
-		s.began, s.nodes, s.devices = at, map[identity.NodeID]*node{}, map[place]registry.Status{}
+		s.began = at
+		s.nodes = map[identity.NodeID]*node{}
+		s.devices = map[place]registry.Status{}
 	}
 	events := slices.Concat(s.compareNodes(now, at), s.compareDevices(now, at), s.compareNames(now))
 	s.hasOwnList = !now.Starting

@@ -33,7 +33,8 @@ func (j *Journal) insert(e *entry) {
 	}
 	sizes, largest := map[string]int{}, j.entries[0].Group
 	for _, e := range j.entries {
-		if sizes[e.Group]++; sizes[e.Group] > sizes[largest] {
+		sizes[e.Group]++
+		if sizes[e.Group] > sizes[largest] {
 			largest = e.Group
 		}
 	}
@@ -55,7 +56,9 @@ func (j *Journal) evictionIndex(group string) int {
 			continue
 		}
 		later[e.fingerprint]--
-		if b := before[e.fingerprint]; b != nil && b.Run == e.Run && e.At-b.At < floodStep && later[e.fingerprint] >= floodSize {
+		b := before[e.fingerprint]
+		followsClosely := b != nil && b.Run == e.Run && e.At-b.At < floodStep
+		if followsClosely && later[e.fingerprint] >= floodSize {
 			return i
 		}
 		before[e.fingerprint] = e

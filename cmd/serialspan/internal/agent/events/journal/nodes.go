@@ -72,23 +72,31 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 	e.Node = n.Name
 	switch {
 	case removed && !b.removed:
-		e.Kind, e.Text = client.EventRemoved, n.Name+" was removed from the cluster"
+		e.Kind = client.EventRemoved
+		e.Text = n.Name + " was removed from the cluster"
 		if n.RemovedBy != "" {
 			e.Text += " by " + n.RemovedBy
 		}
 	case online && !b.online && b.since.IsZero():
-		e.Kind, e.Text = client.EventJoined, n.Name+" is online"
+		e.Kind = client.EventJoined
+		e.Text = n.Name + " is online"
 	case online && !b.online:
-		e.Kind, e.Text = client.EventBack, n.Name+" is online again"
+		e.Kind = client.EventBack
+		e.Text = n.Name + " is online again"
 	case !online && b.online && hasLeft, hasLeftUnseen:
-		e.Kind, e.Text, e.Wrong = client.EventStopped, "the agent on "+n.Name+" was stopped", true
+		e.Kind = client.EventStopped
+		e.Text = "the agent on " + n.Name + " was stopped"
+		e.Wrong = true
 	case !online && b.online:
-		e.Kind, e.Text, e.Wrong = client.EventLost, n.Name+" stopped responding", true
+		e.Kind = client.EventLost
+		e.Text = n.Name + " stopped responding"
+		e.Wrong = true
 	}
 	b.removed = removed
 	b.hasLeft = hasLeft
 	if online != b.online || hasLeftUnseen {
-		b.online, b.since = online, at
+		b.online = online
+		b.since = at
 	}
 	return e, e.Kind != ""
 }
@@ -111,9 +119,11 @@ func (s *snapshot) withDevices(text string, id identity.NodeID) string {
 // comparePath returns the event if a member is reached on another path.
 func (b *node) comparePath(n client.Node, at time.Time) (e client.Event, ok bool) {
 	if n.Path != b.path {
-		b.path, b.pathAt = n.Path, at
+		b.path = n.Path
+		b.pathAt = at
 	}
-	if !b.online || b.path == "" || b.path == b.reported || at.Sub(b.pathAt) < pathSettleTime {
+	hasNewPath := b.path != "" && b.path != b.reported
+	if !b.online || !hasNewPath || at.Sub(b.pathAt) < pathSettleTime {
 		return e, false
 	}
 	first := b.reported == ""

@@ -78,7 +78,8 @@ func (all runs) startTimes() map[uint64]start {
 		if s.earliest == never {
 			s.earliest = s.lastBefore
 		}
-		if byNumber[all[i].Number] = s; s.earliest != never {
+		byNumber[all[i].Number] = s
+		if s.earliest != never {
 			lastBefore = s.earliest + all[i].Last
 		}
 	}

@@ -61,7 +61,9 @@ func (all runs) search(number uint64) (i int, found bool) {
 }
 
 func (j *Journal) restoreRun(r *run) error {
-	if !areValidAges(r.Uptime, r.Last) || r.Wall != 0 && !isPlausibleWall(r.Wall) || r.Number > maxNumber || len(r.Boot) > maxName {
+	isWallValid := r.Wall == 0 || isPlausibleWall(r.Wall)
+	areTimesValid := areValidAges(r.Uptime, r.Last) && isWallValid
+	if !areTimesValid || r.Number > maxNumber || len(r.Boot) > maxName {
 		return errRecord
 	}
 	j.lastRun = max(j.lastRun, r.Number)
@@ -75,14 +77,18 @@ func (j *Journal) restoreRun(r *run) error {
 }
 
 func (j *Journal) restoreEntry(e *entry) error {
-	if !areValidAges(e.First, e.At, e.Shortest, e.Longest) || e.First > e.At || e.Number <= j.number || max(e.Number, e.Run) > maxNumber {
+	areTimesValid := areValidAges(e.First, e.At, e.Shortest, e.Longest) && e.First <= e.At
+	areNumbersValid := e.Number > j.number && max(e.Number, e.Run) <= maxNumber
+	if !areTimesValid || !areNumbersValid {
 		return errRecord
 	}
 	if n := len(j.entries); n > 0 && cmp.Or(cmp.Compare(e.Run, j.entries[n-1].Run), cmp.Compare(e.At, j.entries[n-1].At)) < 0 {
 		return errRecord
 	}
 	e.truncate()
-	j.number, j.stored, j.lastRun = e.Number, e.Number, max(j.lastRun, e.Run)
+	j.number = e.Number
+	j.stored = e.Number
+	j.lastRun = max(j.lastRun, e.Run)
 	if e.ID != e.Number {
 		j.entries = slices.DeleteFunc(j.entries, func(before *entry) bool { return before.ID == e.ID })
 	}
@@ -102,7 +108,8 @@ func (j *Journal) dropOrphans() {
 	isOrphan := func(number uint64, at time.Duration) bool {
 		i, found := j.runs.search(number)
 		if found {
-			needed[number], j.runs[i].Last = true, max(j.runs[i].Last, at)
+			needed[number] = true
+			j.runs[i].Last = max(j.runs[i].Last, at)
 		}
 		return !found
 	}

@@ -20,19 +20,22 @@ type Subject struct {
 
 // is reports whether s is the device with this name. node is empty if it is not known.
 func (s Subject) is(device, node string) bool {
-	return device == s.Device && (!s.IsShared || node == "" || node == s.Node)
+	matchesNode := !s.IsShared || node == "" || node == s.Node
+	return device == s.Device && matchesNode
 }
 
 // hasDevice reports whether e is about s. A rename is about both names.
 func (s Subject) hasDevice(e *entry) bool {
-	return s.is(e.Device, e.Node) || e.Former != "" && s.is(e.Former, e.Node)
+	return s.is(e.Device, e.Node) || (e.Former != "" && s.is(e.Former, e.Node))
 }
 
 // Timeline returns this host's events about a device, about its node, and about the ends and starts of
 // this agent.
 func (j *Journal) Timeline(s Subject, now time.Time) []client.Event {
 	return j.list(now, func(e *entry) bool {
-		return s.hasDevice(e) || e.Device == "" && (e.Group == agentGroup || e.Node != "" && e.Node == s.Node)
+		isAboutOwner := e.Node != "" && e.Node == s.Node
+		isContext := e.Device == "" && (e.Group == agentGroup || isAboutOwner)
+		return s.hasDevice(e) || isContext
 	})
 }
 
@@ -55,8 +58,10 @@ func (j *Journal) LastNode(device, at string) (node string, ok bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, e := range slices.Backward(j.entries) {
-		if (e.Device == device || e.Former == device) && device != "" && (at == "" || e.Node == at) {
-			if ok = true; e.Node != "" {
+		isAboutDevice := device != "" && (e.Device == device || e.Former == device)
+		if isAboutDevice && (at == "" || e.Node == at) {
+			ok = true
+			if e.Node != "" {
 				return e.Node, true
 			}
 		}
@@ -80,9 +85,10 @@ func Merge(self string, own []client.Event, owner string, fromOwner []client.Eve
 	all := make([]client.Event, 0, len(own)+len(fromOwner))
 	for len(own)+len(fromOwner) > 0 {
 		var e client.Event
-		if len(own) == 0 || len(fromOwner) > 0 && fromOwner[0].Ago >= own[0].Ago {
+		if len(own) == 0 || (len(fromOwner) > 0 && fromOwner[0].Ago >= own[0].Ago) {
 			e, fromOwner = fromOwner[0], fromOwner[1:]
-			e.Host, e.Ago = owner, min(max(0, e.Ago), client.Seconds(maxAge))
+			e.Host = owner
+			e.Ago = min(max(0, e.Ago), client.Seconds(maxAge))
 		} else {
 			e, own = own[0], own[1:]
 			e.Host = self
@@ -104,8 +110,10 @@ func isSeenByAll(kind client.EventKind) bool {
 func hasDuplicate(others []client.Event, e client.Event) bool {
 	const slack = client.Seconds(duplicateWindow)
 	return slices.ContainsFunc(others, func(o client.Event) bool {
-		return o.Kind == e.Kind && o.Device == e.Device && o.Direction == e.Direction && o.Within+e.Within == 0 && !o.Undated && !e.Undated &&
-			o.Ago <= e.Ago+e.Over+slack && e.Ago <= o.Ago+o.Over+slack
+		isSame := o.Kind == e.Kind && o.Device == e.Device && o.Direction == e.Direction
+		areTimesExact := o.Within+e.Within == 0 && !o.Undated && !e.Undated
+		areClose := o.Ago <= e.Ago+e.Over+slack && e.Ago <= o.Ago+o.Over+slack
+		return isSame && areTimesExact && areClose
 	})
 }
 
@@ -130,7 +138,8 @@ func (j *Journal) Recent(now time.Time) (all []Trouble) {
 		if e.Group == deviceGroup(e.Device) {
 			rank[e.Device] = -1
 		}
-		return e.Kind == client.EventGap || e.Kind == client.EventReset || e.Wrong && slices.Contains(kinds, e.Kind)
+		isAlwaysCounted := e.Kind == client.EventGap || e.Kind == client.EventReset
+		return isAlwaysCounted || (e.Wrong && slices.Contains(kinds, e.Kind))
 	}) {
 		if time.Duration(e.Ago+e.Within) < recentTime && !e.Undated {
 			if counts[e.Device] == nil {
