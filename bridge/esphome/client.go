@@ -12,13 +12,13 @@ import (
 // Kind is the kind of a Request.
 type Kind uint8
 
-// The kinds of requests. The caller carries out requests in their order.
+// The kinds of requests. The caller must execute requests in order.
 const (
-	// KindHello: the client's name is Text. Do not trust it.
+	// KindHello reports the client's name in Text. The client chooses that name, so do not trust it.
 	KindHello Kind = iota + 1
 	// KindOpen: open the device with Line and Outputs, and call Server.Answer with the result.
 	KindOpen
-	// KindClose: the client has closed the device. It needs no answer.
+	// KindClose: the client has closed the device. Do not call Server.Answer.
 	KindClose
 	// KindData: send Data to the device.
 	KindData
@@ -31,8 +31,9 @@ const (
 	KindFlush
 	// KindPress: the button with the entity ID Text was pressed.
 	KindPress
-	// KindEnd: close the connection about 100 ms after writing all of Output, because a TCP reset
-	// could make the client lose it. Text says why; empty: the client asked for it.
+	// KindEnd: write all of Output, and close the connection about 100 ms later. An earlier close could
+	// cause a TCP reset, which makes the client lose the output. Text is the reason, or empty if the
+	// client asked to disconnect.
 	KindEnd
 )
 
@@ -48,11 +49,11 @@ type Request struct {
 // Client is one client's connection to a Server.
 type Client struct {
 	server  *Server
-	address string // for people: "10.0.0.7"
-	name    string // from its hello
+	address string // for display, such as "10.0.0.7"
+	name    string // the name that the client sent in its hello
 
-	encryption *encryption // nil: the connection is not encrypted
-	begun      bool        // its first byte has arrived
+	encryption *encryption // nil if the connection is not encrypted
+	begun      bool        // the client's first byte has arrived
 	ended      bool
 	in, out    []byte
 	requests   []Request
@@ -60,9 +61,9 @@ type Client struct {
 	wantsInfo, wantsStates, wantsUSB bool
 }
 
-// Input takes bytes from the client and returns its requests. Carry them out in this order, and
-// before writing Output: if Output says that the device is free, another client may open it at
-// once. The Client keeps at most one incomplete message.
+// Input handles bytes from the client, and returns its requests. Execute them in order, and before
+// writing Output: once Output says that the device is free, another client may open it immediately. The
+// Client buffers at most one incomplete message.
 func (c *Client) Input(data []byte) []Request {
 	c.requests = nil
 	c.in = append(c.in, data...)
@@ -87,12 +88,13 @@ func (c *Client) Input(data []byte) []Request {
 	return c.requests
 }
 
-// next takes the next message from c.in. Its number is 0 if it was part of a handshake.
+// next removes the next message from c.in and returns it. For a handshake frame, it returns a message
+// with number 0.
 func (c *Client) next() (m message, ok bool, err error) {
 	key := c.server.device.Key
 	if !c.begun {
 		switch first := c.in[0]; {
-		case first == 0 && key != nil: // an encrypted frame is how clients notice that they need a key
+		case first == 0 && key != nil: // reply with an encrypted frame, from which clients learn that they need a key
 			c.out = appendFrame(c.out, append([]byte{1}, wrongMode...))
 			return m, false, errors.New("the client is not using encryption, but the device requires a key")
 		case first == 1 && key == nil:
@@ -140,8 +142,8 @@ func (c *Client) Name() string { return c.name }
 // IsEnded reports whether there was a request of KindEnd, or Close was called.
 func (c *Client) IsEnded() bool { return c.ended }
 
-// Close removes the client. Call it when the connection has ended. If it returns true, the client had
-// the device, and the caller has to close it.
+// Close removes the client. Call it when the connection has ended. If it returns true, the client was
+// holding the device, and the caller must close the device.
 func (c *Client) Close() (had bool) {
 	c.ended = true
 	c.in = nil
@@ -177,13 +179,13 @@ func (c *Client) send(m message) {
 	}
 }
 
-// IsHomeAssistant reports whether the client is Home Assistant, which gives the sticks that it sees
-// to its own programs.
+// IsHomeAssistant reports whether the client is Home Assistant, which hands every stick that it sees to
+// its own programs.
 func (c *Client) IsHomeAssistant() bool { return strings.HasPrefix(c.name, "Home Assistant") }
 
-// sendZeroHomeID tells a client that a Z-Wave stick has no network yet. Home Assistant takes the ID 0 in
-// the device's description for "no stick", and offers to set the stick up only after this message.
-// Z-Wave JS does not need it, and its old versions fail on it.
+// sendZeroHomeID tells a client that a Z-Wave stick has no network yet, if that is the case. Home
+// Assistant interprets the ID 0 in the device's description as "no stick", and offers to set the stick
+// up only after this message. Z-Wave JS does not need the message, and its old versions fail on it.
 func (c *Client) sendZeroHomeID() {
 	s := c.server
 	hasNoNetwork := s.hasHome && s.home == 0
@@ -206,7 +208,8 @@ func (c *Client) handle(m message) {
 		c.send(s.device.hello())
 		c.addRequest(Request{Kind: KindHello, Text: c.name})
 	case msgDisconnect:
-		// The answer tells the next client that the device is free, so KindClose comes first.
+		// The response lets the next client open the device, so the caller must execute KindClose
+		// before it writes the response.
 		c.send(message{number: msgDisconnectResponse})
 		c.end("")
 	case msgPing:
@@ -229,7 +232,7 @@ func (c *Client) handle(m message) {
 				c.send(e.state(s.states[e.ID]))
 			}
 		}
-		c.sendZeroHomeID() // Home Assistant begins to listen for it just before this request
+		c.sendZeroHomeID() // Home Assistant starts listening for the home ID just before this request
 	case msgPress:
 		for n, f := range fields(m.body) {
 			for _, e := range s.device.Entities {

@@ -58,7 +58,7 @@ const (
 	versionMinor = 18
 )
 
-// Status is the result of a request, as a number of ESPHome.
+// Status is the result of a request. The values are those of ESPHome's protocol.
 type Status uint8
 
 // The values of Status.
@@ -72,7 +72,7 @@ const (
 	StatusInvalid      Status = 6
 )
 
-// The kinds of requests about a serial port, as in msgSerialAnswer.
+// The request types for a serial port, as they appear in msgSerialResponse.
 const (
 	requestSubscribe   = 0
 	requestUnsubscribe = 1
@@ -88,9 +88,9 @@ type Device struct {
 	// identifies the device. Neither may ever change: Home Assistant's entries depend on them.
 	Name string
 	MAC  [6]byte
-	// Title is the device's name for people. Maker, Model and Version describe the stick.
+	// Title is the device's display name. Maker, Model and Version describe the stick.
 	Title, Maker, Model, Version string
-	// Key is the pre-shared key, 32 bytes; nil: connections are not encrypted.
+	// Key is the pre-shared key of 32 bytes. If it is nil, connections are not encrypted.
 	Key []byte
 
 	// IsZWave offers the Z-Wave proxy instead of a serial port.
@@ -99,7 +99,7 @@ type Device struct {
 	Port string
 	// Outputs are the modem outputs that clients can set.
 	Outputs line.ModemLines
-	// Line are the line settings at first; zero: 115200n81.
+	// Line holds the initial line settings. The zero value means 115200n81.
 	Line line.Settings
 
 	Entities []Entity
@@ -107,11 +107,11 @@ type Device struct {
 
 // USB describes the device's hardware.
 type USB struct {
-	Connected              bool // false: it is unplugged
+	Connected              bool // false if the device is unplugged
 	Maker, Product, Serial string
 	VID, PID, Release      uint16
 	Interface              uint8
-	// Class is that of the interface, and Port the number among the interface's ports.
+	// Class is the USB class of the interface. Port is the number of the port within that interface.
 	Class, Port uint8
 }
 
@@ -120,10 +120,10 @@ type EntityKind uint8
 
 // The kinds of entities.
 const (
-	EntityBinary EntityKind = iota // its state is a bool
-	EntityNumber                   // its state is a float64
-	EntityText                     // its state is a string
-	EntityButton                   // it has no state
+	EntityBinary EntityKind = iota // an entity whose state is a bool
+	EntityNumber                   // an entity whose state is a float64
+	EntityText                     // an entity whose state is a string
+	EntityButton                   // an entity without a state
 )
 
 // Entity is a sensor or button that Home Assistant shows for the device.
@@ -144,8 +144,8 @@ func (e Entity) key() uint32 {
 	return h.Sum32()
 }
 
-// list is the message that describes the entity. All entities have the category "diagnostic", because
-// they are about the connection and not about the home.
+// list returns the message that describes the entity. All entities have the category "diagnostic",
+// because they describe the connection and not the home.
 func (e Entity) list() message {
 	const diagnostic, measurement = 2, 1
 	var b builder
@@ -174,7 +174,7 @@ func (e Entity) list() message {
 	return message{msgListButton, b}
 }
 
-// state is the message with the entity's value; nil: not known.
+// state returns the message that reports the entity's value. A nil value is reported as unknown.
 func (e Entity) state(value any) message {
 	var b builder
 	b.fixed(1, e.key())
@@ -227,13 +227,14 @@ func (d *Device) ports(b *builder, n protowire.Number) {
 
 // Values that Home Assistant reads from every device, and also from its mDNS announcement.
 const (
-	Version    = "2026.11.0"         // of ESPHome; Home Assistant needs a minimum version
-	Project    = "SerialSpan.serial" // of a device without a model; see ProjectOf
+	Version    = "2026.11.0"         // the ESPHome version; Home Assistant requires a minimum
+	Project    = "SerialSpan.serial" // the project name of a device without a model; see ProjectOf
 	Encryption = "Noise_NNpsk0_25519_ChaChaPoly_SHA256"
 )
 
-// ProjectOf returns the project name of a device. Home Assistant shows the part before its dot as the
-// maker, and the part after it as the model. It fails if there is no dot, and cuts at a second one.
+// ProjectOf returns the project name of a device. Home Assistant shows the part before the dot as the
+// maker, and the part after it as the model. Home Assistant fails on a name without a dot, and
+// truncates a name at its second dot.
 func ProjectOf(model string) string {
 	if model == "" {
 		return Project
@@ -241,7 +242,7 @@ func ProjectOf(model string) string {
 	return truncate("SerialSpan."+strings.ReplaceAll(model, ".", "_"), 127)
 }
 
-// info is the answer to msgDeviceInfo.
+// info returns the response to msgDeviceInfo.
 func (d *Device) info(zwave bool, home uint32) message {
 	var b builder
 	b.text(2, d.Name)
@@ -294,7 +295,7 @@ func (u USB) message() message {
 	return message{msgUSB, b}
 }
 
-// homeChanged is the message that a Z-Wave stick has a new network ID.
+// homeChanged returns the message that announces a new network ID of a Z-Wave stick.
 func homeChanged(home uint32) message {
 	const changed = 2
 	var b builder
@@ -324,7 +325,7 @@ func linesOf(bits uint64) (lines line.ModemLines) {
 	return lines
 }
 
-// parseSettings reads msgConfigure.
+// parseSettings decodes the body of msgConfigure, and reports whether the settings are valid.
 func parseSettings(body []byte) (line.Settings, bool) {
 	s := line.Settings{StopBits: line.StopOne, DataBits: 8}
 	good := true
@@ -348,7 +349,7 @@ func parseSettings(body []byte) (line.Settings, bool) {
 	return s, good && s.Check() == nil
 }
 
-// truncate shortens a text to at most most bytes, without splitting a character.
+// truncate shortens text to the given number of bytes or fewer, without splitting a character.
 func truncate(text string, most int) string {
 	for len(text) > most || !utf8.ValidString(text) {
 		text = text[:min(len(text)-1, most)]

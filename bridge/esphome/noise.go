@@ -12,26 +12,26 @@ import (
 // KeySize is the length of Device.Key.
 const KeySize = 32
 
-// The reasons that Home Assistant knows. After wrongKey it asks its user for the key again. wrongMode
-// says that the client encrypts but the device has no key, or the reverse.
+// The refusals that Home Assistant recognises. After wrongKey it asks its user for the key again.
+// wrongMode means that the client encrypts but the device has no key, or the reverse.
 const (
 	wrongKey  refusal = "Handshake MAC failure"
 	wrongMode refusal = "Bad indicator byte"
 )
 
-// refusal is the reason for a client, in ESPHome's words.
+// refusal is an error text that is sent to a client. It uses ESPHome's wording.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-// encryption is the encryption of a client's connection, from its first byte on.
+// encryption is the Noise state of a client's connection, during and after the handshake.
 type encryption struct {
-	state         *noise.HandshakeState // nil: the handshake has not begun, or is over
-	send, receive *noise.CipherState    // nil: the handshake is not over
+	state         *noise.HandshakeState // nil before and after the handshake
+	send, receive *noise.CipherState    // nil until the handshake is complete
 }
 
-// handshake takes a frame of the handshake and returns the answer. The caller sends the text of an error
-// to the client.
+// handshake handles one frame of the handshake, and returns the response. If it fails, the caller sends
+// the error's text to the client.
 func (s *encryption) handshake(d *Device, random io.Reader, body []byte) (response []byte, err error) {
 	if s.state == nil {
 		prologue := binary.BigEndian.AppendUint16([]byte("NoiseAPIInit"), uint16(len(body)))
@@ -59,7 +59,7 @@ func (s *encryption) handshake(d *Device, random io.Reader, body []byte) (respon
 	return response, err
 }
 
-// decrypt returns the message of a sealed body.
+// decrypt returns the message in an encrypted frame body.
 func (s *encryption) decrypt(body []byte) (message, error) {
 	plain, err := s.receive.Decrypt(nil, nil, body)
 	if err != nil {
@@ -71,8 +71,8 @@ func (s *encryption) decrypt(body []byte) (message, error) {
 	return message{binary.BigEndian.Uint16(plain), plain[4 : 4+int(binary.BigEndian.Uint16(plain[2:]))]}, nil
 }
 
-// maxEncrypted bounds a message: the length of its frame must fit 16 bits, with 4 bytes of header and
-// a tag of 16 bytes.
+// maxEncrypted is the largest size of a message that can be encrypted. The length of its frame must fit
+// into 16 bits, including a header of 4 bytes and a tag of 16 bytes.
 const maxEncrypted = 65535 - 16 - 4
 
 func (s *encryption) append(dst []byte, m message) ([]byte, error) {

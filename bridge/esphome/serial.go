@@ -6,8 +6,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// serialResponse is the answer to a request about a serial port. A client takes only the answer
-// that has the instance of its request. Our port is instance 0.
+// serialResponse returns the response to a request about a serial port. A client accepts only a
+// response with the same instance as its request. Our port is instance 0.
 func serialResponse(instance, ask uint64, status Status, text string) message {
 	var b builder
 	b.always(1, instance)
@@ -17,11 +17,11 @@ func serialResponse(instance, ask uint64, status Status, text string) message {
 	return message{msgSerialResponse, b}
 }
 
-// requestCodes maps a request to the protocol's number for it.
+// requestCodes maps the kind of a request to the protocol's number for it.
 var requestCodes = map[Kind]uint64{KindOpen: requestSubscribe, KindFlush: requestFlush, KindLine: requestConfigure, KindOutputs: requestPins}
 
-// handleSerial handles a message about the serial port. While no client has the port, any client may
-// set it: older versions of Home Assistant do that before they open it.
+// handleSerial handles a message about the serial port. While no client holds the port, any client may
+// configure it, because older versions of Home Assistant do that before they open it.
 func (c *Client) handleSerial(m message) {
 	s := c.server
 	var instance, value uint64
@@ -74,7 +74,7 @@ func (c *Client) handleSerial(m message) {
 		case s.holder == nil:
 			s.line.value = set
 			respond(StatusDone, "")
-		case s.line.is(set): // do not set equal settings again: some devices react to that
+		case s.line.is(set): // do not apply the same settings again, because some devices react to that
 			respond(StatusDone, "")
 		default:
 			s.line.request(set)
@@ -171,7 +171,8 @@ func (c *Client) handleZWave(m message) {
 	}
 }
 
-// zwaveResponse is the answer to a request about a Z-Wave stick. Its message has other status numbers.
+// zwaveResponse returns the response to a request about a Z-Wave stick. This message has its own status
+// numbers.
 func zwaveResponse(ask uint64, status Status) message {
 	const done, inUse, notSupported = 0, 1, 2
 	var b builder

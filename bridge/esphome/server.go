@@ -16,17 +16,17 @@ type Server struct {
 	random io.Reader
 
 	clients map[*Client]struct{}
-	holder  *Client // nil: the device is free
-	opening bool    // owner waits for Answer
+	holder  *Client // the client that holds the device; nil if the device is free
+	opening bool    // the holder is waiting for the Answer to its KindOpen
 
 	line          setting[line.Settings]
 	outputs       setting[line.ModemLines]
-	presetOutputs line.ModemLines // those that a client has set before an open
-	home          uint32          // ID of a Z-Wave stick's network; 0: none
+	presetOutputs line.ModemLines // the outputs that a client has set before opening the device
+	home          uint32          // ID of a Z-Wave stick's network; 0 if it has none
 	hasHome       bool            // SetHome was called
 	hidden        bool
 	usb           USB
-	states        map[string]any // by entity ID
+	states        map[string]any // the entities' values, by entity ID
 }
 
 // NewServer returns a server without clients. If random is nil, it uses crypto/rand.
@@ -37,18 +37,18 @@ func NewServer(d Device, random io.Reader) *Server {
 	d.Line = cmp.Or(d.Line, line.Default())
 	s := &Server{device: d, random: random, clients: map[*Client]struct{}{}, states: map[string]any{}}
 	s.line.value = d.Line
-	s.outputs.value = line.ModemOutputs // Linux raises both at an open
+	s.outputs.value = line.ModemOutputs // Linux raises DTR and RTS when a port is opened
 	return s
 }
 
-// Connect returns a new client. who identifies it for people, for example by its IP address.
+// Connect returns a new client. who identifies the client in messages, for example by its IP address.
 func (s *Server) Connect(who string) *Client {
 	c := &Client{server: s, address: who}
 	s.clients[c] = struct{}{}
 	return c
 }
 
-// String returns the client's name and address, for people.
+// String returns the client's name and address, for display.
 func (c *Client) String() string {
 	if c.name == "" {
 		return c.address
@@ -56,7 +56,7 @@ func (c *Client) String() string {
 	return fmt.Sprintf("%s (%s)", c.name, c.address)
 }
 
-// release makes the device free if c has it, and reports whether c had it.
+// release frees the device if c holds it, and reports whether c held it.
 func (s *Server) release(c *Client) bool {
 	if s.holder != c {
 		return false
@@ -68,8 +68,9 @@ func (s *Server) release(c *Client) bool {
 	return true
 }
 
-// Answer answers a request of KindOpen, KindLine, KindOutputs or KindFlush of the client that has the
-// device. text is for people. After a failed KindOpen, the client does not have the device any more.
+// Answer responds to a KindOpen, KindLine, KindOutputs or KindFlush request of the client that holds
+// the device. text is a human-readable explanation. After a failed KindOpen, the client no longer holds
+// the device.
 func (s *Server) Answer(kind Kind, status Status, text string) {
 	c := s.holder
 	if c == nil {
@@ -95,20 +96,20 @@ func (s *Server) Answer(kind Kind, status Status, text string) {
 	}
 }
 
-// DoubtLine says that the port may not have the line settings that were asked for, for example those
-// of a KindOpen. Then a client's next settings reach the device, even if they are the same.
+// DoubtLine tells the server that the port may not have the requested line settings, for example those
+// of a KindOpen. A client's next settings are then passed to the device, even if they are unchanged.
 func (s *Server) DoubtLine() { s.line.isUncertain = true }
 
-// AddOutputs adds to Device.Outputs. Some ports show only at their first open that they have modem
-// lines. Clients read the outputs when they connect.
+// AddOutputs adds to Device.Outputs. For some ports, the modem lines are detected only at the first
+// open. Clients read the outputs when they connect.
 func (s *Server) AddOutputs(outputs line.ModemLines) { s.device.Outputs |= outputs & line.ModemOutputs }
 
-// SetOutputs sets the modem outputs that are on, as the port reports them. A client sends the state
-// of all outputs to change one, so it must know the others.
+// SetOutputs records which modem outputs are on, as reported by the port. To change one output, a
+// client sends the state of all of them, so it must know the state of the others.
 func (s *Server) SetOutputs(on line.ModemLines) { s.outputs.value = on & line.ModemOutputs }
 
-// Data sends data from the device to the client that has it. For a Z-Wave stick, data must be one
-// frame, or one byte between frames.
+// Data sends data from the device to the client that holds the device. For a Z-Wave stick, data must be
+// one frame, or one byte between frames.
 func (s *Server) Data(data []byte) {
 	c := s.holder
 	for c != nil && len(data) > 0 {
@@ -119,14 +120,15 @@ func (s *Server) Data(data []byte) {
 			b.bytes(1, part)
 			c.send(message{msgZWaveFrame, b})
 		} else {
-			b.always(1, 0) // the port
+			b.always(1, 0) // the port's instance number
 			b.bytes(2, part)
 			c.send(message{msgData, b})
 		}
 	}
 }
 
-// SetHome sets the ID of a Z-Wave stick's network. 0: it has none, because it was never used.
+// SetHome sets the ID of a Z-Wave stick's network. The ID is 0 if the stick was never used, and so has
+// no network.
 func (s *Server) SetHome(home uint32) {
 	if s.hasHome && s.home == home {
 		return
@@ -161,8 +163,8 @@ func (s *Server) SetUSB(usb USB) {
 	}
 }
 
-// SetState sets the value of an entity: a bool, float64 or string, depending on its kind; nil: not
-// known.
+// SetState sets the value of an entity: a bool, float64 or string, depending on its kind. nil means
+// that the value is unknown.
 func (s *Server) SetState(id string, value any) {
 	if s.states[id] == value {
 		return
@@ -180,17 +182,17 @@ func (s *Server) SetState(id string, value any) {
 	}
 }
 
-// setting is a setting of the port that clients change. A change counts only when the device has
-// carried it out.
+// setting is a port setting that clients can change. A change takes effect only when the device has
+// applied it.
 type setting[T comparable] struct {
-	value       T    // in force, or for the next open
-	pending     []T  // changes that wait for Server.Answer, the oldest first
-	isUncertain bool // the last change has failed, so the port may have another value
+	value       T    // the value in effect, or the value for the next open
+	pending     []T  // changes that are waiting for Server.Answer, oldest first
+	isUncertain bool // the port may have a different value, for example because the last change failed
 }
 
 func (s *setting[T]) request(value T) { s.pending = append(s.pending, value) }
 
-// complete takes the result of the oldest pending change.
+// complete records the result of the oldest pending change.
 func (s *setting[T]) complete(status Status) {
 	if len(s.pending) == 0 {
 		return
@@ -207,7 +209,7 @@ func (s *setting[T]) is(value T) bool {
 	return len(s.pending) == 0 && !s.isUncertain && s.value == value
 }
 
-// latest returns the value that the port has if all changes succeed.
+// latest returns the value that the port will have if all pending changes succeed.
 func (s *setting[T]) latest() T {
 	if len(s.pending) > 0 {
 		return s.pending[len(s.pending)-1]

@@ -9,11 +9,12 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// maxMessage bounds a message, in bytes. Clients send each write of an application as one message,
-// up to this size.
+// maxMessage is the largest size of a message, in bytes. Clients send each write of a program as one
+// message, up to this size.
 const maxMessage = 65535
 
-// errTooLong ends the connection of a client with a longer message. No known client sends one.
+// errTooLong ends the connection of a client whose message exceeds maxMessage. No known client sends
+// such a message.
 var errTooLong = fmt.Errorf("message exceeds %d bytes", maxMessage)
 
 // message is a message of the API, in either direction.
@@ -22,7 +23,7 @@ type message struct {
 	body   []byte
 }
 
-// cutPlain takes the first unencrypted message from buf. ok is false if it is incomplete.
+// cutPlain splits the first unencrypted message off buf. ok is false if the message is incomplete.
 func cutPlain(buf []byte) (m message, rest []byte, ok bool, err error) {
 	if len(buf) == 0 {
 		return m, buf, false, nil
@@ -52,7 +53,8 @@ func appendPlain(dst []byte, m message) []byte {
 	return append(binary.AppendUvarint(dst, uint64(m.number)), m.body...)
 }
 
-// cutFrame takes the body of the first encrypted frame from buf. ok is false if it is incomplete.
+// cutFrame splits the first encrypted frame off buf, and returns its body. ok is false if the frame is
+// incomplete.
 func cutFrame(buf []byte) (body, rest []byte, ok bool, err error) {
 	if len(buf) > 0 && buf[0] != 1 {
 		return nil, nil, false, fmt.Errorf("frame begins with %#x", buf[0])
@@ -69,8 +71,8 @@ func appendFrame(dst, body []byte) []byte {
 	return append(dst, body...)
 }
 
-// fields returns each field of a message as a number or as bytes. It stops where the message is
-// invalid.
+// fields iterates over the fields of a message, each as a number or as bytes. It stops at the first
+// invalid field.
 func fields(body []byte) iter.Seq2[protowire.Number, field] {
 	return func(yield func(protowire.Number, field) bool) {
 		for len(body) > 0 {
@@ -114,7 +116,8 @@ func (b *builder) number(n protowire.Number, v uint64) {
 	}
 }
 
-// always writes a varint field even if its value is 0. Some clients ignore an answer that lacks the field.
+// always writes a varint field even if its value is 0. Some clients ignore a response that lacks the
+// field.
 func (b *builder) always(n protowire.Number, v uint64) {
 	*b = protowire.AppendVarint(protowire.AppendTag(*b, n, protowire.VarintType), v)
 }
@@ -129,7 +132,8 @@ func (b *builder) bytes(n protowire.Number, v []byte) {
 
 func (b *builder) text(n protowire.Number, v string) { b.bytes(n, []byte(v)) }
 
-// fixed writes 4 bytes, also for a default value: the key of an entity is always needed.
+// fixed writes a field of 4 bytes, even if its value is 0, because clients always need the key of an
+// entity.
 func (b *builder) fixed(n protowire.Number, v uint32) {
 	*b = protowire.AppendFixed32(protowire.AppendTag(*b, n, protowire.Fixed32Type), v)
 }

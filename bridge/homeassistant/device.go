@@ -40,62 +40,66 @@ const (
 	entityReset     = "reset"
 )
 
-// resetRecipe is the reset recipe behind the button Reset, except for Z-Wave sticks.
+// resetRecipe is the recipe that the Reset button runs, except for Z-Wave sticks.
 const resetRecipe = "run"
 
 const (
-	// pollInterval is how often a device's state is read without a signal of Config.Watch, which
-	// does not signal all changes, for example not those of round trips.
+	// pollInterval is how often a device's state is polled. Polling is needed because Config.Watch does
+	// not signal every change, for example a new round-trip time.
 	pollInterval = 30 * time.Second
-	// hideAfter is how long another program has to use a Z-Wave stick before the stick is hidden.
-	// The registry may still show an earlier use of this node.
+	// hideAfter is how long another program must use a Z-Wave stick before the stick is hidden. The
+	// delay is needed because the registry may still show an earlier session of this host.
 	hideAfter = 10 * time.Second
-	// replugTime is how long a client that has the device is not told that it is unplugged. ZHA would
-	// close the port.
+	// replugTime is how long an unplugged device is still reported as connected while a client holds
+	// it. ZHA would otherwise close the port.
 	replugTime = session.DefaultHold
 )
 
-// device offers one device.
+// device serves one offered device to its clients.
 type device struct {
 	config               *Config
 	log                  *slog.Logger
 	offer                Offer
 	isZWave              bool
-	inUse                chan struct{} // held by the turn that uses the device
+	inUse                chan struct{} // a semaphore, held by the turn that is using the device
 	right                *use.Right
 	accepting            accept.Loop
-	workers              sync.WaitGroup  // of run
-	announcementsChanged chan<- struct{} // that of the Server
+	workers              sync.WaitGroup  // the goroutines that run waits for
+	announcementsChanged chan<- struct{} // shared with the Server
 
 	mu             sync.Mutex
 	changed        *sync.Cond      // signals changes of clients and turns
-	api            *esphome.Server // with its clients
+	api            *esphome.Server // the protocol state of the device and its clients
 	clients        map[*clientConn]struct{}
-	turn           *turn // nil: no client has the device
-	listenError    error // why it does not listen; nil: it does, or was not started
+	turn           *turn // nil if no client holds the device
+	listenError    error // why listening failed; nil while listening, and before the start
 	state          DeviceState
-	otherUseSince  time.Time // since when another program uses the device; zero: none does
-	unpluggedSince time.Time // since when state.Connected is false; zero: it is true
-	hidden         bool      // from Home Assistant
-	homeID         uint32    // ID of the Z-Wave network; 0: not known, or the stick was never used
-	hasHomeID      bool      // the stick has reported it
-	homeIDAsked    time.Time // when the stick was last asked for it
-	isSilent       bool      // it did not answer then
+	otherUseSince  time.Time // since when another program has been using the device; zero if none is
+	unpluggedSince time.Time // since when state.Connected has been false; zero while it is true
+	hidden         bool      // the stick is hidden from Home Assistant
+	homeID         uint32    // ID of the Z-Wave network; 0 if it is unknown, or the stick was never used
+	hasHomeID      bool      // the stick has reported homeID
+	homeIDAsked    time.Time // when the stick was last asked for homeID
+	isSilent       bool      // the stick did not respond to the last request for homeID
 }
 
-// Status is the present status of an offered device.
+// Status is the current status of an offered device.
 type Status struct {
 	Offer Offer
-	Err   error // why clients cannot connect; nil: they can
-	// Problem is "cause; what to do" while the device listens but fails to accept clients; empty: it does not fail.
+	Err   error // why clients cannot connect; nil if they can
+	// Problem is "cause; what to do" while the device is listening but fails to accept clients.
+	// Otherwise it is empty.
 	Problem string
 	DeviceState
-	Clients []string       // connected ones
-	Hidden  bool           // from Home Assistant: another program uses the stick, or its network's ID is not known
-	HomeID  uint32         // ID of a Z-Wave stick's network; 0: not known, or the stick was never used
-	Silent  bool           // a Z-Wave stick does not answer the question for that ID
+	Clients []string // the connected clients
+	// Hidden is true if a Z-Wave stick is hidden from Home Assistant, because another program is using
+	// it, or the ID of its network is unknown.
+	Hidden  bool
+	HomeID  uint32         // ID of a Z-Wave stick's network; 0 if it is unknown, or the stick was never used
+	Silent  bool           // the Z-Wave stick does not respond to the request for HomeID
 	Records []mdns.Service // mDNS announcements
-	// Entities are those in Home Assistant, and States their present values, by ID.
+	// Entities are the device's entities in Home Assistant. States holds their current values, by
+	// entity ID.
 	Entities []esphome.Entity
 	States   map[string]any
 }
@@ -106,7 +110,7 @@ func newDevice(config *Config, o Offer, announcementsChanged chan<- struct{}) *d
 		inUse: make(chan struct{}, 1), right: use.NewRight(session.TakePolite), clients: map[*clientConn]struct{}{},
 	}
 	d.changed = sync.NewCond(&d.mu)
-	d.hidden = d.isZWave // until its network's ID is known
+	d.hidden = d.isZWave // a Z-Wave stick is hidden until the ID of its network is known
 	settings, _ := line.Parse(o.Stick.Line)
 	about := esphome.Device{
 		Name: o.Host(), MAC: o.MAC, Title: o.Stick.Name, Maker: o.Stick.USB.Maker, Model: modelOf(o.Stick), Version: config.Version,
@@ -123,7 +127,7 @@ func newDevice(config *Config, o Offer, announcementsChanged chan<- struct{}) *d
 	return d
 }
 
-// modelOf returns the text by which Home Assistant lists the device's port.
+// modelOf returns the text under which Home Assistant lists the device's port.
 func modelOf(stick registry.Device) string { return cmp.Or(stick.Product, stick.Name) }
 
 func (d *device) entities() []esphome.Entity {
@@ -169,8 +173,8 @@ func (d *device) watch(ctx context.Context) {
 	}
 }
 
-// update reads the device's state and reports changes to the clients. If wait is positive, call it
-// again after that time: hideAfter or replugTime is over then.
+// update reads the device's state, and reports changes to the clients. If wait is positive, call update
+// again after that time, when hideAfter or replugTime expires.
 func (d *device) update(ctx context.Context) (wait time.Duration) {
 	seen := d.config.State(d.offer.Device)
 	d.mu.Lock()
@@ -191,10 +195,10 @@ func (d *device) update(ctx context.Context) (wait time.Duration) {
 	} else if d.unpluggedSince.IsZero() {
 		d.unpluggedSince = time.Now()
 	}
-	// An unplugged device has no user, so at most one of the two times runs.
+	// An unplugged device has no user, so at most one of the two timeouts is running.
 	wait = max(time.Until(d.otherUseSince.Add(hideAfter)), time.Until(d.unpluggedSince.Add(replugTime)))
 	if d.homeID == 0 && d.isUsedElsewhereLocked() {
-		d.hasHomeID = false // the other program may make a network
+		d.hasHomeID = false // the other program may create a network
 	}
 	if seen.HasModemLines {
 		d.api.AddOutputs(line.ModemOutputs)
@@ -217,8 +221,8 @@ func (d *device) update(ctx context.Context) (wait time.Duration) {
 	return wait
 }
 
-// isUsedElsewhereLocked reports whether another program uses the device, not through this package. mu is
-// held.
+// isUsedElsewhereLocked reports whether a program that is not a client of this package has been using
+// the device for at least hideAfter. mu is held.
 func (d *device) isUsedElsewhereLocked() bool {
 	return !d.otherUseSince.IsZero() && time.Since(d.otherUseSince) >= hideAfter
 }
@@ -233,16 +237,16 @@ func (d *device) updateHiddenLocked() {
 	d.api.SetHidden(hidden)
 	for v := range d.clients {
 		if v.client.IsHomeAssistant() && !d.isTurnOf(v) {
-			v.closeLocked() // Home Assistant reads what a device is only when it connects
+			v.closeLocked() // Home Assistant reads the device's description only when it connects
 		}
 	}
 }
 
-// statesLocked are the present values of the entities. mu is held.
+// statesLocked returns the current values of the entities. mu is held.
 func (d *device) statesLocked() map[string]any {
 	states := map[string]any{entityConnected: d.state.Connected && d.state.Link != Lost, entityUser: d.state.User, entityLink: string(d.state.Link), entityRoundTrip: nil}
 	states[entitySilent] = nil
-	if d.state.Link != Lost { // without a path, nothing is known
+	if d.state.Link != Lost { // without a path to the owner, the state is unknown
 		states[entitySilent] = d.state.IsSilent
 	}
 	if d.turn != nil {
@@ -260,7 +264,7 @@ func (d *device) usbLocked() esphome.USB {
 		return n
 	}
 	hw, usb := d.offer.Stick.Hardware, d.offer.Stick.USB
-	hw.Interface, _, _ = strings.Cut(hw.Interface, ".") // "01.2" is a tty of interface 1; usb.Port tells the ttys apart
+	hw.Interface, _, _ = strings.Cut(hw.Interface, ".") // "01.2" is a tty of interface 1; usb.Port distinguishes the ttys
 	return esphome.USB{
 		Connected: d.state.Connected || (d.turn != nil && time.Since(d.unpluggedSince) < replugTime),
 		Product:   d.offer.Stick.Product, Serial: hw.Serial,
@@ -283,7 +287,7 @@ func (d *device) status() Status {
 	return s
 }
 
-// press resets the device, for the button Reset.
+// press resets the device when the Reset button is pressed.
 func (d *device) press(ctx context.Context) {
 	var err error
 	if d.isZWave {
@@ -298,16 +302,17 @@ func (d *device) press(ctx context.Context) {
 	d.log.Info("device was reset by Home Assistant")
 }
 
-// stickTimeout is how long a stick may take to answer.
+// stickTimeout is how long a stick may take to respond.
 const stickTimeout = 3 * time.Second
 
-// A stick's answers to a frame, and how a refused frame is repeated (INS12350, 6.3).
+// A stick's acknowledgements of a frame, and the schedule for retransmitting a refused frame (INS12350,
+// 6.3).
 const (
 	ack, nak, can = 0x06, 0x15, 0x18
 
 	maxTries   = 4
 	pauseFirst = 100 * time.Millisecond
-	pauseMore  = time.Second // for each further try
+	pauseMore  = time.Second // added to the pause for each further try
 )
 
 var errSilent = errors.New("the stick is not responding")
@@ -324,7 +329,7 @@ func (d *device) askHomeID(ctx context.Context) {
 	}
 }
 
-// resetZWave makes the stick restart. The stick itself tells the program that uses it.
+// resetZWave restarts the stick. The stick itself notifies the program that is using it.
 func (d *device) resetZWave(ctx context.Context) error {
 	d.mu.Lock()
 	if d.turn != nil {
@@ -337,8 +342,8 @@ func (d *device) resetZWave(ctx context.Context) error {
 	return d.sendAgentFrame(ctx, zwave.SoftReset(), func(t *turn) bool { return t.lastAck == ack })
 }
 
-// sendAgentFrame sends a frame to a stick that no client has. It repeats the frame if the stick refuses it.
-// It waits until isDone returns true; mu is held then.
+// sendAgentFrame sends a frame of the agent's own to a stick that no client holds. It retransmits the
+// frame if the stick refuses it. It waits until isDone returns true. mu is held while isDone runs.
 func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*turn) bool) error {
 	t := &turn{device: d, opening: true}
 	u, err := t.open(ctx)
@@ -347,7 +352,7 @@ func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*
 	}
 	defer func() { <-d.inUse }()
 	defer u.Finish(finishTimeout, nil)
-	if err := u.Send([]byte{nak}); err != nil { // ends a frame that an earlier program has begun
+	if err := u.Send([]byte{nak}); err != nil { // terminates a partial frame from an earlier program
 		return err
 	}
 	isRefused := func() bool { return t.lastAck == nak || t.lastAck == can }
@@ -368,8 +373,8 @@ func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*
 		if done {
 			return nil
 		}
-		// A reset that got no answer may still have worked, so it is not repeated. The query for the home ID is harmless,
-		// so it gets a second try.
+		// A reset that got no response may still have worked, so it is not repeated. The request for
+		// the home ID is harmless, so it gets a second try.
 		if !refused && (try > 0 || !bytes.Equal(frame, zwave.AskHome())) {
 			break
 		}
@@ -397,26 +402,27 @@ func (t *turn) waitFor(limit time.Duration, isOver func() bool) {
 	}
 }
 
-// The types of services that other programs look for.
+// The mDNS service types that other programs browse for.
 const (
 	serviceESPHome = "_esphomelib._tcp"         // Home Assistant
 	serviceZWave   = "_zwave._tcp"              // Z-Wave JS
 	serviceZigbee  = "_zigbee-coordinator._tcp" // ZHA, Zigbee2MQTT
 )
 
-// isCoordinator reports whether the device is announced as a Zigbee stick on the network, which ZHA
-// finds by itself. Then it is not announced as an ESPHome device too: ZHA would find the stick twice.
+// isCoordinator reports whether the device is announced as a networked Zigbee stick, which ZHA
+// discovers automatically. Such a device is not also announced as an ESPHome device, because ZHA would
+// find the stick twice.
 func (d *device) isCoordinator() bool { return d.offer.Coordinator != 0 && d.offer.Radio != "" }
 
-// recordsLocked are the device's present announcements. There are none while another program uses the
-// device: Home Assistant would set it up a second time. mu is held.
+// recordsLocked returns the device's current mDNS announcements. There are none while another program
+// is using the device, because Home Assistant would set it up a second time. mu is held.
 func (d *device) recordsLocked() []mdns.Service {
 	o := d.offer
 	if !o.Announce || d.listenError != nil || d.hidden || d.isUsedElsewhereLocked() {
 		return nil
 	}
 	mac := hex.EncodeToString(o.MAC[:])
-	at, _ := netip.ParseAddr(o.Listen) // empty: all addresses
+	at, _ := netip.ParseAddr(o.Listen) // an empty Listen means all addresses
 	if at.IsUnspecified() {
 		at = netip.Addr{}
 	}

@@ -24,14 +24,15 @@ import (
 
 // Config configures a Server. All fields but Observe, Listen and Announce are required.
 type Config struct {
-	// Use finds devices and dials their nodes.
+	// Use configures how to find devices and connect to their owners.
 	Use use.Config
-	// Observe may replace the Resolve and Dial with which a client uses a device. Default: they stay.
+	// Observe may replace the Resolve and Dial functions with which a client opens a device. By
+	// default, Use applies unchanged.
 	Observe func(device string, config use.Config) use.Config
-	// State returns the present state of a device.
+	// State returns the current state of a device.
 	State func(device string) DeviceState
-	// Watch returns a channel that signals when State may have another result, and a function that
-	// ends it.
+	// Watch returns a channel that signals when the result of State may have changed, and a function
+	// that stops the watch.
 	Watch func() (changes <-chan struct{}, stop func())
 	// Reset runs a reset recipe of a device.
 	Reset func(ctx context.Context, device, recipe string) error
@@ -39,35 +40,37 @@ type Config struct {
 	Listen func(ctx context.Context, address string) (net.Listener, error)
 	// Announce replaces the services that are announced by mDNS. Default: nothing is announced.
 	Announce func([]mdns.Service)
-	// Version of the software, for people.
+	// Version is the version of the software, for display.
 	Version string
-	// Logger. Required.
+	// Logger is required.
 	Logger *slog.Logger
 }
 
 // Offer is a device to offer to Home Assistant.
 type Offer struct {
 	Device string // NAME or NAME@NODE
-	Listen string // IP address; empty: all of this machine
-	Port   uint16 // TCP
-	// Key is the pre-shared key of package esphome; empty: connections are not encrypted.
+	Listen string // IP address; empty means all addresses of this host
+	Port   uint16 // the TCP port
+	// Key is the pre-shared key of package esphome. If it is empty, connections are not encrypted.
 	Key string
-	// Assist is for a Z-Wave stick: session.AssistStick, or session.AssistBoth to acknowledge the
-	// program's frames as well. For a Zigbee stick only session.AssistZigbee has an effect.
+	// Assist selects the assist. For a Z-Wave stick it is session.AssistStick, or session.AssistBoth to
+	// acknowledge the program's frames as well. For a Zigbee stick, only session.AssistZigbee has an
+	// effect.
 	Assist   session.Assist
-	Announce bool // by mDNS
+	Announce bool // announce the device with mDNS
 	Identity
-	// Coordinator is this machine's TCP port with the raw bytes of a Zigbee stick, and Radio the
-	// stick's protocol, one of profile.Radios. Zero values: there is none.
+	// Coordinator is the TCP port on this host that carries the raw bytes of a Zigbee stick. Radio is
+	// the stick's protocol, one of profile.Radios. Both are zero if there is no such port.
 	Coordinator uint16
 	Radio       string
-	// CoordinatorAddress is the address on which Coordinator listens; zero value: all.
+	// CoordinatorAddress is the address on which Coordinator listens. The zero value means all
+	// addresses.
 	CoordinatorAddress netip.Addr
 	// Stick describes the device. It does not change later, because clients read it only once.
 	Stick registry.Device
 }
 
-// Link is the kind of path to a device's node.
+// Link is the kind of path to a device's owner.
 type Link string
 
 // The kinds of paths.
@@ -77,19 +80,22 @@ const (
 	Lost    Link = "lost"
 )
 
-// DeviceState is the present state of a device.
+// DeviceState is the current state of a device.
 type DeviceState struct {
-	// Connected: it is plugged in and usable, as far as this node knows.
+	// Connected is true if the device is plugged in and usable, as far as this host knows.
 	Connected bool
-	// User names the user of the device, for people; empty: none. IsHere: the user is on this node.
+	// User is the display name of the device's consumer, or empty if there is none. IsHere is true if
+	// that consumer is on this host.
 	User   string
 	IsHere bool
 	Link   Link
-	// IsSilent: it sends nothing, although its node answers and its port is open.
+	// IsSilent is true if the device sends nothing, although its owner is reachable and its port is
+	// open.
 	IsSilent bool
-	// HasModemLines: the port has DTR and RTS. Offer.Stick may not say that yet.
+	// HasModemLines is true if the port has DTR and RTS. Offer.Stick may not list them yet.
 	HasModemLines bool
-	// RoundTrip is that between this node and the device's node; 0: not measured.
+	// RoundTrip is the round-trip time between this host and the device's owner, or 0 if it was not
+	// measured.
 	RoundTrip time.Duration
 }
 
@@ -99,14 +105,14 @@ type Server struct {
 	announcementsChanged chan struct{} // signals that the announcements may have changed
 
 	mu      sync.Mutex
-	start   func(*running) // runs a device on a goroutine of Run; nil: Run does not run
+	start   func(*running) // starts a device on a goroutine of Run; nil while Run is not running
 	devices map[string]*running
 }
 
-// running is a device whose run may have been started.
+// running is a device together with the means to stop its goroutine.
 type running struct {
 	*device
-	cancel  context.CancelFunc // nil: not started
+	cancel  context.CancelFunc // nil if the device was not started
 	stopped chan struct{}
 }
 
@@ -207,12 +213,13 @@ func (s *Server) Statuses() []Status {
 // device are lost.
 type Identity struct{ MAC [6]byte }
 
-// IdentityOf returns the identity of a stick. Each agent computes the same one. If the stick has a
-// serial number, the identity does not depend on its port, node or name. Otherwise it depends on the
+// IdentityOf returns the identity of a stick. Every agent computes the same result. If the stick has a
+// serial number, the identity does not depend on its port, host or name. Otherwise it depends on the
 // name and on cluster, the ID of the cluster.
 //
-// A listed serial number counts here, so that the result stays that of release 0.1.0. For a stick
-// whose serial number is not unique, pass only the name.
+// IdentityOf also uses a serial number that is known to be shared (Hardware.HasListedSerial), so that
+// the result is the same as in release 0.1.0. For a stick whose serial number is not unique, pass only
+// the name.
 func IdentityOf(cluster string, stick registry.Device) (id Identity) {
 	h := sha256.New()
 	if hw := stick.Hardware; hw.HasOwnSerial() || hw.HasListedSerial() {

@@ -32,25 +32,25 @@ var (
 	errTurnOver = errors.New("the client no longer holds the device")
 )
 
-// turn is the time in which one client has the device. It is also the Sink of its sessions. A turn
-// without a client is for our own frames to a Z-Wave stick.
+// turn is the period in which one client holds the device. It is also the Sink of its sessions. A turn
+// without a client carries the agent's own frames to a Z-Wave stick.
 type turn struct {
 	device *device
-	client *clientConn // nil: the turn is our own
+	client *clientConn // nil if the turn is the agent's own
 	line   line.Settings
 	pieces zwave.Pieces // splits the bytes of a Z-Wave stick into frames
-	preset bool         // the first request sets outputs from before the open; the client has its answer
+	preset bool         // the first request sets outputs that were requested, and confirmed, before the open
 
 	// Guarded by device.mu.
-	use            *use.Use    // the present one; nil: none yet
-	cancel         func(error) // ends use; nil: it was not started
-	useErr         error       // why use ended; nil: it has not
-	opening        bool        // the client has no answer to its open yet
+	use            *use.Use    // the current use; nil before the first
+	cancel         func(error) // ends use; nil until use is started
+	useErr         error       // why use has ended; nil while it is running
+	opening        bool        // the client is still waiting for the response to its open
 	queue          []esphome.Request
-	queuedBytes    int  // bytes in queue
+	queuedBytes    int  // bytes of data in queue
 	over           bool // the client has closed the device
 	deadlinePassed bool // the write deadline has passed
-	lastAck        byte // the last ACK, NAK or CAN of a Z-Wave stick; 0: none
+	lastAck        byte // the last ACK, NAK or CAN from a Z-Wave stick; 0 if there was none
 }
 
 func (d *device) beginTurnLocked(ctx context.Context, v *clientConn, open esphome.Request) {
@@ -63,7 +63,7 @@ func (d *device) beginTurnLocked(ctx context.Context, v *clientConn, open esphom
 	d.workers.Go(func() { t.run(ctx) })
 }
 
-// endTurnLocked ends the turn of the client that has the device. mu is held.
+// endTurnLocked ends the turn of the client that holds the device. mu is held.
 func (d *device) endTurnLocked() {
 	if t := d.turn; t != nil {
 		d.turn = nil
@@ -77,13 +77,14 @@ func (d *device) endTurnLocked() {
 	}
 }
 
-// addLocked queues a request of the client that has the device.
+// addLocked queues a request of the client that holds the device.
 func (t *turn) addLocked(r esphome.Request) {
 	t.queue = append(t.queue, r)
 	t.queuedBytes += len(r.Data)
 }
 
-// run serves the client until it closes the device, the device's node refuses it, or its Zigbee stick restarts.
+// run serves the client until the client closes the device, the owner refuses access, or the Zigbee
+// stick restarts.
 func (t *turn) run(ctx context.Context) {
 	d := t.device
 	u, err := t.open(ctx)
@@ -119,7 +120,7 @@ func (t *turn) run(ctx context.Context) {
 			return
 		case err != nil:
 			d.log.Info("device is still unreachable; its client stays connected; retrying", "err", err)
-			u = t.startUse(ctx, u.UART()) // the client has noticed nothing
+			u = t.startUse(ctx, u.UART()) // the client does not notice the new use
 		default:
 			t.execute(ctx, u, r)
 		}
@@ -133,8 +134,9 @@ func (t *turn) disconnect() {
 	t.client.closeLocked()
 }
 
-// open waits for the device, and returns a use that has a session. The caller holds inUse then. If a
-// Z-Wave stick is only out of reach, it returns a use without a session, which keeps trying.
+// open waits for the device, and returns a use that has a session. On success, the caller holds
+// device.inUse. If a client's Z-Wave stick is merely unreachable, open returns a use without a session,
+// which keeps trying.
 func (t *turn) open(ctx context.Context) (*use.Use, error) {
 	d := t.device
 	timeout := time.NewTimer(requestTimeout)
@@ -174,8 +176,8 @@ func (t *turn) open(ctx context.Context) (*use.Use, error) {
 
 var _ use.StatusObserver = (*turn)(nil)
 
-// StatusChanged ends an open that the device's owner has refused. After other failures the use tries
-// again.
+// StatusChanged cancels an open that the device's owner has refused. After other failures, the use
+// retries.
 func (t *turn) StatusChanged() {
 	d := t.device
 	d.mu.Lock()
@@ -193,7 +195,7 @@ func (t *turn) StatusChanged() {
 	}
 }
 
-// startUse starts a use, with the outputs that the client has set before.
+// startUse starts a new use, with the modem outputs that the client had set in the previous one.
 func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 	d := t.device
 	o := use.Options{Device: d.offer.Device, Kind: string(client.KindESPHome), OnEvent: t.noteEvent, Driven: before.Driven, On: before.On, Previous: t.use}
@@ -204,7 +206,7 @@ func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 			o.Assist = session.AssistZigbee
 		}
 	case t.client == nil:
-		o.Assist = session.AssistStick // sendOwn needs the stick's own answers
+		o.Assist = session.AssistStick // sendAgentFrame needs the stick's own acknowledgements
 	default:
 		o.Assist = d.offer.Assist
 	}
@@ -213,7 +215,7 @@ func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 		config = d.config.Observe(o.Device, config)
 	}
 	u := use.New(&config, d.log, t, d.right, o)
-	if o.Assist == session.AssistZigbee && t.use != nil { // the client goes on with the frame numbers of the last use
+	if o.Assist == session.AssistZigbee && t.use != nil { // the client continues with the frame numbers of the previous use
 		u.Replace(session.ID{})
 	}
 	d.mu.Lock()
@@ -238,7 +240,8 @@ func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 	return u
 }
 
-// next waits for a request. The error says why the use is over. errTurnOver: the turn is over.
+// next waits for a request. The error is errTurnOver if the turn is over, and otherwise says why the
+// use has ended.
 func (t *turn) next() (esphome.Request, error) {
 	d := t.device
 	d.mu.Lock()
@@ -259,7 +262,7 @@ func (t *turn) next() (esphome.Request, error) {
 	return r, nil
 }
 
-// execute carries out a request. It blocks while the device takes no bytes.
+// execute executes a request. It blocks while the device accepts no bytes.
 func (t *turn) execute(ctx context.Context, u *use.Use, r esphome.Request) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -299,8 +302,8 @@ func (t *turn) execute(ctx context.Context, u *use.Use, r esphome.Request) {
 	t.preset = false
 }
 
-// refuse tells a client why it does not get the device. Z-Wave JS ignores the reason and would wait
-// for ever. So it is disconnected, and connects again by itself.
+// refuse tells a client why it cannot have the device. Z-Wave JS ignores the reason and would wait
+// forever. So the client of a Z-Wave stick is also disconnected, and reconnects by itself.
 func (d *device) refuse(t *turn, why error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -325,7 +328,7 @@ func (d *device) refuse(t *turn, why error) {
 	d.changed.Broadcast()
 }
 
-// isInUse reports whether another user has the device.
+// isInUse reports whether the owner has refused the session because another consumer holds the device.
 func isInUse(why *session.CloseError) bool {
 	return errors.Is(why, session.CodeBusy) || errors.Is(why, session.CodeOccupied) || errors.Is(why, session.CodeKicked) || errors.Is(why, session.CodeFull)
 }
@@ -388,7 +391,8 @@ func (t *turn) Write(p []byte) (int, error) {
 	return t.TryWrite(p)
 }
 
-// SetWriteDeadline ends Write at once for any time but zero. Package link needs no other deadlines.
+// SetWriteDeadline treats any time other than zero as already expired, so a blocked Write fails
+// immediately. Package link needs no other deadlines.
 func (t *turn) SetWriteDeadline(at time.Time) error {
 	t.device.mu.Lock()
 	defer t.device.mu.Unlock()
@@ -397,10 +401,11 @@ func (t *turn) SetWriteDeadline(at time.Time) error {
 	return nil
 }
 
-// Apply does nothing: ESPHome has no messages for gaps, and noteEvent gets the rest.
+// Apply does nothing: ESPHome has no messages for gaps, and noteEvent handles the other controls.
 func (t *turn) Apply(context.Context, session.Control) {}
 
-// noteEvent tells the protocol when the device may have other settings or outputs than it remembers.
+// noteEvent tells the ESPHome server when the device's settings or outputs may differ from those that
+// the server has recorded.
 func (t *turn) noteEvent(e use.Event) {
 	d := t.device
 	d.mu.Lock()
@@ -413,5 +418,5 @@ func (t *turn) noteEvent(e use.Event) {
 	}
 }
 
-// Purge does nothing: the device's bytes go to the client at once.
+// Purge does nothing, because the device's bytes are passed to the client immediately.
 func (t *turn) Purge(uint64) {}

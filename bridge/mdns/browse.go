@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	// queryRounds times askRound is how long answers are collected. Each round asks for what is still
-	// missing, and repeats a question that Wi-Fi may have lost.
+	// Responses are collected for queryRounds rounds of roundDuration each. Each round asks for the
+	// records that are still missing, which also repeats a question that was lost on Wi-Fi.
 	queryRounds   = 3
 	roundDuration = 200 * time.Millisecond
-	// maxRecords bounds the names of each kind that are kept from answers.
+	// maxRecords limits how many records of each type are kept from responses.
 	maxRecords = 256
 )
 
-// Browse returns the services of these types that answer on the networks of this machine, sorted by
-// type and name. Their Address is the IPv4 address of their host. It takes 0.6 s.
+// Browse returns the services of these types that respond on this host's networks, sorted by type and
+// name. The Address of each service is the IPv4 address of its host. Browse takes 0.6 s.
 func Browse(ctx context.Context, types ...string) ([]Service, error) {
 	h := newRecordSet()
 	err := collect(ctx, h, func() []question { return h.missing(types) })
@@ -36,7 +36,7 @@ func Browse(ctx context.Context, types ...string) ([]Service, error) {
 // Lookup returns the IPv4 address of a host such as "zigbee.local". It takes at most 0.6 s.
 func Lookup(ctx context.Context, host string) (ip netip.Addr, ok bool) {
 	h, name := newRecordSet(), strings.ToLower(strings.TrimSuffix(host, "."))+"."
-	_ = collect(ctx, h, func() []question { // after an error nothing is found
+	_ = collect(ctx, h, func() []question { // an error is treated as "not found"
 		ip, ok = h.hosts[name]
 		if ok {
 			return nil
@@ -46,8 +46,8 @@ func Lookup(ctx context.Context, host string) (ip netip.Addr, ok bool) {
 	return ip, ok
 }
 
-// collect sends one-shot queries (RFC 6762, section 5.1) on each link, and adds the answers to h. It ends
-// early when missing returns no question.
+// collect sends one-shot queries (RFC 6762, section 5.1) on each link, and adds the responses to h. It
+// ends early when missing returns no question.
 func collect(ctx context.Context, h *recordSet, missing func() []question) error {
 	interfaces, err := net.Interfaces()
 	if err != nil {
@@ -67,7 +67,7 @@ func collect(ctx context.Context, h *recordSet, missing func() []question) error
 		return fmt.Errorf("open socket for mDNS: %w", err)
 	}
 	sockets := []*net.UDPConn{socket}
-	// Some responders answer only to the group, and a firewall may drop other answers.
+	// Some responders reply only to the multicast group, and a firewall may drop unicast replies.
 	if shared, err := joinGroup(ctx, links); err == nil {
 		sockets = append(sockets, shared)
 	}
@@ -83,7 +83,7 @@ func collect(ctx context.Context, h *recordSet, missing func() []question) error
 	conn := ipv4.NewPacketConn(socket)
 	for range queryRounds {
 		for _, q := range missing() {
-			for _, l := range links { // a link that takes no packet has no answers
+			for _, l := range links { // a link on which the write fails just yields no responses
 				_ = writeOn(conn, q.pack(), l.index, &net.UDPAddr{IP: group.AsSlice(), Port: port})
 			}
 		}
@@ -104,20 +104,20 @@ func collect(ctx context.Context, h *recordSet, missing func() []question) error
 	return nil
 }
 
-// joinGroup returns a socket that gets the messages to the multicast group on the links.
+// joinGroup returns a socket that receives the multicast group's messages on the links.
 func joinGroup(ctx context.Context, links []link) (*net.UDPConn, error) {
 	conn, err := new(net.ListenConfig).ListenPacket(ctx, "udp4", netip.AddrPortFrom(group, port).String())
 	if err != nil {
 		return nil, err
 	}
 	for _, l := range links {
-		_ = ipv4.NewPacketConn(conn).JoinGroup(&net.Interface{Index: l.index}, &net.UDPAddr{IP: group.AsSlice()}) // the other links still work
+		_ = ipv4.NewPacketConn(conn).JoinGroup(&net.Interface{Index: l.index}, &net.UDPAddr{IP: group.AsSlice()}) // if this fails, the other links still work
 	}
 	return conn.(*net.UDPConn), nil
 }
 
-// readResponses passes on the messages of responders on the links (RFC 6762, sections 6 and 11), until
-// the socket is closed.
+// readResponses forwards the messages of responders on the links (RFC 6762, sections 6 and 11) to a
+// channel, until the socket is closed.
 func readResponses(ctx context.Context, socket *net.UDPConn, links []link, to chan<- []byte) {
 	buf := make([]byte, 9000)
 	for {
@@ -140,8 +140,8 @@ func isOnLink(links []link, ip netip.Addr) bool {
 	})
 }
 
-// pack returns a query with this one question: small responders read no more. It returns nil for an
-// invalid name.
+// pack encodes a query that contains only this question, because small responders read only one. It
+// returns nil for an invalid name.
 func (q question) pack() []byte {
 	name, err := dnsmessage.NewName(q.name)
 	if err != nil {
@@ -151,9 +151,9 @@ func (q question) pack() []byte {
 	return message
 }
 
-// recordSet has the records of answers. Its keys are full names in lower case.
+// recordSet holds the records from responses. The keys of its maps are full names in lower case.
 type recordSet struct {
-	instances map[string]string // the name as it was written
+	instances map[string]string // the instance name in its original case
 	locations map[string]dnsmessage.SRVResource
 	texts     map[string][]string
 	hosts     map[string]netip.Addr
@@ -163,7 +163,7 @@ func newRecordSet() *recordSet {
 	return &recordSet{map[string]string{}, map[string]dnsmessage.SRVResource{}, map[string][]string{}, map[string]netip.Addr{}}
 }
 
-// add takes the records of an answer, up to the first that is damaged.
+// add stores the records of a response. It stops at a damaged record.
 func (h *recordSet) add(message []byte) {
 	var p dnsmessage.Parser
 	if header, err := p.Start(message); err != nil || !header.Response || p.SkipAllQuestions() != nil {
@@ -172,7 +172,7 @@ func (h *recordSet) add(message []byte) {
 	for _, next := range []func() (dnsmessage.Resource, error){p.Answer, p.Authority, p.Additional} {
 		for r, err := next(); err == nil; r, err = next() {
 			if r.Header.TTL == 0 {
-				continue // a service that has gone
+				continue // the service has been withdrawn
 			}
 			switch body := r.Body.(type) {
 			case *dnsmessage.PTRResource:
@@ -188,7 +188,7 @@ func (h *recordSet) add(message []byte) {
 	}
 }
 
-// keepFirst keeps the first record of a name.
+// keepFirst stores a record, unless the name already has one or the map is full.
 func keepFirst[V any](in map[string]V, name dnsmessage.Name, value V) {
 	key := strings.ToLower(name.String())
 	if _, known := in[key]; !known && len(in) < maxRecords {
@@ -201,8 +201,8 @@ func (h *recordSet) instancesOf(kind string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(h.instances)), func(key string) bool { return !strings.HasSuffix(key, "."+kind+"."+domain) })
 }
 
-// missing returns the questions for the instances of the types, and for their records that no answer
-// has had yet.
+// missing returns the questions to ask next: one for the instances of each type, and one for each
+// record of those instances that has not been received yet.
 func (h *recordSet) missing(types []string) (all []question) {
 	for _, kind := range types {
 		all = append(all, question{kind + "." + domain, dnsmessage.TypePTR})

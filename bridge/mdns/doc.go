@@ -1,19 +1,20 @@
-// Package mdns announces services on the networks of this machine, so that other machines find them
-// without an address: DNS-SD (RFC 6763) over multicast DNS (RFC 6762), on IPv4.
+// Package mdns announces services on this host's networks, so that other hosts find them without
+// knowing an address. It implements DNS-SD (RFC 6763) over multicast DNS (RFC 6762), on IPv4.
 // This package is part of the agent, and is not designed for use in other programs.
 //
-//	a question      is answered to the multicast group if it came from port 5353, else to its sender
-//	a new service   is announced at once, and again after a second
-//	a removed one   is announced with a lifetime of 0, so that other machines forget it
+//	a question         is answered to the multicast group if it came from port 5353, else to its sender
+//	a new service      is announced immediately, and again after a second
+//	a removed service  is announced with a lifetime of 0, so that other hosts forget it
 //
 // All services that match a question go into one message, because Z-Wave JS reads only the first
-// answer. On each network, the package announces this machine's address there. Programs of this
-// machine would hear all networks, so they are told one address: that of the default route.
+// response. On each network, the package announces this host's address in that network. Programs on
+// this host would receive the announcements of all networks, so they get only one address: that of the
+// interface with the default route.
 //
-// It does not check whether a name is free: the caller has to choose unique names.
+// The package does not check whether a name is free. The caller must choose unique names.
 //
-// Browse and Lookup find the services and hosts of other machines by one-shot queries. They need no
-// Responder, and keep no socket and no cache.
+// Browse and Lookup find other hosts and their services with one-shot queries. They need no Responder,
+// and keep no socket and no cache.
 //
 // # Goroutines
 //

@@ -14,7 +14,7 @@ import (
 type link struct {
 	name     string
 	index    int
-	prefixes []netip.Prefix // this machine's IPv4 addresses there; at least one
+	prefixes []netip.Prefix // this host's IPv4 addresses on the link; at least one
 	isTunnel bool
 }
 
@@ -24,7 +24,7 @@ func linkOf(i net.Interface) (l link, ok bool) {
 		return l, false
 	}
 	l = link{name: i.Name, index: i.Index, isTunnel: i.Flags&net.FlagPointToPoint != 0}
-	addresses, _ := i.Addrs() // none: the interface has gone
+	addresses, _ := i.Addrs() // empty if the interface has disappeared
 	for _, address := range addresses {
 		if prefix, err := netip.ParsePrefix(address.String()); err == nil && prefix.Addr().Is4() {
 			l.prefixes = append(l.prefixes, prefix)
@@ -46,8 +46,8 @@ func (l link) isLAN() bool {
 		func(prefix string) bool { return strings.HasPrefix(l.name, prefix) })
 }
 
-// mainLink returns the link whose address programs of this machine are told: the one named
-// defaultRoute, else the first LAN, else the first. links must not be empty.
+// mainLink returns the link whose address is announced to programs on this host. That is the link named
+// defaultRoute, or else the first LAN, or else the first link. links must not be empty.
 func mainLink(links []link, defaultRoute string) link {
 	at := slices.IndexFunc(links, func(l link) bool { return l.name == defaultRoute && !l.isTunnel })
 	if at < 0 {
@@ -56,9 +56,9 @@ func mainLink(links []link, defaultRoute string) link {
 	return links[max(at, 0)]
 }
 
-// defaultRoute returns the interface of the IPv4 default route; empty: there is none.
+// defaultRoute returns the interface of the IPv4 default route, or "" if there is none.
 func defaultRoute() (name string) {
-	table, _ := os.ReadFile("/proc/net/route") // empty without /proc
+	table, _ := os.ReadFile("/proc/net/route") // the table is empty if /proc is unavailable
 	best := 0
 	for row := range strings.Lines(string(table)) {
 		const iface, metric, mask = 0, 6, 7 // columns
@@ -72,20 +72,21 @@ func defaultRoute() (name string) {
 	return name
 }
 
-// batch is services that go into the messages of one link with the same address.
+// batch is a group of services that are announced on one link with the same address.
 type batch struct {
 	services []Service
 	address  netip.Addr
-	// loopback: programs of this machine get a copy. They hear the copies of all links, and Home
-	// Assistant reloads a device whenever its address changes. So only one link's copy has a service.
+	// loopback is true if programs on this host get a copy of the messages. Those programs receive the
+	// copies from all links, and Home Assistant reloads a device whenever its address changes. So each
+	// service is looped back on only one link.
 	loopback bool
 }
 
-// batches returns what is announced of all on the link l.
+// batches selects the services that are announced on l, and groups them by address.
 func (l link) batches(all []Service, main link) []batch {
 	anywhere := batch{address: l.prefixes[0].Addr(), loopback: l.index == main.index}
 	if first := main.prefixes[0].Addr(); l.prefixes[0].Contains(first) {
-		anywhere.address = first // cable and Wi-Fi in one network
+		anywhere.address = first // two links in the same network, such as Ethernet and Wi-Fi
 	}
 	out := []batch{anywhere}
 	for _, s := range all {

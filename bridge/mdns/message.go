@@ -8,35 +8,36 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// Service is an instance of a service, such as "_http._tcp", on a TCP port of this machine.
+// Service is an instance of a service, such as "_http._tcp", on a TCP port of this host.
 type Service struct {
 	Type string
-	Name string // of the instance, for people; unique for its type on the network
-	Host string // without ".local"; unique on the network
+	Name string // the instance's display name; unique for its type on the network
+	Host string // the host name without ".local"; unique on the network
 	Port uint16
 	Text []string // "key=value", at most 255 bytes each
-	// Address is the address on which the service listens. It is announced only on the network
-	// with that address. Zero value: on all.
+	// Address is the address on which the service listens. The service is announced only on the network
+	// with that address. The zero value means all networks.
 	Address netip.Addr
 }
 
 const (
 	domain = "local."
-	// typesName is the name in questions for all types of services (RFC 6763, section 9).
+	// typesName is the name that a client queries to list all service types (RFC 6763, section 9).
 	typesName = "_services._dns-sd._udp." + domain
 
-	lifetime       = 120 // of records with the host's name, in seconds (RFC 6762, section 10)
+	lifetime       = 120 // TTL of records that contain the host name, in seconds (RFC 6762, section 10)
 	lifetimeOther  = 4500
-	lifetimeLegacy = 10 // for plain DNS clients, which miss later announcements (section 6.7)
+	lifetimeLegacy = 10 // TTL for plain DNS clients, which miss later announcements (section 6.7)
 
-	// cacheFlush is the bit of a record's class that makes others drop their older records of the same
-	// name and type (RFC 6762, section 10.2).
+	// cacheFlush is the bit in a record's class that makes receivers drop their older records of the
+	// same name and type (RFC 6762, section 10.2).
 	cacheFlush = 1 << 15
-	// maxMessage is in bytes. With its headers, a message fits an MTU of 1500.
+	// maxMessage is the largest size of a message, in bytes. With its headers, such a message fits an
+	// MTU of 1500.
 	maxMessage = 1400
 )
 
-// label makes text one label of a domain name.
+// label converts text to a single label of a domain name.
 func label(text string) string {
 	text = strings.ReplaceAll(text, ".", "-")
 	return text[:min(len(text), 63)]
@@ -56,8 +57,9 @@ func (q question) is(name string, kinds ...dnsmessage.Type) bool {
 	return strings.EqualFold(q.name, name) && (q.kind == dnsmessage.TypeALL || slices.Contains(kinds, q.kind))
 }
 
-// wants reports whether the question is about the service. known are the instances that its sender
-// knows. They answer only the question for the instances of a type (RFC 6762, section 7.1).
+// wants reports whether the question is about the service. known lists the instances that the sender
+// already knows. They are omitted only from the response to a question for the instances of a type (RFC
+// 6762, section 7.1).
 func (q question) wants(s Service, known []string) bool {
 	if q.is(s.typeName(), dnsmessage.TypePTR) && !slices.Contains(known, strings.ToLower(s.instanceName())) {
 		return true
@@ -113,8 +115,8 @@ func (q query) wanted(all []Service) []Service {
 	})
 }
 
-// responses returns the messages that answer q on the network where this machine has address. legacy:
-// the sender is a plain DNS client.
+// responses returns the messages that respond to q. address is this host's address in the sender's
+// network. legacy is true if the sender is a plain DNS client.
 func (q query) responses(all []Service, address netip.Addr, legacy bool) [][]byte {
 	wanted := q.wanted(all)
 	if !legacy {
@@ -123,8 +125,8 @@ func (q query) responses(all []Service, address netip.Addr, legacy bool) [][]byt
 	return messages(wanted, address, lifetimeLegacy, q)
 }
 
-// messages returns the messages that announce services. to is the query of a plain DNS client, else
-// the zero value. most bounds the lifetimes; 0 announces that the services are gone.
+// messages returns the messages that announce services. to is the query of a plain DNS client, or else
+// the zero value. maxTTL caps the lifetimes of the records; 0 announces that the services are gone.
 func messages(all []Service, address netip.Addr, maxTTL uint32, to query) (out [][]byte) {
 	for len(all) > 0 {
 		n := len(all)
@@ -132,7 +134,7 @@ func messages(all []Service, address netip.Addr, maxTTL uint32, to query) (out [
 		for ; n > 1 && len(message) > maxMessage; message = pack(all[:n], address, maxTTL, to) {
 			n--
 		}
-		if message != nil { // nil: an invalid name, or a service on another network
+		if message != nil { // it is nil for an invalid name, or a service on a different network
 			out = append(out, message)
 		}
 		all = all[n:]

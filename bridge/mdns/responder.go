@@ -25,26 +25,25 @@ var group = netip.AddrFrom4([4]byte{224, 0, 0, 251})
 const (
 	// repeatAfter is when a new service is announced again (RFC 6762, section 8.3).
 	repeatAfter = time.Second
-	// pollInterval is how often Run looks for new network interfaces, and tries again to open the
-	// socket.
+	// pollInterval is how often Run checks for new network interfaces, and retries opening the socket.
 	pollInterval = 30 * time.Second
-	// maxResponses bounds the questions that are answered in a second.
+	// maxResponses limits how many queries get a response per second.
 	maxResponses = 50
 )
 
 // Responder announces services. Its methods are safe for concurrent use.
 type Responder struct {
 	log     *slog.Logger
-	changed chan struct{} // wanted changed
+	changed chan struct{} // signals that wanted has changed
 
 	mu              sync.Mutex
 	wanted          []Service
-	announced       []Service // announced
+	announced       []Service
 	conn            *ipv4.PacketConn
 	links           []link
 	main            link      // one of links, if there are any
 	err             error     // see Err
-	windowStart     time.Time // since when answers counts
+	windowStart     time.Time // start of the second in which windowResponses is counted
 	windowResponses int
 }
 
@@ -61,7 +60,8 @@ func (r *Responder) Set(all []Service) {
 	chans.Signal(r.changed)
 }
 
-// Err returns why no service is announced; nil: they are, or there is none.
+// Err returns the reason why the services cannot be announced. It returns nil if they are announced, or
+// if there are none.
 func (r *Responder) Err() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -143,7 +143,7 @@ func (r *Responder) open(ctx context.Context, reading *sync.WaitGroup) error {
 	var links []link
 	for _, i := range interfaces {
 		if l, ok := linkOf(i); ok {
-			_ = r.conn.JoinGroup(&i, &net.UDPAddr{IP: group.AsSlice()}) // it may be a member already
+			_ = r.conn.JoinGroup(&i, &net.UDPAddr{IP: group.AsSlice()}) // an error may only mean that the socket has already joined
 			links = append(links, l)
 		}
 	}
@@ -201,7 +201,7 @@ func (r *Responder) write(message []byte, link int, to net.Addr) {
 	}
 }
 
-// read answers questions until the socket is closed.
+// read responds to queries until the socket is closed.
 func (r *Responder) read(conn *ipv4.PacketConn) {
 	buf := make([]byte, 9000)
 	for {
@@ -215,7 +215,7 @@ func (r *Responder) read(conn *ipv4.PacketConn) {
 	}
 }
 
-// respond answers a message from one of the links.
+// respond responds to a query that has arrived on one of the links.
 func (r *Responder) respond(message []byte, about *ipv4.ControlMessage, from *net.UDPAddr) {
 	q, ok := parse(message)
 	if !ok {
@@ -234,13 +234,13 @@ func (r *Responder) respond(message []byte, about *ipv4.ControlMessage, from *ne
 	}
 	r.windowResponses++
 	if r.windowResponses > maxResponses {
-		return // somebody floods the network
+		return // the network is being flooded with queries
 	}
 	l := r.links[at]
 	isLocal := l.has(from.AddrPort().Addr().Unmap())
 	if from.Port == port {
 		r.send(wanted, l, lifetimeOther)
-		if isLocal && l.index != r.main.index { // a program of this machine hears most services only there
+		if isLocal && l.index != r.main.index { // local programs receive most services only on the main link
 			r.send(wanted, r.main, lifetimeOther)
 		}
 		return

@@ -6,40 +6,42 @@
 //
 // Each side of the Serial API wants each frame acknowledged within 1.6 s. Otherwise it sends
 // the frame again, and finally gives up. Over a network the acknowledgement may come too late.
-// So a machine beside the sender acknowledges the frame:
+// So a state machine on the sender's host acknowledges the frame:
 //
 //	program ── Host ── session over the network ── Stick ── stick
 //	        ◀─ ACK                                  ACK ─▶
 //
-// There are two such machines:
+// There are two such state machines:
 //
-//   - Stick, on the stick's node, acknowledges the frames of the stick. The program's own ACK
-//     comes later, and Stick drops it. ESPHome's Z-Wave proxy does the same, and no more.
-//   - Host, on the program's node, acknowledges the frames of the program. Then the program
-//     does not repeat them, so Stick must do that (Stick.Repeats): it sends the frames one by
-//     one, and repeats each until the stick acknowledges it.
+//   - Stick runs on the owner, and acknowledges the frames of the stick. The program's own ACK
+//     arrives later, and Stick drops it. ESPHome's Z-Wave proxy does only this much.
+//   - Host runs on the consumer, and acknowledges the frames of the program. The program then does
+//     not retransmit them, so Stick must do that (Stick.Repeats): it sends the frames one by one,
+//     and retransmits each until the stick acknowledges it.
 //
-// If the stick is unplugged while it sends a command, Stick answers that it could not
-// (Stick.Unplugged). Host gives that answer for a command whose session was lost (Host.SessionBegins).
+// If the stick is unplugged while it transmits a command, Stick responds on its behalf that the command
+// has failed (Stick.Unplugged). Host gives the same response to a command whose session was lost
+// (Host.SessionBegins).
 //
 // # Other protocols
 //
-// A boot loader, XMODEM and a Zniffer speak other protocols over the same port. They switch
-// both machines off, until the device is opened again. From then on all bytes pass unchanged.
+// A boot loader, XMODEM and a Zniffer use other protocols on the same port. These protocols switch both
+// state machines off, until the device is opened again. While they are off, all bytes pass unchanged.
 //
-// The program's first byte that can't be part of a frame does that. But a stick also sends stray
-// bytes, for example when it restarts. Stick drops them, and switches off only for text or for
-// more bytes than a frame has. It then forwards these bytes, so that Host switches off too.
+// A single byte from the program that cannot be part of a frame switches them off. A stick, however,
+// also sends stray bytes in normal operation, for example when it restarts. Stick drops these, and
+// switches off only if they are text, or more than a frame can hold. It then forwards these bytes, so
+// that Host switches off too.
 //
 // # Networks
 //
-// A stick answers AskHome with the ID of its Z-Wave network. Home reads the ID from each such
-// answer, also from those to the program, because a factory reset changes the network.
+// A stick responds to AskHome with the ID of its Z-Wave network. Home reads the ID from every such
+// response, including responses to the program's own requests, because a factory reset changes the ID.
 //
 // # Late commands
 //
-// A command that the program has given up must not reach the stick: otherwise a door could open
-// minutes after the wish. Patience returns how long the program waits for the effect of a frame.
-// The session drops older frames. It also drops a command that the program has aborted, when the
-// program goes on with another frame (Host.GaveUp).
+// A command that the program has given up on must not reach the stick: otherwise a door could open
+// minutes after the user asked for it. Patience returns how long the program waits for the effect of a
+// frame. The session drops older frames. It also drops a command that the program has aborted, once the
+// program sends another frame (Host.GaveUp).
 package zwave

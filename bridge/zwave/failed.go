@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// A stick answers a command that sends twice:
+// A stick replies twice to a send command (see isSend), first with a response and then with a callback:
 //
 //	01 | length | 01 | command | 1: it will send, 0: it can't | checksum
 //	01 | length | 00 | command | callback | result | report   | checksum
 //
-// callback is the last byte of the command. If it is 0, there is no second answer.
+// The callback field repeats the last byte of the command. If that byte is 0, there is no second reply.
 const (
 	request  = 0
 	response = 1
@@ -18,14 +18,14 @@ const (
 	failed = 2
 )
 
-// pendingSend is the last command that sends (isSend).
+// pendingSend tracks the most recent send command (see isSend) until the stick reports its result.
 type pendingSend struct {
-	frame    []byte // nil: the stick has said how it went, or there was no such command
+	frame    []byte // nil if the stick has reported the result, or if there was no send command
 	at       time.Duration
-	accepted bool // the stick has answered that it will send it
+	accepted bool // the stick has responded that it will transmit the command
 }
 
-// noteReply notes what a frame of the stick says of the command.
+// noteReply updates the state of the command if frame is the stick's response or callback for it.
 func (s *pendingSend) noteReply(frame []byte) {
 	if s.frame == nil || len(frame) < 6 || command(frame) != command(s.frame) {
 		return
@@ -38,23 +38,24 @@ func (s *pendingSend) noteReply(frame []byte) {
 	}
 }
 
-// isAwaited reports whether the program still waits for an answer.
+// isAwaited reports whether the program is still waiting for the result of the command.
 func (s *pendingSend) isAwaited(now time.Duration) bool {
 	return s.frame != nil && now-s.at < Patience(s.frame)
 }
 
-// SessionEnds must be called when the session with the stick's node is lost, and with it the answers
-// to the program's frames so far.
+// SessionEnds must be called when the session with the owner is lost. Outstanding responses to the
+// program's frames are lost with it.
 func (h *Host) SessionEnds() { h.isSessionLost = true }
 
-// SessionBegins must be called when frames reach the stick's node again in a new session. If the program
-// still waits for a command of a lost session, it returns the answer that the stick could not send, as
-// Stick.Unplugged does. The command itself is not sent again: only the program may decide that.
+// SessionBegins must be called when frames reach the owner again in a new session. If the program is
+// still waiting for a command of a lost session, SessionBegins returns a reply which says that the
+// stick could not transmit it, as Stick.Unplugged does. The command itself is not sent again: only the
+// program may decide that.
 func (h *Host) SessionBegins(now time.Duration) (answer []byte) {
 	if h.off || !h.isSessionLost || !h.sending.isAwaited(now) {
 		return nil
 	}
-	// After an abort the program waits only for the second answer.
+	// After an abort, the program waits only for the callback.
 	answer = failure(h.sending.frame, h.sending.accepted || h.aborted)
 	h.sending = pendingSend{}
 	h.last = answer
@@ -62,9 +63,10 @@ func (h *Host) SessionBegins(now time.Duration) (answer []byte) {
 	return answer
 }
 
-// Unplugged must be called when the stick is not there. The program may still wait for answers to its
-// commands. Unplugged returns these answers: they say that the stick could not send. Then the program
-// sends its commands again. Without an answer, Z-Wave JS waits for 40 s and sends nothing else.
+// Unplugged must be called when the stick is absent. The program may still be waiting for replies to
+// its commands. Unplugged returns these replies, which say that the stick could not transmit. The
+// program then sends its commands again. Without a reply, Z-Wave JS waits for 40 s and sends nothing
+// else.
 func (s *Stick) Unplugged(now time.Duration) (answers []byte) {
 	if s.off {
 		return nil
@@ -87,7 +89,7 @@ func (s *Stick) Unplugged(now time.Duration) (answers []byte) {
 	if first {
 		s.tries = 0
 		if len(s.queue) > 0 {
-			s.send(now) // to nobody; Tick repeats it
+			s.send(now) // the stick is absent, so the result is discarded; Tick retransmits the frame
 		}
 	}
 	return answers
@@ -95,22 +97,23 @@ func (s *Stick) Unplugged(now time.Duration) (answers []byte) {
 
 func callbackOf(frame []byte) byte { return frame[len(frame)-2] }
 
-// failure returns the next answer of a stick that can't send a command. accepted says whether the
-// stick has already answered that it will send it.
+// failure returns the next reply of a stick that cannot transmit a command. That is the callback if the
+// stick has already accepted the command, and otherwise the response.
 func failure(frame []byte, accepted bool) []byte {
 	if !accepted {
 		return build(response, command(frame), 0)
 	}
 	answer := []byte{callbackOf(frame), failed}
 	if c := command(frame); c == sendData || c == sendDataBridge {
-		// Time (2), repeaters, signal strength (5), channels (2), route (5), speed, tries: it was
-		// not on the air, and no strength was measured.
+		// The transmit report has these fields: time (2 bytes), repeaters, signal strength (5),
+		// channels (2), route (5), speed and tries. The values say that nothing was transmitted, and
+		// that no signal strength was measured.
 		answer = append(answer, 0, 0, 0, 0x7f, 0x7f, 0x7f, 0x7f, 0x7f, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 	}
 	return build(request, command(frame), answer...)
 }
 
-// build returns a whole frame.
+// build returns a complete frame, with its length and checksum.
 func build(kind, command byte, data ...byte) []byte {
 	frame := append([]byte{sof, byte(len(data) + 3), kind, command}, data...)
 	return append(frame, checksum(frame))

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The single bytes of the Serial API.
+// The bytes that have a meaning of their own in the Serial API.
 const (
 	sof = 0x01 // the first byte of a frame
 	ack = 0x06
@@ -16,9 +16,8 @@ const (
 // frameTime is the longest time from the first to the last byte of a frame (INS12350, 6.1.3).
 const frameTime = 1500 * time.Millisecond
 
-// piece is a part of a stream. Its kind is ack, nak or can for these single bytes, sof for a
-// whole frame, damaged for a frame with a wrong checksum, or foreign for bytes of another
-// protocol.
+// piece is one unit of a stream. Its kind is ack, nak or can for these single bytes, sof for a complete
+// frame, damaged for a frame with a wrong checksum, or foreign for bytes of a different protocol.
 type piece struct {
 	kind byte
 	data []byte
@@ -31,15 +30,15 @@ const (
 
 // splitter cuts a stream into pieces.
 type splitter struct {
-	buf   []byte        // the begin of an unfinished frame
-	begun time.Duration // when that began
+	buf   []byte        // the bytes of an incomplete frame
+	begun time.Duration // when the first byte of buf arrived
 }
 
-// split returns the pieces that are complete now. A foreign piece is always the last: it has all
-// the rest of data.
+// split adds data to the stream, and returns the pieces that are now complete. A foreign piece is
+// always the last, and contains all the rest of data.
 func (s *splitter) split(now time.Duration, data []byte) (pieces []piece) {
 	if len(s.buf) > 0 && now-s.begun > frameTime {
-		s.buf = nil // the sender repeats it, since it was not acknowledged
+		s.buf = nil // the sender retransmits the frame, since it was not acknowledged
 	}
 	if len(s.buf) == 0 {
 		s.begun = now
@@ -75,7 +74,8 @@ func (s *splitter) split(now time.Duration, data []byte) (pieces []piece) {
 	return pieces
 }
 
-// checksum returns the last byte of a frame that has all others, and 0 for a whole frame.
+// checksum returns the checksum byte for a frame that does not have one yet. For a complete, valid
+// frame it returns 0.
 func checksum(frame []byte) byte {
 	sum := byte(0xff)
 	for _, b := range frame[1:] {
@@ -84,15 +84,16 @@ func checksum(frame []byte) byte {
 	return sum
 }
 
-// flush returns the unfinished frame and data, unchanged. It is for a machine that is off.
+// flush returns the incomplete frame followed by data, unchanged. Host and Stick use it while they are
+// off.
 func (s *splitter) flush(data []byte) []byte {
 	data = append(s.buf, data...)
 	s.buf = nil
 	return data
 }
 
-// The commands that make a stick send something to another Z-Wave node, and sendDataAbort, which
-// cancels them.
+// The commands that make a stick transmit to another Z-Wave node, and sendDataAbort, which cancels
+// them.
 const (
 	sendData            = 0x13
 	sendDataMulti       = 0x14
@@ -104,6 +105,8 @@ const (
 // command returns the command of a whole frame.
 func command(frame []byte) byte { return frame[3] }
 
+// isSend reports whether frame is a send command, which makes the stick transmit to another Z-Wave
+// node.
 func isSend(frame []byte) bool {
 	switch command(frame) {
 	case sendData, sendDataMulti, sendDataBridge, sendDataMultiBridge:
@@ -112,7 +115,7 @@ func isSend(frame []byte) bool {
 	return false
 }
 
-// How long Z-Wave JS waits (its options timeouts.response and timeouts.sendDataCallback).
+// The timeouts of Z-Wave JS (its options timeouts.response and timeouts.sendDataCallback).
 const (
 	responseTime = 10 * time.Second
 	callbackTime = 30 * time.Second
@@ -146,7 +149,7 @@ func (p *Pieces) Cut(data []byte) (whole [][]byte) {
 	return whole
 }
 
-// Commands of AskHome (MEMORY_GET_ID in INS12350) and SoftReset.
+// The command codes that AskHome (MEMORY_GET_ID in INS12350) and SoftReset use.
 const (
 	getHome   = 0x20
 	softReset = 0x08
@@ -155,7 +158,7 @@ const (
 // AskHome returns the frame that asks a stick for the ID of its network.
 func AskHome() []byte { return build(request, getHome) }
 
-// Home returns the ID of the network from the answer to AskHome. ok is false for all other frames.
+// Home returns the ID of the network from the response to AskHome. ok is false for all other frames.
 func Home(frame []byte) (home uint32, ok bool) {
 	//	01 | length | 01 | 20 | network (4) | node of the stick | checksum
 	if len(frame) < 10 || frame[0] != sof || frame[2] != response || command(frame) != getHome {

@@ -2,45 +2,48 @@ package zwave
 
 import "time"
 
-// Host is the machine beside the program. The zero value is ready for use. It is not safe for
-// concurrent use.
+// Host is the state machine on the program's side of the network. The zero value is ready for use. It
+// is not safe for concurrent use.
 type Host struct {
 	off           bool
 	program, node splitter
-	last          []byte // the last frame from the stick, for the program to ask for again
-	repeats       int    // how many times the program got it again
-	aborted       bool   // the program's last frame aborts a command
+	last          []byte // the last frame from the stick, kept in case the program asks for a retransmission
+	repeats       int    // how many times last was retransmitted to the program
+	aborted       bool   // the program's most recent frame was an abort
 	gaveUp        bool   // see GaveUp
 
-	sending       pendingSend // from when it was acknowledged, until the program goes on with another frame
-	isSessionLost bool        // its session has ended
+	// sending is the send command that Host has acknowledged. It is cleared when the program sends
+	// another frame, other than an abort.
+	sending       pendingSend
+	isSessionLost bool // the session that carried sending has ended
 }
 
-// maxRepeats is how many times a frame is repeated (INS12350, 6.3).
+// maxRepeats is how many times a frame is retransmitted (INS12350, 6.3).
 const maxRepeats = 3
 
 // IsOff reports whether all bytes pass unchanged; see "Other protocols" in the package comment.
 func (h *Host) IsOff() bool { return h.off }
 
-// SwitchOff makes all bytes pass unchanged from now on. Call it if the stick's node has no Stick.
+// SwitchOff makes all bytes pass unchanged from now on. Call it if the owner does not run a Stick.
 func (h *Host) SwitchOff() { h.off = true }
 
-// GaveUp reports whether the program has aborted a command and then sent another frame, since the
-// last call. It waits for none of its earlier frames then, so drop those that are still on their
-// way. An abort alone does not say that: the program may still wait for the command's result.
+// GaveUp reports whether the program has aborted a command and then sent another frame, since the last
+// call. The program then no longer waits for any of its earlier frames, so the caller must drop those
+// that are still in flight. An abort alone is not enough: the program may still be waiting for the
+// command's result.
 func (h *Host) GaveUp() bool {
 	gaveUp := h.gaveUp
 	h.gaveUp = false
 	return gaveUp
 }
 
-// Missed drops an unfinished frame of the stick. Call it when bytes of the stick were lost.
+// Missed drops an incomplete frame from the stick. Call it when bytes from the stick were lost.
 func (h *Host) Missed() { h.node.buf = nil }
 
 // HostState is the state of a Host, to continue it in another process.
 type HostState struct {
 	Off           bool
-	Program, Node []byte // unfinished frames
+	Program, Node []byte // the incomplete frames from the program and from the owner
 	Last          []byte // the last frame from the stick
 }
 
@@ -60,21 +63,21 @@ type Reach uint8
 // The values of Reach.
 const (
 	Near    Reach = iota // frames reach the stick
-	Cut                  // the stick's node is out of reach; the stick itself may work
+	Cut                  // the owner is unreachable; the stick itself may be working
 	Missing              // the stick is unplugged
 )
 
-// FromProgram handles bytes of the program. Send answer back to the program at once. Send
-// each frame of forward to the stick's node, and drop it when it is older than its
-// Patience.
+// FromProgram handles bytes from the program. The caller must send answer back to the program
+// immediately. It must send each frame of forward to the owner, and drop the frame once it is older
+// than its Patience.
 //
-// While the stick is missing, frames are neither acknowledged nor forwarded, so the program repeats
+// While the stick is missing, frames are neither acknowledged nor forwarded, so the program retransmits
 // them.
 //
-// While the stick's node is out of reach, this is true only for a reset. A program sends
-// one after it has given up a command, to find out whether the stick still works. If the
-// reset were acknowledged, Z-Wave JS would believe that, and repeat the command when the
-// connection is back, however late.
+// While the owner is unreachable, only a soft reset is ignored in this way. A program sends a reset
+// after it has given up on a command, to find out whether the stick still works. If the reset were
+// acknowledged, Z-Wave JS would conclude that the stick works. It would then repeat the command when
+// the connection is back, however late.
 func (h *Host) FromProgram(now time.Duration, data []byte, reach Reach) (answer []byte, forward [][]byte) {
 	if h.off {
 		return nil, [][]byte{h.program.flush(data)}
@@ -113,7 +116,7 @@ func (h *Host) FromProgram(now time.Duration, data []byte, reach Reach) (answer 
 	return answer, forward
 }
 
-// FromNode handles bytes from the stick's node, and returns the bytes for the program.
+// FromNode handles bytes from the owner, and returns the bytes for the program.
 func (h *Host) FromNode(data []byte) (forward []byte) {
 	if h.off {
 		return h.node.flush(data)

@@ -9,56 +9,54 @@ import (
 const (
 	// ackTime is how long the stick may take to acknowledge a frame (INS12350, 6.2.2).
 	ackTime = 1600 * time.Millisecond
-	// pauseFirst is the pause before a frame is repeated for the first time. Each
-	// further pause is longer by pauseMore (INS12350, 6.3).
+	// pauseFirst is the pause before the first retransmission of a frame. Each further pause is longer
+	// by pauseMore (INS12350, 6.3).
 	pauseFirst = 100 * time.Millisecond
 	pauseMore  = time.Second
-	// abortTime is the shortest time from a command to an abort that is meant for it. A
-	// program aborts a command after 10 s or more. If the abort reaches the stick
-	// sooner after the command,
-	// both were delayed by the network. Then the program still waits for the result
-	// of the command, and the abort is dropped.
+	// abortTime is the shortest plausible time between a command and its abort. A program aborts a
+	// command after 10 s or more. If the abort reaches the stick sooner after the command, the network
+	// has delayed both. The program is then still waiting for the result of the command, so Stick drops
+	// the abort.
 	abortTime = 5 * time.Second
 	// maxQueue bounds the frames that wait for the stick. Normally there is only one,
 	// since a program sends a frame and then waits.
 	maxQueue = 64
 )
 
-// Stick is the machine beside the stick. The zero value acknowledges the stick's frames. It is not
-// safe for concurrent use.
+// Stick is the state machine on the stick's side of the network. The zero value acknowledges the
+// stick's frames. It is not safe for concurrent use.
 type Stick struct {
-	// Repeats: a Host has already acknowledged the program's frames. So Stick sends
-	// them one by one, and repeats each until the stick acknowledges it. These
-	// acknowledgements are not forwarded.
+	// Repeats is true if a Host has already acknowledged the program's frames. Stick then sends them
+	// one by one, and retransmits each until the stick acknowledges it. Stick does not forward these
+	// acknowledgements.
 	Repeats bool
 
 	off         bool
 	stick, node splitter
 	strays      strays
-	acksToDrop  int  // how many ACKs of the program are to be dropped
-	resetting   bool // the last frame to the stick is a soft reset, and has no answer yet
+	acksToDrop  int  // number of ACKs that the program will send and the stick must not receive
+	resetting   bool // the last frame to the stick was a soft reset, and has no ACK, NAK or CAN yet
 
 	queue     [][]byte      // frames that the stick has not acknowledged
 	tries     int           // how many times queue[0] was sent
-	deadline  time.Duration // if tries > 0: end of the wait for the stick's answer, or of the pause
-	isPausing bool          // in the pause before the next try, not for an answer
-	sending   pendingSend   // from when the stick took it
-	hasSent   bool          // there was such a command
+	deadline  time.Duration // when the wait for the ACK or the pause ends; valid only if tries > 0
+	isPausing bool          // Stick is pausing before the next try, rather than waiting for an ACK
+	sending   pendingSend   // the last send command that the stick has received
+	hasSent   bool          // the stick has received at least one send command
 	lost      int           // see Lost
 }
 
 // IsOff reports whether all bytes pass unchanged; see "Other protocols" in the package comment.
 func (s *Stick) IsOff() bool { return s.off }
 
-// Lost returns how many bytes were dropped since the last call, because the stick did not
-// take them.
+// Lost returns how many bytes were dropped since the last call, because the stick did not accept them.
 func (s *Stick) Lost() int {
 	lost := s.lost
 	s.lost = 0
 	return lost
 }
 
-// Waiting returns how many bytes wait for the stick.
+// Waiting returns how many bytes are queued for the stick.
 func (s *Stick) Waiting() (n int) {
 	for _, frame := range s.queue {
 		n += len(frame)
@@ -66,14 +64,16 @@ func (s *Stick) Waiting() (n int) {
 	return n
 }
 
-// FromStick handles bytes of the stick. Send answer back to the stick at once, and forward to the
-// program's node.
+// FromStick handles bytes from the stick. The caller must send answer back to the stick immediately,
+// and send forward to the consumer.
 func (s *Stick) FromStick(now time.Duration, data []byte) (answer, forward []byte) {
 	for len(data) > 0 && !s.off {
 		pieces := s.stick.split(now, data)
 		data = nil
 		for _, p := range pieces {
-			if p.kind == foreign { // it is the last piece; only its first byte is certainly no frame
+			// A foreign piece is always the last. Only its first byte is known not to belong to a
+			// frame, so the rest is split again.
+			if p.kind == foreign {
 				p.data, data = p.data[:1], p.data[1:]
 			}
 			back, on := s.handlePiece(now, p)
@@ -115,7 +115,7 @@ func (s *Stick) handlePiece(now time.Duration, p piece) (answer, forward []byte)
 	return s.handleAck(now, p.kind), nil
 }
 
-// FromNode handles bytes from the program's node, and returns the bytes that the stick gets now.
+// FromNode handles bytes from the consumer, and returns the bytes to write to the stick now.
 func (s *Stick) FromNode(now time.Duration, data []byte) (forward []byte) {
 	if s.off {
 		return s.node.flush(data)
@@ -150,7 +150,7 @@ func (s *Stick) FromNode(now time.Duration, data []byte) (forward []byte) {
 // Deadline returns when to call Tick. ok is false if that is not necessary.
 func (s *Stick) Deadline() (at time.Duration, ok bool) { return s.deadline, s.tries > 0 }
 
-// Tick handles a passed deadline, and returns the bytes that the stick gets now.
+// Tick handles an expired deadline, and returns the bytes to write to the stick now.
 func (s *Stick) Tick(now time.Duration) (forward []byte) {
 	switch {
 	case s.tries == 0 || now < s.deadline:
@@ -161,8 +161,8 @@ func (s *Stick) Tick(now time.Duration) (forward []byte) {
 	return s.handleAck(now, can)
 }
 
-// AddSleep says that the caller's clock has stood still for this time. If that is longer than the stick may take
-// for a frame, the waiting frames are dropped, and count as Lost.
+// AddSleep reports that the caller's clock was paused for the given time. If that is longer than the
+// stick may take to acknowledge a frame, the queued frames are dropped, and count as Lost.
 func (s *Stick) AddSleep(slept time.Duration) {
 	if slept > ackTime {
 		s.lost += s.Waiting()
@@ -189,11 +189,11 @@ func (s *Stick) send(now time.Duration) []byte {
 	return s.queue[0]
 }
 
-// handleAck handles the stick's answer to queue[0], or its absence. It returns the next
-// frame for the stick.
+// handleAck handles the stick's ACK, NAK or CAN for queue[0]. Tick passes a timeout as CAN. The result
+// is the next frame for the stick.
 func (s *Stick) handleAck(now time.Duration, kind byte) (forward []byte) {
 	if s.tries == 0 || s.isPausing {
-		return nil // no frame is waiting for this answer
+		return nil // no frame is waiting for an acknowledgement
 	}
 	if kind != ack && s.tries <= maxRepeats {
 		s.isPausing = true
@@ -218,7 +218,8 @@ func (s *Stick) noteSent(now time.Duration, frame []byte) {
 	s.hasSent = true
 }
 
-// switchOff switches the machine off, and returns the frames that waited for the stick.
+// switchOff makes all bytes pass unchanged from now on. It returns the queued frames, except a frame
+// that was just sent and is waiting for its ACK.
 func (s *Stick) switchOff() (rest []byte) {
 	for i, frame := range s.queue {
 		if i > 0 || s.tries == 0 || s.isPausing {
@@ -232,24 +233,26 @@ func (s *Stick) switchOff() (rest []byte) {
 }
 
 const (
-	// maxStray is the size of the largest frame. More stray bytes can't be the rest of one.
+	// maxStray is the size of the largest frame. A longer series of stray bytes cannot be the rest of a
+	// frame.
 	maxStray = 257
-	// Random bytes begin with a word of wordLength letters once in 600 times, and with longText
-	// printable bytes once in 100,000 times.
+	// wordLength letters at the start, or longText printable bytes in a row, count as text. Random
+	// bytes begin with such a word once in 600 times, and with such a text once in 100,000 times.
 	wordLength = 4
 	longText   = 12
 )
 
-// strays are the bytes of a stick that belong to no frame. The receiver must skip them
-// (INS12350). They are noise of a reset, or the rest of a frame whose begin was missed. But they may
-// also be the begin of another protocol, so the last ones are kept.
+// strays tracks the bytes from a stick that belong to no frame. The receiver must skip them (INS12350).
+// Usually they are noise from a reset, or the rest of a frame whose start was missed. But they may also
+// be the start of a different protocol, so the most recent ones are kept.
 type strays struct {
-	run   []byte // since the last frame, ACK, NAK or CAN
-	count int    // since the last good frame
+	run   []byte // the stray bytes since the last frame, ACK, NAK or CAN
+	count int    // number of stray bytes since the last valid frame
 }
 
-// add adds a byte. It reports whether the stick speaks another protocol: a boot loader prints
-// text, XMODEM asks for a file with "C" after "C", and a Zniffer sends no frame at all.
+// add records a stray byte, and reports whether the stick is using a different protocol. There are
+// three signs: a boot loader prints text, XMODEM repeats "C" to ask for a file, and a Zniffer sends
+// many bytes without a valid frame.
 func (s *strays) add(b byte) (isOther bool) {
 	s.run = append(s.run, b)
 	s.count = s.count + 1
@@ -268,13 +271,13 @@ func (s *strays) add(b byte) (isOther bool) {
 
 func isPrintable(b byte) bool { return ' ' <= b && b <= '~' }
 
-// drain returns the run, and forgets it.
+// drain returns s.run and clears it.
 func (s *strays) drain() []byte {
 	run := s.run
 	s.run = nil
 	return run
 }
 
-// isResetACK reports whether b is an ACK if a soft reset waits for one. From SDK 7.19 on, a stick
-// restarts while it still sends that byte, so its upper half is random.
+// isResetACK reports whether b counts as the ACK of a soft reset. From SDK 7.19 on, a stick restarts
+// while it is still sending that byte, so the upper four bits are random.
 func isResetACK(b byte) bool { return b&0x0f == ack }

@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/rfc2217"
 )
 
-// responseTimeout is how long a gateway has for an answer. Some carry out commands and confirm none, so
-// the port then goes on without it.
+// responseTimeout is how long to wait for a gateway's response. Some gateways execute commands without
+// confirming them, so the port continues after the timeout.
 const responseTimeout = 500 * time.Millisecond
 
 var (
@@ -26,14 +26,14 @@ type ComPort struct {
 	isUnresponsive bool // the gateway did not confirm the last line settings; guarded by Port.mu
 }
 
-// negotiate offers RFC 2217 and sends the settings. If the connection ends meanwhile, Port.err
-// says so.
+// negotiate offers RFC 2217 and sends the settings. If the connection ends in the meantime, Port.err
+// has the reason.
 func negotiate(p *Port, spec Spec) *ComPort {
 	c := &ComPort{Port: p}
 	p.mu.Lock()
 	p.waitLocked(responseTimeout, func() bool { answered, _ := p.telnet.ComPort(); return answered })
 	p.mu.Unlock()
-	// Problem reports what the gateway does not carry out.
+	// Errors are ignored here. Problem reports the settings that the gateway does not apply.
 	_ = c.sendCommands(func(t *rfc2217.Client) {
 		t.WatchInputs()
 		for output, drive := range []line.Drive{spec.DTR, spec.RTS} {
@@ -48,7 +48,7 @@ func negotiate(p *Port, spec Spec) *ComPort {
 	return c
 }
 
-// usableLocked returns why the gateway takes no commands. mu is held.
+// usableLocked returns the reason why the gateway cannot accept commands, or nil if it can. mu is held.
 func (c *ComPort) usableLocked() error {
 	if answered, agreed := c.telnet.ComPort(); c.err == nil && answered && !agreed {
 		return errNoComPort
@@ -56,7 +56,7 @@ func (c *ComPort) usableLocked() error {
 	return c.err
 }
 
-// sendCommands sends commands behind the data that were written before.
+// sendCommands calls add to encode commands, and queues them after the data that was written earlier.
 func (c *ComPort) sendCommands(add func(*rfc2217.Client)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,15 +73,15 @@ func (c *ComPort) sendCommands(add func(*rfc2217.Client)) error {
 	return nil
 }
 
-// SetLine asks the gateway for line settings, and waits for its answers. It fails if the gateway
-// answers with settings that are not near them.
+// SetLine sends line settings to the gateway, and waits for its responses. It fails if the gateway
+// responds with settings that differ too much (see line.Settings.Near).
 func (c *ComPort) SetLine(s line.Settings) error {
 	if err := s.Check(); err != nil {
 		return err
 	}
 	if err := c.sendCommands(func(t *rfc2217.Client) {
 		_, confirmed := t.Line()
-		// its last answers may only have been late
+		// The responses to the previous settings may have arrived after the timeout.
 		c.line = s
 		c.isUnresponsive = c.isUnresponsive && !confirmed
 		t.SetLine(s)
@@ -101,7 +101,7 @@ func (c *ComPort) SetLine(s line.Settings) error {
 	return nil
 }
 
-// Line returns the line settings as the gateway has confirmed them, else as they were asked for.
+// Line returns the line settings that the gateway has confirmed, or else the requested ones.
 func (c *ComPort) Line() line.Settings {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,8 +111,8 @@ func (c *ComPort) Line() line.Settings {
 	return c.line
 }
 
-// Problem returns "cause; next step" if the gateway does not carry out settings, else "". Line settings
-// that it has refused count only if they are still wanted.
+// Problem returns "cause; next step" if the gateway does not apply settings, and "" otherwise. Refused
+// line settings are a problem only while they equal wanted.
 func (c *ComPort) Problem(wanted line.Settings) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +132,7 @@ func (c *ComPort) Problem(wanted line.Settings) string {
 	return ""
 }
 
-// IsUnconfirmed reports whether the gateway has left the last line settings without an answer.
+// IsUnconfirmed reports whether the gateway has failed to respond to the last line settings.
 func (c *ComPort) IsUnconfirmed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +140,7 @@ func (c *ComPort) IsUnconfirmed() bool {
 	return c.isUnresponsive && !confirmed
 }
 
-// SetModem sets the outputs in the mask. Both commands leave in one write.
+// SetModem sets the outputs in the mask. The commands for DTR and RTS are sent in one write.
 func (c *ComPort) SetModem(mask, on line.ModemLines) error {
 	return c.sendCommands(func(t *rfc2217.Client) { t.SetOutputs(mask, on) })
 }
@@ -158,8 +158,8 @@ func (c *ComPort) Modem() (line.ModemLines, error) {
 	return on, c.usableLocked()
 }
 
-// WatchModem calls changed with the modem lines that are on: at once, and after each change. It
-// runs until ctx is done, and then returns nil, or until the connection ends.
+// WatchModem calls changed with the modem lines that are on, once immediately and then after each
+// change. It returns nil when ctx is done, and an error when the connection ends.
 func (c *ComPort) WatchModem(ctx context.Context, changed func(line.ModemLines)) error {
 	defer context.AfterFunc(ctx, c.wake)()
 	for ctx.Err() == nil {
@@ -177,13 +177,13 @@ func (c *ComPort) WatchModem(ctx context.Context, changed func(line.ModemLines))
 	return nil
 }
 
-// PurgeInput drops what has arrived and was not read, here and at the gateway.
+// PurgeInput drops received bytes that have not been read, both here and at the gateway.
 func (c *ComPort) PurgeInput() error {
 	_ = c.sendCommands(func(t *rfc2217.Client) { t.Purge(rfc2217.PurgeReceive) }) // Problem or Read reports the cause
 	return c.Port.PurgeInput()
 }
 
-// PurgeOutput drops what was written and not sent, here and at the gateway.
+// PurgeOutput drops written bytes that have not been sent, both here and at the gateway.
 func (c *ComPort) PurgeOutput() error {
 	_ = c.Port.PurgeOutput() // never fails
 	return c.sendCommands(func(t *rfc2217.Client) { t.Purge(rfc2217.PurgeTransmit) })

@@ -12,47 +12,48 @@ import (
 )
 
 const (
-	// dialTimeout bounds the lookup and the TCP handshake. Linux gives up ARP after 3 s.
+	// dialTimeout limits the name lookup and the TCP handshake. Linux gives up on ARP after 3 s.
 	dialTimeout = 4 * time.Second
-	// probation is how long a new connection must last before it is used. A gateway that is full
-	// accepts and closes: it must not swallow a program's bytes, and its excuse is not the
-	// device's data.
+	// probation is how long a new connection must last before it is used. A gateway that has reached
+	// its client limit accepts the connection, may send an error text, and closes it. The wait keeps a
+	// program's bytes from being lost there, and that text from being passed on as device data.
 	probation = 100 * time.Millisecond
-	// longProbation replaces probation after a connection that ended sooner than this.
+	// longProbation replaces probation if the previous connection lasted less than longProbation.
 	longProbation = 500 * time.Millisecond
-	// minIdleTimeout is less than the shortest idle timeout of a gateway, which is 1 s for ser2net.
+	// minIdleTimeout is below the shortest idle timeout of a gateway, which is 1 s for ser2net.
 	minIdleTimeout = 750 * time.Millisecond
-	// unsteadyCuts is how many connections in a row an unsteady gateway has cut.
+	// unsteadyCuts is how many connections in a row a gateway must close to count as unsteady.
 	unsteadyCuts = 3
 )
 
-// SteadyTime is how long a connection must last to show that its gateway is steady.
+// SteadyTime is how long a connection must last for its gateway to count as steady.
 const SteadyTime = time.Minute
 
 // Spec says which gateway to open, and with which settings.
 type Spec struct {
 	Gateway  profile.Gateway
 	Line     line.Settings // zero: line.Default
-	DTR, RTS line.Drive    // zero: as the gateway leaves them
-	Timeout  time.Duration // of the dial; 0: dialTimeout
-	// LimitOf returns how long the gateway may take to acknowledge a write; 0: there is no limit. After that time the
-	// connection is reset. It must take no lock, and may be nil.
+	DTR, RTS line.Drive    // zero: the gateway's state is left unchanged
+	Timeout  time.Duration // limit for connecting; 0 means dialTimeout
+	// LimitOf returns how long the gateway may take to acknowledge a write, or 0 for no limit. After
+	// that time, the connection is reset. LimitOf must not acquire a lock. It may be nil.
 	LimitOf func(write []byte) time.Duration
-	// OnStall is called at the end of a time in which the gateway has acknowledged nothing. isReset: a limit has
-	// ended it. It must not block, and may be nil.
+	// OnStall is called at the end of a period in which the gateway acknowledged nothing. isReset is
+	// true if the period ended because a write exceeded its limit. OnStall must not block. It may be
+	// nil.
 	OnStall func(lasted time.Duration, isReset bool)
 }
 
-// Dialer opens one gateway again and again. Only one goroutine may use it.
+// Dialer opens successive connections to one gateway. Only one goroutine may use it.
 type Dialer struct {
 	// Dial connects, as Network.Dial does. It is required.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	last *Port
-	cuts int // connections in a row before last that the gateway has cut
+	cuts int // number of consecutive connections before last that the gateway has closed early
 }
 
-// IsUnsteady reports whether the gateway has cut the last few connections soon, although they were
-// not idle. A gateway does so if it lets two clients replace each other.
+// IsUnsteady reports whether the gateway has closed the last few connections early, although they were
+// not idle. This happens if the gateway lets two clients replace each other.
 func (d *Dialer) IsUnsteady() bool { return d.cuts >= unsteadyCuts }
 
 // Open returns a *Port, or a *ComPort for RFC 2217. The error is an *AwayError, or wraps ErrLoop.
@@ -70,13 +71,13 @@ func (d *Dialer) Open(ctx context.Context, spec Spec) (slot.Port, error) {
 			wait = longProbation
 		}
 		d.cuts++
-		if isBrief || !isCut { // Open reports a gateway whose connections are all brief
+		if isBrief || !isCut { // brief connections do not count, because Open reports them as errors
 			d.cuts = 0
 		}
 	}
 	spec.Line = cmp.Or(spec.Line, line.Default())
 	if spec.Gateway.Modbus {
-		spec.Line = line.Settings{} // so that any line of a program is right
+		spec.Line = line.Settings{} // so that any line settings of a program are accepted
 	}
 	p := newPort(conn, spec)
 	d.last = p

@@ -14,10 +14,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// ErrLoop refuses an address at which this agent listens itself.
+// ErrLoop is returned for an address on which this agent itself is listening.
 var ErrLoop = errors.New("this agent is listening on that address, which would create a loop")
 
-// errReset ends a connection by Port.Reset.
+// errReset is the error of a connection that Port.Reset has ended.
 var errReset = &AwayError{Cause: "a request to the gateway timed out", Next: "check its power and the network"}
 
 // AwayError says why there is no connection to a gateway. It unwraps to port.ErrGone. Its texts
@@ -25,7 +25,8 @@ var errReset = &AwayError{Cause: "a request to the gateway timed out", Next: "ch
 type AwayError struct {
 	Cause string
 	Next  string // what a person can do
-	// IsRefusal: the gateway is there and turns the client away, as one does that has another client.
+	// IsRefusal is true if the gateway is reachable but rejects the connection, as it does when it
+	// already has a client.
 	IsRefusal bool
 }
 
@@ -66,8 +67,8 @@ func dialError(err error) error {
 	return &AwayError{Cause: "cannot connect to the gateway: " + innermost(err), Next: checkNetwork}
 }
 
-// closedEarlyError is the error for a connection that ended right after its begin. said are the bytes
-// that came before: ser2net writes its reason there.
+// closedEarlyError returns the error for a connection that ended right after it was established.
+// received holds the bytes that arrived on it, which is where ser2net puts its reason.
 func closedEarlyError(received []byte) error {
 	const longest = 80
 	cause := "the gateway accepted, then closed the connection"
@@ -86,7 +87,8 @@ func endError(err error) error {
 	return &AwayError{Cause: "the connection to the gateway was lost: " + innermost(err), Next: "check its power and the network"}
 }
 
-// innermost returns the text of the cause without the addresses around it, whose local port changes.
+// innermost returns the text of the innermost cause. It omits the addresses in the outer errors,
+// because the local port differs on each attempt.
 func innermost(err error) string {
 	for errors.Unwrap(err) != nil {
 		err = errors.Unwrap(err)

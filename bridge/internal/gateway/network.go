@@ -15,23 +15,25 @@ import (
 )
 
 const (
-	// keepaliveInterval is the pause between TCP keepalives. A gateway that has restarted answers the
-	// next one with a reset.
+	// keepaliveInterval is the pause between TCP keepalives. A gateway that has restarted responds to
+	// the next keepalive with a reset.
 	keepaliveInterval = 5 * time.Second
 	// deadAfter is how long bytes and keepalives may stay unacknowledged (TCP_USER_TIMEOUT).
 	deadAfter = 20 * time.Second
-	// sendBuffer keeps the kernel from taking minutes of bytes for a slow line.
+	// sendBuffer is the size of the socket's send buffer. It is small, so that the kernel does not
+	// buffer minutes of data for a slow serial line.
 	sendBuffer = 16 << 10
 )
 
-// Network connects to gateways through this machine's network.
+// Network connects to gateways through this host's network.
 type Network struct {
-	// Own returns where this agent listens, each as [IP]:PORT or as the path of a UNIX socket.
+	// Own returns the addresses on which this agent listens, each as [IP]:PORT or as the path of a UNIX
+	// socket.
 	Own func() []string
 }
 
-// Dial connects to a gateway, unless that would be a loop. It looks a host name up each time. Go
-// sets TCP_NODELAY.
+// Dial connects to a gateway, unless that would create a loop. It resolves a host name on every call.
+// Go sets TCP_NODELAY by default.
 func (n Network) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if host, port, err := net.SplitHostPort(address); err == nil && network == "tcp" {
 		address = net.JoinHostPort(resolveMDNS(ctx, host), port)
@@ -52,8 +54,8 @@ func (n Network) Dial(ctx context.Context, network, address string) (net.Conn, e
 	return conn, err
 }
 
-// resolveMDNS returns the IP address of a host below .local, which Go's resolver can't find. It returns
-// other hosts, and those that do not answer by mDNS, unchanged.
+// resolveMDNS returns the IP address of a host name that ends in .local, which Go's resolver cannot
+// resolve. It returns other names, and those that get no mDNS response, unchanged.
 func resolveMDNS(ctx context.Context, host string) string {
 	if strings.HasSuffix(strings.TrimSuffix(host, "."), ".local") {
 		if ip, ok := mdns.Lookup(ctx, host); ok {
@@ -63,18 +65,18 @@ func resolveMDNS(ctx context.Context, host string) string {
 	return host
 }
 
-// IsLoop reports whether Dial would refuse the gateway with ErrLoop. It connects to nothing.
+// IsLoop reports whether Dial would refuse the gateway with ErrLoop. It does not connect.
 func (n Network) IsLoop(ctx context.Context, g profile.Gateway) bool {
 	host, port, err := net.SplitHostPort(g.Address)
 	if g.Network == "unix" || err != nil {
 		return n.isOwn(g.Address)
 	}
 	if !slices.ContainsFunc(n.Own(), func(own string) bool { return strings.HasSuffix(own, ":"+port) }) {
-		return false // without a lookup
+		return false // the agent does not listen on that port, so no name lookup is needed
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	ips, _ := net.DefaultResolver.LookupHost(ctx, resolveMDNS(ctx, host)) // each dial checks again
+	ips, _ := net.DefaultResolver.LookupHost(ctx, resolveMDNS(ctx, host)) // an error is harmless: each Dial checks again
 	return slices.ContainsFunc(ips, func(ip string) bool { return n.isOwn(net.JoinHostPort(ip, port)) })
 }
 
@@ -102,9 +104,9 @@ func (n Network) isOwn(address string) bool {
 	})
 }
 
-// isLocal reports whether ip is an address of this machine.
+// isLocal reports whether ip is an address of this host.
 func isLocal(ip netip.Addr) bool {
-	all, _ := net.InterfaceAddrs() // none without netlink
+	all, _ := net.InterfaceAddrs() // empty if netlink is unavailable
 	return ip.IsLoopback() || slices.ContainsFunc(all, func(a net.Addr) bool {
 		prefix, err := netip.ParsePrefix(a.String())
 		return err == nil && prefix.Addr() == ip

@@ -15,41 +15,43 @@ import (
 )
 
 const (
-	// bufferSize bounds the bytes that wait in each direction, as the 4 KiB of a tty's driver do.
+	// bufferSize limits the bytes that are buffered in each direction. It matches the 4 KiB of a tty
+	// driver.
 	bufferSize = 4096
-	// maxCommands bounds the Telnet commands that wait for a gateway that does not read.
+	// maxCommands limits the bytes of Telnet commands that are queued for a gateway that is not
+	// reading.
 	maxCommands = 64 << 10
-	// closeWait is how long Close waits until the socket has taken the last bytes.
+	// closeWait is how long Close waits for the socket to accept the last bytes.
 	closeWait = time.Second
-	// drainPoll is how often Drain asks the kernel.
+	// drainPoll is how often Drain polls the kernel.
 	drainPoll = 5 * time.Millisecond
 )
 
-// Port is a connection to a gateway, as a slot.Port. By itself it is raw: it has no modem lines, and
-// SetLine reaches nothing.
+// Port is a connection to a gateway. It implements slot.Port. Without a ComPort around it, it is raw:
+// it has no modem lines, and SetLine has no effect on the gateway.
 type Port struct {
 	conn    net.Conn
 	began   time.Time
 	workers sync.WaitGroup
 	limitOf func([]byte) time.Duration // see Spec
 	onStall func(time.Duration, bool)  // see Spec
-	written chan struct{}              // signals watch
+	written chan struct{}              // wakes the goroutine of watch after a write
 	ended   chan struct{}              // closed when err is set
 
 	mu         sync.Mutex
 	changed    *sync.Cond      // signals changes of the fields below
-	telnet     *rfc2217.Client // nil: raw
-	line       line.Settings   // as last asked for
-	in         []byte          // from the device, for Read
-	out        []byte          // for the device, not encoded yet
-	wire       []byte          // encoded; it goes before out
-	writing    int             // bytes in the write that runs
-	sent       uint64          // bytes that the socket has taken
-	deadline   time.Time       // of Write
+	telnet     *rfc2217.Client // nil for a raw connection
+	line       line.Settings   // the settings that were last requested
+	in         []byte          // bytes from the device, waiting for Read
+	out        []byte          // bytes for the device that are not encoded yet
+	wire       []byte          // encoded bytes, which are sent before those in out
+	writing    int             // size of the socket write that is in progress
+	sent       uint64          // total bytes that the socket has accepted
+	deadline   time.Time       // the deadline for Write
 	err        error           // why the connection has ended
-	isBrief    bool            // the gateway ended it within longProbation
-	lastActive time.Time       // when bytes last passed, or began
-	isCut      bool            // the gateway ended it within SteadyTime, and not for being idle
+	isBrief    bool            // the gateway ended the connection within longProbation
+	lastActive time.Time       // when bytes were last sent or received; initially the time of connecting
+	isCut      bool            // the gateway ended the connection within SteadyTime, while it was not idle
 	transit
 }
 
@@ -140,7 +142,7 @@ func (p *Port) canSendLocked() bool {
 
 func (p *Port) isSuspendedLocked() bool { return p.telnet != nil && p.telnet.Suspended() }
 
-// encodeLocked moves out to the end of wire. mu is held.
+// encodeLocked encodes the bytes in p.out, and moves them to the end of p.wire. mu is held.
 func (p *Port) encodeLocked() {
 	if p.telnet == nil {
 		p.wire = append(p.wire, p.out...)
@@ -151,8 +153,8 @@ func (p *Port) encodeLocked() {
 	p.emptyOutLocked()
 }
 
-// end ends the connection. The first reason counts. The kernel goes on sending after an ordinary close, so end
-// drops the socket's bytes if a command is among them.
+// end closes the connection. Only the first call's reason is recorded. The kernel continues to send
+// after an ordinary close, so end discards the socket's unsent bytes if they include a command.
 func (p *Port) end(why error) {
 	p.mu.Lock()
 	if p.err == nil {
@@ -160,7 +162,7 @@ func (p *Port) end(why error) {
 		p.err = why
 		p.isBrief = byGateway && time.Since(p.began) < longProbation
 		p.isCut = byGateway && time.Since(p.began) < SteadyTime && time.Since(p.lastActive) < minIdleTimeout
-		waitingSince := p.waitingSince // follow reports a stall that ends so
+		waitingSince := p.waitingSince // restored below, so that checkProgress reports a stall that ends here
 		p.pollAcksLocked()
 		p.waitingSince = waitingSince
 		if why == error(errReset) {
@@ -187,7 +189,7 @@ func (p *Port) wake() {
 	p.changed.Broadcast()
 }
 
-// waitLocked waits until done, the end of the connection, or the limit. mu is held.
+// waitLocked waits until done returns true, the connection ends, or limit has passed. mu is held.
 func (p *Port) waitLocked(limit time.Duration, done func() bool) {
 	began := time.Now()
 	defer time.AfterFunc(limit, p.wake).Stop()
@@ -196,11 +198,12 @@ func (p *Port) waitLocked(limit time.Duration, done func() bool) {
 	}
 }
 
-// Read waits for bytes from the device. Bytes that came before the end of the connection are
-// returned before its error, an *AwayError or port.ErrClosed.
+// Read waits for bytes from the device. After the connection has ended, it first returns the remaining
+// bytes, and then an *AwayError or port.ErrClosed.
 func (p *Port) Read(b []byte) (int, error) { return p.ReadTaking(b, func() {}) }
 
-// ReadTaking is Read, but calls taking right before it takes bytes. taking must not block.
+// ReadTaking is like Read, but calls beforeCopy just before it removes bytes from the buffer.
+// beforeCopy must not block.
 func (p *Port) ReadTaking(b []byte, beforeCopy func()) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -217,7 +220,7 @@ func (p *Port) ReadTaking(b []byte, beforeCopy func()) (int, error) {
 	return n, nil
 }
 
-// putLocked takes the part of b that there is room for. mu is held.
+// putLocked buffers as much of b as there is room for. mu is held.
 func (p *Port) putLocked(b []byte) (int, error) {
 	if p.err != nil {
 		return 0, p.err
@@ -231,14 +234,14 @@ func (p *Port) putLocked(b []byte) (int, error) {
 	return n, nil
 }
 
-// TryWrite takes what the buffer has room for.
+// TryWrite buffers as much of b as there is room for, without blocking.
 func (p *Port) TryWrite(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.putLocked(b)
 }
 
-// Write waits until the buffer has taken all of b, or fails with os.ErrDeadlineExceeded.
+// Write waits until all of b is buffered, or fails with os.ErrDeadlineExceeded.
 func (p *Port) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -268,7 +271,8 @@ func (p *Port) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// Queued returns how many bytes the gateway has not acknowledged yet. Its own buffer does not count.
+// Queued returns how many bytes the gateway has not acknowledged yet. Bytes in the gateway's own buffer
+// are not included.
 func (p *Port) Queued() (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -291,8 +295,8 @@ func (p *Port) Drain(ctx context.Context) error {
 	}
 }
 
-// SetLine only notes the settings: a raw gateway has its own. Programs set the line at each open,
-// and would fail on an error.
+// SetLine only records the settings, because a raw gateway is configured separately. It does not return
+// an error for that, because programs set the line at each open, and would then fail.
 func (p *Port) SetLine(s line.Settings) error {
 	if err := s.Check(); err != nil {
 		return err
@@ -303,14 +307,14 @@ func (p *Port) SetLine(s line.Settings) error {
 	return nil
 }
 
-// Line returns the settings that were last asked for.
+// Line returns the settings that were last requested.
 func (p *Port) Line() line.Settings {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.line
 }
 
-// PurgeInput drops what has arrived and was not read.
+// PurgeInput drops received bytes that have not been read.
 func (p *Port) PurgeInput() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -319,7 +323,7 @@ func (p *Port) PurgeInput() error {
 	return nil
 }
 
-// PurgeOutput drops what the socket has not taken yet.
+// PurgeOutput drops written bytes that are not yet encoded for the socket.
 func (p *Port) PurgeOutput() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -328,11 +332,11 @@ func (p *Port) PurgeOutput() error {
 	return nil
 }
 
-// Reset ends the connection at once, and drops the bytes that the gateway has not acknowledged.
+// Reset ends the connection immediately, and drops the bytes that the gateway has not acknowledged.
 func (p *Port) Reset() { p.end(errReset) }
 
-// Close waits up to closeWait until the socket has taken the last bytes and the gateway has acknowledged the
-// commands. Then it closes the socket.
+// Close waits up to closeWait for the socket to accept the last bytes, and for the gateway to
+// acknowledge the commands. Then it closes the socket.
 func (p *Port) Close() error {
 	p.mu.Lock()
 	p.waitLocked(closeWait, func() bool { return len(p.out)+len(p.wire)+p.writing+len(p.commands) == 0 })

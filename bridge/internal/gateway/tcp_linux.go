@@ -9,14 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitSilence ends a TCP connection whose bytes stay unacknowledged for deadAfter.
+// limitSilence makes the kernel end a TCP connection whose bytes stay unacknowledged for deadAfter.
 func limitSilence(socket syscall.RawConn) error {
-	return socket.Control(func(fd uintptr) { // a UNIX socket refuses it
+	return socket.Control(func(fd uintptr) { // the option fails on a UNIX socket, which is harmless
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(deadAfter.Milliseconds()))
 	})
 }
 
-// askKernel is unacknowledged for a socket. It returns 0 unless that is one of TCP.
+// askKernel implements unacknowledged for a real socket. It returns 0 unless conn is a TCP connection.
 func askKernel(conn net.Conn, sent uint64) (n int, isFull bool) {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
@@ -24,7 +24,8 @@ func askKernel(conn net.Conn, sent uint64) (n int, isFull bool) {
 	}
 	if socket, err := tcp.SyscallConn(); err == nil {
 		_ = socket.Control(func(fd uintptr) { // fails only after Close
-			// The kernel counts the SYN as one byte. One that does not count at all says 0.
+			// The kernel counts the SYN as one byte. So 0 means that this kernel does not provide the
+			// count.
 			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.Bytes_acked > 0 {
 				n = int(sent - min(sent, info.Bytes_acked-1))
 				isFull = info.Unacked == 0 && info.Snd_wnd < info.Snd_mss

@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// limitSilence does nothing. Keepalives end an idle connection, and the system's limit of
-// retransmissions ends a busy one.
+// limitSilence does nothing on this system. Keepalives end a dead connection that is idle, and the
+// system's retransmission limit ends one that has unacknowledged data.
 func limitSilence(syscall.RawConn) error { return nil }
 
-// askKernel returns 0: the system does not say how many bytes are on their way.
+// askKernel returns 0, because this system does not report how many bytes are in flight.
 func askKernel(net.Conn, uint64) (n int, isFull bool) { return 0, false }

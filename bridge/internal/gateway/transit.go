@@ -9,29 +9,31 @@ import (
 )
 
 const (
-	// watchInterval is how often a Port asks the kernel, while the gateway has not acknowledged everything.
+	// watchInterval is how often a Port polls the kernel while bytes are unacknowledged.
 	watchInterval = 50 * time.Millisecond
-	// stallAfter is how long the gateway may acknowledge nothing until the way to it counts as stalled.
+	// stallAfter is how long the gateway may acknowledge nothing before the connection counts as
+	// stalled.
 	stallAfter = 2 * time.Second
-	// sameCommand is the time in which writes count as one command, which bounds the list of commands.
+	// Writes whose deadlines are less than sameCommand apart count as one command. This keeps the list
+	// of commands short.
 	sameCommand = 20 * time.Millisecond
 )
 
-// transit is what a Port knows of the bytes that the gateway has not acknowledged. Port.mu guards it.
+// transit tracks the bytes that the gateway has not acknowledged. Port.mu guards it.
 type transit struct {
 	commands     []command
-	isAbortive   bool      // a close of the socket drops its bytes, also at a crash of this process
-	acked        uint64    // bytes of the socket, at the last look
-	waitingSince time.Time // since when bytes are under way and acked stands still; zero: none are
+	isAbortive   bool      // closing the socket discards its unsent bytes, even if this process crashes
+	acked        uint64    // total bytes that the gateway had acknowledged at the last poll
+	waitingSince time.Time // since when bytes are in flight and acked has not grown; zero if none are waiting
 }
 
-// command is a write that must reach the gateway before a time, or never.
+// command is a write that must reach the gateway by its deadline, or not at all.
 type command struct {
-	end uint64 // how many bytes the socket has taken after it; 0: it is not encoded yet
+	end uint64 // offset in the socket's stream after its last byte; 0 if it is not encoded yet
 	due time.Time
 }
 
-// trackWriteLocked follows bytes that were added to out. mu is held.
+// trackWriteLocked starts tracking bytes that were just added to p.out. mu is held.
 func (p *Port) trackWriteLocked(b []byte) {
 	chans.Signal(p.written)
 	if p.limitOf == nil {
@@ -53,19 +55,21 @@ func (p *Port) trackWriteLocked(b []byte) {
 	}
 }
 
-// emptyOutLocked empties out, whose bytes are encoded or dropped. mu is held.
+// emptyOutLocked clears p.out after its bytes were encoded or dropped, and sets the end offsets of
+// their commands. mu is held.
 func (p *Port) emptyOutLocked() {
 	p.out = p.out[:0]
 	for i := len(p.commands) - 1; i >= 0 && p.commands[i].end == 0; i-- {
 		p.commands[i].end = p.sent + uint64(p.writing+len(p.wire))
 	}
 	if p.sent == 0 && p.writing+len(p.wire) == 0 {
-		p.commands = nil // the socket has got none of them
+		p.commands = nil // all commands were dropped before any byte reached the socket
 	}
 }
 
-// pollAcksLocked asks the kernel what the gateway has acknowledged. If that ends a wait, it returns its length. A
-// gateway that has closed its window does answer, so nothing waits for it. mu is held.
+// pollAcksLocked asks the kernel what the gateway has acknowledged. If this ends a wait for an
+// acknowledgement, it returns how long the wait lasted. A gateway that has closed its TCP window is
+// still responding, so that time does not count as a wait. mu is held.
 func (p *Port) pollAcksLocked() (waited time.Duration) {
 	n, isFull := unacknowledged(p.conn, p.sent)
 	acked, isWaiting := p.sent-uint64(n), n > 0 && !isFull
@@ -81,7 +85,7 @@ func (p *Port) pollAcksLocked() (waited time.Duration) {
 	return waited
 }
 
-// watch follows the written bytes until the connection ends.
+// watch tracks the acknowledgement of written bytes, until the connection ends.
 func (p *Port) watch() {
 	for {
 		select {
@@ -94,8 +98,8 @@ func (p *Port) watch() {
 	}
 }
 
-// checkProgress looks at the socket after watchEvery. It resets the connection if a command is overdue, and reports a
-// stall that has ended. It returns whether there is more to follow.
+// checkProgress waits for watchInterval and then polls the socket. It resets the connection if a
+// command is overdue, and reports a stall that has ended. It returns true if it must be called again.
 func (p *Port) checkProgress() bool {
 	select {
 	case <-time.After(watchInterval):
@@ -125,15 +129,17 @@ func (p *Port) checkProgress() bool {
 	return isBusy && !isOver
 }
 
-// IsStalled reports whether bytes wait for a gateway that has acknowledged nothing for some time.
+// IsStalled reports whether bytes are in flight, and the gateway has acknowledged nothing for
+// stallAfter.
 func (p *Port) IsStalled() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return !p.waitingSince.IsZero() && time.Since(p.waitingSince) >= stallAfter
 }
 
-// unacknowledged returns how many of the sent bytes that conn has taken have not reached the gateway yet, and
-// whether the gateway has no room for them. A connection in memory says that itself.
+// unacknowledged returns how many of the bytes written to conn have not reached the gateway yet, and
+// whether the gateway's TCP window is full. sent is the total written. An in-memory connection reports
+// the number itself.
 func unacknowledged(conn net.Conn, sent uint64) (n int, isFull bool) {
 	if c, ok := conn.(interface{ Unacknowledged() int }); ok {
 		return int(min(uint64(c.Unacknowledged()), sent)), false
@@ -141,7 +147,8 @@ func unacknowledged(conn net.Conn, sent uint64) (n int, isFull bool) {
 	return askKernel(conn, sent)
 }
 
-// setLinger is net.TCPConn.SetLinger. Other sockets deliver each write at once.
+// setLinger calls SetLinger if conn has that method. Other sockets do not need it, because they deliver
+// each write immediately.
 func setLinger(conn net.Conn, seconds int) {
 	if tcp, ok := conn.(interface{ SetLinger(int) error }); ok {
 		_ = tcp.SetLinger(seconds) // fails only if the connection is closed

@@ -9,33 +9,36 @@ import (
 const (
 	// Patience is how long a command may take to reach the stick. ZHA gives up after 10 s.
 	Patience = 6 * time.Second
-	// unrefusablePatience applies to a command that cannot be refused.
+	// unrefusablePatience replaces Patience for a command that Near cannot refuse.
 	unrefusablePatience = 9 * time.Second
-	// refuseMargin after the deadline leaves time for the answer to a command that was just in time.
+	// refuseMargin is how long Near waits after the deadline before it refuses a command. It leaves
+	// time for the response to a command that reached the stick just in time.
 	refuseMargin = time.Second
-	// overdueAfter is when a missing answer casts doubt on the stream. Without a check, a stream at
-	// rest is given up later than the hosts wait.
+	// overdueAfter is how long a response may be missing before the caller should check the stream.
+	// Without that check, a broken idle stream is detected only after the host has timed out.
 	overdueAfter = time.Second
-	// overdueCheck is how often Near looks at a command that is overdue.
+	// overdueCheck is how often Near checks a command that is overdue.
 	overdueCheck = 250 * time.Millisecond
-	// forgetAfter is longer than any host waits for an answer.
+	// forgetAfter is when Near stops waiting for a response. It is longer than any host waits.
 	forgetAfter = 30 * time.Second
-	// unreadTime is how soon a new process reads what the host wrote while there was none.
+	// unreadTime is the time within which a restarted agent reads the bytes that the host wrote during
+	// the restart.
 	unreadTime = time.Second
 )
 
-// commands are those of the host. Numbers go on over runs and sessions.
+// commands tracks the host's commands. Their numbers keep increasing across runs and sessions.
 type commands struct {
-	Last, LastRefused uint64
-	Waiting           *command // the latest, until its answer
-	Refusing          bool     // until the owner is back
+	Last, LastRefused uint64   // numbers of the latest command, and of the latest refused command
+	Waiting           *command // the latest command; nil once it is answered or given up
+	Refusing          bool     // Near refuses commands immediately, until the stick is reachable again
 }
 
+// command is an EZSP command of the host that has no response yet.
 type command struct {
 	Frame    []byte
 	Taken    time.Duration // when Near received the command
 	Sent     bool
-	Returned bool // the owner has dropped it before
+	Returned bool // the owner has already dropped the command once
 }
 
 func (c *command) deadline() time.Duration {
@@ -45,8 +48,9 @@ func (c *command) deadline() time.Duration {
 	return c.Taken + unrefusablePatience
 }
 
-// acceptResponse reports whether the host gets the answer to this command. Zigbee2MQTT would take the answer
-// to a refused one for that of the next.
+// acceptResponse records the response to the command with this number, and reports whether to pass it
+// to the host. The response to a refused command is dropped, because Zigbee2MQTT would mistake it for
+// the response to the next command.
 func (c *commands) acceptResponse(number uint64) bool {
 	if number == c.Last {
 		c.Waiting = nil
@@ -54,7 +58,8 @@ func (c *commands) acceptResponse(number uint64) bool {
 	return number > c.LastRefused
 }
 
-// noteAdopted takes the number of the last command that the stick got in an earlier session.
+// noteAdopted marks the waiting command as unsent, unless the stick has received it. lastTaken is the
+// number of the last command that the stick received in an earlier session.
 func (c *commands) noteAdopted(lastTaken uint64) {
 	if c.Waiting != nil {
 		c.Waiting.Sent = lastTaken == c.Last
@@ -68,14 +73,16 @@ func (c *commands) wake(now time.Duration) time.Duration {
 	return max(c.Waiting.Taken+overdueAfter, now+overdueCheck)
 }
 
-// IsOverdue reports whether an answer is missing for so long that the caller should check the stream.
+// IsOverdue reports whether a response has been missing for so long that the caller should check the
+// stream.
 func (h *Near) IsOverdue(now time.Duration) bool {
 	c := h.s.Commands.Waiting
 	return c != nil && now >= c.Taken+overdueAfter
 }
 
-// AddSleep adds a time in which the caller's clock has stood still to the age of the waiting command. The host
-// has slept too and still waits, so the command becomes old enough to be refused, but not to be forgotten.
+// AddSleep adds a time during which the caller's clock was paused to the age of the waiting command.
+// The host was paused too, and is still waiting. So the command ages at most until its deadline: it can
+// be refused, but is not forgotten.
 func (h *Near) AddSleep(now, slept time.Duration) {
 	if c := h.s.Commands.Waiting; c != nil {
 		c.Taken -= min(slept, max(c.deadline()-now, 0))
@@ -93,7 +100,7 @@ func (h *Near) handleCommand(now time.Duration, p []byte) {
 	h.serveCommand(now)
 }
 
-// serveCommand sends the waiting command, or ends the wait for it.
+// serveCommand sends the waiting command, refuses it, or stops waiting for its response.
 func (h *Near) serveCommand(now time.Duration) {
 	s := &h.s
 	c, w := &s.Commands, s.Commands.Waiting
@@ -118,20 +125,21 @@ func (h *Near) serveCommand(now time.Duration) {
 	}
 }
 
-// handleDropped takes the owner's word that a command never reaches the stick.
+// handleDropped handles the owner's report that a command will never reach the stick.
 func (h *Near) handleDropped(now time.Duration, number uint64) {
 	switch w := h.s.Commands.Waiting; {
 	case w == nil || number != h.s.Commands.Last:
 	case w.Returned:
 		h.s.Commands.Refusing = !h.IsConnected
 		h.refuse(now)
-	default: // its deadline may have come from an old reading of the owner's clock
+	default: // try once more: the deadline may have come from an old reading of the owner's clock
 		w.Sent = false
 		w.Returned = true
 	}
 }
 
-// refuse ends the waiting command.
+// refuse fails the waiting command with an EZSP error response. If that is not possible, it fails the
+// run.
 func (h *Near) refuse(now time.Duration) {
 	c := &h.s.Commands
 	if !hasPlainHeader(c.Waiting.Frame) || h.s.backlogSize > maxBacklog {
@@ -144,23 +152,26 @@ func (h *Near) refuse(now time.Duration) {
 	h.refusals++
 }
 
-// drift is the share by which the clocks of two machines may differ: 1/5000 is 200 ppm.
+// drift is the inverse of the largest relative difference between the clock rates of two computers:
+// 1/5000 is 200 ppm.
 const drift = 5000
 
-// ownerClock gives a lower bound of the owner's clock. So a deadline on it is never too late.
+// ownerClock estimates the owner's clock. The estimate is a lower bound, so a deadline that is computed
+// from it never expires too late.
 type ownerClock struct {
 	isKnown         bool
-	readAt, reading time.Duration // at our time read it showed at least shown
+	readAt, reading time.Duration // at our time readAt, the owner's clock showed at least reading
 }
 
-// note takes a reading. One that has waited for the end of an outage changes nothing.
+// note records a reading of the owner's clock, if it raises the estimate. A reading that was delayed by
+// an outage therefore changes nothing.
 func (c *ownerClock) note(now time.Duration, clockMillis uint64) {
 	if !c.isKnown || clockMillis > c.at(now) {
 		*c = ownerClock{true, now, fromMillis(clockMillis)}
 	}
 }
 
-// at returns what the owner's clock shows at least at our time t, in ms.
+// at returns a lower bound for the owner's clock at our time t, in ms.
 func (c *ownerClock) at(t time.Duration) uint64 {
 	since := t - c.readAt
 	return millis(c.reading + since - since.Abs()/drift)

@@ -1,55 +1,64 @@
-// Package ash is the assist for Zigbee sticks of Silicon Labs, as two pure machines: bytes and
-// monotonic times go in, bytes and controls come out. It has no goroutines, locks or logging.
+// Package ash implements the assist for Zigbee sticks of Silicon Labs, as two pure state machines, Near
+// and Far. Bytes and monotonic times go in, and bytes and controls come out. It has no goroutines,
+// locks or logging.
 //
 // Such a stick speaks EZSP inside ASH (Silicon Labs UG101). It fails after 6 s without an
-// acknowledgement. So each node ends ASH, with its own frame numbers, and whole EZSP frames cross the
-// network. The host is the program that uses the stick.
+// acknowledgement. So each agent terminates ASH locally, with its own frame numbers, and whole EZSP
+// frames cross the network. As in UG101, "host" in this package means the program that uses the stick.
 //
 //	host ── ASH ── Near ══ session ══ Far ── ASH ── stick
 //
 // # On and off
 //
-// At first all bytes pass unchanged. A run begins at a RSTACK that follows a RST of the host. It ends:
+// At first all bytes pass unchanged. A period in which the assist is active is called a run. A run
+// begins at a RSTACK that follows a RST from the host. It ends:
 //
-//   - at RST, RSTACK and ERROR, which always pass;
+//   - at RST, RSTACK and ERROR, which are always forwarded;
 //   - when the stick has agreed to start its bootloader;
-//   - at bytes of the host that are no frame.
+//   - when the host sends bytes that are not a frame.
 //
-// A stick that has just got power may send two RSTACKs: its own, and then the answer to RST. Hosts differ in which
-// one they take. So a RSTACK begins the run again until the stick has sent or acknowledged DATA.
+// A stick that has just been powered on may send two RSTACKs: one for the power-on, and then the
+// response to RST. Hosts differ in which one they use. So each RSTACK restarts the run, until the stick
+// has sent or acknowledged DATA.
 //
-// Bytes of the stick that are no frame do not end a run. Far holds those since the last flag, and passes them on
-// when the host ends the run. So a flasher gets the menu of a bootloader that a button has started.
+// Bytes from the stick that are not a frame do not end a run. Far holds the bytes since the last flag,
+// and forwards them when the host ends the run. So a flashing tool receives the menu of a bootloader
+// that was started with a button.
 //
-// The host first gets the frames that wait for it. After a run the numbers of host and stick differ
-// until the next reset. If the stick goes on with ASH meanwhile, the host gets ERROR 51, and resets it.
+// When a run ends, the host first receives the frames that are queued for it. After a run, the frame
+// numbers of host and stick differ until the next reset. If the stick continues with ASH before that,
+// the host receives ERROR 51, and resets the stick.
 //
 // # Commands
 //
-// A command has a deadline on the owner's clock, 6 s after Near took it. Far drops it after that. Near
-// refuses a command that was dropped, or that has no answer 1 s later while the stick is out of reach.
-// The refusal is the EZSP answer invalidCommand with the reason "queue full", and a later answer is
-// dropped. Until the stick is back, Near then refuses each command at once. That empties the host's own
-// queue, whose commands would otherwise be carried out late.
+// A command has a deadline on the owner's clock, 6 s after Near received it. Far drops the command
+// after the deadline. Near refuses a command that was dropped, or that has no response 1 s after the
+// deadline while the stick is unreachable. The refusal is the EZSP response invalidCommand with the
+// reason "queue full", and a later response from the stick is dropped. Until the stick is reachable
+// again, Near then refuses each command immediately. That empties the host's own queue, whose commands
+// would otherwise be executed late.
 //
-// A refusal means "no answer". A command that reached the stick just before an outage was carried out.
+// A refusal only means that there was no response. A command that reached the stick just before an
+// outage was executed nevertheless.
 //
-// A command with an older or an encrypted header cannot be refused. It has 9 s, and then the host gets ERROR.
+// A command with an older or an encrypted header cannot be refused. Its deadline is 9 s, and then the
+// host receives ERROR.
 //
 // # Wire
 //
-// The controls are in bridge/session/control.go. During a run the owner's DATA are records, each with
-// the escapes, the CRC and the flag of an ASH frame. Numbers are unsigned varints.
+// The controls are defined in bridge/session/control.go. During a run, the owner's DATA consists of
+// records, each with the escapes, the CRC and the flag of an ASH frame. Numbers are unsigned varints.
 //
 //	count | command | clock, unless command is 0 | EZSP frame
 //
-// count is how many records the run had before. command is the number of the command that the frame
-// answers. clock is the owner's, in ms.
+// count is the number of earlier records in the run. command is the number of the command that the
+// frame responds to. clock is the owner's clock, in ms.
 //
 // # Restarts
 //
-// Near.Save and Far.Handover return the state for the next process. After a restart of the owner
-// there is a new session, in which Near asks for its run. Far then sends the records that Near lacks.
-// The stick repeats by itself what nobody has acknowledged meanwhile. If either state is missing, the
-// host gets ERROR. So it does if the stick may have started anew: see Far.Lose and Restarts.
+// Near.Save and Far.Handover return the state for the next process. After a restart of the owner there
+// is a new session, in which Near asks Far to adopt its run. Far then sends the records that Near is
+// missing. The stick itself retransmits the frames that were not acknowledged during the restart. The
+// host receives ERROR if either state is missing, or if the stick may have restarted: see Far.Lose and
+// Restarts.
 package ash

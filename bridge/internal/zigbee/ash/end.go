@@ -11,24 +11,26 @@ import (
 // Never is the result of Wake if nothing is due.
 const Never = time.Duration(math.MaxInt64)
 
-// The time until frames are repeated doubles from firstRepeat to lastRepeat.
+// The retransmission timeout doubles from firstRepeat up to lastRepeat.
 const (
 	firstRepeat = 800 * time.Millisecond
 	lastRepeat  = 3200 * time.Millisecond
 )
 
-// maxWindow is how many frames a stick sends without an acknowledgement, so every host has room for them.
+// maxWindow is how many frames a stick sends without an acknowledgement. Every host therefore has room
+// for that many.
 const maxWindow = 5
 
-// end is one end of ASH: its numbers, and the frames that the other end has not acknowledged. It never
-// gives up. The zero value is the state after a reset. Its methods append the bytes for the other end to out.
+// end is one endpoint of an ASH connection. It holds the frame numbers, and the frames that the peer
+// has not acknowledged. It has no limit on retransmissions. The zero value is the state after a reset.
+// Its methods append the bytes for the peer to out.
 type end struct {
-	Expected  byte // number of the other end's next DATA
-	Oldest    byte // number of Flight[0]
+	Expected  byte // number of the next DATA frame from the peer
+	Oldest    byte // frame number of Flight[0]
 	Flight    [][]byte
-	Rejecting bool // a NAK was sent, and no good frame has come since
+	Rejecting bool // a NAK was sent, and the expected frame has not arrived since
 	RepeatAt  time.Duration
-	Pause     time.Duration // before RepeatAt
+	Pause     time.Duration // the current retransmission timeout, which expires at RepeatAt
 }
 
 func (e *end) isValid() bool {
@@ -39,7 +41,7 @@ func allEZSP(all [][]byte) bool {
 	return !slices.ContainsFunc(all, func(p []byte) bool { return !isEZSP(p) })
 }
 
-// send sends an EZSP frame. The caller keeps the window.
+// send sends an EZSP frame. The caller must ensure that the window has room for it.
 func (e *end) send(now time.Duration, out *[]byte, p []byte) {
 	if len(e.Flight) == 0 {
 		e.Pause = firstRepeat
@@ -70,13 +72,14 @@ func (e *end) wake() time.Duration {
 	return e.RepeatAt
 }
 
-// acknowledges reports whether the number that f expects is in range. Otherwise the whole frame is void.
+// acknowledges returns how many frames f acknowledges. ok is false if the acknowledgement number is out
+// of range, which makes the whole frame invalid.
 func (e *end) acknowledges(f frame) (frames int, ok bool) {
 	frames = int((f.ackNumber() - e.Oldest) % numbers)
 	return frames, frames <= len(e.Flight)
 }
 
-// handleAck drops the frames that a numbered frame acknowledges. It returns false if f is void.
+// handleAck removes the frames that a numbered frame acknowledges. It returns false if f is invalid.
 func (e *end) handleAck(now time.Duration, out *[]byte, f frame) bool {
 	taken, ok := e.acknowledges(f)
 	if !ok && f.isData() {
@@ -91,7 +94,7 @@ func (e *end) handleAck(now time.Duration, out *[]byte, f frame) bool {
 	return ok
 }
 
-// handleData answers a DATA frame, and reports whether it is the next one.
+// handleData acknowledges or rejects a DATA frame, and reports whether it is the next in sequence.
 func (e *end) handleData(out *[]byte, f frame) (isNew bool) {
 	isNew = f.number() == e.Expected
 	if isNew {
@@ -106,7 +109,7 @@ func (e *end) handleData(out *[]byte, f frame) (isNew bool) {
 	return isNew
 }
 
-// reject asks for a repeat, once until a good frame comes.
+// reject sends a NAK to ask for a retransmission. It sends only one until the expected frame arrives.
 func (e *end) reject(out *[]byte) {
 	if !e.Rejecting {
 		e.Rejecting = true
@@ -114,27 +117,28 @@ func (e *end) reject(out *[]byte) {
 	}
 }
 
-// Link is the session to the other half. No method blocks.
+// Link is the session that connects Near and Far. No method blocks.
 type Link interface {
-	// Offer sends what fits of p, and returns its length.
+	// Offer sends as much of p as fits, and returns the number of bytes sent.
 	Offer(p []byte) int
-	// OfferLasting sends all of p, and returns the offset after it; 0: there is no room. The bytes
-	// never become stale.
+	// OfferLasting sends all of p, and returns the stream offset after it, or 0 if there is no room.
+	// The bytes are never dropped as stale.
 	OfferLasting(p []byte) (end uint64)
-	// OfferControl reports whether there was room.
+	// OfferControl sends c if there is room, and reports whether it did.
 	OfferControl(c session.Control) bool
-	// Offsets returns the offset after the last byte sent, and after the last one that the peer has.
+	// Offsets returns the offset after the last byte sent, and after the last byte that the peer has
+	// acknowledged.
 	Offsets() (sent, acknowledged uint64)
 }
 
-// message is something for the other half. One of its fields is set.
+// message is an item that Near and Far send to each other. Exactly one of its fields is set.
 type message struct {
 	plain   []byte
 	control session.Control
 	record  *record
 }
 
-// outbox keeps the order of the messages for which the session has no room yet.
+// outbox queues, in order, the messages for which the session has no room yet.
 type outbox []message
 
 func (o *outbox) addPlain(p []byte) {
@@ -145,7 +149,8 @@ func (o *outbox) addPlain(p []byte) {
 
 func (o *outbox) addControl(c session.Control) { *o = append(*o, message{control: c}) }
 
-// flush calls send for each message in turn, until that returns false.
+// flush calls send for each message in order, until send returns false. It removes the messages that
+// were sent.
 func (o *outbox) flush(send func(*message) bool) {
 	for len(*o) > 0 && send(&(*o)[0]) {
 		*o = (*o)[1:]
@@ -155,7 +160,7 @@ func (o *outbox) flush(send func(*message) bool) {
 	}
 }
 
-// offer sends plain bytes or a control, and reports whether nothing of it is left.
+// offer sends plain bytes or a control, and reports whether the whole message was sent.
 func (m *message) offer(l Link) bool {
 	if m.control.Kind != 0 {
 		return l.OfferControl(m.control)

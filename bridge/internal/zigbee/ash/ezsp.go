@@ -10,13 +10,13 @@ import (
 // and the frame's ID follow, low byte first (Silicon Labs UG100).
 const (
 	ezspFromStick = 0x80
-	ezspCallback  = 0x10 // the frame answers no command
+	ezspCallback  = 0x10 // set in a frame that is not a response to a command
 	plainFormat   = 0x01
 	headerSize    = 5
 
 	idInvalidCommand   = 0x58
 	idLaunchBootloader = 0x8f
-	// reasonQueueFull fails only one command. Most other reasons end Zigbee2MQTT.
+	// reasonQueueFull fails only one command. Most other reasons make Zigbee2MQTT exit.
 	reasonQueueFull = 0x41
 )
 
@@ -24,18 +24,19 @@ func isEZSP(p []byte) bool         { return len(p) >= minData && len(p) <= maxDa
 func isCallback(p []byte) bool     { return p[1]&ezspCallback != 0 }
 func hasPlainHeader(p []byte) bool { return len(p) >= headerSize && p[2] == plainFormat }
 
-// refusal returns the answer that fails a command with a plain header.
+// refusal returns the error response for a command with a plain header.
 func refusal(command []byte) []byte {
 	return []byte{command[0], ezspFromStick, plainFormat, idInvalidCommand, 0, reasonQueueFull}
 }
 
-// startsBootloader reports whether the stick agrees in p to start its bootloader. The frame of an
-// older stick has a shorter header; such a run ends at the host's first bytes for the bootloader.
+// startsBootloader reports whether p is the stick's confirmation that it will start its bootloader. It
+// does not recognise the shorter header of an older stick. With such a stick, the run ends when the
+// host sends its first bytes to the bootloader.
 func startsBootloader(p []byte) bool {
 	return hasPlainHeader(p) && !isCallback(p) && bytes.HasPrefix(p[3:], []byte{idLaunchBootloader, 0, 0})
 }
 
-// record is an EZSP frame of the stick on its way to the consumer; see the package comment.
+// record carries an EZSP frame from the stick to the consumer; see "Wire" in the package comment.
 type record struct {
 	_       struct{} `cbor:",toarray"`
 	Count   uint64
@@ -51,7 +52,7 @@ func (r record) encode(now time.Duration) []byte {
 	return appendEncoded(nil, append(body, r.Frame...))
 }
 
-// parseRecord reads the bytes up to and with a flag.
+// parseRecord decodes a record. raw must end with its flag.
 func parseRecord(raw []byte) (r record, clockMillis uint64, ok bool) {
 	body, ok := decodeBody(raw[:len(raw)-1])
 	number := func() uint64 {
@@ -71,5 +72,6 @@ func parseRecord(raw []byte) (r record, clockMillis uint64, ok bool) {
 
 func millis(d time.Duration) uint64 { return uint64(max(d.Milliseconds(), 0)) }
 
-// fromMillis converts a time of the peer. It is at most 35 years, so sums do not overflow.
+// fromMillis converts a time that the peer has sent. It caps the result at 35 years, so that sums do
+// not overflow.
 func fromMillis(n uint64) time.Duration { return time.Duration(min(n, 1<<40)) * time.Millisecond }

@@ -8,21 +8,25 @@ import (
 )
 
 const (
-	// repeatMargin is how long after its deadline a command may still be repeated. It is less than
-	// refuseMargin, so no repeat comes after the refusal.
+	// repeatMargin is how long after its deadline a command may still be retransmitted. It is less than
+	// refuseMargin, so no retransmission follows the refusal.
 	repeatMargin = 900 * time.Millisecond
-	// ackTimeout is how long a stick may take to acknowledge the last repeat.
+	// ackTimeout is how long a stick may take to acknowledge the last retransmission.
 	ackTimeout = lastRepeat
-	// awayCheck is how often waiting commands look whether the port is back.
+	// awayCheck is how often Far checks whether the port is back, while commands are queued.
 	awayCheck = 50 * time.Millisecond
 
-	maxCommands = 16 // that wait for the stick, or for its answer; a host has one
-	maxOutbox   = 64 // messages; then the stick gets no acknowledgement
+	// maxCommands limits the commands that wait to be sent to the stick, and those that wait for a
+	// response. A host normally has only one outstanding command.
+	maxCommands = 16
+	// maxOutbox is the number of queued messages at which Far stops acknowledging the stick's frames.
+	maxOutbox = 64
 )
 
-// Far is the half beside the stick. After each other call, call Flush. It is not safe for concurrent use.
+// Far is the state machine on the stick's side of the network. Call Flush after each call of another
+// method. It is not safe for concurrent use.
 type Far struct {
-	// IsAway says that the port is not open. Commands wait meanwhile, until their deadlines.
+	// IsAway is true while the port is not open. Commands then stay queued until their deadlines.
 	IsAway bool
 
 	on             bool
@@ -32,17 +36,17 @@ type Far struct {
 
 	fromHost, fromStick splitter
 	commands            []session.Control
-	repeatUntil         time.Duration // for the command in flight
-	unacknowledged      []sentRecord  // in the session, and not acknowledged yet
+	repeatUntil         time.Duration // the command in flight may be retransmitted until this time
+	unacknowledged      []sentRecord  // records that were sent, and that the consumer has not acknowledged
 	outbox              outbox
 	toStick             []byte
 }
 
-// run is what Far knows of the stick since its reset.
+// run is Far's state of the stick since the stick's last reset.
 type run struct {
 	ID         uint64
 	End        end
-	Count      uint64 // of records
+	Count      uint64 // number of records so far
 	LastTaken  uint64 // number of the last command that was sent to the stick
 	Unanswered []unanswered
 }
@@ -54,16 +58,17 @@ type unanswered struct {
 
 type sentRecord struct {
 	record
-	end uint64 // offset in the session
+	end uint64 // the session's stream offset after the record
 }
 
-// NewFar returns a half that is off. seed must be random, so that runs of different sessions differ.
+// NewFar returns a Far that is off. seed must be random, so that runs of different sessions have
+// different IDs.
 func NewFar(seed uint64) *Far { return &Far{nextRun: seed>>1 + 1} }
 
-// IsOn reports whether there is a run.
+// IsOn reports whether a run is active.
 func (h *Far) IsOn() bool { return h.on }
 
-// FromStick takes bytes of the stick.
+// FromStick handles bytes from the stick.
 func (h *Far) FromStick(now time.Duration, p []byte) {
 	for len(p) > 0 {
 		raw, rest := h.fromStick.cut(p)
@@ -83,7 +88,7 @@ func (h *Far) FromStick(now time.Duration, p []byte) {
 		case ok && f.isNumbered():
 			h.handleNumbered(now, f)
 		case isResetAck && h.run.isFresh() && len(h.outbox) < maxOutbox:
-			// The first RSTACK was that of the power-on. A command in flight is still repeated.
+			// The first RSTACK came from the power-on. A command in flight is still retransmitted.
 			h.sendControl(session.Control{Kind: session.KindZigbeeOff})
 			h.announce(raw)
 		case ok:
@@ -95,14 +100,16 @@ func (h *Far) FromStick(now time.Duration, p []byte) {
 	}
 }
 
-// announce passes the last bytes of a RSTACK on, and begins the run at Near. One control is both the flag and
-// the switch, so no command can come between them.
+// announce forwards the last bytes of a RSTACK, and makes Near begin the run. The control KindZigbeeOn
+// also replaces the frame's closing flag, so the host cannot send a command between the RSTACK and the
+// start of the run.
 func (h *Far) announce(rstack []byte) {
 	h.outbox.addPlain(rstack[:len(rstack)-1])
 	h.sendControl(session.Control{Kind: session.KindZigbeeOn, Number: h.run.ID})
 }
 
-// isFresh reports whether the stick has neither sent nor acknowledged DATA. Then a reset does not change its numbers.
+// isFresh reports whether the stick has neither sent nor acknowledged DATA. In that state, a reset does
+// not change its frame numbers.
 func (r *run) isFresh() bool { return r.Count == 0 && r.End.Oldest == 0 }
 
 func (h *Far) handleNumbered(now time.Duration, f frame) {
@@ -120,7 +127,8 @@ func (h *Far) handleNumbered(now time.Duration, f frame) {
 	}
 }
 
-// matchResponse returns the number of the command that p answers; 0: none.
+// matchResponse returns the number of the command that p responds to, or 0 if there is none. It removes
+// the command from r.Unanswered.
 func (r *run) matchResponse(p []byte) (number uint64) {
 	r.Unanswered = slices.DeleteFunc(r.Unanswered, func(u unanswered) bool {
 		if isCallback(p) || u.Sequence != p[0] {
@@ -132,7 +140,8 @@ func (r *run) matchResponse(p []byte) (number uint64) {
 	return number
 }
 
-// FromHost takes plain bytes of the host, and returns those that the stick gets. It may return p.
+// FromHost handles plain bytes from the host, and returns the bytes to write to the stick. It may
+// return p.
 func (h *Far) FromHost(p []byte) (forward []byte) {
 	if !h.on {
 		forward = p
@@ -142,8 +151,9 @@ func (h *Far) FromHost(p []byte) (forward []byte) {
 		raw, p = h.fromHost.cut(p)
 		f, ok := parse(raw)
 		isReset := ok && f.control == controlRST
-		// During a run these bytes have crossed the RSTACK. On a cable they would have met a
-		// stick that is booting, so only another RST counts.
+		// Bytes that arrive during a run were sent before the host received the RSTACK. On a cable they
+		// would have reached the stick while it was booting, so everything except another RST is
+		// dropped.
 		if isReset && h.on {
 			h.switchOff(session.Control{Kind: session.KindZigbeeOff})
 			forward = append(f.appendTo([]byte{cancel}), p...)
@@ -156,10 +166,10 @@ func (h *Far) FromHost(p []byte) (forward []byte) {
 	return forward
 }
 
-// Control takes a control of the consumer. For KindZigbeeAdopt call Adopt.
+// Control handles a control from the consumer. For KindZigbeeAdopt, call Adopt instead.
 func (h *Far) Control(c session.Control) {
 	switch {
-	case !h.on: // the consumer learns that from a control that is on its way
+	case !h.on: // a control that reports the end of the run is already in flight to the consumer
 	case c.Kind == session.KindZigbeeOff:
 		held := h.fromStick.drain()
 		h.switchOff(session.Control{Kind: session.KindZigbeeOff})
@@ -172,7 +182,8 @@ func (h *Far) Control(c session.Control) {
 	}
 }
 
-// Lose ends the run of a stick that has lost its numbers without a RSTACK. The host gets ERROR.
+// Lose ends the run when the stick has lost its frame numbers without sending a RSTACK. The host
+// receives ERROR.
 func (h *Far) Lose() {
 	if h.on {
 		h.switchOff(session.Control{Kind: session.KindZigbeeLost})
@@ -180,7 +191,7 @@ func (h *Far) Lose() {
 }
 
 func (h *Far) drop(c session.Control) {
-	if len(h.outbox) < 2*maxOutbox { // else the consumer reads nothing
+	if len(h.outbox) < 2*maxOutbox { // a fuller outbox means that the consumer is not reading
 		h.sendControl(session.Control{Kind: session.KindZigbeeDropped, Number: c.Number})
 	}
 }
@@ -194,8 +205,9 @@ func (h *Far) switchOff(why session.Control) {
 	h.sendControl(why)
 }
 
-// Flush does what is due, and gives l the messages that it has room for. It returns the bytes for the
-// stick. The caller may drop those that the driver has no room for: ASH repeats them.
+// Flush handles expired timers, and sends as many queued messages as l has room for. It returns the
+// bytes for the stick. The caller may drop bytes that the driver has no room for, because ASH
+// retransmits them.
 func (h *Far) Flush(now time.Duration, l Link) (toStick []byte) {
 	if h.on {
 		h.serveStick(now)
@@ -223,10 +235,11 @@ func (h *Far) serveStick(now time.Duration) {
 	r := &h.run
 	switch inFlight := len(r.End.Flight) > 0; {
 	case inFlight && now >= h.repeatUntil+ackTimeout:
-		// Nobody knows whether the stick has counted this frame, and a repeat would be late.
+		// It is unknown whether the stick has received this frame, and a retransmission would be too
+		// late.
 		h.Lose()
 	case now >= r.End.wake() && now <= h.repeatUntil:
-		h.toStick = append(h.toStick, cancel) // the driver may have taken only a part of the frame
+		h.toStick = append(h.toStick, cancel) // the driver may have accepted only a part of the frame
 		r.End.repeat(now, &h.toStick)
 	case now >= r.End.wake():
 		r.End.RepeatAt = Never
@@ -248,10 +261,10 @@ func (h *Far) serveStick(now time.Duration) {
 	}
 }
 
-// IsBlocked reports whether messages wait for room in the session. Then call Flush again soon.
+// IsBlocked reports whether messages are waiting for room in the session. If so, call Flush again soon.
 func (h *Far) IsBlocked() bool { return len(h.outbox) > 0 }
 
-// Wake returns when Flush is due again.
+// Wake returns the time at which Flush must be called again.
 func (h *Far) Wake(now time.Duration) time.Duration {
 	if !h.on {
 		return Never

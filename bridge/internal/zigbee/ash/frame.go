@@ -11,13 +11,14 @@ const (
 	flag       = 0x7e // ends a frame
 	escape     = 0x7d // the next byte has escapeBit inverted
 	xon, xoff  = 0x11, 0x13
-	substitute = 0x18 // the UART has found an error here
-	cancel     = 0x1a // voids the bytes before it
+	substitute = 0x18 // replaces a byte in which the UART has detected an error
+	cancel     = 0x1a // discards the bytes since the last flag
 	wakeUp     = 0xff // ignored between frames
 	escapeBit  = 0x20
 )
 
-// Control bytes, and their parts. DATA is 0fffraaa: number, repeated, next number expected.
+// Control bytes, and their bits. The control byte of DATA is 0fffraaa: f is the frame number, r marks a
+// retransmission, and a is the next frame number that the sender expects.
 const (
 	controlACK    = 0x80 // 100xnaaa
 	controlNAK    = 0xa0 // 101xnaaa
@@ -25,18 +26,19 @@ const (
 	controlRSTACK = 0xc1
 	controlERROR  = 0xc2
 
-	bitRepeated = 0x08 // of DATA
-	bitNotReady = 0x08 // of ACK and NAK
+	bitRepeated = 0x08 // the r bit in DATA
+	bitNotReady = 0x08 // the n bit in ACK and NAK
 	numbers     = 8
 
 	version          = 2
-	codeAckTimeouts  = 0x51 // of ERROR
+	codeAckTimeouts  = 0x51 // the code in an ERROR after too many ACK timeouts
 	minData, maxData = 3, 256
-	// maxHeld bounds the bytes before a flag: the longest record, with each byte escaped.
+	// maxHeld limits the bytes that are buffered before a flag. It is the size of the longest record,
+	// with every byte escaped.
 	maxHeld = 2 * (maxData + 3*binary.MaxVarintLen64 + 2)
 )
 
-// frame is an ASH frame. The data of DATA is an EZSP frame.
+// frame is an ASH frame. The payload of a DATA frame is an EZSP frame.
 type frame struct {
 	control byte
 	data    []byte
@@ -59,12 +61,12 @@ func (f frame) appendTo(dst []byte) []byte {
 	return appendEncoded(dst, body)
 }
 
-// errorFrame makes a host reset the stick.
+// errorFrame returns an ERROR frame, which makes a host reset the stick.
 func errorFrame() []byte {
 	return frame{controlERROR, []byte{version, codeAckTimeouts}}.appendTo([]byte{cancel})
 }
 
-// parse reads the bytes up to and with a flag. It returns false if they are no whole frame.
+// parse decodes a frame, including its flag. It returns false if raw is not a complete, valid frame.
 func parse(raw []byte) (frame, bool) {
 	body, ok := decodeBody(content(raw))
 	if !ok {
@@ -81,7 +83,7 @@ func parse(raw []byte) (frame, bool) {
 	return f, f.control <= controlERROR && len(f.data) == 2
 }
 
-// content returns a copy of raw without the bytes that a receiver of ASH ignores, and without the flag.
+// content returns a copy of raw without the flag, and without the bytes that an ASH receiver ignores.
 func content(raw []byte) []byte {
 	raw = slices.Clone(raw[bytes.LastIndexByte(raw, cancel)+1:])
 	raw = slices.DeleteFunc(raw, func(c byte) bool { return c == xon || c == xoff || c == flag })
@@ -91,7 +93,7 @@ func content(raw []byte) []byte {
 	return raw
 }
 
-// appendEncoded appends body with its CRC, escaped, and the flag.
+// appendEncoded appends body and its CRC, both escaped, and then the flag.
 func appendEncoded(dst, body []byte) []byte {
 	for _, c := range binary.BigEndian.AppendUint16(slices.Clip(body), crc(body)) {
 		switch c {
@@ -104,7 +106,8 @@ func appendEncoded(dst, body []byte) []byte {
 	return append(dst, flag)
 }
 
-// decodeBody is the reverse of appendSealed, for its bytes without the flag. The body has at least one byte.
+// decodeBody reverses appendEncoded. The input must not include the flag. If ok is true, body has at
+// least one byte.
 func decodeBody(encoded []byte) (body []byte, ok bool) {
 	var invert byte
 	for _, c := range encoded {
@@ -124,7 +127,8 @@ func decodeBody(encoded []byte) (body []byte, ok bool) {
 	return body[:len(body)-2], true
 }
 
-// crc is CRC-16/CCITT, from FFFF. It is 0 for bytes that end with their CRC.
+// crc computes CRC-16/CCITT with the initial value FFFF. The result is 0 for bytes that end with their
+// own CRC.
 func crc(p []byte) uint16 {
 	sum := uint16(0xffff)
 	for _, c := range p {
@@ -147,11 +151,11 @@ func scramble(p []byte) {
 
 // splitter cuts a stream at its flags.
 type splitter struct {
-	Held []byte // since the last flag
+	Held []byte // the bytes since the last flag
 }
 
-// cut takes p up to its first flag, and returns the bytes since the flag before. If p has no flag, raw
-// is nil, and the splitter holds the last maxHeld bytes.
+// cut consumes p up to and including its first flag. raw is all bytes since the previous flag, and rest
+// is the remainder of p. If p has no flag, raw is nil, and the splitter holds the last maxHeld bytes.
 func (s *splitter) cut(p []byte) (raw, rest []byte) {
 	end := bytes.IndexByte(p, flag) + 1
 	if end == 0 {
@@ -162,22 +166,22 @@ func (s *splitter) cut(p []byte) (raw, rest []byte) {
 	return append(s.drain(), p[:end]...), p[end:]
 }
 
-// drain returns the held bytes, and forgets them.
+// drain returns the held bytes and clears them.
 func (s *splitter) drain() []byte {
 	held := s.Held
 	s.Held = nil
 	return held
 }
 
-// Failures finds the ERROR with which a stick gives up for lack of acknowledgements. The zero value
-// is ready for use.
+// Failures detects the ERROR that a stick sends when it gets no acknowledgements. The zero value is
+// ready for use.
 type Failures struct {
 	frames splitter
 	failed bool
 }
 
-// Find takes the next bytes of a stick, and reports whether it fails in them. A failed stick repeats
-// its ERROR; that counts again only after a reset.
+// Find scans the next bytes from a stick, and reports whether they contain a new failure. A failed
+// stick repeats its ERROR, so another ERROR counts only after a reset.
 func (w *Failures) Find(p []byte) (fails bool) {
 	for len(p) > 0 {
 		var raw []byte
@@ -191,10 +195,10 @@ func (w *Failures) Find(p []byte) (fails bool) {
 	return fails
 }
 
-// Restarts finds the RSTACK with which a stick begins anew. The zero value is ready for use.
+// Restarts detects the RSTACK that a stick sends when it restarts. The zero value is ready for use.
 type Restarts struct{ frames splitter }
 
-// Find takes the next bytes of a stick, and reports whether a RSTACK ends in them.
+// Find scans the next bytes from a stick, and reports whether they complete a RSTACK.
 func (w *Restarts) Find(p []byte) (restarts bool) {
 	for len(p) > 0 {
 		var raw []byte

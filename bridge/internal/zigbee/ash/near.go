@@ -9,39 +9,43 @@ import (
 )
 
 const (
-	// strayAfter is the silence after which bytes without a flag are no frame. tornAfter applies
-	// if they begin like the host's next frame, or like a repeat of its last: a client on TCP may be slow.
+	// If the host sends bytes without a flag and is then silent for strayAfter, the bytes do not count
+	// as a frame. partialFrameAfter applies instead if they begin like the host's next frame, or like a
+	// retransmission of its last frame, because a TCP client may be slow.
 	strayAfter        = 100 * time.Millisecond
 	partialFrameAfter = 3 * time.Second
-	// notReadyTime is how long "not ready" holds callbacks back, as at a stick.
+	// notReadyTime is how long Near holds callbacks back after the host has signalled "not ready". A
+	// stick does the same.
 	notReadyTime = time.Second
-	// endingTimeout is how long the end of a run waits for the host's next acknowledgement.
+	// endingTimeout is how long Near waits for the host's next acknowledgement while a run is ending.
 	endingTimeout = time.Second
 	// bootTime is how long a stick may still send frames after it has agreed to start its bootloader.
 	bootTime = 2 * time.Second
 
-	// maxBacklog bounds the bytes of the frames that wait for a host that acknowledges nothing, each
-	// with frameCost. It is above what an outage can leave in a session's window.
+	// maxBacklog limits the bytes that are queued for a host that acknowledges nothing. Each frame
+	// counts with an overhead of frameCost. The limit is larger than the data that an outage can leave
+	// in a session's window.
 	maxBacklog = 1 << 20
 	frameCost  = 32
-	// maxPending bounds the bytes that wait for the end of a run, and those for a host that does not read.
+	// maxPending limits the plain bytes that wait for the end of a run, and the bytes that wait for a
+	// host that is not reading.
 	maxPending = 16 << 10
 )
 
-// mode is what Near does with the bytes of the host.
+// mode says how Near handles bytes from the host.
 type mode uint8
 
 const (
-	modeOff    mode = iota // they pass unchanged
-	modeOn                 // it is the host's end of ASH
-	modeEnding             // the same, until the host has all frames; commands are dropped
-	modeFailed             // as a failed stick, it answers each frame but RST with ERROR
+	modeOff    mode = iota // the bytes pass unchanged
+	modeOn                 // Near is the host's ASH peer
+	modeEnding             // like modeOn, but commands are dropped; lasts until the host has all frames
+	modeFailed             // like a failed stick, Near responds with ERROR to each numbered frame
 )
 
-// Near is the half beside the host. After each other call, call Flush. The zero value is off. It is
-// not safe for concurrent use.
+// Near is the state machine on the host's side of the network. Call Flush after each call of another
+// method. The zero value is off. It is not safe for concurrent use.
 type Near struct {
-	// IsConnected says that the session has a stream, and that the owner has the stick.
+	// IsConnected is true while the session has a stream and the owner has the stick.
 	IsConnected bool
 
 	s               nearState
@@ -49,27 +53,31 @@ type Near struct {
 	outbox          outbox
 	refusals        int
 	reset           bool // see TakeCounts
-	resetAfterError bool // the host has answered ERROR with RST, and the stick has sent nothing since
-	// A command that comes before unreadUntil may have waited since unreadSince.
+	resetAfterError bool // the host has responded to ERROR with RST, and the stick has sent nothing since
+	// A command that arrives before unreadUntil may have been written as early as unreadSince, while
+	// the agent was restarting.
 	unreadSince, unreadUntil time.Duration
 }
 
-// nearState is what the next process needs.
+// nearState is the part of Near that is saved for the next process.
 type nearState struct {
 	Mode mode
-	// Parted: host and stick may have different numbers. From PartedAt on, a numbered frame of the stick fails the host.
+	// Parted is true if host and stick may have different frame numbers. From PartedAt on, a numbered
+	// frame from the stick then makes Near send ERROR to the host.
 	Parted   bool
 	PartedAt time.Duration
-	Lost     bool // in modeEnding: the host gets ERROR after the last frame; in modeFailed: it has got it
+	// In modeEnding, Lost means that the host will receive ERROR after the last frame. In modeFailed,
+	// it means that the host has received ERROR.
+	Lost bool
 
-	Framed     bool // the owner's DATA are records
+	Framed     bool // the owner's DATA consists of records
 	Run, Count uint64
 
 	End           end
-	Backlog       [][]byte // for the host, beyond its window
+	Backlog       [][]byte // frames for the host that do not fit into its window yet
 	NotReadyUntil time.Duration
-	Tail          []byte        // plain bytes that follow the frames
-	EndBy         time.Duration // of modeEnding
+	Tail          []byte        // plain bytes that the host receives after the last frame of the run
+	EndBy         time.Duration // when modeEnding ends at the latest
 
 	FromHost, FromOwner splitter
 	Heard               time.Duration // when the host last sent bytes
@@ -80,23 +88,25 @@ type nearState struct {
 	backlogSize int
 }
 
-// IsOn reports whether there is a run.
+// IsOn reports whether a run is active.
 func (h *Near) IsOn() bool { return h.s.Mode == modeOn }
 
-// IsAdopting reports whether there is a run that the owner's present session has not taken over yet.
+// IsAdopting reports whether a run is active that the owner's current session has not adopted yet.
 func (h *Near) IsAdopting() bool { return h.s.Mode == modeOn && !h.s.Framed }
 
-// ReportsLostStick reports whether the host learns from Near that its stick has lost power. During a run, the
-// owner ends it with KindZigbeeLost. Otherwise the host must have an ERROR that is newer than the stick's last bytes.
+// ReportsLostStick reports whether Near makes the host aware that its stick has lost power. During a
+// run it does, because the owner ends the run with KindZigbeeLost. Outside a run, the host must have
+// received an ERROR after the stick's last bytes.
 func (h *Near) ReportsLostStick() bool { return h.s.Mode == modeOn || h.s.Lost || h.resetAfterError }
 
-// Doubt says that the host may be in a run of which nothing is known. Call it first, after a crash.
+// Doubt tells Near that the host may be in a run whose state is unknown. After a crash, call it before
+// any other method.
 func (h *Near) Doubt() {
 	h.s.Mode = modeFailed
 	h.s.Parted = true
 }
 
-// Accepted takes each ACCEPT of the owner.
+// Accepted must be called for each ACCEPT from the owner.
 func (h *Near) Accepted(now time.Duration, a session.Accept) {
 	s := &h.s
 	if !a.Resumed {
@@ -115,7 +125,7 @@ func (h *Near) Accepted(now time.Duration, a session.Accept) {
 	}
 }
 
-// SessionEnds says that the owner's half is gone.
+// SessionEnds must be called when the session ends, and the owner's Far with it.
 func (h *Near) SessionEnds() {
 	h.s.Framed = false
 	h.s.FromOwner = splitter{}
@@ -123,7 +133,8 @@ func (h *Near) SessionEnds() {
 	h.outbox = slices.DeleteFunc(h.outbox, func(m message) bool { return m.control.Kind != 0 })
 }
 
-// FromHost takes bytes of the host. It returns true if they need no help: then the caller sends p itself.
+// FromHost handles bytes from the host. It returns true if they pass unchanged; the caller must then
+// send p itself.
 func (h *Near) FromHost(now time.Duration, p []byte) (passes bool) {
 	s := &h.s
 	passes = s.Mode == modeOff && len(h.outbox) == 0
@@ -150,7 +161,7 @@ func (h *Near) FromHost(now time.Duration, p []byte) (passes bool) {
 	if !passes {
 		h.outbox.addPlain(p)
 	}
-	// A RST ends the difference of numbers, and the stick's last frames before it do no harm.
+	// A RST resynchronises the frame numbers. Frames that the stick sent just before it do no harm.
 	for len(p) > 0 && s.Parted {
 		var raw []byte
 		raw, p = s.FromHost.cut(p)
@@ -185,7 +196,7 @@ func (h *Near) handleNumbered(now time.Duration, f frame) {
 	}
 }
 
-// FromOwner takes DATA of the owner.
+// FromOwner handles DATA from the owner.
 func (h *Near) FromOwner(now time.Duration, p []byte) {
 	s := &h.s
 	h.resetAfterError = h.resetAfterError && len(p) == 0
@@ -198,7 +209,7 @@ func (h *Near) FromOwner(now time.Duration, p []byte) {
 				h.handleRecord(now, raw)
 			}
 		}
-	case s.Mode == modeOn: // the run is not adopted yet, and the stick will repeat these bytes
+	case s.Mode == modeOn: // the run is not adopted yet, and the stick will retransmit these bytes
 	case s.Mode == modeEnding:
 		s.Tail = append(s.Tail, p...)
 		if len(s.Tail) > maxPending {
@@ -225,13 +236,13 @@ func (h *Near) handleRecord(now time.Duration, raw []byte) {
 	}
 }
 
-// queue adds an EZSP frame to those for the host.
+// queue adds an EZSP frame to the host's backlog.
 func (h *Near) queue(p []byte) {
 	h.s.Backlog = append(h.s.Backlog, p)
 	h.s.backlogSize += len(p) + frameCost
 }
 
-// Control takes a control of the owner, in its place among the DATA.
+// Control handles a control from the owner. Call Control and FromOwner in the order of the stream.
 func (h *Near) Control(now time.Duration, c session.Control) {
 	s := &h.s
 	switch c.Kind {
@@ -266,7 +277,7 @@ func (h *Near) Control(now time.Duration, c session.Control) {
 	}
 }
 
-// Flush does what is due, and gives l the messages that it has room for.
+// Flush handles expired timers, and sends as many queued messages as l has room for.
 func (h *Near) Flush(now time.Duration, l Link) {
 	s := &h.s
 	if s.Mode == modeOn {
@@ -276,7 +287,7 @@ func (h *Near) Flush(now time.Duration, l Link) {
 		pending := len(s.ToHost)
 		s.End.repeat(now, &s.ToHost)
 		if pending > 0 {
-			s.ToHost = s.ToHost[:pending] // the host has not read the first copies
+			s.ToHost = s.ToHost[:pending] // no retransmission while the host has not read the earlier bytes
 		}
 	}
 	h.fillWindow(now)
@@ -292,7 +303,8 @@ func (h *Near) Flush(now time.Duration, l Link) {
 	h.outbox.flush(func(m *message) bool { return m.offer(l) })
 }
 
-// fillWindow sends the frames that the host has room for. All at once would overrun it.
+// fillWindow sends as many frames of the backlog as the host's window has room for. Sending the whole
+// backlog would overrun the host.
 func (h *Near) fillWindow(now time.Duration) {
 	s := &h.s
 	for len(s.Backlog) > 0 && len(s.End.Flight) < maxWindow {
@@ -311,7 +323,8 @@ func (h *Near) fillWindow(now time.Duration) {
 	}
 }
 
-// strayAt returns when the held bytes of the host count as no frame.
+// strayAt returns the time from which the held bytes of the host no longer count as the start of a
+// frame.
 func (h *Near) strayAt() time.Duration {
 	s := &h.s
 	held := content(s.FromHost.Held)
@@ -334,7 +347,7 @@ func (h *Near) strayAt() time.Duration {
 	return s.Heard + strayAfter
 }
 
-// Wake returns when Flush is due again.
+// Wake returns the time at which Flush must be called again.
 func (h *Near) Wake(now time.Duration) time.Duration {
 	s := &h.s
 	at := min(h.strayAt(), s.End.wake(), s.Commands.wake(now))
@@ -347,13 +360,13 @@ func (h *Near) Wake(now time.Duration) time.Duration {
 	return at
 }
 
-// IsBlocked reports whether messages wait for room in the session. Then call Flush again soon.
+// IsBlocked reports whether messages are waiting for room in the session. If so, call Flush again soon.
 func (h *Near) IsBlocked() bool { return len(h.outbox) > 0 }
 
-// ToHost returns the bytes that wait for the host. Later calls do not change them.
+// ToHost returns the bytes that are waiting to be written to the host. Later calls do not change them.
 func (h *Near) ToHost() []byte { return slices.Clip(h.s.ToHost) }
 
-// Wrote says that the host has got the first n bytes of ToHost.
+// Wrote reports that the caller has written the first n bytes of ToHost to the host.
 func (h *Near) Wrote(n int) { h.s.ToHost = h.s.ToHost[n:] }
 
 // TakeCounts returns what has happened since its last call: how many commands were refused, and whether
@@ -366,7 +379,7 @@ func (h *Near) TakeCounts() (refusals int, reset bool) {
 	return refusals, reset
 }
 
-// leaveRun ends the run at both halves, and sends raw, which are bytes of the host, unchanged to the stick.
+// leaveRun ends the run at both Near and Far, and sends the host's bytes in raw unchanged to the stick.
 func (h *Near) leaveRun(raw []byte) {
 	h.stopFar()
 	h.s.Lost = false
@@ -381,7 +394,7 @@ func (h *Near) stopFar() {
 	}
 }
 
-// passPlain gives bytes of the stick to the host, but no frame with a wrong number.
+// passPlain forwards bytes from the stick to the host, except frames whose number may be wrong.
 func (h *Near) passPlain(now time.Duration, p []byte) {
 	s := &h.s
 	for len(p) > 0 && s.Parted {
@@ -394,7 +407,7 @@ func (h *Near) passPlain(now time.Duration, p []byte) {
 			s.ToHost = append(s.ToHost, piece...)
 		case now >= s.PartedAt && !s.Lost:
 			if s.Mode == modeOff {
-				s.FromHost = splitter{} // these bytes have passed already
+				s.FromHost = splitter{} // these bytes were already forwarded
 			}
 			h.sendError()
 		}
@@ -408,7 +421,7 @@ func (h *Near) passPlain(now time.Duration, p []byte) {
 	s.ToHost = append(s.ToHost, p...)
 }
 
-// sendError makes the host reset the stick.
+// sendError sends ERROR to the host, which makes the host reset the stick.
 func (h *Near) sendError() {
 	s := &h.s
 	h.reset = h.reset || s.Mode != modeFailed || !s.Lost
@@ -419,7 +432,7 @@ func (h *Near) sendError() {
 	}
 }
 
-// fail ends the run. The host gets the frames that wait, and then ERROR.
+// fail ends the run. The host receives the queued frames, and then ERROR.
 func (h *Near) fail(now time.Duration) {
 	h.stopFar()
 	h.beginEnding(now, true)
@@ -433,7 +446,7 @@ func (h *Near) beginEnding(now time.Duration, isLost bool) {
 	s.Commands.Waiting = nil
 }
 
-// finish forgets the run. Flush passes the tail on.
+// finish discards the state of the run, except for Tail, which Flush forwards.
 func (h *Near) finish() {
 	s := &h.s
 	s.Mode = modeOff

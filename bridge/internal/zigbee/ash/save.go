@@ -10,10 +10,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/canonical"
 )
 
-// Saved states are CBOR, with the names of the fields as keys. The next process may be of another
-// release, so keep those names.
+// Saved states are CBOR, with the names of the fields as keys. The next process may be of a different
+// release, so do not rename those fields.
 
-// maxSaved bounds a saved state: the fullest backlog, and room for larger windows.
+// maxSaved limits the size of a saved state. It allows for a full backlog, with room for larger
+// windows.
 const maxSaved = 4 * maxBacklog
 
 var (
@@ -41,11 +42,11 @@ type savedNear struct {
 	Now   time.Duration
 }
 
-// Save returns the state for RestoreNear. The session must have taken all messages.
+// Save returns the state for RestoreNear. The session must have accepted all queued messages.
 func (h *Near) Save(now time.Duration) []byte { return encode(savedNear{h.s, now}) }
 
-// RestoreNear continues a saved half, pause after its Save. It returns the time with which its clock
-// goes on.
+// RestoreNear restores a Near from the result of Save. pause is the time since Save. The caller's clock
+// must continue from the returned time.
 func RestoreNear(saved []byte, pause time.Duration) (h *Near, now time.Duration, err error) {
 	var from savedNear
 	if err = decode(saved, &from); err == nil && !from.isValid() {
@@ -56,7 +57,7 @@ func RestoreNear(saved []byte, pause time.Duration) (h *Near, now time.Duration,
 	}
 	now = from.Now + pause
 	h = &Near{s: from.State, unreadSince: from.Now, unreadUntil: now + unreadTime}
-	// nobody has read the host meanwhile
+	// No process has read from the host during the pause, so its timeouts start again.
 	h.s.Heard = now
 	h.s.EndBy = now + endingTimeout
 	for _, p := range h.s.Backlog {
@@ -73,14 +74,14 @@ func (n *savedNear) isValid() bool {
 	return s.Mode <= modeFailed && s.End.isValid() && allEZSP(s.Backlog) && n.Now >= 0
 }
 
-// handover is a run that the owner's session has left unfinished.
+// handover is the saved state of a run that was still active when the owner's session ended.
 type handover struct {
 	Run     run
-	Records []record // the consumer may lack them
+	Records []record // the records that the consumer may not have received
 }
 
-// Handover returns what Adopt needs to go on with the run in another session; nil: there is no run.
-// The stick must get nothing more from h.
+// Handover returns the state that Adopt needs to continue the run in another session, or nil if there
+// is no run. Afterwards the caller must not write any more bytes from h to the stick.
 func (h *Far) Handover() []byte {
 	if !h.on {
 		return nil
@@ -97,8 +98,8 @@ func (h *Far) Handover() []byte {
 	return encode(state)
 }
 
-// Adopt takes a KindZigbeeAdopt. saved is the last Handover for this stick. It must be nil if there is
-// none, or if the stick has got any byte since.
+// Adopt handles a KindZigbeeAdopt. saved is the last result of Handover for this stick. It must be nil
+// if there is none, or if any byte was written to the stick since.
 func (h *Far) Adopt(now time.Duration, c session.Control, saved []byte) {
 	hasNothingToAdopt := c.Number == 0 && saved == nil
 	if h.on || hasNothingToAdopt || len(h.outbox) >= 2*maxOutbox {
@@ -120,8 +121,9 @@ func (h *Far) Adopt(now time.Duration, c session.Control, saved []byte) {
 	for _, r := range lacking {
 		h.outbox = append(h.outbox, message{record: &r})
 	}
-	// The deadline of a command in flight was on another clock, so it is not repeated. The NAK makes the
-	// stick repeat its own frames now, and they acknowledge that command.
+	// The deadline of a command in flight was on a different clock, so the command is not
+	// retransmitted. The NAK makes the stick retransmit its own frames now, and they acknowledge that
+	// command.
 	h.repeatUntil = now - 1
 	h.run.End.RepeatAt = Never
 	h.run.End.Rejecting = false
@@ -129,7 +131,8 @@ func (h *Far) Adopt(now time.Duration, c session.Control, saved []byte) {
 	h.run.End.reject(&h.toStick)
 }
 
-// since returns the records from count on. It returns false if it lacks one, or if s is not valid.
+// since returns the records from number count on. It returns false if a record is missing, or if s is
+// not valid.
 func (s *handover) since(count uint64) ([]record, bool) {
 	lacking := s.Run.Count - count
 	if count > s.Run.Count || lacking > uint64(len(s.Records)) || !s.Run.End.isValid() {

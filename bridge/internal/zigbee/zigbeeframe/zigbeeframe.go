@@ -11,14 +11,15 @@ package zigbeeframe
 
 import "bytes"
 
-// MaxFrame bounds a frame on the wire, in bytes. The longest is one of ASH: 3 bytes and 220 of data,
-// each of them escaped, and the flag.
+// MaxFrame is the largest size of a frame on the wire, in bytes. The longest frame is an ASH frame: 3
+// bytes of control and CRC and 220 bytes of data, all escaped, and the flag.
 const MaxFrame = 2*(3+220) + 1
 
-// Rest returns how many bytes of p from border on belong to a frame that begins before border. That
-// is 0 if a frame ends at border. found is false if the byte before border is in no whole frame.
+// Rest finds the frame that contains p[border-1], and returns how many of its bytes lie at or after
+// border. The result is 0 if the frame ends exactly at border. found is false if that byte is not part
+// of a complete frame.
 func Rest(p []byte, border int) (n int, found bool) {
-	// The search goes from frame to frame, because the data of one may look like another.
+	// The search skips whole frames, because the data of a frame may itself look like a frame.
 	for at := max(0, border-MaxFrame); at < border; {
 		from := p[at:min(len(p), at+MaxFrame)]
 		length := max(ashLength(from), znpLength(from), deconzLength(from))
@@ -50,7 +51,7 @@ func ashLength(p []byte) int {
 			crc = crc<<1 ^ (crc>>15)*polynomial
 		}
 	}
-	if crc != 0 { // the CRC of a frame with its CRC
+	if crc != 0 { // the CRC over a valid frame, including its own CRC, is 0
 		return 0
 	}
 	return end + 1
@@ -82,7 +83,7 @@ func deconzLength(p []byte) int {
 	if end <= shortest {
 		return 0
 	}
-	var sum, low, high uint16 // low and high are the last two bytes, and not in sum
+	var sum, low, high uint16 // low and high are the last two bytes, which sum does not include
 	for i := 1; i < end; i++ {
 		b := p[i]
 		if b == escape {
