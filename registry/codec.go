@@ -19,8 +19,8 @@ const (
 	// MaxBroadcast is the size of the largest message that Publish returns. It fits into one
 	// gossip packet.
 	MaxBroadcast = 1000
-	// MaxMessage is the size of the largest message that Answer returns. The largest list has
-	// 256 * (63 + 24) bytes, and some more.
+	// MaxMessage is the size of the largest message that Answer returns. The largest list needs 256 *
+	// (63 + 24) bytes, plus a small overhead.
 	MaxMessage = 24 << 10
 
 	maxEntry = MaxBroadcast
@@ -37,12 +37,12 @@ const (
 	kindEntry messageKind = 1
 	kindList  messageKind = 2
 	kindHint  messageKind = 3
-	// kindIgnored and all higher kinds are for later versions.
+	// kindIgnored and all higher kinds are reserved for later versions.
 	kindIgnored messageKind = 128
 )
 
-// signingContexts are signed together with the message, so that a signature for one kind is not valid for
-// another.
+// signingContexts are signed together with the message, so that a signature for one kind of message is
+// not valid for a different kind.
 var signingContexts = map[messageKind]string{
 	kindEntry: "serialspan registry entry v1",
 	kindList:  "serialspan registry list v1",
@@ -52,7 +52,7 @@ var signingContexts = map[messageKind]string{
 // Version orders the messages of one owner. The zero value is older than all versions.
 type Version struct {
 	Epoch    uint64 // the owner's boot counter
-	Sequence uint64 // number of the entry or list in this epoch, from 1
+	Sequence uint64 // number of the entry or list in this epoch, starting at 1
 }
 
 // Compare orders versions by epoch and then by sequence.
@@ -60,7 +60,7 @@ func (v Version) Compare(other Version) int {
 	return cmp.Or(cmp.Compare(v.Epoch, other.Epoch), cmp.Compare(v.Sequence, other.Sequence))
 }
 
-// message is a decoded message. It never changes.
+// message is a decoded message. It is immutable.
 type message struct {
 	kind    messageKind
 	key     ed25519.PublicKey
@@ -69,9 +69,9 @@ type message struct {
 	wire    []byte // the whole message, as it was received
 	hash    [sha256.Size]byte
 
-	device  Device              // of an entry
-	listed  map[string]Version  // of a list
-	standby map[string]*Standby // of a list, by name
+	device  Device              // set for an entry
+	listed  map[string]Version  // set for a list: the entries' versions, by device name
+	standby map[string]*Standby // set for a list: the gateways with standby, by device name
 }
 
 // compare orders two entries for the same device, or two lists of the same owner.
@@ -147,8 +147,8 @@ func (m *message) verify(cluster identity.ClusterID) error {
 	return nil
 }
 
-// decode decodes a message, and checks everything but the signature. The result does not
-// alias wire. It returns nil without an error for a kind that is to be ignored.
+// decode decodes a message, and checks everything except the signature. The result does not alias wire.
+// For a kind that is reserved for later versions, it returns nil without an error.
 func decode(wire []byte) (*message, error) {
 	if len(wire) > 0 && messageKind(wire[0]) >= kindIgnored {
 		return nil, nil
@@ -227,7 +227,8 @@ func (m *message) decodeList(encoded []byte) error {
 		m.listed[item.Name] = v
 	}
 	for _, s := range b.Standby {
-		// Older members keep a list whatever it has here. If this one refused it, their registries would never be equal.
+		// Skip an invalid item, but keep the list. Older members keep a list whatever this field
+		// contains, so if this member refused the list, the registries would never become equal.
 		if s.check() != nil {
 			continue
 		}

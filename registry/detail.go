@@ -6,12 +6,12 @@ import "strings"
 const (
 	DetailUnplugged = "unplugged"             // prefix: the stick is not plugged in
 	DetailShared    = "shared by "            // prefix, before the number of writers
-	DetailInUseBy   = " is in use by "        // between a port and the program that has opened it on the owner
+	DetailInUseBy   = " is in use by "        // infix, between a port and the program that has opened it on the owner
 	DetailHeld      = ", its session is held" // suffix: a session waits for a device that is away
 )
 
-// IsUnplugged reports whether an owner's reason why a device is away, such as Device.Detail, means
-// that it is unplugged. An empty reason does.
+// IsUnplugged reports whether a device is away because it is unplugged. reason is the owner's
+// explanation, such as Device.Detail. An empty reason counts as unplugged.
 func IsUnplugged(reason string) bool {
 	return reason == "" || strings.HasPrefix(reason, DetailUnplugged)
 }

@@ -18,15 +18,15 @@ import (
 type State uint8
 
 const (
-	// StateAvailable: plugged in, and nobody has it open.
+	// StateAvailable means that the device is plugged in, and nobody has it open.
 	StateAvailable State = iota
-	// StateInUse: a session has it open, and Device.User is its consumer. Or a program
-	// on the owner's machine has it open; then User is zero, and Device.Detail names
-	// the program.
+	// StateInUse means that the device is open. If a session has it open, Device.User is the consumer.
+	// If a program on the owner has opened the port directly, User is zero, and Device.Detail names the
+	// program.
 	StateInUse
-	// StateAway: unplugged from its owner, or its owner is not reachable.
+	// StateAway means that the device is unplugged, or that its owner is unreachable.
 	StateAway
-	// StateFault: plugged in, but cannot be opened; Device.Detail says why.
+	// StateFault means that the device is plugged in, but cannot be opened. Device.Detail says why.
 	StateFault
 )
 
@@ -51,8 +51,8 @@ func (s *State) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Device is a serial device as its owner publishes it. The registry copies the Devices that
-// it gets and returns, so callers may change them.
+// Device is a serial device as its owner publishes it. The registry copies the Devices that it receives
+// and returns, so callers may change them.
 //
 // Members exchange it as CBOR, whose keys are append-only. The control API sends it as JSON.
 type Device struct {
@@ -64,37 +64,40 @@ type Device struct {
 	Line     string            `json:"line,omitempty" cbor:"9,keyasint,omitempty"`    // line settings, "115200n81"; at most 32 bytes
 	Hardware Hardware          `json:"hardware" cbor:"5,keyasint,omitzero"`           // each part at most 128 bytes
 	Labels   map[string]string `json:"labels,omitempty" cbor:"10,keyasint,omitempty"` // at most 16; key and value at most 63 bytes
-	Detail   string            `json:"detail,omitempty" cbor:"13,keyasint,omitempty"` // a sentence for people; cut to 200 bytes
+	Detail   string            `json:"detail,omitempty" cbor:"13,keyasint,omitempty"` // a human-readable sentence; truncated to 200 bytes
 	Profile  string            `json:"profile,omitempty" cbor:"7,keyasint,omitempty"` // name of the profile that matched, if any; at most 64 bytes
-	// Product is the product name that the stick reports, for people; cut to 48 bytes.
-	// USB IDs say less: they often belong to a common chip.
+	// Product is the product name that the stick reports, for display. It is truncated to 48 bytes. It
+	// is more informative than the USB IDs, which often belong to a common chip.
 	Product string `json:"product,omitempty" cbor:"14,keyasint,omitempty"`
-	// HasTwin: the owner knows another stick with the same USB IDs and serial number. It has seen
-	// both at its own ports, or the other one at a node that still answers. See HasUniqueSerial.
+	// HasTwin is true if the owner knows of a twin: a second stick with the same USB IDs and serial
+	// number. The owner has seen both sticks on its own ports, or the twin on a host that is still
+	// reachable. See HasUniqueSerial.
 	HasTwin bool `json:"has_twin,omitempty" cbor:"15,keyasint,omitempty"`
-	// RuleLine are the line settings of the device's rule or profile; at most 32 bytes. Line has
-	// those in force, which a session may have changed. Empty: the owner has version 0.1.0, or
-	// the entry has no room.
+	// RuleLine holds the line settings of the device's rule or profile, in at most 32 bytes. Line holds
+	// the settings in effect, which a session may have changed. RuleLine is empty if the owner runs
+	// version 0.1.0, or if the entry has no room for it.
 	RuleLine string `json:"rule_line,omitempty" cbor:"16,keyasint,omitempty"`
-	// USB has more of what a USB device reports. Zero: it is none, its owner has version 0.1.0, or the
-	// entry has no room.
+	// USB holds further details that a USB device reports. It is zero if this is not a USB device, if
+	// the owner runs version 0.1.0, or if the entry has no room for it.
 	USB USB `json:"usb,omitzero" cbor:"17,keyasint,omitzero"`
-	// Silent says for people why the device counts as silent, although its port is open; cut to 64
-	// bytes. Empty: it does not, its owner has version 0.1.0, or the entry has no room.
+	// Silent explains why the device counts as silent although its port is open. It is truncated to 64
+	// bytes. It is empty if the device is not silent, if the owner runs version 0.1.0, or if the entry
+	// has no room for it.
 	Silent string `json:"silent,omitempty" cbor:"18,keyasint,omitempty"`
-	// LongHold is the hold of the device's rule in seconds, if that is more than the 5 minutes for which the
-	// session of a pod is always held. 0: it is not, its owner has version 0.2.0 or older, or the entry has no room.
+	// LongHold is the hold of the device's rule in seconds, if that exceeds the 5 minutes for which a
+	// pod's session is always held. It is 0 if the hold is not that long, if the owner runs version
+	// 0.2.0 or older, or if the entry has no room for it.
 	LongHold uint32 `json:"long_hold_s,omitempty" cbor:"23,keyasint,omitempty"`
 	// Capabilities say what the device can do besides reading and writing: "modem"
 	// (DTR, RTS and break), "reset:RECIPE", "history". At most 16, each at most 32
 	// bytes.
 	Capabilities []string `json:"capabilities,omitempty" cbor:"8,keyasint,omitempty"`
-	// User is the consumer that has it open; zero: none. The control API has the
-	// consumer's name instead.
+	// User is the consumer that has the device open, or zero if there is none. The control API reports
+	// the consumer's name instead.
 	User identity.NodeID `json:"-" cbor:"12,keyasint,omitzero"`
 }
 
-// The limits of Device. A device that uses all of them would be larger than maxEntry, so
+// The limits of Device's fields. A device that reaches all of them would be larger than maxEntry, so
 // checkSize also checks the total.
 const (
 	maxName         = 63
@@ -107,7 +110,7 @@ const (
 	maxDetail       = 200
 	maxProduct      = 48
 	maxSilent       = 64
-	maxMaker        = 63 // as in the names of udev
+	maxMaker        = 63 // the same limit as in udev's names
 )
 
 func (d Device) clone() Device {
@@ -116,7 +119,8 @@ func (d Device) clone() Device {
 	return d
 }
 
-// sanitize returns a copy of d without the mistakes that texts of drivers and sticks may have.
+// sanitize returns a copy of d in which the texts from drivers and sticks are printable and within
+// their limits, and the USB IDs are in lower case.
 func (d Device) sanitize() Device {
 	d = d.clone()
 	d.Detail = sanitizeText(d.Detail, maxDetail)
@@ -128,7 +132,7 @@ func (d Device) sanitize() Device {
 	return d
 }
 
-// check returns an error for the first limit that d breaks.
+// check returns an error for the first limit that d exceeds.
 func (d Device) check() error {
 	if err := naming.Check(d.Name); err != nil {
 		return err
@@ -166,8 +170,8 @@ func (d Device) check() error {
 	return nil
 }
 
-// checkText refuses texts that are too long or have control characters: they are printed on
-// terminals.
+// checkText rejects a text that is too long, is not valid UTF-8, or contains control characters. These
+// texts are printed on terminals.
 func checkText(what, text string, limit int) error {
 	if len(text) > limit {
 		return fmt.Errorf("%s has %d bytes, want at most %d", what, len(text), limit)
@@ -181,8 +185,8 @@ func checkText(what, text string, limit int) error {
 	return nil
 }
 
-// sanitizeText returns text without control characters, cut to limit bytes. Texts of errors may
-// be long or contain line breaks.
+// sanitizeText replaces the control characters in text with spaces, and truncates it to limit bytes.
+// Error texts may be long or contain line breaks.
 func sanitizeText(text string, limit int) string {
 	text = strings.Map(func(c rune) rune {
 		if c < ' ' || (0x7f <= c && c < 0xa0) {

@@ -19,7 +19,7 @@ import (
 const (
 	rowLen = identity.NodeIDLen + 8
 
-	// MaxDigest bounds a digest, in bytes.
+	// MaxDigest is the largest size of a digest, in bytes.
 	MaxDigest = (maxOwners+1)*rowLen + 16
 )
 
@@ -39,8 +39,8 @@ func (r *Registry) Root() [32]byte {
 	return *r.root
 }
 
-// Digest returns a digest of the state, at most MaxDigest bytes, for the Answer of another
-// registry.
+// Digest returns a digest of the state, of at most MaxDigest bytes. Another registry passes it to its
+// Answer method.
 func (r *Registry) Digest() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -58,7 +58,8 @@ func (r *Registry) rows() []byte {
 	return rows
 }
 
-// isEmpty reports whether nothing is known of the owner, except maybe a hint.
+// isEmpty reports whether the registry has neither a list nor an entry of the owner. It may have a
+// hint.
 func (o *owner) isEmpty() bool { return o.list == nil && len(o.entries) == 0 }
 
 func (o *owner) digest() [8]byte {
@@ -88,11 +89,13 @@ func (o *owner) live() []*storedEntry {
 	return all
 }
 
-// Answer compares the digest of another registry with this one, and returns the messages
-// that the other may lack. These are all messages of each owner about which the two differ,
-// with the list before the entries. After both have merged the other's answer, they have
-// the same state. Each message has at most MaxMessage bytes. The messages belong to the
-// registry, so don't change them. The error wraps ErrMessage.
+// Answer compares the digest of another registry with this one, and returns the messages that the other
+// registry may be missing. For each owner on which the two differ, these are all of that owner's
+// messages, with the list before the entries. After each registry has merged the other's result, both
+// have the same state.
+//
+// Each message has at most MaxMessage bytes. The messages belong to the registry, so do not change
+// them. The error wraps ErrMessage.
 func (r *Registry) Answer(digest []byte) (messages [][]byte, err error) {
 	theirs, err := decodeDigest(digest)
 	if err != nil {

@@ -9,36 +9,38 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Opened is what a machine remembers of a name that it has opened: the stick, and its node.
+// Opened is what a host remembers about a name that it has opened: the stick, and the stick's owner.
+// Comments call these the known stick and the known host.
 type Opened struct {
 	Owner    identity.NodeID
 	Name     string // the device's name at the owner
 	Hardware Hardware
-	// Trusts are the hosts that the owner has named to take its gateway over; nil: it has no standby.
+	// Trusts lists the hosts that the owner allows to take over its gateway. It is nil if the device
+	// has no standby.
 	Trusts *Nodes
 }
 
-// Find returns the places where a device can be opened. There are two if the stick may have
-// been moved: ask the owner of the first, and ask the second only if the first does not
-// answer. Find does not check whether the owners are alive: they know it best themselves.
+// Find returns the candidates for opening a device, in order of preference. There are two if the stick
+// may have been moved: try the owner of the first, and try the second only if the first does not
+// respond. Find does not check whether the owners are alive, because connecting to them is the more
+// reliable test.
 //
 // The query has one of these forms:
 //
-//	name                      any node
-//	name@node                 node is a member's name, its NodeID, or the first 8 or more characters of that
+//	name                      on any host
+//	name@node                 node is a member's name, its NodeID, or the first 8 or more characters of its NodeID
 //	zone=garage,kind=zwave    the device with all these labels; kind is the device's kind
 //
-// opened is what this machine remembers of the query. It is nil if the machine opens it for
-// the first time.
+// opened is what this host remembers about the query. It is nil if this host opens the query for the
+// first time.
 //
-//   - At the first open, Find fails if two sticks fit the query, even if one of them is away.
-//   - Later, the node may have given the name to another stick. Or the same stick may be at
-//     another node. Find accepts one of these changes, but not both: then the error is a
-//     ChangedError.
-//   - A gateway with standby is one stick. Later opens follow it only to hosts that the known node
-//     trusts. Then there may be several places: take the first that answers.
-//   - If the query has a whole NodeID, only that node counts. Then nothing that other nodes
-//     publish can change the result, and opened is ignored.
+//   - At the first open, Find fails if two sticks match the query, even if one of them is away.
+//   - Later, the known host may have given the name to a different stick. Or the known stick may be
+//     on a different host. Find accepts either change, but returns a ChangedError for both together.
+//   - A gateway with standby counts as one stick. Later opens follow it only to hosts that the known
+//     host trusts. There may then be several candidates: use the first that responds.
+//   - If the query contains a complete NodeID, only that host is considered. Nothing that other hosts
+//     publish can then change the result, and opened is ignored.
 //
 // Other errors are NotFoundError, AwayError and AmbiguousError.
 func (r *Registry) Find(query string, opened *Opened) ([]Status, error) {
@@ -60,15 +62,15 @@ func (r *Registry) Find(query string, opened *Opened) ([]Status, error) {
 	return r.openAgain(query, matches, *opened)
 }
 
-// NamesNodeID reports whether a query has a whole NodeID after the "@".
+// NamesNodeID reports whether a query has a complete NodeID after the "@".
 func NamesNodeID(query string) bool {
 	_, node, _ := strings.Cut(strings.TrimSpace(query), "@")
 	_, err := identity.ParseNodeID(node)
 	return err == nil
 }
 
-// matching returns all devices that fit a query, ordered by name and owner. It fails if
-// there are none.
+// matching returns all devices that match a query, ordered by name and owner. It fails if there are
+// none.
 func (r *Registry) matching(query string) (matches []Status, err error) {
 	name, node, at := strings.Cut(query, "@")
 	switch {
@@ -95,7 +97,8 @@ func (r *Registry) matching(query string) (matches []Status, err error) {
 	return matches, nil
 }
 
-// firstOpen returns the only stick of fit.
+// firstOpen returns the only stick among matches. It fails if there are several, or if the stick is
+// unplugged.
 func (r *Registry) firstOpen(query string, matches []Status) ([]Status, error) {
 	if !areOneStick(matches) {
 		return nil, r.ambiguousError(query, matches)
@@ -113,9 +116,9 @@ func (r *Registry) firstOpen(query string, matches []Status) ([]Status, error) {
 	return []Status{best}, nil
 }
 
-// openAgain returns the stick that this machine has opened before, or the new one at the same node.
+// openAgain returns the stick that this host has opened before, or its replacement on the same owner.
 func (r *Registry) openAgain(query string, matches []Status, opened Opened) ([]Status, error) {
-	var atKnownHost, moved []Status // devices at the known node; the known stick at other nodes
+	var atKnownHost, moved []Status // moved holds the known stick on other hosts
 	for _, s := range matches {
 		switch {
 		case s.Owner == opened.Owner:
@@ -144,9 +147,8 @@ func (r *Registry) openAgain(query string, matches []Status, opened Opened) ([]S
 	return nil, &ChangedError{Query: query, Opened: opened, OpenedAt: nodeText(r.nodeName(opened.Owner), opened.Owner), Now: r.uniqueQueries(matches), Devices: matches[:min(len(matches), maxPlaces)]}
 }
 
-// knownDevice returns the device at the known node that the machine means: the stick that it
-// has opened, or else the one that has its name now. A query for labels may fit more
-// devices there.
+// knownDevice selects one of the known host's matching devices: the known stick, or else the device
+// that now has its name. A query for labels may match several devices on that host.
 func knownDevice(atKnownHost []Status, opened Opened) []Status {
 	for _, is := range []func(d Device) bool{
 		func(d Device) bool { return d.Hardware == opened.Hardware },
@@ -160,9 +162,9 @@ func knownDevice(atKnownHost []Status, opened Opened) []Status {
 	return nil
 }
 
-// findAtKnownHost is for a known stick that the query no longer finds at the known node. The stick
-// may still be there: it may have another name now, or the node may have. Then stillAt
-// returns it. It also returns it if this machine has not got the node's messages yet.
+// findAtKnownHost returns the known stick on the known host, for a query that no longer matches it
+// there. The stick may still be there, because the stick or the host may have been renamed. If the
+// known host's messages have not arrived yet, it assumes that the stick is still there.
 func (r *Registry) findAtKnownHost(opened Opened) []Status {
 	o := r.owners[opened.Owner]
 	if o != nil && o.list != nil {
@@ -184,8 +186,8 @@ func (r *Registry) findAtKnownHost(opened Opened) []Status {
 	}}
 }
 
-// Renamed returns the stick that this machine has opened, if the same node publishes it only under another
-// name now.
+// Renamed returns the stick that this host has opened, if the same owner now publishes it only under a
+// different name.
 func (r *Registry) Renamed(opened Opened) (stick Status, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -230,11 +232,11 @@ func (r *Registry) ambiguousError(query string, matches []Status) error {
 	return e
 }
 
-// maxPlaces bounds the devices that an error lists: a bad member can publish thousands.
+// maxPlaces limits how many devices an error lists, because a malicious member can publish thousands.
 const maxPlaces = 8
 
-// uniqueQueries returns a query for each of the devices, which finds only that one. If there are
-// more than maxPlaces, it prefers devices whose owners are alive.
+// uniqueQueries returns, for each device, a query that matches only that device. If there are more than
+// maxPlaces devices, it prefers those whose owners are alive.
 func (r *Registry) uniqueQueries(matches []Status) (queries []string) {
 	matches = slices.Clone(matches)
 	slices.SortStableFunc(matches, func(a, b Status) int {
@@ -272,7 +274,7 @@ func (r *Registry) notFoundAtError(query, name, node string, nodes []identity.No
 		near[i] += "@" + node
 	}
 	if len(near) == 0 && len(r.names[name]) > 0 {
-		near = []string{name} // another node has it
+		near = []string{name} // a different host has a device with this name
 	}
 	return &NotFoundError{Query: query, Nearest: near}
 }
@@ -320,8 +322,8 @@ func (d *Device) hasLabels(wanted map[string]string) bool {
 	return true
 }
 
-// isMoved reports whether d, a device of another node, is the stick that this machine has opened.
-// It is not if either node knows a twin of that stick.
+// isMoved reports whether d, a device on a different host, is the known stick. It returns false if
+// either host knows of a twin of that stick.
 func (r *Registry) isMoved(d Device, opened Opened) bool {
 	if !d.IsSameStick(Device{Hardware: opened.Hardware}) {
 		return false
@@ -336,11 +338,11 @@ func (r *Registry) isMoved(d Device, opened Opened) bool {
 	return true
 }
 
-// kindSerial is the kind of a device that no profile knows.
+// kindSerial is the kind of a device that matches no profile.
 const kindSerial = "serial"
 
-// formerlySerial returns the stick that this machine has opened by a query with "kind=serial", if a
-// profile gives that stick another kind now. An update of its node may bring such a profile.
+// formerlySerial returns the stick that this host has opened with a query that contains "kind=serial",
+// if a profile now gives that stick a different kind. An upgrade of the owner may add such a profile.
 func (r *Registry) formerlySerial(query string, opened *Opened) (Status, bool) {
 	if opened == nil || !isLabels(query) || r.owners[opened.Owner] == nil {
 		return Status{}, false

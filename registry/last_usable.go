@@ -1,7 +1,7 @@
 package registry
 
-// LastUsable returns the devices that have become away or faulty since this registry got them, each in
-// its last usable state, in any order. A caller that polls Devices can miss that state.
+// LastUsable returns the devices that have become away or faulty since this registry received them,
+// each in its last usable state, in any order. A caller that polls Devices can miss that state.
 func (r *Registry) LastUsable() []Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -16,7 +16,8 @@ func (r *Registry) LastUsable() []Status {
 	return all
 }
 
-// lastUsableAfter returns held.lastUsable for the entry next, which replaces previous.
+// lastUsableAfter returns the value of storedEntry.lastUsable for the entry next, which replaces
+// previous.
 func lastUsableAfter(previous *storedEntry, next *message) *message {
 	switch {
 	case isUsable(next.device.State):

@@ -12,19 +12,21 @@ type Status struct {
 	Device     Device // State is StateAway if the owner is not alive
 	Owner      identity.NodeID
 	OwnerName  string // empty if the owner is not a member
-	OwnerAlive bool   // according to gossip, which may be late
-	UserName   string // of Device.User; empty if that is not a member
+	OwnerAlive bool   // according to gossip, which may be out of date
+	UserName   string // the name of Device.User; empty if that is not a member
 	Version    Version
-	// Conflict: another stick has the same name. Open this one as name@node.
+	// Conflict is true if a different stick has the same name. This device can then be opened as
+	// name@node.
 	Conflict bool
-	// Standby is what the owner says of the device's gateway; nil: its rule has no standby.
+	// Standby is the owner's standby record for the device's gateway. It is nil if the device's rule
+	// has no standby.
 	Standby *Standby
 
 	unplugged bool // the owner has published the state "away"
 }
 
-// Devices returns all devices, ordered by name, and devices with the same name by owner. A gateway
-// with standby is one device, at the host that dials it.
+// Devices returns all devices, ordered by name and then by owner. A gateway with standby is listed
+// once, on the host that connects to it.
 func (r *Registry) Devices() []Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,9 +71,9 @@ func (r *Registry) status(h *storedEntry) Status {
 	return s
 }
 
-// areOneStick reports whether the devices are the same stick, which was moved: at most one
-// of them may be plugged in. It looks at each device only once, because a bad member can
-// publish thousands with one name.
+// areOneStick reports whether all the devices are one stick that was moved between hosts. At most one
+// of them may be plugged in. It visits each device only once, because a malicious member can publish
+// thousands with one name.
 func areOneStick(all []Status) bool {
 	pluggedIn := 0
 	for _, s := range all {
@@ -94,8 +96,8 @@ func (r *Registry) nodeName(id identity.NodeID) string {
 
 func (r *Registry) isAlive(id identity.NodeID) bool { return id == r.self || r.members[id].Alive }
 
-// IsHeard reports whether a node is alive, and whether its list of devices and all devices on that list
-// have arrived.
+// IsHeard reports whether a host is alive, and its list of devices and all devices on that list have
+// arrived.
 func (r *Registry) IsHeard(node identity.NodeID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

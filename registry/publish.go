@@ -10,20 +10,19 @@ import (
 	"slices"
 )
 
-// ownState has the devices of this node.
+// ownState holds the devices that this host publishes.
 type ownState struct {
-	version       Version           // of the last message that was signed
+	version       Version           // the version of the last message that was signed
 	listPublished bool              // a list was published since SetEpoch
-	wanted        []Device          // as given to Publish
+	wanted        []Device          // the valid devices from the last call of Publish
 	bodies        map[string][]byte // published bodies by device name, without owner and version
-	standby       []Standby         // as given to SetStandby
+	standby       []Standby         // the valid gateways from the last call of SetStandby
 }
 
-// SetEpoch sets the epoch for the messages that this node signs from now on. The epoch is
-// the boot counter. Call SetEpoch before the first Publish. Call it again, with a larger
-// epoch, when the cluster has newer records of this node than the node itself.
-// Then all devices are signed again, and SetEpoch returns the messages to
-// broadcast. It ignores an epoch that is not larger.
+// SetEpoch sets the epoch for the messages that this host signs from now on. The epoch is the boot
+// counter. Call SetEpoch before the first Publish. Call it again, with a larger epoch, when the cluster
+// has newer records of this host than the host itself. SetEpoch then signs all devices again, and
+// returns the messages to broadcast. It ignores an epoch that is not larger than the current one.
 func (r *Registry) SetEpoch(epoch uint64) ([]Message, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -39,14 +38,14 @@ func (r *Registry) SetEpoch(epoch uint64) ([]Message, error) {
 	return r.publish()
 }
 
-// Publish sets the devices of this node. It signs those that are new or have changed,
-// withdraws those that are missing, and returns the messages to broadcast: none if nothing
-// has changed. Call it once after each start, even without devices: this withdraws the
-// devices that the last process has published.
+// Publish sets the devices of this host. It signs the devices that are new or have changed, withdraws
+// those that are missing, and returns the messages to broadcast. There are no messages if nothing has
+// changed. Call it once after each start, even without devices: this withdraws the devices that the
+// previous process published.
 //
-// Publish leaves out a device if it breaks a limit of Device, if its entry would have more
-// than MaxBroadcast bytes, if another has the same name, or if there are 256 already. The
-// error says so. Broadcast the messages also if there is an error.
+// Publish leaves out a device if it exceeds a limit of Device, if its entry would have more than
+// MaxBroadcast bytes, if an earlier device has the same name, or if there are already 256. The error
+// reports each such device. Broadcast the messages even if there is an error.
 func (r *Registry) Publish(devices []Device) ([]Message, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -64,7 +63,7 @@ func (r *Registry) Publish(devices []Device) ([]Message, error) {
 			err = fmt.Errorf("a host can publish at most %d devices", maxDevices)
 		default:
 			if err = r.checkSize(d); err != nil {
-				// consumers can do without them
+				// Drop the optional fields, which consumers can do without.
 				d.RuleLine = ""
 				d.USB = USB{}
 				d.Silent = ""
@@ -126,7 +125,7 @@ func (r *Registry) nextVersion() Version {
 	return r.own.version
 }
 
-// putOwn signs a body, and puts the message into the state. A hint is only signed.
+// putOwn signs a body, and stores the message. A hint is signed, but not stored.
 func (r *Registry) putOwn(kind messageKind, encoded []byte) (*message, error) {
 	m, err := decode(sign(r.cfg.Identity, r.cfg.Cluster, kind, encoded))
 	if err != nil {

@@ -9,11 +9,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// How much a registry keeps. A bad member can invent any number of owners and devices, so
-// there must be limits. The worst case is about maxEntries * maxEntry = 8 MB.
+// The limits of a registry. They are needed because a malicious member can invent any number of owners
+// and devices. The worst case is about maxEntries * maxEntry = 8 MB.
 const (
 	maxDevices      = 256            // devices that one owner may publish
-	maxOwnerEntries = 2 * maxDevices // entries of one owner; until its new list arrives there are old and new ones
+	maxOwnerEntries = 2 * maxDevices // entries of one owner; old and new entries coexist until its new list arrives
 	maxOwners       = 4096           // the same as the limit of the roster
 	maxEntries      = 8192           // entries of all owners
 )
@@ -25,18 +25,18 @@ var ErrFull = errors.New("the registry is full")
 
 // Config configures a Registry. Identity is required.
 type Config struct {
-	// Identity signs the messages of this node.
+	// Identity signs the messages of this host.
 	Identity *identity.Identity
 	// Cluster is the cluster whose messages are signed and accepted.
 	Cluster identity.ClusterID
-	// NodeName is this node's name, for queries and tables.
+	// NodeName is this host's name, for queries and tables.
 	NodeName string
 	// Refuse reports whether to ignore the messages of an owner. It must not block or call the
 	// registry. Default: none are ignored.
 	Refuse func(owner identity.NodeID) bool
 }
 
-// MemberView is what the registry needs to know of a member.
+// MemberView is what the registry needs to know about a member.
 type MemberView struct {
 	Name  string
 	Alive bool
@@ -53,17 +53,17 @@ type Message struct {
 type Outcome int
 
 const (
-	// Unchanged: the registry had this message, or a newer one. Do not pass it on.
+	// Unchanged means that the registry already had this message, or a newer one. Do not forward it.
 	Unchanged Outcome = iota
-	// Changed: the message was new. Pass it on.
+	// Changed means that the message was new. Forward it.
 	Changed
-	// Behind: the message is a hint that the owner has a newer list than this registry.
-	// Fetch the list by an exchange of digests, and pass the message on. Merge returns
-	// Behind once for each version.
+	// Behind means that the message is a hint that the owner has a newer list than this registry. Fetch
+	// the list by exchanging digests, and forward the message. Merge returns Behind once for each
+	// version.
 	Behind
-	// Foreign: the message has this node's own signature, but this process has not made
-	// it. It comes from an earlier start with a larger epoch, or from another machine
-	// with the same identity. It was dropped.
+	// Foreign means that the message has this host's own signature, but this process did not create it.
+	// It comes from an earlier start with a larger epoch, or from a clone with the same identity. The
+	// message was dropped.
 	Foreign
 )
 
@@ -71,11 +71,11 @@ const (
 type Merged struct {
 	Outcome Outcome
 	Owner   identity.NodeID // the signer of the message
-	Topic   string          // as in Message
+	Topic   string          // the same as Message.Topic
 }
 
-// Registry is one node's copy of the messages of all owners. It is safe for concurrent use.
-// One mutex guards everything, and no call blocks for long.
+// Registry is one host's copy of the messages of all owners. It is safe for concurrent use. One mutex
+// guards everything, and no call blocks for long.
 type Registry struct {
 	cfg  Config
 	self identity.NodeID
@@ -83,29 +83,30 @@ type Registry struct {
 	mu       sync.Mutex
 	owners   map[identity.NodeID]*owner
 	names    map[string]map[identity.NodeID]*storedEntry // entries by device name and owner
-	root     *[32]byte                                   // result of Root; nil: it must be computed
-	entries  int                                         // of all owners
+	root     *[32]byte                                   // cached result of Root; nil if it must be recomputed
+	entries  int                                         // number of entries of all owners
 	members  map[identity.NodeID]MemberView
 	own      ownState
 	watchers map[chan struct{}]struct{}
 }
 
-// owner has the messages of one owner.
+// owner holds the messages of one owner.
 type owner struct {
-	list    *message                // nil: none has arrived
+	list    *message                // nil until a list has arrived
 	entries map[string]*storedEntry // by device name
 	hinted  Version                 // version of the newest list, according to hints
-	sum     *[8]byte                // result of digest; nil: it must be computed
+	sum     *[8]byte                // cached result of digest; nil if it must be recomputed
 }
 
 // storedEntry is an entry that the registry keeps.
 type storedEntry struct {
 	*message
-	// isReplaced: the entry is not live, since the owner's list has another version, which has not
-	// arrived yet. Until then this entry is kept, so that the device keeps its name.
+	// isReplaced is true if the entry is no longer live, because the owner's list names a different
+	// version that has not arrived yet. This entry is kept until then, so that the name keeps
+	// resolving.
 	isReplaced bool
 	// lastUsable is the last entry in which the device was usable. It is nil if the device is usable
-	// now, or if this registry has had no such entry.
+	// now, or if this registry has never had such an entry.
 	lastUsable *message
 	// unpublished is the newer state that ShowUnpublished has set, or nil. It is not signed and is never sent.
 	unpublished *message
@@ -138,8 +139,8 @@ func (r *Registry) Merge(wire []byte) (Merged, error) {
 		return Merged{}, err
 	}
 	result := Merged{Owner: m.owner, Topic: m.topic()}
-	// Most broadcasts arrive several times, and to verify a signature is slow. So first
-	// check whether the message is new.
+	// Most broadcasts arrive several times, and verifying a signature is slow. So first check whether
+	// the message is new.
 	if !r.isNew(m) {
 		return result, nil
 	}
@@ -233,7 +234,7 @@ func (r *Registry) makeRoom(m *message) (*owner, error) {
 	if _, member := r.members[m.owner]; full() && member {
 		r.dropNonMembers()
 	}
-	if full() && m.owner != r.self { // this node's own devices always have room
+	if full() && m.owner != r.self { // this host's own devices are always accepted
 		return nil, fmt.Errorf("%w: %d owners, %d devices", ErrFull, len(r.owners), r.entries)
 	}
 	if o == nil {
@@ -281,7 +282,7 @@ func (r *Registry) putEntry(o *owner, m *message) {
 	} else {
 		h.lastUsable = lastUsableAfter(previous, m)
 	}
-	for _, other := range o.entries { // save memory: most devices of a node have the same labels
+	for _, other := range o.entries { // share the map to save memory: most devices of a host have the same labels
 		if maps.Equal(other.device.Labels, m.device.Labels) {
 			m.device.Labels = other.device.Labels
 			break
@@ -299,8 +300,8 @@ func (r *Registry) putList(o *owner, m *message) {
 	o.list = m
 	for name, h := range o.entries {
 		_, named := m.listed[name]
-		// A replaced entry never becomes live again, even if a later list has its
-		// version: other registries have dropped it.
+		// A replaced entry never becomes live again, even if a later list names its version, because
+		// other registries have dropped it.
 		h.isReplaced = h.isReplaced || !o.isLive(h.message)
 		if h.isReplaced && !named {
 			r.dropEntry(m.owner, o, name)
@@ -324,8 +325,8 @@ func (r *Registry) changed(o *owner) {
 	r.signal()
 }
 
-// SetMembers sets the members of the cluster. This node is always alive and need not be
-// among them. The map is copied.
+// SetMembers sets the members of the cluster. This host always counts as alive, and need not be among
+// them. The map is copied.
 func (r *Registry) SetMembers(members map[identity.NodeID]MemberView) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -336,9 +337,9 @@ func (r *Registry) SetMembers(members map[identity.NodeID]MemberView) {
 	r.signal()
 }
 
-// Watch returns a channel that gets a value when the results of Devices or Resolve may have
-// changed. Changes in quick succession give only one value. The channel is never closed.
-// The caller must call stop when it no longer reads it.
+// Watch returns a channel that receives a value when the results of Devices or Resolve may have
+// changed. Changes in quick succession produce only one value. The channel is never closed. The caller
+// must call stop when it no longer reads from the channel.
 func (r *Registry) Watch() (changes <-chan struct{}, stop func()) {
 	ch := make(chan struct{}, 1)
 	r.mu.Lock()

@@ -19,12 +19,12 @@ var (
 	ErrChanged   = errors.New("device has changed")
 )
 
-// NotFoundError says that no device fits the query. It unwraps to ErrNotFound.
+// NotFoundError says that no device matches the query. It unwraps to ErrNotFound.
 type NotFoundError struct {
 	Query string
-	// Node is set if the query has a node that is not known.
+	// Node is set if the query names a host that is not known.
 	Node string
-	// Nearest has up to 3 known names that are similar, the most similar first.
+	// Nearest lists up to 3 known names that are similar, the most similar first.
 	Nearest []string
 }
 
@@ -51,18 +51,18 @@ func (e *NotFoundError) Error() string {
 // Unwrap returns ErrNotFound.
 func (e *NotFoundError) Unwrap() error { return ErrNotFound }
 
-// AwayError says that the device is known, but can't be opened now. Either it is unplugged,
-// or the owner gives another reason, or the owner is not alive. The channel of Watch gets a
-// value when that may have changed. It unwraps to ErrAway.
+// AwayError says that the device is known, but cannot be opened now. Either it is unplugged, or the
+// owner gives a different reason, or the owner is not alive. The channel of Watch receives a value when
+// that may have changed. It unwraps to ErrAway.
 type AwayError struct {
 	Query  string
 	Device Status
-	// Substitute is the name of another device of the same model that is plugged in at
-	// the same node. A person may have replaced the missing stick by it. Empty: there
-	// is none.
+	// Substitute is the name of another device of the same model that is plugged in on the same host,
+	// or empty if there is none. Somebody may have replaced the missing stick with it.
 	Substitute string
-	// Online has up to 8 devices that are plugged in at other nodes, if the owner is not alive. The
-	// owner may have been reinstalled as one of these nodes, but only a person knows that.
+	// Online lists up to 8 matching devices that are plugged in on other hosts, if the owner is not
+	// alive. The owner may have been reinstalled as one of these hosts, but only an operator can know
+	// that.
 	Online []Status
 }
 
@@ -84,13 +84,13 @@ func (e *AwayError) Error() string {
 // Unwrap returns ErrAway.
 func (e *AwayError) Unwrap() error { return ErrAway }
 
-// AmbiguousError says that the query fits several sticks. It unwraps to ErrAmbiguous.
+// AmbiguousError says that the query matches several sticks. It unwraps to ErrAmbiguous.
 type AmbiguousError struct {
 	Query  string
-	Sticks int // how many fit
-	// Candidates has queries that find exactly one of the devices, for up to 8 of them.
+	Sticks int // number of matching sticks
+	// Candidates holds, for up to 8 of the devices, a query that matches only that device.
 	Candidates []string
-	// Offline has those of Candidates whose nodes are not alive.
+	// Offline lists the Candidates whose hosts are not alive.
 	Offline []string
 }
 
@@ -112,15 +112,14 @@ func (e *AmbiguousError) Error() string {
 // Unwrap returns ErrAmbiguous.
 func (e *AmbiguousError) Unwrap() error { return ErrAmbiguous }
 
-// ChangedError says that the query fits only other sticks at other nodes than those that
-// this machine has opened by it. A person has to accept the change. It unwraps to
-// ErrChanged.
+// ChangedError says that both the stick and the host of a query differ from those that this host opened
+// before. An operator must accept the change. It unwraps to ErrChanged.
 type ChangedError struct {
 	Query    string
 	Opened   Opened
-	OpenedAt string   // the node, for people
-	Now      []string // queries that find exactly one of the devices that fit now, for up to 8 of them
-	Devices  []Status // up to 8 of the devices that fit now
+	OpenedAt string   // the previous owner, for display
+	Now      []string // for up to 8 of the devices that match now, a query that matches only that device
+	Devices  []Status // up to 8 of the devices that match now
 }
 
 func (e *ChangedError) Error() string {
@@ -147,8 +146,8 @@ func nodeText(name string, id identity.NodeID) string {
 	return name + " (" + id.Short() + ")"
 }
 
-// Resolve is Find for displaying a result to people. Nothing is opened afterwards, so it
-// relies on gossip: if the owner is not alive, it returns an AwayError.
+// Resolve is like Find, for a result that is only displayed. The caller does not connect to the owner,
+// so Resolve relies on gossip: if the owner is not alive, it returns an AwayError.
 func (r *Registry) Resolve(query string, opened *Opened) (Status, error) {
 	places, err := r.Find(query, opened)
 	if err != nil {
@@ -162,13 +161,15 @@ func (r *Registry) Resolve(query string, opened *Opened) (Status, error) {
 	return Status{}, r.Offline(query, places[0])
 }
 
-// nodesNamed returns the nodes that fit the node of a query, ordered by NodeID. They have
-// this name, or a NodeID that begins with it. If node is a whole NodeID, names don't count:
-// a member can choose any name, also the NodeID of another.
-// This is the rule of identity.NodeID.Matches, but it parses node only once for thousands of owners.
+// nodesNamed returns the hosts that match the node part of a query, ordered by NodeID. A host matches
+// if node is its name, or a prefix of its NodeID. If node is a complete NodeID, names are ignored,
+// because a member can choose any name, even another member's NodeID.
+//
+// This is the same rule as in identity.NodeID.Matches, but it parses node only once for thousands of
+// owners.
 func (r *Registry) nodesNamed(node string) []identity.NodeID {
 	whole, err := identity.ParseNodeID(node)
-	const shortest = 8 // NodeID.Short
+	const shortest = 8 // the length of NodeID.Short
 	prefix := strings.ToLower(node)
 	is := func(id identity.NodeID) bool {
 		if err == nil {
@@ -241,7 +242,7 @@ func nearest(want string, names func(yield func(string) bool)) []string {
 	return out
 }
 
-// Offline returns the AwayError for a place that Find has returned, and whose owner does not answer.
+// Offline returns the AwayError for a candidate from Find whose owner does not respond.
 func (r *Registry) Offline(query string, place Status) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -254,7 +255,7 @@ func (r *Registry) offlineError(query string, place Status) error {
 	if NamesNodeID(query) {
 		others = r.named(place.Device.Name)
 	} else {
-		others, _ = r.matching(strings.TrimSpace(query)) // with an error there are none
+		others, _ = r.matching(strings.TrimSpace(query)) // an error means that there are none
 	}
 	others = slices.DeleteFunc(others, func(s Status) bool {
 		if s.Owner == place.Owner || s.Device.State == StateAway {
@@ -262,8 +263,8 @@ func (r *Registry) offlineError(query string, place Status) error {
 		}
 		return s.Device.IsSameStick(place.Device) && !NamesNodeID(query)
 	})
-	// Prefer nodes with the owner's name: a reinstalled machine keeps its name, and that is likelier than a moved
-	// stick.
+	// Prefer hosts with the same name as the owner. A reinstalled host keeps its name, and a
+	// reinstallation is more likely than a moved stick.
 	isElsewhere := func(s Status) bool { return s.OwnerName != place.OwnerName }
 	if namesakes := slices.DeleteFunc(slices.Clone(others), isElsewhere); len(namesakes) > 0 || NamesNodeID(query) {
 		others = namesakes
@@ -272,10 +273,10 @@ func (r *Registry) offlineError(query string, place Status) error {
 	return &AwayError{Query: query, Device: place, Online: others[:min(len(others), maxPlaces)]}
 }
 
-// byNodeID returns the query that finds this device, whatever other nodes call themselves.
+// byNodeID returns a query that finds this device, regardless of the names that other hosts use.
 func (s Status) byNodeID() string { return s.Device.Name + "@" + s.Owner.String() }
 
-// offlineText is Error for a device whose owner is not alive.
+// offlineText returns the result of Error for a device whose owner is not alive.
 func (e *AwayError) offlineText() string {
 	node := nodeText(e.Device.OwnerName, e.Device.Owner)
 	const check = "switch that host on, or check its agent and network"

@@ -25,33 +25,36 @@ type Nodes struct {
 // Has reports whether the member is in the set.
 func (n Nodes) Has(id identity.NodeID) bool { return n.All || slices.Contains(n.IDs, id) }
 
-// IsWithin reports whether other has each member of n.
+// IsWithin reports whether n is a subset of other.
 func (n Nodes) IsWithin(other Nodes) bool {
 	return other.All || (!n.All && !slices.ContainsFunc(n.IDs, func(id identity.NodeID) bool { return !other.Has(id) }))
 }
 
 func (n Nodes) clone() Nodes { return Nodes{n.All, slices.Clone(n.IDs)} }
 
-// Role is what a host does about a gateway with standby. The numbers are sent to other members, so
-// they are append-only.
+// Role is a host's current state with respect to a gateway with standby. The numbers are sent to other
+// members, so they are append-only.
 type Role uint8
 
 const (
-	// RolePlain: its rule lacks standby, so it dials whatever the others do. No host sends this role.
+	// RolePlain means that the host's rule has no standby, so the host connects regardless of what
+	// other hosts do. No host sends this role.
 	RolePlain Role = iota
-	// RoleListening: it has just started, or makes a pause. It does not take a turn.
+	// RoleListening means that the host has just started, or is pausing. It does not try to connect.
 	RoleListening
-	// RoleBarred: it may not take over.
+	// RoleBarred means that the host is not allowed to take over.
 	RoleBarred
-	// RoleWaiting: it stands by for a host that dials.
+	// RoleWaiting means that the host is on standby while another host is connected or connecting.
 	RoleWaiting
-	// RoleReady: it has found no host that dials, and waits for its turn.
+	// RoleReady means that the host has found no other host that is connected or connecting, and is
+	// waiting for its turn.
 	RoleReady
-	// RoleTrying: it has its turn, and no connection.
+	// RoleTrying means that it is the host's turn to connect, and it has no connection yet.
 	RoleTrying
-	// RoleRedialling: its connection has just ended, and no dial has failed since.
+	// RoleRedialling means that the host's connection has just ended, and no attempt to reconnect has
+	// failed yet.
 	RoleRedialling
-	// RoleConnected: it has the gateway.
+	// RoleConnected means that the host is connected to the gateway.
 	RoleConnected
 )
 
@@ -68,33 +71,38 @@ func (r Role) String() string {
 // MarshalText implements encoding.TextMarshaler.
 func (r Role) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler. A text of a newer version gives an unknown role.
+// UnmarshalText implements encoding.TextUnmarshaler. An unknown text, which a newer version may use,
+// results in an unknown role.
 func (r *Role) UnmarshalText(text []byte) error {
 	*r = Role(slices.Index(roleTexts[:], string(text)))
 	return nil
 }
 
-// Dials reports whether a host with this role has the gateway, or tries to get it.
+// Dials reports whether a host with this role is connected to the gateway, or is trying to connect.
 func (r Role) Dials() bool { return r == RolePlain || (RoleTrying <= r && r <= RoleConnected) }
 
-// Standby is what one host says of a gateway for which several hosts stand by. Hosts with the same
-// Name and Address make one device. Only one of them publishes a Device for it.
+// Standby is one host's record for a gateway that several hosts can serve. Records with the same Name
+// and Address describe the same device. Only one of those hosts publishes a Device for it.
 type Standby struct {
 	Name    string `json:"name" cbor:"1,keyasint"`
-	Address string `json:"address" cbor:"2,keyasint"` // as Hardware.Path
+	Address string `json:"address" cbor:"2,keyasint"` // in the same form as Hardware.Path
 	Role    Role   `json:"role" cbor:"3,keyasint"`
-	// Term was above that of all other hosts when this one last connected; 0: it has not.
+	// Term orders the hosts' connections. When a host connects, it sets its Term above that of all
+	// other hosts. It is 0 if the host has never connected.
 	Term uint64 `json:"term,omitempty" cbor:"4,keyasint,omitempty"`
-	// Turn was above that of all other hosts when this one last gave up; 0: it has not.
+	// Turn orders the hosts' failed attempts. When a host gives up, it sets its Turn above that of all
+	// other hosts. It is 0 if the host has never given up.
 	Turn uint64 `json:"turn,omitempty" cbor:"5,keyasint,omitempty"`
 	// Trusts are the hosts that may take over from this one.
 	Trusts Nodes `json:"trusts" cbor:"6,keyasint"`
-	// Allow are the members that may open the device here, and AllowRead all those that may read it.
+	// Allow lists the members that may open the device on this host. AllowRead lists all members that
+	// may read it.
 	Allow     Nodes `json:"allow" cbor:"7,keyasint"`
 	AllowRead Nodes `json:"allow_read" cbor:"8,keyasint"`
 }
 
-// IsWithin reports whether s lets no member open or read the device that other keeps out.
+// IsWithin reports whether every member that s allows to open or read the device has the same right in
+// other.
 func (s Standby) IsWithin(other Standby) bool {
 	return s.Allow.IsWithin(other.Allow) && s.AllowRead.IsWithin(other.AllowRead)
 }
@@ -107,7 +115,7 @@ func (s Standby) clone() Standby {
 }
 
 func (s Standby) check() error {
-	// AllowRead has the members of two lists.
+	// AllowRead combines two lists, so it may be twice as long.
 	if max(len(s.Trusts.IDs), len(s.Allow.IDs)) > MaxNodes || len(s.AllowRead.IDs) > 2*MaxNodes {
 		return fmt.Errorf("a list has more than %d members", MaxNodes)
 	}
@@ -122,15 +130,15 @@ type StandbyHost struct {
 	Standby
 	Node     identity.NodeID `json:"node_id"`
 	NodeName string          `json:"node"`  // empty if it is not a member
-	IsAlive  bool            `json:"alive"` // according to gossip, which may be late
-	// Publishes: it has an entry for the device.
+	IsAlive  bool            `json:"alive"` // according to gossip, which may be out of date
+	// Publishes is true if the host has an entry for the device.
 	Publishes bool    `json:"-"`
-	Version   Version `json:"-"` // of the message that says all this
+	Version   Version `json:"-"` // the version of the message that this information comes from
 }
 
-// SetStandby sets the gateways for which this node stands by or dials, and returns the messages to
-// broadcast. Before the first Publish it only keeps them. It leaves out those that break a limit, and the error
-// says so.
+// SetStandby sets this host's records for gateways with standby, and returns the messages to broadcast.
+// Before the first Publish it only stores the records. It leaves out records that exceed a limit, and
+// reports them in the error.
 func (r *Registry) SetStandby(all []Standby) ([]Message, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -157,7 +165,8 @@ func (r *Registry) SetStandby(all []Standby) ([]Message, error) {
 	return []Message{m}, errors.Join(errs...)
 }
 
-// hasRoom reports whether this node's list can have these gateways, also with the largest version numbers.
+// hasRoom reports whether this host's list has room for these gateways, even with the largest version
+// numbers.
 func (r *Registry) hasRoom(all []Standby) bool {
 	const most = math.MaxUint64
 	list := listBody{Key: r.cfg.Identity.Public(), Epoch: most, Sequence: most, Standby: all}
@@ -167,7 +176,8 @@ func (r *Registry) hasRoom(all []Standby) bool {
 	return len(all) <= maxDevices && 1+len(encode(list))+ed25519.SignatureSize <= MaxMessage
 }
 
-// standbyOf returns what the newest list of a node says of a gateway; nil: nothing. Nobody changes the result.
+// standbyOf returns the record for a gateway in a host's newest list, or nil if there is none. The
+// caller must not change the result.
 func (r *Registry) standbyOf(node identity.NodeID, name string) *Standby {
 	if o := r.owners[node]; o != nil && o.list != nil {
 		return o.list.standby[name]
@@ -175,8 +185,9 @@ func (r *Registry) standbyOf(node identity.NodeID, name string) *Standby {
 	return nil
 }
 
-// StandbyHosts returns the hosts that have standby for a gateway with this name, whatever its address. It also
-// returns those that publish such a name without standby and have the device, with RolePlain. They are ordered by NodeID.
+// StandbyHosts returns the hosts that have standby for a gateway with this name, regardless of its
+// address. It also returns, with RolePlain, the hosts that publish this name without standby, unless
+// their device is away. The result is ordered by NodeID.
 func (r *Registry) StandbyHosts(name string) []StandbyHost {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -203,7 +214,8 @@ func (r *Registry) standbyHosts(name string) (all []StandbyHost) {
 	return all
 }
 
-// Messages returns the list of a node and its entry for one device, as Merge takes them. Both may be missing.
+// Messages returns a host's list and its entry for one device, in the form that Merge accepts. Either
+// may be missing.
 func (r *Registry) Messages(node identity.NodeID, name string) (wires [][]byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -217,8 +229,9 @@ func (r *Registry) Messages(node identity.NodeID, name string) (wires [][]byte) 
 	return wires
 }
 
-// Trusts returns the hosts that may take over from the node at which this machine has opened a device. The
-// node's newest messages count. If they say nothing of the device, Opened.Trusts does. nil: it has no standby.
+// Trusts returns the hosts that may take over from the owner on which this host has opened a device. It
+// uses the owner's newest messages, or Opened.Trusts if those do not mention the device. It returns nil
+// if the device has no standby.
 func (r *Registry) Trusts(opened Opened) *Nodes {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -228,7 +241,7 @@ func (r *Registry) Trusts(opened Opened) *Nodes {
 	return nil
 }
 
-// trusts is Trusts, and also returns the gateway's address. Nobody changes the result.
+// trusts is like Trusts, but also returns the gateway's address. The caller must not change the result.
 func (r *Registry) trusts(opened Opened) (address string, trusts *Nodes) {
 	if s := r.standbyOf(opened.Owner, opened.Name); s != nil {
 		return s.Address, &s.Trusts

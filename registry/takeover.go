@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// compareHosts orders the entries of one gateway, the one that counts first: by a node that is alive, then
-// one that has the gateway, then the higher term, then the smaller NodeID.
+// compareHosts orders the entries of one gateway, the preferred entry first. It prefers a host that is
+// alive, then a host that has the gateway, then the higher term, then the smaller NodeID.
 func compareHosts(a, b Status) int {
 	rank := func(s Status) int {
 		switch {
@@ -21,8 +21,8 @@ func compareHosts(a, b Status) int {
 	return cmp.Or(rank(a)-rank(b), cmp.Compare(b.Standby.Term, a.Standby.Term), a.Owner.Compare(b.Owner))
 }
 
-// withoutTakenOver removes the entries whose gateway has gone to a host that they trust. A dead host
-// cannot withdraw its entry itself.
+// withoutTakenOver removes each entry whose gateway was taken over by a host that the entry's owner
+// trusts. A dead host cannot withdraw its entry itself.
 func withoutTakenOver(all []Status) []Status {
 	type gateway struct{ name, address string }
 	first := map[gateway]Status{}
@@ -44,9 +44,9 @@ func withoutTakenOver(all []Status) []Status {
 	})
 }
 
-// followTakeover returns the places of a gateway with standby that this machine has opened: the known node,
-// and the hosts that it trusts. The known node comes first unless it has lost the gateway. ok is false if
-// there is no such place.
+// followTakeover returns the candidates for a gateway with standby that this host has opened before:
+// the known host, and the hosts that it trusts. The known host comes first, unless it has lost the
+// gateway. ok is false if none of these hosts has an entry for the gateway.
 func (r *Registry) followTakeover(query string, matches []Status, opened Opened) (places []Status, ok bool, err error) {
 	address, trusts := r.trusts(opened)
 	if trusts == nil {
@@ -70,18 +70,19 @@ func (r *Registry) followTakeover(query string, matches []Status, opened Opened)
 			places = append(places, s)
 		}
 	}
-	if len(places) == 0 || (hosts[0].unplugged && hosts[0].OwnerAlive) { // a host that is alive knows the cause
+	if len(places) == 0 || (hosts[0].unplugged && hosts[0].OwnerAlive) { // a host that is alive can report the cause
 		return nil, true, r.awayError(query, hosts[0])
 	}
 	return places, true, nil
 }
 
-// IsUnpublished reports whether s stands for a host that has a gateway in its rules, and publishes no entry for
-// it. Only an AwayError has such a Status. Its Device has only a name, an address and a Detail.
+// IsUnpublished reports whether s represents a host that has a gateway in its rules, but publishes no
+// entry for it. Only an AwayError has such a Status. Its Device has only a name, an address and a
+// Detail.
 func (s Status) IsUnpublished() bool { return s.Standby != nil && s.Version == Version{} }
 
-// standbyError returns the error for a query that no entry fits, if a host that it means stands by. Otherwise it
-// returns nil.
+// standbyError returns the error for a query that matches no entry, if a matching host is on standby
+// for a gateway with that name. Otherwise it returns nil.
 func (r *Registry) standbyError(query string) error {
 	name, node, at := strings.Cut(strings.TrimSpace(query), "@")
 	hosts := slices.DeleteFunc(r.standbyHosts(name), func(h StandbyHost) bool { return h.Role == RolePlain })
