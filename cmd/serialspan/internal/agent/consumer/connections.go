@@ -8,22 +8,26 @@ import (
 )
 
 const (
-	// connectPause is the pause between a change and the next look at the owners. By then the members have mostly
-	// exchanged their news, and the connection that they made for it serves.
+	// connectPause is the delay between a change in the cluster and the next round of connecting. By
+	// then the members have usually exchanged their updates, and the connection that they opened for
+	// that can be reused.
 	connectPause = 2 * time.Second
-	// connectInterval is the longest time between two looks. A connection can end without any change.
+	// connectInterval is the longest wait for a change between two rounds. It is needed because a
+	// connection can end without any change.
 	connectInterval = 30 * time.Second
 )
 
-// connect connects to the owner of a device. It ignores errors, because the open of a program dials again and reports them.
+// connect connects to the owner of a device. It ignores errors, because the agent connects again when a
+// program opens the device, and reports them then.
 func (c *Consumer) connect(ctx context.Context, device string) {
 	if found, err := c.Resolver.Resolve(device); err == nil {
 		_ = c.mesh.Connect(ctx, found.Owner)
 	}
 }
 
-// keepConnections connects to the owners of the devices that this host has attached or offers, until ctx is done. So a
-// program's open needs no handshake. It dials one owner at a time, because this host's line may be thin.
+// keepConnections stays connected to the owners of the devices that this host has attached or offers,
+// until ctx is done. A program's open then needs no handshake. It connects to one owner at a time,
+// because this host's link may be slow.
 func (c *Consumer) keepConnections(ctx context.Context) {
 	changes, stop := c.cluster.Changes.Watch()
 	defer stop()

@@ -1,10 +1,11 @@
-// Package consumer is this host's use of devices, its own and those of other members. It finds devices by
-// name, and runs the attachments and the offers to Home Assistant. Its packages are:
+// Package consumer is the part of the agent that uses devices, both this host's and those of other
+// members. It finds devices by name, and runs the attachments and the offers to Home Assistant. Its
+// subpackages are:
 //
-//	resolver       what a name means on this host
-//	attachments    which attachments there should be: those of the file, and those made by command
-//	esphome        which devices this host offers to Home Assistant
-//	waits          programs whose bytes do not flow
+//	resolver       finds the device that a name refers to on this host
+//	attachments    decides which attachments exist: those in the configuration, and those created by command
+//	esphome        decides which devices this host offers to Home Assistant
+//	waits          tracks the programs that are waiting for a device
 //
 // Consumer.Run owns all goroutines.
 package consumer
@@ -41,17 +42,18 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// terminalsFile has the attach.Memory: the rules' line settings and the links of PTY attachments.
+// terminalsFile stores the attach.Memory: the rules' line settings, and the symbolic links of PTY
+// attachments.
 const terminalsFile = "terminals.json"
 
-// Config has the arguments of Open.
+// Config holds the arguments of Open.
 type Config struct {
 	Settings *settings.Settings    // the configuration in use
-	Cluster  *cluster.Cluster      // this member
-	Events   *events.Log           // the journal
-	Monitor  *reachability.Monitor // knows which members answer
-	Owner    *owner.Owner          // has this host's devices
-	Files    attach.FileStore      // keeps PTYs open over a restart; nil: nothing does
+	Cluster  *cluster.Cluster      // this agent's membership in the cluster
+	Events   *events.Log           // the event journal
+	Monitor  *reachability.Monitor // tracks which members respond
+	Owner    *owner.Owner          // serves this host's devices
+	Files    attach.FileStore      // keeps PTYs open across a restart; may be nil
 	Logger   *slog.Logger          // required
 }
 
@@ -59,10 +61,10 @@ type Config struct {
 type Consumer struct {
 	Resolver      *resolver.Resolver
 	Attacher      *attach.Attacher
-	AttachmentSet *attachments.Set // tells the Attacher what to make
+	AttachmentSet *attachments.Set // tells the Attacher which attachments to create
 	Offers        *esphome.Set
 	Waits         *waits.Tracker
-	Refusals      *metered.Refusals // by metered owners
+	Refusals      *metered.Refusals // caches the refusals of owners on metered links
 
 	longWaits *metered.LongWaits
 	cluster   *cluster.Cluster
@@ -71,8 +73,8 @@ type Consumer struct {
 	events    *events.Log
 	monitor   *reachability.Monitor
 	terminals *state.File[attach.Memory]
-	// needed has the devices of the attachments and offers at the start. LacksDevice must not ask AttachmentSet for
-	// them, because AttachmentSet looks names up while it holds its lock.
+	// needed lists the devices of the attachments and offers at startup. LacksDevice must not get them
+	// from AttachmentSet, because AttachmentSet resolves names while it holds its lock.
 	needed []string
 }
 
@@ -112,7 +114,7 @@ func Open(config Config) *Consumer {
 	return c
 }
 
-// openOffers makes the part that offers devices to Home Assistant.
+// openOffers creates c.Offers, which offers devices to Home Assistant.
 func (c *Consumer) openOffers(s *settings.Settings, log *slog.Logger) {
 	c.Offers = esphome.Open(esphome.Config{
 		Dir: c.cluster.Store.Dir(), Cluster: c.cluster.ID(), Mesh: c.mesh, Members: c.cluster, Logger: log,
@@ -138,14 +140,14 @@ func (c *Consumer) Run(ctx context.Context) error {
 	return running.Wait()
 }
 
-// SeeDevices looks names up again, after the devices of the cluster have changed.
+// SeeDevices resolves names again. Call it after the devices of the cluster have changed.
 func (c *Consumer) SeeDevices() {
 	c.Resolver.FollowStandby()
 	c.AttachmentSet.LookForMissing()
 	c.Offers.Update()
 }
 
-// LacksDevice reports whether a device that this host needed at its start is not found.
+// LacksDevice reports whether any device that this host needed at startup cannot be found.
 func (c *Consumer) LacksDevice() bool { return slices.ContainsFunc(c.needed, c.Resolver.Lacks) }
 
 // Attachments implements control.Consumer.
@@ -166,7 +168,7 @@ func (c *Consumer) Attachments() []client.Attachment {
 // Attach implements control.Consumer.
 func (c *Consumer) Attach(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
 	defer c.cluster.Changes.Notify()
-	if err := c.Attacher.WaitSetUp(ctx); err != nil { // after a start it may exist, and have no link yet
+	if err := c.Attacher.WaitSetUp(ctx); err != nil { // just after startup, the attachment may exist without its symbolic link
 		return client.Attachment{}, err
 	}
 	made, err := c.AttachmentSet.Attach(spec, control.CallerOf(ctx))
@@ -191,8 +193,9 @@ func (c *Consumer) observeAttachment(where, device string, config use.Config) us
 	return c.Waits.Observe(attachmentKey(where, device), config)
 }
 
-// ObserveProgram lets Waits follow a program's use of a device. config comes from Uses, whose Resolve
-// returns errors of the control API. Those lack the facts that a problem needs, so Waits gets the errors of target.
+// ObserveProgram lets Waits track a program's use of a device. config comes from Uses, whose Resolve
+// returns errors of the control API. Those errors lack the details that a problem report needs, so
+// Waits is given the original errors of target.
 func (c *Consumer) ObserveProgram(who control.Caller, device string, config use.Config) use.Config {
 	config.Resolve = c.target
 	config = c.Waits.Observe(waits.Key{Consumer: fmt.Sprint(waits.UserConsumer, who.User), Device: device}, config)
@@ -240,7 +243,7 @@ func (c *Consumer) assistProblems() (all []problem.Problem) {
 	return all
 }
 
-// Files returns the state files of this part.
+// Files returns the state files of the consumer.
 func (c *Consumer) Files() []state.AnyFile {
 	return slices.Concat([]state.AnyFile{c.Resolver.File(), c.terminals}, c.AttachmentSet.Files(), c.Offers.Files())
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
-// denialCheckInterval is the time between two checks whether a denied attachment has been given access.
+// denialCheckInterval is how often to check whether a denied attachment has been given access.
 const denialCheckInterval = time.Minute
 
 func attachmentKey(where, device string) waits.Key {
@@ -37,7 +37,8 @@ func (c *Consumer) Denials() map[waits.Key]waits.Denial {
 	return shown
 }
 
-// recheckDenials ends the denials of attachments that have been removed or given access, until ctx is done.
+// recheckDenials periodically clears the denials of attachments that have been removed or given access,
+// until ctx is done.
 func (c *Consumer) recheckDenials(ctx context.Context) {
 	for chans.Sleep(ctx, denialCheckInterval) {
 		all := c.AttachmentSet.List()
@@ -55,7 +56,8 @@ func (c *Consumer) recheckDenials(ctx context.Context) {
 	}
 }
 
-// hasAccess asks the owner of an attachment's device, unless the allowance of a metered link is used up.
+// hasAccess asks the owner of an attachment's device whether this host may open it. It returns false
+// without asking if the allowance of a metered link is used up.
 func (c *Consumer) hasAccess(ctx context.Context, x client.Attachment) bool {
 	found, err := c.Resolver.Resolve(x.Device)
 	if err != nil || !c.monitor.MayCheck(found.Owner) {

@@ -42,8 +42,8 @@ func device(s registry.Status) client.Device {
 	return out
 }
 
-// withStandby adds the hosts of a device's gateway to d, with the device's owner first. named caches the results
-// of Registry.StandbyHosts by device name.
+// withStandby adds the hosts of the device's gateway to d, with the device's owner first. cache holds
+// the results of Registry.StandbyHosts by device name.
 func (c *Consumer) withStandby(d client.Device, cache map[string][]registry.StandbyHost) client.Device {
 	if cache[d.Name] == nil {
 		cache[d.Name] = c.registry.StandbyHosts(d.Name)
@@ -106,8 +106,8 @@ func (c *Consumer) Uses() use.Config {
 	}
 }
 
-// target finds the device for a session. A client may connect before the agent has listed its
-// own ports. Then a name that is not found yet waits for that list.
+// target finds the device for a session. A client may connect before the agent has listed its own
+// ports. If the name is not found at that time, target waits for the list and tries again.
 func (c *Consumer) target(ctx context.Context, query string) (use.Target, error) {
 	if !c.cluster.HasPorts() {
 		if target, err := c.targetWithRoundTrip(ctx, query); err == nil {
@@ -118,15 +118,15 @@ func (c *Consumer) target(ctx context.Context, query string) (use.Target, error)
 	return c.targetWithRoundTrip(ctx, query)
 }
 
-// targetWithRoundTrip finds a device, and the round trip to its owner.
+// targetWithRoundTrip finds a device, and adds the round-trip time to its owner.
 func (c *Consumer) targetWithRoundTrip(ctx context.Context, query string) (use.Target, error) {
 	target, err := c.Resolver.Target(ctx, query)
 	target.RoundTrip = c.mesh.RoundTrip(target.Owner)
 	return target, err
 }
 
-// dialOwner opens a session stream to the owner of a device. If a metered owner has refused the same request
-// lately, Refusals repeats that refusal without traffic.
+// dialOwner opens a session stream to the owner of a device. If a metered owner has recently refused
+// the same request, Refusals repeats that refusal without any network traffic.
 func (c *Consumer) dialOwner(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
 	switch {
 	case !c.cluster.IsMetered(owner):
@@ -143,8 +143,8 @@ func (c *Consumer) dialOwner(ctx context.Context, owner identity.NodeID) (net.Co
 	return conn, err
 }
 
-// MayOpen reports whether the owner allows this node to open a device. It returns false if the
-// owner does not answer, or is too old to.
+// MayOpen reports whether the owner allows this host to open a device. It returns false if the owner
+// does not respond, or runs a version that does not support the request.
 func (c *Consumer) MayOpen(ctx context.Context, target use.Target) bool {
 	return c.askAccess(ctx, target.Owner, owner.AccessRequest{Device: target.Device})
 }

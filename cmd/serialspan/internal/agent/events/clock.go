@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Clock has the clocks by which events of earlier runs of the agent get their age.
+// Clock provides the clocks that are used to compute the age of events from earlier runs of the agent.
 type Clock interface {
-	// Boot returns a text that differs with each start of the kernel, and the time since that start.
-	// The text is empty if they are not known.
+	// Boot returns an ID that changes with each boot of the kernel, and the time since that boot. The
+	// ID is empty if they are not known.
 	Boot() (id string, uptime time.Duration)
 	// Wall returns the wall time, in ms since 1970.
 	Wall() int64
@@ -19,9 +19,9 @@ type Clock interface {
 // HostClock is the Clock of this host.
 type HostClock struct{}
 
-// Boot reads the files of random(4) and proc_uptime(5).
+// Boot implements Clock. It reads the files that random(4) and proc_uptime(5) describe.
 func (HostClock) Boot() (id string, uptime time.Duration) {
-	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // empty after an error
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // an error leaves the ID empty
 	times, _ := os.ReadFile("/proc/uptime")
 	first, _, _ := strings.Cut(string(times), " ")
 	seconds, err := strconv.ParseFloat(first, 64)

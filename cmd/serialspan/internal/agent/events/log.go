@@ -1,8 +1,8 @@
-// Package events keeps the journal of an agent in the state directory, and writes each new event to
-// the log. It is the journal's clock and its file.
+// Package events stores the journal of an agent in the state directory, and writes each new event to
+// the log. It provides the clock and the file, which package journal does not have.
 //
-// The agent calls Start when it runs, Look regularly, and Stop at its end. The only goroutine is that
-// of its state.AppendFile.
+// The agent calls Start when it starts, passes in its view of the cluster regularly, and calls Stop
+// when it ends. The only goroutine is that of the state.AppendFile.
 package events
 
 import (
@@ -25,29 +25,29 @@ import (
 )
 
 const (
-	// fileName has the version of the records.
+	// fileName includes the version of the record format.
 	fileName = "events-v1"
-	// maxSize bounds the file, in bytes. A full journal has about 100 kB.
+	// maxSize limits the size of the file, in bytes. A full journal needs about 100 kB.
 	maxSize = 512 << 10
 )
 
-// Config has the arguments of Open. All fields but Clock are required.
+// Config holds the arguments of Open. All fields except Clock are required.
 type Config struct {
 	Dir    string                       // the state directory
-	Self   identity.NodeID              // this node
-	Name   string                       // its name
-	NameOf func(identity.NodeID) string // of a member; it must take no lock
-	Clock  Clock                        // default: this host's
-	Logger *slog.Logger                 // gets each event
+	Self   identity.NodeID              // this host's ID
+	Name   string                       // this host's name
+	NameOf func(identity.NodeID) string // returns a member's name; must not acquire a lock
+	Clock  Clock                        // default: HostClock
+	Logger *slog.Logger                 // receives each event
 }
 
-// Log is the journal of an agent. It is safe for concurrent use. Add events only through its own
-// methods, which store them.
+// Log is the journal of an agent. It is safe for concurrent use. Add events only through the methods of
+// Log, because those of the embedded Journal do not store them.
 type Log struct {
 	*journal.Journal
 	config      Config
 	file        *state.AppendFile
-	startEvents []client.Event // of this run, for Start
+	startEvents []client.Event // the first events of this run, which Start logs and stores
 }
 
 // Open reads the stored events. It writes nothing.
@@ -72,13 +72,14 @@ func Open(config Config) *Log {
 
 func (l *Log) path() string { return filepath.Join(l.config.Dir, fileName) }
 
-// Start stores that the agent has started, and waits for the disk.
+// Start records that the agent has started, and waits until that is on disk.
 func (l *Log) Start() {
 	l.added(l.startEvents...)
 	l.file.Flush()
 }
 
-// Stop stores that the agent ends, and waits for the disk. failure is nil if it was stopped.
+// Stop records that the agent is ending, and waits until that is on disk. failure is nil if the agent
+// was stopped normally.
 func (l *Log) Stop(failure error) {
 	l.Journal.Stop(failure, time.Now())
 	l.file.Changed()
@@ -89,7 +90,7 @@ func (l *Log) Stop(failure error) {
 func (l *Log) added(events ...client.Event) {
 	for _, e := range events {
 		level := slog.LevelInfo
-		if e.Wrong && e.Code == "" && !use.IncidentKind(e.Kind).IsKnown() { // the others have their own warnings
+		if e.Wrong && e.Code == "" && !use.IncidentKind(e.Kind).IsKnown() { // problems and incidents already log their own warnings
 			level = slog.LevelWarn
 		}
 		l.config.Logger.Log(context.Background(), level, "event", "event", string(e.Kind), "detail", e.Text)
@@ -97,7 +98,7 @@ func (l *Log) added(events ...client.Event) {
 	}
 }
 
-// Look adds the events since the last look.
+// Look compares now with the view from the previous call, and adds an event for each change.
 func (l *Log) Look(now journal.View) {
 	var skews []time.Duration
 	for _, n := range now.Nodes {
@@ -115,7 +116,8 @@ func (l *Log) Look(now journal.View) {
 	l.added(added...)
 }
 
-// ReportOwner is publish.Config.Report.
+// ReportOwner adds the event for an incident on this host as owner. It implements
+// publish.Config.Report.
 func (l *Log) ReportOwner(i use.Incident) {
 	if client.EventKind(i.Kind) == client.EventGap && i.Consumer == l.config.Self {
 		return // the consumer reports it too
@@ -124,7 +126,8 @@ func (l *Log) ReportOwner(i use.Incident) {
 	l.report(journal.Incident{Incident: i})
 }
 
-// ReportConsumer is use.Config.Report, for the uses in the agent.
+// ReportConsumer adds the event for an incident of a consumer inside the agent. It implements
+// use.Config.Report.
 func (l *Log) ReportConsumer(i use.Incident) {
 	if i.Way == string(client.KindESPHome) {
 		i.Program = "Home Assistant"
@@ -132,8 +135,9 @@ func (l *Log) ReportConsumer(i use.Incident) {
 	l.report(journal.Incident{Incident: i})
 }
 
-// ReportProgram takes an incident that a program has sent. Its event names the user, "user 1000". With
-// isTrusted, the program may name another in its place, as the Kubernetes plugin names a pod.
+// ReportProgram adds the event for an incident that a program has sent. The event names the user, as in
+// "user 1000". If isTrusted is true, the program may supply a different name instead; the Kubernetes
+// plugin uses this to name a pod.
 func (l *Log) ReportProgram(i use.Incident, user string, isTrusted bool) {
 	if i.Program == "" || !isTrusted {
 		known := map[string]string{string(client.KindConsole): "the console", "monitor": "the monitor"}
@@ -151,7 +155,7 @@ func (l *Log) report(i journal.Incident) {
 	l.added(l.AddIncident(i, time.Now())...)
 }
 
-// nameOf returns "" for the zero ID.
+// nameOf returns the name of a member, or "" for the zero ID.
 func (l *Log) nameOf(id identity.NodeID) string {
 	switch {
 	case id.IsZero():
@@ -171,15 +175,15 @@ func (l *Log) ProblemEnded(p problem.Problem, lasted time.Duration) {
 	l.addProblem(p, p.Summary(), max(lasted, 1))
 }
 
-// addProblem takes the event's device and node from the first of the problem's subjects that names one,
-// or else from its object.
+// addProblem adds the event for a problem. The event's device and host come from the first of the
+// problem's subjects that names one, or else from its object.
 func (l *Log) addProblem(p problem.Problem, text string, lasted time.Duration) {
 	if p.Code == problem.AgentStrangeJoins {
-		return // a stranger must not cause writes
+		return // a host outside the cluster must not be able to cause disk writes
 	}
 	e := journal.Problem{Code: string(p.Code), Object: p.Object, Text: text, Lasted: lasted}
 	for _, subject := range slices.Concat([]problem.Subject{p.Subject}, p.DependsOn, []problem.Subject{problem.Subject(p.Object)}) {
-		words := strings.Fields(string(subject)) // it may end in another subject: "connection to node ID"
+		words := strings.Fields(string(subject)) // a subject may end in another subject, as in "connection to node ID"
 		if len(words) < 2 {
 			continue
 		}
@@ -204,7 +208,8 @@ func (l *Log) ReportRepair(node, device, text string) {
 // Retry repeats a write that has failed.
 func (l *Log) Retry() { l.file.Retry() }
 
-// Problems says that the file cannot be written, and has a note for each device with recent faults.
+// Problems returns a problem if the file cannot be written, and a note for each device with recent
+// faults.
 func (l *Log) Problems() (all []problem.Problem) {
 	all = l.file.Stuck()
 	if err := l.file.Err(); err != nil {

@@ -14,15 +14,15 @@ import (
 
 // Defaults for "serialspan attach NAME".
 
-// LinkFor returns the link for a device if the user gives no place. It is in a folder that has
-// only such links, so that the folder can be mounted into a container.
+// LinkFor returns the default path of the symbolic link for a device. The link is in a directory that
+// contains only such links, so that the directory can be mounted into a container.
 func (s *Set) LinkFor(device string) string {
 	name, _, _ := strings.Cut(device, "@")
 	name = strings.NewReplacer("/", "-", "=", "-", ",", "-").Replace(name)
 	return filepath.Join(s.defaultDir(), name)
 }
 
-// withLink returns spec with the path that client.UsualLink stands for.
+// withLink returns spec with the placeholder client.UsualLink replaced by the default path.
 func (s *Set) withLink(spec client.AttachmentSpec) client.AttachmentSpec {
 	if spec.USB.Link == client.UsualLink {
 		spec.USB.Link = s.LinkFor(spec.Device)
@@ -30,8 +30,8 @@ func (s *Set) withLink(spec client.AttachmentSpec) client.AttachmentSpec {
 	return spec
 }
 
-// defaultDir returns the first folder of control.link_dirs. If the agent may not write there, it
-// returns a folder beside the control socket.
+// defaultDir returns the first directory of control.link_dirs. If the agent may not write there, it
+// returns a directory next to the control socket.
 func (s *Set) defaultDir() string {
 	if dirs := s.control.LinkDirs; len(dirs) > 0 && (os.Geteuid() == 0 || system.MayWrite(dirs[0])) {
 		return dirs[0]
@@ -39,8 +39,9 @@ func (s *Set) defaultDir() string {
 	return filepath.Join(filepath.Dir(s.control.Socket), "devices")
 }
 
-// defaultAccess returns mode and group of an attachment if the user gives none: the group that may
-// use this machine's own serial ports, if the user is in it. Otherwise it returns zero values.
+// defaultAccess returns the default mode and group of an attachment. They grant access to the group
+// that may use this host's own serial ports, if the user is in that group. Otherwise it returns zero
+// values.
 func defaultAccess(who control.Caller) (mode client.FileMode, group string) {
 	name, id := publish.SerialGroup()
 	mine, _ := os.Getgroups()

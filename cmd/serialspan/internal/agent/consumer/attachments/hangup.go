@@ -23,8 +23,8 @@ func withoutDefaultHangup(spec client.AttachmentSpec) client.AttachmentSpec {
 	return spec
 }
 
-// WithHangupAdvice adds advice to the note on a device's recent events, if an attachment of that device shows
-// signs that it needs a different hangup.
+// WithHangupAdvice adds advice to the note about a device's recent events, if an attachment of that
+// device shows signs that it needs a different hangup setting.
 func (s *Set) WithHangupAdvice(notes []problem.Problem) []problem.Problem {
 	isNote := func(p problem.Problem) bool { return p.Code == problem.NoteRecentEvents }
 	if !slices.ContainsFunc(notes, isNote) {
@@ -46,7 +46,8 @@ func (s *Set) WithHangupAdvice(notes []problem.Problem) []problem.Problem {
 	return notes
 }
 
-// lastKnown returns the device that a query means, even if it is away. An unknown device has only a name.
+// lastKnown returns the device that a query refers to, even if it is away. For an unknown device, only
+// the name is set.
 func (s *Set) lastKnown(query string) registry.Device {
 	found, err := s.resolve(query)
 	if err == nil {
@@ -59,8 +60,8 @@ func (s *Set) lastKnown(query string) registry.Device {
 	return registry.Device{Name: name}
 }
 
-// mayNeedHangupAdvice reports whether an attachment can have the key, and its program may need it. The programs for
-// Z-Wave, Zigbee and Modbus are known to reopen their ports.
+// mayNeedHangupAdvice reports whether the attachment supports the hangup key, and its program may need
+// it. Programs for Z-Wave, Zigbee and Modbus do not, because they are known to reopen their ports.
 func mayNeedHangupAdvice(spec client.AttachmentSpec, device registry.Device) bool {
 	spec.Hangup = client.HangupNever
 	isRadio := device.Kind == "zwave" || device.Kind == "zigbee"
@@ -68,7 +69,8 @@ func mayNeedHangupAdvice(spec client.AttachmentSpec, device registry.Device) boo
 	return spec.Err() == nil && !isRadio && !isModbus
 }
 
-// hangupAdvice says when and how to change the attachment's hangup. Only the user knows what the program needs.
+// hangupAdvice says when and how to change the attachment's hangup setting. The advice is conditional,
+// because only the user knows what the program needs.
 func (w *wantedAttachment) hangupAdvice(suggested use.Hangup) string {
 	value := client.HangupNever
 	sign := fmt.Sprintf("no program has reopened %s since its hang-up; if yours cannot", w.spec.Where())

@@ -20,14 +20,15 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// missingDevices has the devices of attachments that can't be found, and since when.
+// missingDevices records since when the device of each attachment has been missing.
 type missingDevices struct {
 	mu    sync.Mutex
 	since map[string]time.Time
 }
 
-// LookForMissing finds out which devices of attachments can't be found. It returns the
-// reasons, and since when. Nobody changes the maps later.
+// LookForMissing resolves the devices of all attachments. For each device that cannot be found, it
+// returns the reason, and since when the device has been missing. The maps are never changed
+// afterwards.
 func (s *Set) LookForMissing() (why map[string]error, since map[string]time.Time) {
 	why = map[string]error{}
 	for _, w := range s.Places() {
@@ -72,7 +73,7 @@ func (s *Set) missingProblems(self identity.NodeID) []problem.Problem {
 	return all
 }
 
-// Places returns the device and place of each attachment that is wanted.
+// Places returns the device and the place (the path or address) of each wanted attachment.
 func (s *Set) Places() (all []client.Attachment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -84,8 +85,9 @@ func (s *Set) Places() (all []client.Attachment) {
 	return all
 }
 
-// SilentProblems lists the silent devices of other nodes that this node, self, uses or has attached.
-// used has the devices of its programs. Their owners report them too.
+// SilentProblems lists the silent devices of other hosts that this host is using or has attached. self
+// is this host's ID, and used holds the devices that its programs use. The owners report these devices
+// too.
 func (s *Set) SilentProblems(devices []client.Device, self identity.NodeID, used map[waits.Device]bool) (all []problem.Problem) {
 	for _, d := range devices {
 		if d.Silent == "" || d.NodeID == self || d.State == client.DeviceAway {
@@ -106,7 +108,8 @@ func (s *Set) isAttached(d client.Device) bool {
 	})
 }
 
-// modbusProblems lists the attachments that need a Modbus bus and have none, or whose line a bus ignores.
+// modbusProblems lists the attachments that need a Modbus bus but whose device is not one, and those
+// whose line settings a Modbus bus ignores.
 func (s *Set) modbusProblems() (all []problem.Problem) {
 	var specs []client.AttachmentSpec
 	s.mu.Lock()
@@ -127,8 +130,8 @@ func (s *Set) modbusProblems() (all []problem.Problem) {
 	return all
 }
 
-// WithoutObsoleteNotes removes the recommendation of "protocol: modbus" for devices that have it by now. The
-// attachment itself learns that only when a program opens it again.
+// WithoutObsoleteNotes removes the recommendation to set "protocol: modbus" for devices that now have
+// that setting. The attachment itself notices the change only when a program opens it again.
 func (s *Set) WithoutObsoleteNotes(all []problem.Problem, attached []use.Status) []problem.Problem {
 	return slices.DeleteFunc(all, func(p problem.Problem) bool {
 		at := slices.IndexFunc(attached, func(a use.Status) bool { return p.Object == "attachment "+a.Where })

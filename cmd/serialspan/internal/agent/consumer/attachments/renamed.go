@@ -9,7 +9,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// newName returns the query that finds the device of w after a rename, "" if it was not renamed.
+// newName returns the query that finds the device of w after a rename, or "" if the device was not
+// renamed.
 func (s *Set) newName(w *wantedAttachment) string {
 	_, err := s.resolve(w.spec.Device)
 	if renamed, ok := errors.AsType[*resolver.RenamedError](err); ok {
@@ -18,12 +19,13 @@ func (s *Set) newName(w *wantedAttachment) string {
 	return ""
 }
 
-// renameStep says how to give w the new name of its device, with its place and its options.
+// renameStep returns advice on how to point w at the new name of its device, while keeping its place
+// and options.
 func (s *Set) renameStep(w *wantedAttachment, name string) string {
 	where, isUSB := w.spec.Where(), w.spec.Kind() == client.KindUSB
 	if w.origin == client.OriginFile {
 		step := fmt.Sprintf(`set "device: %s" at %s`, name, w.configPlace)
-		if isUSB && where == s.LinkFor(w.spec.Device) { // "usb: true" would make a link with the new name
+		if isUSB && where == s.LinkFor(w.spec.Device) { // "usb: true" would create a link with the new name
 			step += fmt.Sprintf(", and %s as the usb link", where)
 		}
 		return step
@@ -42,7 +44,7 @@ func (s *Set) renameStep(w *wantedAttachment, name string) string {
 	return "point the attachment at the new name (its options are kept): " + command
 }
 
-// renameStepAt is renameStep for the attachment of a device at a path or address.
+// renameStepAt is like renameStep, but finds the attachment by the device and place of a.
 func (s *Set) renameStepAt(a client.Attachment, name string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,10 +1,11 @@
-// Package attachments decides which attachments a node shall have, and who may change them. Package
-// attach makes and runs them.
+// Package attachments decides which attachments a host should have, and who may change them. Package
+// attach creates and runs them. The "place" of an attachment is its path or address.
 //
-// stored.go stores those made by command, defaults.go has the defaults of "serialspan attach",
-// problems.go notices devices that are missing or silent, and renamed.go says how to follow a new name.
+// stored.go stores the attachments that were created by command. defaults.go has the defaults of
+// "serialspan attach". problems.go detects devices that are missing or silent. renamed.go advises users
+// on how to follow a renamed device.
 //
-// It starts no goroutine. The agent calls Retry regularly.
+// The package starts no goroutine. The agent calls Retry regularly.
 package attachments
 
 import (
@@ -35,18 +36,18 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Config has the arguments of Open. All are required.
+// Config holds the arguments of Open. All are required.
 type Config struct {
 	Dir      string           // the state directory
-	Attacher *attach.Attacher // makes the attachments
-	Logger   *slog.Logger     // gets warnings
-	// Resolve finds a device without asking its node.
+	Attacher *attach.Attacher // creates and runs the attachments
+	Logger   *slog.Logger     // receives warnings
+	// Resolve finds a device without contacting its owner.
 	Resolve func(query string) (registry.Status, error)
 }
 
-// Set has the attachments that this node shall have: those of the configuration and
-// those made by command. Each path or address belongs to one of them only. An attachment that
-// cannot be made stays wanted, and is tried again.
+// Set holds the attachments that this host should have: those in the configuration, and those created
+// by command. Each path or address belongs to only one of them. An attachment that cannot be created
+// stays in the set, and is retried.
 //
 // It is safe for concurrent use.
 type Set struct {
@@ -59,16 +60,17 @@ type Set struct {
 	log      *slog.Logger
 	missing  missingDevices
 
-	saving sync.Mutex // held by save; taken before mu
+	saving sync.Mutex // held by save; acquired before mu
 
 	mu  sync.Mutex
-	all []*wantedAttachment // in the order of their making
-	// byPlace has those that are made, by path or address. Those with a free port are not in it.
+	all []*wantedAttachment // in the order in which they were added
+	// byPlace holds the attachments that exist, by path or address. It omits those that let the system
+	// choose a free port.
 	byPlace map[string]*wantedAttachment
 }
 
-// Open makes the attachments of the configuration file, and then those that were made by command.
-// The section control of file stays in force.
+// Open creates the attachments of the configuration file, and then those that were created by command.
+// The Set keeps using the control section of file, even after SetFile.
 func Open(config Config, file *configs.Config) *Set {
 	s := &Set{
 		byPlace: map[string]*wantedAttachment{}, attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
@@ -77,7 +79,7 @@ func Open(config Config, file *configs.Config) *Set {
 	}
 	s.SetFile(file)
 	if isStale := s.load(); isStale {
-		_ = s.save() // so that 0.1.0 can read it too; the status reports the error
+		_ = s.save() // rewrite the files so that 0.1.0 can read them too; the status reports an error
 	}
 	return s
 }
@@ -85,22 +87,24 @@ func Open(config Config, file *configs.Config) *Set {
 // Files returns the state files.
 func (s *Set) Files() []state.AnyFile { return []state.AnyFile{s.kept, s.keptV2} }
 
-// wantedAttachment is one wanted attachment.
+// wantedAttachment is an attachment that should exist, whether or not it could be created.
 type wantedAttachment struct {
 	spec        client.AttachmentSpec
-	who         control.Caller // the user who asked for it; if it is in the file, the file's owner
+	who         control.Caller // the user who requested it, or the owner of the configuration file
 	origin      client.Origin
-	key         string // "attachments[1]" if it is in the file
-	configPlace string // file, line and key
-	id          string // from the attacher; empty: it is not made
-	err         error  // why it is not made
-	isDetached  bool   // it is in the file and was detached by command, until it changes there
+	key         string // its key in the configuration file, such as "attachments[1]"
+	configPlace string // its position in the configuration: file, line and key
+	id          string // the attacher's ID for it; empty if it does not exist
+	err         error  // why it could not be created
+	// isDetached is true if the attachment is in the configuration file, but was detached by command.
+	// It stays true until the entry in the file changes.
+	isDetached bool
 }
 
-// isSameAttachment reports whether two specs make the same attachment.
+// isSameAttachment reports whether two specs result in the same attachment.
 func isSameAttachment(a, b client.AttachmentSpec) bool { return normalized(a) == normalized(b) }
 
-// normalized returns spec without the fields that do not change the attachment.
+// normalized returns spec without the fields that do not affect the resulting attachment.
 func normalized(spec client.AttachmentSpec) client.AttachmentSpec {
 	spec.Expose = false
 	spec.Take = client.TakeNormal
@@ -113,13 +117,14 @@ func isSamePlace(a, b client.AttachmentSpec) bool {
 	return a.Where() == b.Where() && a.Device == b.Device && a.Kind() == b.Kind()
 }
 
-// SetFile replaces the attachments of the configuration. It leaves unchanged ones alone.
+// SetFile replaces the attachments that come from the configuration. It does not touch those that are
+// unchanged.
 func (s *Set) SetFile(config *configs.Config) {
 	who := control.Caller{User: config.Owner()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var before []*wantedAttachment
-	unchanged := map[client.AttachmentSpec][]*wantedAttachment{} // several may have a free port
+	unchanged := map[client.AttachmentSpec][]*wantedAttachment{} // a list, because specs with a free port may be equal
 	s.all = slices.DeleteFunc(s.all, func(w *wantedAttachment) bool {
 		if w.origin != client.OriginFile {
 			return false
@@ -153,7 +158,7 @@ func (s *Set) SetFile(config *configs.Config) {
 	s.createMissing()
 }
 
-// createMissing makes all wanted attachments that are not made. mu is held.
+// createMissing creates all wanted attachments that do not exist. mu is held.
 func (s *Set) createMissing() {
 	for _, w := range s.all {
 		if w.id != "" || w.isDetached {
@@ -168,7 +173,7 @@ func (s *Set) createMissing() {
 	}
 }
 
-// create hands w to the attacher. mu is held.
+// create makes the attacher create w. mu is held.
 func (s *Set) create(w *wantedAttachment) error {
 	if err := cmp.Or(w.mayListen(), w.mayPlug()); err != nil {
 		return err
@@ -176,7 +181,7 @@ func (s *Set) create(w *wantedAttachment) error {
 	spec, by := w.spec, attach.Requester{User: w.who.User, Groups: w.who.Groups}
 	if file := spec.File(); file != nil {
 		if s.control.IsShared(file.Link) || filepath.Dir(file.Link) == s.defaultDir() {
-			by = attach.Requester{MakeDirs: true} // folders in /run are gone after a boot
+			by = attach.Requester{MakeDirs: true} // directories in /run are gone after a reboot
 		}
 		if w.origin != client.OriginFile && w.who.User > 0 && os.Geteuid() == 0 {
 			file.Owner = strconv.Itoa(w.who.User) // so that this user can open it
@@ -196,7 +201,7 @@ func (s *Set) create(w *wantedAttachment) error {
 	return nil
 }
 
-// conflictWith returns another attachment that has the path or address of w, nil if there is none.
+// conflictWith returns another attachment that has the path or address of w, or nil if there is none.
 func (s *Set) conflictWith(w *wantedAttachment) *wantedAttachment {
 	if w.spec.HasFreePort() {
 		return nil
@@ -207,14 +212,14 @@ func (s *Set) conflictWith(w *wantedAttachment) *wantedAttachment {
 	return nil
 }
 
-// registerPlace notes the path or address of w, which is made. mu is held.
+// registerPlace records the path or address of w, which must exist. mu is held.
 func (s *Set) registerPlace(w *wantedAttachment) {
 	if !w.spec.HasFreePort() {
 		s.byPlace[w.spec.Where()] = w
 	}
 }
 
-// source says where an attachment comes from, for errors.
+// source describes where an attachment comes from, for error messages.
 func (w *wantedAttachment) source() string {
 	if w.origin == client.OriginFile {
 		return w.configPlace
@@ -234,8 +239,9 @@ func (s *Set) destroy(w *wantedAttachment) {
 	delete(s.byPlace, w.spec.Where())
 }
 
-// Attach makes an attachment by command, or changes its options. An attachment whose device was renamed takes
-// the new name. Attach returns an error if the attachment cannot be made now.
+// Attach creates an attachment by command, or changes its options. If the device of an existing
+// attachment was renamed, spec may switch it to the new name. Attach returns an error if the attachment
+// cannot be created now.
 func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
 	status, err := s.attach(spec, who)
 	if err != nil || status.Origin != client.OriginCommand {
@@ -247,7 +253,7 @@ func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 	return status, nil
 }
 
-// attach is Attach without the write.
+// attach is like Attach, but does not save the state files.
 func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -269,12 +275,12 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 		}
 	} else if err := w.mayChange("attach", who); err != nil {
 		if w.id != "" && spec.Take == client.TakeNormal && isSameAttachment(merged(w.spec, spec), w.spec) {
-			return s.status(w), nil // it exists already
+			return s.status(w), nil // the attachment already exists as requested
 		}
 		return client.Attachment{}, err
 	} else {
 		if spec.Device != w.spec.Device && spec.Take == client.TakeNormal && w.spec.Take == client.TakePolite {
-			spec.Take = client.TakePolite // a new name keeps all options
+			spec.Take = client.TakePolite // switching to a new name keeps all options
 		}
 		if err := s.change(w, spec); err != nil {
 			return client.Attachment{}, err
@@ -300,11 +306,11 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 	}
 	status := s.status(w)
 	if spec.Take == client.TakeForce && s.keepsProgramWaiting(w) {
-		status.Error = "" // it is from the last polite attempt
+		status.Error = "" // the error is left over from the last polite attempt
 	}
 	if isNew {
 		if spec.HasFreePort() {
-			w.spec.SetWhere(status.Where) // the same port after a restart
+			w.spec.SetWhere(status.Where) // keep the same port after a restart
 			s.registerPlace(w)
 		}
 		s.all = append(s.all, w)
@@ -312,7 +318,8 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 	return status, nil
 }
 
-// change gives w the device and the options in spec. If they are different, it makes the attachment again.
+// change gives w the device and the options in spec. If they differ from the current ones, it recreates
+// the attachment.
 func (s *Set) change(w *wantedAttachment, spec client.AttachmentSpec) error {
 	next := merged(w.spec, spec)
 	switch {
@@ -324,7 +331,7 @@ func (s *Set) change(w *wantedAttachment, spec client.AttachmentSpec) error {
 		return client.Errorf(client.Exists, s.renameStep(w, next.Device), "attach %q at %s: that attachment is defined in the configuration file", spec.Device, w.spec.Where())
 	case w.origin == client.OriginFile:
 		return client.Errorf(client.Exists, "change it there", "attach %q at %s: %s defines it with different options", spec.Device, w.spec.Where(), w.configPlace)
-	case w.id != "" && !s.isIdle(w) && next.Device == w.spec.Device: // after a rename the application has lost the device already
+	case w.id != "" && !s.isIdle(w) && next.Device == w.spec.Device: // after a rename, the program has already lost the device
 		return client.Errorf(client.Busy, "stop that application, and run this again", "attach %q at %s: an application is using it, and changing its options would disconnect that application", spec.Device, w.spec.Where())
 	}
 	s.destroy(w)
@@ -338,7 +345,7 @@ func (s *Set) change(w *wantedAttachment, spec client.AttachmentSpec) error {
 	return err
 }
 
-// find returns the wanted attachment with the place and device of spec, nil if there is none. spec
+// find returns the wanted attachment with the place and device of spec, or nil if there is none. spec
 // may have the new name of a renamed device.
 func (s *Set) find(spec client.AttachmentSpec) *wantedAttachment {
 	if spec.HasFreePort() {
@@ -358,20 +365,21 @@ func (s *Set) find(spec client.AttachmentSpec) *wantedAttachment {
 	return nil
 }
 
-// isIdle reports whether no application would notice if w is made anew.
+// isIdle reports whether w can be recreated without any program noticing.
 func (s *Set) isIdle(w *wantedAttachment) bool {
 	state := s.status(w).State
 	return state != client.AttachmentConnected && state != client.AttachmentHolding && !s.keepsProgramWaiting(w)
 }
 
-// keepsProgramWaiting reports whether w has a program that waits for its device, and must never be hung up.
+// keepsProgramWaiting reports whether w has a program that is waiting for its device, and that must
+// never be hung up.
 func (s *Set) keepsProgramWaiting(w *wantedAttachment) bool {
 	status, _ := s.attacher.Status(w.id)
 	return w.spec.Hangup == client.HangupNever && (status.State == use.Waiting || status.State == use.Kicked)
 }
 
-// Detach removes an attachment by the ID that List returns. One that is in the file stays away
-// until its entry there changes or the agent restarts.
+// Detach removes the attachment with an ID from List. An attachment from the configuration file stays
+// removed until its entry there changes, or the agent restarts.
 func (s *Set) Detach(id string, who control.Caller) error {
 	err := s.detach(id, who)
 	if err == nil {
@@ -380,7 +388,7 @@ func (s *Set) Detach(id string, who control.Caller) error {
 	return err
 }
 
-// detach is Detach without the write.
+// detach is like Detach, but does not save the state files.
 func (s *Set) detach(id string, who control.Caller) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -399,21 +407,21 @@ func (s *Set) detach(id string, who control.Caller) error {
 	} else {
 		s.all = slices.Delete(s.all, i, i+1)
 	}
-	s.createMissing() // another may have waited for the place
+	s.createMissing() // another attachment may have been waiting for this place
 	return nil
 }
 
-// Retry tries again to make the attachments that are not made.
+// Retry tries again to create the attachments that do not exist.
 func (s *Set) Retry() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.createMissing()
 }
 
-// firstUnprivilegedPort is the first port that needs no root rights (ip(7)).
+// firstUnprivilegedPort is the lowest port that does not require root rights (ip(7)).
 const firstUnprivilegedPort = 1024
 
-// mayListen refuses an attachment made by command if its user could not listen on that port
+// mayListen refuses an attachment that is created by command, if its user could not listen on that port
 // without the agent.
 func (w *wantedAttachment) mayListen() error {
 	_, text, err := net.SplitHostPort(w.spec.Where())
@@ -426,8 +434,9 @@ func (w *wantedAttachment) mayListen() error {
 		"attach %q at %s: user %d may not listen on a port below %d", w.spec.Device, w.spec.Where(), w.who.User, firstUnprivilegedPort)
 }
 
-// mayPlug refuses a virtual USB stick by command to a user who does not govern the agent. The whole
-// machine sees such a stick, and its controller has few ports.
+// mayPlug refuses a virtual USB stick that is created by command, unless the user administers the agent
+// (control.Caller.Governs). Such a stick is visible to the whole host, and its controller has only a
+// few ports.
 func (w *wantedAttachment) mayPlug() error {
 	isVirtualStick := w.spec.Kind() == client.KindUSB && attach.HasPTYs
 	if !isVirtualStick || w.origin == client.OriginFile || w.who.Governs() {
@@ -437,8 +446,8 @@ func (w *wantedAttachment) mayPlug() error {
 		"attach %q as a virtual USB stick: only root and the agent's user may create one, and you are user %d", w.spec.Device, w.who.User)
 }
 
-// mayChange refuses a caller who neither made the attachment nor governs the agent. The owner of
-// the configuration file has made the attachments in it.
+// mayChange refuses a caller who neither created the attachment nor administers the agent. The
+// attachments in the configuration file count as created by the file's owner.
 func (w *wantedAttachment) mayChange(verb string, who control.Caller) error {
 	if who.Governs() || (who.User >= 0 && who.User == w.who.User) {
 		return nil
@@ -450,7 +459,8 @@ func (w *wantedAttachment) mayChange(verb string, who control.Caller) error {
 	return client.Errorf(client.Refused, next, "%s %q at %s: it is %s, which user %d may not change", verb, w.spec.Device, w.spec.Where(), w.source(), who.User)
 }
 
-// merged returns has with the options that said sets or resets. Both have the same place.
+// merged returns current with the options that requested sets or resets. Both specs must have the same
+// place.
 func merged(current, requested client.AttachmentSpec) client.AttachmentSpec {
 	requested.SetWhere(*whereField(&current))
 	requested.Take = current.Take
@@ -459,7 +469,7 @@ func merged(current, requested client.AttachmentSpec) client.AttachmentSpec {
 		requested.Busy = current.Busy
 	}
 	if (requested.Busy != "" || requested.Resets("busy")) && requested.Busy != current.Busy {
-		current.MaxClients = 0 // it belongs to busy: share
+		current.MaxClients = 0 // MaxClients applies only to "busy: share"
 	}
 	overlay(reflect.ValueOf(&current).Elem(), reflect.ValueOf(requested), requested.Resets)
 	current.Reset = ""
@@ -488,8 +498,8 @@ func overlay(to, from reflect.Value, resets func(key string) bool) {
 	}
 }
 
-// isKnownTo010 reports whether 0.1.0 knows all keys and values of s. It lists what 0.1.0 has, so a new
-// key needs no change here.
+// isKnownTo010 reports whether release 0.1.0 knows all keys and values of s. It lists what 0.1.0
+// supports, so a new key needs no change here.
 func isKnownTo010(s client.AttachmentSpec) bool {
 	file := func(f client.File) client.File {
 		return client.File{Link: f.Link, Mode: f.Mode, Owner: f.Owner, Group: f.Group}
@@ -507,8 +517,8 @@ func isKnownTo010(s client.AttachmentSpec) bool {
 	return s == old
 }
 
-// listedID returns the ID that List returns. One that is not made needs an ID of its own: the
-// attacher makes IDs from the place, which may belong to another attachment.
+// listedID returns the ID that List shows for w. An attachment that does not exist needs a special ID,
+// because the attacher derives IDs from the place, which may belong to another attachment.
 func (w *wantedAttachment) listedID() string {
 	switch {
 	case w.id != "":
@@ -519,7 +529,7 @@ func (w *wantedAttachment) listedID() string {
 	return "failed:" + w.spec.Where()
 }
 
-// List returns all attachments, with those that cannot be made.
+// List returns all attachments, including those that cannot be created.
 func (s *Set) List() []client.Attachment {
 	s.mu.Lock()
 	defer s.mu.Unlock()

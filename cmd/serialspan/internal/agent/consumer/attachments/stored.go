@@ -21,27 +21,27 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// keptFile has the attachments that were made by command, and that are made again after a
-// restart. It has only those that 0.1.0 understands; see keptV2File.
+// keptFile stores the attachments that were created by command, so that they are recreated after a
+// restart. It holds only those that 0.1.0 understands; see keptV2File.
 const keptFile = "attachments.json"
 
-// kept is an attachment and the user who asked for it, with the groups that the
-// user had then.
+// kept is a stored attachment, with the user who requested it and the groups that the user had at that
+// time.
 type kept struct {
 	client.AttachmentSpec
 	User   int   `json:"user"`
 	Groups []int `json:"groups,omitempty"`
 }
 
-// load makes the attachments from both files, with the rights of the users who asked for them.
-// It reports whether the files need to be written again.
+// load creates the attachments from both files, with the rights of the users who requested them. It
+// reports whether the files need to be rewritten.
 func (s *Set) load() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	newer, isStale := s.keptV2.Get().rows, s.kept.Get().isV1
 	for i, row := range slices.Concat(newer, s.kept.Get().rows) {
 		// An attachment is in both files after a crash between the two writes of save, or if it was
-		// made again with 0.1.0. The row with the restrictions wins.
+		// recreated with 0.1.0. The row in keptV2File wins, because it has the restrictions.
 		if i >= len(newer) && slices.ContainsFunc(newer, func(k kept) bool { return isSamePlace(k.AttachmentSpec, row.AttachmentSpec) }) {
 			isStale = true
 			continue
@@ -53,7 +53,8 @@ func (s *Set) load() bool {
 	return isStale
 }
 
-// save writes the attachments made by command, if they have changed. It waits for the disk, so mu must not be held.
+// save writes the attachments that were created by command, if they have changed. It waits for the
+// disk, so mu must not be held.
 func (s *Set) save() error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -62,7 +63,7 @@ func (s *Set) save() error {
 	for _, w := range s.all {
 		if w.origin == client.OriginCommand {
 			row := kept{AttachmentSpec: w.spec, User: w.who.User, Groups: w.who.Groups}
-			row.Take = client.TakeNormal // --take is for one time only
+			row.Take = client.TakeNormal // --take applies only once
 			if w.spec.Take == client.TakePolite {
 				row.Take = client.TakePolite
 			}
@@ -78,13 +79,13 @@ func (s *Set) save() error {
 	return cmp.Or(err, s.kept.Put(keptList{rows: older}))
 }
 
-// Problems lists the attachments that lack their device, that cannot be made, or that an update
-// has dropped. self is this node.
+// Problems lists the attachments whose device is missing, that cannot be created, or that an update has
+// dropped. self is this host's ID.
 func (s *Set) Problems(self identity.NodeID) []problem.Problem {
 	return slices.Concat(s.missingProblems(self), s.modbusProblems(), s.failedProblems(), s.droppedProblems(), s.foreignProblems())
 }
 
-// failedProblems lists the attachments that cannot be made.
+// failedProblems lists the attachments that cannot be created.
 func (s *Set) failedProblems() []problem.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,11 +104,11 @@ func (s *Set) failedProblems() []problem.Problem {
 	return all
 }
 
-// keptList is the content of keptFile. It is written as a JSON array, which is all that 0.1.0
-// reads. It is also read from the object that the release before 0.1.0 writes, keptV1.
+// keptList is the content of keptFile. It is written as a JSON array, which is the only format that
+// 0.1.0 reads. It can also be read from a keptV1, the JSON object that the release before 0.1.0 wrote.
 type keptList struct {
 	rows []kept
-	isV1 bool // it was read from a keptV1
+	isV1 bool // the file was in the format keptV1
 }
 
 // MarshalJSON implements json.Marshaler.
@@ -123,7 +124,7 @@ func (l *keptList) UnmarshalJSON(text []byte) (err error) {
 	return json.Unmarshal(text, &l.rows)
 }
 
-// keptV1 is keptFile as the release before 0.1.0 writes it.
+// keptV1 is the format of keptFile in the release before 0.1.0.
 type keptV1 struct {
 	Version     int `json:"version"`
 	Attachments []struct {
@@ -142,8 +143,8 @@ type keptV1 struct {
 	} `json:"attachments"`
 }
 
-// parseKeptV1 returns the attachments of a keptV1. That format has no groups of users, so
-// each user gets those of the user database.
+// parseKeptV1 returns the attachments of a keptV1. That format does not store the users' groups, so
+// they are looked up in the user database.
 func parseKeptV1(text []byte) (rows []kept, err error) {
 	var file keptV1
 	if err := json.Unmarshal(text, &file); err != nil {
@@ -170,7 +171,7 @@ func groupsOf(uid int) (groups []int) {
 	if err != nil {
 		return nil
 	}
-	others, _ := u.GroupIds() // without them the user has the primary group
+	others, _ := u.GroupIds() // after an error, only the primary group is returned
 	for _, text := range append([]string{u.Gid}, others...) {
 		if id, err := strconv.Atoi(text); err == nil && !slices.Contains(groups, id) {
 			groups = append(groups, id)
@@ -179,12 +180,12 @@ func groupsOf(uid int) (groups []int) {
 	return groups
 }
 
-// droppedFile is where 0.1.0 moves a keptV1, which it cannot read.
+// droppedFile is the name to which 0.1.0 renames a keptV1 file, which it cannot read.
 const droppedFile = keptFile + ".broken"
 
-// droppedProblems names the attachments of droppedFile whose paths and addresses are free, each
-// with the command that makes it again. The agent does not make them itself: one may open a
-// port to the network that nobody wants any more.
+// droppedProblems lists the attachments in droppedFile whose paths and addresses are free, each with
+// the command that recreates it. The agent does not recreate them itself, because one of them might
+// open a network port that nobody wants any more.
 func (s *Set) droppedProblems() (all []problem.Problem) {
 	var dropped keptList
 	path := filepath.Join(s.dir, droppedFile)
@@ -209,7 +210,7 @@ func (s *Set) droppedProblems() (all []problem.Problem) {
 	return all
 }
 
-// attachCommand returns the command that makes an attachment of a keptV1.
+// attachCommand returns the command that creates an attachment from a keptV1.
 func attachCommand(spec client.AttachmentSpec) string {
 	words := []string{"serialspan", "attach", spec.Device, "--" + string(spec.Kind()), spec.Where()}
 	switch f := spec.File(); {
@@ -217,7 +218,7 @@ func attachCommand(spec client.AttachmentSpec) string {
 	case f.Mode != 0:
 		words = append(words, "--mode", f.Mode.String())
 	case f.Group == "":
-		words = append(words, "--mode", "0600") // or attach would let the group of serial ports in
+		words = append(words, "--mode", "0600") // otherwise attach would grant access to the serial port group
 	}
 	if spec.PTY.Group != "" {
 		words = append(words, "--group", spec.PTY.Group)
@@ -234,18 +235,20 @@ func attachCommand(spec client.AttachmentSpec) string {
 	return strings.Join(words, " ")
 }
 
-// keptV2File has the attachments made by command that use a key or value which 0.1.0 lacks. In
-// keptFile, 0.1.0 would start them without that key: without read_only, or without from.
+// keptV2File stores the attachments, created by command, that use a key or value unknown to 0.1.0. If
+// they were in keptFile, 0.1.0 would start them without that key, which could drop a restriction such
+// as "read_only" or "from".
 const keptV2File = "attachments-v2.json"
 
 // keptV2 is the content of keptV2File.
 type keptV2 struct {
 	rows []kept
-	// foreign are rows with a key that this release lacks. They stay in the file, and are not started.
+	// foreign holds the rows that this release cannot read, for example because of an unknown key. They
+	// stay in the file, and are not started.
 	foreign []json.RawMessage
 }
 
-// keptV2Text is a keptV2 as it is written.
+// keptV2Text is the JSON form of a keptV2.
 type keptV2Text struct {
 	Version     int               `json:"version"`
 	Attachments []json.RawMessage `json:"attachments"`
@@ -285,7 +288,7 @@ func (l *keptV2) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// parseKept reads a row, and refuses unknown keys. It returns the known keys also then.
+// parseKept decodes a row. It fails on an unknown key, but still returns the values of the known keys.
 func parseKept(text []byte) (row kept, err error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()

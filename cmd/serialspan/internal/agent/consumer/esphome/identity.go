@@ -11,37 +11,37 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// identitiesFile has the identities of the entries of offeredFile.
+// identitiesFile stores the identities of the entries in offeredFile.
 const identitiesFile = "esphome-identities.json"
 
 // identitiesState is the content of identitiesFile.
 type identitiesState struct {
-	Version int                     `json:"version"` // 1
+	Version int                     `json:"version"` // always 1
 	Entries map[string]keptIdentity `json:"entries"` // by entry of esphome.devices
 }
 
-// offerIdentity is what Home Assistant stores of a stick. It finds the ESPHome device by the MAC,
-// and ZHA finds the port by a name that is made of USB. So neither may change.
+// offerIdentity is what Home Assistant stores about a stick. Home Assistant finds the ESPHome device by
+// its MAC, and ZHA finds the port by a name that is built from the USB fields. So neither may change.
 type offerIdentity struct {
 	MAC [6]byte      `json:"mac"`
-	USB registry.USB `json:"usb,omitzero"` // zero for a stick that release 0.1.0 has offered
-	// Name and Hardware are those of the stick when it got the identity.
+	USB registry.USB `json:"usb,omitzero"` // zero for a stick that was first offered by release 0.1.0
+	// Name and Hardware describe the stick at the time when the identity was assigned.
 	Name     string            `json:"name,omitempty"`
 	Hardware registry.Hardware `json:"hardware,omitzero"`
 }
 
-// keptIdentity is the identity of an entry.
+// keptIdentity is the identity of an entry, as it is stored in identitiesFile.
 type keptIdentity struct {
 	offerIdentity
-	Rank int `json:"rank"` // of two entries with one MAC, that with the lower rank keeps it
+	Rank int `json:"rank"` // if two entries have the same MAC, the entry with the lower rank keeps it
 }
 
-// isOf reports whether the identity was made for the stick.
+// isOf reports whether the identity was created for the stick.
 func (id offerIdentity) isOf(stick registry.Device) bool {
 	return stick.IsSameStick(registry.Device{Hardware: id.Hardware}) || (id.Name == stick.Name && id.Hardware == stick.Hardware)
 }
 
-// storeIdentity sets the identity of an entry. It gets the highest rank.
+// storeIdentity sets the identity of an entry, and gives the entry the highest rank.
 func (o *Set) storeIdentity(entry string, id offerIdentity) {
 	o.identities.Set(func(s identitiesState) (identitiesState, bool) {
 		next, rank := identitiesState{Version: 1, Entries: map[string]keptIdentity{}}, 0
@@ -54,8 +54,9 @@ func (o *Set) storeIdentity(entry string, id offerIdentity) {
 	})
 }
 
-// migrateIdentities gives each entry of offeredFile that has no identity the one of release 0.1.0.
-// Of two entries with one MAC, that release offered the one that is listed first.
+// migrateIdentities gives each entry in offeredFile that has no identity the identity that release
+// 0.1.0 used. If two entries had the same MAC, that release offered the first one in the list, so
+// entries are ranked in that order.
 func (o *Set) migrateIdentities(listed []string) {
 	stored := o.state.Get().Devices
 	for _, entry := range slices.Concat(listed, slices.Sorted(maps.Keys(stored))) {
@@ -67,8 +68,8 @@ func (o *Set) migrateIdentities(listed []string) {
 	}
 }
 
-// assignIdentity gives a new entry its identity. If Home Assistant may know the stick already,
-// from another entry or another agent, that identity is used.
+// assignIdentity gives a new entry its identity. If Home Assistant may already know the stick, from
+// another entry or another agent, that identity is reused.
 func (o *Set) assignIdentity(entry string, stick registry.Device) {
 	own := o.identities.Get().Entries
 	var known []offerIdentity
@@ -99,9 +100,9 @@ func (o *Set) identityByName(stick registry.Device, name string) offerIdentity {
 	return offerIdentity{MAC: mac, USB: stick.USB, Name: stick.Name, Hardware: stick.Hardware}
 }
 
-// identitiesOf returns the identities of entries, all with different MACs. If two entries have the
-// same MAC and are twins, the later one gets another. If they are one stick, the later one is in
-// refused, with the reason.
+// identitiesOf returns the identities of entries, all with different MACs. If two entries have the same
+// MAC but are different sticks, the later entry gets a new identity. If they are the same stick, the
+// later entry is returned in refused, with the reason.
 func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refused map[string]string) {
 	kept := o.identities.Get().Entries
 	entries = slices.Clone(entries)
@@ -129,7 +130,8 @@ func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refu
 	return all, refused
 }
 
-// twinOf returns the device of the entry second, if that is certainly another stick than first's.
+// twinOf returns the device of the entry second, and reports whether it is certainly a different stick
+// than the device of the entry first.
 func (o *Set) twinOf(first, second string) (registry.Status, bool) {
 	one, err := o.deviceOf(first)
 	two, secondErr := o.deviceOf(second)
@@ -143,7 +145,7 @@ func (o *Set) twinOf(first, second string) (registry.Status, bool) {
 	return two, !one.Device.IsSameStick(two.Device) || bothPresent
 }
 
-// deviceOf returns the device of an entry, also if it is away.
+// deviceOf returns the device of an entry, even if the device is away.
 func (o *Set) deviceOf(entry string) (registry.Status, error) {
 	status, err := o.config.Resolve(entry)
 	if away, is := errors.AsType[*registry.AwayError](err); is && !away.Device.IsUnpublished() {

@@ -10,17 +10,19 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// A metered member is asked again after as long as nothing has changed, up to these pauses.
+// The pause before a metered member is queried again equals the time for which its offers had been
+// unchanged. These constants cap that pause.
 const (
-	// maxOfferingPause applies to a member that offers devices. This agent takes one over so late if the
-	// member keeps running and only drops it from its configuration.
+	// maxOfferingPause applies to a member that offers devices. If such a member keeps running and only
+	// removes a device from its configuration, this agent may take the device over this much later.
 	maxOfferingPause = 30 * time.Minute
-	// maxOtherPause applies to the others. One that begins to offer a device asks first, and yields.
+	// maxOtherPause applies to all other members. It can be long, because a member queries this agent
+	// before it starts to offer a device, and yields if this agent already offers it.
 	maxOtherPause = 6 * time.Hour
 )
 
-// meteredCache has the last answers of the members that it costs money to ask. Only the goroutine of
-// followOffers uses it. The zero value has none.
+// meteredCache holds the last responses of the members that are reached over a metered link. Only the
+// goroutine of pollOffers uses it. The zero value is empty.
 type meteredCache struct {
 	own       []string // this agent's entries and offers at the last round
 	responses map[identity.NodeID]*cachedResponse
@@ -30,11 +32,12 @@ type cachedResponse struct {
 	offersResponse
 	epoch          uint64
 	failed         bool
-	changed, asked time.Time // asked is zero: not yet
+	changed, asked time.Time // when the offers last changed, and when the member was last queried (zero if never)
 }
 
-// startRound prepares a round. It forgets the answers of members that are not alive or have restarted, and all
-// answers if own has changed: two agents may have begun to offer a device at the same moment.
+// startRound prepares a round of queries. It discards the responses of members that are not alive or
+// have restarted. It discards all responses if own has changed, because two agents may have started to
+// offer a device at the same moment.
 func (a *meteredCache) startRound(members []mesh.Member, own []string) {
 	if !slices.Equal(a.own, own) {
 		a.own = own
@@ -54,8 +57,8 @@ func (a *meteredCache) startRound(members []mesh.Member, own []string) {
 	a.responses = kept
 }
 
-// responseOf returns a member's last answer with present ages, or calls ask if a new one is due. It may be
-// called for different members at once.
+// responseOf returns a member's cached response with updated ages, or calls ask if a new query is due.
+// It may be called concurrently for different members.
 func (a *meteredCache) responseOf(node identity.NodeID, ask func() (offersResponse, error)) (offersResponse, error) {
 	k := a.responses[node]
 	if k == nil {

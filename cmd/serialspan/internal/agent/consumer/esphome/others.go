@@ -13,9 +13,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Protocol asks another agent which devices it offers to Home Assistant. If two agents
-// offered the same device, Home Assistant would switch between them all the time. The other
-// side answers with an offersAnswer in JSON and closes the stream.
+// Protocol asks another agent which devices it offers to Home Assistant. If two agents offered the same
+// device, Home Assistant would constantly switch between them. The other agent sends an offersResponse
+// in JSON and closes the stream.
 const Protocol = "esphome/1"
 
 type offersResponse struct {
@@ -24,39 +24,42 @@ type offersResponse struct {
 
 type offerRecord struct {
 	offerIdentity
-	Age client.Seconds `json:"age_s"` // for how long it has been offered
+	Age client.Seconds `json:"age_s"` // how long the device has been offered
 }
 
 // otherOffer is a device that another agent offers.
 type otherOffer struct {
 	node identity.NodeID
-	age  time.Duration // for how long it had offered the device when it was asked
-	// identity has only the MAC if the agent has version 0.1.0.
+	age  time.Duration // how long that agent had been offering the device when it was queried
+	// identity has only the MAC if that agent runs version 0.1.0.
 	identity offerIdentity
 }
 
 const (
-	// queryInterval is how often the other agents are asked. They are also asked after changes
-	// of the members.
+	// queryInterval is how often the other agents are queried. They are also queried when the
+	// membership changes.
 	queryInterval = 10 * time.Second
-	// queryTimeout is how long an agent has to answer, and askRoundTrips what its handshakes add to that.
+	// An agent must respond within queryTimeout, plus queryRoundTrips round trips for the handshakes.
 	queryTimeout, queryRoundTrips = time.Second, 4
-	// aloneAfter: an agent that has met no member so long after its start doesn't wait any more.
+	// aloneAfter is how long after startup the agent waits for other members to appear, before it
+	// concludes that it is alone.
 	aloneAfter = 3 * time.Second
-	// membersPause is the wait after a change of the members before they are asked, since many
-	// may change at once.
+	// membersPause is the delay between a membership change and the next query, since many members may
+	// change together.
 	membersPause = time.Second
-	// maxResponseSize bounds an answer, in bytes.
+	// maxResponseSize is the largest size of a response, in bytes.
 	maxResponseSize = 64 << 10
-	// maxIdentities is how many whole identities, of less than 1000 bytes each, an answer has.
+	// maxIdentities is how many complete identities a response contains at most. Each has less than
+	// 1000 bytes. Further offers have only their MAC.
 	maxIdentities = 48
-	// ageTolerance: smaller differences may come from the time of a message between two agents.
+	// ageTolerance is the largest difference at which two ages count as equal. A smaller difference may
+	// be caused by the latency between the two agents.
 	ageTolerance = 3 * time.Second
 )
 
-// yields reports whether this agent leaves a device to another one that offers it too. The
-// agent that has offered it longer keeps it. If both began at the same time, the smaller NodeID
-// does.
+// yields reports whether this agent leaves a device to another agent that also offers it. The agent
+// that has offered the device longer keeps it. If both started at about the same time, the agent with
+// the smaller NodeID keeps it.
 func yields(mine, theirs time.Duration, self, other identity.NodeID) bool {
 	if difference := theirs - mine; difference.Abs() > ageTolerance {
 		return difference > 0
@@ -64,8 +67,8 @@ func yields(mine, theirs time.Duration, self, other identity.NodeID) bool {
 	return other.Compare(self) < 0
 }
 
-// pollOffers asks the other agents regularly what they offer, while this one has something to
-// offer, until ctx is done.
+// pollOffers regularly asks the other agents what they offer, until ctx is done. It asks only while
+// this agent has devices to offer.
 func (o *Set) pollOffers(ctx context.Context) {
 	members, stop := o.config.Mesh.Watch()
 	defer stop()
@@ -91,7 +94,7 @@ func (o *Set) pollOffers(ctx context.Context) {
 		case <-time.After(pause):
 		case <-o.pollNow:
 		case <-members:
-			select { // others may follow at once
+			select { // more changes may follow immediately
 			case <-ctx.Done():
 				return
 			case <-time.After(membersPause):
@@ -100,8 +103,8 @@ func (o *Set) pollOffers(ctx context.Context) {
 	}
 }
 
-// queryOffers asks all living members that are not distant. If several offer a device, it returns the one to
-// which the others yield.
+// queryOffers queries the members in Members.NearPeers, and returns their offers by MAC. If several of
+// them offer the same device, it returns the offer to which the others yield.
 func (o *Set) queryOffers(ctx context.Context) map[[6]byte]otherOffer {
 	members, timeouts := o.config.Mesh.Members(), map[identity.NodeID]time.Duration{}
 	for _, m := range members {
@@ -143,7 +146,7 @@ func (o *Set) queryOffersOf(ctx context.Context, node identity.NodeID) (response
 	return response, json.NewDecoder(io.LimitReader(conn, maxResponseSize)).Decode(&response)
 }
 
-// serveOffers answers other agents.
+// serveOffers responds to the queries of other agents.
 func (o *Set) serveOffers(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()

@@ -34,7 +34,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// offeredFile has the key and the ports that the entries in Home Assistant use.
+// offeredFile stores the key and the ports that Home Assistant is configured with.
 const offeredFile = "esphome.json"
 
 // homeAssistantPort is the port on which Home Assistant itself listens for ESPHome devices.
@@ -50,10 +50,10 @@ type offeredState struct {
 type offeredStick struct {
 	Port     uint16          `json:"port"`
 	Stick    registry.Device `json:"stick"`
-	basePort uint16          // only in Set.known: the port of esphome.listen when the offer got Port
+	basePort uint16          // the port of esphome.listen when Port was assigned; set only in Set.known
 }
 
-// Mesh is what a Set needs of mesh.Mesh.
+// Mesh is the part of mesh.Mesh that a Set uses.
 type Mesh interface {
 	Self() identity.NodeID
 	Members() []mesh.Member
@@ -63,29 +63,29 @@ type Mesh interface {
 	Accept(ctx context.Context, protocol string) (net.Conn, identity.NodeID, error)
 }
 
-// Members is what a Set needs of cluster.Cluster.
+// Members is the part of cluster.Cluster that a Set uses.
 type Members interface {
 	NearPeers() []identity.NodeID
 	NameOf(identity.NodeID) string
 }
 
-// Config has the arguments of Open. All are required.
+// Config holds the arguments of Open. All are required.
 type Config struct {
 	Dir     string             // the state directory
 	Cluster identity.ClusterID // MACs are derived from it
 	Mesh    Mesh               // carries Protocol
-	Members Members            // knows the other agents
-	Logger  *slog.Logger       // gets warnings
+	Members Members            // lists the other agents
+	Logger  *slog.Logger       // receives warnings
 	// Server says how the devices are reached. Open sets its State, Announce and Logger.
 	Server homeassistant.Config
 
 	Settings func() configs.Config                       // the configuration in use
 	Policy   func() profile.Policy                       // the profiles in use
-	Resolve  func(query string) (registry.Status, error) // finds a device without asking its node
+	Resolve  func(query string) (registry.Status, error) // finds a device without contacting its owner
 	OnChange func()                                      // is called when the problems change; must not block
 }
 
-// Set has the devices that this agent offers to Home Assistant. It is safe for concurrent use.
+// Set manages the devices that this agent offers to Home Assistant. It is safe for concurrent use.
 type Set struct {
 	config     Config
 	start      time.Time
@@ -93,25 +93,27 @@ type Set struct {
 	identities *state.File[identitiesState]
 	server     *homeassistant.Server
 	mdns       *mdns.Responder
-	pollNow    chan struct{} // wakes followOffers at the first need
+	pollNow    chan struct{} // wakes pollOffers when Update needs the first results
 	metered    meteredCache
 
 	mu           sync.Mutex
-	hasQueried   bool                    // the other agents were asked, or there are none
-	others       map[[6]byte]otherOffer  // their devices, by MAC
-	offeredSince map[[6]byte]time.Time   // this agent's devices, by MAC, and since when it offers them
-	notOffered   map[string]offerProblem // entries that are not offered
-	known        map[string]offeredStick // a change disconnects the clients, which read it only once
+	hasQueried   bool                    // the other agents were queried, or there are none
+	others       map[[6]byte]otherOffer  // the devices that other agents offer, by MAC
+	offeredSince map[[6]byte]time.Time   // when this agent started to offer each of its devices, by MAC
+	notOffered   map[string]offerProblem // the reason for each entry that is not offered
+	// known holds each entry's description as it is offered. Changing it disconnects the clients,
+	// because they read it only once.
+	known map[string]offeredStick
 }
 
-// offerProblem is why an entry is not offered.
+// offerProblem is the reason why an entry is not offered.
 type offerProblem struct {
 	isOfferedElsewhere bool // another agent offers the device
 	text               string
-	lookup             error // why the device is not found; nil: it is
+	lookup             error // why the device was not found; nil if it was found
 }
 
-// Open reads the state files. Nothing is offered before Run.
+// Open reads the state files. Nothing is offered until Run is called.
 func Open(config Config) *Set {
 	o := &Set{config: config, start: time.Now(), pollNow: make(chan struct{}, 1), mdns: mdns.New(config.Logger)}
 	o.state = state.Open[offeredState](config.Dir, offeredFile, "entries in Home Assistant lose their key or port", config.Logger)
@@ -142,9 +144,9 @@ func (o *Set) Files() []state.AnyFile { return []state.AnyFile{o.state, o.identi
 func (o *Set) Update() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	config := o.config.Settings().ESPHome // with mu held, so that an older one cannot replace a newer one
+	config := o.config.Settings().ESPHome // read under mu, so that an older configuration cannot replace a newer one
 	if len(config.Devices) == 0 {
-		o.hasQueried = false // followOffers stops asking, so its answers get old
+		o.hasQueried = false // pollOffers stops querying, so its results become stale
 	}
 	if !o.hasQueried && len(config.Devices) > 0 { // first ask whether another agent offers them
 		chans.Signal(o.pollNow)
@@ -153,7 +155,7 @@ func (o *Set) Update() {
 	host, basePort, err := config.Port()
 	key, keyErr := config.PSK(o.offerKey(config))
 	if err = errors.Join(err, keyErr); err != nil {
-		return // the configuration was checked
+		return // unreachable: the configuration was validated when it was loaded
 	}
 	var all []homeassistant.Offer
 	why := map[string]offerProblem{}
@@ -178,7 +180,7 @@ func (o *Set) Update() {
 	identities, refused := o.identitiesOf(found)
 	_, isClone := o.config.Mesh.YieldedTo()
 	for _, entry := range found {
-		if isClone { // it has the original's MACs and key, so Home Assistant would switch to its sticks
+		if isClone { // a clone has the original's MACs and key, so Home Assistant would switch to the clone's sticks
 			why[entry] = offerProblem{isOfferedElsewhere: true, text: "this host is treated as a copy of the host that offers it; to make it a separate member: serialspan separate"}
 			continue
 		}
@@ -208,9 +210,8 @@ func (o *Set) Update() {
 	o.server.Set(all)
 }
 
-// offerKey returns the key of the configuration. If there is none, it returns the agent's own
-// key, and makes that first if necessary. The key has no '+' and '/', so that it can be part of
-// a URL.
+// offerKey returns the key from the configuration. If there is none, it returns the agent's own key,
+// which it generates on first use. That key contains no '+' or '/', so that it can be part of a URL.
 func (o *Set) offerKey(config configs.ESPHome) string {
 	if config.Key != "" || len(config.Devices) == 0 {
 		return cmp.Or(config.Key, configs.NoKey)
@@ -229,10 +230,10 @@ func (o *Set) offerKey(config configs.ESPHome) string {
 	return o.state.Get().Key
 }
 
-// stickOf returns the kept stick and port of an entry. When the device is seen for the first
-// time, stickOf keeps it. The port then follows from the entry's place in the list; if that
-// port is taken, the next free one is used. A running offer changes only if its kind does, or
-// if it cannot listen and esphome.listen has a new port.
+// stickOf returns the stored description and port of an entry, and stores them when the device is first
+// seen. The port is then derived from the entry's position in the list; if that port is taken, the next
+// free one is used. A running offer changes only if the device's kind changes, or if the offer cannot
+// listen and esphome.listen has a new port.
 func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredStick, error) {
 	stick, ok := o.state.Get().Devices[entry]
 	status, err := o.deviceOf(entry)
@@ -252,9 +253,9 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 			fresh.Stick.Line = before.Line // each session may change d.Line
 		}
 		if slices.Contains(before.Capabilities, session.CapabilityModem) && !slices.Contains(d.Capabilities, session.CapabilityModem) {
-			fresh.Stick.Capabilities = before.Capabilities // its owner may learn them only at the next open
+			fresh.Stick.Capabilities = before.Capabilities // the owner may detect the modem lines only at the next open
 		}
-	case d.Kind == kindZWave, d.Kind == "zigbee": // a replacement stick; an unrecognised one inherits the kind
+	case d.Kind == kindZWave, d.Kind == "zigbee": // a replacement stick; if its kind is not recognised, the old kind stays
 		fresh.Stick.Kind = d.Kind
 	}
 	if !isOffered || now.Stick.Kind != fresh.Stick.Kind {
@@ -273,7 +274,7 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 		if s.Devices == nil {
 			s.Devices = map[string]offeredStick{}
 		}
-		place := now.basePort + uint16(slices.Index(listed, entry)) // does not depend on which device is seen first
+		place := now.basePort + uint16(slices.Index(listed, entry)) // independent of the order in which the devices are seen
 		for port := place; fresh.Port < now.basePort || fresh.Port == homeAssistantPort || isPortTaken(s.Devices, listed, entry, fresh.Port); port++ {
 			fresh.Port = port
 		}
@@ -284,14 +285,14 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 	return now, nil
 }
 
-// storedOf returns the part of a device that offeredFile has.
+// storedOf returns the fields of a device that are stored in offeredFile.
 func storedOf(d registry.Device) registry.Device {
 	return registry.Device{
 		Name: d.Name, Kind: d.Kind, Line: cmp.Or(d.RuleLine, d.Line), Hardware: d.Hardware, Product: d.Product, Profile: d.Profile, Capabilities: d.Capabilities,
 	}
 }
 
-// isPortTaken reports whether another entry of the list has the port.
+// isPortTaken reports whether another entry in the list uses the port.
 func isPortTaken(all map[string]offeredStick, listed []string, entry string, port uint16) bool {
 	return slices.ContainsFunc(listed, func(other string) bool {
 		stick, ok := all[other]
@@ -299,9 +300,10 @@ func isPortTaken(all map[string]offeredStick, listed []string, entry string, por
 	})
 }
 
-// coordinator returns the address of an attachment through which other machines reach the Zigbee
-// stick without the ESPHome protocol. Its port is 0 if there is none that mDNS can announce, and its
-// IP address is the zero value if it listens on all. radio is the stick's protocol.
+// coordinator returns the address of an attachment through which other hosts reach the Zigbee stick
+// without the ESPHome protocol. The port is 0 if there is no such attachment that mDNS can announce.
+// The IP address is the zero value if the attachment listens on all addresses. radio is the stick's
+// protocol.
 func (o *Set) coordinator(entry string, stick registry.Device) (at netip.AddrPort, radio string) {
 	config, policy := o.config.Settings(), o.config.Policy()
 	for _, spec := range config.Attachments {
@@ -325,7 +327,7 @@ func (o *Set) coordinator(entry string, stick registry.Device) (at netip.AddrPor
 	return at, radio
 }
 
-// assistFor returns the assist for a device of this kind, under the value of esphome.assist.
+// assistFor returns the assist for a device of this kind. setting is the value of esphome.assist.
 func assistFor(kind, setting string) session.Assist {
 	switch isAsked := setting == kind || setting == "all"; {
 	case isAsked && kind == "zigbee":
@@ -336,13 +338,13 @@ func assistFor(kind, setting string) session.Assist {
 	return session.AssistStick
 }
 
-// deviceState returns the present state of a device, for Home Assistant.
+// deviceState returns the current state of a device, for Home Assistant.
 func (o *Set) deviceState(entry string) homeassistant.DeviceState {
 	seen := homeassistant.DeviceState{Connected: true, Link: homeassistant.Lost}
 	status, err := o.config.Resolve(entry)
 	if away, is := errors.AsType[*registry.AwayError](err); is {
 		status = away.Device
-		seen.Connected = !status.OwnerAlive // an unreachable node may still have it
+		seen.Connected = !status.OwnerAlive // the device may still be plugged into an unreachable owner
 	} else if err != nil {
 		return seen
 	}

@@ -19,7 +19,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Answer returns all that Home Assistant is told, and why the other entries are not offered.
+// Answer returns everything that is offered to Home Assistant, and the reasons why the other entries
+// are not offered.
 func (o *Set) Answer() client.ESPHomeAnswer {
 	config := o.config.Settings().ESPHome
 	answer := client.ESPHomeAnswer{API: client.Version, Key: o.offerKey(config), Devices: []client.ESPHomeDevice{}}
@@ -107,9 +108,9 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 // kindZWave is the kind of Z-Wave sticks.
 const kindZWave = "zwave"
 
-// reachableAddresses returns the addresses at which other machines may reach a listener. The address
-// with the route to the internet comes first, since Docker and others add addresses that other
-// machines can't reach. Then come IPv4 and IPv6.
+// reachableAddresses returns the addresses at which other hosts may reach a listener. The address with
+// the route to the internet comes first, since Docker and similar tools add addresses that other hosts
+// cannot reach. The other IPv4 addresses follow, and then the IPv6 addresses.
 func reachableAddresses(listen string) []string {
 	if listen != "" {
 		if ip, err := netip.ParseAddr(listen); err != nil || !ip.IsUnspecified() {
@@ -118,7 +119,7 @@ func reachableAddresses(listen string) []string {
 	}
 	var first, four, six []string
 	out := outgoingAddress()
-	addresses, _ := net.InterfaceAddrs() // none: it is not known
+	addresses, _ := net.InterfaceAddrs() // empty if they cannot be listed
 	for _, address := range addresses {
 		prefix, err := netip.ParsePrefix(address.String())
 		switch ip := prefix.Addr(); {
@@ -134,8 +135,8 @@ func reachableAddresses(listen string) []string {
 	return slices.Concat(first, four, six)
 }
 
-// outgoingAddress returns the address with which this machine reaches the internet, the zero value if
-// there is no route. It sends nothing.
+// outgoingAddress returns the address from which this host reaches the internet, or the zero value if
+// there is no route. It sends no packet.
 func outgoingAddress() netip.Addr {
 	conn, err := net.Dial("udp4", "192.0.2.1:9") // an address for documentation only (RFC 5737)
 	if err != nil {
@@ -149,7 +150,7 @@ func outgoingAddress() netip.Addr {
 func (o *Set) Problems() []problem.Problem {
 	var all []problem.Problem
 	config := o.config.Settings()
-	_, first, _ := config.ESPHome.Port() // the configuration was checked
+	_, first, _ := config.ESPHome.Port() // cannot fail: the configuration was validated when it was loaded
 	o.mu.Lock()
 	why, known := o.notOffered, o.known
 	o.mu.Unlock()

@@ -12,16 +12,16 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// maxListed bounds the sticks that a problem lists: a bad member can publish thousands.
+// maxListed limits how many sticks a problem lists, because a malicious member can publish thousands.
 const maxListed = 8
 
-// isOnline reports whether the node of a device is alive, and has answered when it was last asked.
+// isOnline reports whether the owner of a device is alive, and responded when it was last contacted.
 func (r *Resolver) isOnline(s registry.Status) bool {
 	return s.OwnerAlive && r.config.SilentFor(s.Owner) == 0
 }
 
-// Conflicts lists the names that several sticks have. It lists none during the start: its advice
-// would be to remove a node that is only not heard yet.
+// Conflicts lists the names that several sticks share. It lists none during startup, because it would
+// advise removing a host that merely has not been heard from yet.
 func (r *Resolver) Conflicts() (all []problem.Problem) {
 	if r.config.Cluster.IsStarting() {
 		return nil
@@ -42,7 +42,7 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 	p := problem.Problem{Code: problem.DeviceNameTwice, Object: fmt.Sprintf("device name %q", name), Device: name, Subject: problem.OfName(name)}
 	p.Cause = fmt.Sprintf("%d sticks share this name, so hosts that have not used it before cannot open it", len(sticks))
 	var online, offline []registry.Status
-	sticksByHostName := map[string]int{} // by name
+	sticksByHostName := map[string]int{}
 	for _, s := range sticks {
 		sticksByHostName[s.OwnerName]++
 		if r.isOnline(s) {
@@ -81,7 +81,7 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 		}
 		places = append(places, place)
 	}
-	// A restore comes first, because a removed identity can't be taken back.
+	// The advice mentions a restored backup first, because removing a member cannot be undone.
 	const ifReinstalled = "if you restored its backup, run there: serialspan accept --board, or else, only if you reinstalled it"
 	list, remove := strings.Join(places, ", "), strings.Join(removes, " and ")
 	switch {

@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Problem returns the problem that an error of Resolve or Target stands for, without an object. self
-// is this node.
+// Problem converts an error of Resolve or Target to a problem, whose Object is left empty. self is this
+// host's ID.
 func Problem(err error, self identity.NodeID) problem.Problem {
 	p := problem.New(problem.DeviceUncertain, "", err.Error()).OrNext("see `serialspan devices`")
 	if missing, ok := errors.AsType[*registry.NotFoundError](err); ok {
@@ -25,7 +25,7 @@ func Problem(err error, self identity.NodeID) problem.Problem {
 		p.Subject = problem.OfDevice(changed.Query)
 		if !strings.Contains(changed.Query, "=") {
 			p.Actions = acceptActions(changed.Devices)
-		} else if len(changed.Devices) == 1 { // labels that fit several sticks cannot be accepted
+		} else if len(changed.Devices) == 1 { // labels that match several sticks cannot be accepted
 			p.Actions = []problem.Action{control.AcceptAction(changed.Query, changed.Devices[0].Owner)}
 		}
 	}
@@ -55,7 +55,7 @@ func acceptActions(sticks []registry.Status) (all []problem.Action) {
 	return all
 }
 
-// Subject returns the subject of a device, as the node self names it.
+// Subject returns the problem subject for a device, as seen from the host self.
 func Subject(owner identity.NodeID, name string, self identity.NodeID) problem.Subject {
 	if owner != self {
 		name += "@" + owner.String()
@@ -63,7 +63,8 @@ func Subject(owner identity.NodeID, name string, self identity.NodeID) problem.S
 	return problem.OfDevice(name)
 }
 
-// AwayCode returns the code for a device whose owner has no port for it. detail is registry.Device.Detail.
+// AwayCode returns the problem code for a device that its owner reports as away. detail is
+// registry.Device.Detail.
 func AwayCode(detail string) problem.Code {
 	if registry.IsUnplugged(detail) {
 		return problem.DeviceUnplugged

@@ -9,15 +9,15 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// RenamedError says that the stick which this machine has opened by a query has another name now.
+// RenamedError says that the stick that this host has opened with a query now has a different name.
 type RenamedError struct {
-	Query string // with the old name
-	Node  string // the owner, for people
+	Query string // the query with the old name
+	Node  string // the owner, for display
 	Now   string // a query that finds the stick
-	Err   error  // a registry.NotFoundError, or a registry.ChangedError if another node has the old name
+	Err   error  // a registry.NotFoundError, or a registry.ChangedError if another host has the old name
 }
 
-// Error leaves out the text of Err, whose advice does not lead to the stick.
+// Error omits the text of Err, whose advice would not help to find the stick.
 func (e *RenamedError) Error() string {
 	text := fmt.Sprintf("device %q on host %s was renamed to %q; use the new name", e.Query, e.Node, e.Now)
 	if errors.Is(e.Err, registry.ErrChanged) {
@@ -50,7 +50,7 @@ func (r *Resolver) withRename(query string, err error) error {
 	return &RenamedError{Query: query, Node: r.config.Cluster.NameOf(stick.Owner), Now: now, Err: err}
 }
 
-// resolvesTo reports whether a query means a stick on this machine, also if the stick is away.
+// resolvesTo reports whether a query resolves to the stick on this host, even if the stick is away.
 func (r *Resolver) resolvesTo(query string, stick registry.Status) bool {
 	found, err := r.config.Registry.Resolve(r.withNodeID(query), r.known(query))
 	if away, ok := errors.AsType[*registry.AwayError](err); ok {

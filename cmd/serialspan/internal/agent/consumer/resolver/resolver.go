@@ -1,8 +1,9 @@
-// Package resolver finds the device that a query means on this machine. It remembers the stick and
-// node of each name that the machine has opened, as ssh remembers a host key. If both change, the name
-// waits for Accept. Package registry has the rules for that, and no memory.
+// Package resolver finds the device that a query refers to on this host. For each name that this host
+// has opened, it remembers the stick and its owner, as ssh remembers a host key. If both change, the
+// name cannot be opened until Accept is called. Package registry implements these rules, and this
+// package stores their state.
 //
-// It starts no goroutine but that of a timer, which calls Config.Doubt.
+// Its only goroutine is that of a timer, which calls Config.ReportWaiting.
 package resolver
 
 import (
@@ -22,14 +23,14 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// openedFile has the names that this machine opened, each with its stick and node.
+// openedFile stores the names that this host has opened, each with its stick and owner.
 const openedFile = "opened.json"
 
-// openedStick is the stick that a name meant when this machine last opened it.
+// openedStick is the stick that a name referred to when this host last opened it.
 type openedStick struct {
-	Node     string            `json:"node"` // for people
+	Node     string            `json:"node"` // the owner's name, for display
 	NodeID   identity.NodeID   `json:"node_id"`
-	Device   string            `json:"device"` // its name there
+	Device   string            `json:"device"` // the device's name on the owner
 	Hardware registry.Hardware `json:"hardware"`
 	Trusts   *registry.Nodes   `json:"standby,omitempty"` // as in registry.Opened
 }
@@ -38,26 +39,33 @@ func (s openedStick) opened() registry.Opened {
 	return registry.Opened{Owner: s.NodeID, Name: s.Device, Hardware: s.Hardware, Trusts: s.Trusts}
 }
 
-// Cluster is what a Resolver needs of cluster.Cluster.
+// Cluster is the part of cluster.Cluster that a Resolver uses.
 type Cluster interface {
 	IsStarting() bool
 	NameOf(identity.NodeID) string
 	Answers(context.Context, identity.NodeID) bool
 }
 
-// Config has the arguments of Open. All are required.
+// Config holds the arguments of Open. All are required.
 type Config struct {
 	Dir      string             // the state directory
-	Cluster  Cluster            // knows the members
-	Registry *registry.Registry // has the devices
-	Logger   *slog.Logger       // gets warnings
+	Cluster  Cluster            // provides the members
+	Registry *registry.Registry // provides the devices
+	Logger   *slog.Logger       // receives warnings
 
-	NodeID        func(alias string) (id string, ok bool) // as cluster.nodes says
-	SilentFor     func(identity.NodeID) time.Duration     // 0 unless a node did not answer lately
-	ReportWaiting func(name string)                       // tells the hosts of a gateway with standby that a consumer waits; must not block
-	Refuses       func(identity.NodeID) bool              // this machine repeats a refusal of that metered node
-	HasSession    func(query string) bool                 // a consumer of this machine has a session by this query
-	// MayPing reports whether a lookup may spend traffic to check that a node is online.
+	// NodeID returns the NodeID that cluster.nodes assigns to a name.
+	NodeID func(alias string) (id string, ok bool)
+	// SilentFor returns how long a host has not been responding, or 0 if it has not failed to respond
+	// recently.
+	SilentFor func(identity.NodeID) time.Duration
+	// ReportWaiting notifies the hosts of a gateway with standby that a consumer is waiting for it. It
+	// must not block.
+	ReportWaiting func(name string)
+	// Refuses reports whether this host has a cached refusal from a metered host.
+	Refuses func(identity.NodeID) bool
+	// HasSession reports whether a consumer on this host has a session that it opened with this query.
+	HasSession func(query string) bool
+	// MayPing reports whether a lookup may use network traffic to check that a host is online.
 	MayPing func(ctx context.Context, node identity.NodeID) bool
 }
 
@@ -67,13 +75,14 @@ type Resolver struct {
 	opened *state.File[map[string]openedStick] // by query
 }
 
-// Open reads the names that this machine has opened.
+// Open reads the names that this host has opened.
 func Open(config Config) *Resolver {
 	opened := state.Open[map[string]openedStick](config.Dir, openedFile, "this host may open a different stick under a known name", config.Logger)
 	return &Resolver{config: config, opened: opened}
 }
 
-// known returns the stick that this machine last opened by a query, nil if it never did.
+// known returns the stick that this host last opened with a query, or nil if it has never opened that
+// query.
 func (r *Resolver) known(query string) *registry.Opened {
 	stick, ok := r.opened.Get()[strings.TrimSpace(query)]
 	if !ok {
@@ -82,13 +91,15 @@ func (r *Resolver) known(query string) *registry.Opened {
 	return new(stick.opened())
 }
 
-// How much a machine remembers at most. A local user can write a query in many ways.
+// The limits of openedFile. They are needed because a local user can spell a query in any number of
+// ways.
 const (
 	maxOpened = 1000
 	maxQuery  = 1000 // bytes
 )
 
-// Remember notes which stick a query meant. For a query with a NodeID, that serves only to notice a rename.
+// Remember records which stick a query resolved to. For a query with a NodeID, the record is used only
+// to detect a rename.
 func (r *Resolver) Remember(query string, target use.Target) {
 	query = strings.TrimSpace(query)
 	now := openedStick{Node: r.config.Cluster.NameOf(target.Owner), NodeID: target.Owner, Device: target.Device, Hardware: target.Stick}
@@ -110,8 +121,8 @@ func (r *Resolver) Remember(query string, target use.Target) {
 	})
 }
 
-// withNodeID replaces NODE in NAME@NODE by its NodeID, if cluster.nodes has that name. Such a
-// name is safe, while any member can call itself by any name.
+// withNodeID replaces NODE in NAME@NODE with its NodeID, if cluster.nodes defines that name. Such a
+// name can be trusted, whereas any member can claim any host name.
 func (r *Resolver) withNodeID(query string) string {
 	name, node, _ := strings.Cut(query, "@")
 	if id, ok := r.config.NodeID(strings.TrimSpace(node)); ok {
@@ -120,10 +131,10 @@ func (r *Resolver) withNodeID(query string) string {
 	return query
 }
 
-// Target finds the device and its owner for a session. Gossip may be late, or a lie. So Target
-// asks a node itself if gossip calls it dead, or if another node claims to have its stick. A
-// node that doesn't answer, but that gossip calls alive, keeps its stick: it may be out of
-// reach for some seconds only.
+// Target finds the device and its owner for a session. Gossip may be out of date, or forged. So Target
+// pings a host directly if gossip reports it dead, or if another host claims to have its stick. If a
+// host does not respond but gossip reports it alive, Target does not switch to the other host, because
+// the outage may last only a few seconds.
 func (r *Resolver) Target(ctx context.Context, query string) (use.Target, error) {
 	return findAndExplain(r, query, func() (use.Target, error) { return r.target(ctx, query) })
 }
@@ -148,8 +159,8 @@ func (r *Resolver) target(ctx context.Context, query string) (use.Target, error)
 	return use.Target{}, r.config.Registry.Offline(r.withNodeID(query), places[0])
 }
 
-// Unplugged returns the device that a query means, if it is away and its node is alive. That node
-// still has its history.
+// Unplugged returns the device that a query refers to, if the device is away and its owner is alive.
+// The owner then still has the device's history.
 func (r *Resolver) Unplugged(query string) (use.Target, bool) {
 	_, err := r.config.Registry.Find(r.withNodeID(query), r.known(query))
 	if away, ok := errors.AsType[*registry.AwayError](err); ok && away.Device.OwnerAlive {
@@ -159,7 +170,7 @@ func (r *Resolver) Unplugged(query string) (use.Target, bool) {
 }
 
 func targetOf(s registry.Status) use.Target {
-	settings, _ := line.Parse(s.Device.Line) // zero if it is from a newer version; the session then starts with the device's
+	settings, _ := line.Parse(s.Device.Line) // zero for a format of a newer version; the session then starts with the device's settings
 	rule, _ := line.Parse(s.Device.RuleLine) // zero if it is empty
 	return use.Target{
 		Owner: s.Owner, Node: s.OwnerName, Device: s.Device.Name, Stick: s.Device.Hardware,
@@ -167,16 +178,16 @@ func targetOf(s registry.Status) use.Target {
 	}
 }
 
-// Resolve returns the device that a query means on this machine. It asks no node, and its errors
-// are those of registry.Registry.Resolve, a RenamedError or an EarlyError.
+// Resolve returns the device that a query refers to on this host. It contacts no other host. It returns
+// the errors of registry.Registry.Resolve, a RenamedError or an EarlyError.
 func (r *Resolver) Resolve(query string) (registry.Status, error) {
 	return findAndExplain(r, query, func() (registry.Status, error) {
 		return r.config.Registry.Resolve(r.withNodeID(query), r.known(query))
 	})
 }
 
-// Accept makes a name mean the stick that has it now. NAME@NODE accepts the stick for NAME too.
-// LABELS@NODEID accepts it for LABELS, but only if it is on that node.
+// Accept binds a name to the stick that currently has it. NAME@NODE also accepts the stick for NAME.
+// LABELS@NODEID accepts the stick for LABELS, but only if it is on that host.
 func (r *Resolver) Accept(query string) (registry.Status, error) {
 	name, node, _ := strings.Cut(query, "@")
 	owner, err := identity.ParseNodeID(node)
@@ -199,8 +210,9 @@ func (r *Resolver) Accept(query string) (registry.Status, error) {
 	return status, nil
 }
 
-// acceptForOtherQueries accepts a stick for the other queries that wait for it: they fit the stick, and
-// led to one of its name on a node that does not answer.
+// acceptForOtherQueries also accepts a stick for other remembered queries. Such a query must match the
+// stick, and must have previously resolved to a stick with the same name on a host that no longer
+// responds.
 func (r *Resolver) acceptForOtherQueries(accepted registry.Status) {
 	as := &registry.Opened{Owner: accepted.Owner, Name: accepted.Device.Name, Hardware: accepted.Device.Hardware}
 	for query, was := range r.opened.Get() {
@@ -215,14 +227,14 @@ func (r *Resolver) acceptForOtherQueries(accepted registry.Status) {
 	}
 }
 
-// Forget forgets the names that meant sticks of a node.
+// Forget removes the remembered names that refer to sticks on a host.
 func (r *Resolver) Forget(node identity.NodeID) {
 	opened := maps.Clone(r.opened.Get())
 	maps.DeleteFunc(opened, func(_ string, s openedStick) bool { return s.NodeID == node })
 	_ = r.opened.Put(opened) // Put logs a failure
 }
 
-// Problems reports that no more names can be remembered.
+// Problems returns a problem if no more names can be remembered.
 func (r *Resolver) Problems() []problem.Problem {
 	if len(r.opened.Get()) < maxOpened {
 		return nil
@@ -233,15 +245,15 @@ func (r *Resolver) Problems() []problem.Problem {
 // File returns the state file.
 func (r *Resolver) File() state.AnyFile { return r.opened }
 
-// EarlyError says that a query finds no device, but that the registry is not complete enough to tell
-// why. It is no problem for the status, and it gives no advice.
+// EarlyError says that a query finds no device, but that the registry is still too incomplete to say
+// why. It is not reported as a problem in the status, and it suggests no repair.
 type EarlyError struct {
 	Query  string
-	IsUsed bool  // a session with the device runs; false: the agent has just started
-	Err    error // what the registry says so far
+	IsUsed bool  // true if a session with the device is active; false if the agent has just started
+	Err    error // the error that the incomplete registry has returned
 }
 
-// Error leaves out the text of Err.
+// Error omits the text of Err.
 func (e *EarlyError) Error() string {
 	if e.IsUsed {
 		return fmt.Sprintf("device %q: a session is active, but this agent has not heard from its host; try again in a moment", e.Query)
@@ -252,7 +264,8 @@ func (e *EarlyError) Error() string {
 // Unwrap returns Err.
 func (e *EarlyError) Unwrap() error { return e.Err }
 
-// IsUndecided makes the client of a listener wait during the start; see use.Options.FailFast.
+// IsUndecided reports whether the agent is still starting. The client of a listener then waits instead
+// of failing; see use.Options.FailFast.
 func (e *EarlyError) IsUndecided() bool { return !e.IsUsed }
 
 // IsEarly reports whether err is an EarlyError, or wraps one.
@@ -261,7 +274,8 @@ func IsEarly(err error) bool {
 	return is
 }
 
-// findAndExplain returns what find returns. It names a rename, and makes an EarlyError of an error that cannot be trusted.
+// findAndExplain calls find, and improves its error. It returns a RenamedError if the device was
+// renamed, and an EarlyError if the registry is too incomplete for the error to be reliable.
 func findAndExplain[T any](r *Resolver, query string, find func() (T, error)) (T, error) {
 	isStarting := r.config.Cluster.IsStarting()
 	found, err := find()
@@ -277,14 +291,15 @@ func findAndExplain[T any](r *Resolver, query string, find func() (T, error)) (T
 	return found, err
 }
 
-// Lacks reports whether a query finds no device now. It does not call Cluster.IsStarting.
+// Lacks reports whether a query currently finds no device. Unlike Resolve, it does not call
+// Cluster.IsStarting.
 func (r *Resolver) Lacks(query string) bool {
 	_, err := r.config.Registry.Resolve(r.withNodeID(query), r.known(query))
 	return err != nil
 }
 
-// Owners returns the nodes of the devices in the registry, and of those that this machine has opened.
-// A node may be in it several times.
+// Owners returns the owners of the devices in the registry, and of the devices that this host has
+// opened. The result may contain duplicates.
 func (r *Resolver) Owners() (all []identity.NodeID) {
 	for _, stick := range r.opened.Get() {
 		all = append(all, stick.NodeID)

@@ -18,13 +18,14 @@ import (
 const (
 	// takeoverWait is how long Target waits for a host of a gateway with standby. Package use gives an attempt 5 s.
 	takeoverWait = 4500 * time.Millisecond
-	// reportWaitingAfter is how long that host has to answer before the others are told.
+	// reportWaitingAfter is how long that host may take to respond before the other hosts are notified.
 	reportWaitingAfter = 300 * time.Millisecond
-	// pollInterval is the least time between two looks at the registry meanwhile.
+	// pollInterval is the shortest time between two lookups in the registry during takeoverWait.
 	pollInterval = 100 * time.Millisecond
 )
 
-// standbyIn returns the record of the gateway that a result of Find is about; nil: it has no standby.
+// standbyIn returns the standby record of the device in a result of Find, or nil if the device has no
+// standby.
 func standbyIn(places []registry.Status, err error) *registry.Standby {
 	if away, ok := errors.AsType[*registry.AwayError](err); ok {
 		return away.Device.Standby
@@ -34,9 +35,10 @@ func standbyIn(places []registry.Status, err error) *registry.Standby {
 	return places[0].Standby
 }
 
-// gatewayTarget is target for a gateway with standby. It asks the host, since gossip needs half a minute to find a dead one.
-// While that host is silent, it tells the others, and waits for one of them to take over. A program that a metered host
-// refuses asks nobody.
+// gatewayTarget is like target, for a gateway with standby. It pings the active host, since gossip
+// needs half a minute to detect a dead one. While that host does not respond, gatewayTarget notifies
+// the other hosts, and waits for one of them to take over. It skips the ping if a metered host is known
+// to refuse the program.
 func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.Target, error) {
 	ctx, cancel := context.WithTimeout(ctx, takeoverWait)
 	defer cancel()
@@ -61,7 +63,7 @@ func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.T
 		case !isAway || away.Device.Standby == nil:
 			return use.Target{}, err
 		case away.Device.Standby.Role == registry.RoleListening:
-			r.config.ReportWaiting(name) // that ends a pause
+			r.config.ReportWaiting(name) // this ends the host's pause
 		case !away.Device.IsUnpublished() || strings.Contains(query, "@"):
 			return use.Target{}, err
 		}
@@ -71,7 +73,8 @@ func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.T
 	}
 }
 
-// pingOrReportWaiting is Cluster.Answers. If the answer is late, it tells the other hosts of the gateway.
+// pingOrReportWaiting returns the result of Cluster.Answers. If the response is late or missing, it
+// notifies the other hosts of the gateway.
 func (r *Resolver) pingOrReportWaiting(ctx context.Context, host identity.NodeID, name string) bool {
 	late := time.AfterFunc(reportWaitingAfter, func() { r.config.ReportWaiting(name) })
 	answers := r.config.Cluster.Answers(ctx, host)
@@ -81,8 +84,9 @@ func (r *Resolver) pingOrReportWaiting(ctx context.Context, host identity.NodeID
 	return answers
 }
 
-// FollowStandby remembers which hosts may take over the gateways that this machine has opened. Call it after a change of
-// the registry. After a restart the registry may lack a dead host's own word.
+// FollowStandby stores which hosts may take over the gateways that this host has opened. Call it after
+// the registry has changed. The stored copy is needed after a restart, when the registry may lack the
+// records of a dead host.
 func (r *Resolver) FollowStandby() {
 	r.opened.Set(func(all map[string]openedStick) (map[string]openedStick, bool) {
 		var next map[string]openedStick

@@ -11,12 +11,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Denial records that an owner has denied access to an attachment's program. Unlike a Wait, it
-// counts after one attempt and does not expire, because a poller may try only once an hour.
+// Denial records that an owner has denied access to an attachment's program. Unlike a Wait, it is
+// reported after a single attempt and does not expire, because a program that polls may try only once
+// an hour.
 type Denial struct {
 	Owner identity.NodeID
-	Cause error     // of the latest refusal
-	Since time.Time // of the first one
+	Cause error     // the error of the latest refusal
+	Since time.Time // the time of the first refusal
 }
 
 // noteDenialLocked records a Denial if the cause is one, and reports whether it did. mu is held.

@@ -10,13 +10,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// pacedConn is a stream to another member, which knows its line.
+// pacedConn is a stream to another member, which knows the properties of its network link.
 type pacedConn interface {
 	Gap() time.Duration
 	IsMetered() bool
 }
 
-// Gap passes on how far apart a stream of the mesh wants small writes.
+// Gap returns the interval that the underlying mesh stream wants between small writes, or 0 for a
+// stream within this host.
 func (s *stream) Gap() time.Duration {
 	if c, ok := s.Conn.(pacedConn); ok {
 		return c.Gap()
@@ -24,13 +25,14 @@ func (s *stream) Gap() time.Duration {
 	return 0
 }
 
-// IsMetered passes on whether the line of a stream of the mesh is paid by the byte.
+// IsMetered reports whether the underlying mesh stream uses a metered link.
 func (s *stream) IsMetered() bool {
 	c, ok := s.Conn.(pacedConn)
 	return ok && c.IsMetered()
 }
 
-// shortfall is the last THIN frame of one direction.
+// shortfall holds the last THIN frame of one direction. Such a frame reports that the link is too slow
+// for the data.
 type shortfall struct {
 	session.Shortfall
 	at time.Time
@@ -49,7 +51,8 @@ func (s *shortfall) current() session.Shortfall {
 	return s.Shortfall
 }
 
-// ThinProblems lists the devices whose line carries less than they or their programs send.
+// ThinProblems lists the devices whose network link is too slow for the data that they or their
+// programs send.
 func (t *Tracker) ThinProblems(nameOf func(identity.NodeID) string) (all []problem.Problem) {
 	type slowLink struct {
 		name            string
@@ -71,7 +74,8 @@ func (t *Tracker) ThinProblems(nameOf func(identity.NodeID) string) (all []probl
 	return all
 }
 
-// IsCongested is that of the mesh's stream, and false for a stream within this host.
+// IsCongested reports whether the underlying mesh stream is congested. It returns false for a stream
+// within this host.
 func (s *stream) IsCongested(within time.Duration) bool {
 	c, ok := s.Conn.(interface{ IsCongested(time.Duration) bool })
 	return ok && c.IsCongested(within)

@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	// offsetSize is the size of the offset with which DATA and ACK begin.
+	// offsetSize is the size of the offset at the start of DATA and ACK frames.
 	offsetSize = 8
-	// maxBytesPerAck is how many bytes a device may have to send until its owner acknowledges more:
-	// the buffer of the tty, and one write of the owner.
+	// maxBytesPerAck is the most bytes that the serial port may have to transmit between two
+	// acknowledgements from the owner: the tty's buffer, plus one write by the owner.
 	maxBytesPerAck = 2 * 4096
 	// bitsPerByte includes start, parity and stop bits.
 	bitsPerByte = 12
 )
 
-// stream is a session stream whose frames are observed. Tracker.mu guards what changes.
+// stream wraps a session stream, and observes its frames. Tracker.mu guards its mutable fields.
 type stream struct {
 	net.Conn
 	tracker *Tracker
@@ -31,41 +31,42 @@ type stream struct {
 	owner   identity.NodeID
 
 	in, out          frameSplitter
-	record           *record // nil: before OPEN, and after the end
+	record           *record // nil before the OPEN, and after the stream has ended
 	ended            bool
 	open             session.Open
-	acceptedAt       time.Time     // zero: not yet
+	acceptedAt       time.Time     // when the ACCEPT arrived; zero until then
 	lastHeard        time.Time     // when the owner last sent something
-	lastPong         time.Time     // of the last PONG, which follows the owner's kept bytes; zero: none yet
-	slack            time.Duration // how much longer than session.PingAfter the stream may rest
-	hasAckedNewBytes bool          // an ACK has covered new bytes
-	isDone           bool          // the program has closed, and its last bytes are under way
-	isFlowConfirmed  bool          // bytes flow in both directions
-	// stuckSince is the begin of a wait in which bytes got stuck, until the owner acknowledges DATA of
-	// this stream. Zero: there was none.
+	lastPong         time.Time     // when the last PONG arrived, after the owner's buffered bytes; zero until then
+	slack            time.Duration // how much longer than session.PingAfter the stream may be idle
+	hasAckedNewBytes bool          // an ACK has acknowledged new bytes
+	isDone           bool          // the program has closed the port, and its last bytes are in flight
+	isFlowConfirmed  bool          // bytes have been seen to flow in both directions
+	// stuckSince is the start of a wait in which the consumer's bytes got stuck. It is zero if there
+	// was no such wait, or once the owner has acknowledged DATA of this stream.
 	stuckSince time.Time
-	firstData  uint64 // offset after the first byte of DATA; 0: none yet
+	firstData  uint64 // offset after the first byte of DATA; 0 until DATA is sent
 
-	sent, acked  uint64    // offsets after the last DATA, and of the last ACK
+	sent, acked  uint64    // the offset after the consumer's last DATA, and the offset in the last ACK
 	received     uint64    // offset after the owner's last DATA
-	unackedSince time.Time // since when acked stands still behind sent
+	unackedSince time.Time // since when acked has been behind sent without advancing
 	baud         int
-	wantedLine   string    // line settings that the consumer set last
-	wrongLine    error     // nil: the device has them
-	wrongSince   time.Time // of wrongLine
+	wantedLine   string    // the line settings that the consumer set last
+	wrongLine    error     // a LineError, or nil if the device runs at the wanted speed
+	wrongSince   time.Time // when wrongLine was set
 }
 
-// awayState says that the owner holds a session whose device is away. The owner reports that only
-// once, so it has to outlast the stream.
+// awayState records that the owner is holding a session whose device is away. The owner reports that
+// only once, so the state must outlive the stream.
 type awayState struct {
 	session session.ID
-	cause   error // nil: the device is there
+	cause   error // nil if the device is present
 }
 
-// frameSplitter cuts a byte stream into frames.
+// frameSplitter splits a byte stream into frames.
 type frameSplitter struct{ rest []byte }
 
-// each calls take for the frames that p completes. After an error the stream is useless.
+// each calls handle for each frame that p completes. After an error, the rest of the stream cannot be
+// decoded.
 func (f *frameSplitter) each(p []byte, handle func(session.Frame)) error {
 	if len(f.rest) > 0 {
 		f.rest = append(f.rest, p...)
@@ -85,7 +86,7 @@ func (f *frameSplitter) each(p []byte, handle func(session.Frame)) error {
 	}
 }
 
-// Write observes p before it writes it, since the answer may come before Write returns.
+// Write observes p before writing it, since the response may arrive before Write returns.
 func (s *stream) Write(p []byte) (int, error) {
 	s.observe(&s.out, p, s.fromConsumer)
 	return s.Conn.Write(p)
@@ -97,7 +98,8 @@ func (s *stream) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// RoundTrip passes on what a stream of the mesh has measured.
+// RoundTrip returns the round-trip time that the underlying mesh stream has measured, or 0 for a stream
+// within this host.
 func (s *stream) RoundTrip() time.Duration {
 	if c, ok := s.Conn.(interface{ RoundTrip() time.Duration }); ok {
 		return c.RoundTrip()
@@ -105,12 +107,14 @@ func (s *stream) RoundTrip() time.Duration {
 	return 0
 }
 
-// Close begins a wait, unless one of the two ends has closed the session.
+// Close closes the stream. That begins a wait, unless the consumer or the owner has already closed the
+// session.
 func (s *stream) Close() error {
 	s.tracker.mu.Lock()
 	switch {
 	case !s.acceptedAt.IsZero():
-		// A consumer gives up a silent stream within seconds. If it took far longer, this host has stood still.
+		// A consumer abandons a silent stream within seconds. If it took much longer, this host was
+		// paused, so the wait is backdated by minSpan at most.
 		s.end(time.Now().Add(-min(time.Since(s.lastFlow()), minSpan)), ErrBroken)
 	case time.Since(s.lastHeard) < s.record.responseTimeout():
 		s.end(s.lastHeard, errAbandoned)
@@ -132,7 +136,7 @@ func (s *stream) observe(direction *frameSplitter, p []byte, handle func(session
 	}
 }
 
-// end ends the observation. A cause begins a wait.
+// end stops observing the stream. If cause is not nil, it begins a wait.
 func (s *stream) end(since time.Time, cause error) {
 	r := s.record
 	s.record = nil
@@ -161,8 +165,8 @@ func (s *stream) end(since time.Time, cause error) {
 	}
 }
 
-// begin adds the stream to its record. A program keeps a silent stream open until the next one is
-// answered, so begin ends earlier streams of the session.
+// begin adds the stream to its record, and ends the earlier streams of the same session. That is needed
+// because a program keeps a silent stream open until the next stream gets a response.
 func (s *stream) begin() {
 	r := s.tracker.recordLocked(s.key)
 	r.kind = s.open.Kind
@@ -177,12 +181,12 @@ func (s *stream) begin() {
 	}
 }
 
-// isAway reports whether the owner holds the stream's session without its device.
+// isAway reports whether the owner is holding the stream's session while the device is away.
 func (s *stream) isAway(r *record) bool { return r.away.cause != nil && r.away.session == s.open.ID }
 
 func (s *stream) fromConsumer(f session.Frame) {
 	if f.Type == session.TypeOpen && s.record == nil && !s.ended {
-		s.open, _ = session.ParseOpen(f.Payload) // the owner refuses a wrong one
+		s.open, _ = session.ParseOpen(f.Payload) // the owner refuses an invalid OPEN
 		s.begin()
 	}
 	if s.record == nil {
@@ -264,7 +268,7 @@ func (s *stream) fromOwner(f session.Frame) {
 	s.confirmFlow()
 }
 
-// confirmFlow ends the wait when the stream has first shown that bytes flow.
+// confirmFlow ends the wait the first time that the stream shows that bytes flow.
 func (s *stream) confirmFlow() {
 	if !s.isFlowConfirmed && s.flows() {
 		s.isFlowConfirmed = true
@@ -272,8 +276,9 @@ func (s *stream) confirmFlow() {
 	}
 }
 
-// flows reports whether the stream has shown that bytes get through in both directions. On a slow
-// path the PONG may be late behind many bytes; but a silent stream would have ended by then.
+// flows reports whether the stream has shown that bytes get through in both directions. On a slow path,
+// the PONG may be delayed behind many bytes. So a stream also counts if the owner was still sending
+// after session.DeadAfter, because a silent stream would have ended by then.
 func (s *stream) flows() bool {
 	if s.acceptedAt.IsZero() || s.isAway(s.record) {
 		return false
@@ -330,8 +335,8 @@ func (s *stream) handleControl(c session.Control) {
 	}
 }
 
-// compareLine notes whether the device runs at the speed that the consumer set. An owner of 0.2.0
-// reports the rate that its driver has rounded.
+// compareLine records whether the device runs at the speed that the consumer has set. It tolerates a
+// small difference, because an owner with release 0.2.0 reports the rate as rounded by its driver.
 func (s *stream) compareLine(inForce string) {
 	wanted, has := line.Settings{Baud: uint32(baudOf(s.wantedLine))}, line.Settings{Baud: uint32(baudOf(inForce))}
 	s.wrongLine = nil
@@ -341,12 +346,13 @@ func (s *stream) compareLine(inForce string) {
 	}
 }
 
-// isServed reports whether the owner answers and has the device.
+// isServed reports whether the owner is responding and has the device.
 func (s *stream) isServed(now time.Time) bool {
 	return now.Sub(s.lastHeard) <= session.DeadAfter+s.slack+s.RoundTrip() && !s.isAway(s.record)
 }
 
-// isStuck reports whether the device has taken no bytes for some time. A slow line gets longer.
+// isStuck reports whether the device has accepted no bytes for the given timeout. The timeout is
+// extended at low baud rates.
 func (s *stream) isStuck(now time.Time, timeout time.Duration) bool {
 	if s.baud > 0 {
 		timeout = max(timeout, maxBytesPerAck*bitsPerByte*time.Second/time.Duration(s.baud))
@@ -354,14 +360,15 @@ func (s *stream) isStuck(now time.Time, timeout time.Duration) bool {
 	return s.isServed(now) && s.sent > s.acked && s.haveArrived() && now.Sub(s.unackedSince) >= timeout
 }
 
-// haveArrived reports whether the unacknowledged bytes have reached the owner: it has answered a
-// later PING, or has kept the stream for longer than it keeps a silent one.
+// haveArrived reports whether the unacknowledged bytes have reached the owner. They have if the owner
+// has responded to a later PING, or has kept the stream open for longer than it would keep a silent
+// one.
 func (s *stream) haveArrived() bool {
 	return s.lastPong.Sub(s.unackedSince) >= session.UnackedPingAfter+s.RoundTrip() || s.lastHeard.Sub(s.unackedSince) > session.DeadAfter+session.PingAfter+s.slack
 }
 
-// lastFlow returns when bytes last got through in both directions. Silence at rest is no outage
-// until a PING or bytes are due.
+// lastFlow returns when bytes last got through in both directions. On an idle stream, silence counts as
+// an outage only from the time when a PING or data was due.
 func (s *stream) lastFlow() time.Time {
 	if s.sent > s.acked && s.unackedSince.Before(s.lastHeard) && !s.haveArrived() {
 		return s.unackedSince
@@ -373,7 +380,8 @@ func (s *stream) lastFlow() time.Time {
 	return s.lastHeard.Add(min(max(due.Sub(s.lastHeard), 0), s.slack))
 }
 
-// fault returns what has been wrong for Limit on a stream whose owner answers, and since when.
+// fault returns a problem that has lasted for Limit although the owner is responding, and when it
+// began. cause is nil if there is none.
 func (s *stream) fault(now time.Time) (since time.Time, cause error) {
 	switch {
 	case s.isStuck(now, Limit) && s.isDone:
@@ -386,7 +394,7 @@ func (s *stream) fault(now time.Time) (since time.Time, cause error) {
 	return time.Time{}, nil
 }
 
-// baudOf returns the speed of line settings, 0 if they have none.
+// baudOf returns the baud rate in a text of line settings, or 0 if it has none.
 func baudOf(settings string) int {
 	parsed, _ := line.Parse(settings)
 	return int(parsed.Baud)

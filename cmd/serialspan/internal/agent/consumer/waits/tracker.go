@@ -18,38 +18,41 @@ import (
 )
 
 const (
-	// Limit is how long bytes may not flow until that is a problem.
+	// Limit is how long a wait may last before it counts as a problem.
 	Limit = 20 * time.Second
-	// minSpan is how long a program must have kept trying. A single failed command is no wait.
+	// minSpan is how long a program must have kept trying for its wait to count as a problem. This
+	// excludes a single failed command.
 	minSpan = Limit / 2
-	// linger is how long a wait outlasts the program's last attempt. Docker and systemd restart a
+	// linger is how long a wait is kept after the program's last attempt. Docker and systemd restart a
 	// program that was hung up within that time.
 	linger = time.Minute
-	// idleAfter is longer than the pause between two attempts of package use.
+	// idleAfter is the time without an attempt after which a wait counts as idle. It is longer than the
+	// pause between two attempts of package use.
 	idleAfter = 2500 * time.Millisecond
-	// responseTimeout is how long an attempt must have lasted to show that the owner does not answer.
+	// responseTimeout is how long an attempt must have lasted to show that the owner is not responding.
 	responseTimeout = time.Second
-	// queueTimeout is the same for a device that others have. With busy "wait" its owner answers
-	// after 3 s, and package use gives an attempt 5 s.
+	// queueTimeout replaces responseTimeout for a device that other consumers hold. With "busy: wait",
+	// the owner responds after 3 s, and package use gives an attempt 5 s.
 	queueTimeout = 4500 * time.Millisecond
-	// maxRecords bounds the waits without a stream: a local user can ask for any number of names.
+	// maxRecords limits the waits without a stream, because a local user can request any number of
+	// names.
 	maxRecords = 1024
-	// maxDeviceLen is how many bytes of Key.Device count.
+	// maxDeviceLen is the length to which Key.Device is truncated, in bytes.
 	maxDeviceLen = 1000
 )
 
 // Causes of a wait, besides the errors of packages use, session and registry.
 var (
-	// ErrBroken: the stream broke, or the owner was silent on it.
+	// ErrBroken means that the stream broke, or that the owner stopped sending on it.
 	ErrBroken = errors.New("the connection keeps dropping")
-	// ErrStuck: the owner answers, but the device takes no bytes.
+	// ErrStuck means that the owner responds, but the device accepts no bytes.
 	ErrStuck = errors.New("the device is not accepting data")
-	// ErrTailStuck is ErrStuck for the last bytes of a program that has closed.
+	// ErrTailStuck is like ErrStuck, for the last bytes of a program that has closed the port.
 	ErrTailStuck = fmt.Errorf("%w left by a program that closed the port", ErrStuck)
 )
 
-// errAbandoned: the program closed before the owner could answer. That says nothing new about the
-// cause.
+// errAbandoned means that the program closed the port before the owner could respond. It does not
+// replace the cause of an existing wait.
 var errAbandoned = fmt.Errorf("%w yet", use.ErrNoAnswer)
 
 // LineError says that the device does not run with the line settings of the program.
@@ -60,30 +63,31 @@ func (e *LineError) Error() string {
 	return fmt.Sprintf("the program has set %s, but the device is using %s", e.Wanted, e.InForce)
 }
 
-// The consumers in a Key. An attachment's place or a user's ID follows the first two.
+// The values of Key.Consumer. AttachmentConsumer is followed by the attachment's path or address, and
+// UserConsumer by the user's ID.
 const (
 	AttachmentConsumer    = "attachment "
 	UserConsumer          = "user "
 	HomeAssistantConsumer = "Home Assistant"
 )
 
-// Key names a consumer and its device. It stays the same when the program starts again.
+// Key identifies a consumer and its device. It stays the same when the program restarts.
 type Key struct {
 	Consumer string // "attachment /run/serialspan/lock", "user 1000"
-	Device   string // as the consumer asks for it
+	Device   string // the query with which the consumer requests the device
 }
 
-// Wait is a consumer whose bytes do not flow.
+// Wait describes a consumer whose bytes are not getting through.
 type Wait struct {
 	Key
-	Kind, Claim string          // from its last OPEN; empty: it has sent none
-	Owner       identity.NodeID // the node that it last dialed; zero: none
+	Kind, Claim string          // from the consumer's last OPEN; empty if it has sent none
+	Owner       identity.NodeID // the host that the consumer last connected to; zero if none
 	For         time.Duration
 	Cause       error
-	// IsProblem: it has waited for Limit, and it was no single attempt.
+	// IsProblem is true if the wait has lasted for Limit, and consists of more than a single attempt.
 	IsProblem bool
-	// Idle: the consumer makes no attempt now. The caller should look whether the cause is still
-	// there, and call Checked.
+	// Idle is true if the consumer is currently making no attempts. The caller should then check
+	// whether the cause still exists, and call Checked.
 	Idle bool
 
 	lastAttempt time.Time
@@ -96,22 +100,22 @@ type Tracker struct {
 	mu        sync.Mutex // also guards all streams
 	records   map[Key]*record
 	denials   map[Key]Denial
-	closed    map[Device]time.Time // when the last accepted stream ended
-	lastSweep time.Time            // when old entries last left closed
+	closed    map[Device]time.Time // when the last accepted stream to each device ended
+	lastSweep time.Time            // when expired entries were last removed from closed
 }
 
-// record is what is known of one Key.
+// record is the state of one Key.
 type record struct {
-	thinIn, thinOut shortfall // of the bytes from the device, and to it
+	thinIn, thinOut shortfall // for the bytes from the device, and for those to the device
 
 	kind, claim        string
 	owner              identity.NodeID
-	since, lastFailure time.Time // when the wait began, and when its cause was last met; since is zero: no wait
+	since, lastFailure time.Time // when the wait began (zero if there is none), and when its cause last occurred
 	lastAttempt        time.Time // when the consumer last began an attempt
 	cause              error
-	dismissed          bool // Checked has found the cause gone
-	isHolderHidden     bool // Checked was wrong about a program that has the port open
-	hasStuckBytes      bool // in this wait a stream broke with bytes that were not acknowledged
+	dismissed          bool // Checked has reported that the cause is gone
+	isHolderHidden     bool // Checked has missed another program that has the port open
+	hasStuckBytes      bool // during this wait, a stream broke with unacknowledged bytes
 	away               awayState
 	streams            map[*stream]struct{}
 }
@@ -121,10 +125,11 @@ func New() *Tracker {
 	return &Tracker{began: make(chan struct{}, 1), records: map[Key]*record{}, denials: map[Key]Denial{}, closed: map[Device]time.Time{}}
 }
 
-// Began returns a channel that gets a signal when a wait begins or goes on.
+// Began returns a channel that receives a signal when a wait begins, or another attempt fails.
 func (t *Tracker) Began() <-chan struct{} { return t.began }
 
-// Observe returns config with a Resolve and a Dial whose results count for the key.
+// Observe returns config with its Resolve and Dial wrapped, so that their results are recorded under
+// key.
 func (t *Tracker) Observe(key Key, config use.Config) use.Config {
 	key.Device = strings.Clone(key.Device[:min(len(key.Device), maxDeviceLen)])
 	resolve, dial := config.Resolve, config.Dial
@@ -152,7 +157,7 @@ func (t *Tracker) Observe(key Key, config use.Config) use.Config {
 	return config
 }
 
-// noteAttempt notes that the consumer tries now, and returns the time.
+// noteAttempt records that the consumer is making an attempt, and returns the current time.
 func (t *Tracker) noteAttempt(key Key) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -171,7 +176,7 @@ func (t *Tracker) noteFailure(key Key, owner identity.NodeID, since time.Time, c
 	t.waitLocked(r, since, cause)
 }
 
-// waitLocked begins a wait, or gives a running one a new cause. mu is held.
+// waitLocked begins a wait, or updates the cause of an existing one. mu is held.
 func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
 	switch {
 	case r.since.IsZero():
@@ -179,7 +184,7 @@ func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
 		r.isHolderHidden = false
 		r.hasStuckBytes = false
 	case r.dismissed && errors.Is(r.cause, session.CodeOccupied) && errors.Is(cause, session.CodeOccupied):
-		r.isHolderHidden = true // the other program runs in a container, and only an open shows it
+		r.isHolderHidden = true // the other program runs in a container, so only an open detects it
 	case r.dismissed:
 		r.since = since
 		r.isHolderHidden = false
@@ -193,7 +198,7 @@ func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
 	chans.Signal(t.began)
 }
 
-// responseTimeout returns how long the owner may take to answer an OPEN. r may be nil.
+// responseTimeout returns how long the owner may take to respond to an OPEN. r may be nil.
 func (r *record) responseTimeout() time.Duration {
 	isWaiting := r != nil && !r.since.IsZero() && !r.dismissed
 	if isWaiting && (errors.Is(r.cause, session.CodeBusy) || errors.Is(r.cause, session.CodeKicked)) {
@@ -202,13 +207,13 @@ func (r *record) responseTimeout() time.Duration {
 	return responseTimeout
 }
 
-// canBeChecked reports whether the caller can see the end of the cause without using the device.
+// canBeChecked reports whether the caller can detect that the cause is gone without using the device.
 func (r *record) canBeChecked() bool {
 	return r.cause != ErrStuck && !(r.isHolderHidden && errors.Is(r.cause, session.CodeOccupied))
 }
 
-// recordLocked returns the record of a key. It makes one if there is none, and then drops the
-// one with the oldest attempt if there are too many. mu is held.
+// recordLocked returns the record of a key, and creates it if necessary. If there are too many records,
+// it first drops the one without a stream whose last failure is oldest. mu is held.
 func (t *Tracker) recordLocked(key Key) *record {
 	if r := t.records[key]; r != nil && !r.isOver(time.Now()) {
 		return r
@@ -227,7 +232,7 @@ func (t *Tracker) recordLocked(key Key) *record {
 	return r
 }
 
-// isOver reports whether the record says nothing any more.
+// isOver reports whether the record has neither a stream nor a recent wait, so that it can be removed.
 func (r *record) isOver(now time.Time) bool {
 	return len(r.streams) == 0 && (r.since.IsZero() || now.Sub(r.lastFailure) > linger)
 }
@@ -262,7 +267,7 @@ func (r *record) wait(now time.Time) Wait {
 			return Wait{For: now.Sub(since), Cause: cause, IsProblem: true}
 		}
 		if !s.stuckSince.IsZero() {
-			s.confirmFlow() // a stream at rest may carry no frame for long
+			s.confirmFlow() // an idle stream may carry no frame for a long time
 		}
 		if !s.isFlowConfirmed {
 			r.lastAttempt = now
@@ -271,7 +276,7 @@ func (r *record) wait(now time.Time) Wait {
 			r.lastFailure = now
 		}
 	}
-	if now.Sub(r.lastFailure) > linger { // another program of the same user has a stream
+	if now.Sub(r.lastFailure) > linger { // the wait has expired; only a stream of the same user's other program keeps the record
 		r.since = time.Time{}
 	}
 	if r.since.IsZero() || r.dismissed {
@@ -283,7 +288,7 @@ func (r *record) wait(now time.Time) Wait {
 	}
 }
 
-// Checked gives an idle wait its present cause; nil ends the wait. It does nothing if the
+// Checked updates the cause of an idle wait. A nil cause ends the wait. Checked does nothing if the
 // consumer has made an attempt since Waits returned w.
 func (t *Tracker) Checked(w Wait, cause error) {
 	t.mu.Lock()

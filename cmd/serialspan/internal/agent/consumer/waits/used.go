@@ -9,14 +9,15 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Device is a device by its owner and its name there.
+// Device identifies a device by its owner, and its name on that owner.
 type Device struct {
 	Owner identity.NodeID
 	Name  string
 }
 
 // Used returns the devices that consumers have open, or had open within the last minute. A program
-// whose device does not answer closes it and starts again, and is still its user in between.
+// whose device does not respond typically closes it and restarts, and still counts as its user in
+// between.
 func (t *Tracker) Used() map[Device]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -36,7 +37,7 @@ func (t *Tracker) Used() map[Device]bool {
 	return used
 }
 
-// HasSession reports whether a consumer that asked for a device by this query has a stream that the
+// HasSession reports whether a consumer that requested a device with this query has a stream that the
 // owner has accepted.
 func (t *Tracker) HasSession(query string) bool {
 	t.mu.Lock()
@@ -71,7 +72,8 @@ func (t *Tracker) ProgramSessions(self identity.NodeID) (all []client.Session) {
 	return all
 }
 
-// Holder returns a consumer of this node that writes to a device now, other than the one that asks.
+// Holder returns a consumer on this host, other than requester, that currently has the device open for
+// writing.
 func (t *Tracker) Holder(device Device, requester Key) (holder Wait, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -87,7 +89,7 @@ func (t *Tracker) Holder(device Device, requester Key) (holder Wait, ok bool) {
 	return holder, ok
 }
 
-// noteClosedLocked notes the end of an accepted stream. mu is held.
+// noteClosedLocked records the end of an accepted stream. mu is held.
 func (t *Tracker) noteClosedLocked(device Device) {
 	now := time.Now()
 	if now.Sub(t.lastSweep) > linger {

@@ -11,36 +11,38 @@ import (
 )
 
 const (
-	// dayStep is the time of one cell of a day, and dayCells is their number.
+	// The last 24 hours of a device are divided into dayCells cells, each of which covers dayStep.
 	dayStep  = 5 * time.Minute
 	dayCells = 288
-	// maxDays bounds the days of all runs, and maxDevices those of the present run. Devices of other
-	// nodes get a day only while half of maxDevices is free.
+	// maxDays limits the day records of all runs together, and maxDevices those of the current run.
+	// Devices of other hosts get a record only while fewer than half of maxDevices are in use.
 	maxDays, maxDevices = 512, 128
 )
 
-// states are the letters of client.Day, the worst last. A cell shows the worst state of its time.
+// states lists the letters of client.Day from best to worst. A cell shows the worst state during its
+// period.
 const states = string(client.DayUnknown) + string(client.DayIdle) + string(client.DayInUse) + string(client.DayOutage) + string(client.DayAway)
 
 func worse(a, b byte) byte {
 	return states[max(0, strings.IndexByte(states, a), strings.IndexByte(states, b))]
 }
 
-// day has the last states of one device in one run. Cell 0 begins with the run. A change of a day
-// alone causes no write: it is stored with the next event.
+// day holds the states of one device over the last 24 hours of one run. Cell 0 begins at the start of
+// the run. A change to a day does not cause a write by itself; it is stored with the next event.
 type day struct {
 	Run    uint64 `cbor:"1,keyasint"`
 	Device string `cbor:"2,keyasint"`
 	Node   string `cbor:"3,keyasint"`
-	First  int    `cbor:"4,keyasint"` // the number of Cells[0]
+	First  int    `cbor:"4,keyasint"` // the cell number of Cells[0]
 	Cells  []byte `cbor:"5,keyasint"`
 
-	firstUnstored int // the first cell that has changed since it was stored
+	firstUnstored int // the first cell that has changed since the day was last stored
 }
 
 func (d *day) end() int { return d.First + len(d.Cells) }
 
-// mark gives a cell a state, unless it has a worse one. It keeps the last dayCells.
+// mark sets a cell to a state, unless it already has a worse one. It keeps only the last dayCells
+// cells.
 func (d *day) mark(cell int, state byte) {
 	if len(d.Cells) == 0 || cell-d.end() >= dayCells {
 		d.First = cell
@@ -60,7 +62,8 @@ func (d *day) mark(cell int, state byte) {
 	}
 }
 
-// flushUnstored returns the cells that are not stored; nil: there are none.
+// flushUnstored returns the cells that are not stored yet, and marks them as stored. It returns nil if
+// there are none.
 func (d *day) flushUnstored() *day {
 	from := max(d.firstUnstored, d.First)
 	d.firstUnstored = d.end()
@@ -70,10 +73,10 @@ func (d *day) flushUnstored() *day {
 	return &day{Run: d.Run, Device: d.Device, Node: d.Node, First: from, Cells: d.Cells[from-d.First:]}
 }
 
-// days are the days of all devices, the oldest run first.
+// days holds the day records of all devices, those of the oldest run first.
 type days struct {
 	all     []*day
-	current map[[2]string]*day // those of the present run, by device and node
+	current map[[2]string]*day // the records of the current run, by device and host
 }
 
 func (s *days) add(d *day) {
@@ -101,10 +104,10 @@ func (s *days) restore(part *day) error {
 
 func (j *Journal) cellOf(at time.Time) int { return int(max(0, at.Sub(j.began)) / dayStep) }
 
-// markStates marks the present cell of each device. mu is held.
+// markStates records the state of each device in its current cell. mu is held.
 func (j *Journal) markStates(now View, at time.Time) {
 	if now.Starting {
-		return // a device may only seem to be away
+		return // during startup, a device may seem to be away although it is not
 	}
 	cell, s := j.cellOf(at), &j.days
 	if s.current == nil {
@@ -142,7 +145,8 @@ func stateOf(d registry.Status, isHeld bool) byte {
 	return client.DayIdle
 }
 
-// markOutage marks the cells of a program's outage, which ends now. mu is held.
+// markOutage marks the cells that a program's outage has covered. The outage ends at the time at. mu is
+// held.
 func (j *Journal) markOutage(device, node string, lasted time.Duration, at time.Time) {
 	if d := j.days.current[[2]string{device, node}]; d != nil {
 		for cell := j.cellOf(at.Add(-min(lasted, dayCells*dayStep))); cell <= j.cellOf(at); cell++ {
@@ -156,7 +160,7 @@ func (j *Journal) Day(device, node string, now time.Time) client.Day {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	cells, starts := bytes.Repeat([]byte{client.DayUnknown}, dayCells), j.runs.startTimes()
-	begin := time.Duration(j.cellOf(now)+1-dayCells) * dayStep // of cells[0]
+	begin := time.Duration(j.cellOf(now)+1-dayCells) * dayStep // the start time of cells[0]
 	for _, d := range j.days.all {
 		s := starts[d.Run]
 		if d.Device != device || d.Node != node || s.earliest != s.latest {
@@ -165,7 +169,7 @@ func (j *Journal) Day(device, node string, now time.Time) client.Day {
 		r, _ := j.runs.search(d.Run)
 		for i, state := range d.Cells {
 			from := time.Duration(d.First+i) * dayStep
-			middle := from + min(dayStep, max(0, j.runs[r].Last-from))/2 // of the part in which the agent ran
+			middle := from + min(dayStep, max(0, j.runs[r].Last-from))/2 // the middle of the part of the cell during which the agent ran
 			if at := s.latest + middle - begin; at >= 0 && at < dayCells*dayStep {
 				cells[at/dayStep] = worse(cells[at/dayStep], state)
 			}
@@ -174,15 +178,16 @@ func (j *Journal) Day(device, node string, now time.Time) client.Day {
 	return client.Day{Step: client.Seconds(dayStep), States: string(cells)}
 }
 
-// MergeDays returns the owner's day of a device, with what only this host knows: the outages of its
-// programs, and the times in which the owner was out of reach. owners may be nil.
+// MergeDays combines this host's and the owner's records of a device's last 24 hours. It uses the
+// owner's states, and adds what only this host knows: the outages of its programs, and the periods in
+// which the owner was unreachable. fromOwner may be nil.
 func MergeDays(own client.Day, fromOwner *client.Day) client.Day {
 	if fromOwner == nil || fromOwner.Step != own.Step || len(fromOwner.States) != len(own.States) {
 		return own
 	}
 	cells := []byte(own.States)
 	for i, state := range cells {
-		theirs := worse(fromOwner.States[i], client.DayUnknown) // a letter of a later version is unknown
+		theirs := worse(fromOwner.States[i], client.DayUnknown) // a letter from a later version counts as unknown
 		switch {
 		case theirs == client.DayUnknown:
 		case state == client.DayOutage, state == client.DayAway:

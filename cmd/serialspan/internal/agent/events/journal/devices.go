@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// gossipDelay is how long gossip may take to bring all devices of a member that has come online.
+// gossipDelay is how long gossip may take to deliver all devices of a member that has come online.
 const gossipDelay = time.Minute
 
 func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event) {
@@ -29,15 +29,15 @@ func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event
 		names[p] = true
 		if !d.OwnerAlive {
 			if before, known := s.devices[p]; known {
-				before.Device.Silent = "" // a new agent there knows of no silence, although it may last
+				before.Device.Silent = "" // a restarted agent forgets the silence, even if the device is still silent
 				s.devices[p] = before
 			}
-			continue // compareNodes reports that
+			continue // compareNodes reports an offline owner
 		}
 		before, known := s.devices[p]
 		isBackWithFault := known && before.Device.State == registry.StateAway && d.Device.State == registry.StateFault
 		if isBackWithFault && !wasUnconfirmed[p] {
-			s.unconfirmedFaults[p] = true // a device that is back has its old fault until its port is open
+			s.unconfirmedFaults[p] = true // a device that has returned shows its old fault until its port is open
 			continue
 		}
 		s.devices[p] = d
@@ -77,8 +77,9 @@ func (s *snapshot) isNewlyPublished(d registry.Status, now View, events []client
 	return !isTakenOver(d, events) && !hasTwoNames(d, now.Devices)
 }
 
-// addMissedStates gives each device that has both appeared and failed since the last look its last usable
-// state, so that the failure is an event. It skips gateways with standby, which are away on all hosts but one.
+// addMissedStates handles the devices that have both appeared and failed since the previous update. It
+// records their last usable state as the previous state, so that the failure produces an event. It
+// skips gateways with standby, which are away on all hosts but one.
 func (s *snapshot) addMissedStates(now View) {
 	for _, d := range now.LastUsable {
 		p := place{d.Owner, d.Device.Name}
@@ -94,8 +95,9 @@ func (s *snapshot) addMissedStates(now View) {
 
 func nodeOf(d registry.Status) string { return cmp.Or(d.OwnerName, d.Owner.Short()) }
 
-// isSettled reports whether the last look had all devices of d's node, so that an added or a missing device
-// is an event. For a node that is not known, the time counts from the start of this agent.
+// isSettled reports whether the previous update had all devices of d's owner. Only then does an added
+// or a missing device produce an event. For an unknown host, gossipDelay counts from the start of this
+// agent.
 func (s *snapshot) isSettled(d registry.Status, at time.Time) bool {
 	if d.Owner == s.selfID && d.Standby == nil { // a gateway with standby depends on what other hosts publish
 		return s.hasOwnList
@@ -107,8 +109,8 @@ func (s *snapshot) isSettled(d registry.Status, at time.Time) bool {
 	return at.Sub(since) >= gossipDelay
 }
 
-// stickIdentity returns the part of the hardware that stays the same when the stick moves to another port.
-// ok is false if another stick may have the same.
+// stickIdentity returns the part of the hardware description that stays the same when the stick moves
+// to another port. ok is false if a different stick may have the same values.
 func stickIdentity(d registry.Status) (h registry.Hardware, ok bool) {
 	h = d.Device.Hardware
 	h.Port = ""
@@ -116,10 +118,10 @@ func stickIdentity(d registry.Status) (h registry.Hardware, ok bool) {
 	return h, d.Device.HasUniqueSerial()
 }
 
-// detectMoves returns the devices whose stick was at another node before, with the name of that
-// node.
+// detectMoves returns the devices whose stick was previously on a different host, each with the name of
+// that host.
 func (s *snapshot) detectMoves(now View) (moved map[place]string) {
-	at := map[registry.Hardware][]registry.Status{} // where each is plugged in
+	at := map[registry.Hardware][]registry.Status{} // the places where each stick is plugged in
 	for _, d := range now.Devices {
 		if h, ok := stickIdentity(d); ok && d.Device.State != registry.StateAway {
 			at[h] = append(at[h], d)
@@ -151,7 +153,8 @@ func (s *snapshot) detectMoves(now View) (moved map[place]string) {
 	return moved
 }
 
-// describeChange describes the change of a device whose node is online. kind is "" if there is none.
+// describeChange describes how a device whose owner is online has changed. kind is "" if there is
+// nothing to report.
 func describeChange(before, now registry.Status) (kind client.EventKind, text string, wrong bool) {
 	name := now.Device.Name
 	node := nodeOf(now)
@@ -188,7 +191,7 @@ func describeChange(before, now registry.Status) (kind client.EventKind, text st
 	return "", "", false
 }
 
-// compareNames finds names that several devices have now, but did not have before.
+// compareNames returns an event for each name that several devices now share, but did not share before.
 func (s *snapshot) compareNames(now View) (events []client.Event) {
 	places := map[string][]string{}
 	for _, d := range now.Devices {
@@ -208,7 +211,7 @@ func (s *snapshot) compareNames(now View) (events []client.Event) {
 	return events
 }
 
-// detectTakeovers returns an event for each gateway with standby that another host has now.
+// detectTakeovers returns an event for each gateway with standby that a different host has taken over.
 func (s *snapshot) detectTakeovers(now View) (events []client.Event) {
 	activeHosts := map[[2]string]registry.Status{}
 	for _, d := range now.Devices {
@@ -226,7 +229,7 @@ func (s *snapshot) detectTakeovers(now View) (events []client.Event) {
 			events = append(events, client.Event{Kind: client.EventMoved, Node: nodeOf(d), Device: d.Device.Name, Text: text})
 		}
 	}
-	for key, before := range s.activeHosts { // during a takeover no host may publish the device
+	for key, before := range s.activeHosts { // keep old entries: during a takeover, there may be no host that publishes the device
 		if _, has := activeHosts[key]; !has && len(activeHosts) < maxDevices {
 			activeHosts[key] = before
 		}
@@ -235,7 +238,7 @@ func (s *snapshot) detectTakeovers(now View) (events []client.Event) {
 	return events
 }
 
-// isTakenOver reports whether events have a takeover of the device.
+// isTakenOver reports whether events includes a takeover of the device.
 func isTakenOver(d registry.Status, events []client.Event) bool {
 	return d.Standby != nil && slices.ContainsFunc(events, func(e client.Event) bool { return e.Kind == client.EventMoved && e.Device == d.Device.Name })
 }

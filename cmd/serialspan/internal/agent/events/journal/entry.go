@@ -12,10 +12,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// The most bytes of an event's text, and of each name in it.
+// The maximum lengths of an event's text and of each name in it, in bytes.
 const maxText, maxName = 500, 64
 
-// The groups of events, besides those of devices and of users.
+// The fixed groups of events. In addition, each device and each user has a group.
 const (
 	agentGroup    = "agent"
 	membersGroup  = "members"
@@ -24,20 +24,20 @@ const (
 
 func deviceGroup(name string) string { return "device " + name }
 
-// entry is an event with its repeats, as it is stored.
+// entry is the stored form of an event. It also counts the event's repeats.
 type entry struct {
-	ID     uint64        `cbor:"1,keyasint"` // the Number of the first repeat
+	ID     uint64        `cbor:"1,keyasint"` // the Number of the first occurrence
 	Number uint64        `cbor:"2,keyasint"`
 	Run    uint64        `cbor:"3,keyasint"`
-	First  time.Duration `cbor:"4,keyasint"` // since the start of the run
-	At     time.Duration `cbor:"5,keyasint"` // of the last repeat
+	First  time.Duration `cbor:"4,keyasint"` // time of the first occurrence, since the start of the run
+	At     time.Duration `cbor:"5,keyasint"` // time of the last occurrence, since the start of the run
 	Times  int32         `cbor:"6,keyasint"`
 	Group  string        `cbor:"7,keyasint"`
 
 	Kind   client.EventKind `cbor:"8,keyasint"`
 	Node   string           `cbor:"9,keyasint,omitempty"`
 	Device string           `cbor:"10,keyasint,omitempty"`
-	Text   string           `cbor:"11,keyasint"` // with {time} and {count}, as in use.Incident
+	Text   string           `cbor:"11,keyasint"` // may contain {time} and {count}, as in use.Incident
 	Wrong  bool             `cbor:"12,keyasint,omitempty"`
 
 	Shortest  time.Duration `cbor:"13,keyasint,omitempty"`
@@ -47,18 +47,20 @@ type entry struct {
 	Consumer  string        `cbor:"17,keyasint,omitempty"`
 	Code      string        `cbor:"18,keyasint,omitempty"`
 
-	// IsPublic: it says only what gossip tells each member.
+	// IsPublic is true if the event contains only information that every member receives through
+	// gossip.
 	IsPublic bool `cbor:"19,keyasint,omitempty"`
-	// IsBeforeRun: it happened between the last record of the run before and the start of its own.
+	// IsBeforeRun is true if the event happened between the last record of the previous run and the
+	// start of its own run.
 	IsBeforeRun bool `cbor:"20,keyasint,omitempty"`
-	// Former is the old name in an event of a rename. Releases up to 0.3.0 ignore it, and show the text.
+	// Former is the old name in a rename event. Releases up to 0.3.0 ignore it, and show the text.
 	Former string `cbor:"21,keyasint,omitempty"`
 
-	object      string // of a problem, whose text may differ between repeats
-	fingerprint uint64 // see likenessOf
+	object      string // a problem's object; it identifies repeats, because their texts may differ
+	fingerprint uint64 // see fingerprintOf
 }
 
-// truncate bounds the texts.
+// truncate shortens the entry's texts to their maximum lengths.
 func (e *entry) truncate() {
 	e.Text = clip(e.Text, maxText)
 	e.Group = clip(e.Group, 2*maxName)
@@ -79,17 +81,17 @@ func (e *entry) isRepeatOf(before *entry) bool {
 		e.Code == before.Code && cmp.Or(e.object, e.Text) == cmp.Or(before.object, before.Text)
 }
 
-// mergeRepeat makes e the last repeat of an earlier entry.
+// mergeRepeat merges an earlier entry into e, so that e counts as its latest repeat.
 func (e *entry) mergeRepeat(before *entry) {
 	e.ID = before.ID
 	e.First = before.First
 	e.Times = min(before.Times, math.MaxInt32-1) + 1
 	e.Shortest = min(e.Shortest, before.Shortest)
 	e.Longest = max(e.Longest, before.Longest)
-	e.Count = max(e.Count+before.Count, before.Count) // no overflow
+	e.Count = max(e.Count+before.Count, before.Count) // keeps the old count if the sum overflows
 }
 
-// event returns the entry without its age.
+// event converts the entry to a client.Event, whose age is left unset.
 func (e *entry) event() client.Event {
 	event := client.Event{
 		Number: e.Number, Kind: e.Kind, Node: e.Node, Device: e.Device, Text: e.Text, Wrong: e.Wrong,
@@ -109,7 +111,7 @@ func (e *entry) event() client.Event {
 	return event
 }
 
-// formatDuration writes a duration for people.
+// formatDuration formats a duration for display.
 func formatDuration(d time.Duration) string {
 	switch {
 	case d < 10*time.Second:
@@ -122,15 +124,16 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%.0f h", d.Hours())
 }
 
-// Incident is an incident of the bridge, with the names of its nodes.
+// Incident is an incident of the bridge, with the names of the hosts involved.
 type Incident struct {
 	use.Incident
-	Node         string // of the device; empty: not known
-	ConsumerNode string // empty for an incident of a consumer
-	// Reporter is the user whose program has sent it; empty: the agent has noticed it. A user can send
-	// any number, so they are a group of their own.
+	Node         string // the name of the device's owner; empty if it is not known
+	ConsumerNode string // the consumer's host; empty if the consumer itself reports the incident
+	// Reporter is the user whose program sent the incident, or empty if the agent detected it. A user
+	// can send any number of incidents, so each user has a separate group of events.
 	Reporter string
-	// IsUntrusted: the reporter does not govern the agent, so only some events a minute are taken.
+	// IsUntrusted is true if the reporter does not administer the agent. Only a limited number of such
+	// events per minute is accepted.
 	IsUntrusted bool
 }
 
@@ -157,9 +160,9 @@ func (j *Journal) AddIncident(i Incident, at time.Time) (added []client.Event) {
 // Problem is a problem that has begun or ended.
 type Problem struct {
 	Code, Object string
-	Node, Device string // that it is about; either may be empty
+	Node, Device string // the host and device concerned; either may be empty
 	Text         string
-	Lasted       time.Duration // 0: it has begun
+	Lasted       time.Duration // 0 if the problem has just begun
 }
 
 // AddProblem adds the event for a problem, and returns it.

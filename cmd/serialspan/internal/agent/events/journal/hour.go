@@ -10,30 +10,30 @@ import (
 )
 
 const (
-	// hourStep is the time of one bar in the chart of the last hour. hourSteps is the number of
-	// bars.
+	// hourStep is the period that one bar covers in the chart of the last hour. hourSteps is the number
+	// of bars.
 	hourStep  = 30 * time.Second
 	hourSteps = 120
 )
 
-// hour has the number of bytes of a device in each of the last steps. The arrays are rings.
+// hour counts a device's bytes in each step of the last hour. The arrays are ring buffers.
 type hour struct {
-	began time.Time // of the first step
-	steps int       // number of steps since then, with the present one
+	began time.Time // the start of the first step
+	steps int       // number of steps since then, including the current one
 	from  [hourSteps]uint32
 	to    [hourSteps]uint32
-	last  client.Traffic // as of the last look
+	last  client.Traffic // the device's counters at the previous update
 }
 
-// update adds the bytes since the last look to the present step. A device counts from 0 when it is published,
-// and may carry bytes before the next look.
+// update adds the bytes since the previous update to the current step. A device's counters start at 0
+// when it is published, so bytes that it carries before the next update are included.
 func (h *hour) update(now client.Traffic, at time.Time) {
 	if h.steps == 0 {
 		h.began = at
 		h.steps = 1
 	}
 	if now.FromDevice < h.last.FromDevice || now.ToDevice < h.last.ToDevice {
-		h.last = client.Traffic{} // it was published anew
+		h.last = client.Traffic{} // the device was published again, which has reset its counters
 	}
 	for step := int(at.Sub(h.began) / hourStep); h.steps <= step; h.steps++ {
 		if step-h.steps < hourSteps {
@@ -47,7 +47,7 @@ func (h *hour) update(now client.Traffic, at time.Time) {
 	h.last = now
 }
 
-// export returns the steps, the oldest first.
+// export returns the steps, oldest first.
 func (h *hour) export() client.Hour {
 	out := client.Hour{Step: client.Seconds(hourStep), FromDevice: []uint32{}, ToDevice: []uint32{}}
 	for step := max(0, h.steps-hourSteps); step < h.steps; step++ {
@@ -57,8 +57,8 @@ func (h *hour) export() client.Hour {
 	return out
 }
 
-// recordTraffic takes the byte counts of this node's devices.
-// An hour stays while the registry has its device, since the registry shows a rename later than the counts do.
+// recordTraffic records the byte counts of this host's devices. A device's history is kept while the
+// registry lists the device, because a rename shows up in the registry later than in the counts.
 func (j *Journal) recordTraffic(now View, at time.Time) {
 	maps.DeleteFunc(j.hours, func(name string, _ *hour) bool {
 		isListed := func(d registry.Status) bool { return d.Owner == j.host.ID && d.Device.Name == name }
@@ -73,7 +73,7 @@ func (j *Journal) recordTraffic(now View, at time.Time) {
 	}
 }
 
-// Hour returns the bytes of a device of this node in the last hour.
+// Hour returns the byte counts of one of this host's devices over the last hour.
 func (j *Journal) Hour(device string) client.Hour {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -1,20 +1,21 @@
-// Package journal has the events of one host. It has no clock, no file and no goroutine: the caller
+// Package journal keeps the events of one host. It has no clock, no file and no goroutine: the caller
 // passes in the time, and stores the records (stored.go).
 //
 // Events come from three sources. The bridge reports what has happened to programs. The agent reports
-// problems that begin and end. And Look compares the present state of nodes and devices with the one
-// before.
+// problems as they begin and end. And Update compares the current state of hosts and devices with the
+// previous state.
 //
-// A run is the time from a start of the agent to its end. An event has its run, its monotonic time in
-// that run, and a number. The numbers alone order the events. The wall clock only helps to show how long
-// ago an earlier run was (runs.go).
+// A run is the time from a start of the agent to its end. Each event has a run, a monotonic time within
+// that run, and a number. Events are ordered only by their numbers. The wall clock is used only to show
+// how long ago an earlier run was (runs.go).
 //
-// The journal keeps 500 events. Each belongs to a group, such as one device or the other members. The
-// largest group loses an event first, so a flood in one group pushes out no other (keep.go).
+// The journal keeps 500 events. Each belongs to a group, such as the events of one device, or those of
+// the other members. When the journal is full, an event of the largest group is evicted, so a flood in
+// one group does not evict the events of the others (keep.go).
 //
-// For each device it also keeps the states of the last day (day.go). For those of this node it keeps the
-// number of bytes in the last hour (hour.go), which is not stored. All of that follows a device to a new name
-// (renames.go).
+// For each device, the journal also keeps the states of the last 24 hours (day.go). For this host's
+// devices it keeps the byte counts of the last hour (hour.go), which are not stored. When a device is
+// renamed, all of this moves to the new name (renames.go).
 package journal
 
 import (
@@ -29,15 +30,17 @@ import (
 
 const (
 	maxEvents = 500
-	// repeatWindow: if an event happens again so soon, its count goes up, and no new one is added.
+	// If an event happens again within repeatWindow, its count is increased instead of adding a new
+	// event.
 	repeatWindow = time.Minute
 )
 
-// Host is the host of a journal, at the start of its agent.
+// Host describes the host that a journal belongs to, at the time when its agent starts.
 type Host struct {
 	ID   identity.NodeID
 	Name string
-	// Boot differs with each start of the kernel; empty: not known. Uptime is the time since that start.
+	// Boot is an ID that changes with each boot of the kernel, or empty if it is not known. Uptime is
+	// the time since that boot.
 	Boot   string
 	Uptime time.Duration
 }
@@ -46,39 +49,40 @@ type Host struct {
 type View struct {
 	Nodes    []client.Node
 	Devices  []registry.Status
-	Traffic  map[string]client.Traffic // of this node's devices, by name
-	Held     map[string]bool           // those of them that have a session without a stream
-	Starting bool                      // the agent has not heard its members yet
+	Traffic  map[string]client.Traffic // the byte counts of this host's devices, by name
+	Held     map[string]bool           // this host's devices that have a session without a stream
+	Starting bool                      // the agent has not heard from the other members yet
 
-	// LastUsable has the last usable state of each device that is away or faulty. It shows the failure of a
-	// device that has both appeared and failed since the last look.
+	// LastUsable holds the last usable state of each device that is away or faulty. It reveals the
+	// failure of a device that has both appeared and failed since the previous update.
 	LastUsable []registry.Status
 }
 
 // Journal keeps events. It is safe for concurrent use.
 type Journal struct {
 	host  Host
-	began time.Time // of the present run
+	began time.Time // the start of the current run
 
 	mu       sync.Mutex
-	number   uint64   // of the last event
-	stored   uint64   // of the last event that is stored
-	lastRun  uint64   // the highest number of a stored run, also of one that was dropped
-	entries  []*entry // by number
+	number   uint64   // the number of the last event
+	stored   uint64   // the number of the last event that was stored
+	lastRun  uint64   // the highest number of any stored run, including dropped runs
+	entries  []*entry // ordered by number
 	runs     runs
 	days     days
-	hours    map[string]*hour // by device of this node
+	hours    map[string]*hour // for this host's devices, by name
 	holders  nameHolders
 	previous snapshot
 }
 
-// New returns an empty journal, whose present run begins at this time. Call Restore for the stored
+// New returns an empty journal whose current run begins at the given time. Call Restore for the stored
 // records, and then Start.
 func New(host Host, at time.Time) *Journal {
 	return &Journal{host: host, began: at, hours: map[string]*hour{}, holders: nameHolders{}, previous: snapshot{self: host.Name, selfID: host.ID}}
 }
 
-// Start adds the present run with its first event. If the run before it has not stopped, an event says so.
+// Start adds the current run, with its start event. If the previous run did not stop cleanly, it first
+// adds a crash event.
 func (j *Journal) Start() (added []client.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -105,7 +109,8 @@ func (j *Journal) Start() (added []client.Event) {
 	return append(added, j.add(entry{Kind: client.EventStarted, Node: name, Text: "the agent on " + name + " started", Group: agentGroup}, j.began))
 }
 
-// Stop adds the last event of the run. failure is why the agent ends by itself; nil: it was stopped.
+// Stop adds the last event of the run. failure is the error that made the agent exit, or nil if it was
+// stopped normally.
 func (j *Journal) Stop(failure error, at time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -118,8 +123,9 @@ func (j *Journal) Stop(failure error, at time.Time) {
 	j.runs.current().HasStopped = true
 }
 
-// Update compares now with the state of the last call, and returns the events in between. After
-// an event of a rename, earlier records are out of date: store AllRecords in their place.
+// Update compares now with the view from the previous call, and returns the events for the changes.
+// After a rename event, the stored records are out of date, and the caller must replace them with
+// AllRecords.
 func (j *Journal) Update(now View, at time.Time) (added []client.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -140,7 +146,7 @@ func (j *Journal) Update(now View, at time.Time) (added []client.Event) {
 func (j *Journal) add(e entry, at time.Time) client.Event {
 	e.truncate()
 	present := j.runs.current()
-	present.Last = max(present.Last, at.Sub(j.began)) // callers read the clock before they get mu
+	present.Last = max(present.Last, at.Sub(j.began)) // callers read the clock before they acquire mu
 	j.number++
 	e.ID = j.number
 	e.Number = j.number
@@ -162,12 +168,12 @@ func (j *Journal) add(e entry, at time.Time) client.Event {
 	return e.event()
 }
 
-// Events returns the events after the one with a number, the oldest first.
+// Events returns the events whose number is greater than after, oldest first.
 func (j *Journal) Events(after uint64, now time.Time) []client.Event {
 	return j.list(now, func(e *entry) bool { return e.Number > after })
 }
 
-// list returns the chosen events with their ages. mu is held while isChosen runs.
+// list returns the events for which isChosen is true, with their ages. mu is held while isChosen runs.
 func (j *Journal) list(now time.Time, isChosen func(*entry) bool) []client.Event {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -194,29 +200,29 @@ func (j *Journal) list(now time.Time, isChosen func(*entry) bool) []client.Event
 	return events
 }
 
-// snapshot is the state at the last look.
+// snapshot is the state of hosts and devices at the previous update.
 type snapshot struct {
-	self              string // this node's name
+	self              string // this host's name
 	selfID            identity.NodeID
-	began             time.Time // zero: there was no look yet
+	began             time.Time // the time of the first update; zero before it
 	nodes             map[identity.NodeID]*node
-	devices           map[place]registry.Status             // as they were when their owners were last online
-	sticks            map[registry.Hardware]identity.NodeID // where each is plugged in, or was
-	unconfirmedFaults map[place]bool                        // faults that count if the next look sees them too
-	conflicts         map[string]bool                       // names that several devices have
+	devices           map[place]registry.Status             // each device as it was when its owner was last online
+	sticks            map[registry.Hardware]identity.NodeID // the host on which each stick is, or was last, plugged in
+	unconfirmedFaults map[place]bool                        // faults that are reported only if the next update sees them too
+	conflicts         map[string]bool                       // names that several devices share
 
-	activeHosts map[[2]string]registry.Status // the last host of each gateway with standby, by name and address
+	activeHosts map[[2]string]registry.Status // the last active host of each gateway with standby, by name and address
 
-	hasOwnList bool // an earlier look had all the devices with which this node started
+	hasOwnList bool // an earlier update had all the devices with which this host started
 }
 
-// place is where a device is.
+// place identifies a device by its owner and name.
 type place struct {
 	owner identity.NodeID
 	name  string
 }
 
-// compare returns what happened since the last call.
+// compare returns the events for the changes since the previous call.
 func (s *snapshot) compare(now View, at time.Time) []client.Event {
 	if s.began.IsZero() {
 		s.began = at

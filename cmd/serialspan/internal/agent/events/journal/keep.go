@@ -9,22 +9,24 @@ import (
 )
 
 const (
-	// A flood is an event that has happened so often that the journal has more than floodSize of it.
-	// A full journal keeps its last floodSize events, and of the earlier ones one in each floodStep.
+	// An event is a flood if the journal holds more than floodSize similar events. When the journal is
+	// full, it keeps the last floodSize events of a flood, and one of the earlier events per floodStep.
 	floodSize, floodStep = 20, time.Hour
-	// maxReported is how many different events of an untrusted user may be younger than sameWithin. It
-	// bounds what that user adds to a write.
+	// maxReported is how many different events an untrusted user may add within repeatWindow. It limits
+	// how much that user can add to each disk write.
 	maxReported = 30
 )
 
-// fingerprintOf is the same for events that differ only in numbers, such as a client's port.
+// fingerprintOf returns a hash that is equal for events whose texts differ only in numbers, such as a
+// client's port.
 func fingerprintOf(e *entry) uint64 {
 	hash := fnv.New64a()
 	hash.Write([]byte(e.Device + " " + strings.Join(strings.FieldsFunc(e.Text, unicode.IsDigit), "")))
 	return hash.Sum64()
 }
 
-// insert appends an entry. If there are too many then, the largest group loses one. mu is held.
+// insert appends an entry. If the journal is then over its limit, it evicts one entry of the largest
+// group. mu is held.
 func (j *Journal) insert(e *entry) {
 	e.fingerprint = fingerprintOf(e)
 	j.entries = append(j.entries, e)
@@ -42,10 +44,11 @@ func (j *Journal) insert(e *entry) {
 	j.entries = slices.Delete(j.entries, i, i+1)
 }
 
-// evictionIndex returns the index of an entry in the middle of a group's flood, or else of its oldest. So
-// a flood pushes out neither its cause nor its own beginning. mu is held.
+// evictionIndex returns the index of the entry to evict from a group: an entry from the middle of a
+// flood, or else the group's oldest entry. So a flood evicts neither its cause nor its own first event.
+// mu is held.
 func (j *Journal) evictionIndex(group string) int {
-	later, before := map[uint64]int{}, map[uint64]*entry{} // by likeness
+	later, before := map[uint64]int{}, map[uint64]*entry{} // both by fingerprint
 	for _, e := range j.entries {
 		if e.Group == group {
 			later[e.fingerprint]++
@@ -66,7 +69,8 @@ func (j *Journal) evictionIndex(group string) int {
 	return slices.IndexFunc(j.entries, func(e *entry) bool { return e.Group == group })
 }
 
-// hasRoomFor reports whether an untrusted user's event is a repeat, or within maxReported. mu is held.
+// hasRoomFor reports whether an untrusted user's event may be added, because it is a repeat or the user
+// is below maxReported. mu is held.
 func (j *Journal) hasRoomFor(e entry, at time.Time) bool {
 	e.truncate()
 	recent := 0

@@ -13,22 +13,23 @@ import (
 )
 
 const (
-	// pathSettleTime is how long a new path has to last before it is an event. After the first contact
-	// and after a cut, several paths are tried.
+	// pathSettleTime is how long a new path must last before it produces an event. Several paths are
+	// tried after the first contact, and after an outage.
 	pathSettleTime = 5 * time.Second
-	// manyNodes: if the same happens to so many nodes at once, it is one event.
+	// If the same thing happens to manyNodes or more hosts in one update, their events are combined
+	// into one.
 	manyNodes = 6
 )
 
-// node is a member as it was last seen.
+// node is the state of a member at the previous update.
 type node struct {
 	name     string
 	online   bool
-	since    time.Time // since when it is online, or is not
+	since    time.Time // when online last changed
 	removed  bool
 	hasLeft  bool
-	reported string // path of the last event
-	path     string // present path
+	reported string // the path that was last reported, or the first one that settled
+	path     string // the current path
 	pathAt   time.Time
 }
 
@@ -59,7 +60,7 @@ func (s *snapshot) compareNodes(now View, at time.Time) (events []client.Event) 
 	return combineMassEvents(events)
 }
 
-// compare returns the event if a member came, went or was removed.
+// compare returns an event if a member has come online, gone offline or been removed.
 func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 	online := n.State == client.NodeAlive || n.State == client.NodeSilent
 	if n.Uncertain { // only the hub is known to have failed
@@ -67,7 +68,7 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 	}
 	removed := n.State == client.NodeRemoved
 	hasLeft := n.State == client.NodeLeft
-	// This agent has had data from the member, so it was online between two looks.
+	// This agent has received data from the member, so the member was online between two updates.
 	hasLeftUnseen := hasLeft && !b.hasLeft && b.since.IsZero() && n.Heard != nil
 	e.Node = n.Name
 	switch {
@@ -101,7 +102,7 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 	return e, e.Kind != ""
 }
 
-// withDevices adds to a text which devices of the node cannot be used now, and what to do.
+// withDevices appends to text which of the host's devices cannot be used now, and what to do.
 func (s *snapshot) withDevices(text string, id identity.NodeID) string {
 	var names []string
 	for p := range s.devices {
@@ -116,7 +117,7 @@ func (s *snapshot) withDevices(text string, id identity.NodeID) string {
 	return text + "; check that it is on and connected to the network"
 }
 
-// comparePath returns the event if a member is reached on another path.
+// comparePath returns an event if a member is now reached over a different path.
 func (b *node) comparePath(n client.Node, at time.Time) (e client.Event, ok bool) {
 	if n.Path != b.path {
 		b.path = n.Path
@@ -133,7 +134,8 @@ func (b *node) comparePath(n client.Node, at time.Time) (e client.Event, ok bool
 	return client.Event{Kind: client.EventPath, Node: n.Name, Text: n.Name + " is now reached " + way}, !first
 }
 
-// combineMassEvents replaces events of one kind by a single one if many nodes have them at once.
+// combineMassEvents replaces the events of one kind with a single event, if manyNodes or more hosts
+// have them.
 func combineMassEvents(events []client.Event) []client.Event {
 	names := map[client.EventKind][]string{}
 	for _, e := range events {
@@ -160,7 +162,7 @@ func combineMassEvents(events []client.Event) []client.Event {
 	return all
 }
 
-// listNames lists the first four names, and the number of the others.
+// listNames joins names for display. It lists the first four, and gives the number of the rest.
 func listNames(names []string) string {
 	const most = 4
 	switch n := len(names); {

@@ -11,18 +11,19 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// nameHolders has the hardware that last had each name at each node. It keeps up to maxDevices names that are
-// withdrawn, because gossip may withdraw the old name of a device before it brings the new one.
+// nameHolders maps each device name on each host to the hardware that last had that name. It keeps up
+// to maxDevices withdrawn names, because gossip may withdraw the old name of a device before it
+// delivers the new one.
 type nameHolders map[place]registry.Hardware
 
-// rename says that a node publishes a stick under another name.
+// rename records that a host now publishes a stick under a different name.
 type rename struct {
 	from, to place
 	former   Subject // the device under its old name
 }
 
-// detectRenames returns the renames since the last call, ordered by their old names. A stick is renamed when it
-// has lost its name, and its node lists it under another.
+// detectRenames returns the renames since the previous call, ordered by their old names. A stick counts
+// as renamed if it no longer has its old name, and its host lists it under a different one.
 func (h nameHolders) detectRenames(devices []registry.Status) (all []rename) {
 	listed := make(map[place]*registry.Device, len(devices))
 	for i, d := range devices {
@@ -50,8 +51,9 @@ func (h nameHolders) detectRenames(devices []registry.Status) (all []rename) {
 	return all
 }
 
-// SetFormerNames says which hardware had each name at this node in the last run. With that, Look also
-// finds a rename by a rule that was edited while the agent was stopped. Call it before the first Look.
+// SetFormerNames records which hardware had each name on this host in the previous run. This lets
+// Update detect a rename by a rule that was edited while the agent was stopped. Call it before the
+// first Update.
 func (j *Journal) SetFormerNames(names map[string]registry.Hardware) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -60,8 +62,8 @@ func (j *Journal) SetFormerNames(names map[string]registry.Hardware) {
 	}
 }
 
-// applyRenames gives all that the journal has of a renamed device its new name, and returns an event for
-// each rename. Each thing moves only once, since two devices may have swapped their names. mu is held.
+// applyRenames moves all records of each renamed device to its new name, and returns an event for each
+// rename. Each record moves only once, since two devices may have swapped their names. mu is held.
 func (j *Journal) applyRenames(now View) (events []client.Event) {
 	renames := j.holders.detectRenames(now.Devices)
 	if len(renames) == 0 {
@@ -78,7 +80,7 @@ func (j *Journal) applyRenames(now View) (events []client.Event) {
 	return events
 }
 
-// newName returns the name of a device of a node after the renames.
+// newName returns the name that a host's device has after the renames.
 func newName(renames []rename, device, node string) string {
 	for _, r := range renames {
 		if r.former.is(device, node) {
@@ -88,7 +90,8 @@ func newName(renames []rename, device, node string) string {
 	return device
 }
 
-// renameEntries leaves the texts as they are: they say what the device was called at their time.
+// renameEntries updates the device and group of the entries. It leaves their texts unchanged, so they
+// show what the device was called at the time.
 func (j *Journal) renameEntries(renames []rename) {
 	for _, e := range j.entries {
 		name := newName(renames, e.Device, e.Node)
@@ -115,7 +118,7 @@ func (j *Journal) renameHours(renames []rename) {
 	moved := map[string]*hour{}
 	for _, r := range renames {
 		if h := j.hours[r.from.name]; h != nil && r.from.owner == j.host.ID {
-			h.last = client.Traffic{} // the device counts from 0 under its new name
+			h.last = client.Traffic{} // the device's counters restart at 0 under its new name
 			moved[r.to.name] = h
 			delete(j.hours, r.from.name)
 		}
@@ -123,13 +126,14 @@ func (j *Journal) renameHours(renames []rename) {
 	maps.Copy(j.hours, moved)
 }
 
-// rename moves the last states of devices to their new names, so that they are neither withdrawn nor new.
-// A name that was in use keeps its own state: a stick that replaces an unplugged one brings the device back.
+// rename moves the previous states of devices to their new names, so that they are not reported as
+// withdrawn or new. If the new name already has a state, that state is kept. So a stick that replaces
+// an unplugged one is reported as the return of that device.
 func (s *snapshot) rename(renames []rename) {
 	moved := map[place]registry.Status{}
 	for _, r := range renames {
 		if before, known := s.devices[r.from]; known {
-			before.Device.Silent = "" // under the new name the owner knows of no silence, although it may last
+			before.Device.Silent = "" // the owner forgets the silence at a rename, even if the device is still silent
 			moved[r.to] = before
 			delete(s.devices, r.from)
 		}
@@ -141,8 +145,8 @@ func (s *snapshot) rename(renames []rename) {
 	}
 }
 
-// hasTwoNames reports whether the owner of d also lists its stick under another name. It does when gossip has
-// brought the new name of a device, and has not withdrawn the old one yet.
+// hasTwoNames reports whether the owner of d also lists its stick under a different name. This happens
+// when gossip has delivered the new name of a device, but has not withdrawn the old name yet.
 func hasTwoNames(d registry.Status, devices []registry.Status) bool {
 	return slices.ContainsFunc(devices, func(o registry.Status) bool {
 		return o.Owner == d.Owner && o.Device.Name != d.Device.Name && o.Device.HasHardware(d.Device.Hardware)

@@ -9,46 +9,48 @@ import (
 )
 
 const (
-	// maxAge bounds all stored times, so that sums of a few stay within time.Duration.
+	// maxAge limits all stored times, so that the sum of a few of them fits into a time.Duration.
 	maxAge = 50 * 365 * 24 * time.Hour
-	// never is a time of which no lower bound is known.
+	// never stands for an unknown lower bound of a time.
 	never = time.Duration(math.MinInt64)
-	// clockSlack is by how much two readings of wall clocks may disagree without a reason.
+	// clockSlack is the difference between two wall clock readings that is tolerated as noise.
 	clockSlack = 2 * time.Second
-	// A wall clock before 2025 or after 2074 has not been set. The unit is ms since 1970.
+	// A wall clock that shows a time before 2025 or after 2074 counts as not set. The unit is ms since
+	// 1970.
 	firstWall, lastWall = 1_735_689_600_000, 3_313_526_400_000
 )
 
-// run is the time from a start of the agent to its end, as it is stored.
+// run is the stored record of one run of the agent, from its start to its end.
 type run struct {
 	Number uint64          `cbor:"1,keyasint"`
 	Node   identity.NodeID `cbor:"2,keyasint"`
 	Boot   string          `cbor:"3,keyasint,omitempty"` // as in Host
 	Uptime time.Duration   `cbor:"4,keyasint,omitempty"`
-	// Wall is the wall time of its start, in ms since 1970, by the last clock that was set; 0: none was.
+	// Wall is the wall time at which the run started, in ms since 1970. It comes from the latest
+	// reading of a clock that was set, and is 0 if there was no such clock.
 	Wall int64 `cbor:"5,keyasint,omitempty"`
-	// Last is the time of its last record. The agent ran at least so long.
+	// Last is the time of the run's last record, since its start. The agent ran at least this long.
 	Last       time.Duration `cbor:"6,keyasint"`
 	HasStopped bool          `cbor:"7,keyasint,omitempty"`
 }
 
-// runs are ordered by their numbers. After Journal.Start the last one is the present run.
+// runs is a list of runs, ordered by number. After Journal.Start, the last one is the current run.
 type runs []*run
 
 func (all runs) current() *run { return all[len(all)-1] }
 
-// start is when a run began, relative to the start of the present run.
+// start is the time at which a run began, relative to the start of the current run.
 type start struct {
-	earliest, latest time.Duration // equal if it is known
-	lastBefore       time.Duration // the earliest time of the last record of the run before
+	earliest, latest time.Duration // the bounds of the time; equal if it is known exactly
+	lastBefore       time.Duration // the earliest possible time of the previous run's last record
 }
 
-// startTimes returns the start of each run, by its number. Runs of one boot are placed by the kernel's
-// uptime, and others by their wall times. If a wall time is missing, or contradicts the order of the
-// runs, only the neighbours bound the start.
+// startTimes returns the start of each run, by run number. Runs within the same boot are dated by the
+// kernel's uptime, and other runs by their wall times. If a wall time is missing, or contradicts the
+// order of the runs, the start is only bounded by the neighbouring runs.
 func (all runs) startTimes() map[uint64]start {
 	starts := make([]start, len(all))
-	dated := -1 // the next run whose start and wall time are known
+	dated := -1 // index of the nearest later run whose start and wall time are known
 	for i, r := range slices.Backward(all) {
 		s := &starts[i]
 		if i < len(all)-1 {
@@ -86,9 +88,9 @@ func (all runs) startTimes() map[uint64]start {
 	return byNumber
 }
 
-// SetClock gives the present run its wall time. wall is this host's clock, in ms since 1970. If that
-// has not been set, the clocks of the members count, which are ahead of it by skews. SetClock reports
-// whether the run's record has changed.
+// SetClock sets the wall time of the current run. wall is this host's clock, in ms since 1970. If that
+// clock is not set, SetClock uses the median of the members' clocks, which are ahead of it by skews. It
+// reports whether the run's record has changed.
 func (j *Journal) SetClock(wall int64, skews []time.Duration, at time.Time) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -102,7 +104,7 @@ func (j *Journal) SetClock(wall int64, skews []time.Duration, at time.Time) bool
 			}
 		}
 		if present.Wall != 0 || len(others) == 0 {
-			return false // a skew is out of date after a step of this host's clock, so only the first counts
+			return false // use skews only once, because they are stale after a step of this host's clock
 		}
 		slices.Sort(others)
 		start = others[len(others)/2]

@@ -12,15 +12,17 @@ import (
 const (
 	// maxRecord is the size of the largest record that Restore reads, in bytes.
 	maxRecord = 4096
-	// maxRuns is how many runs Restore keeps. Only those with an event or a day outlast Start.
+	// maxRuns is how many runs Restore keeps. Start then drops those that have neither an event nor a
+	// day record.
 	maxRuns = 2 * maxEvents
-	// maxNumber leaves room above the counters of a stored record.
+	// maxNumber is the largest counter value accepted in a stored record, so that counters cannot
+	// overflow.
 	maxNumber = 1 << 52
 )
 
-// record is what the caller stores, in CBOR. It has one field. A later record replaces the run with
-// its number, the entry with its ID, or the cells that it has. A record with none of these fields is
-// from a later version.
+// record is the unit that the caller stores, in CBOR. Exactly one field is set. A later record replaces
+// the run with the same number, the entry with the same ID, or the same cells of a day. A record with
+// none of these fields is from a later version.
 type record struct {
 	Run   *run   `cbor:"1,keyasint,omitempty"`
 	Entry *entry `cbor:"2,keyasint,omitempty"`
@@ -29,7 +31,7 @@ type record struct {
 
 var errRecord = errors.New("a stored event has values out of range")
 
-// Restore takes a record that NewRecords or AllRecords has returned in an earlier run.
+// Restore loads a record that NewRecords or AllRecords returned in an earlier run.
 func (j *Journal) Restore(data []byte) error {
 	var r record
 	if len(data) > maxRecord {
@@ -55,7 +57,7 @@ func areValidAges(all ...time.Duration) bool {
 	return slices.Min(all) >= 0 && slices.Max(all) <= maxAge
 }
 
-// search returns the index of the run with a number, or where it belongs.
+// search returns the index of the run with this number, or the index at which it would be inserted.
 func (all runs) search(number uint64) (i int, found bool) {
 	return slices.BinarySearchFunc(all, number, func(r *run, n uint64) int { return cmp.Compare(r.Number, n) })
 }
@@ -96,8 +98,8 @@ func (j *Journal) restoreEntry(e *entry) error {
 	return nil
 }
 
-// dropOrphans drops the runs of another node, from which the state directory was copied. It also drops
-// entries and days without their run, and runs that nothing needs. mu is held.
+// dropOrphans drops the runs of a different host, from which the state directory was copied. It also
+// drops entries and day records whose run is missing, and earlier runs that have neither. mu is held.
 func (j *Journal) dropOrphans() {
 	var last uint64
 	j.runs = slices.DeleteFunc(j.runs, func(r *run) bool { return r.Node != j.host.ID })
@@ -118,14 +120,14 @@ func (j *Journal) dropOrphans() {
 	j.runs = slices.DeleteFunc(j.runs, func(r *run) bool { return !needed[r.Number] })
 }
 
-// NewRecords returns the records of what has changed since the last call, or since AllRecords.
+// NewRecords returns the records that have changed since the last call of NewRecords or AllRecords.
 func (j *Journal) NewRecords(now time.Time) [][]byte {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.records(j.runs[len(j.runs)-1:], now)
 }
 
-// AllRecords returns the records of all that the journal has.
+// AllRecords returns the records for the whole journal.
 func (j *Journal) AllRecords(now time.Time) [][]byte {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -141,11 +143,11 @@ func (j *Journal) AllRecords(now time.Time) [][]byte {
 	return j.records(j.runs, now)
 }
 
-// records returns these runs, and all entries and cells that are not stored. The runs come first, so a
-// write that is cut short leaves no entry without its run. mu is held.
+// records encodes the given runs, and all entries and cells that are not stored yet. The runs come
+// first, so an interrupted write never leaves an entry without its run. mu is held.
 func (j *Journal) records(of runs, now time.Time) (all [][]byte) {
 	add := func(r record) {
-		data, _ := cbor.Marshal(r) // all its types can be encoded
+		data, _ := cbor.Marshal(r) // cannot fail for these types
 		all = append(all, data)
 	}
 	present := j.runs.current()

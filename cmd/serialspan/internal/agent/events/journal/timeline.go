@@ -10,27 +10,27 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// Subject is the device of a timeline.
+// Subject identifies the device that a timeline is about.
 type Subject struct {
 	Device, Node string
-	// IsShared: devices of other nodes have its name. Otherwise their events count too, since it is the
-	// same stick before a move.
+	// IsShared is true if devices on other hosts have the same name. If it is false, events for this
+	// name on other hosts are included too, since they concern the same stick before a move.
 	IsShared bool
 }
 
-// is reports whether s is the device with this name. node is empty if it is not known.
+// is reports whether s is the given device on the given host. node is empty if the host is not known.
 func (s Subject) is(device, node string) bool {
 	matchesNode := !s.IsShared || node == "" || node == s.Node
 	return device == s.Device && matchesNode
 }
 
-// hasDevice reports whether e is about s. A rename is about both names.
+// hasDevice reports whether e is about s. A rename event is about both the old and the new name.
 func (s Subject) hasDevice(e *entry) bool {
 	return s.is(e.Device, e.Node) || (e.Former != "" && s.is(e.Former, e.Node))
 }
 
-// Timeline returns this host's events about a device, about its node, and about the ends and starts of
-// this agent.
+// Timeline returns this host's events about a device, about the device's owner, and about the starts
+// and stops of this agent.
 func (j *Journal) Timeline(s Subject, now time.Time) []client.Event {
 	return j.list(now, func(e *entry) bool {
 		isAboutOwner := e.Node != "" && e.Node == s.Node
@@ -39,21 +39,22 @@ func (j *Journal) Timeline(s Subject, now time.Time) []client.Event {
 	})
 }
 
-// Own returns the events about a device of this node.
+// Own returns the events about one of this host's devices.
 func (j *Journal) Own(device string, now time.Time) []client.Event {
 	return j.list(now, Subject{device, j.host.Name, true}.hasDevice)
 }
 
-// Public returns those events of Own that each member may have: they name no program, and none is from
-// an earlier run.
+// Public returns the subset of Own that any member may see. These events name no program, and all
+// belong to the current run.
 func (j *Journal) Public(device string, now time.Time) []client.Event {
 	return j.list(now, func(e *entry) bool {
 		return e.IsPublic && e.Run == j.runs.current().Number && e.Device == device && e.Node == j.host.Name
 	})
 }
 
-// LastNode returns the node of the last event about a device that names one. ok is false if no event is
-// about the device. Unless at is empty, only events of that node count.
+// LastNode returns the host in the most recent event about a device, skipping events that name no host.
+// ok is false if there is no event about the device. If at is not empty, only events of that host are
+// considered.
 func (j *Journal) LastNode(device, at string) (node string, ok bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -69,12 +70,13 @@ func (j *Journal) LastNode(device, at string) (node string, ok bool) {
 	return "", ok
 }
 
-// duplicateWindow is how far apart two hosts may note the same thing: one of them may be cut off for a hold time.
+// duplicateWindow is the largest time difference at which two hosts' records count as the same event.
+// One of the hosts may have been disconnected for the length of a hold.
 const duplicateWindow = 30 * time.Second
 
-// Merge returns one timeline of this host's events and those of a device's owner, the oldest first. Each
-// host's events keep their order. What both have noted is told once: a gap by the program's host, and all
-// else by the owner.
+// Merge combines this host's events and those of a device's owner into one timeline, oldest first. Each
+// host's events keep their order. An event that both hosts have recorded appears once: a gap is taken
+// from the program's host, and everything else from the owner.
 func Merge(self string, own []client.Event, owner string, fromOwner []client.Event) []client.Event {
 	fromOwner = slices.DeleteFunc(fromOwner, func(e client.Event) bool {
 		return e.Kind == client.EventGap && e.Consumer == self && hasDuplicate(own, e)
@@ -98,7 +100,7 @@ func Merge(self string, own []client.Event, owner string, fromOwner []client.Eve
 	return all
 }
 
-// isSeenByAll reports whether each member notes events of this kind, when gossip tells it.
+// isSeenByAll reports whether every member records events of this kind, based on gossip.
 func isSeenByAll(kind client.EventKind) bool {
 	return slices.Contains([]client.EventKind{
 		client.EventStopped, client.EventBack, client.EventPublished, client.EventWithdrawn, client.EventUnplugged,
@@ -106,7 +108,7 @@ func isSeenByAll(kind client.EventKind) bool {
 	}, kind)
 }
 
-// hasDuplicate reports whether another host has noted the same as e, at about the same time.
+// hasDuplicate reports whether others contains the same event as e, at about the same time.
 func hasDuplicate(others []client.Event, e client.Event) bool {
 	const slack = client.Seconds(duplicateWindow)
 	return slices.ContainsFunc(others, func(o client.Event) bool {
@@ -118,7 +120,7 @@ func hasDuplicate(others []client.Event, e client.Event) bool {
 }
 
 const (
-	// recentTime is how long Recent counts an event.
+	// recentTime is the age up to which Recent counts an event.
 	recentTime = time.Hour
 	// maxRecent is how many devices Recent returns at most.
 	maxRecent = 8
@@ -127,8 +129,9 @@ const (
 // Trouble says what has happened to a device recently: "1 hang-up and 2 gaps".
 type Trouble struct{ Device, Text string }
 
-// Recent counts for each device the hang-ups, gaps, resets and other faults that the bridge has reported
-// in the last hour, with their earlier repeats. Devices that only programs have named come last.
+// Recent counts, for each device, the hang-ups, gaps, resets and other faults that the bridge has
+// reported in the last hour, including their earlier repeats. Devices that appear only in reports from
+// programs are listed last.
 func (j *Journal) Recent(now time.Time) (all []Trouble) {
 	kinds := []client.EventKind{client.EventHangup, client.EventGap, client.EventReset, client.EventAssist, client.EventModbus}
 	words := []string{"hang-up", "gap", "reset", "assist fault", "bus fault"}
