@@ -1,5 +1,5 @@
 // Package naming checks the names of devices and nodes, and expands the name templates of rules.
-// It also quotes texts that are no such names, for messages and commands.
+// It also quotes arbitrary text for use in messages and shell commands.
 // This package is part of the agent, and is not designed for use in other programs.
 package naming
 
