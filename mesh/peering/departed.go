@@ -6,9 +6,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// quietDeparted is how long an abandoned member may be silent before its path is dropped without a probe.
+// silenceLimitDeparted is how long an abandoned member may be silent before its path is dropped without a probe.
 // It is longer than the pause between two calls of Check for a member that is wrongly taken for dead.
-const quietDeparted = 15 * time.Second
+const silenceLimitDeparted = 15 * time.Second
 
 // isAbandoned reports whether the member is gone, and no session waits for it.
 func (p *peer) isAbandoned() bool { return p.isDeparted && !p.inUse }

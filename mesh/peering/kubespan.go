@@ -12,36 +12,36 @@ import (
 // must not suffer from a KubeSpan that comes and goes. So after the path has died, it
 // must answer several probes in a row before it is used again.
 type kubeSpanHistory struct {
-	died          bool // the path died and is not used again yet
-	answersNeeded int  // in a row, before it is used again
-	answers       int  // in a row, so far
-	answeredAt    time.Duration
-	usedSince     time.Duration
+	died            bool // the path died and is not used again yet
+	responsesNeeded int  // in a row, before it is used again
+	responses       int  // in a row, so far
+	lastResponse    time.Duration
+	usedSince       time.Duration
 }
 
 // noteUse notes that r is the path from now on.
 func (s *kubeSpanHistory) noteUse(now time.Duration, r Route) {
 	if r.KubeSpan {
-		s.usedSince, s.died, s.answers = now, false, 0
+		s.usedSince, s.died, s.responses = now, false, 0
 	}
 }
 
 // noteDeath notes that the KubeSpan path has died.
 func (s *kubeSpanHistory) noteDeath(now time.Duration) {
 	switch {
-	case s.answersNeeded == 0, now-s.usedSince >= flapWithin:
-		s.answersNeeded = firstAnswersNeeded
+	case s.responsesNeeded == 0, now-s.usedSince >= flapWithin:
+		s.responsesNeeded = firstResponsesNeeded
 	default:
-		s.answersNeeded = min(2*s.answersNeeded, maxAnswersNeeded)
+		s.responsesNeeded = min(2*s.responsesNeeded, maxResponsesNeeded)
 	}
-	s.died, s.answers = true, 0
+	s.died, s.responses = true, 0
 }
 
-// noteTry notes that better routes are probed again; last is when they were probed
+// noteAttempt notes that better routes are probed again; last is when they were probed
 // before.
-func (s *kubeSpanHistory) noteTry(last time.Duration) {
-	if s.answeredAt < last {
-		s.answers = 0 // the last try was not answered
+func (s *kubeSpanHistory) noteAttempt(previous time.Duration) {
+	if s.lastResponse < previous {
+		s.responses = 0 // the last try was not answered
 	}
 }
 
@@ -59,12 +59,12 @@ func (p *peer) acceptUpgrade(now time.Duration, r Route) bool {
 	if !r.KubeSpan || !s.died {
 		return true
 	}
-	if s.answers > 0 && now-s.answeredAt < firstUpgradeGap/2 {
+	if s.responses > 0 && now-s.lastResponse < firstUpgradeGap/2 {
 		return false // a second answer of the same try
 	}
-	s.answers++
-	s.answeredAt = now
-	if s.answers >= s.answersNeeded {
+	s.responses++
+	s.lastResponse = now
+	if s.responses >= s.responsesNeeded {
 		return true
 	}
 	p.upgradeGap, p.nextUpgrade = firstUpgradeGap, now+firstUpgradeGap
@@ -80,23 +80,23 @@ func (m *Machine) ProbeBack(now time.Duration, id identity.NodeID, r Route) []Ef
 		return nil
 	}
 	for _, f := range p.inFlight {
-		if f.route.same(r) && now-f.at < probeBackGap {
+		if f.route.same(r) && now-f.sentAt < probeBackGap {
 			return nil
 		}
 	}
 	p.nextProbeBack = now + probeBackGap
-	return []Effect{m.request(now, p, r)}
+	return []Effect{m.newProbe(now, p, r)}
 }
 
 // SetKubeSpan sets the addresses of a member in the KubeSpan that we are both in, none
 // if there is none. New ones are tried at once. A path by any other address in a
 // KubeSpan is lost.
 func (m *Machine) SetKubeSpan(now time.Duration, id identity.NodeID, addrs []netip.AddrPort) (effects []Effect) {
-	p := m.peer(id)
-	gone := func(r Route) bool {
+	p := m.ensurePeer(id)
+	isGone := func(r Route) bool {
 		return r.KubeSpan && !slices.ContainsFunc(addrs, func(a netip.AddrPort) bool { return a.Addr() == r.Remote.Addr() })
 	}
-	p.candidates = slices.DeleteFunc(p.candidates, func(c candidate) bool { return gone(c.route) })
+	p.candidates = slices.DeleteFunc(p.candidates, func(c candidate) bool { return isGone(c.route) })
 	added := false
 	for _, a := range addrs {
 		r := Route{Remote: a, KubeSpan: true}
@@ -104,17 +104,17 @@ func (m *Machine) SetKubeSpan(now time.Duration, id identity.NodeID, addrs []net
 		p.addCandidate(r, true)
 	}
 	switch {
-	case gone(p.path):
+	case isGone(p.path):
 		last := now // the path worked until now
-		if p.doubt != trusted {
-			last = max(p.heard, p.since)
+		if p.suspicion != notSuspect {
+			last = max(p.lastReceived, p.since)
 		}
 		effects = p.losePath(last)
 		p.restartSearch(now)
 		effects = append(effects, m.search(now, p)...)
 	case added && !p.path.IsZero() && p.mayHaveBetter():
 		p.upgradeGap, p.nextUpgrade = firstUpgradeGap, now
-		effects = m.upgrade(now, p)
+		effects = m.probeBetterRoutes(now, p)
 	}
 	return effects
 }

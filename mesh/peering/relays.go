@@ -29,7 +29,7 @@ func (m *Machine) SetRelays(now time.Duration, relays []identity.NodeID) (effect
 // SetHomeRelays sets the relays to which a member keeps paths open. They reach it even
 // after a long silence, so they are tried before other relays.
 func (m *Machine) SetHomeRelays(id identity.NodeID, relays []identity.NodeID) {
-	m.peer(id).homeRelays = slices.Clone(relays)
+	m.ensurePeer(id).homeRelays = slices.Clone(relays)
 }
 
 // SetKeepalive sets the members to which we keep the path open through a NAT on our
@@ -55,13 +55,13 @@ func (m *Machine) HasKeepalive(id identity.NodeID) bool {
 // a probe within the last 25 s it does nothing.
 func (m *Machine) RefreshNAT(now time.Duration, id identity.NodeID) []Effect {
 	p, ok := m.touch(id)
-	if !ok || p.path.IsZero() || p.path.IsRelay() || p.path.KubeSpan || now-p.probedPath < keepaliveEvery {
+	if !ok || p.path.IsZero() || p.path.IsRelay() || p.path.KubeSpan || now-p.lastPathProbe < keepaliveInterval {
 		return nil
 	}
 	if p.pace == Metered && (p.inUse || p.keepalive) {
 		return nil // pings or keepalives hold the port
 	}
-	return []Effect{m.request(now, p, p.path)}
+	return []Effect{m.newProbe(now, p, p.path)}
 }
 
 // probeRelays sends a probe through each home relay of the member and each of our
@@ -79,7 +79,7 @@ func (m *Machine) probeRelays(now time.Duration, p *peer) []Effect {
 func (m *Machine) probeVia(now time.Duration, p *peer, relays []identity.NodeID) (effects []Effect) {
 	for _, via := range relays {
 		if r := (Route{Via: via}); via != p.id && !r.same(p.path) {
-			effects = append(effects, m.request(now, p, r))
+			effects = append(effects, m.newProbe(now, p, r))
 		}
 	}
 	return effects
@@ -88,12 +88,12 @@ func (m *Machine) probeVia(now time.Duration, p *peer, relays []identity.NodeID)
 // isFaster reports whether the path should move to relay route r, where an answer took
 // so long. r must be faster by a quarter and by 5 ms, so that the path does not
 // alternate between two similar relays.
-func (p *peer) isFaster(r Route, took time.Duration) bool {
-	return r.IsRelay() && p.path.IsRelay() && p.doubt == trusted && took < p.roundTrip-max(p.roundTrip/4, 5*time.Millisecond)
+func (p *peer) isFaster(r Route, roundTrip time.Duration) bool {
+	return r.IsRelay() && p.path.IsRelay() && p.suspicion == notSuspect && roundTrip < p.roundTrip-max(p.roundTrip/4, 5*time.Millisecond)
 }
 
 // isStale reports whether a relay path was silent for so long that the routers on our
 // side and on the member's side may have forgotten it.
 func (p *peer) isStale(now time.Duration) bool {
-	return p.path.IsRelay() && now-max(p.heard, p.answered) >= keepaliveEvery
+	return p.path.IsRelay() && now-max(p.lastReceived, p.lastResponse) >= keepaliveInterval
 }

@@ -21,12 +21,12 @@ const (
 )
 
 // SetPace sets how closely the path to a member is watched.
-func (m *Machine) SetPace(id identity.NodeID, pace Pace) { m.peer(id).pace = pace }
+func (m *Machine) SetPace(id identity.NodeID, pace Pace) { m.ensurePeer(id).pace = pace }
 
 // Unanswered says that data went to a member at since, and that no acknowledgement has come.
 func (m *Machine) Unanswered(id identity.NodeID, since time.Duration) {
 	if p, ok := m.touch(id); ok {
-		p.unanswered = since
+		p.unackedSince = since
 	}
 }
 
@@ -35,11 +35,11 @@ func (m *Machine) Unanswered(id identity.NodeID, since time.Duration) {
 // dead too, though at rest we have not noticed. That counts as a missed probe.
 func (m *Machine) Unheard(now time.Duration, id identity.NodeID, r Route) []Effect {
 	p, ok := m.touch(id)
-	if !ok || p.path.IsZero() || p.path.same(r) || r.better(p.path) || p.late || now-p.confirmed < quietInUse {
+	if !ok || p.path.IsZero() || p.path.same(r) || r.better(p.path) || p.isOverdue || now-p.lastPathResponse < silenceLimitInUse {
 		return nil
 	}
 	p.addCandidate(r, false)
-	p.beginDoubt(now, otherRoute, 1)
+	p.beginSuspicion(now, suspectOtherRoute, 1)
 	return m.probePath(now, p)
 }
 
@@ -47,8 +47,8 @@ func (m *Machine) Unheard(now time.Duration, id identity.NodeID, r Route) []Effe
 // router has given us another port at rest, the relays learn it. A queue on the way to member p
 // may be on the way to its relay.
 func (m *Machine) refreshRelays(now time.Duration, p *peer) (effects []Effect) {
-	if via := m.peers[p.path.Via]; via != nil && p.latest > p.probeGap() {
-		via.latest = max(via.latest, p.latest)
+	if via := m.peers[p.path.Via]; via != nil && p.latestRoundTrip > p.probeGap() {
+		via.latestRoundTrip = max(via.latestRoundTrip, p.latestRoundTrip)
 	}
 	for _, id := range m.relays {
 		relay := m.peers[id]
@@ -56,9 +56,9 @@ func (m *Machine) refreshRelays(now time.Duration, p *peer) (effects []Effect) {
 			continue
 		}
 		// A probe from before the unanswered data may have left by the old port, however recent it is.
-		isDue := now-relay.probedPath >= doubtGap || relay.probedPath < p.unanswered
+		isDue := now-relay.lastPathProbe >= minRecheckGap || relay.lastPathProbe < p.unackedSince
 		if isDue || id == p.path.Via && m.isRelaySilent(p) { // one lost probe must not keep the doubt up
-			e := m.request(now, relay, relay.path)
+			e := m.newProbe(now, relay, relay.path)
 			e.Unheard = true
 			effects = append(effects, e)
 		}
@@ -72,7 +72,7 @@ func (p *peer) isUnheard(now time.Duration) bool {
 	if p.path.IsZero() {
 		return p.since > 0 && (p.inUse || now < p.heldUntil)
 	}
-	return p.inUse && p.doubt == quiet && p.late
+	return p.inUse && p.suspicion == suspectSilence && p.isOverdue
 }
 
 // isRelaySilent reports whether the relay of a fast path owes the answer to a probe. Data of the member then
@@ -80,7 +80,7 @@ func (p *peer) isUnheard(now time.Duration) bool {
 // only be in a queue.
 func (m *Machine) isRelaySilent(p *peer) bool {
 	relay := m.peers[p.path.Via]
-	return relay != nil && p.inUse && p.isFast() && relay.probedPath > relay.confirmed
+	return relay != nil && p.inUse && p.isFast() && relay.lastPathProbe > relay.lastPathResponse
 }
 
 // IsWaiting reports whether a session waits for a path to any member.

@@ -21,46 +21,48 @@ const maxRoundTrip = 10 * time.Second
 // Measured gives the machine a round trip to a member that was measured without a probe.
 func (m *Machine) Measured(id identity.NodeID, roundTrip time.Duration) {
 	if p, ok := m.touch(id); ok && roundTrip > 0 {
-		p.latest = min(roundTrip, maxRoundTrip)
+		p.latestRoundTrip = min(roundTrip, maxRoundTrip)
 	}
 }
 
 // probeGap is the time between the probes of a doubt.
-func (p *peer) probeGap() time.Duration { return min(max(quietInUse, 2*p.roundTrip), maxProbeGap) }
-
-// isFast reports whether the answer to a probe comes well before the next probe, unless it is lost.
-func (p *peer) isFast() bool { return p.latest < quietInUse/2 }
-
-// answerTime is how long data may be without an acknowledgement until the path is in doubt.
-func (p *peer) answerTime() time.Duration {
-	return min(max(p.probeGap(), p.latest*5/4), 2*p.probeGap())
+func (p *peer) probeGap() time.Duration {
+	return min(max(silenceLimitInUse, 2*p.roundTrip), maxProbeGap)
 }
 
-// beginDoubt puts the path in doubt, as if so many probes were missed already.
-func (p *peer) beginDoubt(now time.Duration, why doubt, missed int) {
-	p.doubt, p.missed, p.late, p.nextProbe = why, missed, false, now
-	p.doubtSince = now - time.Duration(missed)*p.probeGap()
+// isFast reports whether the answer to a probe comes well before the next probe, unless it is lost.
+func (p *peer) isFast() bool { return p.latestRoundTrip < silenceLimitInUse/2 }
+
+// ackTimeout is how long data may be without an acknowledgement until the path is in doubt.
+func (p *peer) ackTimeout() time.Duration {
+	return min(max(p.probeGap(), p.latestRoundTrip*5/4), 2*p.probeGap())
+}
+
+// beginSuspicion puts the path in doubt, as if so many probes were missed already.
+func (p *peer) beginSuspicion(now time.Duration, reason suspicion, missed int) {
+	p.suspicion, p.missedProbes, p.isOverdue, p.nextProbe = reason, missed, false, now
+	p.suspectSince = now - time.Duration(missed)*p.probeGap()
 }
 
 // countProbe counts a probe of a doubt, and plans the next one or the end of the path.
 func (p *peer) countProbe(now time.Duration) {
-	p.missed++
-	p.late = p.missed > 1 && now-p.doubtSince >= p.latest/2
+	p.missedProbes++
+	p.isOverdue = p.missedProbes > 1 && now-p.suspectSince >= p.latestRoundTrip/2
 	p.nextProbe = now + p.probeGap()
-	if p.missed >= deadAfter { // the second probe must have had time for its answer
-		p.nextProbe = max(p.nextProbe, p.doubtSince+2*p.probeGap()+p.latest)
+	if p.missedProbes >= maxMissedProbes { // the second probe must have had time for its answer
+		p.nextProbe = max(p.nextProbe, p.suspectSince+2*p.probeGap()+p.latestRoundTrip)
 	}
 }
 
-// leastRoundGap is the shortest gap between the rounds of a search. The line of a slow path may be full,
+// minRoundGap is the shortest gap between the rounds of a search. The line of a slow path may be full,
 // and more probes would keep it so.
-func (p *peer) leastRoundGap() time.Duration { return min(p.latest/2, lateRoundGapInUse) }
+func (p *peer) minRoundGap() time.Duration { return min(p.latestRoundTrip/2, lateRoundGapInUse) }
 
 // confirmSlow probes the path again if its round trip is much longer than before. A host that was stopped
 // for a moment answers late once, and must not count as slow until the next doubt.
-func (m *Machine) confirmSlow(now time.Duration, p *peer, before time.Duration) []Effect {
-	if p.path.IsZero() || p.latest <= 2*before+quietInUse {
+func (m *Machine) confirmSlow(now time.Duration, p *peer, previous time.Duration) []Effect {
+	if p.path.IsZero() || p.latestRoundTrip <= 2*previous+silenceLimitInUse {
 		return nil
 	}
-	return []Effect{m.request(now, p, p.path)}
+	return []Effect{m.newProbe(now, p, p.path)}
 }

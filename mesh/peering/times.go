@@ -6,24 +6,24 @@ import "time"
 const (
 	// Data of a session is not acknowledged for quietInUse: the path is in doubt. With
 	// an Eager member any silence counts. The probes that follow are as far apart.
-	quietInUse = 250 * time.Millisecond
+	silenceLimitInUse = 250 * time.Millisecond
 	// No session is in use, and a member does not reply to what we sent for
 	// quietIdle: the path is in doubt. We do not see WireGuard's own keepalives, so
 	// most of these doubts are unfounded. Each costs one probe.
-	quietIdle = 10 * time.Second
-	// quietMetered is quietIdle for a Metered member.
-	quietMetered = time.Minute
+	silenceLimitIdle = 10 * time.Second
+	// silenceLimitMetered is quietIdle for a Metered member.
+	silenceLimitMetered = time.Minute
 	// On a slow path the probes of a doubt are two round trips apart, but at most
 	// maxProbeGap.
 	maxProbeGap = time.Second
 	// A path that SetKeepalive keeps open through a NAT gets a probe when we sent
 	// nothing for keepaliveEvery. Linux forgets a flow after 30 s at the earliest.
-	keepaliveEvery = 25 * time.Second
+	keepaliveInterval = 25 * time.Second
 	// A path is dead after deadAfter probes without an answer.
-	deadAfter = 3
+	maxMissedProbes = 3
 	// On a fast path with a session, the last of them is sent lastProbes times. At 5 % loss each way,
 	// chance alone takes three probes in one of 1,000 doubts, and five in one of 100,000.
-	lastProbes = 3
+	lastProbeCopies = 3
 	// A search ends wantedFor after the last Want.
 	wantedFor = time.Minute
 	// replyFor is how long we reply to a member without a path by the route of its
@@ -33,7 +33,7 @@ const (
 	// the handshake. Then we begin it ourselves.
 	askInitiateFor = 2 * time.Second
 	// An answer to a probe counts only within probeLife and the latest round trip.
-	probeLife = 5 * time.Second
+	probeLifetime = 5 * time.Second
 
 	// Rounds of a search are numbered from 0. From joinFromRound on, a join
 	// handshake is sent as well; to a member that we have never met already from
@@ -63,9 +63,9 @@ const (
 	// After a KubeSpan path has died, firstAnswersNeeded answers in a row, a second
 	// apart, are needed before it is used again. The number doubles, up to
 	// maxAnswersNeeded, each time the path dies within flapWithin of its return.
-	firstAnswersNeeded = 3
-	maxAnswersNeeded   = 48
-	flapWithin         = time.Minute
+	firstResponsesNeeded = 3
+	maxResponsesNeeded   = 48
+	flapWithin           = time.Minute
 
 	// The gap between rounds of a search doubles from firstRoundGap to maxRoundGap.
 	firstRoundGap = 100 * time.Millisecond
@@ -84,7 +84,7 @@ const (
 	// A request by another route than the path puts the path in doubt, but at most
 	// once in doubtGap. Without this limit two members with two addresses each
 	// would answer each other's probes with new probes for ever.
-	doubtGap = time.Second
+	minRecheckGap = time.Second
 	// probeBackGap limits ProbeBack in the same way. It is shorter than quietInUse, so
 	// that each probe of a member in doubt gets one in return.
 	probeBackGap = 200 * time.Millisecond

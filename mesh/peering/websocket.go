@@ -8,28 +8,28 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// webSockets are the addresses that stand for WebSockets. They are multicast addresses, so no node
+// webSocketPrefix are the addresses that stand for WebSockets. They are multicast addresses, so no node
 // record has one and no UDP datagram comes from one.
-var webSockets = netip.MustParsePrefix("ff00::/16")
+var webSocketPrefix = netip.MustParsePrefix("ff00::/16")
 
 // maxWebSocketGap replaces maxUpgradeGap for a WebSocket to a home relay, or one with a session.
 const maxWebSocketGap = 10 * time.Second
 
 // IsWebSocket reports whether r leads through a WebSocket with the member. Remote then only stands
 // for that WebSocket.
-func (r Route) IsWebSocket() bool { return webSockets.Contains(r.Remote.Addr()) }
+func (r Route) IsWebSocket() bool { return webSocketPrefix.Contains(r.Remote.Addr()) }
 
 // IsWanted reports whether this node needs a path to the member.
 func (m *Machine) IsWanted(now time.Duration, id identity.NodeID) bool {
 	p, ok := m.peers[id]
-	return ok && p.wanted(now)
+	return ok && p.isWanted(now)
 }
 
 // IsWantedAsRelay reports whether the path to another member leads through this one, or whether a
 // path is wanted to a member that has this one as a home relay.
 func (m *Machine) IsWantedAsRelay(now time.Duration, id identity.NodeID) bool {
 	for _, p := range m.peers {
-		if p.path.Via == id || p.path.IsZero() && p.wanted(now) && slices.Contains(p.homeRelays, id) {
+		if p.path.Via == id || p.path.IsZero() && p.isWanted(now) && slices.Contains(p.homeRelays, id) {
 			return true
 		}
 	}
@@ -42,7 +42,7 @@ func (m *Machine) ProbeBetter(now time.Duration, id identity.NodeID, r Route) []
 	if !ok || p.path.IsZero() || !r.better(p.path) {
 		return nil
 	}
-	return []Effect{m.request(now, p, r)}
+	return []Effect{m.newProbe(now, p, r)}
 }
 
 // ProbeRelays sends a probe to a member through each relay that a search would try.
@@ -63,8 +63,8 @@ func (m *Machine) RemoveAddress(now time.Duration, addr netip.AddrPort) (effects
 			continue
 		}
 		last := now // the path worked until now
-		if p.doubt != trusted {
-			last = max(p.heard, p.since)
+		if p.suspicion != notSuspect {
+			last = max(p.lastReceived, p.since)
 		}
 		effects = append(effects, p.losePath(last)...)
 		p.restartSearch(now)
@@ -74,9 +74,9 @@ func (m *Machine) RemoveAddress(now time.Duration, addr netip.AddrPort) (effects
 	return effects
 }
 
-// upgradeVia tries better routes to all members behind a relay, at the next Tick. UDP reaches the
+// scheduleUpgradesVia tries better routes to all members behind a relay, at the next Tick. UDP reaches the
 // relay again, so it may reach them too.
-func (m *Machine) upgradeVia(now time.Duration, relay identity.NodeID) {
+func (m *Machine) scheduleUpgradesVia(now time.Duration, relay identity.NodeID) {
 	for id, p := range m.peers {
 		if p.path.Via == relay {
 			p.upgradeGap, p.nextUpgrade = firstUpgradeGap, now

@@ -19,8 +19,8 @@ func TestBudget(t *testing.T) {
 		}
 		return n
 	}
-	if n := sent(0, first); n != oneBurst/size {
-		t.Errorf("%d datagrams to one address, want %d", n, oneBurst/size)
+	if n := sent(0, first); n != perAddrBurst/size {
+		t.Errorf("%d datagrams to one address, want %d", n, perAddrBurst/size)
 	}
 	if n := sent(time.Minute, first); n != 1 && n != 2 {
 		t.Errorf("%d more after a minute", n)
@@ -30,24 +30,24 @@ func TestBudget(t *testing.T) {
 		to = to.Next()
 		all += sent(time.Minute, to)
 	}
-	if all > allBurst/size || all < allBurst/size-10 {
-		t.Errorf("%d datagrams to a hundred others, want about %d", all, allBurst/size)
+	if all > totalBurst/size || all < totalBurst/size-10 {
+		t.Errorf("%d datagrams to a hundred others, want about %d", all, totalBurst/size)
 	}
-	for range 2 * maxCounted {
+	for range 2 * maxBudgetAddrs {
 		to = to.Next()
 		b.allow(time.Minute, to, size)
 	}
-	if len(b.one) > maxCounted {
-		t.Errorf("%d addresses are counted", len(b.one))
+	if len(b.byAddr) > maxBudgetAddrs {
+		t.Errorf("%d addresses are counted", len(b.byAddr))
 	}
-	if n := sent(time.Hour, first); n != oneBurst/size {
+	if n := sent(time.Hour, first); n != perAddrBurst/size {
 		t.Errorf("%d datagrams an hour later", n)
 	}
 }
 
 // TestRelayQuota: a pair gets its share, whatever others send, and few pairs are counted.
 func TestRelayQuota(t *testing.T) {
-	var r relay
+	var r forwarder
 	pair := relayPair{identity.NodeID{1}, identity.NodeID{2}}
 	for sent := 0; sent < relayBurst; sent += 1 << 10 {
 		if !r.allow(0, pair, 1<<10) {
@@ -80,7 +80,7 @@ func TestAcrossRouter(t *testing.T) {
 		"[2001:db8::1]:7":    true,
 		"198.51.100.1:51821": true,
 	} {
-		if s.isAcrossRouter(netip.MustParseAddrPort(at)) != across {
+		if s.isAcrossNAT(netip.MustParseAddrPort(at)) != across {
 			t.Errorf("seen at %s: want %v", at, across)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 func TestWhoGetsHalves(t *testing.T) {
 	updated, old := identity.NodeID{1}, identity.NodeID{2}
 	c := &core{
-		peers: map[identity.NodeID]*peer{updated: {joinsHalves: true}, old: {}},
+		peers: map[identity.NodeID]*peer{updated: {supportsHalves: true}, old: {}},
 		base: &base{start: time.Now(), cfg: Config{LocalNetworks: func() []netip.Prefix {
 			return []netip.Prefix{netip.MustParsePrefix("192.168.1.7/24"), netip.MustParsePrefix("fe80::7/64")}
 		}}},
@@ -25,8 +25,8 @@ func TestWhoGetsHalves(t *testing.T) {
 	for route, want := range map[peering.Route]bool{
 		at("192.168.1.8:1"): false, at("[fe80::8%eth0]:1"): false, at("192.168.2.8:1"): true, at("192.168.1.9:1"): true, {Via: old}: true,
 	} {
-		if c.cuts(updated, route) != want || c.cuts(old, route) {
-			t.Errorf("on %v: cut for an updated member %v, for an old one %v", route, c.cuts(updated, route), c.cuts(old, route))
+		if c.shouldSplit(updated, route) != want || c.shouldSplit(old, route) {
+			t.Errorf("on %v: cut for an updated member %v, for an old one %v", route, c.shouldSplit(updated, route), c.shouldSplit(old, route))
 		}
 	}
 }

@@ -20,10 +20,10 @@ import (
 // in the KubeSpan itself reach it with the mark, too: their route is in the main table.
 const bypassMark = 0x20
 
-// kubeSpanProbe is the size of a probe in the KubeSpan, which is that of a bare datagram with a full QUIC
+// kubeSpanProbeSize is the size of a probe in the KubeSpan, which is that of a bare datagram with a full QUIC
 // packet. If a KubeSpan's MTU is larger than its underlay carries, small packets arrive and large ones
 // vanish. Probes must vanish too, so that such a route does not become the path.
-const kubeSpanProbe = 2 + quicnet.PacketSize
+const kubeSpanProbeSize = 2 + quicnet.PacketSize
 
 // HostKubeSpan knows the KubeSpan of this host, and which addresses belong to it.
 type HostKubeSpan struct {
@@ -59,8 +59,8 @@ func (k *HostKubeSpan) contains(a netip.Addr) bool {
 	return state.Present && a != state.Address && state.Prefix.Contains(a)
 }
 
-// mark puts bypassMark on our datagrams, or takes it away; mu is held.
-func (k *HostKubeSpan) mark(wanted bool) {
+// setMarking puts bypassMark on our datagrams, or takes it away; mu is held.
+func (k *HostKubeSpan) setMarking(wanted bool) {
 	if wanted == k.marking.on {
 		return
 	}

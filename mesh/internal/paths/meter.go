@@ -76,13 +76,13 @@ func (m *Meter) count(direction *atomic.Uint64, n int, remote netip.AddrPort, er
 		return
 	}
 	if now := time.Since(m.start); int64(now) >= m.nextReading.Load() {
-		m.read(now)
+		m.updateReadings(now)
 	}
 	direction.Add(uint64(n + headersTo(remote.Addr())))
 }
 
-// read keeps a reading if one is due, and returns the oldest that counts.
-func (m *Meter) read(now time.Duration) reading {
+// updateReadings keeps a reading if one is due, and returns the oldest that counts.
+func (m *Meter) updateReadings(now time.Duration) reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if int64(now) >= m.nextReading.Load() {
@@ -98,7 +98,7 @@ func (m *Meter) read(now time.Duration) reading {
 // Traffic returns the counts.
 func (m *Meter) Traffic() Traffic {
 	now := time.Since(m.start)
-	first := m.read(now)
+	first := m.updateReadings(now)
 	t := Traffic{Sent: m.sent.Load(), Received: m.received.Load()}
 	t.PerDay = uint64(float64(t.Sent+t.Received-first.total) * day.Seconds() / max(now-first.at, time.Minute).Seconds())
 	return t

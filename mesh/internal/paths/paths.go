@@ -132,31 +132,31 @@ type Paths struct {
 	// Replies have their own queue, so that a handshake in progress does not time out behind new ones.
 	probes, joins, joinReplies chan *datagram
 
-	unused  sync.Pool     // of *datagram
-	dropped atomic.Uint64 // datagrams that came faster than Run could look at them
+	datagramPool sync.Pool     // of *datagram
+	dropped      atomic.Uint64 // datagrams that came faster than Run could look at them
 
 	// base.mu guards what follows.
-	waiting map[chan struct{}]struct{} // calls of Ask that wait for answers
+	askWaiters map[chan struct{}]struct{} // calls of Ask that wait for answers
 }
 
 // New finds out the addresses of this host. Nothing is sent before Run.
 func New(cfg Config) *Paths {
-	b := &base{cfg: cfg, log: cfg.Logger, start: time.Now(), notes: newNotes()}
+	b := &base{cfg: cfg, log: cfg.Logger, start: time.Now(), inbox: newInbox()}
 	p := &Paths{
-		base:        b,
-		Self:        &Self{base: b},
-		KubeSpan:    &HostKubeSpan{base: b},
-		probes:      make(chan *datagram, maxQueued),
-		joins:       make(chan *datagram, maxQueued),
-		joinReplies: make(chan *datagram, maxQueued),
-		unused:      sync.Pool{New: func() any { return new(datagram) }},
-		waiting:     make(map[chan struct{}]struct{}),
+		base:         b,
+		Self:         &Self{base: b},
+		KubeSpan:     &HostKubeSpan{base: b},
+		probes:       make(chan *datagram, maxQueued),
+		joins:        make(chan *datagram, maxQueued),
+		joinReplies:  make(chan *datagram, maxQueued),
+		datagramPool: sync.Pool{New: func() any { return new(datagram) }},
+		askWaiters:   make(map[chan struct{}]struct{}),
 	}
 	p.core = &core{
 		base: b, kubeSpan: p.KubeSpan, private: cfg.Private,
 		peering:     peering.New(newToken),
 		peers:       make(map[identity.NodeID]*peer),
-		holders:     make(map[probe.Sender]identity.NodeID),
+		keyHolders:  make(map[probe.Sender]identity.NodeID),
 		openStreams: make(map[identity.NodeID]int),
 	}
 	p.Quality = &Quality{base: b, core: p.core, gauges: make(map[identity.NodeID]*congestion.Gauge)}
@@ -164,11 +164,11 @@ func New(cfg Config) *Paths {
 	p.Hubs = &Hubs{base: b, core: p.core, partners: make(map[identity.NodeID]partnership)}
 	b.view.Store(&topology.View{IsHub: cfg.Hub})
 	p.relays = &relays{base: b, self: p.Self, core: p.core}
-	p.sizes = &sizes{base: b, self: p.Self, core: p.core, relays: p.relays, trials: make(map[uint64]chan<- sizeAnswer)}
+	p.sizes = &sizes{base: b, self: p.Self, core: p.core, relays: p.relays, trials: make(map[uint64]chan<- sizeResponse)}
 	p.openWebSockets()
 	p.KubeSpan.state.Store(&kubespan.State{})
 	p.Self.own.Relay = cfg.Relay == RelayOn
-	p.relays.relay.offered.Store(p.Self.own.Relay)
+	p.relays.forwarder.offered.Store(p.Self.own.Relay)
 	p.Self.own.Endpoints = p.Self.findAddresses()
 	p.core.tunnel = tunnel.New(tunnel.Config{
 		Cluster: cfg.Cluster, Self: cfg.Self, Private: cfg.Private, Socket: p.cfg.Socket,
@@ -176,17 +176,17 @@ func New(cfg Config) *Paths {
 			p.core.plane.Deliver(from, plane.Kind(kind), payload)
 		},
 		Control:     p.receive,
-		WantPath:    p.notes.wantPath,
-		Handshaking: p.notes.handshaking,
-		Unanswered:  p.notes.noteUnanswered,
+		WantPath:    p.inbox.wantPath,
+		Handshaking: p.inbox.noteHandshake,
+		Unanswered:  p.inbox.noteUnacked,
 		RelayKind:   byte(plane.Relay),
-		NeedNewKey:  p.notes.keyBurnt,
+		NeedNewKey:  p.inbox.requestNewKey,
 		Now:         p.now,
 		Wall:        cfg.Wall,
 		NewDevice:   cfg.NewDevice,
 		Logger:      cfg.Logger,
 	})
-	p.core.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.core.send, IsThin: p.Quality.isThin, Relay: p.relays.passOn, Relayed: p.takeRelayed})
+	p.core.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.core.send, IsThin: p.Quality.hasLowBandwidth, Relay: p.relays.forward, Relayed: p.receiveRelayed})
 	return p
 }
 

@@ -16,9 +16,9 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	sender, _ := probe.SenderIn(d.buf[:d.n])
-	id, known := p.core.holders[sender]
+	id, known := p.core.keyHolders[sender]
 	if !known {
-		p.strangers.Add(1)
+		p.junk.Add(1)
 		return false
 	}
 	keys := p.core.probeKeys(id)
@@ -27,18 +27,18 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 	}
 	opened, err := keys.Open(d.buf[:d.n])
 	if err != nil {
-		p.strangers.Add(1)
+		p.junk.Add(1)
 		return false
 	}
 	p.core.verify(id)
-	if !p.core.usePeer(id) || !p.WebSocketHosts.proveRoute(id, d.route) {
+	if !p.core.ensureTunnelPeer(id) || !p.WebSocketHosts.proveRoute(id, d.route) {
 		return true
 	}
 	p.core.plane.SetNumbered(id, opened.Numbers)
-	p.takeAbilities(id, d.route, opened)
+	p.recordFeatures(id, d.route, opened)
 	p.KubeSpan.classify(id, &d.route)
 	switch {
-	case p.sizes.takeTrial(id, d, opened):
+	case p.sizes.handleTrialProbe(id, d, opened):
 	case opened.Kind == probe.Request:
 		if p.core.mayRepeat(id) { // without a report there are no repeats
 			p.core.plane.SetLoss(id, float64(opened.Lost)/256)
@@ -47,36 +47,36 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 			p.core.apply(p.core.peering.Unheard(p.now(), id, d.route))
 		}
 		p.core.apply(p.core.peering.Request(p.now(), id, d.route, opened.Token, opened.Initiate))
-		p.askForProof(id, d.route)
+		p.requestKubeSpanProof(id, d.route)
 	case opened.Kind == probe.Answer && p.provesKubeSpan(id, d.route, opened.Seen):
-		p.takeAnswer(id, d.route, opened)
+		p.handleResponse(id, d.route, opened)
 	}
 	return true
 }
 
-// takeAnswer takes the answer to a probe of ours; mu is held.
-func (p *Paths) takeAnswer(id identity.NodeID, r peering.Route, answer probe.Probe) {
+// handleResponse takes the answer to a probe of ours; mu is held.
+func (p *Paths) handleResponse(id identity.NodeID, r peering.Route, response probe.Probe) {
 	p.core.tunnel.Answered(id)
-	p.core.apply(p.core.peering.Answer(p.now(), id, r, answer.Token))
+	p.core.apply(p.core.peering.Answer(p.now(), id, r, response.Token))
 	status := p.core.peering.Status(id)
 	p.core.tunnel.SetRoundTrip(id, status.Latest)
 	p.core.plane.SetRoundTrip(id, status.Latest)
-	for waiting := range p.waiting {
-		chans.Signal(waiting)
+	for waiter := range p.askWaiters {
+		chans.Signal(waiter)
 	}
 	member := p.core.peers[id]
 	if r.IsRelay() {
-		p.WebSocketHosts.takeRelayedAnswer(id, r.Via, answer.Seen)
+		p.WebSocketHosts.handleRelayedResponse(id, r.Via, response.Seen)
 	} else if !r.KubeSpan {
-		p.Self.seenAt(answer.Seen)
-		across := p.Self.isAcrossRouter(answer.Seen)
+		p.Self.addObserved(response.Seen)
+		across := p.Self.isAcrossNAT(response.Seen)
 		if r.IsWebSocket() {
 			across = websocket.IsDialled(r.Remote) // then the member may be our home relay
 		}
-		p.relaysChanged = p.relaysChanged || across != member.acrossRouter
-		member.acrossRouter = across
+		p.relaysChanged = p.relaysChanged || across != member.isAcrossNAT
+		member.isAcrossNAT = across
 	}
-	member.skew = time.Duration(answer.Wall-p.cfg.Wall().UnixNano()) + status.RoundTrip/2
+	member.skew = time.Duration(response.Wall-p.cfg.Wall().UnixNano()) + status.RoundTrip/2
 	member.skewKnown = true
 }
 
@@ -100,14 +100,14 @@ func (p *Paths) MayTry(to netip.Addr, size int) bool {
 	return p.core.budget.allow(p.now(), to, size)
 }
 
-// takeAbilities notes the features that a member announces in a probe; mu is held.
-func (p *Paths) takeAbilities(id identity.NodeID, by peering.Route, opened probe.Probe) {
+// recordFeatures notes the features that a member announces in a probe; mu is held.
+func (p *Paths) recordFeatures(id identity.NodeID, route peering.Route, opened probe.Probe) {
 	member := p.core.peers[id]
-	member.noteNear(by, opened.Near)
-	member.probed, member.joinsHalves, member.rests, member.stamps = p.now(), opened.Halves, opened.Rests, opened.Stamps
+	member.noteNear(route, opened.Near)
+	member.lastProbe, member.supportsHalves, member.supportsResting, member.supportsStamps = p.now(), opened.Halves, opened.Rests, opened.Stamps
 	p.core.setPace(id)
 	if r := p.core.peering.Status(id).Route; !r.IsZero() {
-		p.core.tunnel.SetHalves(id, p.core.cuts(id, r)) // the MTU of a link may have changed
+		p.core.tunnel.SetHalves(id, p.core.shouldSplit(id, r)) // the MTU of a link may have changed
 	}
 }
 
@@ -120,16 +120,16 @@ func (p *Paths) provesKubeSpan(id identity.NodeID, r peering.Route, seen netip.A
 	if seen == own && p.KubeSpan.contains(r.Remote.Addr()) {
 		p.core.tunnel.SetKubeSpanAddr(id, r.Remote)
 	} else if r.KubeSpan {
-		p.strangers.Add(1)
+		p.junk.Add(1)
 		return false
 	}
 	return true
 }
 
-// askForProof probes a member whose request came from an address in our KubeSpan that it has not
+// requestKubeSpanProof probes a member whose request came from an address in our KubeSpan that it has not
 // proved. Our answer tells the member that the route works, but we drop its bare datagrams until
 // it has answered a probe of ours. mu is held.
-func (p *Paths) askForProof(id identity.NodeID, r peering.Route) {
+func (p *Paths) requestKubeSpanProof(id identity.NodeID, r peering.Route) {
 	if p.KubeSpan.contains(r.Remote.Addr()) && !p.core.tunnel.HasKubeSpanAddr(id, r.Remote) {
 		p.core.apply(p.core.peering.ProbeBack(p.now(), id, r))
 	}

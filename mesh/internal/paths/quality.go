@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// fullFor is how long packets are not repeated after their line was full. It is longer than the time
+	// congestedFor is how long packets are not repeated after their line was full. It is longer than the time
 	// in which a gap between packets shrinks until the line is full again.
-	fullFor = 30 * time.Second
+	congestedFor = 30 * time.Second
 	// slowForGossip is the round trip from which an answer may miss gossip's timeout of 3 s.
 	slowForGossip = 2 * time.Second
 )
@@ -44,10 +44,10 @@ func (q *Quality) Observe(id identity.NodeID, s congestion.Sample) (gap time.Dur
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if member := q.core.peers[id]; member != nil && found == congestion.Full {
-		member.fullUntil = q.now() + fullFor
+		member.congestedUntil = q.now() + congestedFor
 		q.core.plane.SetLoss(id, 0)
 	} else if member != nil {
-		member.fullUntil = 0
+		member.congestedUntil = 0
 	}
 	return gap
 }
@@ -65,14 +65,14 @@ func (q *Quality) Moved(id identity.NodeID) {
 func (q *Quality) IsFull(id identity.NodeID) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.core.isFull(id)
+	return q.core.isCongested(id)
 }
 
-// isThin reports whether there is a sign that long packets would queue on the line to a member.
-func (q *Quality) isThin(id identity.NodeID) bool {
+// hasLowBandwidth reports whether there is a sign that long packets would queue on the line to a member.
+func (q *Quality) hasLowBandwidth(id identity.NodeID) bool {
 	// A half takes that long at 140 kbit/s.
-	const thinHalf = 40 * time.Millisecond
-	return q.IsFull(id) || q.core.tunnel.HalvesApart(id) >= thinHalf
+	const slowHalfGap = 40 * time.Millisecond
+	return q.IsFull(id) || q.core.tunnel.HalvesApart(id) >= slowHalfGap
 }
 
 // Silence returns how long no datagram has come from a member.
@@ -104,12 +104,12 @@ func (q *Quality) IsSlow(id identity.NodeID) bool {
 // one round trip more than the second in which a fast path is lost. But the old connection
 // repeats old commands. Only a member with stamps refuses them, so for others the limit does not grow.
 func (q *Quality) RenewAfter(id identity.NodeID) time.Duration {
-	const least = 300 * time.Millisecond
+	const minOutage = 300 * time.Millisecond
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if member := q.core.peers[id]; member == nil || !member.stamps {
-		return least
+	if member := q.core.peers[id]; member == nil || !member.supportsStamps {
+		return minOutage
 	}
 	roundTrip := q.core.roundTrip(id)
-	return min(least+2*roundTrip, time.Second) + roundTrip
+	return min(minOutage+2*roundTrip, time.Second) + roundTrip
 }

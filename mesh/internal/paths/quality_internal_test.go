@@ -14,7 +14,7 @@ func TestOnlyMembersWithStampsKeepAConnectionLonger(t *testing.T) {
 	updated, old := identity.NodeID{1}, identity.NodeID{2}
 	for roundTrip, want := range map[time.Duration]time.Duration{ms: 303 * ms, 200 * ms: 900 * ms, 1700 * ms: 2700 * ms} {
 		b := &base{cfg: Config{StreamRoundTrip: func(identity.NodeID) time.Duration { return roundTrip }}}
-		p := &Quality{base: b, core: &core{base: b, peering: peering.New(nil), peers: map[identity.NodeID]*peer{updated: {stamps: true}, old: {}}}}
+		p := &Quality{base: b, core: &core{base: b, peering: peering.New(nil), peers: map[identity.NodeID]*peer{updated: {supportsStamps: true}, old: {}}}}
 		if p.RenewAfter(updated) != want || p.RenewAfter(old) != 300*ms {
 			t.Errorf("at %v: %v for an updated member, %v for an old one", roundTrip, p.RenewAfter(updated), p.RenewAfter(old))
 		}

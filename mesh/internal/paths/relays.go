@@ -38,20 +38,20 @@ const (
 // relays passes messages on for other members, and chooses the members that do so for this node.
 type relays struct {
 	*base
-	self  *Self
-	core  *core
-	relay relay
+	self      *Self
+	core      *core
+	forwarder forwarder
 }
 
-// relay counts what this node passes on. wireguard-go's goroutines use it, so its lock is
+// forwarder counts what this node passes on. wireguard-go's goroutines use it, so its lock is
 // a leaf and held for moments only.
-type relay struct {
+type forwarder struct {
 	offered atomic.Bool
 
 	mu    sync.Mutex
 	pairs map[relayPair]*relayQuota
 
-	passed, limited, refused atomic.Uint64
+	forwarded, limited, refused atomic.Uint64
 }
 
 type relayPair struct{ from, to identity.NodeID }
@@ -62,7 +62,7 @@ type relayQuota struct {
 }
 
 // allow reports whether a pair may have n bytes passed on now. If so, it counts them.
-func (r *relay) allow(now time.Duration, pair relayPair, n int) bool {
+func (r *forwarder) allow(now time.Duration, pair relayPair, n int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	q := r.pairs[pair]
@@ -71,7 +71,7 @@ func (r *relay) allow(now time.Duration, pair relayPair, n int) bool {
 			r.pairs = make(map[relayPair]*relayQuota)
 		}
 		if len(r.pairs) >= maxRelayPairs {
-			r.makeRoom()
+			r.evictOldest()
 		}
 		q = &relayQuota{}
 		r.pairs[pair] = q
@@ -80,7 +80,7 @@ func (r *relay) allow(now time.Duration, pair relayPair, n int) bool {
 	return q.Take(now, float64(n), relayRate, relayBurst)
 }
 
-func (r *relay) makeRoom() {
+func (r *forwarder) evictOldest() {
 	var oldest relayPair
 	first := true
 	for pair, q := range r.pairs {
@@ -91,33 +91,33 @@ func (r *relay) makeRoom() {
 	delete(r.pairs, oldest)
 }
 
-// passOn passes a message of one member on to another. It goes directly or not at all: a
+// forward passes a message of one member on to another. It goes directly or not at all: a
 // message takes one relay at most. passOn runs on wireguard-go's goroutine.
-func (rs *relays) passOn(from, to identity.NodeID, message []byte) {
+func (rs *relays) forward(from, to identity.NodeID, message []byte) {
 	switch {
-	case !rs.relay.offered.Load() || to == rs.cfg.Self || to == from:
-		rs.relay.refused.Add(1)
-	case !rs.relay.allow(rs.now(), relayPair{from, to}, len(message)):
-		rs.relay.limited.Add(1)
+	case !rs.forwarder.offered.Load() || to == rs.cfg.Self || to == from:
+		rs.forwarder.refused.Add(1)
+	case !rs.forwarder.allow(rs.now(), relayPair{from, to}, len(message)):
+		rs.forwarder.limited.Add(1)
 	case !rs.core.tunnel.IsDirect(to):
-		rs.notes.wantDirect(to) // for the next message
+		rs.inbox.wantDirect(to) // for the next message
 	case rs.core.tunnel.TryRelay(to, byte(plane.Relayed), from, message) == nil:
-		rs.relay.passed.Add(1)
+		rs.forwarder.forwarded.Add(1)
 	}
 }
 
-// reachable is a member to which this node has a path that goes through no relay.
-type reachable struct {
-	id        identity.NodeID
-	roundTrip time.Duration
-	isHub     bool // this node follows it
-	limited   bool // it is behind a NAT too, so it is a worse home relay
+// relayCandidate is a member to which this node has a path that goes through no relay.
+type relayCandidate struct {
+	id          identity.NodeID
+	roundTrip   time.Duration
+	isHub       bool // this node follows it
+	isBehindNAT bool // it is behind a NAT too, so it is a worse home relay
 }
 
 // chooseRelays tells peering which members may pass messages on for us: our hubs, and then the fastest.
 // With RelayAuto it decides whether we do so for others. mu is held.
 func (rs *relays) chooseRelays() {
-	var candidates []reachable
+	var candidates []relayCandidate
 	direct := 0
 	for _, id := range rs.core.tunnel.Peers() {
 		s := rs.core.peering.Status(id)
@@ -126,28 +126,28 @@ func (rs *relays) chooseRelays() {
 		}
 		direct++
 		if member := rs.core.peers[id]; member != nil && member.isRelay {
-			candidates = append(candidates, reachable{id: id, roundTrip: s.RoundTrip, isHub: rs.view.Load().Follows(id)})
+			candidates = append(candidates, relayCandidate{id: id, roundTrip: s.RoundTrip, isHub: rs.view.Load().Follows(id)})
 		}
 	}
-	slices.SortFunc(candidates, faster)
+	slices.SortFunc(candidates, compareRelays)
 	rs.core.apply(rs.core.peering.SetRelays(rs.now(), idsOf(candidates)))
 	rs.chooseHomeRelays(candidates)
 	if rs.cfg.Relay == RelayAuto && direct >= 2 && !rs.self.own.Relay {
 		rs.self.own.Relay = true
-		rs.relay.offered.Store(true)
+		rs.forwarder.offered.Store(true)
 		rs.callLater(rs.cfg.OnOwn)
 	}
 }
 
-func faster(a, b reachable) int {
+func compareRelays(a, b relayCandidate) int {
 	if a.isHub != b.isHub {
 		if a.isHub {
 			return -1
 		}
 		return 1
 	}
-	if a.limited != b.limited {
-		if a.limited {
+	if a.isBehindNAT != b.isBehindNAT {
+		if a.isBehindNAT {
 			return 1
 		}
 		return -1
@@ -155,7 +155,7 @@ func faster(a, b reachable) int {
 	return cmp.Or(cmp.Compare(a.roundTrip, b.roundTrip), a.id.Compare(b.id))
 }
 
-func idsOf(all []reachable) []identity.NodeID {
+func idsOf(all []relayCandidate) []identity.NodeID {
 	ids := make([]identity.NodeID, 0, len(all))
 	for _, r := range all {
 		ids = append(ids, r.id)
@@ -165,34 +165,34 @@ func idsOf(all []reachable) []identity.NodeID {
 
 // chooseHomeRelays chooses the best relays outside our NAT, and keeps the paths to them open. Members that
 // the NAT does not let in reach us through these relays. mu is held.
-func (rs *relays) chooseHomeRelays(candidates []reachable) {
+func (rs *relays) chooseHomeRelays(candidates []relayCandidate) {
 	if rs.cfg.Hub {
 		return // a hub is reachable, even behind the 1:1 NAT of a cloud
 	}
-	hasHub := slices.ContainsFunc(candidates, func(r reachable) bool { return r.isHub })
-	var all []reachable
+	hasHub := slices.ContainsFunc(candidates, func(r relayCandidate) bool { return r.isHub })
+	var all []relayCandidate
 	for _, r := range candidates {
 		if hasHub && !r.isHub {
 			continue
 		}
 		// We can't see whether a member in our KubeSpan is outside our NAT. It counts if there is a NAT at all.
-		if !rs.core.peers[r.id].acrossRouter && !(rs.core.peering.Status(r.id).Route.KubeSpan && len(rs.self.seen) > 0) {
+		if !rs.core.peers[r.id].isAcrossNAT && !(rs.core.peering.Status(r.id).Route.KubeSpan && len(rs.self.observed) > 0) {
 			continue
 		}
 		if signed, ok := rs.cfg.Roster.Get(r.id); ok {
-			r.limited = len(signed.Record().HomeRelays) > 0
+			r.isBehindNAT = len(signed.Record().HomeRelays) > 0
 		}
 		if slices.Contains(rs.self.homeRelays, r.id) {
 			r.roundTrip /= 2 // prefer the present ones: others learn of a change only after a while
 		}
 		all = append(all, r)
 	}
-	slices.SortFunc(all, faster)
-	most := roster.MaxHomeRelays
+	slices.SortFunc(all, compareRelays)
+	limit := roster.MaxHomeRelays
 	if rs.cfg.Metered {
-		most = 1
+		limit = 1
 	}
-	rs.self.homeRelays = idsOf(all[:min(len(all), most)])
+	rs.self.homeRelays = idsOf(all[:min(len(all), limit)])
 	// A hub needs keepalives even without NAT: they pass firewalls, and show that this node is alive.
 	rs.core.peering.SetKeepalive(slices.Concat(rs.self.homeRelays, rs.view.Load().Hubs))
 }

@@ -32,7 +32,7 @@ func (p *Paths) IsFresh(id identity.NodeID) bool {
 	} else if p.core.openStreams[id] == 0 {
 		return false
 	}
-	return p.core.isHeard(id, within)
+	return p.core.wasHeardWithin(id, within)
 }
 
 // IsLeftToRelay reports whether a metered line and a relay that answers lie between this node and a member
@@ -45,14 +45,14 @@ func (p *Paths) IsLeftToRelay(id identity.NodeID) bool {
 		return false
 	}
 	route := p.core.peering.Status(id).Route
-	return route.IsRelay() && p.core.isHeard(route.Via, freshMetered) && p.core.isHeard(id, freshRelayed)
+	return route.IsRelay() && p.core.wasHeardWithin(route.Via, freshMetered) && p.core.wasHeardWithin(id, freshRelayed)
 }
 
-// isHeard reports whether a member has a path, and has sent a datagram or probe within a time; mu is held.
-func (c *core) isHeard(id identity.NodeID, within time.Duration) bool {
+// wasHeardWithin reports whether a member has a path, and has sent a datagram or probe within a time; mu is held.
+func (c *core) wasHeardWithin(id identity.NodeID, within time.Duration) bool {
 	_, heard := c.tunnel.Activity(id)
 	if member := c.peers[id]; member != nil {
-		heard = max(heard, member.probed)
+		heard = max(heard, member.lastProbe)
 	}
 	return heard > 0 && c.now()-heard < within && !c.peering.Status(id).Route.IsZero()
 }

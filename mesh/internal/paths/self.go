@@ -27,21 +27,21 @@ type Self struct {
 	*base
 
 	// base.mu guards what follows.
-	own         Own
-	addrs       []netip.Addr     // of this host's interfaces
-	seen        []netip.AddrPort // where other members see us, newest first
-	seenChanged time.Duration    // when seen last changed
+	own             Own
+	addrs           []netip.Addr     // of this host's interfaces
+	observed        []netip.AddrPort // where other members see us, newest first
+	observedChanged time.Duration    // when seen last changed
 
-	homeRelays        []identity.NodeID // as chosen now
-	homeRelaysWritten time.Duration     // when own.HomeRelays last changed
+	homeRelays          []identity.NodeID // as chosen now
+	homeRelaysPublished time.Duration     // when own.HomeRelays last changed
 }
 
 const (
-	// maxSeen bounds the addresses that we keep of those at which other members see us.
-	maxSeen = 2
-	// seenEvery is the shortest time between two changes of these addresses. Behind some NATs every member
+	// maxObserved bounds the addresses that we keep of those at which other members see us.
+	maxObserved = 2
+	// minObservedInterval is the shortest time between two changes of these addresses. Behind some NATs every member
 	// sees another address.
-	seenEvery = time.Minute
+	minObservedInterval = time.Minute
 )
 
 // Own returns what the record of this node should say.
@@ -51,39 +51,39 @@ func (s *Self) Own() Own {
 	return s.own
 }
 
-// seenAt notes the address at which a member sees us; mu is held.
-func (s *Self) seenAt(addr netip.AddrPort) {
+// addObserved notes the address at which a member sees us; mu is held.
+func (s *Self) addObserved(addr netip.AddrPort) {
 	// A link-local address is useless on another link. The address in a KubeSpan has its own field in the
 	// record.
 	if !addr.IsValid() || IsWebSocket(addr) || addr.Addr().IsLinkLocalUnicast() || kubespan.IsULA(addr.Addr()) || slices.Contains(s.own.Endpoints, addr) {
 		return
 	}
-	if s.seenChanged > 0 && s.now()-s.seenChanged < seenEvery {
+	if s.observedChanged > 0 && s.now()-s.observedChanged < minObservedInterval {
 		return
 	}
-	s.seenChanged = s.now()
-	s.seen = append([]netip.AddrPort{addr}, s.seen...)
-	s.seen = s.seen[:min(len(s.seen), maxSeen)]
+	s.observedChanged = s.now()
+	s.observed = append([]netip.AddrPort{addr}, s.observed...)
+	s.observed = s.observed[:min(len(s.observed), maxObserved)]
 	s.relaysChanged = true // a member in our KubeSpan may be beyond that router
-	s.lookAtAddresses()
+	s.refreshAddresses()
 }
 
 // SeenAt notes the address at which a member sees this node.
 func (s *Self) SeenAt(addr netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.seenAt(addr)
+	s.addObserved(addr)
 }
 
-// isAcrossRouter reports whether a NAT lies between us and a member that sees us at this address. A NAT
+// isAcrossNAT reports whether a NAT lies between us and a member that sees us at this address. A NAT
 // may drop its mapping when the path is idle.
-func (s *Self) isAcrossRouter(seen netip.AddrPort) bool {
+func (s *Self) isAcrossNAT(seen netip.AddrPort) bool {
 	a := seen.Addr()
 	return !slices.Contains(s.addrs, a) && !a.IsLoopback() && !a.IsLinkLocalUnicast() && !slices.Contains(s.cfg.Advertise, seen)
 }
 
-// lookAtAddresses updates our addresses, and reports a change to Config.OnOwn; mu is held.
-func (s *Self) lookAtAddresses() {
+// refreshAddresses updates our addresses, and reports a change to Config.OnOwn; mu is held.
+func (s *Self) refreshAddresses() {
 	if all := s.findAddresses(); !slices.Equal(all, s.own.Endpoints) {
 		s.own.Endpoints = all
 		s.callLater(s.cfg.OnOwn)
@@ -99,8 +99,8 @@ func (s *Self) findAddresses() []netip.AddrPort {
 	}
 	s.addrs = addrs
 	var all []netip.AddrPort
-	add := func(e netip.AddrPort, most int) {
-		if e.IsValid() && !slices.Contains(all, e) && len(all) < most {
+	add := func(e netip.AddrPort, limit int) {
+		if e.IsValid() && !slices.Contains(all, e) && len(all) < limit {
 			all = append(all, e)
 		}
 	}
@@ -113,10 +113,10 @@ func (s *Self) findAddresses() []netip.AddrPort {
 		for _, a := range addrs {
 			// Leave room for what others see: it is often the only address that works from
 			// outside.
-			add(netip.AddrPortFrom(a, listen.Port()), roster.MaxEndpoints-len(s.seen))
+			add(netip.AddrPortFrom(a, listen.Port()), roster.MaxEndpoints-len(s.observed))
 		}
 	}
-	for _, e := range s.seen {
+	for _, e := range s.observed {
 		add(e, roster.MaxEndpoints)
 	}
 	return all
@@ -139,12 +139,12 @@ func (s *Self) isOwn(a netip.AddrPort) bool {
 	})
 }
 
-// homeRelaysEvery is how often the home relays in our record may change.
-const homeRelaysEvery = time.Minute
+// minHomeRelaysInterval is how often the home relays in our record may change.
+const minHomeRelaysInterval = time.Minute
 
-// lookAtHomeRelays puts the chosen home relays into our record, if they have changed; mu
+// publishHomeRelays puts the chosen home relays into our record, if they have changed; mu
 // is held.
-func (s *Self) lookAtHomeRelays() {
+func (s *Self) publishHomeRelays() {
 	if len(s.homeRelays) == 0 && s.view.Load().Uplink != topology.Connected {
 		return // otherwise each restart of the hub would flood two new records from every site
 	}
@@ -155,10 +155,10 @@ func (s *Self) lookAtHomeRelays() {
 		added = added || !slices.Contains(s.own.HomeRelays, roster.HintOf(id))
 	}
 	same := !added && len(hints) == len(s.own.HomeRelays) // their order does not matter
-	if same || s.homeRelaysWritten > 0 && s.now()-s.homeRelaysWritten < homeRelaysEvery {
+	if same || s.homeRelaysPublished > 0 && s.now()-s.homeRelaysPublished < minHomeRelaysInterval {
 		return
 	}
-	s.homeRelaysWritten = s.now()
+	s.homeRelaysPublished = s.now()
 	s.own.HomeRelays = hints
 	s.callLater(s.cfg.OnOwn)
 }
@@ -180,10 +180,10 @@ func IsPublic(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !a.IsPrivate() && !sharedSpace.Contains(a)
 }
 
-// virtual has the name prefixes of interfaces on which no other host reaches this node: bridges and veth
+// virtualPrefixes has the name prefixes of interfaces on which no other host reaches this node: bridges and veth
 // pairs of containers and virtual machines, pod networks, and the tunnels of other programs, such as
 // KubeSpan.
-var virtual = []string{
+var virtualPrefixes = []string{
 	"docker", "veth", "cni", "flannel", "cali", "cilium", "lxc", "kube-", "kubespan", "siderolink",
 	"virbr", "vnet", "lxdbr", "podman", "nerdctl", "weave", "tailscale", "wg", "tun", "tap", "zt", "dummy",
 }
@@ -193,7 +193,7 @@ var dockerBridge = regexp.MustCompile(`^br-[0-9a-f]{12}$`)
 
 // IsVirtual reports whether the name of a network interface shows that no other host reaches us on it.
 func IsVirtual(name string) bool {
-	return dockerBridge.MatchString(name) || slices.ContainsFunc(virtual, func(p string) bool { return strings.HasPrefix(name, p) })
+	return dockerBridge.MatchString(name) || slices.ContainsFunc(virtualPrefixes, func(p string) bool { return strings.HasPrefix(name, p) })
 }
 
 // InterfaceAddresses returns the unicast addresses of the interfaces that are up. It

@@ -62,43 +62,43 @@ type sizes struct {
 	self   *Self
 	core   *core
 	relays *relays
-	trials map[uint64]chan<- sizeAnswer // by the token of a probe; base.mu guards it
+	trials map[uint64]chan<- sizeResponse // by the token of a probe; base.mu guards it
 }
 
-// sizeAnswer is the answer to a probe of a trial.
-type sizeAnswer struct {
+// sizeResponse is the answer to a probe of a trial.
+type sizeResponse struct {
 	token uint64
 	size  int
 	seen  netip.AddrPort // where the member saw us
 }
 
-// sizeAsk is a request of size bytes. Its answer is small, or, with whole, as large as the
+// sizeRequest is a request of size bytes. Its answer is small, or, with whole, as large as the
 // request.
-type sizeAsk struct {
-	size  int
-	whole bool
+type sizeRequest struct {
+	size     int
+	sameSize bool
 }
 
 // trial tries datagrams of several sizes on one path.
 type trial struct {
-	sizes      *sizes
-	id         identity.NodeID
-	route      peering.Route
-	data, full int // see PathSize
-	answers    chan sizeAnswer
-	asked      map[uint64]sizeAsk
-	got        map[sizeAsk]int // size of the largest answer
-	seen       netip.AddrPort
+	sizes         *sizes
+	id            identity.NodeID
+	route         peering.Route
+	data, full    int // see PathSize
+	responses     chan sizeResponse
+	sent          map[uint64]sizeRequest
+	responseSizes map[sizeRequest]int // size of the largest answer
+	seen          netip.AddrPort
 }
 
 // newTrial prepares a trial of a route to a member; mu is held.
 func (s *sizes) newTrial(id identity.NodeID, r peering.Route) *trial {
-	t := &trial{sizes: s, id: id, route: r, answers: make(chan sizeAnswer, 16), asked: make(map[uint64]sizeAsk), got: make(map[sizeAsk]int)}
-	hasRelay := s.relays.relay.offered.Load()
+	t := &trial{sizes: s, id: id, route: r, responses: make(chan sizeResponse, 16), sent: make(map[uint64]sizeRequest), responseSizes: make(map[sizeRequest]int)}
+	hasRelay := s.relays.forwarder.offered.Load()
 	if member := s.core.peers[id]; member != nil {
 		hasRelay = hasRelay || member.isRelay
 	}
-	t.data, t.full = fullSizes(r, hasRelay, s.longestCut(id, r))
+	t.data, t.full = fullSizes(r, hasRelay, s.maxSplitSize(id, r))
 	return t
 }
 
@@ -114,31 +114,31 @@ func (t *trial) run(ctx context.Context, status Status) PathSize {
 	return size
 }
 
-// longestCut returns the size of the largest datagram on a route on which long datagrams are cut in
+// maxSplitSize returns the size of the largest datagram on a route on which long datagrams are cut in
 // halves. It returns 0 if they are not cut; mu is held.
-func (s *sizes) longestCut(id identity.NodeID, r peering.Route) int {
+func (s *sizes) maxSplitSize(id identity.NodeID, r peering.Route) int {
 	switch {
-	case !s.core.cuts(id, r):
+	case !s.core.shouldSplit(id, r):
 		return 0
-	case r.IsRelay() && s.core.cuts(r.Via, s.core.peering.Status(r.Via).Route):
+	case r.IsRelay() && s.core.shouldSplit(r.Via, s.core.peering.Status(r.Via).Route):
 		return tunnel.MaxWhole - identity.NodeIDLen // a longer message goes to the relay in halves
 	}
 	return tunnel.WireSize(tunnel.MaxWhole)
 }
 
 // fullSizes returns Data and Full of a PathSize.
-func fullSizes(r peering.Route, hasRelay bool, longestCut int) (data, full int) {
+func fullSizes(r peering.Route, hasRelay bool, maxSplitSize int) (data, full int) {
 	data = tunnel.WireSize(quicnet.PacketSize)
-	passedOn := identity.NodeIDLen + data
+	forwarded := identity.NodeIDLen + data
 	switch {
 	case r.KubeSpan:
-		data, full = kubeSpanProbe, tunnel.BareSize(passedOn)
-	case longestCut > 0:
-		return longestCut, longestCut
+		data, full = kubeSpanProbeSize, tunnel.BareSize(forwarded)
+	case maxSplitSize > 0:
+		return maxSplitSize, maxSplitSize
 	case r.IsRelay():
 		return data, data
 	default:
-		full = tunnel.WireSize(passedOn)
+		full = tunnel.WireSize(forwarded)
 	}
 	if !hasRelay {
 		full = data
@@ -149,29 +149,31 @@ func fullSizes(r peering.Route, hasRelay bool, longestCut int) (data, full int) 
 // measure fills in There and Back.
 func (t *trial) measure(ctx context.Context, roundTrip time.Duration, size *PathSize) {
 	tried := slices.Compact([]int{probe.Len, size.Data, size.Full})
-	var asks []sizeAsk
+	var requests []sizeRequest
 	for _, s := range tried {
-		asks = append(asks, sizeAsk{s, false}, sizeAsk{s, true})
+		requests = append(requests, sizeRequest{s, false}, sizeRequest{s, true})
 	}
-	t.try(ctx, trialRounds, min(max(trialGap, 2*roundTrip), maxTrialGap), asks...)
-	size.There = t.largest(ctx, roundTrip, tried, func(s int) bool { return t.got[sizeAsk{s, false}] > 0 || t.got[sizeAsk{s, true}] > 0 }, false)
-	switch whole := t.got[sizeAsk{size.Full, true}]; {
-	case size.There < size.Full, 0 < whole && whole < size.Full: // Back stays unknown; an old member ignores SameSize
+	t.try(ctx, trialRounds, min(max(trialGap, 2*roundTrip), maxTrialGap), requests...)
+	size.There = t.largest(ctx, roundTrip, tried, func(s int) bool {
+		return t.responseSizes[sizeRequest{s, false}] > 0 || t.responseSizes[sizeRequest{s, true}] > 0
+	}, false)
+	switch fullResponse := t.responseSizes[sizeRequest{size.Full, true}]; {
+	case size.There < size.Full, 0 < fullResponse && fullResponse < size.Full: // Back stays unknown; an old member ignores SameSize
 	default:
-		size.Back = t.largest(ctx, roundTrip, tried, func(s int) bool { return t.got[sizeAsk{s, true}] >= s }, true)
+		size.Back = t.largest(ctx, roundTrip, tried, func(s int) bool { return t.responseSizes[sizeRequest{s, true}] >= s }, true)
 	}
 }
 
 // largest returns the largest size that gets through. tried has the sizes so far, in ascending order;
 // through reports the result for each of them.
-func (t *trial) largest(ctx context.Context, roundTrip time.Duration, tried []int, through func(int) bool, whole bool) int {
+func (t *trial) largest(ctx context.Context, roundTrip time.Duration, tried []int, arrived func(int) bool, sameSize bool) int {
 	for i := len(tried) - 1; i >= 0; i-- {
 		switch {
-		case !through(tried[i]):
+		case !arrived(tried[i]):
 		case i == len(tried)-1:
 			return tried[i]
 		default:
-			return t.search(ctx, min(max(stepGap, 2*roundTrip), maxTrialGap), tried[i], tried[i+1], whole)
+			return t.search(ctx, min(max(stepGap, 2*roundTrip), maxTrialGap), tried[i], tried[i+1], sameSize)
 		}
 	}
 	return 0
@@ -179,14 +181,14 @@ func (t *trial) largest(ctx context.Context, roundTrip time.Duration, tried []in
 
 // search bisects between a size that was answered and a larger one that was not. It returns the largest
 // size that is answered.
-func (t *trial) search(ctx context.Context, gap time.Duration, answered, unanswered int, whole bool) int {
+func (t *trial) search(ctx context.Context, gap time.Duration, answered, unanswered int, sameSize bool) int {
 	for unanswered-answered > 1 && ctx.Err() == nil {
-		ask := sizeAsk{(answered + unanswered) / 2, whole}
-		t.try(ctx, stepRounds, gap, ask)
-		if t.got[ask] > 0 {
-			answered = ask.size
+		request := sizeRequest{(answered + unanswered) / 2, sameSize}
+		t.try(ctx, stepRounds, gap, request)
+		if t.responseSizes[request] > 0 {
+			answered = request.size
 		} else if ctx.Err() == nil {
-			unanswered = ask.size
+			unanswered = request.size
 		}
 	}
 	return answered
@@ -194,23 +196,23 @@ func (t *trial) search(ctx context.Context, gap time.Duration, answered, unanswe
 
 // try sends the unanswered requests, up to rounds times. It returns when all are answered, or when the
 // last round has timed out.
-func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, asks ...sizeAsk) {
-	missing := func(ask sizeAsk) bool { return t.got[ask] == 0 }
+func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, requests ...sizeRequest) {
+	missing := func(request sizeRequest) bool { return t.responseSizes[request] == 0 }
 	for range rounds {
-		if !slices.ContainsFunc(asks, missing) {
+		if !slices.ContainsFunc(requests, missing) {
 			return
 		}
-		for _, ask := range asks {
-			if missing(ask) {
-				t.send(ask)
+		for _, request := range requests {
+			if missing(request) {
+				t.send(request)
 			}
 		}
 		timer := time.NewTimer(gap)
-		for waiting := true; waiting && slices.ContainsFunc(asks, missing); {
+		for waiting := true; waiting && slices.ContainsFunc(requests, missing); {
 			select {
-			case a := <-t.answers: // it may be a late one, to another try
-				ask := t.asked[a.token]
-				t.got[ask], t.seen = max(t.got[ask], a.size), a.seen
+			case a := <-t.responses: // it may be a late one, to another try
+				request := t.sent[a.token]
+				t.responseSizes[request], t.seen = max(t.responseSizes[request], a.size), a.seen
 			case <-timer.C:
 				waiting = false
 			case <-ctx.Done():
@@ -222,39 +224,39 @@ func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, asks ...
 	}
 }
 
-func (t *trial) send(ask sizeAsk) {
+func (t *trial) send(request sizeRequest) {
 	token := newToken()
-	t.asked[token] = ask
+	t.sent[token] = request
 	t.sizes.mu.Lock()
 	defer t.sizes.mu.Unlock()
-	t.sizes.trials[token] = t.answers
-	t.sizes.core.sendProbe(t.id, t.route, probe.Probe{Kind: probe.Request, Token: token, SameSize: ask.whole}, ask.size)
+	t.sizes.trials[token] = t.responses
+	t.sizes.core.sendProbe(t.id, t.route, probe.Probe{Kind: probe.Request, Token: token, SameSize: request.sameSize}, request.size)
 }
 
 func (t *trial) end() {
 	t.sizes.mu.Lock()
 	defer t.sizes.mu.Unlock()
-	for token := range t.asked {
+	for token := range t.sent {
 		delete(t.sizes.trials, token)
 	}
 }
 
-// takeTrial handles a probe that belongs to a trial of ours or of a member, and reports whether it was
+// handleTrialProbe handles a probe that belongs to a trial of ours or of a member, and reports whether it was
 // one. Such probes do not affect paths. mu is held.
-func (s *sizes) takeTrial(id identity.NodeID, d *datagram, opened probe.Probe) bool {
+func (s *sizes) handleTrialProbe(id identity.NodeID, d *datagram, opened probe.Probe) bool {
 	if opened.Kind == probe.Request {
 		if opened.SameSize {
-			s.core.sendProbe(id, d.route, s.core.answerTo(opened.Token, d.route), min(d.size, tunnel.MTU))
+			s.core.sendProbe(id, d.route, s.core.responseTo(opened.Token, d.route), min(d.size, tunnel.MTU))
 		}
 		return opened.SameSize
 	}
-	answers, ours := s.trials[opened.Token]
+	responses, ours := s.trials[opened.Token]
 	if !ours {
 		return false
 	}
 	delete(s.trials, opened.Token)
 	select {
-	case answers <- sizeAnswer{opened.Token, d.size, opened.Seen}:
+	case responses <- sizeResponse{opened.Token, d.size, opened.Seen}:
 	default: // the trial has enough other answers to look at
 	}
 	return true

@@ -68,7 +68,7 @@ func (p *Paths) status(id identity.NodeID) Status {
 	}
 	if member := p.core.peers[id]; member != nil {
 		s.Skew, s.SkewKnown, s.Verified = member.skew, member.skewKnown, member.verified
-		s.TooOld = member.probed > 0 && !(member.joinsHalves && member.rests)
+		s.TooOld = member.lastProbe > 0 && !(member.supportsHalves && member.supportsResting)
 	}
 	return s
 }
@@ -99,10 +99,10 @@ func (p *Paths) Counters() Counters {
 	t := p.core.tunnel.Stats()
 	return Counters{
 		Peers:     len(p.core.tunnel.Peers()),
-		Strangers: p.strangers.Load() + t.Strangers.Load(), Dropped: p.dropped.Load(), PlaneDropped: slow + unknown,
+		Strangers: p.junk.Load() + t.Strangers.Load(), Dropped: p.dropped.Load(), PlaneDropped: slow + unknown,
 		NoRoute: t.NoRoute.Load(), SendErrors: t.SendErrors.Load(), WebSocketFull: p.WebSocketHosts.webSockets.Dropped(),
 		BareRefused: t.BareRefused.Load(), BareUnknown: t.BareUnknown.Load(), CookiesMet: t.CookiesMet.Load(),
-		RelayPassed: p.relays.relay.passed.Load(), RelayLimited: p.relays.relay.limited.Load(), RelayRefused: p.relays.relay.refused.Load(),
+		RelayPassed: p.relays.forwarder.forwarded.Load(), RelayLimited: p.relays.forwarder.limited.Load(), RelayRefused: p.relays.forwarder.refused.Load(),
 	}
 }
 
@@ -111,9 +111,9 @@ func (p *Paths) Counters() Counters {
 // a round trip. If not, all ways are tried as for a new session: a member that can be reached
 // answers within 0.9 s.
 func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identity.NodeID) {
-	answers := make(chan struct{}, 1)
+	responses := make(chan struct{}, 1)
 	p.mu.Lock()
-	p.waiting[answers] = struct{}{}
+	p.askWaiters[responses] = struct{}{}
 	begun := p.now()
 	for _, id := range ids {
 		if p.core.openStreams[id] > 0 { // else InUse sends a probe
@@ -124,7 +124,7 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 	defer func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		delete(p.waiting, answers)
+		delete(p.askWaiters, responses)
 	}()
 	for _, id := range ids {
 		defer p.InUse(id)()
@@ -141,7 +141,7 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 		if len(silent) == 0 || ctx.Err() != nil {
 			return silent
 		}
-		chans.Wait(ctx, answers)
+		chans.Wait(ctx, responses)
 	}
 }
 

@@ -24,8 +24,8 @@ type WebSockets struct {
 // 22 of TLS, 32 of TCP, and an acknowledgement of 52.
 const tcpOverhead = 6 + 22 + 32 + 52
 
-// bothSocket sends through the UDP socket or a WebSocket, as the address says. It applies the pauses to UDP.
-type bothSocket struct {
+// dualSocket sends through the UDP socket or a WebSocket, as the address says. It applies the pauses to UDP.
+type dualSocket struct {
 	Socket
 	links *websocket.Links
 	base  *base
@@ -50,11 +50,11 @@ func (p *Paths) openWebSockets() {
 			case proven:
 				p.core.tunnel.Inject(datagram)
 			default:
-				p.strangers.Add(1)
+				p.junk.Add(1)
 			}
 		},
 	})
-	p.cfg.Socket = bothSocket{udp, p.WebSocketHosts.webSockets, p.base}
+	p.cfg.Socket = dualSocket{udp, p.WebSocketHosts.webSockets, p.base}
 }
 
 // streamMeter is a Socket that counts bytes.
@@ -64,19 +64,19 @@ type streamMeter interface{ CountStream(sent, received int) }
 func IsWebSocket(addr netip.AddrPort) bool { return peering.Route{Remote: addr}.IsWebSocket() }
 
 // WriteTo implements Socket.
-func (s bothSocket) WriteTo(b []byte, to netip.AddrPort, local netip.Addr) error {
+func (s dualSocket) WriteTo(b []byte, to netip.AddrPort, local netip.Addr) error {
 	if !IsWebSocket(to) {
 		return s.writeUDP(b, to, local)
 	}
-	taken := s.links.Send(b, to)
-	if meter, ok := s.Socket.(streamMeter); ok && taken {
+	isQueued := s.links.Send(b, to)
+	if meter, ok := s.Socket.(streamMeter); ok && isQueued {
 		meter.CountStream(len(b)+tcpOverhead, 0)
 	}
 	return nil
 }
 
 // writeUDP sends a datagram, or drops it if its address is paused.
-func (s bothSocket) writeUDP(b []byte, to netip.AddrPort, local netip.Addr) error {
+func (s dualSocket) writeUDP(b []byte, to netip.AddrPort, local netip.Addr) error {
 	if !s.base.pauses.allow(s.base.now(), to) {
 		return nil
 	}
@@ -89,7 +89,7 @@ func (s bothSocket) writeUDP(b []byte, to netip.AddrPort, local netip.Addr) erro
 
 // ReadFrom implements Socket. Any datagram ends the pause of its source, because it has passed the
 // routers. A forged one can only prevent a pause.
-func (s bothSocket) ReadFrom(b []byte) (n int, from netip.AddrPort, local netip.Addr, link int, err error) {
+func (s dualSocket) ReadFrom(b []byte) (n int, from netip.AddrPort, local netip.Addr, link int, err error) {
 	n, from, local, link, err = s.Socket.ReadFrom(b)
 	if err == nil {
 		s.base.pauses.reset(from)
@@ -98,7 +98,7 @@ func (s bothSocket) ReadFrom(b []byte) (n int, from netip.AddrPort, local netip.
 }
 
 // PathMTU implements mtuSocket.
-func (s bothSocket) PathMTU(to netip.AddrPort) (int, error) {
+func (s dualSocket) PathMTU(to netip.AddrPort) (int, error) {
 	if udp, ok := s.Socket.(mtuSocket); ok {
 		return udp.PathMTU(to)
 	}

@@ -22,10 +22,10 @@ const (
 	// dialAfter is the head start of UDP, and closeAfter how long UDP must work before the
 	// WebSocket is closed. The host moves its own path meanwhile, in two round trips.
 	dialAfter, closeAfter = time.Second, 5 * time.Second
-	// missedFor is how long we keep dialling a host after Miss, or after its WebSocket was last the path.
-	missedFor = time.Minute
-	// probeRelaysEvery is how often a path through a WebSocket looks for a relay that works by UDP.
-	probeRelaysEvery = 30 * time.Second
+	// keepDiallingFor is how long we keep dialling a host after Miss, or after its WebSocket was last the path.
+	keepDiallingFor = time.Minute
+	// relayProbeInterval is how often a path through a WebSocket looks for a relay that works by UDP.
+	relayProbeInterval = 30 * time.Second
 	// The gap between join handshakes in one WebSocket doubles from firstJoinGap to maxJoinGap.
 	firstJoinGap, maxJoinGap = 2 * time.Second, 30 * time.Second
 	// maxWebSocketHosts bounds the hosts to which WebSockets are open.
@@ -49,44 +49,44 @@ type WebSocketHosts struct {
 }
 
 type webSocketHost struct {
-	announced string // the URL in its record; empty: none
-	used      string // the URL at which it was reached last, perhaps a seed; empty: none
-	isSeed    bool   // it stands for a join address, not for a member
+	announcedURL string // the URL in its record; empty: none
+	lastURL      string // the URL at which it was reached last, perhaps a seed; empty: none
+	isSeed       bool   // it stands for a join address, not for a member
 
-	needed       bool          // see needsWebSocket
-	since        time.Duration // when needed last changed
-	missedUntil  time.Duration
-	relayedUntil time.Duration // a relay that works by UDP counts until then
-	probeRelays  time.Duration // when to look for such a relay again
-	nextJoin     time.Duration
-	joinGap      time.Duration
+	needed         bool          // see needsWebSocket
+	neededChanged  time.Duration // when needed last changed
+	dialUntil      time.Duration
+	udpRelayUntil  time.Duration // a relay that works by UDP counts until then
+	nextRelayProbe time.Duration // when to look for such a relay again
+	nextJoin       time.Duration
+	joinGap        time.Duration
 }
 
-func (hs *WebSocketHosts) get(id identity.NodeID) *webSocketHost {
+func (hs *WebSocketHosts) ensureHost(id identity.NodeID) *webSocketHost {
 	if hs.byID[id] == nil {
 		hs.byID[id] = &webSocketHost{}
 	}
 	return hs.byID[id]
 }
 
-// follow takes the URL in a member's newest record.
-func (hs *WebSocketHosts) follow(id identity.NodeID, url string) {
+// setAnnouncedURL takes the URL in a member's newest record.
+func (hs *WebSocketHosts) setAnnouncedURL(id identity.NodeID, url string) {
 	if hs.byID[id] == nil && url == "" {
 		return
 	}
-	one := hs.get(id)
-	if one.announced != url && one.used == one.announced {
-		one.used = ""
+	host := hs.ensureHost(id)
+	if host.announcedURL != url && host.lastURL == host.announcedURL {
+		host.lastURL = ""
 	}
-	one.announced = url
+	host.announcedURL = url
 }
 
 // urlOf returns the URL to dial for a host, empty if there is none.
 func (hs *WebSocketHosts) urlOf(h *webSocketHost) string {
-	if h.used == "" || h.announced != "" && hs.WebSocketErr(h.used) != nil && hs.WebSocketErr(h.announced) == nil {
-		return h.announced
+	if h.lastURL == "" || h.announcedURL != "" && hs.WebSocketErr(h.lastURL) != nil && hs.WebSocketErr(h.announcedURL) == nil {
+		return h.announcedURL
 	}
-	return h.used
+	return h.lastURL
 }
 
 // Miss says that a member is not alive. If it accepts WebSockets and UDP does not reach it, its URL is dialled.
@@ -94,7 +94,7 @@ func (hs *WebSocketHosts) Miss(id identity.NodeID) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	if h := hs.byID[id]; h != nil {
-		h.missedUntil = hs.now() + missedFor
+		h.dialUntil = hs.now() + keepDiallingFor
 	}
 }
 
@@ -103,9 +103,9 @@ func (hs *WebSocketHosts) Miss(id identity.NodeID) {
 func (hs *WebSocketHosts) needsWebSocket(id identity.NodeID, h *webSocketHost) bool {
 	switch now, r := hs.now(), hs.core.peering.Status(id).Route; {
 	case r.IsZero():
-		return now < h.missedUntil || hs.core.peering.IsWanted(now, id)
+		return now < h.dialUntil || hs.core.peering.IsWanted(now, id)
 	case r.IsWebSocket():
-		return now >= h.relayedUntil || hs.needsAsRelay(id)
+		return now >= h.udpRelayUntil || hs.needsAsRelay(id)
 	case r.IsRelay():
 		return hs.core.crossesWebSocket(id) || hs.needsAsRelay(id)
 	}
@@ -123,8 +123,8 @@ func (hs *WebSocketHosts) needsAsRelay(id identity.NodeID) bool {
 	return hs.core.peering.IsWantedAsRelay(hs.now(), id)
 }
 
-// lookAtHosts opens and closes WebSockets. Call it every second; mu is held.
-func (hs *WebSocketHosts) lookAtHosts() {
+// reconcile opens and closes WebSockets. Call it every second; mu is held.
+func (hs *WebSocketHosts) reconcile() {
 	now, open := hs.now(), 0
 	var verified, others []identity.NodeID // to dial, in random order
 	waiting := len(hs.byID) > 0 && hs.core.peering.IsWaiting(now)
@@ -135,10 +135,10 @@ func (hs *WebSocketHosts) lookAtHosts() {
 		path := hs.core.peering.Status(id)
 		isUrgent := isVerified && path.Route.IsZero() && (waiting || hs.isExpecting(path.Since))
 		if isUrgent && hs.urlOf(h) != "" {
-			hs.notes.wantPath(id) // the host may be the only way to the session's other end
+			hs.inbox.wantPath(id) // the host may be the only way to the session's other end
 		}
 		if needed := hs.needsWebSocket(id, h); needed != h.needed {
-			h.needed, h.since = needed, now
+			h.needed, h.neededChanged = needed, now
 		}
 		if hs.webSockets.State(websocket.AddrOf(hs.urlOf(h))).Open {
 			open++
@@ -147,17 +147,17 @@ func (hs *WebSocketHosts) lookAtHosts() {
 		hs.webSockets.SetNeed(hs.urlOf(h), websocket.Need{IsUrgent: isUrgent, RoundTrip: roundTrip})
 		switch {
 		case !h.needed:
-			if now-h.since >= closeAfter+2*roundTrip {
-				h.relayedUntil = 0
+			if now-h.neededChanged >= closeAfter+2*roundTrip {
+				h.udpRelayUntil = 0
 				hs.webSockets.Close(id)
 			}
 		case hs.core.peering.Status(id).Route.IsWebSocket():
-			h.missedUntil = now + missedFor
-			if now >= h.probeRelays {
-				h.probeRelays = now + probeRelaysEvery
+			h.dialUntil = now + keepDiallingFor
+			if now >= h.nextRelayProbe {
+				h.nextRelayProbe = now + relayProbeInterval
 				hs.core.apply(hs.core.peering.ProbeRelays(now, id))
 			}
-		case now-h.since < dialAfter || hs.urlOf(h) == "":
+		case now-h.neededChanged < dialAfter || hs.urlOf(h) == "":
 		case isVerified:
 			verified = append(verified, id)
 		default:
@@ -248,9 +248,9 @@ func (hs *WebSocketHosts) forgetExpected() {
 // isExpecting reports whether a program waits for a member that it may reach through a host. lost is when
 // the path to that host was lost. If that was long before the session broke, the host is not the cause. mu
 // is held.
-func (hs *WebSocketHosts) isExpecting(lost time.Duration) bool {
+func (hs *WebSocketHosts) isExpecting(lostAt time.Duration) bool {
 	for id, since := range hs.expected {
-		if hs.core.peering.Status(id).Route.IsZero() && (hs.now()-since < expectFor || (since-lost).Abs() < noticedWithin) {
+		if hs.core.peering.Status(id).Route.IsZero() && (hs.now()-since < expectFor || (since-lostAt).Abs() < noticedWithin) {
 			return true
 		}
 	}
@@ -261,7 +261,7 @@ func (hs *WebSocketHosts) isExpecting(lost time.Duration) bool {
 // has a path. mu is held.
 func (hs *WebSocketHosts) dialSeeds() {
 	for url, h := range hs.seeds {
-		if hs.now() >= h.missedUntil {
+		if hs.now() >= h.dialUntil {
 			delete(hs.seeds, url)
 		} else if hs.isExpecting(hs.now()) && hs.isAlone() {
 			hs.webSockets.SetNeed(url, websocket.Need{IsUrgent: true})
@@ -282,9 +282,9 @@ func (hs *WebSocketHosts) DialWebSocket(url string) netip.AddrPort {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	if hs.seeds[url] == nil {
-		hs.seeds[url] = &webSocketHost{used: url, isSeed: true}
+		hs.seeds[url] = &webSocketHost{lastURL: url, isSeed: true}
 	}
-	hs.seeds[url].missedUntil = hs.now() + seedFor
+	hs.seeds[url].dialUntil = hs.now() + seedFor
 	hs.webSockets.Dial(url)
 	return websocket.AddrOf(url)
 }
@@ -312,7 +312,7 @@ func (hs *WebSocketHosts) proveRoute(id identity.NodeID, r peering.Route) bool {
 		return false
 	}
 	if websocket.IsDialled(r.Remote) {
-		hs.get(id).used = hs.webSockets.Describe(r.Remote)
+		hs.ensureHost(id).lastURL = hs.webSockets.Describe(r.Remote)
 	}
 	return true
 }
@@ -322,20 +322,20 @@ func (hs *WebSocketHosts) webSocketClosed(addr netip.AddrPort) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	hs.core.apply(hs.core.peering.RemoveAddress(hs.now(), addr))
-	hs.lookAtHosts()
-	hs.notes.wakeRun()
+	hs.reconcile()
+	hs.inbox.wakeRun()
 }
 
-// takeRelayedAnswer takes the answer to a relayed probe. seen is the member's result of seenBy: it shows
+// handleRelayedResponse takes the answer to a relayed probe. seen is the member's result of seenBy: it shows
 // whether there is a WebSocket between the relay and the member. mu is held.
-func (hs *WebSocketHosts) takeRelayedAnswer(id, via identity.NodeID, seen netip.AddrPort) {
+func (hs *WebSocketHosts) handleRelayedResponse(id, via identity.NodeID, seen netip.AddrPort) {
 	path, toRelay := hs.core.peering.Status(id).Route, hs.core.peering.Status(via).Route
 	switch h := hs.byID[id]; {
 	case path.Via == via && IsWebSocket(seen):
-		hs.core.peers[id].beyondWebSocket = via
+		hs.core.peers[id].webSocketRelay = via
 	case path.Via == via:
-		hs.core.peers[id].beyondWebSocket = identity.NodeID{}
+		hs.core.peers[id].webSocketRelay = identity.NodeID{}
 	case h != nil && path.IsWebSocket() && !IsWebSocket(seen) && toRelay.Remote.IsValid() && !toRelay.IsWebSocket():
-		h.relayedUntil = hs.now() + probeRelaysEvery
+		h.udpRelayUntil = hs.now() + relayProbeInterval
 	}
 }
