@@ -22,7 +22,9 @@ type kubeSpanHistory struct {
 // noteUse notes that r is the path from now on.
 func (s *kubeSpanHistory) noteUse(now time.Duration, r Route) {
 	if r.KubeSpan {
-		s.usedSince, s.died, s.responses = now, false, 0
+		s.usedSince = now
+		s.died = false
+		s.responses = 0
 	}
 }
 
@@ -34,7 +36,8 @@ func (s *kubeSpanHistory) noteDeath(now time.Duration) {
 	default:
 		s.responsesNeeded = min(2*s.responsesNeeded, maxResponsesNeeded)
 	}
-	s.died, s.responses = true, 0
+	s.died = true
+	s.responses = 0
 }
 
 // noteAttempt notes that better routes are probed again; last is when they were probed
@@ -67,7 +70,7 @@ func (p *peer) acceptUpgrade(now time.Duration, r Route) bool {
 	if s.responses >= s.responsesNeeded {
 		return true
 	}
-	p.upgradeGap, p.nextUpgrade = firstUpgradeGap, now+firstUpgradeGap
+	p.scheduleUpgrade(now + firstUpgradeGap)
 	return false
 }
 
@@ -113,7 +116,7 @@ func (m *Machine) SetKubeSpan(now time.Duration, id identity.NodeID, addrs []net
 		p.restartSearch(now)
 		effects = append(effects, m.search(now, p)...)
 	case added && !p.path.IsZero() && p.mayHaveBetter():
-		p.upgradeGap, p.nextUpgrade = firstUpgradeGap, now
+		p.scheduleUpgrade(now)
 		effects = m.probeBetterRoutes(now, p)
 	}
 	return effects

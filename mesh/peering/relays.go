@@ -55,7 +55,10 @@ func (m *Machine) HasKeepalive(id identity.NodeID) bool {
 // a probe within the last 25 s it does nothing.
 func (m *Machine) RefreshNAT(now time.Duration, id identity.NodeID) []Effect {
 	p, ok := m.touch(id)
-	if !ok || p.path.IsZero() || p.path.IsRelay() || p.path.KubeSpan || now-p.lastPathProbe < keepaliveInterval {
+	if !ok || p.path.IsZero() {
+		return nil
+	}
+	if p.path.IsRelay() || p.path.KubeSpan || now-p.lastPathProbe < keepaliveInterval {
 		return nil
 	}
 	if p.pace == Metered && (p.inUse || p.keepalive) {
@@ -89,7 +92,11 @@ func (m *Machine) probeVia(now time.Duration, p *peer, relays []identity.NodeID)
 // so long. r must be faster by a quarter and by 5 ms, so that the path does not
 // alternate between two similar relays.
 func (p *peer) isFaster(r Route, roundTrip time.Duration) bool {
-	return r.IsRelay() && p.path.IsRelay() && p.suspicion == notSuspect && roundTrip < p.roundTrip-max(p.roundTrip/4, 5*time.Millisecond)
+	if !r.IsRelay() || !p.path.IsRelay() || p.suspicion != notSuspect {
+		return false
+	}
+	margin := max(p.roundTrip/4, 5*time.Millisecond)
+	return roundTrip < p.roundTrip-margin
 }
 
 // isStale reports whether a relay path was silent for so long that the routers on our

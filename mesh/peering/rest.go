@@ -35,7 +35,12 @@ func (m *Machine) Unanswered(id identity.NodeID, since time.Duration) {
 // dead too, though at rest we have not noticed. That counts as a missed probe.
 func (m *Machine) Unheard(now time.Duration, id identity.NodeID, r Route) []Effect {
 	p, ok := m.touch(id)
-	if !ok || p.path.IsZero() || p.path.same(r) || r.better(p.path) || p.isOverdue || now-p.lastPathResponse < silenceLimitInUse {
+	if !ok || p.path.IsZero() {
+		return nil
+	}
+	isFallbackRoute := !p.path.same(r) && !r.better(p.path)
+	hasJustResponded := now-p.lastPathResponse < silenceLimitInUse
+	if !isFallbackRoute || p.isOverdue || hasJustResponded {
 		return nil
 	}
 	p.addCandidate(r, false)
@@ -57,7 +62,7 @@ func (m *Machine) refreshRelays(now time.Duration, p *peer) (effects []Effect) {
 		}
 		// A probe from before the unanswered data may have left by the old port, however recent it is.
 		isDue := now-relay.lastPathProbe >= minRecheckGap || relay.lastPathProbe < p.unackedSince
-		if isDue || id == p.path.Via && m.isRelaySilent(p) { // one lost probe must not keep the doubt up
+		if isDue || (id == p.path.Via && m.isRelaySilent(p)) { // one lost probe must not keep the doubt up
 			e := m.newProbe(now, relay, relay.path)
 			e.Unheard = true
 			effects = append(effects, e)
@@ -80,7 +85,10 @@ func (p *peer) isUnheard(now time.Duration) bool {
 // only be in a queue.
 func (m *Machine) isRelaySilent(p *peer) bool {
 	relay := m.peers[p.path.Via]
-	return relay != nil && p.inUse && p.isFast() && relay.lastPathProbe > relay.lastPathResponse
+	if relay == nil || !p.inUse || !p.isFast() {
+		return false
+	}
+	return relay.lastPathProbe > relay.lastPathResponse
 }
 
 // IsWaiting reports whether a session waits for a path to any member.

@@ -40,7 +40,10 @@ func (p *peer) ackTimeout() time.Duration {
 
 // beginSuspicion puts the path in doubt, as if so many probes were missed already.
 func (p *peer) beginSuspicion(now time.Duration, reason suspicion, missed int) {
-	p.suspicion, p.missedProbes, p.isOverdue, p.nextProbe = reason, missed, false, now
+	p.suspicion = reason
+	p.missedProbes = missed
+	p.isOverdue = false
+	p.nextProbe = now
 	p.suspectSince = now - time.Duration(missed)*p.probeGap()
 }
 

@@ -29,7 +29,10 @@ func (m *Machine) IsWanted(now time.Duration, id identity.NodeID) bool {
 // path is wanted to a member that has this one as a home relay.
 func (m *Machine) IsWantedAsRelay(now time.Duration, id identity.NodeID) bool {
 	for _, p := range m.peers {
-		if p.path.Via == id || p.path.IsZero() && p.isWanted(now) && slices.Contains(p.homeRelays, id) {
+		if p.path.Via == id {
+			return true
+		}
+		if p.path.IsZero() && p.isWanted(now) && slices.Contains(p.homeRelays, id) {
 			return true
 		}
 	}
@@ -79,7 +82,7 @@ func (m *Machine) RemoveAddress(now time.Duration, addr netip.AddrPort) (effects
 func (m *Machine) scheduleUpgradesVia(now time.Duration, relay identity.NodeID) {
 	for id, p := range m.peers {
 		if p.path.Via == relay {
-			p.upgradeGap, p.nextUpgrade = firstUpgradeGap, now
+			p.scheduleUpgrade(now)
 			m.touched[id] = struct{}{}
 		}
 	}

@@ -91,7 +91,8 @@ func (n *inbox) noteUnacked(id identity.NodeID, since time.Duration) {
 func (n *inbox) drainUnacked() (all map[identity.NodeID]time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	all, n.unacked = n.unacked, nil
+	all = n.unacked
+	n.unacked = nil
 	return all
 }
 
@@ -122,10 +123,12 @@ func (n *inbox) drain() (wanted map[identity.NodeID]bool, handshakes map[identit
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(n.wanted) > 0 {
-		wanted, n.wanted = n.wanted, make(map[identity.NodeID]bool)
+		wanted = n.wanted
+		n.wanted = make(map[identity.NodeID]bool)
 	}
 	if len(n.handshakes) > 0 {
-		handshakes, n.handshakes = n.handshakes, make(map[identity.NodeID]struct{})
+		handshakes = n.handshakes
+		n.handshakes = make(map[identity.NodeID]struct{})
 	}
 	return wanted, handshakes
 }

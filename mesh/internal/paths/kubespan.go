@@ -43,14 +43,16 @@ type marking struct {
 // but came in by another interface, or to another address of ours.
 func (k *HostKubeSpan) isForged(from, local netip.Addr, link int) bool {
 	state := k.state.Load()
-	return state.Present && state.Prefix.Contains(from) && (link != state.Link || local != state.Address)
+	claimsKubeSpan := state.Present && state.Prefix.Contains(from)
+	return claimsKubeSpan && (link != state.Link || local != state.Address)
 }
 
 // classify sets r.KubeSpan if the route leads to an address in our KubeSpan that the member's record
 // names. Only then does the member accept bare datagrams. mu is held.
 func (k *HostKubeSpan) classify(id identity.NodeID, r *peering.Route) {
 	signed, ok := k.cfg.Roster.Get(id)
-	r.KubeSpan = ok && r.Remote.IsValid() && signed.Record().KubeSpan == r.Remote.Addr() && k.contains(r.Remote.Addr())
+	isInRecord := ok && r.Remote.IsValid() && signed.Record().KubeSpan == r.Remote.Addr()
+	r.KubeSpan = isInRecord && k.contains(r.Remote.Addr())
 }
 
 // contains reports whether an address is that of another node in our KubeSpan.

@@ -69,7 +69,8 @@ func (p *pauses) update(now time.Duration, own []netip.Addr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !slices.Equal(own, p.own) {
-		p.own, p.silent = slices.Clone(own), nil
+		p.own = slices.Clone(own)
+		p.silent = nil
 	}
 	maps.DeleteFunc(p.silent, func(_ netip.AddrPort, a attempts) bool { return now-a.latest >= pauseFor })
 }

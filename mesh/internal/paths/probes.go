@@ -86,7 +86,8 @@ func (p *Paths) reportLoss() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id := range p.core.openStreams {
-		if lost, _ := p.core.plane.Loss(id); lost > 0 && p.core.plane.TakeBusy(id) && p.core.mayRepeat(id) {
+		lost, _ := p.core.plane.Loss(id)
+		if lost > 0 && p.core.plane.TakeBusy(id) && p.core.mayRepeat(id) {
 			p.core.apply(p.core.peering.ProbeOnce(p.now(), id))
 		}
 	}
@@ -104,7 +105,10 @@ func (p *Paths) MayTry(to netip.Addr, size int) bool {
 func (p *Paths) recordFeatures(id identity.NodeID, route peering.Route, opened probe.Probe) {
 	member := p.core.peers[id]
 	member.noteNear(route, opened.Near)
-	member.lastProbe, member.supportsHalves, member.supportsResting, member.supportsStamps = p.now(), opened.Halves, opened.Rests, opened.Stamps
+	member.lastProbe = p.now()
+	member.supportsHalves = opened.Halves
+	member.supportsResting = opened.Rests
+	member.supportsStamps = opened.Stamps
 	p.core.setPace(id)
 	if r := p.core.peering.Status(id).Route; !r.IsZero() {
 		p.core.tunnel.SetHalves(id, p.core.shouldSplit(id, r)) // the MTU of a link may have changed

@@ -85,7 +85,8 @@ func (r *forwarder) evictOldest() {
 	first := true
 	for pair, q := range r.pairs {
 		if first || q.last < r.pairs[oldest].last {
-			oldest, first = pair, false
+			oldest = pair
+			first = false
 		}
 	}
 	delete(r.pairs, oldest)
@@ -176,7 +177,8 @@ func (rs *relays) chooseHomeRelays(candidates []relayCandidate) {
 			continue
 		}
 		// We can't see whether a member in our KubeSpan is outside our NAT. It counts if there is a NAT at all.
-		if !rs.core.peers[r.id].isAcrossNAT && !(rs.core.peering.Status(r.id).Route.KubeSpan && len(rs.self.observed) > 0) {
+		mayBeAcrossNAT := rs.core.peering.Status(r.id).Route.KubeSpan && len(rs.self.observed) > 0
+		if !rs.core.peers[r.id].isAcrossNAT && !mayBeAcrossNAT {
 			continue
 		}
 		if signed, ok := rs.cfg.Roster.Get(r.id); ok {

@@ -53,9 +53,12 @@ func (s *Self) Own() Own {
 
 // addObserved notes the address at which a member sees us; mu is held.
 func (s *Self) addObserved(addr netip.AddrPort) {
+	if !addr.IsValid() || IsWebSocket(addr) {
+		return
+	}
 	// A link-local address is useless on another link. The address in a KubeSpan has its own field in the
 	// record.
-	if !addr.IsValid() || IsWebSocket(addr) || addr.Addr().IsLinkLocalUnicast() || kubespan.IsULA(addr.Addr()) || slices.Contains(s.own.Endpoints, addr) {
+	if addr.Addr().IsLinkLocalUnicast() || kubespan.IsULA(addr.Addr()) || slices.Contains(s.own.Endpoints, addr) {
 		return
 	}
 	if s.observedChanged > 0 && s.now()-s.observedChanged < minObservedInterval {
@@ -79,7 +82,8 @@ func (s *Self) SeenAt(addr netip.AddrPort) {
 // may drop its mapping when the path is idle.
 func (s *Self) isAcrossNAT(seen netip.AddrPort) bool {
 	a := seen.Addr()
-	return !slices.Contains(s.addrs, a) && !a.IsLoopback() && !a.IsLinkLocalUnicast() && !slices.Contains(s.cfg.Advertise, seen)
+	isOnThisHost := slices.Contains(s.addrs, a) || a.IsLoopback() || a.IsLinkLocalUnicast()
+	return !isOnThisHost && !slices.Contains(s.cfg.Advertise, seen)
 }
 
 // refreshAddresses updates our addresses, and reports a change to Config.OnOwn; mu is held.
@@ -155,7 +159,8 @@ func (s *Self) publishHomeRelays() {
 		added = added || !slices.Contains(s.own.HomeRelays, roster.HintOf(id))
 	}
 	same := !added && len(hints) == len(s.own.HomeRelays) // their order does not matter
-	if same || s.homeRelaysPublished > 0 && s.now()-s.homeRelaysPublished < minHomeRelaysInterval {
+	isTooSoon := s.homeRelaysPublished > 0 && s.now()-s.homeRelaysPublished < minHomeRelaysInterval
+	if same || isTooSoon {
 		return
 	}
 	s.homeRelaysPublished = s.now()

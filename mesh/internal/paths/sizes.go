@@ -109,7 +109,8 @@ func (t *trial) run(ctx context.Context, status Status) PathSize {
 	t.measure(ctx, status.RoundTrip, &size)
 	t.sizes.addMTU(t.route, &size)
 	if !t.route.IsRelay() && !t.route.KubeSpan && !t.route.IsWebSocket() {
-		size.Seen, size.Translated = t.seen, t.seen.IsValid() && !t.sizes.self.isOwn(t.seen)
+		size.Seen = t.seen
+		size.Translated = t.seen.IsValid() && !t.sizes.self.isOwn(t.seen)
 	}
 	return size
 }
@@ -132,7 +133,8 @@ func fullSizes(r peering.Route, hasRelay bool, maxSplitSize int) (data, full int
 	forwarded := identity.NodeIDLen + data
 	switch {
 	case r.KubeSpan:
-		data, full = kubeSpanProbeSize, tunnel.BareSize(forwarded)
+		data = kubeSpanProbeSize
+		full = tunnel.BareSize(forwarded)
 	case maxSplitSize > 0:
 		return maxSplitSize, maxSplitSize
 	case r.IsRelay():
@@ -212,7 +214,8 @@ func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, requests
 			select {
 			case a := <-t.responses: // it may be a late one, to another try
 				request := t.sent[a.token]
-				t.responseSizes[request], t.seen = max(t.responseSizes[request], a.size), a.seen
+				t.responseSizes[request] = max(t.responseSizes[request], a.size)
+				t.seen = a.seen
 			case <-timer.C:
 				waiting = false
 			case <-ctx.Done():

@@ -47,19 +47,28 @@ func (p *Paths) Status(id identity.NodeID) Status {
 // status is Status with mu held.
 func (p *Paths) status(id identity.NodeID) Status {
 	path := p.core.peering.Status(id)
-	s := Status{Route: path.Route, RoundTrip: path.RoundTrip, Latest: p.core.roundTrip(id), Heard: -1, InUse: p.core.openStreams[id] > 0, WebSocketErr: p.WebSocketHosts.hostErr(id)}
+	s := Status{
+		Route:        path.Route,
+		RoundTrip:    path.RoundTrip,
+		Latest:       p.core.roundTrip(id),
+		Heard:        -1,
+		InUse:        p.core.openStreams[id] > 0,
+		WebSocketErr: p.WebSocketHosts.hostErr(id),
+	}
 	switch {
 	case s.Route.IsRelay():
 		s.Path = "via " + p.cfg.Roster.NameOf(s.Route.Via)
 	case s.Route.KubeSpan:
-		s.Path, s.Endpoint = "kubespan", s.Route.String()
+		s.Path = "kubespan"
+		s.Endpoint = s.Route.String()
 	case s.Route.IsWebSocket():
 		s.Path = "websocket"
 		if websocket.IsDialled(s.Route.Remote) { // the source of an accepted one is mostly a proxy
 			s.Endpoint = p.WebSocketHosts.Describe(s.Route.Remote)
 		}
 	case !s.Route.IsZero():
-		s.Path, s.Endpoint = "direct", s.Route.String()
+		s.Path = "direct"
+		s.Endpoint = s.Route.String()
 	}
 	s.Distant = p.Hubs.View().IsDistant(id)
 	s.Lost.From, s.Lost.To = p.core.plane.Loss(id)
@@ -67,7 +76,9 @@ func (p *Paths) status(id identity.NodeID) Status {
 		s.Heard = p.now() - heard
 	}
 	if member := p.core.peers[id]; member != nil {
-		s.Skew, s.SkewKnown, s.Verified = member.skew, member.skewKnown, member.verified
+		s.Skew = member.skew
+		s.SkewKnown = member.skewKnown
+		s.Verified = member.verified
 		s.TooOld = member.lastProbe > 0 && !(member.supportsHalves && member.supportsResting)
 	}
 	return s

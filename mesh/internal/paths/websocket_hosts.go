@@ -83,7 +83,10 @@ func (hs *WebSocketHosts) setAnnouncedURL(id identity.NodeID, url string) {
 
 // urlOf returns the URL to dial for a host, empty if there is none.
 func (hs *WebSocketHosts) urlOf(h *webSocketHost) string {
-	if h.lastURL == "" || h.announcedURL != "" && hs.WebSocketErr(h.lastURL) != nil && hs.WebSocketErr(h.announcedURL) == nil {
+	if h.lastURL == "" {
+		return h.announcedURL
+	}
+	if h.announcedURL != "" && hs.WebSocketErr(h.lastURL) != nil && hs.WebSocketErr(h.announcedURL) == nil {
 		return h.announcedURL
 	}
 	return h.lastURL
@@ -116,7 +119,11 @@ func (hs *WebSocketHosts) needsWebSocket(id identity.NodeID, h *webSocketHost) b
 // only home relay of a member without a path. mu is held.
 func (hs *WebSocketHosts) needsAsRelay(id identity.NodeID) bool {
 	for other, member := range hs.core.peers {
-		if other != hs.cfg.Self && len(member.homeRelays) == 1 && member.homeRelays[0] == roster.HintOf(id) && hs.core.peering.Status(other).Route.IsZero() {
+		if other == hs.cfg.Self {
+			continue
+		}
+		isOnlyHomeRelay := len(member.homeRelays) == 1 && member.homeRelays[0] == roster.HintOf(id)
+		if isOnlyHomeRelay && hs.core.peering.Status(other).Route.IsZero() {
 			return true
 		}
 	}
@@ -133,12 +140,14 @@ func (hs *WebSocketHosts) reconcile() {
 	for id, h := range hs.byID {
 		isVerified := hs.core.peers[id] != nil && hs.core.peers[id].verified
 		path := hs.core.peering.Status(id)
-		isUrgent := isVerified && path.Route.IsZero() && (waiting || hs.isExpecting(path.Since))
+		isUnreachable := isVerified && path.Route.IsZero()
+		isUrgent := isUnreachable && (waiting || hs.isExpecting(path.Since))
 		if isUrgent && hs.urlOf(h) != "" {
 			hs.inbox.wantPath(id) // the host may be the only way to the session's other end
 		}
 		if needed := hs.needsWebSocket(id, h); needed != h.needed {
-			h.needed, h.neededChanged = needed, now
+			h.needed = needed
+			h.neededChanged = now
 		}
 		if hs.webSockets.State(websocket.AddrOf(hs.urlOf(h))).Open {
 			open++
@@ -178,16 +187,22 @@ func (hs *WebSocketHosts) dialHost(h *webSocketHost, hasRoom bool) (dialled bool
 	addr := websocket.AddrOf(url)
 	s := hs.webSockets.State(addr)
 	if !s.Open {
-		if !hasRoom || s.Pausing || !s.Proven && !h.isSeed && !hs.dials.Take(now, 1, dialRate, dialBurst) {
+		if !hasRoom || s.Pausing {
 			return false
 		}
-		h.nextJoin, h.joinGap = now, 0
+		needsQuota := !s.Proven && !h.isSeed
+		if needsQuota && !hs.dials.Take(now, 1, dialRate, dialBurst) {
+			return false
+		}
+		h.nextJoin = now
+		h.joinGap = 0
 	}
 	if !hs.webSockets.Dial(url) {
 		return false
 	}
 	if s.Dialling { // the first handshake is queued, and may expire before the WebSocket opens
-		h.nextJoin, h.joinGap = now, 0
+		h.nextJoin = now
+		h.joinGap = 0
 		return false
 	}
 	if now >= h.nextJoin {
@@ -330,12 +345,13 @@ func (hs *WebSocketHosts) webSocketClosed(addr netip.AddrPort) {
 // whether there is a WebSocket between the relay and the member. mu is held.
 func (hs *WebSocketHosts) handleRelayedResponse(id, via identity.NodeID, seen netip.AddrPort) {
 	path, toRelay := hs.core.peering.Status(id).Route, hs.core.peering.Status(via).Route
+	isUDPOnBothSides := !IsWebSocket(seen) && toRelay.Remote.IsValid() && !toRelay.IsWebSocket()
 	switch h := hs.byID[id]; {
 	case path.Via == via && IsWebSocket(seen):
 		hs.core.peers[id].webSocketRelay = via
 	case path.Via == via:
 		hs.core.peers[id].webSocketRelay = identity.NodeID{}
-	case h != nil && path.IsWebSocket() && !IsWebSocket(seen) && toRelay.Remote.IsValid() && !toRelay.IsWebSocket():
+	case h != nil && path.IsWebSocket() && isUDPOnBothSides:
 		h.udpRelayUntil = hs.now() + relayProbeInterval
 	}
 }
