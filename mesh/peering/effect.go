@@ -6,54 +6,53 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// EffectKind says what the caller has to do.
+// EffectKind is the action that an Effect asks the caller to perform.
 type EffectKind int
 
-// The effects.
+// These are the kinds of effect. Route, Token and Down are fields of Effect.
 const (
-	// SendRequest: send a probe request with Token to Route.
+	// SendRequest tells the caller to send a probe request with Token on Route.
 	SendRequest EffectKind = iota + 1
-	// SendAnswer: send a probe answer with Token to Route.
+	// SendAnswer tells the caller to send a probe response with Token on Route.
 	SendAnswer
-	// SendJoin: begin a join handshake with Route.Remote.
+	// SendJoin tells the caller to start a join handshake with Route.Remote.
 	SendJoin
-	// Initiate: begin a WireGuard handshake. The member asked for it.
+	// Initiate tells the caller to start a WireGuard handshake, because the member asked for one.
 	Initiate
-	// PathUp: use Route from now on. The member was without a path for Down.
+	// PathUp means that the member has a path now, and that the caller must use Route. Down is the
+	// length of the outage.
 	PathUp
-	// PathMoved: use Route from now on, in place of the path so far.
+	// PathMoved means that Route replaces the member's current path.
 	PathMoved
-	// PathDown: there is no path any more.
+	// PathDown means that the member no longer has a path.
 	PathDown
-	// ReplyRoute: there is no path, but the member has just reached us by Route.
-	// Send there for now: most likely it works in our direction too, and our own
-	// probe shows that only after a round trip. If that probe is not answered
-	// within a second, the same effect follows with the zero Route: stop sending.
+	// ReplyRoute means that the member has no path, but has just reached us on Route. The caller should
+	// send on Route for now. The route probably works in both directions, and our own probe needs a
+	// round trip to confirm that. If the probe gets no response within a second, a second ReplyRoute
+	// effect with the zero Route tells the caller to stop sending.
 	//
-	// The source address of a datagram is not proven. So an attacker on the way
-	// can have sealed replies sent to another address during this second.
+	// The source address of a datagram is not authenticated. An attacker on the network path can
+	// therefore redirect our encrypted replies to a different address during this second.
 	ReplyRoute
-	// PathBack: the path works again. It was silent, but not long enough to be
-	// given up.
+	// PathBack means that the path works again after a silence that was too short for it to be lost.
 	PathBack
 )
 
-// Effect is one thing to do for a member.
+// Effect is one action that the caller must perform for a member.
 type Effect struct {
 	Kind  EffectKind
 	Peer  identity.NodeID
 	Route Route
 	Token uint64
-	// Initiate, with SendRequest: ask the member to begin a WireGuard handshake.
+	// Initiate is set on a SendRequest that asks the member to start a WireGuard handshake.
 	Initiate bool
-	// Unverified, with SendRequest and SendJoin: the address of Route is only in
-	// the member's record. Nothing ever came from there, so it may belong to
-	// somebody else.
+	// Unverified is set on a SendRequest or SendJoin if the address of Route is known only from the
+	// member's record. We have never received anything from that address, so it may belong to a third
+	// party.
 	Unverified bool
-	// Unheard, with SendRequest: tell the member that a session waits, and that we get no
-	// answers on our path. See Machine.Unheard.
+	// Unheard is set on a SendRequest to tell the member that a session is waiting, and that we get no
+	// responses on our path. See Machine.Unheard.
 	Unheard bool
-	// Down, with PathUp, is how long the member was without a path; zero for
-	// its first one.
+	// Down is set on a PathUp. It is how long the member had no path, or zero for its first path.
 	Down time.Duration
 }

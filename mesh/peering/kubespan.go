@@ -8,18 +8,18 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// kubeSpanHistory remembers how reliable the KubeSpan path to a member was. A session
-// must not suffer from a KubeSpan that comes and goes. So after the path has died, it
-// must answer several probes in a row before it is used again.
+// kubeSpanHistory records how reliable the KubeSpan path to a member has been. It protects sessions from
+// a flapping KubeSpan: after the path has failed, it must respond to several consecutive probes before
+// it is used again.
 type kubeSpanHistory struct {
-	died            bool // the path died and is not used again yet
-	responsesNeeded int  // in a row, before it is used again
-	responses       int  // in a row, so far
-	lastResponse    time.Duration
-	usedSince       time.Duration
+	died            bool          // the path has failed, and is not back in use yet
+	responsesNeeded int           // the number of consecutive responses needed to use the path again
+	responses       int           // the number of consecutive responses so far
+	lastResponse    time.Duration // when the last counted response arrived
+	usedSince       time.Duration // when the KubeSpan last became the path
 }
 
-// noteUse notes that r is the path from now on.
+// noteUse records that r has become the path. It ignores routes outside the KubeSpan.
 func (s *kubeSpanHistory) noteUse(now time.Duration, r Route) {
 	if r.KubeSpan {
 		s.usedSince = now
@@ -28,7 +28,8 @@ func (s *kubeSpanHistory) noteUse(now time.Duration, r Route) {
 	}
 }
 
-// noteDeath notes that the KubeSpan path has died.
+// noteDeath records that the KubeSpan path has failed, and sets how many responses it needs before it is
+// used again.
 func (s *kubeSpanHistory) noteDeath(now time.Duration) {
 	switch {
 	case s.responsesNeeded == 0, now-s.usedSince >= flapWithin:
@@ -40,30 +41,30 @@ func (s *kubeSpanHistory) noteDeath(now time.Duration) {
 	s.responses = 0
 }
 
-// noteAttempt notes that better routes are probed again; last is when they were probed
-// before.
+// noteAttempt is called each time better routes are probed. previous is the time of the attempt before
+// this one.
 func (s *kubeSpanHistory) noteAttempt(previous time.Duration) {
 	if s.lastResponse < previous {
-		s.responses = 0 // the last try was not answered
+		s.responses = 0 // the previous attempt got no response
 	}
 }
 
-// noteDeath notes that the path is given up because it is dead.
+// noteDeath records that the current path has failed. Only KubeSpan paths have a history.
 func (p *peer) noteDeath(now time.Duration) {
 	if p.path.KubeSpan {
 		p.kubeSpan.noteDeath(now)
 	}
 }
 
-// acceptUpgrade notes an answer by a better route than the path, and reports whether
-// the path may move there now.
+// acceptUpgrade records a response on r, which is of a better kind than the path. It reports whether the
+// path may move to r now.
 func (p *peer) acceptUpgrade(now time.Duration, r Route) bool {
 	s := &p.kubeSpan
 	if !r.KubeSpan || !s.died {
 		return true
 	}
 	if s.responses > 0 && now-s.lastResponse < firstUpgradeGap/2 {
-		return false // a second answer of the same try
+		return false // count only one response per attempt
 	}
 	s.responses++
 	s.lastResponse = now
@@ -74,9 +75,11 @@ func (p *peer) acceptUpgrade(now time.Duration, r Route) bool {
 	return false
 }
 
-// ProbeBack sends a probe by route r, by which a request of the member has come; call it after
-// Request. The caller needs an answer from there, whatever the path is. ProbeBack does nothing
-// within probeBackGap of its last probe, or of an unanswered one by r.
+// ProbeBack sends a probe on r, the route on which a request from the member has just arrived. Call it
+// after Request, if you need a response on that route whatever the current path is.
+//
+// ProbeBack sends nothing within probeBackGap of its previous probe, or of any probe on r that is still
+// pending.
 func (m *Machine) ProbeBack(now time.Duration, id identity.NodeID, r Route) []Effect {
 	p, ok := m.touch(id)
 	if !ok || now < p.nextProbeBack {
@@ -91,9 +94,9 @@ func (m *Machine) ProbeBack(now time.Duration, id identity.NodeID, r Route) []Ef
 	return []Effect{m.newProbe(now, p, r)}
 }
 
-// SetKubeSpan sets the addresses of a member in the KubeSpan that we are both in, none
-// if there is none. New ones are tried at once. A path by any other address in a
-// KubeSpan is lost.
+// SetKubeSpan sets the member's addresses in the KubeSpan that it shares with this host. addrs is empty
+// if they share none. If the member has a path, new addresses are probed immediately. A KubeSpan path to
+// an address that is not in addrs is lost.
 func (m *Machine) SetKubeSpan(now time.Duration, id identity.NodeID, addrs []netip.AddrPort) (effects []Effect) {
 	p := m.ensurePeer(id)
 	isGone := func(r Route) bool {

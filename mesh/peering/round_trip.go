@@ -6,39 +6,42 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// The times of a doubt, with the gap g of probeGap and the latest round trip r. On a fast path they are
-// those of the first line.
+// This table shows when a path is probed, and when it is lost, if session data gets no acknowledgement.
+// g is the result of probeGap, and r is the latest round-trip time.
 //
-//	       data leaves   probe   probe, all routes   probe, all routes   lost
+//	        data sent    probe   probe, all routes   probe, all routes   lost
 //	fast        0          g            2g                  3g            4g
 //	slow        0         2g            3g                  4g          4g + r
 //
-// The path is never lost later than at 4g + r. Until then QUIC may still deliver an old command.
+// The path is lost at 4g + r at the latest. This limit matters because until then, QUIC may still
+// deliver an old command.
 
-// maxRoundTrip bounds the round trip that the times allow for.
+// maxRoundTrip is the longest round-trip time that the timeouts allow for.
 const maxRoundTrip = 10 * time.Second
 
-// Measured gives the machine a round trip to a member that was measured without a probe.
+// Measured records a round-trip time to a member that the caller has measured without a probe.
 func (m *Machine) Measured(id identity.NodeID, roundTrip time.Duration) {
 	if p, ok := m.touch(id); ok && roundTrip > 0 {
 		p.latestRoundTrip = min(roundTrip, maxRoundTrip)
 	}
 }
 
-// probeGap is the time between the probes of a doubt.
+// probeGap returns the interval between the probes of a suspect path.
 func (p *peer) probeGap() time.Duration {
 	return min(max(silenceLimitInUse, 2*p.roundTrip), maxProbeGap)
 }
 
-// isFast reports whether the answer to a probe comes well before the next probe, unless it is lost.
+// isFast reports whether the round trip is so short that a response normally arrives well before the
+// next probe is sent.
 func (p *peer) isFast() bool { return p.latestRoundTrip < silenceLimitInUse/2 }
 
-// ackTimeout is how long data may be without an acknowledgement until the path is in doubt.
+// ackTimeout returns how long data may stay unacknowledged before the path becomes suspect.
 func (p *peer) ackTimeout() time.Duration {
 	return min(max(p.probeGap(), p.latestRoundTrip*5/4), 2*p.probeGap())
 }
 
-// beginSuspicion puts the path in doubt, as if so many probes were missed already.
+// beginSuspicion marks the path as suspect. missed is the number of probes to count as already missed.
+// The start of the suspicion is backdated by one probe interval for each of them.
 func (p *peer) beginSuspicion(now time.Duration, reason suspicion, missed int) {
 	p.suspicion = reason
 	p.missedProbes = missed
@@ -47,22 +50,24 @@ func (p *peer) beginSuspicion(now time.Duration, reason suspicion, missed int) {
 	p.suspectSince = now - time.Duration(missed)*p.probeGap()
 }
 
-// countProbe counts a probe of a doubt, and plans the next one or the end of the path.
+// countProbe counts a probe on a suspect path. It sets nextProbe to the time of the next probe or, after
+// the final probe, to the time at which the path is declared dead.
 func (p *peer) countProbe(now time.Duration) {
 	p.missedProbes++
 	p.isOverdue = p.missedProbes > 1 && now-p.suspectSince >= p.latestRoundTrip/2
 	p.nextProbe = now + p.probeGap()
-	if p.missedProbes >= maxMissedProbes { // the second probe must have had time for its answer
+	if p.missedProbes >= maxMissedProbes { // give the second probe a full round trip for its response
 		p.nextProbe = max(p.nextProbe, p.suspectSince+2*p.probeGap()+p.latestRoundTrip)
 	}
 }
 
-// minRoundGap is the shortest gap between the rounds of a search. The line of a slow path may be full,
-// and more probes would keep it so.
+// minRoundGap returns the shortest interval between the rounds of a search. A slow link may be
+// congested, and more probes would keep it congested.
 func (p *peer) minRoundGap() time.Duration { return min(p.latestRoundTrip/2, lateRoundGapInUse) }
 
-// confirmSlow probes the path again if its round trip is much longer than before. A host that was stopped
-// for a moment answers late once, and must not count as slow until the next doubt.
+// confirmSlow probes the path again if the latest round-trip time is much longer than the previous one.
+// A host that was paused briefly responds late once. Without a second measurement, its path would count
+// as slow until it next became suspect.
 func (m *Machine) confirmSlow(now time.Duration, p *peer, previous time.Duration) []Effect {
 	if p.path.IsZero() || p.latestRoundTrip <= 2*previous+silenceLimitInUse {
 		return nil

@@ -6,18 +6,18 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Route is a way to a member: direct to an address, through the KubeSpan that both are
-// in, through a WebSocket, or through a relay. The zero value is no route. It is comparable.
+// Route is one way to reach a member: directly at an address, through a shared KubeSpan, through a
+// WebSocket, or through a relay. The zero value means no route. Routes are comparable.
 type Route struct {
-	Remote netip.AddrPort  // where to send; invalid if Via is set
-	Local  netip.Addr      // which of our addresses to send from; invalid: any
-	Via    identity.NodeID // the member that relays; zero: none
-	// KubeSpan: Remote is the member's address in our KubeSpan. Datagrams go there
-	// without our WireGuard tunnel.
+	Remote netip.AddrPort  // the destination address; invalid if Via is set
+	Local  netip.Addr      // our source address; invalid if any address will do
+	Via    identity.NodeID // the relay, or zero if the route has none
+	// KubeSpan is true if Remote is the member's address in our KubeSpan. Datagrams on such a route
+	// bypass our WireGuard tunnel.
 	KubeSpan bool
 }
 
-// rank orders the kinds of route: 0 is the best.
+// rank returns the preference for the route's kind. Lower is better.
 func (r Route) rank() int {
 	switch {
 	case r.KubeSpan:
@@ -33,7 +33,7 @@ func (r Route) rank() int {
 // better reports whether r is of a better kind than other.
 func (r Route) better(other Route) bool { return r.rank() < other.rank() }
 
-// IsZero reports whether r is no route.
+// IsZero reports whether r has neither an address nor a relay.
 func (r Route) IsZero() bool { return !r.Remote.IsValid() && r.Via.IsZero() }
 
 // IsRelay reports whether r leads through a relay.
@@ -44,7 +44,7 @@ func (r Route) same(other Route) bool {
 	return r.Remote == other.Remote && r.Via == other.Via && r.KubeSpan == other.KubeSpan
 }
 
-// String names the route for people: the remote address and port, or the relay.
+// String describes the route for display, by its remote address and port or by its relay.
 func (r Route) String() string {
 	switch {
 	case r.IsRelay():

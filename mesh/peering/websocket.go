@@ -8,25 +8,26 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// webSocketPrefix are the addresses that stand for WebSockets. They are multicast addresses, so no node
-// record has one and no UDP datagram comes from one.
+// webSocketPrefix contains the placeholder addresses that identify WebSockets. They are multicast
+// addresses, so they never appear in a member's record or as the source of a UDP datagram.
 var webSocketPrefix = netip.MustParsePrefix("ff00::/16")
 
-// maxWebSocketGap replaces maxUpgradeGap for a WebSocket to a home relay, or one with a session.
+// maxWebSocketGap replaces maxUpgradeGap for a WebSocket path that leads to a home relay or carries a
+// session.
 const maxWebSocketGap = 10 * time.Second
 
-// IsWebSocket reports whether r leads through a WebSocket with the member. Remote then only stands
-// for that WebSocket.
+// IsWebSocket reports whether r leads through a WebSocket to the member. Remote is then only a
+// placeholder that identifies the WebSocket.
 func (r Route) IsWebSocket() bool { return webSocketPrefix.Contains(r.Remote.Addr()) }
 
-// IsWanted reports whether this node needs a path to the member.
+// IsWanted reports whether this host needs a path to the member.
 func (m *Machine) IsWanted(now time.Duration, id identity.NodeID) bool {
 	p, ok := m.peers[id]
 	return ok && p.isWanted(now)
 }
 
-// IsWantedAsRelay reports whether the path to another member leads through this one, or whether a
-// path is wanted to a member that has this one as a home relay.
+// IsWantedAsRelay reports whether this host needs the member id as a relay. It does if the path to a
+// different member leads through id, or if it is searching for a member that has id as a home relay.
 func (m *Machine) IsWantedAsRelay(now time.Duration, id identity.NodeID) bool {
 	for _, p := range m.peers {
 		if p.path.Via == id {
@@ -57,8 +58,8 @@ func (m *Machine) ProbeRelays(now time.Duration, id identity.NodeID) []Effect {
 	return m.probeRelays(now, p)
 }
 
-// RemoveAddress forgets an address at which no member is any more, because its WebSocket is closed. A
-// path that leads there is lost.
+// RemoveAddress removes the address of a closed WebSocket from all members. A path to that address is
+// lost.
 func (m *Machine) RemoveAddress(now time.Duration, addr netip.AddrPort) (effects []Effect) {
 	for id, p := range m.peers {
 		p.candidates = slices.DeleteFunc(p.candidates, func(c candidate) bool { return c.route.Remote == addr })
@@ -77,8 +78,8 @@ func (m *Machine) RemoveAddress(now time.Duration, addr netip.AddrPort) (effects
 	return effects
 }
 
-// scheduleUpgradesVia tries better routes to all members behind a relay, at the next Tick. UDP reaches the
-// relay again, so it may reach them too.
+// scheduleUpgradesVia makes the next Tick probe better routes to all members whose path leads through
+// relay. It is called when UDP reaches the relay again, because UDP may then reach those members too.
 func (m *Machine) scheduleUpgradesVia(now time.Duration, relay identity.NodeID) {
 	for id, p := range m.peers {
 		if p.path.Via == relay {

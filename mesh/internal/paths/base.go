@@ -11,40 +11,46 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/topology"
 )
 
-// base is what Paths and all its parts share.
+// base holds the state that Paths and all its parts share.
 type base struct {
 	cfg    Config
 	log    *slog.Logger
 	start  time.Time
 	inbox  inbox
 	pauses pauses
-	view   atomic.Pointer[topology.View] // only Hubs replaces it
-	junk   atomic.Uint64                 // datagrams of no known kind or member
+	view   atomic.Pointer[topology.View] // the current topology; only Hubs replaces it
+	junk   atomic.Uint64                 // counts datagrams of an unknown kind or from an unknown sender
 
-	mu sync.Mutex // guards what follows, and the state of Paths and of all its parts
+	mu sync.Mutex // guards the fields below, and the state of Paths and all its parts
 	// relaysChanged is set when a path or a record has changed, so that Run chooses the relays again.
 	relaysChanged bool
-	calls         []func() // queued by callLater
+	calls         []func() // the callbacks that callLater has queued
 }
 
-// now is the monotonic time since New.
+// now returns the monotonic time since New. The points in time in this package are on this clock.
 func (b *base) now() time.Duration { return time.Since(b.start) }
 
-// callLater makes Run call f with no lock held. The functions in Config are called this way. mu is held.
+// callLater queues f, which Run then calls with no lock held. The callbacks in Config are called this
+// way. The caller holds mu.
 func (b *base) callLater(f func()) {
 	b.calls = append(b.calls, f)
 	b.inbox.wakeRun()
 }
 
-// inbox are requests to Run from wireguard-go's goroutines, which must not block. They are safe for
+// inbox collects requests to Run from wireguard-go's goroutines, which must not block. It is safe for
 // concurrent use.
 type inbox struct {
 	wake chan struct{}
 
-	mu          sync.Mutex
-	wanted      map[identity.NodeID]bool // members to send to; false: only as their relay
-	handshakes  map[identity.NodeID]struct{}
-	unacked     map[identity.NodeID]time.Duration // since when
+	mu sync.Mutex
+	// wanted holds the members that need a path. The value is true if this host has data of its own for
+	// the member, and false if it only relays data.
+	wanted map[identity.NodeID]bool
+	// handshakes holds the members with which the tunnel has started a handshake.
+	handshakes map[identity.NodeID]struct{}
+	// unacked holds the members that have not acknowledged data, with the time at which it was sent.
+	unacked map[identity.NodeID]time.Duration
+	// needsNewKey is true if this host must replace its WireGuard key.
 	needsNewKey bool
 }
 
@@ -52,10 +58,10 @@ func newInbox() inbox {
 	return inbox{wake: make(chan struct{}, 1), wanted: make(map[identity.NodeID]bool), handshakes: make(map[identity.NodeID]struct{})}
 }
 
-// wantPath notes that this node has something to send to a member.
+// wantPath records that this host has data to send to a member.
 func (n *inbox) wantPath(id identity.NodeID) { n.want(id, true) }
 
-// wantDirect notes that this node, as a relay, has something to pass on to a member.
+// wantDirect records that this host, as a relay, has a message to forward to a member.
 func (n *inbox) wantDirect(id identity.NodeID) { n.want(id, false) }
 
 func (n *inbox) want(id identity.NodeID, forUs bool) {
@@ -68,7 +74,7 @@ func (n *inbox) want(id identity.NodeID, forUs bool) {
 	}
 }
 
-// noteHandshake notes that the tunnel has begun a handshake with a member.
+// noteHandshake records that the tunnel has started a handshake with a member.
 func (n *inbox) noteHandshake(id identity.NodeID) {
 	n.mu.Lock()
 	n.handshakes[id] = struct{}{}
@@ -76,7 +82,7 @@ func (n *inbox) noteHandshake(id identity.NodeID) {
 	n.wakeRun()
 }
 
-// noteUnacked notes that a member has not acknowledged data that left at since.
+// noteUnacked records that a member has not acknowledged data that was sent at the time since.
 func (n *inbox) noteUnacked(id identity.NodeID, since time.Duration) {
 	n.mu.Lock()
 	if n.unacked == nil {
@@ -87,7 +93,7 @@ func (n *inbox) noteUnacked(id identity.NodeID, since time.Duration) {
 	n.wakeRun()
 }
 
-// drainUnacked returns what noteUnanswered has noted, and forgets it.
+// drainUnacked returns and clears the entries that noteUnacked has recorded.
 func (n *inbox) drainUnacked() (all map[identity.NodeID]time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -96,7 +102,7 @@ func (n *inbox) drainUnacked() (all map[identity.NodeID]time.Duration) {
 	return all
 }
 
-// requestNewKey notes that this node needs another WireGuard key.
+// requestNewKey records that this host needs a new WireGuard key.
 func (n *inbox) requestNewKey() {
 	n.mu.Lock()
 	n.needsNewKey = true
@@ -104,7 +110,7 @@ func (n *inbox) requestNewKey() {
 	n.wakeRun()
 }
 
-// drainNewKeyRequest reports whether this node needs another WireGuard key, once.
+// drainNewKeyRequest reports whether a new WireGuard key was requested, and clears the request.
 func (n *inbox) drainNewKeyRequest() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -113,12 +119,12 @@ func (n *inbox) drainNewKeyRequest() bool {
 	return burnt
 }
 
-// wakeRun makes Run look at the notes and at peering soon. It does not wait.
+// wakeRun makes Run process the inbox and call peering's Tick soon. It does not block.
 func (n *inbox) wakeRun() {
 	chans.Signal(n.wake)
 }
 
-// drain returns the members noted so far, and forgets them.
+// drain returns and clears the pending path requests and handshakes.
 func (n *inbox) drain() (wanted map[identity.NodeID]bool, handshakes map[identity.NodeID]struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

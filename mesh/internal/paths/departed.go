@@ -2,7 +2,8 @@ package paths
 
 import "github.com/serialspan/serialspan/mesh/identity"
 
-// SetDead notes whether gossip takes a member for dead. Nobody searches for a dead ephemeral member.
+// SetDead records whether gossip has declared a member dead. This host does not search for a dead
+// ephemeral member.
 func (p *Paths) SetDead(id identity.NodeID, isDead bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -13,7 +14,8 @@ func (p *Paths) SetDead(id identity.NodeID, isDead bool) {
 	}
 }
 
-// setDeparted tells peering whether a search for a member is pointless; mu is held.
+// setDeparted tells peering whether a member is gone, so that a search for it would be useless. The
+// caller holds mu.
 func (c *core) setDeparted(id identity.NodeID) {
 	member := c.peers[id]
 	c.peering.SetDeparted(id, member.isLeaving || member.isDeadEphemeral)

@@ -1,59 +1,65 @@
-// Package paths reaches the other members: it finds an address that works, keeps
-// watching it, and sends datagrams there.
+// Package paths connects this host to the other members. For each member it finds an
+// address that works, monitors that address, and sends datagrams to it.
 //
-// Package peering decides, this package carries out. It owns the node's UDP socket,
-// the WireGuard tunnel and the plane, which has a net.PacketConn for QUIC and one for
-// gossip. What it knows of a member comes from three sides:
+// Package peering makes the decisions, and this package carries them out. It owns the
+// host's UDP socket, the WireGuard tunnel and the plane. The plane provides one
+// net.PacketConn for QUIC and one for gossip. The package learns about a member from
+// three sources:
 //
 //	the member's record           addresses, WireGuard key, home relays     (Follow)
-//	probes and join handshakes    which addresses work, and that the
+//	probes and join handshakes    which addresses work, and whether the
 //	                              member holds the key in its record        (probes.go)
 //	the KubeSpan of this host     an address that needs no tunnel           (kubespan.go)
 //
-// # Ways to a member
+// # Kinds of path
 //
-// In the order of preference:
+// In order of preference:
 //
-//	kubespan   bare datagrams to its address in the KubeSpan that both are in
+//	kubespan   bare datagrams, without WireGuard, to the member's address in a shared KubeSpan
 //	direct     WireGuard to an address of the member
-//	relay      WireGuard through a third member, which cannot read it (relays.go)
-//	websocket  WireGuard in a WebSocket (websocket.go); websocket_hosts.go says when
+//	relay      WireGuard through a third member, which cannot decrypt it (relays.go)
+//	websocket  WireGuard in a WebSocket (websocket.go); websocket_hosts.go decides when to open one
 //
-// A public address that stays silent gets nothing for a while, so that a bad NAT entry can expire (pauses.go).
+// If a public address stays silent, we stop sending to it for a while, so that a bad
+// NAT entry can expire (pauses.go).
 //
-// # What this node says of itself
+// # What this host advertises
 //
-// Its record says at which addresses it may be reached, and through which home relays
-// if it is behind a router. This package finds them out (Self.Own), package mesh signs the
-// record.
+// The host's record lists the addresses at which it may be reached. If the host is
+// behind a NAT, the record also lists its home relays. This package determines both
+// (Self.Own), and package mesh signs the record.
 //
 // # Parts
 //
-// Each part is a field of Paths, has one file, and uses only the parts above it:
+// Each part is a field of Paths, has its own file, and uses only the parts above it:
 //
-//	Self            the addresses and home relays of this node                  (self.go)
-//	HostKubeSpan    the KubeSpan of this host                                   (kubespan.go)
+//	Self            finds the addresses and home relays of this host            (self.go)
+//	HostKubeSpan    tracks the KubeSpan of this host                            (kubespan.go)
 //	core            members, tunnel and plane; carries out peering's effects    (core.go)
-//	Quality         how slow and how full the line to a member is               (quality.go)
+//	Quality         tracks the latency and congestion of each member's link     (quality.go)
 //	WebSocketHosts  opens and closes WebSockets                                 (websocket_hosts.go)
 //	Hubs            chooses the hubs to follow, and finds the distant members   (hubs.go)
-//	relays          relays for others, and chooses our relays                   (relays.go)
+//	relays          forwards for other members, and chooses our relays          (relays.go)
 //	sizes           measures how large datagrams may be                         (sizes.go)
 //
-// Paths itself runs the loop, hands records and probes to the parts, and reports the status.
-// It and all parts embed one base, which has the configuration, the clock and the lock.
-// Paths also changes fields of the parts directly, with the lock held or in New.
+// Paths itself runs the main loop, passes records and probes to the parts, and reports
+// the status. Paths and all parts embed the same base, which holds the configuration,
+// the clock and the lock. Paths also changes fields of the parts directly, either with
+// the lock held or in New.
 //
 // # Concurrency
 //
-// One lock, base.mu, guards all parts, because peering is one state machine and its effects must be
-// applied in order. "mu is held" in a comment means this lock. relay.mu, notes.mu, pauses.mu and Quality.gaugesMu are leaves.
+// One lock, base.mu, guards all parts, because peering is a single state machine and
+// its effects must be applied in order. "The caller holds mu" in a comment refers to
+// this lock. forwarder.mu, inbox.mu, pauses.mu and Quality.gaugesMu are leaf locks: no
+// other lock is acquired while one of them is held.
 //
-// All exported methods are safe for concurrent use and may be called with a lock held: under base.mu
-// only those leaves and the locks of lower packages, such as roster, tunnel and websocket, are taken.
-// Run calls SendJoin and the On functions of Config, one after the other, with no lock held.
+// All exported methods are safe for concurrent use, and the caller may hold its own
+// locks. Under base.mu, the package acquires only the leaf locks and the locks of lower
+// packages, such as roster, tunnel and websocket. Run calls SendJoin and the On
+// callbacks of Config one at a time, with no lock held.
 //
-// Functions that run on wireguard-go's goroutines (receive, passOn, the tunnel's notes)
-// must not wait: a caller that holds base.mu may be waiting for that goroutine. They
-// leave a note for Run.
+// Functions that run on wireguard-go's goroutines (receive, forward, and the tunnel's
+// other callbacks) must not block, because a caller that holds base.mu may be waiting
+// for that goroutine. They leave a request for Run in the inbox or in a queue instead.
 package paths

@@ -14,54 +14,57 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// bypassMark is Talos's mark for packets that stay out of its KubeSpan.
-// Talos sends all packets to the node addresses of its peers through the KubeSpan, dead
-// or alive. Without the mark our tunnel would be lost in a dead one. Packets to addresses
-// in the KubeSpan itself reach it with the mark, too: their route is in the main table.
+// bypassMark is the firewall mark that makes Talos route a packet outside its KubeSpan. Talos sends all
+// unmarked packets for the node addresses of its peers through the KubeSpan, even when the KubeSpan is
+// down. Without the mark, our tunnel would fail together with the KubeSpan.
+//
+// Marked packets for addresses inside the KubeSpan still go through it, because their route is in the
+// main routing table.
 const bypassMark = 0x20
 
-// kubeSpanProbeSize is the size of a probe in the KubeSpan, which is that of a bare datagram with a full QUIC
-// packet. If a KubeSpan's MTU is larger than its underlay carries, small packets arrive and large ones
-// vanish. Probes must vanish too, so that such a route does not become the path.
+// kubeSpanProbeSize is the size of a probe on a KubeSpan route. It equals the size of a bare datagram
+// with a full QUIC packet. If a KubeSpan's MTU is too large for the underlying network, small packets
+// arrive and large ones are lost. Probes must be lost too in that case, so that the route does not
+// become the path.
 const kubeSpanProbeSize = 2 + quicnet.PacketSize
 
-// HostKubeSpan knows the KubeSpan of this host, and which addresses belong to it.
+// HostKubeSpan holds the state of this host's KubeSpan, and decides which addresses belong to it.
 type HostKubeSpan struct {
 	*base
 	state   atomic.Pointer[kubespan.State] // never nil
-	marking marking                        // base.mu guards it
+	marking marking                        // guarded by base.mu
 }
 
-// marking says whether our datagrams carry bypassMark. err is the error of the last attempt to change
-// that.
+// marking records whether our datagrams carry bypassMark. err is the result of the last attempt to set
+// or clear the mark.
 type marking struct {
 	on  bool
 	err error
 }
 
-// isForged reports whether a datagram claims an address in our KubeSpan as its source,
-// but came in by another interface, or to another address of ours.
+// isForged reports whether a datagram has a forged KubeSpan source address. That is the case if the
+// source is in our KubeSpan, but the datagram did not arrive on our KubeSpan interface and address.
 func (k *HostKubeSpan) isForged(from, local netip.Addr, link int) bool {
 	state := k.state.Load()
 	claimsKubeSpan := state.Present && state.Prefix.Contains(from)
 	return claimsKubeSpan && (link != state.Link || local != state.Address)
 }
 
-// classify sets r.KubeSpan if the route leads to an address in our KubeSpan that the member's record
-// names. Only then does the member accept bare datagrams. mu is held.
+// classify sets r.KubeSpan if the route leads to an address that is both in our KubeSpan and in the
+// member's record. The member accepts bare datagrams only on such a route. The caller holds mu.
 func (k *HostKubeSpan) classify(id identity.NodeID, r *peering.Route) {
 	signed, ok := k.cfg.Roster.Get(id)
 	isInRecord := ok && r.Remote.IsValid() && signed.Record().KubeSpan == r.Remote.Addr()
 	r.KubeSpan = isInRecord && k.contains(r.Remote.Addr())
 }
 
-// contains reports whether an address is that of another node in our KubeSpan.
+// contains reports whether an address is in our KubeSpan and is not our own.
 func (k *HostKubeSpan) contains(a netip.Addr) bool {
 	state := k.state.Load()
 	return state.Present && a != state.Address && state.Prefix.Contains(a)
 }
 
-// setMarking puts bypassMark on our datagrams, or takes it away; mu is held.
+// setMarking sets or clears bypassMark on our datagrams. The caller holds mu.
 func (k *HostKubeSpan) setMarking(wanted bool) {
 	if wanted == k.marking.on {
 		return
@@ -79,16 +82,16 @@ func (k *HostKubeSpan) setMarking(wanted bool) {
 	k.marking.err = err
 }
 
-// KubeSpanStatus is what is known of this host's KubeSpan.
+// KubeSpanStatus describes this host's KubeSpan.
 type KubeSpanStatus struct {
 	kubespan.State
-	// Marked: our datagrams carry the mark that keeps them out of it. MarkErr is why they
-	// do not.
-	Marked  bool
+	// Marked is true if our datagrams carry the firewall mark that makes them bypass the KubeSpan.
+	Marked bool
+	// MarkErr is the error of the last attempt to set or clear the mark.
 	MarkErr error
 }
 
-// Status returns what is known of this host's KubeSpan.
+// Status returns the current state of this host's KubeSpan.
 func (k *HostKubeSpan) Status() KubeSpanStatus {
 	if k.cfg.KubeSpan == nil {
 		return KubeSpanStatus{}
@@ -98,8 +101,9 @@ func (k *HostKubeSpan) Status() KubeSpanStatus {
 	return KubeSpanStatus{State: k.cfg.KubeSpan.State(), Marked: k.marking.on, MarkErr: k.marking.err}
 }
 
-// addrsOf returns the addresses of a member in our KubeSpan, or nil if the member is not in it. The member
-// may listen on another port than we do, so the result has our port and each port in its record.
+// addrsOf returns a member's addresses in our KubeSpan, or nil if the member is not in it. The member
+// may listen on a different port than we do, so the result has one entry for our port and one for each
+// other port in the record.
 func (k *HostKubeSpan) addrsOf(record roster.Record) []netip.AddrPort {
 	if !record.KubeSpan.IsValid() || !k.contains(record.KubeSpan) {
 		return nil
@@ -119,8 +123,8 @@ func (k *HostKubeSpan) AddressesOf(record roster.Record) []netip.AddrPort {
 	return append(slices.Clone(record.Endpoints), k.addrsOf(record)...)
 }
 
-// Peers returns the addresses of the other nodes of our KubeSpan, at our port. Some
-// of them may be members.
+// Peers returns the addresses of the other nodes in our KubeSpan, combined with our own port. Some of
+// these nodes may be members.
 func (k *HostKubeSpan) Peers() (all []netip.AddrPort) {
 	for _, peer := range k.state.Load().Peers {
 		if peer.Address.IsValid() {

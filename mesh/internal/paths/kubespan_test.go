@@ -42,7 +42,7 @@ func (n *node) enter(host string) {
 }
 
 // onKubeSpan returns two nodes whose only way to each other is their KubeSpan. So no probe by
-// another route puts a path in doubt.
+// another route makes a path suspect.
 func onKubeSpan(t *testing.T) (a, b *node) {
 	cryptotest.SetGlobalRandom(t, seeds.One(t))
 	hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: delay}})

@@ -8,34 +8,37 @@ import (
 	"time"
 )
 
-// Traffic is what a node has sent and received, bytes with their IP and UDP headers. Beacons are not
-// counted: they stay on the link.
+// Traffic counts the bytes that a host has sent and received, including IP and UDP headers. Beacons are
+// not counted, because they never leave the local network.
 type Traffic struct {
-	Sent, Received uint64 // since the start
-	// PerDay is both together during the last day. In the first day it is extrapolated.
+	Sent, Received uint64 // the totals since the agent started
+	// PerDay is the sum of both directions over the last 24 hours. During the first day it is
+	// extrapolated.
 	PerDay uint64
 }
 
 const day = 24 * time.Hour
 
-// Meter is a Socket that counts its bytes. Make one with NewMeter.
+// Meter is a Socket that counts the bytes that it sends and receives. Create one with NewMeter.
 type Meter struct {
 	Socket
-	start          time.Time // monotonic
+	start          time.Time // when the Meter was created; used only as a monotonic time
 	sent, received atomic.Uint64
-	nextReading    atomic.Int64 // since start
+	nextReading    atomic.Int64 // when the next reading is due, as a time.Duration since start
 
-	mu       sync.Mutex
-	readings []reading // hourly; the first is the newest one that is a day old, if there is any
+	mu sync.Mutex
+	// readings holds up to one reading per hour, oldest first. Of the readings that are at least a day
+	// old, only the newest is kept.
+	readings []reading
 }
 
-// reading is the sum of both directions at a time since the start.
+// reading is the total of sent and received bytes at one point in time.
 type reading struct {
-	at    time.Duration
+	at    time.Duration // the time since Meter.start
 	total uint64
 }
 
-// NewMeter counts the bytes of a socket.
+// NewMeter returns a Meter that wraps s.
 func NewMeter(s Socket) *Meter {
 	m := &Meter{Socket: s, start: time.Now(), readings: []reading{{}}}
 	m.nextReading.Store(int64(time.Hour))
@@ -81,7 +84,8 @@ func (m *Meter) count(direction *atomic.Uint64, n int, remote netip.AddrPort, er
 	direction.Add(uint64(n + headersTo(remote.Addr())))
 }
 
-// updateReadings keeps a reading if one is due, and returns the oldest that counts.
+// updateReadings adds a reading if one is due, and drops the readings that are no longer needed. It
+// returns the oldest remaining reading.
 func (m *Meter) updateReadings(now time.Duration) reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -95,7 +99,7 @@ func (m *Meter) updateReadings(now time.Duration) reading {
 	return m.readings[0]
 }
 
-// Traffic returns the counts.
+// Traffic returns the current byte counts.
 func (m *Meter) Traffic() Traffic {
 	now := time.Since(m.start)
 	first := m.updateReadings(now)
@@ -104,7 +108,7 @@ func (m *Meter) Traffic() Traffic {
 	return t
 }
 
-// headersTo is what IP and UDP add to a datagram, bytes.
+// headersTo returns the size in bytes of the IP and UDP headers of a datagram to addr.
 func headersTo(addr netip.Addr) int {
 	if addr.Is6() {
 		return 40 + 8
@@ -112,8 +116,8 @@ func headersTo(addr netip.Addr) int {
 	return 20 + 8
 }
 
-// CountStream counts a TCP segment that was sent or received: its bytes without the IPv4 header, 0
-// for the other direction.
+// CountStream counts one TCP segment. Pass its size without the IPv4 header as either sent or received,
+// and 0 for the other direction.
 func (m *Meter) CountStream(sent, received int) {
 	const ipHeader = 20
 	if sent > 0 {

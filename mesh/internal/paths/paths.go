@@ -24,102 +24,108 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Config is what Paths needs. All fields but KubeSpan, WebSockets, NewDevice, Metered, Hub, LocalNetworks and StreamRoundTrip must be set.
+// Config configures Paths. The fields NewDevice, KubeSpan, Relay, Metered, Hub, LocalNetworks,
+// WebSockets, Advertise and StreamRoundTrip are optional. All others must be set.
 type Config struct {
-	Self      identity.NodeID           // this node
-	Cluster   identity.ClusterID        // whose mesh addresses the members have
-	Private   identity.WireGuardPrivate // of this start
+	Self      identity.NodeID           // this host's NodeID
+	Cluster   identity.ClusterID        // determines the mesh addresses of the members
+	Private   identity.WireGuardPrivate // the WireGuard key for this run of the agent
 	Roster    *roster.Roster            // the newest record of each member
-	Socket    Socket                    // open
-	NewDevice tunnel.NewDevice          // nil: wireguard-go; only simulations set another
-	KubeSpan  KubeSpan                  // nil: this host is in none
-	Relay     RelayMode                 // whether to pass messages on for others
-	// Metered: this node's line is paid by the byte. It has one home relay and no repeats.
+	Socket    Socket                    // the UDP socket, already open
+	NewDevice tunnel.NewDevice          // nil selects wireguard-go; only simulations set this field
+	KubeSpan  KubeSpan                  // nil if this host is not in a KubeSpan
+	Relay     RelayMode                 // whether this host forwards messages for other members
+	// Metered is true if this host's link is billed by the byte. The host then has only one home relay,
+	// and does not repeat packets to make up for loss.
 	Metered bool
-	// Hub: this node is a hub. It follows none, and has no home relays.
+	// Hub is true if this host is a hub. A hub follows no other hub, and has no home relays.
 	Hub bool
-	// LocalNetworks returns the networks on which members get long datagrams whole; nil: there are none.
+	// LocalNetworks returns the networks on which long datagrams need not be split. If it is nil, there
+	// are no such networks.
 	LocalNetworks func() []netip.Prefix
-	WebSockets    WebSockets // the last resort
-	// Advertise are addresses, besides those of the interfaces, at which others may try
-	// to reach this node.
+	// WebSockets configures the fallback for members that UDP does not reach.
+	WebSockets WebSockets
+	// Advertise lists addresses at which other members may try to reach this host, in addition to the
+	// addresses of its interfaces.
 	Advertise []netip.AddrPort
-	Addresses func() ([]netip.Addr, error) // this host's own
-	Wall      func() time.Time             // the wall clock, which people see
-	Logger    *slog.Logger                 // for changes of paths, and what goes wrong
+	Addresses func() ([]netip.Addr, error) // returns the addresses of this host's interfaces
+	Wall      func() time.Time             // returns the wall-clock time
+	Logger    *slog.Logger                 // receives path changes and errors
 
-	// StreamRoundTrip returns the latest round trip of the streams with a member; 0: there are none. It is
-	// called with the lock of Paths held.
+	// StreamRoundTrip returns the latest round-trip time of the streams with a member, or 0 if there are
+	// no streams. It is called with the lock of Paths held.
 	StreamRoundTrip func(identity.NodeID) time.Duration
 
-	// SendJoin begins a join handshake: a member there may not know our key.
+	// SendJoin starts a join handshake with an address. It is called when the member at that address may
+	// not know our key.
 	SendJoin func(to netip.AddrPort)
-	// OnJoin gets each join message. It must not keep datagram.
+	// OnJoin is called with each join message that arrives. It must not keep datagram after it returns.
 	OnJoin func(datagram []byte, from netip.AddrPort, local netip.Addr)
-	// OnOwn is called when Own has changed.
+	// OnOwn is called when the result of Self.Own has changed.
 	OnOwn func()
 	// OnVerified is called when a member has shown for the first time that it holds the
 	// WireGuard key in its record.
 	OnVerified func(identity.NodeID)
-	// OnView is called when this node's hubs or its distant members have changed.
+	// OnView is called when this host's hubs or its distant members have changed.
 	OnView func()
 	// OnPath is called when the path to a member has changed.
 	OnPath func(Change)
-	// OnKubeSpanPeers is called when the KubeSpan of this host has new nodes: some of them
-	// may be members.
+	// OnKubeSpanPeers is called when this host's KubeSpan has new nodes, some of which may be members.
 	OnKubeSpanPeers func()
-	// OnKeyBurnt is called when this node needs another WireGuard key, because its wall
-	// clock went back. Rekey must follow.
+	// OnKeyBurnt is called when this host needs a new WireGuard key, because its wall clock was set
+	// back. The caller must then call Rekey.
 	OnKeyBurnt func()
 }
 
-// Socket is the node's UDP socket.
+// Socket is this host's UDP socket.
 type Socket interface {
 	tunnel.Socket
-	// SetMark gives all datagrams sent from now on a firewall mark; 0: none. Without the
-	// right to do so, its error unwraps to os.ErrPermission.
+	// SetMark sets the firewall mark of all datagrams that are sent from now on. A mark of 0 clears it.
+	// If the process lacks the privilege, the error wraps os.ErrPermission.
 	SetMark(mark uint32) error
 	LocalAddr() netip.AddrPort
 }
 
-// KubeSpan follows the KubeSpan of this host.
+// KubeSpan monitors this host's KubeSpan.
 type KubeSpan interface {
-	// State is what is known now; Changes has a value after it has changed.
+	// State returns the current state.
 	State() kubespan.State
+	// Changes returns a channel that receives a value after the state has changed.
 	Changes() <-chan struct{}
-	// Run follows it until ctx ends, and then returns nil.
+	// Run monitors the KubeSpan until ctx ends, and then returns nil.
 	Run(ctx context.Context) error
 }
 
-// Event is what has happened to a path.
+// Event is the kind of a Change.
 type Event int
 
 const (
-	// Up: there is a path again, or for the first time.
+	// Up means that the member has a path again, or for the first time.
 	Up Event = iota + 1
-	// Moved: datagrams take another path now.
+	// Moved means that datagrams now use a different path.
 	Moved
-	// Answers: the path was silent for a moment, and answers again.
+	// Answers means that the path responds again after a short silence.
 	Answers
-	// Lost: there is no path any more.
+	// Lost means that the member no longer has a path.
 	Lost
-	// Rekeyed: the member or this node has another WireGuard key. Connections have to be made
-	// anew.
+	// Rekeyed means that the member or this host has a new WireGuard key. Connections to the member must
+	// be opened again.
 	Rekeyed
 )
 
-// Change is an event of the path to a member.
+// Change reports an event on the path to a member.
 type Change struct {
 	Member identity.NodeID
 	Event  Event
-	Outage time.Duration // with Up: how long there was no path; 0: it is the first one
+	// Outage is set if Event is Up. It is how long the member had no path, or 0 for its first path.
+	Outage time.Duration
 }
 
-// Paths holds the paths to all members. Make one with New, then call Run once.
+// Paths manages the paths to all members. Create one with New, then call Run once.
 type Paths struct {
 	*base
 
-	// The parts. Each uses only those above it.
+	// These are the parts of Paths. Each part uses only the parts listed above it.
 	Self           *Self
 	KubeSpan       *HostKubeSpan
 	core           *core
@@ -129,17 +135,19 @@ type Paths struct {
 	relays         *relays
 	sizes          *sizes
 
-	// Replies have their own queue, so that a handshake in progress does not time out behind new ones.
+	// These queues hold received datagrams for Run. Join replies have their own queue, so that a
+	// handshake in progress does not time out while it waits behind new handshakes.
 	probes, joins, joinReplies chan *datagram
 
-	datagramPool sync.Pool     // of *datagram
-	dropped      atomic.Uint64 // datagrams that came faster than Run could look at them
+	datagramPool sync.Pool     // holds unused *datagram values
+	dropped      atomic.Uint64 // counts datagrams that arrived faster than Run could handle them
 
-	// base.mu guards what follows.
-	askWaiters map[chan struct{}]struct{} // calls of Ask that wait for answers
+	// askWaiters has one channel for each running call of Ask. Every probe response signals all of them.
+	// base.mu guards the map.
+	askWaiters map[chan struct{}]struct{}
 }
 
-// New finds out the addresses of this host. Nothing is sent before Run.
+// New creates a Paths, and determines this host's addresses. Nothing is sent until Run is called.
 func New(cfg Config) *Paths {
 	b := &base{cfg: cfg, log: cfg.Logger, start: time.Now(), inbox: newInbox()}
 	p := &Paths{
@@ -190,15 +198,16 @@ func New(cfg Config) *Paths {
 	return p
 }
 
-// QUIC and Gossip return the connections on which those two reach members, by
-// plane.Addr.
+// QUIC returns the connection on which QUIC packets are exchanged with members. Its addresses have the
+// type plane.Addr.
 func (p *Paths) QUIC() net.PacketConn { return p.core.plane.QUIC() }
 
-// Gossip is like QUIC.
+// Gossip returns the connection on which gossip packets are exchanged with members. Its addresses have
+// the type plane.Addr.
 func (p *Paths) Gossip() net.PacketConn { return p.core.plane.Gossip() }
 
-// Run carries datagrams until ctx ends, and then returns nil. It fails if the socket
-// does.
+// Run sends and receives datagrams until ctx ends, and then returns nil. It returns an error if the
+// socket fails.
 func (p *Paths) Run(ctx context.Context) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
@@ -216,10 +225,10 @@ func (p *Paths) Run(ctx context.Context) error {
 	return running.Wait()
 }
 
-// newToken draws the token of a probe.
+// newToken returns a random token for a probe.
 func newToken() (token uint64) {
 	var bytes [8]byte
-	_, _ = rand.Read(bytes[:]) // never fails, crypto/rand
+	_, _ = rand.Read(bytes[:]) // crypto/rand.Read never fails
 	for _, b := range bytes {
 		token = token<<8 | uint64(b)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// handleProbe opens a probe. It reports whether it came from a member.
+// handleProbe authenticates a probe and processes it. It reports whether the probe came from a member.
 func (p *Paths) handleProbe(d *datagram) (ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -40,7 +40,9 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 	switch {
 	case p.sizes.handleTrialProbe(id, d, opened):
 	case opened.Kind == probe.Request:
-		if p.core.mayRepeat(id) { // without a report there are no repeats
+		// The plane repeats packets only if it gets a loss report, so skipping the report disables the
+		// repetition.
+		if p.core.mayRepeat(id) {
 			p.core.plane.SetLoss(id, float64(opened.Lost)/256)
 		}
 		if opened.Unheard {
@@ -54,7 +56,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 	return true
 }
 
-// handleResponse takes the answer to a probe of ours; mu is held.
+// handleResponse handles the response to one of our probes. The caller holds mu.
 func (p *Paths) handleResponse(id identity.NodeID, r peering.Route, response probe.Probe) {
 	p.core.tunnel.Answered(id)
 	p.core.apply(p.core.peering.Answer(p.now(), id, r, response.Token))
@@ -71,7 +73,7 @@ func (p *Paths) handleResponse(id identity.NodeID, r peering.Route, response pro
 		p.Self.addObserved(response.Seen)
 		across := p.Self.isAcrossNAT(response.Seen)
 		if r.IsWebSocket() {
-			across = websocket.IsDialled(r.Remote) // then the member may be our home relay
+			across = websocket.IsDialled(r.Remote) // a member that we connected to may become our home relay
 		}
 		p.relaysChanged = p.relaysChanged || across != member.isAcrossNAT
 		member.isAcrossNAT = across
@@ -80,8 +82,8 @@ func (p *Paths) handleResponse(id identity.NodeID, r peering.Route, response pro
 	member.skewKnown = true
 }
 
-// reportLoss tells members with a busy session, by a probe, how many of their datagrams get
-// lost on the way to us.
+// reportLoss tells each member with a busy session what share of its datagrams was lost before reaching
+// us. The report is sent in a probe.
 func (p *Paths) reportLoss() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -93,15 +95,15 @@ func (p *Paths) reportLoss() {
 	}
 }
 
-// MayTry reports whether size bytes may go now to an address from which no member was
-// heard. If so, it counts them.
+// MayTry reports whether size bytes may be sent now to an address from which no member has contacted us.
+// If so, it deducts them from the budget for such addresses.
 func (p *Paths) MayTry(to netip.Addr, size int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.core.budget.allow(p.now(), to, size)
 }
 
-// recordFeatures notes the features that a member announces in a probe; mu is held.
+// recordFeatures stores the features that a member announces in a probe. The caller holds mu.
 func (p *Paths) recordFeatures(id identity.NodeID, route peering.Route, opened probe.Probe) {
 	member := p.core.peers[id]
 	member.noteNear(route, opened.Near)
@@ -115,10 +117,13 @@ func (p *Paths) recordFeatures(id identity.NodeID, route peering.Route, opened p
 	}
 }
 
-// provesKubeSpan reports whether the answer to a probe counts. On a route through our KubeSpan, it counts
-// only if the member saw us at our KubeSpan address: a forwarded request would show another one. From then
-// on we accept bare datagrams from the route's address as the member's. We do so even if its record does
-// not name the address yet, because the new record may come in these datagrams. mu is held.
+// provesKubeSpan reports whether a probe response is valid for its route. seen is the address at which
+// the member saw us. On a KubeSpan route, the response is valid only if seen is our KubeSpan address. A
+// request that a third party had forwarded would show a different address.
+//
+// After such a proof, we accept bare datagrams from the route's address as coming from the member. We do
+// so even if the member's record does not contain the address yet, because the new record may arrive in
+// those datagrams. The caller holds mu.
 func (p *Paths) provesKubeSpan(id identity.NodeID, r peering.Route, seen netip.AddrPort) bool {
 	own := netip.AddrPortFrom(p.KubeSpan.state.Load().Address, p.cfg.Socket.LocalAddr().Port())
 	if seen == own && p.KubeSpan.contains(r.Remote.Addr()) {
@@ -130,9 +135,9 @@ func (p *Paths) provesKubeSpan(id identity.NodeID, r peering.Route, seen netip.A
 	return true
 }
 
-// requestKubeSpanProof probes a member whose request came from an address in our KubeSpan that it has not
-// proved. Our answer tells the member that the route works, but we drop its bare datagrams until
-// it has answered a probe of ours. mu is held.
+// requestKubeSpanProof probes a member whose request came from a KubeSpan address that the member has
+// not proved yet. Our response tells the member that the route works, but we drop its bare datagrams
+// until it has responded to one of our probes. The caller holds mu.
 func (p *Paths) requestKubeSpanProof(id identity.NodeID, r peering.Route) {
 	if p.KubeSpan.contains(r.Remote.Addr()) && !p.core.tunnel.HasKubeSpanAddr(id, r.Remote) {
 		p.core.apply(p.core.peering.ProbeBack(p.now(), id, r))

@@ -9,25 +9,31 @@ import (
 )
 
 const (
-	// congestedFor is how long packets are not repeated after their line was full. It is longer than the time
-	// in which a gap between packets shrinks until the line is full again.
+	// congestedFor is how long a link counts as congested after congestion was detected. Packets are not
+	// repeated during this time. It is longer than the gap between packets needs to shrink to the point
+	// where the link is congested again.
 	congestedFor = 30 * time.Second
-	// slowForGossip is the round trip from which an answer may miss gossip's timeout of 3 s.
+	// slowForGossip is the round-trip time from which a response may miss gossip's timeout of 3 s.
 	slowForGossip = 2 * time.Second
 )
 
-// Quality knows how slow and how full the line to each member is.
+// Quality tracks the latency and the congestion of the link to each member.
 type Quality struct {
 	*base
 	core *core
 
-	gaugesMu sync.Mutex                            // a leaf, so that a session's write need not wait for base.mu
-	gauges   map[identity.NodeID]*congestion.Gauge // of the members with which this node has had a session
+	// gaugesMu guards gauges. It is separate from base.mu, so that a session's write does not have to
+	// wait for base.mu. No other lock is acquired while it is held.
+	gaugesMu sync.Mutex
+	// gauges has an entry for each member with which this host has had a session.
+	gauges map[identity.NodeID]*congestion.Gauge
 }
 
-// Observe takes the present counts of a connection to a member, and returns the gap between small packets; 0: the
-// line is free. Repeats would make a full line worse, so they stop. The member's repeats stop too, since it gets no
-// report of loss.
+// Observe records the current counters of a connection to a member. It returns the gap to leave between
+// small packets, or 0 if the link is not congested.
+//
+// Repeated packets would make congestion worse, so this host stops repeating packets on a congested
+// link. It also stops reporting loss, which makes the member stop repeating too.
 func (q *Quality) Observe(id identity.NodeID, s congestion.Sample) (gap time.Duration) {
 	s.Passed, s.Dropped = q.core.tunnel.Spread(id)
 	q.gaugesMu.Lock()
@@ -52,7 +58,7 @@ func (q *Quality) Observe(id identity.NodeID, s congestion.Sample) (gap time.Dur
 	return gap
 }
 
-// Moved says that packets to a member take another path; see congestion.Gauge.Moved.
+// Moved records that packets to a member now use a different path. See congestion.Gauge.Moved.
 func (q *Quality) Moved(id identity.NodeID) {
 	q.gaugesMu.Lock()
 	defer q.gaugesMu.Unlock()
@@ -61,48 +67,53 @@ func (q *Quality) Moved(id identity.NodeID) {
 	}
 }
 
-// IsFull reports whether the line to a member was full within fullFor.
+// IsFull reports whether the link to a member was congested within the last congestedFor.
 func (q *Quality) IsFull(id identity.NodeID) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.core.isCongested(id)
 }
 
-// hasLowBandwidth reports whether there is a sign that long packets would queue on the line to a member.
+// hasLowBandwidth reports whether there is evidence that long packets would queue on the link to a
+// member.
 func (q *Quality) hasLowBandwidth(id identity.NodeID) bool {
-	// A half takes that long at 140 kbit/s.
+	// One half of a split datagram takes this long to transmit at 140 kbit/s.
 	const slowHalfGap = 40 * time.Millisecond
 	return q.IsFull(id) || q.core.tunnel.HalvesApart(id) >= slowHalfGap
 }
 
-// Silence returns how long no datagram has come from a member.
+// Silence returns the time since the last datagram from a member arrived.
 func (q *Quality) Silence(id identity.NodeID) time.Duration {
 	_, heard := q.core.tunnel.Activity(id)
 	return q.now() - heard
 }
 
-// RoundTrip returns the latest round trip to a member, with the time in queues; 0: none was measured.
-// While there is no path, it is that of the last one.
+// RoundTrip returns the latest round-trip time to a member, including time spent in queues. It returns 0
+// if none was measured. While the member has no path, it returns the value of the last path.
 func (q *Quality) RoundTrip(id identity.NodeID) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.core.roundTrip(id)
 }
 
-// IsSlow reports whether a member has a path that is too slow for gossip's pings. The loss of that path
-// then shows that the member is gone.
+// IsSlow reports whether a member has a path that is too slow for gossip's pings. Such a member is
+// detected as gone by the loss of its path instead.
 func (q *Quality) IsSlow(id identity.NodeID) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.core.roundTrip(id) >= slowForGossip && !q.core.peering.Status(id).Route.IsZero()
 }
 
-// RenewAfter returns the outage after which a new QUIC connection to a member is better than the old one.
-// The back-off of the old one takes 0.7 to 5.6 s, a new one 16 ms at a round trip of 10 ms.
+// RenewAfter returns the length of an outage after which it is better to open a new QUIC connection to a
+// member than to keep the old one. The old connection needs 0.7 to 5.6 s to recover from its back-off. A
+// new one needs 16 ms, at a round-trip time of 10 ms.
 //
-// On a full line a new one takes seconds, and the outage may have been only its queue. So the limit grows up to
-// one round trip more than the second in which a fast path is lost. But the old connection
-// repeats old commands. Only a member with stamps refuses them, so for others the limit does not grow.
+// On a congested link a new connection takes seconds, and the apparent outage may have been only
+// queueing delay. So the result grows with the round-trip time. Its maximum is one second, in which a
+// fast path is declared lost, plus one round trip.
+//
+// However, the old connection retransmits old commands. Only members that support stamps refuse those,
+// so for all other members the result does not grow.
 func (q *Quality) RenewAfter(id identity.NodeID) time.Duration {
 	const minOutage = 300 * time.Millisecond
 	q.mu.Lock()

@@ -13,29 +13,29 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// RelayMode says whether this node passes messages on for members that cannot reach each
-// other.
+// RelayMode selects whether this host forwards messages for members that cannot reach each other.
 type RelayMode int
 
 const (
-	// RelayAuto: it does as soon as it has direct paths to two members.
+	// RelayAuto makes this host a relay as soon as it has direct paths to two members.
 	RelayAuto RelayMode = iota
-	// RelayOn: it always does.
+	// RelayOn always makes this host a relay.
 	RelayOn
-	// RelayOff: it never does.
+	// RelayOff never makes this host a relay.
 	RelayOff
 )
 
-// These limit the traffic that we relay from one member to another. The limit is more than a serial device
-// ever needs, and leaves most of an uplink to others.
+// These constants limit the traffic that we relay from one member to another. The limit is more than a
+// serial device ever needs, and leaves most of an uplink free for other traffic.
 const (
 	relayRate  = 1 << 20 // bytes per second
 	relayBurst = 1 << 19 // bytes
-	// maxRelayPairs bounds the pairs that are counted. A new pair replaces the one that was silent longest.
+	// maxRelayPairs is the maximum number of tracked pairs of members. When the table is full, a new
+	// pair replaces the pair that has been silent for longest.
 	maxRelayPairs = 1024
 )
 
-// relays passes messages on for other members, and chooses the members that do so for this node.
+// relays forwards messages for other members, and chooses the members that act as relays for this host.
 type relays struct {
 	*base
 	self      *Self
@@ -43,10 +43,10 @@ type relays struct {
 	forwarder forwarder
 }
 
-// forwarder counts what this node passes on. wireguard-go's goroutines use it, so its lock is
-// a leaf and held for moments only.
+// forwarder limits and counts the messages that this host relays. wireguard-go's goroutines use it, so
+// its lock is held only briefly, and no other lock is acquired under it.
 type forwarder struct {
-	offered atomic.Bool
+	offered atomic.Bool // this host is willing to relay
 
 	mu    sync.Mutex
 	pairs map[relayPair]*relayQuota
@@ -61,7 +61,8 @@ type relayQuota struct {
 	last time.Duration // when the pair last sent something
 }
 
-// allow reports whether a pair may have n bytes passed on now. If so, it counts them.
+// allow reports whether n bytes may be forwarded for a pair now. If so, it deducts them from the pair's
+// quota.
 func (r *forwarder) allow(now time.Duration, pair relayPair, n int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,8 +93,9 @@ func (r *forwarder) evictOldest() {
 	delete(r.pairs, oldest)
 }
 
-// forward passes a message of one member on to another. It goes directly or not at all: a
-// message takes one relay at most. passOn runs on wireguard-go's goroutine.
+// forward forwards a message from one member to another. It needs a direct path to the receiver, because
+// a message may pass through at most one relay. It runs on wireguard-go's goroutine, so it must not
+// block.
 func (rs *relays) forward(from, to identity.NodeID, message []byte) {
 	switch {
 	case !rs.forwarder.offered.Load() || to == rs.cfg.Self || to == from:
@@ -101,22 +103,22 @@ func (rs *relays) forward(from, to identity.NodeID, message []byte) {
 	case !rs.forwarder.allow(rs.now(), relayPair{from, to}, len(message)):
 		rs.forwarder.limited.Add(1)
 	case !rs.core.tunnel.IsDirect(to):
-		rs.inbox.wantDirect(to) // for the next message
+		rs.inbox.wantDirect(to) // drop this message, and search for a path for the next one
 	case rs.core.tunnel.TryRelay(to, byte(plane.Relayed), from, message) == nil:
 		rs.forwarder.forwarded.Add(1)
 	}
 }
 
-// relayCandidate is a member to which this node has a path that goes through no relay.
+// relayCandidate is a member that offers to relay, and that this host reaches without a relay.
 type relayCandidate struct {
 	id          identity.NodeID
 	roundTrip   time.Duration
-	isHub       bool // this node follows it
-	isBehindNAT bool // it is behind a NAT too, so it is a worse home relay
+	isHub       bool // the member is one of the hubs that this host follows
+	isBehindNAT bool // the member is behind a NAT too, which makes it a worse home relay
 }
 
-// chooseRelays tells peering which members may pass messages on for us: our hubs, and then the fastest.
-// With RelayAuto it decides whether we do so for others. mu is held.
+// chooseRelays tells peering which members to use as relays: our hubs first, and then the fastest other
+// members. With RelayAuto, it also decides whether this host becomes a relay. The caller holds mu.
 func (rs *relays) chooseRelays() {
 	var candidates []relayCandidate
 	direct := 0
@@ -140,6 +142,8 @@ func (rs *relays) chooseRelays() {
 	}
 }
 
+// compareRelays sorts hubs first, and then members that are not behind a NAT. Ties are broken by
+// round-trip time, and finally by NodeID.
 func compareRelays(a, b relayCandidate) int {
 	if a.isHub != b.isHub {
 		if a.isHub {
@@ -164,8 +168,8 @@ func idsOf(all []relayCandidate) []identity.NodeID {
 	return ids
 }
 
-// chooseHomeRelays chooses the best relays outside our NAT, and keeps the paths to them open. Members that
-// the NAT does not let in reach us through these relays. mu is held.
+// chooseHomeRelays chooses the best relays outside our NAT, and keeps the paths to them open. Members
+// that cannot pass our NAT reach us through these relays. The caller holds mu.
 func (rs *relays) chooseHomeRelays(candidates []relayCandidate) {
 	if rs.cfg.Hub {
 		return // a hub is reachable, even behind the 1:1 NAT of a cloud
@@ -176,7 +180,8 @@ func (rs *relays) chooseHomeRelays(candidates []relayCandidate) {
 		if hasHub && !r.isHub {
 			continue
 		}
-		// We can't see whether a member in our KubeSpan is outside our NAT. It counts if there is a NAT at all.
+		// We cannot tell whether a member in our KubeSpan is outside our NAT. Assume that it is, if this
+		// host is behind a NAT at all.
 		mayBeAcrossNAT := rs.core.peering.Status(r.id).Route.KubeSpan && len(rs.self.observed) > 0
 		if !rs.core.peers[r.id].isAcrossNAT && !mayBeAcrossNAT {
 			continue
@@ -185,7 +190,8 @@ func (rs *relays) chooseHomeRelays(candidates []relayCandidate) {
 			r.isBehindNAT = len(signed.Record().HomeRelays) > 0
 		}
 		if slices.Contains(rs.self.homeRelays, r.id) {
-			r.roundTrip /= 2 // prefer the present ones: others learn of a change only after a while
+			// Prefer the current home relays, because other members take a while to learn of a change.
+			r.roundTrip /= 2
 		}
 		all = append(all, r)
 	}
@@ -195,6 +201,7 @@ func (rs *relays) chooseHomeRelays(candidates []relayCandidate) {
 		limit = 1
 	}
 	rs.self.homeRelays = idsOf(all[:min(len(all), limit)])
-	// A hub needs keepalives even without NAT: they pass firewalls, and show that this node is alive.
+	// Send keepalives to our hubs even without a NAT. They keep firewalls open, and show that this host
+	// is alive.
 	rs.core.peering.SetKeepalive(slices.Concat(rs.self.homeRelays, rs.view.Load().Hubs))
 }

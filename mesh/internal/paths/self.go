@@ -14,49 +14,49 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Own is the part of this node's record that tells others how to reach it.
+// Own is the part of this host's record that tells other members how to reach it.
 type Own struct {
-	Endpoints  []netip.AddrPort // best first
-	KubeSpan   netip.Addr       // zero: none
-	Relay      bool             // it passes messages on for others
+	Endpoints  []netip.AddrPort // this host's addresses, best first
+	KubeSpan   netip.Addr       // this host's address in its KubeSpan, or zero
+	Relay      bool             // this host forwards messages for other members
 	HomeRelays []roster.RelayHint
 }
 
-// Self finds out how other members can reach this node.
+// Self determines how other members can reach this host.
 type Self struct {
 	*base
 
-	// base.mu guards what follows.
+	// base.mu guards the fields below.
 	own             Own
-	addrs           []netip.Addr     // of this host's interfaces
-	observed        []netip.AddrPort // where other members see us, newest first
-	observedChanged time.Duration    // when seen last changed
+	addrs           []netip.Addr     // the addresses of this host's interfaces
+	observed        []netip.AddrPort // the addresses at which other members see us, newest first
+	observedChanged time.Duration    // when observed last changed
 
-	homeRelays          []identity.NodeID // as chosen now
+	homeRelays          []identity.NodeID // the current choice, which may not be in the record yet
 	homeRelaysPublished time.Duration     // when own.HomeRelays last changed
 }
 
 const (
-	// maxObserved bounds the addresses that we keep of those at which other members see us.
+	// maxObserved is the maximum length of Self.observed.
 	maxObserved = 2
-	// minObservedInterval is the shortest time between two changes of these addresses. Behind some NATs every member
-	// sees another address.
+	// minObservedInterval is the shortest time between two changes of Self.observed. The limit is needed
+	// because behind some NATs, every member sees us at a different address.
 	minObservedInterval = time.Minute
 )
 
-// Own returns what the record of this node should say.
+// Own returns the values that this host's record should contain.
 func (s *Self) Own() Own {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.own
 }
 
-// addObserved notes the address at which a member sees us; mu is held.
+// addObserved records an address at which a member sees this host. The caller holds mu.
 func (s *Self) addObserved(addr netip.AddrPort) {
 	if !addr.IsValid() || IsWebSocket(addr) {
 		return
 	}
-	// A link-local address is useless on another link. The address in a KubeSpan has its own field in the
+	// A link-local address is useless on any other link. A KubeSpan address has its own field in the
 	// record.
 	if addr.Addr().IsLinkLocalUnicast() || kubespan.IsULA(addr.Addr()) || slices.Contains(s.own.Endpoints, addr) {
 		return
@@ -67,11 +67,11 @@ func (s *Self) addObserved(addr netip.AddrPort) {
 	s.observedChanged = s.now()
 	s.observed = append([]netip.AddrPort{addr}, s.observed...)
 	s.observed = s.observed[:min(len(s.observed), maxObserved)]
-	s.relaysChanged = true // a member in our KubeSpan may be beyond that router
+	s.relaysChanged = true // we are behind a NAT, so a member in our KubeSpan may now be a home relay
 	s.refreshAddresses()
 }
 
-// SeenAt notes the address at which a member sees this node.
+// SeenAt records an address at which a member sees this host.
 func (s *Self) SeenAt(addr netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,7 +86,8 @@ func (s *Self) isAcrossNAT(seen netip.AddrPort) bool {
 	return !isOnThisHost && !slices.Contains(s.cfg.Advertise, seen)
 }
 
-// refreshAddresses updates our addresses, and reports a change to Config.OnOwn; mu is held.
+// refreshAddresses updates this host's addresses, and reports a change to Config.OnOwn. The caller
+// holds mu.
 func (s *Self) refreshAddresses() {
 	if all := s.findAddresses(); !slices.Equal(all, s.own.Endpoints) {
 		s.own.Endpoints = all
@@ -94,8 +95,9 @@ func (s *Self) refreshAddresses() {
 	}
 }
 
-// findAddresses returns the addresses at which others may reach this node, best first:
-// those of Config.Advertise, those of the interfaces, those that others see.
+// findAddresses returns the addresses at which other members may reach this host, best first.
+// Config.Advertise comes first, then the addresses of the interfaces, and then the addresses that other
+// members have observed.
 func (s *Self) findAddresses() []netip.AddrPort {
 	addrs, err := s.cfg.Addresses()
 	if err != nil {
@@ -115,7 +117,7 @@ func (s *Self) findAddresses() []netip.AddrPort {
 		add(listen, roster.MaxEndpoints)
 	} else {
 		for _, a := range addrs {
-			// Leave room for what others see: it is often the only address that works from
+			// Leave room for the observed addresses. They are often the only ones that work from
 			// outside.
 			add(netip.AddrPortFrom(a, listen.Port()), roster.MaxEndpoints-len(s.observed))
 		}
@@ -126,8 +128,8 @@ func (s *Self) findAddresses() []netip.AddrPort {
 	return all
 }
 
-// isOwn reports whether an address is that of our socket on any interface of this host. Virtual interfaces
-// count too.
+// isOwn reports whether a is the address of our socket on any interface of this host, including virtual
+// interfaces.
 func (s *Self) isOwn(a netip.AddrPort) bool {
 	listen, addr := s.cfg.Socket.LocalAddr(), a.Addr().WithZone("")
 	if a.Port() != listen.Port() {
@@ -143,14 +145,16 @@ func (s *Self) isOwn(a netip.AddrPort) bool {
 	})
 }
 
-// minHomeRelaysInterval is how often the home relays in our record may change.
+// minHomeRelaysInterval is the shortest time between two changes of the home relays in our record.
 const minHomeRelaysInterval = time.Minute
 
-// publishHomeRelays puts the chosen home relays into our record, if they have changed; mu
-// is held.
+// publishHomeRelays puts the chosen home relays into our record, if they have changed. The caller
+// holds mu.
 func (s *Self) publishHomeRelays() {
 	if len(s.homeRelays) == 0 && s.view.Load().Uplink != topology.Connected {
-		return // otherwise each restart of the hub would flood two new records from every site
+		// Keep the old entries while the hub is unreachable. Otherwise, each restart of the hub would
+		// make every site gossip two new records.
+		return
 	}
 	hints := make([]roster.RelayHint, 0, roster.MaxHomeRelays)
 	added := false
@@ -168,8 +172,8 @@ func (s *Self) publishHomeRelays() {
 	s.callLater(s.cfg.OnOwn)
 }
 
-// LeavesSearchToRelay reports whether this node is metered and has a path to a home relay. That relay also
-// searches for missing members, and gossip tells us of those that it finds.
+// LeavesSearchToRelay reports whether this host is metered and has a path to a home relay. Such a host
+// can leave the search for missing members to the relay, and learns the results through gossip.
 func (s *Self) LeavesSearchToRelay() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,15 +183,14 @@ func (s *Self) LeavesSearchToRelay() bool {
 // sharedSpace is the address range of carrier-grade NAT (RFC 6598).
 var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
 
-// IsPublic reports whether machines elsewhere can reach an address, unless a firewall is in the
-// way.
+// IsPublic reports whether hosts on the internet can reach an address, unless a firewall blocks them.
 func IsPublic(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !a.IsPrivate() && !sharedSpace.Contains(a)
 }
 
-// virtualPrefixes has the name prefixes of interfaces on which no other host reaches this node: bridges and veth
-// pairs of containers and virtual machines, pod networks, and the tunnels of other programs, such as
-// KubeSpan.
+// virtualPrefixes lists the name prefixes of interfaces through which no other host reaches this one.
+// These are the bridges and veth pairs of containers and virtual machines, pod networks, and the tunnels
+// of other programs, such as KubeSpan.
 var virtualPrefixes = []string{
 	"docker", "veth", "cni", "flannel", "cali", "cilium", "lxc", "kube-", "kubespan", "siderolink",
 	"virbr", "vnet", "lxdbr", "podman", "nerdctl", "weave", "tailscale", "wg", "tun", "tap", "zt", "dummy",
@@ -196,14 +199,15 @@ var virtualPrefixes = []string{
 // dockerBridge matches the bridge of a Docker network. Other bridges, such as OpenWrt's br-lan, are real LANs.
 var dockerBridge = regexp.MustCompile(`^br-[0-9a-f]{12}$`)
 
-// IsVirtual reports whether the name of a network interface shows that no other host reaches us on it.
+// IsVirtual reports whether name is the name of a virtual network interface, through which no other host
+// reaches this one.
 func IsVirtual(name string) bool {
 	return dockerBridge.MatchString(name) || slices.ContainsFunc(virtualPrefixes, func(p string) bool { return strings.HasPrefix(name, p) })
 }
 
-// InterfaceAddresses returns the unicast addresses of the interfaces that are up. It
-// leaves out loopback, virtual and point-to-point interfaces, and link-local addresses:
-// they need a zone, which means nothing on another host.
+// InterfaceAddresses returns the unicast addresses of the interfaces that are up. It skips loopback,
+// virtual and point-to-point interfaces. It also skips link-local addresses, because they need a zone,
+// which has no meaning on a different host.
 func InterfaceAddresses() ([]netip.Addr, error) {
 	interfaces, err := net.Interfaces()
 	if err != nil {
@@ -216,7 +220,7 @@ func InterfaceAddresses() ([]netip.Addr, error) {
 		}
 		addrs, err := i.Addrs()
 		if err != nil {
-			continue // the interface has just gone
+			continue // the interface has just been removed
 		}
 		for _, a := range addrs {
 			if n, ok := a.(*net.IPNet); ok {

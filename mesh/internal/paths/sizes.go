@@ -17,42 +17,47 @@ import (
 // ErrNoPath is wrapped by TrySize's error for a member without a path.
 var ErrNoPath = errors.New("no path")
 
-// PathSize says how large datagrams may be on a path. Sizes are bytes of UDP payload, or,
-// through a relay, bytes of the message that it passes on.
+// PathSize reports how large datagrams may be on a path. Sizes are in bytes of UDP payload. For a
+// relayed path, they are in bytes of the message that the relay forwards.
 type PathSize struct {
-	Path, Endpoint string // as in Status
-	// Data is the size of the largest datagrams that we send for ourselves. Full is the
-	// size of the largest on this path at all: a relay sends larger ones for others.
+	Path, Endpoint string // the path that was tested, as in Status
+	// Data is the size of the largest datagram that this host sends for its own traffic. Full is the
+	// size of the largest datagram of any kind on this path. It can exceed Data, because relayed
+	// messages are larger.
 	Data, Full int
-	// There is the size of the largest datagram that reached the member: Full if all do,
-	// 0 if not even a small one was answered.
+	// There is the size of the largest datagram that reached the member. It equals Full if all sizes
+	// arrived, and is 0 if not even a small probe got a response.
 	There int
-	// Back is the size of the largest that came back. 0: not known, because There is not
-	// Full, or because the member is too old to answer with large ones.
+	// Back is the size of the largest datagram that came back from the member. It is 0 if the size is
+	// unknown, either because There is less than Full, or because the member's version is too old to
+	// send large responses.
 	Back int
-	// Headers is what IP and UDP add, bytes; 0 through a relay or a WebSocket.
+	// Headers is the size of the IP and UDP headers in bytes. It is 0 for a path through a relay or a
+	// WebSocket.
 	Headers int
-	// MTU is the largest IP packet that our kernel sends whole on this path, bytes; 0: not
-	// known.
+	// MTU is the size in bytes of the largest IP packet that our kernel sends on this path without
+	// fragmenting it, or 0 if that is unknown.
 	MTU int
-	// Seen is the address at which the member saw us; zero if the path is not direct.
-	// Translated: it is none of this host's, so a router on the way has changed it.
-	Seen       netip.AddrPort
+	// Seen is the address at which the member saw us. It is zero if the path is not direct.
+	Seen netip.AddrPort
+	// Translated is true if Seen is not an address of this host, which means that a NAT has changed it.
 	Translated bool
-	// TooOld: the member can't join halves, so it needs larger datagrams than an updated one.
+	// TooOld is true if the member's version cannot reassemble split datagrams. Such a member needs
+	// larger datagrams than an updated one.
 	TooOld bool
 }
 
 const (
-	// trialRounds is how often a size is tried before it counts as too large. Between two
-	// tries lies trialGap, or two round trips if they take longer. If 30 % of the
-	// datagrams are lost each way, 3 of 100 trials are wrong.
+	// trialRounds is how many times a size is tried before it counts as too large. The attempts are
+	// trialGap apart, or two round trips if that is longer. With 30% packet loss in each direction, 3 of
+	// 100 trials give a wrong result.
 	trialRounds = 5
 	trialGap    = 250 * time.Millisecond
-	// stepRounds and stepGap are the same in the search for the largest size.
+	// stepRounds and stepGap replace trialRounds and trialGap during the binary search for the largest
+	// size.
 	stepRounds = 3
 	stepGap    = 150 * time.Millisecond
-	// maxTrialGap bounds both gaps.
+	// maxTrialGap is the longest interval between two attempts, in both phases.
 	maxTrialGap = time.Second
 )
 
@@ -62,36 +67,38 @@ type sizes struct {
 	self   *Self
 	core   *core
 	relays *relays
-	trials map[uint64]chan<- sizeResponse // by the token of a probe; base.mu guards it
+	// trials maps the token of each pending trial probe to the channel for its response. base.mu guards
+	// the map.
+	trials map[uint64]chan<- sizeResponse
 }
 
-// sizeResponse is the answer to a probe of a trial.
+// sizeResponse is the response to a trial probe.
 type sizeResponse struct {
 	token uint64
 	size  int
-	seen  netip.AddrPort // where the member saw us
+	seen  netip.AddrPort // the address at which the member saw us
 }
 
-// sizeRequest is a request of size bytes. Its answer is small, or, with whole, as large as the
-// request.
+// sizeRequest is a probe request of size bytes. If sameSize is true, it asks for a response of the same
+// size. Otherwise the response is small.
 type sizeRequest struct {
 	size     int
 	sameSize bool
 }
 
-// trial tries datagrams of several sizes on one path.
+// trial tests datagrams of several sizes on one path.
 type trial struct {
 	sizes         *sizes
 	id            identity.NodeID
 	route         peering.Route
-	data, full    int // see PathSize
+	data, full    int // the values of PathSize.Data and PathSize.Full
 	responses     chan sizeResponse
-	sent          map[uint64]sizeRequest
-	responseSizes map[sizeRequest]int // size of the largest answer
-	seen          netip.AddrPort
+	sent          map[uint64]sizeRequest // the requests that were sent, by token
+	responseSizes map[sizeRequest]int    // the size of the largest response to each request
+	seen          netip.AddrPort         // our address, as reported in the latest response
 }
 
-// newTrial prepares a trial of a route to a member; mu is held.
+// newTrial prepares a trial of a route to a member. The caller holds mu.
 func (s *sizes) newTrial(id identity.NodeID, r peering.Route) *trial {
 	t := &trial{sizes: s, id: id, route: r, responses: make(chan sizeResponse, 16), sent: make(map[uint64]sizeRequest), responseSizes: make(map[sizeRequest]int)}
 	hasRelay := s.relays.forwarder.offered.Load()
@@ -102,7 +109,7 @@ func (s *sizes) newTrial(id identity.NodeID, r peering.Route) *trial {
 	return t
 }
 
-// run carries out the trial; mu is not held.
+// run carries out the trial. The caller must not hold mu.
 func (t *trial) run(ctx context.Context, status Status) PathSize {
 	defer t.end()
 	size := PathSize{Path: status.Path, Endpoint: status.Endpoint, TooOld: status.TooOld, Data: t.data, Full: t.full}
@@ -115,19 +122,20 @@ func (t *trial) run(ctx context.Context, status Status) PathSize {
 	return size
 }
 
-// maxSplitSize returns the size of the largest datagram on a route on which long datagrams are cut in
-// halves. It returns 0 if they are not cut; mu is held.
+// maxSplitSize returns the size of the largest datagram on a route on which long datagrams are split
+// into halves. It returns 0 if they are not split on this route. The caller holds mu.
 func (s *sizes) maxSplitSize(id identity.NodeID, r peering.Route) int {
 	switch {
 	case !s.core.shouldSplit(id, r):
 		return 0
 	case r.IsRelay() && s.core.shouldSplit(r.Via, s.core.peering.Status(r.Via).Route):
-		return tunnel.MaxWhole - identity.NodeIDLen // a longer message goes to the relay in halves
+		return tunnel.MaxWhole - identity.NodeIDLen // a longer message is split on its way to the relay
 	}
 	return tunnel.WireSize(tunnel.MaxWhole)
 }
 
-// fullSizes returns Data and Full of a PathSize.
+// fullSizes returns the values of PathSize.Data and PathSize.Full for a route. hasRelay is true if
+// either end of the route is a relay.
 func fullSizes(r peering.Route, hasRelay bool, maxSplitSize int) (data, full int) {
 	data = tunnel.WireSize(quicnet.PacketSize)
 	forwarded := identity.NodeIDLen + data
@@ -148,7 +156,7 @@ func fullSizes(r peering.Route, hasRelay bool, maxSplitSize int) (data, full int
 	return data, full
 }
 
-// measure fills in There and Back.
+// measure sets size.There and size.Back.
 func (t *trial) measure(ctx context.Context, roundTrip time.Duration, size *PathSize) {
 	tried := slices.Compact([]int{probe.Len, size.Data, size.Full})
 	var requests []sizeRequest
@@ -160,14 +168,15 @@ func (t *trial) measure(ctx context.Context, roundTrip time.Duration, size *Path
 		return t.responseSizes[sizeRequest{s, false}] > 0 || t.responseSizes[sizeRequest{s, true}] > 0
 	}, false)
 	switch fullResponse := t.responseSizes[sizeRequest{size.Full, true}]; {
-	case size.There < size.Full, 0 < fullResponse && fullResponse < size.Full: // Back stays unknown; an old member ignores SameSize
+	// Back stays unknown if large requests do not arrive, or if an old member ignores SameSize.
+	case size.There < size.Full, 0 < fullResponse && fullResponse < size.Full:
 	default:
 		size.Back = t.largest(ctx, roundTrip, tried, func(s int) bool { return t.responseSizes[sizeRequest{s, true}] >= s }, true)
 	}
 }
 
-// largest returns the largest size that gets through. tried has the sizes so far, in ascending order;
-// through reports the result for each of them.
+// largest returns the largest size that gets through. tried lists the sizes that were already tested, in
+// ascending order, and arrived reports the result for each of them.
 func (t *trial) largest(ctx context.Context, roundTrip time.Duration, tried []int, arrived func(int) bool, sameSize bool) int {
 	for i := len(tried) - 1; i >= 0; i-- {
 		switch {
@@ -181,8 +190,8 @@ func (t *trial) largest(ctx context.Context, roundTrip time.Duration, tried []in
 	return 0
 }
 
-// search bisects between a size that was answered and a larger one that was not. It returns the largest
-// size that is answered.
+// search runs a binary search between a size that got a response and a larger size that did not. It
+// returns the largest size that gets a response.
 func (t *trial) search(ctx context.Context, gap time.Duration, answered, unanswered int, sameSize bool) int {
 	for unanswered-answered > 1 && ctx.Err() == nil {
 		request := sizeRequest{(answered + unanswered) / 2, sameSize}
@@ -196,8 +205,8 @@ func (t *trial) search(ctx context.Context, gap time.Duration, answered, unanswe
 	return answered
 }
 
-// try sends the unanswered requests, up to rounds times. It returns when all are answered, or when the
-// last round has timed out.
+// try sends each request that has no response yet, up to rounds times. It returns when all requests have
+// a response, when the last round has timed out, or when ctx ends.
 func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, requests ...sizeRequest) {
 	missing := func(request sizeRequest) bool { return t.responseSizes[request] == 0 }
 	for range rounds {
@@ -212,7 +221,7 @@ func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, requests
 		timer := time.NewTimer(gap)
 		for waiting := true; waiting && slices.ContainsFunc(requests, missing); {
 			select {
-			case a := <-t.responses: // it may be a late one, to another try
+			case a := <-t.responses: // this may be a late response to an earlier request
 				request := t.sent[a.token]
 				t.responseSizes[request] = max(t.responseSizes[request], a.size)
 				t.seen = a.seen
@@ -244,8 +253,9 @@ func (t *trial) end() {
 	}
 }
 
-// handleTrialProbe handles a probe that belongs to a trial of ours or of a member, and reports whether it was
-// one. Such probes do not affect paths. mu is held.
+// handleTrialProbe handles a probe that belongs to a size trial of this host or of the member, and
+// reports whether it was such a probe. Trial probes do not affect the choice of paths. The caller
+// holds mu.
 func (s *sizes) handleTrialProbe(id identity.NodeID, d *datagram, opened probe.Probe) bool {
 	if opened.Kind == probe.Request {
 		if opened.SameSize {
@@ -260,7 +270,7 @@ func (s *sizes) handleTrialProbe(id identity.NodeID, d *datagram, opened probe.P
 	delete(s.trials, opened.Token)
 	select {
 	case responses <- sizeResponse{opened.Token, d.size, opened.Seen}:
-	default: // the trial has enough other answers to look at
+	default: // the channel is full, so drop the response
 	}
 	return true
 }
@@ -270,7 +280,7 @@ type mtuSocket interface {
 	PathMTU(to netip.AddrPort) (int, error)
 }
 
-// addMTU adds what our kernel knows of a path.
+// addMTU sets size.Headers, and sets size.MTU to the kernel's path MTU for the route.
 func (s *sizes) addMTU(r peering.Route, size *PathSize) {
 	if r.IsRelay() || r.IsWebSocket() {
 		return

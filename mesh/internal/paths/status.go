@@ -12,39 +12,49 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// Status is what this node knows of how to reach a member.
+// Status describes how this host reaches a member.
 type Status struct {
-	Route     peering.Route // zero: there is no path
-	Path      string        // "kubespan", "direct", "websocket", "via NAME", or empty: no path
-	Endpoint  string        // where datagrams go, for people; empty: no path, a relay, or a WebSocket that it has dialled
-	RoundTrip time.Duration // smoothed; 0: not measured
-	Latest    time.Duration // see Quality.RoundTrip
-	Heard     time.Duration // since data last came from it; negative: never
-	Lost      Loss
-	Skew      time.Duration // how far its wall clock is ahead of ours, for people
+	// Route is the current path, or zero if there is none.
+	Route peering.Route
+	// Path is "kubespan", "direct", "websocket" or "via NAME". It is empty if there is no path.
+	Path string
+	// Endpoint is the destination of our datagrams, for display. It is empty if there is no path, if the
+	// path is relayed, or if the path is a WebSocket that the member has opened.
+	Endpoint string
+	// RoundTrip is the smoothed round-trip time, or 0 if none was measured.
+	RoundTrip time.Duration
+	// Latest is the most recent round-trip time. See Quality.RoundTrip.
+	Latest time.Duration
+	// Heard is the time since data last arrived from the member. It is negative if no data has arrived.
+	Heard time.Duration
+	Lost  Loss
+	// Skew is how far the member's wall clock is ahead of ours, for display. It is valid only if
+	// SkewKnown is true.
+	Skew      time.Duration
 	SkewKnown bool
-	// Verified: the member has shown to this node that it holds the key in its record.
+	// Verified is true if the member has proved to this host that it holds the key in its record.
 	Verified bool
-	Distant  bool // see topology.View.IsDistant
-	InUse    bool // a stream with it is open
-	// WebSocketErr says why a WebSocket that is needed with it can't be opened.
+	Distant  bool // background work skips the member; see topology.View.IsDistant
+	InUse    bool // a stream with the member is open
+	// WebSocketErr is the reason why a WebSocket to the member cannot be opened, if one is needed.
 	WebSocketErr error
-	// TooOld: its probes show a version that neither joins halves nor lets a session rest.
+	// TooOld is true if the member's probes show an old version, which cannot reassemble split datagrams
+	// or still probes idle sessions.
 	TooOld bool
 }
 
-// Loss is which shares of the latest datagrams, up to a thousand, were lost on the way to a
-// member and from it. To is known while a session with it is in use.
+// Loss holds the share of datagrams that were lost on the way to a member and from it, from 0 to 1. It
+// covers up to the last thousand datagrams. To is known only while a session with the member is open.
 type Loss struct{ To, From float64 }
 
-// Status returns what this node knows of how to reach a member.
+// Status returns how this host reaches a member.
 func (p *Paths) Status(id identity.NodeID) Status {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.status(id)
 }
 
-// status is Status with mu held.
+// status implements Status. The caller holds mu.
 func (p *Paths) status(id identity.NodeID) Status {
 	path := p.core.peering.Status(id)
 	s := Status{
@@ -63,7 +73,7 @@ func (p *Paths) status(id identity.NodeID) Status {
 		s.Endpoint = s.Route.String()
 	case s.Route.IsWebSocket():
 		s.Path = "websocket"
-		if websocket.IsDialled(s.Route.Remote) { // the source of an accepted one is mostly a proxy
+		if websocket.IsDialled(s.Route.Remote) { // an incoming WebSocket usually shows only the address of a proxy
 			s.Endpoint = p.WebSocketHosts.Describe(s.Route.Remote)
 		}
 	case !s.Route.IsZero():
@@ -84,27 +94,27 @@ func (p *Paths) status(id identity.NodeID) Status {
 	return s
 }
 
-// Counters count datagrams since the start.
+// Counters holds counts of datagrams since the agent started.
 type Counters struct {
-	Peers int // members that are peers of the tunnel now
+	Peers int // the number of members that are currently in the tunnel
 
-	Strangers     uint64 // opened with none of our keys, or of no known kind
-	Dropped       uint64 // probes and join messages that came too fast
-	PlaneDropped  uint64 // QUIC and gossip that came faster than it was read
-	NoRoute       uint64 // for members without a path
-	SendErrors    uint64 // refused by the socket
-	WebSocketFull uint64 // for which a WebSocket had no room
-	BareRefused   uint64 // KubeSpan's datagrams by another interface, or to another address
-	BareUnknown   uint64 // KubeSpan's datagrams from addresses of no known member
-	CookiesMet    uint64 // handshakes in which our WireGuard wanted a cookie without need
+	Strangers     uint64 // datagrams of an unknown kind, or that match none of our keys
+	Dropped       uint64 // probes and join messages that arrived too fast to be handled
+	PlaneDropped  uint64 // QUIC and gossip packets not read in time, and packets of an unknown kind
+	NoRoute       uint64 // datagrams for members without a path
+	SendErrors    uint64 // datagrams that the socket refused to send
+	WebSocketFull uint64 // datagrams dropped because a WebSocket's queue was full
+	BareRefused   uint64 // KubeSpan datagrams that arrived on the wrong interface or address
+	BareUnknown   uint64 // KubeSpan datagrams from an address of no known member
+	CookiesMet    uint64 // unnecessary cookie demands of our own WireGuard, which the tunnel satisfied
 
-	// Messages that members asked us to pass on.
-	RelayPassed  uint64
-	RelayLimited uint64 // more than one member may send another
-	RelayRefused uint64 // we do not pass on, or they are for nobody
+	// These fields count the messages that other members asked this host to relay.
+	RelayPassed  uint64 // forwarded
+	RelayLimited uint64 // dropped because the pair of members exceeded its rate limit
+	RelayRefused uint64 // dropped because this host is not a relay, or the receiver is invalid
 }
 
-// Counters returns the counters.
+// Counters returns the current values of the counters.
 func (p *Paths) Counters() Counters {
 	slow, unknown := p.core.plane.Dropped()
 	t := p.core.tunnel.Stats()
@@ -117,17 +127,18 @@ func (p *Paths) Counters() Counters {
 	}
 }
 
-// Ask asks members, all at once, whether they are there. It returns as soon as all have
-// answered, or when ctx ends, with those that have not. If there is a path, the answer takes
-// a round trip. If not, all ways are tried as for a new session: a member that can be reached
-// answers within 0.9 s.
+// Ask probes the given members in parallel to find out whether they are reachable. It returns as soon as
+// all of them have responded, or when ctx ends. The result lists the members that have not responded.
+//
+// A member with a path responds within one round trip. For a member without a path, all routes are tried
+// as for a new session, and a reachable member responds within 0.9 s.
 func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identity.NodeID) {
 	responses := make(chan struct{}, 1)
 	p.mu.Lock()
 	p.askWaiters[responses] = struct{}{}
 	begun := p.now()
 	for _, id := range ids {
-		if p.core.openStreams[id] > 0 { // else InUse sends a probe
+		if p.core.openStreams[id] > 0 { // otherwise the call of InUse below sends the probe
 			p.core.apply(p.core.peering.ProbeOnce(begun, id))
 		}
 	}
@@ -139,7 +150,7 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 	}()
 	for _, id := range ids {
 		defer p.InUse(id)()
-		p.core.tunnel.Await(id) // a path that has died at rest must get into doubt
+		p.core.tunnel.Await(id) // makes the path suspect if it has died while idle
 	}
 	silent = slices.Clone(ids)
 	for {
@@ -156,10 +167,12 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 	}
 }
 
-// TrySize finds out how large datagrams may be on the path to a member. It sends probes
-// that are padded as far as the largest datagrams that we send. That takes a round trip if
-// they arrive, and some seconds if they do not. When ctx ends, it returns what it knows. The
-// error wraps ErrNoPath.
+// TrySize measures how large datagrams may be on the path to a member. It sends probes that are padded
+// to the size of our largest datagrams. This takes one round trip if they arrive, and several seconds if
+// they do not.
+//
+// If ctx ends first, TrySize returns the results so far. If the member has no path, the error wraps
+// ErrNoPath.
 func (p *Paths) TrySize(ctx context.Context, id identity.NodeID) (PathSize, error) {
 	p.mu.Lock()
 	status := p.status(id)

@@ -10,28 +10,30 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// WebSockets is what Paths needs for WebSockets. The zero value accepts none, and no member accepts
-// those that it dials.
+// WebSockets configures the WebSocket fallback. With the zero value, this host accepts no WebSockets,
+// and other members reject the ones that it opens.
 type WebSockets struct {
-	Listener net.Listener       // nil: this node accepts none
-	Dial     websocket.DialFunc // nil: TCP; only simulations set another
-	// DialKeys and AcceptKeys return the join keys for the header of a request. Any goroutine
-	// calls them, with no lock held.
+	Listener net.Listener       // nil if this host accepts no WebSockets
+	Dial     websocket.DialFunc // nil selects TCP; only simulations set this field
+	// DialKeys and AcceptKeys return the join keys for the header of an outgoing or incoming request.
+	// They may be called from any goroutine, with no lock held.
 	DialKeys, AcceptKeys func() [][32]byte
 }
 
-// tcpOverhead is about what a datagram costs in a WebSocket besides the IP header: 6 bytes of frame,
-// 22 of TLS, 32 of TCP, and an acknowledgement of 52.
+// tcpOverhead is the approximate overhead in bytes of sending a datagram through a WebSocket, not
+// counting the IP header. It is the sum of the frame header (6), TLS (22), TCP (32) and an
+// acknowledgement (52).
 const tcpOverhead = 6 + 22 + 32 + 52
 
-// dualSocket sends through the UDP socket or a WebSocket, as the address says. It applies the pauses to UDP.
+// dualSocket sends a datagram through the UDP socket or through a WebSocket, depending on its
+// destination address. It also applies the pauses to UDP traffic.
 type dualSocket struct {
 	Socket
 	links *websocket.Links
 	base  *base
 }
 
-// openWebSockets puts the WebSockets behind the socket of p.
+// openWebSockets sets up the WebSockets, and replaces p.cfg.Socket with a dualSocket.
 func (p *Paths) openWebSockets() {
 	cfg, udp := p.cfg.WebSockets, p.cfg.Socket
 	if cfg.DialKeys == nil {
@@ -45,7 +47,7 @@ func (p *Paths) openWebSockets() {
 				meter.CountStream(0, len(datagram)+tcpOverhead)
 			}
 			switch {
-			case datagram[0] >= join.TypeFirst: // not WireGuard's; receive takes no bare datagram
+			case datagram[0] >= join.TypeFirst: // not a WireGuard message; receive rejects bare datagrams
 				p.receive(datagram, from, netip.Addr{}, 0)
 			case proven:
 				p.core.tunnel.Inject(datagram)
@@ -60,7 +62,7 @@ func (p *Paths) openWebSockets() {
 // streamMeter is a Socket that counts bytes.
 type streamMeter interface{ CountStream(sent, received int) }
 
-// IsWebSocket reports whether an address stands for a WebSocket.
+// IsWebSocket reports whether addr is a placeholder address that identifies a WebSocket.
 func IsWebSocket(addr netip.AddrPort) bool { return peering.Route{Remote: addr}.IsWebSocket() }
 
 // WriteTo implements Socket.
@@ -82,13 +84,13 @@ func (s dualSocket) writeUDP(b []byte, to netip.AddrPort, local netip.Addr) erro
 	}
 	err := s.Socket.WriteTo(b, to, local)
 	if err != nil {
-		s.base.pauses.reset(to) // our own link is down, so we keep no NAT entry alive
+		s.base.pauses.reset(to) // our own link is down, so our retries keep no NAT entry alive
 	}
 	return err
 }
 
-// ReadFrom implements Socket. Any datagram ends the pause of its source, because it has passed the
-// routers. A forged one can only prevent a pause.
+// ReadFrom implements Socket. Any datagram ends the pause of its source address, because it shows that
+// the routers let this flow through. A forged datagram can do no more than prevent a pause.
 func (s dualSocket) ReadFrom(b []byte) (n int, from netip.AddrPort, local netip.Addr, link int, err error) {
 	n, from, local, link, err = s.Socket.ReadFrom(b)
 	if err == nil {
@@ -105,5 +107,6 @@ func (s dualSocket) PathMTU(to netip.AddrPort) (int, error) {
 	return 0, errors.ErrUnsupported
 }
 
-// Socket returns the socket for join messages. It takes the addresses of WebSockets too.
+// Socket returns the socket for sending join messages. It also accepts the placeholder addresses of
+// WebSockets.
 func (p *Paths) Socket() Socket { return p.cfg.Socket }

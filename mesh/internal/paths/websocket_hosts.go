@@ -14,52 +14,59 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// A WebSocket host ("host" in this file) is a member that accepts WebSockets. This file decides when to open one.
+// A WebSocket host (just "host" in this file) is a member that accepts WebSockets. This file decides
+// when to open a WebSocket to a host.
 //
-// Peering prefers an open WebSocket to a relay, because the host can relay for this node only over a path
-// without a relay. The WebSocket is still the last resort: it is open only while needsWebSocket holds.
+// Peering prefers an open WebSocket to a relay, because a host can relay for us only if we reach it
+// without a relay. The WebSocket is still the last resort: it stays open only while needsWebSocket
+// returns true.
 const (
-	// dialAfter is the head start of UDP, and closeAfter how long UDP must work before the
-	// WebSocket is closed. The host moves its own path meanwhile, in two round trips.
+	// dialAfter is how long we wait for UDP before we open a WebSocket. closeAfter is how long UDP must
+	// work before we close the WebSocket. In that time the host moves its own path to UDP, which takes
+	// two round trips.
 	dialAfter, closeAfter = time.Second, 5 * time.Second
-	// keepDiallingFor is how long we keep dialling a host after Miss, or after its WebSocket was last the path.
+	// keepDiallingFor is how long we keep trying to connect to a host after a call of Miss, or after its
+	// WebSocket was last the path.
 	keepDiallingFor = time.Minute
-	// relayProbeInterval is how often a path through a WebSocket looks for a relay that works by UDP.
+	// relayProbeInterval is how often we search for a relay that works over UDP while the path is a
+	// WebSocket.
 	relayProbeInterval = 30 * time.Second
-	// The gap between join handshakes in one WebSocket doubles from firstJoinGap to maxJoinGap.
+	// The interval between join handshakes on one WebSocket doubles from firstJoinGap to maxJoinGap.
 	firstJoinGap, maxJoinGap = 2 * time.Second, 30 * time.Second
-	// maxWebSocketHosts bounds the hosts to which WebSockets are open.
+	// maxWebSocketHosts is the maximum number of hosts to which we open WebSockets at the same time.
 	maxWebSocketHosts = 4
-	// Any member can write any URL into its record. So the URLs that have not led to a member yet share one
-	// rate limit: a burst of dialBurst dials, and then dialRate dials a second.
+	// Any member can put any URL into its record. The URLs that have not led to a member yet therefore
+	// share one rate limit: a burst of dialBurst connection attempts, and then dialRate attempts per
+	// second.
 	dialBurst, dialRate = 8, 0.1
 )
 
-// WebSocketHosts knows the members that accept WebSockets, and opens and closes the WebSockets to them.
+// WebSocketHosts tracks the members that accept WebSockets, and opens and closes the WebSockets to them.
 type WebSocketHosts struct {
 	*base
 	core       *core
 	webSockets *websocket.Links
 
-	// base.mu guards what follows.
+	// base.mu guards the fields below.
 	byID     map[identity.NodeID]*webSocketHost
-	seeds    map[string]*webSocketHost // by the URLs of DialWebSocket
-	dials    quota.Quota
+	seeds    map[string]*webSocketHost // the join addresses passed to DialWebSocket, by URL
+	dials    quota.Quota               // the rate limit for URLs that have not led to a member yet
 	expected expected
 }
 
+// webSocketHost is the state of the WebSocket to one host or join address.
 type webSocketHost struct {
-	announcedURL string // the URL in its record; empty: none
-	lastURL      string // the URL at which it was reached last, perhaps a seed; empty: none
-	isSeed       bool   // it stands for a join address, not for a member
+	announcedURL string // the URL in the host's record, or empty
+	lastURL      string // the URL at which we last reached the host, or empty; it may be a join address
+	isSeed       bool   // this entry is for a join address, and not for a member
 
-	needed         bool          // see needsWebSocket
+	needed         bool          // the latest result of needsWebSocket
 	neededChanged  time.Duration // when needed last changed
-	dialUntil      time.Duration
-	udpRelayUntil  time.Duration // a relay that works by UDP counts until then
-	nextRelayProbe time.Duration // when to look for such a relay again
-	nextJoin       time.Duration
-	joinGap        time.Duration
+	dialUntil      time.Duration // we keep trying to connect until this time
+	udpRelayUntil  time.Duration // until this time, we assume that a relay reaches the host over UDP
+	nextRelayProbe time.Duration // when to search for such a relay again
+	nextJoin       time.Duration // when the next join handshake is due
+	joinGap        time.Duration // the current interval between join handshakes
 }
 
 func (hs *WebSocketHosts) ensureHost(id identity.NodeID) *webSocketHost {
@@ -69,7 +76,7 @@ func (hs *WebSocketHosts) ensureHost(id identity.NodeID) *webSocketHost {
 	return hs.byID[id]
 }
 
-// setAnnouncedURL takes the URL in a member's newest record.
+// setAnnouncedURL stores the WebSocket URL from a member's newest record.
 func (hs *WebSocketHosts) setAnnouncedURL(id identity.NodeID, url string) {
 	if hs.byID[id] == nil && url == "" {
 		return
@@ -81,7 +88,8 @@ func (hs *WebSocketHosts) setAnnouncedURL(id identity.NodeID, url string) {
 	host.announcedURL = url
 }
 
-// urlOf returns the URL to dial for a host, empty if there is none.
+// urlOf returns the URL at which to connect to a host, or "" if there is none. It prefers the URL that
+// last worked, unless that URL now fails and the announced URL does not.
 func (hs *WebSocketHosts) urlOf(h *webSocketHost) string {
 	if h.lastURL == "" {
 		return h.announcedURL
@@ -92,7 +100,8 @@ func (hs *WebSocketHosts) urlOf(h *webSocketHost) string {
 	return h.lastURL
 }
 
-// Miss says that a member is not alive. If it accepts WebSockets and UDP does not reach it, its URL is dialled.
+// Miss records that a member is not alive. If the member accepts WebSockets and UDP does not reach it,
+// we try to connect to its URL.
 func (hs *WebSocketHosts) Miss(id identity.NodeID) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -101,8 +110,9 @@ func (hs *WebSocketHosts) Miss(id identity.NodeID) {
 	}
 }
 
-// needsWebSocket reports whether this node needs a WebSocket with a host: UDP does not reach the host,
-// or does so only through a relay while the host is needed as a relay itself. mu is held.
+// needsWebSocket reports whether we need a WebSocket to a host. We need one if UDP does not reach the
+// host. We also need one if UDP reaches the host only through a relay, and we need the host itself as a
+// relay. The caller holds mu.
 func (hs *WebSocketHosts) needsWebSocket(id identity.NodeID, h *webSocketHost) bool {
 	switch now, r := hs.now(), hs.core.peering.Status(id).Route; {
 	case r.IsZero():
@@ -115,8 +125,8 @@ func (hs *WebSocketHosts) needsWebSocket(id identity.NodeID, h *webSocketHost) b
 	return false
 }
 
-// needsAsRelay reports whether this node needs a host as a relay: peering wants it as one, or it is the
-// only home relay of a member without a path. mu is held.
+// needsAsRelay reports whether we need a host as a relay. We do if peering wants it as a relay, or if it
+// is the only home relay of a member without a path. The caller holds mu.
 func (hs *WebSocketHosts) needsAsRelay(id identity.NodeID) bool {
 	for other, member := range hs.core.peers {
 		if other == hs.cfg.Self {
@@ -130,10 +140,11 @@ func (hs *WebSocketHosts) needsAsRelay(id identity.NodeID) bool {
 	return hs.core.peering.IsWantedAsRelay(hs.now(), id)
 }
 
-// reconcile opens and closes WebSockets. Call it every second; mu is held.
+// reconcile opens the WebSockets that are needed, and closes the others. Call it every second. The
+// caller holds mu.
 func (hs *WebSocketHosts) reconcile() {
 	now, open := hs.now(), 0
-	var verified, others []identity.NodeID // to dial, in random order
+	var verified, others []identity.NodeID // the hosts to connect to, in random order
 	waiting := len(hs.byID) > 0 && hs.core.peering.IsWaiting(now)
 	hs.forgetExpected()
 	defer hs.dialSeeds()
@@ -143,7 +154,7 @@ func (hs *WebSocketHosts) reconcile() {
 		isUnreachable := isVerified && path.Route.IsZero()
 		isUrgent := isUnreachable && (waiting || hs.isExpecting(path.Since))
 		if isUrgent && hs.urlOf(h) != "" {
-			hs.inbox.wantPath(id) // the host may be the only way to the session's other end
+			hs.inbox.wantPath(id) // the host may be the only route to the other end of the session
 		}
 		if needed := hs.needsWebSocket(id, h); needed != h.needed {
 			h.needed = needed
@@ -180,8 +191,8 @@ func (hs *WebSocketHosts) reconcile() {
 	}
 }
 
-// dialHost keeps a WebSocket to a host open, and begins join handshakes in it. It reports whether it
-// has dialled; mu is held.
+// dialHost opens a WebSocket to a host or keeps it open, and starts join handshakes on it. It opens a
+// new WebSocket only if hasRoom is true, and reports whether it has done so. The caller holds mu.
 func (hs *WebSocketHosts) dialHost(h *webSocketHost, hasRoom bool) (dialled bool) {
 	now, url := hs.now(), hs.urlOf(h)
 	addr := websocket.AddrOf(url)
@@ -200,7 +211,9 @@ func (hs *WebSocketHosts) dialHost(h *webSocketHost, hasRoom bool) (dialled bool
 	if !hs.webSockets.Dial(url) {
 		return false
 	}
-	if s.Dialling { // the first handshake is queued, and may expire before the WebSocket opens
+	// The first join handshake waits in the queue, and may expire before the WebSocket opens. Send a new
+	// one as soon as it is open.
+	if s.Dialling {
 		h.nextJoin = now
 		h.joinGap = 0
 		return false
@@ -213,7 +226,8 @@ func (hs *WebSocketHosts) dialHost(h *webSocketHost, hasRoom bool) (dialled bool
 	return !s.Open
 }
 
-// hostErr returns why a WebSocket that is needed with a member can't be opened; mu is held.
+// hostErr returns the reason why a WebSocket to a member cannot be opened. It returns nil if no
+// WebSocket is needed. The caller holds mu.
 func (hs *WebSocketHosts) hostErr(id identity.NodeID) error {
 	if h := hs.byID[id]; h != nil && h.needed && !hs.core.peering.Status(id).Route.IsWebSocket() {
 		return hs.WebSocketErr(hs.urlOf(h))
@@ -222,25 +236,27 @@ func (hs *WebSocketHosts) hostErr(id identity.NodeID) error {
 }
 
 const (
-	// expectFor is how long Expect counts for each host without a path, whenever that path was lost. An Expect for an
-	// unknown member ends then.
+	// expectFor is how long after Expect we treat every host without a path as urgent, no matter when
+	// its path was lost. An Expect for an unknown member expires after this time.
 	expectFor = 5 * time.Second
-	// noticedWithin is longer than a session at rest needs to notice an outage.
+	// noticedWithin is an upper limit for the time that an idle session needs to notice an outage.
 	noticedWithin = time.Minute
-	// backAfter is how long after Expect a member must have been heard to count as back. An agent that stops
-	// ends its sessions first, and is heard for a moment more.
+	// backAfter is how long after Expect a member's data must arrive for the member to count as back.
+	// Earlier data does not count, because an agent that shuts down ends its sessions first, and keeps
+	// sending for a moment.
 	backAfter = 5 * time.Second
-	// seedFor is how long a join address is kept after DialWebSocket. Package contact tries again sooner.
+	// seedFor is how long a join address is kept after DialWebSocket. Package contact retries more often
+	// than that.
 	seedFor = time.Minute
 )
 
-// expected has the time of the last Expect for each member that a program needs and does not reach. The
+// expected holds the time of the last Expect for each member that a program needs but cannot reach. The
 // zero NodeID stands for an unknown member.
 type expected map[identity.NodeID]time.Duration
 
-// Expect says that a program needs a member which it does not reach. Until the member is heard again, the
-// WebSockets that may lead there are dialled without long pauses. id is zero if the member is not known;
-// that counts for some seconds.
+// Expect records that a program needs a member that it cannot reach. Until data arrives from the member
+// again, the WebSockets that may lead to it are retried without long pauses. Pass the zero id if the
+// member is unknown. Such a call expires after a few seconds.
 func (hs *WebSocketHosts) Expect(id identity.NodeID) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -249,7 +265,8 @@ func (hs *WebSocketHosts) Expect(id identity.NodeID) {
 	}
 }
 
-// forgetExpected forgets the members that are back or gone; mu is held.
+// forgetExpected removes the expected members that are back or were forgotten, and the expired entry for
+// an unknown member. The caller holds mu.
 func (hs *WebSocketHosts) forgetExpected() {
 	maps.DeleteFunc(hs.expected, func(id identity.NodeID, since time.Duration) bool {
 		if id.IsZero() {
@@ -260,9 +277,9 @@ func (hs *WebSocketHosts) forgetExpected() {
 	})
 }
 
-// isExpecting reports whether a program waits for a member that it may reach through a host. lost is when
-// the path to that host was lost. If that was long before the session broke, the host is not the cause. mu
-// is held.
+// isExpecting reports whether a program is waiting for a member that may be reachable through a host.
+// lostAt is when the path to that host was lost. If the path was lost long before the session broke, the
+// host is not the cause of the outage. The caller holds mu.
 func (hs *WebSocketHosts) isExpecting(lostAt time.Duration) bool {
 	for id, since := range hs.expected {
 		if hs.core.peering.Status(id).Route.IsZero() && (hs.now()-since < expectFor || (since-lostAt).Abs() < noticedWithin) {
@@ -272,8 +289,8 @@ func (hs *WebSocketHosts) isExpecting(lostAt time.Duration) bool {
 	return false
 }
 
-// dialSeeds dials the URLs among the join addresses, while a program waits and no member
-// has a path. mu is held.
+// dialSeeds connects to the URLs among the join addresses, if a program is waiting and no member has a
+// path. It also removes expired join addresses. The caller holds mu.
 func (hs *WebSocketHosts) dialSeeds() {
 	for url, h := range hs.seeds {
 		if hs.now() >= h.dialUntil {
@@ -285,14 +302,14 @@ func (hs *WebSocketHosts) dialSeeds() {
 	}
 }
 
-// isAlone reports whether no member has a path; mu is held.
+// isAlone reports whether no member has a path. The caller holds mu.
 func (hs *WebSocketHosts) isAlone() bool {
 	hasPath := func(id identity.NodeID) bool { return !hs.core.peering.Status(id).Route.IsZero() }
 	return !slices.ContainsFunc(hs.core.tunnel.Peers(), hasPath)
 }
 
-// DialWebSocket asks for a WebSocket to a URL, and returns the address that stands for it. It does
-// not wait. A join handshake must follow.
+// DialWebSocket starts to open a WebSocket to a URL, and returns the placeholder address of that
+// WebSocket. It does not block. The caller must then start a join handshake with the address.
 func (hs *WebSocketHosts) DialWebSocket(url string) netip.AddrPort {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -304,12 +321,13 @@ func (hs *WebSocketHosts) DialWebSocket(url string) netip.AddrPort {
 	return websocket.AddrOf(url)
 }
 
-// WebSocketErr returns why the last dial of a URL has failed, nil if it has not.
+// WebSocketErr returns the error of the last attempt to connect to a URL, or nil if that attempt did not
+// fail.
 func (hs *WebSocketHosts) WebSocketErr(url string) error {
 	return hs.webSockets.State(websocket.AddrOf(url)).Err
 }
 
-// Describe names an address for people.
+// Describe formats an address for display. It also handles the placeholder addresses of WebSockets.
 func (hs *WebSocketHosts) Describe(addr netip.AddrPort) string {
 	if IsWebSocket(addr) {
 		return hs.webSockets.Describe(addr)
@@ -317,8 +335,8 @@ func (hs *WebSocketHosts) Describe(addr netip.AddrPort) string {
 	return addr.String()
 }
 
-// proveRoute notes that a member has proved its key on a route. It returns false if the route is a
-// WebSocket that is gone; mu is held.
+// proveRoute records that a member has proved its key on a route. It returns false if the route is a
+// WebSocket that has since closed. The caller holds mu.
 func (hs *WebSocketHosts) proveRoute(id identity.NodeID, r peering.Route) bool {
 	if !r.IsWebSocket() {
 		return true
@@ -332,7 +350,8 @@ func (hs *WebSocketHosts) proveRoute(id identity.NodeID, r peering.Route) bool {
 	return true
 }
 
-// webSocketClosed takes away the path through a WebSocket, and dials again if that is needed.
+// webSocketClosed removes the path through a closed WebSocket, and reconnects if the WebSocket is still
+// needed.
 func (hs *WebSocketHosts) webSocketClosed(addr netip.AddrPort) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -341,8 +360,9 @@ func (hs *WebSocketHosts) webSocketClosed(addr netip.AddrPort) {
 	hs.inbox.wakeRun()
 }
 
-// handleRelayedResponse takes the answer to a relayed probe. seen is the member's result of seenBy: it shows
-// whether there is a WebSocket between the relay and the member. mu is held.
+// handleRelayedResponse handles the response to a probe through the relay via. seen is the address that
+// the member's observedSource returned. It shows whether there is a WebSocket between the relay and the
+// member. The caller holds mu.
 func (hs *WebSocketHosts) handleRelayedResponse(id, via identity.NodeID, seen netip.AddrPort) {
 	path, toRelay := hs.core.peering.Status(id).Route, hs.core.peering.Status(via).Route
 	isUDPOnBothSides := !IsWebSocket(seen) && toRelay.Remote.IsValid() && !toRelay.IsWebSocket()
