@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/congestion"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/internal/memwg"
 	"github.com/serialspan/serialspan/mesh/internal/paths"
@@ -205,7 +206,11 @@ func TestPath(t *testing.T) {
 		if c := a.takeChanges(); !slices.ContainsFunc(c, func(c paths.Change) bool { return c.Event == paths.Rekeyed }) {
 			t.Errorf("changes %+v; want that the member has another key", c)
 		}
+		a.Quality.Observe(member, congestion.Sample{})
 		a.Forget(member)
+		if n := a.Quality.Gauges(); n != 0 {
+			t.Errorf("%d gauges remain after Forget, want none", n)
+		}
 		if s := a.Status(member); s.Verified || s.Path != "" {
 			t.Errorf("status after Forget: %+v", s)
 		}

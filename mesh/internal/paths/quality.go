@@ -67,6 +67,13 @@ func (q *Quality) Moved(id identity.NodeID) {
 	}
 }
 
+// forget deletes a member's gauge.
+func (q *Quality) forget(id identity.NodeID) {
+	q.gaugesMu.Lock()
+	defer q.gaugesMu.Unlock()
+	delete(q.gauges, id)
+}
+
 // IsFull reports whether the link to a member was congested within the last congestedFor.
 func (q *Quality) IsFull(id identity.NodeID) bool {
 	q.mu.Lock()
