@@ -73,9 +73,10 @@ func (s *socket) polls(events int16) bool {
 // control calls f with the descriptor of the connection. It fails if the connection is closed.
 func (s *socket) control(f func(fd int) error) error {
 	raw, err := s.SyscallConn()
-	if err == nil {
-		var failed error
-		err = errors.Join(raw.Control(func(fd uintptr) { failed = f(int(fd)) }), failed)
+	if err != nil {
+		return err
 	}
-	return err
+	var callErr error
+	err = raw.Control(func(fd uintptr) { callErr = f(int(fd)) })
+	return errors.Join(err, callErr)
 }
