@@ -258,8 +258,8 @@ func TestAnswersThatMakeNoSense(t *testing.T) {
 		var w wireGuard
 		samples, err := w.peers(name)
 		w.close()
-		if !errors.Is(err, errAnswer) || samples != nil {
-			t.Errorf("%q: %v, %v; want errAnswer", answer, samples, err)
+		if !errors.Is(err, errResponse) || samples != nil {
+			t.Errorf("%q: %v, %v; want errResponse", answer, samples, err)
 		}
 		wantNoKeysIn(t, fmt.Sprint(err, whyNoPeers(name, err)), us.private)
 	}

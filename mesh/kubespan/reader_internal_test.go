@@ -217,13 +217,13 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 		if s = soon(func() { f.err = syscall.EPERM }); !s.Present || s.Privileged || s.Peers != nil || !strings.Contains(s.Why, "NET_ADMIN") {
 			t.Errorf("without the capability: %+v", s)
 		}
-		if s = soon(func() { f.err = errAnswer }); !s.Present || s.Privileged || !strings.Contains(s.Why, errAnswer.Error()) {
+		if s = soon(func() { f.err = errResponse }); !s.Present || s.Privileged || !strings.Contains(s.Why, errResponse.Error()) {
 			t.Errorf("unreadable: %+v", s)
 		}
 		if s = soon(func() { f.err = nil }); !s.Present || !s.Privileged || len(s.Peers) != 1 || s.Why != "" {
 			t.Errorf("readable again: %+v", s)
 		}
-		if s = soon(func() { f.err = errAnswer }); !s.Privileged || len(s.Peers) != 1 || !strings.Contains(s.Why, errAnswer.Error()) {
+		if s = soon(func() { f.err = errResponse }); !s.Privileged || len(s.Peers) != 1 || !strings.Contains(s.Why, errResponse.Error()) {
 			t.Errorf("unreadable for once: %+v, want what was read before", s)
 		}
 		f.set(func() { f.err = nil })
@@ -260,7 +260,7 @@ func TestStormOfNotifications(t *testing.T) {
 func TestSealedErrorsKeepNoText(t *testing.T) {
 	const secret = "private_key=0123456789abcdef"
 	for name, row := range map[string]struct{ in, want error }{
-		"text":   {errors.New("wguser: invalid key=value pair: " + secret), errAnswer},
+		"text":   {errors.New("wguser: invalid key=value pair: " + secret), errResponse},
 		"errno":  {&os.SyscallError{Syscall: secret, Err: syscall.EPERM}, syscall.EPERM},
 		"path":   {&os.PathError{Op: secret, Err: os.ErrNotExist}, os.ErrNotExist},
 		"enoent": {&os.PathError{Op: "open", Path: secret, Err: syscall.ENOENT}, syscall.ENOENT},

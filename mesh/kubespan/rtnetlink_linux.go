@@ -19,9 +19,9 @@ const (
 	skipStatsFlag = 1 << 3
 	// dumpTries bounds how often a table is read again because it changed meanwhile.
 	dumpTries = 4
-	// answerTimeout is for a kernel that does not answer; it does so before the request's
+	// responseTimeout is for a kernel that does not answer; it does so before the request's
 	// send returns.
-	answerTimeout = 2 * time.Second
+	responseTimeout = 2 * time.Second
 )
 
 // rtnetlink asks the kernel about links, addresses, rules and routes. It opens its socket at
@@ -57,14 +57,14 @@ func (n *rtnetlink) link(name string) (l link, ok bool, err error) {
 	attributes := netlink.NewAttributeEncoder()
 	attributes.String(unix.IFLA_IFNAME, name)
 	attributes.Uint32(unix.IFLA_EXT_MASK, skipStatsFlag)
-	answer, err := n.ask(unix.RTM_GETLINK, 0, make([]byte, unix.SizeofIfInfomsg), attributes)
+	response, err := n.request(unix.RTM_GETLINK, 0, make([]byte, unix.SizeofIfInfomsg), attributes)
 	switch {
 	case errors.Is(err, unix.ENODEV):
 		return link{}, false, nil
-	case err != nil || len(answer) == 0:
+	case err != nil || len(response) == 0:
 		return link{}, false, err
 	}
-	l, err = parseLink(answer[0].Data)
+	l, err = parseLink(response[0].Data)
 	if l.name != name { // the kernel finds alternative names, too
 		return link{}, false, err
 	}
@@ -76,12 +76,12 @@ func (n *rtnetlink) addresses(index int) ([]netip.Prefix, error) {
 	header := make([]byte, unix.SizeofIfAddrmsg)
 	header[0] = unix.AF_INET6
 	binary.NativeEndian.PutUint32(header[4:], uint32(index))
-	answer, err := n.dump(unix.RTM_GETADDR, header)
+	response, err := n.dump(unix.RTM_GETADDR, header)
 	if err != nil {
 		return nil, err
 	}
 	var all []netip.Prefix
-	for _, m := range answer {
+	for _, m := range response {
 		on, address, err := parseAddress(m.Data)
 		if err != nil {
 			return nil, err
@@ -98,11 +98,11 @@ func (n *rtnetlink) rule() (bool, error) {
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 		header := make([]byte, ruleHeaderLen)
 		header[0] = family
-		answer, err := n.dump(unix.RTM_GETRULE, header)
+		response, err := n.dump(unix.RTM_GETRULE, header)
 		if err != nil && !errors.Is(err, unix.EAFNOSUPPORT) && !errors.Is(err, unix.EOPNOTSUPP) {
 			return false, err
 		}
-		for _, m := range answer {
+		for _, m := range response {
 			if found, err := isTalosRule(m.Data); found || err != nil {
 				return found, err
 			}
@@ -122,15 +122,15 @@ func (n *rtnetlink) route(to netip.Addr, mark uint32) (index int, err error) {
 	attributes := netlink.NewAttributeEncoder()
 	attributes.Bytes(unix.RTA_DST, to.AsSlice())
 	attributes.Uint32(unix.RTA_MARK, mark)
-	answer, err := n.ask(unix.RTM_GETROUTE, 0, header, attributes)
+	response, err := n.request(unix.RTM_GETROUTE, 0, header, attributes)
 	var errno syscall.Errno
 	switch {
 	case errors.As(err, &errno):
 		return 0, nil // ENETUNREACH and its like
-	case err != nil || len(answer) == 0:
+	case err != nil || len(response) == 0:
 		return 0, err
 	}
-	return parseRoute(answer[0].Data)
+	return parseRoute(response[0].Data)
 }
 
 // tunnelKinds are the kinds of link that carry packets inside others.
@@ -147,11 +147,11 @@ func (n *rtnetlink) tunnel(to netip.Addr) (string, error) {
 	}
 	header := make([]byte, unix.SizeofIfInfomsg)
 	binary.NativeEndian.PutUint32(header[4:], uint32(index))
-	answer, err := n.ask(unix.RTM_GETLINK, 0, header, netlink.NewAttributeEncoder())
-	if err != nil || len(answer) == 0 {
+	response, err := n.request(unix.RTM_GETLINK, 0, header, netlink.NewAttributeEncoder())
+	if err != nil || len(response) == 0 {
 		return "", err
 	}
-	l, err := parseLink(answer[0].Data)
+	l, err := parseLink(response[0].Data)
 	if err != nil || !tunnelKinds[l.kind] {
 		return "", err
 	}
@@ -163,17 +163,17 @@ var errChanging = errors.New("table is changing too fast")
 // dump reads a whole table.
 func (n *rtnetlink) dump(kind netlink.HeaderType, header []byte) ([]netlink.Message, error) {
 	for range dumpTries {
-		answer, err := n.ask(kind, netlink.Dump, header, netlink.NewAttributeEncoder())
-		if err != nil || !slices.ContainsFunc(answer, func(m netlink.Message) bool { return m.Header.Flags&netlink.DumpInterrupted != 0 }) {
-			return answer, err
+		response, err := n.request(kind, netlink.Dump, header, netlink.NewAttributeEncoder())
+		if err != nil || !slices.ContainsFunc(response, func(m netlink.Message) bool { return m.Header.Flags&netlink.DumpInterrupted != 0 }) {
+			return response, err
 		}
 	}
 	return nil, errChanging
 }
 
-// ask sends a request and returns the answer. The error wraps the kernel's error number if it
+// request sends a request and returns the answer. The error wraps the kernel's error number if it
 // refused.
-func (n *rtnetlink) ask(kind netlink.HeaderType, flags netlink.HeaderFlags, header []byte, attributes *netlink.AttributeEncoder) ([]netlink.Message, error) {
+func (n *rtnetlink) request(kind netlink.HeaderType, flags netlink.HeaderFlags, header []byte, attributes *netlink.AttributeEncoder) ([]netlink.Message, error) {
 	if err := n.open(); err != nil {
 		return nil, err
 	}
@@ -181,8 +181,8 @@ func (n *rtnetlink) ask(kind netlink.HeaderType, flags netlink.HeaderFlags, head
 	if err != nil {
 		return nil, err
 	}
-	_ = n.conn.SetReadDeadline(time.Now().Add(answerTimeout)) // fails on a closed socket only, as Execute does
-	answer, err := n.conn.Execute(netlink.Message{
+	_ = n.conn.SetReadDeadline(time.Now().Add(responseTimeout)) // fails on a closed socket only, as Execute does
+	response, err := n.conn.Execute(netlink.Message{
 		Header: netlink.Header{Type: kind, Flags: netlink.Request | flags},
 		Data:   append(header, encoded...),
 	})
@@ -192,7 +192,7 @@ func (n *rtnetlink) ask(kind netlink.HeaderType, flags netlink.HeaderFlags, head
 		n.close()
 		return nil, fmt.Errorf("query rtnetlink: %w", err)
 	}
-	return answer, err
+	return response, err
 }
 
 // notifications is a socket on which the kernel tells of changes.

@@ -14,9 +14,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// errAnswer replaces the errors of the library that read the peers: their texts may quote
+// errResponse replaces the errors of the library that read the peers: their texts may quote
 // the answer, which holds keys.
-var errAnswer = errors.New("malformed response")
+var errResponse = errors.New("malformed response")
 
 // wireGuard reads peers. It opens its socket at the first use.
 type wireGuard struct {
@@ -57,7 +57,7 @@ func withoutKeys(err error) error {
 	case errors.Is(err, os.ErrNotExist):
 		return os.ErrNotExist
 	}
-	return errAnswer
+	return errResponse
 }
 
 // samplesOf takes from a device all but its keys, which it overwrites with zeros. It cannot

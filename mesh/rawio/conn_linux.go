@@ -81,7 +81,7 @@ func (c *conn) Write(b []byte) (done int, err error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 	c.file.mu.Lock()
-	due := c.file.due // File ignores it while there is room
+	due := c.file.writeDeadline // File ignores it while there is room
 	c.file.mu.Unlock()
 	if !due.IsZero() && time.Until(due) <= 0 {
 		return 0, os.ErrDeadlineExceeded

@@ -25,7 +25,7 @@ func (f *File) Drained() { f.turns.isDrained = true }
 // readInTurns is Read after Dedicate.
 func (f *File) readInTurns(try func(fd uintptr) bool) error {
 	if f.turns.isDrained {
-		giveWay()
+		yieldToForwarders()
 	}
 	for {
 		switch isUsed, err := f.turns.await(f.in.raw); {
@@ -34,7 +34,7 @@ func (f *File) readInTurns(try func(fd uintptr) bool) error {
 		case err != nil:
 			return waitError(err)
 		}
-		switch done, closed := f.once(try); {
+		switch done, closed := f.tryOnce(try); {
 		case closed:
 			return ErrClosed
 		case done:

@@ -33,12 +33,12 @@ type File struct {
 	in    *waiter
 	turns *turns // see Dedicate
 
-	life   sync.RWMutex // read-locked during system calls on fd, so that Close waits for them
-	closed bool
+	closeMu sync.RWMutex // read-locked during system calls on fd, so that Close waits for them
+	closed  bool
 
-	mu  sync.Mutex // guards the fields below
-	out *waiter    // nil until a writer had to wait
-	due time.Time  // deadline of writers
+	mu            sync.Mutex // guards the fields below
+	out           *waiter    // nil until a writer had to wait
+	writeDeadline time.Time  // deadline of writers
 }
 
 var _ syscall.RawConn = (*File)(nil)
@@ -60,8 +60,8 @@ func NewFile(fd int, name string) (*File, error) {
 
 // Control runs do with the descriptor. Close waits until do returns. Errors: ErrClosed.
 func (f *File) Control(do func(fd uintptr)) error {
-	f.life.RLock()
-	defer f.life.RUnlock()
+	f.closeMu.RLock()
+	defer f.closeMu.RUnlock()
 	if f.closed {
 		return ErrClosed
 	}
@@ -77,14 +77,14 @@ func (f *File) Read(try func(fd uintptr) bool) error {
 	}
 	// If the last Read had to wait, the first try of this one most likely finds nothing.
 	if f.in.tries > 1 {
-		giveWay()
+		yieldToForwarders()
 	}
 	return f.wait(f.in, try)
 }
 
-// giveWay yields to the goroutines that forward the bytes of the last Read.
+// yieldToForwarders yields to the goroutines that forward the bytes of the last Read.
 // With several processors they do not wait for the reader anyway.
-func giveWay() {
+func yieldToForwarders() {
 	if runtime.GOMAXPROCS(0) == 1 {
 		runtime.Gosched()
 	}
@@ -93,7 +93,7 @@ func giveWay() {
 // Write calls try at once, and again whenever there is room, until try returns true.
 // Errors: ErrClosed, os.ErrDeadlineExceeded.
 func (f *File) Write(try func(fd uintptr) bool) error {
-	switch done, closed := f.once(try); {
+	switch done, closed := f.tryOnce(try); {
 	case closed:
 		return ErrClosed
 	case done:
@@ -128,7 +128,7 @@ func (f *File) writer() (*waiter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("watch %s: %w", f.name, err)
 	}
-	if err := out.deadline(f.due); err != nil {
+	if err := out.deadline(f.writeDeadline); err != nil {
 		out.close()
 		return nil, fmt.Errorf("watch %s: %w", f.name, err)
 	}
@@ -170,10 +170,10 @@ func waitError(err error) error {
 	return nil
 }
 
-// once calls try, unless the file is closed.
-func (f *File) once(try func(fd uintptr) bool) (done, closed bool) {
-	f.life.RLock()
-	defer f.life.RUnlock()
+// tryOnce calls try, unless the file is closed.
+func (f *File) tryOnce(try func(fd uintptr) bool) (done, closed bool) {
+	f.closeMu.RLock()
+	defer f.closeMu.RUnlock()
 	if f.closed {
 		return true, true
 	}
@@ -188,7 +188,7 @@ func (f *File) SetReadDeadline(t time.Time) error { return f.in.deadline(t) }
 func (f *File) SetWriteDeadline(t time.Time) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.due = t
+	f.writeDeadline = t
 	if f.out != nil {
 		return f.out.deadline(t)
 	}
@@ -198,14 +198,14 @@ func (f *File) SetWriteDeadline(t time.Time) error {
 // Close waits for running system calls on the descriptor and closes it. Waiting readers and
 // writers get ErrClosed. Later calls do nothing.
 func (f *File) Close() error {
-	f.life.Lock()
+	f.closeMu.Lock()
 	if f.closed {
-		f.life.Unlock()
+		f.closeMu.Unlock()
 		return nil
 	}
 	f.closed = true
 	err := unix.Close(int(f.fd))
-	f.life.Unlock()
+	f.closeMu.Unlock()
 
 	f.turns.end(f.in.close)
 	f.mu.Lock()

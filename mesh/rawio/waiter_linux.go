@@ -46,7 +46,7 @@ func newWaiter(fd int, events uint32) (*waiter, error) {
 	}
 	w.attempt = func(uintptr) (done bool) {
 		w.tries++
-		done, w.closed = w.file.once(w.try)
+		done, w.closed = w.file.tryOnce(w.try)
 		return done
 	}
 	return w, nil

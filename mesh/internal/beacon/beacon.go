@@ -167,7 +167,7 @@ func (b *Beacon) Run(ctx context.Context) error {
 		case <-poll.C:
 			b.poll(deliver)
 		case r := <-heard:
-			b.hear(r)
+			b.receive(r)
 		case <-due.C:
 			b.send()
 		}
@@ -246,8 +246,8 @@ func (b *Beacon) send() {
 	}
 }
 
-// hear takes a datagram that came to a group.
-func (b *Beacon) hear(r received) {
+// receive takes a datagram that came to a group.
+func (b *Beacon) receive(r received) {
 	i := slices.IndexFunc(b.links, func(l link) bool { return l.index == r.index })
 	if i < 0 || !b.links[i].onLink(r.from) {
 		return
@@ -257,7 +257,7 @@ func (b *Beacon) hear(r received) {
 		b.cfg.Logger.Debug("beacon refused", "address", r.from, "err", err)
 		return
 	}
-	if hello.Start == b.own || b.machine.IsRecorded(r.data) {
+	if hello.Start == b.own || b.machine.IsReplay(r.data) {
 		return
 	}
 	from := r.from

@@ -180,7 +180,7 @@ func TestAgentsFindEachOther(t *testing.T) {
 		// A third starts later, on another port. The others find it at once. It finds them when
 		// they answer, which may take answerGap and more.
 		c := start(t, lan.add("192.0.2.3/24"), 7000, nil, 1)
-		time.Sleep(answerGap + answerMin + answerSpread)
+		time.Sleep(responseGap + responseMin + responseSpread)
 		if got := a.peers(); !strings.Contains(got, "192.0.2.3:7000") {
 			t.Errorf("the first found %q", got)
 		}
@@ -295,14 +295,14 @@ func TestLinksComeAndGo(t *testing.T) {
 			t.Fatalf("without a link: found %q", got)
 		}
 		eth0.set(func() { eth0.all = wired })
-		time.Sleep(pollEvery + settle + answerGap + answerMin + answerSpread)
+		time.Sleep(pollEvery + settleTime + responseGap + responseMin + responseSpread)
 		if got := a.peers() + " " + b.peers(); got != "192.0.2.2:51821 192.0.2.1:51821" {
 			t.Errorf("after the cable was plugged: found %q", got)
 		}
 		// Another address: a change of the link, and the old one is left.
 		moved := []link{{index: 2, name: "eth0", v6: true, prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.77/24")}}}
 		eth0.set(func() { eth0.all = moved })
-		time.Sleep(pollEvery + settle + answerGap + answerMin + answerSpread)
+		time.Sleep(pollEvery + settleTime + responseGap + responseMin + responseSpread)
 		if got := b.peers(); !strings.Contains(got, "192.0.2.77:51821") {
 			t.Errorf("after a change of address: found %q", got)
 		}
@@ -335,7 +335,7 @@ func TestNoSockets(t *testing.T) {
 		a := start(t, h, 51821, slog.New(slog.NewTextHandler(&text, nil)), 1)
 		time.Sleep(time.Minute)
 		h.set(func() { h.openErr = nil })
-		time.Sleep(pollEvery + settle)
+		time.Sleep(pollEvery + settleTime)
 		h.set(func() { h.openErr = errors.New("port taken") })
 		time.Sleep(time.Minute)
 		a.end(t)

@@ -15,16 +15,16 @@ const (
 	// bytes and headers each, 4 bytes/s on the link.
 	period = 30 * time.Second
 
-	// answerGap is the least time between two beacons that answer others. So neither many
+	// responseGap is the least time between two beacons that answer others. So neither many
 	// agents that start at once nor somebody who sends recorded beacons can make us send
 	// many.
-	answerGap = time.Second
+	responseGap = time.Second
 	// An answer waits from answerMin to answerMin + answerSpread, so that many agents on a
 	// link do not all answer at the same moment.
-	answerMin, answerSpread = 50 * time.Millisecond, 250 * time.Millisecond
+	responseMin, responseSpread = 50 * time.Millisecond, 250 * time.Millisecond
 
-	// settle is how long a new link gets until it works.
-	settle = 100 * time.Millisecond
+	// settleTime is how long a new link gets until it works.
+	settleTime = 100 * time.Millisecond
 
 	// suggestAgain is how long an address is not suggested again.
 	suggestAgain = 3 * time.Second
@@ -60,7 +60,7 @@ type Machine struct {
 	everSent   bool
 	step       int // index of the next gap in burst
 
-	young, old map[nonce]int // copies of beacons that came
+	recent, older map[nonce]int // copies of beacons that came
 
 	peers       map[netip.AddrPort]peer
 	suggestions quota.Quota
@@ -97,24 +97,24 @@ func (m *Machine) Sent(now time.Duration) {
 // LinksChanged says that links came or changed: a burst of beacons follows.
 func (m *Machine) LinksChanged(now time.Duration) {
 	m.step = 0
-	m.next = now + settle
+	m.next = now + settleTime
 }
 
-// IsRecorded reports whether a beacon has come so often that somebody must have recorded it
+// IsReplay reports whether a beacon has come so often that somebody must have recorded it
 // and sent it again.
-func (m *Machine) IsRecorded(datagram []byte) bool {
+func (m *Machine) IsReplay(datagram []byte) bool {
 	n := nonce(datagram)
-	if len(m.young) >= maxNonces {
-		m.young, m.old = nil, m.young
+	if len(m.recent) >= maxNonces {
+		m.recent, m.older = nil, m.recent
 	}
-	if m.young == nil {
-		m.young = make(map[nonce]int)
+	if m.recent == nil {
+		m.recent = make(map[nonce]int)
 	}
-	if _, known := m.young[n]; !known {
-		m.young[n] = m.old[n]
+	if _, known := m.recent[n]; !known {
+		m.recent[n] = m.older[n]
 	}
-	m.young[n]++
-	return m.young[n] > maxCopies
+	m.recent[n]++
+	return m.recent[n] > maxCopies
 }
 
 // Heard takes a beacon that came from an address. It returns where a member may
@@ -134,27 +134,27 @@ func (m *Machine) Heard(now time.Duration, from netip.Addr, h Hello) (netip.Addr
 		return netip.AddrPort{}, false
 	}
 	if started {
-		m.answer(now)
+		m.scheduleResponse(now)
 	}
 	if !known && len(m.peers) >= maxPeers {
-		m.forget()
+		m.evictOldest()
 	}
 	m.peers[where] = peer{start: h.Start, suggested: now, heard: now}
 	return where, true
 }
 
-// answer makes the next beacon come soon, for an agent that has just started.
-func (m *Machine) answer(now time.Duration) {
+// scheduleResponse makes the next beacon come soon, for an agent that has just started.
+func (m *Machine) scheduleResponse(now time.Duration) {
 	at := now
 	if m.everSent {
-		at = max(at, m.sent+answerGap)
+		at = max(at, m.sent+responseGap)
 	}
-	m.next = min(m.next, at+answerMin+m.jitter(answerSpread))
+	m.next = min(m.next, at+responseMin+m.jitter(responseSpread))
 }
 
-// forget drops the peer from which nothing came for longest; of several, the one with the
+// evictOldest drops the peer from which nothing came for longest; of several, the one with the
 // lowest address.
-func (m *Machine) forget() {
+func (m *Machine) evictOldest() {
 	oldest := slices.MinFunc(slices.Collect(maps.Keys(m.peers)), func(a, b netip.AddrPort) int {
 		return cmp.Or(cmp.Compare(m.peers[a].heard, m.peers[b].heard), a.Compare(b))
 	})

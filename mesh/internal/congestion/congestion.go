@@ -42,7 +42,7 @@ const (
 	roundSamples, roundTime = 3, 200 * time.Millisecond
 	// A round trip below nearTrip is that of a LAN. There a late answer rather comes from a busy host or
 	// from Wi-Fi that saves power, so the round that begins a gap is longer.
-	nearTrip, nearSamples, nearTime = 10 * time.Millisecond, 8, 2 * time.Second
+	lanRoundTrip, lanSamples, lanRoundTime = 10 * time.Millisecond, 8, 2 * time.Second
 	// A gap begins only if packets have left at least every busyEvery, or two are in the queue. Fewer fill no
 	// line, so the queue is that of others, and waiting would not shorten it.
 	busyEvery = 250 * time.Millisecond
@@ -53,9 +53,9 @@ const (
 	sameAfter = 500 * time.Millisecond
 	// The shortest round trip is remembered for one to two baseLife. Then a route that has become
 	// longer while the line was full does not count as a queue any more.
-	baseLife = 30 * time.Second
+	baseLifetime = 30 * time.Second
 	// On a line with a short queue it is thinBaseLife. Forgetting shrinks the gap until that queue overflows.
-	thinBaseLife = 5 * time.Minute
+	rateLimitedBaseLifetime = 5 * time.Minute
 	// A trial lasts for trialRounds rounds and trialTrips round trips. The effect of a gap shows after one.
 	trialRounds, trialTrips = 2, 3
 
@@ -102,9 +102,9 @@ type Gauge struct {
 	base    base
 	round   round
 	trial   trial
-	losses  losses
+	losses  lossInterval
 	counter counter
-	rate    lineRate
+	rate    linkRate
 	policer policer
 
 	last    Sample // the latest that has counted
@@ -113,20 +113,20 @@ type Gauge struct {
 }
 
 // base is the shortest round trip of this period and of the one before; 0: none.
-type base struct{ present, before, since time.Duration }
+type base struct{ current, previous, since time.Duration }
 
-func (b *base) add(now, roundTrip, life time.Duration) {
-	if b.present == 0 || now-b.since >= life {
-		*b = base{present: roundTrip, before: b.present, since: now}
+func (b *base) add(now, roundTrip, lifetime time.Duration) {
+	if b.current == 0 || now-b.since >= lifetime {
+		*b = base{current: roundTrip, previous: b.current, since: now}
 	}
-	b.present = min(b.present, roundTrip)
+	b.current = min(b.current, roundTrip)
 }
 
 func (b *base) value() time.Duration {
-	if b.before == 0 {
-		return b.present
+	if b.previous == 0 {
+		return b.current
 	}
-	return min(b.present, b.before)
+	return min(b.current, b.previous)
 }
 
 // round collects round trips.
@@ -162,14 +162,14 @@ func (t *trial) isLevel(now, roundTrip time.Duration) bool {
 	return t.level > 0 && t.rounds >= trialRounds && now-t.since >= trialTrips*t.level
 }
 
-// losses counts lost packets.
-type losses struct {
-	since     time.Duration
-	from      Sample        // at since
-	lineLost  uint64        // tally.lost at since
-	shortest  time.Duration // round trip since then; 0: none
-	heavy     int           // counts in a row with heavyLoss
-	fastUntil time.Duration // see fastFor
+// lossInterval counts lost packets.
+type lossInterval struct {
+	since          time.Duration
+	from           Sample        // at since
+	linkLost       uint64        // tally.lost at since
+	shortest       time.Duration // round trip since then; 0: none
+	heavyIntervals int           // counts in a row with heavyLoss
+	fastUntil      time.Duration // see fastFor
 }
 
 // Moved says that packets take another path, which has its own round trip. While there is a gap, the
@@ -178,26 +178,26 @@ func (g *Gauge) Moved() {
 	if g.gap == 0 {
 		g.base, g.round.samples = base{}, 0
 	}
-	g.losses.from, g.losses.heavy = g.last, 0
-	g.policer.endRow()
+	g.losses.from, g.losses.heavyIntervals = g.last, 0
+	g.policer.endRun()
 }
 
 // Observe takes the present counts, and returns the gap between small packets; 0: the line is free. Call
 // it often while a stream is busy: it misses the round trips between two calls.
 func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found Finding) {
 	if !g.started {
-		g.base.add(now, s.Shortest, baseLife)
+		g.base.add(now, s.Shortest, baseLifetime)
 	}
 	if !g.started || now-g.lastAt >= forgetAfter {
 		g.gap, g.round, g.trial = 0, round{previous: now, sent: s.Sent}, trial{}
 	}
 	if !g.started || s.Connection != g.last.Connection {
 		g.started, g.last, g.lastAt = true, s, now
-		g.losses, g.round.sent = losses{since: now, from: s, lineLost: g.counter.lost, fastUntil: g.losses.fastUntil}, s.Sent
-		g.policer.endRow()
+		g.losses, g.round.sent = lossInterval{since: now, from: s, linkLost: g.counter.lost, fastUntil: g.losses.fastUntil}, s.Sent
+		g.policer.endRun()
 	}
-	if g.policer.age(now) {
-		g.rate = lineRate{}
+	if g.policer.expire(now) {
+		g.rate = linkRate{}
 	}
 	isNew := s.RoundTrip != g.last.RoundTrip || s.Received != g.last.Received && now-g.lastAt >= sameAfter
 	if isNew && s.RoundTrip > 0 {
@@ -207,8 +207,8 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 	}
 	g.counter.add(now, s)
 	found = cmp.Or(g.countLosses(now, s), found)
-	g.rate.look(now, s.RoundTrip, g.base.value(), g.counter.tally)
-	g.rate.age(now, g.gap)
+	g.rate.update(now, s.RoundTrip, g.base.value(), g.counter.tally)
+	g.rate.expire(now, g.gap)
 	return g.gap, found
 }
 
@@ -216,18 +216,18 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 // bytes/s with all headers; 0: there is none.
 func (g *Gauge) Rate() int { return int(g.rate.bytes) }
 
-// isThin reports whether the line is known to be thin, so that a short queue is no jitter.
-func (g *Gauge) isThin() bool { return g.gap > 0 || g.rate.bytes > 0 }
+// isSlow reports whether the line is known to be thin, so that a short queue is no jitter.
+func (g *Gauge) isSlow() bool { return g.gap > 0 || g.rate.bytes > 0 }
 
 // measure takes a round trip, and sets the gap at the end of a round.
 func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 	if g.rate.bytes > 0 {
-		g.base.add(now, roundTrip, thinBaseLife)
+		g.base.add(now, roundTrip, rateLimitedBaseLifetime)
 	} else {
-		g.base.add(now, roundTrip, baseLife)
+		g.base.add(now, roundTrip, baseLifetime)
 	}
 	r := &g.round
-	if !g.isThin() && roundTrip-g.base.value() < fullQueue {
+	if !g.isSlow() && roundTrip-g.base.value() < fullQueue {
 		*r = round{previous: now, sent: g.last.Sent} // so the next round begins with the first late packet
 		return Nothing
 	}
@@ -239,7 +239,7 @@ func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 	if r.samples < roundSamples || now-r.first < roundTime {
 		return Nothing
 	}
-	if g.gap == 0 && g.base.value() < nearTrip && (r.samples < nearSamples || now-r.first < nearTime) {
+	if g.gap == 0 && g.base.value() < lanRoundTrip && (r.samples < lanSamples || now-r.first < lanRoundTime) {
 		return Nothing
 	}
 	ended := *r
@@ -250,19 +250,19 @@ func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 // endRound sets the gap.
 func (g *Gauge) endRound(now time.Duration, r round) Finding {
 	if g.trial.isLevel(now, r.shortest) {
-		g.gap, g.base, g.trial = 0, base{present: min(g.trial.level, r.shortest), since: now}, trial{}
+		g.gap, g.base, g.trial = 0, base{current: min(g.trial.level, r.shortest), since: now}, trial{}
 		return Free
 	}
-	wasFree := !g.isThin()
+	wasFree := !g.isSlow()
 	queue := max(0, r.shortest-g.base.value())
 	isBusy := !wasFree || time.Duration(g.last.Sent-r.sent)*max(busyEvery, queue/2) >= now-r.previous
-	g.rate.waited(now, r.shortest, queue)
+	g.rate.noteQueueDelay(now, r.shortest, queue)
 	halfLife := max(minHalfLife, halfLifeTrips*r.shortest)
 	g.gap = time.Duration(float64(g.gap) * math.Exp2(-float64(now-r.previous)/float64(halfLife)))
 	if g.gap < minGap {
 		g.gap = 0
 	}
-	isFull := isBusy && queue >= fullQueue || g.isThin() && queue >= emptyQueue
+	isFull := isBusy && queue >= fullQueue || g.isSlow() && queue >= emptyQueue
 	if !isFull {
 		return Nothing
 	}
@@ -282,51 +282,51 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 	}
 	lost := float64(s.Lost) - float64(l.from.Lost) // QUIC takes back losses that were none
 	counted := *l
-	l.since, l.from, l.lineLost, l.shortest = now, s, g.counter.lost, 0
+	l.since, l.from, l.linkLost, l.shortest = now, s, g.counter.lost, 0
 	if counted.carried(now, s) > maxRate {
 		l.fastUntil = now + fastFor
 	}
-	lineLost := float64(l.lineLost - counted.lineLost)
-	if g.policer.refute(now, counted.offered(now, s), float64(sent), lineLost) {
-		g.rate, g.gap, l.heavy = lineRate{}, 0, 0
+	linkLost := float64(l.linkLost - counted.linkLost)
+	if g.policer.refute(now, counted.offered(now, s), float64(sent), linkLost) {
+		g.rate, g.gap, l.heavyIntervals = linkRate{}, 0, 0
 		return Free
 	}
 	if lost < heavyLoss*float64(sent) {
-		l.heavy = 0
-		g.policer.ease()
+		l.heavyIntervals = 0
+		g.policer.noteLightLoss()
 		return Nothing
 	}
-	l.heavy, g.trial = l.heavy+1, trial{}
-	if l.heavy >= lossesForGap || g.gap > 0 {
+	l.heavyIntervals, g.trial = l.heavyIntervals+1, trial{}
+	if l.heavyIntervals >= lossesForGap || g.gap > 0 {
 		g.gap = min(max(2*g.gap, firstLossGap), MaxGap)
 	}
 	isShort := g.rate.bytes > 0 || s.RoundTrip-g.base.value() < longQueue
-	isOverflow := lineLost >= heavyLoss*float64(sent) && now >= l.fastUntil
+	isOverflow := linkLost >= heavyLoss*float64(sent) && now >= l.fastUntil
 	hasQueue, isPoliced := counted.shortest-g.base.value() >= shortQueue, false
 	if hasQueue || counted.shortest == 0 || !isOverflow {
-		g.policer.endRow()
-	} else if isPoliced = g.policer.note(now, float64(sent), lineLost); isPoliced {
+		g.policer.endRun()
+	} else if isPoliced = g.policer.noteHeavyLoss(now, float64(sent), linkLost); isPoliced {
 		g.gap = max(g.gap, policedGap)
 	}
-	if isOverflow && g.isThin() && isShort && hasQueue || isPoliced {
+	if isOverflow && g.isSlow() && isShort && hasQueue || isPoliced {
 		if g.rate.bytes == 0 {
 			g.policer.ownsRate = isPoliced
 		}
-		g.rate.overflowed(now, s.RoundTrip, counted.carried(now, s))
+		g.rate.noteOverflow(now, s.RoundTrip, counted.carried(now, s))
 	}
-	if l.heavy == lossesForFull || isPoliced && g.policer.hasEased {
+	if l.heavyIntervals == lossesForFull || isPoliced && g.policer.hasEased {
 		return Full
 	}
 	return Nothing
 }
 
 // offered returns what QUIC has sent, bytes/s with the headers of a direct path.
-func (l losses) offered(now time.Duration, s Sample) float64 {
+func (l lossInterval) offered(now time.Duration, s Sample) float64 {
 	return float64(s.SentBytes-l.from.SentBytes+(s.Sent-l.from.Sent)*headers) / (now - l.since).Seconds()
 }
 
 // carried returns what the line has carried, bytes/s. On a thin line, the peer acknowledges each packet by itself.
-func (l losses) carried(now time.Duration, s Sample) float64 {
+func (l lossInterval) carried(now time.Duration, s Sample) float64 {
 	size := headers + (s.SentBytes-l.from.SentBytes)/(s.Sent-l.from.Sent)
 	return float64((s.Received-l.from.Received)*size) / (now - l.since).Seconds()
 }

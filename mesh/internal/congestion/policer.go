@@ -11,7 +11,7 @@ import (
 // lossesForFull counts, or it ends with the gap's rise and comes back when the gap shrinks.
 const (
 	// A policer is suspected if policedCounts counts of heavy loss in a row have lost clearly more than firstLoss.
-	policedCounts, firstLoss = 3, 0.4
+	policedIntervals, firstLoss = 3, 0.4
 	// The suspicion lasts for policedFor. Any row that loses clearly more than laterLoss renews it.
 	policedFor, laterLoss = time.Minute, 0.2
 	// policedGap is the least gap after heavy loss on a policed line. It leaves room for what has to be sent again.
@@ -20,72 +20,72 @@ const (
 	// A policer drops nothing below its rate, while random loss goes on. So a suspicion that has set a rate is
 	// refuted if calmCounts counts below calmRate, bytes/s, have all lost packets, and together clearly more than calmLoss.
 	// A very slow policer, or one on a lossy line, looks the same. So a suspicion that is back within policedFor stands.
-	calmCounts, calmRate, calmLoss = 3, 24000 / 8, 0.08
+	calmIntervals, calmRate, calmLoss = 3, 24000 / 8, 0.08
 )
 
-// row is a series of counts. A count is one interval of Gauge.countLosses.
-type row struct {
-	counts     int
+// lossRun is a series of counts. A count is one interval of Gauge.countLosses.
+type lossRun struct {
+	intervals  int
 	sent, lost float64 // packets
 }
 
-func (r *row) add(sent, lost float64) {
-	r.counts, r.sent, r.lost = r.counts+1, r.sent+sent, r.lost+min(lost, sent)
+func (r *lossRun) add(sent, lost float64) {
+	r.intervals, r.sent, r.lost = r.intervals+1, r.sent+sent, r.lost+min(lost, sent)
 }
 
 // exceeds reports whether the row has lost three standard deviations more than a random loss would.
-func (r *row) exceeds(loss float64) bool {
+func (r *lossRun) exceeds(loss float64) bool {
 	return r.lost > loss*r.sent+3*math.Sqrt(r.sent*loss*(1-loss))
 }
 
 // policer finds out whether a line is policed.
 type policer struct {
-	heavy    row           // with heavy loss and without a queue
-	calm     row           // with any loss below calmRate
+	heavy    lossRun       // with heavy loss and without a queue
+	calm     lossRun       // with any loss below calmRate
 	until    time.Duration // when the suspicion ends; 0: there is none
 	hasEased bool          // the loss was light at some time during the suspicion
 	ownsRate bool          // the line has a rate only because of the suspicion
 
-	standsUntil time.Duration // no suspicion is refuted before
+	irrefutableUntil time.Duration // no suspicion is refuted before
 }
 
-// note takes a count of heavy loss without a queue, and reports whether a policer is its cause.
-func (p *policer) note(now time.Duration, sent, lost float64) bool {
+// noteHeavyLoss takes a count of heavy loss without a queue, and reports whether a policer is its cause.
+func (p *policer) noteHeavyLoss(now time.Duration, sent, lost float64) bool {
 	p.heavy.add(sent, lost)
-	if p.heavy.counts >= policedCounts && p.heavy.exceeds(firstLoss) || p.until > 0 && p.heavy.exceeds(laterLoss) {
+	if p.heavy.intervals >= policedIntervals && p.heavy.exceeds(firstLoss) || p.until > 0 && p.heavy.exceeds(laterLoss) {
 		p.until = now + policedFor
-		if now < p.standsUntil {
-			p.standsUntil = p.until
+		if now < p.irrefutableUntil {
+			p.irrefutableUntil = p.until
 		}
 	}
-	return p.until > 0 && (p.hasEased || p.heavy.counts >= lossesForFull)
+	return p.until > 0 && (p.hasEased || p.heavy.intervals >= lossesForFull)
 }
 
 // refute takes any count. If the loss seems random, it ends the suspicion and reports that. offered is in bytes/s.
 func (p *policer) refute(now time.Duration, offered, sent, lost float64) bool {
-	if !p.ownsRate || offered >= calmRate || now < p.standsUntil {
+	if !p.ownsRate || offered >= calmRate || now < p.irrefutableUntil {
 		return false
 	}
 	if p.calm.add(sent, lost); lost == 0 {
-		p.calm = row{}
+		p.calm = lossRun{}
 	}
-	if p.calm.counts < calmCounts || !p.calm.exceeds(calmLoss) {
+	if p.calm.intervals < calmIntervals || !p.calm.exceeds(calmLoss) {
 		return false
 	}
-	*p = policer{standsUntil: now + policedFor}
+	*p = policer{irrefutableUntil: now + policedFor}
 	return true
 }
 
-// ease takes a count of light loss.
-func (p *policer) ease() {
-	p.endRow()
+// noteLightLoss takes a count of light loss.
+func (p *policer) noteLightLoss() {
+	p.endRun()
 	p.hasEased = p.until > 0
 }
 
-func (p *policer) endRow() { p.heavy = row{} }
+func (p *policer) endRun() { p.heavy = lossRun{} }
 
-// age ends a suspicion that was not renewed, and reports whether the line's rate ends with it.
-func (p *policer) age(now time.Duration) (endsRate bool) {
+// expire ends a suspicion that was not renewed, and reports whether the line's rate ends with it.
+func (p *policer) expire(now time.Duration) (endsRate bool) {
 	if p.until > 0 && now >= p.until {
 		endsRate, *p = p.ownsRate, policer{}
 	}

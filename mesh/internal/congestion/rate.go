@@ -19,7 +19,7 @@ const (
 	// The rate falls by rateDown when the queue overflows. It rises by rateUp when packets wait for
 	// backlog, which is too long for the line's own queue. A change shows after settleTrips round trips.
 	rateDown, rateUp = 0.8, 1.15
-	backlog          = time.Second
+	backlogDelay     = time.Second
 	settleTrips      = 2
 
 	// A line that has carried more than maxRate gets no rate for fastFor. On such a line a short outage
@@ -27,53 +27,53 @@ const (
 	fastFor = 3 * time.Second
 )
 
-// lineRate is the rate of a line with a short queue or a policer.
-type lineRate struct {
-	bytes   float64       // per second; 0: the line has none
-	settled time.Duration // when the last change shows
-	needed  time.Duration // when there last was a gap
-	climb   climb
+// linkRate is the rate of a line with a short queue or a policer.
+type linkRate struct {
+	bytes     float64       // per second; 0: the line has none
+	settledAt time.Duration // when the last change shows
+	neededAt  time.Duration // when there last was a gap
+	climb     climb
 }
 
-// overflowed is called when the queue has overflowed, or the policer has dropped much. carried is what got through meanwhile, bytes/s.
-func (r *lineRate) overflowed(now, roundTrip time.Duration, carried float64) {
+// noteOverflow is called when the queue has overflowed, or the policer has dropped much. carried is what got through meanwhile, bytes/s.
+func (r *linkRate) noteOverflow(now, roundTrip time.Duration, carried float64) {
 	switch {
 	case r.bytes == 0:
 		r.set(now, roundTrip, carried)
-	case now >= r.settled:
+	case now >= r.settledAt:
 		r.set(now, roundTrip, r.bytes*rateDown)
 	}
 }
 
-// waited takes the queue of a round.
-func (r *lineRate) waited(now, roundTrip, queue time.Duration) {
-	if r.bytes > 0 && queue >= backlog && now >= r.settled {
+// noteQueueDelay takes the queue of a round.
+func (r *linkRate) noteQueueDelay(now, roundTrip, queue time.Duration) {
+	if r.bytes > 0 && queue >= backlogDelay && now >= r.settledAt {
 		r.set(now, roundTrip, r.bytes*rateUp)
 	}
 }
 
-// look is called with each sample. base is the round trip of the free line.
-func (r *lineRate) look(now, roundTrip, base time.Duration, t tally) {
+// update is called with each sample. base is the round trip of the free line.
+func (r *linkRate) update(now, roundTrip, base time.Duration, t tally) {
 	if r.bytes == 0 {
 		r.climb = climb{since: now, from: t, steadySince: now}
-	} else if bytes := r.climb.look(now, base, r.bytes, t); bytes != r.bytes {
+	} else if bytes := r.climb.update(now, base, r.bytes, t); bytes != r.bytes {
 		r.set(now, roundTrip, bytes)
 	}
 }
 
-func (r *lineRate) set(now, roundTrip time.Duration, bytes float64) {
+func (r *linkRate) set(now, roundTrip time.Duration, bytes float64) {
 	if bytes > maxRate {
-		*r = lineRate{}
+		*r = linkRate{}
 		return
 	}
-	r.bytes, r.settled, r.needed = max(bytes, minRate), now+settleTrips*roundTrip, now
+	r.bytes, r.settledAt, r.neededAt = max(bytes, minRate), now+settleTrips*roundTrip, now
 }
 
-// age forgets the rate when the line has been free for forgetAfter.
-func (r *lineRate) age(now, gap time.Duration) {
+// expire forgets the rate when the line has been free for forgetAfter.
+func (r *linkRate) expire(now, gap time.Duration) {
 	if gap > 0 {
-		r.needed = now
-	} else if now-r.needed >= forgetAfter {
-		*r = lineRate{}
+		r.neededAt = now
+	} else if now-r.neededAt >= forgetAfter {
+		*r = linkRate{}
 	}
 }

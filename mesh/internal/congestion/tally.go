@@ -2,23 +2,23 @@ package congestion
 
 import "time"
 
-// dropLife is how long QUIC takes at most to miss a packet that the rate has dropped.
-const dropLife = 5 * time.Second
+// dropDetectionTime is how long QUIC takes at most to miss a packet that the rate has dropped.
+const dropDetectionTime = 5 * time.Second
 
 // tally is what has become of the packets to a member, on all connections.
 type tally struct {
-	passed uint64 // bytes that a rate has let pass
-	lost   uint64 // packets that the line has lost
-	heard  uint64 // round trips that were measured
+	passed       uint64 // bytes that a rate has let pass
+	lost         uint64 // packets that the line has lost
+	measurements uint64 // round trips that were measured
 }
 
 // counter keeps a tally. QUIC counts a packet as lost also if it was dropped because too many waited for the
 // rate. That says nothing of the line, and must not lower the rate further.
 type counter struct {
 	tally
-	last     Sample
-	unmissed uint64 // dropped packets that QUIC does not count as lost yet
-	dropAt   time.Duration
+	last         Sample
+	pendingDrops uint64 // dropped packets that QUIC does not count as lost yet
+	dropAt       time.Duration
 }
 
 func (c *counter) add(now time.Duration, s Sample) {
@@ -28,19 +28,19 @@ func (c *counter) add(now time.Duration, s Sample) {
 		c.passed += s.Passed - last.Passed
 	}
 	if s.Dropped > last.Dropped {
-		c.unmissed, c.dropAt = c.unmissed+s.Dropped-last.Dropped, now
+		c.pendingDrops, c.dropAt = c.pendingDrops+s.Dropped-last.Dropped, now
 	}
-	if now-c.dropAt >= dropLife || s.Connection != last.Connection {
-		c.unmissed = 0
+	if now-c.dropAt >= dropDetectionTime || s.Connection != last.Connection {
+		c.pendingDrops = 0
 	}
 	if s.Connection != last.Connection {
 		return
 	}
 	if s.RoundTrip != last.RoundTrip {
-		c.heard++
+		c.measurements++
 	}
 	if s.Lost > last.Lost {
-		own := min(s.Lost-last.Lost, c.unmissed)
-		c.lost, c.unmissed = c.lost+s.Lost-last.Lost-own, c.unmissed-own
+		own := min(s.Lost-last.Lost, c.pendingDrops)
+		c.lost, c.pendingDrops = c.lost+s.Lost-last.Lost-own, c.pendingDrops-own
 	}
 }

@@ -65,8 +65,8 @@ func (h *handshake) accept(message []byte) (payload []byte, err error) {
 	return h.read(message)
 }
 
-// answer makes message 2.
-func (h *handshake) answer(payload []byte) ([]byte, error) {
+// respond makes message 2.
+func (h *handshake) respond(payload []byte) ([]byte, error) {
 	h.payload = payload
 	return h.write(payload)
 }

@@ -71,21 +71,21 @@ func (m *Machine) openInvited(now time.Duration, id handshakeID, message []byte)
 	return nil, nil, nil
 }
 
-// answerInvited gives the cluster secret to a machine that has shown an invitation.
-func (m *Machine) answerInvited(from netip.AddrPort, id handshakeID, ephemeral [16]byte, i *invitation, h *handshake, plain []byte) Result {
+// respondToGuest gives the cluster secret to a machine that has shown an invitation.
+func (m *Machine) respondToGuest(from netip.AddrPort, id handshakeID, ephemeral [16]byte, i *invitation, h *handshake, plain []byte) Result {
 	p, err := decodeVersioned(plain)
 	switch {
 	case err != nil || p.Version == protocolVersion && !roster.ValidName(p.Name):
 		return m.refuse(nil, &RefusedError{Addr: from, Err: ErrRecord})
 	case p.Version != protocolVersion:
-		return m.answerRefusal(h, id, refusalVersion, &RefusedError{Addr: from, Version: p.Version, Err: ErrVersion})
+		return m.respondWithRefusal(h, id, refusalVersion, &RefusedError{Addr: from, Version: p.Version, Err: ErrVersion})
 	case i.reply != nil && i.used == ephemeral:
 		m.stats.Repeated++
 		return Result{Reply: bytes.Clone(i.reply)} // the first answer may be lost; only this guest can open it
 	case i.reply != nil:
-		return m.answerRefusal(h, id, refusalUsed, &RefusedError{Addr: from, Err: ErrUsed})
+		return m.respondWithRefusal(h, id, refusalUsed, &RefusedError{Addr: from, Err: ErrUsed})
 	}
-	reply, err := second(h, id, handshakeID{}, &payload{Version: protocolVersion, SeenAs: encodeAddr(from), Secret: []byte(m.config.Current().Text())})
+	reply, err := secondMessage(h, id, handshakeID{}, &payload{Version: protocolVersion, SeenAs: encodeAddr(from), Secret: []byte(m.config.Current().Text())})
 	if err != nil {
 		return m.refuse(nil, &RefusedError{Addr: from, Err: ErrRecord}) // its ephemeral key is of low order
 	}

@@ -43,6 +43,6 @@ const (
 	openRate, openBurst                   = 4000, 4000
 	openRatePerSource, openBurstPerSource = 200, 400
 
-	answerRate, answerBurst                   = 40, 56
-	answerRatePerSource, answerBurstPerSource = 8, 24 // a site behind one address
+	responseRate, responseBurst                   = 40, 56
+	responseRatePerSource, responseBurstPerSource = 8, 24 // a site behind one address
 )

@@ -126,10 +126,10 @@ type Machine struct {
 	outgoing     map[handshakeID]*outgoing // we are the joiner
 	incoming     map[handshakeID]*incoming // we are the member
 	sources      *lru[netip.Prefix, source]
-	expired      time.Duration // when Expire was last called
+	lastExpire   time.Duration // when Expire was last called
 	answeredKeys *lru[[16]byte, struct{}]
 	opens        quota.Quota
-	answers      quota.Quota
+	responses    quota.Quota
 	stats        Stats
 
 	invitations []*invitation // the oldest first
@@ -140,9 +140,9 @@ type handshakeID [4]byte
 
 // source has the rates and the junk count of one source.
 type source struct {
-	opens, answers quota.Quota
-	junk           uint64
-	junkAt         time.Duration // of the last junk, by Machine.expired
+	opens, responses quota.Quota
+	junk             uint64
+	junkAt           time.Duration // of the last junk, by Machine.expired
 }
 
 // junkMemory is how long junk of a source is reported. A node with another secret tries again
@@ -226,7 +226,7 @@ func (m *Machine) Handle(now time.Duration, from netip.AddrPort, datagram []byte
 func (m *Machine) Expire(now time.Duration) []netip.AddrPort {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.expired = now
+	m.lastExpire = now
 	m.expireIncoming(now)
 	var silent []netip.AddrPort
 	for id, out := range m.outgoing {
@@ -257,7 +257,7 @@ func (m *Machine) Stats() Stats {
 	defer m.mu.Unlock()
 	stats := m.stats
 	m.sources.each(func(prefix netip.Prefix, s *source) {
-		if s.junk > 0 && m.expired-s.junkAt < junkMemory {
+		if s.junk > 0 && m.lastExpire-s.junkAt < junkMemory {
 			stats.Sources = append(stats.Sources, SourceJunk{prefix, s.junk})
 		}
 	})
@@ -281,15 +281,15 @@ func (m *Machine) mayOpen(now time.Duration, src *source) bool {
 	return src.opens.Take(now, 1, openRatePerSource, openBurstPerSource) && m.opens.Take(now, 1, openRate, openBurst)
 }
 
-// mayAnswer reports whether the rate limits allow to answer a message 1, and counts it.
-func (m *Machine) mayAnswer(now time.Duration, src *source) bool {
-	return src.answers.Take(now, 1, answerRatePerSource, answerBurstPerSource) && m.answers.Take(now, 1, answerRate, answerBurst)
+// mayRespond reports whether the rate limits allow to answer a message 1, and counts it.
+func (m *Machine) mayRespond(now time.Duration, src *source) bool {
+	return src.responses.Take(now, 1, responseRatePerSource, responseBurstPerSource) && m.responses.Take(now, 1, responseRate, responseBurst)
 }
 
 func (m *Machine) junk(src *source) Result {
 	m.stats.Junk++
 	src.junk++
-	src.junkAt = m.expired
+	src.junkAt = m.lastExpire
 	return Result{}
 }
 

@@ -47,24 +47,24 @@ func (m *Machine) handleFirst(now time.Duration, from netip.AddrPort, src *sourc
 	switch {
 	case err != nil && shown == nil:
 		return m.junk(src)
-	case !m.mayAnswer(now, src):
+	case !m.mayRespond(now, src):
 		return m.limited()
 	}
 	if shown != nil {
-		return m.answerInvited(from, id, ephemeral, shown, h, plain)
+		return m.respondToGuest(from, id, ephemeral, shown, h, plain)
 	}
 	m.answeredKeys.use(ephemeral)
-	return m.answerFirst(now, from, src, id, h, key, plain)
+	return m.respondToFirst(now, from, src, id, h, key, plain)
 }
 
-// answerFirst answers or refuses a message 1 that has opened.
-func (m *Machine) answerFirst(now time.Duration, from netip.AddrPort, src *source, id handshakeID, h *handshake, key Key, plain []byte) Result {
+// respondToFirst answers or refuses a message 1 that has opened.
+func (m *Machine) respondToFirst(now time.Duration, from netip.AddrPort, src *source, id handshakeID, h *handshake, key Key, plain []byte) Result {
 	p, err := decodeVersioned(plain)
 	if err != nil {
 		return m.refuse(nil, &RefusedError{Addr: from, Err: ErrRecord})
 	}
 	if p.Version != protocolVersion {
-		return m.answerRefusal(h, id, refusalVersion, &RefusedError{Addr: from, Version: p.Version, Err: ErrVersion})
+		return m.respondWithRefusal(h, id, refusalVersion, &RefusedError{Addr: from, Version: p.Version, Err: ErrVersion})
 	}
 	record, err := roster.Parse(m.config.Secret.Cluster, p.Record)
 	if err != nil {
@@ -74,7 +74,7 @@ func (m *Machine) answerFirst(now time.Duration, from netip.AddrPort, src *sourc
 		return m.refuse(nil, &RefusedError{Addr: m.triedAddr(id), Node: record.ID(), Err: ErrSelf})
 	}
 	if code, cause := m.checkNode(record, key); cause != nil {
-		return m.answerRefusal(h, id, code, &RefusedError{Addr: from, Node: record.ID(), Name: record.Record().Name, Err: cause, Key: key.Number, Newest: m.keys[0].Number})
+		return m.respondWithRefusal(h, id, code, &RefusedError{Addr: from, Node: record.ID(), Name: record.Record().Name, Err: cause, Key: key.Number, Newest: m.keys[0].Number})
 	}
 	own, ok := m.ownRecord()
 	if !ok {
@@ -92,16 +92,16 @@ func (m *Machine) answerFirst(now time.Duration, from netip.AddrPort, src *sourc
 			break
 		}
 	}
-	answer := payload{
+	response := payload{
 		Version: protocolVersion,
 		Record:  own.Wire(),
 		SeenAs:  encodeAddr(from),
 		Held:    m.otherRecordOf(record.ID(), record),
 	}
-	if answer.Held != nil {
-		answer.State = m.config.HeldState(record.ID())
+	if response.Held != nil {
+		response.State = m.config.HeldState(record.ID())
 	}
-	reply, err := second(h, id, ourID, &answer)
+	reply, err := secondMessage(h, id, ourID, &response)
 	if err != nil {
 		return m.junk(src) // the ephemeral key is of low order
 	}
@@ -110,13 +110,13 @@ func (m *Machine) answerFirst(now time.Duration, from netip.AddrPort, src *sourc
 	return Result{Reply: reply, Joiner: &Joiner{Record: record, Starting: p.Starting, Old: key.Use != UseCurrent}}
 }
 
-// answerRefusal tells a joiner why it is refused, but nothing about this node.
-func (m *Machine) answerRefusal(h *handshake, id handshakeID, code refusal, refused *RefusedError) Result {
-	answer := payload{Version: protocolVersion, Refusal: code}
+// respondWithRefusal tells a joiner why it is refused, but nothing about this node.
+func (m *Machine) respondWithRefusal(h *handshake, id handshakeID, code refusal, refused *RefusedError) Result {
+	response := payload{Version: protocolVersion, Refusal: code}
 	if code == refusalOldSecret || code == refusalNewcomer {
-		answer.Newest = refused.Newest
+		response.Newest = refused.Newest
 	}
-	reply, err := second(h, id, handshakeID{}, &answer)
+	reply, err := secondMessage(h, id, handshakeID{}, &response)
 	if err != nil {
 		return m.refuse(nil, refused)
 	}
@@ -124,14 +124,14 @@ func (m *Machine) answerRefusal(h *handshake, id handshakeID, code refusal, refu
 	return m.refuse(reply, refused)
 }
 
-// second makes message 2, at most 1 + 8 + 32 + 48 + 16 + (25 + 2·516) = 1162
+// secondMessage makes message 2, at most 1 + 8 + 32 + 48 + 16 + (25 + 2·516) = 1162
 // bytes.
-func second(h *handshake, theirs, ours handshakeID, p *payload) ([]byte, error) {
+func secondMessage(h *handshake, theirs, ours handshakeID, p *payload) ([]byte, error) {
 	plain, err := p.encode()
 	if err != nil {
 		return nil, err
 	}
-	message, err := h.answer(plain)
+	message, err := h.respond(plain)
 	if err != nil {
 		return nil, err
 	}

@@ -27,28 +27,28 @@ type datagram struct {
 
 // Conn is the net.PacketConn of one kind. It is safe for concurrent use.
 type Conn struct {
-	plane *Plane
-	kind  Kind
-	wait  bool // writers wait for room
+	plane       *Plane
+	kind        Kind
+	waitForRoom bool // writers wait for room
 
 	pool    sync.Pool
 	closed  atomic.Bool
 	dropped atomic.Uint64
 
 	// A condition variable is cheaper for each datagram than a select on three channels.
-	mu          sync.Mutex // guards what follows
-	changed     sync.Cond  // signals a datagram, the deadline, and the end
-	first, last *datagram  // the queue
-	queued      int
-	sender      net.Addr // of the last datagram that was read; kept, so that the next one allocates nothing
-	timer       *time.Timer
-	isExpired   bool
+	mu             sync.Mutex // guards what follows
+	changed        sync.Cond  // signals a datagram, the deadline, and the end
+	first, last    *datagram  // the queue
+	queued         int
+	lastSender     net.Addr // of the last datagram that was read; kept, so that the next one allocates nothing
+	timer          *time.Timer
+	deadlinePassed bool
 }
 
 var _ net.PacketConn = (*Conn)(nil)
 
 func newConn(p *Plane, kind Kind, wait bool) *Conn {
-	c := &Conn{plane: p, kind: kind, wait: wait, pool: sync.Pool{New: func() any { return new(datagram) }}}
+	c := &Conn{plane: p, kind: kind, waitForRoom: wait, pool: sync.Pool{New: func() any { return new(datagram) }}}
 	c.changed.L = &c.mu
 	return c
 }
@@ -80,16 +80,16 @@ func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 		switch d := c.first; {
 		case c.closed.Load():
 			return 0, nil, net.ErrClosed
-		case c.isExpired:
+		case c.deadlinePassed:
 			return 0, nil, os.ErrDeadlineExceeded
 		case d != nil:
 			c.first, c.queued = d.next, c.queued-1
-			if id, ok := NodeOf(c.sender); !ok || id != d.from {
-				c.sender = Addr{d.from}
+			if id, ok := NodeOf(c.lastSender); !ok || id != d.from {
+				c.lastSender = Addr{d.from}
 			}
 			n := copy(p, d.buf[:d.n])
 			c.pool.Put(d)
-			return n, c.sender, nil
+			return n, c.lastSender, nil
 		}
 		c.changed.Wait()
 	}
@@ -104,7 +104,7 @@ func (c *Conn) WriteTo(p []byte, to net.Addr) (int, error) {
 	if !ok {
 		return 0, fmt.Errorf("send to %s: %w", to, ErrNotMember)
 	}
-	if err := c.plane.send(id, c.kind, p, c.wait); err != nil {
+	if err := c.plane.send(id, c.kind, p, c.waitForRoom); err != nil {
 		return 0, err
 	}
 	return len(p), nil
@@ -135,13 +135,13 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 		c.timer = nil
 	}
 	wait := time.Until(t)
-	c.isExpired = !t.IsZero() && wait <= 0
+	c.deadlinePassed = !t.IsZero() && wait <= 0
 	if !t.IsZero() && wait > 0 {
 		var timer *time.Timer
 		timer = time.AfterFunc(wait, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			c.isExpired = c.isExpired || c.timer == timer
+			c.deadlinePassed = c.deadlinePassed || c.timer == timer
 			c.changed.Broadcast()
 		})
 		c.timer = timer

@@ -12,97 +12,97 @@ import (
 // the plane drops the repeats that come before an answer can be there. On a fast line with loss these repeats
 // help, so the line must be known to be thin, or to be long and lose nothing.
 const (
-	// firstRepeat is when quic-go first repeats a flight. If an answer is due earlier, nothing is dropped.
-	firstRepeat = 200 * time.Millisecond
+	// firstRetransmit is when quic-go first repeats a flight. If an answer is due earlier, nothing is dropped.
+	firstRetransmit = 200 * time.Millisecond
 	// A flight and its answer take longer than a probe: flightTrips round trips more, up to maxFlightTime.
-	flightTrips, maxFlightTime = 4, time.Second
-	// maxWait lets quic-go's repeat after 6.2 s pass. Its next one comes when most dials have ended.
-	maxWait = 5 * time.Second
+	flightRoundTrips, maxFlightTime = 4, time.Second
+	// maxRetransmitWait lets quic-go's repeat after 6.2 s pass. Its next one comes when most dials have ended.
+	maxRetransmitWait = 5 * time.Second
 	// A line loses nothing if cleanRun datagrams have arrived, and no loss is counted.
-	cleanRun = 50
+	losslessRun = 50
 	// From a round trip of longTrip on, the first repeat is too early on most lines.
-	longTrip = 150 * time.Millisecond
+	longRoundTrip = 150 * time.Millisecond
 	// A handshake packet of less than minFlight bytes only acknowledges or closes.
-	minFlight = 200
+	minFlightSize = 200
 	// QUIC answers a flight within answerTime. That answer is no repeat. Package quicnet keeps it to one datagram.
-	answerTime = 50 * time.Millisecond
+	responseWindow = 50 * time.Millisecond
 	// kindInitial is the type of the long header with which a handshake begins.
 	kindInitial = 0
 )
 
-// handshakes finds the early repeats among the handshake packets to a member.
-type handshakes struct {
-	roundTrip   time.Duration // of the path; 0: not known
-	answers     int           // packets that may still leave as answers, until answerUntil
-	answerUntil time.Duration
-	recent      [4]handshake // a ring: both sides may dial, and an abandoned dial goes on
-	next        int
+// handshakeFilter finds the early repeats among the handshake packets to a member.
+type handshakeFilter struct {
+	roundTrip        time.Duration // of the path; 0: not known
+	responsesAllowed int           // packets that may still leave as answers, until answerUntil
+	responseUntil    time.Duration
+	recent           [4]handshake // a ring: both sides may dial, and an abandoned dial goes on
+	next             int
 }
 
 type handshake struct {
-	source        []byte           // our connection ID
-	sent          [4]time.Duration // when the flight last left, for each type of long header
+	connectionID  []byte           // our connection ID
+	sentAt        [4]time.Duration // when the flight last left, for each type of long header
 	isPastInitial bool             // a packet of a later type than Initial has left
 }
 
 // SetRoundTrip says how long a probe to a member and its answer take.
 func (p *Plane) SetRoundTrip(id identity.NodeID, d time.Duration) {
-	p.members.edit(id, func(m *member) { m.handshakes.roundTrip = d })
+	p.members.update(id, func(m *member) { m.handshakes.roundTrip = d })
 }
 
 // isFlight reports whether a QUIC packet carries a part of a handshake.
-func isFlight(packet []byte) bool { return len(packet) >= minFlight && packet[0]&longHeader != 0 }
+func isFlight(packet []byte) bool { return len(packet) >= minFlightSize && packet[0]&longHeader != 0 }
 
-// dropsFlight reports whether a packet of our own QUIC must not leave.
-func (m *member) dropsFlight(now time.Duration, packet []byte, isThin bool) bool {
+// shouldDropFlight reports whether a packet of our own QUIC must not leave.
+func (m *member) shouldDropFlight(now time.Duration, packet []byte, isSlow bool) bool {
 	h := &m.handshakes
-	wait := min(h.roundTrip+min(flightTrips*h.roundTrip, maxFlightTime), maxWait)
-	if !isFlight(packet) || wait < firstRepeat {
+	wait := min(h.roundTrip+min(flightRoundTrips*h.roundTrip, maxFlightTime), maxRetransmitWait)
+	if !isFlight(packet) || wait < firstRetransmit {
 		return false
 	}
 	kind, source, rest := parseLongHeader(packet)
 	known, isNew := h.find(source)
-	isClean := m.received.lost == 0 && m.received.sinceLoss >= cleanRun
+	isLossless := m.received.lost == 0 && m.received.sinceLoss >= losslessRun
 	isPastInitial := kind != kindInitial || hasPacketAfterInitial(rest)
 	// A repeat that is due just as the member's flight arrives counts as the answer. The real one must leave too.
 	if isPastInitial && !known.isPastInitial {
 		known.isPastInitial, isNew = true, true
 	}
 	switch {
-	case isNew || now < h.answerUntil && h.answers > 0:
-		h.answers = max(0, h.answers-1)
-		known.sent[kind] = now
+	case isNew || now < h.responseUntil && h.responsesAllowed > 0:
+		h.responsesAllowed = max(0, h.responsesAllowed-1)
+		known.sentAt[kind] = now
 		if isPastInitial {
-			known.sent = [...]time.Duration{now, now, now, now} // one datagram has packets of several types
+			known.sentAt = [...]time.Duration{now, now, now, now} // one datagram has packets of several types
 		}
-	case now-known.sent[kind] < wait && (isThin || isClean && h.roundTrip >= longTrip):
+	case now-known.sentAt[kind] < wait && (isSlow || isLossless && h.roundTrip >= longRoundTrip):
 		return true
 	default:
-		known.sent[kind] = now
+		known.sentAt[kind] = now
 	}
 	return false
 }
 
 // noteArrival notes a QUIC packet of the member.
-func (h *handshakes) noteArrival(clock *members, packet []byte) {
+func (h *handshakeFilter) noteArrival(clock *memberTable, packet []byte) {
 	if !isFlight(packet) {
 		return
 	}
 	now := clock.now()
-	if now >= h.answerUntil {
-		h.answers = 0
+	if now >= h.responseUntil {
+		h.responsesAllowed = 0
 	}
-	h.answers, h.answerUntil = h.answers+1, now+answerTime
+	h.responsesAllowed, h.responseUntil = h.responsesAllowed+1, now+responseWindow
 }
 
-func (h *handshakes) find(source []byte) (known *handshake, isNew bool) {
+func (h *handshakeFilter) find(source []byte) (known *handshake, isNew bool) {
 	for i := range h.recent {
-		if bytes.Equal(h.recent[i].source, source) {
+		if bytes.Equal(h.recent[i].connectionID, source) {
 			return &h.recent[i], false
 		}
 	}
 	known, h.next = &h.recent[h.next], (h.next+1)%len(h.recent)
-	*known = handshake{source: bytes.Clone(source)}
+	*known = handshake{connectionID: bytes.Clone(source)}
 	return known, true
 }
 

@@ -110,13 +110,13 @@ type Plane struct {
 	cfg     Config
 	gossip  *Conn
 	quic    *Conn
-	members members
+	members memberTable
 	unknown atomic.Uint64
 }
 
 // New makes a plane.
 func New(cfg Config) *Plane {
-	p := &Plane{cfg: cfg, members: members{began: time.Now(), byID: make(map[identity.NodeID]*member)}}
+	p := &Plane{cfg: cfg, members: memberTable{began: time.Now(), byID: make(map[identity.NodeID]*member)}}
 	// A writer of QUIC waits for room: QUIC limits its own rate, and takes a dropped
 	// packet for congestion. A writer of gossip must not wait, because that would
 	// delay gossip's timers; and gossip repeats itself.
@@ -137,8 +137,8 @@ func (p *Plane) Deliver(from identity.NodeID, kind Kind, payload []byte) {
 	number := byte(kind >> kindBits)
 	kind &= 1<<kindBits - 1
 	if kind == Gossip || kind == QUIC {
-		p.members.edit(from, func(m *member) {
-			if m.count(number); kind == QUIC {
+		p.members.update(from, func(m *member) {
+			if m.countArrival(number); kind == QUIC {
 				m.loop.noteArrival(&p.members)
 				m.handshakes.noteArrival(&p.members, payload)
 			}
@@ -150,15 +150,15 @@ func (p *Plane) Deliver(from identity.NodeID, kind Kind, payload []byte) {
 	case QUIC:
 		p.quic.deliver(from, payload)
 	case Relay:
-		p.pass(p.cfg.Relay, from, payload)
+		p.handleRelayKind(p.cfg.Relay, from, payload)
 	case Relayed:
-		p.pass(p.cfg.Relayed, from, payload)
+		p.handleRelayKind(p.cfg.Relayed, from, payload)
 	default:
 		p.unknown.Add(1)
 	}
 }
 
-func (p *Plane) pass(to PassFunc, from identity.NodeID, payload []byte) {
+func (p *Plane) handleRelayKind(to PassFunc, from identity.NodeID, payload []byte) {
 	if to == nil || len(payload) <= identity.NodeIDLen {
 		p.unknown.Add(1)
 		return

@@ -21,7 +21,7 @@ const (
 	// two packets leave in a row, as probes do, and then one arrives.
 	loopRounds, loopRoundGap = 6, 4 * time.Second
 	// The silence doubles from firstSilence to maxSilence, as long as the loop is back within loopBackWithin.
-	firstSilence, maxSilence, loopBackWithin = time.Second, 8 * time.Second, 15 * time.Second
+	firstSilence, maxSilence, loopRecursWithin = time.Second, 8 * time.Second, 15 * time.Second
 
 	// longHeader is set in the first byte of the packets of a handshake.
 	longHeader = 0x80
@@ -29,10 +29,10 @@ const (
 
 // probeLoop finds such a loop with a member, and ends it.
 type probeLoop struct {
-	writes    int // under way
-	inRow     int // packets that have left since the last arrival
-	rounds    int
-	lastRound time.Duration
+	activeWrites     int // under way
+	sentSinceArrival int // packets that have left since the last arrival
+	rounds           int
+	lastRoundAt      time.Duration
 
 	silence, silentUntil time.Duration
 }
@@ -40,41 +40,41 @@ type probeLoop struct {
 // StreamMoved notes that a stream with a member has carried bytes, which ends a silence. writes is 1 at the
 // start of a write, -1 at its end, and 0 after a read.
 func (p *Plane) StreamMoved(id identity.NodeID, writes int) {
-	p.members.edit(id, func(m *member) {
+	p.members.update(id, func(m *member) {
 		l := &m.loop
-		l.writes, l.inRow, l.rounds = max(0, l.writes+writes), 0, 0
+		l.activeWrites, l.sentSinceArrival, l.rounds = max(0, l.activeWrites+writes), 0, 0
 		if l.silence > 0 {
 			l.silentUntil = min(l.silentUntil, p.members.now())
 		}
 	})
 }
 
-// drops reports whether a QUIC packet must not leave.
-func (l *probeLoop) drops(now time.Duration, packet []byte) bool {
+// shouldDrop reports whether a QUIC packet must not leave.
+func (l *probeLoop) shouldDrop(now time.Duration, packet []byte) bool {
 	if len(packet) == 0 || packet[0]&longHeader != 0 {
 		return false
 	}
 	if now < l.silentUntil {
 		return true
 	}
-	l.inRow++
+	l.sentSinceArrival++
 	return false
 }
 
 // noteArrival notes a QUIC packet of the member.
-func (l *probeLoop) noteArrival(clock *members) {
-	isRound := l.inRow >= 2 && l.writes == 0
-	if l.inRow = 0; !isRound {
+func (l *probeLoop) noteArrival(clock *memberTable) {
+	isRound := l.sentSinceArrival >= 2 && l.activeWrites == 0
+	if l.sentSinceArrival = 0; !isRound {
 		return
 	}
 	now := clock.now()
-	if now-l.lastRound > loopRoundGap {
+	if now-l.lastRoundAt > loopRoundGap {
 		l.rounds = 0
 	}
-	if l.rounds, l.lastRound = l.rounds+1, now; l.rounds < loopRounds {
+	if l.rounds, l.lastRoundAt = l.rounds+1, now; l.rounds < loopRounds {
 		return
 	}
-	if now-l.silentUntil > loopBackWithin {
+	if now-l.silentUntil > loopRecursWithin {
 		l.silence = 0
 	}
 	l.silence = min(max(2*l.silence, firstSilence), maxSilence)

@@ -15,21 +15,21 @@ import (
 
 // connection is one QUIC connection.
 type connection struct {
-	conn          *quic.Conn
-	node          identity.NodeID
-	key           connectionKey
-	number        uint64    // counts the connections of the Net
-	since         time.Time // monotonic
-	local, remote net.Addr
-	mayRest       bool // the peer knows alpnKeeping
+	conn            *quic.Conn
+	node            identity.NodeID
+	key             connectionKey
+	number          uint64    // counts the connections of the Net
+	since           time.Time // monotonic
+	local, remote   net.Addr
+	supportsKeeping bool // the peer knows alpnKeeping
 
-	opened quota.Quota // streams that the peer opens; only serve uses it
+	streamQuota quota.Quota // streams that the peer opens; only serve uses it
 
 	streams  int           // open or waiting; guarded by Net.mu
 	usedAt   time.Time     // when it was made, or a stream was last closed; guarded by Net.mu
 	freed    chan struct{} // capacity 1: streams has become 0
 	draining bool          // drain runs for it; guarded by Net.mu
-	keeping  keeping
+	keeping  keepState
 }
 
 func (n *Net) newConnection(conn *quic.Conn, node identity.NodeID, key connectionKey) *connection {
@@ -41,19 +41,19 @@ func (n *Net) newConnection(conn *quic.Conn, node identity.NodeID, key connectio
 		conn:   conn,
 		node:   node,
 		key:    key,
-		number: n.made.Add(1),
+		number: n.connectionCount.Add(1),
 		since:  time.Now(),
 		usedAt: time.Now(),
 		local:  n.cfg.Addr(n.self),
 		remote: n.cfg.Addr(node),
 		freed:  make(chan struct{}, 1),
 
-		mayRest: state.NegotiatedProtocol == alpnKeeping,
+		supportsKeeping: state.NegotiatedProtocol == alpnKeeping,
 	}
 }
 
-// handleDialed handles a connection that a peer has dialed.
-func (n *Net) handleDialed(conn *quic.Conn) {
+// handleIncoming handles a connection that a peer has dialed.
+func (n *Net) handleIncoming(conn *quic.Conn) {
 	node, ok := n.cfg.NodeOf(conn.RemoteAddr())
 	if !ok {
 		_ = conn.CloseWithError(connForgotten, "")
@@ -89,7 +89,7 @@ func (n *Net) add(c *connection, a *attempt) {
 		}
 		p.attempt = nil
 	}
-	p.isFutile = !c.mayRest
+	p.skipConnect = !c.supportsKeeping
 	lost := p.pair.add(c, c.key)
 	n.drainOthers(p)
 	n.wg.Go(func() { n.serve(c) })
@@ -125,7 +125,7 @@ func (n *Net) drain(c *connection) {
 	for {
 		select {
 		case <-c.freed:
-			linger.Reset(max(drainLinger-time.Since(began), lastBytes))
+			linger.Reset(max(drainLinger-time.Since(began), lastStreamLinger))
 			continue
 		case <-linger.C:
 		case <-c.conn.Context().Done():
@@ -162,7 +162,7 @@ func (n *Net) serve(c *connection) {
 		s := &Stream{stream: stream, connection: c, net: n}
 		n.wg.Go(func() { n.route(s) })
 		// While serve waits here, QUIC does not allow the peer more streams.
-		for c.conn.Context().Err() == nil && !c.opened.Take(time.Since(c.since), 1, streamRate, streamBurst) {
+		for c.conn.Context().Err() == nil && !c.streamQuota.Take(time.Since(c.since), 1, streamRate, streamBurst) {
 			select {
 			case <-time.After(time.Second / streamRate):
 			case <-c.conn.Context().Done():
@@ -184,7 +184,7 @@ func (n *Net) route(s *Stream) {
 	var age [ageSize]byte
 	_ = s.stream.SetReadDeadline(time.Now().Add(headerTimeout)) // always nil
 	_, err := io.ReadFull(s.stream, h[:])
-	if err == nil && c.mayRest {
+	if err == nil && c.supportsKeeping {
 		_, err = io.ReadFull(s.stream, age[:])
 	}
 	if err != nil {
@@ -199,8 +199,8 @@ func (n *Net) route(s *Stream) {
 	}
 	n.mu.Lock()
 	q, ok := n.protocols[protocol]
-	isLate := c.mayRest && c.isLate(age)
-	n.mark(c, protocol)
+	isLate := c.supportsKeeping && c.isLate(age)
+	n.markKept(c, protocol)
 	n.mu.Unlock()
 	switch {
 	case isLate:

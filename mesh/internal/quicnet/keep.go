@@ -12,21 +12,21 @@ import (
 
 // The package comment says which connections are kept.
 const (
-	// keptFor is the idle timeout that QUIC offers. It ends a kept connection.
-	keptFor = 24 * time.Hour
-	// idleLooks is how often Run looks for silent connections within idleTimeout.
-	idleLooks = 10
+	// keptIdleTimeout is the idle timeout that QUIC offers. It ends a kept connection.
+	keptIdleTimeout = 24 * time.Hour
+	// idleChecks is how often Run looks for silent connections within idleTimeout.
+	idleChecks = 10
 	// keepProtocol is a stream without content, which makes its connection a kept one.
 	keepProtocol = "keep/1"
 
 	// ageSize is the size of the connection's age after a stream's header, bytes.
 	ageSize = 4
-	// maxTransit is how much longer a header may be under way than the one before it.
-	maxTransit = 15 * time.Second
+	// maxLagChange is how much longer a header may be under way than the one before it.
+	maxLagChange = 15 * time.Second
 )
 
-// keeping is the state of a connection that may outlast idleTimeout; Net.mu guards it.
-type keeping struct {
+// keepState is the state of a connection that may outlast idleTimeout; Net.mu guards it.
+type keepState struct {
 	isKept bool          // it has carried a stream of keepProtocol or Config.KeptProtocols
 	lag    time.Duration // its age here minus its age at the peer, by the last header
 
@@ -41,7 +41,7 @@ func (n *Net) Connect(ctx context.Context, node identity.NodeID) error {
 	n.mu.Lock()
 	p := n.peer(node)
 	c, ok := p.pair.current()
-	needsNothing := p.isFutile || ok && (!c.mayRest || c.keeping.isKept && !n.isExpiring(c))
+	needsNothing := p.skipConnect || ok && (!c.supportsKeeping || c.keeping.isKept && !n.isExpiring(c))
 	n.mu.Unlock()
 	if needsNothing {
 		return nil
@@ -53,9 +53,9 @@ func (n *Net) Connect(ctx context.Context, node identity.NodeID) error {
 	return stream.Close()
 }
 
-// mark notes the protocol of a stream on a connection. mu is held.
-func (n *Net) mark(c *connection, protocol string) {
-	if c.mayRest && (protocol == keepProtocol || slices.Contains(n.cfg.KeptProtocols, protocol)) {
+// markKept notes the protocol of a stream on a connection. mu is held.
+func (n *Net) markKept(c *connection, protocol string) {
+	if c.supportsKeeping && (protocol == keepProtocol || slices.Contains(n.cfg.KeptProtocols, protocol)) {
 		c.keeping.isKept = true
 	}
 }
@@ -71,7 +71,7 @@ func (n *Net) isDormant(c *connection) bool {
 func (n *Net) isExpiring(c *connection) bool {
 	timeout := idleTimeout
 	if c.keeping.isKept {
-		timeout = keptFor
+		timeout = keptIdleTimeout
 	}
 	margin := timeout/30 + c.roundTrip()
 	return c.streams == 0 && time.Since(c.usedAt) >= max(timeout-margin, timeout/2)
@@ -79,13 +79,13 @@ func (n *Net) isExpiring(c *connection) bool {
 
 // closeSilent applies idleTimeout to the connections for which QUIC has keptFor, until ctx ends.
 func (n *Net) closeSilent(ctx context.Context) {
-	looks := time.Tick(idleTimeout / idleLooks)
-	for chans.Wait(ctx, looks) {
+	ticks := time.Tick(idleTimeout / idleChecks)
+	for chans.Wait(ctx, ticks) {
 		var silent []*connection
 		n.mu.Lock()
 		for _, p := range n.peers {
 			for _, e := range p.pair.connections {
-				if c := e.connection; c.mayRest && c.silence() >= idleTimeout {
+				if c := e.connection; c.supportsKeeping && c.updateSilence() >= idleTimeout {
 					silent = append(silent, c)
 					p.pair.remove(c)
 				}
@@ -107,17 +107,17 @@ func (n *Net) closeQuietly(c *connection) {
 	_ = c.conn.CloseWithError(connSilent, "") // returns after it has written the packet
 }
 
-// silence looks at a connection, and returns for how long nothing has come. That is 0 for a kept connection at
+// updateSilence looks at a connection, and returns for how long nothing has come. That is 0 for a kept connection at
 // rest: one without a stream that waits for no acknowledgement. Net.mu is held.
-func (c *connection) silence() time.Duration {
+func (c *connection) updateSilence() time.Duration {
 	k, stats := &c.keeping, c.conn.ConnectionStats()
-	isHeard := stats.PacketsReceived != k.received
-	if isHeard {
+	hasReceived := stats.PacketsReceived != k.received
+	if hasReceived {
 		k.received, k.sent = stats.PacketsReceived, stats.PacketsSent
 	}
 	// One packet may acknowledge the peer's last one. More are repeats that get no answer.
 	isAtRest := k.isKept && c.streams == 0 && stats.PacketsSent <= k.sent+1
-	if isHeard || isAtRest {
+	if hasReceived || isAtRest {
 		k.silentSince = time.Now()
 	}
 	return time.Since(k.silentSince)
@@ -125,7 +125,7 @@ func (c *connection) silence() time.Duration {
 
 // withAge returns a stream's header, followed by the age of the connection if the peer expects that.
 func (c *connection) withAge(header []byte) []byte {
-	if !c.mayRest {
+	if !c.supportsKeeping {
 		return header
 	}
 	return binary.BigEndian.AppendUint32(slices.Clip(header), uint32(time.Since(c.since)/time.Second))
@@ -135,7 +135,7 @@ func (c *connection) withAge(header []byte) []byte {
 // the hosts was suspended, so that nobody can tell. Net.mu is held.
 func (c *connection) isLate(age [ageSize]byte) bool {
 	lag := time.Since(c.since) - time.Duration(binary.BigEndian.Uint32(age[:]))*time.Second
-	if (lag - c.keeping.lag).Abs() > maxTransit {
+	if (lag - c.keeping.lag).Abs() > maxLagChange {
 		return true
 	}
 	c.keeping.lag = lag // it follows the drift of the two clocks

@@ -26,14 +26,14 @@ type Net struct {
 	quic     *quic.Config
 	log      *slog.Logger
 
-	transport *quic.Transport
-	socket    *tolerantConn
-	ready     chan struct{}      // closed when Run has the transport listening
-	done      chan struct{}      // closed when Run ends
-	runCtx    context.Context    // ends dials; written before ready is closed
-	cancel    context.CancelFunc // of runCtx
-	wg        sync.WaitGroup     // all goroutines but Run's own
-	made      atomic.Uint64      // connections so far
+	transport       *quic.Transport
+	socket          *tolerantConn
+	ready           chan struct{}      // closed when Run has the transport listening
+	done            chan struct{}      // closed when Run ends
+	runCtx          context.Context    // ends dials; written before ready is closed
+	cancel          context.CancelFunc // of runCtx
+	wg              sync.WaitGroup     // all goroutines but Run's own
+	connectionCount atomic.Uint64      // connections so far
 
 	mu        sync.Mutex
 	started   bool
@@ -73,7 +73,7 @@ func New(cfg Config) (*Net, error) {
 	n.quic = &quic.Config{
 		Versions:                       []quic.Version{quic.Version1},
 		HandshakeIdleTimeout:           handshakeTimeout,
-		MaxIdleTimeout:                 keptFor,
+		MaxIdleTimeout:                 keptIdleTimeout,
 		InitialStreamReceiveWindow:     initialStreamWindow,
 		MaxStreamReceiveWindow:         maxStreamWindow,
 		InitialConnectionReceiveWindow: initialConnWindow,
@@ -133,7 +133,7 @@ func (n *Net) Run(ctx context.Context) error {
 			}
 			return fmt.Errorf("accept connections: %w", err)
 		}
-		n.handleDialed(conn)
+		n.handleIncoming(conn)
 	}
 }
 

@@ -8,39 +8,39 @@ import (
 const (
 	// maxBacklog is how many messages of one direction may be inside wireguard-go.
 	maxBacklog = 16
-	// backlogPatience is how long the next message waits for one of them to come out. None does if
+	// backlogTimeout is how long the next message waits for one of them to come out. None does if
 	// wireguard-go refuses them, or holds them until a handshake.
-	backlogPatience = 5 * time.Millisecond
-	// unbounded is how many messages pass without a wait after a wait in vain. So a flood of
+	backlogTimeout = 5 * time.Millisecond
+	// bypassCount is how many messages pass without a wait after a wait in vain. So a flood of
 	// forged messages can't slow the socket's reader down.
-	unbounded = 4096
+	bypassCount = 4096
 )
 
 // backlog keeps a burst out of wireguard-go's queues. There each message takes a buffer of 64 KiB,
 // and the process would keep that memory. One goroutine calls add; any may call done.
 type backlog struct {
-	messages chan struct{} // an element for each
-	passing  int           // messages left of unbounded
+	slots      chan struct{} // an element for each
+	bypassLeft int           // messages left of unbounded
 }
 
-func newBacklog() *backlog { return &backlog{messages: make(chan struct{}, maxBacklog)} }
+func newBacklog() *backlog { return &backlog{slots: make(chan struct{}, maxBacklog)} }
 
 // add counts a message for wireguard-go, and waits while that has too many.
 func (b *backlog) add() {
 	select {
-	case b.messages <- struct{}{}:
+	case b.slots <- struct{}{}:
 		return
 	default:
 	}
-	if b.passing > 0 {
-		b.passing--
+	if b.bypassLeft > 0 {
+		b.bypassLeft--
 		runtime.Gosched() // on one processor, wireguard-go would not run before the burst has ended
 		return
 	}
 	select {
-	case b.messages <- struct{}{}:
-	case <-time.After(backlogPatience):
-		b.passing = unbounded
+	case b.slots <- struct{}{}:
+	case <-time.After(backlogTimeout):
+		b.bypassLeft = bypassCount
 		for range maxBacklog {
 			b.done()
 		}
@@ -50,7 +50,7 @@ func (b *backlog) add() {
 // done counts a message that has left wireguard-go. It never blocks.
 func (b *backlog) done() {
 	select {
-	case <-b.messages:
+	case <-b.slots:
 	default:
 	}
 }

@@ -26,11 +26,11 @@ func TestBacklog(t *testing.T) {
 		if took := adding(1); took != time.Millisecond {
 			t.Errorf("one more waited %v, want until one came out", took)
 		}
-		if took := adding(unbounded); took != backlogPatience {
-			t.Errorf("a flood waited %v, want %v", took, backlogPatience)
+		if took := adding(bypassCount); took != backlogTimeout {
+			t.Errorf("a flood waited %v, want %v", took, backlogTimeout)
 		}
-		if took := adding(2 * maxBacklog); took != backlogPatience {
-			t.Errorf("after the flood the backlog waited %v, want %v", took, backlogPatience)
+		if took := adding(2 * maxBacklog); took != backlogTimeout {
+			t.Errorf("after the flood the backlog waited %v, want %v", took, backlogTimeout)
 		}
 	})
 }

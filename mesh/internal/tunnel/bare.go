@@ -142,7 +142,7 @@ func (t *Tunnel) sendBare(peer *peer, r *peering.Route, kind byte, head, payload
 	buf[0], buf[1] = TypeBare, kind
 	n := bareHeader + copy(buf[bareHeader:], head)
 	n += copy(buf[n:], payload)
-	peer.sent.Store(int64(t.now()))
+	peer.lastSent.Store(int64(t.now()))
 	// Only from our address in the KubeSpan: if the KubeSpan is gone, the kernel may
 	// know a way to the remote address outside of it, without any WireGuard.
 	local := t.bare.local.Load()
@@ -166,7 +166,7 @@ func (t *Tunnel) receiveBare(p []byte, from netip.AddrPort, local netip.Addr, li
 		return
 	}
 	if peer := t.peer(id); peer != nil {
-		peer.hear(t.now())
+		peer.noteReceived(t.now())
 	} else {
 		t.cfg.WantPath(id) // it was removed as an idle peer, and is in use again
 	}
@@ -185,7 +185,7 @@ func (t *Tunnel) KeepKeys(id identity.NodeID) {
 		return
 	}
 	peer.mu.Lock()
-	isDue := peer.initiatedAt.IsZero() || t.now()-peer.initiation.made >= rekeyAfter
+	isDue := peer.initiatedAt.IsZero() || t.now()-peer.initiation.createdAt >= rekeyAfter
 	peer.mu.Unlock()
 	if isDue {
 		t.Initiate(id)

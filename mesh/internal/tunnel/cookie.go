@@ -42,7 +42,7 @@ type cookies struct {
 const (
 	// There is load if handshakesSeen messages came within handshakesIn.
 	handshakesSeen = 32
-	handshakesIn   = time.Second
+	loadWindow     = time.Second
 
 	mac1At = macsLen // before the end
 	mac2At = macLen
@@ -80,13 +80,13 @@ func (c *cookies) note(now time.Duration, message []byte, source conn.Endpoint) 
 	copy(h.message[:], message)
 }
 
-// answer takes a cookie reply from wireguard-go. If the cookie need not be sent, ok is
+// resolve takes a cookie reply from wireguard-go. If the cookie need not be sent, ok is
 // true, and answer returns the message that it is for, with the cookie's MAC2 in it, and
 // the source of that message.
-func (c *cookies) answer(now time.Duration, reply []byte) (message []byte, source conn.Endpoint, ok bool) {
+func (c *cookies) resolve(now time.Duration, reply []byte) (message []byte, source conn.Endpoint, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	loaded := c.seen[c.next].n > 0 && now-c.seen[c.next].at < handshakesIn // the oldest
+	loaded := c.seen[c.next].n > 0 && now-c.seen[c.next].at < loadWindow // the oldest
 	for i := range c.seen {
 		h := &c.seen[i]
 		// A cookie reply names the message by its sender index.
@@ -97,7 +97,7 @@ func (c *cookies) answer(now time.Duration, reply []byte) (message []byte, sourc
 			return nil, nil, false
 		}
 		message = append(message, h.message[:h.n]...)
-		if !c.complete(message, reply) {
+		if !c.addMAC2(message, reply) {
 			continue // a message of another member with the same index
 		}
 		h.n = 0 // answer only once
@@ -106,10 +106,10 @@ func (c *cookies) answer(now time.Duration, reply []byte) (message []byte, sourc
 	return nil, nil, false
 }
 
-// complete fills in the MAC2 of a message that has only MAC1. It returns false if the
+// addMAC2 fills in the MAC2 of a message that has only MAC1. It returns false if the
 // cookie is for another message. A cookie reply is type (4), receiver (4), nonce (24),
 // sealed cookie (32).
-func (c *cookies) complete(message, reply []byte) bool {
+func (c *cookies) addMAC2(message, reply []byte) bool {
 	aead, err := chacha20poly1305.NewX(c.key.Load()[:])
 	if err != nil {
 		return false // cannot happen: the key has 32 bytes
@@ -127,13 +127,13 @@ func (c *cookies) complete(message, reply []byte) bool {
 	return true
 }
 
-// answerCookie reports whether a message from wireguard-go is a demand for a cookie that
+// resolveCookie reports whether a message from wireguard-go is a demand for a cookie that
 // this function has answered.
-func (b *bind) answerCookie(message []byte) bool {
+func (b *bind) resolveCookie(message []byte) bool {
 	if message[0] != messageCookie || len(message) != cookieLen {
 		return false
 	}
-	again, source, ok := b.cookies.answer(b.t.now(), message)
+	again, source, ok := b.cookies.resolve(b.t.now(), message)
 	if !ok {
 		return false
 	}

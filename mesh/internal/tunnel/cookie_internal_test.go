@@ -99,7 +99,7 @@ func TestCookiesUnderLoad(t *testing.T) {
 		a, b := startMember(t, hub, 1), startMember(t, hub, 2)
 		meet(t, a, b)
 		loadedLongAgo(b)
-		load := time.NewTicker(handshakesIn / handshakesSeen / 2)
+		load := time.NewTicker(loadWindow / handshakesSeen / 2)
 		defer load.Stop()
 		others := func() {
 			b.bind.noteHandshake([]byte{messageInitiation, 0, 0, 0, 9, 9, 9, 9}, &source{remote: a.addr})

@@ -27,35 +27,35 @@ const (
 	maxHalf               = (1 + MaxPayload + 1) / 2
 
 	// At most maxHalves halves of a peer wait for their other half, each for halfLife.
-	maxHalves = 16
-	halfLife  = time.Second
+	maxHalves   = 16
+	halfTimeout = time.Second
 
-	// apartLife outlasts the pauses of a program that opens its device for each poll.
-	apartLife = 5 * time.Minute
+	// spacingLifetime outlasts the pauses of a program that opens its device for each poll.
+	spacingLifetime = 5 * time.Minute
 )
 
 // SetHalves says whether long datagrams to a peer are cut in two. The peer must have announced
 // that it joins them.
-func (t *Tunnel) SetHalves(id identity.NodeID, cut bool) {
+func (t *Tunnel) SetHalves(id identity.NodeID, split bool) {
 	if peer := t.peer(id); peer != nil {
-		peer.cut.Store(cut)
+		peer.splitEnabled.Store(split)
 	}
 }
 
 // HalvesApart returns the time between the halves of the last cut datagram from a peer; 0: none has come within
 // apartLife. They leave together, so that is how long the thinnest line on their way takes for a half.
 func (t *Tunnel) HalvesApart(id identity.NodeID) time.Duration {
-	if peer := t.peer(id); peer != nil && t.now() < time.Duration(peer.halves.apartUntil.Load()) {
-		return time.Duration(peer.halves.apart.Load())
+	if peer := t.peer(id); peer != nil && t.now() < time.Duration(peer.halves.spacingUntil.Load()) {
+		return time.Duration(peer.halves.spacing.Load())
 	}
 	return 0
 }
 
-// halve makes the packets with the two halves of kind ‖ head ‖ payload.
-func (t *Tunnel) halve(to *peer, kind byte, head, payload []byte) [2]*packet {
+// split makes the packets with the two halves of kind ‖ head ‖ payload.
+func (t *Tunnel) split(to *peer, kind byte, head, payload []byte) [2]*packet {
 	var buf [1 + MaxPayload]byte
 	whole := append(append(append(buf[:0], kind), head...), payload...)
-	number := to.halved.Add(1)
+	number := to.splitCount.Add(1)
 	to.sentHalves.keep(t.now(), number, whole)
 	return [2]*packet{t.buildHalf(to, firstHalf, number, whole), t.buildHalf(to, secondHalf, number, whole)}
 }
@@ -77,39 +77,39 @@ type half struct {
 	n      int
 	buf    [maxHalf]byte
 
-	isAsked bool // the other half was asked for
+	isRequested bool // the other half was asked for
 }
 
 func (h *half) isExpired(now time.Duration) bool {
-	if h.isAsked {
-		return now-h.at > askedLife
+	if h.isRequested {
+		return now-h.at > requestedTimeout
 	}
-	return now-h.at > halfLife
+	return now-h.at > halfTimeout
 }
 
-// joiner joins the halves from one peer. Its zero value is ready, and it is safe for concurrent
+// reassembler joins the halves from one peer. Its zero value is ready, and it is safe for concurrent
 // use.
-type joiner struct {
-	isWatched         atomic.Bool  // a timer of watchHalves runs
-	apart, apartUntil atomic.Int64 // see HalvesApart
+type reassembler struct {
+	isWatched             atomic.Bool  // a timer of watchHalves runs
+	spacing, spacingUntil atomic.Int64 // see HalvesApart
 
-	mu       sync.Mutex
-	joined   time.Duration // when two halves were last joined without a request
-	wasAsked bool          // the last two halves needed a request
-	waiting  []*half       // at most maxHalves
+	mu           sync.Mutex
+	joinedAt     time.Duration // when two halves were last joined without a request
+	wasRequested bool          // the last two halves needed a request
+	waiting      []*half       // at most maxHalves
 }
 
 // join takes the payload of a datagram of kindHalf. If the other half has come before, join
 // appends kind ‖ payload of the whole datagram to dst; else it returns nil. ok is false for a
 // malformed half.
-func (j *joiner) join(now time.Duration, payload, dst []byte) (whole []byte, ok bool) {
+func (j *reassembler) join(now time.Duration, payload, dst []byte) (whole []byte, ok bool) {
 	if len(payload) <= halfHeader || len(payload) > halfHeader+maxHalf || payload[0] != firstHalf && payload[0] != secondHalf {
 		return nil, false
 	}
 	part, number, data := payload[0], binary.BigEndian.Uint32(payload[1:]), payload[halfHeader:]
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	var place *half // a free one, else the oldest
+	var slot *half // a free one, else the oldest
 	for _, h := range j.waiting {
 		if h.isExpired(now) {
 			h.part = 0
@@ -122,34 +122,34 @@ func (j *joiner) join(now time.Duration, payload, dst []byte) (whole []byte, ok 
 				return append(append(dst, data...), h.buf[:h.n]...), true
 			}
 			return append(append(dst, h.buf[:h.n]...), data...), true
-		case place == nil, place.part != 0 && (h.part == 0 || h.at < place.at):
-			place = h
+		case slot == nil, slot.part != 0 && (h.part == 0 || h.at < slot.at):
+			slot = h
 		}
 	}
-	if place == nil || place.part != 0 && len(j.waiting) < maxHalves {
-		place = new(half)
-		j.waiting = append(j.waiting, place)
+	if slot == nil || slot.part != 0 && len(j.waiting) < maxHalves {
+		slot = new(half)
+		j.waiting = append(j.waiting, slot)
 	}
-	place.part, place.number, place.at, place.n = part, number, now, copy(place.buf[:], data)
-	place.isAsked = false
+	slot.part, slot.number, slot.at, slot.n = part, number, now, copy(slot.buf[:], data)
+	slot.isRequested = false
 	return nil, true
 }
 
 // noteJoin is called when the other half of h has come; mu is held.
-func (j *joiner) noteJoin(now time.Duration, h *half) {
-	if !h.isAsked {
-		j.joined = now
+func (j *reassembler) noteJoin(now time.Duration, h *half) {
+	if !h.isRequested {
+		j.joinedAt = now
 	}
-	if !h.isAsked || j.wasAsked { // one lost half may be chance, but a short queue drops one of each datagram
-		j.apart.Store(int64(now - h.at))
-		j.apartUntil.Store(int64(now + apartLife))
+	if !h.isRequested || j.wasRequested { // one lost half may be chance, but a short queue drops one of each datagram
+		j.spacing.Store(int64(now - h.at))
+		j.spacingUntil.Store(int64(now + spacingLifetime))
 	}
-	j.wasAsked = h.isAsked
+	j.wasRequested = h.isRequested
 }
 
 // deliverHalf delivers the whole datagram when its second half has come.
 func (t *Tunnel) deliverHalf(from *peer, payload []byte) {
-	if part, number, ok := parseAsk(payload); ok {
+	if part, number, ok := parseHalfRequest(payload); ok {
 		t.sendHalfAgain(from, part, number)
 		return
 	}
@@ -160,6 +160,6 @@ func (t *Tunnel) deliverHalf(from *peer, payload []byte) {
 	case whole != nil:
 		t.cfg.Deliver(from.id, whole[0], whole[1:])
 	default:
-		t.watchHalves(from, askAfter)
+		t.watchHalves(from, requestAfter)
 	}
 }

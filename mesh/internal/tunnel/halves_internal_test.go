@@ -15,7 +15,7 @@ func halfOf(part byte, number uint32, data string) []byte {
 func TestHalvesOnTheWire(t *testing.T) {
 	addr := netip.MustParseAddr("fd00::1")
 	tunnel := &Tunnel{ep: newEndpoint(addr, nil, nil), cfg: Config{Now: func() time.Duration { return 0 }}}
-	for i, p := range tunnel.halve(&peer{addr: addr}, 2, []byte("ab"), []byte("cdef")) {
+	for i, p := range tunnel.split(&peer{addr: addr}, 2, []byte("ab"), []byte("cdef")) {
 		want := [2]string{"\x07\x01\x00\x00\x00\x01\x02ab", "\x07\x02\x00\x00\x00\x01cdef"}[i]
 		if got := string(p.buf[innerHeader:p.n]); got != want {
 			t.Errorf("half %d is %q, want %q", i+1, got, want)
@@ -44,14 +44,14 @@ func TestJoin(t *testing.T) {
 	first, second := halfOf(firstHalf, 7, "ab"), halfOf(secondHalf, 7, "cd")
 	for name, arrivals := range map[string][]arrival{
 		"in order":        {{0, first, ""}, {0, second, "abcd"}, {0, second, ""}},
-		"overtaken":       {{0, second, ""}, {halfLife, first, "abcd"}},
-		"too late":        {{0, first, ""}, {halfLife + 1, second, ""}},
+		"overtaken":       {{0, second, ""}, {halfTimeout, first, "abcd"}},
+		"too late":        {{0, first, ""}, {halfTimeout + 1, second, ""}},
 		"the same twice":  {{0, first, ""}, {0, first, ""}},
 		"another number":  {{0, first, ""}, {0, halfOf(secondHalf, 8, "cd"), ""}},
 		"15 others wait":  append(append([]arrival{{0, first, ""}}, others(15)...), arrival{2, second, "abcd"}),
 		"16 push it away": append(append([]arrival{{0, first, ""}}, others(16)...), arrival{2, second, ""}),
 	} {
-		var j joiner
+		var j reassembler
 		for i, a := range arrivals {
 			if got, ok := j.join(a.at, a.half, nil); !ok || string(got) != a.want {
 				t.Errorf("%s: half %d gives %q, %v; want %q", name, i, got, ok, a.want)
@@ -64,7 +64,7 @@ func FuzzJoin(f *testing.F) {
 	f.Add(bytes.Join([][]byte{halfOf(firstHalf, 1, "a"), halfOf(secondHalf, 1, "b"), halfOf(3, 1, "c"), {1}}, []byte{0xff}))
 	f.Add(append(halfOf(firstHalf, 1, ""), make([]byte, maxHalf+1)...))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		var j joiner
+		var j reassembler
 		for half := range bytes.SplitSeq(data, []byte{0xff}) {
 			whole, ok := j.join(0, half, nil)
 			if len(whole) > 1+MaxPayload || whole != nil && (!ok || len(whole) < 2) || len(j.waiting) > maxHalves {
@@ -75,21 +75,21 @@ func FuzzJoin(f *testing.F) {
 }
 
 func TestAskForAHalf(t *testing.T) {
-	var j joiner
+	var j reassembler
 	j.join(1, halfOf(firstHalf, 5, "a later datagram arrives whole"), nil)
 	j.join(2, halfOf(firstHalf, 6, "a"), nil)
 	j.join(2, halfOf(secondHalf, 6, "b"), nil)
 	j.join(3, halfOf(firstHalf, 7, "ab"), nil)
 	j.join(4, halfOf(secondHalf, 8, "cd"), nil)
-	if request, next := j.ask(askAfter); request != nil || next != 3 {
+	if request, next := j.request(requestAfter); request != nil || next != 3 {
 		t.Errorf("too early: %q, and again after %v", request, next)
 	}
 	for _, want := range []string{"\x82\x00\x00\x00\x07", "\x81\x00\x00\x00\x08", ""} {
-		if request, _ := j.ask(2 * askAfter); string(request) != want {
+		if request, _ := j.request(2 * requestAfter); string(request) != want {
 			t.Errorf("request %q, want %q", request, want)
 		}
 	}
-	if whole, _ := j.join(askedLife, halfOf(secondHalf, 7, "cd"), nil); string(whole) != "abcd" {
+	if whole, _ := j.join(requestedTimeout, halfOf(secondHalf, 7, "cd"), nil); string(whole) != "abcd" {
 		t.Errorf("the answer gives %q", whole)
 	}
 }
@@ -102,18 +102,18 @@ func TestOnlyARecentHalfIsSentAgainAndOnlyOnce(t *testing.T) {
 		after  time.Duration
 		want   string
 	}{{1 + keptDatagrams, 0, ""}, {1, 11, ""}, {1, 10, "one"}, {1, 10, ""}} {
-		if got := s.take(c.number, c.after); string(got) != c.want {
+		if got := s.remove(c.number, c.after); string(got) != c.want {
 			t.Errorf("%+v: %q", c, got)
 		}
 	}
 }
 
 func FuzzParseAsk(f *testing.F) {
-	f.Add(halfOf(askFlag|secondHalf, 7, ""))
-	f.Add(halfOf(askFlag, 7, ""))
+	f.Add(halfOf(requestFlag|secondHalf, 7, ""))
+	f.Add(halfOf(requestFlag, 7, ""))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		part, number, ok := parseAsk(data)
-		if ok && (part != firstHalf && part != secondHalf || !bytes.Equal(halfOf(askFlag|part, number, ""), data)) {
+		part, number, ok := parseHalfRequest(data)
+		if ok && (part != firstHalf && part != secondHalf || !bytes.Equal(halfOf(requestFlag|part, number, ""), data)) {
 			t.Fatalf("%x gives part %d of datagram %d", data, part, number)
 		}
 	})

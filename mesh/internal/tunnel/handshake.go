@@ -51,9 +51,9 @@ const never = time.Duration(1<<63 - 1)
 // guards it.
 type initiation struct {
 	message   []byte        // nil: none is held
-	made      time.Duration // when wireguard-go made it
-	routed    time.Duration // when the peer last got a route after having none
-	sent      int           // how often
+	createdAt time.Duration // when wireguard-go made it
+	routedAt  time.Duration // when the peer last got a route after having none
+	sendCount int           // how often
 	due       time.Duration // when to send it next; never: only on a new route
 	notBefore time.Duration // until then the smaller NodeID initiates
 	yields    bool          // we have the larger NodeID
@@ -73,7 +73,7 @@ func (t *Tunnel) SetRoundTrip(id identity.NodeID, d time.Duration) {
 	i.roundTrip, i.measured = d, true
 	isWaiting := i.isWaiting()
 	if isWaiting {
-		i.plan()
+		i.schedule()
 	}
 	peer.mu.Unlock()
 	if isWaiting {
@@ -85,31 +85,31 @@ func (t *Tunnel) SetRoundTrip(id identity.NodeID, d time.Duration) {
 // the smaller NodeID of the pair.
 func (i *initiation) hold(now time.Duration, message []byte, weInitiate bool) {
 	i.message = bytes.Clone(message)
-	i.sent, i.keepalive = 0, nil
-	i.made, i.yields = now, !weInitiate
-	i.plan()
+	i.sendCount, i.keepalive = 0, nil
+	i.createdAt, i.yields = now, !weInitiate
+	i.schedule()
 }
 
 // isWaiting reports whether the initiation has so far left the handshake to the smaller NodeID.
-func (i *initiation) isWaiting() bool { return i.message != nil && i.yields && i.sent == 0 }
+func (i *initiation) isWaiting() bool { return i.message != nil && i.yields && i.sendCount == 0 }
 
 // noteFirstRoute notes that the peer had no route until now.
 func (i *initiation) noteFirstRoute(now time.Duration) {
-	i.routed = now
+	i.routedAt = now
 	if i.isWaiting() {
-		i.plan()
+		i.schedule()
 	}
 }
 
-// plan sets when the initiation is first sent.
-func (i *initiation) plan() {
+// schedule sets when the initiation is first sent.
+func (i *initiation) schedule() {
 	switch {
 	case !i.yields:
-		i.notBefore = i.made
+		i.notBefore = i.createdAt
 	case initiateAfter+2*i.roundTrip > replacedAfter:
 		i.notBefore = never // its response would come too late, so it could only cross the peer's
 	default:
-		i.notBefore = max(i.made+initiateAfter, i.routed+initiateAfterRoute) + i.roundTrip
+		i.notBefore = max(i.createdAt+initiateAfter, i.routedAt+initiateAfterRoute) + i.roundTrip
 	}
 	i.due = i.notBefore
 }
@@ -119,29 +119,29 @@ func (i *initiation) discard() {
 	i.message, i.keepalive, i.due = nil, nil, never
 }
 
-// take returns the message if it is due, and plans the next repeat. On a new route it is
+// dueMessage returns the message if it is due, and plans the next repeat. On a new route it is
 // due at once, but not before notBefore.
-func (i *initiation) take(now time.Duration, newRoute bool) []byte {
+func (i *initiation) dueMessage(now time.Duration, newRoute bool) []byte {
 	if newRoute && i.isWaiting() && !i.measured {
 		i.notBefore, i.due = never, never // until SetRoundTrip: the peer's initiation may be on its way
 	}
 	if i.message == nil || now < i.notBefore || (now < i.due && !newRoute) {
 		return nil
 	}
-	if i.sent < len(repeatAfter) {
-		i.due = now + repeatAfter[i.sent]
+	if i.sendCount < len(repeatAfter) {
+		i.due = now + repeatAfter[i.sendCount]
 	} else {
 		i.due = never
 	}
-	i.sent++
+	i.sendCount++
 	return i.message
 }
 
-// responses remembers which response answered which initiation, so that a repeat of the
+// responseCache remembers which response answered which initiation, so that a repeat of the
 // same bytes gets the same response. It is safe for concurrent use. Both lists are small
 // rings. A flood of junk can overwrite them, but cannot use more memory; then a repeat is
 // not answered.
-type responses struct {
+type responseCache struct {
 	mu             sync.Mutex
 	unanswered     [32]exchange // anyone who knows our public key can fill it
 	nextUnanswered int
@@ -160,16 +160,16 @@ type exchange struct {
 }
 
 const (
-	// answerRepeatsFor outlasts the sum of repeatAfter and a slow path.
-	answerRepeatsFor = 6 * time.Second
-	maxAnswers       = len(repeatAfter) + 1
+	// responseLifetime outlasts the sum of repeatAfter and a slow path.
+	responseLifetime = 6 * time.Second
+	maxCachedReplies = len(repeatAfter) + 1
 
 	// An initiation with the same bytes within copyWithin is a copy: it was sent on two
 	// paths at once, or the network doubled it. A repeat comes later (repeatAfter).
-	copyWithin = 50 * time.Millisecond
+	duplicateWithin = 50 * time.Millisecond
 )
 
-// arrived notes an initiation from the network and reports whether to give it to
+// handleInitiation notes an initiation from the network and reports whether to give it to
 // wireguard-go. If it repeats one that was answered, arrived returns the stored response
 // and the peer to send it to.
 //
@@ -177,7 +177,7 @@ const (
 // and each checks the last timestamp under one lock and sets it under another. So both
 // copies can pass. Then two responses leave, and the two peers have different keys until
 // the next handshake 15 s later.
-func (r *responses) arrived(now time.Duration, initiation []byte) (deliver bool, peer *peer, response []byte) {
+func (r *responseCache) handleInitiation(now time.Duration, initiation []byte) (deliver bool, peer *peer, response []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.answered {
@@ -185,7 +185,7 @@ func (r *responses) arrived(now time.Duration, initiation []byte) (deliver bool,
 		if !d.used || !bytes.Equal(d.initiation[:], initiation) {
 			continue
 		}
-		if now-d.at > answerRepeatsFor || d.repeats >= maxAnswers {
+		if now-d.at > responseLifetime || d.repeats >= maxCachedReplies {
 			d.used = false
 			return true, nil, nil
 		}
@@ -194,7 +194,7 @@ func (r *responses) arrived(now time.Duration, initiation []byte) (deliver bool,
 	}
 	for i := range r.unanswered {
 		if s := &r.unanswered[i]; s.used && bytes.Equal(s.initiation[:], initiation) {
-			if now-s.at < copyWithin {
+			if now-s.at < duplicateWithin {
 				return false, nil, nil
 			}
 			s.at = now
@@ -208,9 +208,9 @@ func (r *responses) arrived(now time.Duration, initiation []byte) (deliver bool,
 	return true, nil, nil
 }
 
-// sent notes a response that wireguard-go sends. The receiver index in a response is the
+// storeResponse notes a response that wireguard-go sends. The receiver index in a response is the
 // sender index of the initiation that it answers.
-func (r *responses) sent(now time.Duration, to *peer, response []byte) {
+func (r *responseCache) storeResponse(now time.Duration, to *peer, response []byte) {
 	index := binary.LittleEndian.Uint32(response[8:12])
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -254,8 +254,8 @@ func (t *Tunnel) sendDue() time.Duration {
 			continue // SetRoute sends it and wakes us
 		}
 		peer.mu.Lock()
-		repeat := peer.initiation.sent > 0
-		out := peer.initiation.take(t.now(), false)
+		repeat := peer.initiation.sendCount > 0
+		out := peer.initiation.dueMessage(t.now(), false)
 		due := peer.initiation.due
 		peer.mu.Unlock()
 		if out != nil {

@@ -25,8 +25,8 @@ type table struct {
 	byIID map[[8]byte]*peer // by the lower half of the mesh address
 }
 
-// adopt gives a new device our key and the peers that were set before.
-func (t *Tunnel) adopt(dev Device) error {
+// configureDevice gives a new device our key and the peers that were set before.
+func (t *Tunnel) configureDevice(dev Device) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.device = dev
@@ -188,11 +188,11 @@ func (t *Tunnel) change(edit func(*table)) {
 // AnswerWithin is how long a peer may be silent after Await, before Config.Unanswered is called.
 const AnswerWithin = 250 * time.Millisecond
 
-// awaited is the state of the wait for a datagram from a peer. While the peer answers, the wait costs one
+// responseWait is the state of the wait for a datagram from a peer. While the peer answers, the wait costs one
 // timer per AnswerWithin and wakes no other goroutine.
-type awaited struct {
-	since atomic.Int64 // the first Await after the peer was last heard; 0: none
-	timed atomic.Bool  // a timer runs
+type responseWait struct {
+	since        atomic.Int64 // the first Await after the peer was last heard; 0: none
+	timerRunning atomic.Bool  // a timer runs
 }
 
 // Await notes that data goes to a peer, which should acknowledge it at once. It does not block.
@@ -201,34 +201,34 @@ func (t *Tunnel) Await(id identity.NodeID) {
 	if peer == nil {
 		return
 	}
-	peer.awaited.since.CompareAndSwap(0, int64(max(t.now(), 1)))
-	if !peer.awaited.timed.Swap(true) {
-		time.AfterFunc(AnswerWithin, func() { t.checkAnswer(peer) })
+	peer.responseWait.since.CompareAndSwap(0, int64(max(t.now(), 1)))
+	if !peer.responseWait.timerRunning.Swap(true) {
+		time.AfterFunc(AnswerWithin, func() { t.checkResponse(peer) })
 	}
 }
 
 // Answered ends the wait of Await: the peer has answered a probe.
 func (t *Tunnel) Answered(id identity.NodeID) {
 	if peer := t.peer(id); peer != nil {
-		peer.awaited.since.Store(0)
+		peer.responseWait.since.Store(0)
 	}
 }
 
-// hear notes that a datagram has come from the peer.
-func (p *peer) hear(now time.Duration) {
-	p.heard.Store(int64(now))
-	p.awaited.since.Store(0)
+// noteReceived notes that a datagram has come from the peer.
+func (p *peer) noteReceived(now time.Duration) {
+	p.lastReceived.Store(int64(now))
+	p.responseWait.since.Store(0)
 }
 
-// checkAnswer runs on the timer's goroutine.
-func (t *Tunnel) checkAnswer(peer *peer) {
-	peer.awaited.timed.Store(false)
-	since := time.Duration(peer.awaited.since.Load())
+// checkResponse runs on the timer's goroutine.
+func (t *Tunnel) checkResponse(peer *peer) {
+	peer.responseWait.timerRunning.Store(false)
+	since := time.Duration(peer.responseWait.since.Load())
 	switch left := since + AnswerWithin - t.now(); {
 	case since == 0:
 	case left <= 0:
 		t.cfg.Unanswered(peer.id, since)
-	case !peer.awaited.timed.Swap(true):
-		time.AfterFunc(left, func() { t.checkAnswer(peer) })
+	case !peer.responseWait.timerRunning.Swap(true):
+		time.AfterFunc(left, func() { t.checkResponse(peer) })
 	}
 }

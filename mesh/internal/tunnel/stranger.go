@@ -43,9 +43,9 @@ func (s *strangers) wellFormed(p []byte) bool {
 	}
 	switch p[0] {
 	case messageInitiation:
-		return len(p) == initiationLen && s.addressed(p)
+		return len(p) == initiationLen && s.hasValidMAC1(p)
 	case messageResponse:
-		return len(p) == responseLen && s.addressed(p)
+		return len(p) == responseLen && s.hasValidMAC1(p)
 	case messageCookie:
 		return len(p) == cookieLen
 	default:
@@ -53,9 +53,9 @@ func (s *strangers) wellFormed(p []byte) bool {
 	}
 }
 
-// addressed reports whether MAC1 is right. The sender needs our WireGuard public key for
+// hasValidMAC1 reports whether MAC1 is right. The sender needs our WireGuard public key for
 // that, and only members know it.
-func (s *strangers) addressed(p []byte) bool {
+func (s *strangers) hasValidMAC1(p []byte) bool {
 	mac, err := blake2s.New128(s.mac1.Load()[:])
 	if err != nil {
 		return true // cannot happen: the key has 32 bytes

@@ -45,12 +45,12 @@ func (in *inbound) receive(file *rawio.File, b []byte) (m *message, n, oobn int,
 		return &in.messages[1], copy(b, in.spare[:second.n]), int(second.Controllen), nil
 	}
 	in.wanted = 0
-	in.aim(b)
+	in.addBuffer(b)
 	if in.isDedicated.Load() {
 		if len(in.spare) != len(b) {
 			in.spare = make([]byte, len(b))
 		}
-		in.aim(in.spare)
+		in.addBuffer(in.spare)
 	}
 	err = file.Read(in.try)
 	in.messages[0].release()
@@ -65,9 +65,9 @@ func (in *inbound) receive(file *rawio.File, b []byte) (m *message, n, oobn int,
 	return &in.messages[0], int(in.headers[0].n), int(in.headers[0].Controllen), nil
 }
 
-// aim adds a buffer for the next call.
-func (in *inbound) aim(b []byte) {
+// addBuffer adds a buffer for the next call.
+func (in *inbound) addBuffer(b []byte) {
 	m := &in.messages[in.wanted]
-	m.aim(&in.headers[in.wanted].Msghdr, b, unix.SizeofSockaddrInet6, len(m.oob))
+	m.fillHeader(&in.headers[in.wanted].Msghdr, b, unix.SizeofSockaddrInet6, len(m.oob))
 	in.wanted++
 }

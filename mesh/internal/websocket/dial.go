@@ -46,7 +46,7 @@ type target struct {
 	notBefore time.Duration
 	err       error
 
-	dialled     time.Duration // when the last dial began
+	dialledAt   time.Duration // when the last dial began
 	isDialling  bool
 	roundTrip   time.Duration // see Need
 	urgentUntil time.Duration
@@ -98,7 +98,7 @@ func (l *Links) Dial(url string) (open bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if k := l.byAddr[addr]; k != nil {
-		if asked := time.Duration(k.asked.Load()); asked > 0 && l.now()-asked >= stuckAfter+l.targets[addr].roundTrip {
+		if since := time.Duration(k.unansweredSince.Load()); since > 0 && l.now()-since >= stuckAfter+l.targets[addr].roundTrip {
 			k.close()
 		}
 		return true
@@ -108,7 +108,7 @@ func (l *Links) Dial(url string) (open bool) {
 		return false
 	}
 	k := l.newLink(addr, url)
-	l.byAddr[addr], t.dialled, t.isDialling = k, l.now(), true
+	l.byAddr[addr], t.dialledAt, t.isDialling = k, l.now(), true
 	l.dials <- k // has room for one link of each target
 	return true
 }
@@ -173,13 +173,13 @@ func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onP
 		}
 		return conn, err
 	}
-	conn, answer, err := ws.Dial(ctx, to, &ws.DialOptions{
+	conn, response, err := ws.Dial(ctx, to, &ws.DialOptions{
 		HTTPClient:     &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 		HTTPHeader:     http.Header{keyHeader: {newHeader(keys)}},
 		OnPingReceived: onPing,
 	})
-	if err != nil && answer != nil && answer.StatusCode != http.StatusSwitchingProtocols {
-		return nil, statusError(answer.StatusCode)
+	if err != nil && response != nil && response.StatusCode != http.StatusSwitchingProtocols {
+		return nil, statusError(response.StatusCode)
 	}
 	if err != nil && dial == nil && hasBrokenProxy(to) && !isDirect(to) {
 		return nil, errProxyPassword
@@ -225,7 +225,7 @@ func explain(url string, cause error) error {
 
 // Exchange opens a WebSocket with the join key of an invitation, and sends one datagram. It gives
 // each datagram that comes back to take, until that returns true or ctx ends.
-func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, take func([]byte) (done bool)) error {
+func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, handle func([]byte) (done bool)) error {
 	conn, err := connect(ctx, nil, url, [][32]byte{key}, nil, 0)
 	if status, _ := errors.AsType[statusError](err); status == http.StatusNotFound {
 		return fmt.Errorf("WebSocket %s: %w; create a new invitation on the member behind this URL, and check that the proxy passes this path to it", url, err)
@@ -236,8 +236,8 @@ func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, ta
 	defer conn.CloseNow()
 	conn.SetReadLimit(maxDatagram)
 	for err = conn.Write(ctx, ws.MessageBinary, datagram); err == nil; {
-		var answer []byte
-		if _, answer, err = conn.Read(ctx); err == nil && take(answer) {
+		var response []byte
+		if _, response, err = conn.Read(ctx); err == nil && handle(response) {
 			return nil
 		}
 	}

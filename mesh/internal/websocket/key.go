@@ -25,8 +25,8 @@ func newHeader(keys [][32]byte) string {
 	return hex.EncodeToString(value)
 }
 
-// headerFits reports whether a value of keyHeader was made with one of the keys.
-func headerFits(header string, keys [][32]byte) bool {
+// headerMatches reports whether a value of keyHeader was made with one of the keys.
+func headerMatches(header string, keys [][32]byte) bool {
 	value, err := hex.DecodeString(header)
 	if err != nil || len(value) < nonceLen+tagLen || len(value) > nonceLen+maxTags*tagLen {
 		return false

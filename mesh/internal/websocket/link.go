@@ -50,10 +50,10 @@ type link struct {
 	closed chan struct{}
 	close  func() // closes closed, once
 
-	proven atomic.Bool
-	member identity.NodeID // who has proven it; Links.mu guards it
-	heard  atomic.Int64    // when a datagram or a ping last came, on the clock of Links.now
-	asked  atomic.Int64    // when the first datagram left since then; 0: none has
+	proven          atomic.Bool
+	member          identity.NodeID // who has proven it; Links.mu guards it
+	lastReceived    atomic.Int64    // when a datagram or a ping last came, on the clock of Links.now
+	unansweredSince atomic.Int64    // when the first datagram left since then; 0: none has
 }
 
 // queued is a datagram that waits for room in the TCP buffer.
@@ -68,16 +68,16 @@ func (l *Links) newLink(addr netip.AddrPort, remote string) *link {
 	return k
 }
 
-// hear notes that something came from the other side.
-func (l *Links) hear(k *link) {
-	k.heard.Store(int64(l.now()))
-	k.asked.Store(0)
+// noteReceived notes that something came from the other side.
+func (l *Links) noteReceived(k *link) {
+	k.lastReceived.Store(int64(l.now()))
+	k.unansweredSince.Store(0)
 }
 
 // onPing returns the library's callback for the pings of a link.
 func (l *Links) onPing(k *link) func(context.Context, []byte) bool {
 	return func(context.Context, []byte) bool {
-		l.hear(k)
+		l.noteReceived(k)
 		return k.proven.Load()
 	}
 }
@@ -86,7 +86,7 @@ func (l *Links) onPing(k *link) func(context.Context, []byte) bool {
 func (l *Links) carry(ctx context.Context, k *link, conn *ws.Conn) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	conn.SetReadLimit(maxDatagram)
-	l.hear(k)
+	l.noteReceived(k)
 	var running sync.WaitGroup
 	running.Go(func() { stop(l.read(k, conn)) })
 	running.Go(func() { stop(l.write(ctx, k, conn)) })
@@ -109,7 +109,7 @@ func (l *Links) read(k *link, conn *ws.Conn) error {
 		if !proven && n > maxUnprovenDatagrams {
 			return errUnproven
 		}
-		l.hear(k)
+		l.noteReceived(k)
 		if kind == ws.MessageBinary && len(datagram) > 0 {
 			l.cfg.Deliver(datagram, k.addr, proven)
 		}
@@ -127,7 +127,7 @@ func (l *Links) write(ctx context.Context, k *link, conn *ws.Conn) error {
 				l.dropped.Add(1)
 				continue
 			}
-			k.asked.CompareAndSwap(0, int64(l.now()))
+			k.unansweredSince.CompareAndSwap(0, int64(l.now()))
 			if err := conn.Write(context.Background(), ws.MessageBinary, q.datagram); err != nil {
 				return err
 			}
@@ -147,16 +147,16 @@ func (l *Links) watch(ctx context.Context, k *link, conn *ws.Conn) error {
 		if !k.proven.Load() {
 			return errUnproven
 		}
-		if l.now()-time.Duration(k.heard.Load()) >= pingAfter {
+		if l.now()-time.Duration(k.lastReceived.Load()) >= pingAfter {
 			ping, cancel := context.WithTimeout(ctx, pongWithin)
 			err := conn.Ping(ping)
 			cancel()
 			if err != nil {
 				return err
 			}
-			l.hear(k)
+			l.noteReceived(k)
 		}
-		timer.Reset(time.Duration(k.heard.Load()) + pingAfter - l.now())
+		timer.Reset(time.Duration(k.lastReceived.Load()) + pingAfter - l.now())
 	}
 	return nil
 }

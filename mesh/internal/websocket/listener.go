@@ -52,7 +52,7 @@ func (l *Links) serve(ctx context.Context) {
 		Handler:     http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.upgrade(ctx, w, r) }),
 		ReadTimeout: requestWithin, WriteTimeout: requestWithin, MaxHeaderBytes: maxRequest,
 		DisableGeneralOptionsHandler: true,
-		ConnState:                    s.count,
+		ConnState:                    s.trackConn,
 		ErrorLog:                     log.New(io.Discard, "", 0), // strangers must not fill the log
 	}
 	s.running.Go(func() {
@@ -69,7 +69,7 @@ func (s *server) Accept() (net.Conn, error) {
 		conn, err := s.Listener.Accept()
 		if err == nil {
 			limitBuffer(conn)
-			return &eitherConn{Conn: conn, tls: s.tls}, nil
+			return &optionalTLSConn{Conn: conn, tls: s.tls}, nil
 		}
 		select {
 		case <-s.stopped:
@@ -79,8 +79,8 @@ func (s *server) Accept() (net.Conn, error) {
 	}
 }
 
-// count follows the connections that are not upgraded, and closes the oldest if there are too many.
-func (s *server) count(conn net.Conn, state http.ConnState) {
+// trackConn follows the connections that are not upgraded, and closes the oldest if there are too many.
+func (s *server) trackConn(conn net.Conn, state http.ConnState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch state {
@@ -102,7 +102,7 @@ func (s *server) upgrade(ctx context.Context, w http.ResponseWriter, r *http.Req
 	defer s.running.Done()
 	l := s.links
 	w.Header().Set("Connection", "close")
-	if !headerFits(r.Header.Get(keyHeader), l.cfg.AcceptKeys()) {
+	if !headerMatches(r.Header.Get(keyHeader), l.cfg.AcceptKeys()) {
 		http.NotFound(w, r)
 		return
 	}
@@ -118,9 +118,9 @@ func (s *server) upgrade(ctx context.Context, w http.ResponseWriter, r *http.Req
 	l.remove(k, l.carry(ctx, k, conn))
 }
 
-// eitherConn is a connection with or without TLS, as its first byte says. net/http reads before it
+// optionalTLSConn is a connection with or without TLS, as its first byte says. net/http reads before it
 // writes, and before it starts another goroutine for the connection.
-type eitherConn struct {
+type optionalTLSConn struct {
 	net.Conn
 	tls   *tls.Config
 	inner net.Conn // nil before the first Read
@@ -130,7 +130,7 @@ type eitherConn struct {
 // begins with it.
 const tlsHandshake = 22
 
-func (c *eitherConn) Read(b []byte) (int, error) {
+func (c *optionalTLSConn) Read(b []byte) (int, error) {
 	if c.inner == nil {
 		first := make([]byte, 1)
 		if _, err := io.ReadFull(c.Conn, first); err != nil {
@@ -144,7 +144,7 @@ func (c *eitherConn) Read(b []byte) (int, error) {
 	return c.inner.Read(b)
 }
 
-func (c *eitherConn) Write(b []byte) (int, error) {
+func (c *optionalTLSConn) Write(b []byte) (int, error) {
 	if c.inner == nil {
 		return 0, net.ErrClosed // the first Read has failed
 	}

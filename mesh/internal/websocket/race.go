@@ -36,12 +36,12 @@ func (l *Links) SetNeed(url string, n Need) {
 		t.roundTrip = n.RoundTrip
 	}
 	if n.IsUrgent {
-		t.urgentUntil, t.notBefore = l.now()+urgentFor, min(t.notBefore, t.dialled+urgentEvery)
+		t.urgentUntil, t.notBefore = l.now()+urgentFor, min(t.notBefore, t.dialledAt+urgentEvery)
 	}
 }
 
-// pace returns whether a program waits for a link that is being dialled, and the round trip to its target.
-func (l *Links) pace(k *link) Need {
+// currentNeed returns whether a program waits for a link that is being dialled, and the round trip to its target.
+func (l *Links) currentNeed(k *link) Need {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t := l.targets[k.addr]
@@ -62,7 +62,7 @@ func (l *Links) race(ctx context.Context, k *link) (*ws.Conn, error) {
 	results, last := make(chan result), l.now()
 	dial := func() {
 		began := l.now()
-		conn, err := connect(ctx, l.cfg.Dial, k.remote, l.cfg.DialKeys(), l.onPing(k), l.pace(k).RoundTrip)
+		conn, err := connect(ctx, l.cfg.Dial, k.remote, l.cfg.DialKeys(), l.onPing(k), l.currentNeed(k).RoundTrip)
 		select {
 		case results <- result{conn, l.now() - began, err}:
 		case <-ctx.Done():
@@ -72,8 +72,8 @@ func (l *Links) race(ctx context.Context, k *link) (*ws.Conn, error) {
 		}
 	}
 	dials.Go(dial)
-	look := time.NewTicker(urgentEvery / 4)
-	defer look.Stop()
+	ticker := time.NewTicker(urgentEvery / 4)
+	defer ticker.Stop()
 	for running := 1; ; {
 		select {
 		case r := <-results:
@@ -84,8 +84,8 @@ func (l *Links) race(ctx context.Context, k *link) (*ws.Conn, error) {
 				continue
 			}
 			return r.conn, r.err
-		case <-look.C:
-			if n := l.pace(k); n.IsUrgent && l.now()-last >= urgentEvery+dialRoundTrips*n.RoundTrip {
+		case <-ticker.C:
+			if n := l.currentNeed(k); n.IsUrgent && l.now()-last >= urgentEvery+dialRoundTrips*n.RoundTrip {
 				running, last = running+1, l.now()
 				dials.Go(dial)
 			}
