@@ -49,7 +49,10 @@ func (id NodeID) Matches(word, name string) bool {
 	if whole, err := ParseNodeID(word); err == nil {
 		return id == whole
 	}
-	return word != "" && word == name || len(word) >= shortLen && strings.HasPrefix(id.String(), strings.ToLower(word))
+	if word != "" && word == name {
+		return true
+	}
+	return len(word) >= shortLen && strings.HasPrefix(id.String(), strings.ToLower(word))
 }
 
 // IsZero reports whether id names nobody.

@@ -52,7 +52,9 @@ func detect(l link, kind string, addrs []netip.Prefix) State {
 	}
 	for _, p := range addrs {
 		if p.Bits() == 64 && IsULA(p.Addr()) {
-			s.Present, s.Address, s.Prefix = true, p.Addr(), p.Masked()
+			s.Present = true
+			s.Address = p.Addr()
+			s.Prefix = p.Masked()
 			return s
 		}
 	}

@@ -115,7 +115,8 @@ func (n *rtnetlink) rule() (bool, error) {
 // if they leave by none.
 func (n *rtnetlink) route(to netip.Addr, mark uint32) (index int, err error) {
 	header := make([]byte, unix.SizeofRtMsg)
-	header[0], header[1] = unix.AF_INET, byte(to.BitLen())
+	header[0] = unix.AF_INET
+	header[1] = byte(to.BitLen())
 	if to.Is6() {
 		header[0] = unix.AF_INET6
 	}
@@ -221,7 +222,11 @@ func (n *notifications) next() (bool, error) {
 }
 
 func (n *notifications) concernsUs(m netlink.Message) bool {
-	index, name, err := 0, "", error(nil)
+	var (
+		index int
+		name  string
+		err   error
+	)
 	switch m.Header.Type {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
 		var l link
@@ -232,8 +237,9 @@ func (n *notifications) concernsUs(m netlink.Message) bool {
 	default:
 		return false
 	}
+	hasOurIndex := index != 0 && index == int(n.index.Load())
 	// What is not understood may concern us.
-	return err != nil || name == n.name || index != 0 && index == int(n.index.Load())
+	return err != nil || name == n.name || hasOurIndex
 }
 
 func (n *notifications) close() { _ = n.conn.Close() }

@@ -59,7 +59,8 @@ func (d *direction) attempt(call func(uintptr, []byte) (int, error)) func(uintpt
 func (d *direction) transfer(name string, wait func(func(uintptr) bool) error, b []byte) (int, error) {
 	d.bytes = b
 	err := wait(d.try)
-	if d.bytes = nil; err != nil {
+	d.bytes = nil
+	if err != nil {
 		return 0, err
 	}
 	return d.n, os.NewSyscallError(name, d.err)

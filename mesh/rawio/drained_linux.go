@@ -68,7 +68,8 @@ func (t *turns) await(raw syscall.RawConn) (isUsed bool, err error) {
 	if t.next == nil {
 		t.next, t.stop = iter.Pull(func(yield func(error) bool) { t.run(raw, yield) })
 	}
-	if err, _ = t.next(); err != nil {
+	err, _ = t.next()
+	if err != nil {
 		t.stopLocked() // the next await begins anew
 	}
 	t.isDrained = false

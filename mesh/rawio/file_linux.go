@@ -149,7 +149,9 @@ func (f *File) arm(w *waiter, events uint32) error {
 
 // wait calls try until it returns true, and waits with w in between.
 func (f *File) wait(w *waiter, try func(fd uintptr) bool) error {
-	w.file, w.try, w.tries = f, try, 0
+	w.file = f
+	w.try = try
+	w.tries = 0
 	err := w.raw.Read(w.attempt)
 	closed := w.closed
 	w.file, w.try = nil, nil

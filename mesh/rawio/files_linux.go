@@ -31,7 +31,8 @@ func ReceiveFiles(from *net.UnixConn, text []byte, most int) (n int, fds []int, 
 	messages, err := unix.ParseSocketControlMessage(rights[:size])
 	for _, m := range messages {
 		more, failed := unix.ParseUnixRights(&m)
-		fds, err = append(fds, more...), errors.Join(err, failed)
+		fds = append(fds, more...)
+		err = errors.Join(err, failed)
 	}
 	if err == nil && flags&(unix.MSG_TRUNC|unix.MSG_CTRUNC) != 0 {
 		err = fmt.Errorf("a packet of more than %d bytes or %d files", len(text), most)

@@ -75,7 +75,9 @@ func decodeBody(data []byte) (Record, error) {
 	if len(b.WireGuard) != len(r.WireGuard) || len(b.Start) != len(r.Start) {
 		return Record{}, fmt.Errorf("%w: a key or start of the wrong length", ErrRecord)
 	}
-	r.WebSocket, r.Hub, r.Ephemeral = b.WebSocket, b.Hub, b.Ephemeral
+	r.WebSocket = b.WebSocket
+	r.Hub = b.Hub
+	r.Ephemeral = b.Ephemeral
 	r.WireGuard = identity.WireGuardKey(b.WireGuard)
 	r.Start = Start(b.Start)
 	if b.KubeSpan != nil {

@@ -92,6 +92,7 @@ func ValidName(name string) bool {
 
 // check returns the first rule of the format that r breaks, nil if none.
 func (r *Record) check() error {
+	isUniqueLocal := r.KubeSpan.Is6() && r.KubeSpan.IsPrivate() && r.KubeSpan.Zone() == ""
 	switch {
 	case !ValidName(r.Name):
 		return fmt.Errorf("%w: %q is not a valid host name (1 to %d bytes, no space, '@' or '/')", ErrRecord, r.Name, MaxName)
@@ -103,7 +104,7 @@ func (r *Record) check() error {
 		return fmt.Errorf("%w: no start", ErrRecord)
 	case r.Epoch > MaxCount || r.Sequence > MaxCount:
 		return fmt.Errorf("%w: epoch %d, sequence %d: too large", ErrRecord, r.Epoch, r.Sequence)
-	case r.KubeSpan.IsValid() && (!r.KubeSpan.Is6() || !r.KubeSpan.IsPrivate() || r.KubeSpan.Zone() != ""):
+	case r.KubeSpan.IsValid() && !isUniqueLocal:
 		return fmt.Errorf("%w: KubeSpan address %s is not a unique local IPv6 address", ErrRecord, r.KubeSpan)
 	case len(r.Endpoints) > MaxEndpoints:
 		return fmt.Errorf("%w: %d endpoints, want at most %d", ErrRecord, len(r.Endpoints), MaxEndpoints)

@@ -222,7 +222,8 @@ func (b *Beacon) fail(err error) {
 	if err != nil && fmt.Sprint(err) != fmt.Sprint(b.failure) {
 		b.cfg.Logger.Warn("beacons are unavailable, members on this link may not be discovered", "err", err)
 	}
-	if b.failure = err; b.cfg.OnFailure != nil {
+	b.failure = err
+	if b.cfg.OnFailure != nil {
 		b.cfg.OnFailure(err)
 	}
 }

@@ -85,7 +85,8 @@ func (m *Machine) Next() time.Duration { return m.next }
 
 // Sent says that a beacon went out now.
 func (m *Machine) Sent(now time.Duration) {
-	m.sent, m.everSent = now, true
+	m.sent = now
+	m.everSent = true
 	if m.step < len(burst) {
 		m.next = now + burst[m.step]
 		m.step++
@@ -130,7 +131,8 @@ func (m *Machine) Heard(now time.Duration, from netip.Addr, h Hello) (netip.Addr
 		p.heard = now
 		m.peers[where] = p
 	}
-	if !started && now-p.suggested < suggestAgain || !m.suggestions.Take(now, 1, suggestRate, suggestBurst) {
+	wasJustSuggested := !started && now-p.suggested < suggestAgain
+	if wasJustSuggested || !m.suggestions.Take(now, 1, suggestRate, suggestBurst) {
 		return netip.AddrPort{}, false
 	}
 	if started {

@@ -35,7 +35,8 @@ func (c *climb) update(now, base time.Duration, rate float64, t tally) float64 {
 	if now-c.since < max(minInterval, intervalTrips*base) || allowed < intervalPackets*longPacket {
 		return rate
 	}
-	c.since, c.from = now, t
+	c.since = now
+	c.from = t
 	passed, measurements := float64(t.passed-from.passed), float64(t.measurements-from.measurements)
 	loss := float64(t.lost-from.lost) / max(passed/longPacket, intervalPackets)
 	// QUIC knows of a loss only through a later acknowledgement. A short burst may get only one.
@@ -43,15 +44,20 @@ func (c *climb) update(now, base time.Duration, rate float64, t tally) float64 {
 	if loss > lightLoss {
 		c.steadySince = now
 	}
-	isStepDue := isAcknowledged && passed >= usedShare*allowed || passed >= longPacket && now-c.steadySince >= burstStepEvery
+	isRateUsed := isAcknowledged && passed >= usedShare*allowed
+	isBurstStepDue := passed >= longPacket && now-c.steadySince >= burstStepEvery
+	isStepDue := isRateUsed || isBurstStepDue
 	switch {
 	case measurements == 0:
 	case loss >= 2*lightLoss && c.previousRate > 0:
-		rate, c.previousRate = min(rate, c.previousRate), 0
+		rate = min(rate, c.previousRate)
+		c.previousRate = 0
 		c.backoff = min(max(2*c.backoff, minBackoff), maxBackoff)
 		c.backoffUntil = now + c.backoff
 	case loss <= lightLoss && isStepDue && now >= c.backoffUntil:
-		rate, c.previousRate, c.steadySince = rate*rateStep, rate, now
+		c.previousRate = rate
+		c.steadySince = now
+		rate *= rateStep
 	}
 	return rate
 }

@@ -176,9 +176,11 @@ type lossInterval struct {
 // shortest round trip stays: the thin line may be part of both paths, and its queue is still full.
 func (g *Gauge) Moved() {
 	if g.gap == 0 {
-		g.base, g.round.samples = base{}, 0
+		g.base = base{}
+		g.round.samples = 0
 	}
-	g.losses.from, g.losses.heavyIntervals = g.last, 0
+	g.losses.from = g.last
+	g.losses.heavyIntervals = 0
 	g.policer.endRun()
 }
 
@@ -189,17 +191,22 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 		g.base.add(now, s.Shortest, baseLifetime)
 	}
 	if !g.started || now-g.lastAt >= forgetAfter {
-		g.gap, g.round, g.trial = 0, round{previous: now, sent: s.Sent}, trial{}
+		g.gap = 0
+		g.round = round{previous: now, sent: s.Sent}
+		g.trial = trial{}
 	}
 	if !g.started || s.Connection != g.last.Connection {
-		g.started, g.last, g.lastAt = true, s, now
-		g.losses, g.round.sent = lossInterval{since: now, from: s, linkLost: g.counter.lost, fastUntil: g.losses.fastUntil}, s.Sent
+		g.started = true
+		g.last = s
+		g.lastAt = now
+		g.losses = lossInterval{since: now, from: s, linkLost: g.counter.lost, fastUntil: g.losses.fastUntil}
+		g.round.sent = s.Sent
 		g.policer.endRun()
 	}
 	if g.policer.expire(now) {
 		g.rate = linkRate{}
 	}
-	isNew := s.RoundTrip != g.last.RoundTrip || s.Received != g.last.Received && now-g.lastAt >= sameAfter
+	isNew := s.RoundTrip != g.last.RoundTrip || (s.Received != g.last.Received && now-g.lastAt >= sameAfter)
 	if isNew && s.RoundTrip > 0 {
 		g.last, g.lastAt = s, now
 		g.losses.shortest = min(cmp.Or(g.losses.shortest, s.RoundTrip), s.RoundTrip)
@@ -232,14 +239,16 @@ func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 		return Nothing
 	}
 	if r.samples == 0 {
-		r.first, r.shortest = now, roundTrip
+		r.first = now
+		r.shortest = roundTrip
 	}
 	r.samples++
 	r.shortest = min(r.shortest, roundTrip)
 	if r.samples < roundSamples || now-r.first < roundTime {
 		return Nothing
 	}
-	if g.gap == 0 && g.base.value() < lanRoundTrip && (r.samples < lanSamples || now-r.first < lanRoundTime) {
+	needsLongRound := g.gap == 0 && g.base.value() < lanRoundTrip
+	if needsLongRound && (r.samples < lanSamples || now-r.first < lanRoundTime) {
 		return Nothing
 	}
 	ended := *r
@@ -250,7 +259,9 @@ func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 // endRound sets the gap.
 func (g *Gauge) endRound(now time.Duration, r round) Finding {
 	if g.trial.isLevel(now, r.shortest) {
-		g.gap, g.base, g.trial = 0, base{current: min(g.trial.level, r.shortest), since: now}, trial{}
+		g.gap = 0
+		g.base = base{current: min(g.trial.level, r.shortest), since: now}
+		g.trial = trial{}
 		return Free
 	}
 	wasFree := !g.isSlow()
@@ -262,8 +273,9 @@ func (g *Gauge) endRound(now time.Duration, r round) Finding {
 	if g.gap < minGap {
 		g.gap = 0
 	}
-	isFull := isBusy && queue >= fullQueue || g.isSlow() && queue >= emptyQueue
-	if !isFull {
+	becameFull := isBusy && queue >= fullQueue
+	isStillFull := g.isSlow() && queue >= emptyQueue
+	if !becameFull && !isStillFull {
 		return Nothing
 	}
 	if wasFree {
@@ -282,13 +294,18 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 	}
 	lost := float64(s.Lost) - float64(l.from.Lost) // QUIC takes back losses that were none
 	counted := *l
-	l.since, l.from, l.linkLost, l.shortest = now, s, g.counter.lost, 0
+	l.since = now
+	l.from = s
+	l.linkLost = g.counter.lost
+	l.shortest = 0
 	if counted.carried(now, s) > maxRate {
 		l.fastUntil = now + fastFor
 	}
 	linkLost := float64(l.linkLost - counted.linkLost)
 	if g.policer.refute(now, counted.offered(now, s), float64(sent), linkLost) {
-		g.rate, g.gap, l.heavyIntervals = linkRate{}, 0, 0
+		g.rate = linkRate{}
+		g.gap = 0
+		l.heavyIntervals = 0
 		return Free
 	}
 	if lost < heavyLoss*float64(sent) {
@@ -296,25 +313,31 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 		g.policer.noteLightLoss()
 		return Nothing
 	}
-	l.heavyIntervals, g.trial = l.heavyIntervals+1, trial{}
+	l.heavyIntervals++
+	g.trial = trial{}
 	if l.heavyIntervals >= lossesForGap || g.gap > 0 {
 		g.gap = min(max(2*g.gap, firstLossGap), MaxGap)
 	}
 	isShort := g.rate.bytes > 0 || s.RoundTrip-g.base.value() < longQueue
 	isOverflow := linkLost >= heavyLoss*float64(sent) && now >= l.fastUntil
-	hasQueue, isPoliced := counted.shortest-g.base.value() >= shortQueue, false
+	hasQueue := counted.shortest-g.base.value() >= shortQueue
+	isPoliced := false
 	if hasQueue || counted.shortest == 0 || !isOverflow {
 		g.policer.endRun()
-	} else if isPoliced = g.policer.noteHeavyLoss(now, float64(sent), linkLost); isPoliced {
+	} else {
+		isPoliced = g.policer.noteHeavyLoss(now, float64(sent), linkLost)
+	}
+	if isPoliced {
 		g.gap = max(g.gap, policedGap)
 	}
-	if isOverflow && g.isSlow() && isShort && hasQueue || isPoliced {
+	hasShortQueue := g.isSlow() && isShort && hasQueue
+	if (isOverflow && hasShortQueue) || isPoliced {
 		if g.rate.bytes == 0 {
 			g.policer.ownsRate = isPoliced
 		}
 		g.rate.noteOverflow(now, s.RoundTrip, counted.carried(now, s))
 	}
-	if l.heavyIntervals == lossesForFull || isPoliced && g.policer.hasEased {
+	if l.heavyIntervals == lossesForFull || (isPoliced && g.policer.hasEased) {
 		return Full
 	}
 	return Nothing

@@ -30,7 +30,9 @@ type lossRun struct {
 }
 
 func (r *lossRun) add(sent, lost float64) {
-	r.intervals, r.sent, r.lost = r.intervals+1, r.sent+sent, r.lost+min(lost, sent)
+	r.intervals++
+	r.sent += sent
+	r.lost += min(lost, sent)
 }
 
 // exceeds reports whether the row has lost three standard deviations more than a random loss would.
@@ -52,7 +54,9 @@ type policer struct {
 // noteHeavyLoss takes a count of heavy loss without a queue, and reports whether a policer is its cause.
 func (p *policer) noteHeavyLoss(now time.Duration, sent, lost float64) bool {
 	p.heavy.add(sent, lost)
-	if p.heavy.intervals >= policedIntervals && p.heavy.exceeds(firstLoss) || p.until > 0 && p.heavy.exceeds(laterLoss) {
+	startsSuspicion := p.heavy.intervals >= policedIntervals && p.heavy.exceeds(firstLoss)
+	renewsSuspicion := p.until > 0 && p.heavy.exceeds(laterLoss)
+	if startsSuspicion || renewsSuspicion {
 		p.until = now + policedFor
 		if now < p.irrefutableUntil {
 			p.irrefutableUntil = p.until
@@ -66,7 +70,8 @@ func (p *policer) refute(now time.Duration, offered, sent, lost float64) bool {
 	if !p.ownsRate || offered >= calmRate || now < p.irrefutableUntil {
 		return false
 	}
-	if p.calm.add(sent, lost); lost == 0 {
+	p.calm.add(sent, lost)
+	if lost == 0 {
 		p.calm = lossRun{}
 	}
 	if p.calm.intervals < calmIntervals || !p.calm.exceeds(calmLoss) {
@@ -87,7 +92,8 @@ func (p *policer) endRun() { p.heavy = lossRun{} }
 // expire ends a suspicion that was not renewed, and reports whether the line's rate ends with it.
 func (p *policer) expire(now time.Duration) (endsRate bool) {
 	if p.until > 0 && now >= p.until {
-		endsRate, *p = p.ownsRate, policer{}
+		endsRate = p.ownsRate
+		*p = policer{}
 	}
 	return endsRate
 }

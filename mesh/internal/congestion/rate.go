@@ -66,7 +66,9 @@ func (r *linkRate) set(now, roundTrip time.Duration, bytes float64) {
 		*r = linkRate{}
 		return
 	}
-	r.bytes, r.settledAt, r.neededAt = max(bytes, minRate), now+settleTrips*roundTrip, now
+	r.bytes = max(bytes, minRate)
+	r.settledAt = now + settleTrips*roundTrip
+	r.neededAt = now
 }
 
 // expire forgets the rate when the line has been free for forgetAfter.

@@ -28,7 +28,8 @@ func (c *counter) add(now time.Duration, s Sample) {
 		c.passed += s.Passed - last.Passed
 	}
 	if s.Dropped > last.Dropped {
-		c.pendingDrops, c.dropAt = c.pendingDrops+s.Dropped-last.Dropped, now
+		c.pendingDrops += s.Dropped - last.Dropped
+		c.dropAt = now
 	}
 	if now-c.dropAt >= dropDetectionTime || s.Connection != last.Connection {
 		c.pendingDrops = 0
@@ -41,6 +42,7 @@ func (c *counter) add(now time.Duration, s Sample) {
 	}
 	if s.Lost > last.Lost {
 		own := min(s.Lost-last.Lost, c.pendingDrops)
-		c.lost, c.pendingDrops = c.lost+s.Lost-last.Lost-own, c.pendingDrops-own
+		c.lost += s.Lost - last.Lost - own
+		c.pendingDrops -= own
 	}
 }

@@ -75,7 +75,7 @@ func (m *Machine) openInvited(now time.Duration, id handshakeID, message []byte)
 func (m *Machine) respondToGuest(from netip.AddrPort, id handshakeID, ephemeral [16]byte, i *invitation, h *handshake, plain []byte) Result {
 	p, err := decodeVersioned(plain)
 	switch {
-	case err != nil || p.Version == protocolVersion && !roster.ValidName(p.Name):
+	case err != nil || (p.Version == protocolVersion && !roster.ValidName(p.Name)):
 		return m.refuse(nil, &RefusedError{Addr: from, Err: ErrRecord})
 	case p.Version != protocolVersion:
 		return m.respondWithRefusal(h, id, refusalVersion, &RefusedError{Addr: from, Version: p.Version, Err: ErrVersion})
@@ -89,7 +89,8 @@ func (m *Machine) respondToGuest(from netip.AddrPort, id handshakeID, ephemeral 
 	if err != nil {
 		return m.refuse(nil, &RefusedError{Addr: from, Err: ErrRecord}) // its ephemeral key is of low order
 	}
-	i.used, i.reply = ephemeral, reply
+	i.used = ephemeral
+	i.reply = reply
 	m.stats.Answered++
 	return Result{Reply: bytes.Clone(reply), Guest: p.Name}
 }

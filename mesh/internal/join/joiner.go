@@ -51,7 +51,8 @@ func (m *Machine) BeginWith(now time.Duration, to netip.AddrPort, key int) ([]by
 	if err != nil {
 		return nil, fmt.Errorf("begin join with %s: %w", to, err)
 	}
-	out.at, out.to = now, to
+	out.at = now
+	out.to = to
 	if len(m.outgoing) >= maxOutgoing {
 		m.dropOldestOutgoing()
 	}
@@ -111,7 +112,8 @@ func (m *Machine) dropOldestOutgoing() {
 		found  *outgoing
 	)
 	for id, out := range m.outgoing {
-		if found == nil || out.at < found.at || out.at == found.at && bytes.Compare(id[:], oldest[:]) < 0 {
+		winsTie := found != nil && out.at == found.at && bytes.Compare(id[:], oldest[:]) < 0
+		if found == nil || out.at < found.at || winsTie {
 			oldest, found = id, out
 		}
 	}
@@ -154,7 +156,8 @@ func (m *Machine) handleSecond(now time.Duration, from netip.AddrPort, src *sour
 		delete(m.outgoing, id)
 		return m.junk(src) // the peer's keys are of low order
 	}
-	out.second, out.from = bytes.Clone(datagram), from
+	out.second = bytes.Clone(datagram)
+	out.from = from
 	m.dropUnanswered(out.to)
 	m.stats.Completed++
 	return Result{Reply: bytes.Clone(reply), Done: peer}
@@ -184,7 +187,8 @@ func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) 
 	peer := &Peer{Record: record, Addr: from, SeenAs: decodeAddr(p.SeenAs), Initiator: true, Old: out.key.Use != UseCurrent}
 	held, err := roster.Parse(m.config.Secret.Cluster, p.Held)
 	if err == nil && held.ID() == m.config.Record().ID() && held.Hash() != out.sentRecord {
-		peer.TheirRecordOfUs, peer.TakesUsFor = &held, p.State
+		peer.TheirRecordOfUs = &held
+		peer.TakesUsFor = p.State
 	}
 	return peer, nil
 }
@@ -212,7 +216,8 @@ func (m *Machine) checkProof(h *handshake, from netip.AddrPort, record roster.Si
 	case !h.provesKey(record.Record().WireGuard):
 		refused.Err = ErrKey
 	case record.ID() == m.config.Record().ID():
-		refused.Err, refused.DuplicateRecord = ErrDuplicateIdentity, record
+		refused.Err = ErrDuplicateIdentity
+		refused.DuplicateRecord = record
 	default:
 		return nil
 	}

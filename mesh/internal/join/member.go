@@ -80,7 +80,8 @@ func (m *Machine) respondToFirst(now time.Duration, from netip.AddrPort, src *so
 	if !ok {
 		return m.refuse(nil, &RefusedError{Addr: from, Node: record.ID(), Err: ErrOwnRecord})
 	}
-	if m.expireIncoming(now); len(m.incoming) >= maxIncoming {
+	m.expireIncoming(now)
+	if len(m.incoming) >= maxIncoming {
 		return m.limited()
 	}
 	var ourID handshakeID
@@ -174,7 +175,8 @@ func (m *Machine) handleThird(now time.Duration, from netip.AddrPort, src *sourc
 		delete(m.incoming, id)
 		return m.refuse(nil, refused)
 	}
-	p.handshake, p.third = nil, sha256.Sum256(datagram)
+	p.handshake = nil
+	p.third = sha256.Sum256(datagram)
 	m.stats.Completed++
 	src.junk = 0 // its secret is right now
 	return Result{Done: &Peer{Record: p.record, Addr: from, SeenAs: decodeAddr(payload.SeenAs), Old: p.key.Use != UseCurrent}}

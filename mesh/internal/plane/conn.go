@@ -61,8 +61,11 @@ func (c *Conn) deliver(from identity.NodeID, payload []byte) {
 		return
 	}
 	d := c.pool.Get().(*datagram)
-	d.from, d.next, d.n = from, nil, copy(d.buf[:], payload)
-	if c.queued++; c.first == nil {
+	d.from = from
+	d.next = nil
+	d.n = copy(d.buf[:], payload)
+	c.queued++
+	if c.first == nil {
 		c.first = d
 	} else {
 		c.last.next = d
@@ -83,7 +86,8 @@ func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 		case c.deadlinePassed:
 			return 0, nil, os.ErrDeadlineExceeded
 		case d != nil:
-			c.first, c.queued = d.next, c.queued-1
+			c.first = d.next
+			c.queued--
 			if id, ok := NodeOf(c.lastSender); !ok || id != d.from {
 				c.lastSender = Addr{d.from}
 			}

@@ -66,16 +66,20 @@ func (m *member) shouldDropFlight(now time.Duration, packet []byte, isSlow bool)
 	isPastInitial := kind != kindInitial || hasPacketAfterInitial(rest)
 	// A repeat that is due just as the member's flight arrives counts as the answer. The real one must leave too.
 	if isPastInitial && !known.isPastInitial {
-		known.isPastInitial, isNew = true, true
+		known.isPastInitial = true
+		isNew = true
 	}
+	isResponse := now < h.responseUntil && h.responsesAllowed > 0
+	isTooEarly := now-known.sentAt[kind] < wait
+	isLongAndLossless := isLossless && h.roundTrip >= longRoundTrip
 	switch {
-	case isNew || now < h.responseUntil && h.responsesAllowed > 0:
+	case isNew || isResponse:
 		h.responsesAllowed = max(0, h.responsesAllowed-1)
 		known.sentAt[kind] = now
 		if isPastInitial {
 			known.sentAt = [...]time.Duration{now, now, now, now} // one datagram has packets of several types
 		}
-	case now-known.sentAt[kind] < wait && (isSlow || isLossless && h.roundTrip >= longRoundTrip):
+	case isTooEarly && (isSlow || isLongAndLossless):
 		return true
 	default:
 		known.sentAt[kind] = now
@@ -92,7 +96,8 @@ func (h *handshakeFilter) noteArrival(clock *memberTable, packet []byte) {
 	if now >= h.responseUntil {
 		h.responsesAllowed = 0
 	}
-	h.responsesAllowed, h.responseUntil = h.responsesAllowed+1, now+responseWindow
+	h.responsesAllowed++
+	h.responseUntil = now + responseWindow
 }
 
 func (h *handshakeFilter) find(source []byte) (known *handshake, isNew bool) {
@@ -101,7 +106,8 @@ func (h *handshakeFilter) find(source []byte) (known *handshake, isNew bool) {
 			return &h.recent[i], false
 		}
 	}
-	known, h.next = &h.recent[h.next], (h.next+1)%len(h.recent)
+	known = &h.recent[h.next]
+	h.next = (h.next + 1) % len(h.recent)
 	*known = handshake{connectionID: bytes.Clone(source)}
 	return known, true
 }

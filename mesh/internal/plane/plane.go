@@ -138,7 +138,8 @@ func (p *Plane) Deliver(from identity.NodeID, kind Kind, payload []byte) {
 	kind &= 1<<kindBits - 1
 	if kind == Gossip || kind == QUIC {
 		p.members.update(from, func(m *member) {
-			if m.countArrival(number); kind == QUIC {
+			m.countArrival(number)
+			if kind == QUIC {
 				m.loop.noteArrival(&p.members)
 				m.handshakes.noteArrival(&p.members, payload)
 			}

@@ -42,7 +42,9 @@ type probeLoop struct {
 func (p *Plane) StreamMoved(id identity.NodeID, writes int) {
 	p.members.update(id, func(m *member) {
 		l := &m.loop
-		l.activeWrites, l.sentSinceArrival, l.rounds = max(0, l.activeWrites+writes), 0, 0
+		l.activeWrites = max(0, l.activeWrites+writes)
+		l.sentSinceArrival = 0
+		l.rounds = 0
 		if l.silence > 0 {
 			l.silentUntil = min(l.silentUntil, p.members.now())
 		}
@@ -64,19 +66,23 @@ func (l *probeLoop) shouldDrop(now time.Duration, packet []byte) bool {
 // noteArrival notes a QUIC packet of the member.
 func (l *probeLoop) noteArrival(clock *memberTable) {
 	isRound := l.sentSinceArrival >= 2 && l.activeWrites == 0
-	if l.sentSinceArrival = 0; !isRound {
+	l.sentSinceArrival = 0
+	if !isRound {
 		return
 	}
 	now := clock.now()
 	if now-l.lastRoundAt > loopRoundGap {
 		l.rounds = 0
 	}
-	if l.rounds, l.lastRoundAt = l.rounds+1, now; l.rounds < loopRounds {
+	l.rounds++
+	l.lastRoundAt = now
+	if l.rounds < loopRounds {
 		return
 	}
 	if now-l.silentUntil > loopRecursWithin {
 		l.silence = 0
 	}
 	l.silence = min(max(2*l.silence, firstSilence), maxSilence)
-	l.rounds, l.silentUntil = 0, now+l.silence
+	l.rounds = 0
+	l.silentUntil = now + l.silence
 }

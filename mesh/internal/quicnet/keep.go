@@ -39,11 +39,9 @@ type keepState struct {
 // there is a new connection. So it may be called often.
 func (n *Net) Connect(ctx context.Context, node identity.NodeID) error {
 	n.mu.Lock()
-	p := n.peer(node)
-	c, ok := p.pair.current()
-	needsNothing := p.skipConnect || ok && (!c.supportsKeeping || c.keeping.isKept && !n.isExpiring(c))
+	isNeeded := n.needsKeepStream(n.peer(node))
 	n.mu.Unlock()
-	if needsNothing {
+	if !isNeeded {
 		return nil
 	}
 	stream, err := n.Dial(ctx, node, keepProtocol)
@@ -51,6 +49,20 @@ func (n *Net) Connect(ctx context.Context, node identity.NodeID) error {
 		return err
 	}
 	return stream.Close()
+}
+
+// needsKeepStream reports whether Connect has to open a stream to p. The caller holds mu.
+func (n *Net) needsKeepStream(p *peer) bool {
+	c, ok := p.pair.current()
+	switch {
+	case p.skipConnect:
+		return false
+	case !ok:
+		return true
+	case !c.supportsKeeping:
+		return false
+	}
+	return !c.keeping.isKept || n.isExpiring(c)
 }
 
 // markKept notes the protocol of a stream on a connection. mu is held.

@@ -43,15 +43,16 @@ func (p *pair[C]) next() (round, floor uint64, acceptor instance) {
 // than two connections with their streams.
 func (p *pair[C]) add(connection C, key connectionKey) (replaced []C) {
 	if key.instance != p.instance {
-		p.instance, p.established = key.instance, 0
+		p.instance = key.instance
+		p.established = 0
 	}
 	p.established = max(p.established, key.round)
 	kept, outdated := p.connections[:0:0], false
 	for _, e := range p.connections {
 		restarted := e.key.instance != key.instance
-		givenUp := e.key.dialer != key.dialer && e.key.round < key.floor ||
-			e.key.dialer == key.dialer && e.key.round <= key.round
-		if restarted || givenUp {
+		givenUp := e.key.dialer != key.dialer && e.key.round < key.floor
+		superseded := e.key.dialer == key.dialer && e.key.round <= key.round
+		if restarted || givenUp || superseded {
 			replaced = append(replaced, e.connection)
 			continue
 		}

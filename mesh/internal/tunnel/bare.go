@@ -156,7 +156,8 @@ func (t *Tunnel) sendBare(peer *peer, r *peering.Route, kind byte, head, payload
 // receiveBare takes a bare datagram from the socket.
 func (t *Tunnel) receiveBare(p []byte, from netip.AddrPort, local netip.Addr, link int) {
 	want := t.bare.local.Load()
-	if want == nil || link != want.link || local != want.addr || len(p) < bareHeader {
+	isViaKubeSpan := want != nil && link == want.link && local == want.addr
+	if !isViaKubeSpan || len(p) < bareHeader {
 		t.stats.BareRefused.Add(1)
 		return
 	}

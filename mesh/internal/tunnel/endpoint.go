@@ -82,7 +82,8 @@ func (e *endpoint) build(to netip.Addr, kind byte, head, payload []byte) *packet
 	clear(h)
 	h[0] = 6 << 4
 	binary.BigEndian.PutUint16(h[4:], uint16(udpLen))
-	h[6], h[7] = protocolUDP, 64
+	h[6] = protocolUDP
+	h[7] = 64
 	src, dst := e.self.As16(), to.As16()
 	copy(h[8:24], src[:])
 	copy(h[24:40], dst[:])

@@ -103,10 +103,15 @@ type reassembler struct {
 // appends kind ‖ payload of the whole datagram to dst; else it returns nil. ok is false for a
 // malformed half.
 func (j *reassembler) join(now time.Duration, payload, dst []byte) (whole []byte, ok bool) {
-	if len(payload) <= halfHeader || len(payload) > halfHeader+maxHalf || payload[0] != firstHalf && payload[0] != secondHalf {
+	if len(payload) <= halfHeader || len(payload) > halfHeader+maxHalf {
 		return nil, false
 	}
-	part, number, data := payload[0], binary.BigEndian.Uint32(payload[1:]), payload[halfHeader:]
+	if payload[0] != firstHalf && payload[0] != secondHalf {
+		return nil, false
+	}
+	part := payload[0]
+	number := binary.BigEndian.Uint32(payload[1:])
+	data := payload[halfHeader:]
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	var slot *half // a free one, else the oldest
@@ -126,11 +131,14 @@ func (j *reassembler) join(now time.Duration, payload, dst []byte) (whole []byte
 			slot = h
 		}
 	}
-	if slot == nil || slot.part != 0 && len(j.waiting) < maxHalves {
+	if slot == nil || (slot.part != 0 && len(j.waiting) < maxHalves) {
 		slot = new(half)
 		j.waiting = append(j.waiting, slot)
 	}
-	slot.part, slot.number, slot.at, slot.n = part, number, now, copy(slot.buf[:], data)
+	slot.part = part
+	slot.number = number
+	slot.at = now
+	slot.n = copy(slot.buf[:], data)
 	slot.isRequested = false
 	return nil, true
 }

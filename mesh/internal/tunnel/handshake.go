@@ -70,7 +70,8 @@ func (t *Tunnel) SetRoundTrip(id identity.NodeID, d time.Duration) {
 	}
 	peer.mu.Lock()
 	i := &peer.initiation
-	i.roundTrip, i.measured = d, true
+	i.roundTrip = d
+	i.measured = true
 	isWaiting := i.isWaiting()
 	if isWaiting {
 		i.schedule()
@@ -85,8 +86,10 @@ func (t *Tunnel) SetRoundTrip(id identity.NodeID, d time.Duration) {
 // the smaller NodeID of the pair.
 func (i *initiation) hold(now time.Duration, message []byte, weInitiate bool) {
 	i.message = bytes.Clone(message)
-	i.sendCount, i.keepalive = 0, nil
-	i.createdAt, i.yields = now, !weInitiate
+	i.sendCount = 0
+	i.keepalive = nil
+	i.createdAt = now
+	i.yields = !weInitiate
 	i.schedule()
 }
 
@@ -116,7 +119,9 @@ func (i *initiation) schedule() {
 
 // discard forgets the initiation: it was answered, or we have answered the peer's.
 func (i *initiation) discard() {
-	i.message, i.keepalive, i.due = nil, nil, never
+	i.message = nil
+	i.keepalive = nil
+	i.due = never
 }
 
 // dueMessage returns the message if it is due, and plans the next repeat. On a new route it is
@@ -125,7 +130,8 @@ func (i *initiation) dueMessage(now time.Duration, newRoute bool) []byte {
 	if newRoute && i.isWaiting() && !i.measured {
 		i.notBefore, i.due = never, never // until SetRoundTrip: the peer's initiation may be on its way
 	}
-	if i.message == nil || now < i.notBefore || (now < i.due && !newRoute) {
+	isDue := now >= i.due || newRoute
+	if i.message == nil || now < i.notBefore || !isDue {
 		return nil
 	}
 	if i.sendCount < len(repeatAfter) {

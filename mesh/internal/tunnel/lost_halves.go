@@ -36,7 +36,9 @@ func (s *sentHalves) keep(now time.Duration, number uint32, whole []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k := &s.kept[number%keptDatagrams]
-	k.number, k.at, k.whole = number, now, append(k.whole[:0], whole...)
+	k.number = number
+	k.at = now
+	k.whole = append(k.whole[:0], whole...)
 }
 
 // remove returns a datagram that was cut after a time, and forgets it. It returns nothing if there is none.
@@ -51,7 +53,7 @@ func (s *sentHalves) remove(number uint32, after time.Duration) (whole []byte) {
 
 // parseHalfRequest reads the payload of a datagram of kindHalf. ok is false if it is no request.
 func parseHalfRequest(payload []byte) (part byte, number uint32, ok bool) {
-	if len(payload) != halfHeader || payload[0] != requestFlag|firstHalf && payload[0] != requestFlag|secondHalf {
+	if len(payload) != halfHeader || (payload[0] != requestFlag|firstHalf && payload[0] != requestFlag|secondHalf) {
 		return 0, 0, false
 	}
 	return payload[0] &^ requestFlag, binary.BigEndian.Uint32(payload[1:]), true
@@ -96,7 +98,9 @@ func (j *reassembler) request(now time.Duration) (request []byte, next time.Dura
 	defer j.mu.Unlock()
 	var oldest *half
 	for _, h := range j.waiting {
-		if h.part != 0 && !h.isRequested && !h.isExpired(now) && h.at >= j.joinedAt && (oldest == nil || h.at < oldest.at) {
+		isWaiting := h.part != 0 && !h.isExpired(now)
+		needsRequest := isWaiting && !h.isRequested && h.at >= j.joinedAt
+		if needsRequest && (oldest == nil || h.at < oldest.at) {
 			oldest = h
 		}
 	}

@@ -40,7 +40,8 @@ var relaySource = &source{}
 // the queue is full, it drops and counts the message.
 func (b *bind) queue(message []byte, source conn.Endpoint) {
 	m := b.pool.Get().(*relayed)
-	m.n, m.source = copy(m.buf[:], message), source
+	m.n = copy(m.buf[:], message)
+	m.source = source
 	select {
 	case b.relayed <- m:
 	default:

@@ -40,7 +40,7 @@ type pacer struct {
 // 30 s, and holds for the packets that wait too. 0: they leave at once.
 func (t *Tunnel) SetRate(id identity.NodeID, rate int) {
 	peer := t.peer(id)
-	if peer == nil || rate == 0 && peer.pacer.until.Load() == 0 {
+	if peer == nil || (rate == 0 && peer.pacer.until.Load() == 0) {
 		return
 	}
 	s := &peer.pacer
@@ -100,7 +100,8 @@ func (t *Tunnel) sendPaced(to *peer, packets [2]*packet) {
 			t.scheduleNext(to)
 		default:
 			size := sizeOnLink(to, p)
-			if s.passed.Add(uint64(size)); p.n > shortPacket {
+			s.passed.Add(uint64(size))
+			if p.n > shortPacket {
 				s.nextSendAt = now + s.transmitTime(size)
 			}
 			t.ep.trySend(p)

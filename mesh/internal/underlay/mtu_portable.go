@@ -53,7 +53,8 @@ func (m *interfaceMTUs) of(local netip.Addr) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.all[local] == 0 || time.Since(m.listed) > mtusFor {
-		m.all, m.listed = map[netip.Addr]int{}, time.Now()
+		m.all = map[netip.Addr]int{}
+		m.listed = time.Now()
 		interfaces, _ := net.Interfaces() // none after an error
 		for _, i := range interfaces {
 			addresses, _ := i.Addrs() // none: the interface has gone

@@ -58,11 +58,13 @@ func (t *target) ended(now time.Duration, k *link, cause error) {
 	if !k.proven.Load() {
 		t.err = cause
 	} else if now-k.began >= dialledProveWithin {
-		t.failures, t.notBefore = 0, now
+		t.failures = 0
+		t.notBefore = now
 		return
 	}
 	t.notBefore = now + min(firstPause<<min(t.failures, 8), shortPause)
-	if t.failures++; t.failures > manyFailures {
+	t.failures++
+	if t.failures > manyFailures {
 		t.notBefore = now + longPause
 	}
 }
@@ -108,7 +110,9 @@ func (l *Links) Dial(url string) (open bool) {
 		return false
 	}
 	k := l.newLink(addr, url)
-	l.byAddr[addr], t.dialledAt, t.isDialling = k, l.now(), true
+	l.byAddr[addr] = k
+	t.dialledAt = l.now()
+	t.isDialling = true
 	l.dials <- k // has room for one link of each target
 	return true
 }
@@ -159,7 +163,8 @@ func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onP
 	}
 	defer transport.CloseIdleConnections()
 	if dial == nil {
-		transport.Proxy, transport.DialContext = http.ProxyFromEnvironment, dialTCP
+		transport.Proxy = http.ProxyFromEnvironment
+		transport.DialContext = dialTCP
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -181,7 +186,8 @@ func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onP
 	if err != nil && response != nil && response.StatusCode != http.StatusSwitchingProtocols {
 		return nil, statusError(response.StatusCode)
 	}
-	if err != nil && dial == nil && hasBrokenProxy(to) && !isDirect(to) {
+	failedOnRealNetwork := err != nil && dial == nil
+	if failedOnRealNetwork && hasBrokenProxy(to) && !isDirect(to) {
 		return nil, errProxyPassword
 	}
 	if err != nil && ctx.Err() != nil {

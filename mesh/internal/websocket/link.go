@@ -139,7 +139,8 @@ func (l *Links) write(ctx context.Context, k *link, conn *ws.Conn) error {
 func (l *Links) watch(ctx context.Context, k *link, conn *ws.Conn) error {
 	pingAfter, unproven := acceptedPingAfter, proveWithin
 	if IsDialled(k.addr) {
-		pingAfter, unproven = dialledPingAfter, min(dialledProveWithin+l.now()-k.began, proveWithin)
+		pingAfter = dialledPingAfter
+		unproven = min(dialledProveWithin+l.now()-k.began, proveWithin)
 	}
 	timer := time.NewTimer(unproven)
 	defer timer.Stop()

@@ -131,7 +131,8 @@ func (l *Links) Prove(addr netip.AddrPort, member identity.NodeID) (open bool) {
 	l.makeRoom(maxPerMember, func(o *link) bool { return o.member == member })
 	l.makeRoom(maxProven, func(o *link) bool { return o.proven.Load() })
 	if t := l.targets[addr]; t != nil {
-		t.err, t.proven = nil, true
+		t.err = nil
+		t.proven = true
 	}
 	return true
 }

@@ -86,7 +86,8 @@ func (s *server) trackConn(conn net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		s.running.Add(1)
-		if s.strangers = append(s.strangers, conn); len(s.strangers) > maxStrangers {
+		s.strangers = append(s.strangers, conn)
+		if len(s.strangers) > maxStrangers {
 			_ = s.strangers[0].Close()
 			s.strangers = slices.Delete(s.strangers, 0, 1)
 		}
@@ -112,7 +113,8 @@ func (s *server) upgrade(ctx context.Context, w http.ResponseWriter, r *http.Req
 		return // Accept has answered
 	}
 	l.mu.Lock()
-	l.byAddr[k.addr], l.accepted = k, append(l.accepted, k)
+	l.byAddr[k.addr] = k
+	l.accepted = append(l.accepted, k)
 	l.makeRoom(maxUnproven, func(o *link) bool { return !o.proven.Load() })
 	l.mu.Unlock()
 	l.remove(k, l.carry(ctx, k, conn))

@@ -36,7 +36,8 @@ func (l *Links) SetNeed(url string, n Need) {
 		t.roundTrip = n.RoundTrip
 	}
 	if n.IsUrgent {
-		t.urgentUntil, t.notBefore = l.now()+urgentFor, min(t.notBefore, t.dialledAt+urgentEvery)
+		t.urgentUntil = l.now() + urgentFor
+		t.notBefore = min(t.notBefore, t.dialledAt+urgentEvery)
 	}
 }
 
@@ -77,7 +78,8 @@ func (l *Links) race(ctx context.Context, k *link) (*ws.Conn, error) {
 	for running := 1; ; {
 		select {
 		case r := <-results:
-			if running--; r.err == nil {
+			running--
+			if r.err == nil {
 				l.opened(k, r.took)
 			} else if running > 0 && r.took >= dialTimeout {
 				l.timedOut(k, r.err)
@@ -86,7 +88,8 @@ func (l *Links) race(ctx context.Context, k *link) (*ws.Conn, error) {
 			return r.conn, r.err
 		case <-ticker.C:
 			if n := l.currentNeed(k); n.IsUrgent && l.now()-last >= urgentEvery+dialRoundTrips*n.RoundTrip {
-				running, last = running+1, l.now()
+				running++
+				last = l.now()
 				dials.Go(dial)
 			}
 		case <-ctx.Done():

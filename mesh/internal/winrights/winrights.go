@@ -43,8 +43,8 @@ type Token struct {
 
 // isAdmin reports whether the token is that of SYSTEM, or of an elevated administrator.
 func (t Token) isAdmin() bool {
-	isElevated := t.Groups[Administrators]&(groupEnabled|groupDenyOnly) == groupEnabled
-	return t.User == localSystem || t.User == Administrators || t.User != "" && isElevated
+	isElevated := t.User != "" && t.Groups[Administrators]&(groupEnabled|groupDenyOnly) == groupEnabled
+	return t.User == localSystem || t.User == Administrators || isElevated
 }
 
 // Number returns what stands for a Unix user ID: 0 for an administrator, and -1 for an unknown or anonymous
@@ -59,7 +59,9 @@ func (t Token) Number(host string) int {
 		return 0
 	}
 	last, isOwn := strings.CutPrefix(t.User, host+"-")
-	if number, err := strconv.Atoi(last); isOwn && err == nil && number > 0 && number < firstHashed {
+	number, err := strconv.Atoi(last)
+	isInRange := err == nil && number > 0 && number < firstHashed
+	if isOwn && isInRange {
 		return number
 	}
 	return firstHashed + int(crc32.ChecksumIEEE([]byte(t.User))%firstHashed)
@@ -67,7 +69,8 @@ func (t Token) Number(host string) int {
 
 // Trusts reports whether an account is this user's, or can do everything on the host anyway.
 func (t Token) Trusts(account string) bool {
-	return account != "" && account == t.User || account == localSystem || account == Administrators || account == trustedInstaller
+	isThisUser := account != "" && account == t.User
+	return isThisUser || account == localSystem || account == Administrators || account == trustedInstaller
 }
 
 // Rights to a file or folder.
