@@ -17,9 +17,9 @@ func Encoder() cbor.EncMode {
 
 // Limits bound what a decoder accepts.
 type Limits struct {
-	Levels   int // of nesting, at least 4
-	Elements int // of an array, at least 16
-	Pairs    int // of a map, at least 16
+	Levels   int // maximum nesting depth; must be at least 4
+	Elements int // maximum number of elements in an array; must be at least 16
+	Pairs    int // maximum number of pairs in a map; must be at least 16
 }
 
 // Decoder returns a decoder that refuses what a correct peer never sends: duplicate keys,

@@ -43,7 +43,7 @@ func (i *Identity) Public() ed25519.PublicKey { return i.private.show().Public()
 // String returns a form without the private key, safe for logs.
 func (i *Identity) String() string { return "identity " + i.id.String() }
 
-// GoString keeps %#v from printing addresses.
+// GoString returns the same text as String, so that %#v does not print memory addresses.
 func (i *Identity) GoString() string { return i.String() }
 
 // Private returns the private key, for the TLS certificate of the node.
@@ -80,8 +80,8 @@ const (
 	Kept Origin = iota
 	// Created: the state directory had none.
 	Created
-	// Replaced: the state directory was made on another machine, so the copy
-	// got an identity of its own; the old key file is kept beside it.
+	// Replaced: the state directory was created on another host, so this clone got a new identity. The
+	// old key file is kept next to the new one.
 	Replaced
 )
 

@@ -118,7 +118,8 @@ func decodeInvitation(letters string) (i Invitation, err error) {
 		return Invitation{}, errMistyped
 	}
 	rest := raw
-	// take returns zeros if the text is too short; err is looked at when all is read.
+	// take sets err and returns zeros if the text is too short. err is checked after all fields have
+	// been read.
 	take := func(n int) []byte {
 		if len(rest) < n {
 			err = errMistyped

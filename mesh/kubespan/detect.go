@@ -5,38 +5,36 @@ import (
 	"net/netip"
 )
 
-// wireGuardKind is what rtnetlink calls a WireGuard link of the kernel. Only the linker
-// changes it, for tests on a kernel without WireGuard:
-// -X …/mesh/kubespan.wireGuardKind=tun.
+// wireGuardKind is the link kind that rtnetlink reports for a kernel WireGuard interface. Tests on a
+// kernel without WireGuard override it at link time, with -X …/mesh/kubespan.wireGuardKind=tun.
 var wireGuardKind = "wireguard"
 
-// Operational states, RFC 2863 section 3.1.14 as in linux/if.h.
+// These are the operational states of RFC 2863 section 3.1.14, with the values from linux/if.h.
 const (
 	operUnknown = 0
 	operDown    = 2
 	operUp      = 6
 )
 
-// What Talos's routing rule looks like (siderolabs/talos
-// pkg/machinery/constants/constants.go).
+// These values describe Talos's routing rule (siderolabs/talos pkg/machinery/constants/constants.go).
 const (
-	bypassMark = 0x20 // of the bits in forceMask
+	bypassMark = 0x20 // marks packets that bypass the KubeSpan; forceMask includes this bit
 	forceMark  = 0x40
 	forceMask  = 0x60
 	forceTable = 180
 )
 
-// link is what rtnetlink says of a network interface.
+// link describes a network interface, as reported by rtnetlink.
 type link struct {
 	index int
 	name  string
-	kind  string // empty for hardware
+	kind  string // empty for a physical interface
 	mtu   int
 	oper  uint8
 }
 
-// detect says whether a link with these addresses is a KubeSpan's, whose links are of this
-// kind.
+// detect checks whether a link with these addresses is a working KubeSpan interface. kind is the link
+// kind that KubeSpan uses. If the check fails, State.Why gives the reason.
 func detect(l link, kind string, addrs []netip.Prefix) State {
 	s := State{Link: l.index, MTU: l.mtu}
 	switch {

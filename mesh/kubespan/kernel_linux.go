@@ -6,11 +6,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
-// kernel is the source of every Reader outside tests.
+// kernel implements source with the real kernel. Only tests use another implementation.
 type kernel struct {
 	rtnetlink
 	wireGuard
-	notifications *notifications // nil: not watching
+	notifications *notifications // nil until watch has succeeded
 	watching      sync.WaitGroup
 }
 
@@ -24,7 +24,7 @@ func (k *kernel) watch(name string, changed chan<- struct{}) error {
 		for {
 			ours, err := notifications.next()
 			if err != nil {
-				return // closed, or broken: the ticker goes on
+				return // the socket is closed or broken; Run still polls on its ticker
 			}
 			if ours {
 				chans.Signal(changed)

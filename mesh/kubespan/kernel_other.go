@@ -2,7 +2,8 @@
 
 package kubespan
 
-// kernel is the source on a system that has no KubeSpan. It finds no link, so a Reader asks nothing else.
+// kernel implements source on systems that have no KubeSpan. It never finds a link, so a Reader never
+// calls the missing methods.
 type kernel struct{ source }
 
 func (*kernel) link(string) (link, bool, error)     { return link{}, false, nil }

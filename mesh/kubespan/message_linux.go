@@ -9,12 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Layouts: rtnetlink(7), native byte order throughout. A message has a header of its own
-// kind, whose fields are named below with their sizes in bytes, and then attributes.
+// The message layouts are described in rtnetlink(7), and use native byte order. Each message has a
+// type-specific header, followed by attributes. The comments below list the header fields with their
+// sizes in bytes.
 
 var errMessage = errors.New("malformed rtnetlink message")
 
-// visitAttributes calls visit for each attribute that follows a header of that many bytes.
+// visitAttributes skips the first header bytes of data, and calls visit for each attribute that
+// follows.
 func visitAttributes(data []byte, header int, visit func(*netlink.AttributeDecoder)) error {
 	if len(data) < header {
 		return errMessage
@@ -81,7 +83,7 @@ func parseAddress(data []byte) (link int, _ netip.Prefix, _ error) {
 	return int(binary.NativeEndian.Uint32(data[4:])), netip.PrefixFrom(local, int(data[1])), nil
 }
 
-// Of linux/fib_rules.h; golang.org/x/sys/unix has no names for them.
+// These constants come from linux/fib_rules.h. golang.org/x/sys/unix does not define them.
 const (
 	ruleHeaderLen = 12
 	fraFwmark     = 10
@@ -89,8 +91,8 @@ const (
 	fraFwmask     = 16
 )
 
-// isTalosRule reads struct fib_rule_hdr. It knows the rule by its mark and table, and not by
-// its priority, which older versions of Talos chose freely.
+// isTalosRule reports whether a struct fib_rule_hdr message describes Talos's routing rule. It compares
+// the mark and the table, but not the priority, which varies in older versions of Talos.
 func isTalosRule(data []byte) (bool, error) {
 	var mark, mask, table uint32
 	err := visitAttributes(data, ruleHeaderLen, func(d *netlink.AttributeDecoder) {
@@ -106,7 +108,7 @@ func isTalosRule(data []byte) (bool, error) {
 	return mark == forceMark && mask == forceMask && table == forceTable, err
 }
 
-// parseRoute reads struct rtmsg and returns the index of the link that the route leaves by.
+// parseRoute reads struct rtmsg, and returns the index of the route's outgoing link.
 func parseRoute(data []byte) (link int, err error) {
 	err = visitAttributes(data, unix.SizeofRtMsg, func(d *netlink.AttributeDecoder) {
 		if d.Type() == unix.RTA_OIF {

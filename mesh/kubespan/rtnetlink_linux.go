@@ -17,17 +17,16 @@ import (
 const (
 	// skipStatsFlag is RTEXT_FILTER_SKIP_STATS of linux/rtnetlink.h.
 	skipStatsFlag = 1 << 3
-	// dumpTries bounds how often a table is read again because it changed meanwhile.
+	// dumpTries is how many times we try to read a table that changes while it is being read.
 	dumpTries = 4
-	// responseTimeout is for a kernel that does not answer; it does so before the request's
-	// send returns.
+	// responseTimeout is only a safeguard. The kernel normally responds before the send call returns.
 	responseTimeout = 2 * time.Second
 )
 
-// rtnetlink asks the kernel about links, addresses, rules and routes. It opens its socket at
-// the first use. Not safe for concurrent use.
+// rtnetlink queries the kernel for links, addresses, rules and routes. It opens its socket on first
+// use. It is not safe for concurrent use.
 type rtnetlink struct {
-	conn *netlink.Conn // nil: closed
+	conn *netlink.Conn // nil while the socket is closed
 }
 
 func (n *rtnetlink) open() error {
@@ -38,8 +37,8 @@ func (n *rtnetlink) open() error {
 	if err != nil {
 		return err
 	}
-	// Kernels before 4.20 know no strict checks and answer more than was asked for; what does
-	// not concern us is skipped either way.
+	// Kernels before 4.20 do not support strict checking, and return more than was requested. That is
+	// harmless, because we filter the results anyway.
 	_ = conn.SetOption(netlink.GetStrictCheck, true)
 	n.conn = conn
 	return nil
@@ -52,7 +51,7 @@ func (n *rtnetlink) close() {
 	}
 }
 
-// link returns the link of this name; ok is false if there is none.
+// link returns the link with the given name. ok is false if there is none.
 func (n *rtnetlink) link(name string) (l link, ok bool, err error) {
 	attributes := netlink.NewAttributeEncoder()
 	attributes.String(unix.IFLA_IFNAME, name)
@@ -65,7 +64,7 @@ func (n *rtnetlink) link(name string) (l link, ok bool, err error) {
 		return link{}, false, err
 	}
 	l, err = parseLink(response[0].Data)
-	if l.name != name { // the kernel finds alternative names, too
+	if l.name != name { // the kernel also matches alternative names
 		return link{}, false, err
 	}
 	return l, true, err
@@ -111,8 +110,8 @@ func (n *rtnetlink) rule() (bool, error) {
 	return false, nil
 }
 
-// route returns the index of the link by which packets with this mark leave for an address; 0
-// if they leave by none.
+// route returns the index of the outgoing link for packets with this mark and destination. It returns 0
+// if there is no route.
 func (n *rtnetlink) route(to netip.Addr, mark uint32) (index int, err error) {
 	header := make([]byte, unix.SizeofRtMsg)
 	header[0] = unix.AF_INET
@@ -127,20 +126,20 @@ func (n *rtnetlink) route(to netip.Addr, mark uint32) (index int, err error) {
 	var errno syscall.Errno
 	switch {
 	case errors.As(err, &errno):
-		return 0, nil // ENETUNREACH and its like
+		return 0, nil // there is no route: ENETUNREACH or a similar error
 	case err != nil || len(response) == 0:
 		return 0, err
 	}
 	return parseRoute(response[0].Data)
 }
 
-// tunnelKinds are the kinds of link that carry packets inside others.
+// tunnelKinds are the link kinds that encapsulate packets.
 var tunnelKinds = map[string]bool{
 	"wireguard": true, "tun": true, "ipip": true, "sit": true, "gre": true, "ip6gre": true, "ip6tnl": true, "vti": true, "vti6": true, "xfrm": true,
 }
 
-// tunnel returns the name of the tunnel by which packets that bypass the KubeSpan leave for an
-// address; empty if they leave by none.
+// tunnel looks up the route to an address for packets that bypass the KubeSpan. It returns the name of
+// the outgoing link if that is a tunnel, and otherwise "".
 func (n *rtnetlink) tunnel(to netip.Addr) (string, error) {
 	index, err := n.route(to, bypassMark)
 	if err != nil || index == 0 {
@@ -172,8 +171,8 @@ func (n *rtnetlink) dump(kind netlink.HeaderType, header []byte) ([]netlink.Mess
 	return nil, errChanging
 }
 
-// request sends a request and returns the answer. The error wraps the kernel's error number if it
-// refused.
+// request sends a request and returns the response. If the kernel rejects the request, the error wraps
+// its error number.
 func (n *rtnetlink) request(kind netlink.HeaderType, flags netlink.HeaderFlags, header []byte, attributes *netlink.AttributeEncoder) ([]netlink.Message, error) {
 	if err := n.open(); err != nil {
 		return nil, err
@@ -182,25 +181,26 @@ func (n *rtnetlink) request(kind netlink.HeaderType, flags netlink.HeaderFlags, 
 	if err != nil {
 		return nil, err
 	}
-	_ = n.conn.SetReadDeadline(time.Now().Add(responseTimeout)) // fails on a closed socket only, as Execute does
+	_ = n.conn.SetReadDeadline(time.Now().Add(responseTimeout)) // fails only on a closed socket, and then Execute fails too
 	response, err := n.conn.Execute(netlink.Message{
 		Header: netlink.Header{Type: kind, Flags: netlink.Request | flags},
 		Data:   append(header, encoded...),
 	})
 	var failed *netlink.OpError
 	if err != nil && !(errors.As(err, &failed) && failed.Sequence != 0) {
-		// The kernel did not refuse: what it may still answer belongs to no later request.
+		// The error did not come from the kernel, so a response may still arrive. Close the socket, so
+		// that no later request receives it.
 		n.close()
 		return nil, fmt.Errorf("query rtnetlink: %w", err)
 	}
 	return response, err
 }
 
-// notifications is a socket on which the kernel tells of changes.
+// notifications is a socket on which the kernel reports changes to links and addresses.
 type notifications struct {
 	conn  *netlink.Conn
-	name  string       // of the link that concerns us
-	index atomic.Int64 // of the same; 0: it is not there
+	name  string       // name of the watched link
+	index atomic.Int64 // index of the watched link; 0 if it does not exist
 }
 
 func newNotifications(name string) (*notifications, error) {
@@ -211,11 +211,11 @@ func newNotifications(name string) (*notifications, error) {
 	return &notifications{conn: conn, name: name}, nil
 }
 
-// next waits for notifications and reports whether any of them concerns us. After an error,
-// as close causes one, there are no more.
+// next waits for notifications, and reports whether any of them concerns the watched link. After an
+// error, such as the one that close causes, no more notifications arrive.
 func (n *notifications) next() (bool, error) {
 	all, err := n.conn.Receive()
-	if errors.Is(err, unix.ENOBUFS) { // the queue ran over: anything may have changed
+	if errors.Is(err, unix.ENOBUFS) { // the queue has overflowed, so anything may have changed
 		return true, nil
 	}
 	return slices.ContainsFunc(all, n.concernsUs), err
@@ -238,7 +238,7 @@ func (n *notifications) concernsUs(m netlink.Message) bool {
 		return false
 	}
 	hasOurIndex := index != 0 && index == int(n.index.Load())
-	// What is not understood may concern us.
+	// A message that cannot be parsed might concern our link.
 	return err != nil || name == n.name || hasOurIndex
 }
 

@@ -14,17 +14,17 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// errResponse replaces the errors of the library that read the peers: their texts may quote
-// the answer, which holds keys.
+// errResponse replaces errors from the library that reads the peers. Their messages may quote the
+// kernel's response, which contains keys.
 var errResponse = errors.New("malformed response")
 
-// wireGuard reads peers. It opens its socket at the first use.
+// wireGuard reads the peers of a WireGuard device. It opens its socket on first use.
 type wireGuard struct {
 	client *wgctrl.Client
 }
 
 // peers reads the peers of a device. The error is a syscall.Errno, os.ErrNotExist
-// or errAnswer.
+// or errResponse.
 func (w *wireGuard) peers(name string) ([]sample, error) {
 	if w.client == nil {
 		client, err := wgctrl.New()
@@ -43,12 +43,12 @@ func (w *wireGuard) peers(name string) ([]sample, error) {
 
 func (w *wireGuard) close() {
 	if w.client != nil {
-		_ = w.client.Close() // a netlink socket that is only read from
+		_ = w.client.Close() // we only read through this socket, so an error loses nothing
 		w.client = nil
 	}
 }
 
-// withoutKeys replaces an error that may quote the answer.
+// withoutKeys replaces an error that may quote the kernel's response with one that cannot.
 func withoutKeys(err error) error {
 	var errno syscall.Errno
 	switch {
@@ -60,14 +60,14 @@ func withoutKeys(err error) error {
 	return errResponse
 }
 
-// samplesOf takes from a device all but its keys, which it overwrites with zeros. It cannot
-// reach the library's receive buffers, which hold the keys until the garbage collector
+// samplesOf extracts the peers from a device, and overwrites the private and pre-shared keys with
+// zeros. It cannot clear the library's receive buffers, which hold the keys until the garbage collector
 // frees them.
 func samplesOf(device *wgtypes.Device) []sample {
 	clear(device.PrivateKey[:])
 	samples := make([]sample, len(device.Peers))
 	for i := range device.Peers {
-		p := &device.Peers[i] // no copy: it holds the pre-shared key
+		p := &device.Peers[i] // use a pointer, because a copy would duplicate the pre-shared key
 		clear(p.PresharedKey[:])
 		s := &samples[i]
 		s.key = identity.WireGuardKey(p.PublicKey)
@@ -86,8 +86,8 @@ func samplesOf(device *wgtypes.Device) []sample {
 	return samples
 }
 
-// wallClock returns a handshake's time, which is only compared with the one before: no age is
-// computed from it.
+// wallClock converts a handshake time to nanoseconds. The result is only compared with its previous
+// value, and never used to compute an age.
 func wallClock(t time.Time) int64 {
 	if t.IsZero() {
 		return 0

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Conn returns a connection that reads and writes a UNIX stream socket as a File does, and closes
-// c. The reader of a net.UnixConn is also woken whenever its peer has read. Conn returns c itself
-// if that is another kind of connection, or if there are no descriptors to spare.
+// Conn converts a UNIX stream socket to a connection that is based on a File, and closes c. This avoids
+// needless wake-ups: the reader of a net.UnixConn is also woken whenever its peer reads. Conn returns c
+// unchanged if it is a different kind of connection, or if no file descriptors are available.
 func Conn(c net.Conn) net.Conn {
 	socket, ok := c.(*net.UnixConn)
 	if !ok {
@@ -32,14 +32,15 @@ func Conn(c net.Conn) net.Conn {
 	return n
 }
 
-// conn is a net.Conn on a File.
+// conn implements net.Conn on top of a File.
 type conn struct {
 	file          *File
 	local, remote net.Addr
 	in, out       direction
 }
 
-// direction has the arguments and results of try, which is made once so that a call allocates nothing.
+// direction holds the arguments and results for reads or for writes. The try function is created only
+// once, and uses these fields, so that a call does not allocate.
 type direction struct {
 	mu    sync.Mutex
 	try   func(fd uintptr) bool
@@ -55,7 +56,8 @@ func (d *direction) attempt(call func(uintptr, []byte) (int, error)) func(uintpt
 	}
 }
 
-// transfer moves some of b, after wait has found that possible. mu is held.
+// transfer makes one successful read or write of b. wait is File.Read or File.Write, and blocks until
+// the descriptor is ready. The caller holds mu.
 func (d *direction) transfer(name string, wait func(func(uintptr) bool) error, b []byte) (int, error) {
 	d.bytes = b
 	err := wait(d.try)
@@ -82,7 +84,7 @@ func (c *conn) Write(b []byte) (done int, err error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 	c.file.mu.Lock()
-	due := c.file.writeDeadline // File ignores it while there is room
+	due := c.file.writeDeadline // File.Write checks the deadline only when it has to wait
 	c.file.mu.Unlock()
 	if !due.IsZero() && time.Until(due) <= 0 {
 		return 0, os.ErrDeadlineExceeded

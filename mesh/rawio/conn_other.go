@@ -4,5 +4,5 @@ package rawio
 
 import "net"
 
-// Conn returns c: only Linux has a quicker way.
+// Conn returns c unchanged. The faster implementation exists only on Linux.
 func Conn(c net.Conn) net.Conn { return c }

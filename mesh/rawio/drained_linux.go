@@ -7,22 +7,26 @@ import (
 	"syscall"
 )
 
-// Dedicate makes Drained take effect, until Release. Meanwhile Read switches to a coroutine, so no goroutine
-// that is locked to its thread may call Read: the runtime would end the program.
+// Dedicate enables the optimization that Drained describes, until Release is called. Read then switches
+// to a coroutine. So a goroutine that is locked to its thread must not call Read, because the runtime
+// would abort the program.
 func (f *File) Dedicate() {
-	_ = f.Control(func(uintptr) { f.turns.isUsed.Store(true) }) // once Close has begun, nobody would end the coroutine
+	// Control does nothing once Close has begun. Otherwise, nothing would ever stop the coroutine.
+	_ = f.Control(func(uintptr) { f.turns.isUsed.Store(true) })
 }
 
-// Release takes Dedicate back. It blocks for as long as a Read waits, so end that first.
+// Release undoes Dedicate. It blocks while a Read is waiting, so interrupt that Read first.
 func (f *File) Release() { f.turns.end(func() {}) }
 
-// Drained says that the descriptor had nothing more to read when the last Read tried it. After Dedicate, the
-// next Read then waits at once, and saves a system call that would find nothing. Only the reader may
-// call Drained: in try, or between two calls of Read. A short read of a tty does not show that it is
-// drained: any program can set modes in which a read returns one line, or 64 bytes.
+// Drained tells the File that the last read left no data in the descriptor. After Dedicate, the next
+// Read then starts by waiting, which saves a system call that would find nothing. Only the reader may
+// call Drained, either inside try or between two calls of Read.
+//
+// A short read from a tty does not prove that it is drained. Any program can set a mode in which a read
+// returns only one line, or 64 bytes.
 func (f *File) Drained() { f.turns.isDrained = true }
 
-// readInTurns is Read after Dedicate.
+// readInTurns implements Read while the File is dedicated.
 func (f *File) readInTurns(try func(fd uintptr) bool) error {
 	if f.turns.isDrained {
 		yieldToForwarders()
@@ -44,11 +48,12 @@ func (f *File) readInTurns(try func(fd uintptr) bool) error {
 	}
 }
 
-// turns tells a reader when to try its descriptor.
+// turns tells a reader when to try reading its descriptor.
 //
-// The runtime's poller is edge-triggered, and each call of RawConn.Read clears its readiness flag. So each
-// such call has to begin with a try. Here a coroutine stays inside one call while the reader handles its
-// bytes. The poller keeps an edge that comes meanwhile, and that edge ends the next wait.
+// The runtime's poller is edge-triggered, and each call of RawConn.Read clears its readiness flag. So
+// each such call normally has to start by trying to read. To avoid that, a coroutine stays inside one
+// call while the reader processes its data. The poller remembers any event that occurs in the meantime,
+// and that event ends the next wait.
 type turns struct {
 	isUsed    atomic.Bool
 	isDrained bool // only the reader uses it
@@ -58,7 +63,8 @@ type turns struct {
 	stop func()
 }
 
-// await returns when it is time to try: at once, unless the descriptor is drained. It reports false after end.
+// await returns when the reader should try to read. That is immediately, unless the descriptor is
+// drained. isUsed is false after end has been called.
 func (t *turns) await(raw syscall.RawConn) (isUsed bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -70,7 +76,7 @@ func (t *turns) await(raw syscall.RawConn) (isUsed bool, err error) {
 	}
 	err, _ = t.next()
 	if err != nil {
-		t.stopLocked() // the next await begins anew
+		t.stopLocked() // the next await starts a new coroutine
 	}
 	t.isDrained = false
 	return true, err
@@ -83,7 +89,8 @@ func (t *turns) stopLocked() {
 	}
 }
 
-// run is the coroutine. If the descriptor is not drained it calls Read anew, which checks the deadline.
+// run is the body of the coroutine. If the descriptor is not drained, it starts a new call of raw.Read,
+// which checks the deadline.
 func (t *turns) run(raw syscall.RawConn, yield func(error) bool) {
 	isWanted := true
 	turn := func(uintptr) bool {
@@ -98,11 +105,11 @@ func (t *turns) run(raw syscall.RawConn, yield func(error) bool) {
 	}
 }
 
-// end ends the coroutine, and calls closeRaw meanwhile: a close ends a wait, but returns only after the coroutine
-// has left Read.
+// end stops the coroutine, and calls closeRaw concurrently. The two have to overlap: closing interrupts
+// a wait, but returns only after the coroutine has left raw.Read.
 func (t *turns) end(closeRaw func()) {
 	var stopping sync.WaitGroup
-	stopping.Go(func() { // the caller may be locked to its thread
+	stopping.Go(func() { // use a new goroutine, because the caller may be locked to its thread
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.isUsed.Store(false)

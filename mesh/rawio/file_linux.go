@@ -13,38 +13,38 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrClosed is what every method returns after Close. It unwraps to net.ErrClosed.
+// ErrClosed is returned by the methods of a File after Close. It unwraps to net.ErrClosed.
 var ErrClosed = fmt.Errorf("descriptor closed: %w", net.ErrClosed)
 
 // File is a descriptor in non-blocking mode whose readers are woken only when there
 // is something to read.
 //
-// The runtime's poller wakes a reader also when there is room to write. An agent that
-// waits for a datagram was woken so when the other side had taken the last one, and
-// when the application had read its PTY. So a File has an epoll instance of its own,
-// which asks for data only, and the runtime's poller watches that instance. A second
-// one is for writers; it is made when a writer has to wait for the first time.
+// The runtime's poller also wakes a reader when its descriptor becomes writable. An agent that waits
+// for data would be woken whenever the other side consumes a datagram, or a program reads its PTY. So
+// each File has its own epoll instance, which subscribes only to incoming data, and the runtime's
+// poller watches that instance. A second instance is created for writers, the first time that a writer
+// has to wait.
 //
-// It is a syscall.RawConn. One goroutine at a time may Read, and one may Write; any may
-// call Control. The caller of NewFile closes it.
+// File implements syscall.RawConn. Only one goroutine at a time may call Read, and only one may call
+// Write. Any goroutine may call Control. The caller of NewFile closes the File.
 type File struct {
 	fd    uintptr
 	name  string
 	in    *waiter
-	turns *turns // see Dedicate
+	turns *turns // used by Read after Dedicate
 
 	closeMu sync.RWMutex // read-locked during system calls on fd, so that Close waits for them
 	closed  bool
 
 	mu            sync.Mutex // guards the fields below
-	out           *waiter    // nil until a writer had to wait
-	writeDeadline time.Time  // deadline of writers
+	out           *waiter    // nil until a writer has to wait
+	writeDeadline time.Time
 }
 
 var _ syscall.RawConn = (*File)(nil)
 
-// NewFile makes a File of a descriptor and sets it to non-blocking mode. The File then
-// owns the descriptor; if NewFile fails, it closes it. The name is for errors.
+// NewFile creates a File from a descriptor, and sets the descriptor to non-blocking mode. It takes
+// ownership of the descriptor, and closes it if it fails. name is used in error messages.
 func NewFile(fd int, name string) (*File, error) {
 	if err := unix.SetNonblock(fd, true); err != nil {
 		_ = unix.Close(fd)
@@ -69,29 +69,30 @@ func (f *File) Control(do func(fd uintptr)) error {
 	return nil
 }
 
-// Read calls try at once (but see Drained), and again whenever there is something to read, until try
-// returns true. Errors: ErrClosed, os.ErrDeadlineExceeded.
+// Read calls try immediately, and again whenever there is something to read, until try returns true.
+// Drained can skip the first call. Read can return ErrClosed or os.ErrDeadlineExceeded.
 func (f *File) Read(try func(fd uintptr) bool) error {
 	if f.turns.isUsed.Load() {
 		return f.readInTurns(try)
 	}
-	// If the last Read had to wait, the first try of this one most likely finds nothing.
+	// If the last Read had to wait, the first try of this Read will probably find nothing. So let other
+	// goroutines run first.
 	if f.in.tries > 1 {
 		yieldToForwarders()
 	}
 	return f.wait(f.in, try)
 }
 
-// yieldToForwarders yields to the goroutines that forward the bytes of the last Read.
-// With several processors they do not wait for the reader anyway.
+// yieldToForwarders lets the goroutines run that forward the data from the last Read. This is needed
+// only with one CPU, because they otherwise run in parallel with the reader.
 func yieldToForwarders() {
 	if runtime.GOMAXPROCS(0) == 1 {
 		runtime.Gosched()
 	}
 }
 
-// Write calls try at once, and again whenever there is room, until try returns true.
-// Errors: ErrClosed, os.ErrDeadlineExceeded.
+// Write calls try immediately, and again whenever the descriptor becomes writable, until try returns
+// true. It can return ErrClosed or os.ErrDeadlineExceeded.
 func (f *File) Write(try func(fd uintptr) bool) error {
 	switch done, closed := f.tryOnce(try); {
 	case closed:
@@ -113,7 +114,7 @@ func (f *File) Write(try func(fd uintptr) bool) error {
 	return err
 }
 
-// writer returns the waiter for writers, which it makes at first use.
+// writer returns the waiter for writers, and creates it on first use.
 func (f *File) writer() (*waiter, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -147,7 +148,7 @@ func (f *File) arm(w *waiter, events uint32) error {
 	return nil
 }
 
-// wait calls try until it returns true, and waits with w in between.
+// wait calls try until it returns true. Between the calls, it waits for an event from w.
 func (f *File) wait(w *waiter, try func(fd uintptr) bool) error {
 	w.file = f
 	w.try = try
@@ -182,11 +183,11 @@ func (f *File) tryOnce(try func(fd uintptr) bool) (done, closed bool) {
 	return try(f.fd), false
 }
 
-// SetReadDeadline makes Read fail with os.ErrDeadlineExceeded from t on; the
-// zero time is never.
+// SetReadDeadline makes Read fail with os.ErrDeadlineExceeded once t has passed. The zero time removes
+// the deadline.
 func (f *File) SetReadDeadline(t time.Time) error { return f.in.deadline(t) }
 
-// SetWriteDeadline is the same for a Write that has to wait.
+// SetWriteDeadline sets the deadline for Write. It affects only a Write that has to wait.
 func (f *File) SetWriteDeadline(t time.Time) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Duplicate returns another descriptor of the file or socket that c has open. It stays open
-// when c is closed; the caller closes it.
+// Duplicate returns a new descriptor for the file or socket behind c. The descriptor stays open when c
+// is closed, and the caller must close it.
 func Duplicate(c syscall.Conn) (fd int, err error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -20,8 +20,8 @@ func Duplicate(c syscall.Conn) (fd int, err error) {
 	return fd, errors.Join(closed, err)
 }
 
-// ReceiveFiles reads a packet into text, and returns the descriptors that came with it. The
-// caller closes them. It fails if there were more than most of them, or if text is too small.
+// ReceiveFiles reads a packet into text, and returns the descriptors that were sent with it. The caller
+// closes them. It fails if the number of descriptors exceeds most, or if text is too small.
 func ReceiveFiles(from *net.UnixConn, text []byte, most int) (n int, fds []int, err error) {
 	rights := make([]byte, unix.CmsgSpace(4*most))
 	n, size, flags, _, err := from.ReadMsgUnix(text, rights)

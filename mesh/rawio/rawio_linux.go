@@ -21,7 +21,7 @@ func call(trap, fd uintptr, b []byte) (int, error) {
 			return n, nil
 		case unix.EINTR:
 		case unix.EAGAIN:
-			return 0, unix.EAGAIN // the constant: no allocation
+			return 0, unix.EAGAIN // returning the constant avoids an allocation
 		default:
 			return 0, errno
 		}

@@ -4,8 +4,9 @@ package rawio
 
 import "syscall"
 
-// transfer is one read or write of b. The functions of package syscall tell the race detector
-// that they use b, and that a write happens before the read of its bytes. A raw call does not.
+// transfer makes one read or write system call. This version uses package syscall, whose functions tell
+// the race detector that they access b, and that a write happens before the matching read. A raw system
+// call does not do that.
 func transfer(trap, fd uintptr, b []byte) (int, syscall.Errno) {
 	call := syscall.Read
 	if trap == syscall.SYS_WRITE {

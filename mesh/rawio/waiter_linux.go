@@ -8,18 +8,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// waiter is an epoll instance that watches one descriptor. The runtime's poller watches
-// the instance, which is readable when it has events. It has only the events that were
-// asked for, besides hang-up and error.
+// waiter is an epoll instance that watches one descriptor. The runtime's poller watches the instance,
+// which becomes readable when it has events. The instance reports only the requested events, plus
+// hang-up and error.
 type waiter struct {
 	epoll *os.File
 	raw   syscall.RawConn
 
-	// Set while a goroutine waits, by that goroutine. attempt is made once, so that waiting
-	// allocates nothing.
+	// The waiting goroutine uses the fields below to pass its arguments to attempt. That function is
+	// created only once, so that waiting does not allocate.
 	file    *File
 	try     func(fd uintptr) bool
-	tries   int // calls of try in the last wait
+	tries   int // number of calls of try during the last wait
 	closed  bool
 	attempt func(epoll uintptr) bool
 }
@@ -34,7 +34,7 @@ func newWaiter(fd int, events uint32) (*waiter, error) {
 		_ = unix.Close(epoll)
 		return nil, os.NewSyscallError("epoll_ctl", err)
 	}
-	// os.NewFile gives only non-blocking descriptors to the runtime's poller.
+	// os.NewFile registers a descriptor with the runtime's poller only if it is non-blocking.
 	if err := unix.SetNonblock(epoll, true); err != nil {
 		_ = unix.Close(epoll)
 		return nil, os.NewSyscallError("fcntl", err)
@@ -52,7 +52,7 @@ func newWaiter(fd int, events uint32) (*waiter, error) {
 	return w, nil
 }
 
-// arm changes the events to wait for. Those that are there already count.
+// arm changes the set of events to wait for. Events that are already pending are also reported.
 func (w *waiter) arm(fd int, events uint32) error {
 	event := unix.EpollEvent{Events: events}
 	var err error

@@ -8,40 +8,41 @@ import (
 	"time"
 )
 
-// MaxRivals bounds the rivals that a Claim names.
+// MaxRivals is the maximum number of rivals in a Claim.
 const MaxRivals = 4
 
 // StartHint is the first four bytes of a Start.
 type StartHint [4]byte
 
-// Claim is what decides between two processes that run with one identity, as they do after a
-// disk was cloned. The zero value is that of a process on its own board that knows of no rival.
+// Claim holds the facts that decide which of two processes may keep an identity, for example after a
+// disk was cloned. The zero value describes a process that runs on its original hardware and knows of
+// no rival.
 type Claim struct {
-	OtherBoard bool // the state directory was made on another board
+	OtherBoard bool // the state directory was created on different hardware
 	Met        bool // the process has completed a handshake with a member
-	Waiting    bool // the process has yielded to a rival, and waits for it to end
-	// Age is the time since the process first met a member, or without Met since it began to
-	// try. The wire form has milliseconds.
+	Waiting    bool // the process has yielded to a rival, and is waiting for that rival to stop
+	// Age is the time since the process first completed a handshake with a member. If Met is false, it
+	// is the time since the process began trying. It is encoded in milliseconds.
 	Age time.Duration
-	// Rivals are other processes with this identity, at most MaxRivals. A start is random, so a
-	// record that names one was signed after that process had begun.
+	// Rivals lists up to MaxRivals other processes that have this identity. A Start is random, so a
+	// record that lists a rival must have been signed after that rival started.
 	Rivals []StartHint
 }
 
-// Names reports whether a process is among the rivals.
+// Names reports whether the claim lists a process as a rival.
 func (c Claim) Names(s Start) bool { return slices.Contains(c.Rivals, StartHint(s[:])) }
 
-// The bits of a claim's first byte. Others are ignored.
+// These are the flag bits in a claim's first byte. Unknown bits are ignored.
 const (
 	claimOtherBoard = 1 << iota
 	claimMet
 	claimWaiting
 )
 
-// claimHead is the length of a claim without rivals: flags and age.
+// claimHead is the length of a claim's flags and age, in bytes.
 const claimHead = 1 + 8
 
-// encode returns the wire form, nil for the zero value.
+// encode returns the wire form of the claim, or nil for the zero value.
 func (c Claim) encode() []byte {
 	var flags byte
 	if c.OtherBoard {

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// body is the CBOR form of a Record; doc.go has the table.
+// body is the CBOR form of a Record. The package comment describes its keys.
 type body struct {
 	Name       string   `cbor:"1,keyasint"`
 	Key        []byte   `cbor:"2,keyasint"`
@@ -35,7 +35,7 @@ type body struct {
 	Ephemeral  bool     `cbor:"18,keyasint,omitempty"`
 }
 
-// lastKnownKey is the largest key of body.
+// lastKnownKey is the highest CBOR key in body.
 const lastKnownKey = 18
 
 var (
@@ -43,7 +43,7 @@ var (
 	decoder = canonical.Decoder(canonical.Limits{Levels: 4, Elements: 64, Pairs: 64})
 )
 
-// encodeBody returns the CBOR form of a checked record.
+// encodeBody returns the CBOR form of a record that has passed check.
 func encodeBody(r *Record) ([]byte, error) {
 	b := body{
 		Name: r.Name, Key: r.Key, WireGuard: r.WireGuard[:], Start: r.Start[:],
@@ -106,9 +106,9 @@ func decodeBody(data []byte) (Record, error) {
 	return r, r.check()
 }
 
-// checkCanonical refuses a body that our encoder would write differently, so that each
-// record has one encoding only. This concerns the map and the values of known keys.
-// Values of unknown keys only have to be well-formed.
+// checkCanonical rejects a body that our encoder would write differently, so that each record has only
+// one encoding. It checks the map itself and the values of known keys. Values of unknown keys only have
+// to be well-formed.
 func checkCanonical(data []byte, b *body) error {
 	var got, want map[uint64]cbor.RawMessage
 	if err := decoder.Unmarshal(data, &got); err != nil {

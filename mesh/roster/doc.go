@@ -1,10 +1,10 @@
-// Package roster has the signed node records, in which members describe themselves.
-// It decides which of two records of a node is newer, keeps the newest of each node, and
-// makes the list of members to store on disk.
+// Package roster implements the signed node records in which members describe themselves. It decides
+// which of a node's records is newer, keeps the newest record of each node, and encodes the members
+// list that is stored on disk.
 // This package is part of the agent, and is not designed for use in other programs.
 //
-// It is pure: no clock, no socket, no file, no goroutine. It does not know which members
-// are alive (gossip does) nor how to reach them (peering does).
+// The package reads no clock, does no I/O and starts no goroutines. It does not know which members are
+// alive (see gossip), or how to reach them (see peering).
 //
 // # Wire form of a record
 //
@@ -24,37 +24,36 @@
 //	 8   endpoints: 1 to 8 byte strings of address ‖ port (big endian), 6 bytes
 //	     for IPv4 and 18 for IPv6; absent: none
 //	 9   software version: text, 1 to 24 bytes; absent: unknown
-//	10   relay: true if the node passes messages on for others; absent: it does not
+//	10   relay: true if the node forwards messages for others; absent: false
 //	11   home relays: the first 2 bytes of the NodeIDs of 1 to 3 relays, best first;
-//	     absent: it has none. A home relay is one to which the node, behind a router,
-//	     keeps a path open, so that others can always reach it there
-//	12   leaving: true in the last record of a node that is stopped properly;
-//	     absent: it goes on running
+//	     absent: none. A node behind NAT keeps a path open to its home relays,
+//	     so that others can always reach it through them
+//	12   leaving: true in the last record of a node that shuts down cleanly;
+//	     absent: false
 //	13   requires: unsigned, the lowest protocol level (Level) that a member needs
-//	     to speak with this one; absent: any
+//	     to communicate with this node; absent: any
 //	14   claim: bytes, flags (1) ‖ age in ms (8, big endian) ‖ the first 4 bytes of the
 //	     starts of 0 to 4 rivals. Flags: 1 other board, 2 met, 4 waiting. See Claim;
-//	     absent: the node is on its own board, and knows of no rival
+//	     absent: the node is on its original hardware, and knows of no rival
 //	15   WebSocket: text, the URL at which the node accepts WebSockets, 1 to 56 bytes;
 //	     absent: it announces none
-//	16   metered: true if the node's line is paid by the byte; key 10 is absent then
+//	16   metered: true if the node's link is metered; key 10 is absent then
 //	17   hub: true if the node offers to be the hub of the members that join through it
 //	18   ephemeral: true if the node's identity is short-lived; keys 10 and 17 are absent then
 //
 // The largest record without a URL has 480 bytes: 66 (name) + 2·35 (keys) + 18
 // (start) + 2·10 (epoch, sequence) + 18 (KubeSpan) + 154 (endpoints) + 27
 // (version) + 4 (relay, hub) + 8 (home relays) + 2 (leaving) + 28 (claim) + 1 (map) + 64 (signature).
-// A record must fit into memberlist's 512 bytes of meta, and two records into the 1200
-// bytes of a join datagram. So 32 bytes are left. A URL takes up to 59; if they
-// are not there, the last endpoints make room.
+// A record must fit into memberlist's 512 bytes of metadata, and two records must fit into a join
+// datagram of 1200 bytes. That leaves 32 bytes. A URL needs up to 59 bytes. If it does not fit, the
+// last endpoints are removed to make room.
 //
-// Other keys, which must be unsigned integers, are allowed and ignored. Members verify the
-// body and pass it on byte for byte, so records of newer versions pass through older
-// members unchanged. The cluster ID is signed but not sent: so a record of one cluster
-// never verifies in another.
+// Unknown keys are allowed and ignored, but must be unsigned integers. Members verify the body and
+// forward it byte for byte, so the records of newer versions pass through older members unchanged. The
+// cluster ID is signed but not sent, so a record from one cluster never verifies in another.
 //
-// Key 13 is for a later version that can't speak with older ones any more: their status
-// then tells people which machine to update.
+// Key 13 is for a future version that is incompatible with older ones. The status of the older members
+// then tells users which host to update.
 //
 // # Order
 //
@@ -66,6 +65,6 @@
 //
 //	members = "serialspan members 1\n" ‖ { length (2 bytes, big endian) ‖ record }
 //
-// at most 4096 records. Each record carries its own signature, so the list
-// needs no checksum.
+// The list holds at most 4096 records. Each record has its own signature, so the list needs no
+// checksum.
 package roster

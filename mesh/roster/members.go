@@ -13,7 +13,7 @@ import (
 // membersHeader is the first line of a members list. It contains the version of the format.
 const membersHeader = "serialspan members 1\n"
 
-// MaxMembers bounds a members list, in bytes: header + 4096·(2 + 512).
+// MaxMembers is the maximum size of a members list, in bytes: header + 4096·(2 + 512).
 const MaxMembers = len(membersHeader) + MaxRecords*(2+MaxWire)
 
 // ErrMembers is wrapped by every error of Unmarshal.
@@ -35,10 +35,10 @@ func (r *Roster) Marshal() []byte {
 	return out
 }
 
-// Unmarshal reads a members list of cluster and verifies each record. It leaves out a
-// record that does not parse; a damaged length ends the list. It then returns an error that
-// wraps ErrMembers, together with the valid records: a node that is cut off needs every
-// member that it can still find.
+// Unmarshal reads the members list of a cluster, and verifies each record. It skips a record that it
+// cannot parse, and stops at a damaged length field. In both cases, it returns the valid records
+// together with an error that wraps ErrMembers. An isolated node needs every member that it can still
+// find.
 func Unmarshal(cluster identity.ClusterID, data []byte) ([]Signed, error) {
 	if len(data) > MaxMembers {
 		return nil, fmt.Errorf("read members: %w: %d bytes, want at most %d", ErrMembers, len(data), MaxMembers)

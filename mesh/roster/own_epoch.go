@@ -2,17 +2,18 @@ package roster
 
 import "cmp"
 
-// Verdict says what follows from a record of this node that a peer holds.
+// Verdict is the conclusion that a node draws from a peer's copy of its record.
 type Verdict int
 
 const (
-	// Fine: nothing. The record is that of this process, or an older one.
+	// Fine means that no action is needed. The record is from this process, or is older.
 	Fine Verdict = iota
-	// JumpTo: an earlier process of this node has used a later epoch than the boot
-	// counter on disk says, because the disk was restored or cannot be written. Go on
-	// with the epoch that Decide returned: store it, and sign a new record with it.
+	// JumpTo means that an earlier process of this node used a higher epoch than the boot counter on
+	// disk. This happens if the disk was restored, or is not writable. Store the epoch that Decide
+	// returned, and sign a new record with it.
 	JumpTo
-	// TwoMachines: two machines run with this identity. Stop publishing and report it.
+	// TwoMachines means that two hosts are running with this identity. Stop publishing, and report the
+	// problem.
 	TwoMachines
 )
 
@@ -25,35 +26,35 @@ func (v Verdict) String() string {
 	return names[v]
 }
 
-// OwnEpoch decides about records of this node that peers hold.
+// OwnEpoch evaluates the records of this node that peers hold.
 //
-// A foreign record is a record of this node that another process has made (its start
-// differs from ours) and that is not older than ours by (epoch, sequence).
+// A foreign record is a record of this node that was created by another process (its Start differs from
+// ours), and is not older than ours by (epoch, sequence).
 //
 //	foreign record | not jumped yet            | jumped before
 //	---------------+---------------------------+--------------
 //	no             | Fine                      | Fine
 //	yes            | JumpTo its epoch + 1      | TwoMachines
 //
-// After our jump, a foreign record can only come from a second machine that runs now: our
-// new record is foreign to it, so it jumps past ours. An earlier process of this node has
-// ended and cannot do that. If two machines see each other's records, at least one of them
-// gets TwoMachines. The other one, which jumped last, has the newest record.
+// After our jump, a foreign record can only come from a second host that is running now. Our new record
+// is foreign to that host, so it jumps past our epoch. An earlier process of this node has ended, and
+// cannot do that. If two hosts see each other's records, at least one of them gets TwoMachines. The
+// other one, which jumped last, has the newest record.
 //
 // One OwnEpoch belongs to one process. The zero value is ready to use. It is
 // not safe for concurrent use.
 //
-// Deprecated: It can't tell which of two machines ran first. Package mesh decides by Claim.
+// Deprecated: OwnEpoch cannot tell which of two hosts ran first. Package mesh uses Claim instead.
 type OwnEpoch struct {
-	jumpedTo uint64 // 0: not jumped yet
+	jumpedTo uint64 // the epoch of our jump; 0 if we have not jumped
 }
 
-// Decide compares a record of this node that a peer holds with ours, the newest one of
-// this process. It returns an epoch only with JumpTo. The zero Signed and a record of
-// another node are Fine.
+// Decide compares held, a peer's copy of this node's record, with ours, the newest record of this
+// process. It returns an epoch only together with JumpTo. The zero Signed and the record of another
+// node are Fine.
 //
-// After a jump, a record of a lower epoch is Fine, even if ours is not signed with the new
-// epoch yet. So several answers that arrive together cause only one jump.
+// After a jump, a record with a lower epoch is Fine, even if ours has not been signed with the new
+// epoch yet. So several responses that arrive together cause only one jump.
 func (o *OwnEpoch) Decide(ours, held Signed) (Verdict, uint64) {
 	switch {
 	case !foreign(ours, held):

@@ -13,21 +13,21 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Limits of a record.
+// These are the limits of a record.
 const (
-	// MaxWire bounds the wire form of a record, in bytes. Members refuse a larger one.
+	// MaxWire is the maximum size of an encoded record, in bytes. Members reject a larger one.
 	MaxWire = 512
-	// MaxName bounds a node name, in bytes.
+	// MaxName is the maximum length of a node name, in bytes.
 	MaxName = 63
-	// MaxEndpoints bounds the endpoints of a record.
+	// MaxEndpoints is the maximum number of endpoints in a record.
 	MaxEndpoints = 8
-	// MaxHomeRelays bounds the home relays of a record.
+	// MaxHomeRelays is the maximum number of home relays in a record.
 	MaxHomeRelays = 3
-	// MaxVersion bounds the software version, in bytes.
+	// MaxVersion is the maximum length of the software version, in bytes.
 	MaxVersion = 24
-	// MaxURL bounds the URL of a WebSocket, in bytes.
+	// MaxURL is the maximum length of a WebSocket URL, in bytes.
 	MaxURL = 56
-	// MaxCount bounds epoch and sequence, so that epoch + 1 never overflows.
+	// MaxCount is the maximum epoch and sequence number, chosen so that epoch + 1 never overflows.
 	MaxCount = 1<<62 - 1
 )
 
@@ -35,52 +35,53 @@ var (
 	// ErrRecord is wrapped by the errors for a record that breaks the format
 	// or its limits.
 	ErrRecord = errors.New("not a node record")
-	// ErrSignature is wrapped by the error for a record whose signature does
-	// not verify: damaged, forged, or of another cluster.
+	// ErrSignature is wrapped by the error for a record whose signature does not verify. The record is
+	// damaged, forged, or from another cluster.
 	ErrSignature = errors.New("signature does not verify in this cluster")
 )
 
-// Level is the protocol level of this version. A later version raises it with a change that
-// its members can't do without, and says so in Record.Requires.
+// Level is the protocol level of this version. A later version raises it when it adds a feature that
+// its peers must support, and announces that in Record.Requires.
 const Level = 1
 
-// Start identifies a process of a node: 16 random bytes, drawn once per process. The zero
-// value is no process.
+// Start identifies one process of a node. It is 16 random bytes that are generated at startup. The zero
+// value identifies no process.
 type Start [16]byte
 
-// RelayHint is the first two bytes of a relay's NodeID; a record has no room for three
-// whole NodeIDs. If several relays begin with these bytes, each is tried.
+// RelayHint is the first two bytes of a relay's NodeID. A record has no room for three whole NodeIDs.
+// If several relays match a hint, each of them is tried.
 type RelayHint [2]byte
 
 // HintOf returns the first two bytes of a NodeID.
 func HintOf(id identity.NodeID) RelayHint { return RelayHint(id[:2]) }
 
-// Record describes a node, in its own words. It is a plain value; Sign and Parse check it.
-// For Sign, Key may be nil.
+// Record is a node's description of itself. It is a plain value, which Sign and Parse validate. Key may
+// be nil when the record is passed to Sign.
 type Record struct {
-	Name       string                // chosen by the node, 1 to MaxName bytes; never use it to decide about rights
+	Name       string                // chosen by the node, 1 to MaxName bytes; never use it for access decisions
 	Key        ed25519.PublicKey     // identity key
-	WireGuard  identity.WireGuardKey // key of this start
-	Start      Start                 // the process
+	WireGuard  identity.WireGuardKey // the WireGuard public key of the process
+	Start      Start                 // identifies the process that created the record
 	Epoch      uint64                // boot counter, up to MaxCount
-	Sequence   uint64                // counts the records of Epoch, up to MaxCount
-	KubeSpan   netip.Addr            // unique local IPv6 address; the zero Addr: none
+	Sequence   uint64                // numbers the records within one Epoch, up to MaxCount
+	KubeSpan   netip.Addr            // the node's KubeSpan address (unique local IPv6); zero if it has none
 	Endpoints  []netip.AddrPort      // UDP addresses to try, at most MaxEndpoints, best first
-	Version    string                // software version, at most MaxVersion bytes; empty: unknown
-	Relay      bool                  // passes messages on for members that cannot reach each other
+	Version    string                // software version, at most MaxVersion bytes; empty if unknown
+	Relay      bool                  // the node forwards messages for members that cannot reach each other
 	HomeRelays []RelayHint           // best first, at most MaxHomeRelays; see the package comment
-	Leaving    bool                  // the node is being stopped properly; its next start has a later epoch
-	Requires   uint64                // the lowest Level that a member needs to speak with this one; 0: any
-	WebSocket  string                // URL at which it accepts WebSockets, at most MaxURL bytes; empty: none
-	Metered    bool                  // its line is paid by the byte; it is no Relay then
-	Hub        bool                  // offers to be the hub of the members that join through it; it is a Relay then
-	Ephemeral  bool                  // its identity is short-lived, so members do not remember it; it is no Hub then
-	Claim      Claim                 // against other processes with this identity
+	Leaving    bool                  // the node is shutting down cleanly; its next start has a higher epoch
+	Requires   uint64                // the lowest Level that a member needs to communicate with the node; 0 allows any
+	WebSocket  string                // the URL at which the node accepts WebSockets, at most MaxURL bytes; may be empty
+	Metered    bool                  // the node's link is metered; Relay is then false
+	Hub        bool                  // the node offers to be the hub of the members that join through it; Relay is then true
+	Ephemeral  bool                  // the identity is short-lived, so members do not remember it; Hub is then false
+	Claim      Claim                 // decides conflicts with other processes that have this identity
 }
 
-// ValidName reports whether name may be a node name: 1 to MaxName bytes of
-// UTF-8, only visible characters, and neither '@' (device@node), '/' (names
-// become file names) nor a leading '-' (a command-line option).
+// ValidName reports whether name is a valid node name: 1 to MaxName bytes of UTF-8, with only visible
+// characters. It must not contain '@', which separates the parts of device@node. Because names become
+// file names, it must not contain '/', or be "." or "..". It must not start with '-', which would look
+// like a command-line option.
 func ValidName(name string) bool {
 	if len(name) < 1 || len(name) > MaxName || name[0] == '-' || name == "." || name == ".." || !utf8.ValidString(name) {
 		return false
@@ -90,7 +91,7 @@ func ValidName(name string) bool {
 	})
 }
 
-// check returns the first rule of the format that r breaks, nil if none.
+// check returns an error for the first rule of the format that r breaks, or nil if r is valid.
 func (r *Record) check() error {
 	isUniqueLocal := r.KubeSpan.Is6() && r.KubeSpan.IsPrivate() && r.KubeSpan.Zone() == ""
 	switch {
@@ -128,8 +129,8 @@ func (r *Record) check() error {
 	return nil
 }
 
-// checkEndpoint refuses an address to which no datagram can be sent. Loopback is allowed:
-// several agents on one machine can be a mesh too.
+// checkEndpoint rejects an address to which no datagram can be sent. Loopback addresses are allowed,
+// because several agents on one host can also form a mesh.
 func checkEndpoint(e netip.AddrPort) error {
 	a := e.Addr()
 	if !a.IsValid() || a.Is4In6() || a.Zone() != "" || a.IsUnspecified() || a.IsMulticast() || e.Port() == 0 {

@@ -8,26 +8,26 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// MaxRecords bounds a Roster and a members list. A holder of the secret could
-// otherwise fill the memory of every member with made-up identities.
+// MaxRecords is the maximum number of records in a Roster or a members list. Without a limit, a holder
+// of the secret could fill the memory of every member with invented identities.
 const MaxRecords = 4096
 
-// Outcome says what became of a record given to Roster.Merge.
+// Outcome describes what Roster.Merge did with a record.
 type Outcome int
 
 const (
-	// Same: the roster holds these very bytes already.
+	// Same means that the roster already holds an identical record.
 	Same Outcome = iota
-	// Older: the roster holds a newer record of the node.
+	// Older means that the roster already holds a newer record of the node.
 	Older
-	// Added: the first record of the node.
+	// Added means that the record was stored as the first record of the node.
 	Added
-	// Newer: it replaced an older record of the node.
+	// Newer means that the record replaced an older record of the node.
 	Newer
-	// Own: a record of this node that another process made and that is not older than
-	// ours. The roster does not take it; OwnEpoch says what it means.
+	// Own means that another process created a record of this node that is not older than ours. The
+	// roster does not store it. OwnEpoch explains how this can happen.
 	Own
-	// Full: the first record of a node. The roster does not take it because it is full.
+	// Full means that the record is from a new node, and was not stored because the roster is full.
 	Full
 )
 
@@ -46,10 +46,10 @@ func (o Outcome) String() string {
 type Roster struct {
 	mu      sync.Mutex
 	self    Signed
-	records map[identity.NodeID]Signed // without self
+	records map[identity.NodeID]Signed // the records of all other nodes
 }
 
-// New makes the roster of the node whose newest record is self. If there is none yet, pass
+// New creates the roster of the node whose newest record is self. If the node has no record yet, pass
 // the zero Signed, and call SetSelf before the first Merge.
 func New(self Signed) *Roster {
 	return &Roster{self: self, records: make(map[identity.NodeID]Signed)}
@@ -71,8 +71,8 @@ func (r *Roster) Self() Signed {
 	return r.self
 }
 
-// Merge takes s if it is the newest record of its node. Merging is commutative,
-// associative and idempotent as long as the roster is not full.
+// Merge stores s if it is the newest record of its node. Merging is commutative, associative and
+// idempotent as long as the roster is not full.
 func (r *Roster) Merge(s Signed) Outcome {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -100,7 +100,8 @@ func (r *Roster) Merge(s Signed) Outcome {
 	return Added
 }
 
-// mergeOwn never takes a record: only this process makes its own records.
+// mergeOwn classifies a record of this node. It never stores the record, because only SetSelf changes
+// our own record.
 func (r *Roster) mergeOwn(s Signed) Outcome {
 	switch {
 	case foreign(r.self, s):
@@ -122,7 +123,7 @@ func (r *Roster) Get(id identity.NodeID) (Signed, bool) {
 	return s, ok
 }
 
-// NameOf returns the name of a node for people: that in its record, else the beginning of its
+// NameOf returns a node's name for display. If the node is unknown, it returns the short form of its
 // NodeID.
 func (r *Roster) NameOf(id identity.NodeID) string {
 	if s, known := r.Get(id); known {
@@ -143,14 +144,14 @@ func (r *Roster) All() []Signed {
 	return all
 }
 
-// others returns the records without self, in no order.
+// others returns the records of all other nodes, in no particular order.
 func (r *Roster) others() []Signed {
 	all := make([]Signed, 0, len(r.records)+1)
 	return slices.AppendSeq(all, maps.Values(r.records))
 }
 
-// Remove forgets a node; this node itself stays. It reports whether the node
-// was known.
+// Remove deletes the record of a node, and reports whether there was one. It never deletes this node's
+// own record.
 func (r *Roster) Remove(id identity.NodeID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

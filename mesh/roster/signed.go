@@ -12,13 +12,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// signatureContext makes sure that no other signature of a node verifies as one of a
-// record.
+// signatureContext separates record signatures from a node's other signatures, so that none of those
+// can be passed off as the signature of a record.
 const signatureContext = "serialspan node record v1"
 
-// Signed is a record with a verified signature. It is immutable and safe for
-// concurrent use. The zero value holds no record: IsZero reports it, Wire is
-// nil, and it compares less than every record.
+// Signed is a record with a verified signature. It is immutable and safe for concurrent use. The zero
+// value holds no record: IsZero returns true, Wire returns nil, and Compare orders it before every
+// record.
 type Signed struct {
 	v *signed
 }
@@ -30,10 +30,9 @@ type signed struct {
 	hash   [sha256.Size]byte
 }
 
-// Sign makes the signed record of a node. A nil r.Key is filled in; any other
-// must be that of id. IPv4-mapped endpoints are unmapped. If the record would be
-// larger than MaxWire, its last endpoints are left out. The error wraps
-// ErrRecord if r breaks a limit.
+// Sign validates and signs a node's record. If r.Key is nil, Sign fills it in. Otherwise it must be the
+// public key of id. IPv4-mapped endpoints are unmapped. If the record would be larger than MaxWire, its
+// last endpoints are omitted. The error wraps ErrRecord if r exceeds a limit.
 func Sign(id *identity.Identity, cluster identity.ClusterID, r Record) (Signed, error) {
 	r = r.clone()
 	if r.Key == nil {
@@ -50,7 +49,7 @@ func Sign(id *identity.Identity, cluster identity.ClusterID, r Record) (Signed, 
 	}
 	body, err := encodeBody(&r)
 	for err == nil && len(body)+ed25519.SignatureSize > MaxWire {
-		r.Endpoints = r.Endpoints[:len(r.Endpoints)-1] // without any, every record fits
+		r.Endpoints = r.Endpoints[:len(r.Endpoints)-1] // the loop ends, because a record without endpoints always fits
 		body, err = encodeBody(&r)
 	}
 	if err != nil {
@@ -60,8 +59,8 @@ func Sign(id *identity.Identity, cluster identity.ClusterID, r Record) (Signed, 
 	return newSigned(r, wire), nil
 }
 
-// Parse reads and verifies the wire form of a record of cluster. It does not
-// keep wire. The error wraps ErrRecord or ErrSignature.
+// Parse decodes a record, and verifies that it was signed for the given cluster. It does not retain
+// wire. The error wraps ErrRecord or ErrSignature.
 func Parse(cluster identity.ClusterID, wire []byte) (Signed, error) {
 	if len(wire) > MaxWire || len(wire) <= ed25519.SignatureSize {
 		return Signed{}, fmt.Errorf("parse node record: %w: %d bytes, want at most %d and more than %d", ErrRecord, len(wire), MaxWire, ed25519.SignatureSize)

@@ -15,7 +15,7 @@ import (
 	"unicode/utf16"
 )
 
-// Word returns a word of a fixed list in lower case, without the spaces around it.
+// Word normalizes a keyword: it converts text to lower case, and removes the surrounding spaces.
 func Word(text string) string { return strings.ToLower(strings.TrimSpace(text)) }
 
 // Bool reads the booleans of YAML 1.1 in any case, and 1 and 0.
@@ -40,8 +40,8 @@ func OnOff(text string) string {
 	return "off"
 }
 
-// Hex returns a USB ID in lower case and without 0x. It adds leading zeros only where the number
-// cannot be meant as another, decimal one: after 0x, and to a single digit.
+// Hex returns a USB ID in lower case and without 0x. It adds leading zeros only if the text cannot be a
+// decimal number with a different value: when it starts with 0x, or is a single digit.
 func Hex(text string, digits int) string {
 	number, marked := strings.CutPrefix(Word(text), "0x")
 	if number == "" {

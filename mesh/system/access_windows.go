@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/winrights"
 )
 
-// attributes returns an access list in SDDL in the form that calls which make an object take.
+// attributes converts an access list in SDDL to the structure that Windows needs to create an object.
 func attributes(sddl string) (*windows.SecurityAttributes, error) {
 	descriptor, err := windows.SecurityDescriptorFromString(sddl)
 	if err != nil {
@@ -31,7 +31,7 @@ func readAccess(h windows.Handle) (winrights.Access, error) {
 		access.Owner = owner.String()
 	}
 	list, _, err := descriptor.DACL()
-	if err != nil || list == nil { // as on a FAT disk
+	if err != nil || list == nil { // there is no access list, as on a FAT disk
 		access.Entries = winrights.NoList()
 		return access, nil
 	}
@@ -41,7 +41,7 @@ func readAccess(h windows.Handle) (winrights.Access, error) {
 			return winrights.Access{}, fmt.Errorf("read its access list: %w", err)
 		}
 		entry := winrights.Entry{Type: ace.Header.AceType, Rights: uint32(ace.Mask)}
-		if entry.Type == winrights.Allow { // other types have their SID elsewhere
+		if entry.Type == winrights.Allow { // other entry types store their SID at a different offset
 			entry.Account = (*windows.SID)(unsafe.Pointer(&ace.SidStart)).String()
 		}
 		access.Entries = append(access.Entries, entry)
@@ -49,7 +49,7 @@ func readAccess(h windows.Handle) (winrights.Access, error) {
 	return access, nil
 }
 
-// accessAt is readAccess for a path. flags are for CreateFile.
+// accessAt is like readAccess, but opens a path. flags is passed to CreateFile.
 func accessAt(path string, flags uint32) (winrights.Access, error) {
 	name, err := windows.UTF16PtrFromString(path)
 	if err != nil {
@@ -76,8 +76,8 @@ func CheckPrivate(f *os.File) error {
 // CheckTrusted returns an error if others own a file or folder, or can change it.
 func CheckTrusted(path string) error { return checkPath(path, winrights.Change) }
 
-// checkPath refuses a path at which others have one of the rights. If it is a link or a junction, both
-// that and its target count.
+// checkPath returns an error if an untrusted account has one of the rights to a path. For a link or a
+// junction, it checks both the link and its target.
 func checkPath(path string, rights uint32) error {
 	for _, flags := range [...]uint32{windows.FILE_FLAG_OPEN_REPARSE_POINT, 0} {
 		access, err := accessAt(path, flags)
@@ -91,7 +91,8 @@ func checkPath(path string, rights uint32) error {
 	return nil
 }
 
-// judge says who else has one of the rights, and how to end that.
+// judge returns an error if an untrusted account owns the object or has one of the rights. The error
+// names the account, and explains the fix.
 func judge(path string, access winrights.Access, rights uint32) error {
 	other, isOwner, found := self().Stranger(access, rights)
 	fault := ErrExposed
@@ -107,7 +108,7 @@ func judge(path string, access winrights.Access, rights uint32) error {
 	return fmt.Errorf(`its access list includes %s, so %w; remove that entry in the file's properties, under Security`, accountName(other), fault)
 }
 
-// accountName returns the name for a SID, or else the SID.
+// accountName returns the account name for a SID, or the SID itself if the lookup fails.
 func accountName(text string) string {
 	sid, err := windows.StringToSid(text)
 	if err != nil {
@@ -119,13 +120,14 @@ func accountName(text string) string {
 	return text
 }
 
-// Owner returns the user who owns a file, as User numbers them; UnknownUser after an error.
+// Owner returns the number of the user who owns a file (see User). It returns UnknownUser after an
+// error.
 func Owner(path string) int {
 	access, err := accessAt(path, 0)
 	if err != nil {
 		return UnknownUser
 	}
-	if access.Owner == self().User { // an elevated user has another number
+	if access.Owner == self().User { // use our own number, which is 0 if this process is elevated
 		return User()
 	}
 	return winrights.Token{User: access.Owner}.Number(hostSID())

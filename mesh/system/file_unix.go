@@ -14,20 +14,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// NoFollow is the flag with which os.OpenFile refuses a symbolic link.
+// NoFollow is the flag that makes os.OpenFile refuse a symbolic link.
 const NoFollow = syscall.O_NOFOLLOW
 
-// plainInShell are the characters of a path that needs no quotes in a command.
+// plainInShell lists the characters that need no quoting in a shell command.
 const plainInShell = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_@%+:,./-"
 
-// MakePrivateDir makes a folder that only this user can enter, unless it exists.
+// MakePrivateDir creates a folder that only this user can access, unless it already exists.
 func MakePrivateDir(dir string) error { return os.MkdirAll(dir, 0o700) }
 
-// MakeSharedDir makes a folder that all can read and only this user can change, unless it exists.
+// MakeSharedDir creates a folder that everyone can read and only this user can change, unless it
+// already exists.
 func MakeSharedDir(dir string) error { return os.MkdirAll(dir, 0o755) }
 
-// CreatePrivate makes a file that only this user can read, and opens it for writing. If the file exists,
-// the error wraps fs.ErrExist.
+// CreatePrivate creates a file that only this user can read, and opens it for writing. If the file
+// exists, the error wraps fs.ErrExist.
 func CreatePrivate(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 }
@@ -40,7 +41,7 @@ func CheckPrivate(f *os.File) error {
 		return err
 	case info.Mode().Perm() == 0o440 && isCredential(f.Name()):
 		return nil
-	case strings.Trim(f.Name(), plainInShell) != "": // the caller's error has the path, quoted
+	case strings.Trim(f.Name(), plainInShell) != "": // the path would need shell quoting; the caller's error already includes it
 		return fmt.Errorf("mode %#o: %w; set its mode to 600 with chmod", info.Mode().Perm(), ErrExposed)
 	}
 	return fmt.Errorf("mode %#o: %w; run: chmod 600 %s", info.Mode().Perm(), ErrExposed, f.Name())
@@ -55,7 +56,8 @@ func isCredential(path string) bool {
 	return errors.Join(linkErr, parentErr, err) == nil && os.SameFile(parent, credentials)
 }
 
-// Owner returns the user who owns a file, as User numbers them; UnknownUser after an error.
+// Owner returns the number of the user who owns a file (see User). It returns UnknownUser after an
+// error.
 func Owner(path string) int {
 	var stat unix.Stat_t
 	if unix.Stat(path, &stat) != nil {
@@ -78,13 +80,13 @@ func CopyAccess(fresh, old string) error {
 	return os.Chmod(fresh, info.Mode().Perm())
 }
 
-// MayWrite reports whether this process can make files in a folder.
+// MayWrite reports whether this process can create files in a folder.
 func MayWrite(dir string) bool { return unix.Access(dir, unix.W_OK) == nil }
 
 // Rename is os.Rename. The caller must have closed both files.
 func Rename(from, to string) error { return os.Rename(from, to) }
 
-// SyncDir waits until the names in a folder are on the disk.
+// SyncDir flushes a folder's entries to disk.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -97,7 +99,8 @@ func SyncDir(dir string) error {
 	return nil
 }
 
-// Lock locks a file until it is closed. It does not wait: the error is ErrLocked then.
+// Lock locks a file until it is closed. It does not block: if the file is already locked, it returns
+// ErrLocked.
 func Lock(f *os.File) error {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {

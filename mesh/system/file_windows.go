@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/winrights"
 )
 
-// NoFollow is 0: our folders have no links, since nobody else can write there.
+// NoFollow is 0 on Windows. Other users cannot write to our folders, so they cannot place links there.
 const NoFollow = 0
 
 // renameTime is how long Rename waits for a program that has one of the files open, such as a virus scanner.
@@ -21,7 +21,8 @@ const renameTime = 2 * time.Second
 
 var errUntrusted = errors.New("others can change it")
 
-// MakePrivateDir makes a folder that only this user can enter. It refuses an existing one that is not so.
+// MakePrivateDir creates a folder that only this user can access. It fails if the folder exists and
+// others can access it.
 func MakePrivateDir(dir string) error {
 	if err := makeDir(dir, self().PrivateDir()); err != nil {
 		return err
@@ -29,12 +30,12 @@ func MakePrivateDir(dir string) error {
 	return checkPath(dir, winrights.Read|winrights.Change)
 }
 
-// MakeSharedDir makes a folder that only this user can change, unless it exists. All can read it, if this
-// user is an administrator.
+// MakeSharedDir creates a folder that only this user can change, unless it already exists. If this user
+// is an administrator, everyone can read the folder.
 func MakeSharedDir(dir string) error { return makeDir(dir, self().SharedDir()) }
 
-// makeDir makes a folder and those above it. Every user can make a folder in ProgramData, so it checks
-// the host's own folders also if they exist.
+// makeDir creates a folder and its parents. Any user can create a folder in ProgramData, so makeDir
+// checks that ConfigDir and ProgramDir are trusted even if they already exist.
 func makeDir(dir, sddl string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -61,8 +62,8 @@ func makeDir(dir, sddl string) error {
 	return nil
 }
 
-// CreatePrivate makes a file that only this user can read, and opens it for writing. If the file exists,
-// the error wraps fs.ErrExist. The file has its access list from the first moment.
+// CreatePrivate creates a file that only this user can read, and opens it for writing. If the file
+// exists, the error wraps fs.ErrExist. The access list is set atomically when the file is created.
 func CreatePrivate(path string) (*os.File, error) {
 	name, nameErr := windows.UTF16PtrFromString(path)
 	access, err := attributes(self().PrivateFile())
@@ -76,7 +77,7 @@ func CreatePrivate(path string) (*os.File, error) {
 	return os.NewFile(uintptr(h), path), nil
 }
 
-// MayWrite reports whether this process can make files in a folder.
+// MayWrite reports whether this process can create files in a folder.
 func MayWrite(dir string) bool {
 	f, err := CreatePrivateIn(dir, ".probe-")
 	if err != nil {
@@ -87,8 +88,8 @@ func MayWrite(dir string) bool {
 	return true
 }
 
-// Rename is os.Rename. The caller must have closed both files. Rename waits a moment for other programs to
-// do the same.
+// Rename is like os.Rename, but retries for a short time while another program has one of the files
+// open. The caller must have closed both files.
 func Rename(from, to string) error {
 	for began := time.Now(); ; time.Sleep(20 * time.Millisecond) {
 		err := os.Rename(from, to)
@@ -99,10 +100,11 @@ func Rename(from, to string) error {
 	}
 }
 
-// SyncDir does nothing: Windows cannot sync a folder, and NTFS has its names in a journal.
+// SyncDir does nothing. Windows cannot sync a folder, and NTFS journals its directory entries.
 func SyncDir(string) error { return nil }
 
-// Lock locks a file until it is closed. It does not wait: the error is ErrLocked then.
+// Lock locks a file until it is closed. It does not block: if the file is already locked, it returns
+// ErrLocked.
 func Lock(f *os.File) error {
 	err := windows.LockFileEx(windows.Handle(f.Fd()), windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0, new(windows.Overlapped))
 	if errors.Is(err, windows.ERROR_LOCK_VIOLATION) {

@@ -15,10 +15,11 @@ import (
 // Admin is the name of user 0 in messages.
 const Admin = "root"
 
-// Errors of the network, for errors.Is. Windows has other numbers than those of package syscall.
+// These are network errors for use with errors.Is. They are defined here because Windows does not use
+// the numbers in package syscall.
 const (
 	AddressInUse       = syscall.EADDRINUSE
-	AlreadyJoined      = syscall.EADDRINUSE // the socket is in that multicast group
+	AlreadyJoined      = syscall.EADDRINUSE // the socket has already joined the multicast group
 	ConnectionRefused  = syscall.ECONNREFUSED
 	ConnectionReset    = syscall.ECONNRESET
 	HostDown           = syscall.EHOSTDOWN
@@ -31,10 +32,10 @@ const (
 // User returns the number of this process's user. 0 is the user with all rights.
 func User() int { return os.Geteuid() }
 
-// ConfigDir returns the folder with the configuration of the host's agent.
+// ConfigDir returns the configuration folder of the system-wide agent.
 func ConfigDir() string { return "/etc/serialspan" }
 
-// StateDir returns the state directory of the host's agent.
+// StateDir returns the state directory of the system-wide agent.
 func StateDir() string {
 	if runtime.GOOS == "linux" {
 		return "/var/lib/serialspan"
@@ -42,10 +43,10 @@ func StateDir() string {
 	return "/var/db/serialspan"
 }
 
-// UserConfigDir is ConfigDir for an agent of this user.
+// UserConfigDir returns the configuration folder of an agent that runs as this user.
 func UserConfigDir() string { return userDir("XDG_CONFIG_HOME", ".config") }
 
-// UserStateDir is StateDir for an agent of this user.
+// UserStateDir returns the state directory of an agent that runs as this user.
 func UserStateDir() string { return userDir("XDG_STATE_HOME", ".local/state") }
 
 // userDir follows the XDG base directory specification: a relative value in
@@ -61,7 +62,7 @@ func userDir(variable, below string) string {
 	return filepath.Join(home, below, "serialspan")
 }
 
-// CPUTime returns how long the threads of this process have run, in the program and the kernel.
+// CPUTime returns the user and system CPU time that this process has used.
 func CPUTime() time.Duration {
 	var u unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &u) != nil {

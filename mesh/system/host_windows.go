@@ -12,10 +12,10 @@ import (
 // Admin is the name of user 0 in messages.
 const Admin = "an elevated administrator"
 
-// Errors of the network, for errors.Is. Winsock has other numbers than those of package syscall.
+// These are network errors for use with errors.Is. Winsock does not use the numbers in package syscall.
 const (
 	AddressInUse       = windows.WSAEADDRINUSE
-	AlreadyJoined      = windows.WSAEADDRNOTAVAIL // the socket is in that multicast group
+	AlreadyJoined      = windows.WSAEADDRNOTAVAIL // the socket has already joined the multicast group
 	ConnectionRefused  = windows.WSAECONNREFUSED
 	ConnectionReset    = windows.WSAECONNRESET
 	HostDown           = windows.WSAEHOSTDOWN
@@ -26,34 +26,37 @@ const (
 )
 
 const (
-	// ServiceName is the name of the service of the host's agent.
+	// ServiceName is the name of the agent's Windows service.
 	ServiceName = "serialspan"
-	// ServiceKey is the service's key below HKEY_LOCAL_MACHINE. Only administrators can change it.
+	// ServiceKey is the service's registry key below HKEY_LOCAL_MACHINE. Only administrators can change
+	// it.
 	ServiceKey = `SYSTEM\CurrentControlSet\Services\` + ServiceName
-	// InstallerValue is the value in ServiceKey with the SID of the user who has installed the service.
+	// InstallerValue is the registry value in ServiceKey that holds the SID of the user who installed
+	// the service.
 	InstallerValue = "InstalledBy"
 )
 
-// ConfigDir returns the folder with the configuration of the host's agent.
+// ConfigDir returns the configuration folder of the system-wide agent.
 func ConfigDir() string { return knownDir(windows.FOLDERID_ProgramData, `C:\ProgramData`) }
 
-// StateDir returns the state directory of the host's agent.
+// StateDir returns the state directory of the system-wide agent.
 func StateDir() string { return filepath.Join(ConfigDir(), "state") }
 
-// ProgramDir returns the folder with the program that the service runs.
+// ProgramDir returns the folder that contains the service's executable.
 func ProgramDir() string { return knownDir(windows.FOLDERID_ProgramFiles, `C:\Program Files`) }
 
 // LogFile returns the path of the service's log.
 func LogFile() string { return filepath.Join(ConfigDir(), "serialspan.log") }
 
-// UserConfigDir is ConfigDir for an agent of this user.
+// UserConfigDir returns the configuration folder of an agent that runs as this user.
 func UserConfigDir() string { return knownDir(windows.FOLDERID_LocalAppData, os.TempDir()) }
 
-// UserStateDir is StateDir for an agent of this user.
+// UserStateDir returns the state directory of an agent that runs as this user.
 func UserStateDir() string { return filepath.Join(UserConfigDir(), "state") }
 
-// knownDir returns our folder in one of Windows. It does not read the environment, which an elevated
-// process gets from its user.
+// knownDir returns the SerialSpan folder inside one of Windows's known folders. usual is the fallback
+// if the lookup fails. knownDir does not read environment variables, because an elevated process
+// inherits them from its unprivileged user.
 func knownDir(id *windows.KNOWNFOLDERID, usual string) string {
 	dir, err := windows.KnownFolderPath(id, windows.KF_FLAG_DONT_VERIFY)
 	if err != nil {
@@ -68,7 +71,7 @@ func MachineID() string { return machineValue(`SOFTWARE\Microsoft\Cryptography`,
 // Installer returns the SID of the user who has installed the service; "" if it is not installed.
 func Installer() string { return machineValue(ServiceKey, InstallerValue) }
 
-// machineValue returns a text below HKEY_LOCAL_MACHINE; "" after an error.
+// machineValue returns a string value from the registry below HKEY_LOCAL_MACHINE, or "" after an error.
 func machineValue(path, name string) string {
 	key, err := registry.OpenKey(registry.LOCAL_MACHINE, path, registry.QUERY_VALUE|registry.WOW64_64KEY)
 	if err != nil {
@@ -79,7 +82,7 @@ func machineValue(path, name string) string {
 	return text
 }
 
-// CPUTime returns how long the threads of this process have run, in the program and the kernel.
+// CPUTime returns the user and kernel CPU time that this process has used.
 func CPUTime() time.Duration {
 	var made, ended, kernel, user windows.Filetime
 	if windows.GetProcessTimes(windows.CurrentProcess(), &made, &ended, &kernel, &user) != nil {

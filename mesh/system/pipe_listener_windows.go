@@ -14,27 +14,28 @@ import (
 // pipeBuffer is the size of a pipe's buffer in each direction, in bytes.
 const pipeBuffer = 64 << 10
 
-// lingerTime is how long ListenPipe waits for a name that is taken. After a restart, the name stays taken
-// until all clients of the old agent have closed their ends.
+// lingerTime is how long ListenPipe waits for a pipe name that is in use. After a restart, the name
+// stays in use until all clients of the old agent have closed their ends.
 const lingerTime = 3 * time.Second
 
-// pipeListener accepts the clients of a named pipe. One instance of the pipe always waits for the next
-// client, so that the name stays ours.
+// pipeListener accepts the clients of a named pipe. It always keeps one instance of the pipe waiting
+// for the next client, so that no other program can take the name.
 type pipeListener struct {
 	path   string
 	name   *uint16
 	access *windows.SecurityAttributes
 
 	closeOnce sync.Once
-	closing   windows.Handle // an event
+	closing   windows.Handle // an event that Close sets, to interrupt Accept
 
 	mu      sync.Mutex     // held during Accept
-	next    windows.Handle // the instance that waits; 0 after Close
+	next    windows.Handle // the pipe instance that waits for the next client; 0 after Close
 	connect windows.Overlapped
 }
 
-// ListenPipe makes the pipe for a path. This user, the administrators, and the accounts can connect, from this
-// host only. An account is the name or SID of a user or group. The connections are PipeConns.
+// ListenPipe creates the pipe for a path. This user, the administrators and the given accounts can
+// connect, but only from this host. An account is the name or SID of a user or group. Accept returns
+// connections of type PipeConn.
 func ListenPipe(path string, accounts ...string) (net.Listener, error) {
 	sids := make([]string, len(accounts))
 	for i, account := range accounts {
@@ -101,7 +102,8 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 	return conn, nil
 }
 
-// awaitClient waits until a client has opened next. That client may have gone again. mu is held.
+// awaitClient waits until a client has opened l.next. That client may already have disconnected again.
+// The caller holds mu.
 func (l *pipeListener) awaitClient() error {
 	err := windows.ConnectNamedPipe(l.next, &l.connect)
 	if errors.Is(err, windows.ERROR_IO_PENDING) {

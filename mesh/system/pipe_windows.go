@@ -16,10 +16,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/winrights"
 )
 
-// HostPipe is the control pipe of the host's agent. Only administrators can make a pipe with this prefix.
+// HostPipe is the control pipe of the system-wide agent. Only administrators can create a pipe with
+// this prefix.
 const HostPipe = `\\.\pipe\ProtectedPrefix\Administrators\serialspan`
 
-// ErrForeignPipe is wrapped by DialPipe's error if another user has made the pipe.
+// ErrForeignPipe is wrapped by DialPipe's error if another user created the pipe.
 var ErrForeignPipe = errors.New("it might not be the agent's")
 
 var (
@@ -27,7 +28,7 @@ var (
 	waitNamedPipe              = windows.NewLazySystemDLL("kernel32.dll").NewProc("WaitNamedPipeW")
 )
 
-// pipeName returns the pipe that stands for the path of a control socket.
+// pipeName returns the pipe name for the path of a control socket.
 func pipeName(path string) (*uint16, error) {
 	if absolute, err := filepath.Abs(path); err == nil {
 		path = absolute
@@ -41,8 +42,8 @@ type pipeAddress string
 func (pipeAddress) Network() string  { return "pipe" }
 func (a pipeAddress) String() string { return string(a) }
 
-// PipeConn is one end of a named pipe. It has deadlines, because os.NewFile gives an overlapped handle to
-// the runtime's poller.
+// PipeConn is one end of a named pipe. It supports deadlines, because os.NewFile registers an
+// overlapped handle with the runtime's poller.
 type PipeConn struct{ *os.File }
 
 // LocalAddr implements net.Conn.
@@ -63,7 +64,8 @@ func (c PipeConn) Write(b []byte) (int, error) {
 	return n, netError(err)
 }
 
-// netError turns an error of a file into that of a connection. net/http knows a timeout only in that form.
+// netError converts a file error to a network error, because net/http recognises a timeout only in that
+// form.
 func netError(err error) error {
 	failed, ok := errors.AsType[*os.PathError](err)
 	if !ok {
@@ -76,8 +78,8 @@ func netError(err error) error {
 	return &net.OpError{Op: failed.Op, Net: "pipe", Addr: pipeAddress(failed.Path), Err: cause}
 }
 
-// Caller returns the user at the client's end, as User numbers them; UnknownUser after an error. Windows
-// tells that only after something was read from the pipe.
+// Caller returns the number of the user at the client's end (see User), or UnknownUser after an error.
+// Windows provides this only after data has been read from the pipe.
 func (c PipeConn) Caller() int {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -88,7 +90,7 @@ func (c PipeConn) Caller() int {
 	return caller.Number(hostSID())
 }
 
-// clientToken lets this thread act as the client of a pipe for a moment, and reads the thread's token.
+// clientToken briefly impersonates the pipe's client on this thread, to read the client's token.
 func clientToken(pipe uintptr) winrights.Token {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -107,7 +109,7 @@ func clientToken(pipe uintptr) winrights.Token {
 	return readToken(token)
 }
 
-// PipeExists reports whether somebody listens at the path. It does not connect.
+// PipeExists reports whether a server is listening on the pipe for a path. It does not connect.
 func PipeExists(path string) bool {
 	name, err := pipeName(path)
 	if err != nil {
@@ -117,8 +119,8 @@ func PipeExists(path string) bool {
 	return ok != 0 || errors.Is(err, windows.ERROR_SEM_TIMEOUT)
 }
 
-// DialPipe connects to the pipe for a path. It refuses a pipe that neither this user nor an administrator
-// has made. The server can find out who we are, but cannot act in our name.
+// DialPipe connects to the pipe for a path. It refuses a pipe that was created by neither this user nor
+// an administrator. The server can identify us, but cannot impersonate us.
 func DialPipe(ctx context.Context, path string) (net.Conn, error) {
 	name, err := pipeName(path)
 	if err != nil {
@@ -133,7 +135,7 @@ func DialPipe(ctx context.Context, path string) (net.Conn, error) {
 		if !errors.Is(err, windows.ERROR_PIPE_BUSY) {
 			return nil, &os.PathError{Op: "open", Path: path, Err: err}
 		}
-		select { // the server makes the next instance in a moment
+		select { // the server will create the next pipe instance in a moment
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-time.After(5 * time.Millisecond):

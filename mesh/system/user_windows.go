@@ -17,7 +17,8 @@ func UserSID() string { return self().User }
 
 var self = sync.OnceValue(func() winrights.Token { return readToken(windows.GetCurrentProcessToken()) })
 
-// hostSID returns the SID with which those of the host's own accounts begin; "" if it is not known.
+// hostSID returns the SID of this host, which is the prefix of its local accounts' SIDs. It returns ""
+// if the SID is unknown.
 var hostSID = sync.OnceValue(func() string {
 	name, err := windows.ComputerName()
 	if err != nil {
@@ -30,7 +31,8 @@ var hostSID = sync.OnceValue(func() string {
 	return sid.String()
 })
 
-// readToken returns the zero Token, which has no rights, after an error.
+// readToken reads the user and groups of a token. After an error, it returns the zero Token, which has
+// no rights.
 func readToken(token windows.Token) winrights.Token {
 	user, err := token.GetTokenUser()
 	if err != nil {

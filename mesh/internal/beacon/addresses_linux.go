@@ -11,11 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// linkAddresses returns the addresses of all links, by their index. It reads them at once: a host of a
-// Kubernetes cluster has hundreds of links, and net.Interface.Addrs reads all addresses for each of them.
+// linkAddresses returns the addresses of all links, keyed by interface index. It reads them in a single
+// request. A Kubernetes host can have hundreds of links, and net.Interface.Addrs would read all
+// addresses again for each of them.
 //
-// Each message of the answer to RTM_GETADDR holds struct ifaddrmsg, which is family (1), prefix
-// length (1), flags (1), scope (1), index (4), and attributes; see rtnetlink(7).
+// Each message in the response to RTM_GETADDR holds a struct ifaddrmsg, followed by attributes. The
+// struct consists of family (1 byte), prefix length (1), flags (1), scope (1) and index (4). See
+// rtnetlink(7).
 func linkAddresses() (map[int][]netip.Prefix, error) {
 	table, err := syscall.NetlinkRIB(unix.RTM_GETADDR, unix.AF_UNSPEC)
 	if err != nil {

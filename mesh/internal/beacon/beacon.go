@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	// Port is the UDP port of all beacons, in both directions.
+	// Port is the UDP source and destination port of all beacons.
 	Port = 51822
 
-	// pollEvery is the time between two looks at the host's links.
+	// pollEvery is the interval at which the host's links are checked for changes.
 	pollEvery = 10 * time.Second
 
-	// rejoinEvery is the time after which groups are left and joined again. Some
-	// switches forward to members of a group only, and forget them unless a router asks
-	// for memberships. Not every link has such a router (RFC 4541 section 2.1.1).
+	// rejoinEvery is the interval at which we leave and rejoin the multicast groups. Some switches
+	// forward multicast only to group members, and forget the members unless a router queries them. Not
+	// every link has such a router (RFC 4541 section 2.1.1).
 	rejoinEvery = 2 * time.Minute
 
-	// maxLinks bounds the links in use; Linux lets a socket be in 20 IPv4
-	// groups (net.ipv4.igmp_max_memberships).
+	// maxLinks is the maximum number of links that beacons use. Linux allows 20 IPv4 group memberships
+	// per socket (net.ipv4.igmp_max_memberships).
 	maxLinks = 16
 
-	// backlog bounds the datagrams that wait for Run; more are dropped.
+	// backlog is the maximum number of received datagrams that wait for Run. Further ones are dropped.
 	backlog = 64
 )
 
-// Where beacons go.
+// Beacons are sent to these multicast groups.
 var (
 	group6 = netip.MustParseAddr("ff12::d370:616e")
 	group4 = netip.MustParseAddr("239.255.83.83")
@@ -44,61 +44,61 @@ var ErrConfig = errors.New("incomplete configuration")
 
 // Config sets up a Beacon. Keys, Port and OnPeer are required.
 type Config struct {
-	// Keys returns identity.Secret.BeaconKey of the secret in force first and
-	// of others that are known, which open beacons but seal none. Called on
+	// Keys returns the identity.Secret.BeaconKey of each known secret, starting with the current one.
+	// The first key encrypts our beacons, and all keys are tried on received beacons. Keys is called on
 	// Run's goroutine for each beacon.
 	Keys func() [][32]byte
 
 	// Port is the UDP port of the mesh's socket, as others on the link see it.
 	Port uint16
 
-	// OnPeer gets the address of what may be a member: it is on a link of ours, and has
-	// a zone if it is link-local. The same address may come again every few seconds.
-	// Called on Run's goroutine; it must not block.
+	// OnPeer is called with the address of a possible member. The address is on one of our links, and
+	// has a zone if it is link-local. The same address may be reported again every few seconds. OnPeer
+	// runs on Run's goroutine, and must not block.
 	OnPeer func(netip.AddrPort)
 
-	// OnFailure gets the reason why beacons cannot be sent, and nil when they can again.
-	// Called on Run's goroutine; it must not block. Default: nothing is called.
+	// OnFailure is called with the reason why beacons cannot be sent, or with nil if they can. It is
+	// optional. It runs on Run's goroutine, and must not block.
 	OnFailure func(error)
 
-	// Skip leaves out a link by its name; default none. Links that are down,
-	// loopback, point-to-point, without multicast or without any address but a
-	// link-local one are left out anyway.
+	// Skip reports whether to ignore the link with the given name. It is optional. A link is always
+	// ignored if it is down, loopback or point-to-point, does not support multicast, or has only an
+	// IPv6 link-local address.
 	Skip func(name string) bool
 
-	// Logger gets a warning when beacons cannot be sent and debug events else;
-	// default discards.
+	// Logger receives a warning when beacons cannot be sent, and otherwise only debug events. By
+	// default they are discarded.
 	Logger *slog.Logger
 }
 
-// Beacon sends beacons and receives those of others.
+// Beacon sends beacons, and receives those of other agents.
 type Beacon struct {
 	cfg    Config
 	medium medium
 	own    Start
 
-	// Run's:
+	// Only Run's goroutine uses the fields below.
 	start    time.Time
 	machine  *Machine
 	links    []link
 	polled   bool
 	rejoined time.Duration
-	failure  error // why beacons cannot be sent or received now; nil: they can
+	failure  error // why beacons cannot be sent or received; nil if they can
 }
 
-// link is an interface that beacons use.
+// link is a network interface that beacons use.
 type link struct {
 	index    int
 	name     string
-	v6       bool           // it has a link-local address
-	prefixes []netip.Prefix // its IPv4 addresses, with their lengths
+	v6       bool           // the interface has an IPv6 link-local address
+	prefixes []netip.Prefix // the interface's IPv4 addresses, with their prefix lengths
 }
 
 func (l link) equal(o link) bool {
 	return l.index == o.index && l.name == o.name && l.v6 == o.v6 && slices.Equal(l.prefixes, o.prefixes)
 }
 
-// onLink reports whether hosts on this link can have an address.
+// onLink reports whether an address can belong to a host on this link.
 func (l link) onLink(a netip.Addr) bool {
 	if a.Is6() {
 		return a.IsLinkLocalUnicast()
@@ -106,19 +106,19 @@ func (l link) onLink(a netip.Addr) bool {
 	return slices.ContainsFunc(l.prefixes, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// received is a datagram that came to one of the groups.
+// received is a datagram that was sent to one of the multicast groups.
 type received struct {
-	index int // of the link
+	index int // interface index of the receiving link
 	from  netip.Addr
 	data  []byte
 }
 
-// medium is where beacons travel: the kernel's sockets, or a test's.
+// medium sends and receives beacons. It is implemented by real sockets, and by a fake in tests.
 type medium interface {
-	// open begins to deliver what comes, from goroutines that close joins.
-	// Called again after an error, and at each poll.
+	// open starts goroutines that pass received datagrams to deliver. close waits for them to stop.
+	// open is called again at each poll, so that it can retry after an error.
 	open(deliver func(received)) error
-	links() ([]link, error) // usable ones, sorted by index
+	links() ([]link, error) // returns the usable links, sorted by index
 	join(link) error
 	leave(link)
 	send(link, []byte) error
@@ -141,9 +141,9 @@ func New(cfg Config) (*Beacon, error) {
 
 func (b *Beacon) now() time.Duration { return time.Since(b.start) }
 
-// Run sends and hears until ctx ends and then returns nil. It opens its sockets
-// on the calling goroutine's thread, so in that thread's network namespace.
-// What the kernel refuses is logged and tried again; Run does not fail.
+// Run sends and receives beacons until ctx ends, and then returns nil. It opens its sockets on the
+// calling goroutine's thread, and so in that thread's network namespace. Run never fails: it logs
+// errors from the kernel, and retries.
 func (b *Beacon) Run(ctx context.Context) error {
 	defer b.medium.close()
 	b.start = time.Now()
@@ -152,7 +152,7 @@ func (b *Beacon) Run(ctx context.Context) error {
 	deliver := func(r received) {
 		select {
 		case heard <- r:
-		default: // too many wait; beacons repeat
+		default: // the queue is full, but the sender will repeat its beacon
 		}
 	}
 	b.poll(deliver)
@@ -175,13 +175,13 @@ func (b *Beacon) Run(ctx context.Context) error {
 	}
 }
 
-// poll follows the host's links.
+// poll updates the list of links, and joins or leaves the multicast groups on them.
 func (b *Beacon) poll(deliver func(received)) {
 	err := b.medium.open(deliver)
 	links, linksErr := b.medium.links()
 	if linksErr != nil {
 		b.fail(errors.Join(err, linksErr))
-		return // the links in use stay as they are
+		return // keep using the current links
 	}
 	links = slices.DeleteFunc(links, func(l link) bool { return b.cfg.Skip(l.name) })
 	if len(links) > maxLinks {
@@ -210,14 +210,15 @@ func (b *Beacon) poll(deliver func(received)) {
 	b.links = links
 	slices.Sort(names)
 	b.fail(err)
-	if changed && b.polled { // at start the machine sends beacons anyway
+	if changed && b.polled { // the first poll needs no extra burst, because Run starts with one
 		b.cfg.Logger.Debug("links for beacons", "links", names)
 		b.machine.LinksChanged(b.now())
 	}
 	b.polled = true
 }
 
-// fail notes why there are no beacons, and logs each reason once.
+// fail records why beacons are unavailable, or nil if they work. It logs a warning only when the reason
+// changes.
 func (b *Beacon) fail(err error) {
 	if err != nil && fmt.Sprint(err) != fmt.Sprint(b.failure) {
 		b.cfg.Logger.Warn("beacons are unavailable, members on this link may not be discovered", "err", err)
@@ -228,7 +229,7 @@ func (b *Beacon) fail(err error) {
 	}
 }
 
-// send sends a beacon by every link.
+// send sends a beacon on every link.
 func (b *Beacon) send() {
 	defer func() { b.machine.Sent(b.now()) }()
 	keys := b.cfg.Keys()
@@ -247,7 +248,7 @@ func (b *Beacon) send() {
 	}
 }
 
-// receive takes a datagram that came to a group.
+// receive handles a datagram that was sent to one of the multicast groups.
 func (b *Beacon) receive(r received) {
 	i := slices.IndexFunc(b.links, func(l link) bool { return l.index == r.index })
 	if i < 0 || !b.links[i].onLink(r.from) {
@@ -271,7 +272,7 @@ func (b *Beacon) receive(r received) {
 	}
 }
 
-// open tries the keys in turn.
+// open decrypts a beacon, trying each key in turn.
 func (b *Beacon) open(datagram []byte) (Hello, error) {
 	err := ErrForeign
 	for _, key := range b.cfg.Keys() {

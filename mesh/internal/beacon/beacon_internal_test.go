@@ -178,7 +178,7 @@ func TestAgentsFindEachOther(t *testing.T) {
 		a.peers()
 		b.peers()
 		// A third starts later, on another port. The others find it at once. It finds them when
-		// they answer, which may take answerGap and more.
+		// they answer, which may take responseGap and more.
 		c := start(t, lan.add("192.0.2.3/24"), 7000, nil, 1)
 		time.Sleep(responseGap + responseMin + responseSpread)
 		if got := a.peers(); !strings.Contains(got, "192.0.2.3:7000") {

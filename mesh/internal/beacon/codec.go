@@ -9,7 +9,7 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// Len is the length of every beacon, bytes.
+// Len is the length of every beacon, in bytes.
 const Len = chacha20poly1305.NonceSizeX + bodyLen + chacha20poly1305.Overhead
 
 const (
@@ -18,28 +18,28 @@ const (
 	extraData = "serialspan beacon v1"
 )
 
-// Errors of Open.
+// Errors returned by Open.
 var (
-	// ErrMalformed: it is no beacon, or its port is 0.
+	// ErrMalformed means that the datagram is not a beacon, or that its port is 0.
 	ErrMalformed = errors.New("malformed beacon")
-	// ErrForeign: it does not open with the key. It is of another cluster, or of an
-	// older or newer secret.
+	// ErrForeign means that the key cannot decrypt the beacon. The beacon comes from a different
+	// cluster, or uses an older or newer secret.
 	ErrForeign = errors.New("beacon uses a different secret")
-	// ErrVersion: it opens, but is of a version that this one does not know.
+	// ErrVersion means that the beacon was decrypted, but has an unknown version.
 	ErrVersion = errors.New("beacon uses a different version")
 )
 
-// Start is another for each run of each agent.
+// Start is a random value that identifies one run of an agent.
 type Start [16]byte
 
-// Hello is what a beacon says.
+// Hello is the content of a beacon.
 type Hello struct {
-	Port  uint16 // of the mesh's UDP socket; not 0
+	Port  uint16 // the UDP port of the sender's mesh socket; never 0
 	Start Start
 }
 
-// Seal returns a beacon of Len bytes, no two alike. The key is
-// identity.Secret.BeaconKey.
+// Seal encrypts h into a beacon of Len bytes. A random nonce makes every beacon different. The key
+// comes from identity.Secret.BeaconKey.
 func Seal(key [32]byte, h Hello) ([]byte, error) {
 	var nonce [chacha20poly1305.NonceSizeX]byte
 	_, _ = rand.Read(nonce[:]) // never fails
@@ -60,7 +60,7 @@ func seal(key [32]byte, nonce [chacha20poly1305.NonceSizeX]byte, h Hello) ([]byt
 	return aead.Seal(out, nonce[:], body[:], []byte(extraData)), nil
 }
 
-// Open reads a beacon. The errors are ErrMalformed, ErrForeign and ErrVersion.
+// Open decrypts a beacon. It can return ErrMalformed, ErrForeign or ErrVersion.
 func Open(key [32]byte, datagram []byte) (Hello, error) {
 	if len(datagram) != Len {
 		return Hello{}, ErrMalformed

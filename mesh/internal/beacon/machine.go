@@ -11,42 +11,42 @@ import (
 )
 
 const (
-	// period is the mean time between two beacons when nothing happens; 72
-	// bytes and headers each, 4 bytes/s on the link.
+	// period is the mean interval between beacons in the steady state. Each beacon has 72 bytes plus
+	// headers, which makes about 4 bytes per second on the link.
 	period = 30 * time.Second
 
-	// responseGap is the least time between two beacons that answer others. So neither many
-	// agents that start at once nor somebody who sends recorded beacons can make us send
-	// many.
+	// responseGap is the minimum time between our last beacon and one that responds to a new agent. It
+	// limits how much we send when many agents start together, or when an attacker replays beacons.
 	responseGap = time.Second
-	// An answer waits from answerMin to answerMin + answerSpread, so that many agents on a
-	// link do not all answer at the same moment.
+	// A response is delayed by responseMin plus a random part of responseSpread, so that the agents on
+	// a link do not all respond at the same moment.
 	responseMin, responseSpread = 50 * time.Millisecond, 250 * time.Millisecond
 
-	// settleTime is how long a new link gets until it works.
+	// settleTime is how long we wait for a new link to become usable.
 	settleTime = 100 * time.Millisecond
 
-	// suggestAgain is how long an address is not suggested again.
+	// suggestAgain is the minimum interval between two suggestions of the same address.
 	suggestAgain = 3 * time.Second
 
-	// Suggestions per second and at once. Each costs a join handshake whose first datagram
-	// has 1200 bytes, so somebody who sends recorded beacons causes 10 kB/s at most.
+	// Suggestions are limited to suggestRate per second, with bursts of suggestBurst. Each one starts a
+	// join handshake whose first datagram has 1200 bytes, so replayed beacons can cause at most 10 kB/s
+	// of traffic.
 	suggestRate, suggestBurst = 8, 32
 
-	// maxPeers bounds the addresses that are remembered. For a new one the address is
-	// forgotten from which nothing came for longest.
+	// maxPeers is the maximum number of addresses that are remembered. A new address replaces the one
+	// that has been silent for longest.
 	maxPeers = 256
 
-	// maxCopies is how often the same beacon counts. It comes once by each link that two
-	// hosts share and by each IP family. Somebody has recorded and sent again any further
-	// copies, perhaps from a false address.
+	// maxCopies is how many times the same beacon is accepted. A beacon arrives once for each IP family
+	// on each link that two hosts share. Further copies must be replays, possibly from a forged
+	// address.
 	maxCopies = 4
-	// maxNonces is how many beacons are remembered at least, and twice that at most. 100
-	// agents send so many in five minutes.
+	// The machine remembers between maxNonces and twice that many beacons. A hundred agents send
+	// maxNonces beacons in five minutes.
 	maxNonces = 1024
 )
 
-// burst is the gaps between the first beacons.
+// burst lists the intervals between the first beacons.
 var burst = [...]time.Duration{250 * time.Millisecond, time.Second, 3 * time.Second}
 
 // Machine decides when to send a beacon, and whether to try the address that another
@@ -58,15 +58,15 @@ type Machine struct {
 
 	next, sent time.Duration
 	everSent   bool
-	step       int // index of the next gap in burst
+	step       int // index of the next interval in burst
 
-	recent, older map[nonce]int // copies of beacons that came
+	recent, older map[nonce]int // how many times each beacon has arrived, in two generations
 
 	peers       map[netip.AddrPort]peer
 	suggestions quota.Quota
 }
 
-// nonce is the beginning of a beacon's nonce, enough to know it again.
+// nonce is the start of a beacon's nonce, which is enough to recognise the beacon.
 type nonce [16]byte
 
 type peer struct {
@@ -83,7 +83,7 @@ func NewMachine(own Start, jitter func(d time.Duration) time.Duration) *Machine 
 // Next returns when the next beacon is due.
 func (m *Machine) Next() time.Duration { return m.next }
 
-// Sent says that a beacon went out now.
+// Sent records that a beacon has just been sent, and schedules the next one.
 func (m *Machine) Sent(now time.Duration) {
 	m.sent = now
 	m.everSent = true
@@ -95,14 +95,14 @@ func (m *Machine) Sent(now time.Duration) {
 	m.next = now + period*3/4 + m.jitter(period/2)
 }
 
-// LinksChanged says that links came or changed: a burst of beacons follows.
+// LinksChanged schedules a burst of beacons. Call it when a link has appeared or changed.
 func (m *Machine) LinksChanged(now time.Duration) {
 	m.step = 0
 	m.next = now + settleTime
 }
 
-// IsReplay reports whether a beacon has come so often that somebody must have recorded it
-// and sent it again.
+// IsReplay counts the arrival of a beacon. It reports whether the beacon has arrived so often that it
+// must be a replay.
 func (m *Machine) IsReplay(datagram []byte) bool {
 	n := nonce(datagram)
 	if len(m.recent) >= maxNonces {
@@ -118,8 +118,8 @@ func (m *Machine) IsReplay(datagram []byte) bool {
 	return m.recent[n] > maxCopies
 }
 
-// Heard takes a beacon that came from an address. It returns where a member may
-// be found and whether to try it now.
+// Heard processes a beacon that arrived from an address. It returns the address and port of the
+// possible member, and whether to try a handshake with it now.
 func (m *Machine) Heard(now time.Duration, from netip.Addr, h Hello) (netip.AddrPort, bool) {
 	if h.Start == m.own {
 		return netip.AddrPort{}, false
@@ -145,7 +145,8 @@ func (m *Machine) Heard(now time.Duration, from netip.Addr, h Hello) (netip.Addr
 	return where, true
 }
 
-// scheduleResponse makes the next beacon come soon, for an agent that has just started.
+// scheduleResponse brings the next beacon forward, so that an agent that has just started finds us
+// quickly.
 func (m *Machine) scheduleResponse(now time.Duration) {
 	at := now
 	if m.everSent {
@@ -154,7 +155,7 @@ func (m *Machine) scheduleResponse(now time.Duration) {
 	m.next = min(m.next, at+responseMin+m.jitter(responseSpread))
 }
 
-// evictOldest drops the peer from which nothing came for longest; of several, the one with the
+// evictOldest removes the peer that has been silent for longest. On a tie, it removes the one with the
 // lowest address.
 func (m *Machine) evictOldest() {
 	oldest := slices.MinFunc(slices.Collect(maps.Keys(m.peers)), func(a, b netip.AddrPort) int {

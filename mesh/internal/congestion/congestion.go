@@ -1,25 +1,33 @@
-// Package congestion finds out whether the line to a member is full, and how far apart small packets
-// should be then. A relayed packet has some 270 bytes of headers, so a stream of small writes fills a
-// line that could carry its bytes easily. QUIC does not prevent that: it counts only its own bytes, and
-// it slows down only after a loss.
+// Package congestion detects whether the link to a member is congested. If it is, the package
+// calculates the gap: the minimum interval between small packets.
 //
-// There are two signs of a full line:
+// A relayed packet has about 270 bytes of headers, so a stream of small writes can congest a link that
+// could easily carry the payload. QUIC does not prevent that, because it counts only its own bytes, and
+// slows down only after a loss.
 //
-//   - The round trip stays above the shortest recent one. The difference is the time that a packet spends
-//     in a queue. The gap becomes that long, so the queue has about one of our packets.
-//   - Many packets get lost for a while, as on a line with a short queue or none (policer.go). The gap doubles.
+// There are two signs of congestion:
 //
-// A route that has become longer looks like a queue at first. But a queue grows or drains when the gap
-// begins, and a longer route does neither. So if the round trip stays level, the gap ends at once.
+//   - The round-trip time stays above the base, which is the shortest recent round trip. The difference
+//     is the queueing delay. The gap is set to that delay, so that the queue holds about one of our
+//     packets.
+//   - Many packets are lost for a while, as on a link with a short queue or none (see policer.go). The
+//     gap then doubles.
 //
-// Without these signs the gap shrinks, and ends. The gap never limits bytes: a full packet need not wait. So
-// a queue that other programs fill cannot starve a session.
+// A route that has become longer looks like a queue at first. But a queue grows or drains once the gap
+// begins, whereas a longer route does neither. So if the round-trip time stays level, the gap is
+// removed immediately.
 //
-// On a line with a very short queue or with a policer, the gauge also sets a rate. Two simpler rules fail on
-// lines with jitter. Without a rate, the latest round trip and the lost bytes make such a line look full. And
-// if a second without an answer gave a line the lowest rate, a stream would be slow after each cut.
+// Without these signs, the gap shrinks and eventually ends. The gap never limits throughput, because a
+// full-sized packet does not have to wait. A queue that other programs fill therefore cannot starve a
+// session.
 //
-// It is a pure machine. Times are monotonic, since any fixed start.
+// On a link with a very short queue or a policer, the gauge also sets a pacing rate. Two simpler rules
+// do not work on links with jitter. If the gauge judged only by the latest round trip and the lost
+// bytes, without a rate, such a link would look congested. If one second without a response set the
+// lowest rate, streams would be slow after every outage.
+//
+// The package does no I/O and reads no clock. Callers pass monotonic times, measured from any fixed
+// start.
 package congestion
 
 import (
@@ -29,74 +37,86 @@ import (
 )
 
 const (
-	// MaxGap lets two packets and a repeat pass within a session's deadline for silence.
+	// MaxGap is the longest gap. It leaves time for two packets and a retransmission before a session's
+	// silence timeout expires.
 	MaxGap = 800 * time.Millisecond
-	// A gap ends below minGap: a USB adapter's pieces are further apart.
+	// A gap is removed when it falls below minGap. A USB adapter delivers its chunks at longer
+	// intervals anyway.
 	minGap = 15 * time.Millisecond
 
-	// A gap begins at a queue of fullQueue, which is more than the jitter of Wi-Fi and LTE. It then
-	// follows any queue of more than emptyQueue.
+	// A gap begins at a queueing delay of fullQueue, which is more than the jitter of Wi-Fi and LTE.
+	// From then on, it follows any queueing delay of at least emptyQueue.
 	fullQueue, emptyQueue = 150 * time.Millisecond, 50 * time.Millisecond
-	// The queue is that of the fastest packet in a round. A round has at least roundSamples round
-	// trips and lasts at least roundTime, so that one late packet or a pause of the process is no queue.
+	// The queueing delay is measured by the fastest packet in a round of samples. A round has at least
+	// roundSamples samples and lasts at least roundTime, so that one late packet or a pause of the
+	// process is not mistaken for a queue.
 	roundSamples, roundTime = 3, 200 * time.Millisecond
-	// A round trip below nearTrip is that of a LAN. There a late answer rather comes from a busy host or
-	// from Wi-Fi that saves power, so the round that begins a gap is longer.
+	// A base round trip below lanRoundTrip indicates a LAN. There, a late response is more likely
+	// caused by a busy host or by Wi-Fi power saving. So the round that begins a gap must have
+	// lanSamples samples, and last for lanRoundTime.
 	lanRoundTrip, lanSamples, lanRoundTime = 10 * time.Millisecond, 8, 2 * time.Second
-	// A gap begins only if packets have left at least every busyEvery, or two are in the queue. Fewer fill no
-	// line, so the queue is that of others, and waiting would not shorten it.
+	// A gap begins only if we have sent a packet at least every busyEvery, or have two packets in the
+	// queue. Fewer packets cannot congest a link. The queue is then caused by other traffic, and a gap
+	// would not shorten it.
 	busyEvery = 250 * time.Millisecond
-	// A gap is forgotten after forgetAfter without a round trip.
+	// A gap is removed if no round trip has been measured for forgetAfter.
 	forgetAfter = 30 * time.Second
-	// QUIC does not say when it has measured. A round trip that equals the one before counts as a
-	// new one after sameAfter.
+	// quic-go does not report when it has taken a round-trip sample. So an unchanged value counts as a
+	// new sample after sameAfter, if packets have arrived.
 	sameAfter = 500 * time.Millisecond
-	// The shortest round trip is remembered for one to two baseLife. Then a route that has become
-	// longer while the line was full does not count as a queue any more.
+	// The base round trip is remembered for between one and two times baseLifetime. After that, a route
+	// that became longer during congestion is no longer mistaken for a queue.
 	baseLifetime = 30 * time.Second
-	// On a line with a short queue it is thinBaseLife. Forgetting shrinks the gap until that queue overflows.
+	// rateLimitedBaseLifetime replaces baseLifetime while a rate is set. On a link with a short queue,
+	// forgetting the base shrinks the gap until the queue overflows.
 	rateLimitedBaseLifetime = 5 * time.Minute
-	// A trial lasts for trialRounds rounds and trialTrips round trips. The effect of a gap shows after one.
+	// A trial lasts for at least trialRounds rounds and trialTrips round trips. A gap needs one round
+	// trip to show its effect.
 	trialRounds, trialTrips = 2, 3
 
-	// The gap halves in halfLifeTrips round trips, and no faster than in minHalfLife.
+	// The gap decays with a half-life of halfLifeTrips round trips, but at least minHalfLife.
 	halfLifeTrips, minHalfLife = 6, 2 * time.Second
 
-	// Loss is counted over at least lossPackets packets, a round trip and lossTime. From heavyLoss on
-	// it is a sign of a full line; random loss on a line that works is lower.
+	// Loss is measured in intervals that each cover at least lossPackets packets, one round trip, and
+	// lossTime. A loss of heavyLoss or more is a sign of congestion. Random loss on a working link is
+	// lower.
 	lossPackets, lossTime, heavyLoss = 12, 500 * time.Millisecond, 0.25
-	// firstLossGap begins after lossesForGap such counts in a row. One alone may be a short outage.
+	// A gap of firstLossGap begins after lossesForGap consecutive intervals with heavy loss. A single
+	// interval could be a short outage.
 	lossesForGap, firstLossGap = 2, 50 * time.Millisecond
-	// After lossesForFull in a row, repeats of packets have had their time and have not helped.
+	// After lossesForFull consecutive intervals with heavy loss, the gauge reports Full. By then it is
+	// clear that sending packets several times has not helped.
 	lossesForFull = 6
 )
 
-// Sample is what a QUIC connection has counted so far.
+// Sample is a snapshot of the statistics of a QUIC connection.
 type Sample struct {
-	Connection           uint64        // differs between the connections to a member
-	RoundTrip            time.Duration // the latest
-	Shortest             time.Duration // round trip of the connection
-	Sent, Lost, Received uint64        // packets
+	Connection           uint64        // identifies the connection among those to the same member
+	RoundTrip            time.Duration // latest round-trip time
+	Shortest             time.Duration // shortest round-trip time of the connection
+	Sent, Lost, Received uint64        // packet counts
 	SentBytes            uint64
 
-	// Gauge.Rate has let so many bytes pass, and dropped so many packets, of all connections to the member.
+	// Passed counts the bytes that were sent at Gauge.Rate, and Dropped the packets that pacing has
+	// dropped. Both cover all connections to the member.
 	Passed, Dropped uint64
 }
 
-// HasQueue reports whether the latest packet has waited in a queue.
+// HasQueue reports whether the latest round trip was delayed by a queue.
 func (s Sample) HasQueue() bool { return s.RoundTrip-s.Shortest >= fullQueue }
 
-// Finding is what a Gauge has just found out.
+// Finding is the conclusion that a Gauge draws from a sample.
 type Finding int
 
-// The findings.
+// These are the possible findings. Nothing means that there is no new conclusion.
 const (
 	Nothing Finding = iota
-	Full            // the line is full
-	Free            // the latest findings of Full were wrong: the route has become longer, or the loss is random
+	Full            // the link is congested
+	Free            // the recent Full findings were wrong: the route has become longer, or the loss is random
 )
 
-// Gauge judges the line to one member. The zero value is a free line. It is not safe for concurrent use.
+// Gauge detects congestion on the link to one member. The zero value assumes an uncongested link. It is
+// not safe for concurrent use.
 type Gauge struct {
 	gap     time.Duration
 	base    base
@@ -107,12 +127,13 @@ type Gauge struct {
 	rate    linkRate
 	policer policer
 
-	last    Sample // the latest that has counted
+	last    Sample // the latest sample with a new round-trip measurement
 	lastAt  time.Duration
 	started bool
 }
 
-// base is the shortest round trip of this period and of the one before; 0: none.
+// base tracks the shortest round trip of the current period and of the previous one. A value of 0 means
+// that there was no sample.
 type base struct{ current, previous, since time.Duration }
 
 func (b *base) add(now, roundTrip, lifetime time.Duration) {
@@ -129,27 +150,28 @@ func (b *base) value() time.Duration {
 	return min(b.current, b.previous)
 }
 
-// round collects round trips.
+// round collects round-trip samples. The shortest of them gives the queueing delay.
 type round struct {
-	previous time.Duration // when the round before it ended
-	sent     uint64        // packets of the connection by then
-	first    time.Duration // time of its first sample
+	previous time.Duration // when the previous round ended
+	sent     uint64        // the connection's count of sent packets at that time
+	first    time.Duration // time of this round's first sample
 	samples  int
 	shortest time.Duration
 }
 
-// trial watches the first rounds of a gap, to tell a longer route from a queue.
+// trial watches the first rounds after a gap begins, to distinguish a longer route from a queue.
 type trial struct {
-	level time.Duration // round trip with which the gap began; 0: there is no trial
-	// The first packets have taken the longer route only on their way back. So the level may rise once, up
-	// to ceiling.
+	level time.Duration // round-trip time when the gap began; 0 if no trial is running
+	// ceiling is the value up to which level may rise, once. The first packets after a route change
+	// were sent on the old route, and only their acknowledgements took the longer one.
 	ceiling time.Duration
 	since   time.Duration
 	rounds  int
 }
 
-// isLevel takes the shortest round trip of a round. It reports whether the trial has just ended without
-// a sign of a queue. Jitter only lengthens a round trip, so it may rise by more than it may fall.
+// isLevel is called with the shortest round trip of each round. It reports whether the trial has just
+// ended without any sign of a queue. Jitter can only lengthen a round trip, so the tolerance is larger
+// upwards than downwards.
 func (t *trial) isLevel(now, roundTrip time.Duration) bool {
 	if t.level > 0 && roundTrip >= t.level+fullQueue && roundTrip <= t.ceiling {
 		*t = trial{level: roundTrip, since: now}
@@ -162,18 +184,19 @@ func (t *trial) isLevel(now, roundTrip time.Duration) bool {
 	return t.level > 0 && t.rounds >= trialRounds && now-t.since >= trialTrips*t.level
 }
 
-// lossInterval counts lost packets.
+// lossInterval is the state of the current interval of loss measurement.
 type lossInterval struct {
 	since          time.Duration
-	from           Sample        // at since
-	linkLost       uint64        // tally.lost at since
-	shortest       time.Duration // round trip since then; 0: none
-	heavyIntervals int           // counts in a row with heavyLoss
-	fastUntil      time.Duration // see fastFor
+	from           Sample        // the sample at the start of the interval
+	linkLost       uint64        // tally.lost at the start of the interval
+	shortest       time.Duration // shortest round trip in the interval; 0 if none was measured
+	heavyIntervals int           // number of consecutive intervals with heavy loss
+	fastUntil      time.Duration // no rate is set before this time; see fastFor
 }
 
-// Moved says that packets take another path, which has its own round trip. While there is a gap, the
-// shortest round trip stays: the thin line may be part of both paths, and its queue is still full.
+// Moved informs the gauge that packets now take a different path, which has its own round-trip time.
+// While there is a gap, the gauge keeps its base round trip. The slow link may be part of both paths,
+// and its queue would still be full.
 func (g *Gauge) Moved() {
 	if g.gap == 0 {
 		g.base = base{}
@@ -184,8 +207,9 @@ func (g *Gauge) Moved() {
 	g.policer.endRun()
 }
 
-// Observe takes the present counts, and returns the gap between small packets; 0: the line is free. Call
-// it often while a stream is busy: it misses the round trips between two calls.
+// Observe processes the current statistics, and returns the gap between small packets. A gap of 0 means
+// that the link is not congested. Call it often while a stream is busy, because it misses the round
+// trips that are measured between two calls.
 func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found Finding) {
 	if !g.started {
 		g.base.add(now, s.Shortest, baseLifetime)
@@ -219,14 +243,15 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 	return g.gap, found
 }
 
-// Rate returns the rate for long packets on a line with a short queue or a policer, as of the last Observe. It is in
-// bytes/s with all headers; 0: there is none.
+// Rate returns the pacing rate for long packets, as of the last Observe. It is in bytes per second,
+// including all headers. It is 0 unless the link has a short queue or a policer.
 func (g *Gauge) Rate() int { return int(g.rate.bytes) }
 
-// isSlow reports whether the line is known to be thin, so that a short queue is no jitter.
+// isSlow reports whether the link is known to be slow. A small extra delay is then treated as a queue,
+// not as jitter.
 func (g *Gauge) isSlow() bool { return g.gap > 0 || g.rate.bytes > 0 }
 
-// measure takes a round trip, and sets the gap at the end of a round.
+// measure adds a round-trip sample to the current round, and updates the gap if the round is complete.
 func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 	if g.rate.bytes > 0 {
 		g.base.add(now, roundTrip, rateLimitedBaseLifetime)
@@ -235,7 +260,7 @@ func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 	}
 	r := &g.round
 	if !g.isSlow() && roundTrip-g.base.value() < fullQueue {
-		*r = round{previous: now, sent: g.last.Sent} // so the next round begins with the first late packet
+		*r = round{previous: now, sent: g.last.Sent} // the next round begins with the first delayed packet
 		return Nothing
 	}
 	if r.samples == 0 {
@@ -256,7 +281,7 @@ func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 	return g.endRound(now, ended)
 }
 
-// endRound sets the gap.
+// endRound updates the gap from a completed round.
 func (g *Gauge) endRound(now time.Duration, r round) Finding {
 	if g.trial.isLevel(now, r.shortest) {
 		g.gap = 0
@@ -285,14 +310,15 @@ func (g *Gauge) endRound(now time.Duration, r round) Finding {
 	return Full
 }
 
-// countLosses raises the gap while the loss is heavy. It returns what this count shows.
+// countLosses evaluates the loss interval once it is complete. It raises the gap while the loss is
+// heavy, and sets a rate if it detects a short queue or a policer.
 func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 	l := &g.losses
 	sent := s.Sent - l.from.Sent
 	if s.Sent < l.from.Sent || sent < lossPackets || now-l.since < max(lossTime, s.RoundTrip) {
 		return Nothing
 	}
-	lost := float64(s.Lost) - float64(l.from.Lost) // QUIC takes back losses that were none
+	lost := float64(s.Lost) - float64(l.from.Lost) // can be negative, because QUIC corrects spurious losses
 	counted := *l
 	l.since = now
 	l.from = s
@@ -343,12 +369,14 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 	return Nothing
 }
 
-// offered returns what QUIC has sent, bytes/s with the headers of a direct path.
+// offered returns the rate at which QUIC has sent during the interval, in bytes per second. It includes
+// the headers of a direct path.
 func (l lossInterval) offered(now time.Duration, s Sample) float64 {
 	return float64(s.SentBytes-l.from.SentBytes+(s.Sent-l.from.Sent)*headers) / (now - l.since).Seconds()
 }
 
-// carried returns what the line has carried, bytes/s. On a thin line, the peer acknowledges each packet by itself.
+// carried estimates the rate that the link has delivered during the interval, in bytes per second. It
+// counts received packets, because on a slow link the peer acknowledges each packet separately.
 func (l lossInterval) carried(now time.Duration, s Sample) float64 {
 	size := headers + (s.SentBytes-l.from.SentBytes)/(s.Sent-l.from.Sent)
 	return float64((s.Received-l.from.Received)*size) / (now - l.since).Seconds()

@@ -5,28 +5,36 @@ import (
 	"time"
 )
 
-// A policer throttles a line without any queue: it drops all that is above its rate. The round trip stays
-// short, so that looks like random loss. But repeats only use up the rate, and soon most packets are lost.
-// A radio link that fades loses as much, but mostly for a moment. With a policer the loss lasts for
-// lossesForFull counts, or it ends with the gap's rise and comes back when the gap shrinks.
+// A policer throttles a link without a queue: it drops all traffic above its rate. The round trip stays
+// short, so this looks like random loss. But repeating packets only uses up the rate, and soon most
+// packets are lost.
+//
+// A fading radio link can lose as much, but usually only for a moment. With a policer, the loss either
+// lasts for lossesForFull intervals, or it stops when the gap grows and returns when the gap shrinks.
 const (
-	// A policer is suspected if policedCounts counts of heavy loss in a row have lost clearly more than firstLoss.
+	// The gauge suspects a policer if policedIntervals consecutive intervals with heavy loss have
+	// together lost significantly more than firstLoss.
 	policedIntervals, firstLoss = 3, 0.4
-	// The suspicion lasts for policedFor. Any row that loses clearly more than laterLoss renews it.
+	// The suspicion lasts for policedFor. Any run of intervals that loses significantly more than
+	// laterLoss renews it.
 	policedFor, laterLoss = time.Minute, 0.2
-	// policedGap is the least gap after heavy loss on a policed line. It leaves room for what has to be sent again.
+	// policedGap is the minimum gap after heavy loss on a policed link. It leaves room for
+	// retransmissions.
 	policedGap = 250 * time.Millisecond
 
-	// A policer drops nothing below its rate, while random loss goes on. So a suspicion that has set a rate is
-	// refuted if calmCounts counts below calmRate, bytes/s, have all lost packets, and together clearly more than calmLoss.
-	// A very slow policer, or one on a lossy line, looks the same. So a suspicion that is back within policedFor stands.
+	// A policer drops nothing below its rate, whereas random loss continues. So a suspicion that has
+	// set a rate is refuted if calmIntervals intervals below calmRate (in bytes per second) have each
+	// lost packets, and together have lost significantly more than calmLoss.
+	//
+	// A very slow policer, or a policer on a lossy link, looks the same. So a suspicion that returns
+	// within policedFor cannot be refuted again.
 	calmIntervals, calmRate, calmLoss = 3, 24000 / 8, 0.08
 )
 
-// lossRun is a series of counts. A count is one interval of Gauge.countLosses.
+// lossRun sums up consecutive intervals of Gauge.countLosses.
 type lossRun struct {
 	intervals  int
-	sent, lost float64 // packets
+	sent, lost float64 // packet counts
 }
 
 func (r *lossRun) add(sent, lost float64) {
@@ -35,23 +43,25 @@ func (r *lossRun) add(sent, lost float64) {
 	r.lost += min(lost, sent)
 }
 
-// exceeds reports whether the row has lost three standard deviations more than a random loss would.
+// exceeds reports whether the run has lost significantly more than the fraction loss, which means more
+// by three standard deviations of random loss.
 func (r *lossRun) exceeds(loss float64) bool {
 	return r.lost > loss*r.sent+3*math.Sqrt(r.sent*loss*(1-loss))
 }
 
-// policer finds out whether a line is policed.
+// policer detects whether a link is throttled by a policer.
 type policer struct {
-	heavy    lossRun       // with heavy loss and without a queue
-	calm     lossRun       // with any loss below calmRate
-	until    time.Duration // when the suspicion ends; 0: there is none
+	heavy    lossRun       // intervals with heavy loss and no queueing delay
+	calm     lossRun       // intervals with any loss while sending below calmRate
+	until    time.Duration // when the suspicion ends; 0 if no policer is suspected
 	hasEased bool          // the loss was light at some time during the suspicion
-	ownsRate bool          // the line has a rate only because of the suspicion
+	ownsRate bool          // the link's rate was set only because of the suspicion
 
-	irrefutableUntil time.Duration // no suspicion is refuted before
+	irrefutableUntil time.Duration // refute does nothing before this time
 }
 
-// noteHeavyLoss takes a count of heavy loss without a queue, and reports whether a policer is its cause.
+// noteHeavyLoss records an interval with heavy loss and no queueing delay. It reports whether a policer
+// is the cause.
 func (p *policer) noteHeavyLoss(now time.Duration, sent, lost float64) bool {
 	p.heavy.add(sent, lost)
 	startsSuspicion := p.heavy.intervals >= policedIntervals && p.heavy.exceeds(firstLoss)
@@ -65,7 +75,8 @@ func (p *policer) noteHeavyLoss(now time.Duration, sent, lost float64) bool {
 	return p.until > 0 && (p.hasEased || p.heavy.intervals >= lossesForFull)
 }
 
-// refute takes any count. If the loss seems random, it ends the suspicion and reports that. offered is in bytes/s.
+// refute is called for every interval. If the loss appears to be random, it ends the suspicion and
+// returns true. offered is the send rate, in bytes per second.
 func (p *policer) refute(now time.Duration, offered, sent, lost float64) bool {
 	if !p.ownsRate || offered >= calmRate || now < p.irrefutableUntil {
 		return false
@@ -81,7 +92,7 @@ func (p *policer) refute(now time.Duration, offered, sent, lost float64) bool {
 	return true
 }
 
-// noteLightLoss takes a count of light loss.
+// noteLightLoss records an interval with less than heavyLoss.
 func (p *policer) noteLightLoss() {
 	p.endRun()
 	p.hasEased = p.until > 0
@@ -89,7 +100,8 @@ func (p *policer) noteLightLoss() {
 
 func (p *policer) endRun() { p.heavy = lossRun{} }
 
-// expire ends a suspicion that was not renewed, and reports whether the line's rate ends with it.
+// expire ends a suspicion that was not renewed in time. It reports whether the link's rate must be
+// removed with it.
 func (p *policer) expire(now time.Duration) (endsRate bool) {
 	if p.until > 0 && now >= p.until {
 		endsRate = p.ownsRate

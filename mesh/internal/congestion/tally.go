@@ -2,29 +2,31 @@ package congestion
 
 import "time"
 
-// dropDetectionTime is how long QUIC takes at most to miss a packet that the rate has dropped.
+// dropDetectionTime is the longest time that QUIC needs to declare a packet lost after pacing has
+// dropped it.
 const dropDetectionTime = 5 * time.Second
 
-// tally is what has become of the packets to a member, on all connections.
+// tally holds the packet statistics for a member, summed over all connections.
 type tally struct {
-	passed       uint64 // bytes that a rate has let pass
-	lost         uint64 // packets that the line has lost
-	measurements uint64 // round trips that were measured
+	passed       uint64 // bytes that were sent with pacing
+	lost         uint64 // packets that the link has lost
+	measurements uint64 // number of round-trip samples
 }
 
-// counter keeps a tally. QUIC counts a packet as lost also if it was dropped because too many waited for the
-// rate. That says nothing of the line, and must not lower the rate further.
+// counter updates a tally from samples. QUIC also counts a packet as lost if we dropped it ourselves
+// because the pacing queue was full. The counter leaves those packets out, because they say nothing
+// about the link and must not lower the rate further.
 type counter struct {
 	tally
 	last         Sample
-	pendingDrops uint64 // dropped packets that QUIC does not count as lost yet
+	pendingDrops uint64 // packets that pacing has dropped, and QUIC has not declared lost yet
 	dropAt       time.Duration
 }
 
 func (c *counter) add(now time.Duration, s Sample) {
 	last := c.last
 	c.last = s
-	if s.Passed > last.Passed { // it begins anew with a new peer of the tunnel
+	if s.Passed > last.Passed { // Passed restarts at 0 if the tunnel adds the peer again
 		c.passed += s.Passed - last.Passed
 	}
 	if s.Dropped > last.Dropped {

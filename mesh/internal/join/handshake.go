@@ -12,24 +12,24 @@ import (
 const (
 	prologueLabel = "serialspan join v1"
 
-	keyLen = 32 // X25519
-	tagLen = 16 // Poly1305
+	keyLen = 32 // length of an X25519 key
+	tagLen = 16 // length of a Poly1305 tag
 )
 
-// handshake is one Noise handshake together with its inputs. A message that does not
-// open may leave a noise.HandshakeState unusable. Then anyone could end a handshake by
-// a forged datagram. So rebuild makes the state again from the inputs.
+// handshake is one Noise handshake, together with its inputs. A failed decryption may leave a
+// noise.HandshakeState unusable, so anyone could end a handshake with a forged datagram. To prevent
+// that, rebuild recreates the state from the inputs.
 type handshake struct {
 	config    noise.Config
 	ephemeral [keyLen]byte
-	first     []byte // the member's side: message 1 as received
-	payload   []byte // of the first message that we sent: payload 1 or 2
+	first     []byte // message 1 as it was received; set only on the member's side
+	payload   []byte // the payload that we sent, in message 1 or 2
 	state     *noise.HandshakeState
 	failures  int
 }
 
-// newHandshake makes the state before the first message. The ephemeral key is
-// used for our first message; it must be random and used once.
+// newHandshake creates the state before the first message. The ephemeral key is used for our first
+// message. It must be random, and must not be reused.
 func newHandshake(cluster identity.ClusterID, psk [32]byte, private identity.WireGuardPrivate, initiator bool, ephemeral [keyLen]byte) (*handshake, error) {
 	static, public := private.Bytes(), private.Public()
 	h := &handshake{ephemeral: ephemeral, config: noise.Config{
@@ -43,7 +43,7 @@ func newHandshake(cluster identity.ClusterID, psk [32]byte, private identity.Wir
 	return h, h.reset()
 }
 
-// reset goes back to before the first message.
+// reset returns to the state before the first message.
 func (h *handshake) reset() (err error) {
 	h.config.Random = bytes.NewReader(h.ephemeral[:])
 	h.state, err = noise.NewHandshakeState(h.config)
@@ -53,26 +53,26 @@ func (h *handshake) reset() (err error) {
 	return nil
 }
 
-// begin makes message 1 (the joiner's side).
+// begin creates message 1, on the joiner's side.
 func (h *handshake) begin(payload []byte) ([]byte, error) {
 	h.payload = payload
 	return h.write(payload)
 }
 
-// accept opens message 1 (the member's side). It keeps message.
+// accept decrypts message 1, on the member's side. It retains message.
 func (h *handshake) accept(message []byte) (payload []byte, err error) {
 	h.first = message
 	return h.read(message)
 }
 
-// respond makes message 2.
+// respond creates message 2.
 func (h *handshake) respond(payload []byte) ([]byte, error) {
 	h.payload = payload
 	return h.write(payload)
 }
 
-// open opens the message for which the handshake waits. After a failure it goes on waiting;
-// alive is false if too many messages have failed.
+// open decrypts the next expected message. After a failure, the handshake keeps waiting for that
+// message. alive is false if it cannot continue, because too many messages have failed.
 func (h *handshake) open(message []byte) (payload []byte, alive bool, err error) {
 	payload, err = h.read(message)
 	if err == nil {
@@ -82,8 +82,8 @@ func (h *handshake) open(message []byte) (payload []byte, alive bool, err error)
 	return nil, h.failures < maxFailures && h.rebuild() == nil, err
 }
 
-// rebuild repeats all steps so far. It gives the same state, because the inputs are the
-// same, the ephemeral key included.
+// rebuild replays all steps so far. This produces the same state, because all inputs are the same,
+// including the ephemeral key.
 func (h *handshake) rebuild() error {
 	if err := h.reset(); err != nil {
 		return err
@@ -113,7 +113,7 @@ func (h *handshake) read(message []byte) ([]byte, error) {
 	return payload, nil
 }
 
-// provesKey reports whether the peer has proven to hold the private key of key.
+// provesKey reports whether the peer has proved that it holds the private key for key.
 func (h *handshake) provesKey(key identity.WireGuardKey) bool {
 	return bytes.Equal(h.state.PeerStatic(), key[:])
 }

@@ -17,28 +17,28 @@ const (
 	// InvitationLifetime is how long an invitation is valid.
 	InvitationLifetime = 15 * time.Minute
 
-	// maxInvitations bounds the valid invitations. A new one then replaces the oldest.
+	// maxInvitations is the maximum number of valid invitations. Beyond that, a new one replaces the
+	// oldest.
 	maxInvitations = 4
 )
 
-// guestID returns the handshake id of a guest with this invitation. A member tries an
-// invitation only on messages with its id. So junk costs no more work when there are
-// invitations.
+// guestID returns the handshake ID that a guest with this invitation uses. A member tries an invitation
+// only on messages with that ID, so open invitations do not increase the cost of handling junk.
 func guestID(key identity.Secret) handshakeID { return handshakeID(key.Cluster[:4]) }
 
-// invitation is an invitation that this node has made. It is kept until it expires,
-// even if it was used, so that a second guest learns that it was used.
+// invitation is an invitation that this host has issued. It is kept until it expires, even after it has
+// been used, so that a second guest can be told that it was used.
 //
-//	unused ──▶ used by one message 1 (whose repeats get the same answer) ──▶ expired
+//	unused ──▶ used by one message 1 (whose repeats get the same response) ──▶ expired
 type invitation struct {
 	key   identity.Secret
 	until time.Duration
-	used  [16]byte // ephemeral key of the message 1 that used it
-	reply []byte   // the answer to that message; nil: unused
+	used  [16]byte // start of the ephemeral key in the message 1 that used the invitation
+	reply []byte   // our response to that message; nil while the invitation is unused
 }
 
-// Invite makes an invitation valid for InvitationLifetime from now: the first guest
-// that shows it gets the cluster secret.
+// Invite registers an invitation, which is valid for InvitationLifetime from now. The first guest that
+// presents it receives the cluster secret.
 func (m *Machine) Invite(now time.Duration, key identity.Secret) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -53,7 +53,7 @@ func (m *Machine) expireInvitations(now time.Duration) {
 	m.invitations = slices.DeleteFunc(m.invitations, func(i *invitation) bool { return now >= i.until })
 }
 
-// openInvited opens a message 1 with the invitation that fits; nil if none does.
+// openInvited decrypts a message 1 with the matching invitation. It returns nil if none matches.
 func (m *Machine) openInvited(now time.Duration, id handshakeID, message []byte) (*invitation, *handshake, []byte) {
 	m.expireInvitations(now)
 	for _, i := range m.invitations {
@@ -71,7 +71,8 @@ func (m *Machine) openInvited(now time.Duration, id handshakeID, message []byte)
 	return nil, nil, nil
 }
 
-// respondToGuest gives the cluster secret to a machine that has shown an invitation.
+// respondToGuest sends the cluster secret to a guest that has presented an invitation, or refuses the
+// guest.
 func (m *Machine) respondToGuest(from netip.AddrPort, id handshakeID, ephemeral [16]byte, i *invitation, h *handshake, plain []byte) Result {
 	p, err := decodeVersioned(plain)
 	switch {
@@ -81,13 +82,13 @@ func (m *Machine) respondToGuest(from netip.AddrPort, id handshakeID, ephemeral 
 		return m.respondWithRefusal(h, id, refusalVersion, &RefusedError{Addr: from, Version: p.Version, Err: ErrVersion})
 	case i.reply != nil && i.used == ephemeral:
 		m.stats.Repeated++
-		return Result{Reply: bytes.Clone(i.reply)} // the first answer may be lost; only this guest can open it
+		return Result{Reply: bytes.Clone(i.reply)} // the first response may have been lost; only this guest can decrypt it
 	case i.reply != nil:
 		return m.respondWithRefusal(h, id, refusalUsed, &RefusedError{Addr: from, Err: ErrUsed})
 	}
 	reply, err := secondMessage(h, id, handshakeID{}, &payload{Version: protocolVersion, SeenAs: encodeAddr(from), Secret: []byte(m.config.Current().Text())})
 	if err != nil {
-		return m.refuse(nil, &RefusedError{Addr: from, Err: ErrRecord}) // its ephemeral key is of low order
+		return m.refuse(nil, &RefusedError{Addr: from, Err: ErrRecord}) // the guest's ephemeral key is a low-order point
 	}
 	i.used = ephemeral
 	i.reply = reply
@@ -102,8 +103,8 @@ type Guest struct {
 	handshake *handshake
 }
 
-// NewGuest returns a guest and its message 1. The caller may send that to several
-// addresses, as often as it wants. People on the other side are shown name.
+// NewGuest returns a guest and its message 1. The caller may send that message to several addresses,
+// any number of times. name is displayed to users on the member's side.
 func NewGuest(key identity.Secret, name string, random io.Reader) (*Guest, []byte, error) {
 	fail := func(err error) (*Guest, []byte, error) {
 		return nil, nil, fmt.Errorf("present invitation: %w", err)
@@ -129,11 +130,12 @@ func NewGuest(key identity.Secret, name string, random io.Reader) (*Guest, []byt
 	return &g, datagram, nil
 }
 
-// ErrStray says that a datagram is no answer to this guest. Wait for the next one.
+// ErrStray means that a datagram is not a response to this guest. The caller should wait for the next
+// datagram.
 var ErrStray = errors.New("no response to this invitation")
 
-// Open opens a datagram that came from an address. It returns the cluster secret, or
-// the error ErrStray or a *RefusedError.
+// Open decrypts a datagram that arrived from an address, and returns the cluster secret. The error is
+// ErrStray or a *RefusedError.
 func (g *Guest) Open(from netip.AddrPort, datagram []byte) (identity.Secret, error) {
 	if len(datagram) < minSecond || datagram[0] != TypeSecond || handshakeID(datagram[1:5]) != g.id {
 		return identity.Secret{}, ErrStray

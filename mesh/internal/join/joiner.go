@@ -11,11 +11,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// minSecond is the length of the shortest second message: type, two ids, e,
-// sealed s, sealed empty payload.
+// minSecond is the minimum length of message 2: the type, two IDs, the ephemeral key, the encrypted
+// static key, and an encrypted empty payload.
 const minSecond = 1 + 4 + 4 + keyLen + (keyLen + tagLen) + tagLen
 
-// outgoing is a handshake that this node began.
+// outgoing is a handshake that this host has started.
 //
 //	waiting for message 2 (third == nil) ──▶ done (repeats third if message 2 comes again) ──▶ forgotten after Lifetime
 type outgoing struct {
@@ -24,18 +24,19 @@ type outgoing struct {
 	key        Key
 	sentRecord [32]byte   // hash of the record in message 1
 	handshake  *handshake // nil when done
-	// when done:
-	second []byte         // the message 2 that we answered
-	from   netip.AddrPort // where it came from
-	third  []byte         // our answer, message 3
+	// The fields below are set when the handshake is done.
+	second []byte         // the message 2 that we responded to
+	from   netip.AddrPort // the source address of that message
+	third  []byte         // our response, message 3
 }
 
-// BeginWith makes message 1 of a new handshake, for the address to. now is the time since
-// the process started. key is the index of a join key in SetKeys: 0 is the newest, others
-// are for members that may not know it. Each call draws new keys: send a message 1 only
-// once. BeginWith returns nil if there is no such join key, or if it is UseTooOld. It fails
-// if this node's record does not contain its WireGuard key (ErrOwnRecord), or if Config.Rand
-// fails.
+// BeginWith starts a handshake with the address to, and returns its message 1. now is the time since
+// the process started. key is an index into the join keys from SetKeys: 0 is the newest key, and the
+// others are for members that may not know it yet. Each call generates a new ephemeral key. Send each
+// message 1 only once.
+//
+// BeginWith returns nil if there is no such join key, or if the key is UseTooOld. It fails if this
+// host's record does not contain its WireGuard key (ErrOwnRecord), or if Config.Rand fails.
 func (m *Machine) BeginWith(now time.Duration, to netip.AddrPort, key int) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -61,7 +62,7 @@ func (m *Machine) BeginWith(now time.Duration, to netip.AddrPort, key int) ([]by
 	return datagram, nil
 }
 
-// first makes message 1 and the handshake that it begins.
+// first creates a new outgoing handshake and its message 1.
 func (m *Machine) first(own roster.Signed, key Key) ([]byte, *outgoing, handshakeID, error) {
 	var id handshakeID
 	for {
@@ -83,14 +84,14 @@ func (m *Machine) first(own roster.Signed, key Key) ([]byte, *outgoing, handshak
 	return datagram, &outgoing{key: key, sentRecord: own.Hash(), handshake: h}, id, nil
 }
 
-// firstMessage makes message 1, padded.
+// firstMessage creates message 1, padded to FirstLen.
 func firstMessage(h *handshake, id handshakeID, p *payload) ([]byte, error) {
 	plain, err := p.encode()
 	if err != nil {
 		return nil, err
 	}
 	padded := make([]byte, FirstLen-1-len(id)-keyLen-tagLen)
-	copy(padded, plain) // a record has at most 512 bytes
+	copy(padded, plain) // always fits, because a record has at most 512 bytes
 	message, err := h.begin(padded)
 	if err != nil {
 		return nil, err
@@ -120,7 +121,7 @@ func (m *Machine) dropOldestOutgoing() {
 	delete(m.outgoing, oldest)
 }
 
-// handleSecond is the joiner's side of message 2.
+// handleSecond handles message 2, on the joiner's side.
 func (m *Machine) handleSecond(now time.Duration, from netip.AddrPort, src *source, datagram []byte) Result {
 	if len(datagram) < minSecond {
 		return m.junk(src)
@@ -154,7 +155,7 @@ func (m *Machine) handleSecond(now time.Duration, from netip.AddrPort, src *sour
 	reply, err := out.finish(handshakeID(datagram[5:9]), &p)
 	if err != nil {
 		delete(m.outgoing, id)
-		return m.junk(src) // the peer's keys are of low order
+		return m.junk(src) // one of the peer's keys is a low-order point
 	}
 	out.second = bytes.Clone(datagram)
 	out.from = from
@@ -163,7 +164,8 @@ func (m *Machine) handleSecond(now time.Duration, from netip.AddrPort, src *sour
 	return Result{Reply: bytes.Clone(reply), Done: peer}
 }
 
-// checkSecond checks an opened message 2. It returns the peer, or why it is refused.
+// checkSecond validates the decrypted payload of message 2. It returns the peer, or the reason for a
+// refusal.
 func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) (*Peer, *RefusedError) {
 	p, err := decodeVersioned(plain)
 	switch {
@@ -193,7 +195,8 @@ func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) 
 	return peer, nil
 }
 
-// checkNode decides whether a node with this join key may be a member; nil: it may.
+// checkNode decides whether a host that uses this join key may be a member. It returns a nil error if
+// so.
 func (m *Machine) checkNode(record roster.Signed, key Key) (refusal, error) {
 	switch id := record.ID(); {
 	case m.config.Removed(id):
@@ -208,8 +211,8 @@ func (m *Machine) checkNode(record roster.Signed, key Key) (refusal, error) {
 	return refusalNone, nil
 }
 
-// checkProof checks that the peer has proven the WireGuard key in its record, and that
-// it is not a second machine with our identity. nil: all is well.
+// checkProof checks that the peer has proved that it holds the WireGuard key in its record, and that it
+// is not a clone with our identity. It returns nil if both checks pass.
 func (m *Machine) checkProof(h *handshake, from netip.AddrPort, record roster.Signed) *RefusedError {
 	refused := &RefusedError{Addr: from, Node: record.ID()}
 	switch {
@@ -224,7 +227,7 @@ func (m *Machine) checkProof(h *handshake, from netip.AddrPort, record roster.Si
 	return refused
 }
 
-// finish makes message 3 and forgets the keys.
+// finish creates message 3, and discards the handshake's keys.
 func (out *outgoing) finish(to handshakeID, p *payload) ([]byte, error) {
 	plain, err := p.encode()
 	if err != nil {
@@ -239,18 +242,19 @@ func (out *outgoing) finish(to handshakeID, p *payload) ([]byte, error) {
 	return out.third, nil
 }
 
-// dropUnanswered forgets the other handshakes with an address that has answered one.
+// dropUnanswered removes the pending handshakes with an address, after another handshake with it has
+// completed.
 func (m *Machine) dropUnanswered(to netip.AddrPort) {
 	maps.DeleteFunc(m.outgoing, func(_ handshakeID, out *outgoing) bool { return out.third == nil && out.to == to })
 }
 
-// isSelf reports whether record was made by this process.
+// isSelf reports whether this process created the record.
 func (m *Machine) isSelf(record roster.Signed) bool {
 	own := m.config.Record()
 	return record.ID() == own.ID() && record.Record().Start == own.Record().Start
 }
 
-// triedAddr returns the address to which we sent message 1 with this id.
+// triedAddr returns the address to which we sent the message 1 with this ID.
 func (m *Machine) triedAddr(id handshakeID) netip.AddrPort {
 	if out, ok := m.outgoing[id]; ok {
 		return out.to
@@ -258,7 +262,8 @@ func (m *Machine) triedAddr(id handshakeID) netip.AddrPort {
 	return netip.AddrPort{}
 }
 
-// otherRecordOf returns the newest record that we hold of a node, if it is not given.
+// otherRecordOf returns the wire form of the newest record that we hold for a host. It returns nil if
+// we hold none, or if it is the same record as given.
 func (m *Machine) otherRecordOf(id identity.NodeID, given roster.Signed) []byte {
 	held, ok := m.config.Held(id)
 	if !ok || held.ID() != id || held.Hash() == given.Hash() {

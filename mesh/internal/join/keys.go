@@ -6,30 +6,30 @@ import (
 	"time"
 )
 
-// Use says who may join with a join key.
+// Use specifies who may join with a join key.
 type Use int
 
 const (
-	// UseCurrent: everybody. The key is in use, or will be soon.
+	// UseCurrent admits every host. The key is in use, or will be soon.
 	UseCurrent Use = iota
-	// UseOld: only nodes that were members while the key was in use
-	// (Config.Former), and are not ephemeral.
+	// UseOld admits only hosts that were members while the key was in use (Config.Former), and are not
+	// ephemeral.
 	UseOld
-	// UseTooOld: nobody. The key is known only to tell joiners that their secret
-	// is too old.
+	// UseTooOld admits no host. The key is kept only so that joiners can be told that their secret is
+	// too old.
 	UseTooOld
 )
 
-// Key is a join key: the pre-shared key of handshakes.
+// Key is a join key, which is the pre-shared key of a handshake.
 type Key struct {
-	Number uint32 // key number of its secret
+	Number uint32 // key number of the secret that the key is derived from
 	PSK    [32]byte
 	Use    Use
 }
 
-// SetKeys replaces the join keys. Handshakes begin with the first; each of them opens
-// messages 1 from others. Handshakes under way keep their key. SetKeys panics without a
-// key.
+// SetKeys replaces the join keys. The first key is the default for our own handshakes, and all keys are
+// tried on an incoming message 1. Handshakes in progress keep their key. SetKeys panics if keys is
+// empty.
 func (m *Machine) SetKeys(keys []Key) {
 	if len(keys) == 0 {
 		panic("join: no key")
@@ -39,7 +39,7 @@ func (m *Machine) SetKeys(keys []Key) {
 	m.keys = slices.Clone(keys)
 }
 
-// KeyCount returns with how many join keys BeginWith can begin a handshake.
+// KeyCount returns the number of join keys that BeginWith can use.
 func (m *Machine) KeyCount() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -52,8 +52,8 @@ func (m *Machine) KeyCount() int {
 	return n
 }
 
-// openFirst opens a message 1 with the key that fits. It tries all keys on junk, but
-// there is more than one key only after a rotation.
+// openFirst decrypts a message 1 with the matching join key. A junk datagram costs one attempt per key,
+// but there are several keys only after a rotation.
 func (m *Machine) openFirst(message []byte) (h *handshake, key Key, plain []byte, err error) {
 	for _, key = range m.keys {
 		if h, err = m.newHandshake(false, m.config.Secret.Cluster, key.PSK); err != nil {
@@ -66,7 +66,7 @@ func (m *Machine) openFirst(message []byte) (h *handshake, key Key, plain []byte
 	return nil, key, nil, err
 }
 
-// OwnKeys returns the join keys with which this node begins handshakes. The key in use comes first.
+// OwnKeys returns the join keys with which this host can start handshakes. The current key comes first.
 func (m *Machine) OwnKeys() (keys [][32]byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,8 +78,8 @@ func (m *Machine) OwnKeys() (keys [][32]byte) {
 	return keys
 }
 
-// KnownKeys returns the join keys for which a message 1 gets an answer now, even if that is a refusal. The
-// keys of invitations are among them.
+// KnownKeys returns all join keys for which a message 1 currently gets a response, even if that is a
+// refusal. This includes the keys of invitations.
 func (m *Machine) KnownKeys(now time.Duration) (keys [][32]byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -6,7 +6,7 @@ import "container/list"
 // used one. The zero value is not usable.
 type lru[K comparable, V any] struct {
 	limit int
-	order *list.List // of lruEntry, the last used in front
+	order *list.List // holds lruEntry values, most recently used first
 	items map[K]*list.Element
 }
 
@@ -36,7 +36,7 @@ func (r *lru[K, V]) use(key K) (value *V, known bool) {
 	return value, false
 }
 
-// each calls f for all keys, the last used first.
+// each calls f for every entry, starting with the most recently used.
 func (r *lru[K, V]) each(f func(K, *V)) {
 	for e := r.order.Front(); e != nil; e = e.Next() {
 		entry := e.Value.(lruEntry[K, V])
@@ -44,7 +44,7 @@ func (r *lru[K, V]) each(f func(K, *V)) {
 	}
 }
 
-// has reports whether key is there, and marks it as used.
+// has reports whether key is present, and marks it as used.
 func (r *lru[K, V]) has(key K) bool {
 	e, ok := r.items[key]
 	if ok {

@@ -16,86 +16,86 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// The first bytes of messages 1, 2 and 3.
+// These are the type bytes at the start of messages 1, 2 and 3.
 const (
 	TypeFirst  = 5 // joiner to member
 	TypeSecond = 6 // member to joiner
 	TypeThird  = 7 // joiner to member
 )
 
-// Config is what a Machine needs. The functions are called with the machine's
-// mutex held: they must not call the machine.
+// Config configures a Machine. Its functions are called with the Machine's mutex held, so they must not
+// call the Machine.
 type Config struct {
 	// Secret is the cluster's secret. Required; SetKeys replaces its key.
 	Secret identity.Secret
-	// Private is the WireGuard key of this start. Required; Rekey replaces it.
+	// Private is the WireGuard key of this process. Required; Rekey replaces it.
 	Private identity.WireGuardPrivate
-	// Record returns this node's newest record. It must contain the public key of
-	// Private, or of the last Rekey. Required.
+	// Record returns this host's newest record. The record must contain the public key for Private, or
+	// for the key from the last Rekey. Required.
 	Record func() roster.Signed
-	// Held returns the newest record that this node holds of another. Default: none.
+	// Held returns the newest record that this host holds for another host. Default: no record.
 	Held func(identity.NodeID) (roster.Signed, bool)
-	// HeldState says what this node thinks of the process that made that record. Default:
-	// HeldUnknown.
+	// HeldState returns what this host knows about the process that created the record from Held.
+	// Default: HeldUnknown.
 	HeldState func(identity.NodeID) HeldState
-	// Starting reports whether this node has yet to learn which record the members hold of it.
-	// Default: it has not.
+	// Starting reports whether this host has not yet learned which of its records the other members
+	// hold. Default: false.
 	Starting func() bool
-	// Admit reports whether a node that holds the secret may be a member. It is called for
-	// joiners, and for the members that this node joins through. Default: all may.
+	// Admit reports whether a host that holds the secret may be a member. It is called for joiners, and
+	// for the members that this host joins through. Default: true.
 	Admit func(identity.NodeID) bool
-	// Removed reports whether a node was removed from the cluster. Default:
-	// none was.
+	// Removed reports whether a host was removed from the cluster. Default: false.
 	Removed func(identity.NodeID) bool
-	// Former reports whether a node was a member while an older secret was in use. Only
-	// such nodes may join with an older secret. Default: none was.
+	// Former reports whether a host was a member while an older secret was in use. Only such hosts may
+	// join with an older secret. Default: false.
 	Former func(identity.NodeID) bool
-	// Current returns the secret in use, which guests get. Default: Secret.
+	// Current returns the current secret, which is sent to guests. Default: Secret.
 	Current func() identity.Secret
-	// Rand gives random bytes. Default: crypto/rand.
+	// Rand is the source of random bytes. Default: crypto/rand.
 	Rand io.Reader
 }
 
 // Peer is the other side of a completed handshake. It has proved that it holds the
 // secret, the identity key of Record and the WireGuard key in it.
 type Peer struct {
-	Record          roster.Signed  // its record; we may hold a newer one
-	Addr            netip.AddrPort // where its last message came from
-	SeenAs          netip.AddrPort // from which address it saw our message come; zero: unknown
-	TheirRecordOfUs *roster.Signed // the newest record that it holds of us, if not the one that we sent; else nil
-	TakesUsFor      HeldState      // what it thinks of the process that made that record
-	Initiator       bool           // we began the handshake
-	Old             bool           // the join key was of a secret that is not in use any more
+	Record          roster.Signed  // the record that the peer sent; we may hold a newer one
+	Addr            netip.AddrPort // the source address of the peer's last message
+	SeenAs          netip.AddrPort // our address as the peer sees it; zero if unknown
+	TheirRecordOfUs *roster.Signed // the peer's newest record for us; nil unless it differs from the one that we sent
+	TakesUsFor      HeldState      // what the peer knows about the process that created TheirRecordOfUs
+	Initiator       bool           // we started the handshake
+	Old             bool           // the join key belongs to a secret that is no longer current
 }
 
-// HeldState says what a member thinks of an earlier process of the joiner, whose record it holds.
+// HeldState is what a member knows about another process with the joiner's identity, whose record the
+// member holds.
 type HeldState uint64
 
-// The values are those on the wire.
+// These values are part of the wire format.
 const (
-	HeldUnknown HeldState = iota // the member does not say
-	HeldAsked                    // it may run, and the member passes questions on to it
-	HeldDead                     // it has stopped answering
+	HeldUnknown HeldState = iota // the member gives no information
+	HeldAsked                    // the process may be running, and the member forwards identity challenges to it
+	HeldDead                     // the process has stopped responding
 )
 
 // Joiner is the sender of a message 1. It holds the secret, but has not proved that Record is its own.
 type Joiner struct {
-	Record   roster.Signed // that it has sent
+	Record   roster.Signed // the record that the joiner sent
 	Starting bool          // see Config.Starting
-	Old      bool          // the join key is of a secret that is not in use any more
+	Old      bool          // the join key belongs to a secret that is no longer current
 }
 
-// Result says what to do after a datagram. It is zero if there is nothing to do, as for a
-// datagram that does not open.
+// Result is the outcome of handling a datagram. It is the zero value if the caller has nothing to do,
+// for example after a datagram that could not be decrypted.
 type Result struct {
-	Reply   []byte  // to send to where the datagram came from
-	Joiner  *Joiner // Reply is message 2 for this joiner
-	Done    *Peer   // a handshake is complete with this peer
+	Reply   []byte  // a datagram that the caller must send back to the source address
+	Joiner  *Joiner // set if Reply is a message 2 that accepts this joiner
+	Done    *Peer   // set if a handshake with this peer has completed
 	Refused error   // a *RefusedError: the sender holds the secret, but one side refused the other
-	Guest   string  // name of a guest that gets the cluster secret by Reply
+	Guest   string  // set to the guest's name if Reply gives it the cluster secret
 }
 
-// SourceJunk says how many datagrams from one source did not open.
+// SourceJunk counts the malformed or undecryptable datagrams from one source.
 type SourceJunk struct {
 	Source netip.Prefix // an IPv4 address or an IPv6 /64
 	Junk   uint64
@@ -103,53 +103,53 @@ type SourceJunk struct {
 
 // Stats counts datagrams since New.
 type Stats struct {
-	Begun     uint64 // handshakes begun here
-	Answered  uint64 // first messages answered, refusals included
-	Completed uint64 // handshakes done, either side
-	Refused   uint64 // opened, but refused by either side
-	Junk      uint64 // did not open or had no valid form: from a stranger, or with another secret
-	Replayed  uint64 // messages 1 that were answered before
-	Repeated  uint64 // messages 2 and 3 that came again
-	Stray     uint64 // messages 2 and 3 that belong to no handshake under way
-	Limited   uint64 // dropped because of a rate limit or a full table
-	// Sources are the latest 1024 sources at most, those with most junk first. A source
-	// is left out if it has completed a handshake since its last junk, or sent none for junkMemory.
+	Begun     uint64 // handshakes that this host has started
+	Answered  uint64 // responses to a message 1, including refusals
+	Completed uint64 // completed handshakes, in either role
+	Refused   uint64 // messages that were decrypted, but led to a refusal by either side
+	Junk      uint64 // malformed or undecryptable datagrams, from outsiders or from hosts with a different secret
+	Replayed  uint64 // copies of a message 1 that we have already responded to
+	Repeated  uint64 // duplicates of messages 2 and 3, and of a guest's message 1
+	Stray     uint64 // messages 2 and 3 that belong to no handshake in progress
+	Limited   uint64 // datagrams dropped because of a rate limit or a full table
+	// Sources lists up to 1024 recent sources of junk, sorted by decreasing count. A source is omitted
+	// if it has completed a handshake since its last junk, or has sent no junk for junkMemory.
 	Sources []SourceJunk
 }
 
-// Machine runs the join handshakes of one node, both sides. It is safe for
-// concurrent use: one mutex guards all of it.
+// Machine runs the join handshakes of one host, in both roles. It is safe for concurrent use, because
+// one mutex guards all of its state.
 type Machine struct {
 	mu           sync.Mutex
 	config       Config
-	keys         []Key                     // the first is the one in use
-	outgoing     map[handshakeID]*outgoing // we are the joiner
-	incoming     map[handshakeID]*incoming // we are the member
+	keys         []Key                     // the current key comes first
+	outgoing     map[handshakeID]*outgoing // handshakes in which we are the joiner
+	incoming     map[handshakeID]*incoming // handshakes in which we are the member
 	sources      *lru[netip.Prefix, source]
-	lastExpire   time.Duration // when Expire was last called
+	lastExpire   time.Duration
 	answeredKeys *lru[[16]byte, struct{}]
 	opens        quota.Quota
 	responses    quota.Quota
 	stats        Stats
 
-	invitations []*invitation // the oldest first
+	invitations []*invitation // oldest first
 }
 
-// handshakeID finds a handshake in the tables of the side that drew it.
+// handshakeID identifies a handshake in the tables of the side that generated the ID.
 type handshakeID [4]byte
 
-// source has the rates and the junk count of one source.
+// source holds the rate limiters and the junk count for one source address.
 type source struct {
 	opens, responses quota.Quota
 	junk             uint64
-	junkAt           time.Duration // of the last junk, by Machine.expired
+	junkAt           time.Duration // value of Machine.lastExpire when the last junk arrived
 }
 
-// junkMemory is how long junk of a source is reported. A node with another secret tries again
-// twice a minute.
+// junkMemory is how long a source is reported after its last junk. A host with a different secret
+// retries twice a minute.
 const junkMemory = 3 * time.Minute
 
-// New makes the machine of one node. It panics without Config.Record.
+// New creates the Machine for one host. It panics if Config.Record is nil.
 func New(config Config) *Machine {
 	if config.Record == nil {
 		panic("join: Config.Record is required")
@@ -188,9 +188,9 @@ func New(config Config) *Machine {
 	}
 }
 
-// Rekey sets another WireGuard key for new handshakes. From now on Config.Record must
-// return a record with that key. Rekey forgets the handshakes under way, because they
-// would give the peer the old key: begin them again.
+// Rekey sets a new WireGuard key for future handshakes. From now on, Config.Record must return a record
+// with that key. Rekey discards the handshakes in progress, because they would give the peer the old
+// key. The caller has to start them again.
 func (m *Machine) Rekey(private identity.WireGuardPrivate) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -199,8 +199,8 @@ func (m *Machine) Rekey(private identity.WireGuardPrivate) {
 	maps.DeleteFunc(m.incoming, func(_ handshakeID, p *incoming) bool { return p.handshake != nil })
 }
 
-// Handle handles a datagram of type 5, 6 or 7. now is the time since the process
-// started. It does not keep datagram. The caller must send Result.Reply to from.
+// Handle processes a datagram of type 5, 6 or 7. now is the time since the process started. Handle does
+// not retain datagram. The caller must send Result.Reply to the address from.
 func (m *Machine) Handle(now time.Duration, from netip.AddrPort, datagram []byte) Result {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -220,9 +220,9 @@ func (m *Machine) Handle(now time.Duration, from netip.AddrPort, datagram []byte
 	return m.junk(src)
 }
 
-// Expire forgets the handshakes that are older than Lifetime. It returns, sorted, the
-// addresses that did not answer our message 1, except those that answered a later one.
-// Call it about once a second.
+// Expire removes the handshakes that are older than Lifetime. It returns the sorted addresses that did
+// not respond to our message 1, except those that responded to a later one. Call it about once a
+// second.
 func (m *Machine) Expire(now time.Duration) []netip.AddrPort {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -271,17 +271,18 @@ func (m *Machine) source(from netip.AddrPort) *source {
 	if from.Addr().Is4() {
 		bits = 32
 	}
-	prefix, _ := from.Addr().Prefix(bits) // the zero Prefix for the zero Addr
+	prefix, _ := from.Addr().Prefix(bits) // the zero Addr gives the zero Prefix
 	s, _ := m.sources.use(prefix)
 	return s
 }
 
-// mayOpen reports whether the rate limits allow to try to open a datagram, and counts it.
+// mayOpen reports whether the rate limits allow an attempt to decrypt a datagram, and counts the
+// attempt.
 func (m *Machine) mayOpen(now time.Duration, src *source) bool {
 	return src.opens.Take(now, 1, openRatePerSource, openBurstPerSource) && m.opens.Take(now, 1, openRate, openBurst)
 }
 
-// mayRespond reports whether the rate limits allow to answer a message 1, and counts it.
+// mayRespond reports whether the rate limits allow a response to a message 1, and counts the response.
 func (m *Machine) mayRespond(now time.Duration, src *source) bool {
 	return src.responses.Take(now, 1, responseRatePerSource, responseBurstPerSource) && m.responses.Take(now, 1, responseRate, responseBurst)
 }
@@ -303,14 +304,14 @@ func (m *Machine) limited() Result {
 	return Result{}
 }
 
-// refuse counts a refusal and returns it. reply tells the peer of it; nil: the peer gets no
-// answer.
+// refuse counts a refusal, and returns it as a Result. reply is the datagram that informs the peer, or
+// nil if the peer gets no response.
 func (m *Machine) refuse(reply []byte, err *RefusedError) Result {
 	m.stats.Refused++
 	return Result{Reply: reply, Refused: err}
 }
 
-// random fills b; it fails only if Config.Rand does.
+// random fills b with random bytes. It fails only if Config.Rand fails.
 func (m *Machine) random(b []byte) error {
 	if _, err := io.ReadFull(m.config.Rand, b); err != nil {
 		return fmt.Errorf("read random bytes: %w", err)
@@ -318,8 +319,7 @@ func (m *Machine) random(b []byte) error {
 	return nil
 }
 
-// ownRecord returns this node's record. ok is false if it does not contain our
-// WireGuard key.
+// ownRecord returns this host's record, and whether that record contains our WireGuard key.
 func (m *Machine) ownRecord() (roster.Signed, bool) {
 	own := m.config.Record()
 	return own, own.Record().WireGuard == m.config.Private.Public()

@@ -8,11 +8,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// minThird is the length of the shortest third message: type, id, sealed s,
-// sealed empty payload.
+// minThird is the minimum length of message 3: the type, an ID, the encrypted static key, and an
+// encrypted empty payload.
 const minThird = 1 + 4 + (keyLen + tagLen) + tagLen
 
-// incoming is a handshake that a joiner began and this node answered.
+// incoming is a handshake that a joiner has started and this host has responded to.
 //
 //	waiting for message 3 ──▶ done (ignores repeats of message 3) ──▶ forgotten after Lifetime
 type incoming struct {
@@ -20,17 +20,17 @@ type incoming struct {
 	record    roster.Signed
 	key       Key
 	handshake *handshake        // nil when done
-	third     [sha256.Size]byte // when done: hash of message 3
+	third     [sha256.Size]byte // hash of message 3, set when done
 }
 
-// handleFirst is the member's side of message 1.
+// handleFirst handles message 1, on the member's side.
 func (m *Machine) handleFirst(now time.Duration, from netip.AddrPort, src *source, datagram []byte) Result {
 	if len(datagram) != FirstLen {
 		return m.junk(src)
 	}
 	id := handshakeID(datagram[1:5])
-	// A message with an altered ephemeral key does not open. Half of the key (128 bits) is
-	// enough to recognise it.
+	// Replays are detected by the ephemeral key, because altering that key makes the message
+	// undecryptable. Half of the key (128 bits) is enough to recognise it.
 	ephemeral := [16]byte(datagram[5:21])
 	switch {
 	case m.answeredKeys.has(ephemeral):
@@ -57,7 +57,7 @@ func (m *Machine) handleFirst(now time.Duration, from netip.AddrPort, src *sourc
 	return m.respondToFirst(now, from, src, id, h, key, plain)
 }
 
-// respondToFirst answers or refuses a message 1 that has opened.
+// respondToFirst accepts or refuses a message 1 that has been decrypted.
 func (m *Machine) respondToFirst(now time.Duration, from netip.AddrPort, src *source, id handshakeID, h *handshake, key Key, plain []byte) Result {
 	p, err := decodeVersioned(plain)
 	if err != nil {
@@ -104,14 +104,14 @@ func (m *Machine) respondToFirst(now time.Duration, from netip.AddrPort, src *so
 	}
 	reply, err := secondMessage(h, id, ourID, &response)
 	if err != nil {
-		return m.junk(src) // the ephemeral key is of low order
+		return m.junk(src) // the joiner's ephemeral key is a low-order point
 	}
 	m.incoming[ourID] = &incoming{at: now, record: record, key: key, handshake: h}
 	m.stats.Answered++
 	return Result{Reply: reply, Joiner: &Joiner{Record: record, Starting: p.Starting, Old: key.Use != UseCurrent}}
 }
 
-// respondWithRefusal tells a joiner why it is refused, but nothing about this node.
+// respondWithRefusal tells a joiner why it is refused, without revealing anything about this host.
 func (m *Machine) respondWithRefusal(h *handshake, id handshakeID, code refusal, refused *RefusedError) Result {
 	response := payload{Version: protocolVersion, Refusal: code}
 	if code == refusalOldSecret || code == refusalNewcomer {
@@ -125,8 +125,7 @@ func (m *Machine) respondWithRefusal(h *handshake, id handshakeID, code refusal,
 	return m.refuse(reply, refused)
 }
 
-// secondMessage makes message 2, at most 1 + 8 + 32 + 48 + 16 + (25 + 2·516) = 1162
-// bytes.
+// secondMessage creates message 2, which has at most 1 + 8 + 32 + 48 + 16 + (25 + 2·516) = 1162 bytes.
 func secondMessage(h *handshake, theirs, ours handshakeID, p *payload) ([]byte, error) {
 	plain, err := p.encode()
 	if err != nil {
@@ -141,7 +140,7 @@ func secondMessage(h *handshake, theirs, ours handshakeID, p *payload) ([]byte, 
 	return append(datagram, message...), nil
 }
 
-// handleThird is the member's side of message 3.
+// handleThird handles message 3, on the member's side.
 func (m *Machine) handleThird(now time.Duration, from netip.AddrPort, src *source, datagram []byte) Result {
 	if len(datagram) < minThird {
 		return m.junk(src)
@@ -178,6 +177,6 @@ func (m *Machine) handleThird(now time.Duration, from netip.AddrPort, src *sourc
 	p.handshake = nil
 	p.third = sha256.Sum256(datagram)
 	m.stats.Completed++
-	src.junk = 0 // its secret is right now
+	src.junk = 0 // the source now has the correct secret
 	return Result{Done: &Peer{Record: p.record, Addr: from, SeenAs: decodeAddr(payload.SeenAs), Old: p.key.Use != UseCurrent}}
 }

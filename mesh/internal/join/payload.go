@@ -9,10 +9,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/canonical"
 )
 
-// protocolVersion is the version of the payloads that this package speaks.
+// protocolVersion is the payload version that this package implements.
 const protocolVersion = 1
 
-// payload is the CBOR map of all three messages; doc.go has the table.
+// payload is the CBOR map that all three messages carry. The package comment describes its keys.
 type payload struct {
 	Version  uint64    `cbor:"1,keyasint,omitempty"`
 	Record   []byte    `cbor:"2,keyasint,omitempty"`
@@ -40,7 +40,7 @@ func (p *payload) encode() ([]byte, error) {
 	return out, nil
 }
 
-// decodePayload reads one CBOR map followed by nothing but zero bytes.
+// decodePayload decodes one CBOR map, which may be followed only by zero padding.
 func decodePayload(data []byte) (payload, error) {
 	var p payload
 	padding, err := decoder.UnmarshalFirst(data, &p)
@@ -55,9 +55,9 @@ func decodePayload(data []byte) (payload, error) {
 	return p, nil
 }
 
-// decodeVersioned is decodePayload for messages 1 and 2. A payload of another protocol
-// version begins with a map too, with the same keys for the version and the refusal.
-// Only these two are read from it.
+// decodeVersioned decodes the payload of message 1 or 2. Every protocol version begins its payload with
+// a map, and uses the same keys for the version and the refusal. If the version differs from ours, only
+// those two fields are decoded.
 func decodeVersioned(data []byte) (payload, error) {
 	var head struct {
 		Version uint64  `cbor:"1,keyasint"`
@@ -72,14 +72,13 @@ func decodeVersioned(data []byte) (payload, error) {
 	return decodePayload(data)
 }
 
-// encodeAddr returns address ‖ port (big endian), 6 or 18 bytes. It leaves out a zone,
-// which has a meaning on this host only.
+// encodeAddr returns the address followed by the port (big endian), in 6 or 18 bytes. It omits any
+// zone, which is meaningful only on this host.
 func encodeAddr(a netip.AddrPort) []byte {
 	return binary.BigEndian.AppendUint16(a.Addr().Unmap().AsSlice(), a.Port())
 }
 
-// decodeAddr is the reverse of encodeAddr. It returns the zero AddrPort for any other
-// length.
+// decodeAddr is the reverse of encodeAddr. It returns the zero AddrPort unless b has 6 or 18 bytes.
 func decodeAddr(b []byte) netip.AddrPort {
 	if len(b) != 4+2 && len(b) != 16+2 {
 		return netip.AddrPort{}

@@ -10,48 +10,45 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Causes of a RefusedError.
+// These are the possible causes of a RefusedError.
 var (
-	// ErrVersion: the other side speaks another version of the protocol.
+	// ErrVersion means that the other side uses a different protocol version.
 	ErrVersion = errors.New("incompatible join protocol version")
-	// ErrNotAdmitted: the NodeID is not in the allowlist.
+	// ErrNotAdmitted means that the NodeID is not in the allowlist.
 	ErrNotAdmitted = errors.New("not admitted: add its NodeID to cluster.allow")
-	// ErrRemoved: the node was removed from the cluster.
+	// ErrRemoved means that the host was removed from the cluster.
 	ErrRemoved = errors.New("the host was removed from the cluster; to join again it must become a new member: delete the file \"identity\" in node.state_dir on that host")
-	// ErrOldSecret: the joiner's secret is older than those accepted.
+	// ErrOldSecret means that the joiner's secret is too old to be accepted.
 	ErrOldSecret = errors.New("the secret is too old")
-	// ErrNewcomer: the joiner's secret is older than the one in use, and the
-	// joiner was not a member while that older secret was in use.
+	// ErrNewcomer means that the joiner has an older secret, and was not a member while that secret was
+	// in use.
 	ErrNewcomer = errors.New("the secret is outdated, and the host was not a member while it was in use")
-	// ErrUsed: the invitation was used before.
+	// ErrUsed means that the invitation has already been used.
 	ErrUsed = errors.New("the invitation has already been used; if you did not use it, someone else now has the cluster secret: rotate it with \"serialspan secret rotate\"")
-	// ErrReason: the member refused for a reason that this version does not
-	// know.
+	// ErrReason means that the member refused with a code that this version does not know.
 	ErrReason = errors.New("refused for a reason that this version does not recognize; update this host")
-	// ErrRecord: the peer's node record or message is not valid in this
-	// cluster.
+	// ErrRecord means that the peer's node record or message is not valid in this cluster.
 	ErrRecord = errors.New("its node record is not valid in this cluster")
-	// ErrKey: the peer does not hold the WireGuard key in its record.
+	// ErrKey means that the peer does not hold the WireGuard key in its record.
 	ErrKey = errors.New("it does not hold the WireGuard key in its node record")
-	// ErrSelf: a message 1 of this process came back to it. So the address that
-	// it tried may be its own. This is not proven: try the address again later.
+	// ErrSelf means that this process received its own message 1, so the address that it tried may be
+	// its own. That is not certain, so the caller should try the address again later.
 	ErrSelf = errors.New("the address leads back to this host")
-	// ErrDuplicateIdentity: another process has proved that it holds this node's
-	// identity.
+	// ErrDuplicateIdentity means that another process has proved that it holds this host's identity.
 	ErrDuplicateIdentity = errors.New("another host is running with this host's identity")
-	// ErrOwnRecord: this node's record does not contain its WireGuard key. This is
-	// a mistake of the caller.
+	// ErrOwnRecord means that this host's record does not contain its WireGuard key. This is a bug in
+	// the caller.
 	ErrOwnRecord = errors.New("this host's own record does not contain its WireGuard key")
 )
 
-// Side says who refused.
+// Side identifies which side refused a handshake.
 type Side int
 
 const (
-	// Here: this node refused the peer.
+	// Here means that this host refused the peer.
 	Here Side = iota
-	// There: the peer refused this node. The peer holds the secret, but has not
-	// proved which member it is.
+	// There means that the peer refused this host. The peer holds the secret, but has not proved which
+	// member it is.
 	There
 )
 
@@ -66,14 +63,14 @@ func (s Side) String() string {
 // RefusedError says why one side refused the other, although both hold a secret of the
 // cluster. It unwraps to one of the causes above.
 type RefusedError struct {
-	Where           string          // Addr for people; empty: as it prints
-	Addr            netip.AddrPort  // the peer; for ErrSelf the address that was tried, if known
-	Node            identity.NodeID // the peer; zero if we have no record of it
-	Name            string          // in the peer's record, if this node refused to admit it
-	Side            Side            // who refused
+	Where           string          // describes the peer's address in messages; if empty, Addr is printed
+	Addr            netip.AddrPort  // the peer's address; for ErrSelf, the address that was tried, if known
+	Node            identity.NodeID // the peer's NodeID; zero if we have no record for it
+	Name            string          // the name in the peer's record, if this host refused to admit the peer
+	Side            Side            // the side that refused
 	Version         uint64          // the peer's protocol version, for ErrVersion
 	Key             uint32          // key number of the joiner's secret, for ErrOldSecret and ErrNewcomer
-	Newest          uint32          // key number in use at the member, for the same errors; 0: unknown
+	Newest          uint32          // key number of the member's current secret, for the same errors; 0 if unknown
 	DuplicateRecord roster.Signed   // the other process's record, for ErrDuplicateIdentity
 	Err             error           // the cause
 }
@@ -100,7 +97,7 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("join: %s %s: %v", who, peer, e.Err)
 }
 
-// secretText says whose secret is old, and what to do.
+// secretText explains which side has the outdated secret, and how to fix that.
 func (e *RefusedError) secretText() string {
 	whose, which := "its secret", "it needs"
 	if e.Side == There {

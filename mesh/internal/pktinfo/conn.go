@@ -1,5 +1,5 @@
-// Package pktinfo reads to which of this host's addresses a datagram came, and sends datagrams from
-// a chosen address. It does that on every system, by the control messages IP_PKTINFO and
+// Package pktinfo reports which local address a datagram was sent to, and sends datagrams from a chosen
+// local address. It works on every supported system, using the control messages IP_PKTINFO and
 // IPV6_PKTINFO (ip(7), RFC 3542 section 6). It starts no goroutines.
 package pktinfo
 
@@ -9,14 +9,15 @@ import (
 	"net/netip"
 )
 
-// controlSize has room for the control messages of both IP families, in bytes.
+// controlSize is the size of the control message buffer, in bytes. It is large enough for both IP
+// families.
 const controlSize = 128
 
 // Conn is a UDP socket that knows the local address of each datagram. One goroutine at a time may
 // call Receive. The caller of New closes it.
 type Conn struct {
 	*net.UDPConn
-	bound   netip.Addr // without a zone; unspecified for a wildcard socket
+	bound   netip.Addr // the socket's local address, without a zone; unspecified for a wildcard socket
 	control [controlSize]byte
 }
 
@@ -27,8 +28,8 @@ func New(conn *net.UDPConn) (*Conn, error) {
 	if bound.Is4() {
 		err = report4(conn)
 	} else {
-		// The socket may carry IPv4 too. Windows needs the option of IPv4 for that. macOS refuses
-		// it, and reports such a datagram as one of IPv6.
+		// An IPv6 socket may also carry IPv4. Windows needs the IPv4 option for those datagrams. macOS
+		// rejects that option, and reports them as IPv6 datagrams instead.
 		_ = report4(conn)
 		err = report6(conn)
 	}
@@ -39,9 +40,9 @@ func New(conn *net.UDPConn) (*Conn, error) {
 	return &Conn{UDPConn: conn, bound: bound}, nil
 }
 
-// Receive waits for one datagram. It returns its length, its source, the address to which it was
-// sent, and the index of the interface by which it came. The last two are invalid and 0 if the
-// system did not say. A datagram longer than b is cut. IPv4 addresses are never in mapped form.
+// Receive waits for one datagram. It returns the length, the source, the local destination address, and
+// the index of the receiving interface. The last two are zero values if the system did not report them.
+// A datagram longer than b is truncated. IPv4 addresses are never in mapped form.
 func (c *Conn) Receive(b []byte) (n int, from netip.AddrPort, local netip.Addr, link int, err error) {
 	n, size, _, from, err := c.ReadMsgUDPAddrPort(b, c.control[:])
 	if err != nil && !isCut(err) {
@@ -51,7 +52,8 @@ func (c *Conn) Receive(b []byte) (n int, from netip.AddrPort, local netip.Addr, 
 	return n, netip.AddrPortFrom(from.Addr().Unmap(), from.Port()), local.Unmap(), link, nil
 }
 
-// Send sends one datagram from a local address. If that is invalid, the system chooses one.
+// Send sends one datagram from a local address. If local is the zero Addr, the system chooses the
+// address.
 func (c *Conn) Send(b []byte, to netip.AddrPort, local netip.Addr) error {
 	control, err := c.controlFor(local.Unmap())
 	if err == nil {
@@ -60,8 +62,9 @@ func (c *Conn) Send(b []byte, to netip.AddrPort, local netip.Addr) error {
 	return err
 }
 
-// controlFor returns the control message for sending from local. A socket that is bound to one address never gets
-// one, because macOS would unbind it, and it would then listen on all addresses (udp_output in xnu's udp_usrreq.c).
+// controlFor returns the control message for sending from local. It never returns one for a socket that
+// is bound to a single address. macOS would unbind such a socket, which would then listen on all
+// addresses (udp_output in xnu's udp_usrreq.c).
 func (c *Conn) controlFor(local netip.Addr) ([]byte, error) {
 	switch {
 	case !local.IsValid(), local.WithZone("") == c.bound:

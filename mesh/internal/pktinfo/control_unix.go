@@ -40,5 +40,5 @@ func source(local netip.Addr) []byte {
 	return (&ipv6.ControlMessage{Src: local.AsSlice()}).Marshal()
 }
 
-// isCut is false: on Unix it is no error if a datagram is longer than the buffer.
+// isCut always returns false, because Unix truncates a long datagram without an error.
 func isCut(error) bool { return false }

@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// A control message is a WSACMSGHDR and its data: length (a word), level, type. IN_PKTINFO and
-// IN6_PKTINFO are an address and the index of an interface. Windows runs only little-endian.
+// A control message is a WSACMSGHDR followed by data. The header holds the length (one machine word),
+// the level and the type. IN_PKTINFO and IN6_PKTINFO hold an address and an interface index. Windows is
+// always little-endian.
 const (
 	word       = int(unsafe.Sizeof(uintptr(0)))
 	headerSize = word + 8

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// receiveQueue is how many datagrams can wait for a reader. That is 300 kB, enough
-	// for the full window of one session.
+	// receiveQueue is the maximum number of datagrams that wait for a reader. That is about 300 kB,
+	// which is enough for the full window of one session.
 	receiveQueue = 256
 	maxDatagram  = 1400
 )
@@ -25,22 +25,26 @@ type datagram struct {
 	buf  [maxDatagram]byte
 }
 
-// Conn is the net.PacketConn of one kind. It is safe for concurrent use.
+// Conn is the net.PacketConn for one Kind of datagram. It is safe for concurrent use.
 type Conn struct {
-	plane       *Plane
-	kind        Kind
-	waitForRoom bool // writers wait for room
+	plane *Plane
+	kind  Kind
+	// waitForRoom makes WriteTo block, instead of dropping the datagram, while the send queue is full.
+	waitForRoom bool
 
 	pool    sync.Pool
 	closed  atomic.Bool
 	dropped atomic.Uint64
 
-	// A condition variable is cheaper for each datagram than a select on three channels.
-	mu             sync.Mutex // guards what follows
-	changed        sync.Cond  // signals a datagram, the deadline, and the end
-	first, last    *datagram  // the queue
-	queued         int
-	lastSender     net.Addr // of the last datagram that was read; kept, so that the next one allocates nothing
+	// The receive queue uses a condition variable, which costs less per datagram than a select on three
+	// channels.
+	mu          sync.Mutex // guards the fields below
+	changed     sync.Cond  // signalled when a datagram arrives, the deadline changes or passes, or the Conn closes
+	first, last *datagram  // head and tail of the receive queue
+	queued      int
+	// lastSender is the source of the last datagram that was read. ReadFrom reuses it for the same
+	// member, which avoids an allocation.
+	lastSender     net.Addr
 	timer          *time.Timer
 	deadlinePassed bool
 }
@@ -74,7 +78,7 @@ func (c *Conn) deliver(from identity.NodeID, payload []byte) {
 	c.changed.Signal()
 }
 
-// ReadFrom waits for a datagram. It cuts one that is longer than p. It fails with
+// ReadFrom waits for a datagram. It truncates a datagram that is longer than p. It fails with
 // net.ErrClosed or os.ErrDeadlineExceeded.
 func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 	c.mu.Lock()
@@ -99,7 +103,7 @@ func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 	}
 }
 
-// WriteTo sends a datagram to a member, whose address must be an Addr.
+// WriteTo sends a datagram to a member. The address must be an Addr.
 func (c *Conn) WriteTo(p []byte, to net.Addr) (int, error) {
 	if c.closed.Load() {
 		return 0, net.ErrClosed
@@ -120,16 +124,16 @@ func (c *Conn) Close() error {
 	return c.SetReadDeadline(time.Time{})
 }
 
-// LocalAddr returns this node's address on the plane.
+// LocalAddr returns this host's address on the plane.
 func (c *Conn) LocalAddr() net.Addr { return Addr{c.plane.cfg.Self} }
 
-// SetDeadline sets the read deadline. Writes have none.
+// SetDeadline sets the read deadline. Writes have no deadline.
 func (c *Conn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
-// SetWriteDeadline does nothing: a write waits at most for the tunnel's queue.
+// SetWriteDeadline does nothing, because a write only ever waits for room in the tunnel's queue.
 func (c *Conn) SetWriteDeadline(time.Time) error { return nil }
 
-// SetReadDeadline makes blocked and later reads fail from t on. The zero time removes the
+// SetReadDeadline makes blocked and future reads fail once t has passed. The zero time removes the
 // deadline.
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()

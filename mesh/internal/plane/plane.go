@@ -1,31 +1,31 @@
-// Package plane carries datagrams between members, whatever path they take. It has a
-// net.PacketConn for gossip and one for QUIC, both addressed by member.
+// Package plane carries datagrams between members, independently of the path that they take. It
+// provides one net.PacketConn for gossip and one for QUIC. Both use NodeIDs as addresses.
 //
-// Every datagram begins with one kind byte, which separates gossip, QUIC and relayed
-// packets. Their content cannot: memberlist's labelled packets begin with byte 244,
-// which is a valid QUIC long header. The kind is in the lower three bits.
+// Every datagram begins with a kind byte, which distinguishes gossip, QUIC and relayed packets. Their
+// content is not enough for that: memberlist's labelled packets begin with the byte 244, which is also
+// a valid QUIC long header. The kind is in the lower three bits.
 //
 //	kind 1  gossip  memberlist packets, at most 1150 bytes
 //	kind 2  quic    QUIC packets, at most 1200 bytes
 //	kind 3  relay   sender to relay: NodeID of the receiver (16) ‖ message
 //	kind 4  relayed relay to receiver: NodeID of the sender (16) ‖ message
 //
-// Receivers drop other kinds. Kind 7 has a second byte of kind, and never gets here: package
-// tunnel cuts long datagrams into halves of that kind, and joins them.
+// Receivers drop other kinds. Kind 7 never reaches this package. Package tunnel uses it for the two
+// halves of a long datagram, and reassembles them into a datagram with its own kind byte.
 //
-// The message of kinds 3 and 4 is a datagram as it would leave by the UDP socket: one of
-// WireGuard's, or a probe. A QUIC packet of 1200 bytes is 1296 as a WireGuard message and
-// 1313 with the header for the relay. A relay passes on only kind 3, and makes kind 4 of
-// it. So a message takes one relay at most.
+// In kinds 3 and 4, the message is the datagram that would otherwise be sent on the UDP socket: a
+// WireGuard message or a probe. A QUIC packet of 1200 bytes becomes a WireGuard message of 1296 bytes,
+// or 1313 bytes with the relay header. A relay forwards only kind 3, and changes it to kind 4. A
+// message therefore passes through at most one relay.
 //
-// The upper five bits number the datagrams of gossip and QUIC, if the receiver has said
-// by a probe that it reads numbers: first 0, then 1 to 31 again and again. The receiver
-// counts the gaps and reports to the sender how much it loses. If that is about 1 % or
-// more, the sender sends small QUIC packets several times.
+// In gossip and QUIC datagrams, the upper five bits hold a sequence number, if the receiver has
+// announced in a probe that it supports them. The first number is 0, and the following ones cycle from
+// 1 to 31. The receiver counts the gaps, and reports the loss rate to the sender. If that rate is about
+// 1 % or more, the sender sends each small QUIC packet several times.
 //
-// The plane starts no goroutine, except by timers for these repeats. It may lose
-// datagrams: if a reader's queue is full, it drops and counts what arrives, because
-// Deliver runs on the tunnel's goroutines and must not wait.
+// The plane starts no goroutines, apart from the timers for these repeats. It may lose datagrams. If a
+// reader's queue is full, the plane drops and counts new datagrams, because Deliver runs on the
+// tunnel's goroutines and must not block.
 package plane
 
 import (
@@ -37,17 +37,17 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Kind is the first byte of every datagram between members. Numbers are
-// append-only.
+// Kind is the first byte of every datagram between members. The values are part of the wire format: add
+// new ones, but never change existing ones.
 type Kind byte
 
 // The kinds of datagram.
 const (
 	Gossip Kind = 1
 	QUIC   Kind = 2
-	// Relay asks the receiver to pass a message on.
+	// Relay asks the receiver to forward a message.
 	Relay Kind = 3
-	// Relayed is a message that was passed on.
+	// Relayed carries a message that a relay has forwarded.
 	Relayed Kind = 4
 )
 
@@ -57,7 +57,7 @@ type Addr struct{ ID identity.NodeID }
 // Network implements net.Addr.
 func (Addr) Network() string { return "serialspan" }
 
-// String implements net.Addr: the NodeID's text.
+// String implements net.Addr. It returns the NodeID as text.
 func (a Addr) String() string {
 	last := lastText.Load()
 	if last == nil || last.addr != a {
@@ -75,37 +75,39 @@ type addrText struct {
 	text string
 }
 
-// NodeOf returns the member of an address of the plane.
+// NodeOf returns the NodeID in an address, and false if the address is not an Addr.
 func NodeOf(a net.Addr) (identity.NodeID, bool) {
 	addr, ok := a.(Addr)
 	return addr.ID, ok
 }
 
-// ErrNotMember is returned by WriteTo for a member of which nothing is known.
+// ErrNotMember is returned by WriteTo for an address that does not belong to a known member.
 var ErrNotMember = errors.New("not a known member")
 
-// SendFunc sends one datagram to a member. If there is no room for it, SendFunc waits if
-// wait is true, else it drops the datagram. An error means that the datagram was not
-// sent; nil does not mean that it arrives.
+// SendFunc sends one datagram to a member. If the send queue is full, SendFunc blocks if wait is true,
+// and otherwise drops the datagram. An error means that the datagram was not sent. A nil error does not
+// guarantee delivery.
 type SendFunc func(to identity.NodeID, kind Kind, payload []byte, wait bool) error
 
-// PassFunc handles a message that came from a member and is for another member, or that
-// a relay has passed on for another member. It must not wait, and must not keep message.
+// PassFunc handles a datagram of kind Relay or Relayed that arrived from the member from. other is the
+// final receiver for Relay, and the original sender for Relayed. A PassFunc must not block, and must
+// not retain message.
 type PassFunc func(from, other identity.NodeID, message []byte)
 
-// Config is what a Plane needs. Self and Send must be set.
+// Config configures a Plane. Self and Send are required.
 type Config struct {
 	Self identity.NodeID
 	Send SendFunc
-	// Relay gets the messages that this node shall pass on to other. Relayed gets
-	// those that a relay passed on to this node from other. Nil drops and counts
-	// them.
+	// Relay is called with each message that this host is asked to forward. Relayed is called with each
+	// message that a relay has forwarded to this host. If a function is nil, the plane drops and counts
+	// its messages.
 	Relay, Relayed PassFunc
-	// IsThin reports whether the line to a member seems to be thin. It is called for handshakes. Nil: none is.
+	// IsThin reports whether the link to a member seems to be slow. The plane calls it for handshake
+	// packets. If it is nil, no link counts as slow.
 	IsThin func(identity.NodeID) bool
 }
 
-// Plane distributes datagrams by kind. It is safe for concurrent use.
+// Plane dispatches datagrams by their kind. It is safe for concurrent use.
 type Plane struct {
 	cfg     Config
 	gossip  *Conn
@@ -114,25 +116,25 @@ type Plane struct {
 	unknown atomic.Uint64
 }
 
-// New makes a plane.
+// New creates a Plane.
 func New(cfg Config) *Plane {
 	p := &Plane{cfg: cfg, members: memberTable{began: time.Now(), byID: make(map[identity.NodeID]*member)}}
-	// A writer of QUIC waits for room: QUIC limits its own rate, and takes a dropped
-	// packet for congestion. A writer of gossip must not wait, because that would
-	// delay gossip's timers; and gossip repeats itself.
+	// QUIC writes block while the send queue is full, because QUIC limits its own rate and would
+	// interpret a dropped packet as congestion. Gossip writes must not block, because that would delay
+	// gossip's timers. Gossip also repeats its messages anyway.
 	p.gossip = newConn(p, Gossip, false)
 	p.quic = newConn(p, QUIC, true)
 	return p
 }
 
-// Gossip returns the connection of membership packets.
+// Gossip returns the connection for membership packets.
 func (p *Plane) Gossip() *Conn { return p.gossip }
 
-// QUIC returns the connection of QUIC packets.
+// QUIC returns the connection for QUIC packets.
 func (p *Plane) QUIC() *Conn { return p.quic }
 
-// Deliver gives a datagram from a member to the reader of its kind. It never waits and
-// does not keep payload. It drops and counts datagrams of unknown kinds.
+// Deliver passes a datagram from a member to the reader for its kind. It never blocks, and does not
+// retain payload. It drops and counts datagrams of unknown kinds.
 func (p *Plane) Deliver(from identity.NodeID, kind Kind, payload []byte) {
 	number := byte(kind >> kindBits)
 	kind &= 1<<kindBits - 1
@@ -167,8 +169,9 @@ func (p *Plane) handleRelayKind(to PassFunc, from identity.NodeID, payload []byt
 	to(from, identity.NodeID(payload[:identity.NodeIDLen]), payload[identity.NodeIDLen:])
 }
 
-// Dropped returns how many datagrams were dropped on arrival: because their
-// reader was too slow, and because their kind is unknown.
+// Dropped returns how many incoming datagrams were dropped. slow counts those that did not fit in a
+// reader's queue. unknown counts those of an unknown kind, and relay datagrams that were too short or
+// had no handler.
 func (p *Plane) Dropped() (slow, unknown uint64) {
 	return p.gossip.dropped.Load() + p.quic.dropped.Load(), p.unknown.Load()
 }

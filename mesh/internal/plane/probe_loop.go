@@ -6,38 +6,43 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// This file works around a fault of quic-go v0.67. When the round trip jumps while both sides wait for an
-// acknowledgement, they can probe each other for ever. QueueProbePacket forgets a packet when it probes, so
-// its acknowledgement measures no round trip. The pause between probes does not grow either: receivedAck resets
-// ptoCount at any newly acknowledged packet, even one that has asked for no acknowledgement. After a jump from
-// 20 to 600 ms, an idle session then costs 140 kbit/s.
+// This file works around a bug in quic-go v0.67. If the round-trip time jumps while both sides are
+// waiting for an acknowledgement, they can send each other probe packets (RFC 9002 section 6.2)
+// forever. After a jump from 20 to 600 ms, an idle session then uses 140 kbit/s. There are two causes:
+//   - QueueProbePacket forgets a packet when it sends a probe for it, so the acknowledgement of that
+//     packet does not update the round-trip estimate.
+//   - The interval between probes does not grow, because receivedAck resets ptoCount for every newly
+//     acknowledged packet, even one that is not ack-eliciting.
 //
-// If one side is silent for a few round trips, both pauses grow beyond the round trip, and the loop ends.
+// The workaround is for one side to stay silent for a few round trips. The probe intervals of both
+// sides then grow beyond the round-trip time, and the loop ends.
 //
-// Delete this file and StreamMoved when the quic-go of the oldest supported member resets ptoCount only for a packet
-// that has asked for an acknowledgement.
+// Delete this file and StreamMoved once the quic-go version of the oldest supported member resets
+// ptoCount only for ack-eliciting packets.
 const (
-	// A loop has loopRounds rounds, at most loopRoundGap apart, while no stream reads or writes. In a round,
-	// two packets leave in a row, as probes do, and then one arrives.
+	// A loop is detected after loopRounds rounds that are at most loopRoundGap apart, while no stream
+	// reads or writes. A round means that we send at least two packets in a row, as QUIC does when it
+	// probes, and then receive one.
 	loopRounds, loopRoundGap = 6, 4 * time.Second
-	// The silence doubles from firstSilence to maxSilence, as long as the loop is back within loopBackWithin.
+	// The first silence lasts for firstSilence. It doubles, up to maxSilence, each time that the loop
+	// returns within loopRecursWithin.
 	firstSilence, maxSilence, loopRecursWithin = time.Second, 8 * time.Second, 15 * time.Second
 
-	// longHeader is set in the first byte of the packets of a handshake.
+	// longHeader is the bit in the first byte that marks a QUIC handshake packet.
 	longHeader = 0x80
 )
 
-// probeLoop finds such a loop with a member, and ends it.
+// probeLoop detects a probe loop with one member, and ends it by dropping our packets for a while.
 type probeLoop struct {
-	activeWrites     int // under way
-	sentSinceArrival int // packets that have left since the last arrival
+	activeWrites     int // stream writes in progress
+	sentSinceArrival int // packets sent since the last one was received
 	rounds           int
 	lastRoundAt      time.Duration
 
 	silence, silentUntil time.Duration
 }
 
-// StreamMoved notes that a stream with a member has carried bytes, which ends a silence. writes is 1 at the
+// StreamMoved records activity on a stream with a member, which ends any silence. writes is 1 at the
 // start of a write, -1 at its end, and 0 after a read.
 func (p *Plane) StreamMoved(id identity.NodeID, writes int) {
 	p.members.update(id, func(m *member) {
@@ -51,7 +56,8 @@ func (p *Plane) StreamMoved(id identity.NodeID, writes int) {
 	})
 }
 
-// shouldDrop reports whether a QUIC packet must not leave.
+// shouldDrop reports whether an outgoing QUIC packet must be dropped because of a silence. Otherwise it
+// counts the packet. It ignores handshake packets.
 func (l *probeLoop) shouldDrop(now time.Duration, packet []byte) bool {
 	if len(packet) == 0 || packet[0]&longHeader != 0 {
 		return false
@@ -63,7 +69,7 @@ func (l *probeLoop) shouldDrop(now time.Duration, packet []byte) bool {
 	return false
 }
 
-// noteArrival notes a QUIC packet of the member.
+// noteArrival records a QUIC packet from the member, and starts a silence if it detects a loop.
 func (l *probeLoop) noteArrival(clock *memberTable) {
 	isRound := l.sentSinceArrival >= 2 && l.activeWrites == 0
 	l.sentSinceArrival = 0

@@ -1,7 +1,6 @@
-// Package probe seals and opens the probes by which members try each other's addresses.
-// Only the answer to a probe creates or moves a path. So a probe is
-// authenticated and accepted once, and its answer returns a token that only the receiver
-// can read.
+// Package probe encrypts and decrypts the probes with which members test each other's addresses. Only
+// the response to a probe can create or move a path. Probes are therefore authenticated and protected
+// against replay, and a response echoes a token that only the receiver of the request can read.
 //
 // Wire layout, 69 bytes:
 //
@@ -11,34 +10,35 @@
 //	17 52  ChaCha20-Poly1305 (RFC 8439) over the 36 bytes below, nonce = 0^4 ‖ counter,
 //	       additional data = bytes 0 to 16
 //
-//	 0  1  kind: 1 request, 2 answer
+//	 0  1  kind: 1 request, 2 response
 //	 1  1  flags: 1 = the receiver should initiate a WireGuard handshake,
-//	       2 = the answer should be a datagram as large as the request,
-//	       4 = the sender reads numbered datagrams (package plane),
-//	       8 = the sender joins halves (package tunnel),
-//	       16 = the sender does not probe a session at rest, and understands flag 32,
-//	       32 = a session waits, and the sender gets no answers on its path,
-//	       64 = this probe goes to an address on a link of the sender that carries long datagrams,
+//	       2 = the response should be a datagram as large as the request,
+//	       4 = the sender supports sequence numbers (package plane),
+//	       8 = the sender can reassemble split datagrams (package tunnel),
+//	       16 = the sender does not probe for an idle session, and understands flag 32,
+//	       32 = a session is waiting, and the sender gets no responses on its path,
+//	       64 = this probe goes to an address on one of the sender's local links,
+//	            and that link carries long datagrams,
 //	       128 = the sender's sessions send STAMP frames, and refuse a command whose STAMP is too old
-//	 2  8  token: chosen by the requester, returned in the answer
-//	10 16  address that the sender saw the receiver's request come from, in
-//	       IPv6 form; all zero in a request. In ff00::/16 if the request came to
-//	       the sender through a WebSocket, from the receiver or from a relay
-//	26  2  its port
-//	28  8  in an answer: the sender's wall clock, nanoseconds since 1970 in two's
-//	       complement; people see the difference as clock skew.
-//	       In a request: the first byte is the share of the receiver's datagrams that
-//	       get lost on the way to the sender, in 1/256; the others are zero
+//	 2  8  token: chosen by the requester, echoed in the response
+//	10 16  in a response: the source address of the request, in IPv6 form.
+//	       It is in ff00::/16 if the request arrived through a WebSocket, from
+//	       the requester or from a relay. In a request: all zero
+//	26  2  the port of that address
+//	28  8  in a response: the sender's wall clock, in nanoseconds since 1970 (two's
+//	       complement). Users see the difference as clock skew.
+//	       In a request: the first byte is the fraction of the receiver's datagrams
+//	       that do not reach the sender, in 1/256. The other bytes are zero
 //
-// Bytes without a meaning may follow a sealed probe, to find out how large a datagram gets
-// through (Pad).
+// A sealed probe may be followed by padding, to find out how large a datagram the path can carry. See
+// Pad.
 //
-// The key of one direction is HKDF-SHA256(X25519 of both WireGuard keys, salt =
-// sender's ‖ receiver's public key, info "serialspan probe key v1"). WireGuard
-// keys live for one start of the agent, so counters can begin at 1 each time. The sender
-// field tells an outsider no more than the index in WireGuard's own messages.
+// The key for one direction is HKDF-SHA256(X25519 of both WireGuard keys, salt = sender's ‖ receiver's
+// public key, info "serialspan probe key v1"). An agent generates a new WireGuard key at each start, so
+// counters can begin at 1 each time. The sender field reveals no more to an outsider than the index in
+// WireGuard's own messages.
 //
-// The package has values and pure state only. A Pair must not be used concurrently.
+// The package does no I/O. A Pair is not safe for concurrent use.
 package probe
 
 import (
@@ -58,7 +58,7 @@ import (
 const (
 	// Type is the first byte of a probe.
 	Type = 8
-	// Len is the length of every probe datagram without padding, bytes.
+	// Len is the length of a probe datagram without padding, in bytes.
 	Len = headerLen + bodyLen + chacha20poly1305.Overhead
 
 	headerLen = 1 + 8 + 8
@@ -74,14 +74,14 @@ const (
 	flagStamps   = 128
 )
 
-// Errors of Open. After ErrForged nobody knows who has sent the datagram.
+// Errors returned by Open. After ErrForged, the real sender of the datagram is unknown.
 var (
 	ErrMalformed = errors.New("malformed probe")
 	ErrForged    = errors.New("probe cannot be decrypted")
 	ErrReplayed  = errors.New("probe seen before")
 )
 
-// Kind says whether a probe is a request or an answer.
+// Kind distinguishes requests from responses.
 type Kind uint8
 
 // The kinds of probe.
@@ -90,16 +90,16 @@ const (
 	Answer  Kind = 2
 )
 
-// Sender is how a probe names its sender on the wire.
+// Sender identifies the sender of a probe on the wire.
 type Sender [8]byte
 
-// SenderOf returns the name of the member that has this WireGuard key now.
+// SenderOf returns the Sender value for a member's current WireGuard key.
 func SenderOf(key identity.WireGuardKey) Sender {
 	sum := sha256.Sum256(append([]byte("serialspan probe sender v1\x00"), key[:]...))
 	return Sender(sum[:8])
 }
 
-// SenderIn returns the sender field of a datagram. ok is false if the datagram is no probe.
+// SenderIn returns the sender field of a datagram. ok is false if the datagram is not a probe.
 func SenderIn(datagram []byte) (s Sender, ok bool) {
 	if len(datagram) != Len || datagram[0] != Type {
 		return Sender{}, false
@@ -107,27 +107,27 @@ func SenderIn(datagram []byte) (s Sender, ok bool) {
 	return Sender(datagram[1:9]), true
 }
 
-// Probe is the content of a probe. "I" is its sender, "you" its receiver.
+// Probe is the decrypted content of a probe.
 type Probe struct {
 	Kind     Kind
-	Initiate bool           // please initiate a WireGuard handshake with me
-	SameSize bool           // request: please answer with a datagram as large as this one
-	Numbers  bool           // I read numbered datagrams, see package plane
-	Halves   bool           // I join halves, see package tunnel
-	Rests    bool           // I do not probe a session at rest, and understand Unheard
-	Unheard  bool           // request: a session waits, and I get no answers on my path
-	Near     bool           // this probe goes to an address on a link of mine that carries long datagrams
-	Stamps   bool           // my sessions send STAMP frames, and refuse a command whose STAMP is too old
-	Token    uint64         // chosen by the requester
-	Seen     netip.AddrPort // answer: where your request came from
-	Wall     int64          // answer: my wall clock, ns since 1970
-	Lost     uint8          // request: the share of your datagrams that get lost on the way to me, in 1/256
+	Initiate bool           // asks the receiver to initiate a WireGuard handshake
+	SameSize bool           // in a request: asks for a response that is as large as the request
+	Numbers  bool           // the sender supports sequence numbers; see package plane
+	Halves   bool           // the sender can reassemble split datagrams; see package tunnel
+	Rests    bool           // the sender does not probe for an idle session, and understands Unheard
+	Unheard  bool           // in a request: a session is waiting, and the sender gets no responses on its path
+	Near     bool           // the destination is on a local link of the sender, which carries long datagrams
+	Stamps   bool           // the sender's sessions send STAMP frames, and refuse a command whose STAMP is too old
+	Token    uint64         // chosen by the requester, and echoed in the response
+	Seen     netip.AddrPort // in a response: the source address of the request
+	Wall     int64          // in a response: the sender's wall clock, in nanoseconds since 1970
+	Lost     uint8          // in a request: the fraction of the receiver's datagrams that do not reach the sender, in 1/256
 }
 
-// Pair is the state between us and one peer: a key and a counter for each
-// direction. Make a new one when either WireGuard key changes.
+// Pair holds the probe state for one peer: a key and a counter for each direction. Create a new Pair
+// when either WireGuard key changes.
 type Pair struct {
-	sender Sender // ours
+	sender Sender // identifies this host
 	peer   Sender
 	seal   cipher.AEAD
 	open   cipher.AEAD
@@ -135,8 +135,8 @@ type Pair struct {
 	window window
 }
 
-// NewPair derives the keys between our private key and a peer's public one. It
-// fails for a peer key of low order.
+// NewPair derives the keys for both directions from our private key and a peer's public key. It fails
+// if the peer's key is a low-order point.
 func NewPair(private identity.WireGuardPrivate, peer identity.WireGuardKey) (*Pair, error) {
 	secret, err := private.SharedSecret(peer)
 	if err != nil {
@@ -160,13 +160,13 @@ func directionKey(secret [32]byte, from, to identity.WireGuardKey) (cipher.AEAD,
 	return chacha20poly1305.New(key)
 }
 
-// Pad extends a sealed probe to a datagram of size bytes. The receiver must cut it to Len
-// before Open.
+// Pad extends a sealed probe to a datagram of size bytes. The receiver must truncate it to Len before
+// calling Open.
 func Pad(datagram []byte, size int) []byte {
 	return append(datagram, make([]byte, max(0, size-len(datagram)))...)
 }
 
-// Seal returns the datagram of a probe, Len bytes.
+// Seal encrypts a probe, and returns a datagram of Len bytes.
 func (p *Pair) Seal(pr Probe) []byte {
 	p.sent++
 	out := make([]byte, headerLen, Len)
@@ -214,8 +214,8 @@ func (p *Pair) Seal(pr Probe) []byte {
 	return p.seal.Seal(out, nonce(out[9:17]), body[:], out[:headerLen])
 }
 
-// Open opens a datagram from the peer. The errors are ErrMalformed, ErrForged and
-// ErrReplayed; after an error the state is as before.
+// Open decrypts a datagram from the peer. It can return ErrMalformed, ErrForged or ErrReplayed. An
+// error leaves the Pair unchanged.
 func (p *Pair) Open(datagram []byte) (Probe, error) {
 	sender, ok := SenderIn(datagram)
 	if !ok || sender != p.peer {
@@ -259,15 +259,15 @@ func nonce(counter []byte) []byte {
 	return append(make([]byte, 4, 12), counter...)
 }
 
-// window accepts each counter once, also out of order (the sliding window of RFC 6479):
-// members send probes on several paths at the same time.
+// window is a sliding replay window (RFC 6479). It accepts each counter once, even out of order,
+// because members send probes on several paths at the same time.
 type window struct {
 	highest uint64
-	seen    uint64 // bit i: highest-i was accepted
+	seen    uint64 // bit i is set if the counter highest-i was accepted
 }
 
-// accept reports whether counter is new, and remembers it. A counter more than 63 below the
-// highest is never new, nor is 0, which no sender uses.
+// accept reports whether counter is new, and records it. It rejects a counter that is more than 63
+// below the highest one. It also rejects 0, which no sender uses.
 func (w *window) accept(counter uint64) bool {
 	switch {
 	case counter == 0:

@@ -18,17 +18,17 @@ type connection struct {
 	conn            *quic.Conn
 	node            identity.NodeID
 	key             connectionKey
-	number          uint64    // counts the connections of the Net
-	since           time.Time // monotonic
+	number          uint64    // serial number, unique within the Net
+	since           time.Time // when the connection was established (monotonic)
 	local, remote   net.Addr
-	supportsKeeping bool // the peer knows alpnKeeping
+	supportsKeeping bool // the peer has negotiated alpnKeeping
 
-	streamQuota quota.Quota // streams that the peer opens; only serve uses it
+	streamQuota quota.Quota // limits the rate at which the peer opens streams; only serve uses it
 
-	streams  int           // open or waiting; guarded by Net.mu
-	usedAt   time.Time     // when it was made, or a stream was last closed; guarded by Net.mu
-	freed    chan struct{} // capacity 1: streams has become 0
-	draining bool          // drain runs for it; guarded by Net.mu
+	streams  int           // streams that are open or being opened; guarded by Net.mu
+	usedAt   time.Time     // when the connection was established or a stream last closed; guarded by Net.mu
+	freed    chan struct{} // signalled when streams drops to 0; capacity 1
+	draining bool          // a drain goroutine is running; guarded by Net.mu
 	keeping  keepState
 }
 
@@ -66,13 +66,13 @@ func (n *Net) handleIncoming(conn *quic.Conn) {
 		return
 	}
 	if acceptor != n.instance.tag() {
-		floor = 0 // we have restarted since, and our rounds began anew
+		floor = 0 // the floor refers to the rounds from before our restart
 	}
 	n.add(n.newConnection(conn, node, connectionKey{round: round, floor: floor, dialer: node}), nil)
 }
 
-// add adds a connection to its pair, serves its streams, and closes the connections
-// that it replaces. a is the dial that made it; nil: the peer has dialed.
+// add registers a connection with its peer, starts serving its streams, and closes the connections that
+// it replaces. a is the dial that created the connection, or nil if the peer dialed.
 func (n *Net) add(c *connection, a *attempt) {
 	n.mu.Lock()
 	p := n.peer(c.node)
@@ -100,8 +100,8 @@ func (n *Net) add(c *connection, a *attempt) {
 	}
 }
 
-// drainOthers drains the connections that are not used for new streams, and wakes
-// waiting dials. mu is held.
+// drainOthers starts draining all connections to p except the one that new streams use. It also wakes
+// the waiting Dial calls. The caller holds mu.
 func (n *Net) drainOthers(p *peer) {
 	current, ok := p.pair.current()
 	for _, e := range p.pair.connections {
@@ -116,8 +116,9 @@ func (n *Net) drainOthers(p *peer) {
 	}
 }
 
-// drain closes a connection after drainLinger, and lastBytes after its last stream. It gives up if
-// new streams use the connection again.
+// drain closes a replaced connection once it has no streams. It waits for at least drainLinger, and for
+// lastStreamLinger after the last stream has closed. It leaves the connection open if that has become
+// the current one again.
 func (n *Net) drain(c *connection) {
 	began := time.Now()
 	linger := time.NewTimer(drainLinger)
@@ -152,8 +153,8 @@ func (n *Net) drain(c *connection) {
 // serve accepts the streams of a connection until it ends.
 func (n *Net) serve(c *connection) {
 	for {
-		// AcceptStream returns when the connection ends. Run closes that, so no other
-		// context is needed.
+		// AcceptStream returns when the connection ends. Run closes all connections when it stops, so
+		// no other context is needed.
 		stream, err := c.conn.AcceptStream(c.conn.Context())
 		if err != nil {
 			break
@@ -161,7 +162,8 @@ func (n *Net) serve(c *connection) {
 		n.retain(c)
 		s := &Stream{stream: stream, connection: c, net: n}
 		n.wg.Go(func() { n.route(s) })
-		// While serve waits here, QUIC does not allow the peer more streams.
+		// Limit the rate of new streams. While serve waits here, QUIC grants the peer no further
+		// streams.
 		for c.conn.Context().Err() == nil && !c.streamQuota.Take(time.Since(c.since), 1, streamRate, streamBurst) {
 			select {
 			case <-time.After(time.Second / streamRate):
@@ -182,7 +184,7 @@ func (n *Net) route(s *Stream) {
 	c := s.connection
 	var h [headerSize]byte
 	var age [ageSize]byte
-	_ = s.stream.SetReadDeadline(time.Now().Add(headerTimeout)) // always nil
+	_ = s.stream.SetReadDeadline(time.Now().Add(headerTimeout)) // never fails
 	_, err := io.ReadFull(s.stream, h[:])
 	if err == nil && c.supportsKeeping {
 		_, err = io.ReadFull(s.stream, age[:])
@@ -238,11 +240,11 @@ func (n *Net) release(c *connection) {
 	}
 }
 
-// endError returns why a connection ended.
+// endError returns the reason why a connection ended.
 func endError(c *connection) error {
 	return streamError(c.node, context.Cause(c.conn.Context()))
 }
 
-// roundTrip returns the latest sample, not the smoothed value: a queue fills within seconds, and one stall
-// must not count for long.
+// roundTrip returns the latest round-trip sample instead of the smoothed value. A queue can fill within
+// seconds, and a single stall must not affect the result for long.
 func (c *connection) roundTrip() time.Duration { return c.conn.ConnectionStats().LatestRTT }

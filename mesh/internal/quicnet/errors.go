@@ -13,24 +13,25 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Codes of stream resets (RESET_STREAM, STOP_SENDING). Append only.
+// Error codes for stream resets (RESET_STREAM, STOP_SENDING). Add new codes at the end, and never
+// change existing ones.
 const (
-	streamClosed          quic.StreamErrorCode = 0 // closed by its user
+	streamClosed          quic.StreamErrorCode = 0 // the stream was closed normally
 	streamUnknownProtocol quic.StreamErrorCode = 1
-	streamBusy            quic.StreamErrorCode = 2 // accept queue full
+	streamBusy            quic.StreamErrorCode = 2 // the accept queue is full
 	streamBadHeader       quic.StreamErrorCode = 3
-	streamAborted         quic.StreamErrorCode = 4 // closed while a write was blocked
+	streamAborted         quic.StreamErrorCode = 4 // the stream was closed while a write was blocked
 )
 
-// Codes of connection closes. Append only.
+// Error codes for closing a connection. Add new codes at the end, and never change existing ones.
 const (
-	connShutdown  quic.ApplicationErrorCode = 0 // the process ends
-	connReplaced  quic.ApplicationErrorCode = 1 // another connection of the pair is used
-	connRenewed   quic.ApplicationErrorCode = 2 // Renew
-	connForgotten quic.ApplicationErrorCode = 3 // Forget
-	connBadRound  quic.ApplicationErrorCode = 4 // the server name has not the form of roundName
-	connSilent    quic.ApplicationErrorCode = 5 // idleTimeout
-	connLate      quic.ApplicationErrorCode = 6 // see connection.isLate
+	connShutdown  quic.ApplicationErrorCode = 0 // the process is shutting down
+	connReplaced  quic.ApplicationErrorCode = 1 // another connection to the same peer is used instead
+	connRenewed   quic.ApplicationErrorCode = 2 // Renew was called
+	connForgotten quic.ApplicationErrorCode = 3 // Forget was called
+	connBadRound  quic.ApplicationErrorCode = 4 // the server name is not in the format of roundName
+	connSilent    quic.ApplicationErrorCode = 5 // nothing was received for idleTimeout
+	connLate      quic.ApplicationErrorCode = 6 // a stream header arrived too late; see connection.isLate
 )
 
 // tlsBadCertificate is the CRYPTO_ERROR (RFC 9001 section 4.8) of the alert
@@ -38,29 +39,28 @@ const (
 // VerifyConnection fails.
 const tlsBadCertificate = quic.TransportErrorCode(0x100 + 42)
 
-// ErrUnknownProtocol means that the peer does not listen for the protocol. Do not
-// try again before the peer has another version or configuration.
+// ErrUnknownProtocol means that the peer does not listen for the protocol. Retrying is useless until
+// the peer's version or configuration changes.
 var ErrUnknownProtocol = fmt.Errorf("peer does not serve this protocol: %w", net.ErrClosed)
 
-// ErrBusy means that too many streams of the protocol wait at the peer.
+// ErrBusy means that too many streams of the protocol are waiting for the peer to accept them.
 var ErrBusy = fmt.Errorf("too many streams are waiting at the peer: %w", net.ErrClosed)
 
-// ErrAborted means that the peer closed the stream in the middle of a write. So what was
-// read is not complete.
+// ErrAborted means that the peer closed the stream in the middle of a write, so the data that was read
+// is incomplete.
 var ErrAborted = fmt.Errorf("peer aborted the stream: %w", net.ErrClosed)
 
-// errPeerClosed is the error of a write to a stream that the peer has closed.
+// errPeerClosed is returned for a write to a stream that the peer has closed.
 var errPeerClosed = fmt.Errorf("peer closed the stream: %w", net.ErrClosed)
 
-// errForgotten ends dials of a peer that is forgotten.
+// errForgotten is returned by the waiting Dial calls when Forget is called for their peer.
 var errForgotten = fmt.Errorf("peer is no longer known: %w", net.ErrClosed)
 
-// IdentityError means that the machine at a member's address does not hold that
-// member's identity key; with Remote, that the peer says so of this node. Dial does not
-// try again.
+// IdentityError means that the host at a member's address does not hold that member's identity key. If
+// Remote is set, it was the peer that rejected this host's identity. Dial does not retry.
 type IdentityError struct {
 	Node   identity.NodeID // the member that was dialed
-	Remote bool            // the peer refused this node
+	Remote bool            // the peer rejected this host
 	Cause  string
 }
 
@@ -71,10 +71,9 @@ func (e *IdentityError) Error() string {
 	return fmt.Sprintf("verify identity of host %s: %s", e.Node, e.Cause)
 }
 
-// LostError means that a stream ended because its connection ended. Either the peer
-// restarted, or the connection was renewed or replaced, or nothing came for the idle
-// timeout, or one side shut down. Bytes on the way are lost. It unwraps to
-// net.ErrClosed. A new Dial may succeed at once.
+// LostError means that a stream ended because its connection ended. The peer restarted, the connection
+// was renewed or replaced, the idle timeout expired, or one side shut down. Bytes in flight are lost.
+// LostError unwraps to net.ErrClosed. A new Dial may succeed immediately.
 type LostError struct {
 	Node  identity.NodeID
 	Cause string
@@ -87,8 +86,8 @@ func (e *LostError) Error() string {
 // Unwrap returns net.ErrClosed.
 func (e *LostError) Unwrap() error { return net.ErrClosed }
 
-// HandshakeError means that no connection could be made. Timeout reports whether the
-// peer did not answer.
+// HandshakeError means that no connection could be established. Timeout reports whether the cause is
+// that the peer did not respond.
 type HandshakeError struct {
 	Node    identity.NodeID
 	Cause   string
@@ -102,7 +101,7 @@ func (e *HandshakeError) Error() string {
 // Timeout implements net.Error.
 func (e *HandshakeError) Timeout() bool { return e.timeout }
 
-// Temporary implements net.Error; its meaning is ill-defined and nothing here uses it.
+// Temporary implements net.Error. Its meaning is ill-defined, and this package does not use it.
 func (e *HandshakeError) Temporary() bool { return e.timeout }
 
 var _ net.Error = (*HandshakeError)(nil)
@@ -149,16 +148,15 @@ func streamError(node identity.NodeID, err error) error {
 	if errors.Is(err, quic.ErrStreamClosed) {
 		return net.ErrClosed
 	}
-	// In quic-go every error that ends a connection unwraps to net.ErrClosed. That is
-	// so for the idle timeout too, which must not look like a deadline of the caller.
+	// In quic-go, every error that ends a connection unwraps to net.ErrClosed. This includes the idle
+	// timeout, which callers must not mistake for one of their own deadlines.
 	if errors.Is(err, net.ErrClosed) || errors.Is(err, quic.ErrTransportClosed) {
 		return &LostError{Node: node, Cause: causeOf(err)}
 	}
 	return err
 }
 
-// causeOf returns the cause as a text for people. It replaces the texts of quic-go that
-// do not help them.
+// causeOf describes an error for users. It replaces those messages of quic-go that would not help them.
 func causeOf(err error) string {
 	if e, ok := errors.AsType[*quic.ApplicationError](err); ok {
 		side := "this host"

@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Net dials and accepts streams by member. Make it with New, run it with Run;
-// it cannot be run twice. It is safe for concurrent use.
+// Net dials and accepts streams, addressed by member. Create it with New, and call Run once. It is safe
+// for concurrent use.
 type Net struct {
 	cfg      Config
 	self     identity.NodeID
@@ -28,12 +28,12 @@ type Net struct {
 
 	transport       *quic.Transport
 	socket          *tolerantConn
-	ready           chan struct{}      // closed when Run has the transport listening
+	ready           chan struct{}      // closed when the transport is listening
 	done            chan struct{}      // closed when Run ends
-	runCtx          context.Context    // ends dials; written before ready is closed
-	cancel          context.CancelFunc // of runCtx
-	wg              sync.WaitGroup     // all goroutines but Run's own
-	connectionCount atomic.Uint64      // connections so far
+	runCtx          context.Context    // context for all dials; set before ready is closed
+	cancel          context.CancelFunc // cancels runCtx
+	wg              sync.WaitGroup     // tracks all goroutines except the one that calls Run
+	connectionCount atomic.Uint64      // number of connections established so far
 
 	mu        sync.Mutex
 	started   bool
@@ -42,8 +42,8 @@ type Net struct {
 	protocols map[string]chan *Stream
 }
 
-// New checks the configuration and makes the node's certificate. It starts
-// nothing and sends nothing.
+// New validates the configuration and creates this host's certificate. It starts no goroutines and
+// sends nothing.
 func New(cfg Config) (*Net, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -79,7 +79,7 @@ func New(cfg Config) (*Net, error) {
 		InitialConnectionReceiveWindow: initialConnWindow,
 		MaxConnectionReceiveWindow:     maxConnWindow,
 		MaxIncomingStreams:             int64(cfg.MaxIncomingStreams),
-		MaxIncomingUniStreams:          -1, // none
+		MaxIncomingUniStreams:          -1, // allow no unidirectional streams
 		InitialPacketSize:              PacketSize,
 		DisablePathMTUDiscovery:        true,
 		GetConfigForClient:             n.admit,
@@ -93,7 +93,8 @@ func New(cfg Config) (*Net, error) {
 	return n, nil
 }
 
-// admit refuses connections from addresses of no member, before any cryptography.
+// admit refuses a connection whose address does not belong to another member, before any cryptography
+// is done.
 func (n *Net) admit(info *quic.ClientInfo) (*quic.Config, error) {
 	node, ok := n.cfg.NodeOf(info.RemoteAddr)
 	if !ok || node == n.self {
@@ -102,9 +103,8 @@ func (n *Net) admit(info *quic.ClientInfo) (*quic.Config, error) {
 	return n.configFor(node), nil
 }
 
-// Run serves until ctx ends. Then it closes every connection, which tells the peers,
-// waits for all goroutines and returns nil. It returns an error if the PacketConn
-// fails.
+// Run serves connections until ctx ends. It then closes every connection, which notifies the peers,
+// waits for all goroutines, and returns nil. It returns an error if the PacketConn fails.
 func (n *Net) Run(ctx context.Context) error {
 	n.mu.Lock()
 	if n.started {
@@ -119,7 +119,7 @@ func (n *Net) Run(ctx context.Context) error {
 	defer n.cancel()
 	listener, err := n.transport.Listen(serverTLS(n.tls, n.cfg.NodeOf), n.quic)
 	if err != nil {
-		_ = n.transport.Close() // ends what Listen has started; the error of Listen says more
+		_ = n.transport.Close() // stop whatever Listen has started; the error from Listen is the useful one
 		return fmt.Errorf("listen for connections: %w", err)
 	}
 	close(n.ready)
@@ -149,9 +149,9 @@ func (n *Net) shutdown(listener *quic.Listener) {
 	}
 	n.mu.Unlock()
 	n.cancel()
-	_ = listener.Close() // always nil
+	_ = listener.Close() // never fails
 	for {
-		conn, err := listener.Accept(context.Background()) // returns at once: closed
+		conn, err := listener.Accept(context.Background()) // does not block, because the listener is closed
 		if err != nil {
 			break
 		}
@@ -168,9 +168,9 @@ func (n *Net) shutdown(listener *quic.Listener) {
 	n.wg.Wait()
 }
 
-// Listen makes the node accept streams of a protocol: 1 to 31 printable ASCII
-// characters. Streams that come before Listen are refused with
-// ErrUnknownProtocol, so call it before Run. A second call changes nothing.
+// Listen starts accepting streams of a protocol, whose name is 1 to 31 printable ASCII characters.
+// Streams that arrive earlier are refused with ErrUnknownProtocol, so call Listen before Run. A second
+// call has no effect.
 func (n *Net) Listen(protocol string) error {
 	if err := checkProtocol(protocol); err != nil {
 		return err
@@ -190,9 +190,9 @@ func (n *Net) queue(protocol string) chan *Stream {
 	return q
 }
 
-// Accept returns the next stream of a protocol and the member that dialed it; the
-// member has proved its identity. The caller closes the stream. Accept blocks until a
-// stream comes, ctx ends or Run ends (net.ErrClosed). It calls Listen if nobody has.
+// Accept returns the next stream of a protocol, and the authenticated member that dialed it. The caller
+// closes the stream. Accept blocks until a stream arrives, ctx ends, or Run ends (net.ErrClosed). It
+// implies Listen for the protocol.
 func (n *Net) Accept(ctx context.Context, protocol string) (net.Conn, identity.NodeID, error) {
 	if err := checkProtocol(protocol); err != nil {
 		return nil, identity.NodeID{}, err
@@ -208,9 +208,10 @@ func (n *Net) Accept(ctx context.Context, protocol string) (net.Conn, identity.N
 	}
 }
 
-// tolerantConn is a PacketConn for quic-go that treats an error of WriteTo as a lost datagram. quic-go
-// itself would close the connection after such an error, though the plane may have a path again a moment
-// later. The buffer setters do nothing; without them quic-go prints a warning to the standard log.
+// tolerantConn wraps the PacketConn for quic-go, and treats an error from WriteTo as a lost datagram.
+// quic-go would close the connection after such an error, although the plane may have a path again a
+// moment later. The buffer setters exist only because quic-go would otherwise print a warning to the
+// standard log.
 type tolerantConn struct {
 	net.PacketConn
 	muted atomic.Pointer[string] // packets to this address are dropped
@@ -234,8 +235,9 @@ func (c *tolerantConn) SetReadBuffer(int) error { return nil }
 // SetWriteBuffer does nothing.
 func (c *tolerantConn) SetWriteBuffer(int) error { return nil }
 
-// RoundTrip returns the latest round trip of the connection that new streams to a member use; 0: there
-// is none, or it is dormant. It calls nothing of Config.
+// RoundTrip returns the latest round-trip time of the connection that new streams to a member use. It
+// returns 0 if there is no connection, or if the connection is dormant. It calls none of the functions
+// in Config.
 func (n *Net) RoundTrip(node identity.NodeID) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()

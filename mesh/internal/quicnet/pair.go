@@ -6,22 +6,21 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// connectionKey has all that decides which connection of a pair is used.
+// connectionKey holds the values that decide which of the connections to a peer is used.
 type connectionKey struct {
 	instance instance
 	round    uint64
-	floor    uint64          // the dialer has given up connections below this round; 0: unknown
+	floor    uint64          // the dialer has given up all connections below this round; 0 if unknown
 	dialer   identity.NodeID // the side that dialed
 }
 
-// pair chooses among the connections to one peer. It is a pure machine. The type
-// parameter C lets its tests run without real connections. The mutex of its owner
-// guards it.
+// pair chooses among the connections to one peer. It does no I/O, and the type parameter C lets tests
+// run without real connections. Net.mu guards it.
 type pair[C comparable] struct {
-	connections []entry[C] // in the order of add; at most one of each dialer
-	attempted   uint64     // highest round that we have dialed with; never goes back
-	established uint64     // highest round of a complete connection to instance
-	instance    instance   // of the last connection
+	connections []entry[C] // oldest first; at most one for each dialer
+	attempted   uint64     // highest round that we have dialed with; never decreases
+	established uint64     // highest round of any connection established with the peer's current instance
+	instance    instance   // the peer's instance, as of the last connection
 }
 
 type entry[C comparable] struct {
@@ -29,18 +28,17 @@ type entry[C comparable] struct {
 	key        connectionKey
 }
 
-// next returns round and floor for a new dial, and the instance of the peer that the
-// floor is about. It is called when there is no connection or only an expiring one, so all
-// rounds so far are given up.
+// next returns the round and the floor for a new dial, and the peer instance that the floor refers to.
+// It is called only when there is no usable connection, so the floor gives up all earlier rounds.
 func (p *pair[C]) next() (round, floor uint64, acceptor instance) {
 	p.attempted = max(p.attempted, p.established) + 1
 	return p.attempted, p.established + 1, p.instance
 }
 
-// add adds a new connection. It returns the connections that are not of the pair any
-// more; the caller closes them. One of them may be the new one itself: of each dialer
-// only the connection with the highest round stays. So a peer cannot make us keep more
-// than two connections with their streams.
+// add adds a new connection. It returns the connections that it has removed, which the caller must
+// close. Only the connection with the highest round is retained for each dialer, so the result may
+// include the new connection itself. A peer therefore cannot make us hold more than two connections and
+// their streams.
 func (p *pair[C]) add(connection C, key connectionKey) (replaced []C) {
 	if key.instance != p.instance {
 		p.instance = key.instance
@@ -69,7 +67,7 @@ func (p *pair[C]) add(connection C, key connectionKey) (replaced []C) {
 
 // remove forgets a connection that has ended.
 func (p *pair[C]) remove(connection C) {
-	// Callers may be ranging over the old slice.
+	// Copy the slice, because callers may be iterating over it.
 	p.connections = slices.DeleteFunc(slices.Clone(p.connections), func(e entry[C]) bool { return e.connection == connection })
 }
 
@@ -78,7 +76,7 @@ func (p *pair[C]) current() (connection C, ok bool) {
 	best := -1
 	for i, e := range p.connections {
 		if best < 0 || !p.connections[best].key.preferredTo(e.key) {
-			best = i // if two are equal, the one added last
+			best = i // on a tie, the connection that was added last wins
 		}
 	}
 	if best < 0 {
@@ -87,9 +85,8 @@ func (p *pair[C]) current() (connection C, ok bool) {
 	return p.connections[best].connection, true
 }
 
-// preferredTo reports whether a connection is better than another one to the same
-// instance. The higher round is better; if the rounds are equal, the one that the
-// smaller NodeID has dialed.
+// preferredTo reports whether a connection is better than another connection to the same instance. The
+// higher round wins. If the rounds are equal, the connection that the smaller NodeID dialed wins.
 func (k connectionKey) preferredTo(other connectionKey) bool {
 	if k.round != other.round {
 		return k.round > other.round

@@ -22,15 +22,16 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// The versions of this package's stream layer. Members up to 0.3.0 know only alpnFirst, and keep no connections.
+// The ALPN names identify the version of this package's stream layer. Members up to 0.3.0 support only
+// alpnFirst, which has no kept connections.
 const alpnKeeping, alpnFirst = "serialspan/2", "serialspan/1"
 
-// instance names one run of a peer's process.
+// instance identifies one run of an agent's process.
 type instance [16]byte
 
-// newInstance makes the instance of this process. It is random, but its first bits make
-// a positive number of it, as a certificate's serial number must be (RFC 5280 section
-// 4.1.2.2).
+// newInstance generates the instance for this process. It is random, except that the first two bits are
+// fixed to make it a positive number. RFC 5280 section 4.1.2.2 requires that of a certificate's serial
+// number.
 func newInstance() instance {
 	var i instance
 	_, _ = rand.Read(i[:]) // never fails
@@ -46,13 +47,13 @@ func instanceOf(cert *x509.Certificate) instance {
 	return i
 }
 
-// certificate makes a certificate that the identity signs itself. It is valid at any time.
+// certificate creates a certificate that is self-signed with the identity key. It never expires.
 func certificate(id *identity.Identity, own instance) (tls.Certificate, error) {
 	template := &x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(own[:]),
 		Subject:      pkix.Name{CommonName: id.ID().String()},
 		NotBefore:    time.Unix(0, 0).UTC(),
-		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // RFC 5280 section 4.1.2.5: no end
+		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), // means no expiry (RFC 5280 section 4.1.2.5)
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, id.Public(), id.Private())
 	if err != nil {
@@ -70,20 +71,19 @@ func baseTLS(cert tls.Certificate) *tls.Config {
 		ClientAuth:         tls.RequireAnyClientCert,
 		InsecureSkipVerify: true, // VerifyConnection pins the key instead
 
-		// With this one group the ClientHello fits in one packet, so a handshake is one
-		// datagram each way, and a lost packet costs less. A group that is safe against
-		// quantum computers would gain nothing: what an attacker can record is
-		// WireGuard, which is not.
+		// With X25519 alone, the ClientHello fits in one packet. Each flight of the handshake is then
+		// one datagram, so a lost packet costs less. A post-quantum group would gain nothing: an
+		// attacker can only record the outer WireGuard traffic, which is not post-quantum itself.
 		CurvePreferences: []tls.CurveID{tls.X25519},
 
-		// Nothing may depend on the clock. So there are no tickets and no session cache,
-		// and where crypto/tls still asks for the time, it gets a constant.
+		// TLS must not depend on the clock. So there are no tickets and no session cache, and
+		// crypto/tls gets a constant wherever it still asks for the time.
 		SessionTicketsDisabled: true,
 		Time:                   func() time.Time { return time.Unix(1_000_000_000, 0) },
 	}
 }
 
-// pinned returns a copy of base that accepts nobody but node.
+// pinned returns a copy of base that accepts only the given node as the peer.
 func pinned(base *tls.Config, node identity.NodeID) *tls.Config {
 	c := base.Clone()
 	c.GetConfigForClient = nil
@@ -91,7 +91,8 @@ func pinned(base *tls.Config, node identity.NodeID) *tls.Config {
 	return c
 }
 
-// serverTLS pins each incoming connection to the member of its address.
+// serverTLS returns a configuration that pins each incoming connection to the member that its address
+// belongs to.
 func serverTLS(base *tls.Config, nodeOf func(net.Addr) (identity.NodeID, bool)) *tls.Config {
 	c := base.Clone()
 	c.VerifyConnection = func(tls.ConnectionState) error { return errors.New("connection without a pin") }
@@ -105,8 +106,8 @@ func serverTLS(base *tls.Config, nodeOf func(net.Addr) (identity.NodeID, bool)) 
 	return c
 }
 
-// verifyPeer is the only check of a peer's identity. crypto/tls has checked before that
-// the peer holds the certificate's private key (RFC 8446 section 4.4.3).
+// verifyPeer is the only check of a peer's identity. crypto/tls has already verified that the peer
+// holds the certificate's private key (RFC 8446 section 4.4.3).
 func verifyPeer(cs tls.ConnectionState, node identity.NodeID) error {
 	if len(cs.PeerCertificates) != 1 {
 		return &IdentityError{Node: node, Cause: fmt.Sprintf("%d certificates, want 1", len(cs.PeerCertificates))}
@@ -121,9 +122,9 @@ func verifyPeer(cs tls.ConnectionState, node identity.NodeID) error {
 	return nil
 }
 
-// resetKey derives the key of stateless resets from the identity, so that it is the
-// same after a restart. So peers notice a restart by the answer to the first packet
-// that they send. Nobody else can make these resets.
+// resetKey derives the key for stateless resets from the identity, so that it survives a restart. A
+// peer therefore learns of our restart from the response to the first packet that it sends. No other
+// host can create these resets.
 func resetKey(id *identity.Identity) (*quic.StatelessResetKey, error) {
 	key, err := hkdf.Key(sha256.New, id.Private().Seed(), nil, "serialspan quic stateless reset v1", 32)
 	if err != nil {
@@ -132,20 +133,20 @@ func resetKey(id *identity.Identity) (*quic.StatelessResetKey, error) {
 	return (*quic.StatelessResetKey)(key), nil
 }
 
-// tag is the part of an instance that a round name carries. It distinguishes the latest
-// instances of one peer. It is no proof of anything.
+// tag is the part of an instance that is sent in a round name. It is long enough to tell the recent
+// instances of one peer apart, but it does not authenticate anything.
 type tag [4]byte
 
-func (i instance) tag() tag { return tag(i[4:8]) } // the first byte is not quite random
+func (i instance) tag() tag { return tag(i[4:8]) } // skips the first byte, which is not fully random
 
-// roundName returns the server name with a connection's round, its floor, and the tag
-// of the acceptor's instance that the floor is about.
+// roundName returns the TLS server name for a dial. The name encodes the round, the floor, and the tag
+// of the acceptor instance that the floor refers to.
 func roundName(round, floor uint64, acceptor tag) string {
 	return fmt.Sprintf("%x-%x-%x", round, floor, acceptor[:])
 }
 
-// parseRoundName reads the result of roundName. It refuses a floor above the round:
-// with that, the dialer would give up the connection that it is making.
+// parseRoundName parses the result of roundName. It rejects a floor above the round, which would mean
+// that the dialer gives up the very connection that it is establishing.
 func parseRoundName(name string) (round, floor uint64, acceptor tag, err error) {
 	parts := strings.Split(name, "-")
 	if len(parts) != 3 || len(parts[2]) != hex.EncodedLen(len(acceptor)) {

@@ -6,26 +6,27 @@ import (
 )
 
 const (
-	// maxBacklog is how many messages of one direction may be inside wireguard-go.
+	// maxBacklog is the maximum number of messages that may be inside wireguard-go, per direction.
 	maxBacklog = 16
-	// backlogTimeout is how long the next message waits for one of them to come out. None does if
-	// wireguard-go refuses them, or holds them until a handshake.
+	// backlogTimeout is how long a message waits for an earlier one to leave wireguard-go. The timeout
+	// is needed because messages do not come out if wireguard-go rejects them, or holds them for a
+	// handshake.
 	backlogTimeout = 5 * time.Millisecond
-	// bypassCount is how many messages pass without a wait after a wait in vain. So a flood of
-	// forged messages can't slow the socket's reader down.
+	// bypassCount is the number of messages that skip the wait after a wait has timed out. This keeps a
+	// flood of forged messages from slowing down the socket's reader.
 	bypassCount = 4096
 )
 
-// backlog keeps a burst out of wireguard-go's queues. There each message takes a buffer of 64 KiB,
-// and the process would keep that memory. One goroutine calls add; any may call done.
+// backlog keeps bursts out of wireguard-go's queues. Each queued message there uses a buffer of 64 KiB,
+// and the process would hold on to that memory. Only one goroutine may call add, but any may call done.
 type backlog struct {
-	slots      chan struct{} // an element for each
-	bypassLeft int           // messages left of unbounded
+	slots      chan struct{} // holds one element for each message inside wireguard-go
+	bypassLeft int           // messages that may still skip the wait; see bypassCount
 }
 
 func newBacklog() *backlog { return &backlog{slots: make(chan struct{}, maxBacklog)} }
 
-// add counts a message for wireguard-go, and waits while that has too many.
+// add counts a message that enters wireguard-go. It waits while too many messages are inside.
 func (b *backlog) add() {
 	select {
 	case b.slots <- struct{}{}:
@@ -34,7 +35,7 @@ func (b *backlog) add() {
 	}
 	if b.bypassLeft > 0 {
 		b.bypassLeft--
-		runtime.Gosched() // on one processor, wireguard-go would not run before the burst has ended
+		runtime.Gosched() // with one CPU, wireguard-go would otherwise not run until the burst ends
 		return
 	}
 	select {

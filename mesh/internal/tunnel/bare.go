@@ -13,16 +13,17 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// TypeBare is the first byte of a bare datagram. Two members of one KubeSpan exchange
-// these without our WireGuard, because KubeSpan is WireGuard already:
+// TypeBare is the first byte of a bare datagram, which is one that bypasses our WireGuard. Two members
+// in the same KubeSpan exchange bare datagrams, because KubeSpan already uses WireGuard:
 //
 //	type 9 ‖ kind (1) ‖ payload
 //
-// Nothing in it names or proves the sender. It is accepted only if it came by the
-// KubeSpan's interface, to our address there, from an address and port that
-// SetKubeSpanAddr has set: the KubeSpan lets only one node use that address. A program
-// on this host can forge such a datagram to this host. That can disturb but not
-// deceive: gossip and QUIC authenticate what they receive.
+// The datagram does not identify or authenticate its sender. We accept it only if it arrived on the
+// KubeSpan interface, at our KubeSpan address, from an address and port that were passed to
+// SetKubeSpanAddr. KubeSpan allows only one node to use that address.
+//
+// A program on this host can forge such a datagram. That can disrupt traffic, but cannot inject data,
+// because gossip and QUIC authenticate what they receive.
 const TypeBare = 9
 
 const bareHeader = 2
@@ -30,18 +31,18 @@ const bareHeader = 2
 // BareSize returns the length of the bare datagram for a payload of Send.
 func BareSize(payload int) int { return bareHeader + payload }
 
-// kubeSpanAddr is our interface (its index) and address in the KubeSpan.
+// kubeSpanAddr is our interface index and our address in the KubeSpan.
 type kubeSpanAddr struct {
 	link int
 	addr netip.Addr
 }
 
-// bare is the state of the bare datagrams. It is safe for concurrent use.
+// bare holds the state for sending and receiving bare datagrams. It is safe for concurrent use.
 type bare struct {
-	local atomic.Pointer[kubeSpanAddr] // nil: we are in no KubeSpan
-	pool  sync.Pool                    // *[bareHeader + MaxPayload]byte
+	local atomic.Pointer[kubeSpanAddr] // nil if this host is not in a KubeSpan
+	pool  sync.Pool                    // send buffers, of type *[bareHeader + MaxPayload]byte
 
-	mu      sync.Mutex // held by those who change members
+	mu      sync.Mutex // serializes changes to members
 	members atomic.Pointer[map[netip.AddrPort]identity.NodeID]
 
 	last bareSender // only the socket's reader uses it
@@ -54,7 +55,8 @@ type bareSender struct {
 	id      identity.NodeID
 }
 
-// sender returns the member at an address. Most datagrams come from the same member as the one before.
+// sender returns the member at an address. It caches the result, because consecutive datagrams usually
+// come from the same member.
 func (b *bare) sender(at netip.AddrPort) (identity.NodeID, bool) {
 	if members := b.members.Load(); b.last.members != members || b.last.at != at {
 		id, known := (*members)[at]
@@ -71,7 +73,7 @@ func (b *bare) init() {
 	b.pool.New = func() any { return new([bareHeader + MaxPayload]byte) }
 }
 
-// change replaces the map of members by a changed copy.
+// change applies edit to a copy of the members map, and then replaces the map with the copy.
 func (b *bare) change(edit func(map[netip.AddrPort]identity.NodeID)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -80,9 +82,9 @@ func (b *bare) change(edit func(map[netip.AddrPort]identity.NodeID)) {
 	b.members.Store(&next)
 }
 
-// SetKubeSpan sets our interface (its index) and address in the KubeSpan. Bare datagrams
-// are accepted there only; with the zero Addr nowhere. It forgets all addresses from
-// SetKubeSpanAddr.
+// SetKubeSpan sets our interface index and our address in the KubeSpan. Bare datagrams are accepted
+// only on that interface and address. The zero Addr disables them. SetKubeSpan also forgets all
+// addresses that were set with SetKubeSpanAddr.
 func (t *Tunnel) SetKubeSpan(link int, addr netip.Addr) {
 	t.bare.change(func(members map[netip.AddrPort]identity.NodeID) { clear(members) })
 	if !addr.IsValid() {
@@ -92,8 +94,8 @@ func (t *Tunnel) SetKubeSpan(link int, addr netip.Addr) {
 	t.bare.local.Store(&kubeSpanAddr{link, addr})
 }
 
-// SetKubeSpanAddr sets the one address in the KubeSpan from which bare datagrams come
-// from a member. The member must have proved by a probe that it is there.
+// SetKubeSpanAddr sets the KubeSpan address from which a member's bare datagrams are accepted, and
+// replaces any previous one. The member must have proved with a probe that it is at that address.
 func (t *Tunnel) SetKubeSpanAddr(id identity.NodeID, at netip.AddrPort) {
 	if t.HasKubeSpanAddr(id, at) {
 		return
@@ -104,7 +106,7 @@ func (t *Tunnel) SetKubeSpanAddr(id identity.NodeID, at netip.AddrPort) {
 	})
 }
 
-// HasKubeSpanAddr reports whether bare datagrams from an address are accepted as a member's.
+// HasKubeSpanAddr reports whether bare datagrams from an address are attributed to the given member.
 func (t *Tunnel) HasKubeSpanAddr(id identity.NodeID, at netip.AddrPort) bool {
 	return (*t.bare.members.Load())[at] == id
 }
@@ -116,8 +118,8 @@ func (t *Tunnel) RemoveKubeSpanAddr(id identity.NodeID) {
 	})
 }
 
-// kubeSpanRoute returns a peer and its route if that leads through the KubeSpan; else
-// nil.
+// kubeSpanRoute returns a peer and its route if the route goes through the KubeSpan. Otherwise it
+// returns nil.
 func (t *Tunnel) kubeSpanRoute(id identity.NodeID) (*peer, *peering.Route) {
 	peer := t.peer(id)
 	if peer == nil {
@@ -130,7 +132,7 @@ func (t *Tunnel) kubeSpanRoute(id identity.NodeID) (*peer, *peering.Route) {
 	return peer, r
 }
 
-// sendBare sends one bare datagram; its payload is head ‖ payload.
+// sendBare sends one bare datagram, whose payload is head followed by payload.
 func (t *Tunnel) sendBare(peer *peer, r *peering.Route, kind byte, head, payload []byte) error {
 	if chans.IsClosed(t.ep.closed) {
 		return net.ErrClosed
@@ -143,17 +145,17 @@ func (t *Tunnel) sendBare(peer *peer, r *peering.Route, kind byte, head, payload
 	n := bareHeader + copy(buf[bareHeader:], head)
 	n += copy(buf[n:], payload)
 	peer.lastSent.Store(int64(t.now()))
-	// Only from our address in the KubeSpan: if the KubeSpan is gone, the kernel may
-	// know a way to the remote address outside of it, without any WireGuard.
+	// Send only from our KubeSpan address. If the KubeSpan is gone, the kernel may have another route
+	// to the remote address, which is not protected by WireGuard.
 	local := t.bare.local.Load()
 	if local == nil || t.cfg.Socket.WriteFrom(buf[:n], r.Remote, local.addr) != nil {
-		t.stats.SendErrors.Add(1) // lost, as on any network
+		t.stats.SendErrors.Add(1) // treat the error as a lost datagram
 	}
 	t.bare.pool.Put(buf)
 	return nil
 }
 
-// receiveBare takes a bare datagram from the socket.
+// receiveBare handles a bare datagram from the socket.
 func (t *Tunnel) receiveBare(p []byte, from netip.AddrPort, local netip.Addr, link int) {
 	want := t.bare.local.Load()
 	isViaKubeSpan := want != nil && link == want.link && local == want.addr
@@ -169,17 +171,19 @@ func (t *Tunnel) receiveBare(p []byte, from netip.AddrPort, local netip.Addr, li
 	if peer := t.peer(id); peer != nil {
 		peer.noteReceived(t.now())
 	} else {
-		t.cfg.WantPath(id) // it was removed as an idle peer, and is in use again
+		t.cfg.WantPath(id) // the peer was removed because it was idle, and is now active again
 	}
 	t.cfg.Deliver(id, p[1], p[bareHeader:])
 }
 
-// rekeyAfter is WireGuard's Rekey-After-Time. Its keys work for a minute longer (white paper, section 6.1).
+// rekeyAfter is WireGuard's Rekey-After-Time. Session keys stay valid for one minute longer than that
+// (white paper, section 6.1).
 const rekeyAfter = 2 * time.Minute
 
-// KeepKeys keeps WireGuard ready for a peer whose route is the KubeSpan. Bare datagrams renew no keys, so a
-// failover would otherwise wait for a handshake: up to two round trips, and more if a packet is lost.
-// Both sides call it at least every 30 s.
+// KeepKeys keeps the WireGuard session keys fresh for a peer whose route goes through the KubeSpan.
+// Bare datagrams do not renew these keys. Without KeepKeys, a failover would have to wait for a
+// handshake, which takes up to two round trips, or more if a packet is lost. Both sides call it at
+// least every 30 s.
 func (t *Tunnel) KeepKeys(id identity.NodeID) {
 	peer, _ := t.kubeSpanRoute(id)
 	if peer == nil {

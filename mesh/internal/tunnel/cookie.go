@@ -12,46 +12,46 @@ import (
 	"golang.zx2c4.com/wireguard/conn"
 )
 
-// cookies answers those demands for cookies that our own wireguard-go makes without
-// need.
+// cookies handles the unnecessary cookie replies of our own wireguard-go locally, so that they are not
+// sent to the peer.
 //
-// Under load, a responder accepts only handshake messages with a cookie (white paper,
-// section 5.3). It drops a message without one and sends a cookie to the address from
-// which the message came. There are two cases in which this does harm:
+// Under load, a responder accepts only handshake messages that carry a cookie (white paper, section
+// 5.3). It drops a message without one, and sends a cookie reply to the message's source address. This
+// is harmful in two cases:
 //
-//   - wireguard-go notes by the wall clock until when the load lasts, a second ahead.
-//     If the clock then goes back by years, it demands cookies for years. Every
-//     handshake waits 5 s for WireGuard's next try, or 10 s if both sides do so.
-//   - A message that came through a relay has no address for the cookie. Its sender
-//     could never complete a handshake.
+//   - wireguard-go stores the end of the load period as a wall-clock time, one second ahead. If the
+//     clock then goes back by years, it demands cookies for years. Every handshake then waits 5 s for
+//     WireGuard's retry, or 10 s if both sides are affected.
+//   - A relayed message has no source address for the cookie reply, so its sender could never complete
+//     a handshake.
 //
-// A cookie proves that the sender's address is not forged. Without load, or without an
-// address, we need no such proof. So the bind opens the cookie itself, puts it into the
-// message and gives the message to wireguard-go again. Under real load, cookies go out
-// as WireGuard intends.
+// A cookie proves that the sender's address is not forged. We do not need that proof if there is no
+// load, or no address. In those cases the bind decrypts the cookie itself, adds it to the message, and
+// passes the message to wireguard-go again. Under real load, cookie replies are sent as WireGuard
+// intends.
 //
 // It is safe for concurrent use.
 type cookies struct {
-	key atomic.Pointer[[32]byte] // of our cookie replies
+	key atomic.Pointer[[32]byte] // the key that encrypts our cookie replies
 
 	mu   sync.Mutex
-	seen [handshakesSeen]handshake // a ring: the latest handshake messages given to wireguard-go
+	seen [handshakesSeen]handshake // ring buffer of the latest handshake messages passed to wireguard-go
 	next int
 }
 
 const (
-	// There is load if handshakesSeen messages came within handshakesIn.
+	// The host counts as under load if handshakesSeen messages have arrived within loadWindow.
 	handshakesSeen = 32
 	loadWindow     = time.Second
 
-	mac1At = macsLen // before the end
+	mac1At = macsLen // offsets, counted back from the end of the message
 	mac2At = macLen
 )
 
-// handshake is a handshake message on its way to wireguard-go.
+// handshake is a copy of a handshake message that was passed to wireguard-go.
 type handshake struct {
-	message [initiationLen]byte // the longer of both kinds
-	n       int                 // its length; 0: none
+	message [initiationLen]byte // large enough for an initiation or a response
+	n       int                 // length of the message; 0 if the entry is unused
 	source  conn.Endpoint
 	at      time.Duration
 }
@@ -63,7 +63,7 @@ func (c *cookies) setKey(public [32]byte) {
 	c.key.Store(&sum)
 }
 
-// noteHandshake remembers a message that is given to wireguard-go, if it is a handshake
+// noteHandshake stores a copy of a message that is passed to wireguard-go, if it is a handshake
 // message.
 func (b *bind) noteHandshake(message []byte, source conn.Endpoint) {
 	if message[0] == messageInitiation || message[0] == messageResponse {
@@ -80,16 +80,16 @@ func (c *cookies) note(now time.Duration, message []byte, source conn.Endpoint) 
 	copy(h.message[:], message)
 }
 
-// resolve takes a cookie reply from wireguard-go. If the cookie need not be sent, ok is
-// true, and answer returns the message that it is for, with the cookie's MAC2 in it, and
-// the source of that message.
+// resolve examines a cookie reply from wireguard-go. If the reply does not have to be sent, resolve
+// returns true, together with the handshake message that caused the reply and that message's source.
+// The returned message contains the MAC2 for the cookie.
 func (c *cookies) resolve(now time.Duration, reply []byte) (message []byte, source conn.Endpoint, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	loaded := c.seen[c.next].n > 0 && now-c.seen[c.next].at < loadWindow // the oldest
+	loaded := c.seen[c.next].n > 0 && now-c.seen[c.next].at < loadWindow // c.next is the oldest entry
 	for i := range c.seen {
 		h := &c.seen[i]
-		// A cookie reply names the message by its sender index.
+		// A cookie reply refers to the handshake message by its sender index.
 		if h.n == 0 || binary.LittleEndian.Uint32(h.message[4:8]) != binary.LittleEndian.Uint32(reply[4:8]) {
 			continue
 		}
@@ -98,17 +98,17 @@ func (c *cookies) resolve(now time.Duration, reply []byte) (message []byte, sour
 		}
 		message = append(message, h.message[:h.n]...)
 		if !c.addMAC2(message, reply) {
-			continue // a message of another member with the same index
+			continue // this is another member's message with the same index
 		}
-		h.n = 0 // answer only once
+		h.n = 0 // resolve each message only once
 		return message, h.source, true
 	}
 	return nil, nil, false
 }
 
-// addMAC2 fills in the MAC2 of a message that has only MAC1. It returns false if the
-// cookie is for another message. A cookie reply is type (4), receiver (4), nonce (24),
-// sealed cookie (32).
+// addMAC2 fills in the MAC2 of a message that has only MAC1. It returns false if the cookie reply is
+// for a different message. A cookie reply consists of type (4 bytes), receiver index (4), nonce (24)
+// and encrypted cookie (32).
 func (c *cookies) addMAC2(message, reply []byte) bool {
 	aead, err := chacha20poly1305.NewX(c.key.Load()[:])
 	if err != nil {
@@ -121,14 +121,14 @@ func (c *cookies) addMAC2(message, reply []byte) bool {
 	}
 	var mac hash.Hash
 	if mac, err = blake2s.New128(cookie); err != nil {
-		return false // cannot happen either
+		return false // cannot happen: the cookie has 16 bytes
 	}
 	copy(message[len(message)-mac2At:], sum(mac, message[:len(message)-mac2At]))
 	return true
 }
 
-// resolveCookie reports whether a message from wireguard-go is a demand for a cookie that
-// this function has answered.
+// resolveCookie tries to handle an outgoing cookie reply locally, and reports whether it did. It
+// returns false for all other messages.
 func (b *bind) resolveCookie(message []byte) bool {
 	if message[0] != messageCookie || len(message) != cookieLen {
 		return false

@@ -14,27 +14,27 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Device is what a Tunnel uses of a WireGuard device. It carries packets between a
-// tun.Device and a conn.Bind. Its methods may be called with the tunnel's mutex held.
+// Device is the part of a WireGuard device that a Tunnel uses. It carries packets between a tun.Device
+// and a conn.Bind. Its methods may be called with the tunnel's mutex held.
 type Device interface {
-	// SetKey gives it our key. It sends nothing more in sessions with the old one.
+	// SetKey sets our private key. The device stops sending in the sessions that used the old key.
 	SetKey(private identity.WireGuardPrivate) error
-	// SetPeer adds a peer. Its address inside the tunnel is addr, which it may take from
-	// another peer.
+	// SetPeer adds a peer whose address inside the tunnel is addr. If another peer has that address,
+	// the address moves to the new peer.
 	SetPeer(key identity.WireGuardKey, at conn.Endpoint, addr netip.Addr) error
 	RemovePeer(key identity.WireGuardKey) error
 	// Initiate starts a handshake, unless one began within the last 5 s.
 	Initiate(key identity.WireGuardKey) error
-	// Up begins to carry packets.
+	// Up starts carrying packets.
 	Up() error
-	// Close closes both ends, and returns when nothing runs any more.
+	// Close closes the tun.Device and the conn.Bind, and waits for the device's goroutines to stop.
 	Close()
 }
 
-// NewDevice makes a Device between two ends.
+// NewDevice creates a Device that connects a tun.Device to a conn.Bind.
 type NewDevice func(tun.Device, conn.Bind) Device
 
-// wireGuard is the Device of wireguard-go.
+// wireGuard implements Device with wireguard-go.
 type wireGuard struct{ *device.Device }
 
 func newWireGuard(log *slog.Logger) NewDevice {

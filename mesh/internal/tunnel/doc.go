@@ -1,60 +1,58 @@
-// Package tunnel is WireGuard inside the process: wireguard-go between a Bind
-// of ours below and a datagram endpoint of ours above. There is no kernel
-// interface, no route and no TCP/IP stack.
+// Package tunnel runs WireGuard inside the process. It places wireguard-go between our own conn.Bind on
+// the network side and our own datagram endpoint on the application side. There is no kernel interface,
+// no kernel route and no TCP/IP stack.
 //
 //	Send ─▶ endpoint (tun.Device) ─▶ wireguard-go ─▶ bind ─▶ the node's UDP socket
 //	Deliver ◀─ endpoint ◀───────────── wireguard-go ◀─ bind ◀─┘
 //	       ▲                                          ├─▶ Control: datagrams that are not WireGuard's
 //	       └───────── bare datagrams (KubeSpan) ──────┘
 //
-// Simulations of many members put the Device of package memwg in wireguard-go's place.
+// Simulations with many members replace wireguard-go with the Device from package memwg.
 //
-// The tunnel does not choose paths: wireguard-go's roaming is off, each peer has one
-// fixed virtual endpoint "node:<NodeID>", and the bind sends on the route that SetRoute
-// has set. Without a route it drops and counts data, and holds the newest handshake
-// initiation. On a route through a KubeSpan, datagrams go bare, without WireGuard
-// (TypeBare).
+// The tunnel does not choose paths. wireguard-go's roaming is disabled, each peer has one fixed virtual
+// endpoint "node:<NodeID>", and the bind sends on the route that was set with SetRoute. Without a
+// route, the bind drops and counts data, and holds the newest handshake initiation. On a route through
+// a KubeSpan, datagrams bypass WireGuard (see TypeBare).
 //
 // # Handshakes
 //
-// Only the smaller NodeID of a pair initiates a handshake. If both initiate at the
-// same time, both handshakes fail, and WireGuard tries again after 5 s (measured). The
-// larger NodeID asks the smaller one by a probe (Config.Handshaking), and initiates
-// itself only after 2 s and a round trip; on a very slow path it only asks. If that time
-// passes without a route, it still waits 0.2 s and a round trip once it has one.
+// Normally, only the member with the smaller NodeID initiates a handshake. If both initiate at the same
+// time, both handshakes fail, and WireGuard retries after 5 s (measured). The larger NodeID asks the
+// smaller one to initiate by sending a probe (Config.Handshaking). It initiates itself only after 2 s
+// plus a round trip, and never on a very slow path. If that time passes without a route, it still waits
+// 0.2 s plus a round trip once it has one.
 //
-// A held initiation leaves as soon as there is a route. The bind repeats it byte for
-// byte after 0.1, 0.3, 0.9 and 2.7 s until the response comes. wireguard-go would drop
-// such a repeat as a replay, so the responder's bind answers it with the stored
-// response. That goes to the peer's route, never to where the repeat came from.
+// A held initiation is sent as soon as there is a route. The bind repeats it byte for byte, at
+// intervals of 0.1, 0.3, 0.9 and 2.7 s, until the response arrives. wireguard-go would drop such a
+// repeat as a replay, so the responder's bind replies with a cached copy of the response. It sends that
+// copy on the peer's route, never to the source address of the repeat.
 //
-// A responder may use the new key only after the initiator has. An initiator without data sends one
-// keepalive for that. A further request for a handshake gets the same keepalive again, and WireGuard
-// drops it as a replay if the first one has arrived. The request travels in the responder's probes,
-// such as those of a search for a path. If no probe follows, a lost keepalive costs the 5 s
-// until WireGuard's next handshake.
+// A responder may use a new key only after the initiator has used it. An initiator that has no data
+// sends one keepalive for this purpose. If the responder asks for a handshake again, the initiator
+// resends the same keepalive. WireGuard drops it as a replay if the first one did arrive. The
+// responder's request travels in its probes, such as those that search for a path. If no probe follows,
+// a lost keepalive causes a delay of 5 s, until WireGuard's next handshake.
 //
 // # A clock that goes back
 //
-// A responder drops an initiation whose timestamp is not newer than the last one from
-// the same key. So the bind compares the wall time of each initiation with that of the
-// last one to the same peer. If the clock went back, it drops the initiation and calls
-// Config.NeedNewKey: responders have no last timestamp of a new key.
+// A responder drops an initiation whose timestamp is not newer than the last one from the same key. So
+// the bind compares the wall time of each initiation with that of the previous one to the same peer. If
+// the clock has gone back, the bind drops the initiation and calls Config.NeedNewKey. A new key solves
+// the problem, because responders have stored no timestamp for it.
 //
-// wireguard-go uses the wall clock for one more thing. Under load it demands cookies
-// until a certain time. After a large step back this lasts for years; then the bind
-// answers the demands itself (cookies).
+// wireguard-go also uses the wall clock to decide how long it demands cookies after a period of load.
+// After a large step back, this lasts for years. The bind then handles the cookies itself (see
+// cookie.go).
 //
-// # Inside
+// # Packets inside the tunnel
 //
-// wireguard-go carries IPv6/UDP packets between mesh addresses, with port 51821 on both
-// sides and UDP checksum zero (RFC 6935: the tunnel authenticates every bit). The
-// payload begins with a kind byte that the plane defines. Long datagrams go in two halves
-// (halves.go).
+// wireguard-go carries IPv6/UDP packets between mesh addresses, with port 51821 on both sides. The UDP
+// checksum is zero (RFC 6935), because the tunnel authenticates every bit. The payload begins with a
+// kind byte, which package plane defines. Long datagrams are split into two halves (see halves.go).
 //
 // # Goroutines
 //
-// Run makes the device, owns the repeat loop, and closes the device before it
-// returns; wireguard-go's own goroutines end with the device. The callbacks of
-// Config run on those goroutines, or on that of a timer, and must not block.
+// Run creates the device, runs the loop that repeats initiations, and closes the device before it
+// returns. Closing the device stops wireguard-go's goroutines. The callbacks in Config run on those
+// goroutines or on a timer's goroutine, and must not block.
 package tunnel

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// MTU is the size of a packet inside the tunnel, bytes, as WireGuard's
-	// tools default to: 1420 + 80 of overhead is Ethernet's 1500.
+	// MTU is the maximum size of a packet inside the tunnel, in bytes. It is the default of WireGuard's
+	// tools: 1420 bytes plus 80 bytes of overhead make Ethernet's 1500.
 	MTU = 1420
 
 	ipv6HeaderLen = 40
@@ -22,16 +22,16 @@ const (
 	innerPort     = 51821
 	protocolUDP   = 17
 
-	// MaxPayload is the longest payload of Send, bytes, without the kind byte.
+	// MaxPayload is the maximum payload length for Send, in bytes. It excludes the kind byte.
 	MaxPayload = MTU - innerHeader - 1
 
-	// sendQueue bounds the packets between Send and wireguard-go.
+	// sendQueue is the capacity of the packet queue between Send and wireguard-go.
 	sendQueue = 256
 )
 
-// WireSize returns the length of the WireGuard message for a payload of Send (white
-// paper, section 5.4.6). 1200 bytes become 1296: 49 for the headers inside, 15 to the
-// next multiple of 16, 32 for WireGuard's header and tag.
+// WireSize returns the length of the WireGuard message for a payload of Send (white paper, section
+// 5.4.6). For example, 1200 bytes become 1296: 49 bytes of inner headers, 15 bytes of padding to a
+// multiple of 16, and 32 bytes for WireGuard's header and tag.
 func WireSize(payload int) int {
 	const block = 16
 	inside := innerHeader + 1 + payload
@@ -49,7 +49,8 @@ type endpoint struct {
 	deliver func(from [8]byte, kind byte, payload []byte)
 	stats   *Stats
 
-	// Messages in wireguard-go: from the socket to Write, and from Read to the socket.
+	// These count the messages inside wireguard-go. Inbound ones travel from the socket to Write, and
+	// outbound ones from Read to the socket.
 	inbound, outbound *backlog
 
 	out    chan *packet
@@ -73,7 +74,8 @@ func newEndpoint(self netip.Addr, stats *Stats, deliver func(from [8]byte, kind 
 	}
 }
 
-// build makes an IPv6/UDP packet (RFC 8200, RFC 768) with kind ‖ head ‖ payload.
+// build creates an IPv6/UDP packet (RFC 8200, RFC 768) that contains kind, head and payload, in that
+// order.
 func (e *endpoint) build(to netip.Addr, kind byte, head, payload []byte) *packet {
 	p := e.pool.Get().(*packet)
 	udpLen := udpHeaderLen + 1 + len(head) + len(payload)
@@ -96,7 +98,7 @@ func (e *endpoint) build(to netip.Addr, kind byte, head, payload []byte) *packet
 	return p
 }
 
-// send queues a packet and waits for room.
+// send queues a packet. It blocks while the queue is full.
 func (e *endpoint) send(p *packet) error {
 	select {
 	case e.out <- p:
@@ -168,15 +170,15 @@ func (e *endpoint) Close() error {
 	return nil
 }
 
-// Stats counts what the tunnel dropped or repeated. The fields only grow.
+// Stats counts the messages that the tunnel has dropped or repeated. The counters never decrease.
 type Stats struct {
-	SendQueueFull   atomic.Uint64 // TrySend found no room
-	NoRoute         atomic.Uint64 // data for a member without a path
-	SendErrors      atomic.Uint64 // the socket refused a datagram
-	Strangers       atomic.Uint64 // WireGuard messages that are not for us, or from an address of no member
-	BareRefused     atomic.Uint64 // bare datagrams that did not come by our KubeSpan's interface and address
-	BareUnknown     atomic.Uint64 // bare datagrams in our KubeSpan from an address of no member
-	CookiesMet      atomic.Uint64 // needless demands for cookies that the bind answered itself
-	Repeats         atomic.Uint64 // initiations sent again
-	AnsweredRepeats atomic.Uint64 // repeats answered with the stored response
+	SendQueueFull   atomic.Uint64 // packets dropped because the send queue or the pacer was full
+	NoRoute         atomic.Uint64 // datagrams dropped because the member had no path
+	SendErrors      atomic.Uint64 // datagrams that could not be sent
+	Strangers       atomic.Uint64 // WireGuard messages that are not for us, or come from an unknown address
+	BareRefused     atomic.Uint64 // bare datagrams that did not arrive at our KubeSpan interface and address
+	BareUnknown     atomic.Uint64 // bare datagrams from a KubeSpan address that belongs to no member
+	CookiesMet      atomic.Uint64 // unnecessary cookie replies that the bind handled locally
+	Repeats         atomic.Uint64 // handshake initiations that were sent again
+	AnsweredRepeats atomic.Uint64 // repeated initiations that got the cached response
 }

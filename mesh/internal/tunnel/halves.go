@@ -9,16 +9,17 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// A datagram with more than MaxWhole bytes goes through WireGuard in two halves, if SetHalves
-// says so for the peer. Each half is a datagram of kindHalf:
+// A datagram of more than MaxWhole bytes is split into two halves before it enters WireGuard, if
+// SetHalves has enabled that for the peer. Each half is a datagram of kindHalf:
 //
-//	0  1  part: 1 the first half, 2 the second; lost_halves.go has two more, and receivers drop the others
+//	0  1  part: 1 for the first half, 2 for the second. lost_halves.go defines two
+//	      more values, and receivers drop all others
 //	1  4  number of the datagram, big endian; the same in both halves
 //	5  …  that half of kind ‖ payload
 const (
-	// MaxWhole is the longest payload that is never cut, bytes. It is 1120 as a WireGuard
-	// message, 1232 through a relay, and 1280 with IPv6 and UDP: the least MTU of IPv6
-	// (RFC 8200 section 5).
+	// MaxWhole is the longest payload that does not need to be split, in bytes. It becomes 1120 bytes
+	// as a WireGuard message, 1232 through a relay, and 1280 with the IPv6 and UDP headers. That is the
+	// minimum MTU of IPv6 (RFC 8200 section 5).
 	MaxWhole = 1024
 
 	kindHalf              = 7
@@ -26,24 +27,27 @@ const (
 	halfHeader            = 1 + 4
 	maxHalf               = (1 + MaxPayload + 1) / 2
 
-	// At most maxHalves halves of a peer wait for their other half, each for halfLife.
+	// For each peer, at most maxHalves halves wait for their counterpart. Each waits for up to
+	// halfTimeout.
 	maxHalves   = 16
 	halfTimeout = time.Second
 
-	// spacingLifetime outlasts the pauses of a program that opens its device for each poll.
+	// spacingLifetime is how long a measurement for HalvesApart is valid. It is longer than the pauses
+	// of a program that opens its device for each poll.
 	spacingLifetime = 5 * time.Minute
 )
 
-// SetHalves says whether long datagrams to a peer are cut in two. The peer must have announced
-// that it joins them.
+// SetHalves sets whether long datagrams to a peer are split in two. The peer must have announced that
+// it can reassemble them.
 func (t *Tunnel) SetHalves(id identity.NodeID, split bool) {
 	if peer := t.peer(id); peer != nil {
 		peer.splitEnabled.Store(split)
 	}
 }
 
-// HalvesApart returns the time between the halves of the last cut datagram from a peer; 0: none has come within
-// apartLife. They leave together, so that is how long the thinnest line on their way takes for a half.
+// HalvesApart returns the time between the arrivals of the two halves of the last split datagram from a
+// peer. It returns 0 if there was none within spacingLifetime. The peer sends both halves together, so
+// the result is the time that the slowest link on the path needs to transmit one half.
 func (t *Tunnel) HalvesApart(id identity.NodeID) time.Duration {
 	if peer := t.peer(id); peer != nil && t.now() < time.Duration(peer.halves.spacingUntil.Load()) {
 		return time.Duration(peer.halves.spacing.Load())
@@ -51,7 +55,7 @@ func (t *Tunnel) HalvesApart(id identity.NodeID) time.Duration {
 	return 0
 }
 
-// split makes the packets with the two halves of kind ‖ head ‖ payload.
+// split joins kind, head and payload into one datagram, and returns a packet for each half of it.
 func (t *Tunnel) split(to *peer, kind byte, head, payload []byte) [2]*packet {
 	var buf [1 + MaxPayload]byte
 	whole := append(append(append(buf[:0], kind), head...), payload...)
@@ -69,15 +73,15 @@ func (t *Tunnel) buildHalf(to *peer, part byte, number uint32, whole []byte) *pa
 	return t.ep.build(to.addr, kindHalf, header[:], whole[len(whole)/2:])
 }
 
-// half waits for its other half.
+// half is a received half that is waiting for its counterpart.
 type half struct {
-	part   byte // 0: the place is free
+	part   byte // firstHalf or secondHalf; 0 if the slot is free
 	number uint32
 	at     time.Duration
 	n      int
 	buf    [maxHalf]byte
 
-	isRequested bool // the other half was asked for
+	isRequested bool // we have requested the missing half
 }
 
 func (h *half) isExpired(now time.Duration) bool {
@@ -87,21 +91,21 @@ func (h *half) isExpired(now time.Duration) bool {
 	return now-h.at > halfTimeout
 }
 
-// reassembler joins the halves from one peer. Its zero value is ready, and it is safe for concurrent
-// use.
+// reassembler joins the halves that arrive from one peer. The zero value is ready to use. It is safe
+// for concurrent use.
 type reassembler struct {
-	isWatched             atomic.Bool  // a timer of watchHalves runs
-	spacing, spacingUntil atomic.Int64 // see HalvesApart
+	isWatched             atomic.Bool  // a timer started by watchHalves is running
+	spacing, spacingUntil atomic.Int64 // the result of HalvesApart, and when it expires
 
 	mu           sync.Mutex
-	joinedAt     time.Duration // when two halves were last joined without a request
-	wasRequested bool          // the last two halves needed a request
-	waiting      []*half       // at most maxHalves
+	joinedAt     time.Duration // when a datagram was last completed without a request
+	wasRequested bool          // the last completed datagram needed a request
+	waiting      []*half       // at most maxHalves slots
 }
 
-// join takes the payload of a datagram of kindHalf. If the other half has come before, join
-// appends kind ‖ payload of the whole datagram to dst; else it returns nil. ok is false for a
-// malformed half.
+// join processes the payload of a kindHalf datagram. If the other half has already arrived, join
+// appends the whole datagram, including its kind byte, to dst and returns the result. Otherwise it
+// stores the half and returns nil. ok is false if the half is malformed.
 func (j *reassembler) join(now time.Duration, payload, dst []byte) (whole []byte, ok bool) {
 	if len(payload) <= halfHeader || len(payload) > halfHeader+maxHalf {
 		return nil, false
@@ -114,7 +118,7 @@ func (j *reassembler) join(now time.Duration, payload, dst []byte) (whole []byte
 	data := payload[halfHeader:]
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	var slot *half // a free one, else the oldest
+	var slot *half // where to store this half: a free slot, or else the oldest
 	for _, h := range j.waiting {
 		if h.isExpired(now) {
 			h.part = 0
@@ -143,19 +147,22 @@ func (j *reassembler) join(now time.Duration, payload, dst []byte) (whole []byte
 	return nil, true
 }
 
-// noteJoin is called when the other half of h has come; mu is held.
+// noteJoin updates the spacing measurement when the counterpart of h arrives. The caller holds mu.
 func (j *reassembler) noteJoin(now time.Duration, h *half) {
 	if !h.isRequested {
 		j.joinedAt = now
 	}
-	if !h.isRequested || j.wasRequested { // one lost half may be chance, but a short queue drops one of each datagram
+	// Ignore a single datagram that needed a request, because its half may have been lost by chance.
+	// Two in a row indicate a short queue, which drops one half of every datagram.
+	if !h.isRequested || j.wasRequested {
 		j.spacing.Store(int64(now - h.at))
 		j.spacingUntil.Store(int64(now + spacingLifetime))
 	}
 	j.wasRequested = h.isRequested
 }
 
-// deliverHalf delivers the whole datagram when its second half has come.
+// deliverHalf handles a kindHalf datagram, which is either a half or a request for one. It delivers the
+// whole datagram once both halves have arrived.
 func (t *Tunnel) deliverHalf(from *peer, payload []byte) {
 	if part, number, ok := parseHalfRequest(payload); ok {
 		t.sendHalfAgain(from, part, number)
@@ -164,7 +171,7 @@ func (t *Tunnel) deliverHalf(from *peer, payload []byte) {
 	p := t.ep.pool.Get().(*packet)
 	defer t.ep.pool.Put(p)
 	switch whole, ok := from.halves.join(t.now(), payload, p.buf[:0]); {
-	case !ok: // malformed, and dropped
+	case !ok: // drop a malformed half
 	case whole != nil:
 		t.cfg.Deliver(from.id, whole[0], whole[1:])
 	default:

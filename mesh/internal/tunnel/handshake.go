@@ -11,58 +11,60 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
-// WireGuard's message types and lengths, as far as the bind needs them: white paper,
-// section 5.4.
+// These are the WireGuard message types and lengths that the bind needs (white paper, section 5.4).
 const (
 	messageInitiation = 1
 	messageResponse   = 2
 	messageTransport  = 4
 
-	messageHeader = 4 // type and three zero bytes
+	messageHeader = 4 // the type byte and three zero bytes
 
 	initiationLen = 148
 	responseLen   = 92
 	keepaliveLen  = 32 // a transport message without data
 )
 
-// repeatAfter are the gaps after which a held initiation is sent again; their
-// sum stays under the 5 s after which wireguard-go makes a new one.
+// repeatAfter lists the intervals at which a held initiation is sent again. They add up to less than
+// the 5 s after which wireguard-go creates a new initiation.
 var repeatAfter = [...]time.Duration{100 * time.Millisecond, 300 * time.Millisecond, 900 * time.Millisecond, 2700 * time.Millisecond}
 
-// initiateAfter is how long the larger NodeID of a pair waits for the smaller one
-// to initiate before it does so itself. It adds the round trip: two initiations that
-// cross destroy each other. They can also leave an unused key in wireguard-go, which then drops
-// the key in use at the next handshake, and with it a round trip of the peer's packets.
+// initiateAfter is how long the member with the larger NodeID waits for the other one to initiate,
+// before it initiates itself. The round-trip time is added to it, because two initiations that cross in
+// transit both fail. Crossing initiations can also leave an unused key in wireguard-go. At the next
+// handshake, wireguard-go then discards the key that is in use, and loses the peer's packets for one
+// round trip.
 const initiateAfter = 2 * time.Second
 
-// initiateAfterRoute is the least that remains of that wait when a peer without a route gets one. After an
-// outage both sides get their routes together, and the smaller NodeID initiates at once. The value lies
-// between its first two repeats.
+// initiateAfterRoute is the minimum remaining wait when a peer that had no route gets one. After an
+// outage, both sides get their routes at about the same time, and the smaller NodeID initiates
+// immediately. The value lies between the first two repeats of that initiation.
 const initiateAfterRoute = 200 * time.Millisecond
 
-// replacedAfter is when wireguard-go replaces an initiation. It refuses a later response.
+// replacedAfter is the time after which wireguard-go replaces an initiation with a new one. It rejects
+// a response that arrives later.
 const replacedAfter = 5 * time.Second
 
-// never is a due time that does not come.
+// never is a due time that is never reached.
 const never = time.Duration(1<<63 - 1)
 
-// initiation is the newest handshake initiation that wireguard-go made for a peer, until
-// it is answered. It is pure state; times are on the clock of Config.Now. The peer's mutex
-// guards it.
+// initiation holds the newest handshake initiation that wireguard-go has created for a peer, until the
+// response arrives. It does no I/O, and its times come from Config.Now. The peer's mutex guards it.
 type initiation struct {
-	message   []byte        // nil: none is held
-	createdAt time.Duration // when wireguard-go made it
+	message   []byte        // nil if no initiation is held
+	createdAt time.Duration // when wireguard-go created the message
 	routedAt  time.Duration // when the peer last got a route after having none
-	sendCount int           // how often
-	due       time.Duration // when to send it next; never: only on a new route
-	notBefore time.Duration // until then the smaller NodeID initiates
+	sendCount int           // how many times the message was sent
+	due       time.Duration // when to send the message next; if never, only a new route sends it
+	notBefore time.Duration // until this time, we leave the handshake to the smaller NodeID
 	yields    bool          // we have the larger NodeID
-	roundTrip time.Duration // to the peer
+	roundTrip time.Duration // round-trip time to the peer
 	measured  bool          // roundTrip is known
-	keepalive []byte        // the latest one since the initiation was made, which can confirm its key; nil: none
+	// keepalive is the latest keepalive that was sent since the initiation was created, or nil.
+	// Resending it can confirm the new key to the responder.
+	keepalive []byte
 }
 
-// SetRoundTrip says how long a round trip to a peer takes. Call it before SetRoute.
+// SetRoundTrip sets the round-trip time to a peer. Call it before SetRoute.
 func (t *Tunnel) SetRoundTrip(id identity.NodeID, d time.Duration) {
 	peer := t.peer(id)
 	if peer == nil {
@@ -82,8 +84,8 @@ func (t *Tunnel) SetRoundTrip(id identity.NodeID, d time.Duration) {
 	}
 }
 
-// hold keeps a new initiation in place of an older one. weInitiate says whether we have
-// the smaller NodeID of the pair.
+// hold stores a new initiation, which replaces any older one. weInitiate is true if we have the smaller
+// NodeID of the pair.
 func (i *initiation) hold(now time.Duration, message []byte, weInitiate bool) {
 	i.message = bytes.Clone(message)
 	i.sendCount = 0
@@ -93,10 +95,11 @@ func (i *initiation) hold(now time.Duration, message []byte, weInitiate bool) {
 	i.schedule()
 }
 
-// isWaiting reports whether the initiation has so far left the handshake to the smaller NodeID.
+// isWaiting reports whether we are holding back an unsent initiation, so that the smaller NodeID can
+// initiate first.
 func (i *initiation) isWaiting() bool { return i.message != nil && i.yields && i.sendCount == 0 }
 
-// noteFirstRoute notes that the peer had no route until now.
+// noteFirstRoute records that the peer is getting a route after having none.
 func (i *initiation) noteFirstRoute(now time.Duration) {
 	i.routedAt = now
 	if i.isWaiting() {
@@ -104,31 +107,32 @@ func (i *initiation) noteFirstRoute(now time.Duration) {
 	}
 }
 
-// schedule sets when the initiation is first sent.
+// schedule sets the time at which the initiation is first sent.
 func (i *initiation) schedule() {
 	switch {
 	case !i.yields:
 		i.notBefore = i.createdAt
 	case initiateAfter+2*i.roundTrip > replacedAfter:
-		i.notBefore = never // its response would come too late, so it could only cross the peer's
+		i.notBefore = never // the response would be too late, and our initiation could cross the peer's
 	default:
 		i.notBefore = max(i.createdAt+initiateAfter, i.routedAt+initiateAfterRoute) + i.roundTrip
 	}
 	i.due = i.notBefore
 }
 
-// discard forgets the initiation: it was answered, or we have answered the peer's.
+// discard forgets the initiation, for example because its response has arrived, or because we have
+// responded to the peer's initiation.
 func (i *initiation) discard() {
 	i.message = nil
 	i.keepalive = nil
 	i.due = never
 }
 
-// dueMessage returns the message if it is due, and plans the next repeat. On a new route it is
-// due at once, but not before notBefore.
+// dueMessage returns the message if it is due, and schedules the next repeat. Otherwise it returns nil.
+// A new route makes the message due immediately, but never before notBefore.
 func (i *initiation) dueMessage(now time.Duration, newRoute bool) []byte {
 	if newRoute && i.isWaiting() && !i.measured {
-		i.notBefore, i.due = never, never // until SetRoundTrip: the peer's initiation may be on its way
+		i.notBefore, i.due = never, never // wait for SetRoundTrip, because the peer's initiation may be in flight
 	}
 	isDue := now >= i.due || newRoute
 	if i.message == nil || now < i.notBefore || !isDue {
@@ -143,46 +147,49 @@ func (i *initiation) dueMessage(now time.Duration, newRoute bool) []byte {
 	return i.message
 }
 
-// responseCache remembers which response answered which initiation, so that a repeat of the
-// same bytes gets the same response. It is safe for concurrent use. Both lists are small
-// rings. A flood of junk can overwrite them, but cannot use more memory; then a repeat is
-// not answered.
+// responseCache remembers the response to each recent initiation, so that an identical repeat gets the
+// same response. It is safe for concurrent use.
+//
+// Both lists are small ring buffers. A flood of invalid messages can overwrite their entries, but
+// cannot increase memory use. A repeat whose entry was overwritten gets no response.
 type responseCache struct {
 	mu             sync.Mutex
-	unanswered     [32]exchange // anyone who knows our public key can fill it
+	unanswered     [32]exchange // anyone who knows our public key can add entries here
 	nextUnanswered int
-	answered       [64]exchange // only members get here
+	answered       [64]exchange // only members can add entries here
 	nextAnswered   int
 }
 
-// exchange is an initiation from the network and, once there is one, its response.
+// exchange is a received initiation and, once we have sent one, our response to it.
 type exchange struct {
 	initiation [initiationLen]byte
 	used       bool
-	at         time.Duration // when wireguard-go got the initiation, or when it was answered
+	at         time.Duration // when the initiation was passed to wireguard-go, or when the response was sent
 	peer       *peer
 	response   [responseLen]byte
 	repeats    int
 }
 
 const (
-	// responseLifetime outlasts the sum of repeatAfter and a slow path.
+	// responseLifetime is how long a response stays cached. It covers the sum of repeatAfter plus the
+	// delay of a slow path.
 	responseLifetime = 6 * time.Second
 	maxCachedReplies = len(repeatAfter) + 1
 
-	// An initiation with the same bytes within copyWithin is a copy: it was sent on two
-	// paths at once, or the network doubled it. A repeat comes later (repeatAfter).
+	// An identical initiation that arrives within duplicateWithin is a duplicate: it was sent on two
+	// paths at the same time, or the network duplicated it. A deliberate repeat arrives later (see
+	// repeatAfter).
 	duplicateWithin = 50 * time.Millisecond
 )
 
-// handleInitiation notes an initiation from the network and reports whether to give it to
-// wireguard-go. If it repeats one that was answered, arrived returns the stored response
-// and the peer to send it to.
+// handleInitiation records an initiation from the network, and reports whether to pass it to
+// wireguard-go. If we have already responded to the same initiation, it returns the cached response and
+// the peer to send it to.
 //
-// wireguard-go must not get a copy either. Several of its goroutines handle initiations,
-// and each checks the last timestamp under one lock and sets it under another. So both
-// copies can pass. Then two responses leave, and the two peers have different keys until
-// the next handshake 15 s later.
+// Duplicates must not reach wireguard-go either. Several of its goroutines handle initiations, and each
+// releases its lock between checking the last timestamp and updating it. Both copies can therefore pass
+// the check. Two responses are then sent, and the peers have different keys until the next handshake,
+// 15 s later.
 func (r *responseCache) handleInitiation(now time.Duration, initiation []byte) (deliver bool, peer *peer, response []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -214,8 +221,8 @@ func (r *responseCache) handleInitiation(now time.Duration, initiation []byte) (
 	return true, nil, nil
 }
 
-// storeResponse notes a response that wireguard-go sends. The receiver index in a response is the
-// sender index of the initiation that it answers.
+// storeResponse caches a response that wireguard-go is sending. The receiver index in a response equals
+// the sender index in the matching initiation.
 func (r *responseCache) storeResponse(now time.Duration, to *peer, response []byte) {
 	index := binary.LittleEndian.Uint32(response[8:12])
 	r.mu.Lock()
@@ -252,12 +259,12 @@ func (t *Tunnel) repeatLoop(ctx context.Context) error {
 	}
 }
 
-// sendDue sends the initiations that are due and returns the time until the next one is.
+// sendDue sends the initiations that are due, and returns the time until the next one is due.
 func (t *Tunnel) sendDue() time.Duration {
 	next := t.now() + time.Hour
 	for _, peer := range t.table.Load().byID {
 		if peer.route.Load() == nil {
-			continue // SetRoute sends it and wakes us
+			continue // SetRoute will send the initiation and wake the loop
 		}
 		peer.mu.Lock()
 		repeat := peer.initiation.sendCount > 0
@@ -275,12 +282,13 @@ func (t *Tunnel) sendDue() time.Duration {
 	return max(0, next-t.now())
 }
 
-// wakeUp makes the repeat loop call sendDue; it never blocks.
+// wakeUp makes the repeat loop call sendDue. It never blocks.
 func (t *Tunnel) wakeUp() {
 	chans.Signal(t.wake)
 }
 
-// discardAnswered forgets the held initiation whose sender index a response names.
+// discardAnswered discards the held initiation with the given sender index, because its response has
+// arrived.
 func (t *Tunnel) discardAnswered(index uint32) {
 	for _, peer := range t.table.Load().byID {
 		peer.mu.Lock()

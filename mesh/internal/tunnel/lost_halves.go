@@ -6,29 +6,33 @@ import (
 	"time"
 )
 
-// A thin line whose queue is shorter than a half drops the second half of every datagram, however often QUIC
-// repeats it. So a receiver that gets only single halves asks for a missing one, which then crosses the line
-// alone. The request is a header of a half without data: its part is that of the missing half plus askFlag.
-// Members of 0.2.0 neither ask nor answer.
+// If the queue of a slow link cannot hold one half, the link drops the second half of every datagram,
+// however often QUIC retransmits it. So a receiver that gets only single halves requests a missing one,
+// which then crosses the link on its own.
+//
+// A request is the header of a half, without data. Its part field is that of the missing half plus
+// requestFlag. Members of version 0.2.0 neither send requests nor respond to them.
 const (
 	requestFlag = 0x80
-	// requestAfter is longer than a relayed half takes at 16 kbit/s. A receiver asks at most that often.
+	// requestAfter is how long a receiver waits before it requests a missing half, and also the minimum
+	// interval between requests. It is longer than a relayed half takes at 16 kbit/s.
 	requestAfter = 450 * time.Millisecond
-	// A half whose other half was asked for waits for askedLife: askAfter and the longest round trip.
+	// requestedTimeout replaces halfTimeout for a half whose counterpart has been requested. It covers
+	// requestAfter plus the longest round trip.
 	requestedTimeout = 5 * time.Second
-	// A sender keeps the halves of keptDatagrams datagrams. It sends one again within keptLife and a round trip,
-	// which is less than a session waits for an acknowledgement.
+	// A sender keeps its last keptDatagrams split datagrams. It resends a half only within keptLifetime
+	// plus one round trip, which is less than a session waits for an acknowledgement.
 	keptDatagrams, keptLifetime = 8, 1500 * time.Millisecond
 )
 
-// sentHalves are the latest datagrams that were cut for one peer. Its zero value is ready, and it is safe for
-// concurrent use.
+// sentHalves stores the latest datagrams that were split for one peer. The zero value is ready to use.
+// It is safe for concurrent use.
 type sentHalves struct {
 	mu   sync.Mutex
 	kept [keptDatagrams]struct {
 		number uint32
 		at     time.Duration
-		whole  []byte // empty: a half was sent again
+		whole  []byte // empty once a half has been resent
 	}
 }
 
@@ -41,7 +45,8 @@ func (s *sentHalves) keep(now time.Duration, number uint32, whole []byte) {
 	k.whole = append(k.whole[:0], whole...)
 }
 
-// remove returns a datagram that was cut after a time, and forgets it. It returns nothing if there is none.
+// remove returns the datagram with the given number, and deletes it from the store. It returns nil if
+// the datagram is not stored, or was split before the time after.
 func (s *sentHalves) remove(number uint32, after time.Duration) (whole []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,7 +56,7 @@ func (s *sentHalves) remove(number uint32, after time.Duration) (whole []byte) {
 	return whole
 }
 
-// parseHalfRequest reads the payload of a datagram of kindHalf. ok is false if it is no request.
+// parseHalfRequest parses the payload of a kindHalf datagram. ok is false if it is not a request.
 func parseHalfRequest(payload []byte) (part byte, number uint32, ok bool) {
 	if len(payload) != halfHeader || (payload[0] != requestFlag|firstHalf && payload[0] != requestFlag|secondHalf) {
 		return 0, 0, false
@@ -59,7 +64,7 @@ func parseHalfRequest(payload []byte) (part byte, number uint32, ok bool) {
 	return payload[0] &^ requestFlag, binary.BigEndian.Uint32(payload[1:]), true
 }
 
-// sendHalfAgain answers a request. It does not wait.
+// sendHalfAgain responds to a request for a half. It does not block.
 func (t *Tunnel) sendHalfAgain(to *peer, part byte, number uint32) {
 	to.mu.Lock()
 	lifetime := keptLifetime + to.initiation.roundTrip
@@ -74,7 +79,8 @@ func (t *Tunnel) sendHalfAgain(to *peer, part byte, number uint32) {
 	}
 }
 
-// watchHalves is called when a half waits. While halves are joined, it costs one timer in each askAfter.
+// watchHalves starts a timer that requests a missing half, unless one is already running. It is called
+// whenever a half has to wait. If no halves are lost, it costs one timer per requestAfter.
 func (t *Tunnel) watchHalves(from *peer, after time.Duration) {
 	if from.halves.isWatched.Swap(true) {
 		return
@@ -91,8 +97,9 @@ func (t *Tunnel) watchHalves(from *peer, after time.Duration) {
 	})
 }
 
-// request returns the request that is due, if any, and the time until the next call; 0: none is needed. It leaves
-// out halves that came before the last whole datagram: QUIC learns of their loss from that one.
+// nextRequest returns the request that is due, if any, and the delay until it should be called again. A
+// delay of 0 means that no further call is needed. It ignores halves that arrived before the last
+// complete datagram, because that datagram lets QUIC detect their loss.
 func (j *reassembler) request(now time.Duration) (request []byte, next time.Duration) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -10,22 +10,23 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// lastInitiation says when, by the wall clock, we last sent an initiation to a key.
+// lastInitiation records the wall-clock time of our last initiation to a peer's key.
 type lastInitiation struct {
 	key identity.WireGuardKey
 	at  time.Time
 }
 
-// maxRemoved bounds Tunnel.removed.
+// maxRemoved is the maximum number of entries in Tunnel.removed.
 const maxRemoved = 4096
 
-// table is what the data path reads; it is replaced whole.
+// table holds the peers for the data path, which reads it without a lock. A change replaces the whole
+// table.
 type table struct {
 	byID  map[identity.NodeID]*peer
-	byIID map[[8]byte]*peer // by the lower half of the mesh address
+	byIID map[[8]byte]*peer // keyed by the interface ID, which is the lower half of the mesh address
 }
 
-// configureDevice gives a new device our key and the peers that were set before.
+// configureDevice gives a new device our key and the peers that were set before Run.
 func (t *Tunnel) configureDevice(dev Device) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -41,15 +42,15 @@ func (t *Tunnel) configureDevice(dev Device) error {
 	return nil
 }
 
-// setPeer gives the device a peer; t.mu is held.
+// setPeer adds a peer to the device. The caller holds t.mu.
 func (t *Tunnel) setPeer(id identity.NodeID, key identity.WireGuardKey) error {
 	p := t.peer(id)
 	return t.device.SetPeer(key, p, p.addr)
 }
 
-// SetPeer adds a member, or gives it another WireGuard key: the new peer takes
-// its mesh address first, then the old one is removed, so that no packet finds a hole. Its
-// route stays.
+// SetPeer adds a member, or changes its WireGuard key. When the key changes, the mesh address moves to
+// the new key before the old key is removed, so that every packet finds a peer. The member's route
+// stays the same.
 func (t *Tunnel) SetPeer(id identity.NodeID, key identity.WireGuardKey) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -65,7 +66,7 @@ func (t *Tunnel) SetPeer(id identity.NodeID, key identity.WireGuardKey) error {
 		p = &peer{id: id, addr: t.cfg.Cluster.Address(id), initiates: t.cfg.Self.Compare(id) < 0}
 		p.initiation.discard()
 		if s := t.removed[id]; s.key == key {
-			p.initiatedAt = s.at // the peer may still know that timestamp
+			p.initiatedAt = s.at // the peer may still remember that timestamp
 		}
 		delete(t.removed, id)
 		t.change(func(next *table) {
@@ -91,9 +92,8 @@ func (t *Tunnel) SetPeer(id identity.NodeID, key identity.WireGuardKey) error {
 	return nil
 }
 
-// Rekey gives the device another private key. All WireGuard sessions end. A new handshake
-// begins as soon as there is something to send; a peer that does not know the new key yet
-// drops it.
+// Rekey replaces our private key, which ends all WireGuard sessions. A new handshake begins as soon as
+// there is something to send. A peer that does not know the new key yet drops that handshake.
 func (t *Tunnel) Rekey(private identity.WireGuardPrivate) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -112,7 +112,7 @@ func (t *Tunnel) Rekey(private identity.WireGuardPrivate) error {
 	return nil
 }
 
-// forgetKeys forgets what was made with our or the peer's old key.
+// forgetKeys discards the handshake state after our key or the peer's key has changed.
 func (p *peer) forgetKeys() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -134,7 +134,7 @@ func (t *Tunnel) RemovePeer(id identity.NodeID) {
 		if !peer.initiatedAt.IsZero() {
 			if len(t.removed) >= maxRemoved {
 				for other := range t.removed {
-					delete(t.removed, other) // any
+					delete(t.removed, other) // evict an arbitrary entry
 					break
 				}
 			}
@@ -153,13 +153,13 @@ func (t *Tunnel) RemovePeer(id identity.NodeID) {
 	}
 }
 
-// Peers returns the members that are peers now, in no order.
+// Peers returns the current peers, in no particular order.
 func (t *Tunnel) Peers() []identity.NodeID {
 	return slices.Collect(maps.Keys(t.table.Load().byID))
 }
 
-// HasPeer reports whether the member is a peer now. While SetPeer adds it, it is none yet:
-// the device would drop what is sent to it.
+// HasPeer reports whether the member is a peer. It returns false while SetPeer is still adding the
+// member, because the device would drop packets for it.
 func (t *Tunnel) HasPeer(id identity.NodeID) bool {
 	peer := t.peer(id)
 	return peer != nil && peer.ready.Load()
@@ -177,7 +177,8 @@ func (t *Tunnel) IsDirect(id identity.NodeID) bool {
 
 func (t *Tunnel) peer(id identity.NodeID) *peer { return t.table.Load().byID[id] }
 
-// change replaces the table by a changed copy; t.mu is held.
+// change applies edit to a copy of the table, and then replaces the table with the copy. The caller
+// holds t.mu.
 func (t *Tunnel) change(edit func(*table)) {
 	old := t.table.Load()
 	next := &table{byID: maps.Clone(old.byID), byIID: maps.Clone(old.byIID)}
@@ -188,14 +189,15 @@ func (t *Tunnel) change(edit func(*table)) {
 // AnswerWithin is how long a peer may be silent after Await, before Config.Unanswered is called.
 const AnswerWithin = 250 * time.Millisecond
 
-// responseWait is the state of the wait for a datagram from a peer. While the peer answers, the wait costs one
-// timer per AnswerWithin and wakes no other goroutine.
+// responseWait tracks the wait for a datagram from a peer. As long as the peer responds, it costs one
+// timer per AnswerWithin, and wakes no other goroutine.
 type responseWait struct {
-	since        atomic.Int64 // the first Await after the peer was last heard; 0: none
-	timerRunning atomic.Bool  // a timer runs
+	since        atomic.Int64 // time of the first Await since the peer's last datagram; 0 if we are not waiting
+	timerRunning atomic.Bool
 }
 
-// Await notes that data goes to a peer, which should acknowledge it at once. It does not block.
+// Await records that we are sending data that the peer should acknowledge immediately. If nothing
+// arrives within AnswerWithin, the tunnel calls Config.Unanswered. Await does not block.
 func (t *Tunnel) Await(id identity.NodeID) {
 	peer := t.peer(id)
 	if peer == nil {
@@ -207,20 +209,21 @@ func (t *Tunnel) Await(id identity.NodeID) {
 	}
 }
 
-// Answered ends the wait of Await: the peer has answered a probe.
+// Answered ends the wait that Await started. Call it when the peer has responded to a probe.
 func (t *Tunnel) Answered(id identity.NodeID) {
 	if peer := t.peer(id); peer != nil {
 		peer.responseWait.since.Store(0)
 	}
 }
 
-// noteReceived notes that a datagram has come from the peer.
+// noteReceived records that a datagram has arrived from the peer.
 func (p *peer) noteReceived(now time.Duration) {
 	p.lastReceived.Store(int64(now))
 	p.responseWait.since.Store(0)
 }
 
-// checkResponse runs on the timer's goroutine.
+// checkResponse calls Config.Unanswered if the wait has timed out, and restarts the timer if time
+// remains. It runs on the timer's goroutine.
 func (t *Tunnel) checkResponse(peer *peer) {
 	peer.responseWait.timerRunning.Store(false)
 	since := time.Duration(peer.responseWait.since.Load())

@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	// relayQueue bounds the messages from relays that wireguard-go has not taken yet.
+	// relayQueue is the maximum number of relayed messages that wait for wireguard-go to read them.
 	relayQueue = 128
-	// maxRelayed is the longest message of WireGuard.
+	// maxRelayed is the maximum length of a WireGuard message, in bytes.
 	maxRelayed = MTU + minTransport
 )
 
-// relayed is a message for wireguard-go that does not come from the socket: a relay or a WebSocket
-// brought it, or the bind gives it to wireguard-go a second time (cookies).
+// relayed is a message for wireguard-go that does not come from the socket. It arrived through a relay
+// or a WebSocket, or the bind is passing it to wireguard-go a second time (see cookies).
 type relayed struct {
 	n      int
 	buf    [maxRelayed]byte
-	source conn.Endpoint // nil: a relay passed it on, and it must still be checked
+	source conn.Endpoint // nil for a new message, which still has to be checked
 }
 
 func newBind(t *Tunnel) *bind {
@@ -31,13 +31,13 @@ func newBind(t *Tunnel) *bind {
 	}
 }
 
-// relaySource is the source of every message from a relay. It has no address to which a
-// cookie could go, so the bind answers demands for cookies itself. Only members use relays,
-// so no stranger gains by that.
+// relaySource is reported as the source of every relayed message. It has no address that a cookie reply
+// could be sent to, so the bind handles those cookies itself. This does not help an attacker, because
+// only members can use relays.
 var relaySource = &source{}
 
-// queue gives a message to receiveRelayed. It never blocks and does not keep message. If
-// the queue is full, it drops and counts the message.
+// queue passes a message to receiveRelayed. It never blocks, and does not retain message. If the queue
+// is full, it drops the message.
 func (b *bind) queue(message []byte, source conn.Endpoint) {
 	m := b.pool.Get().(*relayed)
 	m.n = copy(m.buf[:], message)
@@ -49,7 +49,7 @@ func (b *bind) queue(message []byte, source conn.Endpoint) {
 	}
 }
 
-// receiveRelayed is the receive function for the messages of queue.
+// receiveRelayed is the conn.ReceiveFunc for the messages that were passed to queue.
 func (b *bind) receiveRelayed(stop <-chan struct{}, packets [][]byte, sizes []int, eps []conn.Endpoint) (int, error) {
 	for {
 		select {

@@ -10,34 +10,37 @@ import (
 )
 
 const (
-	// rateLifetime is how long SetRate counts.
+	// rateLifetime is how long a rate stays in effect after SetRate.
 	rateLifetime = 30 * time.Second
-	// A datagram that would wait for more than maxSpread is dropped.
+	// A datagram that would have to wait for more than maxPacingDelay is dropped.
 	maxPacingDelay = 2 * time.Second
-	// A packet of up to shortPacket bytes holds up no other, unless it has had to wait itself.
+	// A packet of up to shortPacket bytes does not delay the following packets, unless it had to wait
+	// itself.
 	shortPacket = 400
 
-	// ipHeaders is what IPv4 and UDP add, bytes.
+	// ipHeaders is the size of the IPv4 and UDP headers, in bytes.
 	ipHeaders = 28
-	// A payload of more than maxWholeRelayed is cut on its way to the relay, where the halves are not spread.
+	// maxWholeRelayed replaces MaxWhole on a paced route through a relay. A longer payload would be
+	// split only when it is sent to the relay, and those halves are not paced.
 	maxWholeRelayed = 900
 )
 
-// pacer keeps the long packets to a peer apart, for a line whose queue cannot hold two of them.
+// pacer spaces out the long packets to a peer, for a link whose queue cannot hold two of them.
 type pacer struct {
-	until atomic.Int64 // when rate ends
+	until atomic.Int64 // when the rate expires; 0 if no rate is set
 
 	mu         sync.Mutex
-	rate       int           // bytes/s
-	nextSendAt time.Duration // when the next packet may leave
-	waiting    []*packet     // a timer runs while there are any
+	rate       int           // in bytes per second
+	nextSendAt time.Duration // earliest time at which the next packet may be sent
+	waiting    []*packet     // queued packets; the timer runs while there are any
 	timer      *time.Timer
 
-	passed, dropped atomic.Uint64 // see Spread
+	passed, dropped atomic.Uint64 // the counters that Spread returns
 }
 
-// SetRate spreads the long packets of Send to a peer at a rate, in bytes/s with all headers. That lasts for
-// 30 s, and holds for the packets that wait too. 0: they leave at once.
+// SetRate paces the long packets that Send sends to a peer. rate is in bytes per second, including all
+// headers. It stays in effect for 30 s, and also applies to packets that are already queued. A rate of
+// 0 ends pacing, and sends the queued packets immediately.
 func (t *Tunnel) SetRate(id identity.NodeID, rate int) {
 	peer := t.peer(id)
 	if peer == nil || (rate == 0 && peer.pacer.until.Load() == 0) {
@@ -57,8 +60,8 @@ func (t *Tunnel) SetRate(id identity.NodeID, rate int) {
 	s.until.Store(0)
 }
 
-// Spread returns how many bytes SetRate has let pass to a peer, with all headers, and how many datagrams it
-// has dropped.
+// Spread returns the pacing counters for a peer: the bytes that were sent, including all headers, and
+// the datagrams that were dropped.
 func (t *Tunnel) Spread(id identity.NodeID) (passed, dropped uint64) {
 	if peer := t.peer(id); peer != nil {
 		return peer.pacer.passed.Load(), peer.pacer.dropped.Load()
@@ -66,7 +69,7 @@ func (t *Tunnel) Spread(id identity.NodeID) (passed, dropped uint64) {
 	return 0, 0
 }
 
-// isPaced reports whether SetRate counts for a peer, which may be nil.
+// isPaced reports whether a rate is in effect for a peer. The peer may be nil.
 func (t *Tunnel) isPaced(to *peer) bool {
 	if to == nil {
 		return false
@@ -75,7 +78,7 @@ func (t *Tunnel) isPaced(to *peer) bool {
 	return until != 0 && t.now() < time.Duration(until)
 }
 
-// sendPaced sends the packets of one datagram when it is their turn. It does not wait.
+// sendPaced sends the packets of one datagram as soon as the rate allows. It does not block.
 func (t *Tunnel) sendPaced(to *peer, packets [2]*packet) {
 	s, now := &to.pacer, t.now()
 	s.mu.Lock()
@@ -109,7 +112,8 @@ func (t *Tunnel) sendPaced(to *peer, packets [2]*packet) {
 	}
 }
 
-// scheduleNext sends the first packet that waits when it is its turn, and then the others. The spreader's mu is held.
+// scheduleNext sets the timer that sends the queued packets, each when it is due. The caller holds the
+// pacer's mu.
 func (t *Tunnel) scheduleNext(to *peer) {
 	s := &to.pacer
 	if s.timer != nil {
@@ -128,7 +132,7 @@ func (t *Tunnel) scheduleNext(to *peer) {
 	})
 }
 
-// sendNext sends the first packet that waits. The spreader's mu is held.
+// sendNext sends the first queued packet. The caller holds the pacer's mu.
 func (t *Tunnel) sendNext(to *peer) {
 	s := &to.pacer
 	p := s.waiting[0]
@@ -136,7 +140,7 @@ func (t *Tunnel) sendNext(to *peer) {
 	size := sizeOnLink(to, p)
 	s.nextSendAt = t.now() + s.transmitTime(size)
 	s.passed.Add(uint64(size))
-	if to.route.Load() != nil { // else WireGuard might keep it for a later path
+	if to.route.Load() != nil { // without a route, WireGuard might hold the packet and deliver it late
 		t.ep.trySend(p)
 	}
 }
@@ -145,7 +149,7 @@ func (s *pacer) transmitTime(size int) time.Duration {
 	return time.Duration(size) * time.Second / time.Duration(s.rate)
 }
 
-// sizeOnLink returns the bytes of a packet with all headers.
+// sizeOnLink returns the size of a packet on the network, in bytes, including all headers.
 func sizeOnLink(to *peer, p *packet) int {
 	size := minTransport + p.n
 	if route := to.route.Load(); route != nil && route.IsRelay() {
@@ -154,7 +158,7 @@ func sizeOnLink(to *peer, p *packet) int {
 	return size + ipHeaders
 }
 
-// longestWhole returns the longest payload that is not cut on the way to a peer.
+// longestWhole returns the longest payload that is sent to a peer without being split.
 func (t *Tunnel) longestWhole(to *peer) int {
 	if route := to.route.Load(); route != nil && route.IsRelay() && t.isPaced(to) {
 		return maxWholeRelayed

@@ -11,20 +11,20 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// strangers recognises WireGuard messages from strangers, so that they can be counted:
-// wireguard-go drops them without a report. It never gets a message that cannot be from a
-// member.
+// strangers detects WireGuard messages from non-members, so that the tunnel can count them.
+// wireguard-go would drop them silently. A message that cannot come from a member is never passed to
+// wireguard-go.
 type strangers struct {
-	mac1    atomic.Pointer[[32]byte]                    // key of MAC1 for messages to us
-	remotes atomic.Pointer[map[netip.AddrPort]struct{}] // where routes lead
+	mac1    atomic.Pointer[[32]byte]                    // the MAC1 key for messages that are addressed to us
+	remotes atomic.Pointer[map[netip.AddrPort]struct{}] // the remote addresses of all routes
 }
 
 const (
 	messageCookie = 3
 	cookieLen     = 64
-	minTransport  = 32 // header, counter, tag
+	minTransport  = 32 // length of an empty transport message: header, counter and tag
 
-	macsLen = 32 // MAC1 and MAC2, the end of a handshake message
+	macsLen = 32 // length of MAC1 and MAC2, which end a handshake message
 	macLen  = 16
 )
 
@@ -35,8 +35,8 @@ func (s *strangers) setKey(key identity.WireGuardKey) {
 	s.mac1.Store(&sum)
 }
 
-// wellFormed reports whether a datagram can be a WireGuard message to us: type,
-// reserved bytes, length, and MAC1 where it has one.
+// wellFormed reports whether a datagram can be a WireGuard message for us. It checks the type, the
+// reserved bytes, the length, and the MAC1 of a handshake message.
 func (s *strangers) wellFormed(p []byte) bool {
 	if p[1]|p[2]|p[3] != 0 {
 		return false
@@ -53,8 +53,8 @@ func (s *strangers) wellFormed(p []byte) bool {
 	}
 }
 
-// hasValidMAC1 reports whether MAC1 is right. The sender needs our WireGuard public key for
-// that, and only members know it.
+// hasValidMAC1 reports whether a handshake message has the correct MAC1. Computing that requires our
+// WireGuard public key, which only members know.
 func (s *strangers) hasValidMAC1(p []byte) bool {
 	mac, err := blake2s.New128(s.mac1.Load()[:])
 	if err != nil {
@@ -68,8 +68,8 @@ func sum(h hash.Hash, p []byte) []byte {
 	return h.Sum(make([]byte, 0, macLen))
 }
 
-// knows reports whether a route leads to an address. A member that has just moved sends
-// from a new address, so messages from unknown addresses are counted but not dropped.
+// knows reports whether any route leads to an address. A member that has just moved sends from a new
+// address, so messages from unknown addresses are counted but not dropped.
 func (s *strangers) knows(from netip.AddrPort) bool {
 	remotes := s.remotes.Load()
 	if remotes == nil {
@@ -79,7 +79,7 @@ func (s *strangers) knows(from netip.AddrPort) bool {
 	return ok
 }
 
-// setRemotes notes the remote addresses of all routes.
+// setRemotes records the remote addresses of all routes.
 func (s *strangers) setRemotes(t *table) {
 	remotes := make(map[netip.AddrPort]struct{}, len(t.byID))
 	for _, peer := range t.byID {

@@ -13,8 +13,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// inbound receives datagrams. On a dedicated socket it asks the kernel for two at once. If it gets only
-// one, the socket is drained, and the reader can wait without another system call.
+// inbound receives datagrams. On a dedicated socket, it asks the kernel for two datagrams per call. If
+// it gets only one, it knows that the socket is drained, so the reader can wait without another system
+// call.
 type inbound struct {
 	isDedicated atomic.Bool
 
@@ -24,13 +25,13 @@ type inbound struct {
 		unix.Msghdr
 		n uint32
 	}
-	spare       []byte // takes the second datagram
+	spare       []byte // buffer for the second datagram
 	wanted, got uintptr
 	errno       syscall.Errno
-	try         func(fd uintptr) bool // call, made once
+	try         func(fd uintptr) bool // the method value of call, stored to avoid an allocation per read
 }
 
-// call makes the system call and reports whether it has happened; else it would block.
+// call makes the recvmmsg system call. It returns false if the call would block.
 func (in *inbound) call(fd uintptr) bool {
 	for in.errno = unix.EINTR; in.errno == unix.EINTR; {
 		in.got, _, in.errno = syscall.RawSyscall6(unix.SYS_RECVMMSG, fd, uintptr(unsafe.Pointer(&in.headers)), in.wanted, unix.MSG_DONTWAIT, 0, 0)
@@ -38,7 +39,8 @@ func (in *inbound) call(fd uintptr) bool {
 	return in.errno != unix.EAGAIN
 }
 
-// receive waits for a datagram. The message has its source, and oobn bytes of control messages.
+// receive waits for a datagram, and copies it to b. The returned message holds the source address and
+// oobn bytes of control messages.
 func (in *inbound) receive(file *rawio.File, b []byte) (m *message, n, oobn int, err error) {
 	if second := &in.headers[1]; in.got == 2 {
 		in.got = 0
@@ -65,7 +67,7 @@ func (in *inbound) receive(file *rawio.File, b []byte) (m *message, n, oobn int,
 	return &in.messages[0], int(in.headers[0].n), int(in.headers[0].Controllen), nil
 }
 
-// addBuffer adds a buffer for the next call.
+// addBuffer adds a buffer for the next system call.
 func (in *inbound) addBuffer(b []byte) {
 	m := &in.messages[in.wanted]
 	m.fillHeader(&in.headers[in.wanted].Msghdr, b, unix.SizeofSockaddrInet6, len(m.oob))

@@ -1,12 +1,11 @@
-// Package underlay is the one UDP socket through which everything leaves a
-// node: WireGuard, the join handshake and the sealed probes.
+// Package underlay provides the single UDP socket that a host uses for WireGuard, the join handshake
+// and probes.
 //
-// The socket listens on all addresses. It asks the kernel by IP_PKTINFO
-// (IPV6_PKTINFO) to which of them a datagram came, so that the reply can leave from
-// the same one. Otherwise a node with several addresses might answer from another
-// one, which the other side or a firewall does not expect.
+// The socket listens on all addresses. It uses IP_PKTINFO or IPV6_PKTINFO to learn which local address
+// each datagram was sent to, so that the response can be sent from the same address. Otherwise, a host
+// with several addresses might respond from one that the other side or a firewall does not expect.
 //
-// The package does not know what a datagram means.
+// The package does not interpret the datagrams.
 package underlay
 
 import (
@@ -19,20 +18,21 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// socketBuffer is what the socket asks for in each direction, in bytes: room
-// for 100 ms of 10 MB/s. The kernel grants at most net.core.rmem_max.
+// socketBuffer is the buffer size that the socket requests for each direction, in bytes. It holds 100
+// ms of traffic at 10 MB/s. The kernel grants at most net.core.rmem_max.
 const socketBuffer = 1 << 20
 
-// Listen opens the socket at address, "HOST:PORT" as net.ListenUDP takes it;
-// an empty host means every address of both families, port 0 any free port.
+// Listen opens the socket at an address of the form "HOST:PORT". An empty host means all IPv4 and IPv6
+// addresses, and port 0 means any free port.
 func Listen(address string) (*Socket, error) {
 	s, err := listen(address)
 	if host, port, _ := net.SplitHostPort(address); err == nil && port == "0" {
-		// Some programs abort sockets of others (ss -K, some network managers). The socket
-		// then loses a port that the kernel has chosen, but not one that was asked for.
+		// Some programs abort the sockets of other programs (ss -K, some network managers). An aborted
+		// socket loses a port that the kernel chose, but keeps one that was requested explicitly. So
+		// bind again, and request the chosen port.
 		chosen := strconv.Itoa(int(s.LocalAddr().Port()))
 		s.Close()
-		if s, err = listen(net.JoinHostPort(host, chosen)); err != nil { // taken since
+		if s, err = listen(net.JoinHostPort(host, chosen)); err != nil { // another program has taken the port in the meantime
 			s, err = listen(address)
 		}
 	}
@@ -42,7 +42,7 @@ func Listen(address string) (*Socket, error) {
 	return s, nil
 }
 
-// explain adds the next step to an error that a person can do something about.
+// explain adds advice to an error that the user can fix.
 func explain(err error) error {
 	if errors.Is(err, system.AddressInUse) {
 		return fmt.Errorf("%w: another program (or another agent) is using the port; set mesh.listen to a free port", err)

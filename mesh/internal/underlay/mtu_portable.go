@@ -12,19 +12,19 @@ import (
 )
 
 const (
-	// mtusFor is how long the MTUs of the interfaces are remembered. Windows takes milliseconds to list them.
+	// mtusFor is how long the interface MTUs are cached. Windows needs milliseconds to list them.
 	mtusFor = 10 * time.Second
-	// longestIPv4 is the greatest length of an IPv4 packet (RFC 791).
+	// longestIPv4 is the maximum length of an IPv4 packet (RFC 791).
 	longestIPv4 = 1<<16 - 1
 )
 
-// pathMTU returns the MTU of the interface that leads to an address. It does not know what a router
-// on the way has reported. Nothing is sent.
+// pathMTU returns the MTU of the interface that leads to an address. It does not know about smaller
+// values that routers along the path have reported. It sends no packets.
 func (s *Socket) pathMTU(to netip.AddrPort) (int, error) {
 	if a := to.Addr(); !a.IsGlobalUnicast() && !a.IsLinkLocalUnicast() && !a.IsLoopback() {
 		return 0, errors.New("not the address of a single host")
 	}
-	// The system gives a connected socket the address of the route's interface.
+	// The system binds a connected socket to the address of the outgoing interface.
 	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
 	if err != nil {
 		return 0, err
@@ -41,23 +41,23 @@ func (s *Socket) pathMTU(to netip.AddrPort) (int, error) {
 	return mtu, nil
 }
 
-// interfaceMTUs remembers the MTU of the interface of each local address.
+// interfaceMTUs caches the interface MTU for each local address.
 type interfaceMTUs struct {
 	mu     sync.Mutex
-	listed time.Time // monotonic
+	listed time.Time // when the interfaces were last listed (monotonic)
 	all    map[netip.Addr]int
 }
 
-// of returns 0 for an address that is not known.
+// of returns the MTU of the interface with a local address, or 0 if no interface has that address.
 func (m *interfaceMTUs) of(local netip.Addr) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.all[local] == 0 || time.Since(m.listed) > mtusFor {
 		m.all = map[netip.Addr]int{}
 		m.listed = time.Now()
-		interfaces, _ := net.Interfaces() // none after an error
+		interfaces, _ := net.Interfaces() // an error leaves the list empty
 		for _, i := range interfaces {
-			addresses, _ := i.Addrs() // none: the interface has gone
+			addresses, _ := i.Addrs() // an error means that the interface has disappeared
 			for _, address := range addresses {
 				if prefix, err := netip.ParsePrefix(address.String()); err == nil {
 					m.all[prefix.Addr()] = i.MTU

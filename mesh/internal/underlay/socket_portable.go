@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/pktinfo"
 )
 
-// sendTimeout bounds how long a datagram waits for room in the system. Package net has no write
-// that fails at once.
+// sendTimeout limits how long a write waits for room in the send buffer. Package net has no
+// non-blocking write.
 const sendTimeout = 100 * time.Millisecond
 
 // Socket is an open UDP socket. It is safe for concurrent use. The caller of Listen
@@ -35,7 +35,7 @@ func listen(address string) (*Socket, error) {
 	if err != nil {
 		return nil, err
 	}
-	// If these are refused, the system's own sizes apply.
+	// If these calls fail, the system's default sizes apply.
 	_ = conn.SetReadBuffer(socketBuffer)
 	_ = conn.SetWriteBuffer(socketBuffer)
 	return &Socket{conn: conn}, nil
@@ -55,13 +55,13 @@ func (s *Socket) Close() error {
 	return nil
 }
 
-// SetReadDeadline makes ReadFrom fail with os.ErrDeadlineExceeded from t on.
+// SetReadDeadline makes ReadFrom fail with os.ErrDeadlineExceeded once t has passed.
 func (s *Socket) SetReadDeadline(t time.Time) error { return s.conn.SetReadDeadline(t) }
 
 // Dedicate does nothing; on Linux it saves system calls.
 func (*Socket) Dedicate() {}
 
-// Release takes Dedicate back.
+// Release does nothing; on Linux it undoes Dedicate.
 func (*Socket) Release() {}
 
 // ReadFrom waits for one datagram; see pktinfo.Conn.Receive.
@@ -71,11 +71,12 @@ func (s *Socket) ReadFrom(b []byte) (n int, from netip.AddrPort, local netip.Add
 	return s.conn.Receive(b)
 }
 
-// WriteTo sends one datagram from the local address, if that is valid and still one of
-// this host's; else from the address that the system chooses. If the system has no room for
+// WriteTo sends one datagram from the given local address. If that address is invalid or no longer
+// belongs to this host, the system chooses the source address. If the send buffer stays full for
 // sendTimeout, the datagram is lost.
 func (s *Socket) WriteTo(b []byte, to netip.AddrPort, local netip.Addr) error {
-	// Each system has its own errors for an address that is gone.
+	// Systems report a vanished local address with different errors, so retry after any error except a
+	// timeout.
 	err := s.WriteFrom(b, to, local)
 	if err != nil && local.IsValid() && !errors.Is(err, os.ErrDeadlineExceeded) {
 		return s.WriteFrom(b, to, netip.Addr{})
@@ -83,13 +84,14 @@ func (s *Socket) WriteTo(b []byte, to netip.AddrPort, local netip.Addr) error {
 	return err
 }
 
-// WriteFrom sends one datagram from a local address, or not at all.
+// WriteFrom sends one datagram from the given local address. Unlike WriteTo, it never falls back to
+// another address.
 func (s *Socket) WriteFrom(b []byte, to netip.AddrPort, local netip.Addr) error {
-	_ = s.conn.SetWriteDeadline(time.Now().Add(sendTimeout)) // after Close the send fails too
+	_ = s.conn.SetWriteDeadline(time.Now().Add(sendTimeout)) // fails only after Close, and then Send fails too
 	return s.conn.Send(b, unmapped(to), local)
 }
 
-// SetMark fails: only Linux has firewall marks, and only KubeSpan needs them.
+// SetMark always fails. Only Linux has firewall marks, and only KubeSpan needs them.
 func (s *Socket) SetMark(uint32) error {
 	return fmt.Errorf("mark datagrams: %w", errors.ErrUnsupported)
 }

@@ -6,11 +6,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxUnsent bounds the bytes in the kernel that TCP has not sent yet. On a thin line the others wait in
-// the link's queue, where they can be dropped.
+// maxUnsent limits the bytes that wait unsent in the kernel's TCP buffer. On a slow link, further
+// datagrams then wait in link.queue, where they can still be dropped.
 const maxUnsent = 2048
 
-// limitUnsent sets maxUnsent. If that is refused, only sendBuffer applies.
+// limitUnsent applies maxUnsent to a connection. If that fails, only sendBuffer limits the buffer.
 func limitUnsent(conn *net.TCPConn) {
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {

@@ -4,5 +4,5 @@ package websocket
 
 import "net"
 
-// limitUnsent does nothing here, so only sendBuffer applies.
+// limitUnsent does nothing on this system, so only sendBuffer limits the buffer.
 func limitUnsent(*net.TCPConn) {}

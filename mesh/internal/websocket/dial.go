@@ -18,18 +18,20 @@ import (
 )
 
 const (
-	// dialTimeout bounds a dial. It is dialRoundTrips longer: those of TCP, TLS and HTTP.
+	// A dial times out after dialTimeout plus dialRoundTrips round trips, which are one each for TCP,
+	// TLS and HTTP.
 	dialTimeout, dialRoundTrips = 10 * time.Second, 3
-	// The pause after a failed dial doubles from firstPause to shortPause. After manyFailures, which
-	// take two minutes, it is longPause. See also urgentEvery.
+	// The pause after a failed dial doubles from firstPause up to shortPause. After manyFailures
+	// failures, which take about two minutes, the pause is longPause. See also urgentEvery.
 	firstPause, shortPause, longPause = 500 * time.Millisecond, 4 * time.Second, 30 * time.Second
 	manyFailures                      = 32
-	// Dial replaces a link in which nothing was answered for stuckAfter and a round trip. A router may
-	// have forgotten the connection, and TCP would notice that only after minutes.
+	// Dial closes a link, so that it can be replaced, if our datagrams have had no response for
+	// stuckAfter plus one round trip. A router may have dropped its state for the connection, and TCP
+	// would need minutes to notice that.
 	stuckAfter = 4 * time.Second
-	// maxTargets bounds the URLs that are remembered.
+	// maxTargets is the maximum number of URLs that Links remembers.
 	maxTargets = 64
-	// maxHeader bounds the header of a response, in bytes.
+	// maxHeader is the maximum size of an HTTP response header, in bytes.
 	maxHeader = 16 << 10
 )
 
@@ -38,21 +40,22 @@ func IsURL(address string) bool {
 	return strings.HasPrefix(address, "wss://") || strings.HasPrefix(address, "ws://")
 }
 
-// target is a URL that was dialled. Links.mu guards it.
+// target is the state of a URL that has been dialled. Links.mu guards it.
 type target struct {
 	url       string
-	proven    bool // it has led to a member before
-	failures  int  // in a row
+	proven    bool // a member has authenticated itself at this URL before
+	failures  int  // number of consecutive failures
 	notBefore time.Duration
 	err       error
 
 	dialledAt   time.Duration // when the last dial began
 	isDialling  bool
-	roundTrip   time.Duration // see Need
+	roundTrip   time.Duration // from SetNeed, or estimated from the duration of a dial
 	urgentUntil time.Duration
 }
 
-// ended notes that a link to the target has ended, or that its dial has failed.
+// ended records that a link to the target has ended, or that its dial has failed. It sets the earliest
+// time for the next dial.
 func (t *target) ended(now time.Duration, k *link, cause error) {
 	t.isDialling = false
 	if !k.proven.Load() {
@@ -69,16 +72,16 @@ func (t *target) ended(now time.Duration, k *link, cause error) {
 	}
 }
 
-// State is what is known of a URL.
+// State describes the connection attempts to a URL.
 type State struct {
 	Open     bool  // a link is open, or is being dialled
-	Dialling bool  // the link is not upgraded yet
-	Pausing  bool  // Dial does nothing now, since the last dial has failed
-	Proven   bool  // the URL has led to a member before
-	Err      error // why the last dial failed, as "object: cause; next step"; nil: it did not
+	Dialling bool  // the link has not been upgraded to a WebSocket yet
+	Pausing  bool  // Dial is backing off after a failure
+	Proven   bool  // a member has authenticated itself at this URL before
+	Err      error // why the last dial failed, in the form "object: cause; next step"; nil if it succeeded
 }
 
-// State returns what is known of the URL at an address.
+// State returns the state of the URL that an address stands for.
 func (l *Links) State(addr netip.AddrPort) State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,8 +96,8 @@ func (l *Links) State(addr netip.AddrPort) State {
 	return s
 }
 
-// Dial asks for a link to a URL, and reports whether one is open or being dialled. It does not wait.
-// Call it again while the link is needed and gives no path.
+// Dial requests a link to a URL, and reports whether one is open or being dialled. It does not block.
+// Keep calling it for as long as the link is needed but provides no working path.
 func (l *Links) Dial(url string) (open bool) {
 	addr := AddrOf(url)
 	l.mu.Lock()
@@ -113,11 +116,12 @@ func (l *Links) Dial(url string) (open bool) {
 	l.byAddr[addr] = k
 	t.dialledAt = l.now()
 	t.isDialling = true
-	l.dials <- k // has room for one link of each target
+	l.dials <- k // never blocks, because the channel has room for one link per target
 	return true
 }
 
-// target returns the target of a URL, nil if there is no room for another; mu is held.
+// target returns the target for a URL, and creates it if necessary. It returns nil if the table is
+// full. The caller holds mu.
 func (l *Links) target(addr netip.AddrPort, url string) *target {
 	if t := l.targets[addr]; t != nil {
 		return t
@@ -142,15 +146,16 @@ func (l *Links) dial(ctx context.Context, k *link) {
 	l.remove(k, err)
 }
 
-// statusError is the HTTP status of an answer that is no upgrade.
+// statusError is the status code of an HTTP response that did not upgrade the connection.
 type statusError int
 
 func (e statusError) Error() string {
 	return strings.TrimSpace(fmt.Sprintf("the server responded with %d %s", int(e), http.StatusText(int(e))))
 }
 
-// connect opens a WebSocket. It follows no redirect. roundTrip is that to its host; 0: the time of
-// TCP's handshake stands for it.
+// connect opens a WebSocket, without following redirects. roundTrip is the round-trip time to the
+// server, and extends the timeout. If the TCP handshake takes longer than roundTrip, connect uses that
+// duration instead.
 func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onPing func(context.Context, []byte) bool, roundTrip time.Duration) (*ws.Conn, error) {
 	if u, err := url.Parse(to); err != nil || !IsURL(to) || u.User != nil {
 		return nil, errors.New("not a URL of the form wss://HOST/PATH")
@@ -172,7 +177,7 @@ func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onP
 	timeout := time.AfterFunc(dialTimeout+dialRoundTrips*roundTrip, func() { cancel(context.DeadlineExceeded) })
 	defer timeout.Stop()
 	transport.DialContext = func(_ context.Context, network, address string) (net.Conn, error) {
-		conn, err := dialContext(ctx, network, address) // net/http's context would outlast the request
+		conn, err := dialContext(ctx, network, address) // use our context, because the one from net/http can outlive the request
 		if took := time.Since(began); err == nil && timeout.Stop() {
 			timeout.Reset(dialTimeout + dialRoundTrips*max(roundTrip, took) - took)
 		}
@@ -194,13 +199,13 @@ func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onP
 		return nil, context.Cause(ctx)
 	}
 	if request, ok := errors.AsType[*url.Error](err); ok {
-		err = request.Err // without the library's words, and without the URL as https
+		err = request.Err // remove the library's prefix, and its copy of the URL with the scheme https
 	}
 	return conn, err
 }
 
 func dialTCP(ctx context.Context, network, address string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: dialTimeout, KeepAlive: -1} // the pings keep it alive
+	dialer := net.Dialer{Timeout: dialTimeout, KeepAlive: -1} // WebSocket pings replace TCP keepalives
 	conn, err := dialer.DialContext(ctx, network, address)
 	limitBuffer(conn)
 	return conn, err
@@ -229,8 +234,8 @@ func explain(url string, cause error) error {
 	return fmt.Errorf("WebSocket %s: %w; %s", url, cause, next)
 }
 
-// Exchange opens a WebSocket with the join key of an invitation, and sends one datagram. It gives
-// each datagram that comes back to take, until that returns true or ctx ends.
+// Exchange opens a WebSocket with the join key of an invitation, and sends one datagram. It calls
+// handle with each datagram that it receives, until handle returns true or ctx ends.
 func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, handle func([]byte) (done bool)) error {
 	conn, err := connect(ctx, nil, url, [][32]byte{key}, nil, 0)
 	if status, _ := errors.AsType[statusError](err); status == http.StatusNotFound {
@@ -254,8 +259,9 @@ func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, ha
 // password.
 var errProxyPassword = errors.New("the URL in HTTPS_PROXY or HTTP_PROXY has a user name or password with #, /, ? or % in it")
 
-// hasBrokenProxy reports whether the proxy for a URL has a password that is not escaped. Package http
-// then dials a part of that URL as the host, and its error says nothing of a password.
+// hasBrokenProxy reports whether the proxy setting for a URL contains a password with unescaped special
+// characters. Package http then mistakes a part of the setting for the host name, and its error does
+// not mention the password.
 func hasBrokenProxy(to string) bool {
 	name := "HTTPS_PROXY"
 	if strings.HasPrefix(to, "ws://") {
@@ -273,7 +279,7 @@ func hasBrokenProxy(to string) bool {
 	return err != nil || strings.ContainsAny(proxy[:at], "#/?")
 }
 
-// isDirect reports whether a URL is dialled without a proxy, as NO_PROXY may say.
+// isDirect reports whether NO_PROXY exempts a URL from the proxy.
 func isDirect(to string) bool {
 	request, err := http.NewRequest(http.MethodGet, "http"+strings.TrimPrefix(to, "ws"), nil)
 	if err != nil {

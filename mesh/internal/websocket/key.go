@@ -18,14 +18,14 @@ const (
 // newHeader returns a value of keyHeader for the first maxTags keys.
 func newHeader(keys [][32]byte) string {
 	value := make([]byte, nonceLen)
-	_, _ = rand.Read(value) // never fails, crypto/rand
+	_, _ = rand.Read(value) // never fails
 	for _, key := range keys[:min(len(keys), maxTags)] {
 		value = append(value, tag(key, value[:nonceLen])...)
 	}
 	return hex.EncodeToString(value)
 }
 
-// headerMatches reports whether a value of keyHeader was made with one of the keys.
+// headerMatches reports whether a value of keyHeader was created with one of the keys.
 func headerMatches(header string, keys [][32]byte) bool {
 	value, err := hex.DecodeString(header)
 	if err != nil || len(value) < nonceLen+tagLen || len(value) > nonceLen+maxTags*tagLen {

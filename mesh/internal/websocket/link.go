@@ -16,47 +16,51 @@ import (
 )
 
 const (
-	// maxDatagram bounds a message, in bytes. A larger one ends the link.
+	// maxDatagram is the maximum size of a message, in bytes. A larger message closes the link.
 	maxDatagram = 2048
-	// maxQueued bounds the datagrams that wait for room in the TCP buffer, and sendBuffer that
-	// buffer, in bytes. A larger buffer would only delay probes and serial data.
+	// maxQueued is the maximum number of datagrams that wait for room in the TCP send buffer.
+	// sendBuffer is the size of that buffer, in bytes. A larger buffer would only delay probes and
+	// serial data.
 	maxQueued  = 128
 	sendBuffer = 128 << 10
-	// A datagram that has waited for maxWait is dropped. TCP loses nothing, so only this tells QUIC that
-	// the line is full.
+	// A datagram that has been queued for longer than maxWait is dropped. TCP never loses data, so
+	// these drops are QUIC's only signal that the link is congested.
 	maxWait = time.Second
 
-	// A link must be proven within proveWithin, and within maxUnprovenDatagrams. The side that has dialled
-	// knows the round trip, and waits only for dialledProveWithin and the time of its dial.
+	// A link must be proven within proveWithin, and before it has received more than
+	// maxUnprovenDatagrams. The dialling side can estimate the round-trip time, so it waits only for
+	// dialledProveWithin plus the duration of its dial.
 	proveWithin          = 20 * time.Second
 	dialledProveWithin   = 10 * time.Second
 	maxUnprovenDatagrams = 64
 
-	// A side that has received nothing for so long sends a ping: proxies close a connection
-	// after 60 s of silence. The side that has dialled is first, so usually only it pings. The
-	// answers to the mesh's own pings, every 25 s on a metered line, come before that.
+	// Each side sends a ping when it has received nothing for this long, because proxies close a
+	// connection after 60 s of silence. The dialling side has the shorter interval, so usually only
+	// that side pings. Both intervals are longer than the 25 s between the mesh's own pings on a
+	// metered link.
 	dialledPingAfter, acceptedPingAfter = 28 * time.Second, 35 * time.Second
 	pongWithin                          = 15 * time.Second
 )
 
 var errUnproven = errors.New("no member has completed a handshake over it")
 
-// link is one WebSocket, from the start of its dial or from its upgrade.
+// link is one WebSocket. An outgoing link exists from the start of its dial, and an incoming link from
+// its upgrade.
 type link struct {
 	addr   netip.AddrPort
-	remote string // the URL, or the source of an accepted connection
+	remote string // the URL, or the remote address of an accepted connection
 	began  time.Duration
 	queue  chan queued
 	closed chan struct{}
-	close  func() // closes closed, once
+	close  func() // closes the closed channel; safe to call more than once
 
 	proven          atomic.Bool
-	member          identity.NodeID // who has proven it; Links.mu guards it
-	lastReceived    atomic.Int64    // when a datagram or a ping last came, on the clock of Links.now
-	unansweredSince atomic.Int64    // when the first datagram left since then; 0: none has
+	member          identity.NodeID // the member that has proven the link; guarded by Links.mu
+	lastReceived    atomic.Int64    // when a datagram or a ping was last received, by Links.now
+	unansweredSince atomic.Int64    // when the first datagram after lastReceived was sent; 0 if none was
 }
 
-// queued is a datagram that waits for room in the TCP buffer.
+// queued is a datagram that is waiting for room in the TCP send buffer.
 type queued struct {
 	datagram []byte
 	since    time.Duration
@@ -68,13 +72,13 @@ func (l *Links) newLink(addr netip.AddrPort, remote string) *link {
 	return k
 }
 
-// noteReceived notes that something came from the other side.
+// noteReceived records that something has arrived from the other side.
 func (l *Links) noteReceived(k *link) {
 	k.lastReceived.Store(int64(l.now()))
 	k.unansweredSince.Store(0)
 }
 
-// onPing returns the library's callback for the pings of a link.
+// onPing returns the callback for pings that arrive on a link. Only a proven link responds to them.
 func (l *Links) onPing(k *link) func(context.Context, []byte) bool {
 	return func(context.Context, []byte) bool {
 		l.noteReceived(k)
@@ -82,7 +86,8 @@ func (l *Links) onPing(k *link) func(context.Context, []byte) bool {
 	}
 }
 
-// carry passes datagrams both ways until the link fails or is closed, or ctx ends. It closes conn.
+// carry transfers datagrams in both directions until the link fails or is closed, or ctx ends. It
+// closes conn.
 func (l *Links) carry(ctx context.Context, k *link, conn *ws.Conn) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	conn.SetReadLimit(maxDatagram)
@@ -92,13 +97,14 @@ func (l *Links) carry(ctx context.Context, k *link, conn *ws.Conn) error {
 	running.Go(func() { stop(l.write(ctx, k, conn)) })
 	running.Go(func() { stop(l.watch(ctx, k, conn)) })
 	chans.Wait(ctx, k.closed)
-	stop(errUnproven) // people see the cause only for a link that was not proven
+	stop(errUnproven) // users see this cause only if the link was never proven
 	_ = conn.CloseNow()
 	running.Wait()
 	return context.Cause(ctx)
 }
 
-// read ends when conn is closed. A context that can end would cost an allocation for each message.
+// read delivers incoming datagrams until conn is closed. It does not use a cancellable context, because
+// that would cost an allocation per message.
 func (l *Links) read(k *link, conn *ws.Conn) error {
 	for n := 1; ; n++ {
 		kind, datagram, err := conn.Read(context.Background())
@@ -117,7 +123,7 @@ func (l *Links) read(k *link, conn *ws.Conn) error {
 }
 
 func (l *Links) write(ctx context.Context, k *link, conn *ws.Conn) error {
-	opened := l.now() // the time of the dial does not count as waiting
+	opened := l.now() // time spent in the queue during the dial does not count towards maxWait
 	for {
 		select {
 		case <-ctx.Done():
@@ -135,7 +141,7 @@ func (l *Links) write(ctx context.Context, k *link, conn *ws.Conn) error {
 	}
 }
 
-// watch returns an error when the link is not proven in time, or does not answer a ping.
+// watch returns an error if the link is not proven in time, or if a ping gets no response.
 func (l *Links) watch(ctx context.Context, k *link, conn *ws.Conn) error {
 	pingAfter, unproven := acceptedPingAfter, proveWithin
 	if IsDialled(k.addr) {
@@ -162,7 +168,8 @@ func (l *Links) watch(ctx context.Context, k *link, conn *ws.Conn) error {
 	return nil
 }
 
-// limitBuffer sets the send buffer of a TCP connection. If that is refused, the kernel's size applies.
+// limitBuffer sets the size of a TCP connection's send buffer. If that fails, the kernel's default
+// applies.
 func limitBuffer(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		_ = tcp.SetWriteBuffer(sendBuffer)

@@ -15,45 +15,48 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Bounds of accepted links; see the package comment.
+// These limits apply to accepted links; see the package comment.
 const (
 	maxUnproven  = 16
 	maxProven    = 1024
-	maxPerMember = 2 // a member that dials again has two for a moment
+	maxPerMember = 2 // a member that reconnects has two links for a moment
 )
 
 // DialFunc opens a TCP connection, as net.Dialer.DialContext does.
 type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Config is what Links needs. All fields but Listener and Dial must be set.
+// Config configures Links. All fields except Listener and Dial are required.
 type Config struct {
-	Listener net.Listener // Run closes it; nil: no links are accepted
-	// Dial replaces the network in simulations. Nil: TCP, through the proxy that the environment names.
+	Listener net.Listener // closed by Run; if nil, no links are accepted
+	// Dial replaces the network in simulations. By default, Links uses TCP, through the proxy that is
+	// set in the environment.
 	Dial DialFunc
-	// DialKeys and AcceptKeys return the join keys for the header of a request.
+	// DialKeys returns the join keys for the header of our requests. AcceptKeys returns the join keys
+	// that incoming requests may use.
 	DialKeys, AcceptKeys func() [][32]byte
-	// Deliver gets each datagram, of at least one byte. It must not block or keep datagram.
+	// Deliver is called with each received datagram, which is never empty. It must not block, or retain
+	// datagram.
 	Deliver func(datagram []byte, from netip.AddrPort, proven bool)
-	// OnClose is called when a link has ended that was proven.
+	// OnClose is called when a proven link has ended.
 	OnClose func(netip.AddrPort)
-	Logger  *slog.Logger // for debug events
+	Logger  *slog.Logger // receives debug events
 }
 
-// Links are the WebSockets of a node. Make them with New, then call Run once. They are safe for
+// Links manages the WebSockets of a host. Create it with New, and then call Run once. It is safe for
 // concurrent use.
 type Links struct {
 	cfg     Config
 	start   time.Time
-	dials   chan *link    // for Run
-	dropped atomic.Uint64 // datagrams for which a link had no room
+	dials   chan *link    // new links that Run has to dial
+	dropped atomic.Uint64 // datagrams dropped because a link's queue was full or too slow
 
-	mu       sync.Mutex // guards what follows, and link.member
+	mu       sync.Mutex // guards the fields below, and link.member
 	byAddr   map[netip.AddrPort]*link
 	accepted []*link // oldest first
 	targets  map[netip.AddrPort]*target
 }
 
-// New returns Links without a link.
+// New returns a Links that has no links yet.
 func New(cfg Config) *Links {
 	return &Links{
 		cfg: cfg, start: time.Now(), dials: make(chan *link, maxTargets),
@@ -61,7 +64,7 @@ func New(cfg Config) *Links {
 	}
 }
 
-// Run dials and accepts links until ctx ends, and then closes all.
+// Run dials and accepts links until ctx ends, and then closes all of them.
 func (l *Links) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -80,11 +83,11 @@ func (l *Links) Run(ctx context.Context) {
 
 func (l *Links) now() time.Duration { return time.Since(l.start) }
 
-// The port of a link's address says which side has opened it.
+// The port in a link's address shows which side opened the link.
 const dialledPort, acceptedPort = 1, 2
 
-// address returns the address of a link. Links differ in the first 64 bits, by which package join
-// limits rates.
+// address derives the address of a link from a name. The addresses of different links differ within the
+// first 64 bits, because package join applies its rate limits per /64.
 func address(name string, port uint16) netip.AddrPort {
 	sum := sha256.Sum256([]byte(name))
 	sum[0], sum[1] = 0xff, 0
@@ -94,11 +97,12 @@ func address(name string, port uint16) netip.AddrPort {
 // AddrOf returns the address of the link that Dial opens for a URL.
 func AddrOf(url string) netip.AddrPort { return address(url, dialledPort) }
 
-// IsDialled reports whether this node has opened the link at an address.
+// IsDialled reports whether this host opened the link at an address.
 func IsDialled(addr netip.AddrPort) bool { return addr.Port() == dialledPort }
 
-// Send sends a datagram, and does not keep it. It never waits: it drops the datagram if there is no
-// link at the address, or if the link has no room. A link that is being dialled sends it later.
+// Send queues a copy of a datagram, and reports whether it did. It never blocks. It drops the datagram
+// if there is no link at the address, or if the link's queue is full. A link that is still being
+// dialled sends the datagram once it is open.
 func (l *Links) Send(datagram []byte, to netip.AddrPort) (taken bool) {
 	l.mu.Lock()
 	k := l.byAddr[to]
@@ -115,11 +119,12 @@ func (l *Links) Send(datagram []byte, to netip.AddrPort) (taken bool) {
 	}
 }
 
-// Dropped counts the datagrams for which a link had no room.
+// Dropped returns the number of datagrams that were dropped because a link's queue was full, or because
+// they waited in it for too long.
 func (l *Links) Dropped() uint64 { return l.dropped.Load() }
 
-// Prove notes that a member has shown its key in a link, which may then stay. It reports whether
-// the link is still there.
+// Prove records that a member has authenticated itself on a link, which allows the link to stay open.
+// It reports whether the link still exists.
 func (l *Links) Prove(addr netip.AddrPort, member identity.NodeID) (open bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -137,7 +142,8 @@ func (l *Links) Prove(addr netip.AddrPort, member identity.NodeID) (open bool) {
 	return true
 }
 
-// makeRoom closes the oldest accepted link of a kind, if there are more than most; mu is held.
+// makeRoom closes the oldest accepted link that matches isOfKind, if the number of such links exceeds
+// most. The caller holds mu.
 func (l *Links) makeRoom(most int, isOfKind func(*link) bool) {
 	n := 0
 	for _, k := range l.accepted {
@@ -152,7 +158,7 @@ func (l *Links) makeRoom(most int, isOfKind func(*link) bool) {
 	}
 }
 
-// Close closes the links that this node has dialled and the member has proven.
+// Close closes the links to a member that this host has dialled.
 func (l *Links) Close(member identity.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -163,7 +169,7 @@ func (l *Links) Close(member identity.NodeID) {
 	}
 }
 
-// Expel closes all links that the member has proven.
+// Expel closes all links to a member, whichever side has dialled them.
 func (l *Links) Expel(member identity.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -174,8 +180,8 @@ func (l *Links) Expel(member identity.NodeID) {
 	}
 }
 
-// Describe returns the URL of a dialled link, and for an accepted one from where it comes, which
-// may be a proxy. The text is for people.
+// Describe returns a description of a link for users. That is the URL of a dialled link, or the remote
+// address of an accepted link, which may be that of a proxy.
 func (l *Links) Describe(addr netip.AddrPort) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

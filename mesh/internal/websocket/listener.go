@@ -19,27 +19,27 @@ import (
 	ws "github.com/coder/websocket"
 )
 
-// Bounds of connections that have not shown a key; see the package comment.
+// These limits apply to connections that have not presented a key yet; see the package comment.
 const (
 	maxStrangers  = 32
 	requestWithin = 5 * time.Second
-	// maxRequest bounds the header of a request, in bytes. net/http allows 4 kB more.
+	// maxRequest limits the size of a request header, in bytes. net/http allows 4 kB more than this.
 	maxRequest = 4 << 10
 )
 
-// acceptPause is the pause after a failed accept, for example for lack of file descriptors.
+// acceptPause is the delay after a failed accept, for example when file descriptors have run out.
 const acceptPause = time.Second
 
-// server is the HTTP server of Links, and its listener.
+// server is the HTTP server that accepts links. It also wraps the listener.
 type server struct {
 	net.Listener
 	links   *Links
 	tls     *tls.Config
 	stopped <-chan struct{}
-	running sync.WaitGroup // counts connections until their upgrade, and handlers
+	running sync.WaitGroup // tracks request handlers, and connections that are not upgraded yet
 
 	mu        sync.Mutex
-	strangers []net.Conn // not upgraded, oldest first
+	strangers []net.Conn // connections that are not upgraded yet, oldest first
 }
 
 // serve accepts links until ctx ends.
@@ -53,7 +53,7 @@ func (l *Links) serve(ctx context.Context) {
 		ReadTimeout: requestWithin, WriteTimeout: requestWithin, MaxHeaderBytes: maxRequest,
 		DisableGeneralOptionsHandler: true,
 		ConnState:                    s.trackConn,
-		ErrorLog:                     log.New(io.Discard, "", 0), // strangers must not fill the log
+		ErrorLog:                     log.New(io.Discard, "", 0), // unauthenticated clients must not be able to fill the log
 	}
 	s.running.Go(func() {
 		<-ctx.Done()
@@ -63,7 +63,7 @@ func (l *Links) serve(ctx context.Context) {
 	s.running.Wait()
 }
 
-// Accept implements net.Listener. It tries again after an error, until the server stops.
+// Accept implements net.Listener. It retries after an error, until the server stops.
 func (s *server) Accept() (net.Conn, error) {
 	for {
 		conn, err := s.Listener.Accept()
@@ -79,7 +79,8 @@ func (s *server) Accept() (net.Conn, error) {
 	}
 }
 
-// trackConn follows the connections that are not upgraded, and closes the oldest if there are too many.
+// trackConn tracks the connections that are not upgraded yet, and closes the oldest if there are too
+// many.
 func (s *server) trackConn(conn net.Conn, state http.ConnState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,7 +98,8 @@ func (s *server) trackConn(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// upgrade answers a request. For one with a key it returns when the link has ended.
+// upgrade handles an HTTP request. If the request has a valid key, upgrade turns it into a link, and
+// returns only when that link has ended.
 func (s *server) upgrade(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	s.running.Add(1)
 	defer s.running.Done()
@@ -110,7 +112,7 @@ func (s *server) upgrade(ctx context.Context, w http.ResponseWriter, r *http.Req
 	k := l.newLink(address(rand.Text(), acceptedPort), r.RemoteAddr)
 	conn, err := ws.Accept(w, r, &ws.AcceptOptions{OnPingReceived: l.onPing(k)})
 	if err != nil {
-		return // Accept has answered
+		return // ws.Accept has already sent an error response
 	}
 	l.mu.Lock()
 	l.byAddr[k.addr] = k
@@ -120,8 +122,9 @@ func (s *server) upgrade(ctx context.Context, w http.ResponseWriter, r *http.Req
 	l.remove(k, l.carry(ctx, k, conn))
 }
 
-// optionalTLSConn is a connection with or without TLS, as its first byte says. net/http reads before it
-// writes, and before it starts another goroutine for the connection.
+// optionalTLSConn is a connection that detects from its first byte whether the client uses TLS. It
+// needs no lock, because net/http reads before it writes, and before it starts another goroutine for
+// the connection.
 type optionalTLSConn struct {
 	net.Conn
 	tls   *tls.Config
@@ -153,7 +156,7 @@ func (c *optionalTLSConn) Write(b []byte) (int, error) {
 	return c.inner.Write(b)
 }
 
-// prefixedConn is a connection whose first byte was read already.
+// prefixedConn is a connection that replays its first byte, which has already been read.
 type prefixedConn struct {
 	net.Conn
 	reader io.Reader
@@ -161,7 +164,7 @@ type prefixedConn struct {
 
 func (c *prefixedConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
-// newCertificate makes a self-signed certificate. It names nobody, and is valid at any date
+// newCertificate creates a self-signed certificate. It does not identify this host, and never expires
 // (RFC 5280, section 4.1.2.5).
 func newCertificate() (*tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -9,22 +9,23 @@ import (
 	ws "github.com/coder/websocket"
 )
 
-// While a program waits, a dial begins every urgentEvery. A host that is off does not refuse, and TCP repeats
-// its SYN ever more rarely. So the new dial runs beside those that have no answer yet.
+// While a program is waiting for a link, a new dial starts every urgentEvery, in parallel with earlier
+// dials that have had no response. A host that is switched off does not refuse the connection, and TCP
+// retransmits its SYN at ever longer intervals.
 const urgentEvery = 2 * time.Second
 
-// Need is what the caller of Dial knows about a URL.
+// Need is the information with which the caller of Dial adjusts the timing for a URL.
 type Need struct {
-	// IsUrgent says that a program waits for the link. It counts for urgentFor.
+	// IsUrgent means that a program is waiting for the link. It stays in effect for urgentFor.
 	IsUrgent bool
-	// RoundTrip is the latest one to the member there; 0: it is not known.
+	// RoundTrip is the latest round-trip time to the member at the URL, or 0 if it is unknown.
 	RoundTrip time.Duration
 }
 
-// urgentFor is how long Need.IsUrgent counts; the caller repeats it every second.
+// urgentFor is how long Need.IsUrgent stays in effect. The caller renews it every second.
 const urgentFor = 3 * time.Second
 
-// SetNeed makes the times for a URL follow n. Call it before Dial.
+// SetNeed adjusts the timeouts and the retry interval for a URL. Call it before Dial.
 func (l *Links) SetNeed(url string, n Need) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -41,7 +42,7 @@ func (l *Links) SetNeed(url string, n Need) {
 	}
 }
 
-// currentNeed returns whether a program waits for a link that is being dialled, and the round trip to its target.
+// currentNeed returns the Need that is in effect for a link that is being dialled.
 func (l *Links) currentNeed(k *link) Need {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,7 +50,8 @@ func (l *Links) currentNeed(k *link) Need {
 	return Need{IsUrgent: l.now() < t.urgentUntil, RoundTrip: t.roundTrip}
 }
 
-// race opens the WebSocket of a link. Of several dials the first that gets an answer decides.
+// race opens the WebSocket for a link. It may run several dials in parallel, and returns the result of
+// the first one that gets a response.
 func (l *Links) race(ctx context.Context, k *link) (*ws.Conn, error) {
 	type result struct {
 		conn *ws.Conn
@@ -98,7 +100,8 @@ func (l *Links) race(ctx context.Context, k *link) (*ws.Conn, error) {
 	}
 }
 
-// opened notes how long a dial took.
+// opened records that a dial has succeeded. If the round-trip time is unknown, it estimates it from the
+// duration of the dial.
 func (l *Links) opened(k *link, took time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -107,7 +110,7 @@ func (l *Links) opened(k *link, took time.Duration) {
 	t.roundTrip = cmp.Or(t.roundTrip, took/dialRoundTrips)
 }
 
-// timedOut notes the error of a dial while later ones go on.
+// timedOut records the error of a dial that timed out while later dials are still running.
 func (l *Links) timedOut(k *link, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

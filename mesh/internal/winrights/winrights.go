@@ -1,6 +1,7 @@
-// Package winrights decides about rights on Windows: who a process is, which access list a new file or pipe
-// gets, and whether an existing one can be trusted. It calls nothing of Windows, so its tests run everywhere.
-// Package mesh/system brings the facts.
+// Package winrights contains the permission logic for Windows: which user a process counts as, which
+// access list a new file or pipe gets, and whether an existing one can be trusted. It makes no Windows
+// calls, so its tests run on every system. Package mesh/system makes those calls, and passes the
+// results in.
 //
 // Accounts are SIDs as text. Access lists are written in SDDL. References: [MS-DTYP] 2.4.2.4 (well-known
 // SIDs), 2.4.3 (rights), 2.4.4 (entries) and 2.5.1 (SDDL).
@@ -19,37 +20,38 @@ const Administrators = "S-1-5-32-544"
 
 const (
 	everyone         = "S-1-1-0"
-	creatorOwner     = "S-1-3-0" // stands for the owner of a new file in a folder
-	ownerRights      = "S-1-3-4" // stands for the owner
+	creatorOwner     = "S-1-3-0" // placeholder for the owner of a new file in a folder
+	ownerRights      = "S-1-3-4" // placeholder for the object's current owner
 	localSystem      = "S-1-5-18"
 	users            = "S-1-5-32-545"
 	trustedInstaller = "S-1-5-80-956008885-3418522649-1831038044-1853292631-2271478464"
 )
 
-// Attributes of a group in a token. Without elevation, an administrator has that group only to be denied.
+// These are attributes of a group in a token. Without elevation, an administrator's token has the
+// Administrators group as deny-only.
 const (
 	groupEnabled  = 0x04
 	groupDenyOnly = 0x10
 )
 
-// firstHashed is the first number of a user whose account is not one of this host.
+// firstHashed is the lowest user number for accounts that are not local to this host. See Token.Number.
 const firstHashed = 1 << 30
 
 // Token is the identity of a process. The zero value is an unknown process, which has no rights.
 type Token struct {
 	User   string
-	Groups map[string]uint32 // with their attributes
+	Groups map[string]uint32 // maps each group's SID to its attributes
 }
 
-// isAdmin reports whether the token is that of SYSTEM, or of an elevated administrator.
+// isAdmin reports whether the token belongs to SYSTEM or to an elevated administrator.
 func (t Token) isAdmin() bool {
 	isElevated := t.User != "" && t.Groups[Administrators]&(groupEnabled|groupDenyOnly) == groupEnabled
 	return t.User == localSystem || t.User == Administrators || isElevated
 }
 
-// Number returns what stands for a Unix user ID: 0 for an administrator, and -1 for an unknown or anonymous
-// process. An account of the host, whose SID is host, has the last part of its SID. Any other has a hash of its
-// SID, from 2^30 on.
+// Number returns the equivalent of a Unix user ID. That is 0 for an administrator, and -1 for an
+// unknown or anonymous process. For a local account, it is the last part of the account's SID. For any
+// other account, it is 2^30 plus a hash of the SID. host is the SID of this host.
 func (t Token) Number(host string) int {
 	const anonymous = "S-1-5-7"
 	switch {
@@ -67,25 +69,27 @@ func (t Token) Number(host string) int {
 	return firstHashed + int(crc32.ChecksumIEEE([]byte(t.User))%firstHashed)
 }
 
-// Trusts reports whether an account is this user's, or can do everything on the host anyway.
+// Trusts reports whether an account is the token's own user, or a system account that has full control
+// of the host anyway.
 func (t Token) Trusts(account string) bool {
 	isThisUser := account != "" && account == t.User
 	return isThisUser || account == localSystem || account == Administrators || account == trustedInstaller
 }
 
-// Rights to a file or folder.
+// These are access masks for files, folders and pipes.
 const (
-	// Read are FILE_READ_DATA, GENERIC_READ and GENERIC_ALL.
+	// Read combines FILE_READ_DATA, GENERIC_READ and GENERIC_ALL.
 	Read = 0x1 | 0x8000_0000 | 0x1000_0000
-	// Change are FILE_WRITE_DATA, FILE_APPEND_DATA, FILE_DELETE_CHILD, DELETE, WRITE_DAC, WRITE_OWNER,
-	// GENERIC_WRITE and GENERIC_ALL. In a folder, the first two make files and folders.
+	// Change combines FILE_WRITE_DATA, FILE_APPEND_DATA, FILE_DELETE_CHILD, DELETE, WRITE_DAC,
+	// WRITE_OWNER, GENERIC_WRITE and GENERIC_ALL. On a folder, the first two allow creating files and
+	// subfolders.
 	Change = 0x2 | 0x4 | 0x40 | 0x1_0000 | 0x4_0000 | 0x8_0000 | 0x4000_0000 | 0x1000_0000
-	// UsePipe are FILE_GENERIC_READ and FILE_WRITE_DATA. GENERIC_WRITE would also let a client make an
-	// instance of the pipe, and so take the agent's place.
+	// UsePipe combines FILE_GENERIC_READ and FILE_WRITE_DATA. GENERIC_WRITE would also allow a client
+	// to create an instance of the pipe, and so impersonate the agent.
 	UsePipe = 0x12_0089 | 0x2
 )
 
-// Types of entries.
+// These are the types of access list entries.
 const (
 	Allow = 0
 	Deny  = 1
@@ -104,12 +108,13 @@ type Access struct {
 	Entries []Entry
 }
 
-// NoList returns the entries for an object without an access list, with which everybody may do everything.
+// NoList returns the entries that represent an object without an access list. Such an object gives
+// everyone full access.
 func NoList() []Entry { return []Entry{{Type: Allow, Account: everyone, Rights: Read | Change}} }
 
-// Stranger returns an account that the token does not trust, and that owns the object or has one of the rights.
-// It errs on the safe side: an entry that denies takes nothing away, one of an unknown type allows, and
-// one that is only for new files in a folder counts for the folder.
+// Stranger returns an untrusted account that owns the object or has one of the rights. It errs on the
+// safe side: it ignores Deny entries, treats entries of unknown types as Allow, and applies
+// inherit-only entries to the folder itself.
 func (t Token) Stranger(access Access, rights uint32) (account string, isOwner, found bool) {
 	if !t.Trusts(access.Owner) {
 		return access.Owner, true, true
@@ -123,14 +128,14 @@ func (t Token) Stranger(access Access, rights uint32) (account string, isOwner, 
 	return "", false, false
 }
 
-// PrivateFile returns the access list of a new secret.
+// PrivateFile returns the access list for a new file that holds a secret.
 func (t Token) PrivateFile() string { return t.own("") }
 
 // PrivateDir returns the access list of a new folder for secrets and state. Its files inherit it.
 func (t Token) PrivateDir() string { return t.own("OICI") }
 
-// SharedDir returns the access list of a new folder for a configuration or the program. If an administrator
-// makes it, all users may read and execute its files.
+// SharedDir returns the access list for a new folder that holds a configuration or the executable. If
+// an administrator creates the folder, all users may read and execute its files.
 func (t Token) SharedDir() string {
 	if t.isAdmin() {
 		return t.PrivateDir() + "(A;OICI;0x1200a9;;;" + users + ")"
@@ -138,7 +143,8 @@ func (t Token) SharedDir() string {
 	return t.PrivateDir()
 }
 
-// Pipe returns the access list of a control pipe, which the accounts may use too.
+// Pipe returns the access list for a control pipe. The token's user and the given accounts may use the
+// pipe.
 func (t Token) Pipe(accounts []string) string {
 	list := t.own("")
 	for _, account := range append([]string{t.User}, accounts...) {
@@ -147,8 +153,9 @@ func (t Token) Pipe(accounts []string) string {
 	return list
 }
 
-// own returns a list that inherits nothing, and gives all rights to those who govern this process. An
-// elevated administrator's own account is not among them, since programs without elevation have it too.
+// own returns an access list that inherits nothing. It gives full access to SYSTEM, the administrators
+// and, if the token is not elevated, its user. An elevated administrator's own account is left out,
+// because programs without elevation run under that account too.
 func (t Token) own(inherit string) string {
 	full := func(account string) string { return "(A;" + inherit + ";FA;;;" + account + ")" }
 	if t.isAdmin() {
@@ -157,8 +164,9 @@ func (t Token) own(inherit string) string {
 	return "O:" + t.User + "D:P" + full(localSystem) + full(Administrators) + full(t.User)
 }
 
-// PipeName returns the pipe for the absolute path of a control socket. That is the path itself if it is a pipe
-// of this host. So no path leads to another host.
+// PipeName returns the pipe name for the absolute path of a control socket. A path that already names a
+// local pipe is returned unchanged, and any other path is hashed. The result therefore never refers to
+// another host.
 func PipeName(path string) string {
 	const prefix = `\\.\pipe\`
 	lower := strings.ToLower(path)
