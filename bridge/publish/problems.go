@@ -60,6 +60,9 @@ func (p *Publisher) Diagnose() []problem.Problem {
 		if text := p.devices[name].HUPCLProblem(); text != "" {
 			all = append(all, problem.New(problem.VersionHUPCL, "device "+name, text))
 		}
+		if text := p.devices[name].LineProblem(); text != "" {
+			all = append(all, problem.New(problem.DeviceSettings, "device "+name, text))
+		}
 		if text := p.devices[name].ThinProblem(); text != "" {
 			all = append(all, problem.New(problem.PathThin, "device "+name, text))
 		}

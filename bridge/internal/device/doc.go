@@ -73,7 +73,7 @@
 //  1. leaseSet.gate, or pump.reading
 //  2. signals.running, or the lock under which a link calls TryWrite and Purge
 //  3. bus.mu, assistant.mu, portManager.mu or modem.telling
-//  4. settings.mu
+//  4. settings.mu, and then lineCheck.setting
 //  5. the mu of leaseSet, modem, arbiter, queue, history, silence, an account or EndedSessions
 //  6. the locks of the slot, of a port and of a link
 //

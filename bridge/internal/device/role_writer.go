@@ -152,6 +152,7 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 	}
 	if err == nil && wanted == w.settings.inForce() {
 		w.settings.keepLine(wanted, w.lease) // also after a change of the rule
+		w.settings.noteInForce(wanted)
 		return
 	}
 	if err == nil {

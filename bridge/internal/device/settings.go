@@ -21,6 +21,7 @@ import (
 type settings struct {
 	*core
 	drainedAt atomic.Int64 // core.toPort at the last drain that emptied the chip, or gave up
+	check     lineCheck
 
 	mu           sync.Mutex
 	override     overrides // in force, or for the next open
@@ -51,13 +52,22 @@ func (s *settings) inForce() line.Settings {
 	if port == nil {
 		return asked
 	}
-	has := port.Line()
-	unrounded := has
-	unrounded.Baud = asked.Baud
-	if has.Near(unrounded) {
-		return unrounded
+	return withoutRounding(port.Line(), asked)
+}
+
+// apply gives the port new line settings.
+func (s *settings) apply(port slot.Port, to line.Settings) error {
+	if s.want().isGateway() { // it responds later, and reports a refusal itself
+		return port.SetLine(to)
 	}
-	return has
+	return s.check.set(port, to)
+}
+
+// noteInForce notes a request for line settings that the port has already.
+func (s *settings) noteInForce(asked line.Settings) {
+	if port := s.slot.Current(); port != nil && !s.want().isGateway() {
+		s.check.confirm(port, asked)
+	}
 }
 
 // install puts a port into the slot. First it applies what was set while the port was being opened
@@ -67,8 +77,9 @@ func (s *settings) install(port slot.Port, opened PortSpec, lost func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.keptLocked().over(s.want().port())
+	s.check.note(port, cmp.Or(opened.Line, line.Default()))
 	if settings := cmp.Or(now.Line, line.Default()); settings != cmp.Or(opened.Line, line.Default()) {
-		if err := port.SetLine(settings); err != nil {
+		if err := s.apply(port, settings); err != nil {
 			s.log.Warn("line settings not applied", "line", settings, "err", err)
 		}
 	}
@@ -109,6 +120,8 @@ func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
 		if err := s.setLine(settings, nil); err != nil {
 			log.Warn("line settings not applied", "line", settings, "err", err)
 		}
+	} else {
+		s.noteInForce(settings)
 	}
 	s.keepLine(chosen, nil)
 }
@@ -138,7 +151,7 @@ func (s *settings) setLine(to line.Settings, by *lease) error {
 	}
 	s.keepLine(to, by)
 	if port := s.slot.Current(); port != nil {
-		return port.SetLine(to)
+		return s.apply(port, to)
 	}
 	return nil
 }
@@ -412,7 +425,7 @@ func (s *settings) endTrial(l *lease) {
 	}
 	earlier := cmp.Or(s.keptLocked().line, s.want().ruleLine())
 	if port := s.slot.Current(); port != nil {
-		if err := port.SetLine(earlier); err != nil {
+		if err := s.apply(port, earlier); err != nil {
 			s.log.Warn("line settings not applied", "line", earlier, "err", err)
 			return
 		}

@@ -1,0 +1,103 @@
+package device
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/serialspan/serialspan/bridge/internal/slot"
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// modemDrivers are Linux's drivers for cellular modems. Their ports have no UART, so they ignore line
+// settings and always report 9600n81.
+var modemDrivers = []string{"option1", "qcserial", "sierra"}
+
+// lineResult is a request for line settings, and what the driver has made of it.
+type lineResult struct{ asked, got line.Settings }
+
+// lineCheck remembers the latest lineResult of a local port. Comparing the port with the kept settings
+// instead would give a false alarm during each change, since the two do not change at the same moment.
+type lineCheck struct {
+	setting sync.Mutex // held from a request until its result is stored
+	latest  atomic.Pointer[lineResult]
+}
+
+// note stores the port's present settings as the result of asked.
+func (c *lineCheck) note(port slot.Port, asked line.Settings) {
+	c.latest.Store(&lineResult{asked: asked, got: withoutRounding(port.Line(), asked)})
+}
+
+// set changes the port's line settings, and stores the result.
+func (c *lineCheck) set(port slot.Port, to line.Settings) error {
+	c.setting.Lock()
+	defer c.setting.Unlock()
+	err := port.SetLine(to)
+	if err == nil {
+		c.note(port, to)
+	}
+	return err
+}
+
+// confirm stores that asked has succeeded, unless another program has changed the settings meanwhile.
+func (c *lineCheck) confirm(port slot.Port, asked line.Settings) {
+	c.setting.Lock()
+	defer c.setting.Unlock()
+	if withoutRounding(port.Line(), asked) == asked {
+		c.note(port, asked)
+	}
+}
+
+// withoutRounding returns got with the baud rate of asked, if the driver has only rounded that rate.
+func withoutRounding(got, asked line.Settings) line.Settings {
+	unrounded := got
+	unrounded.Baud = asked.Baud
+	if got.Near(unrounded) {
+		return unrounded
+	}
+	return got
+}
+
+// missing names the rule's settings that the driver was asked for and has not applied. A setting that a
+// program has changed is not the rule's. Flow control is left out, because many sticks work without it.
+func (r lineResult) missing(rule line.Settings) (names []string) {
+	if r.got.IsZero() { // some Windows drivers report no settings
+		return nil
+	}
+	if r.asked.Baud == rule.Baud && r.got.Baud != rule.Baud {
+		names = append(names, "baud rate")
+	}
+	if r.asked.DataBits == rule.DataBits && r.got.DataBits != rule.DataBits {
+		names = append(names, "data bits")
+	}
+	if r.asked.Parity == rule.Parity && r.got.Parity != rule.Parity {
+		names = append(names, "parity")
+	}
+	if r.asked.StopBits == rule.StopBits && r.got.StopBits != rule.StopBits {
+		names = append(names, "stop bits")
+	}
+	return names
+}
+
+// LineProblem returns "cause; next step" if the open local port lacks line settings of its rule, else "".
+// A port without modem lines, such as a PTY, has no UART and is exempt. GatewayProblem covers gateways.
+func (d *Device) LineProblem() string {
+	w := d.want()
+	if d.slot.Current() == nil || w.isGateway() {
+		return ""
+	}
+	hasUART := d.modem.mayExist() && !slices.Contains(modemDrivers, w.Candidate.Driver)
+	result := d.settings.check.latest.Load()
+	if !hasUART || result == nil {
+		return ""
+	}
+	missing := result.missing(w.ruleLine())
+	if len(missing) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("its port runs at %v instead of %v, because the driver does not support the rule's %s; "+
+		"use a different adapter or UART (on a Raspberry Pi, the full UART), or if the device works with %[1]v, set that as its line",
+		result.got, result.asked, strings.Join(missing, " and "))
+}

@@ -1,0 +1,110 @@
+package device_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// drivenPort is a port whose driver changes the line settings that it is given.
+type drivenPort struct {
+	*bridgetest.Port
+	driver func(line.Settings) line.Settings
+}
+
+func (p drivenPort) Line() line.Settings { return p.driver(p.Port.Line()) }
+
+// drivenPorts returns a host with one port, which has that driver.
+func drivenPorts(found profile.Candidate, driver func(line.Settings) line.Settings) publish.Ports {
+	return publish.Ports{
+		Discover: func() ([]profile.Candidate, error) { return []profile.Candidate{found}, nil },
+		Open: func(spec publish.PortSpec) (publish.Port, error) {
+			port := bridgetest.NewPort()
+			port.Opened(spec)
+			return drivenPort{port, driver}, nil
+		},
+	}
+}
+
+// miniUART is the driver of a Raspberry Pi's mini UART.
+func miniUART(s line.Settings) line.Settings {
+	return line.Settings{Baud: s.Baud, DataBits: max(s.DataBits, 7), Flow: s.Flow}
+}
+
+func reporting(text string) func(line.Settings) line.Settings {
+	s, _ := line.Parse(text) // zero for an empty text
+	return func(line.Settings) line.Settings { return s }
+}
+
+func TestPortLacksSettingsOfRule(t *testing.T) {
+	modem := bridgetest.Pinned
+	modem.Driver = "option1"
+	for name, row := range map[string]struct {
+		port    profile.Candidate
+		driver  func(line.Settings) line.Settings
+		rule    string
+		program string // the settings of the session
+		want    string // the end of the cause; empty: no problem
+	}{
+		"parity":                    {bridgetest.Pinned, miniUART, "9600e81", "", "9600n81 instead of 9600e81, because the driver does not support the rule's parity"},
+		"data bits and stop bits":   {bridgetest.Pinned, miniUART, "9600n62", "", "the rule's data bits and stop bits"},
+		"baud rate":                 {bridgetest.Pinned, reporting("2000000n81"), "3000000n81", "", "the rule's baud rate"},
+		"program repeats the rule":  {bridgetest.Pinned, miniUART, "9600e81", "9600e81", "the rule's parity"},
+		"program sets a baud rate":  {bridgetest.Pinned, miniUART, "9600e81", "19200e81", "19200n81 instead of 19200e81, because the driver does not support the rule's parity"},
+		"program turns parity off":  {bridgetest.Pinned, miniUART, "9600e81", "9600n81", ""},
+		"program's own parity":      {bridgetest.Pinned, miniUART, "9600n81", "9600e81", ""},
+		"CP2102N rounds":            {bridgetest.Pinned, reporting("115384n81"), "115200n81", "", ""},
+		"CP2102 takes a table rate": {bridgetest.Pinned, reporting("76800n81"), "74880n81", "", ""},
+		"no flow control":           {bridgetest.Pinned, reporting("115200n81"), "115200n81/rtscts", "", ""},
+		"driver reports nothing":    {bridgetest.Pinned, reporting(""), "9600e81", "", ""},
+		"cellular modem":            {modem, reporting("9600n81"), "115200n81", "", ""},
+		"no modem lines":            {bridgetest.Zwave, miniUART, "9600e81", "", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				policy := func(text string) profile.Policy {
+					settings, err := line.Parse(text)
+					if err != nil {
+						t.Fatal(err)
+					}
+					return profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: row.port.Hardware.VID}, Name: "meter", Line: settings}}}
+				}
+				w := bridgetest.NewWorld(t, publish.Config{})
+				defer w.Close()
+				w.Publisher = publish.New(publish.Config{Policy: policy(row.rule), Ports: drivenPorts(row.port, row.driver)})
+				w.Running.Go(func() { _ = w.Publisher.Run(w.Ctx) })
+				wantCause := func(when, want string) {
+					t.Helper()
+					time.Sleep(time.Second)
+					all := w.Publisher.Diagnose()
+					isReported := len(all) == 1 && all[0].Code == problem.DeviceSettings && strings.HasSuffix(all[0].Cause, want)
+					if (want == "" && len(all) > 0) || (want != "" && !isReported) {
+						t.Errorf("%s: the problems are %q, want %q", when, all, want)
+					}
+				}
+				wantCause("before the first open", "")
+				peer := w.DialOwner(session.Open{Device: "meter", Line: row.program})
+				wantCause("during a session", row.want)
+				if row.want != "" && !t.Failed() {
+					_, advice, _ := strings.Cut(w.Publisher.Diagnose()[0].Next, "works with ")
+					advised, _, _ := strings.Cut(advice, ",")
+					peer.Control(session.Control{Kind: session.KindLine, Line: advised})
+					wantCause("while a program sets what the port has", "")
+					peer.Close()
+					time.Sleep(time.Second)
+					w.Publisher.Update(policy(advised))
+					defer w.DialOwner(session.Open{Device: "meter"}).Close()
+					wantCause("after following the advice", "")
+				}
+			})
+		})
+	}
+}
