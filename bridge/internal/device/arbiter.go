@@ -36,8 +36,8 @@ type arbiter struct {
 // "wait", it waits in the queue. It returns the lease that serves the OPEN, and the
 // answer for the consumer.
 func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID, pending PendingOpen) (*lease, session.Accept, error) {
-	patience := time.NewTimer(waitPatience)
-	defer patience.Stop()
+	timeout := time.NewTimer(openWaitTimeout)
+	defer timeout.Stop()
 	for {
 		select {
 		case a.leases.gate <- struct{}{}:
@@ -56,7 +56,7 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 		if errors.Is(err, session.CodeBusy) {
 			a.verifyConsumers()
 		}
-		if !errors.Is(err, session.CodeBusy) || a.want().Rule.Busy != profile.BusyWait {
+		if !errors.Is(err, session.CodeBusy) || a.spec().Rule.Busy != profile.BusyWait {
 			return nil, session.Accept{}, err
 		}
 		if !a.queue.enter(open.ID, peer, link.RoundTripOf(conn), isMetered(conn)) {
@@ -70,7 +70,7 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 		}
 		select {
 		case <-changed:
-		case <-patience.C:
+		case <-timeout.C:
 			return nil, session.Accept{}, err
 		case <-ctx.Done():
 			return nil, session.Accept{}, ctx.Err()
@@ -89,45 +89,45 @@ func (a *arbiter) verifyConsumers() {
 // arbitrate decides whether an OPEN gets the device. It returns the lease that serves
 // the OPEN, and whether that lease existed before. The gate is held.
 func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identity.NodeID) (*lease, bool, error) {
-	w := a.want()
-	leases, under := a.leases.all(), w.Rule
+	spec := a.spec()
+	leases, rule := a.leases.all(), spec.Rule
 	if closed := a.leases.closeReason(); closed != nil {
 		return nil, false, closed
 	}
-	if why := a.refusal(w, peer, open.ReadOnly); why != nil {
+	if why := a.refusal(spec, peer, open.ReadOnly); why != nil {
 		return nil, false, why
 	}
-	if open.Kind == session.ModbusKind && under.Protocol != profile.ProtocolModbus {
+	if open.Kind == session.ModbusKind && rule.Protocol != profile.ProtocolModbus {
 		return nil, false, &session.CloseError{Code: session.CodeRefused, Text: fmt.Sprintf("%q is not a Modbus bus; set protocol: modbus in the device's rule", a.name)}
 	}
 	leases = a.endReplaced(leases, slices.Concat(open.Replaces, orphansOf(leases, open, peer)), peer)
 	if l := leaseOf(leases, open.ID, peer); l != nil && open.Attempt != 0 && open.Attempt <= l.attempt {
 		return nil, false, &session.CloseError{Code: session.CodeKicked, Text: "the same program has since reopened it"}
-	} else if l != nil && open.Resume && !l.mayBeUnknownTo(open) {
+	} else if l != nil && open.Resume && !l.mayMeanPredecessor(open) {
 		return a.resume(l, open)
 	} else if l != nil {
 		// The consumer never got the ACCEPT of this session, so it begins again.
-		leases = a.dismiss(leases, l)
+		leases = a.endNormally(leases, l)
 	} else if why := a.config.EndedSessions.checkReopen(peer, open.ID); why != nil {
 		return nil, false, why
 	}
 	// The history needs no port, and its last bytes may say why there is none.
-	if err := a.portManager.request(ctx); err != nil && (ctx.Err() != nil || !isReplay(open) || under.History == 0) {
+	if err := a.portManager.request(ctx); err != nil && (ctx.Err() != nil || !isReplay(open) || rule.History == 0) {
 		return nil, false, err
 	}
-	leases = a.endListeners(leases, open, under.Busy)
-	writers, _ := split(leases)
+	leases = a.endListeners(leases, open, rule.Busy)
+	writers, _ := splitByAccess(leases)
 	first := a.queue.firstOther(open, peer, len(writers) > 0)
 	name := a.config.NameOf
 	switch {
-	case open.ReadOnly, under.Busy == profile.BusyShare:
+	case open.ReadOnly, rule.Busy == profile.BusyShare:
 		if err := a.checkLimits(leases, open.ReadOnly, peer); err != nil {
 			return nil, false, err
 		}
-	case len(writers) > 0 && !mayTake(open, writers[0], under.Busy):
-		writers[0].role.othersWait()
+	case len(writers) > 0 && !mayPreempt(open, writers[0], rule.Busy):
+		writers[0].role.noteOthersWaiting()
 		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: heldBy + name(writers[0].peer) + writers[0].usedBy()}
-	case len(writers) == 0 && first != nil && under.Busy == profile.BusyWait && open.Take != session.TakeForce:
+	case len(writers) == 0 && first != nil && rule.Busy == profile.BusyWait && open.Take != session.TakeForce:
 		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: "reserved for a waiting program on " + name(first.peer)}
 	default:
 		for _, l := range writers {
@@ -137,7 +137,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 		}
 	}
 	isNewWriter := !open.ReadOnly && !open.Resume // a program that resumes has not reopened its port
-	if others, _ := split(a.leases.all()); isNewWriter && len(others) == 0 {
+	if others, _ := splitByAccess(a.leases.all()); isNewWriter && len(others) == 0 {
 		if err := a.portManager.reopenIfStalled(ctx); err != nil {
 			return nil, false, err
 		}
@@ -147,9 +147,9 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 }
 
 // refusal returns why the rule does not let the peer open the device; nil if it does.
-func (a *arbiter) refusal(w *Want, peer identity.NodeID, readOnly bool) *session.CloseError {
+func (a *arbiter) refusal(spec *Want, peer identity.NodeID, readOnly bool) *session.CloseError {
 	admits := func(r profile.Rule) bool { return r.Allows(peer) || readOnly && r.AllowsRead(peer) }
-	if admits(w.Rule) {
+	if admits(spec.Rule) {
 		return nil
 	}
 	verb, key := "opened", "allow"
@@ -157,14 +157,14 @@ func (a *arbiter) refusal(w *Want, peer identity.NodeID, readOnly bool) *session
 		verb, key = "read", "allow_read"
 	}
 	text := fmt.Sprintf("%q may not be %s by host %s; add it to %s in the device's rule", a.name, verb, peer, key)
-	if w.Limit.Cause != "" && admits(w.Limit.Listed) {
-		text = fmt.Sprintf("%q may not be %s by host %s, because %s; run `serialspan status` on the device's host", a.name, verb, peer.Short(), w.Limit.Cause)
+	if spec.Limit.Cause != "" && admits(spec.Limit.Listed) {
+		text = fmt.Sprintf("%q may not be %s by host %s, because %s; run `serialspan status` on the device's host", a.name, verb, peer.Short(), spec.Limit.Cause)
 	}
 	return &session.CloseError{Code: session.CodeRefused, Text: text}
 }
 
-// follow ends the sessions that do not fit a changed rule, in the background.
-func (a *arbiter) follow(old, now profile.Rule) {
+// applyRule ends the sessions that do not fit a changed rule, in the background.
+func (a *arbiter) applyRule(old, now profile.Rule) {
 	if !old.HasSameAccess(now) {
 		a.mu.Lock()
 		a.refusalLogged = nil
@@ -172,27 +172,27 @@ func (a *arbiter) follow(old, now profile.Rule) {
 	} else if old.Protocol == now.Protocol && old.Busy == now.Busy {
 		return
 	}
-	a.leases.spawn(a.review)
+	a.leases.spawn(a.enforceRule)
 }
 
-// review ends the sessions that the rule does not allow, and those that would get another role now.
+// enforceRule ends the sessions that the rule does not allow, and those that would get another role now.
 // The consumers of the latter begin new ones.
-func (a *arbiter) review() {
+func (a *arbiter) enforceRule() {
 	a.leases.gate <- struct{}{} // an open that has read the old rule comes first
 	defer func() { <-a.leases.gate }()
-	w := a.want()
+	spec := a.spec()
 	for _, l := range a.leases.all() {
-		if why := a.refusal(w, l.peer, l.readOnly); why != nil {
+		if why := a.refusal(spec, l.peer, l.readOnly); why != nil {
 			a.end(l, *why)
-		} else if text := l.role.whyUnfit(w); text != "" {
+		} else if text := l.role.whyIncompatible(spec); text != "" {
 			a.end(l, session.CloseError{Code: session.CodeCannotResume, Text: text})
 		}
 	}
 }
 
-// dismiss ends the session of l, which its consumer no longer needs, and returns the
+// endNormally ends the session of l, which its consumer no longer needs, and returns the
 // leases without l.
-func (a *arbiter) dismiss(leases []*lease, l *lease) []*lease {
+func (a *arbiter) endNormally(leases []*lease, l *lease) []*lease {
 	a.end(l, session.CloseError{Code: session.CodeNormal})
 	return slices.DeleteFunc(slices.Clone(leases), func(o *lease) bool { return o == l })
 }
@@ -205,7 +205,7 @@ func (a *arbiter) endReplaced(leases []*lease, ids []session.ID, peer identity.N
 		if l := leaseOf(leases, id, peer); l != nil {
 			_, isConnected := l.link.View() // then its CLOSE is on the way
 			l.isAbandoned.Store(!isConnected)
-			leases = a.dismiss(leases, l)
+			leases = a.endNormally(leases, l)
 		}
 		a.queue.leave(id)
 		a.config.EndedSessions.add(peer, id, endedSession{why: session.CloseError{Code: session.CodeKicked, Text: "the same program has since reopened it"}})
@@ -222,8 +222,8 @@ func (a *arbiter) endListeners(leases []*lease, open session.Open, busy profile.
 	}
 	for _, l := range leases {
 		_, connected := l.link.View()
-		if isLostTab := l.isTab() && !connected; isLostTab || l.listens.Load() {
-			leases = a.dismiss(leases, l)
+		if isLostTab := l.isBrowserTab() && !connected; isLostTab || l.awaitsLastReply.Load() {
+			leases = a.endNormally(leases, l)
 		}
 	}
 	return leases
@@ -242,9 +242,9 @@ func orphansOf(leases []*lease, open session.Open, peer identity.NodeID) (ids []
 	return ids
 }
 
-// mayTake reports whether an open may end the session of the holder. A claim always
+// mayPreempt reports whether an open may end the session of the holder. A claim always
 // yields to a new claim: the scheduler has ended the old one before.
-func mayTake(open session.Open, holder *lease, busy profile.Busy) bool {
+func mayPreempt(open session.Open, holder *lease, busy profile.Busy) bool {
 	take := open.Take
 	if holder.claimed {
 		return open.Claim != "" && take != session.TakePolite
@@ -254,7 +254,7 @@ func mayTake(open session.Open, holder *lease, busy profile.Busy) bool {
 
 func (a *arbiter) resume(l *lease, open session.Open) (*lease, bool, error) {
 	l.attempt = open.Attempt
-	a.hold(l)
+	a.startHoldTimer(l)
 	stats := l.link.Resumes()
 	a.log.Info("session resumed", "session", l.link.ID, "node", l.peer, "offset", open.Next, "resumed", stats)
 	return l, true, nil
@@ -264,33 +264,33 @@ func (a *arbiter) resume(l *lease, open session.Open) (*lease, bool, error) {
 // fails only if the device has ended. The gate is held.
 func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error) {
 	log := a.log.With("node", peer)
-	l := &lease{peer: peer, kind: open.Kind, user: open.User, claimed: open.Claim != "", began: time.Now(), slept: a.config.Slept(), readOnly: open.ReadOnly, frameless: open.Frameless, attempt: open.Attempt}
+	l := &lease{peer: peer, kind: open.Kind, user: open.User, claimed: open.Claim != "", began: time.Now(), sleptAtStart: a.config.Slept(), readOnly: open.ReadOnly, frameless: open.Frameless, attempt: open.Attempt}
 	l.report = a.reporterFor(peer, open)
-	l.dropped.Store(open.Unopened)
+	l.unopened.Store(open.Unopened)
 	if l.claimed {
 		l.user = "claim " + open.Claim
 	}
 	l.role = a.roleFor(l, open)
 	l.link = link.New(open.ID, a.config.Window, l.role, log)
 	link.WatchSleep(l.link, standstill.SleepSteps(a.config.Slept))
-	if w := a.want(); w.Rule.StaleLimitToDevice() == 0 && !w.isModbus() {
+	if spec := a.spec(); spec.Rule.StaleLimitToDevice() == 0 && !spec.isModbus() {
 		l.link.SetPatient()
 		if open.Assist == session.AssistNone && !open.Zigbee {
 			l.link.SetExtending()
 		}
 	}
-	l.link.SetMaxStale(a.want().Rule.MaxStale)
-	l.link.SetKind(a.want().Kind)
+	l.link.SetMaxStale(a.spec().Rule.MaxStale)
+	l.link.SetKind(a.spec().Kind)
 	a.openAccount(l, open)
 	a.noteHUPCL(open, peer)
 	l.role.start(open, log)
-	a.hold(l)
+	a.startHoldTimer(l)
 	if closed := a.leases.add(l); closed != nil {
 		l.link.Close(*closed)
 		l.role.stop(closed.Code)
 		return nil, closed
 	}
-	if port, ok := a.slot.Current().(takeAwaiter); ok {
+	if port, ok := a.slot.Current().(readAwaiter); ok {
 		port.AwaitTake() // a read that has begun without l must not get the answer to its first request
 	}
 	if !l.readOnly {
@@ -302,7 +302,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 
 // noteHUPCL notes whether the consumer of a new session follows the capability.
 func (a *arbiter) noteHUPCL(open session.Open, peer identity.NodeID) {
-	applies := open.Kind == "pty" || open.Kind == "rfc2217" && a.want().Rule.HUPCL == line.DriveOn
+	applies := open.Kind == "pty" || open.Kind == "rfc2217" && a.spec().Rule.HUPCL == line.DriveOn
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if applies && !open.ReadOnly {
@@ -313,8 +313,8 @@ func (a *arbiter) noteHUPCL(open session.Open, peer identity.NodeID) {
 	}
 }
 
-// withoutHUPCL returns the node of the last session to which the rule key hupcl applied, if it does not know the key; else zero.
-func (a *arbiter) withoutHUPCL() identity.NodeID {
+// peerWithoutHUPCL returns the node of the last session to which the rule key hupcl applied, if it does not know the key; else zero.
+func (a *arbiter) peerWithoutHUPCL() identity.NodeID {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.lacksHUPCL
@@ -354,15 +354,15 @@ func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameRe
 	return err
 }
 
-// hold ends the session when it has had no stream for the present rule's hold time.
-func (a *arbiter) hold(l *lease) { a.holdFor(l, a.holdTime(l)) }
+// startHoldTimer ends the session when it has had no stream for the present rule's hold time.
+func (a *arbiter) startHoldTimer(l *lease) { a.startHoldTimerFor(l, a.holdTime(l)) }
 
-// holdFor is hold with another time. No consumer can reach a host that stands still, so the hold time begins
+// startHoldTimerFor is hold with another time. No consumer can reach a host that stands still, so the hold time begins
 // anew after that.
-func (a *arbiter) holdFor(l *lease, limit time.Duration) {
+func (a *arbiter) startHoldTimerFor(l *lease, limit time.Duration) {
 	l.link.Hold(limit, func() {
 		if left := a.pauses.Left(a.holdTime(l)); left > 0 {
-			a.holdFor(l, left)
+			a.startHoldTimerFor(l, left)
 			return
 		}
 		a.leases.spawn(func() { // not after the device has ended: Run ends all sessions
@@ -430,11 +430,11 @@ func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, p
 
 // accept returns the answer to an OPEN that gets the device. The gate is held.
 func (a *arbiter) accept(l *lease, conn net.Conn, open session.Open, resumed bool) session.Accept {
-	ping := a.agreeOnRest(l, conn, open)
+	ping := a.negotiatePing(l, conn, open)
 	accept := session.Accept{
 		Protocol: session.Protocol, ID: l.link.ID, Resumed: resumed, Next: l.link.Next(conn),
 		Window: uint64(a.config.Window), HoldMillis: uint64(a.holdTime(l).Milliseconds()), PingMillis: uint64(ping.Milliseconds()),
-		Line: a.settings.inForce().String(), Capabilities: a.modem.capabilities(), StaleMillis: uint64(a.want().Rule.StaleLimitToDevice().Milliseconds()),
+		Line: a.settings.inForce().String(), Capabilities: a.modem.capabilities(), StaleMillis: uint64(a.spec().Rule.StaleLimitToDevice().Milliseconds()),
 		FollowsOpen: true, Raises: uint64(a.signals.outputsAtOpen()),
 	}
 	if outage := l.link.Outage(open.Next); resumed && outage >= incident.MinOutage {
@@ -442,20 +442,20 @@ func (a *arbiter) accept(l *lease, conn net.Conn, open session.Open, resumed boo
 	}
 	l.role.accept(open, &accept)
 	if open.Zigbee && !accept.Zigbee && !resumed {
-		accept.NoZigbee = cmp.Or(whyNoZigbeeAssist(a.want()), "the program is read-only; remove assist")
+		accept.NoZigbee = cmp.Or(whyNoZigbeeAssist(a.spec()), "the program is read-only; remove assist")
 	}
 	return accept
 }
 
-// agreeOnRest chooses the interval of PINGs for a new stream of l, and the hold time that goes
+// negotiatePing chooses the interval of PINGs for a new stream of l, and the hold time that goes
 // with it. It returns 0 for a consumer that knows no such interval. The gate is held.
-func (a *arbiter) agreeOnRest(l *lease, conn net.Conn, open session.Open) time.Duration {
+func (a *arbiter) negotiatePing(l *lease, conn net.Conn, open session.Open) time.Duration {
 	metered, wanted := isMetered(conn), session.RestPing
 	if metered {
 		wanted = session.MeteredPing
 	}
 	if l.metered.Swap(metered) != metered {
-		a.hold(l)
+		a.startHoldTimer(l)
 	}
 	ping := session.AgreedPing(open.PingMillis, wanted)
 	if ping == 0 {
@@ -476,25 +476,25 @@ const (
 // checkLimits returns an error if the device can't have another writer, or another reader with
 // readOnly.
 func (a *arbiter) checkLimits(leases []*lease, readOnly bool, peer identity.NodeID) error {
-	of, all := 0, 0
+	ofPeer, all := 0, 0
 	for _, l := range leases {
 		if l.readOnly != readOnly {
 			continue
 		}
 		if all++; l.peer == peer {
-			of++
+			ofPeer++
 		}
 	}
-	sort := "write"
+	access := "write"
 	if readOnly {
-		sort = "only read"
+		access = "only read"
 	}
 	switch {
-	case of >= maxPerNode:
-		text := fmt.Sprintf("host %s has %d sessions on %q that %s; close one of them", a.config.NameOf(peer), of, a.name, sort)
+	case ofPeer >= maxPerNode:
+		text := fmt.Sprintf("host %s has %d sessions on %q that %s; close one of them", a.config.NameOf(peer), ofPeer, a.name, access)
 		return &session.CloseError{Code: session.CodeFull, Text: text}
 	case all >= maxPerDevice:
-		text := fmt.Sprintf("%q has %d sessions that %s; close one of them", a.name, all, sort)
+		text := fmt.Sprintf("%q has %d sessions that %s; close one of them", a.name, all, access)
 		return &session.CloseError{Code: session.CodeFull, Text: text}
 	}
 	return nil

@@ -20,40 +20,40 @@ import (
 
 // core is what all parts of a device share. It has no lock: its fields never change, or guard themselves.
 type core struct {
-	config  Config
-	log     *slog.Logger
-	name    string
-	id      uint64               // differs from that of an earlier device of this name; never 0
-	current atomic.Pointer[Want] // only portManager.follow replaces it
-	slot    *slot.Slot
-	leases  *leaseSet
-	queue   queue
-	history history
-	silence silence
-	pauses  standstill.Watch // runs while there are leases
+	config      Config
+	log         *slog.Logger
+	name        string
+	id          uint64               // differs from that of an earlier device of this name; never 0
+	currentSpec atomic.Pointer[Want] // only portManager.follow replaces it
+	slot        *slot.Slot
+	leases      *leaseSet
+	queue       queue
+	history     history
+	silence     silence
+	pauses      standstill.Watch // runs while there are leases
 	// historyFile stores the history, with keep_history.
 	historyFile historyFile
-	// unfinished lets the next session go on with the assist of a Zigbee stick.
-	unfinished lastRun
+	// zigbeeRun lets the next session go on with the assist of a Zigbee stick.
+	zigbeeRun lastRun
 
 	fromPort, toPort atomic.Uint64 // see Totals
 	opens            atomic.Int64  // how often the port was opened
 }
 
-func newCore(config Config, w Want) *core {
+func newCore(config Config, spec Want) *core {
 	if config.Slept == nil {
 		config.Slept = standstill.SleepClock()
 	}
-	c := &core{config: config, log: config.Logger.With("device", w.Name), name: w.Name, id: rand.Uint64() | 1, slot: slot.New(), leases: newLeaseSet()}
-	c.current.Store(&w)
+	c := &core{config: config, log: config.Logger.With("device", spec.Name), name: spec.Name, id: rand.Uint64() | 1, slot: slot.New(), leases: newLeaseSet()}
+	c.currentSpec.Store(&spec)
 	c.silence.changed = make(chan struct{}, 1)
-	c.silence.follow(w)
-	c.history.resize(w.Rule.History)
+	c.silence.applySpec(spec)
+	c.history.resize(spec.Rule.History)
 	return c
 }
 
-// want returns how the device shall run. Nobody changes the result.
-func (c *core) want() *Want { return c.current.Load() }
+// spec returns how the device shall run. Nobody changes the result.
+func (c *core) spec() *Want { return c.currentSpec.Load() }
 
 // record adds an event to the history and gives it to the monitors. It never blocks.
 func (c *core) record(e capture.Event) {
@@ -74,19 +74,19 @@ func (c *core) recordWritten(p []byte) {
 
 // holdTime returns how long the session of l outlives its stream.
 func (c *core) holdTime(l *lease) time.Duration {
-	hold := c.want().Rule.Hold
-	if l.isTab() { // it never resumes, and its baud rate lasts as long as its session
+	hold := c.spec().Rule.Hold
+	if l.isBrowserTab() { // it never resumes, and its baud rate lasts as long as its session
 		hold = min(hold, session.DefaultHold)
 	}
-	return max(hold, l.leastHold())
+	return max(hold, l.minHold())
 }
 
 // portHoldTime returns how long the sessions wait for a lost port.
 func (c *core) portHoldTime() time.Duration {
-	hold := c.want().Rule.Hold
+	hold := c.spec().Rule.Hold
 	for _, l := range c.leases.all() {
 		if _, isReplay := l.role.(*replayer); !isReplay { // the history needs no port
-			hold = max(hold, l.leastHold())
+			hold = max(hold, l.minHold())
 		}
 	}
 	return hold
@@ -98,8 +98,8 @@ func (c *core) end(l *lease, why session.CloseError) {
 	if !l.readOnly {
 		c.queue.noteRelease() // first, since the next step wakes those who wait
 	}
-	if a, ok := l.role.(*assistant); ok {
-		a.tellWaiting()
+	if a, ok := l.role.(*zwaveAssistant); ok {
+		a.notifyWaitingFrames()
 	}
 	if !c.leases.remove(l) {
 		return
@@ -128,8 +128,8 @@ func (c *core) endAll(why session.CloseError) {
 	}
 }
 
-// watchHost reports each time that this host stands still while the device has sessions, until ctx is done.
-func (c *core) watchHost(ctx context.Context) {
+// reportHostPauses reports each time that this host stands still while the device has sessions, until ctx is done.
+func (c *core) reportHostPauses(ctx context.Context) {
 	for ctx.Err() == nil {
 		_, changed := c.leases.watch()
 		c.pauses.Run(ctx, func() bool { return len(c.leases.all()) > 0 }, func(lasted time.Duration) {
@@ -174,6 +174,6 @@ func (c *core) programOf(peer identity.NodeID, open session.Open) string {
 
 // Shows reports whether the rule lets the peer open or read the device.
 func (d *Device) Shows(peer identity.NodeID) bool {
-	rule := d.want().Rule
+	rule := d.spec().Rule
 	return rule.Allows(peer) || rule.AllowsRead(peer)
 }

@@ -82,26 +82,26 @@ type parts struct {
 
 // New returns a device that does nothing until Run. cancel must cancel the context
 // that Run gets.
-func New(config Config, w Want, cancel context.CancelCauseFunc) *Device {
-	c := newCore(config, w)
-	c.historyFile.open(&c.history, config.Histories, w)
+func New(config Config, spec Want, cancel context.CancelCauseFunc) *Device {
+	c := newCore(config, spec)
+	c.historyFile.open(&c.history, config.Histories, spec)
 	return newDevice(c, cancel)
 }
 
 // Renamed is New for the hardware of d, which is withdrawn, under another name. The new device takes the
 // history of d. A stored history must have its new name already.
-func (d *Device) Renamed(w Want, cancel context.CancelCauseFunc) *Device {
+func (d *Device) Renamed(spec Want, cancel context.CancelCauseFunc) *Device {
 	config := d.config
 	if d.AwaitsAnswers() {
 		config.CrashedAt = time.Now()
 	}
-	if d.want().Rule.History == 0 {
-		return New(config, w, cancel) // a rule may have kept a file under the new name
+	if d.spec().Rule.History == 0 {
+		return New(config, spec, cancel) // a rule may have kept a file under the new name
 	}
-	c := newCore(config, w)
+	c := newCore(config, spec)
 	d.historyFile.close()
-	c.history.takeFrom(&d.history)
-	c.historyFile.goOn(&d.historyFile, &c.history, w)
+	c.history.moveFrom(&d.history)
+	c.historyFile.continueFrom(&d.historyFile, &c.history, spec)
 	c.history.add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true}) // the port is opened again
 	c.history.add(capture.Event{Kind: capture.Note, Text: "renamed from " + d.name})
 	return newDevice(c, cancel)
@@ -121,38 +121,38 @@ func (d *Device) Withdraw() { d.cancel(errWithdrawn) }
 // Update applies a changed rule, or a changed place of the hardware. An open port
 // stays open unless the change needs another one. eventful says that hardware came
 // or went: an open that failed before may work now, and is tried at once. Calls must not overlap.
-func (d *Device) Update(w Want, eventful bool) {
-	old := d.want().Rule
-	d.silence.follow(w)
-	if old.Line.Baud != w.Rule.Line.Baud || old.DTR != w.Rule.DTR || old.RTS != w.Rule.RTS {
+func (d *Device) Update(spec Want, hardwareChanged bool) {
+	old := d.spec().Rule
+	d.silence.applySpec(spec)
+	if old.Line.Baud != spec.Rule.Line.Baud || old.DTR != spec.Rule.DTR || old.RTS != spec.Rule.RTS {
 		d.silence.disturb()
 	}
-	d.history.resize(w.Rule.History)
-	d.historyFile.follow(w)
-	if w.Present {
+	d.history.resize(spec.Rule.History)
+	d.historyFile.applySpec(spec)
+	if spec.Present {
 		d.hasMoved.Store(false)
 	}
-	d.portManager.follow(w, eventful)
-	d.arbiter.follow(old, w.Rule)
+	d.portManager.applySpec(spec, hardwareChanged)
+	d.arbiter.applyRule(old, spec.Rule)
 }
 
 // Run opens the port when somebody first asks for it, and keeps it open until ctx is
 // done. When the port is lost, sessions wait for it for the hold time.
 func (d *Device) Run(ctx context.Context) {
-	d.leases.spawn(func() { tellUsers(ctx, d.leases, d.config.NameOf) })
+	d.leases.spawn(func() { announceUsers(ctx, d.leases, d.config.NameOf) })
 	d.leases.spawn(func() { d.silence.watch(ctx, d.config.Changed, d.replugSilent) })
-	d.leases.spawn(func() { d.watchHost(ctx) })
+	d.leases.spawn(func() { d.reportHostPauses(ctx) })
 	d.portManager.run(ctx)
-	d.leases.close(closing(ctx))
-	d.portManager.answerRequests()
-	d.endAll(closing(ctx))
+	d.leases.close(endReason(ctx))
+	d.portManager.completeRequests()
+	d.endAll(endReason(ctx))
 	d.bus.stop()
 	d.leases.workers.Wait()
 	d.historyFile.close()
 }
 
-// closing returns the reason that consumers get when Run ends.
-func closing(ctx context.Context) session.CloseError {
+// endReason returns the reason that consumers get when Run ends.
+func endReason(ctx context.Context) session.CloseError {
 	if errors.Is(context.Cause(ctx), errWithdrawn) {
 		return session.CloseError{Code: session.CodeWithdrawn}
 	}
@@ -195,19 +195,19 @@ func (d *Device) EndPeer(peer identity.NodeID, why session.CloseError) {
 }
 
 // Allows reports whether the rule lets the peer open the device.
-func (d *Device) Allows(peer identity.NodeID) bool { return d.want().Rule.Allows(peer) }
+func (d *Device) Allows(peer identity.NodeID) bool { return d.spec().Rule.Allows(peer) }
 
 // HasStick reports whether the device's hardware is this stick; see Want.Stick.
-func (d *Device) HasStick(stick int) bool { return d.want().Stick == stick }
+func (d *Device) HasStick(stick int) bool { return d.spec().Stick == stick }
 
 // Bootloader returns Want.Bootloader.
-func (d *Device) Bootloader() profile.Candidate { return d.want().Bootloader }
+func (d *Device) Bootloader() profile.Candidate { return d.spec().Bootloader }
 
 // HadWriter reports whether somebody has opened the device to write, however shortly.
 func (d *Device) HadWriter() bool { return d.leases.hadWriter.Load() }
 
 // IsGateway reports whether the device is behind a gateway.
-func (d *Device) IsGateway() bool { return d.want().isGateway() }
+func (d *Device) IsGateway() bool { return d.spec().isGateway() }
 
 // Redial ends the connection to the gateway, if there is one, and waits for the next dial. Sessions
 // go on. The error is a *session.CloseError that says why there is no connection, or that of ctx.
@@ -218,7 +218,7 @@ func (d *Device) Redial(ctx context.Context) error {
 
 // AwaitDial dials the gateway unless it is connected, and waits for the result. Errors: see Redial.
 func (d *Device) AwaitDial(ctx context.Context) error {
-	return d.portManager.requestWithin(ctx, dialPatience)
+	return d.portManager.requestWithin(ctx, awaitDialTimeout)
 }
 
 // NoteReplug says that the device is being replugged. Unless the device itself has asked for that,
@@ -246,7 +246,7 @@ func (d *Device) Signal(ctx context.Context, steps []profile.Step) error {
 
 // Reset runs a recipe of the device's profile, as Signal does.
 func (d *Device) Reset(ctx context.Context, recipe string) error {
-	steps, err := d.want().recipe(recipe)
+	steps, err := d.spec().recipe(recipe)
 	if err == nil {
 		err = d.signal(ctx, steps)
 	}
@@ -260,22 +260,22 @@ func (d *Device) Reset(ctx context.Context, recipe string) error {
 // signal runs the steps of a person, for whom the port is opened if necessary.
 func (d *Device) signal(ctx context.Context, steps []profile.Step) error {
 	defer d.portManager.pin()()
-	missing := error(session.CodeGone)
+	noPortErr := error(session.CodeGone)
 	if why, ok := errors.AsType[*session.CloseError](d.portManager.request(ctx)); ok && why.Text != "" {
-		missing = fmt.Errorf("%w: %s", why.Code, why.Text)
+		noPortErr = fmt.Errorf("%w: %s", why.Code, why.Text)
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if d.signals.disturbs(steps) {
+	if d.signals.changesState(steps) {
 		d.silence.noteReset()
 	}
-	return d.signals.run(ctx, steps, nil, missing)
+	return d.signals.run(ctx, steps, nil, noPortErr)
 }
 
-// movedPatience bounds how long the sessions of a stick that moved may take to deliver
+// movedDeliveryTimeout bounds how long the sessions of a stick that moved may take to deliver
 // what the stick had sent here.
-const movedPatience = 2 * time.Second
+const movedDeliveryTimeout = 2 * time.Second
 
 // Moved is called when another owner has the hardware now. In the background it lets
 // the sessions deliver what they have, ends them, and then calls gone, which shall
@@ -288,12 +288,12 @@ func (d *Device) Moved(owner identity.NodeID, gone func()) {
 	d.log.Info("device is plugged in elsewhere", "node", owner)
 	leases := d.leases.all()
 	d.leases.spawn(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), movedPatience)
+		ctx, cancel := context.WithTimeout(context.Background(), movedDeliveryTimeout)
 		defer cancel()
 		var ending sync.WaitGroup
 		for _, l := range leases {
 			ending.Go(func() {
-				l.link.WaitDelivered(ctx, movedPatience)
+				l.link.WaitDelivered(ctx, movedDeliveryTimeout)
 				d.end(l, why)
 			})
 		}

@@ -18,9 +18,9 @@ type endedSession struct {
 	unknown              bool   // there may be more from the device
 	bits                 uint64 // of its KindGap
 	// These are core.id, and the values of core.opens and core.fromPort up to which the losses are counted.
-	device uint64
-	opens  int64
-	passed uint64
+	deviceID      uint64
+	opens         int64
+	deliveredUpTo uint64
 }
 
 // sessionKey identifies a session. It has the peer, so that a consumer can't ask for the
@@ -35,24 +35,24 @@ type sessionKey struct {
 type EndedSessions struct {
 	mu    sync.Mutex
 	order []sessionKey
-	by    map[sessionKey]endedSession
+	byKey map[sessionKey]endedSession
 }
 
 // maxEnded bounds how many are remembered. A consumer that resumes a forgotten session
 // is told that an unknown number of bytes is lost.
 const maxEnded = 64
 
-func (g *EndedSessions) add(peer identity.NodeID, id session.ID, it endedSession) {
+func (g *EndedSessions) add(peer identity.NodeID, id session.ID, ended endedSession) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	key := sessionKey{peer, id}
-	if g.by == nil {
-		g.by = map[sessionKey]endedSession{}
+	if g.byKey == nil {
+		g.byKey = map[sessionKey]endedSession{}
 	}
-	if _, again := g.by[key]; !again {
+	if _, exists := g.byKey[key]; !exists {
 		g.order = append(g.order, key)
 	}
-	g.by[key] = it
+	g.byKey[key] = ended
 	if len(g.order) > maxEnded {
 		g.dropOldest()
 	}
@@ -61,15 +61,15 @@ func (g *EndedSessions) add(peer identity.NodeID, id session.ID, it endedSession
 // dropOldest drops the oldest session of the consumer that has most of them. So a consumer
 // that opens and closes all the time pushes out only its own sessions.
 func (g *EndedSessions) dropOldest() {
-	of := map[identity.NodeID]int{}
-	most := g.order[0].peer
+	counts := map[identity.NodeID]int{}
+	busiest := g.order[0].peer
 	for _, key := range g.order {
-		if of[key.peer]++; of[key.peer] > of[most] {
-			most = key.peer
+		if counts[key.peer]++; counts[key.peer] > counts[busiest] {
+			busiest = key.peer
 		}
 	}
-	oldest := slices.IndexFunc(g.order, func(key sessionKey) bool { return key.peer == most })
-	delete(g.by, g.order[oldest])
+	oldest := slices.IndexFunc(g.order, func(key sessionKey) bool { return key.peer == busiest })
+	delete(g.byKey, g.order[oldest])
 	g.order = slices.Delete(g.order, oldest, oldest+1)
 }
 
@@ -77,17 +77,17 @@ func (g *EndedSessions) dropOldest() {
 func (g *EndedSessions) find(peer identity.NodeID, id session.ID) (endedSession, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	it, ok := g.by[sessionKey{peer, id}]
-	return it, ok
+	ended, ok := g.byKey[sessionKey{peer, id}]
+	return ended, ok
 }
 
 // checkReopen returns an error if a session was kicked and so must not begin again. Without
 // this check a consumer that was kicked while it was out of reach would take the device
 // back. And of two opens of one application, the older could arrive last and win.
 func (g *EndedSessions) checkReopen(peer identity.NodeID, id session.ID) error {
-	it, ok := g.find(peer, id)
-	if !ok || !errors.Is(&it.why, session.CodeKicked) {
+	ended, ok := g.find(peer, id)
+	if !ok || !errors.Is(&ended.why, session.CodeKicked) {
 		return nil
 	}
-	return &it.why
+	return &ended.why
 }

@@ -15,14 +15,14 @@ import (
 //	dropped ──▶│ records, oldest first │◀── added
 //	           start                 start + len(records)
 type history struct {
-	mu      sync.Mutex
-	size    int           // most bytes of records
-	began   time.Time     // time zero of the records
-	records []byte        // whole records of package capture
-	start   uint64        // offset of records[0]: how many bytes were dropped
-	added   chan struct{} // closed when records are added; nil: nobody waits
-	past    []pastRun     // the oldest first; each has a record at least
-	changed func()        // called when a record for the file is added; nil: there is no file
+	mu       sync.Mutex
+	size     int           // most bytes of records
+	began    time.Time     // time zero of the records
+	records  []byte        // whole records of package capture
+	start    uint64        // offset of records[0]: how many bytes were dropped
+	added    chan struct{} // closed when records are added; nil: nobody waits
+	past     []pastRun     // the oldest first; each has a record at least
+	onChange func()        // called when a record for the file is added; nil: there is no file
 }
 
 // resize changes how many bytes are kept; 0 switches the history off.
@@ -36,8 +36,8 @@ func (h *history) resize(size int) {
 	h.dropLocked(size)
 }
 
-// takeFrom moves the records of old to h, which nobody uses yet. From then on old keeps nothing.
-func (h *history) takeFrom(old *history) {
+// moveFrom moves the records of old to h, which nobody uses yet. From then on old keeps nothing.
+func (h *history) moveFrom(old *history) {
 	old.mu.Lock()
 	defer old.mu.Unlock()
 	h.began, h.records, h.start, h.past = old.began, old.records, old.start, old.past
@@ -61,16 +61,16 @@ func (h *history) add(e capture.Event) {
 		close(h.added)
 		h.added = nil
 	}
-	if h.changed != nil && isStored(e) {
-		h.changed()
+	if h.onChange != nil && isStored(e) {
+		h.onChange()
 	}
 }
 
-// notify sets the function that is called for each record that goes into the file. It must not block.
-func (h *history) notify(changed func()) {
+// setOnChange sets the function that is called for each record that goes into the file. It must not block.
+func (h *history) setOnChange(changed func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.changed = changed
+	h.onChange = changed
 }
 
 // bounds returns the offset of the first record, and that of the end.

@@ -55,8 +55,8 @@ const (
 	clockSlack = 5 * time.Second
 	// The reads of gatherTime share a record in the file, until it has maxGathered bytes. A UART hands
 	// over each byte alone, and the header of a record has 11 bytes.
-	gatherTime  = 20 * time.Millisecond
-	maxGathered = 256
+	coalesceTime = 20 * time.Millisecond
+	maxCoalesced = 256
 )
 
 // isStored reports whether an event goes into the file: only the device's bytes, and their gaps.
@@ -68,21 +68,21 @@ func appendGap(records []byte, at time.Duration) []byte {
 	return capture.Append(records, capture.Event{Kind: capture.Gap, At: at, Direction: capture.FromDevice, Unknown: true})
 }
 
-// gather joins the records of the device's bytes that follow each other closely. They get the time of the first.
-func gather(records []byte) (gathered []byte) {
+// coalesce joins the records of the device's bytes that follow each other closely. They get the time of the first.
+func coalesce(records []byte) (coalesced []byte) {
 	for len(records) > 0 {
 		first, n, _ := capture.Decode(records) // the history wrote them
 		first.Data, records = slices.Clip(first.Data), records[n:]
 		for first.Kind == capture.FromDevice && len(records) > 0 {
 			next, n, _ := capture.Decode(records)
-			if next.Kind != capture.FromDevice || next.At-first.At >= gatherTime || len(first.Data)+len(next.Data) > maxGathered {
+			if next.Kind != capture.FromDevice || next.At-first.At >= coalesceTime || len(first.Data)+len(next.Data) > maxCoalesced {
 				break
 			}
 			first.Data, records = append(first.Data, next.Data...), records[n:]
 		}
-		gathered = capture.Append(gathered, first)
+		coalesced = capture.Append(coalesced, first)
 	}
-	return gathered
+	return coalesced
 }
 
 // historyFile copies a history to its file, while the rule has keep_history.
@@ -97,7 +97,7 @@ type historyFile struct {
 	size   int // of the history when file was opened; 0: there is no file
 	closed bool
 
-	dated atomic.Int64 // the begin of this run, as the file has it; 0: the file has nothing of this run
+	storedBegin atomic.Int64 // the begin of this run, as the file has it; 0: the file has nothing of this run
 
 	// Only the functions of HistorySource use these.
 	written uint64 // offset in the history up to which the file has the records
@@ -105,44 +105,44 @@ type historyFile struct {
 }
 
 // open loads what earlier runs have stored. The history must be empty.
-func (f *historyFile) open(h *history, files HistoryFiles, w Want) {
-	f.history, f.files, f.device, f.run = h, files, w.Name, rand.Uint64()
-	if f.size = f.sizeFor(w); f.size > 0 {
+func (f *historyFile) open(h *history, files HistoryFiles, spec Want) {
+	f.history, f.files, f.device, f.run = h, files, spec.Name, rand.Uint64()
+	if f.size = f.sizeFor(spec); f.size > 0 {
 		loader := historyLoader{history: h}
 		f.file = files.Open(f.device, f.source(), func(batch []byte) {
-			loader.take(batch)
+			loader.load(batch)
 			_, f.written = h.bounds()
 		})
-		h.notify(f.file.Changed)
+		h.setOnChange(f.file.Changed)
 	}
 }
 
-// goOn is open for a history that has taken the records of another. It continues their file, which is closed.
-func (f *historyFile) goOn(old *historyFile, h *history, w Want) {
-	f.history, f.files, f.device = h, old.files, w.Name
+// continueFrom is open for a history that has taken the records of another. It continues their file, which is closed.
+func (f *historyFile) continueFrom(old *historyFile, h *history, spec Want) {
+	f.history, f.files, f.device = h, old.files, spec.Name
 	f.run, f.written, f.number = old.run, old.written, old.number
-	f.dated.Store(old.dated.Load())
-	f.follow(w)
+	f.storedBegin.Store(old.storedBegin.Load())
+	f.applySpec(spec)
 }
 
-func (f *historyFile) sizeFor(w Want) int {
-	if f.files == nil || !w.Rule.KeepHistory {
+func (f *historyFile) sizeFor(spec Want) int {
+	if f.files == nil || !spec.Rule.KeepHistory {
 		return 0
 	}
-	return w.Rule.History
+	return spec.Rule.History
 }
 
-// follow applies a changed rule. Whoever calls it deletes a file that is not wanted any more.
-func (f *historyFile) follow(w Want) {
+// applySpec applies a changed rule. Whoever calls it deletes a file that is not wanted any more.
+func (f *historyFile) applySpec(spec Want) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.closed || f.sizeFor(w) == f.size {
+	if f.closed || f.sizeFor(spec) == f.size {
 		return
 	}
 	f.closeLocked()
-	if f.size = f.sizeFor(w); f.size > 0 {
+	if f.size = f.sizeFor(spec); f.size > 0 {
 		f.file = f.files.Open(f.device, f.source(), func([]byte) {}) // the history has all of it
-		f.history.notify(f.file.Changed)
+		f.history.setOnChange(f.file.Changed)
 		f.file.Changed()
 	}
 }
@@ -152,7 +152,7 @@ func (f *historyFile) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.closed = true
-	if f.file != nil && f.isMisdated(f.history.wallBegin()) {
+	if f.file != nil && f.clockWasSet(f.history.wallBegin()) {
 		f.file.Changed()
 	}
 	f.closeLocked()
@@ -160,7 +160,7 @@ func (f *historyFile) close() {
 
 func (f *historyFile) closeLocked() {
 	if f.file != nil {
-		f.history.notify(nil)
+		f.history.setOnChange(nil)
 		f.file.Close()
 		f.file = nil
 	}
@@ -198,22 +198,22 @@ func (f *historyFile) batches(from uint64, skip int) iter.Seq[[]byte] {
 			}
 			if piece.run == (pastRun{}) {
 				piece.run.id, piece.run.began = f.run, began
-				f.dated.Store(began)
+				f.storedBegin.Store(began)
 			}
 			if !yield(f.batch(piece.run, piece.records)) {
 				return
 			}
 		}
-		if f.isMisdated(began) {
-			f.dated.Store(began)
+		if f.clockWasSet(began) {
+			f.storedBegin.Store(began)
 			yield(f.batch(pastRun{id: f.run, began: began}, nil))
 		}
 	}
 }
 
-// isMisdated reports whether the wall clock was set since the last write.
-func (f *historyFile) isMisdated(began int64) bool {
-	dated := f.dated.Load()
+// clockWasSet reports whether the wall clock was set since the last write.
+func (f *historyFile) clockWasSet(began int64) bool {
+	dated := f.storedBegin.Load()
 	return dated != 0 && time.Duration(began-dated).Abs() > clockSlack
 }
 
@@ -234,8 +234,8 @@ type historyLoader struct {
 	hasRun  bool
 }
 
-// take decodes a batch. It skips what it does not understand, and then adds a gap.
-func (l *historyLoader) take(batch []byte) {
+// load decodes a batch. It skips what it does not understand, and then adds a gap.
+func (l *historyLoader) load(batch []byte) {
 	if len(batch) < batchHeader || batch[0] != batchVersion {
 		return // the number of the next batch shows the gap
 	}

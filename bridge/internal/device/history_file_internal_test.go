@@ -21,7 +21,7 @@ func loadHistory(size int, batches ...[]byte) *history {
 	h.resize(size)
 	loader := historyLoader{history: h}
 	for _, batch := range batches {
-		loader.take(batch)
+		loader.load(batch)
 	}
 	return h
 }
@@ -150,7 +150,7 @@ func TestHistoryGathersBytes(t *testing.T) {
 		if size := len(bytes.Join(batches, nil)); size > 2*len(text) || storedText(t, read) != text {
 			t.Errorf("%d bytes take %d, and are read as %q", len(text), size, storedText(t, read))
 		}
-		if early := time.Duration(len(text))*time.Millisecond - read.past[0].last; early > gatherTime {
+		if early := time.Duration(len(text))*time.Millisecond - read.past[0].last; early > coalesceTime {
 			t.Errorf("the last byte is %v early", early)
 		}
 	})

@@ -111,7 +111,7 @@ func (h *history) stored(from, to uint64) iter.Seq[storedPiece] {
 				}
 				records = records[n:]
 			}
-			piece.records = gather(piece.records)
+			piece.records = coalesce(piece.records)
 			if len(piece.records) > 0 && !yield(piece) {
 				return
 			}

@@ -21,34 +21,34 @@ type lease struct {
 	kind   string // "pty", "tcp", "console" ...
 	user   string // on the peer's machine, or "claim" and its name
 	// claimed: the OPEN had a Claim.
-	claimed bool
-	began   time.Time
-	slept   time.Duration // Config.Slept when it began
+	claimed      bool
+	began        time.Time
+	sleptAtStart time.Duration // Config.Slept when it began
 	// readOnly: nothing that the consumer sends reaches the device.
 	readOnly bool
 	// frameless: the consumer can't change data bits and parity.
 	frameless bool
-	// succeeds is the ended session that the first OPEN wanted to resume; nil: there is none.
-	succeeds *predecessor
+	// predecessor is the ended session that the first OPEN wanted to resume; nil: there is none.
+	predecessor *predecessor
 
 	account
 
-	metered atomic.Bool // a line between the two nodes is paid by the byte
-	dropped atomic.Bool // no program has the consumer's port open
-	listens atomic.Bool // its application only waits for a last reply
+	metered         atomic.Bool // a line between the two nodes is paid by the byte
+	unopened        atomic.Bool // no program has the consumer's port open
+	awaitsLastReply atomic.Bool // its application only waits for a last reply
 
 	attempt   uint64 // of its newest OPEN; guarded by leaseSet.gate
-	toldUsers string // the other users, as the consumer was last told; only tellUsers uses it
-	toldModem int    // modem lines as the consumer was last told, plus 1; guarded by modem.telling
+	sentUsers string // the other users, as the consumer was last told; only tellUsers uses it
+	sentModem int    // modem lines as the consumer was last told, plus 1; guarded by modem.telling
 }
 
-// isTab reports whether the consumer is the serial monitor in a browser tab.
-func (l *lease) isTab() bool { return l.kind == "browser" }
+// isBrowserTab reports whether the consumer is the serial monitor in a browser tab.
+func (l *lease) isBrowserTab() bool { return l.kind == "browser" }
 
 // sessionClock returns the clock on which the consumer of l sets the deadlines of its commands. It runs on
 // while this host is suspended.
 func (c *core) sessionClock(l *lease) time.Duration {
-	return time.Since(l.began) + c.config.Slept() - l.slept
+	return time.Since(l.began) + c.config.Slept() - l.sleptAtStart
 }
 
 // predecessor is an ended session whose ID a new one has taken over.
@@ -58,17 +58,17 @@ type predecessor struct {
 
 // isUnconfirmed reports whether l succeeds a session, and nothing shows that its consumer knows that.
 // A consumer sends no frame before it has the ACCEPT.
-func (l *lease) isUnconfirmed() bool { return l.succeeds != nil && !l.link.HasHeard() }
+func (l *lease) isUnconfirmed() bool { return l.predecessor != nil && !l.link.HasHeard() }
 
-// mayBeUnknownTo reports whether an OPEN that resumes may still mean the predecessor of l.
-func (l *lease) mayBeUnknownTo(open session.Open) bool {
-	return l.isUnconfirmed() && open.Next == l.succeeds.next
+// mayMeanPredecessor reports whether an OPEN that resumes may still mean the predecessor of l.
+func (l *lease) mayMeanPredecessor(open session.Open) bool {
+	return l.isUnconfirmed() && open.Next == l.predecessor.next
 }
 
-// leastHold is how long the session outlives its stream even if the rule's hold time is
+// minHold is how long the session outlives its stream even if the rule's hold time is
 // shorter.
-func (l *lease) leastHold() time.Duration {
-	switch hold := l.role.leastHold(); {
+func (l *lease) minHold() time.Duration {
+	switch hold := l.role.minHold(); {
 	case l.claimed:
 		return session.ClaimHold
 	case hold == 0 && l.metered.Load():
@@ -91,9 +91,9 @@ func (l *lease) usedBy() string {
 	return " (" + cmp.Or(l.kind, "program") + " of " + l.user + ")"
 }
 
-// answer sends the result of a control. It leaves before the acknowledgement of that
+// sendResult sends the result of a control. It leaves before the acknowledgement of that
 // control, so that a program that waits for the acknowledgement has the result by then.
-func (l *lease) answer(c session.Control) {
+func (l *lease) sendResult(c session.Control) {
 	if l.link.OfferControl(c) {
 		l.link.Flush()
 	}

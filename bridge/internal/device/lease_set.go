@@ -19,10 +19,10 @@ type leaseSet struct {
 	// hadWriter says that a lease which may write was added. It may be gone again.
 	hadWriter atomic.Bool
 
-	mu      sync.Mutex
-	changed chan struct{}       // closed and replaced when list changes
-	closed  *session.CloseError // why the device has ended; nil: it has not
-	ended   Totals              // losses of ended sessions
+	mu          sync.Mutex
+	changed     chan struct{}       // closed and replaced when list changes
+	closed      *session.CloseError // why the device has ended; nil: it has not
+	endedLosses Totals              // losses of ended sessions
 }
 
 func newLeaseSet() *leaseSet {
@@ -73,7 +73,7 @@ func (s *leaseSet) remove(l *lease) bool {
 	defer s.mu.Unlock()
 	at := slices.Index(s.all(), l)
 	if at >= 0 {
-		s.ended.addLosses(l.losses())
+		s.endedLosses.addLosses(l.losses())
 		s.setLocked(slices.Delete(slices.Clone(s.all()), at, at+1))
 	}
 	return at >= 0
@@ -81,21 +81,21 @@ func (s *leaseSet) remove(l *lease) bool {
 
 // hasOpenWriter reports whether a program that writes still has the device open.
 func (s *leaseSet) hasOpenWriter() bool {
-	return slices.ContainsFunc(s.all(), func(l *lease) bool { return !l.readOnly && !l.dropped.Load() })
+	return slices.ContainsFunc(s.all(), func(l *lease) bool { return !l.readOnly && !l.unopened.Load() })
 }
 
 // countEndedGap counts the n bytes that a session has not delivered before its end.
 func (s *leaseSet) countEndedGap(n uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ended.addLosses(Totals{Gaps: 1, Lost: n})
+	s.endedLosses.addLosses(Totals{Gaps: 1, Lost: n})
 }
 
 // losses returns the gaps of all sessions, also of those that have ended.
 func (s *leaseSet) losses() Totals {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t := s.ended
+	t := s.endedLosses
 	for _, l := range s.all() {
 		t.addLosses(l.losses())
 	}
@@ -125,8 +125,8 @@ func (s *leaseSet) closeReason() *session.CloseError {
 	return s.closed
 }
 
-// split separates the leases that may write from those that only read.
-func split(leases []*lease) (writers, readers []*lease) {
+// splitByAccess separates the leases that may write from those that only read.
+func splitByAccess(leases []*lease) (writers, readers []*lease) {
 	for _, l := range leases {
 		if l.readOnly {
 			readers = append(readers, l)

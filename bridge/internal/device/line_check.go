@@ -84,16 +84,16 @@ func (r lineResult) missing(rule line.Settings) (names []string) {
 // LineProblem returns "cause; next step" if the open local port lacks line settings of its rule, else "".
 // A port without modem lines, such as a PTY, has no UART and is exempt. GatewayProblem covers gateways.
 func (d *Device) LineProblem() string {
-	w := d.want()
-	if d.slot.Current() == nil || w.isGateway() {
+	spec := d.spec()
+	if d.slot.Current() == nil || spec.isGateway() {
 		return ""
 	}
-	hasUART := d.modem.mayExist() && !slices.Contains(modemDrivers, w.Candidate.Driver)
+	hasUART := d.modem.mayExist() && !slices.Contains(modemDrivers, spec.Candidate.Driver)
 	result := d.settings.check.latest.Load()
 	if !hasUART || result == nil {
 		return ""
 	}
-	missing := result.missing(w.ruleLine())
+	missing := result.missing(spec.ruleLine())
 	if len(missing) == 0 {
 		return ""
 	}

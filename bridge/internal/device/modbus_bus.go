@@ -24,11 +24,11 @@ import (
 const (
 	// portPoll is how often the bus asks a port that takes no request, or that still holds one.
 	portPoll = 10 * time.Millisecond
-	// awayPatience is how long a request waits for a port that is away. A gateway is dialled again sooner.
-	awayPatience = 900 * time.Millisecond
-	// leastAckWait is the least time that a port gets to pass a write on. A gateway may delay its
+	// portWaitTimeout is how long a request waits for a port that is away. A gateway is dialled again sooner.
+	portWaitTimeout = 900 * time.Millisecond
+	// minAckWait is the least time that a port gets to pass a write on. A gateway may delay its
 	// acknowledgement for that long.
-	leastAckWait = 250 * time.Millisecond
+	minAckWait = 250 * time.Millisecond
 	// settleLimit bounds how long a stop waits for answers. Service managers wait 10 s or more.
 	settleLimit = 5 * time.Second
 )
@@ -41,14 +41,14 @@ type bus struct {
 	writer    *slot.Writer
 	otherBaud atomic.Uint32 // the last that a program has set, unless it is the rule's; 0: none
 
-	mu      sync.Mutex
-	queue   *modbus.Bus[*master] // nil before the first step; a request from nil is of a session that has ended
-	timer   *time.Timer
-	counts  unitCounts
-	mode    gatewayMode
-	opened  int64         // core.opens at the last step
-	leaving bool          // the port may still hold bytes of the last request
-	hadPort time.Duration // the last step at which there was a port
+	mu            sync.Mutex
+	queue         *modbus.Bus[*master] // nil before the first step; a request from nil is of a session that has ended
+	timer         *time.Timer
+	counts        unitCounts
+	mode          gatewayMode
+	seenOpens     int64         // core.opens at the last step
+	requestInPort bool          // the port may still hold bytes of the last request
+	lastPortAt    time.Duration // the last step at which there was a port
 	// withdrawAt is when these bytes are taken back, because they are a write that would be late.
 	withdrawAt time.Duration
 	sleepStep  func() time.Duration // see standstill.SleepSteps
@@ -64,30 +64,30 @@ func newBus(c *core) *bus {
 }
 
 // busConfig returns the settings of the device's Modbus bus.
-func (w *Want) busConfig() modbus.Config {
-	rule := w.Rule.Modbus
+func (s *Want) busConfig() modbus.Config {
+	rule := s.Rule.Modbus
 	return modbus.Config{
-		Baud: int(w.ruleLine().Baud), Timeout: rule.Timeout, Pause: rule.Pause, Echo: rule.Echo,
-		UnitZero: rule.UnitZero == profile.UnitZeroAnswers, Server: w.isModbusServer(),
+		Baud: int(s.ruleLine().Baud), Timeout: rule.Timeout, Pause: rule.Pause, Echo: rule.Echo,
+		UnitZero: rule.UnitZero == profile.UnitZeroAnswers, Server: s.isModbusServer(),
 	}
 }
 
 // configure makes the queue follow the rule. mu is held.
-func (b *bus) configure(w *Want) {
+func (b *bus) configure(spec *Want) {
 	if b.queue == nil { // it is large, and most devices are no bus
-		b.queue = &modbus.Bus[*master]{Config: w.busConfig()}
+		b.queue = &modbus.Bus[*master]{Config: spec.busConfig()}
 		if at := b.config.CrashedAt; !at.IsZero() {
 			b.queue.Suspect(at.Sub(b.began))
-			if left := b.queue.SettledAt() - time.Since(b.began); left > 0 && w.isModbusServer() {
+			if left := b.queue.SettledAt() - time.Since(b.began); left > 0 && spec.isModbusServer() {
 				b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf("no request is sent for %v, since responses to earlier requests may still arrive", left.Round(time.Second))})
 			}
 		}
 	}
-	b.queue.Config = w.busConfig()
-	if b.mode.path != w.Candidate.Path {
-		b.mode, b.queue.Wire = gatewayMode{path: w.Candidate.Path}, nil
+	b.queue.Config = spec.busConfig()
+	if b.mode.path != spec.Candidate.Path {
+		b.mode, b.queue.Wire = gatewayMode{path: spec.Candidate.Path}, nil
 	}
-	b.chooseWire(w)
+	b.chooseWire(spec)
 }
 
 // receive takes bytes from the port.
@@ -106,38 +106,38 @@ func (b *bus) step(change func(now time.Duration)) {
 		return
 	}
 	now := time.Since(b.began)
-	b.configure(b.want())
-	opened := b.opened
+	b.configure(b.spec())
+	opened := b.seenOpens
 	b.addSleep()
-	b.followPort(now)
+	b.syncPort(now)
 	change(now)
 	switch {
 	case b.settling:
 		b.queue.Expire(now, modbus.Never)
 	case b.slot.Current() != nil:
-		b.hadPort = now
-	case !b.queue.Config.Server || now >= b.hadPort+awayPatience: // some servers close after each answer
-		b.queue.Expire(now, now-awayPatience)
+		b.lastPortAt = now
+	case !b.queue.Config.Server || now >= b.lastPortAt+portWaitTimeout: // some servers close after each answer
+		b.queue.Expire(now, now-portWaitTimeout)
 	}
 	report, wake := b.queue.Step(now, b.write)
 	if r := report.Sent; r != nil {
-		if b.leaving, b.withdrawAt = true, modbus.Never; !modbus.IsRead(r.Frame) && r.Until != modbus.Never {
-			b.withdrawAt = max(r.Until, now+leastAckWait) + b.queue.Config.WireTime(len(r.Frame))
+		if b.requestInPort, b.withdrawAt = true, modbus.Never; !modbus.IsRead(r.Frame) && r.Until != modbus.Never {
+			b.withdrawAt = max(r.Until, now+minAckWait) + b.queue.Config.WireTime(len(r.Frame))
 			if b.queue.Config.Server { // its later deadline is for the queue, not for a stalled network
-				b.withdrawAt = min(b.withdrawAt, now+awayPatience)
+				b.withdrawAt = min(b.withdrawAt, now+portWaitTimeout)
 			}
 		}
 	}
 	for _, r := range report.Ended {
 		if r.From != nil {
-			r.From.answer(r)
+			r.From.respond(r)
 		}
 	}
 	b.counts.add(report)
-	b.tell(report)
-	b.mode.noteReport(now, report, opened != b.opened)
+	b.recordReport(report)
+	b.mode.noteReport(now, report, opened != b.seenOpens)
 	b.redialIfStuck()
-	if b.leaving || b.slot.Current() == nil && wake != modbus.Never {
+	if b.requestInPort || b.slot.Current() == nil && wake != modbus.Never {
 		wake = min(wake, now+portPoll)
 	}
 	switch {
@@ -159,14 +159,14 @@ func (b *bus) addSleep() {
 	}
 }
 
-// followPort tells the queue of a new port, and of a request that still waits in the port. That can last
+// syncPort tells the queue of a new port, and of a request that still waits in the port. That can last
 // longer than the timeout in the socket of a gateway. mu is held.
-func (b *bus) followPort(now time.Duration) {
-	if opens := b.opens.Load(); opens != b.opened {
-		b.opened, b.leaving = opens, false
+func (b *bus) syncPort(now time.Duration) {
+	if opens := b.opens.Load(); opens != b.seenOpens {
+		b.seenOpens, b.requestInPort = opens, false
 		b.queue.Reopen(now)
 	}
-	if b.leaving = b.leaving && queued(b.slot.Current()) > 0; b.leaving {
+	if b.requestInPort = b.requestInPort && queued(b.slot.Current()) > 0; b.requestInPort {
 		b.queue.Delay(now)
 		if now >= b.withdrawAt {
 			b.withdraw()
@@ -176,7 +176,7 @@ func (b *bus) followPort(now time.Duration) {
 
 // withdraw takes back the bytes that the port still holds. mu is held.
 func (b *bus) withdraw() {
-	b.leaving = false
+	b.requestInPort = false
 	switch port := b.slot.Current().(type) {
 	case nil:
 	case interface{ Reset() }: // a gateway
@@ -189,7 +189,7 @@ func (b *bus) withdraw() {
 // write writes a request, unless there is no port or it still holds earlier bytes. The rest of a
 // request that the driver took in part is dropped: after a pause no unit would accept it.
 func (b *bus) write(p []byte) bool {
-	if queued(b.slot.Current()) > 0 || b.opens.Load() != b.opened {
+	if queued(b.slot.Current()) > 0 || b.opens.Load() != b.seenOpens {
 		return false
 	}
 	n := b.writer.TryWrite(p)
@@ -206,10 +206,10 @@ func (b *bus) settle() {
 		b.settling = true
 		now, isOver := time.Since(b.began), time.Now().After(end)
 		isWrite := b.withdrawAt != modbus.Never
-		if isOver && b.leaving && isWrite {
+		if isOver && b.requestInPort && isWrite {
 			b.withdraw()
 		}
-		isSettled := b.queue == nil || now >= b.queue.SettledAt() && !(b.leaving && isWrite)
+		isSettled := b.queue == nil || now >= b.queue.SettledAt() && !(b.requestInPort && isWrite)
 		b.mu.Unlock()
 		if isSettled || isOver || b.slot.IsDead() {
 			return
@@ -225,25 +225,25 @@ func (b *bus) stop() {
 	b.timer.Stop()
 }
 
-func (w *Want) isModbusServer() bool { return profile.IsModbusTCP(w.Candidate.Path) }
+func (s *Want) isModbusServer() bool { return profile.IsModbusTCP(s.Candidate.Path) }
 
 // chooseWire gives the queue the framing of the device's address. mu is held.
-func (b *bus) chooseWire(w *Want) {
-	if !w.isModbusServer() {
+func (b *bus) chooseWire(spec *Want) {
+	if !spec.isModbusServer() {
 		return
 	}
 	wire, ok := b.queue.Wire.(*modbus.ServerWire)
 	if !ok { // a gateway may still bring an answer for the previous process
 		wire = modbus.NewServerWire(&b.queue.Config, uint16(rand.Uint32()))
 	}
-	wire.ConnectPause = w.Rule.Modbus.ConnectPause
+	wire.ConnectPause = spec.Rule.Modbus.ConnectPause
 	b.queue.Wire = wire
 }
 
 // redialIfStuck ends the connection to a server that has stopped answering on it, or may be out of step. mu is held.
 func (b *bus) redialIfStuck() {
 	wire, isServer := b.queue.Wire.(*modbus.ServerWire)
-	if port, ok := b.slot.Current().(*gateway.Port); ok && isServer && wire.NeedsRedial() && b.opens.Load() == b.opened {
+	if port, ok := b.slot.Current().(*gateway.Port); ok && isServer && wire.NeedsRedial() && b.opens.Load() == b.seenOpens {
 		port.Reset()
 	}
 }
@@ -252,7 +252,7 @@ func (b *bus) redialIfStuck() {
 func (b *bus) survivesCloses() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.want().isModbusServer() && time.Since(b.began) >= b.mode.cutUntil
+	return b.spec().isModbusServer() && time.Since(b.began) >= b.mode.closeFailureUntil
 }
 
 // AwaitsAnswers reports whether answers to the device's Modbus requests may still come.
@@ -326,9 +326,9 @@ func (b *bus) totals() (all []UnitTotals) {
 	return all
 }
 
-// tell reports units that stop or resume answering. It also records the bus's traffic as text, for monitors and
+// recordReport reports units that stop or resume answering. It also records the bus's traffic as text, for monitors and
 // the history.
-func (b *bus) tell(report modbus.Report[*master]) {
+func (b *bus) recordReport(report modbus.Report[*master]) {
 	for _, change := range report.Changes {
 		text := "unit %d is responding again"
 		if change.IsAsleep {
@@ -336,7 +336,7 @@ func (b *bus) tell(report modbus.Report[*master]) {
 		}
 		b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf(text, change.Unit)})
 	}
-	if b.want().Rule.History == 0 && !slices.ContainsFunc(b.leases.all(), func(l *lease) bool { _, is := l.role.(*monitor); return is }) {
+	if b.spec().Rule.History == 0 && !slices.ContainsFunc(b.leases.all(), func(l *lease) bool { _, is := l.role.(*monitor); return is }) {
 		return
 	}
 	note := func(text string) {
@@ -405,7 +405,7 @@ func describeEnd(r modbus.Result[*master]) string {
 
 // noteLine notes line settings that a program has set. The bus keeps those of the rule.
 func (b *bus) noteLine(text string) {
-	if wanted, err := line.Parse(text); err == nil && wanted.Baud != b.want().ruleLine().Baud {
+	if wanted, err := line.Parse(text); err == nil && wanted.Baud != b.spec().ruleLine().Baud {
 		b.otherBaud.Store(uint32(wanted.Baud))
 	}
 }
@@ -415,7 +415,7 @@ func (d *Device) ModbusProblems() (all []problem.Problem) {
 	b := d.bus
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.queue == nil || !b.want().isModbus() || b.mode.problem(time.Since(b.began)) != "" { // GatewayProblem has that
+	if b.queue == nil || !b.spec().isModbus() || b.mode.problem(time.Since(b.began)) != "" { // GatewayProblem has that
 		return nil
 	}
 	for _, f := range b.queue.Faults(time.Since(b.began)) {
@@ -430,7 +430,7 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 	unit := fmt.Sprintf("%s unit %d", device, f.Unit)
 	switch f.Kind {
 	case modbus.NeverAnswered:
-		return problem.New(problem.ModbusNoAnswers, device, b.whyNoAnswers(f))
+		return problem.New(problem.ModbusNoAnswers, device, b.whyNoResponses(f))
 	case modbus.Echoes:
 		return problem.New(problem.ModbusEcho, device, `its adapter echoes every request, and the echo can be mistaken for the response to a write; set "modbus: {echo: true}" in the device's rule`)
 	case modbus.Waits:
@@ -454,21 +454,21 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 	return problem.Newf(problem.ModbusUnitSilent, unit, "it has been polled for more than %v and has never responded; check its address, power and line settings", modbus.FailingLimit)
 }
 
-// whyNoAnswers returns "cause; next step" for a bus that has never answered.
-func (b *bus) whyNoAnswers(f modbus.Fault) string {
-	w, cause := b.want(), fmt.Sprintf("no unit has responded to any of %d Modbus requests", f.Count)
+// whyNoResponses returns "cause; next step" for a bus that has never answered.
+func (b *bus) whyNoResponses(f modbus.Fault) string {
+	spec, cause := b.spec(), fmt.Sprintf("no unit has responded to any of %d Modbus requests", f.Count)
 	if f.Noise {
 		cause += ", and only corrupted data was received"
 	}
 	switch baud := b.otherBaud.Load(); {
-	case w.isModbusServer():
+	case spec.isModbusServer():
 		return cause + "; check the units' addresses, and the gateway's line settings and wiring"
-	case w.isRawGateway():
+	case spec.isRawGateway():
 		return cause + "; check the units' addresses, and the gateway's line settings and wiring, or use modbus:// if it speaks Modbus TCP"
-	case baud != 0 && baud != uint32(w.ruleLine().Baud):
-		wanted := w.ruleLine()
+	case baud != 0 && baud != uint32(spec.ruleLine().Baud):
+		wanted := spec.ruleLine()
 		wanted.Baud = baud
-		return fmt.Sprintf(`%s: a program has set %d baud, but the bus keeps the rule's %v; put the units' settings in the device's rule, such as "line: %v"`, cause, baud, w.ruleLine(), wanted)
+		return fmt.Sprintf(`%s: a program has set %d baud, but the bus keeps the rule's %v; put the units' settings in the device's rule, such as "line: %v"`, cause, baud, spec.ruleLine(), wanted)
 	}
-	return fmt.Sprintf("%s; check that the units use %v, their addresses, and the A and B wires", cause, w.ruleLine())
+	return fmt.Sprintf("%s; check that the units use %v, their addresses, and the A and B wires", cause, spec.ruleLine())
 }

@@ -21,21 +21,21 @@ const (
 // gatewayMode finds out whether a gateway speaks Modbus TCP while its address says RTU, or the reverse.
 // It looks only at what becomes of the programs' requests, and only until the first answer.
 type gatewayMode struct {
-	path     string // of the gateway
-	isRight  bool   // an answer has come
-	request  []byte // the latest
-	received []byte // since it was sent
+	path        string // of the gateway
+	isConfirmed bool   // an answer has come
+	request     []byte // the latest
+	received    []byte // since it was sent
 
-	misses    int           // requests without an answer
-	closes    int           // the latest of them, in a row, at which the connection ended
-	isOther   bool          // an answer has come in the other framing
-	seenUntil time.Duration // when the last of all this is too old to report
-	cutUntil  time.Duration // the same for the last request that has failed at the end of a connection
+	misses            int           // requests without an answer
+	closes            int           // the latest of them, in a row, at which the connection ended
+	sawOtherFraming   bool          // an answer has come in the other framing
+	evidenceUntil     time.Duration // when the last of all this is too old to report
+	closeFailureUntil time.Duration // the same for the last request that has failed at the end of a connection
 }
 
 // noteBytes takes bytes from the gateway.
 func (m *gatewayMode) noteBytes(now time.Duration, p []byte) {
-	if m.isRight || m.request == nil || !profile.IsGateway(m.path) {
+	if m.isConfirmed || m.request == nil || !profile.IsGateway(m.path) {
 		return
 	}
 	m.received = append(m.received, p[:min(len(p), modeBytes-len(m.received))]...)
@@ -45,22 +45,22 @@ func (m *gatewayMode) noteBytes(now time.Duration, p []byte) {
 		isOther = !isOther && size == len(m.received) && bytes.HasPrefix(m.received, m.request[:2])
 	}
 	if isOther {
-		m.isOther, m.seenUntil = true, now+modbus.FaultMemory
+		m.sawOtherFraming, m.evidenceUntil = true, now+modbus.FaultMemory
 	}
 }
 
 // noteReport takes a step of the bus. isReopened: the step has found a new connection.
 func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master], isReopened bool) {
 	for _, h := range report.Heard {
-		m.isRight = m.isRight || h.Kind == modbus.HeardAnswer || h.Kind == modbus.HeardLate || h.Kind == modbus.HeardOtherAnswer || h.Why != ""
+		m.isConfirmed = m.isConfirmed || h.Kind == modbus.HeardAnswer || h.Kind == modbus.HeardLate || h.Kind == modbus.HeardOtherAnswer || h.Why != ""
 	}
 	for _, r := range report.Ended {
 		if r.Outcome != modbus.TimedOut && r.Outcome != modbus.Damaged {
 			continue
 		}
-		m.misses, m.closes, m.seenUntil = m.misses+1, m.closes+1, now+modbus.FaultMemory
+		m.misses, m.closes, m.evidenceUntil = m.misses+1, m.closes+1, now+modbus.FaultMemory
 		if isReopened {
-			m.cutUntil = m.seenUntil
+			m.closeFailureUntil = m.evidenceUntil
 		} else {
 			m.closes = 0
 		}
@@ -73,18 +73,18 @@ func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master
 // problem returns "cause; next step" if the mode seems to be wrong, else "".
 func (m *gatewayMode) problem(now time.Duration) string {
 	g, err := profile.ParseGateway(m.path)
-	if err != nil || g.Network != "tcp" || g.RFC2217 || m.isRight || now >= m.seenUntil {
+	if err != nil || g.Network != "tcp" || g.RFC2217 || m.isConfirmed || now >= m.evidenceUntil {
 		return ""
 	}
 	asRTU := fmt.Sprintf(`set connect: "tcp://%s" and protocol: modbus in a rule`, g.Address)
 	asTCP := fmt.Sprintf(`set connect: "modbus://%s" in its rule, without line`, g.Address)
 	switch {
-	case g.Modbus && m.isOther:
+	case g.Modbus && m.sawOtherFraming:
 		return "the gateway sends Modbus RTU, not Modbus TCP; " + asRTU + ", or switch the gateway to Modbus TCP"
 	case g.Modbus && m.misses >= modeMisses-1:
 		return fmt.Sprintf("it has not responded to any of %d Modbus TCP requests; if it is a gateway that passes RTU unchanged, %s, otherwise check the unit's address, disconnect the server's other clients, and try connect_pause", m.misses, asRTU)
 	case g.Modbus:
-	case m.isOther:
+	case m.sawOtherFraming:
 		return "the gateway responds with Modbus TCP, not RTU; " + asTCP + ", or switch the gateway to transparent mode"
 	case m.closes >= modeMisses:
 		return "the gateway closes the connection on every Modbus RTU request, as a Modbus TCP server does; " + asTCP + ", or switch the gateway to transparent mode"
@@ -99,7 +99,7 @@ func (m *gatewayMode) problem(now time.Duration) string {
 func (b *bus) modeProblem() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if w := b.want(); !w.isModbus() || w.Candidate.Path != b.mode.path {
+	if spec := b.spec(); !spec.isModbus() || spec.Candidate.Path != b.mode.path {
 		return ""
 	}
 	return b.mode.problem(time.Since(b.began))

@@ -15,9 +15,9 @@ import (
 // modemLines are all modem lines that a port can have.
 const modemLines = line.ModemOutputs | line.CTS | line.DSR | line.DCD | line.RI
 
-// modemAgain is how long to wait until a change is sent again to a consumer whose window
+// modemRetryInterval is how long to wait until a change is sent again to a consumer whose window
 // had no room for it.
-const modemAgain = 200 * time.Millisecond
+const modemRetryInterval = 200 * time.Millisecond
 
 // Limits of the registry and of ACCEPT.
 const (
@@ -32,20 +32,20 @@ const ruleCapabilities = 3
 type modem struct {
 	*core
 	outputsChanged chan struct{} // signals that DTR or RTS were set
-	// telling is held while consumers are told the lines, so that all get the states in the same order.
-	telling sync.Mutex
+	// sending is held while consumers are told the lines, so that all get the states in the same order.
+	sending sync.Mutex
 
-	mu     sync.Mutex
-	exists bool            // the port had modem lines when it was last open
-	on     line.ModemLines // as last seen
-	known  bool            // on is known
-	noted  uint64          // calls of noteOutputs
+	mu            sync.Mutex
+	hasLines      bool            // the port had modem lines when it was last open
+	on            line.ModemLines // as last seen
+	known         bool            // on is known
+	outputChanges uint64          // calls of noteOutputs
 }
 
 func newModem(c *core) *modem {
-	found := c.want().Candidate
+	found := c.spec().Candidate
 	guess := found.Hardware.VID != "" || found.Driver != "" // until the first open: USB ttys and UARTs have modem lines
-	return &modem{core: c, outputsChanged: make(chan struct{}, 1), exists: guess}
+	return &modem{core: c, outputsChanged: make(chan struct{}, 1), hasLines: guess}
 }
 
 // probe finds out whether an opened port has modem lines.
@@ -57,14 +57,14 @@ func (m *modem) probe(open slot.Port) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.exists = exists
+	m.hasLines = exists
 }
 
 // mayExist reports whether the port has modem lines, or was never open.
 func (m *modem) mayExist() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.exists || m.opens.Load() == 0
+	return m.hasLines || m.opens.Load() == 0
 }
 
 // kindBoard is the kind of microcontroller boards. Their tools rely on a reset at each open.
@@ -74,37 +74,37 @@ const kindBoard = "board"
 // RTS off when its program closes a PTY. That needs a line that may move, and no program moves those
 // of a Modbus bus.
 func (m *modem) hasHUPCL() bool {
-	w := m.want()
-	isOn := w.Rule.HUPCL == line.DriveOn || w.Rule.HUPCL == line.DriveUnchanged && w.Kind == kindBoard
-	return isOn && !w.isModbus() && (w.Rule.DTR == line.DriveUnchanged || w.Rule.RTS == line.DriveUnchanged) && m.mayExist()
+	spec := m.spec()
+	isOn := spec.Rule.HUPCL == line.DriveOn || spec.Rule.HUPCL == line.DriveUnchanged && spec.Kind == kindBoard
+	return isOn && !spec.isModbus() && (spec.Rule.DTR == line.DriveUnchanged || spec.Rule.RTS == line.DriveUnchanged) && m.mayExist()
 }
 
 // capabilities returns what the device can do. With modem lines that includes the reset recipes of its profile.
-func (m *modem) capabilities() (can []string) {
+func (m *modem) capabilities() (list []string) {
 	m.mu.Lock()
-	w, exists := m.want(), m.exists
+	spec, exists := m.spec(), m.hasLines
 	m.mu.Unlock()
 	if exists {
-		can = append(can, session.CapabilityModem)
-		for _, r := range w.Profile.Recipes {
-			if word := session.CapabilityReset + r.Name; len(can) < maxCapabilities-ruleCapabilities && len(word) <= maxCapability {
-				can = append(can, word)
+		list = append(list, session.CapabilityModem)
+		for _, r := range spec.Profile.Recipes {
+			if capability := session.CapabilityReset + r.Name; len(list) < maxCapabilities-ruleCapabilities && len(capability) <= maxCapability {
+				list = append(list, capability)
 			}
 		}
 	}
-	if w.isModbus() {
-		can = append(can, session.CapabilityModbus)
+	if spec.isModbus() {
+		list = append(list, session.CapabilityModbus)
 	}
-	if w.Rule.History > 0 {
-		can = append(can, session.CapabilityHistory)
+	if spec.Rule.History > 0 {
+		list = append(list, session.CapabilityHistory)
 	}
 	if m.hasHUPCL() {
-		can = append(can, session.CapabilityHUPCL)
-		if w.Rule.HUPCL == line.DriveOn { // not by the kind: esptool leaves the lines as its board needs them
-			can = append(can, session.CapabilityHUPCLRFC2217)
+		list = append(list, session.CapabilityHUPCL)
+		if spec.Rule.HUPCL == line.DriveOn { // not by the kind: esptool leaves the lines as its board needs them
+			list = append(list, session.CapabilityHUPCLRFC2217)
 		}
 	}
-	return can
+	return list
 }
 
 // state returns the lines that are on, as last seen.
@@ -114,14 +114,14 @@ func (m *modem) state() (on line.ModemLines, known bool) {
 	return m.on, m.known
 }
 
-// set takes a report of the port's watch. The report may be older than the last noteOutputs. So if its outputs
+// update takes a report of the port's watch. The report may be older than the last noteOutputs. So if its outputs
 // differ, set keeps the known ones, and makes the watcher read the lines again.
-func (m *modem) set(on line.ModemLines) {
+func (m *modem) update(on line.ModemLines) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if differ := (on ^ m.on) & line.ModemOutputs; m.known && differ != 0 {
 		on ^= differ
-		m.outputsMoved()
+		m.requestRead()
 	}
 	m.on, m.known = on&modemLines, true
 }
@@ -137,15 +137,15 @@ func (m *modem) forget() {
 func (m *modem) noteOutputs(steps []profile.Step) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.noted++
+	m.outputChanges++
 	for _, s := range steps {
 		mask, on := outputs(s)
 		m.on = m.on&^mask | on
 	}
 }
 
-// outputsMoved makes the watcher read the lines again.
-func (m *modem) outputsMoved() { chans.Signal(m.outputsChanged) }
+// requestRead makes the watcher read the lines again.
+func (m *modem) requestRead() { chans.Signal(m.outputsChanged) }
 
 func modemControl(on line.ModemLines) session.Control {
 	return session.Control{Kind: session.KindModem, Bits: uint64(on & modemLines), Mask: uint64(modemLines)}
@@ -172,27 +172,27 @@ func (m *modem) watch(ctx context.Context, port modemWatcher) {
 func (m *modem) watchUsed(ctx context.Context, port modemWatcher) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	seen := make(chan struct{}, 1)
+	updated := make(chan struct{}, 1)
 	ended := make(chan error, 1)
 	go func() {
 		ended <- port.WatchModem(ctx, func(on line.ModemLines) {
-			m.set(on)
-			chans.Signal(seen)
+			m.update(on)
+			chans.Signal(updated)
 		})
 	}()
-	again := time.NewTimer(time.Hour)
-	defer again.Stop()
+	retry := time.NewTimer(time.Hour)
+	defer retry.Stop()
 	for {
 		users, changed := m.leases.watch()
 		if len(users) == 0 {
 			cancel()
-		} else if !m.tell() {
-			again.Reset(modemAgain)
+		} else if !m.sendState() {
+			retry.Reset(modemRetryInterval)
 		}
 		select {
-		case <-seen:
+		case <-updated:
 		case <-changed:
-		case <-again.C:
+		case <-retry.C:
 		case <-m.outputsChanged:
 			m.read()
 		case err := <-ended:
@@ -209,33 +209,33 @@ func (m *modem) read() {
 		return
 	}
 	m.mu.Lock()
-	before := m.noted
+	before := m.outputChanges
 	m.mu.Unlock()
 	on, err := port.Modem()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err == nil && m.noted == before { // else on may be outdated, and another read follows
+	if err == nil && m.outputChanges == before { // else on may be outdated, and another read follows
 		m.on, m.known = on&modemLines, true
 	}
 }
 
-// tell sends the state of the modem lines to each consumer that does not know it
+// sendState sends the state of the modem lines to each consumer that does not know it
 // yet. It reports whether all of them had room for it.
-func (m *modem) tell() bool {
-	m.telling.Lock()
-	defer m.telling.Unlock()
+func (m *modem) sendState() bool {
+	m.sending.Lock()
+	defer m.sending.Unlock()
 	leases := m.leases.all()
 	on, known := m.state()
 	all := true
 	for _, l := range leases {
-		if !known || l.toldModem == int(on)+1 {
+		if !known || l.sentModem == int(on)+1 {
 			continue
 		}
-		if l.toldModem == 0 && len(m.outputsChanged) > 0 {
+		if l.sentModem == 0 && len(m.outputsChanged) > 0 {
 			continue // on may be older than the session, and the caller reads the lines again next
 		}
 		if l.link.OfferControl(modemControl(on)) {
-			l.toldModem = int(on) + 1
+			l.sentModem = int(on) + 1
 		} else {
 			all = false
 		}

@@ -12,14 +12,14 @@ import (
 
 // These are what a port or a stream may be able to do beyond slot.Port and net.Conn.
 
-// takingReader is a Port that calls taking right before it takes bytes from the
+// hookedReader is a Port that calls taking right before it takes bytes from the
 // driver. taking must not wait for a lock.
-type takingReader interface {
+type hookedReader interface {
 	ReadTaking(p []byte, taking func()) (int, error)
 }
 
-// takeAwaiter is a takingReader whose read can get bytes that have arrived after the call of taking.
-type takeAwaiter interface {
+// readAwaiter is a takingReader whose read can get bytes that have arrived after the call of taking.
+type readAwaiter interface {
 	// AwaitTake returns when no such read is under way.
 	AwaitTake()
 }
@@ -67,9 +67,9 @@ type fullPort interface {
 var (
 	_ fullPort     = (*port.Port)(nil)
 	_ fullPort     = (*gateway.ComPort)(nil)
-	_ takingReader = (*port.Port)(nil)
-	_ takingReader = (*gateway.Port)(nil)
-	_ takeAwaiter  = (*port.Port)(nil)
+	_ hookedReader = (*port.Port)(nil)
+	_ hookedReader = (*gateway.Port)(nil)
+	_ readAwaiter  = (*port.Port)(nil)
 )
 
 // isStalled reports whether the way to a gateway has an outage, which its connection has outlasted so far.

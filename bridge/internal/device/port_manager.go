@@ -25,7 +25,7 @@ import (
 // Pauses before a port is opened again; a change of the hardware ends one.
 const (
 	reopenFirst = 100 * time.Millisecond // udev may still be setting modes
-	reopenMost  = 5 * time.Second
+	reopenMax   = 5 * time.Second
 )
 
 var (
@@ -59,7 +59,7 @@ type portManager struct {
 	requests     []chan<- error     // each gets the result of the next open
 	pins         int                // see pin
 	dialError    *gateway.AwayError // why the last dial failed; nil: it did not
-	unsteady     time.Time          // when a dial last found the gateway unsteady; zero: never
+	unsteadyAt   time.Time          // when a dial last found the gateway unsteady; zero: never
 	orders       orders             // for a rule with Standby
 }
 
@@ -70,27 +70,27 @@ type fault struct {
 	busy bool // another program has the port
 }
 
-// follow makes w the device's Want, and closes the port if w needs another one. It holds mu, so that no
+// applySpec makes w the device's Want, and closes the port if w needs another one. It holds mu, so that no
 // open sees the new rule with the settings that were kept for the old one.
-func (m *portManager) follow(w Want, eventful bool) {
+func (m *portManager) applySpec(spec Want, hardwareChanged bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	old, lineBefore := m.want(), m.settings.inForce()
-	m.current.Store(&w)
-	if !w.Present { // also if the port is not open
-		m.unfinished.portAway(&w)
+	old, lineBefore := m.spec(), m.settings.inForce()
+	m.currentSpec.Store(&spec)
+	if !spec.Present { // also if the port is not open
+		m.zigbeeRun.portLost(&spec)
 	}
 	chans.Signal(m.useChanged)
-	if old.Rule.Standby != w.Rule.Standby {
+	if old.Rule.Standby != spec.Rule.Standby {
 		m.orders = orders{}
 		chans.Signal(m.recheck)
 		m.config.Changed()
 	}
-	if old.Rule.Line != w.Rule.Line {
-		m.settings.followRule(lineBefore)
+	if old.Rule.Line != spec.Rule.Line {
+		m.settings.applyRule(lineBefore)
 	}
-	if old.Openable() == w.Openable() && old.port() == w.port() {
-		if eventful && m.release == nil {
+	if old.Openable() == spec.Openable() && old.port() == spec.port() {
+		if hardwareChanged && m.release == nil {
 			chans.Signal(m.recheck)
 		}
 		if m.release != nil && m.slot.IsDead() {
@@ -108,35 +108,35 @@ func (m *portManager) follow(w Want, eventful bool) {
 
 // run keeps the port open while it is wanted, until ctx is done.
 func (m *portManager) run(ctx context.Context) {
-	pause := backoff.Backoff{First: reopenFirst, Most: reopenMost}
+	pause := backoff.Backoff{First: reopenFirst, Most: reopenMax}
 	hold := time.NewTimer(time.Hour)
 	hold.Stop()
 	for ctx.Err() == nil {
-		var again <-chan time.Time
-		switch asked, openable := m.wantsOpen(); {
+		var retry <-chan time.Time
+		switch isWanted, openable := m.wantsOpen(); {
 		case !openable:
-		case m.want().Rule.Standby:
-			again = m.serveOrder(ctx, hold)
-		case asked:
+		case m.spec().Rule.Standby:
+			retry = m.serveOrder(ctx, hold)
+		case isWanted:
 			began := time.Now()
 			wasOpen, err := m.serve(ctx, hold)
 			if ctx.Err() != nil || errors.Is(err, errUnused) {
 				continue
 			}
-			if time.Since(began) > reopenMost {
+			if time.Since(began) > reopenMax {
 				pause.Reset()
 			}
 			m.noteNotOpen(wasOpen, err)
-			again = time.After(pause.Next())
+			retry = time.After(pause.Next())
 		default:
 			if err := m.inspect(); errors.Is(err, port.ErrBusy) {
-				again = time.After(inspectAgain)
+				retry = time.After(inspectInterval)
 			} else if err != nil {
-				again = time.After(pause.Next())
+				retry = time.After(pause.Next())
 			}
 		}
 		select {
-		case <-again:
+		case <-retry:
 		case <-m.recheck:
 			pause.Reset()
 		case <-hold.C:
@@ -156,17 +156,17 @@ func (m *portManager) run(ctx context.Context) {
 // hold. It reports whether the port was open.
 func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
 	m.mu.Lock()
-	wanted := m.want().port()
-	spec := m.settings.over(wanted)
+	wanted := m.spec().port()
+	portSpec := m.settings.over(wanted)
 	m.mu.Unlock()
-	port, err := m.open(ctx, spec)
+	port, err := m.open(ctx, portSpec)
 	if err != nil {
 		return false, err
 	}
 	m.modem.probe(port)
 	inner, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	if !m.install(ctx, wanted, spec, port, cancel) {
+	if !m.install(ctx, wanted, portSpec, port, cancel) {
 		_ = port.Close()
 		return false, errUnwanted
 	}
@@ -178,7 +178,7 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 		m.leases.spawn(func() { m.modem.watch(inner, watcher) })
 	}
 	m.awaitRelease(inner, port)
-	m.takeOut(ctx, port, context.Cause(inner))
+	m.removePort(ctx, port, context.Cause(inner))
 	m.mu.Lock()
 	m.release = nil
 	m.mu.Unlock()
@@ -188,42 +188,42 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	return true, context.Cause(inner)
 }
 
-// takeOut takes a port from the sessions before it is closed, and counts the bytes that it may never send. The
+// removePort takes a port from the sessions before it is closed, and counts the bytes that it may never send. The
 // writers learn of them now, since their sessions may end before the next port comes. why has released the port.
-func (m *portManager) takeOut(ctx context.Context, port slot.Port, why error) {
+func (m *portManager) removePort(ctx context.Context, port slot.Port, why error) {
 	isEnding := ctx.Err() != nil
 	if isEnding {
 		m.pump.bus.settle()
-		m.settings.drainEarlier()
+		m.settings.drainEarlierSessions()
 	}
 	isOrderly := (isEnding || errors.Is(why, errUnused)) && !m.slot.IsDead()
-	if unsent := queued(port); (!isOrderly || unsent > 0) && !m.want().isModbusServer() {
+	if unsent := queued(port); (!isOrderly || unsent > 0) && !m.spec().isModbusServer() {
 		for _, l := range m.leases.all() {
 			l.gaps.Add(1)
 		}
 		if isOrderly {
-			m.tellWriters(uint64(unsent))
+			m.notifyWritersOfLoss(uint64(unsent))
 		}
 	}
 	if isEnding {
-		m.endAll(closing(ctx)) // while the sessions still have the port
+		m.endAll(endReason(ctx)) // while the sessions still have the port
 	}
 	isDrained := errors.Is(why, errStalled)
 	if uncertain := m.slot.Remove(); !isOrderly && !isDrained {
-		m.tellWriters(uncertain)
+		m.notifyWritersOfLoss(uncertain)
 	}
 }
 
 // openTTY opens the stick's tty. The Want may be seconds old, and the kernel gives a free path to the next stick
 // that is plugged in. So openTTY checks twice which stick has the path. The check before the open leaves the other
 // stick's DTR and RTS alone. The check after the open makes sure that no bytes reach that stick.
-func (m *portManager) openTTY(spec PortSpec) (slot.Port, error) {
-	w := m.want()
-	stick := cmp.Or(w.Bootloader, w.Candidate)
+func (m *portManager) openTTY(portSpec PortSpec) (slot.Port, error) {
+	spec := m.spec()
+	stick := cmp.Or(spec.Bootloader, spec.Candidate)
 	if m.config.IsDisplaced(stick) {
 		return nil, errDisplaced
 	}
-	opened, err := m.config.Open(spec)
+	opened, err := m.config.Open(portSpec)
 	if err == nil && m.config.IsDisplaced(stick) {
 		_ = opened.Close()
 		return nil, errDisplaced
@@ -236,14 +236,14 @@ func (m *portManager) openTTY(spec PortSpec) (slot.Port, error) {
 func (m *portManager) install(ctx context.Context, wanted, opened PortSpec, port slot.Port, release context.CancelCauseFunc) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if ctx.Err() != nil || m.want().port() != wanted || !m.want().Openable() || !m.mayConnectLocked() {
+	if ctx.Err() != nil || m.spec().port() != wanted || !m.spec().Openable() || !m.mayConnectLocked() {
 		return false
 	}
 	m.setFaultLocked(nil)
 	m.release = release
 	m.opens.Add(1)
 	m.settings.install(port, opened, func() { release(errWritesFail) })
-	m.answerRequestsLocked() // after install: callers of request use the slot at once
+	m.completeRequestsLocked() // after install: callers of request use the slot at once
 	m.log.Info("port opened", "path", wanted.Path)
 	m.config.Changed()
 	return true
@@ -254,21 +254,21 @@ func (m *portManager) install(ctx context.Context, wanted, opened PortSpec, port
 func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 	m.mu.Lock()
 	isNew := m.setFaultLocked(err)
-	text, users, openable := m.fault.text, m.leases.all(), m.want().Openable()
+	text, users, openable := m.fault.text, m.leases.all(), m.spec().Openable()
 	if m.fault.busy && len(users) == 0 {
 		m.isRequested = false // no further tries until somebody asks again
 	}
 	m.busyUntil = time.Time{}
-	if taken, ok := errors.AsType[*port.BusyError](err); ok {
-		if taken.MovedLines {
-			m.noOpenBefore = time.Now().Add(inspectAgain)
+	if busyErr, ok := errors.AsType[*port.BusyError](err); ok {
+		if busyErr.MovedLines {
+			m.noOpenBefore = time.Now().Add(inspectInterval)
 		}
-		if taken.By == "" {
+		if busyErr.By == "" {
 			m.busyUntil = time.Now().Add(unseenUserTime)
 		}
 	}
 	if !wasOpen && !errors.Is(err, errUnwanted) {
-		m.answerRequestsLocked()
+		m.completeRequestsLocked()
 	}
 	m.mu.Unlock()
 	if wasOpen && len(users) > 0 {
@@ -279,9 +279,9 @@ func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 	if wasOpen {
 		m.history.add(capture.Event{Kind: capture.Port, Text: text})
 		m.config.Lost()
-		m.unfinished.portAway(m.want())
+		m.zigbeeRun.portLost(m.spec())
 		for _, l := range users {
-			l.role.portAway()
+			l.role.portLost()
 			l.link.OfferControl(session.Control{Kind: session.KindPort, Bits: session.PortAway, Text: clip(text)})
 		}
 	}
@@ -300,7 +300,7 @@ func (m *portManager) setFaultLocked(err error) (changed bool) {
 	text := ""
 	switch {
 	case err == nil:
-	case !m.want().Present:
+	case !m.spec().Present:
 		text = registry.DetailUnplugged
 	case errors.Is(err, errUnwanted):
 		text = "being reopened"
@@ -317,7 +317,7 @@ func (m *portManager) status() (why fault, unused bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	why = m.fault
-	if kept := m.keptLocked(); kept != nil {
+	if kept := m.keptFaultLocked(); kept != nil {
 		why.text = kept.Cause
 	}
 	return why, m.isUnusedLocked()
@@ -333,9 +333,9 @@ func (m *portManager) whyGone() string {
 // whyGoneLocked is whyGone for a caller that holds mu.
 func (m *portManager) whyGoneLocked() string {
 	switch {
-	case m.want().Candidate.Skip != "":
-		return "skipped: " + m.want().Candidate.Skip
-	case !m.want().Present:
+	case m.spec().Candidate.Skip != "":
+		return "skipped: " + m.spec().Candidate.Skip
+	case !m.spec().Present:
 		return registry.DetailUnplugged
 	case m.fault.text == "":
 		return "being opened"
@@ -349,10 +349,10 @@ func (m *portManager) whyGoneLocked() string {
 // open the port is only inspected from outside. A gateway, and a port whose
 // rule has a history, are opened at once.
 
-// inspectAgain is how often a port is inspected while another program has it. If only an
+// inspectInterval is how often a port is inspected while another program has it. If only an
 // open shows the other program, as when that runs in another container, opens are also
 // this far apart: each moves DTR and RTS, and applications ask again and again.
-const inspectAgain = 10 * time.Second
+const inspectInterval = 10 * time.Second
 
 // unseenUserTime is how long a port counts as in use after an open has met the lock of a program that
 // Look cannot see. A consumer that asks meanwhile gets a new try.
@@ -364,13 +364,13 @@ var errUnused = errors.New("not in use")
 // request makes run open the port, unless it is open, and waits for the result. If there
 // is no port, the error is a *session.CloseError that says why.
 func (m *portManager) request(ctx context.Context) error {
-	return m.requestWithin(ctx, m.openPatience())
+	return m.requestWithin(ctx, m.requestTimeout())
 }
 
 func (m *portManager) requestWithin(ctx context.Context, limit time.Duration) error {
 	outcome := make(chan error, 1)
 	m.mu.Lock()
-	if m.release != nil || !m.want().Openable() || m.leases.closeReason() != nil || time.Now().Before(m.noOpenBefore) {
+	if m.release != nil || !m.spec().Openable() || m.leases.closeReason() != nil || time.Now().Before(m.noOpenBefore) {
 		defer m.mu.Unlock()
 		return m.portErrorLocked()
 	}
@@ -396,20 +396,20 @@ func (m *portManager) portErrorLocked() error {
 		why = *closed
 	case m.release != nil:
 		return nil
-	case m.fault.busy && m.want().Openable():
+	case m.fault.busy && m.spec().Openable():
 		why.Code = session.CodeOccupied
 	}
 	return &why
 }
 
-// answerRequests gives all callers of request their result.
-func (m *portManager) answerRequests() {
+// completeRequests gives all callers of request their result.
+func (m *portManager) completeRequests() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.answerRequestsLocked()
+	m.completeRequestsLocked()
 }
 
-func (m *portManager) answerRequestsLocked() {
+func (m *portManager) completeRequestsLocked() {
 	for _, outcome := range m.requests {
 		outcome <- m.portErrorLocked()
 	}
@@ -417,24 +417,24 @@ func (m *portManager) answerRequestsLocked() {
 }
 
 // wantsOpen reports whether the port shall be open, and whether there is one to open.
-func (m *portManager) wantsOpen() (asked, openable bool) {
+func (m *portManager) wantsOpen() (isWanted, openable bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.want().Openable() {
-		m.answerRequestsLocked()
+	if !m.spec().Openable() {
+		m.completeRequestsLocked()
 	}
 	// A history also has what the device sends while nobody uses it.
-	keeps := m.want().Rule.History > 0 && !time.Now().Before(m.noOpenBefore)
-	keeps = keeps || m.want().isGateway() && !m.want().Rule.CloseUnused
-	return m.isRequested || keeps, m.want().Openable()
+	staysOpen := m.spec().Rule.History > 0 && !time.Now().Before(m.noOpenBefore)
+	staysOpen = staysOpen || m.spec().isGateway() && !m.spec().Rule.CloseUnused
+	return m.isRequested || staysOpen, m.spec().Openable()
 }
 
 // inspect checks, without opening the port, whether it could be opened.
 func (m *portManager) inspect() error {
 	m.mu.Lock()
-	path, spared := m.want().Candidate.Path, time.Now().Before(m.noOpenBefore) || time.Now().Before(m.busyUntil)
+	path, isBusy := m.spec().Candidate.Path, time.Now().Before(m.noOpenBefore) || time.Now().Before(m.busyUntil)
 	m.mu.Unlock()
-	if spared {
+	if isBusy {
 		return port.ErrBusy
 	}
 	var err error
@@ -472,7 +472,7 @@ func (m *portManager) awaitRelease(ctx context.Context, port slot.Port) {
 
 // isUnusedLocked reports whether the port shall be closed for lack of users. mu is held.
 func (m *portManager) isUnusedLocked() bool {
-	return m.want().Rule.CloseUnused && len(m.leases.all()) == 0 && m.pins == 0
+	return m.spec().Rule.CloseUnused && len(m.leases.all()) == 0 && m.pins == 0
 }
 
 // releaseUnused lets the driver send the last bytes, and releases the port unless it has a user by
@@ -516,34 +516,34 @@ const (
 	redialGrace = 2 * time.Second
 	// Pauses between the dials within redialGrace.
 	redialFirst = 50 * time.Millisecond
-	redialMost  = 200 * time.Millisecond
-	// redialLeast is the shortest timeout of such a dial.
-	redialLeast = 250 * time.Millisecond
+	redialMax   = 200 * time.Millisecond
+	// minRedialTimeout is the shortest timeout of such a dial.
+	minRedialTimeout = 250 * time.Millisecond
 )
 
 // errRedial ends a connection to a gateway on request.
 var errRedial = &gateway.AwayError{Cause: "reconnecting", Next: "wait"}
 
 // open opens the tty, or dials the gateway.
-func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error) {
-	if !profile.IsGateway(spec.Path) {
-		return m.openTTY(spec)
+func (m *portManager) open(ctx context.Context, portSpec PortSpec) (slot.Port, error) {
+	if !profile.IsGateway(portSpec.Path) {
+		return m.openTTY(portSpec)
 	}
-	g, err := profile.ParseGateway(spec.Path)
+	g, err := profile.ParseGateway(portSpec.Path)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := m.whileOrdered(ctx)
+	ctx, cancel := m.dialContext(ctx)
 	defer cancel()
 	m.dialer.Dial = m.config.Dial
 	port, err := m.dialer.Open(ctx, gateway.Spec{
-		Gateway: g, Line: spec.Line, DTR: spec.DTR, RTS: spec.RTS, Timeout: m.dialTimeout, LimitOf: m.limitOf, OnStall: m.noteStall,
+		Gateway: g, Line: portSpec.Line, DTR: portSpec.DTR, RTS: portSpec.RTS, Timeout: m.dialTimeout, LimitOf: m.limitOf, OnStall: m.noteStall,
 	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.dialError, _ = errors.AsType[*gateway.AwayError](err)
 	if err == nil && m.dialer.IsUnsteady() {
-		m.unsteady = time.Now()
+		m.unsteadyAt = time.Now()
 	}
 	return port, err
 }
@@ -552,14 +552,14 @@ func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error
 // withdraws a request at its own deadline, so the hour never passes. The limit only makes the kernel discard
 // the request if this process ends.
 func (m *portManager) limitOf(write []byte) time.Duration {
-	w := m.want()
-	if w.isModbus() {
+	spec := m.spec()
+	if spec.isModbus() {
 		return time.Hour
 	}
-	if (w.Kind == "zwave" || w.Kind == "zigbee") && onlyAcknowledges(write) {
+	if (spec.Kind == "zwave" || spec.Kind == "zigbee") && onlyAcknowledges(write) {
 		return 0
 	}
-	return w.Rule.StaleLimitToDevice()
+	return spec.Rule.StaleLimitToDevice()
 }
 
 // noteStall is gateway.Spec.OnStall.
@@ -568,7 +568,7 @@ func (m *portManager) noteStall(lasted time.Duration, isReset bool) {
 	if isReset {
 		text = "the gateway did not acknowledge a command for {time}, so the connection was reset"
 	}
-	m.silence.excuse(lasted)
+	m.silence.discountOutage(lasted)
 	m.report(incident.Incident{Kind: incident.Outage, Text: text, Lasted: lasted})
 	m.config.Changed()
 }
@@ -580,14 +580,14 @@ func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool
 	for errors.Is(err, errStalled) && ctx.Err() == nil {
 		_, err = m.openAndServe(ctx, hold) // the device is away only if this fails
 	}
-	if !wasOpen || !m.want().isGateway() {
+	if !wasOpen || !m.spec().isGateway() {
 		return wasOpen, err
 	}
 	defer func() { m.dialTimeout = 0 }()
-	pause := backoff.Backoff{First: redialFirst, Most: redialMost}
-	for lost := time.Now(); ctx.Err() == nil && isAway(err) && !errors.Is(err, errUnwanted) && !m.want().Rule.Standby && time.Since(lost) < redialGrace; {
+	pause := backoff.Backoff{First: redialFirst, Most: redialMax}
+	for lost := time.Now(); ctx.Err() == nil && isAway(err) && !errors.Is(err, errUnwanted) && !m.spec().Rule.Standby && time.Since(lost) < redialGrace; {
 		m.log.Debug("gateway is dialled again", "err", err)
-		m.dialTimeout = max(redialGrace-time.Since(lost), redialLeast)
+		m.dialTimeout = max(redialGrace-time.Since(lost), minRedialTimeout)
 		var opened bool
 		if opened, err = m.openAndServe(ctx, hold); opened {
 			lost = time.Now()
@@ -609,56 +609,56 @@ func (m *portManager) releaseFor(why error) {
 	}
 }
 
-// openDialPatience is how long an OPEN waits for a dial. Its consumer gives up after 2 s, and would
+// openDialTimeout is how long an OPEN waits for a dial. Its consumer gives up after 2 s, and would
 // blame this node for a gateway that does not answer.
-const openDialPatience = 1500 * time.Millisecond
+const openDialTimeout = 1500 * time.Millisecond
 
-// openPatience returns how long a request waits for the port. A gateway that is away is refused at
+// requestTimeout returns how long a request waits for the port. A gateway that is away is refused at
 // once, as an unplugged stick is. The request only brings its next dial forward.
-func (m *portManager) openPatience() time.Duration {
+func (m *portManager) requestTimeout() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
-	case !m.want().isGateway():
-		return waitPatience
+	case !m.spec().isGateway():
+		return openWaitTimeout
 	case m.fault.away:
 		return 0
 	}
-	return openDialPatience
+	return openDialTimeout
 }
 
 // awaitRedial waits for the redial of a gateway that has no connection. It has the same timeout as an OPEN.
 func (m *portManager) awaitRedial() {
-	if m.slot.Current() == nil && m.want().isGateway() {
+	if m.slot.Current() == nil && m.spec().isGateway() {
 		_ = m.request(context.Background()) // the caller finds no port then
 	}
 }
 
-// dialPatience bounds AwaitDial: the longest dial, with the negotiation of RFC 2217.
-const dialPatience = 6 * time.Second
+// awaitDialTimeout bounds AwaitDial: the longest dial, with the negotiation of RFC 2217.
+const awaitDialTimeout = 6 * time.Second
 
 // gatewayProblem returns the code and text of the gateway's present problem. The text is empty if there is none.
 func (m *portManager) gatewayProblem() (problem.Code, string) {
 	port := m.slot.Current()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if kept := m.keptLocked(); kept != nil {
+	if kept := m.keptFaultLocked(); kept != nil {
 		return problem.GatewayKept, kept.Cause + "; " + kept.Next
 	}
-	if away := m.dialError; port == nil && m.fault.away && away != nil && m.want().Present {
+	if away := m.dialError; port == nil && m.fault.away && away != nil && m.spec().Present {
 		return problem.GatewayAway, away.Cause + "; " + away.Next
 	}
 	if isStalled(port) {
 		return problem.GatewayAway, "the gateway is not acknowledging data; check its power and the network"
 	}
-	if at := m.unsteady; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
+	if at := m.unsteadyAt; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
 		return problem.GatewayUnsteady, "the gateway keeps closing the connection, so bytes are lost; disconnect its other client, and check its log"
 	}
 	if c, ok := port.(*gateway.ComPort); ok {
-		if writers, _ := split(m.leases.all()); len(writers) > 0 {
-			return problem.GatewaySettings, c.Problem(m.settings.asked())
+		if writers, _ := splitByAccess(m.leases.all()); len(writers) > 0 {
+			return problem.GatewaySettings, c.Problem(m.settings.requested())
 		}
-		return problem.GatewaySettings, c.Problem(m.want().ruleLine())
+		return problem.GatewaySettings, c.Problem(m.spec().ruleLine())
 	}
 	return "", ""
 }

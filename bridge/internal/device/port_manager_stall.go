@@ -26,11 +26,11 @@ const stallDrainTimeout = 500 * time.Millisecond
 // reopenIfStalled reopens a silent ttyUSB. The caller holds the gate and is about to begin the only
 // writer's session, which therefore sees no gap and no lost port. Errors are those of request.
 func (m *portManager) reopenIfStalled(ctx context.Context) error {
-	if !m.want().mayReopenUnasked() || !m.silence.suggestsStall() || !m.hasSentAll(ctx) {
+	if !m.spec().mayReopenAutomatically() || !m.silence.suggestsStall() || !m.hasSentAll(ctx) {
 		return nil
 	}
 	m.log.Info("device is silent, reopening its port for a new session")
-	m.unfinished.portAway(m.want()) // the open may reset the stick
+	m.zigbeeRun.portLost(m.spec()) // the open may reset the stick
 	m.settings.forgetOutputs()
 	m.releaseFor(errStalled)
 	if err := m.request(ctx); err != nil {
@@ -49,18 +49,18 @@ func (m *portManager) hasSentAll(ctx context.Context) bool {
 	return port != nil && port.Drain(ctx) == nil
 }
 
-// mayReopenUnasked reports whether silence justifies a reopen. An open can reset a board or a printer.
+// mayReopenAutomatically reports whether silence justifies a reopen. An open can reset a board or a printer.
 // A Modbus bus is silent whenever nobody polls it, and its requests outlive their sessions.
-func (w *Want) mayReopenUnasked() bool {
-	toleratesReset := profile.MayReplugUnasked(w.Kind) && profile.MayReplugUnasked(w.Profile.Kind)
-	return toleratesReset && !w.isModbus() && w.isUSBSerial()
+func (s *Want) mayReopenAutomatically() bool {
+	toleratesReset := profile.MayReplugUnasked(s.Kind) && profile.MayReplugUnasked(s.Profile.Kind)
+	return toleratesReset && !s.isModbus() && s.isUSBSerial()
 }
 
 // isUSBSerial reports whether the port is a ttyUSB. The driver decides if it is known, because a container
 // can have the node under any name. cdc_acm recovers from a stall by itself.
-func (w *Want) isUSBSerial() bool {
-	switch c := w.Candidate; {
-	case runtime.GOOS != "linux" || w.isGateway():
+func (s *Want) isUSBSerial() bool {
+	switch c := s.Candidate; {
+	case runtime.GOOS != "linux" || s.isGateway():
 		return false
 	case c.Driver == "":
 		return strings.HasPrefix(path.Base(c.Path), "ttyUSB")

@@ -44,24 +44,24 @@ var errStandsBy = &gateway.AwayError{Cause: "this host is on standby, and only c
 // orders is the state of the Orders for a gateway with standby. portManager.mu guards it.
 type orders struct {
 	Order
-	hasOrder      bool
-	begun, failed uint64             // numbers of dials
-	cancelDial    context.CancelFunc // nil: there is no dial
-	isHandedOver  bool               // Publishes has ended, and the sessions have not
+	hasOrder                bool
+	startedDial, failedDial uint64             // numbers of dials
+	cancelDial              context.CancelFunc // nil: there is no dial
+	isHandedOver            bool               // Publishes has ended, and the sessions have not
 
-	lost    time.Time // when the connection ended; zero: the users know it, or there was none
+	lostAt  time.Time // when the connection ended; zero: the users know it, or there was none
 	lostErr error
 }
 
 // Standby returns the state of the device's gateway. ok is false if its rule has no Standby.
 func (d *Device) Standby() (s Standby, ok bool) {
-	m, w := d.portManager, d.want()
-	if !w.Rule.Standby {
+	m, spec := d.portManager, d.spec()
+	if !spec.Rule.Standby {
 		return Standby{}, false
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return Standby{Rule: standbyOf(w.Name, w.Candidate.Path, w.Rule), Failed: m.orders.failed, IsUp: m.release != nil, InUse: len(d.leases.all()) > 0}, true
+	return Standby{Rule: standbyOf(spec.Name, spec.Candidate.Path, spec.Rule), Failed: m.orders.failedDial, IsUp: m.release != nil, InUse: len(d.leases.all()) > 0}, true
 }
 
 // standbyOf returns what other hosts have to know of a rule.
@@ -84,14 +84,14 @@ func (d *Device) Obey(o Order) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := &m.orders
-	if !m.want().Rule.Standby || s.hasOrder && s.Order == o {
+	if !m.spec().Rule.Standby || s.hasOrder && s.Order == o {
 		return
 	}
 	s.isHandedOver = s.isHandedOver || !o.Publishes && (s.Publishes || !s.hasOrder)
 	s.Order, s.hasOrder = o, true
 	switch {
 	case o.Dial != 0 && m.release != nil:
-		s.begun = o.Dial // the connection may be older than the rule's Standby
+		s.startedDial = o.Dial // the connection may be older than the rule's Standby
 	case o.Dial != 0:
 	case m.release != nil:
 		m.release(errStandsBy)
@@ -108,16 +108,16 @@ func (d *Device) IsPublished() bool {
 	m := d.portManager
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return !m.want().Rule.Standby || m.orders.Publishes || !m.orders.hasOrder && m.release != nil
+	return !m.spec().Rule.Standby || m.orders.Publishes || !m.orders.hasOrder && m.release != nil
 }
 
 // mayConnectLocked reports whether a port may be used. mu is held.
 func (m *portManager) mayConnectLocked() bool {
-	return !m.want().Rule.Standby || m.orders.Dial != 0 && m.orders.Dial == m.orders.begun
+	return !m.spec().Rule.Standby || m.orders.Dial != 0 && m.orders.Dial == m.orders.startedDial
 }
 
-// whileOrdered returns the context for a dial, which an Order can end.
-func (m *portManager) whileOrdered(ctx context.Context) (context.Context, context.CancelFunc) {
+// dialContext returns the context for a dial, which an Order can end.
+func (m *portManager) dialContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -133,9 +133,9 @@ func (m *portManager) serveOrder(ctx context.Context, hold *time.Timer) <-chan t
 	s := &m.orders
 	m.mu.Lock()
 	dial := s.Dial
-	isNew := dial != 0 && dial != s.begun
+	isNew := dial != 0 && dial != s.startedDial
 	if isNew {
-		s.begun = dial
+		s.startedDial = dial
 	}
 	m.mu.Unlock()
 	if isNew {
@@ -148,10 +148,10 @@ func (m *portManager) serveOrder(ctx context.Context, hold *time.Timer) <-chan t
 	m.endHandedOver()
 
 	m.mu.Lock()
-	lost, err := s.lost, s.lostErr
+	lost, err := s.lostAt, s.lostErr
 	left := redialGrace - time.Since(lost)
 	if left <= 0 {
-		s.lost = time.Time{}
+		s.lostAt = time.Time{}
 	}
 	if lost.IsZero() && (m.fault.text == "" || !s.Dialler.IsZero() && !s.Publishes) {
 		m.setFaultLocked(errStandsBy)
@@ -164,7 +164,7 @@ func (m *portManager) serveOrder(ctx context.Context, hold *time.Timer) <-chan t
 	if !lost.IsZero() {
 		m.noteNotOpen(true, err)
 	}
-	m.answerRequests()
+	m.completeRequests()
 	return nil
 }
 
@@ -175,20 +175,20 @@ func (m *portManager) noteDialEnded(dial uint64, wasOpen bool, err error) {
 	m.mu.Lock()
 	isCancelled := !wasOpen && (errors.Is(err, errUnwanted) || !m.mayConnectLocked())
 	if wasOpen {
-		s.lost = time.Now()
+		s.lostAt = time.Now()
 	}
 	if isCancelled {
 		m.dialError = nil
 	} else {
 		s.lostErr = err
 	}
-	isTold := !isCancelled && s.lost.IsZero()
+	notifyNow := !isCancelled && s.lostAt.IsZero()
 	m.mu.Unlock()
-	if isTold {
+	if notifyNow {
 		m.noteNotOpen(false, err)
 	}
 	m.mu.Lock()
-	s.failed = dial // last, so that the device has its fault when it is published
+	s.failedDial = dial // last, so that the device has its fault when it is published
 	m.mu.Unlock()
 	m.config.Changed()
 }
@@ -199,7 +199,7 @@ func (m *portManager) endHandedOver() {
 	s := &m.orders
 	isHandedOver, to := s.isHandedOver, s.Dialler
 	if s.isHandedOver = false; isHandedOver {
-		s.lost = time.Time{}
+		s.lostAt = time.Time{}
 	}
 	m.mu.Unlock()
 	if !isHandedOver {
@@ -209,13 +209,13 @@ func (m *portManager) endHandedOver() {
 	if !to.IsZero() {
 		why.Text = "now at " + m.config.NameOf(to)
 	}
-	m.unfinished.portAway(m.want())
+	m.zigbeeRun.portLost(m.spec())
 	m.endAll(why)
 }
 
-// keptLocked returns the fault of a gateway that refuses this host, while the host that had it does not answer.
+// keptFaultLocked returns the fault of a gateway that refuses this host, while the host that had it does not answer.
 // Otherwise it returns nil. mu is held.
-func (m *portManager) keptLocked() *gateway.AwayError {
+func (m *portManager) keptFaultLocked() *gateway.AwayError {
 	if m.orders.Silent.IsZero() || m.dialError == nil || !m.dialError.IsRefusal || !m.fault.away {
 		return nil
 	}

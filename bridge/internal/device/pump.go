@@ -31,19 +31,19 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	m.tellReopened()
-	if m.want().isModbus() {
+	m.notifyReopened()
+	if m.spec().isModbus() {
 		m.bus.step(func(time.Duration) {}) // ends a request of the last connection, and begins connect_pause
 	}
-	var users []*lease
-	taking := func() { users = m.leases.all() }
+	var recipients []*lease
+	snapshotLeases := func() { recipients = m.leases.all() }
 	read := func(p []byte) (int, error) {
 		n, err := port.Read(p)
-		taking()
+		snapshotLeases()
 		return n, err
 	}
-	if r, ok := port.(takingReader); ok {
-		read = func(p []byte) (int, error) { return r.ReadTaking(p, taking) }
+	if r, ok := port.(hookedReader); ok {
+		read = func(p []byte) (int, error) { return r.ReadTaking(p, snapshotLeases) }
 	}
 	buf := make([]byte, session.MaxData) // what one DATA frame carries
 	for {
@@ -51,12 +51,12 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 		if n > 0 {
 			total := m.fromPort.Add(uint64(n))
 			m.silence.noteBytes()
-			m.unfinished.hear(buf[:n])
+			m.zigbeeRun.checkRestart(buf[:n])
 			m.history.add(capture.Event{Kind: capture.FromDevice, Data: buf[:n]})
-			for _, l := range users {
-				l.pass(buf[:n], total)
+			for _, l := range recipients {
+				l.deliver(buf[:n], total)
 			}
-			if m.want().isModbus() {
+			if m.spec().isModbus() {
 				m.bus.receive(buf[:n]) // after the monitors have the bytes
 			}
 			m.silence.delivered()
@@ -67,11 +67,11 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 	}
 }
 
-// tellReopened tells the consumers whose sessions outlived a lost port that it is back, and that
+// notifyReopened tells the consumers whose sessions outlived a lost port that it is back, and that
 // an unknown number of bytes from the device is missing. run calls it before it reads.
-func (m *pump) tellReopened() {
-	opens, leases, shared := m.opens.Load(), m.leases.all(), m.want().isShared()
-	isGap := !m.want().isModbusServer() // a server sends only answers, and each request is counted
+func (m *pump) notifyReopened() {
+	opens, leases, shared := m.opens.Load(), m.leases.all(), m.spec().isShared()
+	isGap := !m.spec().isModbusServer() // a server sends only answers, and each request is counted
 	if opens > 1 {
 		if isGap {
 			m.history.add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true})
@@ -82,17 +82,17 @@ func (m *pump) tellReopened() {
 		if l.opens.Load() == opens {
 			continue
 		}
-		waits := !l.readOnly && !shared
-		if waits {
+		mayBlock := !l.readOnly && !shared
+		if mayBlock {
 			_ = l.link.AwaitRoom(context.Background(), session.KindGap) // fails only if the session has just ended
 		}
 		if isGap {
 			l.report(incident.Lost(incident.FromDevice, 0, ""))
-			l.tell(session.Control{Kind: session.KindGap, Unknown: true})
+			l.notifyLoss(session.Control{Kind: session.KindGap, Unknown: true})
 			m.log.Warn("device is back, its session continues", "session", l.link.ID, "node", l.peer, "unknown", true)
 		}
 		l.opens.Store(opens)
-		if back := (session.Control{Kind: session.KindPort, Bits: session.PortOpen}); waits {
+		if back := (session.Control{Kind: session.KindPort, Bits: session.PortOpen}); mayBlock {
 			_ = l.link.Control(back)
 		} else {
 			l.link.OfferControl(back)

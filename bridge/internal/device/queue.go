@@ -12,12 +12,12 @@ import (
 
 // Consumers that wait for a device in use get it in the order in which they asked.
 const (
-	// waitPatience is how long an OPEN waits before its answer is "busy". It is shorter
+	// openWaitTimeout is how long an OPEN waits before its answer is "busy". It is shorter
 	// than a consumer waits for an answer.
-	waitPatience = 3 * time.Second
+	openWaitTimeout = 3 * time.Second
 	// ticketLife is how long a consumer keeps its place after its last OPEN: one
 	// waitPatience, and twice the longest pause between its attempts.
-	ticketLife = waitPatience + 2*link.MaxRedialPause
+	ticketLife = openWaitTimeout + 2*link.MaxRedialPause
 )
 
 // How many places the queue of a device has. A consumer without a place is told that the device is busy,
@@ -29,14 +29,14 @@ const (
 
 // ticket is a consumer's place in the queue.
 type ticket struct {
-	id   session.ID
-	peer identity.NodeID
-	ends time.Time // unless it asks again
+	id      session.ID
+	peer    identity.NodeID
+	expires time.Time // unless it asks again
 
 	// On a metered line the consumer stops asking, and its ticket rests from ends until kept. Any program of
 	// its host may then take the ticket over. It must ask within answerTime after the device has become free.
-	kept       time.Time
-	answerTime time.Duration
+	keptUntil   time.Time
+	retryWithin time.Duration
 }
 
 // queue has the consumers that wait for the device. The zero value is empty.
@@ -60,9 +60,9 @@ func (q *queue) enter(id session.ID, peer identity.NodeID, roundTrip time.Durati
 		at = len(q.tickets) - 1
 	}
 	t := &q.tickets[at]
-	t.ends = time.Now().Add(ticketLife + roundTrip)
+	t.expires = time.Now().Add(ticketLife + roundTrip)
 	if isMetered { // the next OPEN needs handshakes first
-		t.kept, t.answerTime = t.ends.Add(session.PlaceKept), ticketLife+link.LostRoundTrips*roundTrip
+		t.keptUntil, t.retryWithin = t.expires.Add(session.PlaceKept), ticketLife+link.LostRoundTrips*roundTrip
 	}
 	return true
 }
@@ -92,9 +92,9 @@ func (q *queue) firstOther(open session.Open, peer identity.NodeID, isHeld bool)
 	defer q.mu.Unlock()
 	id, now := open.ID, time.Now()
 	q.tickets = slices.DeleteFunc(q.tickets, func(t ticket) bool {
-		return now.After(t.ends) && (now.After(t.kept) || !isHeld && now.Sub(q.released) > t.answerTime)
+		return now.After(t.expires) && (now.After(t.keptUntil) || !isHeld && now.Sub(q.released) > t.retryWithin)
 	})
-	at := slices.IndexFunc(q.tickets, func(t ticket) bool { return t.peer == peer && now.After(t.ends) })
+	at := slices.IndexFunc(q.tickets, func(t ticket) bool { return t.peer == peer && now.After(t.expires) })
 	if at >= 0 && !open.ReadOnly && !slices.ContainsFunc(q.tickets, func(t ticket) bool { return t.id == id }) {
 		q.tickets[at].id = id
 	}

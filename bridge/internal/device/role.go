@@ -25,35 +25,35 @@ type role interface {
 	fromDevice(p []byte)
 	// observe takes any other event of the port. It must not block.
 	observe(e capture.Event)
-	// portAway says that the port was lost.
-	portAway()
-	// othersWait says that another consumer wants the device.
-	othersWait()
-	// leastHold is how long the session must outlive its stream; 0: as the rule says.
-	leastHold() time.Duration
-	// whyUnfit returns why the role can't go on under w; "" if it can.
-	whyUnfit(w *Want) string
+	// portLost says that the port was lost.
+	portLost()
+	// noteOthersWaiting says that another consumer wants the device.
+	noteOthersWaiting()
+	// minHold is how long the session must outlive its stream; 0: as the rule says.
+	minHold() time.Duration
+	// whyIncompatible returns why the role can't go on under w; "" if it can.
+	whyIncompatible(spec *Want) string
 	// stop ends the role, after the link was closed. Then the port gets nothing more from it.
 	stop(why session.Code)
 }
 
 // roleFor returns the role of a new lease.
 func (p parts) roleFor(l *lease, open session.Open) role {
-	r, w := reader{parts: p, lease: l}, p.want()
+	r, spec := reader{parts: p, lease: l}, p.spec()
 	switch {
 	case isReplay(open):
 		return &replayer{reader: r, since: time.Duration(open.SinceMillis) * time.Millisecond, done: make(chan struct{})}
 	case isMonitor(open):
 		return &monitor{r}
-	case w.isModbus():
+	case spec.isModbus():
 		return newMaster(r)
 	case open.ReadOnly:
 		return &r
-	case open.Assist != session.AssistNone && !w.isShared():
-		return newAssistant(newWriter(r), open.Assist)
-	case open.Zigbee && whyNoZigbeeAssist(w) == "":
+	case open.Assist != session.AssistNone && !spec.isShared():
+		return newZWaveAssistant(newWriter(r), open.Assist)
+	case open.Zigbee && whyNoZigbeeAssist(spec) == "":
 		return newZigbeeAssistant(newWriter(r))
-	case w.Kind == "zigbee" && whyNoZigbeeAssist(w) == "":
+	case spec.Kind == "zigbee" && whyNoZigbeeAssist(spec) == "":
 		return &zigbeeWriter{writer: newWriter(r)}
 	}
 	return newWriter(r)
@@ -83,9 +83,9 @@ func (r *reader) Purge(uint64)                         {}
 func (r *reader) ControlArrived(session.Control)       {}
 func (r *reader) accept(session.Open, *session.Accept) {}
 func (r *reader) observe(capture.Event)                {}
-func (r *reader) portAway()                            {}
-func (r *reader) othersWait()                          {}
-func (r *reader) leastHold() time.Duration             { return 0 }
+func (r *reader) portLost()                            {}
+func (r *reader) noteOthersWaiting()                   {}
+func (r *reader) minHold() time.Duration               { return 0 }
 func (r *reader) stop(session.Code)                    {}
 
 // Apply counts the consumer's gaps, and ignores all other controls.
@@ -109,8 +109,8 @@ func (r *reader) purgeInput(log *slog.Logger) {
 	}
 }
 
-func (r *reader) whyUnfit(w *Want) string {
-	if w.isModbus() {
+func (r *reader) whyIncompatible(spec *Want) string {
+	if spec.isModbus() {
 		return otherProtocol
 	}
 	return ""
@@ -127,7 +127,7 @@ func (r *reader) fromDevice(p []byte) {
 			l.missed.Add(uint64(len(p)))
 			return
 		}
-		l.tell(session.Control{Kind: session.KindGap, Lost: missed})
+		l.notifyLoss(session.Control{Kind: session.KindGap, Lost: missed})
 		l.countLost(incident.FromDevice, missed)
 		r.log.Warn("consumer is not reading, bytes from the device were dropped", "session", l.link.ID, "node", l.peer, "lost", missed)
 		l.missed.Store(0)

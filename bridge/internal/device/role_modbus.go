@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// plainLife is how long a request of an older consumer may wait: it does not say that itself.
-const plainLife = session.DefaultHold
+// legacyRequestTimeout is how long a request of an older consumer may wait: it does not say that itself.
+const legacyRequestTimeout = session.DefaultHold
 
 // master is the role of a lease on a Modbus bus. It queues the consumer's requests, and
 // keeps everything else from the port, which all consumers share.
@@ -49,7 +49,7 @@ func (m *master) accept(open session.Open, a *session.Accept) {
 	a.Raises = 0
 	if m.numbered.Store(open.Modbus); open.Modbus {
 		a.Modbus, a.ClockMillis = true, m.clock()
-		config := m.want().busConfig()
+		config := m.spec().busConfig()
 		a.BusMillis, a.BusBits = describeBus(config)
 		if crashed := m.config.CrashedAt; config.Server && !crashed.IsZero() {
 			a.WaitMillis = uint64(max(config.LateLimit()-time.Since(crashed), 0).Milliseconds())
@@ -71,8 +71,8 @@ func describeBus(c modbus.Config) (millis, bits uint64) {
 // fromDevice does nothing: the bus sends each answer to the master that has asked.
 func (m *master) fromDevice([]byte) {}
 
-func (m *master) whyUnfit(w *Want) string {
-	if !w.isModbus() {
+func (m *master) whyIncompatible(spec *Want) string {
+	if !spec.isModbus() {
 		return otherProtocol
 	}
 	return ""
@@ -96,24 +96,24 @@ func (m *master) split(p []byte) {
 			return
 		}
 		requests, dropped := m.splitter.Split(now, p)
-		m.addPlain(now, requests)
+		m.addLegacy(now, requests)
 		if at, ok := m.splitter.Deadline(); ok {
 			m.timer.Reset(at - now)
 		}
-		m.tellLost(dropped)
+		m.notifyLostWrite(dropped)
 	})
 }
 
-// addPlain queues requests of an older consumer. bus.mu is held.
-func (m *master) addPlain(now time.Duration, requests [][]byte) {
+// addLegacy queues requests of an older consumer. bus.mu is held.
+func (m *master) addLegacy(now time.Duration, requests [][]byte) {
 	for _, frame := range requests {
-		m.add(now, modbus.Request[*master]{From: m, Frame: frame, Until: now + plainLife})
+		m.add(now, modbus.Request[*master]{From: m, Frame: frame, Until: now + legacyRequestTimeout})
 	}
 }
 
-func (m *master) tellLost(n int) {
+func (m *master) notifyLostWrite(n int) {
 	if n > 0 {
-		m.lease.tellLost(uint64(n))
+		m.lease.notifyLostWrite(uint64(n))
 	}
 }
 
@@ -141,12 +141,12 @@ func (m *master) ControlArrived(c session.Control) {
 // hurry returns modbus.Request.Hurry. libmodbus does not skip a Modbus TCP answer that comes after its
 // timeout, so all its later reads fail. That timeout is often 1 s, as the rule's default is.
 func (m *master) hurry(now time.Duration, c session.Control) time.Duration {
-	const within, mostRoundTrip = 970 * time.Millisecond, 100 * time.Millisecond
+	const within, maxRoundTrip = 970 * time.Millisecond, 100 * time.Millisecond
 	if config := m.bus.queue.Config; c.Bits&session.RequestHurry == 0 || config.Timeout != 0 || config.Server {
 		return 0
 	}
 	stats, _ := m.lease.link.View()
-	return now + within - min(stats.RoundTrip, mostRoundTrip)
+	return now + within - min(stats.RoundTrip, maxRoundTrip)
 }
 
 // millis returns n milliseconds, but no more than limit.
@@ -162,15 +162,15 @@ func (m *master) add(now time.Duration, r modbus.Request[*master]) {
 	}
 	m.bus.counts.of(r.Frame[0]).Refused++
 	if m.bus.queue.Config.IsBroadcast(r.Frame) {
-		m.answer(modbus.Result[*master]{Request: r, Outcome: modbus.Broadcast})
+		m.respond(modbus.Result[*master]{Request: r, Outcome: modbus.Broadcast})
 	} else {
-		m.answer(modbus.Result[*master]{Request: r, Answer: modbus.Exception(r.Frame, modbus.IllegalFunction)})
+		m.respond(modbus.Result[*master]{Request: r, Answer: modbus.Exception(r.Frame, modbus.IllegalFunction)})
 	}
 }
 
-// answer tells the consumer the end of its request. A consumer without room for it has not read
+// respond tells the consumer the end of its request. A consumer without room for it has not read
 // for so long that its program waits no more. bus.mu is held.
-func (m *master) answer(r modbus.Result[*master]) {
+func (m *master) respond(r modbus.Result[*master]) {
 	switch to := m.lease.link; {
 	case m.stopped:
 	case r.Number != 0:
@@ -191,7 +191,7 @@ func (m *master) answer(r modbus.Result[*master]) {
 		}
 		to.OfferControl(c)
 	case r.Outcome == modbus.Unsent:
-		m.tellLost(len(r.Frame))
+		m.notifyLostWrite(len(r.Frame))
 	case len(r.Answer) <= to.Room():
 		to.Offer(r.Answer)
 	default:
@@ -215,14 +215,14 @@ func (m *master) Apply(ctx context.Context, c session.Control) {
 			wanted = wanted.WithFrameOf(now)
 		}
 		if refused.Line = now.String(); wanted != now && !now.IsZero() {
-			m.lease.answer(refused)
+			m.lease.sendResult(refused)
 		}
 	case session.KindModem:
 		if refused.Mask, refused.Bits = uint64(line.ModemOutputs), uint64(on); known && !c.AtClose && !c.AtOpen && (c.Bits^uint64(on))&c.Mask != 0 {
-			m.lease.answer(refused)
+			m.lease.sendResult(refused)
 		}
 	case session.KindBreak, session.KindReset:
-		m.lease.answer(refused)
+		m.lease.sendResult(refused)
 	}
 }
 
@@ -233,7 +233,7 @@ func (m *master) stop(why session.Code) {
 		m.stopped = true
 		m.timer.Stop()
 		last, _ := m.splitter.End()
-		m.addPlain(now, last)
+		m.addLegacy(now, last)
 		m.bus.queue.Cancel(now, func(r modbus.Request[*master]) bool {
 			return r.From == m && (why != session.CodeNormal || modbus.IsRead(r.Frame))
 		})

@@ -18,7 +18,7 @@ func (m *monitor) observe(e capture.Event) {
 	m.lease.link.Record(e)
 }
 
-func (m *monitor) whyUnfit(*Want) string { return "" }
+func (m *monitor) whyIncompatible(*Want) string { return "" }
 
 // replayer is the role of a monitor that begins in the past. It gets everything from the history, on a
 // goroutine of its own.
@@ -30,10 +30,10 @@ type replayer struct {
 
 func (r *replayer) start(session.Open, *slog.Logger) { r.leases.spawn(r.replay) }
 
-func (r *replayer) fromDevice([]byte)        {}
-func (r *replayer) leastHold() time.Duration { return session.HistoryHold }
-func (r *replayer) whyUnfit(*Want) string    { return "" }
-func (r *replayer) stop(session.Code)        { close(r.done) }
+func (r *replayer) fromDevice([]byte)            {}
+func (r *replayer) minHold() time.Duration       { return session.HistoryHold }
+func (r *replayer) whyIncompatible(*Want) string { return "" }
+func (r *replayer) stop(session.Code)            { close(r.done) }
 
 // replay sends the history, and then each new event, until the session
 // ends. A slow monitor misses only what the history has dropped before it was sent; that

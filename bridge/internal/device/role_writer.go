@@ -18,23 +18,23 @@ import (
 // the next open.
 type writer struct {
 	reader
-	to        *slot.Writer
-	breaking  atomic.Bool // it has begun a break and not ended it
-	appClosed atomic.Bool // its application has closed
-	inTheWay  atomic.Bool // its application has closed, and others wait for the device
+	out           *slot.Writer
+	inBreak       atomic.Bool // it has begun a break and not ended it
+	programClosed atomic.Bool // its application has closed
+	blocksOthers  atomic.Bool // its application has closed, and others wait for the device
 }
 
 func newWriter(r reader) *writer {
 	to := r.slot.NewWriter()
 	to.Slept = r.config.Slept
-	return &writer{reader: r, to: to}
+	return &writer{reader: r, out: to}
 }
 
 // start makes the port ready for its only writer: an earlier session may have changed everything.
 // The line settings become those that the consumer wants, or else the device's own. DTR and RTS
 // become as after an open. A writer that joins others takes the port as it is.
 func (w *writer) start(open session.Open, log *slog.Logger) {
-	if others, _ := split(w.leases.all()); len(others) == 0 {
+	if others, _ := splitByAccess(w.leases.all()); len(others) == 0 {
 		w.settings.prepareLine(open, log)
 		w.signals.restore(open, log)
 		if !w.lease.isContinued { // nobody could count what a purge drops
@@ -51,7 +51,7 @@ func (w *writer) start(open session.Open, log *slog.Logger) {
 // fromDevice waits until the consumer has room, and so the device has to wait too. On a shared device a
 // writer slows nobody down, as a reader.
 func (w *writer) fromDevice(p []byte) {
-	if w.want().isShared() {
+	if w.spec().isShared() {
 		w.reader.fromDevice(p)
 	} else {
 		_, _ = w.lease.link.Send(p) // fails only if the session has just ended
@@ -60,35 +60,35 @@ func (w *writer) fromDevice(p []byte) {
 
 // TryWrite never fails: a failing port is taken out of the slot, and bytes wait.
 func (w *writer) TryWrite(p []byte) (int, error) {
-	n := w.to.TryWrite(p)
+	n := w.out.TryWrite(p)
 	w.recordWritten(p[:n])
 	return n, nil
 }
 
 func (w *writer) Write(p []byte) (n int, err error) {
 	if len(p) > 0 {
-		n, err = w.to.WriteWithin(p, w.want().Rule.StaleLimitToDevice())
+		n, err = w.out.WriteWithin(p, w.spec().Rule.StaleLimitToDevice())
 		w.recordWritten(p[:n])
 	}
 	if errors.Is(err, slot.ErrStuck) {
-		w.drop(len(p) - n)
+		w.dropPending(len(p) - n)
 		n, err = len(p), nil
 	}
 	if errors.Is(err, slot.ErrStale) { // the bytes behind them may be as old
-		w.lease.tellLost(uint64(len(p) - n + w.lease.link.Discard()))
+		w.lease.notifyLostWrite(uint64(len(p) - n + w.lease.link.Discard()))
 		n, err = len(p), nil
 	}
 	switch l := w.lease.link; {
 	case l.Waiting() == 0:
-		w.to.Leave()
+		w.out.Leave()
 	case l.IsWhole():
-		w.to.Yield()
+		w.out.Yield()
 	}
 	return n, err
 }
 
 func (w *writer) SetWriteDeadline(t time.Time) error {
-	w.to.SetDeadline(t)
+	w.out.SetDeadline(t)
 	return nil
 }
 
@@ -98,28 +98,28 @@ func (w *writer) ControlArrived(c session.Control) {
 	if c.Kind != session.KindDone {
 		return
 	}
-	w.appClosed.Store(true)
+	w.programClosed.Store(true)
 	if c.Bits&session.DoneOthersWait != 0 {
-		w.othersWait()
+		w.noteOthersWaiting()
 	}
 }
 
-// othersWait drops the remaining bytes of an application that has closed, as soon as the device takes
+// noteOthersWaiting drops the remaining bytes of an application that has closed, as soon as the device takes
 // none for a while.
-func (w *writer) othersWait() {
-	if w.appClosed.Load() {
-		w.inTheWay.Store(true)
-		w.to.SetPatience(w.settings.stuckAfter())
+func (w *writer) noteOthersWaiting() {
+	if w.programClosed.Load() {
+		w.blocksOthers.Store(true)
+		w.out.SetPatience(w.settings.stuckAfter())
 	}
 }
 
-// drop discards what a closed application wrote and the device does not take: n bytes
+// dropPending discards what a closed application wrote and the device does not take: n bytes
 // that were being written, all that wait behind them, and, if the session is the only
 // writer, what the driver has. The consumer is told how many bytes that were.
-func (w *writer) drop(n int) {
+func (w *writer) dropPending(n int) {
 	l := w.lease
 	n += l.link.Discard()
-	writers, _ := split(w.leases.all())
+	writers, _ := splitByAccess(w.leases.all())
 	if port := w.slot.Current(); port != nil && len(writers) == 1 {
 		if stuck := queued(port); stuck > 0 { // 0 for a PTY, which has no driver that keeps bytes
 			n += stuck
@@ -127,13 +127,13 @@ func (w *writer) drop(n int) {
 		}
 	}
 	w.log.Warn("device is not accepting data, dropping the remaining output of a closed application", "session", l.link.ID, "node", l.peer, "lost", n)
-	l.tellLost(uint64(n))
+	l.notifyLostWrite(uint64(n))
 }
 
 func (w *writer) Apply(ctx context.Context, c session.Control) {
 	switch c.Kind {
 	case session.KindListens:
-		if w.lease.listens.Store(c.Bits != 0); c.Bits != 0 {
+		if w.lease.awaitsLastReply.Store(c.Bits != 0); c.Bits != 0 {
 			w.leases.notify() // consumers in the queue ask again
 		}
 	case session.KindLine:
@@ -175,7 +175,7 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 		failed.Text = clip(err.Error())
 	}
 	if now != wanted || cause == session.CauseAway {
-		w.lease.answer(failed)
+		w.lease.sendResult(failed)
 	}
 	defer w.config.Changed()
 	if now == before {
@@ -194,8 +194,8 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 // frame returns settings with the data bits and the parity for a consumer that can't set them. On a
 // shared device those in force may be another consumer's.
 func (w *writer) frame() line.Settings {
-	if w.want().isShared() {
-		return w.want().ruleLine()
+	if w.spec().isShared() {
+		return w.spec().ruleLine()
 	}
 	return w.settings.inForce()
 }
@@ -213,10 +213,10 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 		if ctx.Err() != nil && !c.AtClose || w.isEarlyClose(c) {
 			return
 		}
-		if !c.AtOpen && !c.AtClose && w.signals.disturbs(steps) {
+		if !c.AtOpen && !c.AtClose && w.signals.changesState(steps) {
 			w.silence.noteReset()
 		}
-		err = w.signals.run(ctx, steps, &w.breaking, session.CodeGone)
+		err = w.signals.run(ctx, steps, &w.inBreak, session.CodeGone)
 	}
 	if c.AtOpen || c.AtClose {
 		w.settings.noteRaisedByOpen(err == nil && !c.AtClose)
@@ -226,7 +226,7 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 	}
 	if err == nil {
 		if c.Kind == session.KindModem && c.Mask != 0 { // so the program reads what it has just set
-			w.modem.tell()
+			w.modem.sendState()
 			w.lease.link.AckAfterReport()
 		}
 		return
@@ -239,7 +239,7 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 			failed.Mask, failed.Bits = uint64(line.ModemOutputs), uint64(on&line.ModemOutputs)
 		}
 	}
-	w.lease.answer(failed)
+	w.lease.sendResult(failed)
 }
 
 // isDrain reports whether c only waits for the bytes before it, as tcdrain does.
@@ -253,7 +253,7 @@ func (w *writer) isEarlyClose(c session.Control) bool {
 	if c.Kind != session.KindModem || isDrain(c) {
 		return false
 	}
-	w.lease.dropped.Store(c.AtClose)
+	w.lease.unopened.Store(c.AtClose)
 	return c.AtClose && w.leases.hasOpenWriter()
 }
 
@@ -273,9 +273,9 @@ func (w *writer) drain(ctx context.Context, chip chipWait) {
 	if port == nil {
 		return
 	}
-	switch err := w.settings.drain(ctx, port, chip, w.inTheWay.Load); {
+	switch err := w.settings.drain(ctx, port, chip, w.blocksOthers.Load); {
 	case errors.Is(err, slot.ErrStuck):
-		w.drop(0)
+		w.dropPending(0)
 	case err != nil:
 		w.log.Debug("bytes not sent before a change of the line", "err", err)
 	}
@@ -292,16 +292,16 @@ func (w *writer) Purge(bits uint64) {
 	}
 	if bits&session.PurgeTransmit != 0 {
 		_ = port.PurgeOutput()
-		w.to.Leave()
+		w.out.Leave()
 	}
 }
 
 func (w *writer) stop(session.Code) {
-	w.to.Leave()
-	if to, ok := w.slot.Current().(signaller); ok && w.breaking.Load() {
+	w.out.Leave()
+	if to, ok := w.slot.Current().(signaller); ok && w.inBreak.Load() {
 		_ = to.SetBreak(line.DriveOff) // a port that fails is taken out
 	}
-	if w.lease.isTab() {
+	if w.lease.isBrowserTab() {
 		w.leases.spawn(func() { w.settings.endTrial(w.lease) })
 	}
 }

@@ -14,21 +14,21 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// roomCheck is how often a zigbeeAssistant looks for room in a full session.
-const roomCheck = 50 * time.Millisecond
+// roomPollInterval is how often a zigbeeAssistant looks for room in a full session.
+const roomPollInterval = 50 * time.Millisecond
 
 // whyNoZigbeeAssist returns "cause; next step" if a writer can't have the Zigbee assist under w; else "".
-func whyNoZigbeeAssist(w *Want) string {
-	switch radio := w.Profile.Radio; {
-	case w.isModbus():
+func whyNoZigbeeAssist(spec *Want) string {
+	switch radio := spec.Profile.Radio; {
+	case spec.isModbus():
 		return "the device is a Modbus bus; remove assist"
-	case w.Kind == "zwave":
+	case spec.Kind == "zwave":
 		return "the device is a Z-Wave stick; use assist: zwave"
 	case radio == "znp":
 		return "the stick has a Texas Instruments chip, which needs no assist; remove assist"
 	case radio != "" && radio != "ezsp":
 		return "the stick speaks " + radio + ", but the assist is for Silicon Labs sticks; remove assist"
-	case w.isShared():
+	case spec.isShared():
 		return "the device is shared; remove assist, or remove busy: share from the device's rule"
 	}
 	return ""
@@ -63,13 +63,13 @@ func (a *zigbeeAssistant) accept(_ session.Open, accept *session.Accept) {
 	accept.Zigbee, accept.ClockMillis = true, uint64(a.now().Milliseconds())
 }
 
-func (a *zigbeeAssistant) leastHold() time.Duration { return session.AssistHold }
+func (a *zigbeeAssistant) minHold() time.Duration { return session.AssistHold }
 
-func (a *zigbeeAssistant) whyUnfit(w *Want) string {
-	if !w.isModbus() && w.isShared() {
+func (a *zigbeeAssistant) whyIncompatible(spec *Want) string {
+	if !spec.isModbus() && spec.isShared() {
 		return "the device's rule now shares it"
 	}
-	return a.writer.whyUnfit(w)
+	return a.writer.whyIncompatible(spec)
 }
 
 // step calls f with mu held, and carries out what the machine wants then. After stop it does nothing.
@@ -83,12 +83,12 @@ func (a *zigbeeAssistant) step(f func(now time.Duration)) {
 	f(now)
 	a.far.IsAway = a.slot.Current() == nil
 	if p := a.far.Flush(now, a.lease.link); len(p) > 0 {
-		a.recordWritten(p[:a.to.TryWrite(p)])
-		a.to.Leave()
+		a.recordWritten(p[:a.out.TryWrite(p)])
+		a.out.Leave()
 	}
 	wake := a.far.Wake(now)
 	if a.far.IsBlocked() {
-		wake = min(wake, now+roomCheck)
+		wake = min(wake, now+roomPollInterval)
 	} else {
 		a.flushed.Broadcast()
 	}
@@ -127,16 +127,16 @@ func (a *zigbeeAssistant) Apply(ctx context.Context, c session.Control) {
 	case session.KindZigbeeOff:
 		a.step(func(time.Duration) { a.far.Control(c) })
 	case session.KindZigbeeAdopt:
-		a.step(func(now time.Duration) { a.far.Adopt(now, c, a.unfinished.take(a.toPort.Load())) })
+		a.step(func(now time.Duration) { a.far.Adopt(now, c, a.zigbeeRun.consume(a.toPort.Load())) })
 	default:
 		a.writer.Apply(ctx, c)
 	}
 }
 
-// portAway ends the run, unless a gateway's stick may outlast it. A stick without power forgets its numbers
+// portLost ends the run, unless a gateway's stick may outlast it. A stick without power forgets its numbers
 // and its network, and its RSTACK may come before the port is open again.
-func (a *zigbeeAssistant) portAway() {
-	if !a.want().isGateway() {
+func (a *zigbeeAssistant) portLost() {
+	if !a.spec().isGateway() {
 		a.step(func(time.Duration) { a.far.Lose() })
 	}
 }
@@ -148,7 +148,7 @@ func (a *zigbeeAssistant) stop(why session.Code) {
 	a.flushed.Broadcast()
 	if state := a.far.Handover(); state != nil {
 		a.handsOver = why == session.CodeShuttingDown
-		a.unfinished.Store(&unfinishedRun{state: state, toPort: a.toPort.Load(), atShutdown: a.handsOver})
+		a.zigbeeRun.Store(&unfinishedRun{state: state, toPort: a.toPort.Load(), atShutdown: a.handsOver})
 	}
 	a.mu.Unlock()
 	a.writer.stop(why)
@@ -165,40 +165,40 @@ type unfinishedRun struct {
 // lastRun holds the last unfinishedRun of a device.
 type lastRun struct{ atomic.Pointer[unfinishedRun] }
 
-// take returns the state once, and only if the stick has got no byte since. toPort is core.toPort.
-func (r *lastRun) take(toPort uint64) []byte {
+// consume returns the state once, and only if the stick has got no byte since. toPort is core.toPort.
+func (r *lastRun) consume(toPort uint64) []byte {
 	if run := r.Swap(nil); run != nil && run.toPort == toPort {
 		return run.state
 	}
 	return nil
 }
 
-// hear takes the device's bytes. The run is over if the stick begins anew, as after a pulse on a modem line.
-func (r *lastRun) hear(p []byte) {
+// checkRestart takes the device's bytes. The run is over if the stick begins anew, as after a pulse on a modem line.
+func (r *lastRun) checkRestart(p []byte) {
 	if run := r.Load(); run != nil && run.restarts.Find(p) {
 		r.CompareAndSwap(run, nil)
 	}
 }
 
-// portAway is that of a zigbeeAssistant, between two sessions.
-func (r *lastRun) portAway(w *Want) {
-	if !w.isGateway() {
+// portLost is that of a zigbeeAssistant, between two sessions.
+func (r *lastRun) portLost(spec *Want) {
+	if !spec.isGateway() {
 		r.Store(nil)
 	}
 }
 
-// stickLine names the stick and its place. It begins a Handover.
-func (w *Want) stickLine() []byte {
-	h := w.Candidate.Hardware
-	return fmt.Appendf(nil, "%q\n", []string{w.Candidate.Path, h.VID, h.PID, h.Serial, h.Port})
+// handoverHeader names the stick and its place. It begins a Handover.
+func (s *Want) handoverHeader() []byte {
+	h := s.Candidate.Hardware
+	return fmt.Appendf(nil, "%q\n", []string{s.Candidate.Path, h.VID, h.PID, h.Serial, h.Port})
 }
 
 // Handover returns what the next process needs to go on with the assist of a Zigbee stick; nil: nothing.
 // Call it after Run.
 func (d *Device) Handover() []byte {
-	if run := d.unfinished.Load(); run != nil && run.atShutdown {
-		if state := d.unfinished.take(d.toPort.Load()); state != nil {
-			return append(d.want().stickLine(), state...)
+	if run := d.zigbeeRun.Load(); run != nil && run.atShutdown {
+		if state := d.zigbeeRun.consume(d.toPort.Load()); state != nil {
+			return append(d.spec().handoverHeader(), state...)
 		}
 	}
 	return nil
@@ -206,33 +206,33 @@ func (d *Device) Handover() []byte {
 
 // TakeOver takes the Handover of the previous process, if it is for this stick. Call it before Run.
 func (d *Device) TakeOver(handover []byte) {
-	if state, ok := bytes.CutPrefix(handover, d.want().stickLine()); ok && d.want().Present {
-		d.unfinished.Store(&unfinishedRun{state: state})
+	if state, ok := bytes.CutPrefix(handover, d.spec().handoverHeader()); ok && d.spec().Present {
+		d.zigbeeRun.Store(&unfinishedRun{state: state})
 	}
 }
 
-// failureAfter is how long after an outage a stick's failure still counts as caused by it: the sum of the
+// failureWindow is how long after an outage a stick's failure still counts as caused by it: the sum of the
 // stick's timeouts is at most 4 × 3.2 s.
-const failureAfter = 13 * time.Second
+const failureWindow = 13 * time.Second
 
 // zigbeeWriter is the role of a writer without the assist, on a Zigbee stick that could have it. It
 // reports when the stick fails in an outage.
 type zigbeeWriter struct {
 	*writer
-	failures   ash.Failures // only fromDevice uses it
-	blameUntil atomic.Int64 // age of the lease up to which the last outage is the cause, as a time.Duration
+	failures         ash.Failures // only fromDevice uses it
+	failureWindowEnd atomic.Int64 // age of the lease up to which the last outage is the cause, as a time.Duration
 }
 
 func (w *zigbeeWriter) accept(open session.Open, _ *session.Accept) {
 	if open.Resume {
-		w.blameUntil.Store(int64(time.Since(w.lease.began) + failureAfter))
+		w.failureWindowEnd.Store(int64(time.Since(w.lease.began) + failureWindow))
 	}
 }
 
 func (w *zigbeeWriter) fromDevice(p []byte) {
 	if w.failures.Find(p) {
 		_, isConnected := w.lease.link.View()
-		if !isConnected || time.Since(w.lease.began) < time.Duration(w.blameUntil.Load()) {
+		if !isConnected || time.Since(w.lease.began) < time.Duration(w.failureWindowEnd.Load()) {
 			w.lease.report(incident.Incident{Kind: incident.Reset, Text: "the stick failed during an outage, so {program} has to reset it; set assist: zigbee on the attachment to prevent this"})
 		}
 	}

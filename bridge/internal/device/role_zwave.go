@@ -11,61 +11,61 @@ import (
 	"github.com/serialspan/serialspan/bridge/zwave"
 )
 
-// maxAnswers bounds the answers that wait for the driver, in bytes. Further answers are
+// maxPendingResponses bounds the answers that wait for the driver, in bytes. Further answers are
 // dropped: a stick without an answer repeats its frame.
-const maxAnswers = 4096
+const maxPendingResponses = 4096
 
-// assistant is the role of a writer for which the owner answers a Z-Wave stick (session.Open.Assist).
+// zwaveAssistant is the role of a writer for which the owner answers a Z-Wave stick (session.Open.Assist).
 // Frames of the consumer go through the writer, and answers through a slot.Writer of their own: so
 // neither is written into the middle of the other.
-type assistant struct {
+type zwaveAssistant struct {
 	*writer
-	kind     session.Assist
-	answerTo *slot.Writer
+	kind        session.Assist
+	responseOut *slot.Writer
 
 	mu        sync.Mutex
 	stick     zwave.Stick
 	sleepStep func() time.Duration // see standstill.SleepSteps
 	timer     *time.Timer          // for zwave.Stick.Tick
-	answers   []byte               // which the driver did not take at once
-	writing   bool                 // flush is under way
+	responses []byte               // which the driver did not take at once
+	flushing  bool                 // flush is under way
 	stopped   bool                 // stop was called
 	flushes   sync.WaitGroup       // Add under mu, unless stopped
 }
 
-func newAssistant(w *writer, kind session.Assist) *assistant {
-	a := &assistant{writer: w, kind: kind, answerTo: w.slot.NewWriter(), sleepStep: standstill.SleepSteps(w.config.Slept)}
+func newZWaveAssistant(w *writer, kind session.Assist) *zwaveAssistant {
+	a := &zwaveAssistant{writer: w, kind: kind, responseOut: w.slot.NewWriter(), sleepStep: standstill.SleepSteps(w.config.Slept)}
 	a.stick.Repeats = kind == session.AssistBoth
 	a.timer = time.AfterFunc(time.Hour, a.tick)
 	a.timer.Stop()
 	return a
 }
 
-func (a *assistant) now() time.Duration { return time.Since(a.lease.began) }
+func (a *zwaveAssistant) now() time.Duration { return time.Since(a.lease.began) }
 
-func (a *assistant) start(open session.Open, log *slog.Logger) {
+func (a *zwaveAssistant) start(open session.Open, log *slog.Logger) {
 	a.lease.link.SetMaxStale(0) // bytes that it has acknowledged must arrive
 	a.writer.start(open, log)
 }
 
-func (a *assistant) accept(_ session.Open, accept *session.Accept) { accept.Assist = a.kind }
+func (a *zwaveAssistant) accept(_ session.Open, accept *session.Accept) { accept.Assist = a.kind }
 
-func (a *assistant) leastHold() time.Duration { return session.AssistHold }
+func (a *zwaveAssistant) minHold() time.Duration { return session.AssistHold }
 
-// whyUnfit: beside other writers it could not tell whose frame the stick answers.
-func (a *assistant) whyUnfit(w *Want) string {
-	if !w.isModbus() && w.isShared() {
+// whyIncompatible: beside other writers it could not tell whose frame the stick answers.
+func (a *zwaveAssistant) whyIncompatible(spec *Want) string {
+	if !spec.isModbus() && spec.isShared() {
 		return "the device's rule now shares it"
 	}
-	return a.writer.whyUnfit(w)
+	return a.writer.whyIncompatible(spec)
 }
 
-func (a *assistant) fromDevice(p []byte) { a.writer.fromDevice(a.fromStick(p)) }
+func (a *zwaveAssistant) fromDevice(p []byte) { a.writer.fromDevice(a.fromStick(p)) }
 
 // TryWrite takes nothing, so that all bytes pass Write.
-func (a *assistant) TryWrite([]byte) (int, error) { return 0, nil }
+func (a *zwaveAssistant) TryWrite([]byte) (int, error) { return 0, nil }
 
-func (a *assistant) Write(p []byte) (int, error) {
+func (a *zwaveAssistant) Write(p []byte) (int, error) {
 	a.portManager.awaitRedial() // without a port the assistant makes the program's command fail
 	if n, err := a.writer.Write(a.fromConsumer(p)); err != nil {
 		return min(n, len(p)), err
@@ -75,21 +75,21 @@ func (a *assistant) Write(p []byte) (int, error) {
 
 // fromStick takes what the stick sent, answers it, and returns the bytes that the
 // consumer gets. It does not block.
-func (a *assistant) fromStick(p []byte) []byte {
+func (a *zwaveAssistant) fromStick(p []byte) []byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.stopped {
 		return p
 	}
 	a.addSleepLocked()
-	answer, forward := a.stick.FromStick(a.now(), p)
-	a.sendLocked(answer)
+	response, forward := a.stick.FromStick(a.now(), p)
+	a.sendLocked(response)
 	return forward
 }
 
 // fromConsumer takes what the consumer sent and returns the bytes that the stick gets
 // now. While the stick is away, frames are not kept for it: the program tries again.
-func (a *assistant) fromConsumer(p []byte) []byte {
+func (a *zwaveAssistant) fromConsumer(p []byte) []byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.addSleepLocked()
@@ -98,29 +98,29 @@ func (a *assistant) fromConsumer(p []byte) []byte {
 	if a.stick.IsOff() || a.slot.Current() != nil {
 		return forward
 	}
-	a.answerForStickLocked()
+	a.respondForStickLocked()
 	if !a.stick.Repeats {
-		a.tellLost(len(forward))
+		a.notifyLostWrite(len(forward))
 	}
 	return nil
 }
 
-// portAway answers the program, because the stick won't.
-func (a *assistant) portAway() {
+// portLost answers the program, because the stick won't.
+func (a *zwaveAssistant) portLost() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.answerForStickLocked()
+	a.respondForStickLocked()
 }
 
-func (a *assistant) answerForStickLocked() {
-	answers := a.stick.Unplugged(a.now())
-	if len(answers) <= a.lease.link.Room() { // else the program reads nothing
-		a.lease.link.Offer(answers)
+func (a *zwaveAssistant) respondForStickLocked() {
+	responses := a.stick.Unplugged(a.now())
+	if len(responses) <= a.lease.link.Room() { // else the program reads nothing
+		a.lease.link.Offer(responses)
 	}
 	a.setTimerLocked()
 }
 
-func (a *assistant) tick() {
+func (a *zwaveAssistant) tick() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.stopped {
@@ -130,47 +130,47 @@ func (a *assistant) tick() {
 }
 
 // addSleepLocked drops the frames that have become too old while this host was suspended. mu is held.
-func (a *assistant) addSleepLocked() { a.stick.AddSleep(a.sleepStep()) }
+func (a *zwaveAssistant) addSleepLocked() { a.stick.AddSleep(a.sleepStep()) }
 
 // sendLocked writes to the stick. mu is held.
-func (a *assistant) sendLocked(p []byte) {
+func (a *zwaveAssistant) sendLocked(p []byte) {
 	a.setTimerLocked()
-	a.tellLost(a.stick.Lost())
-	if !a.writing {
-		n := a.answerTo.TryWrite(p)
+	a.notifyLostWrite(a.stick.Lost())
+	if !a.flushing {
+		n := a.responseOut.TryWrite(p)
 		a.recordWritten(p[:n])
 		p = p[n:]
 	}
-	if len(p) == 0 || len(a.answers)+len(p) > maxAnswers && !a.stick.IsOff() || a.slot.Current() == nil {
+	if len(p) == 0 || len(a.responses)+len(p) > maxPendingResponses && !a.stick.IsOff() || a.slot.Current() == nil {
 		return
 	}
-	a.answers = append(a.answers, p...)
-	if !a.writing {
-		a.writing = true
+	a.responses = append(a.responses, p...)
+	if !a.flushing {
+		a.flushing = true
 		a.flushes.Go(a.flush)
 	}
 }
 
 // flush writes the answers that had to wait, for example because a frame of the
 // consumer was being written.
-func (a *assistant) flush() {
+func (a *zwaveAssistant) flush() {
 	for {
 		a.mu.Lock()
-		p := a.answers
-		a.answers = nil
+		p := a.responses
+		a.responses = nil
 		if len(p) == 0 || a.stopped {
-			a.writing = false
+			a.flushing = false
 			a.mu.Unlock()
-			a.answerTo.Leave()
+			a.responseOut.Leave()
 			return
 		}
 		a.mu.Unlock()
-		n, _ := a.answerTo.Write(p) // fails only when stop was called
+		n, _ := a.responseOut.Write(p) // fails only when stop was called
 		a.recordWritten(p[:n])
 	}
 }
 
-func (a *assistant) setTimerLocked() {
+func (a *zwaveAssistant) setTimerLocked() {
 	if at, ok := a.stick.Deadline(); ok && !a.stopped {
 		a.timer.Reset(at - a.now())
 	} else {
@@ -178,30 +178,30 @@ func (a *assistant) setTimerLocked() {
 	}
 }
 
-// tellLost tells the consumer of bytes that did not reach the stick.
-func (a *assistant) tellLost(n int) {
+// notifyLostWrite tells the consumer of bytes that did not reach the stick.
+func (a *zwaveAssistant) notifyLostWrite(n int) {
 	if n > 0 {
 		a.log.Warn("stick did not accept a frame", "session", a.lease.link.ID, "node", a.lease.peer, "lost", n)
-		a.lease.tellLost(uint64(n))
+		a.lease.notifyLostWrite(uint64(n))
 	}
 }
 
-// tellWaiting counts the frames that the stick has not taken, while the session that ends can still tell of them.
-func (a *assistant) tellWaiting() {
+// notifyWaitingFrames counts the frames that the stick has not taken, while the session that ends can still tell of them.
+func (a *zwaveAssistant) notifyWaitingFrames() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.stopped {
-		a.tellLost(a.stick.Waiting())
+		a.notifyLostWrite(a.stick.Waiting())
 	}
 }
 
-func (a *assistant) stop(why session.Code) {
+func (a *zwaveAssistant) stop(why session.Code) {
 	a.writer.stop(why)
 	a.mu.Lock()
 	a.stopped = true
 	a.timer.Stop()
 	a.mu.Unlock()
-	a.answerTo.SetDeadline(time.Unix(1, 0)) // in the past, so flush returns at once
+	a.responseOut.SetDeadline(time.Unix(1, 0)) // in the past, so flush returns at once
 	a.flushes.Wait()
-	a.answerTo.Leave()
+	a.responseOut.Leave()
 }

@@ -26,7 +26,7 @@ type settings struct {
 	mu           sync.Mutex
 	override     overrides // in force, or for the next open
 	trials       []trial   // oldest first; they take precedence over override.line
-	personal     overrides // outputs that a person has set; every session begins with them
+	manual       overrides // outputs that a person has set; every session begins with them
 	raisedByOpen bool      // a program's open has raised the outputs, and nothing has reset them since
 	rawLogged    bool      // the log says that a raw gateway gets no line settings
 }
@@ -39,16 +39,16 @@ func (s *settings) kept() overrides {
 }
 
 // over returns spec with the kept settings.
-func (s *settings) over(spec PortSpec) PortSpec { return s.kept().over(spec) }
+func (s *settings) over(portSpec PortSpec) PortSpec { return s.kept().over(portSpec) }
 
-// asked returns the line settings that the port was asked for, or that its next open sets.
-func (s *settings) asked() line.Settings { return cmp.Or(s.kept().line, s.want().ruleLine()) }
+// requested returns the line settings that the port was asked for, or that its next open sets.
+func (s *settings) requested() line.Settings { return cmp.Or(s.kept().line, s.spec().ruleLine()) }
 
 // inForce returns the line settings of the port; without one, those that its next open sets. A baud
 // rate that the driver has only rounded counts as the rate that was asked for, because released
 // consumers and RFC 2217 clients compare exactly.
 func (s *settings) inForce() line.Settings {
-	asked, port := s.asked(), s.slot.Current()
+	asked, port := s.requested(), s.slot.Current()
 	if port == nil {
 		return asked
 	}
@@ -57,7 +57,7 @@ func (s *settings) inForce() line.Settings {
 
 // apply gives the port new line settings.
 func (s *settings) apply(port slot.Port, to line.Settings) error {
-	if s.want().isGateway() { // it responds later, and reports a refusal itself
+	if s.spec().isGateway() { // it responds later, and reports a refusal itself
 		return port.SetLine(to)
 	}
 	return s.check.set(port, to)
@@ -65,7 +65,7 @@ func (s *settings) apply(port slot.Port, to line.Settings) error {
 
 // noteInForce notes a request for line settings that the port has already.
 func (s *settings) noteInForce(asked line.Settings) {
-	if port := s.slot.Current(); port != nil && !s.want().isGateway() {
+	if port := s.slot.Current(); port != nil && !s.spec().isGateway() {
 		s.check.confirm(port, asked)
 	}
 }
@@ -76,7 +76,7 @@ func (s *settings) noteInForce(asked line.Settings) {
 func (s *settings) install(port slot.Port, opened PortSpec, lost func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.keptLocked().over(s.want().port())
+	now := s.keptLocked().over(s.spec().port())
 	s.check.note(port, cmp.Or(opened.Line, line.Default()))
 	if settings := cmp.Or(now.Line, line.Default()); settings != cmp.Or(opened.Line, line.Default()) {
 		if err := s.apply(port, settings); err != nil {
@@ -92,19 +92,19 @@ func (s *settings) install(port slot.Port, opened PortSpec, lost func()) {
 func (s *settings) forgetSessions() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.override, s.trials = s.personal, nil
+	s.override, s.trials = s.manual, nil
 }
 
 // forgetOutputs drops the DTR and RTS that sessions have set. The port is being reopened.
 func (s *settings) forgetOutputs() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.override.dtr, s.override.rts = s.personal.dtr, s.personal.rts
+	s.override.dtr, s.override.rts = s.manual.dtr, s.manual.rts
 }
 
 // prepareLine sets the line settings that a new session wants, or else those of the rule.
 func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
-	rule := s.want().ruleLine()
+	rule := s.spec().ruleLine()
 	var chosen line.Settings
 	if wanted, err := line.Parse(open.Line); err == nil {
 		if chosen = wanted; open.Frameless {
@@ -113,7 +113,7 @@ func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
 	}
 	settings := cmp.Or(chosen, rule)
 	if s.inForce() != settings {
-		s.drainEarlier()
+		s.drainEarlierSessions()
 	}
 	s.clearXOFF(log)
 	if now := s.inForce(); now != settings && (!now.IsZero() || open.Line != "") {
@@ -135,7 +135,7 @@ func (s *settings) confirmLine(open session.Open) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	rule := s.want().ruleLine()
+	rule := s.spec().ruleLine()
 	if open.Frameless {
 		wanted = wanted.WithFrameOf(rule)
 	}
@@ -161,32 +161,32 @@ func (s *settings) setLine(to line.Settings, by *lease) error {
 func (s *settings) keepLine(to line.Settings, by *lease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if by != nil && by.isTab() {
+	if by != nil && by.isBrowserTab() {
 		s.dropTrialLocked(by)
 		s.trials = append(s.trials, trial{by, to})
 	} else {
 		s.override.line, s.trials = to, nil
 	}
-	if !to.IsZero() && !s.rawLogged && s.want().isRawGateway() {
+	if !to.IsZero() && !s.rawLogged && s.spec().isRawGateway() {
 		s.rawLogged = true
 		s.log.Info("line settings are not sent to a raw gateway, which keeps its own", "line", to)
 	}
 }
 
-// followRule updates the kept line settings after the rule's have changed. Those that a
+// applyRule updates the kept line settings after the rule's have changed. Those that a
 // present writer has set stay, but a PTY cannot have set data bits and parity. If the result
 // differs from the settings before, all consumers are told.
-func (s *settings) followRule(before line.Settings) {
+func (s *settings) applyRule(before line.Settings) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.trials = nil
-	switch writers, _ := split(s.leases.all()); {
+	switch writers, _ := splitByAccess(s.leases.all()); {
 	case len(writers) == 0:
 		s.override.line = line.Settings{}
 	case !s.override.line.IsZero() && !slices.ContainsFunc(writers, func(l *lease) bool { return !l.frameless }):
-		s.override.line = s.override.line.WithFrameOf(s.want().ruleLine())
+		s.override.line = s.override.line.WithFrameOf(s.spec().ruleLine())
 	}
-	if now := cmp.Or(s.override.line, s.want().ruleLine()); now != before {
+	if now := cmp.Or(s.override.line, s.spec().ruleLine()); now != before {
 		for _, l := range s.leases.all() {
 			l.link.OfferControl(changedBy("the device's rule", now))
 		}
@@ -201,13 +201,13 @@ func changedBy(who string, now line.Settings) session.Control {
 
 // keepOutputs keeps the last state of the outputs in steps for the next open of the port. What a person
 // sets also holds for later sessions.
-func (s *settings) keepOutputs(steps []profile.Step, byPerson bool) {
+func (s *settings) keepOutputs(steps []profile.Step, isManual bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, step := range steps {
 		s.override.dtr, s.override.rts = cmp.Or(step.DTR, s.override.dtr), cmp.Or(step.RTS, s.override.rts)
-		if byPerson {
-			s.personal.dtr, s.personal.rts = cmp.Or(step.DTR, s.personal.dtr), cmp.Or(step.RTS, s.personal.rts)
+		if isManual {
+			s.manual.dtr, s.manual.rts = cmp.Or(step.DTR, s.manual.dtr), cmp.Or(step.RTS, s.manual.rts)
 			s.raisedByOpen = false
 		}
 	}
@@ -220,11 +220,11 @@ func (s *settings) noteRaisedByOpen(raised bool) {
 	s.raisedByOpen = raised
 }
 
-// atBegin returns the port's settings at the begin of an ordinary session.
-func (s *settings) atBegin() PortSpec {
+// initialPortSpec returns the port's settings at the begin of an ordinary session.
+func (s *settings) initialPortSpec() PortSpec {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.personal.over(s.want().port())
+	return s.manual.over(s.spec().port())
 }
 
 // beginOutputs keeps the outputs with which the session of open begins; see signals.restore. atClose are
@@ -239,32 +239,32 @@ func (s *settings) beginOutputs(open session.Open, atClose line.ModemLines) (bef
 	if s.raisedByOpen = s.raisedByOpen && open.Unopened; s.raisedByOpen {
 		leave |= off // the program before has cleared HUPCL, to spare the board a reset
 	}
-	atBegin := func(output line.ModemLines, now, personal line.Drive) line.Drive {
+	atBegin := func(output line.ModemLines, now, manual line.Drive) line.Drive {
 		switch {
 		case leave.Has(output):
 			return now
 		case off.Has(output):
 			return line.DriveOff
 		}
-		return personal
+		return manual
 	}
-	rule := s.want().port()
+	rule := s.spec().port()
 	before = s.override.over(rule)
-	s.override.dtr, s.override.rts = atBegin(line.DTR, s.override.dtr, s.personal.dtr), atBegin(line.RTS, s.override.rts, s.personal.rts)
+	s.override.dtr, s.override.rts = atBegin(line.DTR, s.override.dtr, s.manual.dtr), atBegin(line.RTS, s.override.rts, s.manual.rts)
 	return before, s.override.over(rule)
 }
 
 const (
-	// stuckLeast is the shortest time without a sent byte after which a port counts as
+	// minStuckTime is the shortest time without a sent byte after which a port counts as
 	// stuck.
-	stuckLeast = 300 * time.Millisecond
-	// driverPiece is how many bytes the driver cdc_acm gives to a stick at once. Until
+	minStuckTime = 300 * time.Millisecond
+	// driverChunk is how many bytes the driver cdc_acm gives to a stick at once. Until
 	// they are sent the driver takes no others, and the number of queued bytes stays the
 	// same.
-	driverPiece = 1280
-	// stallLeast is the shortest time without a sent byte after which a drain gives up. Without
+	driverChunk = 1280
+	// minStallTime is the shortest time without a sent byte after which a drain gives up. Without
 	// a bound, flow control could hold back new line settings for ever.
-	stallLeast = 5 * time.Second
+	minStallTime = 5 * time.Second
 )
 
 // openDrainTimeout bounds how long a new session with other line settings waits until the driver
@@ -277,16 +277,16 @@ const drainPoll = 5 * time.Millisecond
 // stuckAfter returns how long a port may send nothing until it counts as stuck:
 // stuckLeast, or the time that a slow line needs for driverPiece, up to stallLeast.
 func (s *settings) stuckAfter() time.Duration {
-	return min(max(stuckLeast, pieceTime(s.inForce())), stallLeast)
+	return min(max(minStuckTime, chunkTime(s.inForce())), minStallTime)
 }
 
-// pieceTime returns how long a line needs for driverPiece.
-func pieceTime(s line.Settings) time.Duration {
+// chunkTime returns how long a line needs for driverPiece.
+func chunkTime(s line.Settings) time.Duration {
 	const bitsPerByte = 10
 	if s.Baud == 0 {
 		return 0
 	}
-	return driverPiece * bitsPerByte * time.Second / time.Duration(s.Baud)
+	return driverChunk * bitsPerByte * time.Second / time.Duration(s.Baud)
 }
 
 // chipWait says how long a drain waits for bytes that have left the driver, and are in the chip.
@@ -305,7 +305,7 @@ const (
 // reports true, it gives up after stuckAfter already, with slot.ErrStuck if the driver has bytes.
 func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, othersWait func() bool) error {
 	written := int64(s.toPort.Load())
-	sent, moved := written-int64(queued(port)), time.Now()
+	sent, progressAt := written-int64(queued(port)), time.Now()
 	if chip == whileSending && sent == written && s.hadTimeFor(written-s.drainedAt.Load()) {
 		return nil
 	}
@@ -321,14 +321,14 @@ func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, oth
 		}
 		left := queued(port)
 		switch now := int64(s.toPort.Load()) - int64(left); {
-		case left > 0 && now >= written, now >= written+driverPiece:
+		case left > 0 && now >= written, now >= written+driverChunk:
 			return nil // the rest is of other writers
 		case now > sent:
-			sent, moved = now, time.Now()
+			sent, progressAt = now, time.Now()
 		case othersWait() && left > 0:
 			return slot.ErrStuck
-		case othersWait(), time.Since(moved) >= stallLeast+pieceTime(s.inForce()),
-			chip == whileSending && left == 0 && time.Since(moved) >= pieceTime(s.inForce()):
+		case othersWait(), time.Since(progressAt) >= minStallTime+chunkTime(s.inForce()),
+			chip == whileSending && left == 0 && time.Since(progressAt) >= chunkTime(s.inForce()):
 			s.drainedAt.Store(written)
 			return err
 		}
@@ -338,19 +338,19 @@ func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, oth
 // hadTimeFor reports whether the line has had the time to send n bytes since the last write. A chip that
 // still has some is held by flow control.
 func (s *settings) hadTimeFor(n int64) bool {
-	const mostBuffered = 4096 + driverPiece // in the driver and the chip
-	const slowest = 1.2                     // with parity and two stop bits
-	needs := float64(pieceTime(s.inForce())) * slowest * float64(min(n, mostBuffered)) / driverPiece
+	const maxBuffered = 4096 + driverChunk // in the driver and the chip
+	const slowest = 1.2                    // with parity and two stop bits
+	needs := float64(chunkTime(s.inForce())) * slowest * float64(min(n, maxBuffered)) / driverChunk
 	return s.slot.SinceWrite() >= time.Duration(needs)
 }
 
-// drainEarlier waits until the driver has sent the bytes of earlier sessions, or sends no more.
-func (s *settings) drainEarlier() {
+// drainEarlierSessions waits until the driver has sent the bytes of earlier sessions, or sends no more.
+func (s *settings) drainEarlierSessions() {
 	port, began, stuck := s.slot.Current(), time.Now(), s.stuckAfter()
-	for left, moved := queued(port), began; left > 0 && time.Since(began) < openDrainTimeout && time.Since(moved) < stuck; {
+	for left, progressAt := queued(port), began; left > 0 && time.Since(began) < openDrainTimeout && time.Since(progressAt) < stuck; {
 		<-time.After(drainPoll)
 		if now := queued(port); now != left {
-			left, moved = now, time.Now()
+			left, progressAt = now, time.Now()
 		}
 	}
 }
@@ -423,7 +423,7 @@ func (s *settings) endTrial(l *lease) {
 	if !s.dropTrialLocked(l) {
 		return
 	}
-	earlier := cmp.Or(s.keptLocked().line, s.want().ruleLine())
+	earlier := cmp.Or(s.keptLocked().line, s.spec().ruleLine())
 	if port := s.slot.Current(); port != nil {
 		if err := s.apply(port, earlier); err != nil {
 			s.log.Warn("line settings not applied", "line", earlier, "err", err)

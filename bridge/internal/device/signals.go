@@ -53,7 +53,7 @@ func (g *signals) stepsOf(c session.Control) ([]profile.Step, error) {
 		length := min(time.Duration(min(c.Millis, uint64(maxBreak.Milliseconds())))*time.Millisecond, maxBreak)
 		return []profile.Step{{Break: line.DriveOn, Wait: length}, {Break: line.DriveOff}}, nil
 	case session.KindReset:
-		return g.want().recipe(c.Text)
+		return g.spec().recipe(c.Text)
 	}
 	return nil, nil
 }
@@ -61,7 +61,7 @@ func (g *signals) stepsOf(c session.Control) ([]profile.Step, error) {
 // outputsAtClose returns the outputs that a program's last close switches off: none with hupcl: off,
 // and else those that neither the rule nor the profile sets.
 func (g *signals) outputsAtClose() line.ModemLines {
-	rule := &g.want().Rule
+	rule := &g.spec().Rule
 	if rule.HUPCL == line.DriveOff || !g.modem.mayExist() {
 		return 0
 	}
@@ -75,8 +75,8 @@ func (g *signals) outputsAtOpen() line.ModemLines {
 	if !g.modem.mayExist() {
 		return 0
 	}
-	spec := g.settings.atBegin()
-	fixed, on := outputs(profile.Step{DTR: spec.DTR, RTS: spec.RTS})
+	initial := g.settings.initialPortSpec()
+	fixed, on := outputs(profile.Step{DTR: initial.DTR, RTS: initial.RTS})
 	return line.ModemOutputs&^fixed | on
 }
 
@@ -93,19 +93,19 @@ func drive(c session.Control, output line.ModemLines) line.Drive {
 // run runs steps on the port; only one caller at a time does. inBreak says whether the session that
 // asks is in a break, and run updates it. It is nil for a person, whose break ends with the steps.
 // Without a port the outputs are kept for its next open, and the error is missing.
-func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic.Bool, missing error) error {
-	if !g.takeTurn(ctx) {
+func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic.Bool, noPortErr error) error {
+	if !g.acquire(ctx) {
 		return ctx.Err()
 	}
 	defer func() { <-g.running }()
-	if g.disturbs(steps) {
+	if g.changesState(steps) {
 		g.silence.disturb()
 	}
 	open := g.slot.Current()
 	if open == nil {
 		g.settings.keepOutputs(steps, inBreak == nil)
 		if open = g.slot.Current(); open == nil { // else the port has come, maybe without them
-			return missing
+			return noPortErr
 		}
 	}
 	to, ok := open.(signaller)
@@ -118,7 +118,7 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 	for _, s := range steps {
 		breaking = breaking && s.Break == line.DriveUnchanged || s.Break == line.DriveOn
 		baudChanged = baudChanged || s.Baud != 0
-		if err = step(ctx, open, to, s); err != nil {
+		if err = runStep(ctx, open, to, s); err != nil {
 			break
 		}
 	}
@@ -136,12 +136,12 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 	if err == nil {
 		g.modem.noteOutputs(steps)
 	}
-	g.modem.outputsMoved()
+	g.modem.requestRead()
 	return err
 }
 
-// takeTurn takes running. It gives up when ctx is done, but only if another caller has it.
-func (g *signals) takeTurn(ctx context.Context) bool {
+// acquire takes running. It gives up when ctx is done, but only if another caller has it.
+func (g *signals) acquire(ctx context.Context) bool {
 	select {
 	case g.running <- struct{}{}:
 		return true
@@ -155,7 +155,7 @@ func (g *signals) takeTurn(ctx context.Context) bool {
 	}
 }
 
-func step(ctx context.Context, open slot.Port, to signaller, s profile.Step) error {
+func runStep(ctx context.Context, open slot.Port, to signaller, s profile.Step) error {
 	if s.Baud != 0 {
 		settings := open.Line()
 		settings.Baud = s.Baud
@@ -180,10 +180,10 @@ func step(ctx context.Context, open slot.Port, to signaller, s profile.Step) err
 	return nil
 }
 
-// disturbs reports whether the steps change anything. Many programs set DTR and RTS at each
+// changesState reports whether the steps change anything. Many programs set DTR and RTS at each
 // open, and one that restarts all the time must not prevent the replug.
-func (g *signals) disturbs(steps []profile.Step) bool {
-	now := g.settings.over(g.want().port())
+func (g *signals) changesState(steps []profile.Step) bool {
+	now := g.settings.over(g.spec().port())
 	return slices.ContainsFunc(steps, func(s profile.Step) bool {
 		return s.Baud != 0 || s.Break == line.DriveOn || changesOutputs(now, s)
 	})
@@ -212,7 +212,7 @@ func (g *signals) restore(open session.Open, log *slog.Logger) {
 		g.silence.disturb()
 	}
 	setOutputs(port, s, log)
-	g.modem.outputsMoved()
+	g.modem.requestRead()
 }
 
 // changeOf returns the step that gives a port with the outputs of from those of to.

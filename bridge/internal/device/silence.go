@@ -19,7 +19,7 @@ import (
 const (
 	unansweredWrites = 3
 	writeGap         = 200 * time.Millisecond
-	answerTimeout    = 5 * time.Second
+	responseTimeout  = 5 * time.Second
 )
 
 // Limits of a rule's WhenSilent.
@@ -37,20 +37,20 @@ const (
 type silence struct {
 	changed chan struct{} // signals watch
 
-	mu      sync.Mutex
-	expect  time.Duration // 0: none
-	answers bool          // the device always answers
-	replugs bool          // it is replugged when it is silent
+	mu             sync.Mutex
+	expect         time.Duration // 0: none
+	alwaysResponds bool          // the device always answers
+	mayReplug      bool          // it is replugged when it is silent
 
-	opened     time.Time // of the port; zero: it is closed
-	closed     time.Time
-	heard      time.Time // the last byte, or the start of the clock; later by the time that the port was closed
-	delivering bool      // the reader waits for a consumer
-	writes     int       // since the last byte, up to unansweredWrites
-	written    time.Time // the last that counted
-	disturbed  time.Time // see bootloaderTime
-	reset      time.Time // see noteReset
-	hasWritten bool      // since the port was opened
+	openedAt    time.Time // of the port; zero: it is closed
+	closedAt    time.Time
+	lastByteAt  time.Time // the last byte, or the start of the clock; later by the time that the port was closed
+	delivering  bool      // the reader waits for a consumer
+	writes      int       // since the last byte, up to unansweredWrites
+	lastWriteAt time.Time // the last that counted
+	disturbedAt time.Time // see bootloaderTime
+	resetAt     time.Time // see noteReset
+	hasWritten  bool      // since the port was opened
 
 	why        string      // for people; empty: the device is not silent
 	replugged  []time.Time // the latest replugsPerHour, the oldest first
@@ -58,32 +58,32 @@ type silence struct {
 	replugErr  error // of the last replug in this silence
 }
 
-// follow takes the settings from the device's rule and profile.
-func (s *silence) follow(w Want) {
+// applySpec takes the settings from the device's rule and profile.
+func (s *silence) applySpec(spec Want) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	expect, answers, replugs := w.Rule.Expect, w.Profile.AlwaysAnswers, w.Rule.WhenSilent == profile.Replug && w.WhyNoReplug() == ""
-	if expect == s.expect && answers == s.answers && replugs == s.replugs {
+	expect, alwaysResponds, mayReplug := spec.Rule.Expect, spec.Profile.AlwaysAnswers, spec.Rule.WhenSilent == profile.Replug && spec.WhyNoReplug() == ""
+	if expect == s.expect && alwaysResponds == s.alwaysResponds && mayReplug == s.mayReplug {
 		return
 	}
 	if expect != s.expect {
-		s.heard, s.closed = time.Now(), time.Now()
+		s.lastByteAt, s.closedAt = time.Now(), time.Now()
 	}
-	s.expect, s.answers, s.replugs = expect, answers, replugs
+	s.expect, s.alwaysResponds, s.mayReplug = expect, alwaysResponds, mayReplug
 	chans.Signal(s.changed)
 }
 
 // WhyNoReplug returns why the rule's WhenSilent must not or cannot act; "" if it may.
-func (w Want) WhyNoReplug() string {
-	for _, kind := range []string{w.Kind, w.Profile.Kind} {
+func (s Want) WhyNoReplug() string {
+	for _, kind := range []string{s.Kind, s.Profile.Kind} {
 		if !profile.MayReplugUnasked(kind) {
 			return "the agent never replugs a " + kind + " automatically"
 		}
 	}
-	if runtime.GOOS != "linux" && w.Present && !profile.IsGateway(w.Candidate.Path) {
+	if runtime.GOOS != "linux" && s.Present && !profile.IsGateway(s.Candidate.Path) {
 		return "only a Linux host can replug a stick"
 	}
-	if c := w.Candidate; w.Present && (c.Hardware.VID == "" || c.Hardware.Port == "") && !profile.IsGateway(c.Path) {
+	if c := s.Candidate; s.Present && (c.Hardware.VID == "" || c.Hardware.Port == "") && !profile.IsGateway(c.Path) {
 		return "the device is neither a USB device nor a gateway"
 	}
 	return ""
@@ -92,17 +92,17 @@ func (w Want) WhyNoReplug() string {
 func (s *silence) portOpened() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.opened = time.Now(); s.opened.Sub(s.closed) > redialGrace {
+	if s.openedAt = time.Now(); s.openedAt.Sub(s.closedAt) > redialGrace {
 		s.writes = 0 // it was unplugged, and may answer now
 	}
-	s.heard = s.heard.Add(s.opened.Sub(s.closed))
+	s.lastByteAt = s.lastByteAt.Add(s.openedAt.Sub(s.closedAt))
 	chans.Signal(s.changed)
 }
 
 func (s *silence) portClosed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.opened, s.closed = time.Time{}, time.Now()
+	s.openedAt, s.closedAt = time.Time{}, time.Now()
 	s.hasWritten = false
 	chans.Signal(s.changed)
 }
@@ -121,7 +121,7 @@ func (s *silence) delivered() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.delivering = false; s.expect > 0 {
-		s.heard, s.closed = time.Now(), time.Now()
+		s.lastByteAt, s.closedAt = time.Now(), time.Now()
 	}
 }
 
@@ -129,19 +129,19 @@ func (s *silence) noteWrite(p []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hasWritten = true
-	if !s.answers || s.delivering || s.writes == unansweredWrites || s.writes > 0 && time.Since(s.written) < writeGap || onlyAcknowledges(p) {
+	if !s.alwaysResponds || s.delivering || s.writes == unansweredWrites || s.writes > 0 && time.Since(s.lastWriteAt) < writeGap || onlyAcknowledges(p) {
 		return
 	}
-	if s.writes, s.written = s.writes+1, time.Now(); s.writes == unansweredWrites {
+	if s.writes, s.lastWriteAt = s.writes+1, time.Now(); s.writes == unansweredWrites {
 		chans.Signal(s.changed)
 	}
 }
 
-// excuse notes that the device could not be reached for the last d, so its silence in that time says nothing.
-func (s *silence) excuse(d time.Duration) {
+// discountOutage notes that the device could not be reached for the last d, so its silence in that time says nothing.
+func (s *silence) discountOutage(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.writes, s.why, s.heard = 0, "", s.heard.Add(min(d, time.Since(s.heard)))
+	s.writes, s.why, s.lastByteAt = 0, "", s.lastByteAt.Add(min(d, time.Since(s.lastByteAt)))
 	chans.Signal(s.changed)
 }
 
@@ -149,7 +149,7 @@ func (s *silence) excuse(d time.Duration) {
 func (s *silence) disturb() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.disturbed = time.Now()
+	s.disturbedAt = time.Now()
 }
 
 // noteReset notes a deliberate reset, break or change of modem lines. Unlike disturb, it leaves out what any
@@ -157,7 +157,7 @@ func (s *silence) disturb() {
 func (s *silence) noteReset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.reset = time.Now()
+	s.resetAt = time.Now()
 }
 
 // suggestsStall reports whether the device should have sent something since the port was opened, and no
@@ -165,12 +165,12 @@ func (s *silence) noteReset() {
 func (s *silence) suggestsStall() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	mayBeInBootloader := !s.reset.IsZero() && time.Since(s.reset) < bootloaderTime
-	if s.opened.IsZero() || s.delivering || mayBeInBootloader {
+	mayBeInBootloader := !s.resetAt.IsZero() && time.Since(s.resetAt) < bootloaderTime
+	if s.openedAt.IsZero() || s.delivering || mayBeInBootloader {
 		return false
 	}
-	isUnanswered := s.answers && s.writes == unansweredWrites && s.hasWritten
-	isOverdue := s.expect > 0 && min(time.Since(s.heard), time.Since(s.opened)) >= s.expect
+	isUnanswered := s.alwaysResponds && s.writes == unansweredWrites && s.hasWritten
+	isOverdue := s.expect > 0 && min(time.Since(s.lastByteAt), time.Since(s.openedAt)) >= s.expect
 	return isUnanswered || isOverdue
 }
 
@@ -179,47 +179,47 @@ func (s *silence) noteReplug() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.writes = 0; !s.replugging {
-		s.disturbed, s.reset = time.Now(), time.Now()
+		s.disturbedAt, s.resetAt = time.Now(), time.Now()
 	}
 	chans.Signal(s.changed)
 }
 
-// judge updates why. It reports whether that has changed, whether to replug the device now, and when
+// evaluate updates why. It reports whether that has changed, whether to replug the device now, and when
 // to judge again; zero: after a signal.
-func (s *silence) judge() (changed, replug bool, again time.Time) {
+func (s *silence) evaluate() (changed, replug bool, next time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, why := time.Now(), ""
-	hasCome := func(at time.Time) bool {
-		if at.After(now) && (again.IsZero() || at.Before(again)) {
-			again = at
+	isDue := func(at time.Time) bool {
+		if at.After(now) && (next.IsZero() || at.Before(next)) {
+			next = at
 		}
 		return !at.After(now)
 	}
 	if s.delivering {
-		s.heard = now
+		s.lastByteAt = now
 	}
 	switch {
-	case s.opened.IsZero():
-		return false, false, again // a gateway that closes idle connections stays silent
-	case s.expect > 0 && hasCome(s.heard.Add(s.expect)):
+	case s.openedAt.IsZero():
+		return false, false, next // a gateway that closes idle connections stays silent
+	case s.expect > 0 && isDue(s.lastByteAt.Add(s.expect)):
 		why = fmt.Sprintf("it has sent nothing for more than %v", s.expect)
-	case s.writes == unansweredWrites && s.answers && hasCome(s.written.Add(answerTimeout)):
+	case s.writes == unansweredWrites && s.alwaysResponds && isDue(s.lastWriteAt.Add(responseTimeout)):
 		why = "it has not responded to several writes"
 	}
 	changed, s.why = why != s.why, why
-	if why != "" && s.replugs && s.expect > 0 && hasCome(s.nextReplugLocked()) {
+	if why != "" && s.mayReplug && s.expect > 0 && isDue(s.nextReplugLocked()) {
 		s.replugged = append(s.replugged[max(0, len(s.replugged)+1-replugsPerHour):], now)
 		s.replugging, replug = true, true
 	}
-	return changed, replug, again
+	return changed, replug, next
 }
 
 // nextReplugLocked returns the earliest time for a replug. mu is held.
 func (s *silence) nextReplugLocked() time.Time {
-	limits := []time.Time{s.heard.Add(s.expect)}
-	if !s.disturbed.IsZero() {
-		limits = append(limits, s.disturbed.Add(bootloaderTime))
+	limits := []time.Time{s.lastByteAt.Add(s.expect)}
+	if !s.disturbedAt.IsZero() {
+		limits = append(limits, s.disturbedAt.Add(bootloaderTime))
 	}
 	if n := len(s.replugged); n > 0 {
 		limits = append(limits, s.replugged[n-1].Add(max(replugPause, s.expect)))
@@ -234,7 +234,7 @@ func (s *silence) nextReplugLocked() time.Time {
 // until ctx is done.
 func (s *silence) watch(ctx context.Context, onChange func(), doReplug func() error) {
 	for ctx.Err() == nil {
-		changed, replug, again := s.judge()
+		changed, replug, next := s.evaluate()
 		if changed {
 			onChange()
 		}
@@ -246,8 +246,8 @@ func (s *silence) watch(ctx context.Context, onChange func(), doReplug func() er
 			continue
 		}
 		var due <-chan time.Time
-		if !again.IsZero() {
-			due = time.After(time.Until(again))
+		if !next.IsZero() {
+			due = time.After(time.Until(next))
 		}
 		select {
 		case <-due:
@@ -265,21 +265,21 @@ func (s *silence) whySilent() string {
 }
 
 // notes is Device.SilenceNotes.
-func (s *silence) notes(w *Want) (never, meanwhile string) {
+func (s *silence) notes(spec *Want) (never, current string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case w.Rule.WhenSilent == "":
-	case !s.replugs:
-		never = w.WhyNoReplug()
+	case spec.Rule.WhenSilent == "":
+	case !s.mayReplug:
+		never = spec.WhyNoReplug()
 	case s.replugErr != nil:
-		meanwhile = fmt.Sprintf("when_silent failed: %v", s.replugErr)
-	case !s.disturbed.IsZero() && time.Since(s.disturbed) < bootloaderTime:
-		meanwhile = "when_silent is waiting, because a bootloader may be active for 10 minutes after a reset or a change of baud rate or modem lines"
+		current = fmt.Sprintf("when_silent failed: %v", s.replugErr)
+	case !s.disturbedAt.IsZero() && time.Since(s.disturbedAt) < bootloaderTime:
+		current = "when_silent is waiting, because a bootloader may be active for 10 minutes after a reset or a change of baud rate or modem lines"
 	case len(s.replugged) == replugsPerHour && time.Since(s.replugged[0]) < time.Hour:
-		meanwhile = "when_silent has replugged it three times within an hour, and is paused"
+		current = "when_silent has replugged it three times within an hour, and is paused"
 	}
-	return never, meanwhile
+	return never, current
 }
 
 // Z-Wave's acknowledgements are single bytes.

@@ -14,12 +14,12 @@ import (
 // device. Sessions may come and go a thousand times a second.
 const usersPause = 500 * time.Millisecond
 
-// tellUsers tells each consumer which others use the device, whenever that changes. It
+// announceUsers tells each consumer which others use the device, whenever that changes. It
 // runs until ctx is done.
-func tellUsers(ctx context.Context, set *leaseSet, nameOf func(identity.NodeID) string) {
+func announceUsers(ctx context.Context, set *leaseSet, nameOf func(identity.NodeID) string) {
 	for {
 		leases, changed := set.watch()
-		if tellOthers(leases, nameOf) {
+		if sendUserLists(leases, nameOf) {
 			if !chans.Sleep(ctx, usersPause) {
 				return
 			}
@@ -30,9 +30,9 @@ func tellUsers(ctx context.Context, set *leaseSet, nameOf func(identity.NodeID) 
 	}
 }
 
-// tellOthers sends each consumer the names of the others, if they have changed. It
+// sendUserLists sends each consumer the names of the others, if they have changed. It
 // reports whether it sent anything. Only tellUsers calls it.
-func tellOthers(leases []*lease, nameOf func(identity.NodeID) string) (told bool) {
+func sendUserLists(leases []*lease, nameOf func(identity.NodeID) string) (sent bool) {
 	names := make([]string, len(leases))
 	for i, l := range leases {
 		names[i] = nameOf(l.peer)
@@ -41,16 +41,16 @@ func tellOthers(leases []*lease, nameOf func(identity.NodeID) string) (told bool
 		}
 	}
 	for i, l := range leases {
-		if text := others(names, i); l.toldUsers != text && l.link.OfferControl(session.Control{Kind: session.KindUsers, Text: text}) {
-			l.toldUsers, told = text, true
+		if text := joinOthers(names, i); l.sentUsers != text && l.link.OfferControl(session.Control{Kind: session.KindUsers, Text: text}) {
+			l.sentUsers, sent = text, true
 		}
 	}
-	return told
+	return sent
 }
 
-// others joins the names, except the one at self. The text fits into a control: if there
+// joinOthers joins the names, except the one at self. The text fits into a control: if there
 // are too many names, it ends with "and 7 more".
-func others(names []string, self int) string {
+func joinOthers(names []string, self int) string {
 	const room = session.MaxText - len(" and 99 more")
 	var text []byte
 	for i, name := range names {

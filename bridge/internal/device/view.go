@@ -19,33 +19,33 @@ import (
 // View returns the device as the registry shall show it.
 func (d *Device) View() registry.Device {
 	port := d.slot.Current()
-	w := d.want()
+	spec := d.spec()
 	why, unused := d.portManager.status()
 	v := registry.Device{
-		Name: d.name, Kind: w.Kind, Profile: w.Profile.Name, Hardware: hardwareOf(w.Candidate),
-		Labels: maps.Clone(w.Labels), Line: d.settings.inForce().String(), RuleLine: w.ruleLine().String(),
-		Product: w.Candidate.Product, Capabilities: d.modem.capabilities(),
+		Name: d.name, Kind: spec.Kind, Profile: spec.Profile.Name, Hardware: hardwareOf(spec.Candidate),
+		Labels: maps.Clone(spec.Labels), Line: d.settings.inForce().String(), RuleLine: spec.ruleLine().String(),
+		Product: spec.Candidate.Product, Capabilities: d.modem.capabilities(),
 	}
-	c := w.Candidate
+	c := spec.Candidate
 	v.USB = registry.USB{Maker: c.Manufacturer, Release: c.Release, Class: c.Class, Port: c.PortNumber}
-	if w.Rule.Hold > session.ClaimHold {
-		v.LongHold = uint32(w.Rule.Hold / time.Second)
+	if spec.Rule.Hold > session.ClaimHold {
+		v.LongHold = uint32(spec.Rule.Hold / time.Second)
 	}
 	held := ""
-	writers, readers := split(d.leases.all())
+	writers, readers := splitByAccess(d.leases.all())
 	if len(writers) > 0 {
 		held = registry.DetailHeld
 	}
 	switch {
-	case w.Candidate.Skip != "":
-		v.State, v.Detail = registry.StateFault, "skipped: "+w.Candidate.Skip
-	case !w.Present:
+	case spec.Candidate.Skip != "":
+		v.State, v.Detail = registry.StateFault, "skipped: "+spec.Candidate.Skip
+	case !spec.Present:
 		v.State, v.Detail = registry.StateAway, registry.DetailUnplugged+held
 	case port == nil && why.away:
 		v.State, v.Detail = registry.StateAway, why.text+held
 	case port == nil && why.busy: // User stays empty: it is a program of this machine
 		v.State, v.Detail = registry.StateInUse, why.text
-		if w.Rule.IsRestricted() { // all members get the Detail; a listed one learns the name when it opens
+		if spec.Rule.IsRestricted() { // all members get the Detail; a listed one learns the name when it opens
 			v.Detail = "in use by another program on its host"
 		}
 	case port == nil && why.text != "":
@@ -56,7 +56,7 @@ func (d *Device) View() registry.Device {
 			v.Detail = fmt.Sprint(registry.DetailShared, len(writers))
 		}
 	}
-	if isOpen := port != nil || w.isGateway() && !unused; isOpen && !isStalled(port) && (v.State == registry.StateAvailable || v.State == registry.StateInUse) {
+	if isOpen := port != nil || spec.isGateway() && !unused; isOpen && !isStalled(port) && (v.State == registry.StateAvailable || v.State == registry.StateInUse) {
 		v.Silent = d.silence.whySilent()
 	}
 	if len(readers) > 0 && v.Detail == "" {
@@ -65,7 +65,7 @@ func (d *Device) View() registry.Device {
 	note := "" // on line settings that may not be in force
 	if c, ok := port.(*gateway.ComPort); ok && c.IsUnconfirmed() {
 		note = "the gateway has not confirmed its line settings"
-	} else if w.isRawGateway() {
+	} else if spec.isRawGateway() {
 		v.Line = ""
 		if set := d.settings.kept().line; len(writers)+len(readers) > 0 && !set.IsZero() {
 			note = fmt.Sprintf("the gateway keeps its own line settings, so %v is not applied", set)
@@ -184,7 +184,7 @@ func (d *Device) GatewayProblem() (problem.Code, string) {
 // HUPCLProblem returns "cause; what to do" if the last PTY or RFC 2217 port that has used the device can't carry out
 // the rule key hupcl. Otherwise it returns "".
 func (d *Device) HUPCLProblem() string {
-	peer := d.arbiter.withoutHUPCL()
+	peer := d.arbiter.peerWithoutHUPCL()
 	if !d.modem.hasHUPCL() || peer == (identity.NodeID{}) {
 		return ""
 	}
@@ -193,6 +193,6 @@ func (d *Device) HUPCLProblem() string {
 
 // SilenceNotes returns what people should know of the rule's WhenSilent. never says why it has no
 // effect. meanwhile says what it does about a silence that lasts. Both may be empty.
-func (d *Device) SilenceNotes() (never, meanwhile string) {
-	return d.silence.notes(d.want())
+func (d *Device) SilenceNotes() (never, current string) {
+	return d.silence.notes(d.spec())
 }

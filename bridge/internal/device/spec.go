@@ -30,37 +30,37 @@ type Limit struct {
 }
 
 // Openable reports whether there is a port that may be opened.
-func (w Want) Openable() bool { return w.Present && w.Candidate.Skip == "" }
+func (s Want) Openable() bool { return s.Present && s.Candidate.Skip == "" }
 
 // port says how the port is to be opened.
-func (w Want) port() PortSpec {
-	return PortSpec{Path: w.Candidate.Path, Line: w.Rule.Line, DTR: w.Rule.DTR, RTS: w.Rule.RTS, RS485: w.Rule.RS485}
+func (s Want) port() PortSpec {
+	return PortSpec{Path: s.Candidate.Path, Line: s.Rule.Line, DTR: s.Rule.DTR, RTS: s.Rule.RTS, RS485: s.Rule.RS485}
 }
 
 // ruleLine returns the line settings of the rule; zero for a Modbus TCP server, which has none.
-func (w *Want) ruleLine() line.Settings {
-	if w.isModbusServer() {
+func (s *Want) ruleLine() line.Settings {
+	if s.isModbusServer() {
 		return line.Settings{}
 	}
-	return cmp.Or(w.Rule.Line, line.Default())
+	return cmp.Or(s.Rule.Line, line.Default())
 }
 
-func (w *Want) isShared() bool  { return w.Rule.Busy == profile.BusyShare }
-func (w *Want) isModbus() bool  { return w.Rule.Protocol == profile.ProtocolModbus }
-func (w *Want) isGateway() bool { return profile.IsGateway(w.Candidate.Path) }
+func (s *Want) isShared() bool  { return s.Rule.Busy == profile.BusyShare }
+func (s *Want) isModbus() bool  { return s.Rule.Protocol == profile.ProtocolModbus }
+func (s *Want) isGateway() bool { return profile.IsGateway(s.Candidate.Path) }
 
 // isRawGateway reports whether the device is behind a gateway that carries only bytes.
-func (w *Want) isRawGateway() bool {
-	if !w.isGateway() {
+func (s *Want) isRawGateway() bool {
+	if !s.isGateway() {
 		return false
 	}
-	g, _ := profile.ParseGateway(w.Candidate.Path)
+	g, _ := profile.ParseGateway(s.Candidate.Path)
 	return !g.RFC2217
 }
 
 // recipe returns the steps of a reset recipe of the profile.
-func (w *Want) recipe(name string) ([]profile.Step, error) {
-	r, ok := w.Profile.Recipe(name)
+func (s *Want) recipe(name string) ([]profile.Step, error) {
+	r, ok := s.Profile.Recipe(name)
 	if !ok {
 		return nil, fmt.Errorf("recipe %.64q: %w", name, profile.ErrNoRecipe)
 	}
@@ -84,9 +84,9 @@ type overrides struct {
 	dtr, rts line.Drive
 }
 
-func (s overrides) over(spec PortSpec) PortSpec {
-	spec.Line = cmp.Or(s.line, spec.Line)
-	spec.DTR = cmp.Or(s.dtr, spec.DTR)
-	spec.RTS = cmp.Or(s.rts, spec.RTS)
-	return spec
+func (s overrides) over(portSpec PortSpec) PortSpec {
+	portSpec.Line = cmp.Or(s.line, portSpec.Line)
+	portSpec.DTR = cmp.Or(s.dtr, portSpec.DTR)
+	portSpec.RTS = cmp.Or(s.rts, portSpec.RTS)
+	return portSpec
 }
