@@ -4,16 +4,17 @@ import (
 	"maps"
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/internal/history"
 )
 
 // HistoryFiles stores what devices with profile.Rule.KeepHistory have sent; see Config.Histories.
-type HistoryFiles = device.HistoryFiles
+type HistoryFiles = history.Files
 
 // HistoryFile is the open file of one device.
-type HistoryFile = device.HistoryFile
+type HistoryFile = history.File
 
 // HistorySource has the content of a HistoryFile.
-type HistorySource = device.HistorySource
+type HistorySource = history.Source
 
 // historyOwners knows which stick each stored history is of. A file has the name of its device, and
 // follows its stick to another name. When its name goes to another stick, whose rule may allow other

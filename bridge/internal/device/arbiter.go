@@ -294,7 +294,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 		port.AwaitTake() // a read that has begun without l must not get the answer to its first request
 	}
 	if !l.readOnly {
-		a.history.add(capture.Event{Kind: capture.Note, Text: a.config.NameOf(peer) + l.usedBy() + " begins"})
+		a.history.Add(capture.Event{Kind: capture.Note, Text: a.config.NameOf(peer) + l.usedBy() + " begins"})
 	}
 	log.Info("session started", "session", open.ID, "kind", open.Kind, "user", l.user)
 	return l, nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/internal/history"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
@@ -28,11 +29,11 @@ type core struct {
 	slot        *slot.Slot
 	leases      *leaseSet
 	queue       queue
-	history     history
+	history     history.Buffer
 	silence     silence
 	pauses      standstill.Watch // runs while there are leases
-	// historyFile stores the history, with keep_history.
-	historyFile historyFile
+	// historyStore stores the history, with keep_history.
+	historyStore history.Store
 	// zigbeeRun lets the next session go on with the assist of a Zigbee stick.
 	zigbeeRun lastRun
 
@@ -48,7 +49,7 @@ func newCore(config Config, spec Want) *core {
 	c.currentSpec.Store(&spec)
 	c.silence.changed = make(chan struct{}, 1)
 	c.silence.applySpec(spec)
-	c.history.resize(spec.Rule.History)
+	c.history.Resize(spec.Rule.History)
 	return c
 }
 
@@ -57,7 +58,7 @@ func (c *core) spec() *Want { return c.currentSpec.Load() }
 
 // record adds an event to the history and gives it to the monitors. It never blocks.
 func (c *core) record(e capture.Event) {
-	c.history.add(e)
+	c.history.Add(e)
 	for _, l := range c.leases.all() {
 		l.role.observe(e)
 	}
@@ -115,7 +116,7 @@ func (c *core) end(l *lease, why session.CloseError) {
 		c.log.Info("session ended", attributes...)
 	}
 	if !l.readOnly {
-		c.history.add(capture.Event{Kind: capture.Note, Text: c.config.NameOf(l.peer) + l.usedBy() + " ends"})
+		c.history.Add(capture.Event{Kind: capture.Note, Text: c.config.NameOf(l.peer) + l.usedBy() + " ends"})
 	}
 	c.config.EndedSessions.add(l.peer, l.link.ID, ended)
 	c.config.Changed()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/capture"
+	"github.com/serialspan/serialspan/bridge/internal/history"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
@@ -53,7 +54,7 @@ type Config struct {
 	// Report is called with each incident of a device. It must not block. Default: nothing is called.
 	Report func(incident.Incident)
 	// Histories stores the histories of rules with KeepHistory. It may be nil.
-	Histories HistoryFiles
+	Histories history.Files
 	Logger    *slog.Logger // required
 }
 
@@ -84,7 +85,7 @@ type parts struct {
 // that Run gets.
 func New(config Config, spec Want, cancel context.CancelCauseFunc) *Device {
 	c := newCore(config, spec)
-	c.historyFile.open(&c.history, config.Histories, spec)
+	c.historyStore.Open(&c.history, config.Histories, spec.Name, spec.storedHistorySize())
 	return newDevice(c, cancel)
 }
 
@@ -99,11 +100,11 @@ func (d *Device) Renamed(spec Want, cancel context.CancelCauseFunc) *Device {
 		return New(config, spec, cancel) // a rule may have kept a file under the new name
 	}
 	c := newCore(config, spec)
-	d.historyFile.close()
-	c.history.moveFrom(&d.history)
-	c.historyFile.continueFrom(&d.historyFile, &c.history, spec)
-	c.history.add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true}) // the port is opened again
-	c.history.add(capture.Event{Kind: capture.Note, Text: "renamed from " + d.name})
+	d.historyStore.Close()
+	c.history.MoveFrom(&d.history)
+	c.historyStore.ContinueFrom(&d.historyStore, &c.history, spec.Name, spec.storedHistorySize())
+	c.history.Add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true}) // the port is opened again
+	c.history.Add(capture.Event{Kind: capture.Note, Text: "renamed from " + d.name})
 	return newDevice(c, cancel)
 }
 
@@ -127,8 +128,8 @@ func (d *Device) Update(spec Want, hardwareChanged bool) {
 	if old.Line.Baud != spec.Rule.Line.Baud || old.DTR != spec.Rule.DTR || old.RTS != spec.Rule.RTS {
 		d.silence.disturb()
 	}
-	d.history.resize(spec.Rule.History)
-	d.historyFile.applySpec(spec)
+	d.history.Resize(spec.Rule.History)
+	d.historyStore.Resize(spec.storedHistorySize())
 	if spec.Present {
 		d.hasMoved.Store(false)
 	}
@@ -148,7 +149,7 @@ func (d *Device) Run(ctx context.Context) {
 	d.endAll(endReason(ctx))
 	d.bus.stop()
 	d.leases.workers.Wait()
-	d.historyFile.close()
+	d.historyStore.Close()
 }
 
 // endReason returns the reason that consumers get when Run ends.

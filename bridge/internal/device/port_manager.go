@@ -277,7 +277,7 @@ func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 		m.log.Warn("port is not open", "err", text)
 	}
 	if wasOpen {
-		m.history.add(capture.Event{Kind: capture.Port, Text: text})
+		m.history.Add(capture.Event{Kind: capture.Port, Text: text})
 		m.config.Lost()
 		m.zigbeeRun.portLost(m.spec())
 		for _, l := range users {

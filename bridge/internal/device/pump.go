@@ -52,7 +52,7 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 			total := m.fromPort.Add(uint64(n))
 			m.silence.noteBytes()
 			m.zigbeeRun.checkRestart(buf[:n])
-			m.history.add(capture.Event{Kind: capture.FromDevice, Data: buf[:n]})
+			m.history.Add(capture.Event{Kind: capture.FromDevice, Data: buf[:n]})
 			for _, l := range recipients {
 				l.deliver(buf[:n], total)
 			}
@@ -74,9 +74,9 @@ func (m *pump) notifyReopened() {
 	isGap := !m.spec().isModbusServer() // a server sends only answers, and each request is counted
 	if opens > 1 {
 		if isGap {
-			m.history.add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true})
+			m.history.Add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true})
 		}
-		m.history.add(capture.Event{Kind: capture.Port, Open: true})
+		m.history.Add(capture.Event{Kind: capture.Port, Open: true})
 	}
 	for _, l := range leases {
 		if l.opens.Load() == opens {

@@ -93,7 +93,7 @@ func (r *reader) Apply(_ context.Context, c session.Control) {
 	if c.Kind == session.KindGap {
 		r.log.Warn("consumer lost bytes for the device", "node", r.lease.peer, "lost", c.Lost, "unknown", c.Unknown)
 		r.lease.countLost(incident.ToDevice, c.Lost)
-		r.history.add(capture.Event{Kind: capture.Gap, Direction: capture.ToDevice, Lost: c.Lost, Unknown: c.Unknown})
+		r.history.Add(capture.Event{Kind: capture.Gap, Direction: capture.ToDevice, Lost: c.Lost, Unknown: c.Unknown})
 	}
 }
 

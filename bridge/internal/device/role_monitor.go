@@ -35,49 +35,8 @@ func (r *replayer) minHold() time.Duration       { return session.HistoryHold }
 func (r *replayer) whyIncompatible(*Want) string { return "" }
 func (r *replayer) stop(session.Code)            { close(r.done) }
 
-// replay sends the history, and then each new event, until the session
-// ends. A slow monitor misses only what the history has dropped before it was sent; that
-// is a gap.
-func (r *replayer) replay() {
-	at, end, runs := r.history.find(r.since)
-	for isLive := false; ; {
-		for ; at >= runs[0].end; runs = runs[1:] {
-			for _, e := range restartEvents(runs[0], runs[1]) {
-				if e.At >= 0 && !r.send(e) {
-					return
-				}
-			}
-		}
-		if !isLive && at >= end {
-			isLive = true
-			if !r.send(capture.Event{Kind: capture.Live, At: r.since}) {
-				return
-			}
-		}
-		records, after, lost, added := r.history.next(at, runs[0].end)
-		if lost && !r.send(capture.Event{Kind: capture.Gap, At: r.since, Direction: capture.FromDevice, Unknown: true}) {
-			return
-		}
-		if len(records) == 0 && !lost {
-			select {
-			case <-added:
-			case <-r.done:
-				return
-			}
-		}
-		for at = after; len(records) > 0; {
-			e, n, err := capture.Decode(records)
-			if n == 0 || err != nil {
-				return // impossible: history.add wrote them
-			}
-			e.At += runs[0].shift
-			if !r.send(e) {
-				return
-			}
-			records = records[n:]
-		}
-	}
-}
+// replay sends the history, and then each new event, until the session ends.
+func (r *replayer) replay() { r.history.Replay(r.since, r.done, r.send) }
 
 // send sends a record, and reports whether the session still runs.
 func (r *replayer) send(e capture.Event) bool {

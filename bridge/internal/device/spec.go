@@ -58,6 +58,14 @@ func (s *Want) isRawGateway() bool {
 	return !g.RFC2217
 }
 
+// storedHistorySize returns how many bytes of history to store in a file. It is 0 without keep_history.
+func (s *Want) storedHistorySize() int {
+	if !s.Rule.KeepHistory {
+		return 0
+	}
+	return s.Rule.History
+}
+
 // recipe returns the steps of a reset recipe of the profile.
 func (s *Want) recipe(name string) ([]profile.Step, error) {
 	r, ok := s.Profile.Recipe(name)

@@ -47,7 +47,7 @@ var quickTests = []string{
 // Their goroutines share ports, PTYs and sockets.
 var quickRaced = []string{
 	"./bridge/attach", "./bridge/use", "./bridge/internal/pty", "./bridge/internal/port", "./bridge/internal/device",
-	"./bridge/internal/link", "./mesh/rawio", "./cmd/serialspan/internal/control", "./cmd/serialspan/internal/web",
+	"./bridge/internal/history", "./bridge/internal/link", "./mesh/rawio", "./cmd/serialspan/internal/control", "./cmd/serialspan/internal/web",
 }
 
 // quickPart returns those of the tests and packages that run for each change.

@@ -1,4 +1,4 @@
-package device
+package history
 
 import (
 	"slices"
@@ -9,12 +9,12 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// history keeps the newest events of a device's port, in memory, for monitors that ask
+// Buffer keeps the newest events of a device's port, in memory, for monitors that ask
 // for the past. With keep_history, the records of earlier runs come first. The zero value keeps nothing.
 //
 //	dropped ──▶│ records, oldest first │◀── added
 //	           start                 start + len(records)
-type history struct {
+type Buffer struct {
 	mu       sync.Mutex
 	size     int           // most bytes of records
 	began    time.Time     // time zero of the records
@@ -25,8 +25,8 @@ type history struct {
 	onChange func()        // called when a record for the file is added; nil: there is no file
 }
 
-// resize changes how many bytes are kept; 0 switches the history off.
-func (h *history) resize(size int) {
+// Resize changes how many bytes are kept; 0 switches the history off.
+func (h *Buffer) Resize(size int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.began.IsZero() {
@@ -36,17 +36,17 @@ func (h *history) resize(size int) {
 	h.dropLocked(size)
 }
 
-// moveFrom moves the records of old to h, which nobody uses yet. From then on old keeps nothing.
-func (h *history) moveFrom(old *history) {
+// MoveFrom moves the records of old to h, which nobody uses yet. From then on old keeps nothing.
+func (h *Buffer) MoveFrom(old *Buffer) {
 	old.mu.Lock()
 	defer old.mu.Unlock()
 	h.began, h.records, h.start, h.past = old.began, old.records, old.start, old.past
 	old.size, old.records, old.start, old.past = 0, nil, old.start+uint64(len(old.records)), nil
-	h.resize(h.size)
+	h.Resize(h.size)
 }
 
-// add keeps an event.
-func (h *history) add(e capture.Event) {
+// Add keeps an event.
+func (h *Buffer) Add(e capture.Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.size == 0 {
@@ -67,21 +67,21 @@ func (h *history) add(e capture.Event) {
 }
 
 // setOnChange sets the function that is called for each record that goes into the file. It must not block.
-func (h *history) setOnChange(changed func()) {
+func (h *Buffer) setOnChange(changed func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.onChange = changed
 }
 
 // bounds returns the offset of the first record, and that of the end.
-func (h *history) bounds() (start, end uint64) {
+func (h *Buffer) bounds() (start, end uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.start, h.start + uint64(len(h.records))
 }
 
 // dropLocked drops the oldest records until at most size bytes are left. mu is held.
-func (h *history) dropLocked(size int) {
+func (h *Buffer) dropLocked(size int) {
 	cut := 0
 	for len(h.records)-cut > size {
 		_, n, err := capture.Decode(h.records[cut:])
@@ -99,7 +99,7 @@ func (h *history) dropLocked(size int) {
 
 // find returns the offset of the first record that is not older than age, and that of the end.
 // The times of the runs count from age ago.
-func (h *history) find(age time.Duration) (first, end uint64, runs []placedRun) {
+func (h *Buffer) find(age time.Duration) (first, end uint64, runs []placedRun) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	runs = place(h.past, h.wallBeginLocked(), age-time.Since(h.began))
@@ -120,7 +120,7 @@ func (h *history) find(age time.Duration) (first, end uint64, runs []placedRun) 
 // next returns records from an offset on, but none from limit on, and the offset after them. If
 // there are none yet, added is closed when there are. If the record at from was dropped, it
 // returns no records, and lost is true.
-func (h *history) next(from, limit uint64) (records []byte, after uint64, lost bool, added <-chan struct{}) {
+func (h *Buffer) next(from, limit uint64) (records []byte, after uint64, lost bool, added <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if from < h.start {

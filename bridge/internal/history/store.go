@@ -1,4 +1,4 @@
-package device
+package history
 
 import (
 	"encoding/binary"
@@ -13,27 +13,27 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// HistoryFiles stores the histories of devices, each as a bounded sequence of batches.
-type HistoryFiles interface {
+// Files stores the histories of devices, each as a bounded sequence of batches.
+type Files interface {
 	// Open calls each with the stored batches of a device, the oldest first, and returns its file. It
 	// closes a file of that device that is still open.
-	Open(device string, source HistorySource, each func(batch []byte)) HistoryFile
+	Open(device string, source Source, each func(batch []byte)) File
 	// Retain deletes the files of all other devices, open or not. devices has the name that each of them
 	// has from now on, by its present name. A file that gets another name is closed, and replaces
 	// the file of that name.
 	Retain(devices map[string]string)
 }
 
-// HistorySource has the batches of a file. Calls of its functions must not overlap.
-type HistorySource struct {
+// Source has the batches of a file. Calls of its functions must not overlap.
+type Source struct {
 	MaxSize int64                   // of the file, in bytes
 	New     func() iter.Seq[[]byte] // the batches that follow those of the last call of New or All
 	All     func() iter.Seq[[]byte] // batches that replace the file; they fill about half of MaxSize
 }
 
-// HistoryFile is the open file of one device.
-type HistoryFile interface {
-	// Changed says that HistorySource.New has batches. It never blocks.
+// File is the open file of one device.
+type File interface {
+	// Changed says that Source.New has batches. It never blocks.
 	Changed()
 	// Close writes what has changed. Later calls of both methods do nothing.
 	Close()
@@ -49,8 +49,8 @@ type HistoryFile interface {
 const (
 	batchVersion = 1
 	batchHeader  = 21
-	// minHistoryFile is the least bound of a file, in bytes: the headers need room too.
-	minHistoryFile = 4096
+	// minFileSize is the least bound of a file, in bytes: the headers need room too.
+	minFileSize = 4096
 	// clockSlack is the error of a wall clock that is not worth a write or a warning.
 	clockSlack = 5 * time.Second
 	// The reads of gatherTime share a record in the file, until it has maxGathered bytes. A UART hands
@@ -85,30 +85,30 @@ func coalesce(records []byte) (coalesced []byte) {
 	return coalesced
 }
 
-// historyFile copies a history to its file, while the rule has keep_history.
-type historyFile struct {
-	history *history
-	files   HistoryFiles // nil: no history is stored
-	device  string
-	run     uint64 // ID of this run
+// Store copies a history to its file, while the rule has keep_history.
+type Store struct {
+	buffer *Buffer
+	files  Files // nil: no history is stored
+	device string
+	run    uint64 // ID of this run
 
 	mu     sync.Mutex // guards the next three fields; held while the file is opened or closed
-	file   HistoryFile
+	file   File
 	size   int // of the history when file was opened; 0: there is no file
 	closed bool
 
 	storedBegin atomic.Int64 // the begin of this run, as the file has it; 0: the file has nothing of this run
 
-	// Only the functions of HistorySource use these.
+	// Only the functions of Source use these.
 	written uint64 // offset in the history up to which the file has the records
 	number  uint32 // of the last batch
 }
 
-// open loads what earlier runs have stored. The history must be empty.
-func (f *historyFile) open(h *history, files HistoryFiles, spec Want) {
-	f.history, f.files, f.device, f.run = h, files, spec.Name, rand.Uint64()
-	if f.size = f.sizeFor(spec); f.size > 0 {
-		loader := historyLoader{history: h}
+// Open loads what earlier runs have stored. The history must be empty.
+func (f *Store) Open(h *Buffer, files Files, device string, size int) {
+	f.buffer, f.files, f.device, f.run = h, files, device, rand.Uint64()
+	if f.size = f.sizeFor(size); f.size > 0 {
+		loader := batchLoader{buffer: h}
 		f.file = files.Open(f.device, f.source(), func(batch []byte) {
 			loader.load(batch)
 			_, f.written = h.bounds()
@@ -117,64 +117,64 @@ func (f *historyFile) open(h *history, files HistoryFiles, spec Want) {
 	}
 }
 
-// continueFrom is open for a history that has taken the records of another. It continues their file, which is closed.
-func (f *historyFile) continueFrom(old *historyFile, h *history, spec Want) {
-	f.history, f.files, f.device = h, old.files, spec.Name
+// ContinueFrom is open for a history that has taken the records of another. It continues their file, which is closed.
+func (f *Store) ContinueFrom(old *Store, h *Buffer, device string, size int) {
+	f.buffer, f.files, f.device = h, old.files, device
 	f.run, f.written, f.number = old.run, old.written, old.number
 	f.storedBegin.Store(old.storedBegin.Load())
-	f.applySpec(spec)
+	f.Resize(size)
 }
 
-func (f *historyFile) sizeFor(spec Want) int {
-	if f.files == nil || !spec.Rule.KeepHistory {
+func (f *Store) sizeFor(size int) int {
+	if f.files == nil {
 		return 0
 	}
-	return spec.Rule.History
+	return size
 }
 
-// applySpec applies a changed rule. Whoever calls it deletes a file that is not wanted any more.
-func (f *historyFile) applySpec(spec Want) {
+// Resize applies a changed rule. Whoever calls it deletes a file that is not wanted any more.
+func (f *Store) Resize(size int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.closed || f.sizeFor(spec) == f.size {
+	if f.closed || f.sizeFor(size) == f.size {
 		return
 	}
 	f.closeLocked()
-	if f.size = f.sizeFor(spec); f.size > 0 {
+	if f.size = f.sizeFor(size); f.size > 0 {
 		f.file = f.files.Open(f.device, f.source(), func([]byte) {}) // the history has all of it
-		f.history.setOnChange(f.file.Changed)
+		f.buffer.setOnChange(f.file.Changed)
 		f.file.Changed()
 	}
 }
 
-// close writes the rest.
-func (f *historyFile) close() {
+// Close writes the rest.
+func (f *Store) Close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.closed = true
-	if f.file != nil && f.clockWasSet(f.history.wallBegin()) {
+	if f.file != nil && f.clockWasSet(f.buffer.wallBegin()) {
 		f.file.Changed()
 	}
 	f.closeLocked()
 }
 
-func (f *historyFile) closeLocked() {
+func (f *Store) closeLocked() {
 	if f.file != nil {
-		f.history.setOnChange(nil)
+		f.buffer.setOnChange(nil)
 		f.file.Close()
 		f.file = nil
 	}
 }
 
-func (f *historyFile) source() HistorySource {
-	size := max(f.size, minHistoryFile)
-	return HistorySource{
+func (f *Store) source() Source {
+	size := max(f.size, minFileSize)
+	return Source{
 		MaxSize: int64(size),
 		New:     func() iter.Seq[[]byte] { return f.batches(f.written, 0) },
 		All: func() iter.Seq[[]byte] {
-			start, end := f.history.bounds()
+			start, end := f.buffer.bounds()
 			skip := -size / 2
-			for piece := range f.history.stored(start, end) {
+			for piece := range f.buffer.stored(start, end) {
 				skip += len(piece.records)
 			}
 			return f.batches(start, skip)
@@ -183,12 +183,12 @@ func (f *historyFile) source() HistorySource {
 }
 
 // batches returns the stored kinds of records from an offset on, without the first skip bytes of them.
-func (f *historyFile) batches(from uint64, skip int) iter.Seq[[]byte] {
-	_, end := f.history.bounds()
+func (f *Store) batches(from uint64, skip int) iter.Seq[[]byte] {
+	_, end := f.buffer.bounds()
 	f.written = end
-	began := f.history.wallBegin()
+	began := f.buffer.wallBegin()
 	return func(yield func([]byte) bool) {
-		for piece := range f.history.stored(from, end) {
+		for piece := range f.buffer.stored(from, end) {
 			for skip > 0 && len(piece.records) > 0 {
 				_, n, _ := capture.Decode(piece.records)
 				skip, piece.records = skip-n, piece.records[n:]
@@ -212,12 +212,12 @@ func (f *historyFile) batches(from uint64, skip int) iter.Seq[[]byte] {
 }
 
 // clockWasSet reports whether the wall clock was set since the last write.
-func (f *historyFile) clockWasSet(began int64) bool {
+func (f *Store) clockWasSet(began int64) bool {
 	dated := f.storedBegin.Load()
 	return dated != 0 && time.Duration(began-dated).Abs() > clockSlack
 }
 
-func (f *historyFile) batch(run pastRun, records []byte) []byte {
+func (f *Store) batch(run pastRun, records []byte) []byte {
 	f.number++
 	b := append(make([]byte, 0, batchHeader+len(records)), batchVersion)
 	b = binary.BigEndian.AppendUint64(b, run.id)
@@ -226,16 +226,16 @@ func (f *historyFile) batch(run pastRun, records []byte) []byte {
 	return append(b, records...)
 }
 
-// historyLoader decodes the batches of a file into a history.
-type historyLoader struct {
-	history *history
-	run     pastRun // of the last batch
-	number  uint32
-	hasRun  bool
+// batchLoader decodes the batches of a file into a history.
+type batchLoader struct {
+	buffer *Buffer
+	run    pastRun // of the last batch
+	number uint32
+	hasRun bool
 }
 
 // load decodes a batch. It skips what it does not understand, and then adds a gap.
-func (l *historyLoader) load(batch []byte) {
+func (l *batchLoader) load(batch []byte) {
 	if len(batch) < batchHeader || batch[0] != batchVersion {
 		return // the number of the next batch shows the gap
 	}
@@ -257,5 +257,5 @@ func (l *historyLoader) load(batch []byte) {
 		e.At = l.run.last
 		records, rest = capture.Append(records, e), rest[n:]
 	}
-	l.history.addPast(l.run, records)
+	l.buffer.addPast(l.run, records)
 }

@@ -1,4 +1,4 @@
-package device
+package history
 
 import (
 	"iter"
@@ -20,7 +20,7 @@ type pastRun struct {
 }
 
 // addPast adds records of an earlier run. All calls come before the first of add.
-func (h *history) addPast(run pastRun, records []byte) {
+func (h *Buffer) addPast(run pastRun, records []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if n := len(h.past); n > 0 && h.past[n-1].id == run.id {
@@ -37,13 +37,13 @@ func (h *history) addPast(run pastRun, records []byte) {
 }
 
 // wallBegin returns time zero of this run's records in nanoseconds since 1970, as the wall clock says now.
-func (h *history) wallBegin() int64 {
+func (h *Buffer) wallBegin() int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.wallBeginLocked()
 }
 
-func (h *history) wallBeginLocked() int64 {
+func (h *Buffer) wallBeginLocked() int64 {
 	now := time.Now()
 	return now.UnixNano() - int64(now.Sub(h.began))
 }
@@ -92,7 +92,7 @@ type storedPiece struct {
 
 // stored returns the records between two offsets that go into the file. It holds mu only briefly for
 // each piece. Records that the history has dropped are a gap.
-func (h *history) stored(from, to uint64) iter.Seq[storedPiece] {
+func (h *Buffer) stored(from, to uint64) iter.Seq[storedPiece] {
 	return func(yield func(storedPiece) bool) {
 		for afterGap := false; from < to; {
 			piece, limit := storedPiece{run: h.runAt(from)}, to
@@ -120,7 +120,7 @@ func (h *history) stored(from, to uint64) iter.Seq[storedPiece] {
 }
 
 // runAt returns the run of the record at an offset; zero: this run.
-func (h *history) runAt(offset uint64) pastRun {
+func (h *Buffer) runAt(offset uint64) pastRun {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, run := range h.past {

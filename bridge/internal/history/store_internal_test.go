@@ -1,4 +1,4 @@
-package device
+package history
 
 import (
 	"bytes"
@@ -16,10 +16,10 @@ import (
 )
 
 // loadHistory returns a history of a size with these batches.
-func loadHistory(size int, batches ...[]byte) *history {
-	h := &history{}
-	h.resize(size)
-	loader := historyLoader{history: h}
+func loadHistory(size int, batches ...[]byte) *Buffer {
+	h := &Buffer{}
+	h.Resize(size)
+	loader := batchLoader{buffer: h}
 	for _, batch := range batches {
 		loader.load(batch)
 	}
@@ -27,7 +27,7 @@ func loadHistory(size int, batches ...[]byte) *history {
 }
 
 // storedText returns the bytes of a history, with "?" for a gap.
-func storedText(t *testing.T, h *history) (text string) {
+func storedText(t *testing.T, h *Buffer) (text string) {
 	for records := h.records; len(records) > 0; {
 		e, n, err := capture.Decode(records)
 		if n == 0 || err != nil || !isStored(e) {
@@ -55,7 +55,7 @@ func goldenBatch(t testing.TB) []byte {
 func TestHistoryBatchGolden(t *testing.T) {
 	run := pastRun{id: 0x0102030405060708, began: 0x1800000000000000, last: time.Second, end: 34}
 	records := appendGap(capture.Append(nil, capture.Event{Kind: capture.FromDevice, At: time.Second, Data: []byte("ok")}), time.Second)
-	if have := new(historyFile).batch(run, records); !bytes.Equal(have, goldenBatch(t)) {
+	if have := new(Store).batch(run, records); !bytes.Equal(have, goldenBatch(t)) {
 		t.Errorf("written as %x", have)
 	}
 	if h := loadHistory(100, goldenBatch(t)); storedText(t, h) != "ok?" || !slices.Equal(h.past, []pastRun{run}) {
@@ -65,7 +65,7 @@ func TestHistoryBatchGolden(t *testing.T) {
 
 // TestHistoryDamage: what is missing from a file is a gap.
 func TestHistoryDamage(t *testing.T) {
-	var f historyFile
+	var f Store
 	var b [][]byte
 	for _, text := range []string{"a", "b", "c"} {
 		b = append(b, f.batch(pastRun{id: 1}, capture.Append(nil, capture.Event{Kind: capture.FromDevice, Data: []byte(text)})))
@@ -107,8 +107,8 @@ func TestHistoryTimes(t *testing.T) {
 func TestHistoryClockIsSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := loadHistory(100)
-		f := &historyFile{history: h, run: 1}
-		h.add(capture.Event{Kind: capture.FromDevice, Data: []byte("early")})
+		f := &Store{buffer: h, run: 1}
+		h.Add(capture.Event{Kind: capture.FromDevice, Data: []byte("early")})
 		batches := slices.Collect(f.source().New())
 		if more := slices.Collect(f.source().New()); len(batches) != 1 || len(more) != 0 {
 			t.Fatalf("%d batches, and %d without a change", len(batches), len(more))
@@ -124,11 +124,11 @@ func TestHistoryClockIsSet(t *testing.T) {
 // TestHistoryOutrunsItsFile: bytes that were dropped before a write are a gap in the file.
 func TestHistoryOutrunsItsFile(t *testing.T) {
 	h := loadHistory(40)
-	f := &historyFile{history: h, run: 1}
+	f := &Store{buffer: h, run: 1}
 	var batches [][]byte
 	for _, minute := range []string{"a", "bcdef"} {
 		for _, b := range []byte(minute) {
-			h.add(capture.Event{Kind: capture.FromDevice, Data: []byte{b}})
+			h.Add(capture.Event{Kind: capture.FromDevice, Data: []byte{b}})
 		}
 		batches = slices.AppendSeq(batches, f.source().New())
 	}
@@ -142,10 +142,10 @@ func TestHistoryGathersBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, text := loadHistory(1<<20), strings.Repeat("$GPRMC,123519,A\r\n", 60)
 		for _, b := range []byte(text) {
-			h.add(capture.Event{Kind: capture.FromDevice, Data: []byte{b}})
+			h.Add(capture.Event{Kind: capture.FromDevice, Data: []byte{b}})
 			time.Sleep(time.Millisecond)
 		}
-		batches := slices.Collect((&historyFile{history: h, run: 1}).source().New())
+		batches := slices.Collect((&Store{buffer: h, run: 1}).source().New())
 		read := loadHistory(1<<20, batches...)
 		if size := len(bytes.Join(batches, nil)); size > 2*len(text) || storedText(t, read) != text {
 			t.Errorf("%d bytes take %d, and are read as %q", len(text), size, storedText(t, read))
@@ -172,7 +172,7 @@ func FuzzHistoryFile(f *testing.F) {
 				t.Fatalf("%+v are placed as %+v", h.past, runs)
 			}
 		}
-		file := &historyFile{history: h, run: 1}
+		file := &Store{buffer: h, run: 1}
 		if again := loadHistory(size, slices.Collect(file.source().All())...); storedText(t, again) != storedText(t, h) {
 			t.Fatalf("%q is stored as %q", storedText(t, h), storedText(t, again))
 		}
