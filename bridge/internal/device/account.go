@@ -44,7 +44,8 @@ func (l *lease) notifyLoss(c session.Control) {
 	l.notices = slices.DeleteFunc(l.notices, func(n lossNotice) bool {
 		joins := n.end == notQueued && n.Kind == c.Kind
 		if joins {
-			c.Lost, c.Unknown = c.Lost+n.Lost, c.Unknown || n.Unknown
+			c.Lost += n.Lost
+			c.Unknown = c.Unknown || n.Unknown
 		}
 		return joins || n.end <= acked
 	})
@@ -75,7 +76,9 @@ func (l *lease) losses() Totals {
 
 // deliver gives the role bytes of the device. total is core.fromPort after them. Only the pump calls it.
 func (l *lease) deliver(p []byte, total uint64) {
-	if before, delivered := total-uint64(len(p)), l.deliveredUpTo.Load(); l.isContinued && before > delivered {
+	before := total - uint64(len(p))
+	delivered := l.deliveredUpTo.Load()
+	if l.isContinued && before > delivered {
 		l.notifyLoss(session.Control{Kind: session.KindGap, Lost: before - delivered}) // they came while the session began
 	}
 	l.role.fromDevice(p)
@@ -110,10 +113,12 @@ func (c *core) openAccount(l *lease, open session.Open) {
 	}
 	l.predecessor = &predecessor{next: open.Next}
 	past, _ := c.config.EndedSessions.find(l.peer, open.ID)
-	gap := session.Control{Kind: session.KindGap, Lost: past.fromDevice, Unknown: past.unknown || past.opens != l.opens.Load() && !c.spec().isModbusServer(), Bits: past.bits}
+	lostInReopen := past.opens != l.opens.Load() && !c.spec().isModbusServer()
+	gap := session.Control{Kind: session.KindGap, Lost: past.fromDevice, Unknown: past.unknown || lostInReopen, Bits: past.bits}
 	switch {
 	case past.deviceID == 0:
-		gap.Unknown, gap.Bits = true, session.GapBothWays
+		gap.Unknown = true
+		gap.Bits = session.GapBothWays
 	case past.deviceID != c.id:
 		gap.Unknown = true
 	case !c.spec().isModbus(): // the bytes of a bus are answers to others
@@ -147,7 +152,9 @@ func (c *core) closeAccount(l *lease, why session.CloseError) (unconfirmed uint6
 		case n.Kind == session.KindLoss:
 			e.toDevice += n.Lost
 		default:
-			e.fromDevice, e.unknown, e.bits = e.fromDevice+n.Lost, e.unknown || n.Unknown, e.bits|n.Bits
+			e.fromDevice += n.Lost
+			e.unknown = e.unknown || n.Unknown
+			e.bits |= n.Bits
 		}
 	}
 	return unconfirmed, e

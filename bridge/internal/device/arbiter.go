@@ -90,7 +90,8 @@ func (a *arbiter) verifyConsumers() {
 // the OPEN, and whether that lease existed before. The gate is held.
 func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identity.NodeID) (*lease, bool, error) {
 	spec := a.spec()
-	leases, rule := a.leases.all(), spec.Rule
+	leases := a.leases.all()
+	rule := spec.Rule
 	if closed := a.leases.closeReason(); closed != nil {
 		return nil, false, closed
 	}
@@ -112,12 +113,14 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 		return nil, false, why
 	}
 	// The history needs no port, and its last bytes may say why there is none.
-	if err := a.portManager.request(ctx); err != nil && (ctx.Err() != nil || !isReplay(open) || rule.History == 0) {
+	needsPort := !isReplay(open) || rule.History == 0
+	if err := a.portManager.request(ctx); err != nil && (ctx.Err() != nil || needsPort) {
 		return nil, false, err
 	}
 	leases = a.endListeners(leases, open, rule.Busy)
 	writers, _ := splitByAccess(leases)
 	first := a.queue.firstOther(open, peer, len(writers) > 0)
+	isReserved := len(writers) == 0 && first != nil && rule.Busy == profile.BusyWait
 	name := a.config.NameOf
 	switch {
 	case open.ReadOnly, rule.Busy == profile.BusyShare:
@@ -127,7 +130,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 	case len(writers) > 0 && !mayPreempt(open, writers[0], rule.Busy):
 		writers[0].role.noteOthersWaiting()
 		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: heldBy + name(writers[0].peer) + writers[0].usedBy()}
-	case len(writers) == 0 && first != nil && rule.Busy == profile.BusyWait && open.Take != session.TakeForce:
+	case isReserved && open.Take != session.TakeForce:
 		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: "reserved for a waiting program on " + name(first.peer)}
 	default:
 		for _, l := range writers {
@@ -148,7 +151,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 
 // refusal returns why the rule does not let the peer open the device; nil if it does.
 func (a *arbiter) refusal(spec *Want, peer identity.NodeID, readOnly bool) *session.CloseError {
-	admits := func(r profile.Rule) bool { return r.Allows(peer) || readOnly && r.AllowsRead(peer) }
+	admits := func(r profile.Rule) bool { return r.Allows(peer) || (readOnly && r.AllowsRead(peer)) }
 	if admits(spec.Rule) {
 		return nil
 	}
@@ -222,7 +225,8 @@ func (a *arbiter) endListeners(leases []*lease, open session.Open, busy profile.
 	}
 	for _, l := range leases {
 		_, connected := l.link.View()
-		if isLostTab := l.isBrowserTab() && !connected; isLostTab || l.awaitsLastReply.Load() {
+		isLostTab := l.isBrowserTab() && !connected
+		if isLostTab || l.awaitsLastReply.Load() {
 			leases = a.endNormally(leases, l)
 		}
 	}
@@ -234,8 +238,11 @@ func (a *arbiter) endListeners(leases []*lease, open session.Open, busy profile.
 // clients never take a device from its holder, so they would else wait for the whole hold.
 func orphansOf(leases []*lease, open session.Open, peer identity.NodeID) (ids []session.ID) {
 	const esphome = "esphome"
+	isNewClient := open.Kind == esphome && !open.Resume
 	for _, l := range leases {
-		if _, connected := l.link.View(); !connected && !open.Resume && open.Kind == esphome && l.kind == esphome && l.peer == peer && l.link.ID != open.ID {
+		_, connected := l.link.View()
+		isEarlierClient := l.kind == esphome && l.peer == peer && l.link.ID != open.ID
+		if isNewClient && isEarlierClient && !connected {
 			ids = append(ids, l.link.ID)
 		}
 	}
@@ -249,7 +256,7 @@ func mayPreempt(open session.Open, holder *lease, busy profile.Busy) bool {
 	if holder.claimed {
 		return open.Claim != "" && take != session.TakePolite
 	}
-	return take == session.TakeForce || take == session.TakeNormal && busy == profile.BusyKick
+	return take == session.TakeForce || (take == session.TakeNormal && busy == profile.BusyKick)
 }
 
 func (a *arbiter) resume(l *lease, open session.Open) (*lease, bool, error) {
@@ -302,7 +309,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 
 // noteHUPCL notes whether the consumer of a new session follows the capability.
 func (a *arbiter) noteHUPCL(open session.Open, peer identity.NodeID) {
-	applies := open.Kind == "pty" || open.Kind == "rfc2217" && a.spec().Rule.HUPCL == line.DriveOn
+	applies := open.Kind == "pty" || (open.Kind == "rfc2217" && a.spec().Rule.HUPCL == line.DriveOn)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if applies && !open.ReadOnly {
@@ -481,7 +488,8 @@ func (a *arbiter) checkLimits(leases []*lease, readOnly bool, peer identity.Node
 		if l.readOnly != readOnly {
 			continue
 		}
-		if all++; l.peer == peer {
+		all++
+		if l.peer == peer {
 			ofPeer++
 		}
 	}

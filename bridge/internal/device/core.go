@@ -157,7 +157,8 @@ func (c *core) report(i incident.Incident) {
 // reporterFor returns the report function of a lease, which adds its program to each incident.
 func (c *core) reporterFor(peer identity.NodeID, open session.Open) func(incident.Incident) {
 	return func(i incident.Incident) {
-		i.Consumer, i.Program = peer, c.programOf(peer, open)
+		i.Consumer = peer
+		i.Program = c.programOf(peer, open)
 		c.report(i)
 	}
 }

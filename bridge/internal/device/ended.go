@@ -64,7 +64,8 @@ func (g *EndedSessions) dropOldest() {
 	counts := map[identity.NodeID]int{}
 	busiest := g.order[0].peer
 	for _, key := range g.order {
-		if counts[key.peer]++; counts[key.peer] > counts[busiest] {
+		counts[key.peer]++
+		if counts[key.peer] > counts[busiest] {
 			busiest = key.peer
 		}
 	}

@@ -85,7 +85,8 @@ func (b *bus) configure(spec *Want) {
 	}
 	b.queue.Config = spec.busConfig()
 	if b.mode.path != spec.Candidate.Path {
-		b.mode, b.queue.Wire = gatewayMode{path: spec.Candidate.Path}, nil
+		b.mode = gatewayMode{path: spec.Candidate.Path}
+		b.queue.Wire = nil
 	}
 	b.chooseWire(spec)
 }
@@ -121,7 +122,9 @@ func (b *bus) step(change func(now time.Duration)) {
 	}
 	report, wake := b.queue.Step(now, b.write)
 	if r := report.Sent; r != nil {
-		if b.requestInPort, b.withdrawAt = true, modbus.Never; !modbus.IsRead(r.Frame) && r.Until != modbus.Never {
+		b.requestInPort = true
+		b.withdrawAt = modbus.Never
+		if !modbus.IsRead(r.Frame) && r.Until != modbus.Never {
 			b.withdrawAt = max(r.Until, now+minAckWait) + b.queue.Config.WireTime(len(r.Frame))
 			if b.queue.Config.Server { // its later deadline is for the queue, not for a stalled network
 				b.withdrawAt = min(b.withdrawAt, now+portWaitTimeout)
@@ -137,7 +140,7 @@ func (b *bus) step(change func(now time.Duration)) {
 	b.recordReport(report)
 	b.mode.noteReport(now, report, opened != b.seenOpens)
 	b.redialIfStuck()
-	if b.requestInPort || b.slot.Current() == nil && wake != modbus.Never {
+	if b.requestInPort || (b.slot.Current() == nil && wake != modbus.Never) {
 		wake = min(wake, now+portPoll)
 	}
 	switch {
@@ -163,10 +166,12 @@ func (b *bus) addSleep() {
 // longer than the timeout in the socket of a gateway. mu is held.
 func (b *bus) syncPort(now time.Duration) {
 	if opens := b.opens.Load(); opens != b.seenOpens {
-		b.seenOpens, b.requestInPort = opens, false
+		b.seenOpens = opens
+		b.requestInPort = false
 		b.queue.Reopen(now)
 	}
-	if b.requestInPort = b.requestInPort && queued(b.slot.Current()) > 0; b.requestInPort {
+	b.requestInPort = b.requestInPort && queued(b.slot.Current()) > 0
+	if b.requestInPort {
 		b.queue.Delay(now)
 		if now >= b.withdrawAt {
 			b.withdraw()
@@ -204,12 +209,14 @@ func (b *bus) settle() {
 	for end := time.Now().Add(settleLimit); ; time.Sleep(portPoll) {
 		b.mu.Lock()
 		b.settling = true
-		now, isOver := time.Since(b.began), time.Now().After(end)
+		now := time.Since(b.began)
+		isOver := time.Now().After(end)
 		isWrite := b.withdrawAt != modbus.Never
 		if isOver && b.requestInPort && isWrite {
 			b.withdraw()
 		}
-		isSettled := b.queue == nil || now >= b.queue.SettledAt() && !(b.requestInPort && isWrite)
+		writeInPort := b.requestInPort && isWrite
+		isSettled := b.queue == nil || (now >= b.queue.SettledAt() && !writeInPort)
 		b.mu.Unlock()
 		if isSettled || isOver || b.slot.IsDead() {
 			return
@@ -243,7 +250,11 @@ func (b *bus) chooseWire(spec *Want) {
 // redialIfStuck ends the connection to a server that has stopped answering on it, or may be out of step. mu is held.
 func (b *bus) redialIfStuck() {
 	wire, isServer := b.queue.Wire.(*modbus.ServerWire)
-	if port, ok := b.slot.Current().(*gateway.Port); ok && isServer && wire.NeedsRedial() && b.opens.Load() == b.seenOpens {
+	port, isGateway := b.slot.Current().(*gateway.Port)
+	if !isServer || !isGateway {
+		return
+	}
+	if wire.NeedsRedial() && b.opens.Load() == b.seenOpens {
 		port.Reset()
 	}
 }
@@ -336,7 +347,11 @@ func (b *bus) recordReport(report modbus.Report[*master]) {
 		}
 		b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf(text, change.Unit)})
 	}
-	if b.spec().Rule.History == 0 && !slices.ContainsFunc(b.leases.all(), func(l *lease) bool { _, is := l.role.(*monitor); return is }) {
+	hasMonitorRole := func(l *lease) bool {
+		_, ok := l.role.(*monitor)
+		return ok
+	}
+	if b.spec().Rule.History == 0 && !slices.ContainsFunc(b.leases.all(), hasMonitorRole) {
 		return
 	}
 	note := func(text string) {
@@ -456,7 +471,8 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 
 // whyNoResponses returns "cause; next step" for a bus that has never answered.
 func (b *bus) whyNoResponses(f modbus.Fault) string {
-	spec, cause := b.spec(), fmt.Sprintf("no unit has responded to any of %d Modbus requests", f.Count)
+	spec := b.spec()
+	cause := fmt.Sprintf("no unit has responded to any of %d Modbus requests", f.Count)
 	if f.Noise {
 		cause += ", and only corrupted data was received"
 	}

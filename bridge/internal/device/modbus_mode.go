@@ -45,20 +45,25 @@ func (m *gatewayMode) noteBytes(now time.Duration, p []byte) {
 		isOther = !isOther && size == len(m.received) && bytes.HasPrefix(m.received, m.request[:2])
 	}
 	if isOther {
-		m.sawOtherFraming, m.evidenceUntil = true, now+modbus.FaultMemory
+		m.sawOtherFraming = true
+		m.evidenceUntil = now + modbus.FaultMemory
 	}
 }
 
 // noteReport takes a step of the bus. isReopened: the step has found a new connection.
 func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master], isReopened bool) {
 	for _, h := range report.Heard {
-		m.isConfirmed = m.isConfirmed || h.Kind == modbus.HeardAnswer || h.Kind == modbus.HeardLate || h.Kind == modbus.HeardOtherAnswer || h.Why != ""
+		isResponse := h.Kind == modbus.HeardAnswer || h.Kind == modbus.HeardLate || h.Kind == modbus.HeardOtherAnswer
+		wasDiscarded := h.Why != ""
+		m.isConfirmed = m.isConfirmed || isResponse || wasDiscarded
 	}
 	for _, r := range report.Ended {
 		if r.Outcome != modbus.TimedOut && r.Outcome != modbus.Damaged {
 			continue
 		}
-		m.misses, m.closes, m.evidenceUntil = m.misses+1, m.closes+1, now+modbus.FaultMemory
+		m.misses++
+		m.closes++
+		m.evidenceUntil = now + modbus.FaultMemory
 		if isReopened {
 			m.closeFailureUntil = m.evidenceUntil
 		} else {
@@ -66,14 +71,16 @@ func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master
 		}
 	}
 	if report.Sent != nil {
-		m.request, m.received = report.Sent.Frame, m.received[:0]
+		m.request = report.Sent.Frame
+		m.received = m.received[:0]
 	}
 }
 
 // problem returns "cause; next step" if the mode seems to be wrong, else "".
 func (m *gatewayMode) problem(now time.Duration) string {
 	g, err := profile.ParseGateway(m.path)
-	if err != nil || g.Network != "tcp" || g.RFC2217 || m.isConfirmed || now >= m.evidenceUntil {
+	isPlainTCP := err == nil && g.Network == "tcp" && !g.RFC2217
+	if !isPlainTCP || m.isConfirmed || now >= m.evidenceUntil {
 		return ""
 	}
 	asRTU := fmt.Sprintf(`set connect: "tcp://%s" and protocol: modbus in a rule`, g.Address)

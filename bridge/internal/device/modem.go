@@ -75,8 +75,10 @@ const kindBoard = "board"
 // of a Modbus bus.
 func (m *modem) hasHUPCL() bool {
 	spec := m.spec()
-	isOn := spec.Rule.HUPCL == line.DriveOn || spec.Rule.HUPCL == line.DriveUnchanged && spec.Kind == kindBoard
-	return isOn && !spec.isModbus() && (spec.Rule.DTR == line.DriveUnchanged || spec.Rule.RTS == line.DriveUnchanged) && m.mayExist()
+	isOn := spec.Rule.HUPCL == line.DriveOn || (spec.Rule.HUPCL == line.DriveUnchanged && spec.Kind == kindBoard)
+	hasFreeOutput := spec.Rule.DTR == line.DriveUnchanged || spec.Rule.RTS == line.DriveUnchanged
+	programMayChangeOutput := hasFreeOutput && !spec.isModbus()
+	return isOn && programMayChangeOutput && m.mayExist()
 }
 
 // capabilities returns what the device can do. With modem lines that includes the reset recipes of its profile.

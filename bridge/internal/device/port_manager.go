@@ -101,7 +101,8 @@ func (m *portManager) applySpec(spec Want, hardwareChanged bool) {
 	if m.release != nil {
 		m.release(errUnwanted)
 	}
-	m.noOpenBefore, m.busyUntil = time.Time{}, time.Time{}
+	m.noOpenBefore = time.Time{}
+	m.busyUntil = time.Time{}
 	chans.Signal(m.recheck)
 	m.config.Changed()
 }
@@ -236,7 +237,8 @@ func (m *portManager) openTTY(portSpec PortSpec) (slot.Port, error) {
 func (m *portManager) install(ctx context.Context, wanted, opened PortSpec, port slot.Port, release context.CancelCauseFunc) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if ctx.Err() != nil || m.spec().port() != wanted || !m.spec().Openable() || !m.mayConnectLocked() {
+	isStillWanted := m.spec().port() == wanted && m.spec().Openable()
+	if ctx.Err() != nil || !isStillWanted || !m.mayConnectLocked() {
 		return false
 	}
 	m.setFaultLocked(nil)
@@ -254,7 +256,9 @@ func (m *portManager) install(ctx context.Context, wanted, opened PortSpec, port
 func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 	m.mu.Lock()
 	isNew := m.setFaultLocked(err)
-	text, users, openable := m.fault.text, m.leases.all(), m.spec().Openable()
+	text := m.fault.text
+	users := m.leases.all()
+	openable := m.spec().Openable()
 	if m.fault.busy && len(users) == 0 {
 		m.isRequested = false // no further tries until somebody asks again
 	}
@@ -273,7 +277,7 @@ func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 	m.mu.Unlock()
 	if wasOpen && len(users) > 0 {
 		m.log.Warn("device is unavailable, its sessions are held", "hold", m.portHoldTime(), "err", text)
-	} else if wasOpen || openable && isNew {
+	} else if wasOpen || (openable && isNew) {
 		m.log.Warn("port is not open", "err", text)
 	}
 	if wasOpen {
@@ -370,7 +374,7 @@ func (m *portManager) request(ctx context.Context) error {
 func (m *portManager) requestWithin(ctx context.Context, limit time.Duration) error {
 	outcome := make(chan error, 1)
 	m.mu.Lock()
-	if m.release != nil || !m.spec().Openable() || m.leases.closeReason() != nil || time.Now().Before(m.noOpenBefore) {
+	if m.release != nil || !m.mayOpenNowLocked() {
 		defer m.mu.Unlock()
 		return m.portErrorLocked()
 	}
@@ -386,6 +390,11 @@ func (m *portManager) requestWithin(ctx context.Context, limit time.Duration) er
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// mayOpenNowLocked reports whether a request may cause an open now. The caller holds mu.
+func (m *portManager) mayOpenNowLocked() bool {
+	return m.spec().Openable() && m.leases.closeReason() == nil && !time.Now().Before(m.noOpenBefore)
 }
 
 // portErrorLocked returns why there is no port, or nil if there is one. mu is held.
@@ -424,15 +433,16 @@ func (m *portManager) wantsOpen() (isWanted, openable bool) {
 		m.completeRequestsLocked()
 	}
 	// A history also has what the device sends while nobody uses it.
-	staysOpen := m.spec().Rule.History > 0 && !time.Now().Before(m.noOpenBefore)
-	staysOpen = staysOpen || m.spec().isGateway() && !m.spec().Rule.CloseUnused
-	return m.isRequested || staysOpen, m.spec().Openable()
+	openForHistory := m.spec().Rule.History > 0 && !time.Now().Before(m.noOpenBefore)
+	openForGateway := m.spec().isGateway() && !m.spec().Rule.CloseUnused
+	return m.isRequested || openForHistory || openForGateway, m.spec().Openable()
 }
 
 // inspect checks, without opening the port, whether it could be opened.
 func (m *portManager) inspect() error {
 	m.mu.Lock()
-	path, isBusy := m.spec().Candidate.Path, time.Now().Before(m.noOpenBefore) || time.Now().Before(m.busyUntil)
+	path := m.spec().Candidate.Path
+	isBusy := time.Now().Before(m.noOpenBefore) || time.Now().Before(m.busyUntil)
 	m.mu.Unlock()
 	if isBusy {
 		return port.ErrBusy
@@ -489,7 +499,8 @@ func (m *portManager) releaseUnused(ctx context.Context, port slot.Port) {
 	defer m.mu.Unlock()
 	if m.isUnusedLocked() && m.release != nil {
 		m.release(errUnused)
-		m.release, m.isRequested = nil, false
+		m.release = nil
+		m.isRequested = false
 		m.settings.forgetSessions()
 		m.log.Info("port closed, no longer in use")
 	}
@@ -585,11 +596,12 @@ func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool
 	}
 	defer func() { m.dialTimeout = 0 }()
 	pause := backoff.Backoff{First: redialFirst, Most: redialMax}
-	for lost := time.Now(); ctx.Err() == nil && isAway(err) && !errors.Is(err, errUnwanted) && !m.spec().Rule.Standby && time.Since(lost) < redialGrace; {
+	for lost := time.Now(); ctx.Err() == nil && m.mayRedialAfter(err) && time.Since(lost) < redialGrace; {
 		m.log.Debug("gateway is dialled again", "err", err)
 		m.dialTimeout = max(redialGrace-time.Since(lost), minRedialTimeout)
 		var opened bool
-		if opened, err = m.openAndServe(ctx, hold); opened {
+		opened, err = m.openAndServe(ctx, hold)
+		if opened {
 			lost = time.Now()
 			pause.Reset()
 		} else {
@@ -597,6 +609,11 @@ func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool
 		}
 	}
 	return true, err
+}
+
+// mayRedialAfter reports whether serve may redial a gateway whose connection or dial ended with err.
+func (m *portManager) mayRedialAfter(err error) bool {
+	return isAway(err) && !errors.Is(err, errUnwanted) && !m.spec().Rule.Standby
 }
 
 // releaseFor makes run close the port, if it is open. A later request waits for the next open.
@@ -645,7 +662,8 @@ func (m *portManager) gatewayProblem() (problem.Code, string) {
 	if kept := m.keptFaultLocked(); kept != nil {
 		return problem.GatewayKept, kept.Cause + "; " + kept.Next
 	}
-	if away := m.dialError; port == nil && m.fault.away && away != nil && m.spec().Present {
+	isUnreachable := port == nil && m.fault.away && m.spec().Present
+	if away := m.dialError; isUnreachable && away != nil {
 		return problem.GatewayAway, away.Cause + "; " + away.Next
 	}
 	if isStalled(port) {

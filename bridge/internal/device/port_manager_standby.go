@@ -84,11 +84,15 @@ func (d *Device) Obey(o Order) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := &m.orders
-	if !m.spec().Rule.Standby || s.hasOrder && s.Order == o {
+	if !m.spec().Rule.Standby || (s.hasOrder && s.Order == o) {
 		return
 	}
-	s.isHandedOver = s.isHandedOver || !o.Publishes && (s.Publishes || !s.hasOrder)
-	s.Order, s.hasOrder = o, true
+	mayHavePublished := s.Publishes || !s.hasOrder
+	if mayHavePublished && !o.Publishes {
+		s.isHandedOver = true
+	}
+	s.Order = o
+	s.hasOrder = true
 	switch {
 	case o.Dial != 0 && m.release != nil:
 		s.startedDial = o.Dial // the connection may be older than the rule's Standby
@@ -108,12 +112,13 @@ func (d *Device) IsPublished() bool {
 	m := d.portManager
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return !m.spec().Rule.Standby || m.orders.Publishes || !m.orders.hasOrder && m.release != nil
+	isConnectedWithoutOrder := !m.orders.hasOrder && m.release != nil
+	return !m.spec().Rule.Standby || m.orders.Publishes || isConnectedWithoutOrder
 }
 
 // mayConnectLocked reports whether a port may be used. mu is held.
 func (m *portManager) mayConnectLocked() bool {
-	return !m.spec().Rule.Standby || m.orders.Dial != 0 && m.orders.Dial == m.orders.startedDial
+	return !m.spec().Rule.Standby || (m.orders.Dial != 0 && m.orders.Dial == m.orders.startedDial)
 }
 
 // dialContext returns the context for a dial, which an Order can end.
@@ -121,7 +126,8 @@ func (m *portManager) dialContext(ctx context.Context) (context.Context, context
 	ctx, cancel := context.WithCancel(ctx)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.orders.cancelDial = cancel; !m.mayConnectLocked() {
+	m.orders.cancelDial = cancel
+	if !m.mayConnectLocked() {
 		cancel()
 	}
 	return ctx, cancel
@@ -153,7 +159,8 @@ func (m *portManager) serveOrder(ctx context.Context, hold *time.Timer) <-chan t
 	if left <= 0 {
 		s.lostAt = time.Time{}
 	}
-	if lost.IsZero() && (m.fault.text == "" || !s.Dialler.IsZero() && !s.Publishes) {
+	otherHostHasGateway := !s.Dialler.IsZero() && !s.Publishes
+	if lost.IsZero() && (m.fault.text == "" || otherHostHasGateway) {
 		m.setFaultLocked(errStandsBy)
 		m.dialError = nil
 	}
@@ -198,7 +205,8 @@ func (m *portManager) endHandedOver() {
 	m.mu.Lock()
 	s := &m.orders
 	isHandedOver, to := s.isHandedOver, s.Dialler
-	if s.isHandedOver = false; isHandedOver {
+	s.isHandedOver = false
+	if isHandedOver {
 		s.lostAt = time.Time{}
 	}
 	m.mu.Unlock()
@@ -216,7 +224,8 @@ func (m *portManager) endHandedOver() {
 // keptFaultLocked returns the fault of a gateway that refuses this host, while the host that had it does not answer.
 // Otherwise it returns nil. mu is held.
 func (m *portManager) keptFaultLocked() *gateway.AwayError {
-	if m.orders.Silent.IsZero() || m.dialError == nil || !m.dialError.IsRefusal || !m.fault.away {
+	isRefused := m.dialError != nil && m.dialError.IsRefusal && m.fault.away
+	if m.orders.Silent.IsZero() || !isRefused {
 		return nil
 	}
 	return &gateway.AwayError{

@@ -70,7 +70,9 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 // notifyReopened tells the consumers whose sessions outlived a lost port that it is back, and that
 // an unknown number of bytes from the device is missing. run calls it before it reads.
 func (m *pump) notifyReopened() {
-	opens, leases, shared := m.opens.Load(), m.leases.all(), m.spec().isShared()
+	opens := m.opens.Load()
+	leases := m.leases.all()
+	shared := m.spec().isShared()
 	isGap := !m.spec().isModbusServer() // a server sends only answers, and each request is counted
 	if opens > 1 {
 		if isGap {
@@ -92,7 +94,8 @@ func (m *pump) notifyReopened() {
 			m.log.Warn("device is back, its session continues", "session", l.link.ID, "node", l.peer, "unknown", true)
 		}
 		l.opens.Store(opens)
-		if back := (session.Control{Kind: session.KindPort, Bits: session.PortOpen}); mayBlock {
+		back := session.Control{Kind: session.KindPort, Bits: session.PortOpen}
+		if mayBlock {
 			_ = l.link.Control(back)
 		} else {
 			l.link.OfferControl(back)

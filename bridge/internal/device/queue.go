@@ -62,7 +62,8 @@ func (q *queue) enter(id session.ID, peer identity.NodeID, roundTrip time.Durati
 	t := &q.tickets[at]
 	t.expires = time.Now().Add(ticketLife + roundTrip)
 	if isMetered { // the next OPEN needs handshakes first
-		t.keptUntil, t.retryWithin = t.expires.Add(session.PlaceKept), ticketLife+link.LostRoundTrips*roundTrip
+		t.keptUntil = t.expires.Add(session.PlaceKept)
+		t.retryWithin = ticketLife + link.LostRoundTrips*roundTrip
 	}
 	return true
 }
@@ -92,7 +93,8 @@ func (q *queue) firstOther(open session.Open, peer identity.NodeID, isHeld bool)
 	defer q.mu.Unlock()
 	id, now := open.ID, time.Now()
 	q.tickets = slices.DeleteFunc(q.tickets, func(t ticket) bool {
-		return now.After(t.expires) && (now.After(t.keptUntil) || !isHeld && now.Sub(q.released) > t.retryWithin)
+		missedItsTurn := !isHeld && now.Sub(q.released) > t.retryWithin
+		return now.After(t.expires) && (now.After(t.keptUntil) || missedItsTurn)
 	})
 	at := slices.IndexFunc(q.tickets, func(t ticket) bool { return t.peer == peer && now.After(t.expires) })
 	if at >= 0 && !open.ReadOnly && !slices.ContainsFunc(q.tickets, func(t ticket) bool { return t.id == id }) {

@@ -47,8 +47,10 @@ func (m *master) start(open session.Open, log *slog.Logger) {
 
 func (m *master) accept(open session.Open, a *session.Accept) {
 	a.Raises = 0
-	if m.numbered.Store(open.Modbus); open.Modbus {
-		a.Modbus, a.ClockMillis = true, m.clock()
+	m.numbered.Store(open.Modbus)
+	if open.Modbus {
+		a.Modbus = true
+		a.ClockMillis = m.clock()
 		config := m.spec().busConfig()
 		a.BusMillis, a.BusBits = describeBus(config)
 		if crashed := m.config.CrashedAt; config.Server && !crashed.IsZero() {
@@ -178,7 +180,8 @@ func (m *master) respond(r modbus.Result[*master]) {
 		c.Millis, c.Mask = describeBus(m.bus.queue.Config)
 		switch {
 		case r.Wait > 0:
-			c.Bits, c.WaitMillis = session.AnswerUnsent|session.AnswerFinal, uint64(r.Wait.Milliseconds())
+			c.Bits = session.AnswerUnsent | session.AnswerFinal
+			c.WaitMillis = uint64(r.Wait.Milliseconds())
 		case r.Outcome == modbus.Cancelled:
 			c.Bits = session.AnswerCancelled
 		case r.Outcome == modbus.Unsent && time.Since(m.bus.began) < r.Until:
@@ -214,11 +217,15 @@ func (m *master) Apply(ctx context.Context, c session.Control) {
 		if m.lease.frameless {
 			wanted = wanted.WithFrameOf(now)
 		}
-		if refused.Line = now.String(); wanted != now && !now.IsZero() {
+		refused.Line = now.String()
+		if wanted != now && !now.IsZero() {
 			m.lease.sendResult(refused)
 		}
 	case session.KindModem:
-		if refused.Mask, refused.Bits = uint64(line.ModemOutputs), uint64(on); known && !c.AtClose && !c.AtOpen && (c.Bits^uint64(on))&c.Mask != 0 {
+		refused.Mask, refused.Bits = uint64(line.ModemOutputs), uint64(on)
+		isExplicit := !c.AtClose && !c.AtOpen
+		changesOutput := (c.Bits^uint64(on))&c.Mask != 0
+		if known && isExplicit && changesOutput {
 			m.lease.sendResult(refused)
 		}
 	case session.KindBreak, session.KindReset:

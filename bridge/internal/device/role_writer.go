@@ -133,7 +133,8 @@ func (w *writer) dropPending(n int) {
 func (w *writer) Apply(ctx context.Context, c session.Control) {
 	switch c.Kind {
 	case session.KindListens:
-		if w.lease.awaitsLastReply.Store(c.Bits != 0); c.Bits != 0 {
+		w.lease.awaitsLastReply.Store(c.Bits != 0)
+		if c.Bits != 0 {
 			w.leases.notify() // consumers in the queue ask again
 		}
 	case session.KindLine:
@@ -165,7 +166,8 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 	if err == nil {
 		err = w.settings.setLine(wanted, w.lease)
 	}
-	now, cause := w.settings.inForce(), causeOf(err)
+	now := w.settings.inForce()
+	cause := causeOf(err)
 	if cause == session.CauseAway {
 		now = wanted // the next open sets them
 	}
@@ -210,7 +212,10 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 		}
 		w.drain(ctx, chip)
 		// A session can end during a long drain. Then only its program's close still counts.
-		if ctx.Err() != nil && !c.AtClose || w.isEarlyClose(c) {
+		if ctx.Err() != nil && !c.AtClose {
+			return
+		}
+		if w.isEarlyClose(c) {
 			return
 		}
 		if !c.AtOpen && !c.AtClose && w.signals.changesState(steps) {
@@ -244,7 +249,8 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 
 // isDrain reports whether c only waits for the bytes before it, as tcdrain does.
 func isDrain(c session.Control) bool {
-	return c.Kind == session.KindModem && c.Mask == 0 && !c.AtOpen && !c.AtClose
+	changesNoOutput := c.Mask == 0 && !c.AtOpen && !c.AtClose
+	return c.Kind == session.KindModem && changesNoOutput
 }
 
 // isEarlyClose notes whether the consumer's program has its port open. It reports whether c is for

@@ -60,7 +60,8 @@ func newZigbeeAssistant(w *writer) *zigbeeAssistant {
 func (a *zigbeeAssistant) now() time.Duration { return a.sessionClock(a.lease) }
 
 func (a *zigbeeAssistant) accept(_ session.Open, accept *session.Accept) {
-	accept.Zigbee, accept.ClockMillis = true, uint64(a.now().Milliseconds())
+	accept.Zigbee = true
+	accept.ClockMillis = uint64(a.now().Milliseconds())
 }
 
 func (a *zigbeeAssistant) minHold() time.Duration { return session.AssistHold }
@@ -92,7 +93,8 @@ func (a *zigbeeAssistant) step(f func(now time.Duration)) {
 	} else {
 		a.flushed.Broadcast()
 	}
-	if a.timer.Stop(); wake != ash.Never {
+	a.timer.Stop()
+	if wake != ash.Never {
 		a.timer.Reset(wake - now)
 	}
 }

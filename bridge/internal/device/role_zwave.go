@@ -141,7 +141,11 @@ func (a *zwaveAssistant) sendLocked(p []byte) {
 		a.recordWritten(p[:n])
 		p = p[n:]
 	}
-	if len(p) == 0 || len(a.responses)+len(p) > maxPendingResponses && !a.stick.IsOff() || a.slot.Current() == nil {
+	if len(p) == 0 {
+		return
+	}
+	isOverLimit := len(a.responses)+len(p) > maxPendingResponses && !a.stick.IsOff()
+	if isOverLimit || a.slot.Current() == nil {
 		return
 	}
 	a.responses = append(a.responses, p...)

@@ -92,7 +92,8 @@ func (s *settings) install(port slot.Port, opened PortSpec, lost func()) {
 func (s *settings) forgetSessions() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.override, s.trials = s.manual, nil
+	s.override = s.manual
+	s.trials = nil
 }
 
 // forgetOutputs drops the DTR and RTS that sessions have set. The port is being reopened.
@@ -107,7 +108,8 @@ func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
 	rule := s.spec().ruleLine()
 	var chosen line.Settings
 	if wanted, err := line.Parse(open.Line); err == nil {
-		if chosen = wanted; open.Frameless {
+		chosen = wanted
+		if open.Frameless {
 			chosen = wanted.WithFrameOf(rule)
 		}
 	}
@@ -140,7 +142,8 @@ func (s *settings) confirmLine(open session.Open) {
 		wanted = wanted.WithFrameOf(rule)
 	}
 	if wanted == cmp.Or(s.keptLocked().line, rule) {
-		s.override.line, s.trials = wanted, nil
+		s.override.line = wanted
+		s.trials = nil
 	}
 }
 
@@ -165,7 +168,8 @@ func (s *settings) keepLine(to line.Settings, by *lease) {
 		s.dropTrialLocked(by)
 		s.trials = append(s.trials, trial{by, to})
 	} else {
-		s.override.line, s.trials = to, nil
+		s.override.line = to
+		s.trials = nil
 	}
 	if !to.IsZero() && !s.rawLogged && s.spec().isRawGateway() {
 		s.rawLogged = true
@@ -205,9 +209,11 @@ func (s *settings) keepOutputs(steps []profile.Step, isManual bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, step := range steps {
-		s.override.dtr, s.override.rts = cmp.Or(step.DTR, s.override.dtr), cmp.Or(step.RTS, s.override.rts)
+		s.override.dtr = cmp.Or(step.DTR, s.override.dtr)
+		s.override.rts = cmp.Or(step.RTS, s.override.rts)
 		if isManual {
-			s.manual.dtr, s.manual.rts = cmp.Or(step.DTR, s.manual.dtr), cmp.Or(step.RTS, s.manual.rts)
+			s.manual.dtr = cmp.Or(step.DTR, s.manual.dtr)
+			s.manual.rts = cmp.Or(step.RTS, s.manual.rts)
 			s.raisedByOpen = false
 		}
 	}
@@ -236,7 +242,8 @@ func (s *settings) beginOutputs(open session.Open, atClose line.ModemLines) (bef
 	if open.Unopened {
 		off = atClose
 	}
-	if s.raisedByOpen = s.raisedByOpen && open.Unopened; s.raisedByOpen {
+	s.raisedByOpen = s.raisedByOpen && open.Unopened
+	if s.raisedByOpen {
 		leave |= off // the program before has cleared HUPCL, to spare the board a reset
 	}
 	atBegin := func(output line.ModemLines, now, manual line.Drive) line.Drive {
@@ -250,7 +257,8 @@ func (s *settings) beginOutputs(open session.Open, atClose line.ModemLines) (bef
 	}
 	rule := s.spec().port()
 	before = s.override.over(rule)
-	s.override.dtr, s.override.rts = atBegin(line.DTR, s.override.dtr, s.manual.dtr), atBegin(line.RTS, s.override.rts, s.manual.rts)
+	s.override.dtr = atBegin(line.DTR, s.override.dtr, s.manual.dtr)
+	s.override.rts = atBegin(line.RTS, s.override.rts, s.manual.rts)
 	return before, s.override.over(rule)
 }
 
@@ -324,7 +332,8 @@ func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, oth
 		case left > 0 && now >= written, now >= written+driverChunk:
 			return nil // the rest is of other writers
 		case now > sent:
-			sent, progressAt = now, time.Now()
+			sent = now
+			progressAt = time.Now()
 		case othersWait() && left > 0:
 			return slot.ErrStuck
 		case othersWait(), time.Since(progressAt) >= minStallTime+chunkTime(s.inForce()),
@@ -346,11 +355,14 @@ func (s *settings) hadTimeFor(n int64) bool {
 
 // drainEarlierSessions waits until the driver has sent the bytes of earlier sessions, or sends no more.
 func (s *settings) drainEarlierSessions() {
-	port, began, stuck := s.slot.Current(), time.Now(), s.stuckAfter()
+	port := s.slot.Current()
+	began := time.Now()
+	stuck := s.stuckAfter()
 	for left, progressAt := queued(port), began; left > 0 && time.Since(began) < openDrainTimeout && time.Since(progressAt) < stuck; {
 		<-time.After(drainPoll)
 		if now := queued(port); now != left {
-			left, progressAt = now, time.Now()
+			left = now
+			progressAt = time.Now()
 		}
 	}
 }

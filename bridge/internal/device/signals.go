@@ -104,7 +104,8 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 	open := g.slot.Current()
 	if open == nil {
 		g.settings.keepOutputs(steps, inBreak == nil)
-		if open = g.slot.Current(); open == nil { // else the port has come, maybe without them
+		open = g.slot.Current()
+		if open == nil { // else the port has come, maybe without them
 			return noPortErr
 		}
 	}
@@ -113,12 +114,14 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 		return line.ErrNoSignals
 	}
 	before := open.Line()
-	breaking, baudChanged := inBreak != nil && inBreak.Load(), false // a break lasts over a change of the outputs
+	breaking := inBreak != nil && inBreak.Load() // a break lasts over a change of the outputs
+	baudChanged := false
 	var err error
 	for _, s := range steps {
-		breaking = breaking && s.Break == line.DriveUnchanged || s.Break == line.DriveOn
+		breaking = (breaking && s.Break == line.DriveUnchanged) || s.Break == line.DriveOn
 		baudChanged = baudChanged || s.Baud != 0
-		if err = runStep(ctx, open, to, s); err != nil {
+		err = runStep(ctx, open, to, s)
+		if err != nil {
 			break
 		}
 	}
@@ -130,7 +133,8 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 	if baudChanged {
 		err = errors.Join(err, open.SetLine(before))
 	}
-	if err = wrapPortError(err); err == nil || errors.Is(err, session.CodeGone) {
+	err = wrapPortError(err)
+	if err == nil || errors.Is(err, session.CodeGone) {
 		g.settings.keepOutputs(steps, inBreak == nil)
 	}
 	if err == nil {

@@ -62,14 +62,19 @@ type silence struct {
 func (s *silence) applySpec(spec Want) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	expect, alwaysResponds, mayReplug := spec.Rule.Expect, spec.Profile.AlwaysAnswers, spec.Rule.WhenSilent == profile.Replug && spec.WhyNoReplug() == ""
+	expect := spec.Rule.Expect
+	alwaysResponds := spec.Profile.AlwaysAnswers
+	mayReplug := spec.Rule.WhenSilent == profile.Replug && spec.WhyNoReplug() == ""
 	if expect == s.expect && alwaysResponds == s.alwaysResponds && mayReplug == s.mayReplug {
 		return
 	}
 	if expect != s.expect {
-		s.lastByteAt, s.closedAt = time.Now(), time.Now()
+		s.lastByteAt = time.Now()
+		s.closedAt = time.Now()
 	}
-	s.expect, s.alwaysResponds, s.mayReplug = expect, alwaysResponds, mayReplug
+	s.expect = expect
+	s.alwaysResponds = alwaysResponds
+	s.mayReplug = mayReplug
 	chans.Signal(s.changed)
 }
 
@@ -83,7 +88,9 @@ func (s Want) WhyNoReplug() string {
 	if runtime.GOOS != "linux" && s.Present && !profile.IsGateway(s.Candidate.Path) {
 		return "only a Linux host can replug a stick"
 	}
-	if c := s.Candidate; s.Present && (c.Hardware.VID == "" || c.Hardware.Port == "") && !profile.IsGateway(c.Path) {
+	c := s.Candidate
+	isUSB := c.Hardware.VID != "" && c.Hardware.Port != ""
+	if s.Present && !isUSB && !profile.IsGateway(c.Path) {
 		return "the device is neither a USB device nor a gateway"
 	}
 	return ""
@@ -92,7 +99,8 @@ func (s Want) WhyNoReplug() string {
 func (s *silence) portOpened() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.openedAt = time.Now(); s.openedAt.Sub(s.closedAt) > redialGrace {
+	s.openedAt = time.Now()
+	if s.openedAt.Sub(s.closedAt) > redialGrace {
 		s.writes = 0 // it was unplugged, and may answer now
 	}
 	s.lastByteAt = s.lastByteAt.Add(s.openedAt.Sub(s.closedAt))
@@ -102,7 +110,8 @@ func (s *silence) portOpened() {
 func (s *silence) portClosed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.openedAt, s.closedAt = time.Time{}, time.Now()
+	s.openedAt = time.Time{}
+	s.closedAt = time.Now()
 	s.hasWritten = false
 	chans.Signal(s.changed)
 }
@@ -111,7 +120,9 @@ func (s *silence) portClosed() {
 func (s *silence) noteBytes() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.delivering, s.writes, s.replugErr = true, 0, nil
+	s.delivering = true
+	s.writes = 0
+	s.replugErr = nil
 	if s.why != "" {
 		chans.Signal(s.changed)
 	}
@@ -120,8 +131,10 @@ func (s *silence) noteBytes() {
 func (s *silence) delivered() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.delivering = false; s.expect > 0 {
-		s.lastByteAt, s.closedAt = time.Now(), time.Now()
+	s.delivering = false
+	if s.expect > 0 {
+		s.lastByteAt = time.Now()
+		s.closedAt = time.Now()
 	}
 }
 
@@ -129,10 +142,16 @@ func (s *silence) noteWrite(p []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hasWritten = true
-	if !s.alwaysResponds || s.delivering || s.writes == unansweredWrites || s.writes > 0 && time.Since(s.lastWriteAt) < writeGap || onlyAcknowledges(p) {
+	if !s.alwaysResponds || s.delivering || s.writes == unansweredWrites {
 		return
 	}
-	if s.writes, s.lastWriteAt = s.writes+1, time.Now(); s.writes == unansweredWrites {
+	continuesLastWrite := s.writes > 0 && time.Since(s.lastWriteAt) < writeGap
+	if continuesLastWrite || onlyAcknowledges(p) {
+		return
+	}
+	s.writes++
+	s.lastWriteAt = time.Now()
+	if s.writes == unansweredWrites {
 		chans.Signal(s.changed)
 	}
 }
@@ -141,7 +160,9 @@ func (s *silence) noteWrite(p []byte) {
 func (s *silence) discountOutage(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.writes, s.why, s.lastByteAt = 0, "", s.lastByteAt.Add(min(d, time.Since(s.lastByteAt)))
+	s.writes = 0
+	s.why = ""
+	s.lastByteAt = s.lastByteAt.Add(min(d, time.Since(s.lastByteAt)))
 	chans.Signal(s.changed)
 }
 
@@ -178,8 +199,10 @@ func (s *silence) suggestsStall() bool {
 func (s *silence) noteReplug() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.writes = 0; !s.replugging {
-		s.disturbedAt, s.resetAt = time.Now(), time.Now()
+	s.writes = 0
+	if !s.replugging {
+		s.disturbedAt = time.Now()
+		s.resetAt = time.Now()
 	}
 	chans.Signal(s.changed)
 }
@@ -207,10 +230,13 @@ func (s *silence) evaluate() (changed, replug bool, next time.Time) {
 	case s.writes == unansweredWrites && s.alwaysResponds && isDue(s.lastWriteAt.Add(responseTimeout)):
 		why = "it has not responded to several writes"
 	}
-	changed, s.why = why != s.why, why
-	if why != "" && s.mayReplug && s.expect > 0 && isDue(s.nextReplugLocked()) {
+	changed = why != s.why
+	s.why = why
+	wantsReplug := why != "" && s.mayReplug && s.expect > 0
+	if wantsReplug && isDue(s.nextReplugLocked()) {
 		s.replugged = append(s.replugged[max(0, len(s.replugged)+1-replugsPerHour):], now)
-		s.replugging, replug = true, true
+		s.replugging = true
+		replug = true
 	}
 	return changed, replug, next
 }
@@ -241,7 +267,8 @@ func (s *silence) watch(ctx context.Context, onChange func(), doReplug func() er
 		if replug {
 			err := doReplug()
 			s.mu.Lock()
-			s.replugging, s.replugErr = false, err
+			s.replugging = false
+			s.replugErr = err
 			s.mu.Unlock()
 			continue
 		}

@@ -42,7 +42,8 @@ func sendUserLists(leases []*lease, nameOf func(identity.NodeID) string) (sent b
 	}
 	for i, l := range leases {
 		if text := joinOthers(names, i); l.sentUsers != text && l.link.OfferControl(session.Control{Kind: session.KindUsers, Text: text}) {
-			l.sentUsers, sent = text, true
+			l.sentUsers = text
+			sent = true
 		}
 	}
 	return sent

@@ -56,7 +56,9 @@ func (d *Device) View() registry.Device {
 			v.Detail = fmt.Sprint(registry.DetailShared, len(writers))
 		}
 	}
-	if isOpen := port != nil || spec.isGateway() && !unused; isOpen && !isStalled(port) && (v.State == registry.StateAvailable || v.State == registry.StateInUse) {
+	isOpen := port != nil || (spec.isGateway() && !unused)
+	isUsable := v.State == registry.StateAvailable || v.State == registry.StateInUse
+	if isOpen && !isStalled(port) && isUsable {
 		v.Silent = d.silence.whySilent()
 	}
 	if len(readers) > 0 && v.Detail == "" {
@@ -105,7 +107,9 @@ type SessionStatus struct {
 
 // Sessions returns the sessions on the device, oldest first.
 func (d *Device) Sessions() []SessionStatus {
-	leases, settings, modem := d.leases.all(), d.settings.inForce(), ""
+	leases := d.leases.all()
+	settings := d.settings.inForce()
+	modem := ""
 	if on, known := d.modem.state(); known {
 		modem = on.String()
 	}
@@ -150,7 +154,9 @@ func (d *Device) Units() []UnitTotals { return d.bus.totals() }
 func (d *Device) Unprotected() (nodes []identity.NodeID) {
 	for _, l := range d.leases.all() {
 		m, isMaster := l.role.(*master)
-		if _, connected := l.link.View(); connected && isMaster && !m.numbered.Load() && !slices.Contains(nodes, l.peer) {
+		_, connected := l.link.View()
+		isLegacyMaster := isMaster && !m.numbered.Load()
+		if connected && isLegacyMaster && !slices.Contains(nodes, l.peer) {
 			nodes = append(nodes, l.peer)
 		}
 	}

@@ -40,8 +40,14 @@ func (h *Buffer) Resize(size int) {
 func (h *Buffer) MoveFrom(old *Buffer) {
 	old.mu.Lock()
 	defer old.mu.Unlock()
-	h.began, h.records, h.start, h.past = old.began, old.records, old.start, old.past
-	old.size, old.records, old.start, old.past = 0, nil, old.start+uint64(len(old.records)), nil
+	h.began = old.began
+	h.records = old.records
+	h.start = old.start
+	h.past = old.past
+	old.start += uint64(len(old.records))
+	old.size = 0
+	old.records = nil
+	old.past = nil
 	h.Resize(h.size)
 }
 
@@ -92,7 +98,9 @@ func (h *Buffer) dropLocked(size int) {
 	}
 	h.start += uint64(cut)
 	h.past = slices.DeleteFunc(h.past, func(run pastRun) bool { return run.end <= h.start })
-	if h.records = h.records[:copy(h.records, h.records[cut:])]; size == 0 {
+	kept := copy(h.records, h.records[cut:])
+	h.records = h.records[:kept]
+	if size == 0 {
 		h.records = nil
 	}
 }

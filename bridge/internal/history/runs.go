@@ -63,10 +63,12 @@ func place(past []pastRun, wallBegin int64, shift time.Duration) []placedRun {
 	for _, run := range slices.Backward(past) {
 		latest := max(next-run.last, -2*session.MaxSince)
 		began, isGuessed := latest, true
-		if run.began > wallBegin-int64(session.MaxSince) && run.began <= wallBegin+int64(latest+clockSlack) {
+		isPlausible := run.began > wallBegin-int64(session.MaxSince) && run.began <= wallBegin+int64(latest+clockSlack)
+		if isPlausible {
 			began, isGuessed = min(time.Duration(run.began-wallBegin), latest), false
 		}
-		runs, next = append(runs, placedRun{end: run.end, shift: shift + began, isGuessed: isGuessed}), began
+		runs = append(runs, placedRun{end: run.end, shift: shift + began, isGuessed: isGuessed})
+		next = began
 	}
 	slices.Reverse(runs)
 	return runs
@@ -100,11 +102,13 @@ func (h *Buffer) stored(from, to uint64) iter.Seq[storedPiece] {
 				limit = min(to, piece.run.end)
 			}
 			records, after, lost, _ := h.next(from, limit)
-			from, afterGap = after, afterGap || lost
+			from = after
+			afterGap = afterGap || lost
 			for len(records) > 0 {
 				e, n, _ := capture.Decode(records) // the history wrote them
 				if afterGap {
-					piece.records, afterGap = appendGap(piece.records, e.At), false
+					piece.records = appendGap(piece.records, e.At)
+					afterGap = false
 				}
 				if isStored(e) {
 					piece.records = append(piece.records, records[:n]...)

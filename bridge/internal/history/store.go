@@ -61,7 +61,7 @@ const (
 
 // isStored reports whether an event goes into the file: only the device's bytes, and their gaps.
 func isStored(e capture.Event) bool {
-	return e.Kind == capture.FromDevice || e.Kind == capture.Gap && e.Direction == capture.FromDevice
+	return e.Kind == capture.FromDevice || (e.Kind == capture.Gap && e.Direction == capture.FromDevice)
 }
 
 func appendGap(records []byte, at time.Duration) []byte {
@@ -72,13 +72,15 @@ func appendGap(records []byte, at time.Duration) []byte {
 func coalesce(records []byte) (coalesced []byte) {
 	for len(records) > 0 {
 		first, n, _ := capture.Decode(records) // the history wrote them
-		first.Data, records = slices.Clip(first.Data), records[n:]
+		first.Data = slices.Clip(first.Data)
+		records = records[n:]
 		for first.Kind == capture.FromDevice && len(records) > 0 {
 			next, n, _ := capture.Decode(records)
 			if next.Kind != capture.FromDevice || next.At-first.At >= coalesceTime || len(first.Data)+len(next.Data) > maxCoalesced {
 				break
 			}
-			first.Data, records = append(first.Data, next.Data...), records[n:]
+			first.Data = append(first.Data, next.Data...)
+			records = records[n:]
 		}
 		coalesced = capture.Append(coalesced, first)
 	}
@@ -106,8 +108,12 @@ type Store struct {
 
 // Open loads what earlier runs have stored. The history must be empty.
 func (f *Store) Open(h *Buffer, files Files, device string, size int) {
-	f.buffer, f.files, f.device, f.run = h, files, device, rand.Uint64()
-	if f.size = f.sizeFor(size); f.size > 0 {
+	f.buffer = h
+	f.files = files
+	f.device = device
+	f.run = rand.Uint64()
+	f.size = f.sizeFor(size)
+	if f.size > 0 {
 		loader := batchLoader{buffer: h}
 		f.file = files.Open(f.device, f.source(), func(batch []byte) {
 			loader.load(batch)
@@ -119,8 +125,12 @@ func (f *Store) Open(h *Buffer, files Files, device string, size int) {
 
 // ContinueFrom is open for a history that has taken the records of another. It continues their file, which is closed.
 func (f *Store) ContinueFrom(old *Store, h *Buffer, device string, size int) {
-	f.buffer, f.files, f.device = h, old.files, device
-	f.run, f.written, f.number = old.run, old.written, old.number
+	f.buffer = h
+	f.files = old.files
+	f.device = device
+	f.run = old.run
+	f.written = old.written
+	f.number = old.number
 	f.storedBegin.Store(old.storedBegin.Load())
 	f.Resize(size)
 }
@@ -140,7 +150,8 @@ func (f *Store) Resize(size int) {
 		return
 	}
 	f.closeLocked()
-	if f.size = f.sizeFor(size); f.size > 0 {
+	f.size = f.sizeFor(size)
+	if f.size > 0 {
 		f.file = f.files.Open(f.device, f.source(), func([]byte) {}) // the history has all of it
 		f.buffer.setOnChange(f.file.Changed)
 		f.file.Changed()
@@ -191,13 +202,15 @@ func (f *Store) batches(from uint64, skip int) iter.Seq[[]byte] {
 		for piece := range f.buffer.stored(from, end) {
 			for skip > 0 && len(piece.records) > 0 {
 				_, n, _ := capture.Decode(piece.records)
-				skip, piece.records = skip-n, piece.records[n:]
+				skip -= n
+				piece.records = piece.records[n:]
 			}
 			if len(piece.records) == 0 {
 				continue
 			}
 			if piece.run == (pastRun{}) {
-				piece.run.id, piece.run.began = f.run, began
+				piece.run.id = f.run
+				piece.run.began = began
 				f.storedBegin.Store(began)
 			}
 			if !yield(f.batch(piece.run, piece.records)) {
@@ -239,23 +252,28 @@ func (l *batchLoader) load(batch []byte) {
 	if len(batch) < batchHeader || batch[0] != batchVersion {
 		return // the number of the next batch shows the gap
 	}
-	id, number := binary.BigEndian.Uint64(batch[1:]), binary.BigEndian.Uint32(batch[9:])
+	id := binary.BigEndian.Uint64(batch[1:])
+	number := binary.BigEndian.Uint32(batch[9:])
 	var records []byte
 	if !l.hasRun || id != l.run.id {
 		l.run = pastRun{id: id}
 	} else if number != l.number+1 {
 		records = appendGap(records, l.run.last)
 	}
-	l.hasRun, l.number, l.run.began = true, number, int64(binary.BigEndian.Uint64(batch[13:]))
+	l.hasRun = true
+	l.number = number
+	l.run.began = int64(binary.BigEndian.Uint64(batch[13:]))
 	for rest := batch[batchHeader:]; len(rest) > 0; {
 		e, n, err := capture.Decode(rest)
-		if n == 0 || err != nil || !isStored(e) || e.At > session.MaxSince {
+		isDamaged := n == 0 || err != nil
+		if isDamaged || !isStored(e) || e.At > session.MaxSince {
 			records = appendGap(records, l.run.last)
 			break
 		}
 		l.run.last = max(l.run.last, e.At)
 		e.At = l.run.last
-		records, rest = capture.Append(records, e), rest[n:]
+		records = capture.Append(records, e)
+		rest = rest[n:]
 	}
 	l.buffer.addPast(l.run, records)
 }
