@@ -11,32 +11,35 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// account has the losses of a session. A loss stays in it until the consumer has confirmed the control that tells
-// of it. However the session ends, core.end closes the account, and the session that succeeds it tells the rest.
+// account tracks the data that a session has lost. A loss stays in the account until the consumer has acknowledged
+// the control that reports it. core.end closes the account, whatever ends the session. The session that replaces
+// it then reports the remaining losses.
 type account struct {
-	gaps          atomic.Int64  // of both directions
-	lost          atomic.Uint64 // bytes in these gaps
-	deliveredUpTo atomic.Uint64 // the value of core.fromPort up to which the role has had the device's bytes
-	missed        atomic.Uint64 // bytes that the role has dropped, and not told of yet
-	opens         atomic.Int64  // the value of core.opens that the consumer knows of
-	// isContinued: the consumer is owed a count of each byte since the end of its last session.
+	gaps          atomic.Int64  // number of gaps, in both directions
+	lost          atomic.Uint64 // number of bytes in these gaps
+	deliveredUpTo atomic.Uint64 // value of core.fromPort after the last delivery to the role
+	missed        atomic.Uint64 // bytes that the role has dropped and not yet reported to the consumer
+	opens         atomic.Int64  // value of core.opens that the consumer knows about
+	// isContinued is true if this session replaces an ended one, and must report an exact count of the bytes that
+	// the device has sent in between.
 	isContinued bool
-	// isAbandoned: the consumer has given the session up in an outage, so its end is not orderly.
+	// isAbandoned is true if the consumer gave up the session during an outage. Such an end is not orderly.
 	isAbandoned atomic.Bool
 
-	mu      sync.Mutex // taken before the lock of the link
+	mu      sync.Mutex // guards notices; acquired before the link's lock
 	notices []lossNotice
 }
 
-// lossNotice is a KindGap or KindLoss that the consumer has not confirmed.
+// lossNotice is a KindGap or KindLoss control that the consumer has not acknowledged.
 type lossNotice struct {
 	session.Control
-	end uint64 // the offset after it; noPlace: the session had no room
+	end uint64 // session offset after the control, or notQueued if the session had no room for it
 }
 
 const notQueued = math.MaxUint64
 
-// notifyLoss sends a KindGap or a KindLoss. If the session has no room, it goes with the next one of its kind.
+// notifyLoss sends a KindGap or KindLoss control to the consumer. If the session has no room for it, its count is
+// added to the next control of the same kind.
 func (l *lease) notifyLoss(c session.Control) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,52 +52,56 @@ func (l *lease) notifyLoss(c session.Control) {
 		}
 		return joins || n.end <= acked
 	})
-	end, _ := l.link.Place(c) // 0 also if the session has ended
+	end, _ := l.link.Place(c) // end is 0 if there is no room or the session has ended
 	end = cmp.Or(end, notQueued)
 	l.notices = append(l.notices, lossNotice{c, end})
 	l.link.FlushSoon()
 }
 
-// countLost counts and reports a gap of n bytes; 0: the number is not known.
+// countLost counts a gap of n bytes and reports it as an incident. n is 0 if the size is unknown.
 func (l *lease) countLost(d incident.Direction, n uint64) {
 	l.report(incident.Lost(d, n, ""))
 	l.gaps.Add(1)
 	l.lost.Add(n)
 }
 
-// notifyLostWrite counts n bytes of the consumer that may not have reached the device, and tells it so.
+// notifyLostWrite counts n bytes from the consumer that may not have reached the device, and notifies the
+// consumer.
 func (l *lease) notifyLostWrite(n uint64) {
 	l.countLost(incident.ToDevice, n)
 	l.notifyLoss(session.Control{Kind: session.KindLoss, Lost: n})
 }
 
-// losses returns the gaps of the session.
+// losses returns the session's number of gaps and lost bytes.
 func (l *lease) losses() Totals {
 	stats, _ := l.link.View()
 	return Totals{Gaps: int(l.gaps.Load()) + stats.StaleGaps, Lost: l.lost.Load() + stats.Stale}
 }
 
-// deliver gives the role bytes of the device. total is core.fromPort after them. Only the pump calls it.
+// deliver passes bytes from the device to the role. total is the value of core.fromPort including p. Only the pump
+// calls deliver.
 func (l *lease) deliver(p []byte, total uint64) {
 	before := total - uint64(len(p))
 	delivered := l.deliveredUpTo.Load()
 	if l.isContinued && before > delivered {
-		l.notifyLoss(session.Control{Kind: session.KindGap, Lost: before - delivered}) // they came while the session began
+		l.notifyLoss(session.Control{Kind: session.KindGap, Lost: before - delivered}) // these bytes arrived while the session was starting
 	}
 	l.role.fromDevice(p)
 	l.deliveredUpTo.Store(total)
 }
 
-// notifyWritersOfLoss counts n bytes that the port has taken and may never send. Nobody knows whose they are, so each
-// writer is told of all. Without a writer they are of a program that has left.
+// notifyWritersOfLoss counts n bytes that the port has accepted and may never send. It is unknown which writer
+// wrote them, so every writer is notified of all n. If there is no writer, the bytes came from a program that has
+// left.
 func (c *core) notifyWritersOfLoss(n uint64) {
-	if n == 0 || c.spec().isModbusServer() { // a program learns what has become of each request to a server
+	// With a Modbus TCP server, programs get the outcome of each request instead.
+	if n == 0 || c.spec().isModbusServer() {
 		return
 	}
 	writers, _ := splitByAccess(c.leases.all())
 	for _, l := range writers {
 		l.report(incident.Lost(incident.ToDevice, n, ""))
-		l.lost.Add(n) // the loss of the port is one gap, in both directions
+		l.lost.Add(n) // removePort has already counted one gap for both directions
 		l.notifyLoss(session.Control{Kind: session.KindLoss, Lost: n})
 	}
 	if len(writers) == 0 {
@@ -103,8 +110,9 @@ func (c *core) notifyWritersOfLoss(n uint64) {
 	}
 }
 
-// openAccount begins the account of a new lease. If its consumer wants to resume a session that has ended, it
-// learns before anything else what that session has lost, and what the device has sent since.
+// openAccount initialises the account of a new lease. The consumer may be trying to resume a session that has
+// ended. In that case the first controls report what that session lost, and how many bytes the device has sent
+// since.
 func (c *core) openAccount(l *lease, open session.Open) {
 	l.deliveredUpTo.Store(c.fromPort.Load())
 	l.opens.Store(c.opens.Load())
@@ -121,7 +129,7 @@ func (c *core) openAccount(l *lease, open session.Open) {
 		gap.Bits = session.GapBothWays
 	case past.deviceID != c.id:
 		gap.Unknown = true
-	case !c.spec().isModbus(): // the bytes of a bus are answers to others
+	case !c.spec().isModbus(): // on a Modbus bus, the bytes in between were responses to other consumers
 		gap.Lost += l.deliveredUpTo.Load() - past.deliveredUpTo
 		l.isContinued = !gap.Unknown
 	}
@@ -133,14 +141,15 @@ func (c *core) openAccount(l *lease, open session.Open) {
 	}
 }
 
-// closeAccount closes the link of l and stops its role. It returns how many bytes of the device the consumer has
-// not confirmed, and all that the next session has to tell.
+// closeAccount closes l's link and stops its role. It returns the number of bytes from the device that the
+// consumer has not acknowledged, and the losses that the next session must report.
 func (c *core) closeAccount(l *lease, why session.CloseError) (unconfirmed uint64, e endedSession) {
-	e = endedSession{why: why, deviceID: c.id, opens: l.opens.Load(), deliveredUpTo: l.deliveredUpTo.Load()} // a closed link drops bytes without a count
+	// Read the counters first, because a closed link drops bytes without counting them.
+	e = endedSession{why: why, deviceID: c.id, opens: l.opens.Load(), deliveredUpTo: l.deliveredUpTo.Load()}
 	unconfirmed = uint64(l.link.Close(why))
 	l.role.stop(why.Code)
 	if a, ok := l.role.(*zigbeeAssistant); ok && a.handsOver {
-		unconfirmed = 0 // the consumer reports a gap if the next process does not send them
+		unconfirmed = 0 // the consumer reports a gap if the next agent process does not send these bytes
 	}
 	e.fromDevice = unconfirmed + l.missed.Load()
 	l.mu.Lock()

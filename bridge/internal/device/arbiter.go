@@ -20,21 +20,22 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// heldBy begins the text of CodeBusy. Released consumers parse it: never reword it.
+// heldBy is the prefix of the text of CodeBusy. Released consumers parse it, so it must never change.
 const heldBy = "held by "
 
-// arbiter decides who gets the device, and serves the streams of those who do.
+// arbiter decides which consumers may use the device, and serves their streams.
 type arbiter struct {
 	parts
 
 	mu            sync.Mutex
-	refusalLogged map[identity.NodeID]bool // nodes whose refusal is in the log already
-	lacksHUPCL    identity.NodeID          // the node of the last session to which hupcl applied, if that lacked Open.HUPCL
+	refusalLogged map[identity.NodeID]bool // hosts for which a refusal has already been logged
+	// lacksHUPCL is the host of the last session to which the rule key hupcl applied. It is zero if that session's
+	// OPEN had HUPCL set.
+	lacksHUPCL identity.NodeID
 }
 
-// acquire gets the device for an OPEN. If another consumer has it and the rule says
-// "wait", it waits in the queue. It returns the lease that serves the OPEN, and the
-// answer for the consumer.
+// acquire gets the device for an OPEN. If another consumer has the device and the rule has "busy: wait", acquire
+// waits in the queue. It returns the lease that serves the OPEN, and the ACCEPT for the consumer.
 func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID, pending PendingOpen) (*lease, session.Accept, error) {
 	timeout := time.NewTimer(openWaitTimeout)
 	defer timeout.Stop()
@@ -66,7 +67,7 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 			busy.KeepsPlace = isMetered(conn)
 		}
 		if !pending.Queue() {
-			return nil, session.Accept{}, err // the consumer keeps its place by asking again
+			return nil, session.Accept{}, err // the consumer keeps its place in the queue by retrying
 		}
 		select {
 		case <-changed:
@@ -78,8 +79,8 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 	}
 }
 
-// verifyConsumers checks at once whether the consumers that have the device are still there,
-// because another one asks for it. At rest the next PING may be many seconds away.
+// verifyConsumers immediately checks that the current consumers are still reachable, because another consumer
+// wants the device. On an idle session, the next PING may be many seconds away.
 func (a *arbiter) verifyConsumers() {
 	for _, l := range a.leases.all() {
 		l.link.Verify()
@@ -87,7 +88,7 @@ func (a *arbiter) verifyConsumers() {
 }
 
 // arbitrate decides whether an OPEN gets the device. It returns the lease that serves
-// the OPEN, and whether that lease existed before. The gate is held.
+// the OPEN, and whether that lease existed before. The caller holds the gate.
 func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identity.NodeID) (*lease, bool, error) {
 	spec := a.spec()
 	leases := a.leases.all()
@@ -107,12 +108,12 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 	} else if l != nil && open.Resume && !l.mayMeanPredecessor(open) {
 		return a.resume(l, open)
 	} else if l != nil {
-		// The consumer never got the ACCEPT of this session, so it begins again.
+		// The consumer never received the ACCEPT for this session, so the session starts again.
 		leases = a.endNormally(leases, l)
 	} else if why := a.config.EndedSessions.checkReopen(peer, open.ID); why != nil {
 		return nil, false, why
 	}
-	// The history needs no port, and its last bytes may say why there is none.
+	// A replay of the history works without a port. The last bytes may show why the port is gone.
 	needsPort := !isReplay(open) || rule.History == 0
 	if err := a.portManager.request(ctx); err != nil && (ctx.Err() != nil || needsPort) {
 		return nil, false, err
@@ -139,7 +140,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 			a.end(l, session.CloseError{Code: session.CodeKicked, Text: clip(session.TakenBy + taker)})
 		}
 	}
-	isNewWriter := !open.ReadOnly && !open.Resume // a program that resumes has not reopened its port
+	isNewWriter := !open.ReadOnly && !open.Resume // on a resume, the program has not reopened its port
 	if others, _ := splitByAccess(a.leases.all()); isNewWriter && len(others) == 0 {
 		if err := a.portManager.reopenIfStalled(ctx); err != nil {
 			return nil, false, err
@@ -149,7 +150,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 	return l, false, err
 }
 
-// refusal returns why the rule does not let the peer open the device; nil if it does.
+// refusal returns the reason why the rule forbids the peer to open the device, or nil if the rule allows it.
 func (a *arbiter) refusal(spec *Want, peer identity.NodeID, readOnly bool) *session.CloseError {
 	admits := func(r profile.Rule) bool { return r.Allows(peer) || (readOnly && r.AllowsRead(peer)) }
 	if admits(spec.Rule) {
@@ -166,7 +167,7 @@ func (a *arbiter) refusal(spec *Want, peer identity.NodeID, readOnly bool) *sess
 	return &session.CloseError{Code: session.CodeRefused, Text: text}
 }
 
-// applyRule ends the sessions that do not fit a changed rule, in the background.
+// applyRule ends the sessions that are incompatible with a changed rule. It does so in the background.
 func (a *arbiter) applyRule(old, now profile.Rule) {
 	if !old.HasSameAccess(now) {
 		a.mu.Lock()
@@ -178,10 +179,10 @@ func (a *arbiter) applyRule(old, now profile.Rule) {
 	a.leases.spawn(a.enforceRule)
 }
 
-// enforceRule ends the sessions that the rule does not allow, and those that would get another role now.
-// The consumers of the latter begin new ones.
+// enforceRule ends the sessions that the rule no longer allows. It also ends those that would now get a different
+// role; their consumers start new sessions.
 func (a *arbiter) enforceRule() {
-	a.leases.gate <- struct{}{} // an open that has read the old rule comes first
+	a.leases.gate <- struct{}{} // wait for any OPEN that is being decided under the old rule
 	defer func() { <-a.leases.gate }()
 	spec := a.spec()
 	for _, l := range a.leases.all() {
@@ -193,20 +194,18 @@ func (a *arbiter) enforceRule() {
 	}
 }
 
-// endNormally ends the session of l, which its consumer no longer needs, and returns the
-// leases without l.
+// endNormally ends l's session, which its consumer no longer needs. It returns leases without l.
 func (a *arbiter) endNormally(leases []*lease, l *lease) []*lease {
 	a.end(l, session.CloseError{Code: session.CodeNormal})
 	return slices.DeleteFunc(slices.Clone(leases), func(o *lease) bool { return o == l })
 }
 
-// endReplaced ends the peer's sessions with these IDs, which its new OPEN replaces, and
-// returns the other leases. A session without a lease loses its place in the queue
-// and can't begin any more. The gate is held.
+// endReplaced ends the peer's sessions with the given IDs, which its new OPEN replaces. It returns the remaining
+// leases. A session that has no lease yet loses its place in the queue, and can no longer start. The caller holds the gate.
 func (a *arbiter) endReplaced(leases []*lease, ids []session.ID, peer identity.NodeID) []*lease {
 	for _, id := range ids {
 		if l := leaseOf(leases, id, peer); l != nil {
-			_, isConnected := l.link.View() // then its CLOSE is on the way
+			_, isConnected := l.link.View() // if the stream is connected, the consumer's CLOSE is in flight
 			l.isAbandoned.Store(!isConnected)
 			leases = a.endNormally(leases, l)
 		}
@@ -216,9 +215,9 @@ func (a *arbiter) endReplaced(leases []*lease, ids []session.ID, peer identity.N
 	return leases
 }
 
-// endListeners ends the sessions that only wait for a last reply, if they are in the way of an OPEN.
-// It also ends those of disconnected browser tabs, which never resume.
-// It returns the other leases. The gate is held.
+// endListeners ends the sessions that are only waiting for a last reply, if the OPEN needs exclusive access. It
+// also ends the sessions of disconnected browser tabs, which never resume. It returns the remaining leases.
+// The caller holds the gate.
 func (a *arbiter) endListeners(leases []*lease, open session.Open, busy profile.Busy) []*lease {
 	if open.ReadOnly || busy == profile.BusyShare {
 		return leases
@@ -233,9 +232,10 @@ func (a *arbiter) endListeners(leases []*lease, open session.Open, busy profile.
 	return leases
 }
 
-// orphansOf returns the sessions that a crash of the peer's agent has left, as far as its OPEN shows
-// that. An agent lets one ESPHome client at a time have a device, and no such client outlives it. These
-// clients never take a device from its holder, so they would else wait for the whole hold.
+// orphansOf returns the sessions that were left behind by a crash of the peer's agent, if the OPEN implies such a
+// crash. An agent gives a device to one ESPHome client at a time, and its clients' connections end with it. So a
+// new ESPHome session means that the earlier one is dead. ESPHome clients never preempt a session, so they would
+// otherwise wait for the whole hold time.
 func orphansOf(leases []*lease, open session.Open, peer identity.NodeID) (ids []session.ID) {
 	const esphome = "esphome"
 	isNewClient := open.Kind == esphome && !open.Resume
@@ -249,8 +249,8 @@ func orphansOf(leases []*lease, open session.Open, peer identity.NodeID) (ids []
 	return ids
 }
 
-// mayPreempt reports whether an open may end the session of the holder. A claim always
-// yields to a new claim: the scheduler has ended the old one before.
+// mayPreempt reports whether an OPEN may end the session that holds the device. Only a new claim can preempt a
+// claim, whatever the rule says: the scheduler has already ended the old one.
 func mayPreempt(open session.Open, holder *lease, busy profile.Busy) bool {
 	take := open.Take
 	if holder.claimed {
@@ -267,8 +267,8 @@ func (a *arbiter) resume(l *lease, open session.Open) (*lease, bool, error) {
 	return l, true, nil
 }
 
-// begin starts a session. The session gets nothing that the device sent before. It
-// fails only if the device has ended. The gate is held.
+// begin starts a session. The session receives nothing that the device sent earlier. begin fails only if the
+// device has stopped. The caller holds the gate.
 func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error) {
 	log := a.log.With("node", peer)
 	l := &lease{peer: peer, kind: open.Kind, user: open.User, claimed: open.Claim != "", began: time.Now(), sleptAtStart: a.config.Slept(), readOnly: open.ReadOnly, frameless: open.Frameless, attempt: open.Attempt}
@@ -298,7 +298,9 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 		return nil, closed
 	}
 	if port, ok := a.slot.Current().(readAwaiter); ok {
-		port.AwaitTake() // a read that has begun without l must not get the answer to its first request
+		// A read that started before l was added does not deliver to l. Wait for that read, so that it cannot
+		// consume the response to l's first request.
+		port.AwaitTake()
 	}
 	if !l.readOnly {
 		a.history.Add(capture.Event{Kind: capture.Note, Text: a.config.NameOf(peer) + l.usedBy() + " begins"})
@@ -307,7 +309,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 	return l, nil
 }
 
-// noteHUPCL notes whether the consumer of a new session follows the capability.
+// noteHUPCL records whether the consumer of a new session supports the rule key hupcl.
 func (a *arbiter) noteHUPCL(open session.Open, peer identity.NodeID) {
 	applies := open.Kind == "pty" || (open.Kind == "rfc2217" && a.spec().Rule.HUPCL == line.DriveOn)
 	a.mu.Lock()
@@ -320,7 +322,8 @@ func (a *arbiter) noteHUPCL(open session.Open, peer identity.NodeID) {
 	}
 }
 
-// peerWithoutHUPCL returns the node of the last session to which the rule key hupcl applied, if it does not know the key; else zero.
+// peerWithoutHUPCL returns the host of the last session to which the rule key hupcl applied, if that host does not
+// support the key. Otherwise it returns zero.
 func (a *arbiter) peerWithoutHUPCL() identity.NodeID {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -361,18 +364,18 @@ func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameRe
 	return err
 }
 
-// startHoldTimer ends the session when it has had no stream for the present rule's hold time.
+// startHoldTimer arranges for the session to end when it has had no stream for its hold time.
 func (a *arbiter) startHoldTimer(l *lease) { a.startHoldTimerFor(l, a.holdTime(l)) }
 
-// startHoldTimerFor is hold with another time. No consumer can reach a host that stands still, so the hold time begins
-// anew after that.
+// startHoldTimerFor is like startHoldTimer, but uses the given limit. No consumer can reach this host while it is
+// paused, so the hold time restarts after a pause.
 func (a *arbiter) startHoldTimerFor(l *lease, limit time.Duration) {
 	l.link.Hold(limit, func() {
 		if left := a.pauses.Left(a.holdTime(l)); left > 0 {
 			a.startHoldTimerFor(l, left)
 			return
 		}
-		a.leases.spawn(func() { // not after the device has ended: Run ends all sessions
+		a.leases.spawn(func() { // does nothing if the device has stopped; Run then ends all sessions
 			a.log.Info("hold time expired, device released", "session", l.link.ID, "node", l.peer)
 			l.report(incident.Incident{Kind: incident.Hangup, Text: "{program} did not respond for {time}, so its session was ended", Lasted: a.holdTime(l)})
 			a.end(l, session.CloseError{Code: session.CodeCannotResume, Text: "hold time expired"})
@@ -380,8 +383,8 @@ func (a *arbiter) startHoldTimerFor(l *lease, limit time.Duration) {
 	})
 }
 
-// isFirstRefusal reports whether this is the peer's first refusal under the present
-// rule. Applications try again and again, and one line in the log is enough.
+// isFirstRefusal reports whether this is the peer's first refusal under the current rule. Programs retry
+// repeatedly, and one line in the log is enough.
 func (a *arbiter) isFirstRefusal(peer identity.NodeID) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -395,9 +398,9 @@ func (a *arbiter) isFirstRefusal(peer identity.NodeID) bool {
 	return true
 }
 
-// grant gives the device to the peer and answers with ACCEPT. A *session.CloseError says
-// why the peer does not get the device. After any other error the session may exist, and
-// waits for the consumer to come back.
+// grant gives the device to the peer and responds with ACCEPT. If the peer does not get the device, the error is a
+// *session.CloseError with the reason. After any other error the session may exist, and waits for the consumer to
+// reconnect.
 func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID, pending PendingOpen) (*lease, error) {
 	l, accept, err := a.acquire(ctx, conn, open, peer, pending)
 	if err != nil {
@@ -435,7 +438,7 @@ func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, p
 	return l, nil
 }
 
-// accept returns the answer to an OPEN that gets the device. The gate is held.
+// accept builds the ACCEPT for an OPEN that was granted. The caller holds the gate.
 func (a *arbiter) accept(l *lease, conn net.Conn, open session.Open, resumed bool) session.Accept {
 	ping := a.negotiatePing(l, conn, open)
 	accept := session.Accept{
@@ -454,8 +457,8 @@ func (a *arbiter) accept(l *lease, conn net.Conn, open session.Open, resumed boo
 	return accept
 }
 
-// negotiatePing chooses the interval of PINGs for a new stream of l, and the hold time that goes
-// with it. It returns 0 for a consumer that knows no such interval. The gate is held.
+// negotiatePing chooses the PING interval for a new stream of l, and updates the hold time to match. It returns
+// the interval, or 0 if the consumer does not negotiate one. The caller holds the gate.
 func (a *arbiter) negotiatePing(l *lease, conn net.Conn, open session.Open) time.Duration {
 	metered, wanted := isMetered(conn), session.RestPing
 	if metered {
@@ -473,15 +476,15 @@ func (a *arbiter) negotiatePing(l *lease, conn net.Conn, open session.Open) time
 	return ping
 }
 
-// How many sessions a device can have at a time. Writers and readers are counted apart,
-// so that nodes that may only read can't keep others from writing.
+// These constants limit the concurrent sessions of a device. Writers and readers are counted separately, so that
+// hosts with read-only access cannot lock out writers.
 const (
 	maxPerNode   = 16
 	maxPerDevice = 64
 )
 
-// checkLimits returns an error if the device can't have another writer, or another reader with
-// readOnly.
+// checkLimits returns an error if the device has no room for another writer or, if readOnly is set, for another
+// reader.
 func (a *arbiter) checkLimits(leases []*lease, readOnly bool, peer identity.NodeID) error {
 	ofPeer, all := 0, 0
 	for _, l := range leases {

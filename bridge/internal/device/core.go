@@ -19,26 +19,27 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// core is what all parts of a device share. It has no lock: its fields never change, or guard themselves.
+// core holds the state that all parts of a device share. It has no lock: each field is either immutable or does
+// its own locking.
 type core struct {
 	config      Config
 	log         *slog.Logger
 	name        string
-	id          uint64               // differs from that of an earlier device of this name; never 0
-	currentSpec atomic.Pointer[Want] // only portManager.follow replaces it
+	id          uint64               // random and never 0; distinguishes this device from an earlier one with the same name
+	currentSpec atomic.Pointer[Want] // only portManager.applySpec replaces the spec
 	slot        *slot.Slot
 	leases      *leaseSet
 	queue       queue
 	history     history.Buffer
 	silence     silence
-	pauses      standstill.Watch // runs while there are leases
-	// historyStore stores the history, with keep_history.
+	pauses      standstill.Watch // detects pauses of this host while the device has leases
+	// historyStore copies the history to a file, if the rule has keep_history.
 	historyStore history.Store
-	// zigbeeRun lets the next session go on with the assist of a Zigbee stick.
+	// zigbeeRun holds the state with which the next session can continue the Zigbee assist.
 	zigbeeRun lastRun
 
-	fromPort, toPort atomic.Uint64 // see Totals
-	opens            atomic.Int64  // how often the port was opened
+	fromPort, toPort atomic.Uint64 // total bytes read from and written to the port
+	opens            atomic.Int64  // number of times that the port has been opened
 }
 
 func newCore(config Config, spec Want) *core {
@@ -53,10 +54,10 @@ func newCore(config Config, spec Want) *core {
 	return c
 }
 
-// spec returns how the device shall run. Nobody changes the result.
+// spec returns the device's current spec. The caller must not modify it.
 func (c *core) spec() *Want { return c.currentSpec.Load() }
 
-// record adds an event to the history and gives it to the monitors. It never blocks.
+// record adds an event to the history and passes it to the monitors. It never blocks.
 func (c *core) record(e capture.Event) {
 	c.history.Add(e)
 	for _, l := range c.leases.all() {
@@ -64,7 +65,7 @@ func (c *core) record(e capture.Event) {
 	}
 }
 
-// recordWritten counts and records bytes that the driver has taken.
+// recordWritten counts and records bytes that the driver has accepted.
 func (c *core) recordWritten(p []byte) {
 	if len(p) > 0 {
 		c.toPort.Add(uint64(len(p)))
@@ -73,10 +74,11 @@ func (c *core) recordWritten(p []byte) {
 	}
 }
 
-// holdTime returns how long the session of l outlives its stream.
+// holdTime returns how long l's session is kept after its stream breaks.
 func (c *core) holdTime(l *lease) time.Duration {
 	hold := c.spec().Rule.Hold
-	if l.isBrowserTab() { // it never resumes, and its baud rate lasts as long as its session
+	// A tab never resumes, and its baud rate stays in force until its session ends.
+	if l.isBrowserTab() {
 		hold = min(hold, session.DefaultHold)
 	}
 	return max(hold, l.minHold())
@@ -86,18 +88,18 @@ func (c *core) holdTime(l *lease) time.Duration {
 func (c *core) portHoldTime() time.Duration {
 	hold := c.spec().Rule.Hold
 	for _, l := range c.leases.all() {
-		if _, isReplay := l.role.(*replayer); !isReplay { // the history needs no port
+		if _, isReplay := l.role.(*replayer); !isReplay { // a replay of the history needs no port
 			hold = max(hold, l.minHold())
 		}
 	}
 	return hold
 }
 
-// end ends the session of l, unless it has ended already. After it returns, nothing from the
-// session reaches the port. Every session ends here.
+// end ends l's session, unless it has already ended. After end returns, nothing from the session reaches the port.
+// All sessions are ended through this method.
 func (c *core) end(l *lease, why session.CloseError) {
 	if !l.readOnly {
-		c.queue.noteRelease() // first, since the next step wakes those who wait
+		c.queue.noteRelease() // must come before leases.remove, which wakes the waiting consumers
 	}
 	if a, ok := l.role.(*zwaveAssistant); ok {
 		a.notifyWaitingFrames()
@@ -122,14 +124,15 @@ func (c *core) end(l *lease, why session.CloseError) {
 	c.config.Changed()
 }
 
-// endAll ends sessions, the oldest first, until there is none.
+// endAll ends all sessions, oldest first.
 func (c *core) endAll(why session.CloseError) {
 	for all := c.leases.all(); len(all) > 0; all = c.leases.all() {
 		c.end(all[0], why)
 	}
 }
 
-// reportHostPauses reports each time that this host stands still while the device has sessions, until ctx is done.
+// reportHostPauses reports an incident whenever this host was paused while the device had sessions. It runs until
+// ctx is done.
 func (c *core) reportHostPauses(ctx context.Context) {
 	for ctx.Err() == nil {
 		_, changed := c.leases.watch()
@@ -140,7 +143,7 @@ func (c *core) reportHostPauses(ctx context.Context) {
 	}
 }
 
-// clip shortens text to what fits into a control.
+// clip truncates text so that it fits into a control.
 func clip(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), session.MaxText)], "")
 }
@@ -154,7 +157,8 @@ func (c *core) report(i incident.Incident) {
 	}
 }
 
-// reporterFor returns the report function of a lease, which adds its program to each incident.
+// reporterFor returns the report function for a lease. That function adds the consumer and its program to each
+// incident.
 func (c *core) reporterFor(peer identity.NodeID, open session.Open) func(incident.Incident) {
 	return func(i incident.Incident) {
 		i.Consumer = peer
@@ -163,7 +167,7 @@ func (c *core) reporterFor(peer identity.NodeID, open session.Open) func(inciden
 	}
 }
 
-// programOf names the program behind an OPEN: "server (console of user 1000)".
+// programOf describes the program that sent an OPEN, for example "server (console of user 1000)".
 func (c *core) programOf(peer identity.NodeID, open session.Open) string {
 	what := cmp.Or(open.Kind, "program")
 	if open.Claim != "" {

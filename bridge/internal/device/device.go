@@ -20,58 +20,57 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Config is what all devices of a node share. All fields but Report are required.
+// Config holds the settings that all devices of a host share. Slept, Report, Histories and CrashedAt are optional,
+// and the other fields are required.
 type Config struct {
-	// Open opens a port. An error that wraps port.ErrBusy says that another
-	// program has it.
+	// Open opens a port. If another program is using the port, the error wraps port.ErrBusy.
 	Open func(PortSpec) (slot.Port, error)
-	// IsDisplaced reports whether another stick has the path of this one at present.
+	// IsDisplaced reports whether a different stick is now at the given stick's path.
 	IsDisplaced func(profile.Candidate) bool
 	// Dial connects to a gateway.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Look checks without opening the port at a path whether it could be opened. The
-	// error says why not.
+	// Look checks whether the port at path could be opened, without opening it. The error gives the reason if it
+	// could not.
 	Look func(path string) error
-	// NameOf returns a member's name, for texts that people read.
+	// NameOf returns a member's name, for use in messages.
 	NameOf func(identity.NodeID) string
-	// Window is how many bytes each direction of a session keeps.
+	// Window is the number of bytes that a session buffers in each direction.
 	Window int
-	// EndedSessions remembers ended sessions, for all devices of the node.
+	// EndedSessions remembers the ended sessions of all devices on this host.
 	EndedSessions *EndedSessions
-	// CrashedAt is a time until which an agent or a device may have sent Modbus requests, whose
-	// answers it did not await. It may be zero.
+	// CrashedAt is the latest time at which an earlier agent or device may have sent Modbus requests without
+	// waiting for the responses. It may be zero.
 	CrashedAt time.Time
 	// Slept returns how long this host has been suspended so far. Default: a standstill.SleepClock.
 	Slept func() time.Duration
 	// Changed is called when the results of View or Sessions may have changed. It must
 	// not block.
 	Changed func()
-	// Lost is called when a port was lost: its hardware may be at another port now. It
-	// must not block.
+	// Lost is called when a port was lost, because the hardware may now be at a different port. It must not block.
 	Lost func()
-	// Replug pulls a device out and plugs it in again, or dials its gateway again. It blocks meanwhile.
+	// Replug disconnects and reconnects the named device, or redials its gateway. It blocks until that is done.
 	Replug func(name string) error
-	// Report is called with each incident of a device. It must not block. Default: nothing is called.
+	// Report is called with each incident of a device. It must not block. It may be nil.
 	Report func(incident.Incident)
-	// Histories stores the histories of rules with KeepHistory. It may be nil.
+	// Histories stores the history of each device whose rule has KeepHistory. It may be nil.
 	Histories history.Files
 	Logger    *slog.Logger // required
 }
 
-// errWithdrawn ends a device that the policy no longer publishes.
+// errWithdrawn stops a device that the policy no longer publishes.
 var errWithdrawn = errors.New("it is no longer published")
 
-// Device is a published device: its port, and the leases of its users. The port is
-// opened at its first use, and again whenever it was lost. The package comment lists
-// its parts, and the goroutines; they belong to Run.
+// Device is a published device, with its port and the leases of its consumers. The port is opened on first use,
+// and reopened whenever it is lost. The package comment lists the device's parts, and the goroutines that Run
+// owns.
 type Device struct {
 	parts
 	arbiter  *arbiter
-	cancel   context.CancelCauseFunc // ends Run; cause errWithdrawn if only this device ends
-	hasMoved atomic.Bool             // the hardware is at another owner now
+	cancel   context.CancelCauseFunc // stops Run; the cause is errWithdrawn if only this device stops
+	hasMoved atomic.Bool             // the hardware is now connected to a different owner
 }
 
-// parts are the parts of a device that the roles of its leases work with.
+// parts holds the components of a device that roles need.
 type parts struct {
 	*core
 	settings    *settings
@@ -89,21 +88,22 @@ func New(config Config, spec Want, cancel context.CancelCauseFunc) *Device {
 	return newDevice(c, cancel)
 }
 
-// Renamed is New for the hardware of d, which is withdrawn, under another name. The new device takes the
-// history of d. A stored history must have its new name already.
+// Renamed is like New, but for the hardware of the withdrawn device d under a new name. The new device takes over
+// d's history. If the history is stored, its file must already have been renamed.
 func (d *Device) Renamed(spec Want, cancel context.CancelCauseFunc) *Device {
 	config := d.config
 	if d.AwaitsAnswers() {
 		config.CrashedAt = time.Now()
 	}
 	if d.spec().Rule.History == 0 {
-		return New(config, spec, cancel) // a rule may have kept a file under the new name
+		return New(config, spec, cancel) // New loads any file that a rule has kept under the new name
 	}
 	c := newCore(config, spec)
 	d.historyStore.Close()
 	c.history.MoveFrom(&d.history)
 	c.historyStore.ContinueFrom(&d.historyStore, &c.history, spec.Name, spec.storedHistorySize())
-	c.history.Add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true}) // the port is opened again
+	// Bytes may be lost while the port is reopened.
+	c.history.Add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true})
 	c.history.Add(capture.Event{Kind: capture.Note, Text: "renamed from " + d.name})
 	return newDevice(c, cancel)
 }
@@ -119,9 +119,9 @@ func newDevice(c *core, cancel context.CancelCauseFunc) *Device {
 // longer publishes the device.
 func (d *Device) Withdraw() { d.cancel(errWithdrawn) }
 
-// Update applies a changed rule, or a changed place of the hardware. An open port
-// stays open unless the change needs another one. eventful says that hardware came
-// or went: an open that failed before may work now, and is tried at once. Calls must not overlap.
+// Update applies a new spec, after the rule or the location of the hardware has changed. An open port stays open
+// unless the change requires a reopen. hardwareChanged means that hardware was plugged in or removed. An open that
+// failed earlier may then succeed, so it is retried immediately. Calls must not overlap.
 func (d *Device) Update(spec Want, hardwareChanged bool) {
 	old := d.spec().Rule
 	d.silence.applySpec(spec)
@@ -137,8 +137,8 @@ func (d *Device) Update(spec Want, hardwareChanged bool) {
 	d.arbiter.applyRule(old, spec.Rule)
 }
 
-// Run opens the port when somebody first asks for it, and keeps it open until ctx is
-// done. When the port is lost, sessions wait for it for the hold time.
+// Run opens the port when it is first requested, and keeps it open until ctx is done. If the port is lost,
+// sessions wait up to the hold time for it to return.
 func (d *Device) Run(ctx context.Context) {
 	d.leases.spawn(func() { announceUsers(ctx, d.leases, d.config.NameOf) })
 	d.leases.spawn(func() { d.silence.watch(ctx, d.config.Changed, d.replugSilent) })
@@ -152,7 +152,7 @@ func (d *Device) Run(ctx context.Context) {
 	d.historyStore.Close()
 }
 
-// endReason returns the reason that consumers get when Run ends.
+// endReason returns the reason that is sent to consumers when Run ends.
 func endReason(ctx context.Context) session.CloseError {
 	if errors.Is(context.Cause(ctx), errWithdrawn) {
 		return session.CloseError{Code: session.CodeWithdrawn}
@@ -165,20 +165,19 @@ func (d *Device) replugSilent() error {
 	return d.config.Replug(d.name)
 }
 
-// PendingOpen counts an OPEN against the limits of its node, until it is answered.
+// PendingOpen counts an OPEN against the limits of the consumer's host, until the owner has responded.
 type PendingOpen interface {
-	// Queue is called before each wait for a busy device. From then on, the OPEN does not delay other
-	// streams of its node. Queue returns false if too many OPENs of that node are waiting.
+	// Queue is called before each wait for a busy device. From then on, the OPEN does not delay other streams from
+	// the same host. Queue returns false if too many OPENs from that host are waiting.
 	Queue() bool
 	// Done is called when the device is granted or refused.
 	Done()
 }
 
-// Serve runs a session stream whose OPEN was read from frames. It gives the device to the
-// peer or refuses it, calls pending.Done, and carries bytes until the stream ends. Then it
-// closes conn. The session outlives the stream by the hold time, unless the consumer
-// closed it. Serve returns nil if the consumer closed the session, else why the session
-// or the stream ended.
+// Serve runs a session stream whose OPEN was read from frames. It grants or refuses the device, calls
+// pending.Done, and transfers data until the stream ends. Then it closes conn. The session is kept for the hold
+// time after the stream ends, unless the consumer closed it. Serve returns nil if the consumer closed the session.
+// Otherwise it returns the reason why the session or the stream ended.
 func (d *Device) Serve(ctx context.Context, conn net.Conn, frames *link.FrameReader, open session.Open, peer identity.NodeID, pending PendingOpen) error {
 	return d.arbiter.serve(ctx, conn, frames, open, peer, pending)
 }
@@ -198,42 +197,44 @@ func (d *Device) EndPeer(peer identity.NodeID, why session.CloseError) {
 // Allows reports whether the rule lets the peer open the device.
 func (d *Device) Allows(peer identity.NodeID) bool { return d.spec().Rule.Allows(peer) }
 
-// HasStick reports whether the device's hardware is this stick; see Want.Stick.
+// HasStick reports whether stick identifies the device's hardware, as in the spec's Stick field.
 func (d *Device) HasStick(stick int) bool { return d.spec().Stick == stick }
 
-// Bootloader returns Want.Bootloader.
+// Bootloader returns the Bootloader field of the device's spec.
 func (d *Device) Bootloader() profile.Candidate { return d.spec().Bootloader }
 
-// HadWriter reports whether somebody has opened the device to write, however shortly.
+// HadWriter reports whether any consumer has opened the device for writing, even briefly.
 func (d *Device) HadWriter() bool { return d.leases.hadWriter.Load() }
 
 // IsGateway reports whether the device is behind a gateway.
 func (d *Device) IsGateway() bool { return d.spec().isGateway() }
 
-// Redial ends the connection to the gateway, if there is one, and waits for the next dial. Sessions
-// go on. The error is a *session.CloseError that says why there is no connection, or that of ctx.
+// Redial closes the connection to the gateway, if there is one, and waits for the result of the next dial.
+// Sessions continue. The error is either ctx's error, or a *session.CloseError that explains why there is no
+// connection.
 func (d *Device) Redial(ctx context.Context) error {
 	d.portManager.releaseFor(errRedial)
 	return d.AwaitDial(ctx)
 }
 
-// AwaitDial dials the gateway unless it is connected, and waits for the result. Errors: see Redial.
+// AwaitDial dials the gateway unless it is connected, and waits for the result. It returns the same errors as
+// Redial.
 func (d *Device) AwaitDial(ctx context.Context) error {
 	return d.portManager.requestWithin(ctx, awaitDialTimeout)
 }
 
-// NoteReplug says that the device is being replugged. Unless the device itself has asked for that,
-// it counts as a reset.
+// NoteReplug records that the device is being replugged. This counts as a reset, unless the device requested the
+// replug because it was silent.
 func (d *Device) NoteReplug() { d.silence.noteReplug() }
 
-// ReportReplug records the event for a replug that has succeeded.
+// ReportReplug reports a successful replug as an incident.
 func (d *Device) ReportReplug() {
 	d.report(incident.Incident{Kind: incident.Reset, Text: "the agent replugged the device"})
 }
 
-// Signal changes the port's outputs step by step, on behalf of a person at this node. It
-// blocks for the waits between the steps. The last state of DTR and RTS also holds after
-// a replug, and at the begin of later sessions. A break ends with the steps.
+// Signal changes the port's outputs step by step, on behalf of a user on this host. It blocks during the waits
+// between the steps. The final state of DTR and RTS is also restored after a replug, and at the start of later
+// sessions. A break ends after the last step.
 func (d *Device) Signal(ctx context.Context, steps []profile.Step) error {
 	if err := (profile.Recipe{Name: "signal", Steps: steps}).Check(); err != nil {
 		return err
@@ -258,7 +259,7 @@ func (d *Device) Reset(ctx context.Context, recipe string) error {
 	return nil
 }
 
-// signal runs the steps of a person, for whom the port is opened if necessary.
+// signal runs steps on behalf of a user. It opens the port if necessary.
 func (d *Device) signal(ctx context.Context, steps []profile.Step) error {
 	defer d.portManager.pin()()
 	noPortErr := error(session.CodeGone)
@@ -274,13 +275,13 @@ func (d *Device) signal(ctx context.Context, steps []profile.Step) error {
 	return d.signals.run(ctx, steps, nil, noPortErr)
 }
 
-// movedDeliveryTimeout bounds how long the sessions of a stick that moved may take to deliver
-// what the stick had sent here.
+// movedDeliveryTimeout limits how long sessions may take to deliver their remaining bytes after the stick has
+// moved to a different host.
 const movedDeliveryTimeout = 2 * time.Second
 
-// Moved is called when another owner has the hardware now. In the background it lets
-// the sessions deliver what they have, ends them, and then calls gone, which shall
-// withdraw the device. If Moved is at work already, a call does nothing.
+// Moved is called when the hardware is now connected to a different owner. In the background, it lets the sessions
+// deliver their remaining bytes, ends them, and then calls gone. gone must withdraw the device. Further calls do
+// nothing while a move is in progress.
 func (d *Device) Moved(owner identity.NodeID, gone func()) {
 	if d.leases.closeReason() != nil || d.hasMoved.Swap(true) {
 		return

@@ -1,91 +1,95 @@
-// Package device runs one published device of this node: its port, and the
-// sessions of the consumers that use it. It opens the port again whenever it was
-// lost. A session outlives a lost port and a broken stream for the rule's hold
-// time. Package publish decides which devices there are, and under which rule,
-// and hands over the streams that the mesh accepts.
+// Package device runs one published device on this host: its port, and the sessions of the consumers
+// that use it. It reopens the port whenever the port is lost. A session survives a lost port or a broken
+// stream for the rule's hold time. Package publish decides which devices exist and which rules apply to
+// them, and passes in the streams that the mesh accepts.
 //
 //	driver ── slot.Port ── Device ── lease ── link.Link ══ stream ══ consumer
 //	                         └────── lease ── link.Link ══ stream ══ monitor, or another reader
 //
-// # Who has the device
+// # Access
 //
-// A device has one writer, or several if its rule says "share", and up to 64 readers.
+// A device has one writer, or several if its rule has "busy: share", and up to 64 readers.
 //
-//   - The only writer of a device that is not shared slows the device down when it
-//     does not read.
-//   - All others slow nobody down. They miss what does not fit into their windows,
-//     as a counted gap.
-//   - Several writers take turns, one write each, in the order in which they came.
+//   - If the device is not shared and its writer does not read, the port is not read either.
+//   - Other consumers never slow the device down. Bytes that do not fit into their windows are
+//     dropped, and counted as a gap.
+//   - Several writers take turns, one write each, in order of arrival.
 //
-// Where a scheduler assigns the device, as Kubernetes does to pods, only its next
-// claim takes the device from the claim before (Claim in session.Open).
+// A scheduler may assign the device, as Kubernetes does to pods. Only a new claim can then take the
+// device from the previous claim (Claim in session.Open).
 //
-// A new session finds the device as a program finds a tty that it opens: it gets
-// nothing that the device sent before, and the line settings, DTR and RTS of
-// earlier sessions are reset.
+// A new session behaves like a newly opened tty. It receives nothing that the device sent earlier, and
+// the line settings, DTR and RTS of earlier sessions are reset.
 //
-// Z-Wave sticks want each frame acknowledged sooner than a program far away can do
-// it. An assistant beside the stick acknowledges them then (Assist in session.Open).
-// For a Zigbee stick of Silicon Labs an assistant ends ASH (Zigbee in session.Open).
+// Z-Wave sticks need each frame to be acknowledged faster than a remote program can manage. An assistant
+// on the owner can acknowledge the frames instead (Assist in session.Open). For a Silicon Labs Zigbee
+// stick, an assistant can terminate the ASH protocol (Zigbee in session.Open).
 //
-// On a Modbus bus no consumer writes to the port. Each lease has a master that queues its
-// requests on the device's bus, and gets only their answers (package modbus).
+// On a Modbus bus, consumers do not write to the port. Each lease has a master, which queues its requests
+// on the device's bus and receives only the responses to them (package modbus).
 //
-// If its rule says so, a device keeps a history of what passed its port, in memory.
-// With keep_history, a historyFile stores the device's bytes of it for the next process.
-// The history belongs to no session, so it is complete when consumers were away. A
-// monitor can ask for it (SinceMillis in session.Open).
+// If its rule asks for it, a device keeps a history of its port's traffic (package history). The history
+// is independent of sessions, so it also covers times when no consumer was connected. A monitor can
+// request it (SinceMillis in session.Open).
 //
-// An open device is silent if it sends nothing for its rule's Expect, or does not answer although its
-// profile says that it always does. The device only counts bytes for that, and writes none.
-// A silent ttyUSB is reopened before its next writer begins, in case its driver has stopped reading.
+// An open device is silent if it sends nothing for its rule's Expect, or if it does not respond although
+// its profile says that it always does. Detection only observes the traffic, and writes nothing.
+// A silent ttyUSB is reopened before its next writer starts, in case its driver has stopped reading.
 //
 // # Losses
 //
-// Each lease has an account. It keeps each loss until the consumer has confirmed it, and core.end is the only
-// place that closes it. Writers learn what a port may not have sent at the moment when the port is lost. A
-// consumer that comes back after the end of its session learns what is left in the account, and how many
-// bytes the device has sent since. That number is unknown only if the port was closed meanwhile, or the
-// session is forgotten.
+// Each lease has an account, which keeps each loss until the consumer has acknowledged it. Only core.end
+// closes an account. When a port is lost, the writers are immediately notified of the bytes that it may
+// not have sent. If a consumer reconnects after its session has ended, the new session reports the losses
+// that remained in the account, and how many bytes the device has sent since. That number is unknown only
+// if the port was closed in the meantime, or the old session has been forgotten.
 //
 // # Roles
 //
-// What a lease does with bytes and controls is one value, its role: writer, reader, monitor,
-// replayer (a monitor with history), assistant (Z-Wave, Zigbee) or master (Modbus). The role is chosen when
-// the lease begins. If the role does not fit a changed rule, the session ends and its consumer begins
-// a new one. Each role gets the same bytes of the device, so none can change what another gets.
+// A lease's role determines how it handles bytes and controls. The roles are writer, reader, monitor,
+// replayer (a monitor with history), the Z-Wave and Zigbee assistants, and master (Modbus). The role is
+// chosen when the lease begins. If a changed rule is incompatible with the role, the session ends and its
+// consumer starts a new one. All roles get the same bytes from the device, so no role can change what
+// another one receives.
 //
 // # Parts and locks
 //
-// Device only connects its parts. Each uses the parts below it, and core:
+// Device only connects its parts. Each part uses those listed below it:
 //
-//	arbiter      who gets the device; its queue
-//	roles        one for each lease
-//	portManager  opens, dials and closes the port; why there is none
-//	pump, bus    read the port; run Modbus
-//	signals      move DTR, RTS and break
-//	settings     line settings and outputs beyond the rule; drains
-//	modem        the modem lines as last seen; capabilities
-//	core         the Want, the slot, the leaseSet, history and silence
+//	arbiter      decides which consumers get the device, and queues the others
+//	roles        handle the bytes and controls of each lease
+//	portManager  opens, dials and closes the port, and records why it is not open
+//	pump, bus    read the port, and run Modbus
+//	signals      sets DTR, RTS and break
+//	settings     holds the overrides of the rule's line settings and outputs, and drains the port
+//	modem        tracks the modem lines and the capabilities
+//	core         holds the spec, the slot, the leaseSet, the history and the silence detection
 //
-// Locks are taken in this order. A goroutine may skip any, and never takes an earlier one:
+// Locks are acquired in this order. A goroutine may skip levels, but never acquires an earlier lock while
+// it holds a later one:
 //
 //  1. leaseSet.gate, or pump.reading
 //  2. signals.running, or the lock under which a link calls TryWrite and Purge
-//  3. bus.mu, assistant.mu, portManager.mu or modem.telling
+//  3. bus.mu, an assistant's mu, portManager.mu or modem.sending
 //  4. settings.mu, and then lineCheck.setting
-//  5. the mu of leaseSet, modem, arbiter, queue, history, silence, an account or EndedSessions
+//  5. the mu of leaseSet, modem, arbiter, queue, history.Buffer, silence, an account or EndedSessions
 //  6. the locks of the slot, of a port and of a link
 //
-// The Want and the list of leases are replaced whole and read without a lock. So bytes never wait
-// for an open, or for a change of settings.
+// The spec and the list of leases are replaced atomically, and are read without a lock. Data therefore
+// never waits for an open, or for a change of settings.
 //
 // # Goroutines
 //
-// Device.Run has one goroutine that opens and closes the port, one that reads it,
-// one that watches its modem lines while somebody uses the device, one that notices
-// its silence, one that notices that the host stands still, and one that tells the users of each other.
-// Each session that reads history has one more, and a session whose hold time is over has a short one that
-// ends it. Run joins them all before it returns. Device.Serve runs on its caller's goroutine as long as the
-// stream lasts, and joins the goroutines of its link.
+// Device.Run has one goroutine for each of these tasks:
+//
+//   - opening and closing the port
+//   - reading the port
+//   - watching the modem lines while the device has consumers
+//   - detecting silence
+//   - detecting pauses of this host
+//   - sending each consumer the list of other users
+//
+// Each session that replays the history has one more goroutine. A short-lived goroutine ends a session
+// whose hold time has expired. Run joins them all before it returns. Device.Serve runs on its caller's
+// goroutine for as long as the stream lasts, and joins the goroutines of its link.
 package device

@@ -9,37 +9,37 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// endedSession is what is remembered of an ended session. Its consumer may have been out of
-// reach when it ended, and then asks to resume it.
+// endedSession records how a session ended. Its consumer may have been unreachable at that time, and may later try
+// to resume the session.
 type endedSession struct {
 	why session.CloseError
-	// These are the losses of which the consumer may not know.
+	// fromDevice and toDevice count lost bytes that the consumer may not know about.
 	fromDevice, toDevice uint64
-	unknown              bool   // there may be more from the device
-	bits                 uint64 // of its KindGap
-	// These are core.id, and the values of core.opens and core.fromPort up to which the losses are counted.
+	unknown              bool   // an unknown number of further bytes from the device may be lost
+	bits                 uint64 // Bits of the KindGap control that reports the loss
+	// deviceID is the device's core.id. opens and deliveredUpTo are the values of core.opens and core.fromPort up
+	// to which the losses have been counted.
 	deviceID      uint64
 	opens         int64
 	deliveredUpTo uint64
 }
 
-// sessionKey identifies a session. It has the peer, so that a consumer can't ask for the
-// sessions of others.
+// sessionKey identifies a session. It includes the peer, so that a consumer cannot query another host's sessions.
 type sessionKey struct {
 	peer identity.NodeID
 	id   session.ID
 }
 
-// EndedSessions remembers the last ended sessions of a node, on all its devices. The zero value
-// is ready for use. It is safe for concurrent use.
+// EndedSessions remembers the most recently ended sessions of all devices on a host. The zero value is ready for
+// use. It is safe for concurrent use.
 type EndedSessions struct {
 	mu    sync.Mutex
 	order []sessionKey
 	byKey map[sessionKey]endedSession
 }
 
-// maxEnded bounds how many are remembered. A consumer that resumes a forgotten session
-// is told that an unknown number of bytes is lost.
+// maxEnded limits how many sessions are remembered. If a consumer resumes a forgotten session, the owner reports a
+// gap of unknown size.
 const maxEnded = 64
 
 func (g *EndedSessions) add(peer identity.NodeID, id session.ID, ended endedSession) {
@@ -58,8 +58,8 @@ func (g *EndedSessions) add(peer identity.NodeID, id session.ID, ended endedSess
 	}
 }
 
-// dropOldest drops the oldest session of the consumer that has most of them. So a consumer
-// that opens and closes all the time pushes out only its own sessions.
+// dropOldest drops the oldest session of the consumer that has the most entries. A consumer that constantly opens
+// and closes a device therefore evicts only its own sessions.
 func (g *EndedSessions) dropOldest() {
 	counts := map[identity.NodeID]int{}
 	busiest := g.order[0].peer
@@ -74,7 +74,7 @@ func (g *EndedSessions) dropOldest() {
 	g.order = slices.Delete(g.order, oldest, oldest+1)
 }
 
-// find returns what is remembered of a session, and whether it is known.
+// find returns the record of an ended session, and whether there is one.
 func (g *EndedSessions) find(peer identity.NodeID, id session.ID) (endedSession, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -82,9 +82,9 @@ func (g *EndedSessions) find(peer identity.NodeID, id session.ID) (endedSession,
 	return ended, ok
 }
 
-// checkReopen returns an error if a session was kicked and so must not begin again. Without
-// this check a consumer that was kicked while it was out of reach would take the device
-// back. And of two opens of one application, the older could arrive last and win.
+// checkReopen returns an error if the session was kicked, and therefore must not start again. Without this check,
+// a consumer that was kicked while it was unreachable would take the device back. Also, if one program sent two
+// OPENs, the older one could arrive last and win.
 func (g *EndedSessions) checkReopen(peer identity.NodeID, id session.ID) error {
 	ended, ok := g.find(peer, id)
 	if !ok || !errors.Is(&ended.why, session.CodeKicked) {

@@ -15,58 +15,57 @@ import (
 type lease struct {
 	link *link.Link
 	role role
-	// report passes on an incident of the session; see core.report.
+	// report reports an incident of this session; see core.report.
 	report func(incident.Incident)
 	peer   identity.NodeID
 	kind   string // "pty", "tcp", "console" ...
-	user   string // on the peer's machine, or "claim" and its name
-	// claimed: the OPEN had a Claim.
+	user   string // the user on the consumer's host, or "claim" followed by the claim's name
+	// claimed is true if the OPEN had a Claim.
 	claimed      bool
 	began        time.Time
-	sleptAtStart time.Duration // Config.Slept when it began
-	// readOnly: nothing that the consumer sends reaches the device.
+	sleptAtStart time.Duration // value of Config.Slept when the lease began
+	// readOnly is true if nothing that the consumer sends may reach the device.
 	readOnly bool
-	// frameless: the consumer can't change data bits and parity.
+	// frameless is true if the consumer cannot change data bits and parity.
 	frameless bool
-	// predecessor is the ended session that the first OPEN wanted to resume; nil: there is none.
+	// predecessor is the ended session that the first OPEN tried to resume, or nil.
 	predecessor *predecessor
 
 	account
 
-	metered         atomic.Bool // a line between the two nodes is paid by the byte
+	metered         atomic.Bool // the connection between the two hosts uses a metered link
 	unopened        atomic.Bool // no program has the consumer's port open
-	awaitsLastReply atomic.Bool // its application only waits for a last reply
+	awaitsLastReply atomic.Bool // the program is only waiting for a last reply; see session.KindListens
 
-	attempt   uint64 // of its newest OPEN; guarded by leaseSet.gate
-	sentUsers string // the other users, as the consumer was last told; only tellUsers uses it
-	sentModem int    // modem lines as the consumer was last told, plus 1; guarded by modem.telling
+	attempt   uint64 // Attempt of the newest OPEN; guarded by leaseSet.gate
+	sentUsers string // list of other users that was last sent to the consumer; only announceUsers uses it
+	sentModem int    // modem lines last sent to the consumer plus 1, or 0 if none; guarded by modem.sending
 }
 
 // isBrowserTab reports whether the consumer is the serial monitor in a browser tab.
 func (l *lease) isBrowserTab() bool { return l.kind == "browser" }
 
-// sessionClock returns the clock on which the consumer of l sets the deadlines of its commands. It runs on
-// while this host is suspended.
+// sessionClock returns the time since l began, including any time that this host was suspended. The consumer uses
+// this clock for the deadlines of its commands.
 func (c *core) sessionClock(l *lease) time.Duration {
 	return time.Since(l.began) + c.config.Slept() - l.sleptAtStart
 }
 
-// predecessor is an ended session whose ID a new one has taken over.
+// predecessor is an ended session whose ID a new session has reused.
 type predecessor struct {
-	next uint64 // the offset at which its consumer wanted to go on
+	next uint64 // offset from which the consumer wanted to resume
 }
 
-// isUnconfirmed reports whether l succeeds a session, and nothing shows that its consumer knows that.
-// A consumer sends no frame before it has the ACCEPT.
+// isUnconfirmed reports whether l replaces an ended session, and its consumer may not know that yet. Any frame
+// from the consumer confirms it, because a consumer sends no frames before it receives the ACCEPT.
 func (l *lease) isUnconfirmed() bool { return l.predecessor != nil && !l.link.HasHeard() }
 
-// mayMeanPredecessor reports whether an OPEN that resumes may still mean the predecessor of l.
+// mayMeanPredecessor reports whether a resuming OPEN may still refer to l's predecessor instead of l.
 func (l *lease) mayMeanPredecessor(open session.Open) bool {
 	return l.isUnconfirmed() && open.Next == l.predecessor.next
 }
 
-// minHold is how long the session outlives its stream even if the rule's hold time is
-// shorter.
+// minHold returns the minimum hold time of the session. It applies even if the rule's hold time is shorter.
 func (l *lease) minHold() time.Duration {
 	switch hold := l.role.minHold(); {
 	case l.claimed:
@@ -78,7 +77,8 @@ func (l *lease) minHold() time.Duration {
 	}
 }
 
-// usedBy describes what has the device, to follow the node's name: " (console of user 1000)".
+// usedBy describes the program that holds the lease, for example " (console of user 1000)". Callers append the
+// result to the host's name.
 func (l *lease) usedBy() string {
 	switch {
 	case l.claimed:
@@ -91,8 +91,8 @@ func (l *lease) usedBy() string {
 	return " (" + cmp.Or(l.kind, "program") + " of " + l.user + ")"
 }
 
-// sendResult sends the result of a control. It leaves before the acknowledgement of that
-// control, so that a program that waits for the acknowledgement has the result by then.
+// sendResult sends the result of a control. The result is sent before that control is acknowledged, so a program
+// that waits for the acknowledgement has the result by then.
 func (l *lease) sendResult(c session.Control) {
 	if l.link.OfferControl(c) {
 		l.link.Flush()

@@ -9,19 +9,19 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// leaseSet has the leases of a device, and the goroutines that must end before the device does.
+// leaseSet holds the leases of a device. It also tracks the goroutines that must end before Device.Run returns.
 type leaseSet struct {
-	// gate is held while an OPEN is decided, or a rule is applied to the leases. It is a channel
-	// because that may take as long as opening the port.
+	// gate is a lock that is held while an OPEN is decided, or a rule is applied to the leases. That can take as
+	// long as opening the port, so the lock is a channel, and waiters can give up.
 	gate    chan struct{}
 	list    atomic.Pointer[[]*lease] // oldest first; replaced under mu, never changed in place
-	workers sync.WaitGroup           // see spawn
-	// hadWriter says that a lease which may write was added. It may be gone again.
+	workers sync.WaitGroup           // goroutines started by spawn
+	// hadWriter is true once a lease with write access has been added. It stays true after that lease ends.
 	hadWriter atomic.Bool
 
 	mu          sync.Mutex
 	changed     chan struct{}       // closed and replaced when list changes
-	closed      *session.CloseError // why the device has ended; nil: it has not
+	closed      *session.CloseError // reason why the device has stopped; nil while it runs
 	endedLosses Totals              // losses of ended sessions
 }
 
@@ -31,7 +31,7 @@ func newLeaseSet() *leaseSet {
 	return s
 }
 
-// all returns the leases, the oldest first. It takes no lock, so the path of the bytes may call it.
+// all returns the leases, oldest first. It takes no lock, so it may be called on the data path.
 func (s *leaseSet) all() []*lease { return *s.list.Load() }
 
 // watch returns the leases, and a channel that is closed when they change.
@@ -41,7 +41,7 @@ func (s *leaseSet) watch() ([]*lease, <-chan struct{}) {
 	return s.all(), s.changed
 }
 
-// notify wakes the callers of watch, although the leases are the same.
+// notify wakes the callers of watch without changing the leases.
 func (s *leaseSet) notify() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +54,7 @@ func (s *leaseSet) setLocked(leases []*lease) {
 	s.changed = make(chan struct{})
 }
 
-// add adds l. If the device has ended, it returns the reason instead. The gate is held.
+// add adds l and returns nil. If the device has stopped, add returns the reason instead. The caller holds the gate.
 func (s *leaseSet) add(l *lease) *session.CloseError {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,19 +79,19 @@ func (s *leaseSet) remove(l *lease) bool {
 	return at >= 0
 }
 
-// hasOpenWriter reports whether a program that writes still has the device open.
+// hasOpenWriter reports whether a program with write access still has the device open.
 func (s *leaseSet) hasOpenWriter() bool {
 	return slices.ContainsFunc(s.all(), func(l *lease) bool { return !l.readOnly && !l.unopened.Load() })
 }
 
-// countEndedGap counts the n bytes that a session has not delivered before its end.
+// countEndedGap counts a gap of n bytes that were not delivered before a session ended.
 func (s *leaseSet) countEndedGap(n uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.endedLosses.addLosses(Totals{Gaps: 1, Lost: n})
 }
 
-// losses returns the gaps of all sessions, also of those that have ended.
+// losses returns the total losses of all sessions, including ended ones.
 func (s *leaseSet) losses() Totals {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,14 +111,14 @@ func (s *leaseSet) spawn(f func()) {
 	}
 }
 
-// close refuses new leases and goroutines from now on.
+// close makes add and spawn reject all further leases and goroutines.
 func (s *leaseSet) close(why session.CloseError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = &why
 }
 
-// closeReason returns why the device has ended; nil if it has not. Nobody changes the result.
+// closeReason returns why the device has stopped, or nil if it has not. The caller must not modify the result.
 func (s *leaseSet) closeReason() *session.CloseError {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,7 +137,7 @@ func splitByAccess(leases []*lease) (writers, readers []*lease) {
 	return writers, readers
 }
 
-// leaseOf returns the lease of the peer's session; nil if there is none.
+// leaseOf returns the lease of the peer's session, or nil if there is none.
 func leaseOf(leases []*lease, id session.ID, peer identity.NodeID) *lease {
 	i := slices.IndexFunc(leases, func(l *lease) bool { return l.link.ID == id && l.peer == peer })
 	if i < 0 {

@@ -15,7 +15,7 @@ import (
 // settings and always report 9600n81.
 var modemDrivers = []string{"option1", "qcserial", "sierra"}
 
-// lineResult is a request for line settings, and what the driver has made of it.
+// lineResult holds the line settings that were requested, and those that the driver applied.
 type lineResult struct{ asked, got line.Settings }
 
 // lineCheck remembers the latest lineResult of a local port. Comparing the port with the kept settings
@@ -25,7 +25,7 @@ type lineCheck struct {
 	latest  atomic.Pointer[lineResult]
 }
 
-// note stores the port's present settings as the result of asked.
+// note stores the port's current settings as the result of the request asked.
 func (c *lineCheck) note(port slot.Port, asked line.Settings) {
 	c.latest.Store(&lineResult{asked: asked, got: withoutRounding(port.Line(), asked)})
 }
@@ -41,7 +41,7 @@ func (c *lineCheck) set(port slot.Port, to line.Settings) error {
 	return err
 }
 
-// confirm stores that asked has succeeded, unless another program has changed the settings meanwhile.
+// confirm records that the port has the settings asked, unless another program has changed them in the meantime.
 func (c *lineCheck) confirm(port slot.Port, asked line.Settings) {
 	c.setting.Lock()
 	defer c.setting.Unlock()
@@ -60,8 +60,9 @@ func withoutRounding(got, asked line.Settings) line.Settings {
 	return got
 }
 
-// missing names the rule's settings that the driver was asked for and has not applied. A setting that a
-// program has changed is not the rule's. Flow control is left out, because many sticks work without it.
+// missing returns the names of the rule's settings that were requested and that the driver has not applied. It
+// ignores settings that a program has overridden. It also ignores flow control, because many sticks work without
+// it.
 func (r lineResult) missing(rule line.Settings) (names []string) {
 	if r.got.IsZero() { // some Windows drivers report no settings
 		return nil

@@ -22,37 +22,40 @@ import (
 )
 
 const (
-	// portPoll is how often the bus asks a port that takes no request, or that still holds one.
+	// portPoll is how often the bus polls a port that does not accept a request, or has not sent it yet.
 	portPoll = 10 * time.Millisecond
-	// portWaitTimeout is how long a request waits for a port that is away. A gateway is dialled again sooner.
+	// portWaitTimeout is how long a request waits for an unavailable port. Redialling a gateway takes less time.
 	portWaitTimeout = 900 * time.Millisecond
-	// minAckWait is the least time that a port gets to pass a write on. A gateway may delay its
+	// minAckWait is the minimum time that a port is given to send a write request. A gateway may delay its
 	// acknowledgement for that long.
 	minAckWait = 250 * time.Millisecond
-	// settleLimit bounds how long a stop waits for answers. Service managers wait 10 s or more.
+	// settleLimit is the longest time that a stopping device waits for responses. Service managers wait 10 s or
+	// more.
 	settleLimit = 5 * time.Second
 )
 
-// bus runs the modbus.Bus of a device whose rule says "protocol: modbus". It has no goroutine: the
-// port's reader, the readers of the streams and a timer call it, and only settle blocks.
+// bus runs the modbus.Bus of a device whose rule has "protocol: modbus". It has no goroutine of its own. The
+// port's reader, the streams' readers and a timer call it. Only settle blocks.
 type bus struct {
 	*core
 	began     time.Time
 	writer    *slot.Writer
-	otherBaud atomic.Uint32 // the last that a program has set, unless it is the rule's; 0: none
+	otherBaud atomic.Uint32 // last baud rate that a program set and that differs from the rule's; 0 if none
 
-	mu            sync.Mutex
-	queue         *modbus.Bus[*master] // nil before the first step; a request from nil is of a session that has ended
+	mu sync.Mutex
+	// queue is nil before the first step. A request whose From is nil belongs to an ended session.
+	queue         *modbus.Bus[*master]
 	timer         *time.Timer
 	counts        unitCounts
 	mode          gatewayMode
-	seenOpens     int64         // core.opens at the last step
+	seenOpens     int64         // value of core.opens at the last step
 	requestInPort bool          // the port may still hold bytes of the last request
-	lastPortAt    time.Duration // the last step at which there was a port
-	// withdrawAt is when these bytes are taken back, because they are a write that would be late.
+	lastPortAt    time.Duration // time of the last step at which the port was open
+	// withdrawAt is the time at which the last request is discarded if it is still in the port. Only writes are
+	// discarded, because they must not arrive late.
 	withdrawAt time.Duration
 	sleepStep  func() time.Duration // see standstill.SleepSteps
-	settling   bool                 // no more requests are sent
+	settling   bool                 // settle was called, so no more requests are sent
 	stopped    bool
 }
 
@@ -72,9 +75,9 @@ func (s *Want) busConfig() modbus.Config {
 	}
 }
 
-// configure makes the queue follow the rule. mu is held.
+// configure applies the spec to the queue. The caller holds mu.
 func (b *bus) configure(spec *Want) {
-	if b.queue == nil { // it is large, and most devices are no bus
+	if b.queue == nil { // the queue is large, and most devices are not Modbus buses
 		b.queue = &modbus.Bus[*master]{Config: spec.busConfig()}
 		if at := b.config.CrashedAt; !at.IsZero() {
 			b.queue.Suspect(at.Sub(b.began))
@@ -91,7 +94,7 @@ func (b *bus) configure(spec *Want) {
 	b.chooseWire(spec)
 }
 
-// receive takes bytes from the port.
+// receive handles bytes that were read from the port.
 func (b *bus) receive(p []byte) {
 	b.step(func(now time.Duration) {
 		b.mode.noteBytes(now, p)
@@ -99,7 +102,8 @@ func (b *bus) receive(p []byte) {
 	})
 }
 
-// step calls change with mu held, and then does what is due.
+// step calls change with mu held. It then sends the next request if one is due, delivers results and resets the
+// timer.
 func (b *bus) step(change func(now time.Duration)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -117,7 +121,8 @@ func (b *bus) step(change func(now time.Duration)) {
 		b.queue.Expire(now, modbus.Never)
 	case b.slot.Current() != nil:
 		b.lastPortAt = now
-	case !b.queue.Config.Server || now >= b.lastPortAt+portWaitTimeout: // some servers close after each answer
+	// Some servers close the connection after each response, so a server gets time to reconnect.
+	case !b.queue.Config.Server || now >= b.lastPortAt+portWaitTimeout:
 		b.queue.Expire(now, now-portWaitTimeout)
 	}
 	report, wake := b.queue.Step(now, b.write)
@@ -126,7 +131,7 @@ func (b *bus) step(change func(now time.Duration)) {
 		b.withdrawAt = modbus.Never
 		if !modbus.IsRead(r.Frame) && r.Until != modbus.Never {
 			b.withdrawAt = max(r.Until, now+minAckWait) + b.queue.Config.WireTime(len(r.Frame))
-			if b.queue.Config.Server { // its later deadline is for the queue, not for a stalled network
+			if b.queue.Config.Server { // a server's longer deadline allows for queueing, not for a stalled network
 				b.withdrawAt = min(b.withdrawAt, now+portWaitTimeout)
 			}
 		}
@@ -153,7 +158,7 @@ func (b *bus) step(change func(now time.Duration)) {
 	}
 }
 
-// addSleep ages the writes that have waited while this host was suspended. mu is held.
+// addSleep adds the time that this host was suspended to the age of the waiting writes. The caller holds mu.
 func (b *bus) addSleep() {
 	slept := b.sleepStep()
 	b.queue.AddSleep(slept)
@@ -162,8 +167,8 @@ func (b *bus) addSleep() {
 	}
 }
 
-// syncPort tells the queue of a new port, and of a request that still waits in the port. That can last
-// longer than the timeout in the socket of a gateway. mu is held.
+// syncPort informs the queue if the port was reopened, or if the last request is still in the port. A request can
+// stay in a gateway's socket for longer than the response timeout. The caller holds mu.
 func (b *bus) syncPort(now time.Duration) {
 	if opens := b.opens.Load(); opens != b.seenOpens {
 		b.seenOpens = opens
@@ -179,7 +184,7 @@ func (b *bus) syncPort(now time.Duration) {
 	}
 }
 
-// withdraw takes back the bytes that the port still holds. mu is held.
+// withdraw discards the bytes that the port has not sent yet. The caller holds mu.
 func (b *bus) withdraw() {
 	b.requestInPort = false
 	switch port := b.slot.Current().(type) {
@@ -187,12 +192,12 @@ func (b *bus) withdraw() {
 	case interface{ Reset() }: // a gateway
 		port.Reset()
 	default:
-		_ = port.PurgeOutput() // a port that fails is taken out
+		_ = port.PurgeOutput() // a failing port is removed anyway
 	}
 }
 
-// write writes a request, unless there is no port or it still holds earlier bytes. The rest of a
-// request that the driver took in part is dropped: after a pause no unit would accept it.
+// write writes a request, unless there is no port or the port still holds earlier bytes. If the driver accepts
+// only part of the request, the rest is dropped, because no unit would accept it after a pause.
 func (b *bus) write(p []byte) bool {
 	if queued(b.slot.Current()) > 0 || b.opens.Load() != b.seenOpens {
 		return false
@@ -203,8 +208,8 @@ func (b *bus) write(p []byte) bool {
 	return n > 0
 }
 
-// settle sends no more requests, and waits until no answer can come any more. Whoever opens the port next
-// would take that for the answer to its own request.
+// settle stops sending requests, and waits until no more responses can arrive. Otherwise the next program to open
+// the port could mistake a late response for the response to its own request.
 func (b *bus) settle() {
 	for end := time.Now().Add(settleLimit); ; time.Sleep(portPoll) {
 		b.mu.Lock()
@@ -234,20 +239,22 @@ func (b *bus) stop() {
 
 func (s *Want) isModbusServer() bool { return profile.IsModbusTCP(s.Candidate.Path) }
 
-// chooseWire gives the queue the framing of the device's address. mu is held.
+// chooseWire selects Modbus TCP framing if the device's address is that of a Modbus TCP server. The caller holds mu.
 func (b *bus) chooseWire(spec *Want) {
 	if !spec.isModbusServer() {
 		return
 	}
 	wire, ok := b.queue.Wire.(*modbus.ServerWire)
-	if !ok { // a gateway may still bring an answer for the previous process
+	// Start at a random transaction ID, because a gateway may still deliver a response for the previous process.
+	if !ok {
 		wire = modbus.NewServerWire(&b.queue.Config, uint16(rand.Uint32()))
 	}
 	wire.ConnectPause = spec.Rule.Modbus.ConnectPause
 	b.queue.Wire = wire
 }
 
-// redialIfStuck ends the connection to a server that has stopped answering on it, or may be out of step. mu is held.
+// redialIfStuck resets the connection to a server that has stopped responding on it, or whose responses may be out
+// of sync. The caller holds mu.
 func (b *bus) redialIfStuck() {
 	wire, isServer := b.queue.Wire.(*modbus.ServerWire)
 	port, isGateway := b.slot.Current().(*gateway.Port)
@@ -259,36 +266,37 @@ func (b *bus) redialIfStuck() {
 	}
 }
 
-// survivesCloses reports whether the device is a server whose closes have not cost a request lately.
+// survivesCloses reports whether the device is a Modbus TCP server, and no request has recently failed because the
+// connection was closed.
 func (b *bus) survivesCloses() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.spec().isModbusServer() && time.Since(b.began) >= b.mode.closeFailureUntil
 }
 
-// AwaitsAnswers reports whether answers to the device's Modbus requests may still come.
+// AwaitsAnswers reports whether responses to the device's Modbus requests may still arrive.
 func (d *Device) AwaitsAnswers() bool {
 	d.bus.mu.Lock()
 	defer d.bus.mu.Unlock()
 	return d.bus.queue != nil && time.Since(d.bus.began) < d.bus.queue.SettledAt()
 }
 
-// UnitTotals counts the requests for one Modbus unit since its device was published. Each request that has
-// ended is in one of Requests, Expired, Cancelled and Refused.
+// UnitTotals counts the requests for one Modbus unit since its device was published. Each finished request is
+// counted in exactly one of Requests, Expired, Cancelled and Refused.
 type UnitTotals struct {
 	Unit       byte
-	Requests   uint64        // that were sent: Answers, Timeouts, CRCErrors, and broadcasts
-	Answers    uint64        // exceptions included
-	Timeouts   uint64        // requests without an answer
-	CRCErrors  uint64        // requests with a damaged answer
+	Requests   uint64        // requests that were sent: the sum of Answers, Timeouts, CRCErrors and broadcasts
+	Answers    uint64        // responses, including exceptions
+	Timeouts   uint64        // requests without a response
+	CRCErrors  uint64        // requests with a corrupted response
 	Expired    uint64        // requests that waited too long, and were not sent
-	Cancelled  uint64        // requests whose program replaced them or left before they were sent
-	Refused    uint64        // writes of consumers that may only read
-	Late       uint64        // answers that came after their requests were counted in Timeouts
-	AnswerTime time.Duration // the sum over Answers, from the write of the request to the answer's last byte
+	Cancelled  uint64        // unsent requests that their program replaced or abandoned
+	Refused    uint64        // writes from read-only consumers
+	Late       uint64        // responses that arrived after their requests were counted in Timeouts
+	AnswerTime time.Duration // total time of all Answers, from writing the request to the response's last byte
 }
 
-// unitCounts has the totals of each unit that had a request.
+// unitCounts holds the totals of each unit that has had a request.
 type unitCounts map[byte]*UnitTotals
 
 func (c unitCounts) of(unit byte) *UnitTotals {
@@ -337,8 +345,8 @@ func (b *bus) totals() (all []UnitTotals) {
 	return all
 }
 
-// recordReport reports units that stop or resume answering. It also records the bus's traffic as text, for monitors and
-// the history.
+// recordReport reports an incident when a unit stops or resumes responding. It also records the bus's traffic as
+// text, for monitors and the history.
 func (b *bus) recordReport(report modbus.Report[*master]) {
 	for _, change := range report.Changes {
 		text := "unit %d is responding again"
@@ -376,7 +384,8 @@ func (b *bus) recordReport(report modbus.Report[*master]) {
 
 func rounded(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }
 
-// describeHeard returns a frame that is no answer to the request under way as text; "" for all else.
+// describeHeard describes a frame that is not the response to the current request. For anything else, it returns
+// "".
 func describeHeard(h modbus.Heard) string {
 	switch h.Kind {
 	case modbus.HeardLate:
@@ -395,7 +404,7 @@ func describeHeard(h modbus.Heard) string {
 	return ""
 }
 
-// describeEnd returns the end of a request as text; "" for a broadcast.
+// describeEnd describes the outcome of a request. It returns "" for a broadcast.
 func describeEnd(r modbus.Result[*master]) string {
 	switch unit := r.Frame[0]; r.Outcome {
 	case modbus.Answered:
@@ -418,7 +427,8 @@ func describeEnd(r modbus.Result[*master]) string {
 	return ""
 }
 
-// noteLine notes line settings that a program has set. The bus keeps those of the rule.
+// noteLine records a program's baud rate for diagnostics, if it differs from the rule's. The bus keeps the rule's
+// line settings.
 func (b *bus) noteLine(text string) {
 	if wanted, err := line.Parse(text); err == nil && wanted.Baud != b.spec().ruleLine().Baud {
 		b.otherBaud.Store(uint32(wanted.Baud))
@@ -430,7 +440,8 @@ func (d *Device) ModbusProblems() (all []problem.Problem) {
 	b := d.bus
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.queue == nil || !b.spec().isModbus() || b.mode.problem(time.Since(b.began)) != "" { // GatewayProblem has that
+	// GatewayProblem reports a wrong gateway mode instead.
+	if b.queue == nil || !b.spec().isModbus() || b.mode.problem(time.Since(b.began)) != "" {
 		return nil
 	}
 	for _, f := range b.queue.Faults(time.Since(b.began)) {
@@ -439,7 +450,7 @@ func (d *Device) ModbusProblems() (all []problem.Problem) {
 	return all
 }
 
-// problemOf returns a fault in words. mu is held.
+// problemOf converts a fault of the bus to a problem report. The caller holds mu.
 func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 	device := "device " + b.name
 	unit := fmt.Sprintf("%s unit %d", device, f.Unit)
@@ -469,7 +480,7 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 	return problem.Newf(problem.ModbusUnitSilent, unit, "it has been polled for more than %v and has never responded; check its address, power and line settings", modbus.FailingLimit)
 }
 
-// whyNoResponses returns "cause; next step" for a bus that has never answered.
+// whyNoResponses returns "cause; next step" for a bus on which no unit has ever responded.
 func (b *bus) whyNoResponses(f modbus.Fault) string {
 	spec := b.spec()
 	cause := fmt.Sprintf("no unit has responded to any of %d Modbus requests", f.Count)

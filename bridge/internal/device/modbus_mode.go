@@ -11,36 +11,37 @@ import (
 )
 
 const (
-	// modeMisses is how many requests in a row must fail in one way until that speaks for the wrong mode.
-	// For a Modbus TCP server it is one less, since its timeout is longer.
+	// modeMisses is the number of consecutive requests that must fail in the same way to suggest a wrong mode. For
+	// a Modbus TCP server one fewer is enough, because its timeout is longer.
 	modeMisses = 3
-	// modeBytes is how many bytes after a request are looked at: more than any frame has.
+	// modeBytes is how many bytes are examined after a request. It exceeds the size of any frame.
 	modeBytes = 300
 )
 
-// gatewayMode finds out whether a gateway speaks Modbus TCP while its address says RTU, or the reverse.
-// It looks only at what becomes of the programs' requests, and only until the first answer.
+// gatewayMode detects a gateway that speaks Modbus TCP although its address specifies RTU, or the reverse. It only
+// observes the outcome of the programs' requests, and only until the first response.
 type gatewayMode struct {
-	path        string // of the gateway
-	isConfirmed bool   // an answer has come
-	request     []byte // the latest
-	received    []byte // since it was sent
+	path        string // the gateway's address
+	isConfirmed bool   // a response has arrived, so the mode is correct
+	request     []byte // the most recent request
+	received    []byte // bytes received since that request was sent
 
-	misses            int           // requests without an answer
-	closes            int           // the latest of them, in a row, at which the connection ended
-	sawOtherFraming   bool          // an answer has come in the other framing
-	evidenceUntil     time.Duration // when the last of all this is too old to report
-	closeFailureUntil time.Duration // the same for the last request that has failed at the end of a connection
+	misses            int           // number of requests without a valid response
+	closes            int           // number of consecutive recent misses during which the connection ended
+	sawOtherFraming   bool          // a response has arrived in the other mode's framing
+	evidenceUntil     time.Duration // time at which the evidence above becomes too old to report
+	closeFailureUntil time.Duration // like evidenceUntil, for the last request that failed because the connection ended
 }
 
-// noteBytes takes bytes from the gateway.
+// noteBytes checks whether bytes from the gateway are a response in the other mode's framing.
 func (m *gatewayMode) noteBytes(now time.Duration, p []byte) {
 	if m.isConfirmed || m.request == nil || !profile.IsGateway(m.path) {
 		return
 	}
 	m.received = append(m.received, p[:min(len(p), modeBytes-len(m.received))]...)
 	isOther := modbus.IsFrame(m.received)
-	if !profile.IsModbusTCP(m.path) { // a server takes unit and function for the transaction number, and repeats them
+	// A Modbus TCP server reads the unit and function of an RTU request as the transaction ID, and echoes them.
+	if !profile.IsModbusTCP(m.path) {
 		_, _, size, _ := modbus.ParseTCP(m.received)
 		isOther = !isOther && size == len(m.received) && bytes.HasPrefix(m.received, m.request[:2])
 	}
@@ -50,7 +51,7 @@ func (m *gatewayMode) noteBytes(now time.Duration, p []byte) {
 	}
 }
 
-// noteReport takes a step of the bus. isReopened: the step has found a new connection.
+// noteReport updates the evidence after a step of the bus. isReopened is true if that step found a new connection.
 func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master], isReopened bool) {
 	for _, h := range report.Heard {
 		isResponse := h.Kind == modbus.HeardAnswer || h.Kind == modbus.HeardLate || h.Kind == modbus.HeardOtherAnswer
@@ -76,7 +77,7 @@ func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master
 	}
 }
 
-// problem returns "cause; next step" if the mode seems to be wrong, else "".
+// problem returns "cause; next step" if the mode seems to be wrong. Otherwise it returns "".
 func (m *gatewayMode) problem(now time.Duration) string {
 	g, err := profile.ParseGateway(m.path)
 	isPlainTCP := err == nil && g.Network == "tcp" && !g.RFC2217
@@ -101,8 +102,8 @@ func (m *gatewayMode) problem(now time.Duration) string {
 	return ""
 }
 
-// modeProblem returns "cause; next step" if the device's gateway seems to be in another mode than its
-// address says, else "".
+// modeProblem returns "cause; next step" if the device's gateway seems to be in a different mode than its address
+// specifies. Otherwise it returns "".
 func (b *bus) modeProblem() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()

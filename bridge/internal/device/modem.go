@@ -15,36 +15,37 @@ import (
 // modemLines are all modem lines that a port can have.
 const modemLines = line.ModemOutputs | line.CTS | line.DSR | line.DCD | line.RI
 
-// modemRetryInterval is how long to wait until a change is sent again to a consumer whose window
-// had no room for it.
+// modemRetryInterval is the delay before a change is sent again to a consumer whose window was full.
 const modemRetryInterval = 200 * time.Millisecond
 
-// Limits of the registry and of ACCEPT.
+// The registry and ACCEPT limit the number and length of capabilities.
 const (
 	maxCapabilities = 16
 	maxCapability   = 32 // bytes
 )
 
-// ruleCapabilities is the room for the capabilities that a rule adds: history, and either modbus or the two of hupcl.
+// ruleCapabilities is the number of capabilities reserved for the rule: one for history, plus either one for
+// Modbus or two for hupcl.
 const ruleCapabilities = 3
 
-// modem knows whether the port has modem lines and how they stand, and tells the consumers.
+// modem tracks whether the port has modem lines and what their state is. It sends changes to the consumers.
 type modem struct {
 	*core
 	outputsChanged chan struct{} // signals that DTR or RTS were set
-	// sending is held while consumers are told the lines, so that all get the states in the same order.
+	// sending is held while the state is sent to consumers, so that all of them get the states in the same order.
 	sending sync.Mutex
 
 	mu            sync.Mutex
 	hasLines      bool            // the port had modem lines when it was last open
-	on            line.ModemLines // as last seen
-	known         bool            // on is known
-	outputChanges uint64          // calls of noteOutputs
+	on            line.ModemLines // lines that were on when last seen
+	known         bool            // the field on is valid
+	outputChanges uint64          // number of calls to noteOutputs
 }
 
 func newModem(c *core) *modem {
 	found := c.spec().Candidate
-	guess := found.Hardware.VID != "" || found.Driver != "" // until the first open: USB ttys and UARTs have modem lines
+	// Until the first open, assume that USB ttys and UARTs have modem lines.
+	guess := found.Hardware.VID != "" || found.Driver != ""
 	return &modem{core: c, outputsChanged: make(chan struct{}, 1), hasLines: guess}
 }
 
@@ -60,19 +61,19 @@ func (m *modem) probe(open slot.Port) {
 	m.hasLines = exists
 }
 
-// mayExist reports whether the port has modem lines, or was never open.
+// mayExist reports whether the port has modem lines, or has never been opened.
 func (m *modem) mayExist() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.hasLines || m.opens.Load() == 0
 }
 
-// kindBoard is the kind of microcontroller boards. Their tools rely on a reset at each open.
+// kindBoard is the device kind of microcontroller boards. Their tools rely on a reset at each open.
 const kindBoard = "board"
 
-// hasHUPCL reports whether the device has session.CapabilityHUPCL: a consumer then switches DTR and
-// RTS off when its program closes a PTY. That needs a line that may move, and no program moves those
-// of a Modbus bus.
+// hasHUPCL reports whether the device has session.CapabilityHUPCL. With that capability, a consumer switches DTR
+// and RTS off when its program closes a PTY. It requires an output that the rule does not fix. A Modbus bus never
+// has it, because programs cannot change the outputs of a bus.
 func (m *modem) hasHUPCL() bool {
 	spec := m.spec()
 	isOn := spec.Rule.HUPCL == line.DriveOn || (spec.Rule.HUPCL == line.DriveUnchanged && spec.Kind == kindBoard)
@@ -81,7 +82,8 @@ func (m *modem) hasHUPCL() bool {
 	return isOn && programMayChangeOutput && m.mayExist()
 }
 
-// capabilities returns what the device can do. With modem lines that includes the reset recipes of its profile.
+// capabilities returns the device's capabilities. If the port has modem lines, they include the profile's reset
+// recipes.
 func (m *modem) capabilities() (list []string) {
 	m.mu.Lock()
 	spec, exists := m.spec(), m.hasLines
@@ -102,7 +104,9 @@ func (m *modem) capabilities() (list []string) {
 	}
 	if m.hasHUPCL() {
 		list = append(list, session.CapabilityHUPCL)
-		if spec.Rule.HUPCL == line.DriveOn { // not by the kind: esptool leaves the lines as its board needs them
+		// The default for boards does not apply to RFC 2217: esptool leaves the lines in the state that its board
+		// needs.
+		if spec.Rule.HUPCL == line.DriveOn {
 			list = append(list, session.CapabilityHUPCLRFC2217)
 		}
 	}
@@ -116,8 +120,8 @@ func (m *modem) state() (on line.ModemLines, known bool) {
 	return m.on, m.known
 }
 
-// update takes a report of the port's watch. The report may be older than the last noteOutputs. So if its outputs
-// differ, set keeps the known ones, and makes the watcher read the lines again.
+// update stores a state that WatchModem has reported. The report may be older than the last call to noteOutputs.
+// So if its outputs differ from the known ones, update keeps the known ones and requests a new read.
 func (m *modem) update(on line.ModemLines) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -128,14 +132,14 @@ func (m *modem) update(on line.ModemLines) {
 	m.on, m.known = on&modemLines, true
 }
 
-// forget notes that nobody watches the lines any more.
+// forget marks the state as unknown, because the lines are no longer watched.
 func (m *modem) forget() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.known = false
 }
 
-// noteOutputs notes the outputs that steps have set. It does not ask the driver, which can take milliseconds.
+// noteOutputs records the outputs that steps have set. It does not query the driver, which can take milliseconds.
 func (m *modem) noteOutputs(steps []profile.Step) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -153,9 +157,9 @@ func modemControl(on line.ModemLines) session.Control {
 	return session.Control{Kind: session.KindModem, Bits: uint64(on & modemLines), Mask: uint64(modemLines)}
 }
 
-// watch tells all users of the device how its modem lines stand. Without users it does
-// not watch, since that costs a thread that waits in the kernel. It runs until ctx is
-// done or the port turns out to have no modem lines.
+// watch sends the state of the modem lines to all consumers of the device. It pauses while there are no consumers,
+// because watching occupies a thread in the kernel. It runs until ctx is done, or the port turns out to have no
+// modem lines.
 func (m *modem) watch(ctx context.Context, port modemWatcher) {
 	for ctx.Err() == nil {
 		users, changed := m.leases.watch()
@@ -170,7 +174,7 @@ func (m *modem) watch(ctx context.Context, port modemWatcher) {
 	}
 }
 
-// watchUsed watches until nobody uses the device.
+// watchUsed watches the modem lines until the device has no consumers left.
 func (m *modem) watchUsed(ctx context.Context, port modemWatcher) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -204,7 +208,8 @@ func (m *modem) watchUsed(ctx context.Context, port modemWatcher) error {
 	}
 }
 
-// read reads the modem lines after outputs were set: WatchModem reports inputs only.
+// read reads the modem lines after the outputs were set. This is needed because WatchModem only reports changes of
+// inputs.
 func (m *modem) read() {
 	port, ok := m.slot.Current().(modemReader)
 	if !ok {
@@ -216,13 +221,14 @@ func (m *modem) read() {
 	on, err := port.Modem()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err == nil && m.outputChanges == before { // else on may be outdated, and another read follows
+	// If the outputs were set during the read, its result may be outdated. Another read follows in that case.
+	if err == nil && m.outputChanges == before {
 		m.on, m.known = on&modemLines, true
 	}
 }
 
-// sendState sends the state of the modem lines to each consumer that does not know it
-// yet. It reports whether all of them had room for it.
+// sendState sends the state of the modem lines to each consumer that does not have it yet. It reports whether all
+// of their sessions had room for it.
 func (m *modem) sendState() bool {
 	m.sending.Lock()
 	defer m.sending.Unlock()
@@ -234,7 +240,7 @@ func (m *modem) sendState() bool {
 			continue
 		}
 		if l.sentModem == 0 && len(m.outputsChanged) > 0 {
-			continue // on may be older than the session, and the caller reads the lines again next
+			continue // the state may predate this session, and a new read is already pending
 		}
 		if l.link.OfferControl(modemControl(on)) {
 			l.sentModem = int(on) + 1

@@ -10,24 +10,24 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// These are what a port or a stream may be able to do beyond slot.Port and net.Conn.
+// The interfaces in this file are optional extensions of slot.Port and net.Conn.
 
-// hookedReader is a Port that calls taking right before it takes bytes from the
-// driver. taking must not wait for a lock.
+// hookedReader is a Port whose ReadTaking calls the hook taking just before it reads bytes from the driver. The
+// hook must not wait for a lock.
 type hookedReader interface {
 	ReadTaking(p []byte, taking func()) (int, error)
 }
 
-// readAwaiter is a takingReader whose read can get bytes that have arrived after the call of taking.
+// readAwaiter is a hookedReader whose read can return bytes that arrived after the hook was called.
 type readAwaiter interface {
-	// AwaitTake returns when no such read is under way.
+	// AwaitTake waits until no such read is in progress.
 	AwaitTake()
 }
 
 // signaller is a Port that can set modem lines and a break. The ports of package port
 // are signallers; on a tty without modem lines their errors wrap port.ErrNoModemLines.
 type signaller interface {
-	// SetModem sets the outputs in the mask, all at one moment.
+	// SetModem sets all outputs in the mask simultaneously.
 	SetModem(mask, on line.ModemLines) error
 	// SetBreak begins (on) or ends (off) a break.
 	SetBreak(to line.Drive) error
@@ -40,13 +40,13 @@ type modemReader interface {
 
 // modemWatcher is a Port that reports changes of its modem inputs.
 type modemWatcher interface {
-	// WatchModem calls changed with the modem lines that are on: at once, and after
-	// each change of an input. It runs until ctx is done or the port is closed, and
-	// fails at once if the port has no modem lines.
+	// WatchModem calls changed with the modem lines that are on: once at the start, and then after each change of
+	// an input. It runs until ctx is done or the port is closed. It fails immediately if the port has no modem
+	// lines.
 	WatchModem(ctx context.Context, changed func(line.ModemLines)) error
 }
 
-// meteredConn is a stream that knows whether a line on its way is paid by the byte.
+// meteredConn is a stream that knows whether its path includes a metered link.
 type meteredConn interface{ IsMetered() bool }
 
 func isMetered(conn net.Conn) bool {
@@ -54,7 +54,7 @@ func isMetered(conn net.Conn) bool {
 	return ok && c.IsMetered()
 }
 
-// fullPort has all that a tty and a gateway with RFC 2217 can do.
+// fullPort combines the interfaces that both a tty and an RFC 2217 gateway implement.
 type fullPort interface {
 	slot.Port
 	slot.Queuer
@@ -63,7 +63,7 @@ type fullPort interface {
 	modemWatcher
 }
 
-// A type assertion would fail in silence if one of these methods changed.
+// Without these compile-time checks, a type assertion would fail silently if one of the methods changed.
 var (
 	_ fullPort     = (*port.Port)(nil)
 	_ fullPort     = (*gateway.ComPort)(nil)
@@ -72,13 +72,13 @@ var (
 	_ readAwaiter  = (*port.Port)(nil)
 )
 
-// isStalled reports whether the way to a gateway has an outage, which its connection has outlasted so far.
+// isStalled reports whether the network path to a gateway has an outage, while the connection is still open.
 func isStalled(port slot.Port) bool {
 	p, ok := port.(interface{ IsStalled() bool })
 	return ok && p.IsStalled()
 }
 
-// queued returns how many bytes the driver has not sent yet; 0 if the port can't tell.
+// queued returns the number of bytes that the driver has not sent yet, or 0 if the port cannot report it.
 func queued(port slot.Port) int {
 	q, ok := port.(slot.Queuer)
 	if !ok {
@@ -86,7 +86,7 @@ func queued(port slot.Port) int {
 	}
 	n, err := q.Queued()
 	if err != nil {
-		return 0 // a port that fails is taken out
+		return 0 // a failing port is removed anyway
 	}
 	return n
 }

@@ -22,62 +22,64 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Pauses before a port is opened again; a change of the hardware ends one.
+// These constants bound the backoff before a port is reopened. A hardware change ends the wait early.
 const (
-	reopenFirst = 100 * time.Millisecond // udev may still be setting modes
+	reopenFirst = 100 * time.Millisecond // udev may still be setting permissions
 	reopenMax   = 5 * time.Second
 )
 
 var (
-	// errUnwanted closes a port because the device shall have another port, or none.
+	// errUnwanted closes a port because the spec now requires a different port, or none.
 	errUnwanted = errors.New("it is no longer needed")
 	// errWritesFail closes a port whose writes fail.
 	errWritesFail = errors.New("it no longer accepts data")
-	// errDisplaced says why a path is not opened.
+	// errDisplaced prevents the open of a path that now belongs to a different stick.
 	errDisplaced = fmt.Errorf("a different stick is now at its path: %w", port.ErrGone)
 )
 
-// portManager opens the port when it is wanted, and reopens it after it was lost. While the port is not open, it
-// knows the reason.
+// portManager opens the port when it is needed, and reopens it after it was lost. While the port is not open, it
+// records the reason.
 type portManager struct {
 	*core
 	settings   *settings
 	modem      *modem
 	pump       *pump
-	recheck    chan struct{} // signals run that the Want or the hardware may have changed
+	recheck    chan struct{} // signals run that the spec or the hardware may have changed
 	useChanged chan struct{} // signals that pins or the rule may have changed
 
-	dialer      gateway.Dialer // only run uses it
-	dialTimeout time.Duration  // of the next dial; 0: the usual one; only run uses it
+	dialer      gateway.Dialer // used only by run
+	dialTimeout time.Duration  // timeout of the next dial, or 0 for the default; used only by run
 
-	mu           sync.Mutex
-	release      context.CancelCauseFunc // makes run close the port; nil: it is not open
-	fault        fault
-	noOpenBefore time.Time          // earliest next open: another program has the port, and each open disturbs it
-	busyUntil    time.Time          // until then the port counts as used by another program; see unseenUserTime
-	isRequested  bool               // somebody asked for the port: run opens it, also again when it was lost
-	requests     []chan<- error     // each gets the result of the next open
-	pins         int                // see pin
-	dialError    *gateway.AwayError // why the last dial failed; nil: it did not
-	unsteadyAt   time.Time          // when a dial last found the gateway unsteady; zero: never
-	orders       orders             // for a rule with Standby
+	mu      sync.Mutex
+	release context.CancelCauseFunc // makes run close the port; nil while the port is not open
+	fault   fault
+	// noOpenBefore is the earliest time for the next open. It is set when another program has the port, and each
+	// open disturbs that program.
+	noOpenBefore time.Time
+	busyUntil    time.Time          // until this time, the port counts as used by another program; see unseenUserTime
+	isRequested  bool               // the port was requested, so run opens it and reopens it after a loss
+	requests     []chan<- error     // each channel receives the result of the next open
+	pins         int                // number of callers of pin that have not unpinned
+	dialError    *gateway.AwayError // error of the last dial; nil if it succeeded
+	unsteadyAt   time.Time          // time at which a dial last found the gateway unsteady; zero if never
+	orders       orders             // used only if the rule has Standby
 }
 
-// fault says why the port is not open. Zero: it is open, or nobody has asked for it.
+// fault describes why the port is not open. It is zero if the port is open or has not been requested.
 type fault struct {
 	text string
-	away bool // the hardware is not there
+	away bool // the hardware is unavailable
 	busy bool // another program has the port
 }
 
-// applySpec makes w the device's Want, and closes the port if w needs another one. It holds mu, so that no
-// open sees the new rule with the settings that were kept for the old one.
+// applySpec replaces the device's spec, and closes the port if the new spec requires a different one. It holds mu,
+// so that no open combines the new rule with settings that were kept for the old rule.
 func (m *portManager) applySpec(spec Want, hardwareChanged bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old, lineBefore := m.spec(), m.settings.inForce()
 	m.currentSpec.Store(&spec)
-	if !spec.Present { // also if the port is not open
+	if !spec.Present { // needed even if the port is not open
 		m.zigbeeRun.portLost(&spec)
 	}
 	chans.Signal(m.useChanged)
@@ -94,7 +96,7 @@ func (m *portManager) applySpec(spec Want, hardwareChanged bool) {
 			chans.Signal(m.recheck)
 		}
 		if m.release != nil && m.slot.IsDead() {
-			m.release(errWritesFail) // its reader does not notice while it waits for a consumer
+			m.release(errWritesFail) // the pump cannot notice a dead port while it waits for a consumer
 		}
 		return
 	}
@@ -107,7 +109,7 @@ func (m *portManager) applySpec(spec Want, hardwareChanged bool) {
 	m.config.Changed()
 }
 
-// run keeps the port open while it is wanted, until ctx is done.
+// run keeps the port open while it is needed, until ctx is done.
 func (m *portManager) run(ctx context.Context) {
 	pause := backoff.Backoff{First: reopenFirst, Most: reopenMax}
 	hold := time.NewTimer(time.Hour)
@@ -152,9 +154,9 @@ func (m *portManager) run(ctx context.Context) {
 	hold.Stop()
 }
 
-// openAndServe opens the port with the settings in force, and lets the sessions use it until
-// it is lost, ctx is done, or follow wants another port. Then it starts the timer
-// hold. It reports whether the port was open.
+// openAndServe opens the port with the settings in force. It lets the sessions use the port until the port is lost
+// or released, or ctx is done. Then it closes the port and starts the hold timer. It reports whether the port was
+// opened.
 func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
 	m.mu.Lock()
 	wanted := m.spec().port()
@@ -184,13 +186,14 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	m.release = nil
 	m.mu.Unlock()
 	m.modem.forget()
-	_ = port.Close() // unblocks its reader
+	_ = port.Close() // also unblocks the pump
 	hold.Reset(m.portHoldTime())
 	return true, context.Cause(inner)
 }
 
-// removePort takes a port from the sessions before it is closed, and counts the bytes that it may never send. The
-// writers learn of them now, since their sessions may end before the next port comes. why has released the port.
+// removePort removes the port from the slot before it is closed, and counts the bytes that it may never send. It
+// notifies the writers now, because their sessions may end before the port is reopened. why is the cause with
+// which the port was released.
 func (m *portManager) removePort(ctx context.Context, port slot.Port, why error) {
 	isEnding := ctx.Err() != nil
 	if isEnding {
@@ -207,7 +210,7 @@ func (m *portManager) removePort(ctx context.Context, port slot.Port, why error)
 		}
 	}
 	if isEnding {
-		m.endAll(endReason(ctx)) // while the sessions still have the port
+		m.endAll(endReason(ctx)) // end the sessions while they still have the port
 	}
 	isDrained := errors.Is(why, errStalled)
 	if uncertain := m.slot.Remove(); !isOrderly && !isDrained {
@@ -215,9 +218,9 @@ func (m *portManager) removePort(ctx context.Context, port slot.Port, why error)
 	}
 }
 
-// openTTY opens the stick's tty. The Want may be seconds old, and the kernel gives a free path to the next stick
-// that is plugged in. So openTTY checks twice which stick has the path. The check before the open leaves the other
-// stick's DTR and RTS alone. The check after the open makes sure that no bytes reach that stick.
+// openTTY opens the stick's tty. The spec may be seconds old, and the kernel gives a free path to the next stick
+// that is plugged in. So openTTY checks twice which stick is at the path. The check before the open avoids
+// changing another stick's DTR and RTS. The check after the open ensures that no bytes reach another stick.
 func (m *portManager) openTTY(portSpec PortSpec) (slot.Port, error) {
 	spec := m.spec()
 	stick := cmp.Or(spec.Bootloader, spec.Candidate)
@@ -232,8 +235,8 @@ func (m *portManager) openTTY(portSpec PortSpec) (slot.Port, error) {
 	return opened, err
 }
 
-// install gives the newly opened port to the sessions. It returns false if the device
-// was ended, or wants another port, since the open began.
+// install makes the newly opened port available to the sessions. It returns false if the device has stopped during
+// the open, or no longer needs this port.
 func (m *portManager) install(ctx context.Context, wanted, opened PortSpec, port slot.Port, release context.CancelCauseFunc) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -245,14 +248,14 @@ func (m *portManager) install(ctx context.Context, wanted, opened PortSpec, port
 	m.release = release
 	m.opens.Add(1)
 	m.settings.install(port, opened, func() { release(errWritesFail) })
-	m.completeRequestsLocked() // after install: callers of request use the slot at once
+	m.completeRequestsLocked() // must follow settings.install, because callers of request use the slot immediately
 	m.log.Info("port opened", "path", wanted.Path)
 	m.config.Changed()
 	return true
 }
 
-// noteNotOpen notes why the port is not open. If it was open until now, the users of the
-// device are told that it is away.
+// noteNotOpen records why the port is not open. If the port was open until now, it notifies the consumers that the
+// device is unavailable.
 func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 	m.mu.Lock()
 	isNew := m.setFaultLocked(err)
@@ -260,7 +263,7 @@ func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 	users := m.leases.all()
 	openable := m.spec().Openable()
 	if m.fault.busy && len(users) == 0 {
-		m.isRequested = false // no further tries until somebody asks again
+		m.isRequested = false // do not retry until the next request
 	}
 	m.busyUntil = time.Time{}
 	if busyErr, ok := errors.AsType[*port.BusyError](err); ok {
@@ -292,14 +295,14 @@ func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 	m.config.Changed()
 }
 
-// isAway reports whether err means that the hardware is not there, or that the port must be
-// opened again. Other errors mean that it is there and cannot be used.
+// isAway reports whether err means that the hardware is unavailable, or that the port must be reopened. Other
+// errors mean that the hardware is present but cannot be used.
 func isAway(err error) bool {
 	return errors.Is(err, port.ErrGone) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, errUnwanted) || errors.Is(err, errWritesFail)
 }
 
-// setFaultLocked notes why the port is not open; nil: it is open, or nobody has asked
-// for it. It reports whether the text has changed. mu is held.
+// setFaultLocked records why the port is not open. err is nil if the port is open or has not been requested. It
+// reports whether the fault's text has changed. The caller holds mu.
 func (m *portManager) setFaultLocked(err error) (changed bool) {
 	text := ""
 	switch {
@@ -316,7 +319,7 @@ func (m *portManager) setFaultLocked(err error) (changed bool) {
 	return changed
 }
 
-// status returns why the port is not open, and whether it shall be closed for lack of users.
+// status returns why the port is not open, and whether it should be closed because it is unused.
 func (m *portManager) status() (why fault, unused bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -327,7 +330,7 @@ func (m *portManager) status() (why fault, unused bool) {
 	return why, m.isUnusedLocked()
 }
 
-// whyGone returns the reason for consumers whose sessions waited in vain for the port.
+// whyGone returns the reason that is sent to consumers when their wait for the port times out.
 func (m *portManager) whyGone() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -347,22 +350,21 @@ func (m *portManager) whyGoneLocked() string {
 	return m.fault.text
 }
 
-// A port is opened when somebody first asks for the device, and then stays open. The
-// agent does not open ports at its start: it would take them from programs of its own
-// machine, and each open moves DTR and RTS, which resets many boards. Until the first
-// open the port is only inspected from outside. A gateway, and a port whose
-// rule has a history, are opened at once.
+// A port is opened when the device is first requested, and then stays open. The agent does not open ports at
+// startup, for two reasons: it would take them from local programs, and each open changes DTR and RTS, which
+// resets many boards. Until the first request, the port is only inspected without opening it. The exceptions are
+// gateways and ports whose rule has a history, which are opened immediately.
 
-// inspectInterval is how often a port is inspected while another program has it. If only an
-// open shows the other program, as when that runs in another container, opens are also
-// this far apart: each moves DTR and RTS, and applications ask again and again.
+// inspectInterval is how often a port is inspected while another program has it. Sometimes only an open reveals
+// the other program, for example if that program runs in a different container. In that case this is also the
+// minimum time between opens, because each open changes DTR and RTS, and programs retry repeatedly.
 const inspectInterval = 10 * time.Second
 
-// unseenUserTime is how long a port counts as in use after an open has met the lock of a program that
-// Look cannot see. A consumer that asks meanwhile gets a new try.
+// unseenUserTime is how long a port counts as in use after an open has failed on the lock of a program that
+// Config.Look cannot detect. A request during this time still triggers a new attempt.
 const unseenUserTime = 30 * time.Second
 
-// errUnused closes a port that nobody uses, as its rule says.
+// errUnused closes a port that has no users, if its rule has CloseUnused.
 var errUnused = errors.New("not in use")
 
 // request makes run open the port, unless it is open, and waits for the result. If there
@@ -397,7 +399,7 @@ func (m *portManager) mayOpenNowLocked() bool {
 	return m.spec().Openable() && m.leases.closeReason() == nil && !time.Now().Before(m.noOpenBefore)
 }
 
-// portErrorLocked returns why there is no port, or nil if there is one. mu is held.
+// portErrorLocked returns nil if the port is open, and otherwise the reason why it is not. The caller holds mu.
 func (m *portManager) portErrorLocked() error {
 	why := session.CloseError{Code: session.CodeGone, Text: m.whyGoneLocked()}
 	switch closed := m.leases.closeReason(); {
@@ -411,7 +413,7 @@ func (m *portManager) portErrorLocked() error {
 	return &why
 }
 
-// completeRequests gives all callers of request their result.
+// completeRequests sends the result to all waiting callers of request.
 func (m *portManager) completeRequests() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -425,14 +427,14 @@ func (m *portManager) completeRequestsLocked() {
 	m.requests = nil
 }
 
-// wantsOpen reports whether the port shall be open, and whether there is one to open.
+// wantsOpen reports whether the port should be open, and whether there is a port that can be opened.
 func (m *portManager) wantsOpen() (isWanted, openable bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.spec().Openable() {
 		m.completeRequestsLocked()
 	}
-	// A history also has what the device sends while nobody uses it.
+	// The history must also record what the device sends while it has no consumers.
 	openForHistory := m.spec().Rule.History > 0 && !time.Now().Before(m.noOpenBefore)
 	openForGateway := m.spec().isGateway() && !m.spec().Rule.CloseUnused
 	return m.isRequested || openForHistory || openForGateway, m.spec().Openable()
@@ -463,8 +465,8 @@ func (m *portManager) inspect() error {
 	return err
 }
 
-// awaitRelease returns when ctx, which belongs to the open port, is done. If the rule says so, it
-// releases the port itself once nobody uses it.
+// awaitRelease waits until ctx, the context of the open port, is done. If the rule has CloseUnused, it releases
+// the port as soon as the port has no users.
 func (m *portManager) awaitRelease(ctx context.Context, port slot.Port) {
 	for ctx.Err() == nil {
 		_, changed := m.leases.watch()
@@ -480,15 +482,15 @@ func (m *portManager) awaitRelease(ctx context.Context, port slot.Port) {
 	}
 }
 
-// isUnusedLocked reports whether the port shall be closed for lack of users. mu is held.
+// isUnusedLocked reports whether the port should be closed because it has no users. The caller holds mu.
 func (m *portManager) isUnusedLocked() bool {
 	return m.spec().Rule.CloseUnused && len(m.leases.all()) == 0 && m.pins == 0
 }
 
-// releaseUnused lets the driver send the last bytes, and releases the port unless it has a user by
-// then. It takes the gate, because a session that begins has the port before it has its lease.
+// releaseUnused lets the driver send the last bytes, and then releases the port if it still has no users. It
+// acquires the gate, because a starting session uses the port before its lease is added.
 func (m *portManager) releaseUnused(ctx context.Context, port slot.Port) {
-	_ = m.settings.drain(ctx, port, likeDriver, func() bool { return false }) // takeOut counts the rest
+	_ = m.settings.drain(ctx, port, likeDriver, func() bool { return false }) // removePort counts any unsent bytes
 	select {
 	case m.leases.gate <- struct{}{}:
 		defer func() { <-m.leases.gate }()
@@ -506,7 +508,7 @@ func (m *portManager) releaseUnused(ctx context.Context, port slot.Port) {
 	}
 }
 
-// pin keeps the port open without a lease, until unpin.
+// pin keeps the port open without a lease, until unpin is called.
 func (m *portManager) pin() (unpin func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -519,16 +521,16 @@ func (m *portManager) pin() (unpin func()) {
 	}
 }
 
-// A gateway is dialled as soon as it is published: only a dial shows whether it is there. When its
-// connection ends, it is dialled again at once. For redialGrace nobody is told that the device is
-// away. Writers wait meanwhile, and the next connection begins with a gap.
+// A gateway is dialled as soon as it is published, because only a dial shows whether it is reachable. When its
+// connection ends, it is redialled immediately. During redialGrace, the device is not reported as unavailable.
+// Writers wait in the meantime, and the next connection begins with a gap.
 
 const (
 	redialGrace = 2 * time.Second
-	// Pauses between the dials within redialGrace.
+	// redialFirst and redialMax bound the backoff between dials within redialGrace.
 	redialFirst = 50 * time.Millisecond
 	redialMax   = 200 * time.Millisecond
-	// minRedialTimeout is the shortest timeout of such a dial.
+	// minRedialTimeout is the minimum timeout of a dial within redialGrace.
 	minRedialTimeout = 250 * time.Millisecond
 )
 
@@ -559,9 +561,9 @@ func (m *portManager) open(ctx context.Context, portSpec PortSpec) (slot.Port, e
 	return port, err
 }
 
-// limitOf is gateway.Spec.LimitOf. A radio's acknowledgement is no command, and has no limit. The Modbus bus
-// withdraws a request at its own deadline, so the hour never passes. The limit only makes the kernel discard
-// the request if this process ends.
+// limitOf implements gateway.Spec.LimitOf. A radio acknowledgement is not a command, so it has no limit. The
+// Modbus bus withdraws a request at its own deadline, so the limit of one hour is never reached. That limit only
+// makes the kernel discard the request if this process ends.
 func (m *portManager) limitOf(write []byte) time.Duration {
 	spec := m.spec()
 	if spec.isModbus() {
@@ -573,7 +575,7 @@ func (m *portManager) limitOf(write []byte) time.Duration {
 	return spec.Rule.StaleLimitToDevice()
 }
 
-// noteStall is gateway.Spec.OnStall.
+// noteStall implements gateway.Spec.OnStall. It reports the outage as an incident.
 func (m *portManager) noteStall(lasted time.Duration, isReset bool) {
 	text := "the connection to the gateway had an outage of {time}"
 	if isReset {
@@ -589,7 +591,7 @@ func (m *portManager) noteStall(lasted time.Duration, isReset bool) {
 func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
 	wasOpen, err = m.openAndServe(ctx, hold)
 	for errors.Is(err, errStalled) && ctx.Err() == nil {
-		_, err = m.openAndServe(ctx, hold) // the device is away only if this fails
+		_, err = m.openAndServe(ctx, hold) // the device counts as unavailable only if this reopen fails
 	}
 	if !wasOpen || !m.spec().isGateway() {
 		return wasOpen, err
@@ -626,12 +628,12 @@ func (m *portManager) releaseFor(why error) {
 	}
 }
 
-// openDialTimeout is how long an OPEN waits for a dial. Its consumer gives up after 2 s, and would
-// blame this node for a gateway that does not answer.
+// openDialTimeout is how long an OPEN waits for a dial. The consumer gives up after 2 s, and would then blame this
+// host for a gateway that does not respond.
 const openDialTimeout = 1500 * time.Millisecond
 
-// requestTimeout returns how long a request waits for the port. A gateway that is away is refused at
-// once, as an unplugged stick is. The request only brings its next dial forward.
+// requestTimeout returns how long a request waits for the port. If a gateway is unavailable, the request fails
+// immediately, as it does for an unplugged stick. The request then only makes the next dial happen sooner.
 func (m *portManager) requestTimeout() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -647,14 +649,14 @@ func (m *portManager) requestTimeout() time.Duration {
 // awaitRedial waits for the redial of a gateway that has no connection. It has the same timeout as an OPEN.
 func (m *portManager) awaitRedial() {
 	if m.slot.Current() == nil && m.spec().isGateway() {
-		_ = m.request(context.Background()) // the caller finds no port then
+		_ = m.request(context.Background()) // after a failure, the caller sees that there is no port
 	}
 }
 
-// awaitDialTimeout bounds AwaitDial: the longest dial, with the negotiation of RFC 2217.
+// awaitDialTimeout is the timeout of AwaitDial. It covers the longest dial, including the RFC 2217 negotiation.
 const awaitDialTimeout = 6 * time.Second
 
-// gatewayProblem returns the code and text of the gateway's present problem. The text is empty if there is none.
+// gatewayProblem returns the code and text of the gateway's current problem. The text is empty if there is none.
 func (m *portManager) gatewayProblem() (problem.Code, string) {
 	port := m.slot.Current()
 	m.mu.Lock()

@@ -17,14 +17,14 @@ import (
 // On a local port, restarting the program reopens the tty. The owner keeps its port open between sessions,
 // so it has to reopen the tty on the program's behalf.
 
-// errStalled closes a port that is to be reopened at once.
+// errStalled closes a port so that it is reopened immediately.
 var errStalled = errors.New("its driver may have stopped reading")
 
 // stallDrainTimeout bounds the wait for unsent bytes before a reopen. A consumer waits 2 s for its ACCEPT.
 const stallDrainTimeout = 500 * time.Millisecond
 
-// reopenIfStalled reopens a silent ttyUSB. The caller holds the gate and is about to begin the only
-// writer's session, which therefore sees no gap and no lost port. Errors are those of request.
+// reopenIfStalled reopens a silent ttyUSB. The caller holds the gate and is about to start the only writer's
+// session. That session therefore sees no gap and no lost port. It returns the same errors as request.
 func (m *portManager) reopenIfStalled(ctx context.Context) error {
 	if !m.spec().mayReopenAutomatically() || !m.silence.suggestsStall() || !m.hasSentAll(ctx) {
 		return nil
@@ -56,8 +56,8 @@ func (s *Want) mayReopenAutomatically() bool {
 	return toleratesReset && !s.isModbus() && s.isUSBSerial()
 }
 
-// isUSBSerial reports whether the port is a ttyUSB. The driver decides if it is known, because a container
-// can have the node under any name. cdc_acm recovers from a stall by itself.
+// isUSBSerial reports whether the port is a ttyUSB. It uses the driver's name if that is known, because in a
+// container the device node can have any name. cdc_acm recovers from a stall by itself.
 func (s *Want) isUSBSerial() bool {
 	switch c := s.Candidate; {
 	case runtime.GOOS != "linux" || s.isGateway():

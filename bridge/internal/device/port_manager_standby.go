@@ -15,41 +15,44 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// A gateway whose rule has Standby is never dialled unasked, not even after an idle close: another host
-// may have taken it over. Each dial needs an Order.
+// If a gateway's rule has Standby, each dial needs an Order, even after the gateway has closed an idle connection.
+// The reason is that another host may have taken over the gateway.
 
-// Order says what a device shall do about its gateway with standby.
+// Order is an instruction to a device whose gateway rule has Standby.
 type Order struct {
-	// Dial allows one dial, and its connection. Each dial has another number. 0 ends a dial or a connection.
+	// Dial permits one dial and the resulting connection. Each dial has a different number. 0 cancels the current
+	// dial or closes the connection.
 	Dial uint64
-	// Publishes: the registry shall have the device at this node. When that ends, so do its sessions.
+	// Publishes is true if the registry should list the device on this host. When it becomes false, the device's
+	// sessions end.
 	Publishes bool
-	// Dialler is another host that has the gateway; zero: none is known to.
+	// Dialler is the other host that has the gateway, or zero if none is known.
 	Dialler identity.NodeID
-	// Silent is a host that had the gateway when it stopped answering; zero: there is none.
+	// Silent is the host that had the gateway and has stopped responding, or zero if there is none.
 	Silent identity.NodeID
 }
 
-// Standby is a gateway whose rule has Standby, as its device sees it now.
+// Standby is the current state of a gateway whose rule has Standby.
 type Standby struct {
-	Rule   registry.Standby // without Role, Term and Turn
+	Rule   registry.Standby // Role, Term and Turn are not set
 	Failed uint64           // the last Order.Dial whose dial has failed, or whose connection has ended
-	IsUp   bool             // there is a connection
+	IsUp   bool             // the gateway is connected
 	InUse  bool             // the device has a session
 }
 
-// errStandsBy is why a device has no port while it has no Order to dial.
+// errStandsBy is the device's fault while it has no Order to dial.
 var errStandsBy = &gateway.AwayError{Cause: "this host is on standby, and only connects to the gateway when it takes over", Next: "see `serialspan status`"}
 
-// orders is the state of the Orders for a gateway with standby. portManager.mu guards it.
+// orders holds the latest Order for a gateway with Standby, and the progress in carrying it out. portManager.mu
+// guards it.
 type orders struct {
 	Order
 	hasOrder                bool
-	startedDial, failedDial uint64             // numbers of dials
-	cancelDial              context.CancelFunc // nil: there is no dial
-	isHandedOver            bool               // Publishes has ended, and the sessions have not
+	startedDial, failedDial uint64             // Order.Dial of the last dial that started, and of the last that ended
+	cancelDial              context.CancelFunc // cancels the current dial; nil before the first dial
+	isHandedOver            bool               // Publishes has become false, and the sessions have not been ended yet
 
-	lostAt  time.Time // when the connection ended; zero: the users know it, or there was none
+	lostAt  time.Time // time at which the connection ended; zero if it has not, or the loss has been handled
 	lostErr error
 }
 
@@ -64,7 +67,7 @@ func (d *Device) Standby() (s Standby, ok bool) {
 	return Standby{Rule: standbyOf(spec.Name, spec.Candidate.Path, spec.Rule), Failed: m.orders.failedDial, IsUp: m.release != nil, InUse: len(d.leases.all()) > 0}, true
 }
 
-// standbyOf returns what other hosts have to know of a rule.
+// standbyOf returns the parts of a rule that other hosts need to know.
 func standbyOf(name, address string, r profile.Rule) registry.Standby {
 	nodes := func(all bool, lists ...[]identity.NodeID) registry.Nodes {
 		if all {
@@ -78,7 +81,7 @@ func standbyOf(name, address string, r profile.Rule) registry.Standby {
 	}
 }
 
-// Obey carries an Order out. It does not block. It does nothing unless the rule has Standby.
+// Obey carries out an Order. It does not block. It does nothing unless the rule has Standby.
 func (d *Device) Obey(o Order) {
 	m := d.portManager
 	m.mu.Lock()
@@ -95,7 +98,7 @@ func (d *Device) Obey(o Order) {
 	s.hasOrder = true
 	switch {
 	case o.Dial != 0 && m.release != nil:
-		s.startedDial = o.Dial // the connection may be older than the rule's Standby
+		s.startedDial = o.Dial // the connection may have been opened before the rule had Standby
 	case o.Dial != 0:
 	case m.release != nil:
 		m.release(errStandsBy)
@@ -107,7 +110,8 @@ func (d *Device) Obey(o Order) {
 	m.config.Changed()
 }
 
-// IsPublished reports whether the registry shall have the device. It shall not while another host has its gateway.
+// IsPublished reports whether the registry should list the device. It is false while another host has the device's
+// gateway.
 func (d *Device) IsPublished() bool {
 	m := d.portManager
 	m.mu.Lock()
@@ -116,12 +120,13 @@ func (d *Device) IsPublished() bool {
 	return !m.spec().Rule.Standby || m.orders.Publishes || isConnectedWithoutOrder
 }
 
-// mayConnectLocked reports whether a port may be used. mu is held.
+// mayConnectLocked reports whether the device may connect. With Standby, the current Order must permit the dial
+// that was started. The caller holds mu.
 func (m *portManager) mayConnectLocked() bool {
 	return !m.spec().Rule.Standby || (m.orders.Dial != 0 && m.orders.Dial == m.orders.startedDial)
 }
 
-// dialContext returns the context for a dial, which an Order can end.
+// dialContext returns the context for a dial. An Order can cancel it.
 func (m *portManager) dialContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	m.mu.Lock()
@@ -175,8 +180,8 @@ func (m *portManager) serveOrder(ctx context.Context, hold *time.Timer) <-chan t
 	return nil
 }
 
-// noteDialEnded notes why a dial has failed, or its connection has ended. For redialGrace after a connection
-// the users are not told.
+// noteDialEnded records why a dial has failed, or why its connection has ended. Consumers are not notified until
+// redialGrace after the end of a connection.
 func (m *portManager) noteDialEnded(dial uint64, wasOpen bool, err error) {
 	s := &m.orders
 	m.mu.Lock()
@@ -195,12 +200,13 @@ func (m *portManager) noteDialEnded(dial uint64, wasOpen bool, err error) {
 		m.noteNotOpen(false, err)
 	}
 	m.mu.Lock()
-	s.failedDial = dial // last, so that the device has its fault when it is published
+	s.failedDial = dial // set last, so that the fault is already recorded when the device is published
 	m.mu.Unlock()
 	m.config.Changed()
 }
 
-// endHandedOver ends the sessions if another host publishes the device. Their consumers look for it there.
+// endHandedOver ends the sessions if another host now publishes the device. Their consumers then look for the
+// device on that host.
 func (m *portManager) endHandedOver() {
 	m.mu.Lock()
 	s := &m.orders
@@ -221,8 +227,8 @@ func (m *portManager) endHandedOver() {
 	m.endAll(why)
 }
 
-// keptFaultLocked returns the fault of a gateway that refuses this host, while the host that had it does not answer.
-// Otherwise it returns nil. mu is held.
+// keptFaultLocked returns a fault if the gateway refuses this host while the previous host is not responding. The
+// gateway is then probably keeping that host's connection. Otherwise it returns nil. The caller holds mu.
 func (m *portManager) keptFaultLocked() *gateway.AwayError {
 	isRefused := m.dialError != nil && m.dialError.IsRefusal && m.fault.away
 	if m.orders.Silent.IsZero() || !isRefused {

@@ -10,20 +10,19 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// pump reads the port, and gives the bytes to the roles of the leases.
+// pump reads the port, and delivers the bytes to the role of each lease.
 type pump struct {
 	*core
 	bus *bus
-	// reading is held by the goroutine that reads the port. So the reader of a lost port
-	// delivers its last bytes before the reader of the next port begins.
+	// reading is a lock held by the goroutine that reads the port. It ensures that the last bytes of a lost port
+	// are delivered before the first bytes of the next port.
 	reading chan struct{}
 }
 
 func newPump(c *core, b *bus) *pump { return &pump{core: c, bus: b, reading: make(chan struct{}, 1)} }
 
-// run reads the port until that fails. Bytes go to the leases that existed when the
-// bytes were taken from the driver; a session that begins later does not get them.
-// Without a lease they are dropped.
+// run reads the port until a read fails. Bytes go to the leases that existed when the bytes were read from the
+// driver, so a session that starts later does not get them. If there is no lease, they are dropped.
 func (m *pump) run(ctx context.Context, port slot.Port) error {
 	select {
 	case m.reading <- struct{}{}:
@@ -33,7 +32,7 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 	}
 	m.notifyReopened()
 	if m.spec().isModbus() {
-		m.bus.step(func(time.Duration) {}) // ends a request of the last connection, and begins connect_pause
+		m.bus.step(func(time.Duration) {}) // ends any request from the previous connection, and starts connect_pause
 	}
 	var recipients []*lease
 	snapshotLeases := func() { recipients = m.leases.all() }
@@ -45,7 +44,7 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 	if r, ok := port.(hookedReader); ok {
 		read = func(p []byte) (int, error) { return r.ReadTaking(p, snapshotLeases) }
 	}
-	buf := make([]byte, session.MaxData) // what one DATA frame carries
+	buf := make([]byte, session.MaxData) // the maximum payload of a DATA frame
 	for {
 		n, err := read(buf)
 		if n > 0 {
@@ -57,7 +56,7 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 				l.deliver(buf[:n], total)
 			}
 			if m.spec().isModbus() {
-				m.bus.receive(buf[:n]) // after the monitors have the bytes
+				m.bus.receive(buf[:n]) // last, so that monitors get the bytes before the notes about them
 			}
 			m.silence.delivered()
 		}
@@ -67,13 +66,13 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 	}
 }
 
-// notifyReopened tells the consumers whose sessions outlived a lost port that it is back, and that
-// an unknown number of bytes from the device is missing. run calls it before it reads.
+// notifyReopened notifies the sessions that outlived a lost port. It reports that the port is back, and that an
+// unknown number of bytes from the device is missing. run calls it before the first read.
 func (m *pump) notifyReopened() {
 	opens := m.opens.Load()
 	leases := m.leases.all()
 	shared := m.spec().isShared()
-	isGap := !m.spec().isModbusServer() // a server sends only answers, and each request is counted
+	isGap := !m.spec().isModbusServer() // a server only sends responses, and the outcome of each request is counted
 	if opens > 1 {
 		if isGap {
 			m.history.Add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true})

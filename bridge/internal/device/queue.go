@@ -10,18 +10,18 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Consumers that wait for a device in use get it in the order in which they asked.
+// Consumers that wait for a busy device get it in the order in which they asked.
 const (
-	// openWaitTimeout is how long an OPEN waits before its answer is "busy". It is shorter
-	// than a consumer waits for an answer.
+	// openWaitTimeout is how long an OPEN waits before the owner responds with "busy". It is shorter than the
+	// consumer's timeout for a response.
 	openWaitTimeout = 3 * time.Second
-	// ticketLife is how long a consumer keeps its place after its last OPEN: one
-	// waitPatience, and twice the longest pause between its attempts.
+	// ticketLife is how long a consumer keeps its place after its last OPEN: one openWaitTimeout, plus twice the
+	// longest pause between its attempts.
 	ticketLife = openWaitTimeout + 2*link.MaxRedialPause
 )
 
-// How many places the queue of a device has. A consumer without a place is told that the device is busy,
-// and gets a place at a later attempt.
+// These constants limit the length of a device's queue. If the queue is full, the owner responds that the device
+// is busy, and the consumer can get a place on a later attempt.
 const (
 	maxTicketsPerNode   = 256
 	maxTicketsPerDevice = 1024
@@ -31,23 +31,24 @@ const (
 type ticket struct {
 	id      session.ID
 	peer    identity.NodeID
-	expires time.Time // unless it asks again
+	expires time.Time // each OPEN from the consumer extends this time
 
-	// On a metered line the consumer stops asking, and its ticket rests from ends until kept. Any program of
-	// its host may then take the ticket over. It must ask within answerTime after the device has become free.
+	// On a metered link, the consumer stops retrying. Its ticket then stays in the queue after it expires, until
+	// keptUntil. During that time, any program on the same host may take over the ticket. That program's OPEN must
+	// arrive within retryWithin after the device becomes free.
 	keptUntil   time.Time
 	retryWithin time.Duration
 }
 
-// queue has the consumers that wait for the device. The zero value is empty.
+// queue holds the consumers that wait for the device. The zero value is an empty queue.
 type queue struct {
 	mu       sync.Mutex
 	tickets  []ticket
-	released time.Time // when a session that may write last ended
+	released time.Time // time at which the last session with write access ended
 }
 
-// enter gives a session a place, or renews the place that it has. The refusal and the next OPEN
-// take roundTrip. enter returns false if there is no room.
+// enter adds a session to the queue, or renews its ticket. roundTrip is the time that the refusal and the next
+// OPEN spend in the network. enter returns false if the queue is full.
 func (q *queue) enter(id session.ID, peer identity.NodeID, roundTrip time.Duration, isMetered bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -61,14 +62,14 @@ func (q *queue) enter(id session.ID, peer identity.NodeID, roundTrip time.Durati
 	}
 	t := &q.tickets[at]
 	t.expires = time.Now().Add(ticketLife + roundTrip)
-	if isMetered { // the next OPEN needs handshakes first
+	if isMetered { // allow extra round trips for the handshakes before the next OPEN
 		t.keptUntil = t.expires.Add(session.PlaceKept)
 		t.retryWithin = ticketLife + link.LostRoundTrips*roundTrip
 	}
 	return true
 }
 
-// hasRoomLocked reports whether the peer may have another place. mu is held.
+// hasRoomLocked reports whether the peer may have another ticket. The caller holds mu.
 func (q *queue) hasRoomLocked(peer identity.NodeID) bool {
 	ofPeer := 0
 	for _, t := range q.tickets {
@@ -79,15 +80,16 @@ func (q *queue) hasRoomLocked(peer identity.NodeID) bool {
 	return ofPeer < maxTicketsPerNode && len(q.tickets) < maxTicketsPerDevice
 }
 
-// noteRelease notes that the device may have become free.
+// noteRelease records that the device may have become free.
 func (q *queue) noteRelease() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.released = time.Now()
 }
 
-// firstOther returns the first ticket of the queue if it belongs to another session than that of open;
-// otherwise nil. isHeld says that a session has the device.
+// firstOther returns the first ticket in the queue, or nil if the queue is empty or that ticket belongs to open's
+// session. It first removes outdated tickets, and lets open take over an expired ticket of the same host. isHeld
+// is true if a writer currently has the device.
 func (q *queue) firstOther(open session.Open, peer identity.NodeID, isHeld bool) *ticket {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -11,29 +11,29 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// role is what a lease does with bytes and controls. It is chosen when the lease begins, and never
-// changes. As a link.Sink it takes what the consumer sends.
+// role determines how a lease handles bytes and controls. It is chosen when the lease begins, and never changes.
+// As a link.Sink, it receives what the consumer sends.
 type role interface {
 	link.Sink
 	link.ArrivalObserver
-	// start prepares the port for the new session, which is not among the leases yet. The gate is held.
+	// start prepares the port for the new session, whose lease has not been added yet. The caller holds the gate.
 	start(open session.Open, log *slog.Logger)
-	// accept completes the answer to an OPEN, also to one that resumes the session.
+	// accept fills in the role's fields of an ACCEPT. It is also called when the session is resumed.
 	accept(open session.Open, a *session.Accept)
-	// fromDevice takes bytes of the device. All roles get the same p, so none may change or keep it.
-	// Only the pump calls it, and the device waits while it blocks.
+	// fromDevice handles bytes from the device. All roles get the same p, so none may modify or retain it. Only
+	// the pump calls it, and the port is not read while it blocks.
 	fromDevice(p []byte)
-	// observe takes any other event of the port. It must not block.
+	// observe handles all other events of the port. It must not block.
 	observe(e capture.Event)
-	// portLost says that the port was lost.
+	// portLost is called when the port was lost.
 	portLost()
-	// noteOthersWaiting says that another consumer wants the device.
+	// noteOthersWaiting is called when another consumer wants the device.
 	noteOthersWaiting()
-	// minHold is how long the session must outlive its stream; 0: as the rule says.
+	// minHold returns the minimum hold time of the session, or 0 if the rule's hold time applies.
 	minHold() time.Duration
-	// whyIncompatible returns why the role can't go on under w; "" if it can.
+	// whyIncompatible returns why the role cannot continue under spec, or "" if it can.
 	whyIncompatible(spec *Want) string
-	// stop ends the role, after the link was closed. Then the port gets nothing more from it.
+	// stop ends the role, after the link was closed. After stop returns, the role writes nothing more to the port.
 	stop(why session.Code)
 }
 
@@ -64,17 +64,18 @@ func isMonitor(open session.Open) bool { return open.ReadOnly && open.Kind == ca
 // isReplay reports whether an OPEN asks for the history.
 func isReplay(open session.Open) bool { return isMonitor(open) && open.SinceMillis > 0 }
 
-// otherProtocol ends the sessions that began before the rule made the device a Modbus bus, or the reverse.
+// otherProtocol is the reason for ending a session when the rule turns the device into a Modbus bus, or the
+// reverse.
 const otherProtocol = "the protocol in the device's rule has changed"
 
-// reader is the role of a consumer that reads along. It slows nobody down, and nothing from it
-// reaches the port. The other roles embed it, and replace what they do otherwise.
+// reader is the role of a read-only consumer. It never slows the device down, and nothing that it sends reaches
+// the port. The other roles embed reader, and override the methods in which they differ.
 type reader struct {
 	parts
 	lease *lease
 }
 
-// A reader drops what its consumer writes, which breaks the promise of its OPEN.
+// A read-only consumer should not write. If it does, the reader drops the bytes.
 
 func (r *reader) TryWrite(p []byte) (int, error)       { return len(p), nil }
 func (r *reader) Write(p []byte) (int, error)          { return len(p), nil }
@@ -88,7 +89,7 @@ func (r *reader) noteOthersWaiting()                   {}
 func (r *reader) minHold() time.Duration               { return 0 }
 func (r *reader) stop(session.Code)                    {}
 
-// Apply counts the consumer's gaps, and ignores all other controls.
+// Apply counts the gaps that the consumer reports, and ignores all other controls.
 func (r *reader) Apply(_ context.Context, c session.Control) {
 	if c.Kind == session.KindGap {
 		r.log.Warn("consumer lost bytes for the device", "node", r.lease.peer, "lost", c.Lost, "unknown", c.Unknown)
@@ -97,7 +98,7 @@ func (r *reader) Apply(_ context.Context, c session.Control) {
 	}
 }
 
-// start leaves the port as the last writer has left it: its line settings, its outputs and its buffers.
+// start does nothing, so the port keeps the line settings, outputs and buffers that the last writer left.
 func (r *reader) start(session.Open, *slog.Logger) {}
 
 func (r *reader) purgeInput(log *slog.Logger) {
@@ -116,13 +117,13 @@ func (r *reader) whyIncompatible(spec *Want) string {
 	return ""
 }
 
-// fromDevice gives the consumer what fits into its window. If it missed bytes before, a gap is announced
-// first.
+// fromDevice sends the consumer as much as fits into its window, and drops the rest. If bytes were dropped
+// earlier, it reports a gap first.
 func (r *reader) fromDevice(p []byte) {
 	l := r.lease
 	if missed := l.missed.Load(); missed > 0 {
-		// Wait for a quarter of the window, so that there are a few large gaps and not
-		// many small ones.
+		// Wait until a quarter of the window is free, so that there are a few large gaps instead of many small
+		// ones.
 		if l.link.Room() < r.config.Window/4 {
 			l.missed.Add(uint64(len(p)))
 			return

@@ -12,20 +12,20 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// legacyRequestTimeout is how long a request of an older consumer may wait: it does not say that itself.
+// legacyRequestTimeout is how long a request from an older consumer may wait. Such consumers send no deadline.
 const legacyRequestTimeout = session.DefaultHold
 
-// master is the role of a lease on a Modbus bus. It queues the consumer's requests, and
-// keeps everything else from the port, which all consumers share.
+// master is the role of a lease on a Modbus bus. It queues the consumer's requests. Nothing else from the consumer
+// reaches the port, because all consumers share it.
 type master struct {
 	reader
-	// numbered: the latest OPEN had session.Open.Modbus, so requests come as controls. Otherwise
-	// the consumer is of an older version, and they come as bytes.
+	// numbered is true if the latest OPEN had session.Open.Modbus, so that requests arrive as controls. Otherwise
+	// the consumer runs an older version, and sends its requests as plain bytes.
 	numbered atomic.Bool
 
-	// Guarded by bus.mu.
+	// bus.mu guards the following fields.
 	splitter modbus.Splitter
-	timer    *time.Timer // for the splitter's deadline
+	timer    *time.Timer // fires at the splitter's deadline
 	stopped  bool
 }
 
@@ -36,12 +36,14 @@ func newMaster(r reader) *master {
 	return m
 }
 
-// start gives the port the rule's settings. It purges nothing: the input may be another consumer's answer.
+// start applies the rule's settings to the port. It does not purge the input, which may hold the response for
+// another consumer.
 func (m *master) start(open session.Open, log *slog.Logger) {
 	m.bus.noteLine(open.Line)
 	m.settings.prepareLine(session.Open{}, log)
 	if !m.lease.readOnly {
-		m.signals.restore(session.Open{}, log) // a program may have dropped the outputs before the rule named the protocol
+		// A program may have switched the outputs off before the rule made the device a Modbus bus.
+		m.signals.restore(session.Open{}, log)
 	}
 }
 
@@ -59,7 +61,8 @@ func (m *master) accept(open session.Open, a *session.Accept) {
 	}
 }
 
-// describeBus returns what consumers need for their deadlines, as in session.Accept.
+// describeBus returns the response timeout and the flags of the bus, encoded as in session.Accept. Consumers need
+// them to compute their deadlines.
 func describeBus(c modbus.Config) (millis, bits uint64) {
 	if c.UnitZero {
 		bits |= session.BusUnitZero
@@ -70,7 +73,7 @@ func describeBus(c modbus.Config) (millis, bits uint64) {
 	return uint64(max(c.AnswerTimeout().Milliseconds(), 1)), bits
 }
 
-// fromDevice does nothing: the bus sends each answer to the master that has asked.
+// fromDevice does nothing, because the bus sends each response to the master that made the request.
 func (m *master) fromDevice([]byte) {}
 
 func (m *master) whyIncompatible(spec *Want) string {
@@ -91,7 +94,7 @@ func (m *master) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// split queues the requests in the bytes of an older consumer.
+// split splits the bytes from an older consumer into requests, and queues them.
 func (m *master) split(p []byte) {
 	m.bus.step(func(now time.Duration) {
 		if m.stopped {
@@ -106,7 +109,7 @@ func (m *master) split(p []byte) {
 	})
 }
 
-// addLegacy queues requests of an older consumer. bus.mu is held.
+// addLegacy queues requests of an older consumer. The caller holds bus.mu.
 func (m *master) addLegacy(now time.Duration, requests [][]byte) {
 	for _, frame := range requests {
 		m.add(now, modbus.Request[*master]{From: m, Frame: frame, Until: now + legacyRequestTimeout})
@@ -119,7 +122,7 @@ func (m *master) notifyLostWrite(n int) {
 	}
 }
 
-// ControlArrived queues a request at once, since its time runs.
+// ControlArrived queues a request immediately, because the time until its deadline is already running.
 func (m *master) ControlArrived(c session.Control) {
 	frame := []byte(c.Frame)
 	if c.Kind != session.KindRequest {
@@ -140,8 +143,9 @@ func (m *master) ControlArrived(c session.Control) {
 	})
 }
 
-// hurry returns modbus.Request.Hurry. libmodbus does not skip a Modbus TCP answer that comes after its
-// timeout, so all its later reads fail. That timeout is often 1 s, as the rule's default is.
+// hurry returns the value for modbus.Request.Hurry, so that the program learns within 1 s that a unit is silent.
+// libmodbus does not skip a Modbus TCP response that arrives after its timeout, so all of its later reads fail.
+// Its timeout is often 1 s, the same as the rule's default.
 func (m *master) hurry(now time.Duration, c session.Control) time.Duration {
 	const within, maxRoundTrip = 970 * time.Millisecond, 100 * time.Millisecond
 	if config := m.bus.queue.Config; c.Bits&session.RequestHurry == 0 || config.Timeout != 0 || config.Server {
@@ -156,7 +160,7 @@ func millis(n uint64, limit time.Duration) time.Duration {
 	return time.Duration(min(n, uint64(limit.Milliseconds()))) * time.Millisecond
 }
 
-// add queues a request, if the consumer may send it. bus.mu is held.
+// add queues a request, if the consumer may send it. The caller holds bus.mu.
 func (m *master) add(now time.Duration, r modbus.Request[*master]) {
 	if !m.lease.readOnly || modbus.IsRead(r.Frame) {
 		m.bus.queue.Add(now, r)
@@ -170,8 +174,8 @@ func (m *master) add(now time.Duration, r modbus.Request[*master]) {
 	}
 }
 
-// respond tells the consumer the end of its request. A consumer without room for it has not read
-// for so long that its program waits no more. bus.mu is held.
+// respond sends the result of a request to the consumer. If the session has no room, the result is dropped: the
+// consumer has not read for so long that its program is no longer waiting. The caller holds bus.mu.
 func (m *master) respond(r modbus.Result[*master]) {
 	switch to := m.lease.link; {
 	case m.stopped:
@@ -213,7 +217,7 @@ func (m *master) Apply(ctx context.Context, c session.Control) {
 	case session.KindLine:
 		m.bus.noteLine(c.Line)
 		now := m.settings.inForce()
-		wanted, _ := line.Parse(c.Line) // zero if it is wrong
+		wanted, _ := line.Parse(c.Line) // wanted is zero if the text is invalid
 		if m.lease.frameless {
 			wanted = wanted.WithFrameOf(now)
 		}
@@ -233,8 +237,8 @@ func (m *master) Apply(ctx context.Context, c session.Control) {
 	}
 }
 
-// stop removes the consumer's waiting requests. Writes of an application that has closed in good
-// order stay, as a tty sends them after a close.
+// stop removes the consumer's waiting requests. If the program closed normally, its writes stay queued, because a
+// tty also sends them after a close.
 func (m *master) stop(why session.Code) {
 	m.bus.step(func(now time.Duration) {
 		m.stopped = true
@@ -244,6 +248,6 @@ func (m *master) stop(why session.Code) {
 		m.bus.queue.Cancel(now, func(r modbus.Request[*master]) bool {
 			return r.From == m && (why != session.CodeNormal || modbus.IsRead(r.Frame))
 		})
-		m.bus.queue.Bequeath(now, m, nil) // all ended sessions have one turn together
+		m.bus.queue.Bequeath(now, m, nil) // all ended sessions share one turn on the bus
 	})
 }

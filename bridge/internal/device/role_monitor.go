@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// monitor is the role of a consumer that gets both directions, as records of package capture.
+// monitor is the role of a consumer that receives the traffic in both directions, as records of package capture.
 type monitor struct{ reader }
 
 func (m *monitor) fromDevice(p []byte) { m.observe(capture.Event{Kind: capture.FromDevice, Data: p}) }
@@ -20,11 +20,11 @@ func (m *monitor) observe(e capture.Event) {
 
 func (m *monitor) whyIncompatible(*Want) string { return "" }
 
-// replayer is the role of a monitor that begins in the past. It gets everything from the history, on a
-// goroutine of its own.
+// replayer is the role of a monitor that starts in the past. It reads all events from the history, on its own
+// goroutine.
 type replayer struct {
 	reader
-	since time.Duration // how much of the past it wants
+	since time.Duration // how far back the replay starts
 	done  chan struct{} // closed by stop
 }
 
@@ -38,7 +38,7 @@ func (r *replayer) stop(session.Code)            { close(r.done) }
 // replay sends the history, and then each new event, until the session ends.
 func (r *replayer) replay() { r.history.Replay(r.since, r.done, r.send) }
 
-// send sends a record, and reports whether the session still runs.
+// send sends an event as a record, and reports whether the session is still running.
 func (r *replayer) send(e capture.Event) bool {
 	_, err := r.lease.link.Send(capture.Append(nil, e))
 	return err == nil

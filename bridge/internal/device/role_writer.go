@@ -13,15 +13,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// writer is the role of a consumer that has the device: it gives bytes and settings to the
-// port. While there is no port, bytes wait up to the rule's stale limit, and settings are kept for
-// the next open.
+// writer is the role of a consumer with write access. It passes bytes and settings to the port. While there is no
+// port, bytes wait up to the rule's stale limit, and settings are kept for the next open.
 type writer struct {
 	reader
 	out           *slot.Writer
-	inBreak       atomic.Bool // it has begun a break and not ended it
-	programClosed atomic.Bool // its application has closed
-	blocksOthers  atomic.Bool // its application has closed, and others wait for the device
+	inBreak       atomic.Bool // the consumer has started a break and not ended it
+	programClosed atomic.Bool // the consumer's program has closed its port
+	blocksOthers  atomic.Bool // the program has closed its port, and other consumers are waiting for the device
 }
 
 func newWriter(r reader) *writer {
@@ -30,14 +29,15 @@ func newWriter(r reader) *writer {
 	return &writer{reader: r, out: to}
 }
 
-// start makes the port ready for its only writer: an earlier session may have changed everything.
-// The line settings become those that the consumer wants, or else the device's own. DTR and RTS
-// become as after an open. A writer that joins others takes the port as it is.
+// start prepares the port for its only writer, because an earlier session may have changed any setting. It applies
+// the line settings that the consumer wants, or else the rule's. It restores DTR and RTS to their state after an
+// open. A writer that joins other writers keeps the port's line settings. It restores DTR and RTS only if none of
+// their programs has the port open.
 func (w *writer) start(open session.Open, log *slog.Logger) {
 	if others, _ := splitByAccess(w.leases.all()); len(others) == 0 {
 		w.settings.prepareLine(open, log)
 		w.signals.restore(open, log)
-		if !w.lease.isContinued { // nobody could count what a purge drops
+		if !w.lease.isContinued { // a continued session needs an exact count of lost bytes, which a purge cannot give
 			w.purgeInput(log)
 		}
 		return
@@ -48,8 +48,8 @@ func (w *writer) start(open session.Open, log *slog.Logger) {
 	}
 }
 
-// fromDevice waits until the consumer has room, and so the device has to wait too. On a shared device a
-// writer slows nobody down, as a reader.
+// fromDevice blocks until the consumer has room, which makes the device wait too. On a shared device, a writer
+// behaves like a reader instead, so that it does not slow down the others.
 func (w *writer) fromDevice(p []byte) {
 	if w.spec().isShared() {
 		w.reader.fromDevice(p)
@@ -58,7 +58,7 @@ func (w *writer) fromDevice(p []byte) {
 	}
 }
 
-// TryWrite never fails: a failing port is taken out of the slot, and bytes wait.
+// TryWrite never fails. A failing port is removed from the slot, and the bytes wait for the next port.
 func (w *writer) TryWrite(p []byte) (int, error) {
 	n := w.out.TryWrite(p)
 	w.recordWritten(p[:n])
@@ -74,7 +74,7 @@ func (w *writer) Write(p []byte) (n int, err error) {
 		w.dropPending(len(p) - n)
 		n, err = len(p), nil
 	}
-	if errors.Is(err, slot.ErrStale) { // the bytes behind them may be as old
+	if errors.Is(err, slot.ErrStale) { // also discard the queued bytes, which may be just as old
 		w.lease.notifyLostWrite(uint64(len(p) - n + w.lease.link.Discard()))
 		n, err = len(p), nil
 	}
@@ -92,8 +92,8 @@ func (w *writer) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// ControlArrived implements link.ArrivalObserver: it gets each control when it arrives,
-// before the data in front of it are written.
+// ControlArrived implements link.ArrivalObserver. It is called as soon as a control arrives, before the data that
+// precedes the control has been written.
 func (w *writer) ControlArrived(c session.Control) {
 	if c.Kind != session.KindDone {
 		return
@@ -104,8 +104,8 @@ func (w *writer) ControlArrived(c session.Control) {
 	}
 }
 
-// noteOthersWaiting drops the remaining bytes of an application that has closed, as soon as the device takes
-// none for a while.
+// noteOthersWaiting starts a timeout if the program has closed its port. The program's remaining bytes are dropped
+// if the device accepts none within that timeout.
 func (w *writer) noteOthersWaiting() {
 	if w.programClosed.Load() {
 		w.blocksOthers.Store(true)
@@ -113,17 +113,17 @@ func (w *writer) noteOthersWaiting() {
 	}
 }
 
-// dropPending discards what a closed application wrote and the device does not take: n bytes
-// that were being written, all that wait behind them, and, if the session is the only
-// writer, what the driver has. The consumer is told how many bytes that were.
+// dropPending discards the output of a closed program that the device does not accept. That includes the n bytes
+// that were being written, and all bytes queued after them. If the session is the only writer, it also includes
+// the bytes in the driver. dropPending reports the total to the consumer.
 func (w *writer) dropPending(n int) {
 	l := w.lease
 	n += l.link.Discard()
 	writers, _ := splitByAccess(w.leases.all())
 	if port := w.slot.Current(); port != nil && len(writers) == 1 {
-		if stuck := queued(port); stuck > 0 { // 0 for a PTY, which has no driver that keeps bytes
+		if stuck := queued(port); stuck > 0 { // always 0 for a PTY, which has no driver buffer
 			n += stuck
-			_ = port.PurgeOutput() // a port that fails is taken out
+			_ = port.PurgeOutput() // a failing port is removed anyway
 		}
 	}
 	w.log.Warn("device is not accepting data, dropping the remaining output of a closed application", "session", l.link.ID, "node", l.peer, "lost", n)
@@ -135,7 +135,7 @@ func (w *writer) Apply(ctx context.Context, c session.Control) {
 	case session.KindListens:
 		w.lease.awaitsLastReply.Store(c.Bits != 0)
 		if c.Bits != 0 {
-			w.leases.notify() // consumers in the queue ask again
+			w.leases.notify() // makes the queued consumers try again
 		}
 	case session.KindLine:
 		w.applyLine(ctx, c.Line)
@@ -152,7 +152,7 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 		wanted = wanted.WithFrameOf(w.frame())
 	}
 	if err == nil && wanted == w.settings.inForce() {
-		w.settings.keepLine(wanted, w.lease) // also after a change of the rule
+		w.settings.keepLine(wanted, w.lease) // the settings then also survive a change of the rule
 		w.settings.noteInForce(wanted)
 		return
 	}
@@ -160,7 +160,7 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 		w.drain(ctx, whileSending)
 	}
 	if ctx.Err() != nil {
-		return // the session has ended, and its last bytes may still need the settings in force
+		return // the session has ended, and its last bytes may still need the current settings
 	}
 	before := w.settings.inForce()
 	if err == nil {
@@ -169,7 +169,7 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 	now := w.settings.inForce()
 	cause := causeOf(err)
 	if cause == session.CauseAway {
-		now = wanted // the next open sets them
+		now = wanted // the next open applies the wanted settings
 	}
 	failed := session.Control{Kind: session.KindFailed, Cause: cause, Line: now.String()}
 	if err != nil {
@@ -183,7 +183,8 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 	if now == before {
 		return
 	}
-	if w.lease.frameless && now.WithFrameOf(before) != now { // its consumer takes the frame to stay
+	// A frameless consumer assumes that data bits and parity stay the same, so report the change.
+	if w.lease.frameless && now.WithFrameOf(before) != now {
 		w.lease.link.OfferControl(changedBy("the device's rule", now))
 	}
 	for _, l := range w.leases.all() {
@@ -193,8 +194,8 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 	}
 }
 
-// frame returns settings with the data bits and the parity for a consumer that can't set them. On a
-// shared device those in force may be another consumer's.
+// frame returns the settings that supply the data bits and parity for a consumer that cannot set them. On a shared
+// device it returns the rule's settings, because those in force may be another consumer's.
 func (w *writer) frame() line.Settings {
 	if w.spec().isShared() {
 		return w.spec().ruleLine()
@@ -202,7 +203,7 @@ func (w *writer) frame() line.Settings {
 	return w.settings.inForce()
 }
 
-// applySignal carries out a control that moves DTR, RTS or break.
+// applySignal carries out a control that changes DTR, RTS or break.
 func (w *writer) applySignal(ctx context.Context, c session.Control) {
 	steps, err := w.signals.stepsOf(c)
 	if err == nil {
@@ -211,7 +212,8 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 			chip = likeDriver
 		}
 		w.drain(ctx, chip)
-		// A session can end during a long drain. Then only its program's close still counts.
+		// A session can end during a long drain. After that, only a control for the program's close is carried
+		// out.
 		if ctx.Err() != nil && !c.AtClose {
 			return
 		}
@@ -226,11 +228,11 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 	if c.AtOpen || c.AtClose {
 		w.settings.noteRaisedByOpen(err == nil && !c.AtClose)
 		if errors.Is(err, line.ErrNoSignals) || errors.Is(err, session.CodeGone) {
-			return // there is no line to move, and a program's open or close does not fail for that
+			return // a program's open or close must not fail just because there are no modem lines to set
 		}
 	}
 	if err == nil {
-		if c.Kind == session.KindModem && c.Mask != 0 { // so the program reads what it has just set
+		if c.Kind == session.KindModem && c.Mask != 0 { // lets the program read back the outputs that it has just set
 			w.modem.sendState()
 			w.lease.link.AckAfterReport()
 		}
@@ -247,14 +249,15 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 	w.lease.sendResult(failed)
 }
 
-// isDrain reports whether c only waits for the bytes before it, as tcdrain does.
+// isDrain reports whether c only waits for the preceding bytes to be sent, as tcdrain does.
 func isDrain(c session.Control) bool {
 	changesNoOutput := c.Mask == 0 && !c.AtOpen && !c.AtClose
 	return c.Kind == session.KindModem && changesNoOutput
 }
 
-// isEarlyClose notes whether the consumer's program has its port open. It reports whether c is for
-// the close of a program, while another program shares the device. Only the last close moves the lines.
+// isEarlyClose reports whether c is a program's close while another program still has the shared device open. Only
+// the last close changes the modem lines. As a side effect, it records whether this consumer's program has its
+// port open.
 func (w *writer) isEarlyClose(c session.Control) bool {
 	if c.Kind != session.KindModem || isDrain(c) {
 		return false
@@ -263,8 +266,8 @@ func (w *writer) isEarlyClose(c session.Control) bool {
 	return c.AtClose && w.leases.hasOpenWriter()
 }
 
-// causeOf returns the cause for a control that has failed with err, or that had another result than
-// it asked for if err is nil.
+// causeOf returns the cause to report for a control that failed with err. err is nil if the control succeeded, but
+// with a different result than requested.
 func causeOf(err error) session.Cause {
 	if errors.Is(wrapPortError(err), session.CodeGone) {
 		return session.CauseAway
@@ -272,8 +275,8 @@ func causeOf(err error) session.Cause {
 	return session.CauseRefused
 }
 
-// drain waits until the driver has sent what was written before. If others wait for the device and
-// it takes no bytes, they are dropped.
+// drain waits until the driver has sent all earlier bytes. It drops them if the program has closed, other
+// consumers are waiting, and the device accepts no bytes.
 func (w *writer) drain(ctx context.Context, chip chipWait) {
 	port := w.slot.Current()
 	if port == nil {
@@ -305,7 +308,7 @@ func (w *writer) Purge(bits uint64) {
 func (w *writer) stop(session.Code) {
 	w.out.Leave()
 	if to, ok := w.slot.Current().(signaller); ok && w.inBreak.Load() {
-		_ = to.SetBreak(line.DriveOff) // a port that fails is taken out
+		_ = to.SetBreak(line.DriveOff) // a failing port is removed anyway
 	}
 	if w.lease.isBrowserTab() {
 		w.leases.spawn(func() { w.settings.endTrial(w.lease) })

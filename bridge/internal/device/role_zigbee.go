@@ -14,10 +14,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// roomPollInterval is how often a zigbeeAssistant looks for room in a full session.
+// roomPollInterval is how often a zigbeeAssistant checks whether a full session has room again.
 const roomPollInterval = 50 * time.Millisecond
 
-// whyNoZigbeeAssist returns "cause; next step" if a writer can't have the Zigbee assist under w; else "".
+// whyNoZigbeeAssist returns "cause; next step" if the spec does not allow the Zigbee assist. Otherwise it returns
+// "".
 func whyNoZigbeeAssist(spec *Want) string {
 	switch radio := spec.Profile.Radio; {
 	case spec.isModbus():
@@ -34,19 +35,19 @@ func whyNoZigbeeAssist(spec *Want) string {
 	return ""
 }
 
-// zigbeeAssistant is the role of a writer for which the owner ends ASH (session.Open.Zigbee). Plain
-// bytes of the consumer pass the writer, which may block. During a run, only the machine writes, and never
-// blocks.
+// zigbeeAssistant is the role of a writer for which the owner terminates the ASH protocol (session.Open.Zigbee).
+// Plain bytes from the consumer go through the writer, which may block. During a run (see package ash), only
+// ash.Far writes to the port, and it never blocks.
 type zigbeeAssistant struct {
 	*writer
 
 	mu      sync.Mutex
 	far     *ash.Far
 	timer   *time.Timer
-	flushed sync.Cond // signals that far is not blocked any more, or stopped
+	flushed sync.Cond // signalled when far is no longer blocked, or the role has stopped
 	stopped bool
 
-	handsOver bool // after stop: the next process gets the frames that the consumer has not confirmed
+	handsOver bool // set by stop if the next agent process gets the frames that the consumer has not acknowledged
 }
 
 func newZigbeeAssistant(w *writer) *zigbeeAssistant {
@@ -73,7 +74,8 @@ func (a *zigbeeAssistant) whyIncompatible(spec *Want) string {
 	return a.writer.whyIncompatible(spec)
 }
 
-// step calls f with mu held, and carries out what the machine wants then. After stop it does nothing.
+// step calls f with mu held. It then sends the output of ash.Far and resets the timer. After stop, it does
+// nothing.
 func (a *zigbeeAssistant) step(f func(now time.Duration)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -99,7 +101,8 @@ func (a *zigbeeAssistant) step(f func(now time.Duration)) {
 	}
 }
 
-// fromDevice makes the device wait only for plain bytes. During a run the stick gets no acknowledgement instead.
+// fromDevice blocks only for plain bytes, while the session is full. During a run, ash.Far slows the stick down by
+// withholding acknowledgements instead.
 func (a *zigbeeAssistant) fromDevice(p []byte) {
 	a.step(func(now time.Duration) { a.far.FromStick(now, p) })
 	a.mu.Lock()
@@ -109,7 +112,7 @@ func (a *zigbeeAssistant) fromDevice(p []byte) {
 	}
 }
 
-// TryWrite takes nothing, so that all bytes pass Write.
+// TryWrite accepts nothing, so that all bytes go through Write.
 func (a *zigbeeAssistant) TryWrite([]byte) (int, error) { return 0, nil }
 
 func (a *zigbeeAssistant) Write(p []byte) (int, error) {
@@ -135,8 +138,8 @@ func (a *zigbeeAssistant) Apply(ctx context.Context, c session.Control) {
 	}
 }
 
-// portLost ends the run, unless a gateway's stick may outlast it. A stick without power forgets its numbers
-// and its network, and its RSTACK may come before the port is open again.
+// portLost ends the run, unless the stick is behind a gateway, where it may outlast the connection. A stick that
+// loses power forgets its frame numbers and its network, and may send its RSTACK before the port is reopened.
 func (a *zigbeeAssistant) portLost() {
 	if !a.spec().isGateway() {
 		a.step(func(time.Duration) { a.far.Lose() })
@@ -159,15 +162,16 @@ func (a *zigbeeAssistant) stop(why session.Code) {
 // unfinishedRun is the state of a zigbeeAssistant whose session has ended during a run.
 type unfinishedRun struct {
 	state      []byte
-	toPort     uint64 // core.toPort at that time
+	toPort     uint64 // value of core.toPort when the session ended
 	atShutdown bool
-	restarts   ash.Restarts // only the pump uses it
+	restarts   ash.Restarts // detects a restart of the stick; used only by the pump
 }
 
 // lastRun holds the last unfinishedRun of a device.
 type lastRun struct{ atomic.Pointer[unfinishedRun] }
 
-// consume returns the state once, and only if the stick has got no byte since. toPort is core.toPort.
+// consume removes the saved state and returns it. It returns nil if any byte has been written to the stick since
+// the state was saved. toPort is the current value of core.toPort.
 func (r *lastRun) consume(toPort uint64) []byte {
 	if run := r.Swap(nil); run != nil && run.toPort == toPort {
 		return run.state
@@ -175,28 +179,30 @@ func (r *lastRun) consume(toPort uint64) []byte {
 	return nil
 }
 
-// checkRestart takes the device's bytes. The run is over if the stick begins anew, as after a pulse on a modem line.
+// checkRestart scans bytes from the device. It discards the saved run if the stick has restarted, for example
+// after a pulse on a modem line.
 func (r *lastRun) checkRestart(p []byte) {
 	if run := r.Load(); run != nil && run.restarts.Find(p) {
 		r.CompareAndSwap(run, nil)
 	}
 }
 
-// portLost is that of a zigbeeAssistant, between two sessions.
+// portLost discards the saved run when the port is lost between sessions, under the same condition as
+// zigbeeAssistant.portLost.
 func (r *lastRun) portLost(spec *Want) {
 	if !spec.isGateway() {
 		r.Store(nil)
 	}
 }
 
-// handoverHeader names the stick and its place. It begins a Handover.
+// handoverHeader returns the first line of a Handover, which identifies the stick and its location.
 func (s *Want) handoverHeader() []byte {
 	h := s.Candidate.Hardware
 	return fmt.Appendf(nil, "%q\n", []string{s.Candidate.Path, h.VID, h.PID, h.Serial, h.Port})
 }
 
-// Handover returns what the next process needs to go on with the assist of a Zigbee stick; nil: nothing.
-// Call it after Run.
+// Handover returns the state that the next agent process needs to continue the Zigbee assist, or nil if there is
+// none. Call it after Run has returned.
 func (d *Device) Handover() []byte {
 	if run := d.zigbeeRun.Load(); run != nil && run.atShutdown {
 		if state := d.zigbeeRun.consume(d.toPort.Load()); state != nil {
@@ -206,23 +212,23 @@ func (d *Device) Handover() []byte {
 	return nil
 }
 
-// TakeOver takes the Handover of the previous process, if it is for this stick. Call it before Run.
+// TakeOver loads the Handover of the previous agent process, if it belongs to this stick. Call it before Run.
 func (d *Device) TakeOver(handover []byte) {
 	if state, ok := bytes.CutPrefix(handover, d.spec().handoverHeader()); ok && d.spec().Present {
 		d.zigbeeRun.Store(&unfinishedRun{state: state})
 	}
 }
 
-// failureWindow is how long after an outage a stick's failure still counts as caused by it: the sum of the
-// stick's timeouts is at most 4 × 3.2 s.
+// failureWindow is how long after an outage a stick's failure is still attributed to that outage. The stick's
+// timeouts add up to at most 4 × 3.2 s.
 const failureWindow = 13 * time.Second
 
-// zigbeeWriter is the role of a writer without the assist, on a Zigbee stick that could have it. It
-// reports when the stick fails in an outage.
+// zigbeeWriter is the role of a writer on a Zigbee stick that supports the assist, when the consumer does not use
+// it. It reports an incident if the stick fails because of an outage.
 type zigbeeWriter struct {
 	*writer
-	failures         ash.Failures // only fromDevice uses it
-	failureWindowEnd atomic.Int64 // age of the lease up to which the last outage is the cause, as a time.Duration
+	failures         ash.Failures // used only by fromDevice
+	failureWindowEnd atomic.Int64 // lease age, as a time.Duration, at which the last outage's failureWindow ends
 }
 
 func (w *zigbeeWriter) accept(open session.Open, _ *session.Accept) {

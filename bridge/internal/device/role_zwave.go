@@ -11,13 +11,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/zwave"
 )
 
-// maxPendingResponses bounds the answers that wait for the driver, in bytes. Further answers are
-// dropped: a stick without an answer repeats its frame.
+// maxPendingResponses limits the responses that wait for the driver, in bytes. Further responses are dropped. That
+// is safe, because a stick repeats its frame if it gets no response.
 const maxPendingResponses = 4096
 
-// zwaveAssistant is the role of a writer for which the owner answers a Z-Wave stick (session.Open.Assist).
-// Frames of the consumer go through the writer, and answers through a slot.Writer of their own: so
-// neither is written into the middle of the other.
+// zwaveAssistant is the role of a writer on whose behalf the owner responds to a Z-Wave stick
+// (session.Open.Assist). The consumer's frames go through the writer, and the owner's responses through a separate
+// slot.Writer. This ensures that neither is written into the middle of the other.
 type zwaveAssistant struct {
 	*writer
 	kind        session.Assist
@@ -26,11 +26,11 @@ type zwaveAssistant struct {
 	mu        sync.Mutex
 	stick     zwave.Stick
 	sleepStep func() time.Duration // see standstill.SleepSteps
-	timer     *time.Timer          // for zwave.Stick.Tick
-	responses []byte               // which the driver did not take at once
-	flushing  bool                 // flush is under way
+	timer     *time.Timer          // calls zwave.Stick.Tick
+	responses []byte               // bytes that the driver did not accept immediately
+	flushing  bool                 // flush is running
 	stopped   bool                 // stop was called
-	flushes   sync.WaitGroup       // Add under mu, unless stopped
+	flushes   sync.WaitGroup       // tracks flush, which is only started with mu held and before stop
 }
 
 func newZWaveAssistant(w *writer, kind session.Assist) *zwaveAssistant {
@@ -44,7 +44,7 @@ func newZWaveAssistant(w *writer, kind session.Assist) *zwaveAssistant {
 func (a *zwaveAssistant) now() time.Duration { return time.Since(a.lease.began) }
 
 func (a *zwaveAssistant) start(open session.Open, log *slog.Logger) {
-	a.lease.link.SetMaxStale(0) // bytes that it has acknowledged must arrive
+	a.lease.link.SetMaxStale(0) // bytes that the assistant has acknowledged must never be dropped as stale
 	a.writer.start(open, log)
 }
 
@@ -52,7 +52,8 @@ func (a *zwaveAssistant) accept(_ session.Open, accept *session.Accept) { accept
 
 func (a *zwaveAssistant) minHold() time.Duration { return session.AssistHold }
 
-// whyIncompatible: beside other writers it could not tell whose frame the stick answers.
+// whyIncompatible rejects a shared device. With several writers, the assistant could not determine which writer's
+// frame the stick is responding to.
 func (a *zwaveAssistant) whyIncompatible(spec *Want) string {
 	if !spec.isModbus() && spec.isShared() {
 		return "the device's rule now shares it"
@@ -62,19 +63,19 @@ func (a *zwaveAssistant) whyIncompatible(spec *Want) string {
 
 func (a *zwaveAssistant) fromDevice(p []byte) { a.writer.fromDevice(a.fromStick(p)) }
 
-// TryWrite takes nothing, so that all bytes pass Write.
+// TryWrite accepts nothing, so that all bytes go through Write.
 func (a *zwaveAssistant) TryWrite([]byte) (int, error) { return 0, nil }
 
 func (a *zwaveAssistant) Write(p []byte) (int, error) {
-	a.portManager.awaitRedial() // without a port the assistant makes the program's command fail
+	a.portManager.awaitRedial() // without a port, the assistant would make the program's command fail
 	if n, err := a.writer.Write(a.fromConsumer(p)); err != nil {
 		return min(n, len(p)), err
 	}
 	return len(p), nil
 }
 
-// fromStick takes what the stick sent, answers it, and returns the bytes that the
-// consumer gets. It does not block.
+// fromStick handles bytes from the stick and responds to them. It returns the bytes to forward to the consumer. It
+// does not block.
 func (a *zwaveAssistant) fromStick(p []byte) []byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -87,8 +88,8 @@ func (a *zwaveAssistant) fromStick(p []byte) []byte {
 	return forward
 }
 
-// fromConsumer takes what the consumer sent and returns the bytes that the stick gets
-// now. While the stick is away, frames are not kept for it: the program tries again.
+// fromConsumer handles bytes from the consumer, and returns the bytes to write to the stick now. While the stick
+// is unavailable, frames are not kept for it, because the program retries.
 func (a *zwaveAssistant) fromConsumer(p []byte) []byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -105,7 +106,7 @@ func (a *zwaveAssistant) fromConsumer(p []byte) []byte {
 	return nil
 }
 
-// portLost answers the program, because the stick won't.
+// portLost responds to the program on behalf of the stick, which can no longer do so.
 func (a *zwaveAssistant) portLost() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -114,7 +115,7 @@ func (a *zwaveAssistant) portLost() {
 
 func (a *zwaveAssistant) respondForStickLocked() {
 	responses := a.stick.Unplugged(a.now())
-	if len(responses) <= a.lease.link.Room() { // else the program reads nothing
+	if len(responses) <= a.lease.link.Room() { // if there is no room, the program is not reading anyway
 		a.lease.link.Offer(responses)
 	}
 	a.setTimerLocked()
@@ -129,10 +130,10 @@ func (a *zwaveAssistant) tick() {
 	}
 }
 
-// addSleepLocked drops the frames that have become too old while this host was suspended. mu is held.
+// addSleepLocked drops the frames that have become too old while this host was suspended. The caller holds mu.
 func (a *zwaveAssistant) addSleepLocked() { a.stick.AddSleep(a.sleepStep()) }
 
-// sendLocked writes to the stick. mu is held.
+// sendLocked writes to the stick. The caller holds mu.
 func (a *zwaveAssistant) sendLocked(p []byte) {
 	a.setTimerLocked()
 	a.notifyLostWrite(a.stick.Lost())
@@ -155,8 +156,7 @@ func (a *zwaveAssistant) sendLocked(p []byte) {
 	}
 }
 
-// flush writes the answers that had to wait, for example because a frame of the
-// consumer was being written.
+// flush writes the responses that had to wait, for example because a frame from the consumer was being written.
 func (a *zwaveAssistant) flush() {
 	for {
 		a.mu.Lock()
@@ -182,7 +182,7 @@ func (a *zwaveAssistant) setTimerLocked() {
 	}
 }
 
-// notifyLostWrite tells the consumer of bytes that did not reach the stick.
+// notifyLostWrite notifies the consumer that n bytes did not reach the stick.
 func (a *zwaveAssistant) notifyLostWrite(n int) {
 	if n > 0 {
 		a.log.Warn("stick did not accept a frame", "session", a.lease.link.ID, "node", a.lease.peer, "lost", n)
@@ -190,7 +190,8 @@ func (a *zwaveAssistant) notifyLostWrite(n int) {
 	}
 }
 
-// notifyWaitingFrames counts the frames that the stick has not taken, while the session that ends can still tell of them.
+// notifyWaitingFrames reports the frames that the stick has not accepted as lost. core.end calls it while the
+// session can still send controls.
 func (a *zwaveAssistant) notifyWaitingFrames() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -205,7 +206,7 @@ func (a *zwaveAssistant) stop(why session.Code) {
 	a.stopped = true
 	a.timer.Stop()
 	a.mu.Unlock()
-	a.responseOut.SetDeadline(time.Unix(1, 0)) // in the past, so flush returns at once
+	a.responseOut.SetDeadline(time.Unix(1, 0)) // a deadline in the past makes flush return immediately
 	a.flushes.Wait()
 	a.responseOut.Leave()
 }

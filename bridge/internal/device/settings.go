@@ -16,37 +16,37 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// settings keeps what sessions and people have set beyond the rule: line settings, DTR and RTS. It
-// applies the line settings, and gives each newly opened port all of it.
+// settings holds the line settings, DTR and RTS with which sessions and users have overridden the rule. It applies
+// changes of the line settings, and applies all overrides to each newly opened port.
 type settings struct {
 	*core
-	drainedAt atomic.Int64 // core.toPort at the last drain that emptied the chip, or gave up
+	drainedAt atomic.Int64 // value of core.toPort at the last drain that emptied the chip or gave up
 	check     lineCheck
 
 	mu           sync.Mutex
-	override     overrides // in force, or for the next open
-	trials       []trial   // oldest first; they take precedence over override.line
-	manual       overrides // outputs that a person has set; every session begins with them
+	override     overrides // overrides that are in force, or that the next open applies
+	trials       []trial   // browser tabs' line settings, oldest first; they take precedence over override.line
+	manual       overrides // outputs that a user has set with Signal or Reset; every session starts with them
 	raisedByOpen bool      // a program's open has raised the outputs, and nothing has reset them since
-	rawLogged    bool      // the log says that a raw gateway gets no line settings
+	rawLogged    bool      // the message that a raw gateway ignores line settings has been logged
 }
 
-// kept returns what overrides the rule.
+// kept returns the current overrides, including the newest trial.
 func (s *settings) kept() overrides {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.keptLocked()
 }
 
-// over returns spec with the kept settings.
+// over returns portSpec with the current overrides applied.
 func (s *settings) over(portSpec PortSpec) PortSpec { return s.kept().over(portSpec) }
 
-// requested returns the line settings that the port was asked for, or that its next open sets.
+// requested returns the line settings that were requested from the port, or that its next open will set.
 func (s *settings) requested() line.Settings { return cmp.Or(s.kept().line, s.spec().ruleLine()) }
 
-// inForce returns the line settings of the port; without one, those that its next open sets. A baud
-// rate that the driver has only rounded counts as the rate that was asked for, because released
-// consumers and RFC 2217 clients compare exactly.
+// inForce returns the port's line settings. If there is no port, it returns those that the next open will set. If
+// the driver has only rounded the baud rate, inForce returns the requested rate, because released consumers and
+// RFC 2217 clients compare rates exactly.
 func (s *settings) inForce() line.Settings {
 	asked, port := s.requested(), s.slot.Current()
 	if port == nil {
@@ -55,24 +55,24 @@ func (s *settings) inForce() line.Settings {
 	return withoutRounding(port.Line(), asked)
 }
 
-// apply gives the port new line settings.
+// apply sets new line settings on the port.
 func (s *settings) apply(port slot.Port, to line.Settings) error {
-	if s.spec().isGateway() { // it responds later, and reports a refusal itself
+	if s.spec().isGateway() { // a gateway responds asynchronously, and its port reports a refusal itself
 		return port.SetLine(to)
 	}
 	return s.check.set(port, to)
 }
 
-// noteInForce notes a request for line settings that the port has already.
+// noteInForce records a request for line settings that the port already has.
 func (s *settings) noteInForce(asked line.Settings) {
 	if port := s.slot.Current(); port != nil && !s.spec().isGateway() {
 		s.check.confirm(port, asked)
 	}
 }
 
-// install puts a port into the slot. First it applies what was set while the port was being opened
-// with opened. mu is held throughout, so whoever changes a setting later finds the port. lost is
-// as for Slot.Put.
+// install puts a port into the slot. opened holds the settings with which the port was opened. install first
+// applies any settings that changed during the open. It holds mu throughout, so that any later change of a setting
+// sees the port. lost is passed to Slot.Put.
 func (s *settings) install(port slot.Port, opened PortSpec, lost func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,7 +88,7 @@ func (s *settings) install(port slot.Port, opened PortSpec, lost func()) {
 	s.slot.Put(port, lost)
 }
 
-// forgetSessions drops all that sessions have set. The port is being closed.
+// forgetSessions drops all overrides that sessions have set. It is called when the port is closed as unused.
 func (s *settings) forgetSessions() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,7 +96,7 @@ func (s *settings) forgetSessions() {
 	s.trials = nil
 }
 
-// forgetOutputs drops the DTR and RTS that sessions have set. The port is being reopened.
+// forgetOutputs drops the DTR and RTS overrides that sessions have set. It is called before the port is reopened.
 func (s *settings) forgetOutputs() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,8 +128,8 @@ func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
 	s.keepLine(chosen, nil)
 }
 
-// confirmLine keeps the line settings in force if a session that joins others wants the same. Then
-// they stay when the rule changes, or a trial ends.
+// confirmLine handles a writer that joins other writers. If it wants the line settings that are already requested,
+// confirmLine stores them as an override. They then stay when the rule changes or a trial ends.
 func (s *settings) confirmLine(open session.Open) {
 	wanted, err := line.Parse(open.Line)
 	if err != nil {
@@ -147,7 +147,7 @@ func (s *settings) confirmLine(open session.Open) {
 	}
 }
 
-// setLine changes the line settings now, and for when the port is opened again. by is as for keepLine.
+// setLine changes the line settings now, and keeps them for when the port is reopened. See keepLine for by.
 func (s *settings) setLine(to line.Settings, by *lease) error {
 	if to.Baud != s.inForce().Baud {
 		s.silence.disturb()
@@ -159,8 +159,8 @@ func (s *settings) setLine(to line.Settings, by *lease) error {
 	return nil
 }
 
-// keepLine notes the line settings for when the port is opened again; zero: those of the rule.
-// by is the session that has set them; nil for those that a session begins with.
+// keepLine stores the line settings for when the port is reopened. Zero settings mean the rule's. by is the
+// session that set them, or nil for the initial settings of a session.
 func (s *settings) keepLine(to line.Settings, by *lease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,9 +177,9 @@ func (s *settings) keepLine(to line.Settings, by *lease) {
 	}
 }
 
-// applyRule updates the kept line settings after the rule's have changed. Those that a
-// present writer has set stay, but a PTY cannot have set data bits and parity. If the result
-// differs from the settings before, all consumers are told.
+// applyRule updates the overrides after the rule's line settings have changed. Settings from a current writer
+// stay. If all writers are frameless, as PTYs are, the data bits and parity come from the new rule. If the result
+// differs from before, all consumers are notified.
 func (s *settings) applyRule(before line.Settings) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,14 +197,14 @@ func (s *settings) applyRule(before line.Settings) {
 	}
 }
 
-// changedBy returns the control that reports line settings which another has made. Consumers of 0.2.0
-// recognise it by the first words of its text.
+// changedBy returns the control that notifies a consumer that another host or the rule has changed the line
+// settings. Consumers of version 0.2.0 recognise it by the first words of its text.
 func changedBy(who string, now line.Settings) session.Control {
 	return session.Control{Kind: session.KindFailed, Cause: session.CauseChanged, Line: now.String(), Text: session.SetBy + who}
 }
 
-// keepOutputs keeps the last state of the outputs in steps for the next open of the port. What a person
-// sets also holds for later sessions.
+// keepOutputs stores the final state of the outputs in steps for the next open of the port. If isManual is set,
+// that state also applies to later sessions.
 func (s *settings) keepOutputs(steps []profile.Step, isManual bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,22 +219,22 @@ func (s *settings) keepOutputs(steps []profile.Step, isManual bool) {
 	}
 }
 
-// noteRaisedByOpen notes whether the outputs are on because a program has opened its port.
+// noteRaisedByOpen records whether the outputs are on because a program has opened its port.
 func (s *settings) noteRaisedByOpen(raised bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.raisedByOpen = raised
 }
 
-// initialPortSpec returns the port's settings at the begin of an ordinary session.
+// initialPortSpec returns the port's settings at the start of an ordinary session.
 func (s *settings) initialPortSpec() PortSpec {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.manual.over(s.spec().port())
 }
 
-// beginOutputs keeps the outputs with which the session of open begins; see signals.restore. atClose are
-// those that a close switches off. It returns the port's settings before and after.
+// beginOutputs stores the outputs with which open's session starts; see signals.restore. atClose holds the outputs
+// that a close switches off. It returns the port's settings before and after the change.
 func (s *settings) beginOutputs(open session.Open, atClose line.ModemLines) (before, after PortSpec) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,7 +244,7 @@ func (s *settings) beginOutputs(open session.Open, atClose line.ModemLines) (bef
 	}
 	s.raisedByOpen = s.raisedByOpen && open.Unopened
 	if s.raisedByOpen {
-		leave |= off // the program before has cleared HUPCL, to spare the board a reset
+		leave |= off // the previous program cleared HUPCL to avoid resetting the board
 	}
 	atBegin := func(output line.ModemLines, now, manual line.Drive) line.Drive {
 		switch {
@@ -263,32 +263,30 @@ func (s *settings) beginOutputs(open session.Open, atClose line.ModemLines) (bef
 }
 
 const (
-	// minStuckTime is the shortest time without a sent byte after which a port counts as
-	// stuck.
+	// minStuckTime is the minimum time without a sent byte before a port counts as stuck.
 	minStuckTime = 300 * time.Millisecond
-	// driverChunk is how many bytes the driver cdc_acm gives to a stick at once. Until
-	// they are sent the driver takes no others, and the number of queued bytes stays the
-	// same.
+	// driverChunk is how many bytes the cdc_acm driver passes to a stick at a time. Until they are sent, the
+	// driver accepts no more bytes, and its count of queued bytes does not change.
 	driverChunk = 1280
-	// minStallTime is the shortest time without a sent byte after which a drain gives up. Without
-	// a bound, flow control could hold back new line settings for ever.
+	// minStallTime is the minimum time without a sent byte before a drain gives up. Without a limit, flow control
+	// could delay new line settings forever.
 	minStallTime = 5 * time.Second
 )
 
-// openDrainTimeout bounds how long a new session with other line settings waits until the driver
-// has sent the bytes of the session before. Its consumer gives up an OPEN after 2 s at the earliest.
+// openDrainTimeout limits how long a new session with different line settings waits for the driver to send the
+// previous session's bytes. A consumer waits at least 2 s for the response to its OPEN.
 const openDrainTimeout = 1500 * time.Millisecond
 
-// drainPoll is how often the driver is asked meanwhile.
+// drainPoll is how often the driver's queue is polled during that wait.
 const drainPoll = 5 * time.Millisecond
 
-// stuckAfter returns how long a port may send nothing until it counts as stuck:
-// stuckLeast, or the time that a slow line needs for driverPiece, up to stallLeast.
+// stuckAfter returns how long a port may send nothing before it counts as stuck. That is the time needed to send
+// driverChunk bytes, but at least minStuckTime and at most minStallTime.
 func (s *settings) stuckAfter() time.Duration {
 	return min(max(minStuckTime, chunkTime(s.inForce())), minStallTime)
 }
 
-// chunkTime returns how long a line needs for driverPiece.
+// chunkTime returns how long it takes to send driverChunk bytes at the baud rate of s.
 func chunkTime(s line.Settings) time.Duration {
 	const bitsPerByte = 10
 	if s.Baud == 0 {
@@ -297,20 +295,22 @@ func chunkTime(s line.Settings) time.Duration {
 	return driverChunk * bitsPerByte * time.Second / time.Duration(s.Baud)
 }
 
-// chipWait says how long a drain waits for bytes that have left the driver, and are in the chip.
+// chipWait selects how long a drain waits for bytes that have left the driver and are still in the chip.
 type chipWait bool
 
 const (
-	// likeDriver is for tcdrain and close. On a local port these calls wait for the chip too.
+	// likeDriver waits for the chip in the same way as for the driver. It is for tcdrain and close, which also
+	// wait for the chip on a local port.
 	likeDriver chipWait = false
-	// whileSending waits only once, and only as long as the line needs for the chip's bytes. It is for calls that do
-	// not wait on a local port. For example, a program resets a hung stick by DTR and RTS while CTS is off.
+	// whileSending waits only once, and only as long as the chip needs to send its bytes at the current baud rate.
+	// It is for calls that do not wait on a local port. For example, a program may reset a hung stick with DTR and
+	// RTS while CTS is off.
 	whileSending chipWait = true
 )
 
-// drain waits until the port has sent what was written before the call, however long that takes. It
-// gives up when no byte has left for stallLeast plus the time of driverPiece. While othersWait
-// reports true, it gives up after stuckAfter already, with slot.ErrStuck if the driver has bytes.
+// drain waits until the port has sent everything that was written before the call, as long as the port makes
+// progress. It gives up when no byte has been sent for minStallTime plus chunkTime. While othersWait returns true,
+// it gives up sooner, after stuckAfter. It then returns slot.ErrStuck if the driver still has bytes.
 func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, othersWait func() bool) error {
 	written := int64(s.toPort.Load())
 	sent, progressAt := written-int64(queued(port)), time.Now()
@@ -330,7 +330,7 @@ func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, oth
 		left := queued(port)
 		switch now := int64(s.toPort.Load()) - int64(left); {
 		case left > 0 && now >= written, now >= written+driverChunk:
-			return nil // the rest is of other writers
+			return nil // the remaining bytes are from other writers
 		case now > sent:
 			sent = now
 			progressAt = time.Now()
@@ -344,16 +344,17 @@ func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, oth
 	}
 }
 
-// hadTimeFor reports whether the line has had the time to send n bytes since the last write. A chip that
-// still has some is held by flow control.
+// hadTimeFor reports whether enough time has passed since the last write to send n bytes. If the chip still has
+// bytes after that time, flow control has stopped it.
 func (s *settings) hadTimeFor(n int64) bool {
-	const maxBuffered = 4096 + driverChunk // in the driver and the chip
-	const slowest = 1.2                    // with parity and two stop bits
+	const maxBuffered = 4096 + driverChunk // bytes that the driver and the chip can hold
+	const slowest = 1.2                    // factor for a parity bit and a second stop bit
 	needs := float64(chunkTime(s.inForce())) * slowest * float64(min(n, maxBuffered)) / driverChunk
 	return s.slot.SinceWrite() >= time.Duration(needs)
 }
 
-// drainEarlierSessions waits until the driver has sent the bytes of earlier sessions, or sends no more.
+// drainEarlierSessions waits until the driver has sent the bytes of earlier sessions or stops sending, for at most
+// openDrainTimeout.
 func (s *settings) drainEarlierSessions() {
 	port := s.slot.Current()
 	began := time.Now()
@@ -378,11 +379,10 @@ func (s *settings) isStuck(port slot.Port) bool {
 	return queued(port) == before
 }
 
-// clearXOFF makes a port send again that the device has stopped by an XOFF in an earlier
-// session. Linux keeps such a port stopped over a close and an open, and so do chips that
-// handle XOFF themselves. Both forget the XOFF when flow control is turned off. What the
-// driver of a stopped port still has is dropped: a command of a program that has ended
-// must not reach the device hours later.
+// clearXOFF restarts a port that the device stopped with an XOFF during an earlier session. Linux keeps such a
+// port stopped across a close and an open, and so do chips that handle XOFF themselves. Both forget the XOFF when
+// flow control is turned off. Any bytes in the driver of a stopped port are dropped, because a command from a
+// program that has ended must not reach the device hours later.
 func (s *settings) clearXOFF(log *slog.Logger) {
 	port := s.slot.Current()
 	if port == nil || port.Line().Flow != line.FlowXONXOFF {
@@ -390,7 +390,7 @@ func (s *settings) clearXOFF(log *slog.Logger) {
 	}
 	if s.isStuck(port) {
 		log.Warn("device is not accepting data, dropping the output of earlier sessions", "lost", queued(port))
-		_ = port.PurgeOutput() // a port that fails is taken out
+		_ = port.PurgeOutput() // a failing port is removed anyway
 	}
 	off := port.Line()
 	off.Flow = line.FlowNone
@@ -399,14 +399,14 @@ func (s *settings) clearXOFF(log *slog.Logger) {
 	}
 }
 
-// trial holds line settings that a browser tab has set. They end with the tab's session, or when a program or
-// the rule sets others. Of several trials, the newest is in force.
+// trial holds temporary line settings that a browser tab has set. They end with the tab's session, or when a
+// program or the rule sets different ones. If there are several trials, the newest is in force.
 type trial struct {
 	by   *lease
 	line line.Settings
 }
 
-// keptLocked is kept for a caller that holds mu.
+// keptLocked is like kept, but the caller holds mu.
 func (s *settings) keptLocked() overrides {
 	kept := s.override
 	if len(s.trials) > 0 {
@@ -415,7 +415,7 @@ func (s *settings) keptLocked() overrides {
 	return kept
 }
 
-// dropTrialLocked forgets the trial of l, and reports whether it was in force. mu is held.
+// dropTrialLocked removes l's trial, and reports whether it was in force. The caller holds mu.
 func (s *settings) dropTrialLocked(l *lease) bool {
 	wasInForce := len(s.trials) > 0 && s.trials[len(s.trials)-1].by == l
 	s.trials = slices.DeleteFunc(s.trials, func(t trial) bool { return t.by == l })
@@ -425,9 +425,9 @@ func (s *settings) dropTrialLocked(l *lease) bool {
 // endTrial lets the driver send the last bytes of a tab that has left, and then undoes the tab's line settings.
 func (s *settings) endTrial(l *lease) {
 	if port := s.slot.Current(); port != nil {
-		_ = s.drain(context.Background(), port, whileSending, func() bool { return false }) // gives up on a stalled port
+		_ = s.drain(context.Background(), port, whileSending, func() bool { return false }) // drain gives up if the port is stalled
 	}
-	s.leases.gate <- struct{}{} // a session that is beginning relies on the settings that it has seen
+	s.leases.gate <- struct{}{} // a starting session relies on the settings that it has already read
 	defer func() { <-s.leases.gate }()
 	defer s.config.Changed()
 	s.mu.Lock()

@@ -18,12 +18,12 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// signals moves DTR, RTS and break.
+// signals controls the port's DTR, RTS and break.
 type signals struct {
 	*core
 	settings *settings
 	modem    *modem
-	running  chan struct{} // held while they are being changed
+	running  chan struct{} // lock that is held while the signals are being changed
 }
 
 // maxBreak is the longest break that a consumer can ask for.
@@ -58,8 +58,8 @@ func (g *signals) stepsOf(c session.Control) ([]profile.Step, error) {
 	return nil, nil
 }
 
-// outputsAtClose returns the outputs that a program's last close switches off: none with hupcl: off,
-// and else those that neither the rule nor the profile sets.
+// outputsAtClose returns the outputs that a program's last close switches off. These are the outputs that neither
+// the rule nor the profile sets. With "hupcl: off" there are none.
 func (g *signals) outputsAtClose() line.ModemLines {
 	rule := &g.spec().Rule
 	if rule.HUPCL == line.DriveOff || !g.modem.mayExist() {
@@ -69,8 +69,8 @@ func (g *signals) outputsAtClose() line.ModemLines {
 	return line.ModemOutputs &^ fixed
 }
 
-// outputsAtOpen returns the outputs that a program's open switches on: those that neither a person,
-// the rule nor the profile has switched off.
+// outputsAtOpen returns the outputs that a program's open switches on. These are all outputs except those that a
+// user, the rule or the profile has switched off.
 func (g *signals) outputsAtOpen() line.ModemLines {
 	if !g.modem.mayExist() {
 		return 0
@@ -90,9 +90,9 @@ func drive(c session.Control, output line.ModemLines) line.Drive {
 	return line.DriveOff
 }
 
-// run runs steps on the port; only one caller at a time does. inBreak says whether the session that
-// asks is in a break, and run updates it. It is nil for a person, whose break ends with the steps.
-// Without a port the outputs are kept for its next open, and the error is missing.
+// run carries out steps on the port, for one caller at a time. inBreak holds the break state of the calling
+// session, and run updates it. inBreak is nil for a user's manual steps, whose break ends after the last step. If
+// there is no port, run keeps the outputs for the next open and returns noPortErr.
 func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic.Bool, noPortErr error) error {
 	if !g.acquire(ctx) {
 		return ctx.Err()
@@ -105,7 +105,7 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 	if open == nil {
 		g.settings.keepOutputs(steps, inBreak == nil)
 		open = g.slot.Current()
-		if open == nil { // else the port has come, maybe without them
+		if open == nil { // a port that has just been opened may lack these outputs, so set them below
 			return noPortErr
 		}
 	}
@@ -114,7 +114,7 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 		return line.ErrNoSignals
 	}
 	before := open.Line()
-	breaking := inBreak != nil && inBreak.Load() // a break lasts over a change of the outputs
+	breaking := inBreak != nil && inBreak.Load() // a break continues across a change of the outputs
 	baudChanged := false
 	var err error
 	for _, s := range steps {
@@ -144,7 +144,7 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 	return err
 }
 
-// acquire takes running. It gives up when ctx is done, but only if another caller has it.
+// acquire locks running, and reports whether it succeeded. If the lock is free, it succeeds even if ctx is done.
 func (g *signals) acquire(ctx context.Context) bool {
 	select {
 	case g.running <- struct{}{}:
@@ -184,8 +184,8 @@ func runStep(ctx context.Context, open slot.Port, to signaller, s profile.Step) 
 	return nil
 }
 
-// changesState reports whether the steps change anything. Many programs set DTR and RTS at each
-// open, and one that restarts all the time must not prevent the replug.
+// changesState reports whether the steps set a baud rate, start a break or change an output. Many programs set DTR
+// and RTS at each open, and a program that keeps restarting must not prevent a replug.
 func (g *signals) changesState(steps []profile.Step) bool {
 	now := g.settings.over(g.spec().port())
 	return slices.ContainsFunc(steps, func(s profile.Step) bool {
@@ -193,19 +193,18 @@ func (g *signals) changesState(steps []profile.Step) bool {
 	})
 }
 
-// restore undoes what earlier sessions did to DTR and RTS. Both get the state that they
-// have after an open: what a person has set, else what the rule or the profile says,
-// else on, as Linux does. Without this, an application with HUPCL would leave both off
-// when it closes its PTY, and the next one would find a device that is held in reset or
-// does not talk.
+// restore undoes the changes that earlier sessions made to DTR and RTS. Each output gets the state that it has
+// after an open: the state that a user has set, or else that of the rule or the profile, or else on, as in Linux.
+// Without this, a program with HUPCL would leave both off when it closes its PTY. The next program would then find
+// a device that is held in reset or does not send.
 //
-// The OPEN of the new session may ask for less: see Unopened and Restates in session.Open.
+// The new session's OPEN can limit these changes: see Unopened and Restates in session.Open.
 func (g *signals) restore(open session.Open, log *slog.Logger) {
 	select {
 	case g.running <- struct{}{}:
 		defer func() { <-g.running }()
 	default:
-		return // somebody is setting them right now
+		return // another caller is changing the outputs right now
 	}
 	before, after := g.settings.beginOutputs(open, g.outputsAtClose())
 	s, port := changeOf(before, after), g.slot.Current()
@@ -219,7 +218,7 @@ func (g *signals) restore(open session.Open, log *slog.Logger) {
 	g.modem.requestRead()
 }
 
-// changeOf returns the step that gives a port with the outputs of from those of to.
+// changeOf returns the step that changes a port's outputs from their state in from to their state in to.
 func changeOf(from, to PortSpec) (s profile.Step) {
 	if from.DTR != to.DTR {
 		s.DTR = cmp.Or(to.DTR, line.DriveOn)
@@ -230,7 +229,7 @@ func changeOf(from, to PortSpec) (s profile.Step) {
 	return s
 }
 
-// setOutputs sets the outputs of a step that no consumer waits for.
+// setOutputs sets the outputs of a step. It only logs a failure, because no consumer is waiting for the result.
 func setOutputs(open slot.Port, s profile.Step, log *slog.Logger) {
 	mask, on := outputs(s)
 	if to, ok := open.(signaller); ok && mask != 0 {
@@ -240,7 +239,7 @@ func setOutputs(open slot.Port, s profile.Step, log *slog.Logger) {
 	}
 }
 
-// changesOutputs reports whether a step changes DTR or RTS of a port that has them as in now.
+// changesOutputs reports whether step s would change DTR or RTS from their state in now.
 func changesOutputs(now PortSpec, s profile.Step) bool {
 	changes := func(is, to line.Drive) bool {
 		return to != line.DriveUnchanged && (is == line.DriveOff) != (to == line.DriveOff)
@@ -263,7 +262,7 @@ func outputs(s profile.Step) (mask, on line.ModemLines) {
 	return mask, on
 }
 
-// wrapPortError wraps errors of package port in those that callers of this package test for.
+// wrapPortError wraps errors from package port in the errors that this package's callers test for.
 func wrapPortError(err error) error {
 	switch {
 	case errors.Is(err, port.ErrNoModemLines):

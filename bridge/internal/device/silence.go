@@ -13,52 +13,54 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// A device that always answers is silent after unansweredWrites writes and answerTimeout without a
-// byte. Fewer writes say nothing: a frame may be damaged, or need no answer. Bytes within writeGap are
-// one write, because the network may split a frame.
+// A device that always responds counts as silent after unansweredWrites writes and a further responseTimeout
+// without a byte from it. Fewer writes prove nothing, because a frame may be corrupted or need no response. Writes
+// within writeGap count as one, because the network may split a frame.
 const (
 	unansweredWrites = 3
 	writeGap         = 200 * time.Millisecond
 	responseTimeout  = 5 * time.Second
 )
 
-// Limits of a rule's WhenSilent.
+// These constants limit the replugs that a rule's WhenSilent triggers.
 const (
 	replugsPerHour = 3
-	// replugPause is the least time between two replugs; a longer Expect replaces it.
+	// replugPause is the minimum time between two replugs. If the rule's Expect is longer, that applies instead.
 	replugPause = 30 * time.Second
-	// bootloaderTime is how long after a reset, or a change of baud rate or modem lines, a
-	// bootloader may be at work. It is silent, and a loss of power may ruin the firmware.
+	// bootloaderTime is how long a bootloader may be active after a reset, or after a change of baud rate or modem
+	// lines. A bootloader is silent, and cutting its power may corrupt the firmware.
 	bootloaderTime = 10 * time.Minute
 )
 
-// silence notices that a device sends nothing. It only counts what passes the port, and writes
-// nothing. Its clock stands still while the port is closed, or while its reader waits for a consumer.
+// silence detects a device that has stopped sending. It only observes the port's traffic, and writes nothing. Time
+// does not count as silence while the port is closed, or while the pump waits for a consumer.
 type silence struct {
-	changed chan struct{} // signals watch
+	changed chan struct{} // wakes watch
 
 	mu             sync.Mutex
-	expect         time.Duration // 0: none
-	alwaysResponds bool          // the device always answers
-	mayReplug      bool          // it is replugged when it is silent
+	expect         time.Duration // longest normal silence, from the rule's Expect; 0 if there is no limit
+	alwaysResponds bool          // the profile says that the device responds to every command
+	mayReplug      bool          // the device may be replugged when it is silent
 
-	openedAt    time.Time // of the port; zero: it is closed
-	closedAt    time.Time
-	lastByteAt  time.Time // the last byte, or the start of the clock; later by the time that the port was closed
-	delivering  bool      // the reader waits for a consumer
-	writes      int       // since the last byte, up to unansweredWrites
-	lastWriteAt time.Time // the last that counted
-	disturbedAt time.Time // see bootloaderTime
-	resetAt     time.Time // see noteReset
-	hasWritten  bool      // since the port was opened
+	openedAt time.Time // when the port was opened; zero while it is closed
+	closedAt time.Time
+	// lastByteAt is the time of the last byte from the device, or the start of the measurement. It is moved
+	// forward by any time during which the port was closed.
+	lastByteAt  time.Time
+	delivering  bool      // the pump is delivering bytes, and may be waiting for a consumer
+	writes      int       // number of writes since the last byte from the device, up to unansweredWrites
+	lastWriteAt time.Time // time of the last write that was counted in writes
+	disturbedAt time.Time // time of the last event that may have started a bootloader; see disturb
+	resetAt     time.Time // time of the last deliberate reset; see noteReset
+	hasWritten  bool      // bytes have been written since the port was opened
 
-	why        string      // for people; empty: the device is not silent
-	replugged  []time.Time // the latest replugsPerHour, the oldest first
+	why        string      // message that explains the silence; empty if the device is not silent
+	replugged  []time.Time // times of the last replugsPerHour replugs, oldest first
 	replugging bool
-	replugErr  error // of the last replug in this silence
+	replugErr  error // error of the last replug during the current silence
 }
 
-// applySpec takes the settings from the device's rule and profile.
+// applySpec reads the settings from the device's rule and profile.
 func (s *silence) applySpec(spec Want) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +80,7 @@ func (s *silence) applySpec(spec Want) {
 	chans.Signal(s.changed)
 }
 
-// WhyNoReplug returns why the rule's WhenSilent must not or cannot act; "" if it may.
+// WhyNoReplug returns why the rule's WhenSilent must not or cannot replug the device, or "" if it may.
 func (s Want) WhyNoReplug() string {
 	for _, kind := range []string{s.Kind, s.Profile.Kind} {
 		if !profile.MayReplugUnasked(kind) {
@@ -101,7 +103,7 @@ func (s *silence) portOpened() {
 	defer s.mu.Unlock()
 	s.openedAt = time.Now()
 	if s.openedAt.Sub(s.closedAt) > redialGrace {
-		s.writes = 0 // it was unplugged, and may answer now
+		s.writes = 0 // the device was unplugged, and may respond now
 	}
 	s.lastByteAt = s.lastByteAt.Add(s.openedAt.Sub(s.closedAt))
 	chans.Signal(s.changed)
@@ -116,7 +118,7 @@ func (s *silence) portClosed() {
 	chans.Signal(s.changed)
 }
 
-// noteBytes notes that the device has sent bytes. delivered follows when the port is read again.
+// noteBytes records that the device has sent bytes. The pump calls delivered before it reads the port again.
 func (s *silence) noteBytes() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,7 +158,8 @@ func (s *silence) noteWrite(p []byte) {
 	}
 }
 
-// discountOutage notes that the device could not be reached for the last d, so its silence in that time says nothing.
+// discountOutage records that the device was unreachable for the last d, so that this time does not count as
+// silence.
 func (s *silence) discountOutage(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -166,23 +169,24 @@ func (s *silence) discountOutage(d time.Duration) {
 	chans.Signal(s.changed)
 }
 
-// disturb notes a reset, or a change of baud rate or modem lines.
+// disturb records a reset, or a change of baud rate or modem lines. Each of these may start a bootloader.
 func (s *silence) disturb() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.disturbedAt = time.Now()
 }
 
-// noteReset notes a deliberate reset, break or change of modem lines. Unlike disturb, it leaves out what any
-// restart of a program may do: set the baud rate, and move DTR and RTS by closing and opening the port.
+// noteReset records a deliberate reset, break or change of modem lines. Unlike disturb, it is not called for the
+// side effects of restarting a program: setting the baud rate, and changing DTR and RTS by closing and opening the
+// port.
 func (s *silence) noteReset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.resetAt = time.Now()
 }
 
-// suggestsStall reports whether the device should have sent something since the port was opened, and no
-// bootloader explains its silence. It does not wait for answerTimeout, because a program may restart sooner.
+// suggestsStall reports whether the device should have sent something since the port was opened, and no bootloader
+// explains its silence. It does not wait for responseTimeout, because a program may restart sooner.
 func (s *silence) suggestsStall() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -195,7 +199,7 @@ func (s *silence) suggestsStall() bool {
 	return isUnanswered || isOverdue
 }
 
-// noteReplug is Device.NoteReplug.
+// noteReplug implements Device.NoteReplug.
 func (s *silence) noteReplug() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -207,8 +211,8 @@ func (s *silence) noteReplug() {
 	chans.Signal(s.changed)
 }
 
-// evaluate updates why. It reports whether that has changed, whether to replug the device now, and when
-// to judge again; zero: after a signal.
+// evaluate updates s.why. It returns whether s.why has changed, whether to replug the device now, and when to
+// evaluate again. If next is zero, the caller only needs to wait for s.changed.
 func (s *silence) evaluate() (changed, replug bool, next time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -224,7 +228,7 @@ func (s *silence) evaluate() (changed, replug bool, next time.Time) {
 	}
 	switch {
 	case s.openedAt.IsZero():
-		return false, false, next // a gateway that closes idle connections stays silent
+		return false, false, next // keep the result, so that a gateway that closes idle connections still counts as silent
 	case s.expect > 0 && isDue(s.lastByteAt.Add(s.expect)):
 		why = fmt.Sprintf("it has sent nothing for more than %v", s.expect)
 	case s.writes == unansweredWrites && s.alwaysResponds && isDue(s.lastWriteAt.Add(responseTimeout)):
@@ -241,7 +245,7 @@ func (s *silence) evaluate() (changed, replug bool, next time.Time) {
 	return changed, replug, next
 }
 
-// nextReplugLocked returns the earliest time for a replug. mu is held.
+// nextReplugLocked returns the earliest time for a replug. The caller holds mu.
 func (s *silence) nextReplugLocked() time.Time {
 	limits := []time.Time{s.lastByteAt.Add(s.expect)}
 	if !s.disturbedAt.IsZero() {
@@ -256,8 +260,8 @@ func (s *silence) nextReplugLocked() time.Time {
 	return slices.MaxFunc(limits, time.Time.Compare)
 }
 
-// watch calls onChange when the device falls silent or speaks again, and doReplug as its rule says,
-// until ctx is done.
+// watch calls onChange when the device becomes silent or starts sending again. It calls doReplug when the rule
+// requires a replug. It runs until ctx is done.
 func (s *silence) watch(ctx context.Context, onChange func(), doReplug func() error) {
 	for ctx.Err() == nil {
 		changed, replug, next := s.evaluate()
@@ -284,14 +288,14 @@ func (s *silence) watch(ctx context.Context, onChange func(), doReplug func() er
 	}
 }
 
-// whySilent returns why the device counts as silent, "" if it does not.
+// whySilent returns why the device counts as silent, or "" if it does not.
 func (s *silence) whySilent() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.why
 }
 
-// notes is Device.SilenceNotes.
+// notes implements Device.SilenceNotes.
 func (s *silence) notes(spec *Want) (never, current string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -317,11 +321,11 @@ const zwaveACK, zwaveNAK, zwaveCAN = 0x06, 0x15, 0x18
 const (
 	ashFlag, ashEscape, ashCancel = 0x7e, 0x7d, 0x1a
 	ashTypeMask, ashAckOrNak      = 0xc0, 0x80
-	ashAckSize                    = 3 // without escapes and flag
+	ashAckSize                    = 3 // bytes, not counting escapes and the flag
 )
 
-// onlyAcknowledges reports whether p has nothing but acknowledgements of Z-Wave or ASH. A radio
-// answers none of them.
+// onlyAcknowledges reports whether p contains only Z-Wave or ASH acknowledgements. A radio does not respond to
+// those.
 func onlyAcknowledges(p []byte) bool {
 	for len(p) > 0 {
 		switch first := p[0]; {

@@ -8,36 +8,38 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// Want says how a device shall run.
+// Want describes the desired state of a device: its name, its hardware and its rule.
 type Want struct {
-	Name      string       // of the device, without its node
-	Stick     int          // number of the hardware; each stick has its own while the process lives
+	Name      string       // device name, without the host
+	Stick     int          // identifies the hardware; unique for each stick during the life of the process
 	Kind      string       // "zwave", "serial", ...
-	Rule      profile.Rule // completed from the profile
+	Rule      profile.Rule // the rule, with defaults filled in from the profile
 	Profile   profile.Profile
-	Labels    map[string]string // the node's; not changed in place
+	Labels    map[string]string // the host's labels; the map is never modified
 	Candidate profile.Candidate
 	Present   bool // the hardware is plugged in
-	// Bootloader is the tty as the kernel lists it, while a bootloader stands in for Candidate; else zero.
+	// Bootloader is the tty as the kernel lists it while the stick appears as a bootloader instead of as
+	// Candidate. Otherwise it is zero.
 	Bootloader profile.Candidate
 	Limit      Limit
 }
 
-// Limit explains why Want.Rule admits fewer hosts than the configuration lists. It affects only the text of a refusal.
+// Limit explains why a device's rule admits fewer hosts than the configuration lists. It affects only the text of
+// a refusal.
 type Limit struct {
-	Listed profile.Rule // has the configured allow and allow_read; zero: all hosts
-	Cause  string       // empty: there is no such limit
+	Listed profile.Rule // holds allow and allow_read as configured; the zero value allows all hosts
+	Cause  string       // reason for the limit; empty if there is no limit
 }
 
 // Openable reports whether there is a port that may be opened.
 func (s Want) Openable() bool { return s.Present && s.Candidate.Skip == "" }
 
-// port says how the port is to be opened.
+// port returns the parameters for opening the port.
 func (s Want) port() PortSpec {
 	return PortSpec{Path: s.Candidate.Path, Line: s.Rule.Line, DTR: s.Rule.DTR, RTS: s.Rule.RTS, RS485: s.Rule.RS485}
 }
 
-// ruleLine returns the line settings of the rule; zero for a Modbus TCP server, which has none.
+// ruleLine returns the rule's line settings. They are zero for a Modbus TCP server, which has none.
 func (s *Want) ruleLine() line.Settings {
 	if s.isModbusServer() {
 		return line.Settings{}
@@ -49,7 +51,7 @@ func (s *Want) isShared() bool  { return s.Rule.Busy == profile.BusyShare }
 func (s *Want) isModbus() bool  { return s.Rule.Protocol == profile.ProtocolModbus }
 func (s *Want) isGateway() bool { return profile.IsGateway(s.Candidate.Path) }
 
-// isRawGateway reports whether the device is behind a gateway that carries only bytes.
+// isRawGateway reports whether the device is behind a gateway that carries only data, without RFC 2217.
 func (s *Want) isRawGateway() bool {
 	if !s.isGateway() {
 		return false
@@ -75,10 +77,10 @@ func (s *Want) recipe(name string) ([]profile.Step, error) {
 	return r.Steps, nil
 }
 
-// PortSpec is how a port is to be opened.
+// PortSpec holds the parameters for opening a port.
 type PortSpec struct {
 	Path string
-	// Line are the line settings; the zero value means 115200n81.
+	// Line holds the line settings. The zero value means 115200n81.
 	Line line.Settings
 	// DTR and RTS are set once after the open. The zero value leaves them on, as Linux
 	// does.

@@ -10,12 +10,12 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// usersPause is the shortest time between two messages about the other users of the
-// device. Sessions may come and go a thousand times a second.
+// usersPause is the minimum time between two updates of the list of users. Sessions may start and end a thousand
+// times a second.
 const usersPause = 500 * time.Millisecond
 
-// announceUsers tells each consumer which others use the device, whenever that changes. It
-// runs until ctx is done.
+// announceUsers sends each consumer the list of the device's other users, whenever that list changes. It runs
+// until ctx is done.
 func announceUsers(ctx context.Context, set *leaseSet, nameOf func(identity.NodeID) string) {
 	for {
 		leases, changed := set.watch()
@@ -30,8 +30,8 @@ func announceUsers(ctx context.Context, set *leaseSet, nameOf func(identity.Node
 	}
 }
 
-// sendUserLists sends each consumer the names of the others, if they have changed. It
-// reports whether it sent anything. Only tellUsers calls it.
+// sendUserLists sends each consumer the names of the other users, if they have changed. It reports whether it sent
+// anything. Only announceUsers calls it.
 func sendUserLists(leases []*lease, nameOf func(identity.NodeID) string) (sent bool) {
 	names := make([]string, len(leases))
 	for i, l := range leases {
@@ -49,8 +49,8 @@ func sendUserLists(leases []*lease, nameOf func(identity.NodeID) string) (sent b
 	return sent
 }
 
-// joinOthers joins the names, except the one at self. The text fits into a control: if there
-// are too many names, it ends with "and 7 more".
+// joinOthers joins all names except the one at index self. The result fits into a control: if there are too many
+// names, it ends with a count, such as "and 7 more".
 func joinOthers(names []string, self int) string {
 	const room = session.MaxText - len(" and 99 more")
 	var text []byte

@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// View returns the device as the registry shall show it.
+// View returns the device's entry for the registry.
 func (d *Device) View() registry.Device {
 	port := d.slot.Current()
 	spec := d.spec()
@@ -43,9 +43,11 @@ func (d *Device) View() registry.Device {
 		v.State, v.Detail = registry.StateAway, registry.DetailUnplugged+held
 	case port == nil && why.away:
 		v.State, v.Detail = registry.StateAway, why.text+held
-	case port == nil && why.busy: // User stays empty: it is a program of this machine
+	case port == nil && why.busy: // a local program has the port, so User stays empty
 		v.State, v.Detail = registry.StateInUse, why.text
-		if spec.Rule.IsRestricted() { // all members get the Detail; a listed one learns the name when it opens
+		// Every member can read Detail, so hide the program's name. An allowed host learns the name when it tries
+		// to open the device.
+		if spec.Rule.IsRestricted() {
 			v.Detail = "in use by another program on its host"
 		}
 	case port == nil && why.text != "":
@@ -64,7 +66,7 @@ func (d *Device) View() registry.Device {
 	if len(readers) > 0 && v.Detail == "" {
 		v.Detail = fmt.Sprintf("monitored by %d", len(readers))
 	}
-	note := "" // on line settings that may not be in force
+	note := "" // warns of line settings that may not be in force
 	if c, ok := port.(*gateway.ComPort); ok && c.IsUnconfirmed() {
 		note = "the gateway has not confirmed its line settings"
 	} else if spec.isRawGateway() {
@@ -85,23 +87,23 @@ func hardwareOf(c profile.Candidate) registry.Hardware {
 	return c.Hardware
 }
 
-// SessionStatus is one session on one of this node's devices.
+// SessionStatus describes one session on one of this host's devices.
 type SessionStatus struct {
 	ID     session.ID
 	Device string
 	Peer   identity.NodeID
 	Kind   string        // "pty", "tcp", "console"
-	User   string        // on the consumer's machine, for people; empty: its agent
-	Age    time.Duration // since the session began
+	User   string        // user on the consumer's host, for display; empty for that host's agent
+	Age    time.Duration // time since the session began
 	// Connected is false while the session is held without a stream.
 	Connected      bool
-	Line           line.Settings // in force
-	Modem          string        // modem lines of the device that are on; empty: not known
+	Line           line.Settings // line settings in force
+	Modem          string        // the device's modem lines that are on; empty if unknown
 	Sent, Received uint64        // bytes to and from the consumer
 	Resumed        int           // how many times the session was resumed
-	Gaps           int           // of both directions
-	Lost           uint64        // most bytes that the gaps may have
-	RoundTrip      time.Duration // to the consumer; 0: not measured yet
+	Gaps           int           // number of gaps, in both directions
+	Lost           uint64        // upper bound on the bytes lost in these gaps
+	RoundTrip      time.Duration // round-trip time to the consumer; 0 if not measured yet
 	ReadOnly       bool
 }
 
@@ -127,11 +129,11 @@ func (d *Device) Sessions() []SessionStatus {
 	return all
 }
 
-// Totals are what a device has carried since it was published.
+// Totals counts a device's traffic and losses since it was published.
 type Totals struct {
 	FromDevice, ToDevice uint64 // bytes read from its port and written to it
-	Gaps                 int    // of all sessions
-	Lost                 uint64 // most bytes that the gaps may have
+	Gaps                 int    // number of gaps in all sessions
+	Lost                 uint64 // upper bound on the bytes lost in these gaps
 }
 
 func (t *Totals) addLosses(more Totals) {
@@ -139,18 +141,18 @@ func (t *Totals) addLosses(more Totals) {
 	t.Lost += more.Lost
 }
 
-// Totals returns what the device has carried so far.
+// Totals returns the device's traffic and losses so far.
 func (d *Device) Totals() Totals {
 	t := d.leases.losses()
 	t.FromDevice, t.ToDevice = d.fromPort.Load(), d.toPort.Load()
 	return t
 }
 
-// Units returns the counts of each Modbus unit that had a request, by ascending number.
+// Units returns the counts of each Modbus unit that has had a request, sorted by unit address.
 func (d *Device) Units() []UnitTotals { return d.bus.totals() }
 
-// Unprotected returns the nodes whose programs can get late Modbus answers, because they are of
-// an older version.
+// Unprotected returns the hosts whose programs can receive late Modbus responses, because those hosts run an older
+// version.
 func (d *Device) Unprotected() (nodes []identity.NodeID) {
 	for _, l := range d.leases.all() {
 		m, isMaster := l.role.(*master)
@@ -163,7 +165,8 @@ func (d *Device) Unprotected() (nodes []identity.NodeID) {
 	return nodes
 }
 
-// ThinProblem returns "cause; next step" if the line to a consumer is too thin, else "".
+// ThinProblem returns "cause; next step" if the link to a consumer is too slow for the traffic. Otherwise it
+// returns "".
 func (d *Device) ThinProblem() string {
 	for _, l := range d.leases.all() {
 		stats, _ := l.link.View()
@@ -174,8 +177,8 @@ func (d *Device) ThinProblem() string {
 	return ""
 }
 
-// GatewayProblem returns a code and "cause; next step" while a gateway is away, is in the wrong Modbus mode,
-// is unsteady or does not carry out settings, else "".
+// GatewayProblem returns a code and "cause; next step" if the gateway is unavailable, is in the wrong Modbus mode,
+// keeps disconnecting or does not apply settings. Otherwise the text is empty.
 func (d *Device) GatewayProblem() (problem.Code, string) {
 	code, text := d.portManager.gatewayProblem()
 	if mode := d.bus.modeProblem(); mode != "" && code != problem.GatewayAway && code != problem.GatewayKept {
@@ -187,7 +190,7 @@ func (d *Device) GatewayProblem() (problem.Code, string) {
 	return code, text
 }
 
-// HUPCLProblem returns "cause; what to do" if the last PTY or RFC 2217 port that has used the device can't carry out
+// HUPCLProblem returns "cause; next step" if the last PTY or RFC 2217 port that used the device does not support
 // the rule key hupcl. Otherwise it returns "".
 func (d *Device) HUPCLProblem() string {
 	peer := d.arbiter.peerWithoutHUPCL()
@@ -197,8 +200,8 @@ func (d *Device) HUPCLProblem() string {
 	return fmt.Sprintf("DTR and RTS stay on when a program on host %s closes it, since that host's SerialSpan does not support hupcl; update it there, or set hupcl: off in the device's rule", d.config.NameOf(peer))
 }
 
-// SilenceNotes returns what people should know of the rule's WhenSilent. never says why it has no
-// effect. meanwhile says what it does about a silence that lasts. Both may be empty.
+// SilenceNotes returns two messages about the rule's WhenSilent. never explains why the key has no effect. current
+// explains why the device is not being replugged right now. Either may be empty.
 func (d *Device) SilenceNotes() (never, current string) {
 	return d.silence.notes(d.spec())
 }

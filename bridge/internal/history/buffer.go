@@ -9,23 +9,25 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Buffer keeps the newest events of a device's port, in memory, for monitors that ask
-// for the past. With keep_history, the records of earlier runs come first. The zero value keeps nothing.
+// Buffer keeps the most recent events of a device's port in memory. If a Store has loaded records of earlier runs,
+// they come first. The zero value keeps nothing until Resize is called. A Buffer is safe for concurrent use.
+//
+// An offset counts the bytes of all records that were ever added, including dropped ones:
 //
 //	dropped ──▶│ records, oldest first │◀── added
 //	           start                 start + len(records)
 type Buffer struct {
 	mu       sync.Mutex
-	size     int           // most bytes of records
-	began    time.Time     // time zero of the records
+	size     int           // maximum length of records, in bytes
+	began    time.Time     // the times of this run's records are relative to this time
 	records  []byte        // whole records of package capture
-	start    uint64        // offset of records[0]: how many bytes were dropped
-	added    chan struct{} // closed when records are added; nil: nobody waits
-	past     []pastRun     // the oldest first; each has a record at least
-	onChange func()        // called when a record for the file is added; nil: there is no file
+	start    uint64        // offset of records[0], which is the number of bytes dropped
+	added    chan struct{} // closed when records are added; nil if no reader is waiting
+	past     []pastRun     // earlier runs that still have records, oldest first
+	onChange func()        // called when a record for the file is added; nil if there is no file
 }
 
-// Resize changes how many bytes are kept; 0 switches the history off.
+// Resize sets the maximum size in bytes, and drops the oldest records if necessary. 0 disables the history.
 func (h *Buffer) Resize(size int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -36,7 +38,7 @@ func (h *Buffer) Resize(size int) {
 	h.dropLocked(size)
 }
 
-// MoveFrom moves the records of old to h, which nobody uses yet. From then on old keeps nothing.
+// MoveFrom moves old's records to h, which must not be in use yet. Afterwards old keeps nothing.
 func (h *Buffer) MoveFrom(old *Buffer) {
 	old.mu.Lock()
 	defer old.mu.Unlock()
@@ -51,7 +53,7 @@ func (h *Buffer) MoveFrom(old *Buffer) {
 	h.Resize(h.size)
 }
 
-// Add keeps an event.
+// Add appends an event, and sets its time to now. If the buffer is full, it drops the oldest records.
 func (h *Buffer) Add(e capture.Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -61,7 +63,7 @@ func (h *Buffer) Add(e capture.Event) {
 	e.At = time.Since(h.began)
 	h.records = capture.Append(h.records, e)
 	if len(h.records) > h.size {
-		h.dropLocked(h.size / 4 * 3) // a quarter at once, since it moves the rest
+		h.dropLocked(h.size / 4 * 3) // drop a quarter at a time, because each drop copies the remaining records
 	}
 	if h.added != nil {
 		close(h.added)
@@ -72,27 +74,28 @@ func (h *Buffer) Add(e capture.Event) {
 	}
 }
 
-// setOnChange sets the function that is called for each record that goes into the file. It must not block.
+// setOnChange sets the function that is called for each record that belongs in the file. That function must not
+// block.
 func (h *Buffer) setOnChange(changed func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.onChange = changed
 }
 
-// bounds returns the offset of the first record, and that of the end.
+// bounds returns the offset of the first record, and the offset after the last.
 func (h *Buffer) bounds() (start, end uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.start, h.start + uint64(len(h.records))
 }
 
-// dropLocked drops the oldest records until at most size bytes are left. mu is held.
+// dropLocked drops the oldest records until at most size bytes are left. The caller holds mu.
 func (h *Buffer) dropLocked(size int) {
 	cut := 0
 	for len(h.records)-cut > size {
 		_, n, err := capture.Decode(h.records[cut:])
 		if n == 0 || err != nil {
-			break // impossible: add wrote the records
+			break // cannot happen, because this package encoded the records
 		}
 		cut += n
 	}
@@ -105,8 +108,8 @@ func (h *Buffer) dropLocked(size int) {
 	}
 }
 
-// find returns the offset of the first record that is not older than age, and that of the end.
-// The times of the runs count from age ago.
+// find returns the offset of the first record that is not older than age, and the offset after the last record. It
+// also returns the runs, placed on a timeline whose zero is age ago.
 func (h *Buffer) find(age time.Duration) (first, end uint64, runs []placedRun) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -125,9 +128,9 @@ func (h *Buffer) find(age time.Duration) (first, end uint64, runs []placedRun) {
 	return h.start + uint64(at), h.start + uint64(len(h.records)), runs
 }
 
-// next returns records from an offset on, but none from limit on, and the offset after them. If
-// there are none yet, added is closed when there are. If the record at from was dropped, it
-// returns no records, and lost is true.
+// next returns a chunk of the records between the offsets from and limit, and the offset after that chunk. If
+// there are no records yet, added is closed when some arrive. If the record at from was dropped, next returns no
+// records, lost is true, and after is the offset of the oldest record.
 func (h *Buffer) next(from, limit uint64) (records []byte, after uint64, lost bool, added <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

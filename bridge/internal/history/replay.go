@@ -6,9 +6,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/capture"
 )
 
-// Replay sends the history, and then each new event, until the session
-// ends. A slow monitor misses only what the history has dropped before it was sent; that
-// is a gap.
+// Replay calls send with the events that are not older than since, then with a capture.Live event, and then with
+// each new event. Event times are relative to the start of that period. Replay returns when send returns false, or
+// when done is closed while it waits for events. A slow receiver misses only the events that the buffer drops
+// before they are sent, and gets a gap in their place.
 func (h *Buffer) Replay(since time.Duration, done <-chan struct{}, send func(capture.Event) bool) {
 	at, end, runs := h.find(since)
 	for isLive := false; ; {
@@ -39,7 +40,7 @@ func (h *Buffer) Replay(since time.Duration, done <-chan struct{}, send func(cap
 		for at = after; len(records) > 0; {
 			e, n, err := capture.Decode(records)
 			if n == 0 || err != nil {
-				return // impossible: history.add wrote them
+				return // cannot happen, because this package encoded the records
 			}
 			e.At += runs[0].shift
 			if !send(e) {

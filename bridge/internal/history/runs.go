@@ -10,16 +10,16 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// pastRun is an earlier run of the agent, whose records a history has loaded from its file. Their
-// order is that of the file. The wall clock only gives them times to show.
+// pastRun is an earlier run of the agent, whose records were loaded from the file. The file determines the order
+// of the runs. The wall clock is only used for the times that are displayed.
 type pastRun struct {
 	id    uint64
-	began int64         // time zero of its records, in nanoseconds since 1970
-	last  time.Duration // time of its last record
-	end   uint64        // offset in the history after its last record
+	began int64         // start of the run, in nanoseconds since 1970
+	last  time.Duration // time of the run's last record, relative to began
+	end   uint64        // offset in the buffer after the run's last record
 }
 
-// addPast adds records of an earlier run. All calls come before the first of add.
+// addPast adds records of an earlier run. It must not be called after the first call to Add.
 func (h *Buffer) addPast(run pastRun, records []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -36,7 +36,7 @@ func (h *Buffer) addPast(run pastRun, records []byte) {
 	}
 }
 
-// wallBegin returns time zero of this run's records in nanoseconds since 1970, as the wall clock says now.
+// wallBegin returns the start of this run in nanoseconds since 1970, according to the current wall clock.
 func (h *Buffer) wallBegin() int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -48,18 +48,19 @@ func (h *Buffer) wallBeginLocked() int64 {
 	return now.UnixNano() - int64(now.Sub(h.began))
 }
 
-// placedRun is a run on the time line of a monitor.
+// placedRun is a run with its position on a monitor's timeline.
 type placedRun struct {
-	end       uint64        // offset after its last record
-	shift     time.Duration // turns the time of a record into that of the monitor
-	isGuessed bool          // the wall clock was wrong, then or now; its times are the latest possible
+	end       uint64        // offset after the run's last record
+	shift     time.Duration // added to a record's time to get the time on the monitor's timeline
+	isGuessed bool          // the wall clock was or is wrong, so the run is placed as late as possible
 }
 
-// place returns the runs, the oldest first and this one last. shift is that of this run, and
-// wallBegin its begin. A run ends before the next begins, whatever the wall clock says.
+// place puts the runs on a monitor's timeline. It returns them oldest first, with the current run last. shift and
+// wallBegin are the shift and the start of the current run. Each run ends before the next begins, whatever the
+// wall clock says.
 func place(past []pastRun, wallBegin int64, shift time.Duration) []placedRun {
 	runs := []placedRun{{end: math.MaxUint64, shift: shift}}
-	next := time.Duration(0) // begin of the next run, counted from that of this one
+	next := time.Duration(0) // start of the following run, relative to the start of the current run
 	for _, run := range slices.Backward(past) {
 		latest := max(next-run.last, -2*session.MaxSince)
 		began, isGuessed := latest, true
@@ -74,7 +75,7 @@ func place(past []pastRun, wallBegin int64, shift time.Duration) []placedRun {
 	return runs
 }
 
-// restartEvents returns what a monitor gets between two runs.
+// restartEvents returns the events that mark the agent's restart between two runs.
 func restartEvents(before, after placedRun) []capture.Event {
 	text := capture.RestartNote
 	if before.isGuessed {
@@ -86,14 +87,14 @@ func restartEvents(before, after placedRun) []capture.Event {
 	}
 }
 
-// storedPiece has records that go into the file, all of one run.
+// storedPiece holds records for the file that all belong to one run.
 type storedPiece struct {
-	run     pastRun // zero: this run
+	run     pastRun // zero for the current run
 	records []byte
 }
 
-// stored returns the records between two offsets that go into the file. It holds mu only briefly for
-// each piece. Records that the history has dropped are a gap.
+// stored iterates over the records between two offsets that belong in the file. It holds mu only briefly for each
+// piece. It replaces records that the buffer has dropped with a gap.
 func (h *Buffer) stored(from, to uint64) iter.Seq[storedPiece] {
 	return func(yield func(storedPiece) bool) {
 		for afterGap := false; from < to; {
@@ -105,7 +106,7 @@ func (h *Buffer) stored(from, to uint64) iter.Seq[storedPiece] {
 			from = after
 			afterGap = afterGap || lost
 			for len(records) > 0 {
-				e, n, _ := capture.Decode(records) // the history wrote them
+				e, n, _ := capture.Decode(records) // cannot fail, because this package encoded the records
 				if afterGap {
 					piece.records = appendGap(piece.records, e.At)
 					afterGap = false
@@ -123,7 +124,7 @@ func (h *Buffer) stored(from, to uint64) iter.Seq[storedPiece] {
 	}
 }
 
-// runAt returns the run of the record at an offset; zero: this run.
+// runAt returns the earlier run that contains the record at offset, or zero for the current run.
 func (h *Buffer) runAt(offset uint64) pastRun {
 	h.mu.Lock()
 	defer h.mu.Unlock()

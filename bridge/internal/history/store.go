@@ -15,51 +15,52 @@ import (
 
 // Files stores the histories of devices, each as a bounded sequence of batches.
 type Files interface {
-	// Open calls each with the stored batches of a device, the oldest first, and returns its file. It
-	// closes a file of that device that is still open.
+	// Open calls each for every stored batch of a device, oldest first, and returns the device's file. If that
+	// device already has an open file, Open closes it.
 	Open(device string, source Source, each func(batch []byte)) File
-	// Retain deletes the files of all other devices, open or not. devices has the name that each of them
-	// has from now on, by its present name. A file that gets another name is closed, and replaces
-	// the file of that name.
+	// Retain deletes the files of all devices that are not in the map, whether the files are open or not. devices
+	// maps each device's current name to its future name. A file that is renamed is closed, and replaces any file
+	// with the new name.
 	Retain(devices map[string]string)
 }
 
-// Source has the batches of a file. Calls of its functions must not overlap.
+// Source provides the batches for a file. Calls to its functions must not overlap.
 type Source struct {
-	MaxSize int64                   // of the file, in bytes
-	New     func() iter.Seq[[]byte] // the batches that follow those of the last call of New or All
-	All     func() iter.Seq[[]byte] // batches that replace the file; they fill about half of MaxSize
+	MaxSize int64                   // maximum size of the file, in bytes
+	New     func() iter.Seq[[]byte] // returns the batches that were added since the last call to New or All
+	All     func() iter.Seq[[]byte] // returns batches that replace the file's content, about half of MaxSize at most
 }
 
 // File is the open file of one device.
 type File interface {
-	// Changed says that Source.New has batches. It never blocks.
+	// Changed signals that Source.New has batches to write. It never blocks.
 	Changed()
-	// Close writes what has changed. Later calls of both methods do nothing.
+	// Close writes any pending batches. Later calls to either method do nothing.
 	Close()
 }
 
-// A batch has records of package capture from one run of the agent. Numbers are big endian.
+// A batch holds records of package capture from one run of the agent. Numbers are big endian.
 //
-//	version, 1 (1) | ID of the run (8) | number of the batch (4) | begin of the run (8) | records
+//	version, 1 (1) | ID of the run (8) | number of the batch (4) | start of the run (8) | records
 //
-// The times of the records count from the begin of the run, on the monotonic clock. The begin is in
-// nanoseconds since 1970, by the wall clock at the time of the write. The last batch of a run dates all
-// its records: a host without a battery learns the time only after its start. A missing number is a gap.
+// The times of the records are relative to the start of the run, and use the monotonic clock. The start is in
+// nanoseconds since 1970, according to the wall clock when the batch was written. The start in a run's last batch
+// applies to all of its records, because a host without a clock battery only learns the time after it boots. A
+// missing batch number indicates a gap.
 const (
 	batchVersion = 1
 	batchHeader  = 21
-	// minFileSize is the least bound of a file, in bytes: the headers need room too.
+	// minFileSize is the lowest size limit for a file, in bytes. It leaves room for the headers.
 	minFileSize = 4096
-	// clockSlack is the error of a wall clock that is not worth a write or a warning.
+	// clockSlack is the largest wall clock error that causes neither a write nor a warning.
 	clockSlack = 5 * time.Second
-	// The reads of gatherTime share a record in the file, until it has maxGathered bytes. A UART hands
-	// over each byte alone, and the header of a record has 11 bytes.
+	// Reads within coalesceTime share one record in the file, of up to maxCoalesced bytes. This saves space,
+	// because a UART delivers each byte separately, and a record's header has 11 bytes.
 	coalesceTime = 20 * time.Millisecond
 	maxCoalesced = 256
 )
 
-// isStored reports whether an event goes into the file: only the device's bytes, and their gaps.
+// isStored reports whether an event belongs in the file. Only bytes from the device and gaps in them do.
 func isStored(e capture.Event) bool {
 	return e.Kind == capture.FromDevice || (e.Kind == capture.Gap && e.Direction == capture.FromDevice)
 }
@@ -68,10 +69,11 @@ func appendGap(records []byte, at time.Duration) []byte {
 	return capture.Append(records, capture.Event{Kind: capture.Gap, At: at, Direction: capture.FromDevice, Unknown: true})
 }
 
-// coalesce joins the records of the device's bytes that follow each other closely. They get the time of the first.
+// coalesce merges records of bytes from the device that follow each other closely. A merged record has the time of
+// its first part.
 func coalesce(records []byte) (coalesced []byte) {
 	for len(records) > 0 {
-		first, n, _ := capture.Decode(records) // the history wrote them
+		first, n, _ := capture.Decode(records) // cannot fail, because this package encoded the records
 		first.Data = slices.Clip(first.Data)
 		records = records[n:]
 		for first.Kind == capture.FromDevice && len(records) > 0 {
@@ -87,26 +89,28 @@ func coalesce(records []byte) (coalesced []byte) {
 	return coalesced
 }
 
-// Store copies a history to its file, while the rule has keep_history.
+// Store copies a Buffer to a device's file. Call Open or ContinueFrom before the other methods, and Close at the
+// end.
 type Store struct {
 	buffer *Buffer
-	files  Files // nil: no history is stored
+	files  Files // nil if histories are not stored
 	device string
 	run    uint64 // ID of this run
 
-	mu     sync.Mutex // guards the next three fields; held while the file is opened or closed
+	mu     sync.Mutex // guards file, size and closed; held while the file is opened or closed
 	file   File
-	size   int // of the history when file was opened; 0: there is no file
+	size   int // size of the history when the file was opened; 0 if there is no file
 	closed bool
 
-	storedBegin atomic.Int64 // the begin of this run, as the file has it; 0: the file has nothing of this run
+	storedBegin atomic.Int64 // start of this run as last written to the file; 0 if nothing of this run was written
 
-	// Only the functions of Source use these.
-	written uint64 // offset in the history up to which the file has the records
-	number  uint32 // of the last batch
+	// Only the functions of Source use the following fields.
+	written uint64 // offset in the buffer up to which records have been passed to the file
+	number  uint32 // number of the last batch
 }
 
-// Open loads what earlier runs have stored. The history must be empty.
+// Open loads the records of earlier runs into h, which must be empty, and starts to store new records. size is the
+// size of the history in bytes. If size is 0 or files is nil, nothing is loaded or stored.
 func (f *Store) Open(h *Buffer, files Files, device string, size int) {
 	f.buffer = h
 	f.files = files
@@ -123,7 +127,8 @@ func (f *Store) Open(h *Buffer, files Files, device string, size int) {
 	}
 }
 
-// ContinueFrom is open for a history that has taken the records of another. It continues their file, which is closed.
+// ContinueFrom is like Open, but for a buffer that has taken over the records of old's buffer. It continues old's
+// file. old must be closed.
 func (f *Store) ContinueFrom(old *Store, h *Buffer, device string, size int) {
 	f.buffer = h
 	f.files = old.files
@@ -142,7 +147,7 @@ func (f *Store) sizeFor(size int) int {
 	return size
 }
 
-// Resize applies a changed rule. Whoever calls it deletes a file that is not wanted any more.
+// Resize reopens the file with a new size. If size is 0, it only closes the file, and the caller must delete it.
 func (f *Store) Resize(size int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -152,13 +157,13 @@ func (f *Store) Resize(size int) {
 	f.closeLocked()
 	f.size = f.sizeFor(size)
 	if f.size > 0 {
-		f.file = f.files.Open(f.device, f.source(), func([]byte) {}) // the history has all of it
+		f.file = f.files.Open(f.device, f.source(), func([]byte) {}) // the buffer already holds the file's records
 		f.buffer.setOnChange(f.file.Changed)
 		f.file.Changed()
 	}
 }
 
-// Close writes the rest.
+// Close writes the remaining records and closes the file.
 func (f *Store) Close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -193,7 +198,8 @@ func (f *Store) source() Source {
 	}
 }
 
-// batches returns the stored kinds of records from an offset on, without the first skip bytes of them.
+// batches encodes the records from offset from onwards that belong in the file. It omits the oldest of them, until
+// it has omitted at least skip bytes.
 func (f *Store) batches(from uint64, skip int) iter.Seq[[]byte] {
 	_, end := f.buffer.bounds()
 	f.written = end
@@ -224,7 +230,7 @@ func (f *Store) batches(from uint64, skip int) iter.Seq[[]byte] {
 	}
 }
 
-// clockWasSet reports whether the wall clock was set since the last write.
+// clockWasSet reports whether the wall clock has been changed by more than clockSlack since the last write.
 func (f *Store) clockWasSet(began int64) bool {
 	dated := f.storedBegin.Load()
 	return dated != 0 && time.Duration(began-dated).Abs() > clockSlack
@@ -239,18 +245,18 @@ func (f *Store) batch(run pastRun, records []byte) []byte {
 	return append(b, records...)
 }
 
-// batchLoader decodes the batches of a file into a history.
+// batchLoader decodes the batches of a file into a Buffer.
 type batchLoader struct {
 	buffer *Buffer
-	run    pastRun // of the last batch
+	run    pastRun // the run that the last batch belongs to
 	number uint32
 	hasRun bool
 }
 
-// load decodes a batch. It skips what it does not understand, and then adds a gap.
+// load decodes a batch. It replaces any data that it cannot decode with a gap.
 func (l *batchLoader) load(batch []byte) {
 	if len(batch) < batchHeader || batch[0] != batchVersion {
-		return // the number of the next batch shows the gap
+		return // the next batch's number reveals the gap
 	}
 	id := binary.BigEndian.Uint64(batch[1:])
 	number := binary.BigEndian.Uint32(batch[9:])
