@@ -36,7 +36,7 @@ func (c *Client) useConfig(w *agentDialer) (config use.Config, leave func()) {
 	w.client, w.changes = c, make(chan struct{}, 1)
 	incidents := &incidentPoster{client: c}
 	config, leave = use.Config{
-		Resolve: w.resolve, Look: c.look, Dial: w.dial, Report: incidents.add,
+		Resolve: w.resolve, Look: c.lookup, Dial: w.dial, Report: incidents.add,
 		Watch: func() (<-chan struct{}, func()) { return w.changes, func() {} },
 	}, func() {
 		w.leave()
@@ -63,8 +63,8 @@ func (c *Client) useConfig(w *agentDialer) (config use.Config, leave func()) {
 // RoundTripHeader comes with DeviceHeader. It has the latest round trip to the device's node, such as "1.2s".
 const RoundTripHeader = "Serialspan-Round-Trip"
 
-// agentPause is the pause after a failed attempt to reach the agent, which may be restarting.
-const agentPause = 200 * time.Millisecond
+// agentRetryDelay is the pause after a failed attempt to reach the agent, which may be restarting.
+const agentRetryDelay = 200 * time.Millisecond
 
 // agentDialer finds the device of one use and dials its node, through the agent. Each stream is a
 // request to the agent, which finds the device, dials its node, and then passes frames on.
@@ -74,15 +74,15 @@ const agentPause = 200 * time.Millisecond
 //
 // Only the goroutine of the use may call its methods. Those of its streams have no such limit.
 type agentDialer struct {
-	client  *Client
-	query   string         // the device's name, as asked for
-	keep    bool           // the session outlives this program
-	history bool           // the program reads the history, which an unplugged device has too
-	isFirst bool           // the next request is the first, and its refusal ends the use
-	changes chan struct{}  // signals that another attempt may succeed now
-	found   *request       // from resolve, for dial
-	refused net.Conn       // of the last refused request; the agent closes it when another may succeed
-	waiting sync.WaitGroup // goroutines that read refused
+	client   *Client
+	query    string          // the device's name, as asked for
+	keep     bool            // the session outlives this program
+	history  bool            // the program reads the history, which an unplugged device has too
+	isFirst  bool            // the next request is the first, and its refusal ends the use
+	changes  chan struct{}   // signals that another attempt may succeed now
+	resolved *pendingRequest // from resolve, for dial
+	refused  net.Conn        // of the last refused request; the agent closes it when another may succeed
+	readers  sync.WaitGroup  // goroutines that read refused
 
 	roundTrip time.Duration // to the device's node, from RoundTripHeader
 
@@ -90,25 +90,25 @@ type agentDialer struct {
 	held net.Conn // see nodeStream
 }
 
-// request is a request to the agent that has no final answer yet.
-type request struct {
+// pendingRequest is a request to the agent that has no final answer yet.
+type pendingRequest struct {
 	conn   net.Conn
 	reader *bufio.Reader
 }
 
 func (w *agentDialer) resolve(ctx context.Context, query string) (use.Target, error) {
-	if w.found != nil {
-		w.found.conn.Close()
+	if w.resolved != nil {
+		w.resolved.conn.Close()
 	}
-	r, d, err := w.ask(ctx, url.Values{"device": {cmp.Or(query, w.query)}})
-	w.found = r
+	r, d, err := w.sendRequest(ctx, url.Values{"device": {cmp.Or(query, w.query)}})
+	w.resolved = r
 	target := targetOf(d)
 	target.RoundTrip = w.roundTrip
 	return target, err
 }
 
-// look is use.Config.Look. It opens no stream.
-func (c *Client) look(ctx context.Context, query string) (use.Target, error) {
+// lookup is use.Config.Look. It opens no stream.
+func (c *Client) lookup(ctx context.Context, query string) (use.Target, error) {
 	found, err := c.Resolve(ctx, query)
 	return targetOf(found.Device), err
 }
@@ -125,22 +125,22 @@ func targetOf(d Device) use.Target {
 // dial continues the request of resolve. If resolve failed, package use resumes a session at the node
 // that had it, and dial makes a request for that node.
 func (w *agentDialer) dial(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
-	r := w.found
-	w.found = nil
+	r := w.resolved
+	w.resolved = nil
 	if r == nil {
 		var err error
-		if r, _, err = w.ask(ctx, url.Values{"device": {w.query}, "node": {owner.String()}}); err != nil {
+		if r, _, err = w.sendRequest(ctx, url.Values{"device": {w.query}, "node": {owner.String()}}); err != nil {
 			return nil, err
 		}
 	}
-	if _, err := w.answer(ctx, r, http.StatusSwitchingProtocols); err != nil {
+	if _, err := w.awaitResponse(ctx, r, http.StatusSwitchingProtocols); err != nil {
 		return nil, err
 	}
-	return &nodeStream{Conn: r.conn, reader: r.reader, dialer: w}, nil
+	return &ownerStream{Conn: r.conn, reader: r.reader, dialer: w}, nil
 }
 
-// ask sends a request, and returns when the agent has found the device.
-func (w *agentDialer) ask(ctx context.Context, query url.Values) (*request, Device, error) {
+// sendRequest sends a request, and returns when the agent has found the device.
+func (w *agentDialer) sendRequest(ctx context.Context, query url.Values) (*pendingRequest, Device, error) {
 	var device Device
 	if w.refused != nil {
 		w.refused.Close()
@@ -157,11 +157,11 @@ func (w *agentDialer) ask(ctx context.Context, query url.Values) (*request, Devi
 	}
 	conn, err := w.client.dial(ctx)
 	if err != nil {
-		time.AfterFunc(agentPause, w.changed)
-		return nil, device, w.client.failure(err)
+		time.AfterFunc(agentRetryDelay, w.signalRetry)
+		return nil, device, w.client.connectionError(err)
 	}
 	conn = quickConn(conn)
-	r := &request{conn, bufio.NewReader(conn)}
+	r := &pendingRequest{conn, bufio.NewReader(conn)}
 	post, err := http.NewRequest(http.MethodPost, "http://agent/v1/sessions?"+query.Encode(), nil)
 	if err == nil {
 		post.Header.Set("Connection", "Upgrade")
@@ -170,9 +170,9 @@ func (w *agentDialer) ask(ctx context.Context, query url.Values) (*request, Devi
 	}
 	if err != nil {
 		conn.Close()
-		return nil, device, w.client.failure(err)
+		return nil, device, w.client.connectionError(err)
 	}
-	header, err := w.answer(ctx, r, http.StatusEarlyHints)
+	header, err := w.awaitResponse(ctx, r, http.StatusEarlyHints)
 	if err != nil {
 		return nil, device, err
 	}
@@ -184,38 +184,38 @@ func (w *agentDialer) ask(ctx context.Context, query url.Values) (*request, Devi
 	return r, device, nil
 }
 
-// answer waits for an answer with this status. Any other status is an error. Then the agent closes
+// awaitResponse waits for an answer with this status. Any other status is an error. Then the agent closes
 // the connection when another attempt may succeed.
-func (w *agentDialer) answer(ctx context.Context, r *request, status int) (http.Header, error) {
+func (w *agentDialer) awaitResponse(ctx context.Context, r *pendingRequest, status int) (http.Header, error) {
 	stop := context.AfterFunc(ctx, func() { r.conn.SetDeadline(time.Unix(1, 0)) })
 	response, err := http.ReadResponse(r.reader, nil)
-	var told error
+	var refusal error
 	if err == nil && response.StatusCode != status {
-		told = errorOf(response.StatusCode, response.Body)
+		refusal = errorOf(response.StatusCode, response.Body)
 	}
 	if !stop() {
 		r.conn.Close()
-		w.changed() // no further pause: the attempt took long enough
+		w.signalRetry() // no further pause: the attempt took long enough
 		return nil, context.Cause(ctx)
 	}
 	if err != nil {
 		r.conn.Close()
-		return nil, w.client.failure(err)
+		return nil, w.client.connectionError(err)
 	}
-	if told == nil {
+	if refusal == nil {
 		return response.Header, nil
 	}
 	w.refused = r.conn
-	w.waiting.Go(func() {
+	w.readers.Go(func() {
 		defer r.conn.Close()
 		if _, err := io.Copy(io.Discard, response.Body); err == nil {
-			w.changed()
+			w.signalRetry()
 		}
 	})
-	return nil, told
+	return nil, refusal
 }
 
-func (w *agentDialer) changed() {
+func (w *agentDialer) signalRetry() {
 	chans.Signal(w.changes)
 }
 
@@ -231,36 +231,36 @@ func (w *agentDialer) hold(conn net.Conn) {
 
 // leave closes all connections, after the use.
 func (w *agentDialer) leave() {
-	if w.found != nil {
-		w.found.conn.Close()
+	if w.resolved != nil {
+		w.resolved.conn.Close()
 	}
 	if w.refused != nil {
 		w.refused.Close()
 	}
 	w.hold(nil)
-	w.waiting.Wait()
+	w.readers.Wait()
 }
 
-// nodeStream is a stream to a device's node. If its connection ends, the agent assumes that the
+// ownerStream is a stream to a device's node. If its connection ends, the agent assumes that the
 // program has died, and ends the session. So when a silent stream is closed to be replaced, its
 // connection stays open until the node has answered on the next stream.
-type nodeStream struct {
+type ownerStream struct {
 	net.Conn
-	reader   *bufio.Reader // may hold bytes that arrived with the 101
-	dialer   *agentDialer
-	answered atomic.Bool
-	closed   atomic.Bool
+	reader       *bufio.Reader // may hold bytes that arrived with the 101
+	dialer       *agentDialer
+	hasResponded atomic.Bool
+	closed       atomic.Bool
 }
 
-func (s *nodeStream) Read(p []byte) (int, error) {
+func (s *ownerStream) Read(p []byte) (int, error) {
 	n, err := s.reader.Read(p)
-	if n > 0 && !s.answered.Swap(true) {
+	if n > 0 && !s.hasResponded.Swap(true) {
 		s.dialer.hold(nil)
 	}
 	return n, err
 }
 
-func (s *nodeStream) Write(p []byte) (int, error) {
+func (s *ownerStream) Write(p []byte) (int, error) {
 	if s.closed.Load() {
 		return 0, net.ErrClosed
 	}
@@ -268,11 +268,11 @@ func (s *nodeStream) Write(p []byte) (int, error) {
 }
 
 // Close unblocks Read and Write.
-func (s *nodeStream) Close() error {
+func (s *ownerStream) Close() error {
 	if s.closed.Swap(true) {
 		return nil
 	}
-	if !s.answered.Load() {
+	if !s.hasResponded.Load() {
 		return s.Conn.Close()
 	}
 	s.dialer.hold(s.Conn)

@@ -247,7 +247,7 @@ func (s AttachmentSpec) Err() error {
 
 // Check returns the errors in s that do not depend on the machine, each with its Key.
 func (s AttachmentSpec) Check() (all []*Error) {
-	wrong := func(code Code, key, next, format string, args ...any) {
+	addError := func(code Code, key, next, format string, args ...any) {
 		err := Errorf(code, next, format, args...)
 		err.Key = key
 		all = append(all, err)
@@ -255,11 +255,11 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	name, node, at := strings.Cut(s.Device, "@")
 	named := deviceOrQuery.MatchString(s.Device) && naming.Valid(name) && (!at || naming.Valid(node))
 	if !named && !labelQuery.MatchString(s.Device) {
-		wrong(Invalid, "device", "use NAME, NAME@NODE or LABEL=VALUE,...", "%q is not a valid device name", s.Device)
+		addError(Invalid, "device", "use NAME, NAME@NODE or LABEL=VALUE,...", "%q is not a valid device name", s.Device)
 	}
 	for key := range strings.SplitSeq(s.Reset, ",") {
 		if key != "" && !slices.Contains(ResettableKeys(), key) {
-			wrong(Invalid, "reset", "choose from "+strings.Join(ResettableKeys(), ","), "%q cannot be reset", key)
+			addError(Invalid, "reset", "choose from "+strings.Join(ResettableKeys(), ","), "%q cannot be reset", key)
 		}
 	}
 	kind, ok := s.kind()
@@ -269,7 +269,7 @@ func (s AttachmentSpec) Check() (all []*Error) {
 			names = append(names, string(k.Kind))
 		}
 		last := len(names) - 1
-		wrong(Invalid, "", "set one of "+strings.Join(names[:last], ", ")+" and "+names[last], "exactly one attachment type is required")
+		addError(Invalid, "", "set one of "+strings.Join(names[:last], ", ")+" and "+names[last], "exactly one attachment type is required")
 		return all
 	}
 	key, where := string(kind.Kind), *kind.Where(&s)
@@ -277,52 +277,52 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	switch {
 	case s.Busy == "":
 	case kind.Kind == KindPTY, kind.Kind == KindUSB:
-		wrong(Invalid, "busy", shareTTY, "has no effect on a %s attachment, where programs would each get only part of the data", kind.Kind)
+		addError(Invalid, "busy", shareTTY, "has no effect on a %s attachment, where programs would each get only part of the data", kind.Kind)
 	case s.Busy != profile.BusyKick && s.Busy != profile.BusyRefuse && s.Busy != profile.BusyWait && s.Busy != profile.BusyShare:
-		wrong(Invalid, "busy", "use kick, refuse, wait or share", "%q is not supported", s.Busy)
+		addError(Invalid, "busy", "use kick, refuse, wait or share", "%q is not supported", s.Busy)
 	}
-	s.checkClients(kind, wrong)
-	s.checkModbus(wrong)
-	s.checkHangup(wrong)
+	s.checkClients(kind, addError)
+	s.checkModbus(addError)
+	s.checkHangup(addError)
 	switch zwave := line.Default(); {
 	case s.Assist == "", s.Assist == AssistZigbee:
 	case s.Assist != AssistZWave:
-		wrong(Invalid, "assist", "use zwave or zigbee, or remove it", "%q is not supported", s.Assist)
+		addError(Invalid, "assist", "use zwave or zigbee, or remove it", "%q is not supported", s.Assist)
 	case !s.Line.IsZero() && s.Line != zwave:
-		wrong(Invalid, "assist", "remove line or assist", "a Z-Wave stick uses %v, not %v", zwave, s.Line)
+		addError(Invalid, "assist", "remove line or assist", "a Z-Wave stick uses %v, not %v", zwave, s.Line)
 	}
 	if kind.file == nil {
-		switch reach, err := reachOf(where); {
+		switch exposed, err := isExposed(where); {
 		case err != nil && s.Expose && spelling.IsPort(where):
-			wrong(Invalid, key, fmt.Sprintf("use :%s for all addresses of this host, or IP:%[1]s for one", where), "with expose, the port %s needs an address", where)
+			addError(Invalid, key, fmt.Sprintf("use :%s for all addresses of this host, or IP:%[1]s for one", where), "with expose, the port %s needs an address", where)
 		case err != nil:
-			wrong(Invalid, key, "use IP:PORT such as 127.0.0.1:6639", "%q is not a valid listen address", where)
-		case reach && !s.Expose:
-			wrong(Refused, key, "use a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)", "%s would be reachable from other hosts without a password", where)
+			addError(Invalid, key, "use IP:PORT such as 127.0.0.1:6639", "%q is not a valid listen address", where)
+		case exposed && !s.Expose:
+			addError(Refused, key, "use a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)", "%s would be reachable from other hosts without a password", where)
 		}
 		return all
 	}
 	if kind.Kind == KindUSB && !s.Line.IsZero() && !isUSBLine(s.Line) {
-		wrong(Invalid, "line", "use 300 to 3000000 baud and 7 or 8 data bits, or use a pty", "a virtual USB stick does not support %v", s.Line)
+		addError(Invalid, "line", "use 300 to 3000000 baud and 7 or 8 data bits, or use a pty", "a virtual USB stick does not support %v", s.Line)
 	}
 	key += ".link"
 	if !filepath.IsAbs(where) && s.USB.Link != UsualLink {
-		wrong(Invalid, key, "use a path such as /run/serialspan/zwave", "%q is not an absolute path", where)
+		addError(Invalid, key, "use a path such as /run/serialspan/zwave", "%q is not an absolute path", where)
 	}
 	if kind.Kind == KindUnix && len(where) > maxSocketPath {
-		wrong(Invalid, key, "use a shorter path", "the socket path is %d bytes long, but the limit is %d", len(where), maxSocketPath)
+		addError(Invalid, key, "use a shorter path", "the socket path is %d bytes long, but the limit is %d", len(where), maxSocketPath)
 	}
 	for _, dir := range [...]string{"/proc", "/sys", "/dev/pts"} {
 		if where = filepath.Clean(where); where == dir || strings.HasPrefix(where, dir+"/") {
-			wrong(Refused, key, "use a path such as /run/serialspan/zwave", "%q is in %s, where only the kernel can create files", where, dir)
+			addError(Refused, key, "use a path such as /run/serialspan/zwave", "%q is in %s, where only the kernel can create files", where, dir)
 		}
 	}
 	return all
 }
 
-// reachOf reports whether other machines can reach an address to listen on. The address is
+// isExposed reports whether other machines can reach an address to listen on. The address is
 // [IP]:PORT or localhost:PORT.
-func reachOf(address string) (fromOutside bool, err error) {
+func isExposed(address string) (fromOutside bool, err error) {
 	host, port, err := net.SplitHostPort(address)
 	if err == nil {
 		_, err = strconv.ParseUint(port, 10, 16)
@@ -341,7 +341,7 @@ const (
 	// MaxGather is the longest time for which AttachmentSpec.Gather delays a byte.
 	MaxGather = 100 * time.Millisecond
 
-	greatestMaxClients = 256
+	maxClientsLimit = 256
 )
 
 // Duration is a positive time.Duration that is written as text, such as 5ms. Zero means that the
@@ -401,35 +401,35 @@ func (s Sources) prefixes() ([]netip.Prefix, error) {
 }
 
 // checkClients checks the options that say who may connect, and what clients may do and get.
-func (s AttachmentSpec) checkClients(kind AttachmentKind, wrong func(code Code, key, next, format string, args ...any)) {
+func (s AttachmentSpec) checkClients(kind AttachmentKind, addError func(code Code, key, next, format string, args ...any)) {
 	switch {
 	case s.MaxClients == 0:
-	case s.MaxClients < 0 || s.MaxClients > greatestMaxClients:
-		wrong(Invalid, "max_clients", fmt.Sprintf("use a number from 1 to %d", greatestMaxClients), "%d is not supported", s.MaxClients)
+	case s.MaxClients < 0 || s.MaxClients > maxClientsLimit:
+		addError(Invalid, "max_clients", fmt.Sprintf("use a number from 1 to %d", maxClientsLimit), "%d is not supported", s.MaxClients)
 	case !s.hasManyClients():
-		wrong(Invalid, "max_clients", "remove it, or use a port or socket with busy: share (--busy share)", "requires an attachment that accepts multiple clients")
+		addError(Invalid, "max_clients", "remove it, or use a port or socket with busy: share (--busy share)", "requires an attachment that accepts multiple clients")
 	}
 	switch _, err := s.From.prefixes(); {
 	case s.From == "":
 	case kind.address == nil:
-		wrong(Invalid, "from", "remove it; use mode and group to control access to a path", "requires a network port")
+		addError(Invalid, "from", "remove it; use mode and group to control access to a path", "requires a network port")
 	case err != nil:
-		wrong(Invalid, "from", "use addresses such as 192.168.1.7 or prefixes such as 192.168.1.0/24", "%v", err)
+		addError(Invalid, "from", "use addresses such as 192.168.1.7 or prefixes such as 192.168.1.0/24", "%v", err)
 	}
 	if s.Gather < 0 || time.Duration(s.Gather) > MaxGather {
-		wrong(Invalid, "gather", fmt.Sprintf("use up to %v, such as 5ms", MaxGather), "%v is not supported", s.Gather)
+		addError(Invalid, "gather", fmt.Sprintf("use up to %v, such as 5ms", MaxGather), "%v is not supported", s.Gather)
 	}
 	if s.Assist != "" && s.Busy == profile.BusyShare {
-		wrong(Invalid, "assist", "remove assist or busy", "supports only one program, but busy is set to share")
+		addError(Invalid, "assist", "remove assist or busy", "supports only one program, but busy is set to share")
 	}
 	switch {
 	case !s.ReadOnly:
 	case s.Assist != "":
-		wrong(Invalid, "read_only", "remove assist or read_only", "assist would acknowledge commands that are discarded")
+		addError(Invalid, "read_only", "remove assist or read_only", "assist would acknowledge commands that are discarded")
 	case !s.Line.IsZero():
-		wrong(Invalid, "read_only", "set line in the device's rule instead", "the attachment cannot set the line to %v", s.Line)
+		addError(Invalid, "read_only", "set line in the device's rule instead", "the attachment cannot set the line to %v", s.Line)
 	case s.Take == TakeForce:
-		wrong(Invalid, "read_only", "remove --take", "a read-only attachment never takes the device")
+		addError(Invalid, "read_only", "remove --take", "a read-only attachment never takes the device")
 	}
 }
 

@@ -12,23 +12,23 @@ const (
 	HangupNever  Hangup = "never"
 )
 
-// outageWord is HangupOutage as people write it.
-const outageWord Hangup = "outage"
+// hangupOutageText is HangupOutage as people write it.
+const hangupOutageText Hangup = "outage"
 
 // IsDefault reports whether h is HangupOutage, in either spelling.
-func (h Hangup) IsDefault() bool { return h == HangupOutage || h == outageWord }
+func (h Hangup) IsDefault() bool { return h == HangupOutage || h == hangupOutageText }
 
 // checkHangup checks the value of hangup, and that the attachment can carry it out.
-func (s AttachmentSpec) checkHangup(wrong func(code Code, key, next, format string, args ...any)) {
+func (s AttachmentSpec) checkHangup(addError func(code Code, key, next, format string, args ...any)) {
 	switch {
 	case s.Hangup.IsDefault():
 	case s.Hangup != HangupReplug && s.Hangup != HangupNever:
-		wrong(Invalid, "hangup", "use outage, replug or never", "%q is not supported", s.Hangup)
+		addError(Invalid, "hangup", "use outage, replug or never", "%q is not supported", s.Hangup)
 	case s.Assist != "":
-		wrong(Invalid, "hangup", "remove assist or hangup", "cannot be combined with assist, which handles outages and replugs itself")
+		addError(Invalid, "hangup", "remove assist or hangup", "cannot be combined with assist, which handles outages and replugs itself")
 	case s.Kind() == KindModbus:
-		wrong(Invalid, "hangup", "remove it", "has no effect on Modbus TCP clients, which always stay connected")
+		addError(Invalid, "hangup", "remove it", "has no effect on Modbus TCP clients, which always stay connected")
 	case s.Kind() == KindUSB:
-		wrong(Invalid, "hangup", "remove it, or use a pty", "is not supported for a virtual USB stick")
+		addError(Invalid, "hangup", "remove it, or use a pty", "is not supported for a virtual USB stick")
 	}
 }

@@ -41,7 +41,7 @@ func (p *incidentPoster) add(i use.Incident) {
 }
 
 func (p *incidentPoster) post() {
-	for all := p.take(); len(all) > 0; all = p.take() {
+	for all := p.dequeueAll(); len(all) > 0; all = p.dequeueAll() {
 		ctx, cancel := context.WithTimeout(context.Background(), incidentTimeout)
 		for _, i := range all {
 			_, _ = call[struct{}](ctx, p.client, http.MethodPost, "/v1/events", i) // the program has no use for the error
@@ -50,8 +50,8 @@ func (p *incidentPoster) post() {
 	}
 }
 
-// take empties the queue. If it was empty, the goroutine must end.
-func (p *incidentPoster) take() []use.Incident {
+// dequeueAll empties the queue. If it was empty, the goroutine must end.
+func (p *incidentPoster) dequeueAll() []use.Incident {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := p.queue

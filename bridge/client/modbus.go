@@ -11,8 +11,8 @@ import (
 // KindModbus is a port for Modbus TCP clients.
 const KindModbus Kind = session.ModbusKind
 
-// leastAnswerWithin is the least AttachmentSpec.AnswerWithin: no bus answers sooner.
-const leastAnswerWithin = 10 * time.Millisecond
+// minAnswerWithin is the least AttachmentSpec.AnswerWithin: no bus answers sooner.
+const minAnswerWithin = 10 * time.Millisecond
 
 // ModbusUnit counts the requests for one unit of a Modbus bus, since its node published the device.
 type ModbusUnit struct {
@@ -40,9 +40,9 @@ type ModbusRequests struct {
 }
 
 // checkModbus checks answer_within, and the options that a port for Modbus TCP cannot carry out.
-func (s AttachmentSpec) checkModbus(wrong func(code Code, key, next, format string, args ...any)) {
-	if within := time.Duration(s.AnswerWithin); within != 0 && (within < leastAnswerWithin || within > session.MaxAnswerWithin) {
-		wrong(Invalid, "answer_within", fmt.Sprintf("use %v to %v, a little less than the program's timeout", leastAnswerWithin, session.MaxAnswerWithin), "%v is not supported", within)
+func (s AttachmentSpec) checkModbus(addError func(code Code, key, next, format string, args ...any)) {
+	if within := time.Duration(s.AnswerWithin); within != 0 && (within < minAnswerWithin || within > session.MaxAnswerWithin) {
+		addError(Invalid, "answer_within", fmt.Sprintf("use %v to %v, a little less than the program's timeout", minAnswerWithin, session.MaxAnswerWithin), "%v is not supported", within)
 	}
 	if s.Kind() != KindModbus {
 		return
@@ -59,7 +59,7 @@ func (s AttachmentSpec) checkModbus(wrong func(code Code, key, next, format stri
 		{"assist", s.Assist != "", "applies only to Z-Wave and Zigbee sticks"},
 	} {
 		if option.isSet {
-			wrong(Invalid, option.key, "remove it", "%s", option.why)
+			addError(Invalid, option.key, "remove it", "%s", option.why)
 		}
 	}
 }

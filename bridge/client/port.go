@@ -151,11 +151,11 @@ func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*P
 			p.event(PortEvent{Kind: PortWaiting, Text: reason})
 		}
 	}
-	if err := c.open(ctx, &p.stream, portSink{sink{&p.stream}, p}, o.Take, options, p.found); err != nil {
+	if err := c.open(ctx, &p.stream, portSink{sink{&p.stream}, p}, o.Take, options, p.setTarget); err != nil {
 		return nil, portError(err)
 	}
 	p.reportState()
-	if err := p.begin(o.Mode, settings); err != nil {
+	if err := p.applyMode(o.Mode, settings); err != nil {
 		p.Close()
 		return nil, err
 	}
@@ -169,9 +169,9 @@ func (c *Client) flowOf(ctx context.Context, device string) line.Flow {
 	return settings.Flow
 }
 
-// begin sets the line settings if the session has not begun with them, as on a shared device, and then
+// applyMode sets the line settings if the session has not begun with them, as on a shared device, and then
 // DTR and RTS.
-func (p *Port) begin(mode *serial.Mode, settings line.Settings) error {
+func (p *Port) applyMode(mode *serial.Mode, settings line.Settings) error {
 	if now := p.Line(); !settings.IsZero() && !now.IsZero() && now != settings {
 		if err := p.SetLine(settings); err != nil {
 			return err
@@ -190,8 +190,8 @@ func (p *Port) begin(mode *serial.Mode, settings line.Settings) error {
 	return p.drive(line.ModemOutputs, on)
 }
 
-// found notes where the device is.
-func (p *Port) found(t use.Target) {
+// setTarget notes where the device is.
+func (p *Port) setTarget(t use.Target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stick = Device{Device: registry.Device{Name: t.Device, Hardware: t.Stick}, Node: cmp.Or(t.Node, t.Owner.Short()), NodeID: t.Owner}
@@ -315,8 +315,8 @@ func (p *Port) reportState() {
 	}
 }
 
-// gap counts lost bytes and calls event.
-func (p *Port) gap(e PortEvent) {
+// reportGap counts lost bytes and calls event.
+func (p *Port) reportGap(e PortEvent) {
 	e.Kind = PortGap
 	p.mu.Lock()
 	e.Offset = p.received
@@ -350,7 +350,7 @@ var (
 // on their way to the device: the session may end before Apply gets that control.
 func (s portSink) ControlArrived(c session.Control) {
 	if c.Kind == session.KindLoss {
-		s.port.gap(PortEvent{ToDevice: true, Lost: c.Lost, Unknown: c.Unknown})
+		s.port.reportGap(PortEvent{ToDevice: true, Lost: c.Lost, Unknown: c.Unknown})
 	}
 	s.mu.Lock()
 	s.changed.Broadcast()
@@ -361,19 +361,19 @@ func (s portSink) ControlArrived(c session.Control) {
 // Apply implements link.Sink. It counts gaps, whose place in the data matters.
 func (s portSink) Apply(_ context.Context, c session.Control) {
 	if c.Kind == session.KindGap {
-		s.port.gap(PortEvent{Lost: c.Lost, Unknown: c.Unknown})
+		s.port.reportGap(PortEvent{Lost: c.Lost, Unknown: c.Unknown})
 	}
 }
 
 // SessionBegins counts the bytes that the device sent between two sessions.
 func (s portSink) SessionBegins(afterGap bool) {
 	if afterGap {
-		s.port.gap(PortEvent{Unknown: true})
+		s.port.reportGap(PortEvent{Unknown: true})
 	}
 }
 
 // BytesLost counts the bytes for the device that were lost with a session.
-func (s portSink) BytesLost(n uint64) { s.port.gap(PortEvent{ToDevice: true, Lost: n}) }
+func (s portSink) BytesLost(n uint64) { s.port.reportGap(PortEvent{ToDevice: true, Lost: n}) }
 
 // StatusChanged reports changes of the use's status.
 func (s portSink) StatusChanged() { s.port.reportState() }

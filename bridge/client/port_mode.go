@@ -53,11 +53,11 @@ func (p *Port) Line() line.Settings { return p.use.UART().Line }
 func (p *Port) Modem() (known, on line.ModemLines) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	late := false
-	defer p.after(modemTimeout, &late).Stop()
+	expired := false
+	defer p.expireAfter(modemTimeout, &expired).Stop()
 	for {
 		now := p.use.UART()
-		if now.Known != 0 || !now.HasSignals || late || p.closed || p.over {
+		if now.Known != 0 || !now.HasSignals || expired || p.closed || p.useEnded {
 			return now.Known, now.Reported
 		}
 		p.changed.Wait()
@@ -152,7 +152,7 @@ func (p *Port) ResetOutputBuffer() error {
 
 // purge purges and returns when the device's node has done so.
 func (p *Port) purge(bits uint64) error {
-	return p.outcome("purge", p.use.Link().Purge(context.Background(), bits))
+	return p.requestError("purge", p.use.Link().Purge(context.Background(), bits))
 }
 
 // SetDTR sets the modem line Data Terminal Ready and returns when that is done. If the time between
@@ -205,7 +205,7 @@ func (p *Port) signal(verb string, c session.Control) error {
 	case p.readOnly:
 		return portError(p.readOnlyError(verb))
 	case !p.use.UART().HasSignals && p.ended(verb) == nil:
-		return portError(failed(line.ErrNoSignals, "%s device %q", verb, p.device))
+		return portError(wrapFailure(line.ErrNoSignals, "%s device %q", verb, p.device))
 	}
 	return p.request(verb, c)
 }
@@ -224,7 +224,7 @@ func (p *Port) request(verb string, c session.Control) error {
 	if refusal, ok := errors.AsType[*uart.Refusal](err); ok {
 		err = refusedError{refusal}
 	}
-	return p.outcome(verb, err)
+	return p.requestError(verb, err)
 }
 
 // refusedError is a refusal in the words of a Port, whose errors name the request themselves.
@@ -243,8 +243,8 @@ func (e refusedError) Error() string {
 
 func (e refusedError) Unwrap() error { return e.Refusal }
 
-// outcome returns the error of a request, for the program.
-func (p *Port) outcome(verb string, err error) error {
+// requestError returns the error of a request, for the program.
+func (p *Port) requestError(verb string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -254,5 +254,5 @@ func (p *Port) outcome(verb string, err error) error {
 	if over := p.ended(verb); over != nil {
 		return over
 	}
-	return portError(failed(err, "%s device %q", verb, p.device))
+	return portError(wrapFailure(err, "%s device %q", verb, p.device))
 }

@@ -37,8 +37,8 @@ type stream struct {
 	discards       int        // calls of discard
 	deadlinePassed bool       // the write deadline has passed
 	closed         bool       // the program has closed it
-	over           bool       // the use has ended
-	reason         error      // reason for over
+	useEnded       bool       // the use has ended
+	endReason      error      // reason for over
 }
 
 // open opens a session for s. It blocks until there is one, until the device's node or the agent
@@ -64,7 +64,7 @@ func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o
 		leave()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.over, s.reason = true, err
+		s.useEnded, s.endReason = true, err
 		s.changed.Broadcast()
 	})
 	stop := context.AfterFunc(ctx, func() { s.use.Cancel(context.Cause(ctx)) })
@@ -77,10 +77,10 @@ func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if missing, ok := errors.AsType[*NoAgentError](s.reason); ok {
+	if missing, ok := errors.AsType[*NoAgentError](s.endReason); ok {
 		return missing
 	}
-	return failed(s.reason, "open %q", s.device)
+	return wrapFailure(s.endReason, "open %q", s.device)
 }
 
 // close ends the use, after waiting up to closeTimeout until all written bytes are delivered.
@@ -99,9 +99,9 @@ func (s *stream) read(b []byte, timeout time.Duration) (int, error) {
 	defer s.mu.Unlock()
 	expired := timeout == 0 || len(b) == 0
 	if timeout > 0 && len(s.buf) == 0 {
-		defer s.after(timeout, &expired).Stop()
+		defer s.expireAfter(timeout, &expired).Stop()
 	}
-	for len(s.buf) == 0 && !s.closed && !s.over && !expired {
+	for len(s.buf) == 0 && !s.closed && !s.useEnded && !expired {
 		s.changed.Wait()
 	}
 	if len(s.buf) == 0 || s.closed {
@@ -113,12 +113,12 @@ func (s *stream) read(b []byte, timeout time.Duration) (int, error) {
 	return n, nil
 }
 
-// after sets late after d, and wakes all who wait for changed. mu guards late.
-func (s *stream) after(d time.Duration, late *bool) *time.Timer {
+// expireAfter sets late after d, and wakes all who wait for changed. mu guards late.
+func (s *stream) expireAfter(d time.Duration, expired *bool) *time.Timer {
 	return time.AfterFunc(d, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		*late = true
+		*expired = true
 		s.changed.Broadcast()
 	})
 }
@@ -132,13 +132,13 @@ func (s *stream) ended(verb string) error {
 
 // endedLocked is ended with mu held.
 func (s *stream) endedLocked(verb string) error {
-	switch closed, ok := errors.AsType[*session.CloseError](s.reason); {
+	switch closed, ok := errors.AsType[*session.CloseError](s.endReason); {
 	case s.closed:
 		return closedError(verb, s.device)
 	case ok && closed.Code == session.CodeBusy: // the hold time expired, but the device was reachable
-		return portError(failed(closed, "%s device %q: another program took it", verb, s.device))
-	case s.over:
-		return portError(failed(s.reason, "%s device %q", verb, s.device))
+		return portError(wrapFailure(closed, "%s device %q: another program took it", verb, s.device))
+	case s.useEnded:
+		return portError(wrapFailure(s.endReason, "%s device %q", verb, s.device))
 	}
 	return nil
 }
@@ -202,12 +202,12 @@ func (s sink) SetWriteDeadline(t time.Time) error {
 
 func (sink) Purge(uint64) {} // Port has dropped the unread bytes itself
 
-// failed returns an error that says what failed because of err. It has the code and the next step of
+// wrapFailure returns an error that says what failed because of err. It has the code and the next step of
 // AsError.
-func failed(err error, format string, args ...any) error {
-	told := AsError(err)
-	cause := strings.Replace(err.Error(), told.Error(), told.Text, 1) // without its next step
-	return &failure{Errorf(told.Code, told.Next, "%s: %s", fmt.Sprintf(format, args...), cause), err}
+func wrapFailure(err error, format string, args ...any) error {
+	public := AsError(err)
+	cause := strings.Replace(err.Error(), public.Error(), public.Text, 1) // without its next step
+	return &failure{Errorf(public.Code, public.Next, "%s: %s", fmt.Sprintf(format, args...), cause), err}
 }
 
 // failure is an Error that also unwraps to its cause.

@@ -77,18 +77,18 @@ func (q *Queue) Write(line []byte) (int, error) {
 }
 
 func (q *Queue) drain() {
-	for lines := q.take(); len(lines) > 0; lines = q.take() {
+	for lines := q.dequeueAll(); len(lines) > 0; lines = q.dequeueAll() {
 		for _, line := range lines {
 			_, err := q.out.Write(line)
-			if dropped, logger := q.finish(line, err); dropped > 0 {
+			if dropped, logger := q.recordWrite(line, err); dropped > 0 {
 				logger.Warn("log lines were dropped because the log could not be written", "omitted", dropped)
 			}
 		}
 	}
 }
 
-// take returns the waiting lines. If there are none, drain must end.
-func (q *Queue) take() (lines [][]byte) {
+// dequeueAll returns the waiting lines. If there are none, drain must end.
+func (q *Queue) dequeueAll() (lines [][]byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	lines, q.lines = q.lines, nil
@@ -99,8 +99,8 @@ func (q *Queue) take() (lines [][]byte) {
 	return lines
 }
 
-// finish accounts for a write. If the log has caught up, it returns the number of dropped lines to report.
-func (q *Queue) finish(line []byte, err error) (dropped uint64, logger *slog.Logger) {
+// recordWrite accounts for a write. If the log has caught up, it returns the number of dropped lines to report.
+func (q *Queue) recordWrite(line []byte, err error) (dropped uint64, logger *slog.Logger) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.size -= len(line)

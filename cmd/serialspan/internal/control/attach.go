@@ -11,7 +11,7 @@ import (
 )
 
 func (s *server) attach(w http.ResponseWriter, r *http.Request, spec client.AttachmentSpec) {
-	if err := s.place(&spec); err != nil {
+	if err := s.setDefaultEndpoint(&spec); err != nil {
 		refuse(w, err)
 		return
 	}
@@ -24,7 +24,7 @@ func (s *server) attach(w http.ResponseWriter, r *http.Request, spec client.Atta
 }
 
 func (s *server) detach(w http.ResponseWriter, r *http.Request) {
-	attachment, err := pick(s.config.Agent.Attachments(), r.PathValue("id"))
+	attachment, err := findAttachment(s.config.Agent.Attachments(), r.PathValue("id"))
 	if err == nil {
 		err = s.config.Agent.Detach(r.Context(), attachment.ID)
 	}
@@ -34,30 +34,30 @@ func (s *server) detach(w http.ResponseWriter, r *http.Request) {
 // checkAttach refuses a wrong spec. It also refuses a file for another user, or for a group in
 // which the caller is not. It checks that only if the agent runs as root. Otherwise the kernel
 // does.
-func checkAttach(who Caller, spec client.AttachmentSpec) error {
+func checkAttach(caller Caller, spec client.AttachmentSpec) error {
 	if err := spec.Err(); err != nil {
 		return err
 	}
 	file := spec.File()
-	if file == nil || os.Geteuid() != 0 || who.User == 0 {
+	if file == nil || os.Geteuid() != 0 || caller.User == 0 {
 		return nil
 	}
 	if file.Owner != "" {
-		return client.Errorf(client.Refused, "omit the owner to use your own user", "attach %q for user %q: you are user %d", spec.Device, file.Owner, who.User)
+		return client.Errorf(client.Refused, "omit the owner to use your own user", "attach %q for user %q: you are user %d", spec.Device, file.Owner, caller.User)
 	}
 	gid, err := groupID(file.Group)
 	if err != nil {
 		return client.Errorf(client.Invalid, "use an existing group", "attach %q: group %q does not exist", spec.Device, file.Group)
 	}
-	if gid >= 0 && !who.in(gid) {
-		return client.Errorf(client.Refused, "use one of your own groups; id(1) lists them", "attach %q for group %q: user %d is not in it", spec.Device, file.Group, who.User)
+	if gid >= 0 && !caller.isInGroup(gid) {
+		return client.Errorf(client.Refused, "use one of your own groups; id(1) lists them", "attach %q for group %q: user %d is not in it", spec.Device, file.Group, caller.User)
 	}
 	return nil
 }
 
-// pick finds an attachment by its ID, by its path or address, or by its device if that has only
+// findAttachment finds an attachment by its ID, by its path or address, or by its device if that has only
 // one attachment.
-func pick(all []client.Attachment, which string) (client.Attachment, error) {
+func findAttachment(all []client.Attachment, which string) (client.Attachment, error) {
 	var byWhere, byDevice []client.Attachment
 	for _, a := range all {
 		if a.ID == which {
@@ -89,9 +89,9 @@ func pick(all []client.Attachment, which string) (client.Attachment, error) {
 // loopback is the host of the usual port, on a system without PTYs.
 const loopback = "127.0.0.1:"
 
-// place gives an attachment without a place the usual one: a PTY, or else an RFC 2217 port on
+// setDefaultEndpoint gives an attachment without a place the usual one: a PTY, or else an RFC 2217 port on
 // loopback. A second such request for a device gets the port of the first.
-func (s *server) place(spec *client.AttachmentSpec) error {
+func (s *server) setDefaultEndpoint(spec *client.AttachmentSpec) error {
 	switch {
 	case spec.HasPlace() || s.config.LinkFor == nil:
 	case attach.HasPTYs:

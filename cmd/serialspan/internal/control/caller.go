@@ -19,14 +19,14 @@ type Caller struct {
 
 // Governs reports whether the caller is root, an elevated administrator, or the agent's own user. Other
 // callers may only use devices, and change their own attachments.
-func (c Caller) Governs() bool { return c.governs(system.User()) }
+func (c Caller) Governs() bool { return c.isPrivilegedFor(system.User()) }
 
-// governs is Governs for an agent of a user, who may be unknown too.
-func (c Caller) governs(agent int) bool {
-	return c.User == 0 || c.User == agent && c.User != system.UnknownUser
+// isPrivilegedFor is Governs for an agent of a user, who may be unknown too.
+func (c Caller) isPrivilegedFor(agentUser int) bool {
+	return c.User == 0 || c.User == agentUser && c.User != system.UnknownUser
 }
 
-func (c Caller) in(group int) bool { return slices.Contains(c.Groups, group) }
+func (c Caller) isInGroup(group int) bool { return slices.Contains(c.Groups, group) }
 
 // callerKey is the key of a func() Caller in a context.
 type callerKey struct{}
@@ -39,8 +39,8 @@ func withCaller(ctx context.Context, conn net.Conn) context.Context {
 
 // CallerOf returns who sent the request of this context.
 func CallerOf(ctx context.Context) Caller {
-	if who, ok := ctx.Value(callerKey{}).(func() Caller); ok {
-		return who()
+	if caller, ok := ctx.Value(callerKey{}).(func() Caller); ok {
+		return caller()
 	}
 	return Caller{User: system.UnknownUser}
 }

@@ -24,7 +24,7 @@ func TestWhoGoverns(t *testing.T) {
 		{1001, 0, false}, {1002, 1001, false},
 		{system.UnknownUser, 0, false}, {system.UnknownUser, system.UnknownUser, false},
 	} {
-		if have := (Caller{User: c.caller}).governs(c.agent); have != c.want {
+		if have := (Caller{User: c.caller}).isPrivilegedFor(c.agent); have != c.want {
 			t.Errorf("user %d governs the agent of user %d: %v, want %v", c.caller, c.agent, have, c.want)
 		}
 	}

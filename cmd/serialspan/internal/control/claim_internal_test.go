@@ -22,7 +22,7 @@ func TestWhoClaims(t *testing.T) {
 		want error
 	}{{0, nil}, {os.Geteuid(), nil}, {os.Geteuid() + 1000, session.ErrProtocol}} {
 		p := programStream{caller: Caller{User: test.user}}
-		if _, err := p.open(bufio.NewReader(bytes.NewReader(frame))); !errors.Is(err, test.want) {
+		if _, err := p.readOpen(bufio.NewReader(bytes.NewReader(frame))); !errors.Is(err, test.want) {
 			t.Errorf("user %d: %v, want %v", test.user, err, test.want)
 		}
 	}

@@ -8,12 +8,12 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// governed serves a request only if the caller governs the agent. what names what the request
+// privilegedOnly serves a request only if the caller governs the agent. what names what the request
 // changes, for the error.
-func governed(what string, serve http.HandlerFunc) http.HandlerFunc {
+func privilegedOnly(what string, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if who := CallerOf(r.Context()); !who.Governs() {
-			refuse(w, client.Errorf(client.Refused, "run it as "+system.Admin+", or as the agent's user", "user %d may not change %s", who.User, what))
+		if caller := CallerOf(r.Context()); !caller.Governs() {
+			refuse(w, client.Errorf(client.Refused, "run it as "+system.Admin+", or as the agent's user", "user %d may not change %s", caller.User, what))
 			return
 		}
 		serve(w, r)
@@ -22,7 +22,7 @@ func governed(what string, serve http.HandlerFunc) http.HandlerFunc {
 
 func (s *server) invite(w http.ResponseWriter, _ *http.Request) {
 	made, err := s.config.Agent.Invite()
-	made.Notes = filled(made.Notes)
+	made.Notes = nonNil(made.Notes)
 	respond(w, client.InvitationAnswer{API: client.Version, Invitation: made}, err)
 }
 
@@ -38,7 +38,7 @@ func (s *server) remove(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	removal, err := s.config.Agent.RemoveNode(r.Context(), node)
-	removal.Notes = filled(removal.Notes)
+	removal.Notes = nonNil(removal.Notes)
 	respond(w, client.RemovalAnswer{API: client.Version, Removal: removal}, err)
 }
 
@@ -61,6 +61,6 @@ func (s *server) acceptBoard(w http.ResponseWriter, r *http.Request) {
 
 func (s *server) separate(w http.ResponseWriter, r *http.Request, request client.SeparateRequest) {
 	done, err := s.config.Agent.Separate(request)
-	done.API, done.Notes = client.Version, filled(done.Notes)
+	done.API, done.Notes = client.Version, nonNil(done.Notes)
 	respond(w, done, err)
 }

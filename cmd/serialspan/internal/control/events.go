@@ -11,20 +11,20 @@ import (
 
 // events answers with the events of all devices, or of one. With watch it sends each event once.
 func (s *server) events(w http.ResponseWriter, r *http.Request) {
-	next := client.EventsAnswer{API: client.Version, Events: filled(s.config.Agent.Events(0))}
+	next := client.EventsAnswer{API: client.Version, Events: nonNil(s.config.Agent.Events(0))}
 	last := uint64(0) // number of the last event that was sent
 	if n := len(next.Events); n > 0 {
 		last = next.Events[n-1].Number
 	}
 	host := "" // of new events, in the timeline of a device
-	isMeant := func(client.Event) bool { return true }
+	isWanted := func(client.Event) bool { return true }
 	if device := r.URL.Query().Get("device"); device != "" {
 		report, err := s.config.Agent.Timeline(r.Context(), device)
 		if err != nil {
 			refuse(w, err)
 			return
 		}
-		next.Events, next.Note, isMeant = filled(report.Events), report.Note, report.IsAbout
+		next.Events, next.Note, isWanted = nonNil(report.Events), report.Note, report.IsAbout
 		if r.URL.Query().Get("watch") == "1" {
 			host = s.config.Agent.Status().Node
 		}
@@ -37,7 +37,7 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 			now := next
 			next.Events, next.Note = nil, ""
 			for _, e := range s.config.Agent.Events(last) {
-				if last = e.Number; isMeant(e) {
+				if last = e.Number; isWanted(e) {
 					e.Host = host
 					now.Events = append(now.Events, e)
 				}
@@ -61,7 +61,7 @@ func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if !i.Kind.IsKnown() || i.Device == "" || i.Text == "" {
-		refuse(w, client.Errorf(client.Invalid, ifOlder, "add incident: a device, a text and a known kind are required"))
+		refuse(w, client.Errorf(client.Invalid, adviceIfOlder, "add incident: a device, a text and a known kind are required"))
 		return
 	}
 	if err := naming.Check(i.Device); err != nil { // it begins the event's text, before the name of the user

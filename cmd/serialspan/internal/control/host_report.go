@@ -8,14 +8,14 @@ import (
 )
 
 func (s *server) hostReport(w http.ResponseWriter, r *http.Request) {
-	switch who, node := CallerOf(r.Context()), r.URL.Query().Get("node"); {
-	case !who.Governs():
-		refuse(w, client.Errorf(client.Refused, "run it as "+system.Admin+", or as the agent's user", "user %d may not ask other hosts", who.User))
+	switch caller, node := CallerOf(r.Context()), r.URL.Query().Get("node"); {
+	case !caller.Governs():
+		refuse(w, client.Errorf(client.Refused, "run it as "+system.Admin+", or as the agent's user", "user %d may not ask other hosts", caller.User))
 	case node == "":
 		refuse(w, client.Errorf(client.Invalid, "use a member's name, alias or NodeID", "ask host: no host given"))
 	default:
 		report, err := s.config.Agent.HostReport(r.Context(), node)
-		report.API, report.Problems, report.Ports = client.Version, filled(report.Problems), filled(report.Ports)
+		report.API, report.Problems, report.Ports = client.Version, nonNil(report.Problems), nonNil(report.Ports)
 		respond(w, report, err)
 	}
 }

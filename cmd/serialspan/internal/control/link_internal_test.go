@@ -51,7 +51,7 @@ func TestCaller(t *testing.T) {
 	defer server.Close()
 	who := CallerOf(withCaller(t.Context(), server))
 	groups, err := os.Getgroups()
-	if err != nil || who.User != os.Geteuid() || !who.in(os.Getegid()) {
+	if err != nil || who.User != os.Geteuid() || !who.isInGroup(os.Getegid()) {
 		t.Fatalf("have %+v, %v", who, err)
 	}
 	for _, gid := range groups {

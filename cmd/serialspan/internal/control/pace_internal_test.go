@@ -28,7 +28,7 @@ func TestPaceGoesBetweenFrames(t *testing.T) {
 		var passed, rest []byte
 		p := newPacer(&fullLine{})
 		for piece := range slices.Chunk(sent, size) {
-			passed = append(passed, p.pass(piece)...)
+			passed = append(passed, p.withPace(piece)...)
 		}
 		if want := session.AppendPace(nil, session.Pace{Gap: time.Millisecond, Metered: true}); !bytes.HasPrefix(passed, want) {
 			t.Fatalf("pieces of %d: the program gets %x first", size, passed[:len(want)])
@@ -47,7 +47,7 @@ func TestPaceGoesBetweenFrames(t *testing.T) {
 			t.Fatalf("pieces of %d: the owner's frames have changed", size)
 		}
 	}
-	if got := newPacer(&net.TCPConn{}).pass(sent); !bytes.Equal(got, sent) {
+	if got := newPacer(&net.TCPConn{}).withPace(sent); !bytes.Equal(got, sent) {
 		t.Error("a stream that knows no line has got a PACE")
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 func (s *server) gateways(w http.ResponseWriter, r *http.Request) {
 	all, err := s.config.Agent.Gateways(r.Context())
-	respond(w, client.GatewaysAnswer{API: client.Version, Gateways: filled(all)}, err)
+	respond(w, client.GatewaysAnswer{API: client.Version, Gateways: nonNil(all)}, err)
 }
 
 func (s *server) publish(w http.ResponseWriter, r *http.Request, request client.PublishRequest) {

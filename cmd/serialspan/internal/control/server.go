@@ -55,10 +55,10 @@ const (
 
 // server serves one control socket.
 type server struct {
-	config          Config
-	logger          *slog.Logger
-	running         sync.WaitGroup // session streams
-	streams, silent quota          // of programs
+	config            Config
+	logger            *slog.Logger
+	running           sync.WaitGroup // session streams
+	streams, unopened quota          // of programs
 }
 
 func newServer(config Config) *server {
@@ -123,18 +123,18 @@ func (s *server) handler(ctx context.Context) http.Handler {
 			if status.Counters == nil {
 				status.Counters = map[string]uint64{}
 			}
-			status.Problems = filled(status.Problems)
-			return client.StatusAnswer{API: client.Version, Status: status, Nodes: filled(agent.Nodes()), Devices: filled(agent.Devices()), Ports: agent.Ports()}
+			status.Problems = nonNil(status.Problems)
+			return client.StatusAnswer{API: client.Version, Status: status, Nodes: nonNil(agent.Nodes()), Devices: nonNil(agent.Devices()), Ports: agent.Ports()}
 		},
-		client.ListNodes: func() any { return client.NodesAnswer{API: client.Version, Nodes: filled(agent.Nodes())} },
+		client.ListNodes: func() any { return client.NodesAnswer{API: client.Version, Nodes: nonNil(agent.Nodes())} },
 		client.ListDevices: func() any {
-			return client.DevicesAnswer{API: client.Version, Starting: agent.IsStarting(), Devices: filled(agent.Devices()), Ports: agent.Ports()}
+			return client.DevicesAnswer{API: client.Version, Starting: agent.IsStarting(), Devices: nonNil(agent.Devices()), Ports: agent.Ports()}
 		},
-		client.ListPorts: func() any { return client.PortsAnswer{API: client.Version, Ports: filled(agent.Ports())} },
+		client.ListPorts: func() any { return client.PortsAnswer{API: client.Version, Ports: nonNil(agent.Ports())} },
 		client.ListAttachments: func() any {
-			return client.AttachmentsAnswer{API: client.Version, Attachments: filled(agent.Attachments())}
+			return client.AttachmentsAnswer{API: client.Version, Attachments: nonNil(agent.Attachments())}
 		},
-		client.ListSessions: func() any { return client.SessionsAnswer{API: client.Version, Sessions: filled(agent.Sessions())} },
+		client.ListSessions: func() any { return client.SessionsAnswer{API: client.Version, Sessions: nonNil(agent.Sessions())} },
 	} {
 		mux.HandleFunc("GET /v1/"+string(list), func(w http.ResponseWriter, r *http.Request) {
 			fresh, ask := get, agent.AskNodes
@@ -167,24 +167,24 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("POST /v1/events", s.addIncident)
 	mux.HandleFunc("GET /v1/resolve", s.byName("resolve", agent.Resolve))
 	mux.HandleFunc("POST /v1/connect", s.connect)
-	mux.HandleFunc("POST /v1/accept", governed("which device a name refers to on this host", s.byName("accept", agent.Accept)))
-	mux.HandleFunc("POST /v1/board/accept", governed("what this host publishes", s.acceptBoard))
-	mux.HandleFunc("POST /v1/separate", governed("the identity of this host", withBody("separate", s.separate)))
-	mux.HandleFunc("POST /v1/ports", unlessOldPort(governed("what this host publishes", withBody("publish", s.publish))))
-	mux.HandleFunc("DELETE /v1/ports", governed("what this host publishes", s.unpublish))
+	mux.HandleFunc("POST /v1/accept", privilegedOnly("which device a name refers to on this host", s.byName("accept", agent.Accept)))
+	mux.HandleFunc("POST /v1/board/accept", privilegedOnly("what this host publishes", s.acceptBoard))
+	mux.HandleFunc("POST /v1/separate", privilegedOnly("the identity of this host", withBody("separate", s.separate)))
+	mux.HandleFunc("POST /v1/ports", unlessOldPort(privilegedOnly("what this host publishes", withBody("publish", s.publish))))
+	mux.HandleFunc("DELETE /v1/ports", privilegedOnly("what this host publishes", s.unpublish))
 	mux.HandleFunc("POST /v1/ping", s.ping)
 	mux.HandleFunc("POST /v1/sizes", s.sizes)
 	mux.HandleFunc("POST /v1/signal", withBody("signal", s.signal))
-	mux.HandleFunc("POST /v1/invite", governed("the members of the cluster", s.invite))
-	mux.HandleFunc("POST /v1/secret/rotate", governed("the members of the cluster", withBody("rotate", s.rotate)))
-	mux.HandleFunc("POST /v1/nodes/remove", governed("the members of the cluster", s.remove))
-	mux.HandleFunc("POST /v1/restart", governed("the state of the agent", s.restart))
+	mux.HandleFunc("POST /v1/invite", privilegedOnly("the members of the cluster", s.invite))
+	mux.HandleFunc("POST /v1/secret/rotate", privilegedOnly("the members of the cluster", withBody("rotate", s.rotate)))
+	mux.HandleFunc("POST /v1/nodes/remove", privilegedOnly("the members of the cluster", s.remove))
+	mux.HandleFunc("POST /v1/restart", privilegedOnly("the state of the agent", s.restart))
 	mux.HandleFunc("POST /v1/attachments", withBody("attach", s.attach))
 	mux.HandleFunc("DELETE /v1/attachments/{id}", s.detach)
 	mux.HandleFunc("POST /v1/sessions", func(w http.ResponseWriter, r *http.Request) { s.session(ctx, w, r) })
 	refuseOldRoutes(mux)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		refuse(w, client.Errorf(client.Invalid, ifOlder, "handle %s %s: this agent does not support the request", r.Method, r.URL.Path))
+		refuse(w, client.Errorf(client.Invalid, adviceIfOlder, "handle %s %s: this agent does not support the request", r.Method, r.URL.Path))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.logger.Debug("control request", "request", r.Method+" "+r.URL.Path)
@@ -193,8 +193,8 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	})
 }
 
-// filled returns an empty list for nil, so that JSON has [] and not null.
-func filled[T any](list []T) []T {
+// nonNil returns an empty list for nil, so that JSON has [] and not null.
+func nonNil[T any](list []T) []T {
 	if list == nil {
 		return []T{}
 	}
@@ -230,11 +230,11 @@ func (s *server) ping(w http.ResponseWriter, r *http.Request) {
 	respond(w, client.PingAnswer{API: client.Version, Pong: pong}, err)
 }
 
-// sizesTime bounds how long sizes are tried.
-const sizesTime = 8 * time.Second
+// sizesTimeout bounds how long sizes are tried.
+const sizesTimeout = 8 * time.Second
 
 func (s *server) sizes(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), sizesTime)
+	ctx, cancel := context.WithTimeout(r.Context(), sizesTimeout)
 	defer cancel()
 	answer(w, client.PathSizesAnswer{API: client.Version, Paths: s.config.Agent.PathSizes(ctx)})
 }
@@ -248,8 +248,8 @@ func (s *server) signal(w http.ResponseWriter, r *http.Request, request client.S
 	respond(w, client.SignalAnswer{API: client.Version, Note: note}, err)
 }
 
-// ifOlder is the next step for requests of a later command.
-const ifOlder = "if the agent is older than this command, update and restart it"
+// adviceIfOlder is the next step for requests of a later command.
+const adviceIfOlder = "if the agent is older than this command, update and restart it"
 
 // withBody decodes the JSON body of a request for serve. It refuses unknown fields, so that no option of a newer client is ignored.
 func withBody[T any](verb string, serve func(http.ResponseWriter, *http.Request, T)) http.HandlerFunc {
@@ -261,7 +261,7 @@ func withBody[T any](verb string, serve func(http.ResponseWriter, *http.Request,
 		case err == nil:
 			serve(w, r, body)
 		case strings.HasPrefix(err.Error(), "json: unknown field"): // it has no type
-			refuse(w, client.Errorf(client.Invalid, "", "read %s request: %v; %s", verb, err, ifOlder))
+			refuse(w, client.Errorf(client.Invalid, "", "read %s request: %v; %s", verb, err, adviceIfOlder))
 		default:
 			refuse(w, client.Errorf(client.Invalid, "", "read %s request: %v", verb, err))
 		}

@@ -30,13 +30,13 @@ const (
 	// maxStreams is how many session streams a user may have. An open port has one, and two for a
 	// moment after its connection broke.
 	maxStreams = 64
-	// maxSilent is how many of these streams may have sent no OPEN yet. The owner of a device
+	// maxUnopened is how many of these streams may have sent no OPEN yet. The owner of a device
 	// accepts only a few such streams from this machine, for all its users together.
-	maxSilent = 8
+	maxUnopened = 8
 	// openTimeout is how long a program has to send its OPEN.
 	openTimeout = 2 * time.Second
-	// lastTimeout is the time for the last frame of a stream.
-	lastTimeout = time.Second
+	// closeTimeout is the time for the last frame of a stream.
+	closeTimeout = time.Second
 	// startTimeout is how long a first request waits for an agent that has just started. Package use
 	// gives an attempt 5 s.
 	startTimeout = 4 * time.Second
@@ -44,42 +44,42 @@ const (
 
 // quota counts the streams of each user. The zero value is ready.
 type quota struct {
-	mu  sync.Mutex
-	has map[int]int
+	mu     sync.Mutex
+	counts map[int]int
 }
 
-// take counts one more stream. It returns false if the user has as many as most already.
-func (q *quota) take(user, most int) bool {
+// acquire counts one more stream. It returns false if the user has as many as most already.
+func (q *quota) acquire(user, limit int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.has == nil {
-		q.has = map[int]int{}
+	if q.counts == nil {
+		q.counts = map[int]int{}
 	}
-	if q.has[user] >= most {
+	if q.counts[user] >= limit {
 		return false
 	}
-	q.has[user]++
+	q.counts[user]++
 	return true
 }
 
-func (q *quota) give(user int) {
+func (q *quota) release(user int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.has[user]--; q.has[user] == 0 {
-		delete(q.has, user)
+	if q.counts[user]--; q.counts[user] == 0 {
+		delete(q.counts, user)
 	}
 }
 
 // programStream is a session stream between a program and the node of its device.
 type programStream struct {
 	*server
-	uses   use.Config
-	query  string // the device, as the program names it
-	target use.Target
-	resume bool // the program continues a session, and gave the owner's NodeID
-	keep   bool // another program may continue the session
-	caller Caller
-	node   net.Conn
+	uses      use.Config
+	query     string // the device, as the program names it
+	target    use.Target
+	resume    bool // the program continues a session, and gave the owner's NodeID
+	keep      bool // another program may continue the session
+	caller    Caller
+	ownerConn net.Conn
 }
 
 // session connects a program with the owner of a device. Package client describes the answers.
@@ -90,11 +90,11 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 		refuse(w, client.Errorf(client.Invalid, "", "open session: expected ?device=NAME and the header Upgrade: %s", client.Upgrade))
 		return
 	}
-	if !s.streams.take(p.caller.User, maxStreams) {
+	if !s.streams.acquire(p.caller.User, maxStreams) {
 		refuse(w, client.Errorf(client.Busy, "close one of them", "open %q: user %d already has %d session streams", p.query, p.caller.User, maxStreams))
 		return
 	}
-	defer s.streams.give(p.caller.User)
+	defer s.streams.release(p.caller.User)
 	if s.config.Observe != nil {
 		p.uses = s.config.Observe(p.caller, p.query, p.uses)
 	}
@@ -105,7 +105,7 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 	}
 	changes, unwatch := p.uses.Watch() // before reach, so that no change is missed
 	defer unwatch()
-	err := p.reach(w, r)
+	err := p.resolveAndDial(w, r)
 	ended, isEnded := errors.AsType[*session.CloseError](err)
 	if err != nil && !isEnded {
 		refuse(w, err)
@@ -120,8 +120,8 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 	defer s.running.Done()
 	program, reader, err := hijack(w)
 	if err != nil {
-		if p.node != nil {
-			p.node.Close()
+		if p.ownerConn != nil {
+			p.ownerConn.Close()
 		}
 		return // the program has gone
 	}
@@ -130,10 +130,10 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 		_, _ = program.Write(session.AppendClose(nil, *ended))
 		return
 	}
-	defer p.node.Close()
+	defer p.ownerConn.Close()
 	stop := context.AfterFunc(ctx, func() {
 		program.Close()
-		p.node.Close()
+		p.ownerConn.Close()
 	})
 	defer stop()
 	s.logger.Debug("session stream begins", "device", p.query, "user", p.caller.User)
@@ -141,8 +141,8 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 	s.logger.Debug("session stream ended", "device", p.query, "user", p.caller.User, "err", err)
 }
 
-// reach finds the device, tells the program where it is, and dials the owner.
-func (p *programStream) reach(w http.ResponseWriter, r *http.Request) (err error) {
+// resolveAndDial finds the device, tells the program where it is, and dials the owner.
+func (p *programStream) resolveAndDial(w http.ResponseWriter, r *http.Request) (err error) {
 	if node := r.URL.Query().Get("node"); node != "" {
 		p.resume = true
 		if p.target.Owner, err = identity.ParseNodeID(node); err != nil {
@@ -165,7 +165,7 @@ func (p *programStream) reach(w http.ResponseWriter, r *http.Request) (err error
 	w.Header().Set(client.DeviceHeader, string(found))
 	w.Header().Set(client.RoundTripHeader, t.RoundTrip.Round(time.Millisecond).String())
 	w.WriteHeader(http.StatusEarlyHints)
-	p.node, err = p.uses.Dial(r.Context(), t.Owner)
+	p.ownerConn, err = p.uses.Dial(r.Context(), t.Owner)
 	return err
 }
 
@@ -197,44 +197,44 @@ func hijack(w http.ResponseWriter) (net.Conn, io.Reader, error) {
 // serve copies frames in both directions until one side ends. It starts one goroutine, for the
 // direction to the device.
 func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio.Reader) error {
-	if !p.silent.take(p.caller.User, maxSilent) {
-		return fmt.Errorf("user %d has %d streams without an OPEN", p.caller.User, maxSilent)
+	if !p.unopened.acquire(p.caller.User, maxUnopened) {
+		return fmt.Errorf("user %d has %d streams without an OPEN", p.caller.User, maxUnopened)
 	}
 	program.SetReadDeadline(time.Now().Add(openTimeout))
-	open, err := p.open(from)
-	p.silent.give(p.caller.User)
+	open, err := p.readOpen(from)
+	p.unopened.release(p.caller.User)
 	if err != nil {
 		_, _ = program.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeProtocol, Text: err.Error()}))
 		return err
 	}
 	program.SetReadDeadline(time.Time{})
 	id := open.ID
-	open.ID = p.idOf(id)
+	open.ID = p.ownerSessionID(id)
 	for i := range open.Replaces {
-		open.Replaces[i] = p.idOf(open.Replaces[i])
+		open.Replaces[i] = p.ownerSessionID(open.Replaces[i])
 	}
 	frame, err := session.AppendOpen(nil, open)
 	if err != nil {
 		return err
 	}
-	if _, err := p.node.Write(frame); err != nil {
+	if _, err := p.ownerConn.Write(frame); err != nil {
 		return err
 	}
 	var accepted atomic.Bool
 	var sending sync.WaitGroup
 	defer sending.Wait()
 	sending.Go(func() {
-		defer p.node.Close()
-		last, err := passFrames(p.node, from)
+		defer p.ownerConn.Close()
+		last, err := copyFrames(p.ownerConn, from)
 		// End the session if the program has gone without a CLOSE, since it won't continue it.
 		// With keep another program may, and if this agent stops, the program itself will.
 		if ctx.Err() == nil && !p.keep && accepted.Load() && last != session.TypeClose && !errors.Is(err, net.ErrClosed) {
-			_ = p.node.SetWriteDeadline(time.Now().Add(lastTimeout))
-			_, _ = p.node.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
+			_ = p.ownerConn.SetWriteDeadline(time.Now().Add(closeTimeout))
+			_, _ = p.ownerConn.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
 		}
 	})
-	answers := bufio.NewReaderSize(p.node, session.MaxFrame)
-	first, err := p.answer(answers, open.ID, id, &accepted)
+	fromOwner := bufio.NewReaderSize(p.ownerConn, session.MaxFrame)
+	first, err := p.readFirstResponse(fromOwner, open.ID, id, &accepted)
 	if err != nil {
 		program.Close()
 		return err
@@ -242,11 +242,11 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 	if _, err := program.Write(first); err != nil {
 		return nil // the program has gone; the other goroutine ends too
 	}
-	return passBack(program, answers, newPacer(p.node))
+	return copyToProgram(program, fromOwner, newPacer(p.ownerConn))
 }
 
-// open reads the first frame of a program, and sets the fields that the agent decides.
-func (p *programStream) open(from *bufio.Reader) (session.Open, error) {
+// readOpen reads the first frame of a program, and sets the fields that the agent decides.
+func (p *programStream) readOpen(from *bufio.Reader) (session.Open, error) {
 	f, size, err := nextFrame(from)
 	if err != nil {
 		return session.Open{}, err
@@ -269,8 +269,8 @@ func (p *programStream) open(from *bufio.Reader) (session.Open, error) {
 	return open, err
 }
 
-// answer reads the first frame of the owner, and returns it with the session ID of the program.
-func (p *programStream) answer(from *bufio.Reader, id, programs session.ID, accepted *atomic.Bool) ([]byte, error) {
+// readFirstResponse reads the first frame of the owner, and returns it with the session ID of the program.
+func (p *programStream) readFirstResponse(from *bufio.Reader, id, programID session.ID, accepted *atomic.Bool) ([]byte, error) {
 	f, size, err := nextFrame(from)
 	if err != nil {
 		return nil, err
@@ -291,16 +291,16 @@ func (p *programStream) answer(from *bufio.Reader, id, programs session.ID, acce
 	if !accept.Resumed && !p.resume {
 		p.uses.Opened(p.query, p.target)
 	}
-	accept.ID = programs
+	accept.ID = programID
 	return session.AppendAccept(nil, accept)
 }
 
-// idOf returns the session ID for the owner. It is a hash of the program's own ID and its user.
+// ownerSessionID returns the session ID for the owner. It is a hash of the program's own ID and its user.
 // "serialspan sessions" shows IDs to everybody, and for the owner all users of this machine are
 // the same peer. With the hash no user can resume a session of another user or of an attachment.
-func (p *programStream) idOf(programs session.ID) (id session.ID) {
+func (p *programStream) ownerSessionID(programID session.ID) (id session.ID) {
 	hash := hmac.New(sha256.New, p.config.SessionKey)
-	fmt.Fprintf(hash, "%d %x", p.caller.User, programs[:])
+	fmt.Fprintf(hash, "%d %x", p.caller.User, programID[:])
 	copy(id[:], hash.Sum(nil))
 	return id
 }
@@ -319,9 +319,9 @@ func nextFrame(from *bufio.Reader) (session.Frame, int, error) {
 	}
 }
 
-// passFrames copies whole frames, so that another frame can follow the last one. It returns the
+// copyFrames copies whole frames, so that another frame can follow the last one. It returns the
 // type of the last frame, and why it stopped.
-func passFrames(to net.Conn, from *bufio.Reader) (last session.Type, err error) {
+func copyFrames(to net.Conn, from *bufio.Reader) (last session.Type, err error) {
 	for {
 		if _, _, err := nextFrame(from); err != nil {
 			return last, err
@@ -343,16 +343,16 @@ func passFrames(to net.Conn, from *bufio.Reader) (last session.Type, err error) 
 	}
 }
 
-// passBack copies from the owner to the program. It returns nil when the program has gone, and an
+// copyToProgram copies from the owner to the program. It returns nil when the program has gone, and an
 // error when the owner has.
-func passBack(program net.Conn, from *bufio.Reader, pace *pacer) error {
+func copyToProgram(program net.Conn, from *bufio.Reader, pace *pacer) error {
 	for {
 		if _, err := from.Peek(1); err != nil {
 			program.Close()
 			return err
 		}
 		have, _ := from.Peek(from.Buffered())
-		if _, err := program.Write(pace.pass(have)); err != nil {
+		if _, err := program.Write(pace.withPace(have)); err != nil {
 			return nil
 		}
 		from.Discard(len(have))

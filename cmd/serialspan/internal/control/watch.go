@@ -31,7 +31,7 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 	var written []byte
 	for {
 		value := get()
-		now, err := json.Marshal(ageless(value))
+		now, err := json.Marshal(withoutVolatile(value))
 		if err != nil {
 			return // the types of the API can be encoded
 		}
@@ -57,17 +57,17 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 	}
 }
 
-// ageless returns an answer without the fields that change all the time, such as ages.
-func ageless(value any) any {
+// withoutVolatile returns an answer without the fields that change all the time, such as ages.
+func withoutVolatile(value any) any {
 	switch v := value.(type) {
 	case client.StatusAnswer:
-		v.Uptime, v.Nodes = 0, agelessNodes(v.Nodes)
+		v.Uptime, v.Nodes = 0, withoutVolatileNodes(v.Nodes)
 		for i := range v.Nodes {
 			v.Nodes[i].RTT = 0
 		}
 		return v
 	case client.NodesAnswer:
-		v.Nodes = agelessNodes(v.Nodes)
+		v.Nodes = withoutVolatileNodes(v.Nodes)
 		return v
 	case client.AttachmentsAnswer:
 		v.Attachments = slices.Clone(v.Attachments)
@@ -85,7 +85,7 @@ func ageless(value any) any {
 	return value
 }
 
-func agelessNodes(nodes []client.Node) []client.Node {
+func withoutVolatileNodes(nodes []client.Node) []client.Node {
 	nodes = slices.Clone(nodes)
 	for i, n := range nodes {
 		nodes[i].Heard, nodes[i].Lost = nil, client.Loss{}

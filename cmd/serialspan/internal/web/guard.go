@@ -12,14 +12,14 @@ import (
 	"sync"
 )
 
-// policy allows the page to load only files from this server.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'"
+// contentSecurityPolicy allows the page to load only files from this server.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'"
 
 // guard refuses requests that may not read the pages.
 func (c *Config) guard(pages http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		header := w.Header()
-		header.Set("Content-Security-Policy", policy)
+		header.Set("Content-Security-Policy", contentSecurityPolicy)
 		header.Set("X-Content-Type-Options", "nosniff")
 		header.Set("Referrer-Policy", "no-referrer")
 		header.Set("Cross-Origin-Resource-Policy", "same-origin")
@@ -47,7 +47,7 @@ func (c *Config) refusal(r *http.Request) (status int, why string) {
 	if c.isProxy(r) {
 		return 0, ""
 	}
-	if host := hostOf(r); !c.isHere(host) {
+	if host := hostOf(r); !c.isOwnHost(host) {
 		return http.StatusForbidden, fmt.Sprintf("%q is not a known name of this host; use its IP address, or add the name to http.hosts in serialspan.yaml", host)
 	}
 	switch _, password, _ := r.BasicAuth(); {
@@ -81,7 +81,7 @@ func hostOf(r *http.Request) string {
 	return strings.ToLower(strings.TrimSuffix(strings.Trim(host, "[]"), "."))
 }
 
-func (c *Config) isHere(host string) bool {
+func (c *Config) isOwnHost(host string) bool {
 	_, err := netip.ParseAddr(host)
 	return err == nil || host == "localhost" || slices.ContainsFunc(c.Hosts, func(name string) bool { return strings.EqualFold(name, host) })
 }
@@ -89,56 +89,56 @@ func (c *Config) isHere(host string) bool {
 // How many connections there may be, in all and from one machine. One machine, or a proxy, can
 // have a hundred pages open, but cannot use up all connections.
 const (
-	maxConnections        = 512
-	maxConnectionsMachine = 128
+	maxConnections           = 512
+	maxConnectionsPerAddress = 128
 )
 
-// limited is a listener that closes connections beyond the limits.
-type limited struct {
+// limitListener is a listener that closes connections beyond the limits.
+type limitListener struct {
 	net.Listener
-	mu  sync.Mutex
-	all map[netip.Addr]int
-	sum int
+	mu         sync.Mutex
+	perAddress map[netip.Addr]int
+	total      int
 }
 
 // Accept implements net.Listener.
-func (l *limited) Accept() (net.Conn, error) {
+func (l *limitListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
 		from, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
-		if l.change(from.Addr(), 1) {
-			return &counted{Conn: conn, close: sync.OnceFunc(func() { l.change(from.Addr(), -1) })}, nil
+		if l.adjust(from.Addr(), 1) {
+			return &countedConn{Conn: conn, close: sync.OnceFunc(func() { l.adjust(from.Addr(), -1) })}, nil
 		}
 		conn.Close()
 	}
 }
 
-// change counts a new or closed connection. It returns false if a new one is too many.
-func (l *limited) change(from netip.Addr, by int) bool {
+// adjust counts a new or closed connection. It returns false if a new one is too many.
+func (l *limitListener) adjust(from netip.Addr, by int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if by > 0 && (l.sum >= maxConnections || l.all[from] >= maxConnectionsMachine) {
+	if by > 0 && (l.total >= maxConnections || l.perAddress[from] >= maxConnectionsPerAddress) {
 		return false
 	}
-	if l.all == nil {
-		l.all = map[netip.Addr]int{}
+	if l.perAddress == nil {
+		l.perAddress = map[netip.Addr]int{}
 	}
-	l.sum += by
-	if l.all[from] += by; l.all[from] == 0 {
-		delete(l.all, from)
+	l.total += by
+	if l.perAddress[from] += by; l.perAddress[from] == 0 {
+		delete(l.perAddress, from)
 	}
 	return true
 }
 
-type counted struct {
+type countedConn struct {
 	net.Conn
 	close func()
 }
 
-func (c *counted) Close() error {
+func (c *countedConn) Close() error {
 	c.close()
 	return c.Conn.Close()
 }

@@ -15,7 +15,7 @@ func (a *admin) hostReport(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	report, err := a.control.HostReport(ctx, r.URL.Query().Get("node"))
 	if err != nil {
-		http.Error(w, strings.Map(shown, err.Error()), client.AsError(err).Code.HTTPStatus())
+		http.Error(w, strings.Map(printableRune, err.Error()), client.AsError(err).Code.HTTPStatus())
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -22,17 +22,17 @@ import (
 )
 
 const (
-	// lookGap is the least time between two questions to the agent, lookEvery the longest. With
+	// minRefreshInterval is the least time between two questions to the agent, lookEvery the longest. With
 	// the page of a device open the longest is lookDevice.
-	lookGap, lookEvery, lookDevice = time.Second, 5 * time.Second, 2 * time.Second
+	minRefreshInterval, maxRefreshInterval, deviceRefreshInterval = time.Second, 5 * time.Second, 2 * time.Second
 	// reportTimeout is how long the machines have to report on their devices, and reportRoundTrips what
 	// the handshakes with the slowest one add to that.
 	reportTimeout, reportRoundTrips = 2 * time.Second, 4
 	// keepAlive is how often a page without changes gets the event "alive". Otherwise a proxy could close
 	// the connection, and page.js would report it as lost after silenceLimit.
 	keepAlive = 10 * time.Second
-	// maxShown is how many events a page gets.
-	maxShown = 60
+	// maxEvents is how many events a page gets.
+	maxEvents = 60
 )
 
 // live has the data of all open pages. All pages share it. While no page is open, live does
@@ -43,19 +43,19 @@ type live struct {
 	isApp     bool
 	opened    chan struct{} // capacity 1: a page was opened
 
-	mu      sync.Mutex
-	pages   int
-	watched map[string]int // open pages of a device
-	parts   map[string]part
-	changed chan struct{} // closed and replaced when parts change
-	looks   uint64        // how often the agent was asked
+	mu       sync.Mutex
+	pages    int
+	watched  map[string]int // open pages of a device
+	parts    map[string]part
+	changed  chan struct{} // closed and replaced when parts change
+	revision uint64        // how often the agent was asked
 }
 
 // part is a part of the data, as JSON.
 type part struct {
-	text  []byte
-	still string // text without ages, which always change
-	look  uint64 // number of the look in which it changed last
+	text        []byte
+	withoutAges string // text without ages, which always change
+	revision    uint64 // number of the look in which it changed last
 }
 
 func newLive(agent Agent) *live {
@@ -67,39 +67,39 @@ func (l *live) run(ctx context.Context) {
 	changes, stop := l.agent.Watch()
 	defer stop()
 	for ctx.Err() == nil {
-		pages, devices := l.open()
-		every := lookEvery
+		pages, devices := l.openPages()
+		every := maxRefreshInterval
 		if len(devices) > 0 {
-			every = lookDevice
+			every = deviceRefreshInterval
 		}
 		if pages == 0 {
 			if chans.Wait(ctx, l.opened) {
-				l.look(ctx, nil, false)
+				l.refresh(ctx, nil, false)
 			}
 			continue
 		}
-		l.look(ctx, devices, true)
-		chans.Sleep(ctx, lookGap)
+		l.refresh(ctx, devices, true)
+		chans.Sleep(ctx, minRefreshInterval)
 		select {
 		case <-ctx.Done():
 		case <-changes:
 		case <-l.opened:
-		case <-time.After(every - lookGap):
+		case <-time.After(every - minRefreshInterval):
 		}
 	}
 }
 
-func (l *live) open() (pages int, devices []string) {
+func (l *live) openPages() (pages int, devices []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.pages, slices.Collect(maps.Keys(l.watched))
 }
 
-// look asks the agent for all parts. With ask it also asks the other machines, which takes a
+// refresh asks the agent for all parts. With ask it also asks the other machines, which takes a
 // moment.
-func (l *live) look(ctx context.Context, devices []string, ask bool) {
+func (l *live) refresh(ctx context.Context, devices []string, askMembers bool) {
 	all := map[string]any{}
-	if ask {
+	if askMembers {
 		ctx, cancel := context.WithTimeout(ctx, reportTimeout+reportRoundTrips*longestRoundTrip(l.agent.Nodes()))
 		defer cancel()
 		l.agent.FollowNodes(ctx)
@@ -128,7 +128,7 @@ func (l *live) look(ctx context.Context, devices []string, ask bool) {
 		l.hasSignIn, l.isApp, l.agent.FormerIdentity(), removable(l.agent, nodes),
 	}
 	all["ports"] = l.unpublishedPorts(status)
-	all["nodes"], all["devices"], all["events"] = nodes, l.agent.Devices(), withoutAdvice(events[max(0, len(events)-maxShown):])
+	all["nodes"], all["devices"], all["events"] = nodes, l.agent.Devices(), withoutAdvice(events[max(0, len(events)-maxEvents):])
 	all["attachments"] = attachments(l.agent.Attachments(), l.agent.ESPHome().Devices)
 	l.set(all)
 }
@@ -229,30 +229,30 @@ var ages = regexp.MustCompile(`"(ago_s|since_s)":[0-9.]+`)
 func (l *live) set(all map[string]any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.looks++
-	news := false
+	l.revision++
+	hasChanged := false
 	for name, value := range all {
 		text, err := json.Marshal(value)
 		if err != nil {
 			continue // the types of the API can be encoded
 		}
-		text = bytes.Map(shown, text)
+		text = bytes.Map(printableRune, text)
 		if device, is := strings.CutPrefix(name, devicePart); is && l.watched[device] == 0 {
 			continue // its page has been closed
 		}
-		if still := ages.ReplaceAllString(string(text), ""); still != l.parts[name].still {
-			l.parts[name] = part{text, still, l.looks}
-			news = true
+		if withoutAges := ages.ReplaceAllString(string(text), ""); withoutAges != l.parts[name].withoutAges {
+			l.parts[name] = part{text, withoutAges, l.revision}
+			hasChanged = true
 		}
 	}
-	if news {
+	if hasChanged {
 		close(l.changed)
 		l.changed = make(chan struct{})
 	}
 }
 
-// enter counts an open page, of a device, or of all with "". leave counts it as closed.
-func (l *live) enter(device string) (leave func()) {
+// addPage counts an open page, of a device, or of all with "". leave counts it as closed.
+func (l *live) addPage(device string) (leave func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pages++
@@ -274,9 +274,9 @@ func (l *live) enter(device string) (leave func()) {
 	}
 }
 
-// news writes the parts that have changed since a look. It returns the number of the present
+// writeChanges writes the parts that have changed since a look. It returns the number of the present
 // look, and a channel that is closed at the next change.
-func (l *live) news(to *bytes.Buffer, device string, since uint64) (now uint64, changed <-chan struct{}) {
+func (l *live) writeChanges(to *bytes.Buffer, device string, since uint64) (now uint64, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	names := []string{"about", "nodes", "devices", "attachments", "ports", "reports", "events"}
@@ -284,25 +284,25 @@ func (l *live) news(to *bytes.Buffer, device string, since uint64) (now uint64, 
 		names = []string{"about", "nodes", "devices", "attachments", devicePart + device}
 	}
 	for _, name := range names {
-		if p := l.parts[name]; p.look > since {
+		if p := l.parts[name]; p.revision > since {
 			event, _, _ := strings.Cut(name, " ")
 			fmt.Fprintf(to, "event: %s\ndata: %s\n\n", event, p.text)
 		}
 	}
-	return l.looks, l.changed
+	return l.revision, l.changed
 }
 
-// maxDevice is the greatest length of NAME@NODE, in bytes.
-const maxDevice = 256
+// maxDeviceName is the greatest length of NAME@NODE, in bytes.
+const maxDeviceName = 256
 
 // serve sends changed parts to a page, as server-sent events, until it is closed.
 func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	device := r.URL.Query().Get("device")
-	if len(device) > maxDevice {
+	if len(device) > maxDeviceName {
 		http.Error(w, "the device name is too long", http.StatusBadRequest)
 		return
 	}
-	defer l.enter(device)()
+	defer l.addPage(device)()
 	stream := http.NewResponseController(w)
 	if err := stream.SetReadDeadline(time.Time{}); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -313,16 +313,16 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx buffers the events
-	var news bytes.Buffer
-	for look, changed := uint64(0), (<-chan struct{})(nil); ; {
-		news.Reset()
-		if look, changed = l.news(&news, device, look); news.Len() == 0 {
-			news.WriteString("event: alive\ndata: {}\n\n")
+	var message bytes.Buffer
+	for revision, changed := uint64(0), (<-chan struct{})(nil); ; {
+		message.Reset()
+		if revision, changed = l.writeChanges(&message, device, revision); message.Len() == 0 {
+			message.WriteString("event: alive\ndata: {}\n\n")
 		}
-		if stream.SetWriteDeadline(time.Now().Add(answerTimeout)) != nil {
+		if stream.SetWriteDeadline(time.Now().Add(responseTimeout)) != nil {
 			return
 		}
-		if _, err := w.Write(news.Bytes()); err != nil || stream.Flush() != nil {
+		if _, err := w.Write(message.Bytes()); err != nil || stream.Flush() != nil {
 			return
 		}
 		select {
@@ -334,9 +334,9 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// shown replaces a character that a browser would not show, but obey, such as one that turns the
+// printableRune replaces a character that a browser would not show, but obey, such as one that turns the
 // direction of text around.
-func shown(r rune) rune {
+func printableRune(r rune) rune {
 	if unicode.IsGraphic(r) {
 		return r
 	}

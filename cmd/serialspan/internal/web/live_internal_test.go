@@ -54,9 +54,9 @@ func (*offeringAgent) ESPHome() client.ESPHomeAnswer {
 
 func TestPageGetsOfferWithoutKey(t *testing.T) {
 	l := newLive(&offeringAgent{})
-	l.look(t.Context(), nil, false)
+	l.refresh(t.Context(), nil, false)
 	var sent bytes.Buffer
-	l.news(&sent, "", 0)
+	l.writeChanges(&sent, "", 0)
 	if text := sent.String(); !strings.Contains(text, "192.0.2.7:6060") || strings.Contains(text, "SECRET") {
 		t.Error(text)
 	}
@@ -66,7 +66,7 @@ func TestPageWaitsForASlowMachine(t *testing.T) {
 	for state, want := range map[client.NodeState]bool{client.NodeAlive: true, client.NodeSilent: false} {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLive(&slowAgent{state: state})
-			l.look(t.Context(), nil, true)
+			l.refresh(t.Context(), nil, true)
 			if have := string(l.parts["reports"].text); strings.Contains(have, "lock") != want {
 				t.Errorf("the machine is %s, and the page has the reports %s", state, have)
 			}

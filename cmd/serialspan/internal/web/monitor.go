@@ -149,7 +149,7 @@ func (t *tab) read(ctx context.Context, timeout time.Duration) (request tabReque
 func (t *tab) send(ctx context.Context, messageType, text string) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	message, _ := json.Marshal(tabMessage{Type: messageType, Text: strings.Map(shown, text)}) // cannot fail
+	message, _ := json.Marshal(tabMessage{Type: messageType, Text: strings.Map(printableRune, text)}) // cannot fail
 	_ = t.conn.Write(ctx, websocket.MessageBinary, message)
 }
 

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	maxRepairRequest = 8 << 10                       // in bytes
-	repairTimeout    = answerTimeout - 5*time.Second // leaves time for the response
+	maxRepairRequest = 8 << 10                         // in bytes
+	repairTimeout    = responseTimeout - 5*time.Second // leaves time for the response
 )
 
 // repairs serves the repair buttons. The control API grants this package the agent's own rights, so
@@ -61,12 +61,12 @@ func serveRepair(repair func(context.Context, repairTarget) (repairResult, error
 		defer cancel()
 		result, err := repair(ctx, target)
 		if err != nil {
-			http.Error(w, strings.Map(shown, err.Error()), client.AsError(err).Code.HTTPStatus())
+			http.Error(w, strings.Map(printableRune, err.Error()), client.AsError(err).Code.HTTPStatus())
 			return
 		}
 		text, _ := json.Marshal(result) // strings can always be encoded
 		w.Header().Set("Content-Type", "application/json")
-		fmt.Fprint(w, strings.Map(shown, string(text)))
+		fmt.Fprint(w, strings.Map(printableRune, string(text)))
 	}
 }
 
@@ -162,7 +162,7 @@ func (r repairs) replug(ctx context.Context, target repairTarget) (repairResult,
 // device returns the target's device, unless a different stick has taken its name in the meantime.
 func (r repairs) device(target repairTarget) (client.Device, error) {
 	asShown := func(h registry.Hardware) string {
-		return strings.Map(shown, strings.Join([]string{h.VID, h.PID, h.Serial, h.Interface, h.Port, h.Path}, " "))
+		return strings.Map(printableRune, strings.Join([]string{h.VID, h.PID, h.Serial, h.Interface, h.Port, h.Path}, " "))
 	}
 	for _, d := range r.agent.Devices() {
 		if d.NodeID == target.Node && d.Name == target.Device && asShown(d.Hardware) == asShown(target.Hardware) {

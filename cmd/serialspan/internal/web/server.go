@@ -84,10 +84,10 @@ type Config struct {
 }
 
 const (
-	headerTimeout = 10 * time.Second // for the client to send its request
-	answerTimeout = 30 * time.Second // for the client to read the answer
-	idleTimeout   = 2 * time.Minute
-	lastTimeout   = time.Second // for unfinished answers when the server stops
+	headerTimeout   = 10 * time.Second // for the client to send its request
+	responseTimeout = 30 * time.Second // for the client to read the answer
+	idleTimeout     = 2 * time.Minute
+	shutdownTimeout = time.Second // for unfinished answers when the server stops
 )
 
 // Run serves until ctx ends, and returns nil then.
@@ -103,20 +103,20 @@ func Run(ctx context.Context, config Config) error {
 	defer monitors.wait()
 	server := &http.Server{
 		Handler:           config.guard(config.pages(live, admin, monitors)),
-		ReadHeaderTimeout: headerTimeout, ReadTimeout: headerTimeout, WriteTimeout: answerTimeout, IdleTimeout: idleTimeout,
+		ReadHeaderTimeout: headerTimeout, ReadTimeout: headerTimeout, WriteTimeout: responseTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: 16 << 10,
 		BaseContext:    func(net.Listener) context.Context { return ctx },
 		ErrorLog:       slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
 	}
-	var looking sync.WaitGroup
-	defer looking.Wait()
+	var refreshing sync.WaitGroup
+	defer refreshing.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	looking.Go(func() { live.run(ctx) })
+	refreshing.Go(func() { live.run(ctx) })
 	if config.OnListening != nil {
 		config.OnListening(listener.Addr())
 	}
-	if err := control.Serve(ctx, server, &limited{Listener: listener}, lastTimeout); err != nil {
+	if err := control.Serve(ctx, server, &limitListener{Listener: listener}, shutdownTimeout); err != nil {
 		return fmt.Errorf("serve HTTP at %s: %w", config.Listen, err)
 	}
 	return nil

@@ -16,8 +16,8 @@ type Allowance struct {
 	Burst int
 	Every time.Duration
 
-	mu   sync.Mutex
-	full map[identity.NodeID]time.Time // when the member's bucket is full again
+	mu     sync.Mutex
+	fullAt map[identity.NodeID]time.Time // when the member's bucket is full again
 }
 
 // Take reports whether the member may be asked now, and counts the question if so.
@@ -25,18 +25,18 @@ func (a *Allowance) Take(id identity.NodeID) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := time.Now()
-	full, isUsed := a.full[id]
+	full, isUsed := a.fullAt[id]
 	if !isUsed || full.Before(now) {
-		maps.DeleteFunc(a.full, func(_ identity.NodeID, full time.Time) bool { return full.Before(now) })
+		maps.DeleteFunc(a.fullAt, func(_ identity.NodeID, full time.Time) bool { return full.Before(now) })
 		full = now
 	}
 	if full.Sub(now) > time.Duration(a.Burst-1)*a.Every {
 		return false
 	}
-	if a.full == nil {
-		a.full = map[identity.NodeID]time.Time{}
+	if a.fullAt == nil {
+		a.fullAt = map[identity.NodeID]time.Time{}
 	}
-	a.full[id] = full.Add(a.Every)
+	a.fullAt[id] = full.Add(a.Every)
 	return true
 }
 
@@ -44,7 +44,7 @@ func (a *Allowance) Take(id identity.NodeID) bool {
 func (a *Allowance) Refill(id identity.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	delete(a.full, id)
+	delete(a.fullAt, id)
 }
 
 // BudgetProblems reports that a node's traffic of the last day exceeds a budget in bytes; 0 is none.

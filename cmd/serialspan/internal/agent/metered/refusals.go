@@ -22,9 +22,9 @@ const (
 	maxPause = 10 * time.Minute
 )
 
-// queuedFor is how long an owner must have kept an OPEN before "busy" to count as having queued it. With
+// minQueuedTime is how long an owner must have kept an OPEN before "busy" to count as having queued it. With
 // busy: wait each release keeps it for 3 s. Such a program must go on asking, unless the owner keeps its place.
-const queuedFor = 2 * time.Second
+const minQueuedTime = 2 * time.Second
 
 // maxRefusals bounds the kept refusals: a local program chooses the fields of its OPEN.
 const maxRefusals = 256
@@ -43,9 +43,9 @@ type RefusalsConfig struct {
 type Refusals struct {
 	config RefusalsConfig
 
-	mu   sync.Mutex
-	kept map[request]refusal
-	open map[session.ID]bool // sessions that an owner has accepted, until their stream closes
+	mu     sync.Mutex
+	cached map[request]refusal
+	open   map[session.ID]bool // sessions that an owner has accepted, until their stream closes
 }
 
 // request has the fields of an OPEN on which the owner's answer depends.
@@ -61,23 +61,23 @@ func requestOf(owner identity.NodeID, o session.Open) request {
 }
 
 type refusal struct {
-	why         session.CloseError
+	reason      session.CloseError
 	version     registry.Version // of the device's entry when the owner was last asked
 	first, last time.Time        // when the owner gave it
 }
 
-// holds reports whether the refusal may still be repeated.
-func (r refusal) holds() bool {
-	most := maxPause
-	if r.why.Code == session.CodeRefused {
-		most = maxRefusedPause
+// isValid reports whether the refusal may still be repeated.
+func (r refusal) isValid() bool {
+	limit := maxPause
+	if r.reason.Code == session.CodeRefused {
+		limit = maxRefusedPause
 	}
-	return time.Since(r.last) < min(r.last.Sub(r.first)/2, most)
+	return time.Since(r.last) < min(r.last.Sub(r.first)/2, limit)
 }
 
 // NewRefusals returns Refusals that has none.
 func NewRefusals(config RefusalsConfig) *Refusals {
-	return &Refusals{config: config, kept: map[request]refusal{}, open: map[session.ID]bool{}}
+	return &Refusals{config: config, cached: map[request]refusal{}, open: map[session.ID]bool{}}
 }
 
 // Dial opens a session stream to a metered owner. While that owner refuses anything, the stream
@@ -98,15 +98,15 @@ func (r *Refusals) Dial(ctx context.Context, owner identity.NodeID) (net.Conn, e
 func (r *Refusals) Forget(owner identity.NodeID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.kept, func(q request, _ refusal) bool { return q.owner == owner })
+	maps.DeleteFunc(r.cached, func(q request, _ refusal) bool { return q.owner == owner })
 }
 
 // Refuses reports whether a refusal of the owner is being repeated.
 func (r *Refusals) Refuses(owner identity.NodeID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for q, kept := range r.kept {
-		if q.owner == owner && kept.holds() {
+	for q, cached := range r.cached {
+		if q.owner == owner && cached.isValid() {
 			return true
 		}
 	}
@@ -115,15 +115,15 @@ func (r *Refusals) Refuses(owner identity.NodeID) bool {
 
 // find returns the refusal to repeat for a request, given the device's present entry. A program that
 // replaces its own session gets none: another program's refusal may be due to that very session.
-func (r *Refusals) find(q request, entry registry.Status, replaces []session.ID) (why session.CloseError, ok bool) {
+func (r *Refusals) find(q request, entry registry.Status, replaces []session.ID) (reason session.CloseError, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if slices.ContainsFunc(replaces, func(id session.ID) bool { return r.open[id] }) {
-		return why, false
+		return reason, false
 	}
-	kept, ok := r.kept[q]
-	isFree := kept.why.Code == session.CodeBusy && entry.Device.State != registry.StateInUse
-	return kept.why, ok && kept.holds() && kept.version == entry.Version && !isFree
+	cached, ok := r.cached[q]
+	isFree := cached.reason.Code == session.CodeBusy && entry.Device.State != registry.StateInUse
+	return cached.reason, ok && cached.isValid() && cached.version == entry.Version && !isFree
 }
 
 // accepted notes that a session holds a device, and returns the function to call when its stream closes.
@@ -136,36 +136,36 @@ func (r *Refusals) accepted(owner identity.NodeID, o session.Open) (closed func(
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		delete(r.open, o.ID)
-		maps.DeleteFunc(r.kept, func(q request, _ refusal) bool { return q.owner == owner && q.device == o.Device })
+		maps.DeleteFunc(r.cached, func(q request, _ refusal) bool { return q.owner == owner && q.device == o.Device })
 	}
 }
 
-// lasting are the refusals whose cause does not depend on the single attempt.
-var lasting = []session.Code{session.CodeRefused, session.CodeBusy, session.CodeOccupied, session.CodeGone, session.CodeFull}
+// lastingCodes are the refusals whose cause does not depend on the single attempt.
+var lastingCodes = []session.Code{session.CodeRefused, session.CodeBusy, session.CodeOccupied, session.CodeGone, session.CodeFull}
 
-// answered notes the owner's answer to a request. version is that of the device's entry before it was asked,
+// recordResponse notes the owner's answer to a request. version is that of the device's entry before it was asked,
 // and took is how long the owner kept the request.
-func (r *Refusals) answered(q request, version registry.Version, answer session.Frame, took time.Duration) {
+func (r *Refusals) recordResponse(q request, version registry.Version, response session.Frame, waited time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var why *session.CloseError
-	if answer.Type == session.TypeClose {
-		why, _ = session.ParseClose(answer.Payload) // the consumer reports a wrong one
+	var reason *session.CloseError
+	if response.Type == session.TypeClose {
+		reason, _ = session.ParseClose(response.Payload) // the consumer reports a wrong one
 	}
-	if why == nil || !slices.Contains(lasting, why.Code) || why.Code == session.CodeBusy && took >= queuedFor && !why.KeepsPlace {
-		delete(r.kept, q)
+	if reason == nil || !slices.Contains(lastingCodes, reason.Code) || reason.Code == session.CodeBusy && waited >= minQueuedTime && !reason.KeepsPlace {
+		delete(r.cached, q)
 		return
 	}
-	maps.DeleteFunc(r.kept, func(_ request, old refusal) bool { return time.Since(old.last) > 2*maxRefusedPause })
+	maps.DeleteFunc(r.cached, func(_ request, old refusal) bool { return time.Since(old.last) > 2*maxRefusedPause })
 	now := time.Now()
-	kept, isKept := r.kept[q]
-	if !isKept && len(r.kept) >= maxRefusals {
+	cached, isCached := r.cached[q]
+	if !isCached && len(r.cached) >= maxRefusals {
 		return
 	}
-	if !isKept || kept.why.Code != why.Code {
-		kept.first = now
+	if !isCached || cached.reason.Code != reason.Code {
+		cached.first = now
 	}
-	r.kept[q] = refusal{why: *why, version: version, first: kept.first, last: now}
+	r.cached[q] = refusal{reason: *reason, version: version, first: cached.first, last: now}
 }
 
 // Refused has the members whose OPEN this node has refused since its rules last changed. The zero
@@ -182,7 +182,7 @@ func (r *Refused) Add(member identity.NodeID, code session.Code) {
 	if r.members == nil {
 		r.members = map[identity.NodeID]bool{}
 	}
-	if slices.Contains(lasting, code) {
+	if slices.Contains(lastingCodes, code) {
 		r.members[member] = true
 	}
 }

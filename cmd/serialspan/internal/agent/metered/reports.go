@@ -26,9 +26,9 @@ const (
 type Reports struct {
 	allowance Allowance
 
-	// asking guards last. It holds a token while an owner is asked, so that two pages make one question.
-	asking chan struct{}
-	last   map[deviceKey]keptReport
+	// lock guards last. It holds a token while an owner is asked, so that two pages make one question.
+	lock chan struct{}
+	last map[deviceKey]cachedReport
 }
 
 type deviceKey struct {
@@ -36,16 +36,16 @@ type deviceKey struct {
 	name  string
 }
 
-type keptReport struct {
+type cachedReport struct {
 	client.DeviceReport
-	asked, shown time.Time
-	failed       time.Time      // when the owner last gave no report
-	state        registry.State // of the device when it was asked
+	fetchedAt, shownAt time.Time
+	failedAt           time.Time      // when the owner last gave no report
+	state              registry.State // of the device when it was asked
 }
 
 // NewReports returns Reports that has none.
 func NewReports() *Reports {
-	return &Reports{allowance: Allowance{Burst: reportBurst, Every: reportEvery}, asking: make(chan struct{}, 1), last: map[deviceKey]keptReport{}}
+	return &Reports{allowance: Allowance{Burst: reportBurst, Every: reportEvery}, lock: make(chan struct{}, 1), last: map[deviceKey]cachedReport{}}
 }
 
 // Ask gets a report from a device's owner.
@@ -64,27 +64,27 @@ func (r *Reports) Follow(ctx context.Context, device registry.Status, ask Ask) (
 }
 
 func (r *Reports) get(ctx context.Context, device registry.Status, ask Ask, maxAge time.Duration) (client.DeviceReport, error) {
-	r.asking <- struct{}{}
-	defer func() { <-r.asking }()
-	maps.DeleteFunc(r.last, func(_ deviceKey, k keptReport) bool { return time.Since(k.shown) > reportEvery })
+	r.lock <- struct{}{}
+	defer func() { <-r.lock }()
+	maps.DeleteFunc(r.last, func(_ deviceKey, k cachedReport) bool { return time.Since(k.shownAt) > reportEvery })
 	key := deviceKey{device.Owner, device.Device.Name}
-	kept, isKept := r.last[key]
-	isOutdated := time.Since(kept.asked) >= maxAge || kept.state != device.Device.State || kept.Traffic == nil
-	mayAnswer := device.OwnerAlive && time.Since(kept.failed) >= min(maxAge, retryPause)
-	if !isKept || isOutdated && mayAnswer && r.allowance.Take(device.Owner) {
+	cached, isCached := r.last[key]
+	isOutdated := time.Since(cached.fetchedAt) >= maxAge || cached.state != device.Device.State || cached.Traffic == nil
+	mayRespond := device.OwnerAlive && time.Since(cached.failedAt) >= min(maxAge, retryPause)
+	if !isCached || isOutdated && mayRespond && r.allowance.Take(device.Owner) {
 		report, err := ask(ctx)
 		if err != nil || ctx.Err() == context.Canceled {
 			return report, err
 		}
-		if report.Traffic != nil || kept.Traffic == nil {
-			kept = keptReport{DeviceReport: report, asked: time.Now(), state: device.Device.State}
+		if report.Traffic != nil || cached.Traffic == nil {
+			cached = cachedReport{DeviceReport: report, fetchedAt: time.Now(), state: device.Device.State}
 		}
 		if report.Traffic == nil {
-			kept.failed = time.Now()
+			cached.failedAt = time.Now()
 		}
 	}
-	kept.shown = time.Now()
-	r.last[key] = kept
-	kept.Age = new(client.Seconds(time.Since(kept.asked).Truncate(ageStep)))
-	return kept.DeviceReport, nil
+	cached.shownAt = time.Now()
+	r.last[key] = cached
+	cached.Age = new(client.Seconds(time.Since(cached.fetchedAt).Truncate(ageStep)))
+	return cached.DeviceReport, nil
 }

@@ -21,19 +21,19 @@ type stream struct {
 	cancel   context.CancelFunc
 
 	// The first Write sets these.
-	opening  sync.Once
-	openErr  error
-	repeated *bytes.Reader // the refusal that answers the OPEN; nil: the owner answers
-	request  *session.Open // nil: the answer is not to be noted, or has been
-	version  registry.Version
-	asked    time.Time // when the OPEN left
+	opening       sync.Once
+	openErr       error
+	cachedRefusal *bytes.Reader // the refusal that answers the OPEN; nil: the owner answers
+	request       *session.Open // nil: the answer is not to be noted, or has been
+	version       registry.Version
+	sentAt        time.Time // when the OPEN left
 
-	answer []byte // the start of the owner's first frame
+	response []byte // the start of the owner's first frame
 
-	mu          sync.Mutex
-	conn        net.Conn // nil: not dialled
-	read, write time.Time
-	closed      func() // of Refusals.accepted; nil: no ACCEPT came
+	mu                          sync.Mutex
+	conn                        net.Conn // nil: not dialled
+	readDeadline, writeDeadline time.Time
+	onClose                     func() // of Refusals.accepted; nil: no ACCEPT came
 }
 
 func newStream(r *Refusals, owner identity.NodeID) *stream {
@@ -61,7 +61,7 @@ func (s *stream) dial(ctx context.Context) error {
 		return net.ErrClosed
 	}
 	s.conn = conn
-	_, _ = conn.SetReadDeadline(s.read), conn.SetWriteDeadline(s.write) // Read and Write report a broken stream
+	_, _ = conn.SetReadDeadline(s.readDeadline), conn.SetWriteDeadline(s.writeDeadline) // Read and Write report a broken stream
 	return nil
 }
 
@@ -75,8 +75,8 @@ func (s *stream) open(p []byte) {
 		if o, err := session.ParseOpen(frame.Payload); err == nil {
 			entry := s.refusals.config.Entry(s.owner, o.Device)
 			s.request, s.version = &o, entry.Version
-			if why, ok := s.refusals.find(requestOf(s.owner, o), entry, o.Replaces); ok && !o.Resume && s.dialled() == nil {
-				s.repeated = bytes.NewReader(session.AppendClose(nil, why))
+			if reason, ok := s.refusals.find(requestOf(s.owner, o), entry, o.Replaces); ok && !o.Resume && s.dialled() == nil {
+				s.cachedRefusal = bytes.NewReader(session.AppendClose(nil, reason))
 				return
 			}
 		}
@@ -86,7 +86,7 @@ func (s *stream) open(p []byte) {
 		defer cancel()
 		s.openErr = s.dial(ctx)
 	}
-	s.asked = time.Now()
+	s.sentAt = time.Now()
 }
 
 func (s *stream) Write(p []byte) (int, error) {
@@ -94,7 +94,7 @@ func (s *stream) Write(p []byte) (int, error) {
 	switch {
 	case s.openErr != nil:
 		return 0, s.openErr
-	case s.repeated != nil:
+	case s.cachedRefusal != nil:
 		return len(p), nil
 	}
 	return s.dialled().Write(p)
@@ -105,40 +105,40 @@ func (s *stream) Read(p []byte) (int, error) {
 	switch {
 	case s.openErr != nil:
 		return 0, s.openErr
-	case s.repeated != nil:
-		return s.repeated.Read(p)
+	case s.cachedRefusal != nil:
+		return s.cachedRefusal.Read(p)
 	}
 	n, err := s.dialled().Read(p)
 	if s.request != nil {
-		s.noteAnswer(p[:n])
+		s.collectResponse(p[:n])
 	}
 	return n, err
 }
 
-// noteAnswer collects the owner's first frame. session.Decode bounds its size.
-func (s *stream) noteAnswer(p []byte) {
-	s.answer = append(s.answer, p...)
-	frame, size, err := session.Decode(s.answer)
+// collectResponse collects the owner's first frame. session.Decode bounds its size.
+func (s *stream) collectResponse(p []byte) {
+	s.response = append(s.response, p...)
+	frame, size, err := session.Decode(s.response)
 	if size > 0 && !s.request.Resume {
-		s.refusals.answered(requestOf(s.owner, *s.request), s.version, frame, time.Since(s.asked)-s.RoundTrip())
+		s.refusals.recordResponse(requestOf(s.owner, *s.request), s.version, frame, time.Since(s.sentAt)-s.RoundTrip())
 	}
 	if size > 0 && frame.Type == session.TypeAccept {
 		s.mu.Lock()
 		if s.ctx.Err() == nil {
-			s.closed = s.refusals.accepted(s.owner, *s.request)
+			s.onClose = s.refusals.accepted(s.owner, *s.request)
 		}
 		s.mu.Unlock()
 	}
 	if size > 0 || err != nil {
-		s.request, s.answer = nil, nil
+		s.request, s.response = nil, nil
 	}
 }
 
 func (s *stream) Close() error {
 	s.cancel()
 	s.mu.Lock()
-	conn, closed := s.conn, s.closed
-	s.closed = nil
+	conn, closed := s.conn, s.onClose
+	s.onClose = nil
 	s.mu.Unlock()
 	if closed != nil {
 		closed()
@@ -159,7 +159,7 @@ func (s *stream) SetDeadline(t time.Time) error {
 func (s *stream) SetReadDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.read = t; s.conn == nil {
+	if s.readDeadline = t; s.conn == nil {
 		return nil
 	}
 	return s.conn.SetReadDeadline(t)
@@ -168,7 +168,7 @@ func (s *stream) SetReadDeadline(t time.Time) error {
 func (s *stream) SetWriteDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.write = t; s.conn == nil {
+	if s.writeDeadline = t; s.conn == nil {
 		return nil
 	}
 	return s.conn.SetWriteDeadline(t)

@@ -31,7 +31,7 @@ const maxReports = 64
 // reportsOf asks a node about one of its devices, or about all.
 func (rep *Reporter) reportsOf(ctx context.Context, owner identity.NodeID, request reportRequest) (all []client.DeviceReport, err error) {
 	if owner == rep.mesh.Self() {
-		return rep.reportsHere(request, owner), nil
+		return rep.localReports(request, owner), nil
 	}
 	ctx, cancel := rep.config.Cluster.WithTimeoutFor(ctx, owner, cluster.RequestTimeout)
 	defer cancel()
@@ -76,12 +76,12 @@ func (rep *Reporter) Reports(ctx context.Context) map[identity.NodeID][]client.D
 
 // serveReport answers any member.
 func (rep *Reporter) serveReport(_ context.Context, request reportRequest, from identity.NodeID) any {
-	return rep.reportsHere(request, from)
+	return rep.localReports(request, from)
 }
 
-// reportsHere returns the reports about one device of this node, or about all, as far as the
+// localReports returns the reports about one device of this node, or about all, as far as the
 // rules show them to the asking member.
-func (rep *Reporter) reportsHere(request reportRequest, from identity.NodeID) []client.DeviceReport {
+func (rep *Reporter) localReports(request reportRequest, from identity.NodeID) []client.DeviceReport {
 	device := request.Device
 	sessions := map[string][]client.Session{}
 	for _, s := range rep.Sessions() {
@@ -132,7 +132,9 @@ func (rep *Reporter) addEvents(r *client.DeviceReport, request reportRequest) {
 	}
 }
 
-func lastOf(events []client.Event, most int) []client.Event { return events[max(0, len(events)-most):] }
+func lastOf(events []client.Event, limit int) []client.Event {
+	return events[max(0, len(events)-limit):]
+}
 
 func jsonSize(events []client.Event) int {
 	text, _ := json.Marshal(events) // the types of the API can be encoded

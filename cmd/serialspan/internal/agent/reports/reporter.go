@@ -118,8 +118,8 @@ func (rep *Reporter) Events(after uint64) []client.Event {
 }
 
 const (
-	// eventGap is the least time between two looks for events.
-	eventGap = time.Second
+	// minEventInterval is the least time between two looks for events.
+	minEventInterval = time.Second
 	// eventPoll is how often followEvents looks without a signal. Some events have none, such as a path that has
 	// lasted long enough.
 	eventPoll = 10 * time.Second
@@ -133,8 +133,8 @@ func (rep *Reporter) followEvents(ctx context.Context) {
 	throttle := cluster.Throttle{Factor: 99, Longest: eventPoll} // a hundredth of a core
 	for {
 		began := time.Now()
-		rep.config.Events.Look(rep.look())
-		if !chans.Sleep(ctx, max(eventGap, throttle.PauseAfter(time.Since(began)))) {
+		rep.config.Events.Look(rep.snapshot())
+		if !chans.Sleep(ctx, max(minEventInterval, throttle.PauseAfter(time.Since(began)))) {
 			return
 		}
 		select {
@@ -146,7 +146,7 @@ func (rep *Reporter) followEvents(ctx context.Context) {
 	}
 }
 
-func (rep *Reporter) look() journal.View {
+func (rep *Reporter) snapshot() journal.View {
 	held := map[string]bool{}
 	for _, s := range rep.config.Owner.Publisher.Sessions() {
 		held[s.Device] = held[s.Device] || !s.Connected

@@ -36,7 +36,7 @@ func (rep *Reporter) FollowReport(ctx context.Context, device string) (client.De
 
 // report returns the short timeline of a device. If the owner is metered, kept decides whether to ask it
 // or to return a stored report.
-func (rep *Reporter) report(ctx context.Context, device string, kept func(context.Context, registry.Status, metered.Ask) (client.DeviceReport, error)) (client.DeviceReport, error) {
+func (rep *Reporter) report(ctx context.Context, device string, fromCache func(context.Context, registry.Status, metered.Ask) (client.DeviceReport, error)) (client.DeviceReport, error) {
 	ask := func(ctx context.Context) (client.DeviceReport, error) {
 		return rep.timeline(ctx, device, shortTimeline)
 	}
@@ -47,7 +47,7 @@ func (rep *Reporter) report(ctx context.Context, device string, kept func(contex
 	case owner.IsZero() || !rep.config.Cluster.IsMetered(owner):
 		return ask(ctx)
 	}
-	return kept(ctx, rep.config.Cluster.Entry(owner, subject.Device), ask)
+	return fromCache(ctx, rep.config.Cluster.Entry(owner, subject.Device), ask)
 }
 
 // Timeline implements control.Reporter.
@@ -56,7 +56,7 @@ func (rep *Reporter) Timeline(ctx context.Context, device string) (client.Device
 }
 
 // timeline returns the owner's report on a device, with the last events of both hosts.
-func (rep *Reporter) timeline(ctx context.Context, device string, most int) (client.DeviceReport, error) {
+func (rep *Reporter) timeline(ctx context.Context, device string, limit int) (client.DeviceReport, error) {
 	subject, owner, err := rep.findSubject(ctx, device)
 	if err != nil {
 		return client.DeviceReport{}, err
@@ -64,7 +64,7 @@ func (rep *Reporter) timeline(ctx context.Context, device string, most int) (cli
 	report := client.DeviceReport{API: client.Version, Device: subject.Device, Node: subject.Node}
 	var all []client.DeviceReport
 	if !owner.IsZero() {
-		all, err = rep.reportsOf(ctx, owner, reportRequest{Device: subject.Device, Timeline: most})
+		all, err = rep.reportsOf(ctx, owner, reportRequest{Device: subject.Device, Timeline: limit})
 	}
 	self := rep.config.Settings.AtStart().Node.Name
 	switch {
@@ -84,7 +84,7 @@ func (rep *Reporter) timeline(ctx context.Context, device string, most int) (cli
 		report.Events, report.Day = nil, nil // the merge below adds this host's events, which would then appear twice
 	}
 	now := time.Now()
-	report.Events = lastOf(journal.Merge(self, rep.config.Events.Timeline(subject, now), subject.Node, report.Events), most)
+	report.Events = lastOf(journal.Merge(self, rep.config.Events.Timeline(subject, now), subject.Node, report.Events), limit)
 	report.Day = new(journal.MergeDays(rep.config.Events.Day(subject.Device, subject.Node, now), report.Day))
 	return report, nil
 }

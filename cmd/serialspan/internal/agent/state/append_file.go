@@ -23,8 +23,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// gatherTime is how long a write waits for more changes: one cause often makes several.
-const gatherTime = 100 * time.Millisecond
+// batchDelay is how long a write waits for more changes: one cause often makes several.
+const batchDelay = 100 * time.Millisecond
 
 // AppendConfig says where the records are. All fields are required. The two functions are never called at
 // the same time, and never by Changed. AppendFile skips a record that is larger than MaxRecord.
@@ -59,15 +59,15 @@ type AppendFile struct {
 	config     AppendConfig
 	isOutdated atomic.Bool // Rewrite was called since the last write
 
-	writing  mesh.WriteLock // held during a write; guards the next two fields; taken before mu
-	size     int64
-	replaces bool // the next write replaces the file, which does not end with a whole record
+	writing     mesh.WriteLock // held during a write; guards the next two fields; taken before mu
+	size        int64
+	mustReplace bool // the next write replaces the file, which does not end with a whole record
 
-	mu       sync.Mutex
-	timer    *time.Timer // of the next write; nil: nothing has changed
-	refilled time.Time   // when writeBurst writes may be made at once again
-	closed   bool
-	err      error // of the last write
+	mu           sync.Mutex
+	timer        *time.Timer // of the next write; nil: nothing has changed
+	bucketFullAt time.Time   // when writeBurst writes may be made at once again
+	closed       bool
+	err          error // of the last write
 }
 
 // ErrDamaged says that records are missing before the end of the file, or that none can be read.
@@ -77,13 +77,13 @@ var ErrDamaged = errors.New("some of its records are damaged")
 // MaxSize bytes at most, and writes nothing. The AppendFile works even after an error, which says why records
 // are missing. A missing file is no error, and neither is a write that was cut short.
 func OpenAppendFile(config AppendConfig, each func(record []byte)) (*AppendFile, error) {
-	f := &AppendFile{config: config, refilled: time.Now()}
+	f := &AppendFile{config: config, bucketFullAt: time.Now()}
 	content, size, err := readEnd(config.Path, config.MaxSize)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
 	skipped, isDamaged := decode(content, each)
-	f.size, f.replaces = size, size == 0 || err != nil || skipped > 0
+	f.size, f.mustReplace = size, size == 0 || err != nil || skipped > 0
 	// The first record is never appended: it comes with a whole file, so no power cut can have cut it short.
 	isDamaged = isDamaged || skipped > 0 && skipped == len(content)
 	if err == nil && isDamaged && size <= config.MaxSize {
@@ -109,13 +109,13 @@ func openRegular(path string, flag int) (*os.File, int64, error) {
 	return file, info.Size(), nil
 }
 
-func readEnd(path string, most int64) (content []byte, size int64, err error) {
+func readEnd(path string, limit int64) (content []byte, size int64, err error) {
 	file, size, err := openRegular(path, os.O_RDONLY)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer file.Close()
-	content = make([]byte, min(size, most))
+	content = make([]byte, min(size, limit))
 	n, err := file.ReadAt(content, size-int64(len(content)))
 	if err == io.EOF {
 		err = nil
@@ -127,7 +127,7 @@ func readEnd(path string, most int64) (content []byte, size int64, err error) {
 func (f *AppendFile) Changed() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.scheduleLocked(gatherTime)
+	f.scheduleLocked(batchDelay)
 }
 
 // Rewrite is Changed for records that are stored already: the next write replaces the file.
@@ -136,9 +136,9 @@ func (f *AppendFile) Rewrite() {
 	f.Changed()
 }
 
-func (f *AppendFile) scheduleLocked(least time.Duration) {
+func (f *AppendFile) scheduleLocked(minDelay time.Duration) {
 	if f.timer == nil && !f.closed {
-		f.timer = time.AfterFunc(max(least, time.Until(f.refilled)-(writeBurst-1)*writeGap), f.Flush)
+		f.timer = time.AfterFunc(max(minDelay, time.Until(f.bucketFullAt)-(writeBurst-1)*writeGap), f.Flush)
 	}
 }
 
@@ -154,7 +154,7 @@ func (f *AppendFile) Flush() {
 	defer f.mu.Unlock()
 	f.err = err
 	if err != nil {
-		f.refilled = f.refilled.Add(-writeGap) // a disk that refuses the write does not wear
+		f.bucketFullAt = f.bucketFullAt.Add(-writeGap) // a disk that refuses the write does not wear
 		f.scheduleLocked(writeGap)
 	}
 }
@@ -168,19 +168,19 @@ func (f *AppendFile) beginWrite() bool {
 	}
 	f.timer.Stop()
 	f.timer = nil
-	if now := time.Now(); f.refilled.Before(now) {
-		f.refilled = now
+	if now := time.Now(); f.bucketFullAt.Before(now) {
+		f.bucketFullAt = now
 	}
-	f.refilled = f.refilled.Add(writeGap)
+	f.bucketFullAt = f.bucketFullAt.Add(writeGap)
 	return true
 }
 
 // write appends to the file, or else replaces it. writing is held.
 func (f *AppendFile) write() (err error) {
-	if f.isOutdated.Swap(false) || f.replaces || f.append() != nil {
+	if f.isOutdated.Swap(false) || f.mustReplace || f.append() != nil {
 		err = f.replace()
 	}
-	f.replaces = err != nil || f.size == 0
+	f.mustReplace = err != nil || f.size == 0
 	return err
 }
 
@@ -195,7 +195,7 @@ func (f *AppendFile) append() error {
 	if size != f.size {
 		return errors.New("another program has changed the file")
 	}
-	return f.fill(file, f.config.New())
+	return f.writeRecords(file, f.config.New())
 }
 
 func (f *AppendFile) replace() error {
@@ -206,7 +206,7 @@ func (f *AppendFile) replace() error {
 		return err
 	}
 	f.size = 0
-	if err = f.fill(file, f.config.All()); err == errFull {
+	if err = f.writeRecords(file, f.config.All()); err == errFull {
 		err = file.Sync()
 	}
 	if err = cmp.Or(err, file.Close()); err == nil {
@@ -222,8 +222,8 @@ func (f *AppendFile) replace() error {
 // nextPath is where the file that replaces the present one is written.
 func (f *AppendFile) nextPath() string { return f.config.Path + ".new" }
 
-// fill writes records to the disk. errFull: it has stopped before one that does not fit.
-func (f *AppendFile) fill(file *os.File, records iter.Seq[[]byte]) error {
+// writeRecords writes records to the disk. errFull: it has stopped before one that does not fit.
+func (f *AppendFile) writeRecords(file *os.File, records iter.Seq[[]byte]) error {
 	out := bufio.NewWriterSize(file, 32<<10)
 	for record := range records {
 		size := int64(Overhead + len(record))
@@ -255,7 +255,7 @@ func (f *AppendFile) Stuck() []problem.Problem { return f.writing.Diagnose() }
 // Retry repeats a failed write at once, if there were few writes lately.
 func (f *AppendFile) Retry() {
 	f.mu.Lock()
-	isDue := f.err != nil && time.Until(f.refilled) <= (writeBurst-1)*writeGap
+	isDue := f.err != nil && time.Until(f.bucketFullAt) <= (writeBurst-1)*writeGap
 	f.mu.Unlock()
 	if isDue {
 		f.Flush()

@@ -39,13 +39,13 @@ type File[T any] struct {
 
 	writing sync.Mutex // held during a write; taken before mu
 
-	mu       sync.Mutex // guards the fields below
-	value    T
-	dirty    bool // value is neither on disk nor being written
-	isQueued bool // a goroutine is waiting to write value
-	isClosed bool
-	err      error     // of the last write
-	refilled time.Time // when writeBurst changes may be written at once again
+	mu           sync.Mutex // guards the fields below
+	value        T
+	dirty        bool // value is neither on disk nor being written
+	isQueued     bool // a goroutine is waiting to write value
+	isClosed     bool
+	err          error     // of the last write
+	bucketFullAt time.Time // when writeBurst changes may be written at once again
 }
 
 // AnyFile is a File with any type of value, or files that behave like one.
@@ -137,7 +137,7 @@ func (f *File[T]) isPending() bool { return f.dirty && !f.isClosed }
 
 // isDue is isPending for a file that has not had too many writes lately.
 func (f *File[T]) isDue() bool {
-	return f.isPending() && time.Until(f.refilled) <= (writeBurst-1)*writeGap
+	return f.isPending() && time.Until(f.bucketFullAt) <= (writeBurst-1)*writeGap
 }
 
 // writeIf waits for the current write. Then it writes the newest value if isNeeded, which it calls with mu held.
@@ -166,10 +166,10 @@ func (f *File[T]) endWrite(err error) {
 	if err != nil {
 		f.dirty = true
 	} else {
-		if now := time.Now(); f.refilled.Before(now) {
-			f.refilled = now
+		if now := time.Now(); f.bucketFullAt.Before(now) {
+			f.bucketFullAt = now
 		}
-		f.refilled = f.refilled.Add(writeGap)
+		f.bucketFullAt = f.bucketFullAt.Add(writeGap)
 	}
 	if err != nil && f.err == nil {
 		f.log.Warn("state directory is not writable: "+f.loss, "err", err)

@@ -73,7 +73,7 @@ func TestFlushIgnoresTheWriteLimit(t *testing.T) {
 	dir := t.TempDir()
 	f := Open[int](dir, "value.json", "it is lost", slog.New(slog.DiscardHandler))
 	defer f.Close()
-	f.refilled = time.Now().Add(writeBurst * writeGap)
+	f.bucketFullAt = time.Now().Add(writeBurst * writeGap)
 	f.Set(func(int) (int, bool) { return 7, true })
 	f.Retry()
 	if have, _ := Peek[int](filepath.Join(dir, "value.json")); have != 0 {

@@ -28,52 +28,52 @@ const (
 	// start.
 	Period = 250 * time.Millisecond
 
-	// busy is the load, in processors, above which the agent uses all processors. With one only,
+	// highLoad is the load, in processors, above which the agent uses all processors. With one only,
 	// goroutines would then wait for it noticeably.
-	busy = 0.6
-	// calm is the load below which one processor is enough again, if it lasts for calmFor periods.
-	calm    = 0.4
-	calmFor = 20
-	// idle is the load below which the agent does nothing worth mentioning.
-	idle = 0.05
-	// minute is the number of periods in a minute.
-	minute = int(time.Minute / Period)
+	highLoad = 0.6
+	// lowLoad is the load below which one processor is enough again, if it lasts for calmFor periods.
+	lowLoad       = 0.4
+	settlePeriods = 20
+	// idleLoad is the load below which the agent does nothing worth mentioning.
+	idleLoad = 0.05
+	// periodsPerMinute is the number of periods in a minute.
+	periodsPerMinute = int(time.Minute / Period)
 )
 
 // Governor makes the decisions. It uses neither the clock nor the Go runtime.
 type Governor struct {
-	wide        bool
-	calmPeriods int // in a row
+	useAll      bool
+	lowPeriods  int // in a row
 	idlePeriods int // in a row
 }
 
-// Wide takes the load of the last period: CPU time divided by wall time. It returns whether to use
+// UseAll takes the load of the last period: CPU time divided by wall time. It returns whether to use
 // all processors from now on.
-func (g *Governor) Wide(load float64) bool {
-	if g.idlePeriods++; load > idle {
+func (g *Governor) UseAll(load float64) bool {
+	if g.idlePeriods++; load > idleLoad {
 		g.idlePeriods = 0
 	}
 	switch {
-	case load > busy:
-		g.wide, g.calmPeriods = true, 0
-	case load >= calm:
-		g.calmPeriods = 0
+	case load > highLoad:
+		g.useAll, g.lowPeriods = true, 0
+	case load >= lowLoad:
+		g.lowPeriods = 0
 	default:
-		g.calmPeriods++
-		if g.calmPeriods >= calmFor {
-			g.wide = false
+		g.lowPeriods++
+		if g.lowPeriods >= settlePeriods {
+			g.useAll = false
 		}
 	}
-	return g.wide
+	return g.useAll
 }
 
 // BecameIdle reports that some work has ended, such as the start or a transfer. It returns true only
 // once for each. That is the time to return memory.
-func (g *Governor) BecameIdle() bool { return g.idlePeriods == calmFor }
+func (g *Governor) BecameIdle() bool { return g.idlePeriods == settlePeriods }
 
 // StayedIdle reports true after each minute without work. An idle agent makes 10 kB of garbage a second.
 // If nobody returns that memory, the runtime keeps 1.5 MB for it.
-func (g *Governor) StayedIdle() bool { return g.idlePeriods > 0 && g.idlePeriods%minute == 0 }
+func (g *Governor) StayedIdle() bool { return g.idlePeriods > 0 && g.idlePeriods%periodsPerMinute == 0 }
 
 // Run governs until ctx is done, and then allows all processors again. used returns the CPU time that
 // the process has used; nil asks the kernel. If the user has set GOMAXPROCS, or if there is only one
@@ -85,18 +85,18 @@ func Run(ctx context.Context, used func() time.Duration) {
 	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) > 1 {
 		defer runtime.SetDefaultGOMAXPROCS()
 		runtime.GOMAXPROCS(1)
-		run(ctx, used, set)
+		run(ctx, used, setProcessors)
 	} else {
 		run(ctx, used, func(bool) {})
 	}
 }
 
-func run(ctx context.Context, used func() time.Duration, widen func(wide bool)) {
+func run(ctx context.Context, used func() time.Duration, setUseAll func(useAll bool)) {
 	var g Governor
-	wide := false
+	useAll := false
 	ticker := time.Tick(Period)
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
-	limit := int64(little)
+	limit := int64(minMemoryLimit)
 	setMemoryLimit(limit)
 	at, before := time.Now(), used()
 	for {
@@ -107,15 +107,15 @@ func run(ctx context.Context, used func() time.Duration, widen func(wide bool)) 
 			cpu := used()
 			load := float64(cpu-before) / float64(now.Sub(at)) // monotonic
 			at, before = now, cpu
-			if load > idle { // a limit that is too low also causes load
+			if load > idleLoad { // a limit that is too low also causes load
 				if want := MemoryLimit(memoryInUse()); want != limit {
 					limit = want
 					setMemoryLimit(limit) // stops all goroutines for a moment
 				}
 			}
-			if want := g.Wide(load); want != wide {
-				wide = want
-				widen(wide)
+			if want := g.UseAll(load); want != useAll {
+				useAll = want
+				setUseAll(useAll)
 			}
 			if g.StayedIdle() {
 				debug.FreeOSMemory()
@@ -127,25 +127,25 @@ func run(ctx context.Context, used func() time.Duration, widen func(wide bool)) 
 	}
 }
 
-func set(wide bool) {
+func setProcessors(useAll bool) {
 	// On Windows threads wait for ports in system calls, and would keep the only processor meanwhile.
-	if wide || runtime.GOOS == "windows" {
+	if useAll || runtime.GOOS == "windows" {
 		runtime.SetDefaultGOMAXPROCS() // follows the limits of a container
 	} else {
 		runtime.GOMAXPROCS(1)
 	}
 }
 
-// little is the lowest memory limit for the Go runtime, in bytes. An agent in normal use stays below it.
+// minMemoryLimit is the lowest memory limit for the Go runtime, in bytes. An agent in normal use stays below it.
 // The program's own pages add about 20 MB to the resident memory.
-const little = 32 << 20
+const minMemoryLimit = 32 << 20
 
 // MemoryLimit returns how much memory the runtime may take before it collects garbage. Without a limit
 // it waits until there is as much garbage as memory in use. heap is the size of the objects in use.
 // other is all other memory of the runtime, such as stacks. Both are in bytes. The limit is always above
 // their sum, or the runtime would do nothing but collect. A quarter of heap is enough headroom, since under
 // load heap also includes the garbage that was made during the last collection.
-func MemoryLimit(heap, other uint64) int64 { return int64(max(little, other+heap+heap/4)) }
+func MemoryLimit(heap, other uint64) int64 { return int64(max(minMemoryLimit, other+heap+heap/4)) }
 
 // setMemoryLimit sets the limit, unless the user has set GOMEMLIMIT.
 func setMemoryLimit(limit int64) {

@@ -36,7 +36,7 @@ func TestWide(t *testing.T) {
 			for i, s := range row.steps {
 				got := false
 				for range s.periods {
-					got = g.Wide(s.load)
+					got = g.UseAll(s.load)
 				}
 				if got != s.wide {
 					t.Fatalf("step %d: wide is %v after %d periods of load %v", i, got, s.periods, s.load)
@@ -56,7 +56,7 @@ func TestBecameIdle(t *testing.T) {
 		if i == 100 || i > 200 && i < 250 {
 			load = 0.2
 		}
-		g.Wide(load)
+		g.UseAll(load)
 		if g.BecameIdle() {
 			times++
 		}

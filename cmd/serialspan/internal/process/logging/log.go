@@ -23,41 +23,41 @@ func New(w io.Writer, config configs.Log, level *slog.LevelVar) (*slog.Logger, e
 	w = output.Escaping(w)
 	options := slog.HandlerOptions{Level: level}
 	if config.Format == "json" {
-		return slog.New(&pacedHandler{slog.NewJSONHandler(w, &options), new(pace)}), nil
+		return slog.New(&rateLimitHandler{slog.NewJSONHandler(w, &options), new(rateLimiter)}), nil
 	}
-	return slog.New(&pacedHandler{slog.NewTextHandler(w, &options), new(pace)}), nil
+	return slog.New(&rateLimitHandler{slog.NewTextHandler(w, &options), new(rateLimiter)}), nil
 }
 
 // Of each event paceBurst are written at once, and then one every paceGap.
 const (
-	paceBurst = 100
-	paceGap   = time.Second
+	eventBurst    = 100
+	eventInterval = time.Second
 )
 
-// pacedHandler leaves out events that come too often: another node can cause thousands a
+// rateLimitHandler leaves out events that come too often: another node can cause thousands a
 // second, and the flash of a small machine would wear out. At level debug it writes all.
-type pacedHandler struct {
+type rateLimitHandler struct {
 	slog.Handler
-	pace *pace
+	limiter *rateLimiter
 }
 
-// pace counts events by their text, which is a constant in the code.
-type pace struct {
+// rateLimiter counts events by their text, which is a constant in the code.
+type rateLimiter struct {
 	mu     sync.Mutex
-	events map[string]*paced
+	events map[string]*bucket
 }
 
-// paced is the state of one event.
-type paced struct {
-	refilled time.Time // when paceBurst events may be written at once again
-	omitted  int       // events left out since the last written one
+// bucket is the state of one event.
+type bucket struct {
+	fullAt  time.Time // when paceBurst events may be written at once again
+	omitted int       // events left out since the last written one
 }
 
 // Handle writes the event, unless it comes too often. The next written event has the number
 // of those left out.
-func (h *pacedHandler) Handle(ctx context.Context, r slog.Record) error {
+func (h *rateLimitHandler) Handle(ctx context.Context, r slog.Record) error {
 	if !h.Enabled(ctx, slog.LevelDebug) {
-		omitted, ok := h.pace.take(r.Message)
+		omitted, ok := h.limiter.allow(r.Message)
 		if !ok {
 			return nil
 		}
@@ -70,36 +70,36 @@ func (h *pacedHandler) Handle(ctx context.Context, r slog.Record) error {
 }
 
 // WithAttrs returns a handler that shares its counts with h.
-func (h *pacedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &pacedHandler{h.Handler.WithAttrs(attrs), h.pace}
+func (h *rateLimitHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return &rateLimitHandler{h.Handler.WithAttrs(attrs), h.limiter}
 }
 
 // WithGroup returns a handler that shares its counts with h.
-func (h *pacedHandler) WithGroup(name string) slog.Handler {
-	return &pacedHandler{h.Handler.WithGroup(name), h.pace}
+func (h *rateLimitHandler) WithGroup(name string) slog.Handler {
+	return &rateLimitHandler{h.Handler.WithGroup(name), h.limiter}
 }
 
-// take reports whether the event may be written, and how many were left out before.
-func (p *pace) take(event string) (omitted int, ok bool) {
+// allow reports whether the event may be written, and how many were left out before.
+func (p *rateLimiter) allow(event string) (omitted int, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e := p.events[event]
 	if e == nil {
 		if p.events == nil {
-			p.events = map[string]*paced{}
+			p.events = map[string]*bucket{}
 		}
-		e = new(paced)
+		e = new(bucket)
 		p.events[event] = e
 	}
 	now := time.Now()
-	if e.refilled.Before(now) {
-		e.refilled = now
+	if e.fullAt.Before(now) {
+		e.fullAt = now
 	}
-	if e.refilled.Sub(now) > (paceBurst-1)*paceGap {
+	if e.fullAt.Sub(now) > (eventBurst-1)*eventInterval {
 		e.omitted++
 		return 0, false
 	}
-	e.refilled = e.refilled.Add(paceGap)
+	e.fullAt = e.fullAt.Add(eventInterval)
 	omitted, e.omitted = e.omitted, 0
 	return omitted, true
 }

@@ -31,8 +31,8 @@ const (
 	readySuffix = ".ready"
 )
 
-// kept is an open file and its name.
-type kept struct {
+// keptFile is an open file and its name.
+type keptFile struct {
 	name string
 	file *os.File
 }
@@ -40,7 +40,7 @@ type kept struct {
 // Keep runs the keeper with a socket at path, until ctx is done. It serves one agent at a time. When
 // an agent has gone, it keeps its files for the next one. If none comes within patience, it closes
 // them, so that applications don't wait forever.
-func Keep(ctx context.Context, path string, patience time.Duration, log *slog.Logger) error {
+func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Logger) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("create keeper socket: %w", err)
 	}
@@ -54,7 +54,7 @@ func Keep(ctx context.Context, path string, patience time.Duration, log *slog.Lo
 		return fmt.Errorf("create keeper socket: %w", err)
 	}
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
-	var files []kept
+	var files []keptFile
 	defer func() { closeAll(files) }()
 	for {
 		conn, err := listener.AcceptUnix()
@@ -74,11 +74,11 @@ func Keep(ctx context.Context, path string, patience time.Duration, log *slog.Lo
 		if err != nil {
 			log.Warn("invalid message from agent", "err", err)
 		}
-		_ = listener.SetDeadline(time.Now().Add(patience))
+		_ = listener.SetDeadline(time.Now().Add(timeout))
 	}
 }
 
-func closeAll(files []kept) {
+func closeAll(files []keptFile) {
 	for _, k := range files {
 		_ = k.file.Close()
 	}
@@ -86,7 +86,7 @@ func closeAll(files []kept) {
 
 // serve gives an agent the kept files, and then handles its messages until it ends. It returns the
 // files to keep for the next agent.
-func serve(ctx context.Context, conn *net.UnixConn, files []kept, readyFile string) ([]kept, error) {
+func serve(ctx context.Context, conn *net.UnixConn, files []keptFile, readyFile string) ([]keptFile, error) {
 	defer os.Remove(readyFile)
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
@@ -117,13 +117,13 @@ func serve(ctx context.Context, conn *net.UnixConn, files []kept, readyFile stri
 		name := values["FDNAME"]
 		for _, f := range received {
 			if values["FDSTORE"] == "1" && validName(name) && len(files) < maxKept {
-				files = append(files, kept{name, f})
+				files = append(files, keptFile{name, f})
 			} else {
 				_ = f.Close()
 			}
 		}
 		if values["FDSTOREREMOVE"] == "1" {
-			files = slices.DeleteFunc(files, func(k kept) bool {
+			files = slices.DeleteFunc(files, func(k keptFile) bool {
 				if k.name == name {
 					_ = k.file.Close()
 				}
@@ -146,9 +146,9 @@ func receive(conn *net.UnixConn) (text string, files []*os.File, err error) {
 	return string(data[:n]), files, nil
 }
 
-// askKeeper connects to the keeper at the path and takes the files that it has kept. The connection
+// connectKeeper connects to the keeper at the path and takes the files that it has kept. The connection
 // stays open until the process ends.
-func (m *Manager) askKeeper(path string) error {
+func (m *Manager) connectKeeper(path string) error {
 	conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: path, Net: "unixpacket"})
 	if err != nil {
 		return fmt.Errorf("find keeper: %w", err)
@@ -168,8 +168,8 @@ func (m *Manager) askKeeper(path string) error {
 	}
 }
 
-// tellKeeper sends a message with files.
-func (m *Manager) tellKeeper(text string, rights []byte) error {
+// sendToKeeper sends a message with files.
+func (m *Manager) sendToKeeper(text string, rights []byte) error {
 	_ = m.keeper.SetWriteDeadline(time.Now().Add(sendTimeout))
 	if _, _, err := m.keeper.WriteMsgUnix([]byte(text), rights, nil); err != nil {
 		return fmt.Errorf("notify keeper: %w", err)

@@ -52,7 +52,7 @@ func FromEnvironment() (*Manager, error) {
 		_ = os.Unsetenv(key) // fails for malformed names only
 	}
 	if keeper := os.Getenv(KeeperVariable); keeper != "" {
-		return m, m.askKeeper(keeper)
+		return m, m.connectKeeper(keeper)
 	}
 	var err error
 	if m.socket != "" && m.socket[0] != '/' && m.socket[0] != '@' {
@@ -62,8 +62,8 @@ func FromEnvironment() (*Manager, error) {
 	if pid != strconv.Itoa(os.Getpid()) {
 		return m, err // the files are for another process
 	}
-	n, bad := strconv.Atoi(count)
-	if bad != nil || n < 0 || n > maxFDs {
+	n, parseErr := strconv.Atoi(count)
+	if parseErr != nil || n < 0 || n > maxFDs {
 		return m, errors.Join(err, fmt.Errorf("take over files: LISTEN_FDS=%q is not a valid count", count))
 	}
 	labels := strings.Split(names, ":")
@@ -158,15 +158,15 @@ func (m *Manager) send(text string, rights []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.keeper != nil {
-		return m.tellKeeper(text, rights)
+		return m.sendToKeeper(text, rights)
 	}
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("notify service manager: %w", err)
 	}
 	defer func() { _ = unix.Close(fd) }()
-	patience := unix.NsecToTimeval(sendTimeout.Nanoseconds())
-	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &patience); err != nil {
+	timeout := unix.NsecToTimeval(sendTimeout.Nanoseconds())
+	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &timeout); err != nil {
 		return fmt.Errorf("notify service manager: %w", err)
 	}
 	to := &unix.SockaddrUnix{Name: m.socket} // "@" first: abstract
