@@ -33,17 +33,20 @@ func (c *Client) Attached(device string) (config use.Config, leave func()) {
 
 // useConfig returns the use.Config for one use. Call leave after the use.
 func (c *Client) useConfig(w *agentDialer) (config use.Config, leave func()) {
-	w.client, w.changes = c, make(chan struct{}, 1)
+	w.client = c
+	w.changes = make(chan struct{}, 1)
 	incidents := &incidentPoster{client: c}
-	config, leave = use.Config{
+	config = use.Config{
 		Resolve: w.resolve, Look: c.lookup, Dial: w.dial, Report: incidents.add,
 		Watch: func() (<-chan struct{}, func()) { return w.changes, func() {} },
-	}, func() {
+	}
+	leave = func() {
 		w.leave()
 		incidents.wait()
 	}
 	if c.sessions != nil {
-		config, leave = *c.sessions, func() {}
+		config = *c.sessions
+		leave = func() {}
 	}
 	if config.Opened == nil {
 		config.Opened = func(string, use.Target) {}

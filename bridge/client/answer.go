@@ -90,7 +90,10 @@ type DeviceReport struct {
 
 // IsAbout reports whether an event is about the device or its node.
 func (r DeviceReport) IsAbout(e Event) bool {
-	return e.Node == r.Node && e.Device == "" || (e.Device == r.Device || e.Former != "" && e.Former == r.Device) && (e.Node == r.Node || e.Node == "")
+	isAboutOwner := e.Node == r.Node && e.Device == ""
+	namesDevice := e.Device == r.Device || (e.Former != "" && e.Former == r.Device)
+	matchesOwner := e.Node == r.Node || e.Node == ""
+	return isAboutOwner || (namesDevice && matchesOwner)
 }
 
 // ResolveAnswer is the answer to GET /v1/resolve and to POST /v1/accept.

@@ -253,7 +253,8 @@ func (s AttachmentSpec) Check() (all []*Error) {
 		all = append(all, err)
 	}
 	name, node, at := strings.Cut(s.Device, "@")
-	named := deviceOrQuery.MatchString(s.Device) && naming.Valid(name) && (!at || naming.Valid(node))
+	hasValidParts := naming.Valid(name) && (!at || naming.Valid(node))
+	named := deviceOrQuery.MatchString(s.Device) && hasValidParts
 	if !named && !labelQuery.MatchString(s.Device) {
 		addError(Invalid, "device", "use NAME, NAME@NODE or LABEL=VALUE,...", "%q is not a valid device name", s.Device)
 	}
@@ -312,8 +313,9 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	if kind.Kind == KindUnix && len(where) > maxSocketPath {
 		addError(Invalid, key, "use a shorter path", "the socket path is %d bytes long, but the limit is %d", len(where), maxSocketPath)
 	}
+	where = filepath.Clean(where)
 	for _, dir := range [...]string{"/proc", "/sys", "/dev/pts"} {
-		if where = filepath.Clean(where); where == dir || strings.HasPrefix(where, dir+"/") {
+		if where == dir || strings.HasPrefix(where, dir+"/") {
 			addError(Refused, key, "use a path such as /run/serialspan/zwave", "%q is in %s, where only the kernel can create files", where, dir)
 		}
 	}
@@ -442,14 +444,15 @@ func (s AttachmentSpec) hasManyClients() bool {
 // words in any case, a URL such as tcp://127.0.0.1:6639, and a bare port for 127.0.0.1. With Expose
 // a bare port stays, and Check refuses it: it could also mean all addresses.
 func (s AttachmentSpec) Canonical() AttachmentSpec {
-	s.Busy, s.Assist = profile.Busy(spelling.Word(string(s.Busy))), Assist(spelling.Word(string(s.Assist)))
+	s.Busy = profile.Busy(spelling.Word(string(s.Busy)))
+	s.Assist = Assist(spelling.Word(string(s.Assist)))
 	s.Hangup = Hangup(spelling.Word(string(s.Hangup)))
 	if s.Hangup.IsDefault() {
 		s.Hangup = HangupOutage
 	}
 	for _, kind := range AttachmentKinds() {
 		where := kind.Where(&s)
-		if kind.address == nil || s.Expose && spelling.IsPort(*where) {
+		if kind.address == nil || (s.Expose && spelling.IsPort(*where)) {
 			continue
 		}
 		schemes := []string{string(kind.Kind), "tcp"}
@@ -475,7 +478,8 @@ const (
 
 // isUSBLine reports whether the tty of a virtual USB stick can have these settings.
 func isUSBLine(s line.Settings) bool {
-	return s.Baud >= minUSBBaud && s.Baud <= maxUSBBaud && s.DataBits >= 7 && s.StopBits != line.StopOneAndHalf
+	isBaudInRange := s.Baud >= minUSBBaud && s.Baud <= maxUSBBaud
+	return isBaudInRange && s.DataBits >= 7 && s.StopBits != line.StopOneAndHalf
 }
 
 // FileMode is a file's permission bits, written in octal. Zero: not set.
@@ -485,7 +489,9 @@ type FileMode uint32
 // setgid and sticky bits.
 func ParseFileMode(s string) (FileMode, error) {
 	n, err := strconv.ParseUint(s, 8, 32)
-	if err != nil || len(s) < 3 || len(s) > 4 || n == 0 || n > 0o777 {
+	hasValidLength := len(s) == 3 || len(s) == 4
+	isInRange := n > 0 && n <= 0o777
+	if err != nil || !hasValidLength || !isInRange {
 		return 0, fmt.Errorf("parse file mode %q: expected octal permissions such as \"0660\"", s)
 	}
 	return FileMode(n), nil

@@ -55,7 +55,8 @@ func (p *incidentPoster) dequeueAll() []use.Incident {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := p.queue
-	p.queue, p.isPosting = nil, len(all) > 0
+	p.queue = nil
+	p.isPosting = len(all) > 0
 	return all
 }
 

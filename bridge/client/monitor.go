@@ -98,7 +98,8 @@ func (m *Monitor) Next() (capture.Event, error) {
 			m.buf = append(m.buf, 0)[:len(m.buf)]
 		}
 		n, err := m.read(m.buf[len(m.buf):cap(m.buf)], -1)
-		if m.buf = m.buf[:len(m.buf)+n]; err != nil {
+		m.buf = m.buf[:len(m.buf)+n]
+		if err != nil {
 			return capture.Event{}, err
 		}
 	}
@@ -129,8 +130,10 @@ type monitorSink struct {
 func (s *monitorSink) SessionBegins(afterGap bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.partial = s.partial[:0]; afterGap {
-		s.sessionStart, s.inHistory = time.Since(s.began), false
+	s.partial = s.partial[:0]
+	if afterGap {
+		s.sessionStart = time.Since(s.began)
+		s.inHistory = false
 		s.add(capture.Append(nil, capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true}))
 	}
 }
@@ -200,7 +203,7 @@ func (s *monitorSink) Apply(_ context.Context, c session.Control) {
 	case session.KindFailed:
 		e = capture.Event{Kind: capture.Line, Text: c.Line}
 	}
-	if e.Kind == 0 || e.Kind == capture.Line && e.Text == "" {
+	if e.Kind == 0 || (e.Kind == capture.Line && e.Text == "") {
 		return
 	}
 	s.mu.Lock()

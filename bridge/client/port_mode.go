@@ -57,7 +57,9 @@ func (p *Port) Modem() (known, on line.ModemLines) {
 	defer p.expireAfter(modemTimeout, &expired).Stop()
 	for {
 		now := p.use.UART()
-		if now.Known != 0 || !now.HasSignals || expired || p.closed || p.useEnded {
+		isAwaitingReport := now.Known == 0 && now.HasSignals
+		hasEnded := p.closed || p.useEnded
+		if !isAwaitingReport || expired || hasEnded {
 			return now.Known, now.Reported
 		}
 		p.changed.Wait()

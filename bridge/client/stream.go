@@ -46,7 +46,8 @@ type stream struct {
 // session's Sink. open calls opened with the device's place before each new session.
 func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o use.Options, opened func(use.Target)) error {
 	s.changed = sync.NewCond(&s.mu)
-	o.Device, o.FailFast = s.device, true
+	o.Device = s.device
+	o.FailFast = true
 	switch {
 	case s.device == "":
 		return Errorf(Invalid, "use NAME or NAME@NODE", "open device: no device specified")
@@ -64,7 +65,8 @@ func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o
 		leave()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.useEnded, s.endReason = true, err
+		s.useEnded = true
+		s.endReason = err
 		s.changed.Broadcast()
 	})
 	stop := context.AfterFunc(ctx, func() { s.use.Cancel(context.Cause(ctx)) })

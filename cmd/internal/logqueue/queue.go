@@ -68,7 +68,8 @@ func (q *Queue) Write(line []byte) (int, error) {
 		q.dropped++
 		return len(line), nil
 	}
-	q.lines, q.size = append(q.lines, bytes.Clone(line)), q.size+len(line)
+	q.lines = append(q.lines, bytes.Clone(line))
+	q.size += len(line)
 	if q.drained == nil {
 		q.drained = make(chan struct{})
 		go q.drain()

@@ -101,7 +101,8 @@ func (s *server) setDefaultEndpoint(spec *client.AttachmentSpec) error {
 	default:
 		spec.RFC2217 = loopback + "0"
 		for _, a := range s.config.Agent.Attachments() {
-			if a.Device == spec.Device && a.Kind == client.KindRFC2217 && a.Origin != client.OriginFile && strings.HasPrefix(a.Where, loopback) {
+			isLoopbackPort := a.Kind == client.KindRFC2217 && strings.HasPrefix(a.Where, loopback)
+			if a.Device == spec.Device && isLoopbackPort && a.Origin != client.OriginFile {
 				spec.RFC2217 = a.Where
 				break
 			}

@@ -23,7 +23,7 @@ func (c Caller) Governs() bool { return c.isPrivilegedFor(system.User()) }
 
 // isPrivilegedFor is Governs for an agent of a user, who may be unknown too.
 func (c Caller) isPrivilegedFor(agentUser int) bool {
-	return c.User == 0 || c.User == agentUser && c.User != system.UnknownUser
+	return c.User == 0 || (c.User == agentUser && c.User != system.UnknownUser)
 }
 
 func (c Caller) isInGroup(group int) bool { return slices.Contains(c.Groups, group) }

@@ -61,6 +61,7 @@ func (s *server) acceptBoard(w http.ResponseWriter, r *http.Request) {
 
 func (s *server) separate(w http.ResponseWriter, r *http.Request, request client.SeparateRequest) {
 	done, err := s.config.Agent.Separate(request)
-	done.API, done.Notes = client.Version, nonNil(done.Notes)
+	done.API = client.Version
+	done.Notes = nonNil(done.Notes)
 	respond(w, done, err)
 }

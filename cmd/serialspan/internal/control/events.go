@@ -24,7 +24,9 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 			refuse(w, err)
 			return
 		}
-		next.Events, next.Note, isWanted = nonNil(report.Events), report.Note, report.IsAbout
+		next.Events = nonNil(report.Events)
+		next.Note = report.Note
+		isWanted = report.IsAbout
 		if r.URL.Query().Get("watch") == "1" {
 			host = s.config.Agent.Status().Node
 		}
@@ -35,9 +37,11 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 	case "1":
 		s.watch(w, r, func() any {
 			now := next
-			next.Events, next.Note = nil, ""
+			next.Events = nil
+			next.Note = ""
 			for _, e := range s.config.Agent.Events(last) {
-				if last = e.Number; isWanted(e) {
+				last = e.Number
+				if isWanted(e) {
 					e.Host = host
 					now.Events = append(now.Events, e)
 				}

@@ -15,7 +15,9 @@ func (s *server) hostReport(w http.ResponseWriter, r *http.Request) {
 		refuse(w, client.Errorf(client.Invalid, "use a member's name, alias or NodeID", "ask host: no host given"))
 	default:
 		report, err := s.config.Agent.HostReport(r.Context(), node)
-		report.API, report.Problems, report.Ports = client.Version, nonNil(report.Problems), nonNil(report.Ports)
+		report.API = client.Version
+		report.Problems = nonNil(report.Problems)
+		report.Ports = nonNil(report.Ports)
 		respond(w, report, err)
 	}
 }

@@ -52,12 +52,15 @@ func (p *pacer) withPace(b []byte) []byte {
 func (p *pacer) trackFrames(b []byte) {
 	for len(b) > 0 {
 		if n := min(p.remaining, len(b)); n > 0 {
-			p.remaining, b = p.remaining-n, b[n:]
+			p.remaining -= n
+			b = b[n:]
 			continue
 		}
-		p.header, b = append(p.header, b[0]), b[1:]
+		p.header = append(p.header, b[0])
+		b = b[1:]
 		if len(p.header) == session.HeaderSize {
-			p.header, p.remaining = p.header[:0], int(binary.BigEndian.Uint16(p.header[1:]))
+			p.remaining = int(binary.BigEndian.Uint16(p.header[1:]))
+			p.header = p.header[:0]
 		}
 	}
 }

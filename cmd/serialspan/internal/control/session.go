@@ -65,7 +65,8 @@ func (q *quota) acquire(user, limit int) bool {
 func (q *quota) release(user int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.counts[user]--; q.counts[user] == 0 {
+	q.counts[user]--
+	if q.counts[user] == 0 {
 		delete(q.counts, user)
 	}
 }
@@ -226,9 +227,11 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 	sending.Go(func() {
 		defer p.ownerConn.Close()
 		last, err := copyFrames(p.ownerConn, from)
+		leftWithoutClose := last != session.TypeClose && !errors.Is(err, net.ErrClosed)
+		mayBeResumed := ctx.Err() != nil || p.keep
 		// End the session if the program has gone without a CLOSE, since it won't continue it.
 		// With keep another program may, and if this agent stops, the program itself will.
-		if ctx.Err() == nil && !p.keep && accepted.Load() && last != session.TypeClose && !errors.Is(err, net.ErrClosed) {
+		if leftWithoutClose && !mayBeResumed && accepted.Load() {
 			_ = p.ownerConn.SetWriteDeadline(time.Now().Add(closeTimeout))
 			_, _ = p.ownerConn.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
 		}

@@ -61,7 +61,8 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 func withoutVolatile(value any) any {
 	switch v := value.(type) {
 	case client.StatusAnswer:
-		v.Uptime, v.Nodes = 0, withoutVolatileNodes(v.Nodes)
+		v.Uptime = 0
+		v.Nodes = withoutVolatileNodes(v.Nodes)
 		for i := range v.Nodes {
 			v.Nodes[i].RTT = 0
 		}
@@ -72,13 +73,15 @@ func withoutVolatile(value any) any {
 	case client.AttachmentsAnswer:
 		v.Attachments = slices.Clone(v.Attachments)
 		for i := range v.Attachments {
-			v.Attachments[i].Since, v.Attachments[i].RTT = 0, 0
+			v.Attachments[i].Since = 0
+			v.Attachments[i].RTT = 0
 		}
 		return v
 	case client.SessionsAnswer:
 		v.Sessions = slices.Clone(v.Sessions)
 		for i := range v.Sessions {
-			v.Sessions[i].Since, v.Sessions[i].RTT = 0, 0
+			v.Sessions[i].Since = 0
+			v.Sessions[i].RTT = 0
 		}
 		return v
 	}
@@ -88,7 +91,8 @@ func withoutVolatile(value any) any {
 func withoutVolatileNodes(nodes []client.Node) []client.Node {
 	nodes = slices.Clone(nodes)
 	for i, n := range nodes {
-		nodes[i].Heard, nodes[i].Lost = nil, client.Loss{}
+		nodes[i].Heard = nil
+		nodes[i].Lost = client.Loss{}
 		if n.Metered && n.State == client.NodeAlive && n.Heard != nil { // its state is as old as that
 			nodes[i].Heard = new(client.Seconds(time.Duration(*n.Heard).Truncate(time.Minute)))
 		}

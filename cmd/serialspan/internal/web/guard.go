@@ -127,7 +127,8 @@ func (l *limitListener) adjust(from netip.Addr, by int) bool {
 		l.perAddress = map[netip.Addr]int{}
 	}
 	l.total += by
-	if l.perAddress[from] += by; l.perAddress[from] == 0 {
+	l.perAddress[from] += by
+	if l.perAddress[from] == 0 {
 		delete(l.perAddress, from)
 	}
 	return true

@@ -116,9 +116,12 @@ func (l *live) refresh(ctx context.Context, devices []string, askMembers bool) {
 		}
 		asking.Wait()
 	}
-	status, nodes, events := l.agent.Status(), hosts(l.agent), l.agent.Events(0)
+	status := l.agent.Status()
+	nodes := hosts(l.agent)
+	events := l.agent.Events(0)
 	for i, n := range nodes {
-		nodes[i].Heard, nodes[i].Skew = nil, nil
+		nodes[i].Heard = nil
+		nodes[i].Skew = nil
 		if n.Metered && n.Heard != nil { // in minutes, or the part would change at each look
 			nodes[i].Heard = new(client.Seconds(time.Duration(*n.Heard).Truncate(time.Minute)))
 		}
@@ -128,7 +131,9 @@ func (l *live) refresh(ctx context.Context, devices []string, askMembers bool) {
 		l.hasSignIn, l.isApp, l.agent.FormerIdentity(), removable(l.agent, nodes),
 	}
 	all["ports"] = l.unpublishedPorts(status)
-	all["nodes"], all["devices"], all["events"] = nodes, l.agent.Devices(), withoutAdvice(events[max(0, len(events)-maxEvents):])
+	all["nodes"] = nodes
+	all["devices"] = l.agent.Devices()
+	all["events"] = withoutAdvice(events[max(0, len(events)-maxEvents):])
 	all["attachments"] = attachments(l.agent.Attachments(), l.agent.ESPHome().Devices)
 	l.set(all)
 }
@@ -264,7 +269,8 @@ func (l *live) addPage(device string) (leave func()) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.pages--
-		if l.watched[device]--; l.watched[device] <= 0 {
+		l.watched[device]--
+		if l.watched[device] <= 0 {
 			delete(l.watched, device)
 			delete(l.parts, devicePart+device)
 		}
@@ -316,7 +322,8 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	var message bytes.Buffer
 	for revision, changed := uint64(0), (<-chan struct{})(nil); ; {
 		message.Reset()
-		if revision, changed = l.writeChanges(&message, device, revision); message.Len() == 0 {
+		revision, changed = l.writeChanges(&message, device, revision)
+		if message.Len() == 0 {
 			message.WriteString("event: alive\ndata: {}\n\n")
 		}
 		if stream.SetWriteDeadline(time.Now().Add(responseTimeout)) != nil {

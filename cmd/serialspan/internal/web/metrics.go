@@ -48,7 +48,8 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	send := func(kind prometheus.ValueType, name, help string, value float64, labels ...string) {
 		var keys, values []string
 		for i := 0; i < len(labels); i += 2 {
-			keys, values = append(keys, labels[i]), append(values, naming.Printable(labels[i+1]))
+			keys = append(keys, labels[i])
+			values = append(values, naming.Printable(labels[i+1]))
 		}
 		to <- prometheus.MustNewConstMetric(prometheus.NewDesc("serialspan_"+name, help, keys, nil), kind, value, values...)
 	}

@@ -136,7 +136,7 @@ func (s *sender) checkDevice() error {
 // checkAlone returns errShared if the user must confirm first. It asks the device's host, since the registry can lag.
 func (s *sender) checkAlone(ctx context.Context, port *heldPort) error {
 	users := port.Status().Users
-	if port.mayShare || port.checked != nil && *port.checked == users {
+	if port.mayShare || (port.checked != nil && *port.checked == users) {
 		return nil
 	}
 	report, err := s.agent.Timeline(ctx, s.device)

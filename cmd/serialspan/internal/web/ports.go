@@ -23,7 +23,8 @@ func (l *live) unpublishedPorts(status client.Status) []unpublishedPort {
 	isWithheld := slices.ContainsFunc(status.ProblemDetails, func(p client.Problem) bool { return p.Code == problem.IdentityOtherBoard })
 	ports, all := l.agent.Ports(), []unpublishedPort{}
 	for _, p := range ports {
-		if p.Device != "" || p.Skip != "" && p.Next == "" {
+		isPlaceholder := p.Skip != "" && p.Next == ""
+		if p.Device != "" || isPlaceholder {
 			continue
 		}
 		one := unpublishedPort{Candidate: p.Candidate, User: p.User, Why: p.Why, Next: p.Next}

@@ -139,7 +139,8 @@ func removable(agent Agent, nodes []client.Node) (all []identity.NodeID) {
 	}
 	former := agent.FormerIdentity()
 	for _, n := range nodes {
-		isOffline := n.State == client.NodeDead || n.State == client.NodeLeft || n.State == client.NodeKnown && !n.Uncertain
+		isUnreached := n.State == client.NodeKnown && !n.Uncertain
+		isOffline := n.State == client.NodeDead || n.State == client.NodeLeft || isUnreached
 		if isOffline && n.HeardBy == "" && n.ID != former {
 			all = append(all, n.ID)
 		}

@@ -98,7 +98,8 @@ func Run(ctx context.Context, config Config) error {
 		return fmt.Errorf("serve HTTP: %w; set http.listen to a free port on one of this host's addresses", err)
 	}
 	live, admin := newLive(config.Agent), newAdmin(&config)
-	live.hasSignIn, live.isApp = admin.isOn(), config.IsApp
+	live.hasSignIn = admin.isOn()
+	live.isApp = config.IsApp
 	monitors := &monitors{admin: admin, agent: config.Agent, slots: make(chan struct{}, maxMonitors)}
 	defer monitors.wait()
 	server := &http.Server{

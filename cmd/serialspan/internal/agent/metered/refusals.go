@@ -123,7 +123,8 @@ func (r *Refusals) find(q request, entry registry.Status, replaces []session.ID)
 	}
 	cached, ok := r.cached[q]
 	isFree := cached.reason.Code == session.CodeBusy && entry.Device.State != registry.StateInUse
-	return cached.reason, ok && cached.isValid() && cached.version == entry.Version && !isFree
+	isDeviceUnchanged := cached.version == entry.Version && !isFree
+	return cached.reason, ok && cached.isValid() && isDeviceUnchanged
 }
 
 // accepted notes that a session holds a device, and returns the function to call when its stream closes.
@@ -152,7 +153,7 @@ func (r *Refusals) recordResponse(q request, version registry.Version, response 
 	if response.Type == session.TypeClose {
 		reason, _ = session.ParseClose(response.Payload) // the consumer reports a wrong one
 	}
-	if reason == nil || !slices.Contains(lastingCodes, reason.Code) || reason.Code == session.CodeBusy && waited >= minQueuedTime && !reason.KeepsPlace {
+	if !isCacheable(reason, waited) {
 		delete(r.cached, q)
 		return
 	}
@@ -166,6 +167,16 @@ func (r *Refusals) recordResponse(q request, version registry.Version, response 
 		cached.first = now
 	}
 	r.cached[q] = refusal{reason: *reason, version: version, first: cached.first, last: now}
+}
+
+// isCacheable reports whether a refusal may be repeated locally. reason is nil if the response was not
+// a valid CLOSE. waited is how long the owner held the request.
+func isCacheable(reason *session.CloseError, waited time.Duration) bool {
+	if reason == nil || !slices.Contains(lastingCodes, reason.Code) {
+		return false
+	}
+	wasQueued := reason.Code == session.CodeBusy && waited >= minQueuedTime
+	return !wasQueued || reason.KeepsPlace
 }
 
 // Refused has the members whose OPEN this node has refused since its rules last changed. The zero

@@ -71,7 +71,8 @@ func (r *Reports) get(ctx context.Context, device registry.Status, ask Ask, maxA
 	cached, isCached := r.last[key]
 	isOutdated := time.Since(cached.fetchedAt) >= maxAge || cached.state != device.Device.State || cached.Traffic == nil
 	mayRespond := device.OwnerAlive && time.Since(cached.failedAt) >= min(maxAge, retryPause)
-	if !isCached || isOutdated && mayRespond && r.allowance.Take(device.Owner) {
+	wantsRefresh := isOutdated && mayRespond
+	if !isCached || (wantsRefresh && r.allowance.Take(device.Owner)) {
 		report, err := ask(ctx)
 		if err != nil || ctx.Err() == context.Canceled {
 			return report, err

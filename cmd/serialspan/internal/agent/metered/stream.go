@@ -61,7 +61,9 @@ func (s *stream) dial(ctx context.Context) error {
 		return net.ErrClosed
 	}
 	s.conn = conn
-	_, _ = conn.SetReadDeadline(s.readDeadline), conn.SetWriteDeadline(s.writeDeadline) // Read and Write report a broken stream
+	// Read and Write report a broken stream
+	_ = conn.SetReadDeadline(s.readDeadline)
+	_ = conn.SetWriteDeadline(s.writeDeadline)
 	return nil
 }
 
@@ -74,7 +76,8 @@ func (s *stream) open(p []byte) {
 	if size > 0 && frame.Type == session.TypeOpen {
 		if o, err := session.ParseOpen(frame.Payload); err == nil {
 			entry := s.refusals.config.Entry(s.owner, o.Device)
-			s.request, s.version = &o, entry.Version
+			s.request = &o
+			s.version = entry.Version
 			if reason, ok := s.refusals.find(requestOf(s.owner, o), entry, o.Replaces); ok && !o.Resume && s.dialled() == nil {
 				s.cachedRefusal = bytes.NewReader(session.AppendClose(nil, reason))
 				return
@@ -130,7 +133,8 @@ func (s *stream) collectResponse(p []byte) {
 		s.mu.Unlock()
 	}
 	if size > 0 || err != nil {
-		s.request, s.response = nil, nil
+		s.request = nil
+		s.response = nil
 	}
 }
 
@@ -159,7 +163,8 @@ func (s *stream) SetDeadline(t time.Time) error {
 func (s *stream) SetReadDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.readDeadline = t; s.conn == nil {
+	s.readDeadline = t
+	if s.conn == nil {
 		return nil
 	}
 	return s.conn.SetReadDeadline(t)
@@ -168,7 +173,8 @@ func (s *stream) SetReadDeadline(t time.Time) error {
 func (s *stream) SetWriteDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.writeDeadline = t; s.conn == nil {
+	s.writeDeadline = t
+	if s.conn == nil {
 		return nil
 	}
 	return s.conn.SetWriteDeadline(t)

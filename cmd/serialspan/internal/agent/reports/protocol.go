@@ -37,7 +37,9 @@ func (rep *Reporter) reportsOf(ctx context.Context, owner identity.NodeID, reque
 	defer cancel()
 	err = rep.config.Cluster.Ask(ctx, owner, cluster.ReportProtocol, request, &all)
 	for i := range all { // this node sets these fields itself, because the owner could send false ones
-		all[i].API, all[i].Node, all[i].Age = client.Version, rep.config.Cluster.NameOf(owner), nil
+		all[i].API = client.Version
+		all[i].Node = rep.config.Cluster.NameOf(owner)
+		all[i].Age = nil
 	}
 	return all, err
 }
@@ -92,7 +94,7 @@ func (rep *Reporter) localReports(request reportRequest, from identity.NodeID) [
 	traffic := rep.Traffic()
 	all := []client.DeviceReport{}
 	for _, name := range slices.Sorted(maps.Keys(traffic)) {
-		if device != "" && device != name || len(all) == maxReports {
+		if (device != "" && device != name) || len(all) == maxReports {
 			continue
 		}
 		r := client.DeviceReport{

@@ -76,7 +76,8 @@ func (rep *Reporter) Sessions() []client.Session {
 	}
 	all := rep.config.Consumer.Waits.ProgramSessions(rep.mesh.Self())
 	for i, s := range all {
-		all[i].Peer, all[i].Path = rep.config.Cluster.NameOf(s.PeerID), paths[s.PeerID]
+		all[i].Peer = rep.config.Cluster.NameOf(s.PeerID)
+		all[i].Path = paths[s.PeerID]
 	}
 	for _, s := range rep.config.Owner.Publisher.Sessions() {
 		all = append(all, client.Session{

@@ -75,13 +75,16 @@ func (rep *Reporter) timeline(ctx context.Context, device string, limit int) (cl
 		report.Note = fmt.Sprintf("%s is not responding, so these are only the events from %s", subject.Node, self)
 	default:
 		report = all[0]
-		report.Device, report.Note = subject.Device, ""
+		report.Device = subject.Device
+		report.Note = ""
 		if report.Restricted {
 			report.Note = fmt.Sprintf("%s is not in the device's allow list, so %s omits program details and stored events", self, subject.Node)
 		}
 	}
 	if owner == rep.mesh.Self() {
-		report.Events, report.Day = nil, nil // the merge below adds this host's events, which would then appear twice
+		// the merge below adds this host's events, which would then appear twice
+		report.Events = nil
+		report.Day = nil
 	}
 	now := time.Now()
 	report.Events = lastOf(journal.Merge(self, rep.config.Events.Timeline(subject, now), subject.Node, report.Events), limit)
@@ -103,7 +106,8 @@ func (rep *Reporter) findSubject(ctx context.Context, device string) (journal.Su
 	err = control.APIError(err)
 	name, node, hasNode := strings.Cut(device, "@")
 	last, isKnown := rep.config.Events.LastNode(name, node)
-	if !isKnown || !errors.Is(err, client.NotFound) && !errors.Is(err, client.Away) {
+	isMissing := errors.Is(err, client.NotFound) || errors.Is(err, client.Away)
+	if !isKnown || !isMissing {
 		return journal.Subject{}, identity.NodeID{}, err
 	}
 	return journal.Subject{Device: name, Node: last, IsShared: hasNode}, identity.NodeID{}, nil

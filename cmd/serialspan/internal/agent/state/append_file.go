@@ -83,9 +83,10 @@ func OpenAppendFile(config AppendConfig, each func(record []byte)) (*AppendFile,
 		err = nil
 	}
 	skipped, isDamaged := decode(content, each)
-	f.size, f.mustReplace = size, size == 0 || err != nil || skipped > 0
+	f.size = size
+	f.mustReplace = size == 0 || err != nil || skipped > 0
 	// The first record is never appended: it comes with a whole file, so no power cut can have cut it short.
-	isDamaged = isDamaged || skipped > 0 && skipped == len(content)
+	isDamaged = isDamaged || (skipped > 0 && skipped == len(content))
 	if err == nil && isDamaged && size <= config.MaxSize {
 		err = fmt.Errorf("read %s: %w", config.Path, ErrDamaged)
 	}
@@ -206,10 +207,12 @@ func (f *AppendFile) replace() error {
 		return err
 	}
 	f.size = 0
-	if err = f.writeRecords(file, f.config.All()); err == errFull {
+	err = f.writeRecords(file, f.config.All())
+	if err == errFull {
 		err = file.Sync()
 	}
-	if err = cmp.Or(err, file.Close()); err == nil {
+	err = cmp.Or(err, file.Close())
+	if err == nil {
 		err = system.Rename(next, f.config.Path)
 	}
 	if err != nil {
@@ -317,14 +320,17 @@ func decode(content []byte, each func(record []byte)) (skipped int, isDamaged bo
 	for falseStarts := 0; len(content) > 0; {
 		if record, ok := firstRecord(content); ok {
 			each(record)
-			content, isDamaged = content[Overhead+len(record):], skipped > 0
+			content = content[Overhead+len(record):]
+			isDamaged = skipped > 0
 			continue
 		}
 		next := bytes.Index(content[1:], []byte(marker))
-		if falseStarts++; next < 0 || falseStarts > maxFalseStarts {
+		falseStarts++
+		if next < 0 || falseStarts > maxFalseStarts {
 			return skipped + len(content), isDamaged
 		}
-		content, skipped = content[1+next:], skipped+1+next
+		content = content[1+next:]
+		skipped += 1 + next
 	}
 	return skipped, isDamaged
 }

@@ -110,7 +110,8 @@ func (f *File[T]) Set(change func(T) (value T, changed bool)) {
 	if !changed {
 		return
 	}
-	f.value, f.dirty = value, true
+	f.value = value
+	f.dirty = true
 	if !f.isQueued && f.isDue() {
 		f.isQueued = true
 		go f.writeIf(f.isDue)
@@ -122,7 +123,8 @@ func (f *File[T]) Set(change func(T) (value T, changed bool)) {
 func (f *File[T]) Put(value T) error {
 	f.mu.Lock()
 	if !reflect.DeepEqual(value, f.value) {
-		f.value, f.dirty = value, true
+		f.value = value
+		f.dirty = true
 	}
 	f.mu.Unlock()
 	f.writeIf(f.isDirty)

@@ -50,12 +50,14 @@ type Governor struct {
 // UseAll takes the load of the last period: CPU time divided by wall time. It returns whether to use
 // all processors from now on.
 func (g *Governor) UseAll(load float64) bool {
-	if g.idlePeriods++; load > idleLoad {
+	g.idlePeriods++
+	if load > idleLoad {
 		g.idlePeriods = 0
 	}
 	switch {
 	case load > highLoad:
-		g.useAll, g.lowPeriods = true, 0
+		g.useAll = true
+		g.lowPeriods = 0
 	case load >= lowLoad:
 		g.lowPeriods = 0
 	default:
@@ -106,7 +108,8 @@ func run(ctx context.Context, used func() time.Duration, setUseAll func(useAll b
 		case now := <-ticker:
 			cpu := used()
 			load := float64(cpu-before) / float64(now.Sub(at)) // monotonic
-			at, before = now, cpu
+			at = now
+			before = cpu
 			if load > idleLoad { // a limit that is too low also causes load
 				if want := MemoryLimit(memoryInUse()); want != limit {
 					limit = want
