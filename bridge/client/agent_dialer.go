@@ -22,16 +22,17 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Attached returns the use.Config for one use of an attachment, in a program that is not the agent.
-// Call leave after the use. The session outlives the program: the device's node holds it for the next
-// program. An application waits up to session.ClaimHold for its first session.
+// Attached returns a use.Config for a program other than the agent that runs an attachment. The config
+// serves one use.Use; call leave when that Use has ended. The session outlives the program, because the
+// device's owner holds it for the next program. A program that opens the attachment waits up to
+// session.ClaimHold for its first session.
 func (c *Client) Attached(device string) (config use.Config, leave func()) {
 	config, leave = c.useConfig(&agentDialer{query: device, keep: true})
 	config.Hold = session.ClaimHold
 	return config, leave
 }
 
-// useConfig returns the use.Config for one use. Call leave after the use.
+// useConfig returns the configuration for one use.Use. Call leave when that Use has ended.
 func (c *Client) useConfig(w *agentDialer) (config use.Config, leave func()) {
 	w.client = c
 	w.changes = make(chan struct{}, 1)
@@ -63,37 +64,45 @@ func (c *Client) useConfig(w *agentDialer) (config use.Config, leave func()) {
 	return config, leave
 }
 
-// RoundTripHeader comes with DeviceHeader. It has the latest round trip to the device's node, such as "1.2s".
+// RoundTripHeader is sent together with DeviceHeader. It holds the latest round-trip time to the device's
+// owner, such as "1.2s".
 const RoundTripHeader = "Serialspan-Round-Trip"
 
-// agentRetryDelay is the pause after a failed attempt to reach the agent, which may be restarting.
+// agentRetryDelay is the delay after a failed attempt to reach the agent, which may be restarting.
 const agentRetryDelay = 200 * time.Millisecond
 
-// agentDialer finds the device of one use and dials its node, through the agent. Each stream is a
-// request to the agent, which finds the device, dials its node, and then passes frames on.
+// agentDialer resolves the device of one use.Use and connects to its owner, through the local agent. Each
+// stream is one HTTP request. The agent resolves the device, connects to the owner, and then forwards
+// frames.
 //
 //	POST /v1/sessions?device=NAME  ▶  103 with DeviceHeader  ▶  101  ▶  frames of package session
 //	                                  resolve returns           dial returns
 //
-// Only the goroutine of the use may call its methods. Those of its streams have no such limit.
+// Only the goroutine of the Use may call the dialer's methods. The streams that it returns have no such
+// restriction.
 type agentDialer struct {
-	client   *Client
-	query    string          // the device's name, as asked for
-	keep     bool            // the session outlives this program
-	history  bool            // the program reads the history, which an unplugged device has too
-	isFirst  bool            // the next request is the first, and its refusal ends the use
-	changes  chan struct{}   // signals that another attempt may succeed now
-	resolved *pendingRequest // from resolve, for dial
-	refused  net.Conn        // of the last refused request; the agent closes it when another may succeed
-	readers  sync.WaitGroup  // goroutines that read refused
+	client *Client
+	query  string // device name as the program gave it
+	keep   bool   // the session outlives this program
+	// history is set if the program reads the device's history, which is available even while the device
+	// is unplugged.
+	history bool
+	// isFirst is set until the first request is sent. A refusal of that request ends the Use.
+	isFirst bool
+	changes chan struct{} // signals that another attempt may succeed now
+	// resolved is the request that resolve started and that dial will continue.
+	resolved *pendingRequest
+	// refused is the connection of the last refused request. The agent closes it when another attempt may succeed.
+	refused net.Conn
+	readers sync.WaitGroup // goroutines that wait for the agent to close refused
 
-	roundTrip time.Duration // to the device's node, from RoundTripHeader
+	roundTrip time.Duration // round-trip time to the owner, from RoundTripHeader
 
 	mu   sync.Mutex
-	held net.Conn // see nodeStream
+	held net.Conn // connection of a closed stream that must stay open; see ownerStream
 }
 
-// pendingRequest is a request to the agent that has no final answer yet.
+// pendingRequest is a request to the agent that has no final response yet.
 type pendingRequest struct {
 	conn   net.Conn
 	reader *bufio.Reader
@@ -110,14 +119,14 @@ func (w *agentDialer) resolve(ctx context.Context, query string) (use.Target, er
 	return target, err
 }
 
-// lookup is use.Config.Look. It opens no stream.
+// lookup implements use.Config.Look. It resolves a device without opening a stream.
 func (c *Client) lookup(ctx context.Context, query string) (use.Target, error) {
 	found, err := c.Resolve(ctx, query)
 	return targetOf(found.Device), err
 }
 
 func targetOf(d Device) use.Target {
-	settings, _ := line.Parse(d.Line) // zero if it is empty
+	settings, _ := line.Parse(d.Line) // zero if d.Line is empty
 	rule, _ := line.Parse(d.RuleLine)
 	return use.Target{
 		Owner: d.NodeID, Node: d.Node, Device: d.Name, Stick: d.Hardware,
@@ -125,8 +134,8 @@ func targetOf(d Device) use.Target {
 	}
 }
 
-// dial continues the request of resolve. If resolve failed, package use resumes a session at the node
-// that had it, and dial makes a request for that node.
+// dial continues the request that resolve started. If resolve failed, package use tries to resume the
+// session at its previous owner. dial then sends a new request that names this owner.
 func (w *agentDialer) dial(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
 	r := w.resolved
 	w.resolved = nil
@@ -142,7 +151,7 @@ func (w *agentDialer) dial(ctx context.Context, owner identity.NodeID) (net.Conn
 	return &ownerStream{Conn: r.conn, reader: r.reader, dialer: w}, nil
 }
 
-// sendRequest sends a request, and returns when the agent has found the device.
+// sendRequest sends a session request, and returns when the agent has found the device.
 func (w *agentDialer) sendRequest(ctx context.Context, query url.Values) (*pendingRequest, Device, error) {
 	var device Device
 	if w.refused != nil {
@@ -183,12 +192,13 @@ func (w *agentDialer) sendRequest(ctx context.Context, query url.Values) (*pendi
 		conn.Close()
 		return nil, device, fmt.Errorf("read resolved device: %w", err)
 	}
-	w.roundTrip, _ = time.ParseDuration(header.Get(RoundTripHeader)) // 0 if the agent is older
+	w.roundTrip, _ = time.ParseDuration(header.Get(RoundTripHeader)) // 0 if an older agent omits the header
 	return r, device, nil
 }
 
-// awaitResponse waits for an answer with this status. Any other status is an error. Then the agent closes
-// the connection when another attempt may succeed.
+// awaitResponse waits for a response with the given status. Any other status is an error. After an error
+// response, the agent closes the connection when another attempt may succeed, and awaitResponse's
+// goroutine then signals a retry.
 func (w *agentDialer) awaitResponse(ctx context.Context, r *pendingRequest, status int) (http.Header, error) {
 	stop := context.AfterFunc(ctx, func() { r.conn.SetDeadline(time.Unix(1, 0)) })
 	response, err := http.ReadResponse(r.reader, nil)
@@ -198,7 +208,7 @@ func (w *agentDialer) awaitResponse(ctx context.Context, r *pendingRequest, stat
 	}
 	if !stop() {
 		r.conn.Close()
-		w.signalRetry() // no further pause: the attempt took long enough
+		w.signalRetry() // retry without a delay, since this attempt has already waited
 		return nil, context.Cause(ctx)
 	}
 	if err != nil {
@@ -222,7 +232,7 @@ func (w *agentDialer) signalRetry() {
 	chans.Signal(w.changes)
 }
 
-// hold keeps conn open, and closes the connection that it kept before. conn may be nil.
+// hold keeps conn open, and closes the previously held connection. conn may be nil.
 func (w *agentDialer) hold(conn net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -232,7 +242,7 @@ func (w *agentDialer) hold(conn net.Conn) {
 	w.held = conn
 }
 
-// leave closes all connections, after the use.
+// leave closes all connections. It is called when the Use has ended.
 func (w *agentDialer) leave() {
 	if w.resolved != nil {
 		w.resolved.conn.Close()
@@ -244,12 +254,12 @@ func (w *agentDialer) leave() {
 	w.readers.Wait()
 }
 
-// ownerStream is a stream to a device's node. If its connection ends, the agent assumes that the
-// program has died, and ends the session. So when a silent stream is closed to be replaced, its
-// connection stays open until the node has answered on the next stream.
+// ownerStream is a session stream to a device's owner. If its connection to the agent closes, the agent
+// assumes that the program has died, and ends the session. So when an unresponsive stream is closed in
+// order to replace it, its connection stays open until the owner has responded on the next stream.
 type ownerStream struct {
 	net.Conn
-	reader       *bufio.Reader // may hold bytes that arrived with the 101
+	reader       *bufio.Reader // may hold bytes that arrived with the 101 response
 	dialer       *agentDialer
 	hasResponded atomic.Bool
 	closed       atomic.Bool

@@ -12,49 +12,49 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Version is the "api" of every answer.
+// Version is the value of the "api" key in every response.
 const Version = "serialspan/v1"
 
 // Upgrade is the protocol name in the HTTP upgrade of a session.
 const Upgrade = "serialspan-session"
 
-// DeviceHeader is the HTTP header with the Device that was found for a session, as JSON: its
-// name, node, hardware, kind, profile and line settings.
+// DeviceHeader is the HTTP header in which the agent returns the Device that it found for a session, as
+// JSON. It includes the device's name, owner, hardware, kind, profile and line settings.
 const DeviceHeader = "Serialspan-Device"
 
 // Status is the state of an agent.
 type Status struct {
-	Version     string          `json:"version"`      // of the software
-	Node        string          `json:"node"`         // name
-	ID          identity.NodeID `json:"id"`           //
-	MeshAddress netip.Addr      `json:"mesh_address"` //
-	Cluster     string          `json:"cluster"`      // fingerprint of the secret: equal on all members
-	Epoch       uint64          `json:"epoch"`        // counts the starts of this node
-	Uptime      Seconds         `json:"uptime_s"`     //
-	Listen      string          `json:"listen"`       // the UDP address in use, IP:PORT
-	Members     int             `json:"members"`      // alive, this node included
-	// Starting says that the agent has not heard its members yet, for at most 10 s after its start.
-	// Members, devices and problems may be lacking.
+	Version     string          `json:"version"` // software version
+	Node        string          `json:"node"`    // name of this host
+	ID          identity.NodeID `json:"id"`
+	MeshAddress netip.Addr      `json:"mesh_address"`
+	Cluster     string          `json:"cluster"` // fingerprint of the cluster secret, the same on all members
+	Epoch       uint64          `json:"epoch"`   // increases with each start of this agent
+	Uptime      Seconds         `json:"uptime_s"`
+	Listen      string          `json:"listen"`  // the UDP address in use, IP:PORT
+	Members     int             `json:"members"` // number of online members, including this one
+	// Starting is set while the agent waits to hear from the other members, for at most 10 s after it
+	// starts. The lists of members, devices and problems may be incomplete during that time.
 	Starting bool `json:"starting,omitempty"`
-	// Key is the state of the cluster secret here.
+	// Key is the state of the cluster secret on this host.
 	Key *Key `json:"key,omitempty"`
-	// KubeSpan is nil if the machine has none, or if mesh.kubespan is off.
+	// KubeSpan is nil if the host has no KubeSpan, or if mesh.kubespan is off.
 	KubeSpan *KubeSpan `json:"kubespan,omitempty"`
 	// Traffic is zero if the agent is too old to count it.
 	Traffic WireTraffic `json:"traffic,omitzero"`
-	// Counters count since the agent's start. Their names are in snake case: join_rejected,
-	// junk_datagrams and so on.
+	// Counters holds totals since the agent started. The names are in snake case, such as join_rejected
+	// and junk_datagrams.
 	Counters map[string]uint64 `json:"counters"`
-	// Modbus has the units on this node's Modbus buses that had a request.
+	// Modbus lists the units on this host's Modbus buses for which there has been a request.
 	Modbus []ModbusUnit `json:"modbus,omitempty"`
-	// Problems are the present ones, the worst first. Each is one line with the object, the
-	// cause and what to do.
+	// Problems lists the current problems, most severe first. Each is one line with the object, the cause
+	// and what to do.
 	Problems []string `json:"problems"`
-	// ProblemDetails has the same problems in their parts. An agent of 0.2.0 or older leaves it empty.
+	// ProblemDetails lists the same problems in structured form. Agents up to 0.2.0 leave it empty.
 	ProblemDetails []Problem `json:"problem_details,omitempty"`
-	// Notes are worth knowing, although nothing is wrong.
+	// Notes are informational. They do not indicate a fault.
 	Notes []Problem `json:"notes,omitempty"`
-	// Devices is the number of devices that this node publishes. Client fills it in.
+	// Devices is the number of devices that this host publishes. Client fills it in.
 	//
 	// Deprecated: Count the devices of StatusAnswer whose NodeID is ID.
 	Devices int `json:"-"`
@@ -63,7 +63,7 @@ type Status struct {
 // Seconds is a duration. In JSON it is a number of seconds.
 type Seconds time.Duration
 
-// MarshalJSON writes seconds with milliseconds.
+// MarshalJSON encodes s as a number of seconds with three decimals.
 func (s Seconds) MarshalJSON() ([]byte, error) {
 	return fmt.Appendf(nil, "%.3f", time.Duration(s).Seconds()), nil
 }
@@ -78,17 +78,17 @@ func (s *Seconds) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// NodeState is the state of a member, as this node sees it.
+// NodeState is the state of a member, as this host sees it.
 type NodeState string
 
 // The states of a member.
 const (
 	NodeAlive   NodeState = "alive"
-	NodeKnown   NodeState = "known"   // from earlier; not reached since the agent started
-	NodeSilent  NodeState = "silent"  // was alive a moment ago, but did not answer just now
+	NodeKnown   NodeState = "known"   // known from an earlier run, but not reached since the agent started
+	NodeSilent  NodeState = "silent"  // was online a moment ago, but has just failed to respond
 	NodeLeft    NodeState = "left"    // its agent was stopped
-	NodeDead    NodeState = "dead"    // does not answer any more
-	NodeRemoved NodeState = "removed" // removed from the cluster, for good
+	NodeDead    NodeState = "dead"    // no longer responds
+	NodeRemoved NodeState = "removed" // permanently removed from the cluster
 )
 
 // Node is a member of the cluster.
@@ -96,68 +96,71 @@ type Node struct {
 	Name     string          `json:"name"`
 	ID       identity.NodeID `json:"id"`
 	State    NodeState       `json:"state"`
-	Path     string          `json:"path,omitempty"`     // "kubespan", "direct", "websocket", "via NAME", "self"; "": no path now
+	Path     string          `json:"path,omitempty"`     // "kubespan", "direct", "websocket", "via NAME" or "self"; empty if there is no path
 	Endpoint string          `json:"endpoint,omitempty"` // UDP address in use, IP:PORT, or the URL of a WebSocket
-	Class    string          `json:"class,omitempty"`    // of that address: kubespan, public, private, shared, link-local, loopback
-	KubeSpan netip.Addr      `json:"kubespan,omitzero"`  // its address in a KubeSpan, as it reports it
-	RTT      float64         `json:"rtt_ms,omitempty"`   // round trip in ms; 0: not measured
+	Class    string          `json:"class,omitempty"`    // class of Endpoint: kubespan, public, private, shared, link-local or loopback
+	KubeSpan netip.Addr      `json:"kubespan,omitzero"`  // KubeSpan address that the member reports
+	RTT      float64         `json:"rtt_ms,omitempty"`   // round-trip time in ms; 0 if not measured
 	Lost     Loss            `json:"lost,omitzero"`
-	Skew     *Seconds        `json:"skew_s,omitempty"` // how far its wall clock is ahead of ours, for people only; nil: not known
+	Skew     *Seconds        `json:"skew_s,omitempty"` // how far the member's clock is ahead of ours, for display only; nil if unknown
 	Version  string          `json:"version,omitempty"`
-	Heard    *Seconds        `json:"heard_s,omitempty"` // time since the last data from it; nil: none yet
-	Self     bool            `json:"self,omitempty"`    // it is this node
-	// HeardBy is a member that hears it, while this node has no path to it; empty: none is known to.
+	Heard    *Seconds        `json:"heard_s,omitempty"` // time since data last arrived from the member; nil if none has
+	Self     bool            `json:"self,omitempty"`    // the member is this host
+	// HeardBy names another member that can reach this one while this host has no path to it. It is empty
+	// if no such member is known.
 	HeardBy string `json:"heard_by,omitempty"`
-	// Metered: its line or this node's is paid by the byte. It is pinged rarely, so State may be as old as Heard.
+	// Metered is set if the member's link or this host's link is metered. The agent pings such a member
+	// rarely, so State may be as old as Heard.
 	Metered bool `json:"metered,omitempty"`
-	// Hub: it has mesh.hub set.
+	// Hub is set if the member has mesh.hub enabled.
 	Hub bool `json:"hub,omitempty"`
-	// Distant: the agent learns its state from a hub, and connects to it only on demand.
+	// Distant is set if the agent learns the member's state from a hub, and connects to the member only on demand.
 	Distant bool `json:"distant,omitempty"`
-	// Uncertain: no hub responds, so it may be online or offline. State is NodeKnown.
+	// Uncertain is set if no hub responds, so the member may be online or offline. State is then NodeKnown.
 	Uncertain bool `json:"uncertain,omitempty"`
-	// Ephemeral: it has node.ephemeral set, and is listed only while it runs.
+	// Ephemeral is set if the member has node.ephemeral enabled. Such a member is listed only while it runs.
 	Ephemeral bool `json:"ephemeral,omitempty"`
-	// RemovedBy is the node that removed it; empty: it was not removed.
+	// RemovedBy names the host that removed the member. It is empty if the member was not removed.
 	RemovedBy string `json:"removed_by,omitempty"`
 }
 
-// Loss is the percentage of the latest datagrams that were lost, to a member and from it. To is
-// only known while a session with the member is in use.
+// Loss is the percentage of recent datagrams that were lost on the way to and from a member. To is known
+// only while a session with the member is in use.
 type Loss struct {
 	To   int `json:"to_percent"`
 	From int `json:"from_percent"`
 }
 
-// Pong is the answer of a member to a ping.
+// Pong is a member's response to a ping.
 type Pong struct {
-	Node     string          `json:"node"` // its name
+	Node     string          `json:"node"` // name of the member
 	ID       identity.NodeID `json:"id"`
-	RTT      float64         `json:"rtt_ms"`             // round trip in ms
-	Skew     Seconds         `json:"skew_s"`             // as in Node
-	Path     string          `json:"path"`               // as in Node
-	Endpoint string          `json:"endpoint,omitempty"` // as in Node
+	RTT      float64         `json:"rtt_ms"`             // round-trip time in ms
+	Skew     Seconds         `json:"skew_s"`             // see Node.Skew
+	Path     string          `json:"path"`               // see Node.Path
+	Endpoint string          `json:"endpoint,omitempty"` // see Node.Endpoint
 	Lost     Loss            `json:"lost,omitzero"`
 }
 
-// PathSize says which sizes of datagrams get through on the path to a member. Sizes are bytes of
-// UDP payload; on a path through a relay, of the message that the relay passes on.
+// PathSize describes which datagram sizes get through on the path to a member. Sizes are bytes of UDP
+// payload. On a path through a relay, they are bytes of the message that the relay forwards.
 type PathSize struct {
-	Node     string          `json:"node"` // its name
+	Node     string          `json:"node"` // name of the member
 	ID       identity.NodeID `json:"id"`
-	Path     string          `json:"path"`                   // as in Node
-	Endpoint string          `json:"endpoint,omitempty"`     // as in Node
-	Data     int             `json:"data_bytes"`             // the largest that the agent sends for itself on such a path
-	Full     int             `json:"full_bytes"`             // the largest that it sends at all, as a relay for others
-	There    int             `json:"there_bytes"`            // the largest that reaches the member; 0: not even a small one is answered
-	Back     int             `json:"back_bytes,omitempty"`   // the largest that comes back; 0: not known
-	Headers  int             `json:"header_bytes,omitempty"` // of IP and UDP, before the payload; 0: through a relay
-	MTU      int             `json:"mtu,omitempty"`          // of the path, from the kernel, which splits larger IP packets; 0: not known
-	// Seen is this node's address as the member sees it, on a path without a relay.
-	// Translated: a router on the way has replaced the address.
+	Path     string          `json:"path"`                   // see Node.Path
+	Endpoint string          `json:"endpoint,omitempty"`     // see Node.Endpoint
+	Data     int             `json:"data_bytes"`             // largest datagram with the agent's own traffic on such a path
+	Full     int             `json:"full_bytes"`             // largest datagram that the agent sends at all, as a relay for others
+	There    int             `json:"there_bytes"`            // largest datagram that reaches the member; 0 if even a small one gets no response
+	Back     int             `json:"back_bytes,omitempty"`   // largest datagram that comes back; 0 if unknown
+	Headers  int             `json:"header_bytes,omitempty"` // size of the IP and UDP headers; 0 on a path through a relay
+	MTU      int             `json:"mtu,omitempty"`          // the kernel's path MTU, above which it fragments IP packets; 0 if unknown
+	// Seen is this host's address as the member sees it, on a path without a relay. Translated is set if a
+	// router along the path has replaced the address (NAT).
 	Seen       netip.AddrPort `json:"seen,omitzero"`
 	Translated bool           `json:"translated,omitempty"`
-	// TooOld: the member's version can't join halves of long datagrams, so it needs a wider path.
+	// TooOld is set if the member's version cannot reassemble fragmented datagrams. Such a member needs a
+	// path with a larger MTU.
 	TooOld bool `json:"too_old,omitempty"`
 }
 
@@ -165,20 +168,21 @@ type PathSize struct {
 const (
 	DeviceAvailable = registry.StateAvailable
 	DeviceInUse     = registry.StateInUse
-	DeviceAway      = registry.StateAway  // unplugged, or its node does not answer
+	DeviceAway      = registry.StateAway  // the device is unplugged, or its owner does not respond
 	DeviceFault     = registry.StateFault // Detail says why
 )
 
-// Device is a published serial device, as its owner describes it, with what this machine knows.
-// While Conflict is set, other devices have the same Name; Name@Node is always unique.
-// Until this machine knows the owner's name, Node is the short NodeID and the device is away.
+// Device is a published serial device. It combines the owner's description with what this host knows.
+// While Conflict is set, other devices have the same Name, but Name@Node is always unique. Until this host
+// learns the owner's name, Node is the short NodeID and the device is away.
 type Device struct {
 	registry.Device
-	Node     string          `json:"node"` // the owner
+	Node     string          `json:"node"` // name of the owner
 	NodeID   identity.NodeID `json:"node_id"`
-	User     string          `json:"user,omitempty"`     // the node that uses it
+	User     string          `json:"user,omitempty"`     // host that is using the device
 	Conflict bool            `json:"conflict,omitempty"` // another device has the same name
-	// Standby has the hosts of a gateway with standby, the owner first; at most 65. Only lists of devices have it.
+	// Standby lists the hosts that publish a gateway with the standby option, starting with the owner. It
+	// has at most 65 entries, and is set only in lists of devices.
 	Standby []registry.StandbyHost `json:"standby,omitempty"`
 }
 
@@ -190,7 +194,7 @@ func RelayOf(path string) string {
 	return ""
 }
 
-// Resolution is the device that a name means now.
+// Resolution is the device that a name currently refers to.
 type Resolution struct {
 	Query  string `json:"query"`
 	Device Device `json:"device"`
@@ -201,10 +205,10 @@ type AttachmentState string
 
 // The states of an attachment.
 const (
-	AttachmentReady     AttachmentState = "ready"     // no application has it open
-	AttachmentWaiting   AttachmentState = "waiting"   // an application waits for the device; Error says why
-	AttachmentConnected AttachmentState = "connected" // bytes flow
-	AttachmentHolding   AttachmentState = "holding"   // the path to the device broke; the application does not notice yet
+	AttachmentReady     AttachmentState = "ready"     // no program has the attachment open
+	AttachmentWaiting   AttachmentState = "waiting"   // a program is waiting for the device; Error says why
+	AttachmentConnected AttachmentState = "connected" // the program is connected to the device
+	AttachmentHolding   AttachmentState = "holding"   // the path to the device is broken, but the program's port stays open
 	AttachmentKicked    AttachmentState = "kicked"    // another consumer took the device
 	AttachmentFailed    AttachmentState = "failed"    // Error says why
 )
@@ -214,77 +218,80 @@ type Origin string
 
 // The origins of attachments.
 const (
-	OriginFile      Origin = "file"      // the configuration
-	OriginCommand   Origin = "command"   // a command; it survives restarts of the agent
-	OriginEphemeral Origin = "ephemeral" // a command; it ends with the agent
+	OriginFile      Origin = "file"      // defined in the configuration file
+	OriginCommand   Origin = "command"   // created by a command; survives restarts of the agent
+	OriginEphemeral Origin = "ephemeral" // created by a command; removed when the agent stops
 )
 
-// Attachment is a device that applications of this machine can open.
+// Attachment is a local endpoint that programs on this host open to reach a device.
 type Attachment struct {
 	ID       string          `json:"id"`
-	Device   string          `json:"device"` // as asked for: NAME or NAME@NODE
+	Device   string          `json:"device"` // device name as it was given: NAME or NAME@NODE
 	Kind     Kind            `json:"kind"`
 	Where    string          `json:"where"` // link path or IP:PORT
 	State    AttachmentState `json:"state"`
-	Since    Seconds         `json:"since_s"`         // how long in this state
+	Since    Seconds         `json:"since_s"`         // time spent in State
 	Error    string          `json:"error,omitempty"` // the last failure
 	Origin   Origin          `json:"origin,omitempty"`
-	Sent     uint64          `json:"bytes_sent"`       // to the device
-	Received uint64          `json:"bytes_received"`   // from the device
-	RTT      float64         `json:"rtt_ms,omitempty"` // round trip to the device's node in ms; 0: not measured
-	Resumed  int             `json:"resumed"`          // how often sessions went on after a break
-	Gaps     int             `json:"gaps"`             // how often bytes were lost
-	Lost     uint64          `json:"bytes_lost"`       // in the gaps, at most
-	Line     string          `json:"line,omitempty"`   // line settings in force
-	Users    string          `json:"users,omitempty"`  // other users of the device, for people
-	Assist   string          `json:"assist,omitempty"` // with assist: "on"; "off" until the next open, because of bytes that are no Z-Wave frame; "refused" by the device's node
+	Sent     uint64          `json:"bytes_sent"`       // bytes sent to the device
+	Received uint64          `json:"bytes_received"`   // bytes received from the device
+	RTT      float64         `json:"rtt_ms,omitempty"` // round-trip time to the owner in ms; 0 if not measured
+	Resumed  int             `json:"resumed"`          // number of times that a session resumed after a broken connection
+	Gaps     int             `json:"gaps"`             // number of times that data was lost
+	Lost     uint64          `json:"bytes_lost"`       // upper bound of the bytes lost in gaps
+	Line     string          `json:"line,omitempty"`   // current line settings
+	Users    string          `json:"users,omitempty"`  // other users of the device, for display
+	// Assist is the state of the assist, if the attachment has one: "on", "off" or "refused". The Z-Wave
+	// assist is "off" until the next open if it has seen bytes that are not a Z-Wave frame. "refused"
+	// means that the device's owner refused the assist.
+	Assist string `json:"assist,omitempty"`
 
-	AssistReason string `json:"assist_reason,omitempty"`    // why assist "zigbee" is "off" or "refused"
-	Refusals     int    `json:"commands_refused,omitempty"` // by assist "zigbee", since the stick did not answer in time
+	AssistReason string `json:"assist_reason,omitempty"`    // why the Zigbee assist is "off" or "refused"
+	Refusals     int    `json:"commands_refused,omitempty"` // commands that the Zigbee assist rejected because the stick did not respond in time
 
-	Unopened       bool `json:"unopened,omitempty"`        // no application has it open, even if State is "waiting"
-	ReadOnly       bool `json:"read_only,omitempty"`       // it discards what applications write and set
-	Clients        int  `json:"clients,omitempty"`         // with busy "share": how many are connected
-	ClientsDropped int  `json:"clients_dropped,omitempty"` // how many it has closed because they fell behind
+	Unopened       bool `json:"unopened,omitempty"`        // no program has the attachment open, even if State is "waiting"
+	ReadOnly       bool `json:"read_only,omitempty"`       // the attachment discards writes and setting changes
+	Clients        int  `json:"clients,omitempty"`         // number of connected clients, with busy "share"
+	ClientsDropped int  `json:"clients_dropped,omitempty"` // number of clients that were disconnected because they fell behind
 
-	Hangup Hangup          `json:"hangup,omitempty"` // empty: the default
-	Modbus *ModbusRequests `json:"modbus,omitempty"` // nil: it had no Modbus request
+	Hangup Hangup          `json:"hangup,omitempty"` // empty for the default
+	Modbus *ModbusRequests `json:"modbus,omitempty"` // nil if there has been no Modbus request
 }
 
-// Session is a consumer's use of a device of this node, or this node's use of a device.
+// Session is a connection between a consumer and a device, in which this host is the owner or the consumer.
 type Session struct {
 	ID       string          `json:"id"`
 	Device   string          `json:"device"`
 	Role     string          `json:"role"` // "owner" or "consumer"
-	Peer     string          `json:"peer"` // node at the other end
+	Peer     string          `json:"peer"` // host at the other end
 	PeerID   identity.NodeID `json:"peer_id"`
-	Path     string          `json:"path,omitempty"`  // to Peer, as in Node
+	Path     string          `json:"path,omitempty"`  // path to Peer; see Node.Path
 	State    string          `json:"state"`           // "open" or "holding"
-	Line     string          `json:"line,omitempty"`  // line settings in force
-	Modem    string          `json:"modem,omitempty"` // modem lines that are on, "dtr+cts" or "none"; empty: not known
+	Line     string          `json:"line,omitempty"`  // current line settings
+	Modem    string          `json:"modem,omitempty"` // modem lines that are on, such as "dtr+cts" or "none"; empty if unknown
 	Since    Seconds         `json:"since_s"`
-	Sent     uint64          `json:"bytes_sent"`          // to the peer
-	Received uint64          `json:"bytes_received"`      // from the peer
-	Kind     Kind            `json:"kind,omitempty"`      // of the attachment
-	User     string          `json:"user,omitempty"`      // user of the consumer's machine whose program opened it: "user 1000"
-	ReadOnly bool            `json:"read_only,omitempty"` // it reads along
-	RTT      float64         `json:"rtt_ms,omitempty"`    // round trip in ms; 0: not measured
-	Resumed  int             `json:"resumed"`             // how often it went on after a break
-	Gaps     int             `json:"gaps"`                // how often bytes were lost
-	Lost     uint64          `json:"bytes_lost"`          // in the gaps, at most, in both directions
+	Sent     uint64          `json:"bytes_sent"`          // bytes sent to the peer
+	Received uint64          `json:"bytes_received"`      // bytes received from the peer
+	Kind     Kind            `json:"kind,omitempty"`      // kind of attachment
+	User     string          `json:"user,omitempty"`      // user on the consumer's host whose program opened the session, such as "user 1000"
+	ReadOnly bool            `json:"read_only,omitempty"` // the consumer only reads
+	RTT      float64         `json:"rtt_ms,omitempty"`    // round-trip time in ms; 0 if not measured
+	Resumed  int             `json:"resumed"`             // number of times that the session resumed after a broken connection
+	Gaps     int             `json:"gaps"`                // number of times that data was lost
+	Lost     uint64          `json:"bytes_lost"`          // upper bound of the bytes lost in gaps, in both directions
 }
 
 // SignalRequest changes DTR and RTS of a device, or sends a break.
 type SignalRequest struct {
 	Device string `json:"device"` // NAME or NAME@NODE
-	// Words are carried out in their order: dtr=on|off, rts=on|off, break=TIME. Or there is a
-	// single one, reset=RECIPE.
+	// Words lists the actions, which run in order: dtr=on|off, rts=on|off and break=TIME. Alternatively,
+	// it holds the single action reset=RECIPE.
 	Words []string `json:"words"`
 }
 
-// Take says whether an open may take the device from another consumer. The zero value is
-// TakeNormal, which follows the device's busy setting. By default that is "kick", so the open takes the
-// device from its holder. TakePolite never does, and TakeForce does regardless of busy.
+// Take says whether an open may take the device from another consumer. The zero value, TakeNormal, follows
+// the device's busy setting. That setting defaults to "kick", so the open takes the device from its
+// current user. TakePolite never takes the device. TakeForce takes it regardless of busy.
 type Take = session.Take
 
 // The values of Take.
@@ -296,25 +303,25 @@ const (
 
 // Problem is a lasting fault, or a note.
 type Problem struct {
-	Code   problem.Code `json:"code,omitempty"`   // stable; empty: the agent is of 0.2.0 or older
+	Code   problem.Code `json:"code,omitempty"`   // stable identifier; empty from agents up to 0.2.0
 	Object string       `json:"object,omitempty"` // what has the fault, such as "device lock"
-	Cause  string       `json:"cause"`            //
-	Next   string       `json:"next,omitempty"`   // what a person should do
-	// Actions has the remedies in Next that Accept, AcceptBoard or RemoveNode carry out on this host.
+	Cause  string       `json:"cause"`
+	Next   string       `json:"next,omitempty"` // what the user should do
+	// Actions lists the remedies from Next that Accept, AcceptBoard or RemoveNode can carry out on this host.
 	Actions []problem.Action `json:"actions,omitempty"`
 	// Device is the name or query of the device concerned, if Object does not name exactly one.
 	Device string `json:"device,omitempty"`
 	// Summary is the object, the cause and what it affects, in one line.
 	Summary string  `json:"summary"`
-	Since   Seconds `json:"since_s"` // for how long it has lasted
-	// Affects has the attachments and programs that the hidden problems are about.
+	Since   Seconds `json:"since_s"` // how long the problem has lasted
+	// Affects lists the attachments and programs that the problems in Hides concern.
 	Affects []string `json:"affects,omitempty"`
-	// Hides has the problems that have this one as their cause. They are listed nowhere else.
+	// Hides lists the problems that this problem causes. They are not listed anywhere else.
 	Hides []Problem `json:"hides,omitempty"`
 }
 
-// Details returns ProblemDetails. For an agent that has none it splits the lines of Problems, and
-// the codes stay empty.
+// Details returns ProblemDetails. If the agent sent none, Details parses the lines of Problems instead,
+// and the codes are empty.
 func (s Status) Details() (all []Problem) {
 	if len(s.ProblemDetails) > 0 {
 		return s.ProblemDetails
@@ -326,45 +333,44 @@ func (s Status) Details() (all []Problem) {
 	return all
 }
 
-// KubeSpan is the state of the machine's KubeSpan, the WireGuard mesh between the nodes of a Talos
-// cluster. The agent only reads it and changes nothing.
+// KubeSpan is the state of the host's KubeSpan, the WireGuard mesh between the nodes of a Talos cluster.
+// The agent only reads it and changes nothing.
 type KubeSpan struct {
-	Present bool       `json:"present"` // the agent reaches members by it
+	Present bool       `json:"present"` // the agent uses KubeSpan to reach members
 	Address netip.Addr `json:"address,omitzero"`
 	Link    int        `json:"link"` // interface index
-	MTU     int        `json:"mtu"`  // bytes of an IP packet
-	// Rights is "NET_ADMIN" or "address only". With the latter, Peers are not known.
+	MTU     int        `json:"mtu"`  // largest IP packet, in bytes
+	// Rights is "NET_ADMIN" or "address only". With "address only", the agent cannot list Peers.
 	Rights string `json:"rights"`
-	// Bypass says how to reach members on nodes of a dead KubeSpan, although Talos still routes
-	// packets for these nodes into it. "mark": the agent's packets have Talos's mark 0x20, so they
-	// are not routed into it. "relay": the agent may not set marks, so a member outside the
-	// KubeSpan has to relay.
+	// Bypass says how the agent reaches members when KubeSpan is down but Talos still routes their packets
+	// into it. With "mark", the agent sets Talos's mark 0x20 on its packets, which exempts them from that
+	// route. With "relay", the agent is not permitted to set marks, so a member outside the KubeSpan has
+	// to relay.
 	Bypass string         `json:"bypass"`
-	Rule   bool           `json:"rule"`             // Talos's routing rule is in force
+	Rule   bool           `json:"rule"`             // Talos's routing rule is active
 	Forced bool           `json:"forced"`           // the rule routes packets into the KubeSpan
 	Detail string         `json:"detail,omitempty"` // why KubeSpan is not present, or its peers are not known
 	Peers  []KubeSpanPeer `json:"peers,omitempty"`
 }
 
-// KubeSpanPeer is another node of the KubeSpan, a member or not.
+// KubeSpanPeer is another node of the KubeSpan. It need not be a member of the cluster.
 type KubeSpanPeer struct {
 	Address  netip.Addr `json:"address,omitzero"`
 	Node     string     `json:"node,omitempty"`     // the member that reports this address as its own
-	Endpoint string     `json:"endpoint,omitempty"` // where WireGuard sends to, IP:PORT
-	Class    string     `json:"class,omitempty"`    // of the endpoint, as in Node
-	State    string     `json:"state"`              // alive, silent or unknown, from changes of WireGuard's counters
+	Endpoint string     `json:"endpoint,omitempty"` // WireGuard endpoint, IP:PORT
+	Class    string     `json:"class,omitempty"`    // class of Endpoint; see Node.Class
+	State    string     `json:"state"`              // alive, silent or unknown, derived from WireGuard's counters
 	Received uint64     `json:"received"`           // bytes
 	Sent     uint64     `json:"sent"`               // bytes
 	Tunnel   string     `json:"tunnel,omitempty"`   // network interface of the tunnel through which the endpoint is reached, if any
-	// Mesh: the peer's allowed IPs include mesh addresses.
+	// Mesh is set if the peer's allowed IPs include mesh addresses.
 	Mesh bool `json:"mesh,omitempty"`
 }
 
-// WireTraffic is what an agent has sent to other members and received, in bytes with their IP and UDP
-// headers.
+// WireTraffic counts the bytes that an agent has exchanged with other members, including IP and UDP headers.
 type WireTraffic struct {
-	Sent     uint64 `json:"sent_bytes"`     // since the agent's start
-	Received uint64 `json:"received_bytes"` // since the agent's start
+	Sent     uint64 `json:"sent_bytes"`     // total since the agent started
+	Received uint64 `json:"received_bytes"` // total since the agent started
 	// PerDay is the sum of sent and received bytes in the last day. During the first day it is extrapolated.
 	PerDay uint64 `json:"bytes_per_day"`
 	// Metered is the value of mesh.metered in the agent's configuration.

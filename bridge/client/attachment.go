@@ -18,8 +18,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// AttachmentSpec is a device wanted on this machine. It has exactly one place where
-// applications find the device: PTY, USB, TCP, RFC2217, Unix or Modbus.
+// AttachmentSpec describes a requested attachment on this host. It has exactly one endpoint at which
+// programs reach the device: PTY, USB, TCP, RFC2217, Unix or Modbus.
 //
 // The configuration file, the control API, the agent's state directory and the
 // command line all use this type. The comments of its fields are the text of
@@ -86,26 +86,28 @@ type AttachmentSpec struct {
 	// that cannot reopen it. Not with assist, modbus or usb. Default: `outage`.
 	Hangup Hangup `json:"hangup,omitempty" mapstructure:"hangup"`
 
-	// Take is about other users of the device. A file cannot say it.
+	// Take says whether the attachment may take the device from another consumer. It cannot be set in the
+	// configuration file.
 	Take Take `json:"take,omitempty" mapstructure:"-"`
-	// Ephemeral: the agent forgets the attachment when it stops. A file cannot say it.
+	// Ephemeral makes the agent forget the attachment when it stops. It cannot be set in the configuration file.
 	Ephemeral bool `json:"ephemeral,omitempty" mapstructure:"-"`
-	// Reset has keys of ResettableKeys, with commas between them: "read_only,line". An attachment that exists
-	// keeps the options that a request leaves empty, except these. Agents up to 0.3.0 refuse it. A file cannot say it.
+	// Reset is a comma-separated list of keys from ResettableKeys, such as "read_only,line". When a
+	// request updates an existing attachment, options that it leaves empty keep their values, unless Reset
+	// lists them. Agents up to 0.3.0 reject Reset. It cannot be set in the configuration file.
 	Reset string `json:"reset,omitempty" mapstructure:"-"`
 }
 
-// ResettableKeys returns the keys that AttachmentSpec.Reset may have.
+// ResettableKeys returns the keys that AttachmentSpec.Reset may list.
 func ResettableKeys() []string {
 	return []string{"group", "line", "busy", "max_clients", "read_only", "from", "gather", "answer_within", "assist", "hangup"}
 }
 
-// Resets reports whether Reset has a key.
+// Resets reports whether Reset lists key.
 func (s AttachmentSpec) Resets(key string) bool {
 	return slices.Contains(strings.Split(s.Reset, ","), key)
 }
 
-// Assist is a protocol in which an attachment answers its program itself.
+// Assist names a protocol whose frames an attachment acknowledges locally.
 type Assist string
 
 // AssistZWave is the Serial API of Z-Wave sticks.
@@ -114,7 +116,7 @@ const AssistZWave Assist = "zwave"
 // AssistZigbee is EZSP over ASH, the protocol of Silicon Labs' Zigbee sticks.
 const AssistZigbee Assist = "zigbee"
 
-// File is the path at which applications open an attachment, and who may open it.
+// File is the path at which programs open an attachment, and who may open it.
 type File struct {
 	Link  string   `json:"link" mapstructure:"link"`             // Absolute path. An agent running as root creates it with the permissions of the user who owns the configuration file, or who ran "serialspan attach".
 	Mode  FileMode `json:"mode,omitempty" mapstructure:"mode"`   // Permissions. Default: `0600`, with a group `0660`.
@@ -122,10 +124,10 @@ type File struct {
 	Group string   `json:"group,omitempty" mapstructure:"group"` // Name or number of the group. Default: the agent's.
 }
 
-// Kind says how applications of this machine use a device.
+// Kind says how programs on this host use a device.
 type Kind string
 
-// The kinds of attachments, and of uses without an attachment.
+// The kinds of attachments, and of sessions that have no attachment.
 const (
 	KindPTY     Kind = "pty"
 	KindUSB     Kind = "usb"
@@ -141,9 +143,9 @@ const (
 // of "serialspan attach".
 type AttachmentKind struct {
 	Kind  Kind
-	Usage string // help text of the flag, with the word for its value in backquotes
+	Usage string // help text of the flag; the name of its value is in backquotes
 
-	// One of these returns the kind's field of AttachmentSpec; the other is nil.
+	// Exactly one of these is set. It returns the field of AttachmentSpec for this kind.
 	file    func(*AttachmentSpec) *File
 	address func(*AttachmentSpec) *string
 }
@@ -181,7 +183,7 @@ func (s *AttachmentSpec) kind() (kind AttachmentKind, ok bool) {
 	return kind, ok
 }
 
-// Kind returns the kind of the attachment, "" if there is not exactly one.
+// Kind returns the kind of the attachment, or "" unless s has exactly one kind.
 func (s AttachmentSpec) Kind() Kind {
 	kind, _ := s.kind()
 	return kind.Kind
@@ -192,7 +194,7 @@ func (s AttachmentSpec) HasPlace() bool {
 	return slices.ContainsFunc(AttachmentKinds(), func(k AttachmentKind) bool { return *k.Where(&s) != "" })
 }
 
-// Where returns the path or the address. Only one attachment can have it.
+// Where returns the attachment's path or address. No two attachments can share it.
 func (s AttachmentSpec) Where() string {
 	kind, ok := s.kind()
 	switch {
@@ -219,8 +221,8 @@ func (s *AttachmentSpec) File() *File {
 	return nil
 }
 
-// HasFreePort reports whether the system chooses the port. Two attachments may have the same such
-// address: they get different ports.
+// HasFreePort reports whether the address has port 0, so that the system chooses the port. Two attachments
+// may have the same such address, because they get different ports.
 func (s AttachmentSpec) HasFreePort() bool {
 	return s.File() == nil && strings.HasSuffix(s.Where(), ":0")
 }
@@ -230,7 +232,7 @@ var (
 	labelQuery    = regexp.MustCompile(`^[^=,]+=[^=,]*(,[^=,]+=[^=,]*)*$`)
 )
 
-// Err returns the first Error of Check, with "attach DEVICE" before its text, or nil.
+// Err returns the first error from Check, with "attach DEVICE" prefixed to its text. It returns nil if s is valid.
 func (s AttachmentSpec) Err() error {
 	all := s.Check()
 	if len(all) == 0 {
@@ -245,7 +247,7 @@ func (s AttachmentSpec) Err() error {
 	return err
 }
 
-// Check returns the errors in s that do not depend on the machine, each with its Key.
+// Check returns the errors in s that do not depend on the host. Each has its Key set.
 func (s AttachmentSpec) Check() (all []*Error) {
 	addError := func(code Code, key, next, format string, args ...any) {
 		err := Errorf(code, next, format, args...)
@@ -322,8 +324,7 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	return all
 }
 
-// isExposed reports whether other machines can reach an address to listen on. The address is
-// [IP]:PORT or localhost:PORT.
+// isExposed reports whether other hosts can reach a listen address. The address is [IP]:PORT or localhost:PORT.
 func isExposed(address string) (fromOutside bool, err error) {
 	host, port, err := net.SplitHostPort(address)
 	if err == nil {
@@ -371,11 +372,11 @@ func (d *Duration) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Sources lists IP addresses and prefixes, with commas between them: "192.168.1.0/24,10.0.0.7".
-// The empty list allows every address. It is a string so that AttachmentSpec is comparable.
+// Sources is a comma-separated list of IP addresses and prefixes, such as "192.168.1.0/24,10.0.0.7". The
+// empty list allows every address. It is a string so that AttachmentSpec is comparable.
 type Sources string
 
-// Allows reports whether the list contains addr. A list with a mistake allows no address.
+// Allows reports whether the list contains addr. An invalid list allows no address.
 func (s Sources) Allows(addr netip.Addr) bool {
 	prefixes, _ := s.prefixes()
 	addr = addr.Unmap().WithZone("") // a dual-stack socket shows IPv4 clients as ::ffff:a.b.c.d
@@ -402,7 +403,7 @@ func (s Sources) prefixes() ([]netip.Prefix, error) {
 	return all, nil
 }
 
-// checkClients checks the options that say who may connect, and what clients may do and get.
+// checkClients checks the options that control who may connect, what clients may do, and how they receive data.
 func (s AttachmentSpec) checkClients(kind AttachmentKind, addError func(code Code, key, next, format string, args ...any)) {
 	switch {
 	case s.MaxClients == 0:
@@ -440,9 +441,10 @@ func (s AttachmentSpec) hasManyClients() bool {
 	return s.Busy == profile.BusyShare || s.Kind() == KindModbus
 }
 
-// Canonical returns s with its words and its address in the form that Check accepts. It takes
-// words in any case, a URL such as tcp://127.0.0.1:6639, and a bare port for 127.0.0.1. With Expose
-// a bare port stays, and Check refuses it: it could also mean all addresses.
+// Canonical returns s with its keywords and its address in the form that Check accepts. It accepts
+// keywords in any case, a URL such as tcp://127.0.0.1:6639, and a bare port, which means 127.0.0.1. With
+// Expose, a bare port could also mean all addresses. Canonical then leaves it unchanged, and Check rejects
+// it.
 func (s AttachmentSpec) Canonical() AttachmentSpec {
 	s.Busy = profile.Busy(spelling.Word(string(s.Busy)))
 	s.Assist = Assist(spelling.Word(string(s.Assist)))
@@ -457,20 +459,20 @@ func (s AttachmentSpec) Canonical() AttachmentSpec {
 		}
 		schemes := []string{string(kind.Kind), "tcp"}
 		if kind.Kind == KindTCP {
-			schemes[1] = "socket" // as pyserial writes it
+			schemes[1] = "socket" // pyserial's URL scheme
 		}
 		*where = spelling.Listen(*where, "127.0.0.1", schemes...)
 	}
 	return s
 }
 
-// UsualLink is a value for the Link of AttachmentSpec.USB. With it the agent chooses the path: the device's
-// name in the first folder of control.link_dirs.
+// UsualLink is a value for the Link of AttachmentSpec.USB that lets the agent choose the path. The agent
+// uses the device's name, in the first directory of control.link_dirs.
 const UsualLink = "auto"
 
 const usbUsage = "create a real tty (with parity, modem lines and break) and a symlink at `PATH`; requires root and the vhci-hcd kernel module"
 
-// The baud rates that the chip of a virtual USB stick has.
+// The range of baud rates that the chip of a virtual USB stick supports.
 const (
 	minUSBBaud = 300
 	maxUSBBaud = 3_000_000
@@ -482,7 +484,7 @@ func isUSBLine(s line.Settings) bool {
 	return isBaudInRange && s.DataBits >= 7 && s.StopBits != line.StopOneAndHalf
 }
 
-// FileMode is a file's permission bits, written in octal. Zero: not set.
+// FileMode is a file's permission bits, written in octal. Zero means that the mode is not set.
 type FileMode uint32
 
 // ParseFileMode reads 3 or 4 octal digits, "660" or "0660", without setuid,

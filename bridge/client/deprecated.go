@@ -7,8 +7,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// This file has the names for programs that were written before 0.1.0. docs/upgrading-older.md lists what
-// such programs must change all the same.
+// This file keeps the names that programs written before 0.1.0 use. docs/upgrading-older.md lists what
+// such programs must still change.
 
 // DeviceState is the state of a device. It is a number: String returns its text.
 //
@@ -30,7 +30,7 @@ type AttachRequest = AttachmentSpec
 // Deprecated: Use File.
 type PTYSpec = File
 
-// NodeSuspect is the state of a member that did not answer just now.
+// NodeSuspect is the state of a member that has just failed to respond.
 //
 // Deprecated: Use NodeSilent.
 const NodeSuspect = NodeSilent
@@ -52,7 +52,7 @@ type LeftAlone struct {
 	Reason string `json:"reason"` // such as "console" or "no hardware"
 }
 
-// OpenRaw opens a device to read and write bytes, with the line settings that it has.
+// OpenRaw opens a device for reading and writing, and leaves its line settings unchanged.
 //
 // Deprecated: Use OpenPort.
 func (c *Client) OpenRaw(ctx context.Context, device string, take Take) (io.ReadWriteCloser, error) {

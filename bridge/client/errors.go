@@ -12,36 +12,35 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Code is the kind of an Error. In JSON it is a word. Numbers are append-only. A Code is an error
-// itself, so that a caller can test for it: errors.Is(err, client.NotFound).
+// Code is the kind of an Error. JSON encodes it as a word. Existing numbers never change, and new codes
+// are appended. A Code is itself an error, so a caller can test for it: errors.Is(err, client.NotFound).
 type Code int
 
-// The codes. Each has one exit code of the serialspan command (ExitCode).
+// The error codes. Each maps to an exit code of the serialspan command; see ExitCode.
 const (
 	// Failed: the attempt did not succeed.
 	Failed Code = 1
 	// Invalid: the request itself is wrong.
 	Invalid Code = 2
-	// NotFound: there is no such device, node or attachment.
+	// NotFound: there is no such device, host or attachment.
 	NotFound Code = 3
 	// Busy: another consumer has the device.
 	Busy Code = 4
 	// Refused: the caller may not do that.
 	Refused Code = 5
-	// Away: the device is known, but it is unplugged or its node does not answer.
+	// Away: the device is known, but it is unplugged or its owner does not respond.
 	Away Code = 6
-	// Ambiguous: more than one has the name.
+	// Ambiguous: the name matches more than one object.
 	Ambiguous Code = 7
 	// Kicked: another consumer took the device.
 	Kicked Code = 8
-	// Exists: there is already one.
+	// Exists: the object already exists.
 	Exists Code = 9
 	// Stopping: the agent is shutting down.
 	Stopping Code = 10
 	// Unsupported: the device or the agent's version cannot do that.
 	Unsupported Code = 11
-	// Changed: the stick that this machine remembers for the name does not have it any more;
-	// another one does.
+	// Changed: the name now belongs to a different stick than the one that this host remembers.
 	Changed Code = 12
 )
 
@@ -70,14 +69,14 @@ func codeTable() []codeFacts {
 	}
 }
 
-// facts returns the row of c; unknown codes of a newer agent are failures.
+// facts returns the table row for c. An unknown code, from a newer agent, gets the row of Failed.
 func (c Code) facts() codeFacts {
 	table := codeTable()
 	i := slices.IndexFunc(table, func(f codeFacts) bool { return f.code == c })
 	return table[max(i, 0)]
 }
 
-// String returns the code's word in JSON.
+// String returns the word that represents the code in JSON.
 func (c Code) String() string { return c.facts().word }
 
 // Error implements error.
@@ -87,7 +86,7 @@ func (c Code) Error() string { return c.String() }
 // 4 busy or refused.
 func (c Code) ExitCode() int { return c.facts().exit }
 
-// HTTPStatus returns the HTTP status of an error answer.
+// HTTPStatus returns the HTTP status of an error response.
 func (c Code) HTTPStatus() int { return c.facts().http }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -110,7 +109,7 @@ type Error struct {
 	Code Code   `json:"code"`
 	Text string `json:"text"`           // "verb object: cause"
 	Next string `json:"next,omitempty"` // what the user can do
-	Key  string `json:"key,omitempty"`  // the wrong field of the request; empty: no single one
+	Key  string `json:"key,omitempty"`  // the invalid field of the request; empty if no single field is at fault
 }
 
 // Errorf makes an Error whose text is formatted as fmt.Sprintf does; next may
@@ -119,7 +118,7 @@ func Errorf(code Code, next, format string, args ...any) *Error {
 	return &Error{Code: code, Text: fmt.Sprintf(format, args...), Next: next}
 }
 
-// Error returns text and next step in one line.
+// Error returns Text and Next as one line.
 func (e *Error) Error() string {
 	if e.Next == "" {
 		return e.Text
@@ -130,9 +129,9 @@ func (e *Error) Error() string {
 // Unwrap returns the code.
 func (e *Error) Unwrap() error { return e.Code }
 
-// AsError returns the Error in err's chain. If there is none, it makes one with err's text. For a
-// known cause, such as the end of a session, that has a code and a next step; otherwise it is
-// Failed. It returns nil for nil.
+// AsError returns the Error in err's chain. If there is none, it creates one with err's text. For a known
+// cause, such as the end of a session, the new Error has a matching code and next step. Otherwise its code
+// is Failed. AsError returns nil for nil.
 func AsError(err error) *Error {
 	if err == nil {
 		return nil
@@ -149,7 +148,7 @@ func AsError(err error) *Error {
 		code Code
 		next string
 	}{
-		{ErrNoAgent, Stopping, ""}, // its text has the next step
+		{ErrNoAgent, Stopping, ""}, // the error's text already includes the next step
 		{use.ErrNoAnswer, Away, "\"serialspan nodes\" shows its state"},
 		{use.ErrTurnLost, Away, ""},
 		{line.ErrNoSignals, Unsupported, ""},
@@ -158,7 +157,7 @@ func AsError(err error) *Error {
 		{session.CodeFull, Busy, "\"serialspan sessions\" on the device's host lists them"},
 		{session.CodeOccupied, Busy, "stop that program, or let it use the device through an attachment"},
 		{session.CodeKicked, Kicked, "take it back with --take"},
-		{session.CodeRefused, Refused, ""}, // the owner's text has the next step
+		{session.CodeRefused, Refused, ""}, // the owner's text already includes the next step
 		{session.CodeGone, Away, ""},
 		{session.CodeRemoved, Refused, ""},
 		{session.CodeWithdrawn, NotFound, "run \"serialspan ports\" on its host to see why"},
@@ -180,7 +179,7 @@ var ErrNoAgent = errors.New("no agent")
 // NoAgentError says that no agent listens on the control socket.
 type NoAgentError struct {
 	Socket string
-	Cause  error // from the system
+	Cause  error // the underlying system error
 }
 
 // Error names the socket and the next step.

@@ -8,24 +8,24 @@ import (
 // ESPHomeDevice is an entry of esphome.devices in the agent's configuration: a device that the
 // agent offers to Home Assistant, or will offer.
 type ESPHomeDevice struct {
-	Device string       `json:"device"` // as in the entry
+	Device string       `json:"device"` // device name as written in the entry
 	State  ESPHomeState `json:"state"`
-	Why    string       `json:"why,omitempty"`  // why it is not offered, and what to do
+	Why    string       `json:"why,omitempty"`  // why the device is not offered, and what to do
 	Kind   string       `json:"kind,omitempty"` // "zwave", "zigbee", "serial", ...
 	Title  string       `json:"title,omitempty"`
 	Host   string       `json:"host,omitempty"` // name of the ESPHome device
-	MAC    string       `json:"mac,omitempty"`  // derived from the stick, so the same at every agent
-	Port   uint16       `json:"port,omitempty"` // TCP
-	// Addresses are those of this machine, IP:PORT, at which other machines reach the device.
+	MAC    string       `json:"mac,omitempty"`  // derived from the stick, so every agent uses the same MAC
+	Port   uint16       `json:"port,omitempty"` // TCP port
+	// Addresses lists this host's addresses, as IP:PORT, at which other hosts can reach the device.
 	Addresses []string `json:"addresses,omitempty"`
-	// URL is the one to enter in Z-Wave JS, with the key, or the serial port's URL for other
-	// programs.
+	// URL is the URL to enter in Z-Wave JS, including the key. For other programs it is the URL of the
+	// serial port.
 	URL string `json:"url,omitempty"`
-	// Hidden: Home Assistant does not learn that this is a Z-Wave stick, because another program
-	// uses the stick, or because its network's ID is not known yet.
+	// Hidden is set if the agent does not tell Home Assistant that this is a Z-Wave stick. That happens
+	// while another program uses the stick, or while its network ID is unknown.
 	Hidden   bool            `json:"hidden,omitempty"`
 	Network  string          `json:"network,omitempty"` // ID of a Z-Wave stick's network, 8 hexadecimal digits
-	Clients  []string        `json:"clients"`           // connected ones
+	Clients  []string        `json:"clients"`           // connected clients
 	Entities []ESPHomeEntity `json:"entities"`
 	Records  []ESPHomeRecord `json:"records"` // mDNS announcements
 }
@@ -36,8 +36,8 @@ type ESPHomeState string
 // The states of an ESPHomeDevice.
 const (
 	ESPHomeOffered ESPHomeState = "offered"
-	ESPHomeSilent  ESPHomeState = "silent"  // another agent offers it
-	ESPHomeWaiting ESPHomeState = "waiting" // no node has published it yet
+	ESPHomeSilent  ESPHomeState = "silent"  // another agent offers the device
+	ESPHomeWaiting ESPHomeState = "waiting" // no host has published the device yet
 	ESPHomeFailed  ESPHomeState = "failed"
 )
 
@@ -45,9 +45,9 @@ const (
 type ESPHomeEntity struct {
 	ID    string `json:"id"`
 	Name  string `json:"name"`
-	Kind  string `json:"kind"`            // "binary_sensor", "sensor", "text_sensor", "button"
-	Unit  string `json:"unit,omitempty"`  //
-	State any    `json:"state,omitempty"` // a bool, a number or a text
+	Kind  string `json:"kind"` // "binary_sensor", "sensor", "text_sensor", "button"
+	Unit  string `json:"unit,omitempty"`
+	State any    `json:"state,omitempty"` // a bool, a number or a string
 }
 
 // ESPHomeRecord is an mDNS announcement of a device.
@@ -59,10 +59,10 @@ type ESPHomeRecord struct {
 	Text    []string `json:"text"`
 }
 
-// ESPHomeAnswer is the answer to GET /v1/esphome, in the order of the configuration.
+// ESPHomeAnswer is the response to GET /v1/esphome. The devices are in the order of the configuration.
 type ESPHomeAnswer struct {
 	API string `json:"api"`
-	// Key is the encryption key that clients need; empty: none.
+	// Key is the encryption key that clients need. It is empty if no key is needed.
 	Key     string          `json:"key,omitempty"`
 	Devices []ESPHomeDevice `json:"devices"`
 }

@@ -5,20 +5,21 @@ type Hangup string
 
 // The values of Hangup.
 const (
-	// HangupOutage is the default. People write it as "outage". It is never stored or sent, because releases up to
-	// 0.6.0 reject the key. To return an existing attachment to it, put "hangup" into AttachmentSpec.Reset.
+	// HangupOutage is the default. Users write it as "outage". It is never stored or sent, because
+	// releases up to 0.6.0 reject the key. To reset an existing attachment to it, list "hangup" in
+	// AttachmentSpec.Reset.
 	HangupOutage Hangup = ""
 	HangupReplug Hangup = "replug"
 	HangupNever  Hangup = "never"
 )
 
-// hangupOutageText is HangupOutage as people write it.
+// hangupOutageText is how users spell HangupOutage.
 const hangupOutageText Hangup = "outage"
 
 // IsDefault reports whether h is HangupOutage, in either spelling.
 func (h Hangup) IsDefault() bool { return h == HangupOutage || h == hangupOutageText }
 
-// checkHangup checks the value of hangup, and that the attachment can carry it out.
+// checkHangup checks that hangup has a valid value, and that the attachment supports it.
 func (s AttachmentSpec) checkHangup(addError func(code Code, key, next, format string, args ...any)) {
 	switch {
 	case s.Hangup.IsDefault():

@@ -14,7 +14,7 @@ type HostReport struct {
 	API            string          `json:"api"`
 	Node           string          `json:"node"`
 	ID             identity.NodeID `json:"id"`
-	Starting       bool            `json:"starting,omitempty"` // as in Status
+	Starting       bool            `json:"starting,omitempty"` // see Status.Starting
 	Problems       []string        `json:"problems"`           // one line for each of ProblemDetails
 	ProblemDetails []Problem       `json:"problem_details,omitempty"`
 	Notes          []Problem       `json:"notes,omitempty"`

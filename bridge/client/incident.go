@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	// maxIncidents is how many incidents may wait for the agent. Further ones are dropped.
+	// maxIncidents limits the queue of incidents for the agent. Further incidents are dropped.
 	maxIncidents = 32
-	// incidentTimeout is how long the agent has to take all that wait.
+	// incidentTimeout is the time limit for posting one batch of queued incidents.
 	incidentTimeout = time.Second
 )
 
-// incidentPoster sends the incidents of one use to the agent, in order. It has a goroutine while some
-// wait, and wait joins it. An agent that is away or too old does not get them.
+// incidentPoster sends the incidents of one use.Use to the agent, in order. A goroutine runs while the
+// queue is not empty, and wait joins it. Incidents are lost if the agent is unavailable or too old.
 type incidentPoster struct {
 	client  *Client
 	posting sync.WaitGroup
@@ -27,7 +27,7 @@ type incidentPoster struct {
 	isPosting bool
 }
 
-// add is use.Config.Report.
+// add implements use.Config.Report.
 func (p *incidentPoster) add(i use.Incident) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -44,13 +44,13 @@ func (p *incidentPoster) post() {
 	for all := p.dequeueAll(); len(all) > 0; all = p.dequeueAll() {
 		ctx, cancel := context.WithTimeout(context.Background(), incidentTimeout)
 		for _, i := range all {
-			_, _ = call[struct{}](ctx, p.client, http.MethodPost, "/v1/events", i) // the program has no use for the error
+			_, _ = call[struct{}](ctx, p.client, http.MethodPost, "/v1/events", i) // the program could do nothing about an error
 		}
 		cancel()
 	}
 }
 
-// dequeueAll empties the queue. If it was empty, the goroutine must end.
+// dequeueAll removes and returns all queued incidents. If it returns none, the goroutine must exit.
 func (p *incidentPoster) dequeueAll() []use.Incident {
 	p.mu.Lock()
 	defer p.mu.Unlock()

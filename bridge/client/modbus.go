@@ -11,35 +11,36 @@ import (
 // KindModbus is a port for Modbus TCP clients.
 const KindModbus Kind = session.ModbusKind
 
-// minAnswerWithin is the least AttachmentSpec.AnswerWithin: no bus answers sooner.
+// minAnswerWithin is the minimum of AttachmentSpec.AnswerWithin. No bus responds faster.
 const minAnswerWithin = 10 * time.Millisecond
 
-// ModbusUnit counts the requests for one unit of a Modbus bus, since its node published the device.
+// ModbusUnit counts the requests for one unit of a Modbus bus, since its owner published the device.
 type ModbusUnit struct {
 	Device    string `json:"device"`
-	Unit      int    `json:"unit"`       // 0: broadcasts
-	Requests  uint64 `json:"requests"`   // that were sent
-	Answers   uint64 `json:"answers"`    // exceptions included
-	Timeouts  uint64 `json:"timeouts"`   // requests without an answer
-	CRCErrors uint64 `json:"crc_errors"` // requests with a damaged answer
+	Unit      int    `json:"unit"`       // 0 for broadcasts
+	Requests  uint64 `json:"requests"`   // requests that were sent
+	Answers   uint64 `json:"answers"`    // responses, including exceptions
+	Timeouts  uint64 `json:"timeouts"`   // requests without a response
+	CRCErrors uint64 `json:"crc_errors"` // requests with a damaged response
 	Expired   uint64 `json:"expired"`    // requests that waited too long, and were not sent
 	Cancelled uint64 `json:"cancelled"`  // requests whose program replaced them or left before they were sent
-	Refused   uint64 `json:"refused"`    // writes of programs that may only read
-	Late      uint64 `json:"late"`       // answers that came after their requests were counted in Timeouts
-	// AnswerTime is the sum over all answers, each from the write of the request to its last byte.
+	Refused   uint64 `json:"refused"`    // write requests from programs that may only read
+	Late      uint64 `json:"late"`       // responses that arrived after their requests were counted in Timeouts
+	// AnswerTime is the sum of all response times, each measured from writing the request to the last byte
+	// of the response.
 	AnswerTime Seconds `json:"answer_time_s"`
 }
 
-// ModbusRequests counts the Modbus requests of an attachment by how they have ended.
+// ModbusRequests counts the Modbus requests of an attachment by their outcome.
 type ModbusRequests struct {
-	Answered   uint64 `json:"answered"`   // broadcasts and exceptions of units included
-	Unanswered uint64 `json:"unanswered"` // they may have been sent, and no answer came in time
-	Unsent     uint64 `json:"unsent"`     // they have expired before they were sent
-	Cancelled  uint64 `json:"cancelled"`  // their program replaced them or left before they were sent
-	Late       uint64 `json:"late"`       // their answers came when the program waited no more
+	Answered   uint64 `json:"answered"`   // includes broadcasts, and exceptions from units
+	Unanswered uint64 `json:"unanswered"` // may have been sent, but got no response in time
+	Unsent     uint64 `json:"unsent"`     // expired before they were sent
+	Cancelled  uint64 `json:"cancelled"`  // the program replaced them or left before they were sent
+	Late       uint64 `json:"late"`       // the response arrived after the program had stopped waiting
 }
 
-// checkModbus checks answer_within, and the options that a port for Modbus TCP cannot carry out.
+// checkModbus checks answer_within, and rejects the options that a Modbus TCP port does not support.
 func (s AttachmentSpec) checkModbus(addError func(code Code, key, next, format string, args ...any)) {
 	if within := time.Duration(s.AnswerWithin); within != 0 && (within < minAnswerWithin || within > session.MaxAnswerWithin) {
 		addError(Invalid, "answer_within", fmt.Sprintf("use %v to %v, a little less than the program's timeout", minAnswerWithin, session.MaxAnswerWithin), "%v is not supported", within)

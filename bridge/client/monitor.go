@@ -16,19 +16,19 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Monitor reads along while others use a device. If the program reads too slowly, events are dropped,
-// as a counted gap; other users do not have to wait. Only one goroutine may call Next; all other
-// methods are safe for concurrent use.
+// Monitor watches a device's traffic while others use the device. If the program reads too slowly, events
+// are dropped and reported as a gap, so other users never have to wait. Only one goroutine may call Next.
+// All other methods are safe for concurrent use.
 type Monitor struct {
 	stream
 	began   time.Time     // see Began
-	buf     []byte        // received, not decoded yet
-	decoded int           // how many bytes of buf are decoded
+	buf     []byte        // received records that Next decodes
+	decoded int           // number of bytes in buf that Next has already decoded
 	last    time.Duration // time of the last event
 }
 
-// OpenMonitor opens a device to read along. The device's rule must allow this node to read. ctx is
-// for the open only. The caller closes the monitor.
+// OpenMonitor opens a device to watch its traffic. The device's rule must allow this host to read. ctx
+// applies only to the open. The caller must close the monitor.
 func (c *Client) OpenMonitor(ctx context.Context, device string) (*Monitor, error) {
 	m, err := c.monitor(ctx, device, 0)
 	if err != nil {
@@ -40,10 +40,10 @@ func (c *Client) OpenMonitor(ctx context.Context, device string) (*Monitor, erro
 	return m, nil
 }
 
-// OpenHistory is OpenMonitor, but returns past events first. since says how far back they go; 0: all
-// that the device's node has kept. An event of kind capture.Live separates them from new ones. If
-// the program reads slowly, events wait in the history of the device's node. Only those that the node
-// drops there meanwhile are a gap.
+// OpenHistory is like OpenMonitor, but returns past events first. since limits how far back they go, and 0
+// means all that the device's owner has kept. An event of kind capture.Live separates past events from new
+// ones. If the program reads slowly, events wait in the owner's history. A gap occurs only if the owner
+// drops them from its history in the meantime.
 func (c *Client) OpenHistory(ctx context.Context, device string, since time.Duration) (*Monitor, error) {
 	if since <= 0 || since > session.MaxSince {
 		since = session.MaxSince
@@ -56,7 +56,7 @@ func (c *Client) OpenHistory(ctx context.Context, device string, since time.Dura
 	if _, can := m.use.Port(); !slices.Contains(can, session.CapabilityHistory) {
 		m.Close()
 		name, _, _ := strings.Cut(device, "@")
-		if !naming.Valid(name) { // it is labels
+		if !naming.Valid(name) { // the device was selected by labels
 			name = "NAME"
 		}
 		next := fmt.Sprintf(`add "history: 1MB" to its rule, or run on that host: serialspan publish %s --history 1MB`, naming.ShellWord(name))
@@ -72,12 +72,12 @@ func (c *Client) monitor(ctx context.Context, device string, since time.Duration
 	return m, c.open(ctx, &m.stream, side, TakePolite, options, func(use.Target) {})
 }
 
-// Began is the time of this machine's clock at which the times of events begin.
+// Began returns the time, on this host's clock, from which the times of events are measured.
 func (m *Monitor) Began() time.Time { return m.began }
 
-// Next returns the next event; its Data is valid until the next call. It blocks until there is one,
-// until the device is lost for good (an *Error says why), or until Close (net.ErrClosed). After an
-// outage that lost a session, it returns a Gap.
+// Next returns the next event. The event's Data is valid until the next call. Next blocks until there is
+// an event, until the device is permanently lost (an *Error says why), or until Close is called
+// (net.ErrClosed). After an outage that ended a session, it returns a Gap.
 func (m *Monitor) Next() (capture.Event, error) {
 	for {
 		e, size, err := capture.Decode(m.buf[m.decoded:])
@@ -87,7 +87,7 @@ func (m *Monitor) Next() (capture.Event, error) {
 		if size > 0 {
 			m.decoded += size
 			if e.Kind != capture.FromDevice && e.Kind != capture.ToDevice && e.At == 0 {
-				e.At = m.last // an event that Apply made, without a time
+				e.At = m.last // events that Apply creates have no time of their own
 			}
 			m.last = e.At
 			return e, nil
@@ -105,7 +105,7 @@ func (m *Monitor) Next() (capture.Event, error) {
 	}
 }
 
-// Status returns the status of the session with the device's node.
+// Status returns the status of the session with the device's owner.
 func (m *Monitor) Status() use.Status { return m.use.Status() }
 
 // Close closes the monitor and unblocks Next.
@@ -114,19 +114,19 @@ func (m *Monitor) Close() error {
 	return nil
 }
 
-// monitorSink is the Sink of a monitor's session. It passes on whole records only, and turns controls
-// into records. That is possible because the owner sends controls only between whole records.
+// monitorSink is the link.Sink of a monitor's session. It delivers only complete records, and converts
+// controls into records. That works because the owner sends controls only between complete records.
 type monitorSink struct {
 	sink
 	began time.Time
 
 	// Guarded by stream.mu.
-	partial      []byte        // the begin of an incomplete record
-	sessionStart time.Duration // when the session began: times of its records count from there
-	inHistory    bool          // the records are history, until one of kind capture.Live
+	partial      []byte        // start of an incomplete record
+	sessionStart time.Duration // start of the current session; the times in its records are relative to it
+	inHistory    bool          // set while past events arrive, until a record of kind capture.Live
 }
 
-// SessionBegins drops an incomplete record of the last session and adds a gap.
+// SessionBegins drops any incomplete record of the previous session. If afterGap is set, it adds a gap.
 func (s *monitorSink) SessionBegins(afterGap bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +138,7 @@ func (s *monitorSink) SessionBegins(afterGap bool) {
 	}
 }
 
-// add appends the whole records of p to buf, and keeps the rest. mu is held.
+// add appends the complete records in p to buf, and keeps the rest in partial. The caller holds mu.
 func (s *monitorSink) add(p []byte) {
 	s.partial = append(s.partial, p...)
 	whole := 0
@@ -147,7 +147,7 @@ func (s *monitorSink) add(p []byte) {
 		if size == 0 && err == nil {
 			break
 		}
-		if err != nil { // Next will return it
+		if err != nil { // pass the bytes on, so that Next reports the error
 			s.buf = append(s.buf, s.partial[whole:]...)
 			whole = len(s.partial)
 			break
@@ -208,7 +208,7 @@ func (s *monitorSink) Apply(_ context.Context, c session.Control) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.inHistory { // a control is about the present, so it must not come before the history
+	if !s.inHistory { // a control describes the current state, so it must not appear before the history
 		s.add(capture.Append(nil, e))
 	}
 }

@@ -23,31 +23,31 @@ import (
 
 // PortOptions are the options of OpenPort. The zero value works.
 type PortOptions struct {
-	// Mode are the settings to begin with; nil: the device keeps its own. If InitialStatusBits is
-	// set, OpenPort sets DTR and RTS so. Otherwise they stay as the device's rule and profile say.
-	// (go.bug.st/serial would switch both on, which resets some sticks.) Flow control stays the
-	// device's, because a Mode has no field for it.
+	// Mode holds the initial line settings. If it is nil, the device keeps its current ones. If
+	// InitialStatusBits is set, OpenPort sets DTR and RTS accordingly. Otherwise the device's rule and
+	// profile decide their state. (go.bug.st/serial would switch both on, which resets some sticks.) Flow
+	// control does not change, because a Mode has no field for it.
 	Mode *serial.Mode
 	// Take says whether to take the device from another consumer. The zero value follows the
 	// device's busy setting, which by default takes it. Use TakePolite to leave the holder alone.
 	Take Take
 	// Wait makes OpenPort wait while the device is in use, until ctx is done. The port then never takes
-	// the device, so Take must not be TakeForce. A PortWaiting event says who has it. Without Wait, OpenPort
-	// waits for at most 3 s, and only if the device's rule has "busy: wait".
+	// the device, so Take must not be TakeForce. A PortWaiting event says who is using the device. Without
+	// Wait, OpenPort waits for at most 3 s, and only if the device's rule has "busy: wait".
 	Wait bool
-	// ReadOnly reads along while others use the device. The device's rule must allow this node to
-	// read. Mode must be nil, and methods that would change something fail.
+	// ReadOnly opens the device only for reading, while others may use it. The device's rule must allow
+	// this host to read. Mode must be nil, and methods that would change something fail.
 	ReadOnly bool
-	// Owner is the node at which the device must be, by name or NodeID. Default: any node.
+	// Owner is the name or NodeID of the host that the device must be on. Default: any host.
 	Owner string
-	// Kind is the kind of use in `serialspan sessions`. Default "port".
+	// Kind is the kind that `serialspan sessions` shows for the session. Default: "port".
 	Kind Kind
-	// Assist is for a program that uses a Z-Wave stick: session.AssistBoth has the effect of
-	// "assist: zwave" of an attachment. session.AssistZigbee has that of "assist: zigbee".
-	// Default: all bytes pass unchanged.
+	// Assist enables an assist for a radio stick. session.AssistBoth has the same effect as "assist:
+	// zwave" on an attachment, and session.AssistZigbee the same as "assist: zigbee". By default, all
+	// bytes pass unchanged.
 	Assist session.Assist
-	// Event is called for everything but data, one event at a time. It must not block, nor call
-	// methods of the port. Default: nil; Losses counts gaps anyway.
+	// Event is called for everything except data, one event at a time. It must not block or call methods
+	// of the port. It may be nil; Losses counts gaps in either case.
 	Event func(PortEvent)
 }
 
@@ -56,10 +56,10 @@ type PortEventKind int
 
 // The kinds of events.
 const (
-	PortGap   PortEventKind = 1 // bytes were lost: ToDevice, Lost, Unknown
-	PortLine  PortEventKind = 2 // Line is in force now
-	PortModem PortEventKind = 3 // Known are the modem lines whose state is known, On those that are on
-	PortNote  PortEventKind = 4 // Text describes an unusual state; empty: it is over
+	PortGap   PortEventKind = 1 // bytes were lost; see ToDevice, Lost and Unknown
+	PortLine  PortEventKind = 2 // the line settings have changed to Line
+	PortModem PortEventKind = 3 // the modem lines have changed; Known has those whose state is known, and On those that are on
+	PortNote  PortEventKind = 4 // Text describes an unusual state, or is empty when that state has ended
 
 	PortWaiting PortEventKind = 5 // OpenPort is waiting because of PortOptions.Wait; Text says who has the device
 )
@@ -67,12 +67,12 @@ const (
 // PortEvent is something other than data that happened at a port.
 type PortEvent struct {
 	Kind PortEventKind
-	// Offset is how many bytes had arrived from the device since the open, read or not. If bytes
-	// from the device were lost, they are missing there.
+	// Offset is the number of bytes that had arrived from the device since the open, whether read or not.
+	// If bytes from the device were lost, the gap is at this position.
 	Offset    uint64
-	ToDevice  bool   // the lost bytes were for the device
-	Lost      uint64 // how many, at most
-	Unknown   bool   // there may be more
+	ToDevice  bool   // the lost bytes were on their way to the device
+	Lost      uint64 // upper bound of the bytes lost
+	Unknown   bool   // more bytes than Lost may have been lost
 	Line      line.Settings
 	Known, On line.ModemLines
 	Text      string
@@ -85,40 +85,39 @@ const modemTimeout = 2 * time.Second
 // are safe for concurrent use; Close unblocks the others, after 2 s at most. Close also joins the
 // goroutines of the session (package use).
 //
-// Bytes, line settings, modem lines and breaks reach the device in the order of the calls. During a
-// short outage of the path to the device, or of this machine's agent, calls only take longer. The
-// line settings, DTR and RTS outlive a replug and a restart of the device's node. If
-// bytes are lost, there is a PortGap event; nothing is added to the data. When the device is lost
-// for good, or another consumer takes it, Read returns the remaining bytes and then an error with
-// the reason.
+// Bytes, line settings, modem lines and breaks reach the device in the order of the calls. A short outage
+// of the path to the device, or of this host's agent, only delays calls. The line settings, DTR and RTS
+// survive a replug and a restart of the device's owner. If bytes are lost, the port reports a PortGap
+// event and adds nothing to the data. When the device is permanently lost, or another consumer takes it,
+// Read returns the remaining bytes and then an error with the reason.
 type Port struct {
 	stream
 	event    func(PortEvent)
 	readOnly bool
 
-	writing   sync.Mutex // the bytes of one Write stay together
-	reporting sync.Mutex // held while event is called, one call at a time; guards reported
-	reported  portState  // last reported by event
+	writing   sync.Mutex // held during Write, so that concurrent writes do not interleave
+	reporting sync.Mutex // serializes calls of event, and guards reported
+	reported  portState  // state that was last passed to event
 
 	// Guarded by stream.mu.
 	stick   Device
-	timeout time.Duration // of Read
+	timeout time.Duration // read timeout
 	lost    Losses
 }
 
 // Losses counts lost bytes, as PortGap events do.
 type Losses struct {
-	Gaps                 int    // how often
-	FromDevice, ToDevice uint64 // bytes, at most
-	Unknown              bool   // there may be more
+	Gaps                 int    // number of times that data was lost
+	FromDevice, ToDevice uint64 // upper bounds of the bytes lost
+	Unknown              bool   // more bytes than these may have been lost
 }
 
 var _ serial.Port = (*Port)(nil)
 
-// OpenPort opens a device by its name, NAME or NAME@NODE, at whichever node it is. ctx is for the
-// open only. If go.bug.st/serial has a code for an error, the error is a *PortError. It wraps a
-// *NoAgentError (ErrNoAgent) if no agent listens, or else an *Error: NotFound, Away, Ambiguous,
-// Busy, Refused, or Failed if the device does not support the Mode.
+// OpenPort opens a device by its name, NAME or NAME@NODE, on whichever host it is. ctx applies only to the
+// open. If go.bug.st/serial has a code for an error, the error is a *PortError. It wraps a *NoAgentError
+// (ErrNoAgent) if no agent is listening, or else an *Error: NotFound, Away, Ambiguous, Busy, Refused, or
+// Failed if the device does not support the Mode.
 func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*Port, error) {
 	if o.Owner != "" {
 		if strings.Contains(device, "@") {
@@ -164,13 +163,13 @@ func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*P
 
 // flowOf returns the flow control of a device's rule, because a serial.Mode has none.
 func (c *Client) flowOf(ctx context.Context, device string) line.Flow {
-	found, _ := c.Resolve(ctx, device) // if it fails, so does the open
+	found, _ := c.Resolve(ctx, device) // if Resolve fails, the open will fail too
 	settings, _ := line.Parse(cmp.Or(found.Device.RuleLine, found.Device.Line))
 	return settings.Flow
 }
 
-// applyMode sets the line settings if the session has not begun with them, as on a shared device, and then
-// DTR and RTS.
+// applyMode sets the line settings if the session did not start with them, as on a shared device. It then
+// sets DTR and RTS.
 func (p *Port) applyMode(mode *serial.Mode, settings line.Settings) error {
 	if now := p.Line(); !settings.IsZero() && !now.IsZero() && now != settings {
 		if err := p.SetLine(settings); err != nil {
@@ -190,14 +189,14 @@ func (p *Port) applyMode(mode *serial.Mode, settings line.Settings) error {
 	return p.drive(line.ModemOutputs, on)
 }
 
-// setTarget notes where the device is.
+// setTarget records the device and its owner for Stick.
 func (p *Port) setTarget(t use.Target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stick = Device{Device: registry.Device{Name: t.Device, Hardware: t.Stick}, Node: cmp.Or(t.Node, t.Owner.Short()), NodeID: t.Owner}
 }
 
-// Stick returns the open device, with its hardware and its node.
+// Stick returns the open device, with its hardware and its owner.
 func (p *Port) Stick() Device {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -205,7 +204,7 @@ func (p *Port) Stick() Device {
 }
 
 // Read waits for bytes from the device and returns at most len(b) of them. After the time set by
-// SetReadTimeout it returns 0 and no error. With an empty b it returns at once.
+// SetReadTimeout it returns 0 and no error. With an empty b it returns immediately.
 func (p *Port) Read(b []byte) (int, error) {
 	p.mu.Lock()
 	timeout := p.timeout
@@ -213,9 +212,9 @@ func (p *Port) Read(b []byte) (int, error) {
 	return p.read(b, timeout)
 }
 
-// Write sends b to the device. It blocks while the device takes no bytes. When it returns, the bytes
-// may still be on their way; Drain waits until they have arrived. With an error, it returns how many
-// bytes it has accepted.
+// Write sends b to the device. It blocks while the device accepts no data. When it returns, the bytes may
+// still be in flight; Drain waits until they have arrived. On an error, Write returns the number of bytes
+// that it accepted.
 func (p *Port) Write(b []byte) (int, error) {
 	if p.readOnly {
 		return 0, portError(p.readOnlyError("write to"))
@@ -224,7 +223,7 @@ func (p *Port) Write(b []byte) (int, error) {
 	defer p.writing.Unlock()
 	for done := 0; ; {
 		if done > 0 && done == len(b) {
-			return done, nil // also if the port has been closed since
+			return done, nil // succeed even if the port was closed after the last byte
 		}
 		if err := p.ended("write to"); err != nil || len(b) == 0 {
 			return done, err
@@ -233,14 +232,14 @@ func (p *Port) Write(b []byte) (int, error) {
 		if p.use.Send(piece) == nil {
 			done += len(piece)
 		} else {
-			p.use.Wait() // the use is over; after Wait, ended knows why
+			p.use.Wait() // the Use is ending; after Wait, ended returns the reason
 		}
 	}
 }
 
-// SetReadTimeout sets how long later Reads wait for bytes. 0: not at all; serial.NoTimeout, the
-// default: without a limit. Other negative times are an error. A bufio.Reader retries an empty
-// Read 100 times, which multiplies the timeout.
+// SetReadTimeout sets how long later calls of Read wait for data. With 0 they do not wait. With
+// serial.NoTimeout, the default, they wait indefinitely. Other negative values are an error. A
+// bufio.Reader retries an empty Read 100 times, which multiplies the timeout.
 func (p *Port) SetReadTimeout(t time.Duration) error {
 	if t < 0 && t != serial.NoTimeout {
 		return &PortError{code: serial.InvalidTimeoutValue, err: Errorf(Invalid, "use 0 or more, or serial.NoTimeout", "set read timeout of device %q: %v", p.device, t)}
@@ -265,19 +264,19 @@ func (p *Port) Losses() Losses {
 	return p.lost
 }
 
-// Status returns the status of the session with the device's node.
+// Status returns the status of the session with the device's owner.
 func (p *Port) Status() use.Status { return p.use.Status() }
 
 // Device returns the name that the port was opened by.
 func (p *Port) Device() string { return p.device }
 
-// String names the port for people.
+// String returns a human-readable name for the port.
 func (p *Port) String() string { return fmt.Sprintf("device %q", p.device) }
 
-// portState is the state of a port.
+// portState is the part of a port's state whose changes cause events.
 type portState struct {
-	line      line.Settings   // in force; zero: not known
-	known, on line.ModemLines // as Port.Modem returns them
+	line      line.Settings   // current line settings; zero if unknown
+	known, on line.ModemLines // results of Port.Modem
 	note      string          // see Port.Note
 }
 
@@ -346,8 +345,9 @@ var (
 	_ use.StatusObserver   = portSink{}
 )
 
-// ControlArrived reports what a control has changed in the use, and wakes Modem. It counts bytes that were lost
-// on their way to the device: the session may end before Apply gets that control.
+// ControlArrived reports the state changes that a control has caused, and wakes Modem. It also counts
+// bytes that were lost on their way to the device. Apply cannot do that, because the session may end
+// before Apply receives the control.
 func (s portSink) ControlArrived(c session.Control) {
 	if c.Kind == session.KindLoss {
 		s.port.reportGap(PortEvent{ToDevice: true, Lost: c.Lost, Unknown: c.Unknown})
@@ -358,14 +358,14 @@ func (s portSink) ControlArrived(c session.Control) {
 	s.port.reportState()
 }
 
-// Apply implements link.Sink. It counts gaps, whose place in the data matters.
+// Apply implements link.Sink. It reports gaps in the received data, because their position in the stream matters.
 func (s portSink) Apply(_ context.Context, c session.Control) {
 	if c.Kind == session.KindGap {
 		s.port.reportGap(PortEvent{Lost: c.Lost, Unknown: c.Unknown})
 	}
 }
 
-// SessionBegins counts the bytes that the device sent between two sessions.
+// SessionBegins reports a gap of unknown size if data from the device may have been lost between two sessions.
 func (s portSink) SessionBegins(afterGap bool) {
 	if afterGap {
 		s.port.reportGap(PortEvent{Unknown: true})
@@ -375,16 +375,17 @@ func (s portSink) SessionBegins(afterGap bool) {
 // BytesLost counts the bytes for the device that were lost with a session.
 func (s portSink) BytesLost(n uint64) { s.port.reportGap(PortEvent{ToDevice: true, Lost: n}) }
 
-// StatusChanged reports changes of the use's status.
+// StatusChanged reports changes in the status of the Use.
 func (s portSink) StatusChanged() { s.port.reportState() }
 
 // ByDefault is the PortSetting.By of a value that nobody has set.
 const ByDefault = "default"
 
-// PortSetting is a setting of a published port, and where it comes from. Zero: the port has no such setting.
+// PortSetting is a setting of a published port, together with its source. The zero value means that the
+// port has no such setting.
 type PortSetting struct {
-	Value string `json:"value"` // as the configuration writes it
-	By    string `json:"by"`    // ByCommand, the place of a rule, ByProfile or ByDefault
+	Value string `json:"value"` // value in the syntax of the configuration file
+	By    string `json:"by"`    // ByCommand, ByProfile, ByDefault, or the location of a rule
 	// Overrides is the value in the port's rule that the command has replaced. It is set only if By is ByCommand.
 	Overrides string `json:"overrides,omitempty"`
 }
@@ -447,7 +448,7 @@ type PortError struct {
 	err  error
 }
 
-// Code returns the code that go.bug.st/serial has for it.
+// Code returns the go.bug.st/serial code for the error.
 func (e *PortError) Code() serial.PortErrorCode { return e.code }
 
 // Error returns what happened, to which device, and what to do.
@@ -456,8 +457,8 @@ func (e *PortError) Error() string { return e.err.Error() }
 // Unwrap returns an *Error, which unwraps to its Code.
 func (e *PortError) Unwrap() error { return e.err }
 
-// portError makes a PortError of an error for which go.bug.st/serial has a code. Other errors and nil
-// stay unchanged.
+// portError wraps err in a PortError if go.bug.st/serial has a code for it. It returns other errors and
+// nil unchanged.
 func portError(err error) error {
 	if err == nil {
 		return nil
@@ -482,12 +483,13 @@ func portError(err error) error {
 	return err
 }
 
-// closedError says that Close was called.
+// closedError returns the error for a call on a closed port.
 func closedError(verb, device string) error {
 	return &PortError{serial.PortClosed, &closedPort{verb, device}}
 }
 
-// closedPort says that a call came after Close, or was ended by it. It unwraps to net.ErrClosed.
+// closedPort is the error for a call that came after Close, or that Close interrupted. It unwraps to
+// net.ErrClosed.
 type closedPort struct{ verb, device string }
 
 func (e *closedPort) Error() string {

@@ -28,7 +28,7 @@ func (p *Port) SetMode(mode *serial.Mode) error {
 	return p.SetLine(settings)
 }
 
-// SetLine is SetMode with all line settings, flow control included.
+// SetLine is like SetMode, but sets all line settings, including flow control.
 func (p *Port) SetLine(s line.Settings) error {
 	if err := s.Check(); err != nil {
 		return &PortError{code: lineCode(s), err: Errorf(Invalid, "", "set line settings of device %q: %v", p.device, err)}
@@ -43,13 +43,13 @@ func (p *Port) SetLine(s line.Settings) error {
 	return err
 }
 
-// Line returns the line settings in force. It is zero if the device has none, or if they are not
-// known. A baud rate that the driver has only rounded is returned as it was set.
+// Line returns the current line settings. The result is zero if the device has none, or if they are
+// unknown. If the driver has merely rounded the baud rate, Line returns the rate that was requested.
 func (p *Port) Line() line.Settings { return p.use.UART().Line }
 
-// Modem returns the modem lines whose state is known, outputs included, and those that are on. The
-// device's node reports each change. Both are empty if the device has no modem lines. Right after
-// the open, Modem waits for the first report, two seconds at most.
+// Modem returns the modem lines whose state is known, including outputs, and the lines that are on. Both
+// results are empty if the device has no modem lines. The device's owner reports each change. Right after
+// the open, Modem waits up to two seconds for the first report.
 func (p *Port) Modem() (known, on line.ModemLines) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -66,7 +66,7 @@ func (p *Port) Modem() (known, on line.ModemLines) {
 	}
 }
 
-// Note describes an unusual state of the device for people; empty: all is normal.
+// Note returns a human-readable description of an unusual state of the device, or "" if all is normal.
 func (p *Port) Note() string { return p.state().note }
 
 // modeSettings converts a mode to line settings. Its errors are PortErrors.
@@ -102,7 +102,7 @@ func modeSettings(m serial.Mode, flow line.Flow) (line.Settings, error) {
 	return s, nil
 }
 
-// lineCode returns the code for settings that Check refuses.
+// lineCode returns the error code for settings that Check rejects.
 func lineCode(s line.Settings) serial.PortErrorCode {
 	switch {
 	case s.Baud == 0:
@@ -115,7 +115,7 @@ func lineCode(s line.Settings) serial.PortErrorCode {
 	return serial.InvalidStopBits
 }
 
-// differingSetting returns the code for the first setting that the device did not take.
+// differingSetting returns the error code for the first setting that the device did not apply.
 func differingSetting(wanted, now line.Settings) serial.PortErrorCode {
 	switch {
 	case !(line.Settings{Baud: wanted.Baud}).Near(line.Settings{Baud: now.Baud}):
@@ -127,13 +127,13 @@ func differingSetting(wanted, now line.Settings) serial.PortErrorCode {
 	case wanted.StopBits != now.StopBits:
 		return serial.InvalidStopBits
 	}
-	return serial.FunctionNotImplemented // the flow control
+	return serial.FunctionNotImplemented // only the flow control can differ
 }
 
 // Drain waits until the device's driver has sent all written bytes.
 func (p *Port) Drain() error { return p.request("drain", uart.Drain()) }
 
-// ResetInputBuffer drops all unread bytes that the device has sent until now, here and at its node.
+// ResetInputBuffer discards all unread bytes that the device has sent so far, both here and on its owner.
 // Read then returns only later bytes.
 func (p *Port) ResetInputBuffer() error {
 	p.discard()
@@ -143,8 +143,8 @@ func (p *Port) ResetInputBuffer() error {
 	return err
 }
 
-// ResetOutputBuffer drops all written bytes that the device has not received, here and at its node. A
-// Write that blocks meanwhile continues with the rest of its bytes.
+// ResetOutputBuffer discards all written bytes that the device has not received, both here and on its
+// owner. A Write that is blocked at the time continues with the rest of its bytes.
 func (p *Port) ResetOutputBuffer() error {
 	if p.readOnly {
 		return portError(p.readOnlyError("purge"))
@@ -152,13 +152,13 @@ func (p *Port) ResetOutputBuffer() error {
 	return p.purge(session.PurgeTransmit)
 }
 
-// purge purges and returns when the device's node has done so.
+// purge discards the buffers that bits selects, and returns when the device's owner has done so too.
 func (p *Port) purge(bits uint64) error {
 	return p.requestError("purge", p.use.Link().Purge(context.Background(), bits))
 }
 
-// SetDTR sets the modem line Data Terminal Ready and returns when that is done. If the time between
-// two changes matters, use Reset or Client.Signal instead: they run at the device's node.
+// SetDTR sets the modem line Data Terminal Ready and returns when that is done. If the time between two
+// changes matters, use Reset or Client.Signal instead, which run on the device's owner.
 func (p *Port) SetDTR(dtr bool) error { return p.drive(line.DTR, outputs(line.DTR, dtr)) }
 
 // SetRTS sets the modem line Request To Send, as SetDTR does.
@@ -176,9 +176,9 @@ func (p *Port) drive(mask, on line.ModemLines) error {
 	return p.signal("set modem lines of", uart.Drive(mask, on))
 }
 
-// GetModemStatusBits returns the modem inputs. It does not ask the device's node, which reports
-// each change at once: so the result is half a round trip old. Without modem lines the error is a
-// PortError of serial.FunctionNotImplemented.
+// GetModemStatusBits returns the modem inputs. It does not query the device's owner, because the owner
+// reports each change immediately. The result is therefore half a round trip old. If the device has no
+// modem lines, the error is a PortError with serial.FunctionNotImplemented.
 func (p *Port) GetModemStatusBits() (*serial.ModemStatusBits, error) {
 	known, on := p.Modem()
 	if err := p.ended("read modem lines of"); err != nil {
@@ -190,13 +190,14 @@ func (p *Port) GetModemStatusBits() (*serial.ModemStatusBits, error) {
 	return &serial.ModemStatusBits{CTS: on.Has(line.CTS), DSR: on.Has(line.DSR), RI: on.Has(line.RI), DCD: on.Has(line.DCD)}, nil
 }
 
-// Break sends a break and returns after it. The device's node measures the length: 1 ms to 10 s.
+// Break sends a break and returns when it has ended. The device's owner times the break, which lasts from
+// 1 ms to 10 s.
 func (p *Port) Break(length time.Duration) error {
 	return p.signal("send break to", uart.Break(length))
 }
 
-// Reset runs a reset recipe of the device's profile and returns after it. It runs on the device's
-// node, where its timing is exact.
+// Reset runs a reset recipe from the device's profile and returns when it has finished. The recipe runs on
+// the device's owner, so its timing is exact.
 func (p *Port) Reset(recipe string) error {
 	return p.signal("reset", session.Control{Kind: session.KindReset, Text: recipe})
 }
@@ -212,10 +213,10 @@ func (p *Port) signal(verb string, c session.Control) error {
 	return p.request(verb, c)
 }
 
-// errLost ends a request whose session was lost. The next session may already be there.
+// errLost is the error for a request whose session was lost. A new session may already have started.
 var errLost = errors.New("the session was lost before the device's host confirmed it")
 
-// request sends a control, and waits until the device's node has carried it out. It returns an error if
+// request sends a control, and waits until the device's owner has carried it out. It returns an error if
 // the device did not do it.
 func (p *Port) request(verb string, c session.Control) error {
 	if err := p.ended(verb); err != nil {
@@ -229,7 +230,7 @@ func (p *Port) request(verb string, c session.Control) error {
 	return p.requestError(verb, err)
 }
 
-// refusedError is a refusal in the words of a Port, whose errors name the request themselves.
+// refusedError rewords a uart.Refusal without naming the request, because the errors of a Port already name it.
 type refusedError struct{ *uart.Refusal }
 
 func (e refusedError) Error() string {
@@ -245,7 +246,7 @@ func (e refusedError) Error() string {
 
 func (e refusedError) Unwrap() error { return e.Refusal }
 
-// requestError returns the error of a request, for the program.
+// requestError converts the result of a request into the error that the program receives.
 func (p *Port) requestError(verb string, err error) error {
 	if err == nil {
 		return nil

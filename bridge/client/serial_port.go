@@ -7,56 +7,56 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// SerialPort is a serial port of this machine, and whether it is published.
+// SerialPort is a serial port of this host, and whether it is published.
 type SerialPort struct {
 	profile.Candidate
-	Device string `json:"device,omitempty"` // the name under which it is published; empty: it is not
-	By     string `json:"by,omitempty"`     // what decides that: ByCommand, ByProfile, ByPublish or the place of a rule; empty: nothing
-	User   string `json:"user,omitempty"`   // the node that uses it, or the program of this machine, if that can be seen
-	Why    string `json:"why,omitempty"`    // why it is not published, or cannot be used
-	Next   string `json:"next,omitempty"`   // what to do about that
-	Rule   string `json:"rule,omitempty"`   // for ByCommand: an item of devices.rules with the same effect
-	Unseen string `json:"unseen,omitempty"` // without a User: why a program of the host may use it all the same
+	Device string `json:"device,omitempty"` // name under which the port is published; empty if unpublished
+	By     string `json:"by,omitempty"`     // what decides whether it is published: ByCommand, ByProfile, ByPublish, the location of a rule, or empty
+	User   string `json:"user,omitempty"`   // host or local program that is using the port, if the agent can tell
+	Why    string `json:"why,omitempty"`    // why the port is not published, or cannot be used
+	Next   string `json:"next,omitempty"`   // what to do about Why
+	Rule   string `json:"rule,omitempty"`   // with ByCommand, an entry for devices.rules that has the same effect
+	Unseen string `json:"unseen,omitempty"` // if User is empty, why the agent might not see a local program that uses the port
 
-	Settings PortSettings `json:"settings,omitzero"` // of a published port
-	Access   PortAccess   `json:"access,omitzero"`   // of a published port; zero: no key limits it
-	Changes  PortChanges  `json:"changes,omitzero"`  // only in the answer to Publish and Unpublish
+	Settings PortSettings `json:"settings,omitzero"` // set for a published port
+	Access   PortAccess   `json:"access,omitzero"`   // set for a published port; zero if no configuration key restricts access
+	Changes  PortChanges  `json:"changes,omitzero"`  // set only in the response to Publish and Unpublish
 }
 
-// PortAccess says who may use a published port. Its lists have ", " between their items.
+// PortAccess says who may use a published port. The items of its lists are separated by ", ".
 type PortAccess struct {
 	Allow     string `json:"allow"`                // "all", "none", or NodeIDs and names from cluster.nodes
-	AllowRead string `json:"allow_read,omitempty"` // the further members that may read, in the same form
-	By        string `json:"by"`                   // the places of the keys that decide it
+	AllowRead string `json:"allow_read,omitempty"` // additional members that may read, in the same form as Allow
+	By        string `json:"by"`                   // locations of the configuration keys that decide access
 }
 
 // PortChanges says what else Publish or Unpublish has changed.
 type PortChanges struct {
-	OldName        string `json:"old_name,omitempty"`        // the device's name until now, if it has another one or none
-	Sessions       string `json:"sessions,omitempty"`        // the hosts that had a session under OldName, with ", " between them
-	Replaced       bool   `json:"replaced,omitempty"`        // the name comes from an unplugged stick, with its options and restrictions
-	HistoryDeleted bool   `json:"history_deleted,omitempty"` // the history of the device, or of the replaced stick, is deleted
+	OldName        string `json:"old_name,omitempty"`        // previous name of the device, if it was renamed or unpublished
+	Sessions       string `json:"sessions,omitempty"`        // hosts that had a session under OldName, separated by ", "
+	Replaced       bool   `json:"replaced,omitempty"`        // the port took over the name of an unplugged stick, with its options and restrictions
+	HistoryDeleted bool   `json:"history_deleted,omitempty"` // the history of the device, or of the replaced stick, was deleted
 }
 
-// What decides whether a port is published, besides rules.
+// The values of SerialPort.By, other than the location of a rule.
 const (
 	ByCommand = "command"         // serialspan publish or unpublish
-	ByProfile = "profile"         // a profile fits the stick
-	ByPublish = "devices.publish" // "all" or "listed"
+	ByProfile = "profile"         // a profile matches the stick
+	ByPublish = "devices.publish" // devices.publish is "all" or "listed"
 )
 
-// IsUndecided reports whether a port could be published, but nothing decides about it.
+// IsUndecided reports whether a port could be published, but no command, rule, profile or setting applies to it.
 func (p SerialPort) IsUndecided() bool { return p.Device == "" && p.By == "" && p.Skip == "" }
 
-// PublishRequest publishes a serial port of this machine. Rules and profiles decide about empty
-// fields.
+// PublishRequest asks the agent to publish a serial port of this host. Rules and profiles supply the
+// values for empty fields.
 type PublishRequest struct {
-	Port string        `json:"port"` // path, name of the tty, name of its device, or address of a gateway
+	Port string        `json:"port"` // path, tty name, device name, or address of a gateway
 	Name string        `json:"name,omitempty"`
 	Kind string        `json:"kind,omitempty"`
 	Line line.Settings `json:"line,omitzero"`
 
-	// These are the keys of a rule with the same names. An agent of version 0.2.0 refuses them.
+	// The following fields correspond to the rule keys with the same names. Agents of version 0.2.0 reject them.
 	Profile     string           `json:"profile,omitempty"`
 	Protocol    profile.Protocol `json:"protocol,omitempty"`
 	Busy        profile.Busy     `json:"busy,omitempty"`
@@ -67,7 +67,7 @@ type PublishRequest struct {
 	Standby     bool             `json:"standby,omitempty"`
 }
 
-// Choice returns what r asks for, without a Match.
+// Choice converts r to a profile.Choice whose Match is empty.
 func (r PublishRequest) Choice() profile.Choice {
 	return profile.Choice{Name: r.Name, Kind: r.Kind, Line: r.Line, Options: profile.Options{
 		Profile: r.Profile, Protocol: r.Protocol, Busy: r.Busy, Hold: time.Duration(r.Hold),
@@ -75,7 +75,7 @@ func (r PublishRequest) Choice() profile.Choice {
 	}}
 }
 
-// Check returns an error in r that does not depend on the machine.
+// Check returns the first error in r that does not depend on the host, or nil.
 func (r PublishRequest) Check() error {
 	if r.Port == "" {
 		return Errorf(Invalid, "\"serialspan ports\" lists them", "publish: no port given")

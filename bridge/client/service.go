@@ -1,15 +1,15 @@
 package client
 
-// Service has the shell commands for the agent that the host's init system runs.
+// Service holds the shell commands that manage the agent under the host's init system.
 type Service struct {
 	Manager string // systemd, OpenRC, launchd or Windows
 	Start   string
-	Enable  string // starts it now, and whenever the host starts
+	Enable  string // starts the agent now and at every boot
 	Restart string
-	Log     string // prints the end of its log
+	Log     string // prints the end of the agent's log
 }
 
-// FindService returns the service behind a control socket. ok is false if a person starts that agent.
+// FindService returns the service that provides a control socket. ok is false if that agent is started manually.
 func FindService(socket string) (service Service, ok bool) {
 	if socket != systemSocket {
 		return Service{}, false

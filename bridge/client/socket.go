@@ -31,10 +31,10 @@ func StartCommand(socket string) string {
 	return "serialspan agent"
 }
 
-// DefaultSocket returns the path at which an agent of this user makes its control socket:
-// /run/serialspan/agent.sock for root, else $XDG_RUNTIME_DIR/serialspan/agent.sock,
-// else /tmp/serialspan-UID/agent.sock. On macOS and FreeBSD root's is in /var/run. On Windows the socket is a
-// named pipe, and an elevated administrator stands for root.
+// DefaultSocket returns the path at which an agent of the current user creates its control socket. For
+// root it is /run/serialspan/agent.sock, or below /var/run on macOS and FreeBSD. For other users it is
+// $XDG_RUNTIME_DIR/serialspan/agent.sock, or else /tmp/serialspan-UID/agent.sock. On Windows the socket is
+// a named pipe, and an elevated administrator counts as root.
 func DefaultSocket() string {
 	if system.IsAdmin() {
 		return systemSocket
@@ -42,9 +42,9 @@ func DefaultSocket() string {
 	return userSocket()
 }
 
-// FindSocket returns the path of the control socket to use: that in $SERIALSPAN_CONTROL_SOCKET, else
-// DefaultSocket. If only the socket of root's agent exists, or only that agent is installed, it
-// returns the path of that.
+// FindSocket returns the path of the control socket to use. $SERIALSPAN_CONTROL_SOCKET takes precedence,
+// followed by DefaultSocket. If DefaultSocket does not exist, but root's agent has a socket or is
+// installed as a service, FindSocket returns the path of root's socket.
 func FindSocket() string {
 	if socket := os.Getenv(SocketVariable); socket != "" {
 		return socket
@@ -60,9 +60,9 @@ func FindSocket() string {
 	return own
 }
 
-// ShortSocketPath returns a short path to the UNIX socket at path. unix(7) allows 107 bytes, but a
-// path in $TMPDIR or a home directory may be longer. The short path works in this process only,
-// until done is called. Systems other than Linux get path itself.
+// ShortSocketPath returns a short path to the UNIX socket at path. unix(7) allows 107 bytes, but a path in
+// $TMPDIR or a home directory may be longer. The short path works only in this process, and only until
+// done is called. On systems other than Linux, path is returned unchanged.
 func ShortSocketPath(path string) (short string, done func(), err error) {
 	if len(path) <= maxSocketPath {
 		return path, func() {}, nil

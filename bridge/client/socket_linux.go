@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// shortSocketPath names the socket by a descriptor of its folder.
+// shortSocketPath refers to the socket through a file descriptor of its directory.
 func shortSocketPath(path string) (short string, done func(), err error) {
 	dir, err := unix.Open(filepath.Dir(path), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -20,5 +20,5 @@ func shortSocketPath(path string) (short string, done func(), err error) {
 	return fmt.Sprintf("/proc/self/fd/%d/%s", dir, filepath.Base(path)), func() { _ = unix.Close(dir) }, nil
 }
 
-// quickConn returns the connection in the form that costs a session the least time.
+// quickConn wraps conn to minimize the latency of a session.
 func quickConn(conn net.Conn) net.Conn { return rawio.Conn(conn) }

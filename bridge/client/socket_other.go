@@ -4,10 +4,10 @@ package client
 
 import "net"
 
-// shortSocketPath returns path: only Linux has /proc/self/fd, which would make it shorter.
+// shortSocketPath returns path unchanged, because only Linux has /proc/self/fd to shorten it.
 func shortSocketPath(path string) (short string, done func(), err error) {
 	return path, func() {}, nil
 }
 
-// quickConn returns conn: package rawio is for Linux only.
+// quickConn returns conn unchanged, because package rawio supports only Linux.
 func quickConn(conn net.Conn) net.Conn { return conn }

@@ -16,7 +16,7 @@ const (
 	nextWithoutAccess = "run it as root, or as a member of the socket's group (usually serialspan)"
 )
 
-// userSocket is DefaultSocket for another user than root.
+// userSocket returns the default socket for a user other than root.
 func userSocket() string {
 	if dir := os.Getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "serialspan", socketFile)

@@ -14,7 +14,7 @@ const (
 	nextWithoutAccess = "run it as an elevated administrator, or ask one to set control.group to your user or group"
 )
 
-// userSocket is DefaultSocket without elevation.
+// userSocket returns the default socket for a user without elevation.
 func userSocket() string { return `\\.\pipe\serialspan-` + system.UserSID() }
 
 func socketExists(path string) bool { return system.PipeExists(path) }

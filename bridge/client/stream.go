@@ -16,34 +16,34 @@ import (
 )
 
 const (
-	// maxUnread is how many unread bytes stream.buf holds. More of them wait in the session's window.
+	// maxUnread is the limit of unread bytes in stream.buf. Further bytes wait in the session's window.
 	maxUnread = 32768
-	// closeTimeout is how long Close waits until the written bytes are delivered. It is short,
-	// because a person may wait for Close.
+	// closeTimeout is how long Close waits until the written bytes are delivered. It is short, because a
+	// user may be waiting for Close.
 	closeTimeout = 2 * time.Second
 )
 
-// stream is an open device: its use, and the bytes that the program has not read yet.
+// stream is an open device. It holds the Use, and the bytes that the program has not read yet.
 type stream struct {
-	device  string // as asked for
+	device  string // device name as the program gave it
 	use     *use.Use
-	workers sync.WaitGroup // of use
+	workers sync.WaitGroup // goroutines of the Use
 	closing sync.Once
 
 	mu             sync.Mutex
 	changed        *sync.Cond // signals changes of the fields below
-	buf            []byte     // received and not read; at most maxUnread
+	buf            []byte     // received bytes that are not read yet, at most maxUnread
 	received       uint64     // how many bytes were received since the open
-	discards       int        // calls of discard
+	discards       int        // number of calls of discard
 	deadlinePassed bool       // the write deadline has passed
-	closed         bool       // the program has closed it
-	useEnded       bool       // the use has ended
-	endReason      error      // reason for over
+	closed         bool       // the program has closed the stream
+	useEnded       bool
+	endReason      error // why the Use ended
 }
 
-// open opens a session for s. It blocks until there is one, until the device's node or the agent
-// refuses, until the hold time is over, or until ctx is done. ctx has no effect later. to is the
-// session's Sink. open calls opened with the device's place before each new session.
+// open opens a session for s. It blocks until the session exists, the device's owner or the agent refuses
+// it, the hold time expires, or ctx is done. ctx has no effect after open returns. The session delivers
+// its data to the sink to. Before each new session, open calls opened with the resolved device.
 func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o use.Options, opened func(use.Target)) error {
 	s.changed = sync.NewCond(&s.mu)
 	o.Device = s.device
@@ -85,7 +85,7 @@ func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o
 	return wrapFailure(s.endReason, "open %q", s.device)
 }
 
-// close ends the use, after waiting up to closeTimeout until all written bytes are delivered.
+// close waits up to closeTimeout until all written bytes are delivered, and then ends the Use.
 func (s *stream) close() {
 	s.mu.Lock()
 	s.closed = true
@@ -95,7 +95,7 @@ func (s *stream) close() {
 	s.workers.Wait()
 }
 
-// read waits for bytes, and returns none after timeout. A negative timeout means no limit.
+// read waits for data, and returns 0 and no error after timeout. A negative timeout means no limit.
 func (s *stream) read(b []byte, timeout time.Duration) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,7 +115,7 @@ func (s *stream) read(b []byte, timeout time.Duration) (int, error) {
 	return n, nil
 }
 
-// expireAfter sets late after d, and wakes all who wait for changed. mu guards late.
+// expireAfter sets *expired after d, and wakes all goroutines that wait on changed. mu guards *expired.
 func (s *stream) expireAfter(d time.Duration, expired *bool) *time.Timer {
 	return time.AfterFunc(d, func() {
 		s.mu.Lock()
@@ -125,14 +125,14 @@ func (s *stream) expireAfter(d time.Duration, expired *bool) *time.Timer {
 	})
 }
 
-// ended returns the error for a call after the end of the stream; nil: it has not ended.
+// ended returns the error for a call on a stream that has ended, or nil if the stream is still open.
 func (s *stream) ended(verb string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.endedLocked(verb)
 }
 
-// endedLocked is ended with mu held.
+// endedLocked is like ended, but the caller holds mu.
 func (s *stream) endedLocked(verb string) error {
 	switch closed, ok := errors.AsType[*session.CloseError](s.endReason); {
 	case s.closed:
@@ -154,7 +154,7 @@ func (s *stream) discard() {
 	s.changed.Broadcast()
 }
 
-// put appends the part of p that fits to buf, and returns its length. mu is held.
+// put appends as much of p to buf as fits, and returns the number of bytes appended. The caller holds mu.
 func (s *stream) put(p []byte) int {
 	n := min(len(p), maxUnread-len(s.buf))
 	s.buf = append(s.buf, p[:n]...)
@@ -193,7 +193,7 @@ func (s sink) Write(p []byte) (int, error) {
 	}
 }
 
-// SetWriteDeadline ends Write at once for any time but zero. Package link needs no other deadlines.
+// SetWriteDeadline makes Write time out immediately for any nonzero time. Package link needs no other deadlines.
 func (s sink) SetWriteDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -204,11 +204,11 @@ func (s sink) SetWriteDeadline(t time.Time) error {
 
 func (sink) Purge(uint64) {} // Port has dropped the unread bytes itself
 
-// wrapFailure returns an error that says what failed because of err. It has the code and the next step of
-// AsError.
+// wrapFailure returns an error whose text is the formatted operation, followed by err. Its code and next
+// step come from AsError.
 func wrapFailure(err error, format string, args ...any) error {
 	public := AsError(err)
-	cause := strings.Replace(err.Error(), public.Error(), public.Text, 1) // without its next step
+	cause := strings.Replace(err.Error(), public.Error(), public.Text, 1) // remove the next step, which Error appends again
 	return &failure{Errorf(public.Code, public.Next, "%s: %s", fmt.Sprintf(format, args...), cause), err}
 }
 

@@ -1,7 +1,7 @@
 // Package logqueue keeps a daemon running when the reader of its log stalls or goes away, as Docker's log
 // drivers can. Lines wait in a bounded queue. Those that do not fit, or cannot be written, are dropped and counted.
 //
-// One goroutine writes while there are lines. Flush waits for it, but abandons it in a write that is stuck.
+// One goroutine writes while there are lines. Flush waits for that goroutine, but gives up if a write is stuck.
 package logqueue
 
 import (
@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxQueued bounds the waiting lines, in bytes. That is several thousand lines.
+	// maxQueued is the size limit of the queue, in bytes. It is enough for several thousand lines.
 	maxQueued = 512 << 10
 	// flushTimeout is how long a stalled log may delay the exit.
 	flushTimeout = 2 * time.Second
@@ -29,9 +29,9 @@ type Queue struct {
 
 	mu      sync.Mutex
 	lines   [][]byte
-	size    int           // of lines, and of the one that is being written
-	dropped uint64        // since the last report
-	drained chan struct{} // closed when the goroutine ends; nil: there is none
+	size    int           // bytes that are queued or being written
+	dropped uint64        // lines dropped since the last report
+	drained chan struct{} // closed when the writing goroutine ends; nil if none is running
 	logger  *slog.Logger
 }
 
@@ -40,7 +40,7 @@ type Queue struct {
 func New(out io.Writer) *Queue {
 	q := &Queue{out: out, logger: slog.New(slog.DiscardHandler)}
 	if out == os.Stderr {
-		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // child processes would inherit signal.Ignore
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // not signal.Ignore, which child processes would inherit
 		log.SetOutput(q)
 	}
 	return q
@@ -88,7 +88,7 @@ func (q *Queue) drain() {
 	}
 }
 
-// dequeueAll returns the waiting lines. If there are none, drain must end.
+// dequeueAll removes and returns all queued lines. If it returns none, drain must exit.
 func (q *Queue) dequeueAll() (lines [][]byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -100,7 +100,8 @@ func (q *Queue) dequeueAll() (lines [][]byte) {
 	return lines
 }
 
-// recordWrite accounts for a write. If the log has caught up, it returns the number of dropped lines to report.
+// recordWrite updates the counters after a line was written. If the log has caught up, it returns the
+// number of dropped lines to report.
 func (q *Queue) recordWrite(line []byte, err error) (dropped uint64, logger *slog.Logger) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

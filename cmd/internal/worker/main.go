@@ -59,7 +59,7 @@ func read(ctx context.Context, agent *client.Client, name, label string) error {
 		switch {
 		case err != nil:
 			return err
-		case port.Losses() != client.Losses{}: // this line may consist of two halves
+		case port.Losses() != client.Losses{}: // this line may contain a gap
 			return errors.New("bytes were lost; opening the device again")
 		case !isFirst: // the first line may lack its beginning
 			fmt.Printf("%s: %q\n", label, bytes.TrimSpace(line))

@@ -5,15 +5,15 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// AcceptAction accepts the stick that has a name, or labels, on one owner.
+// AcceptAction returns the action that accepts the stick with the given name or labels on owner.
 func AcceptAction(name string, owner identity.NodeID) problem.Action {
 	return problem.Action{Kind: "accept", Name: name + "@" + owner.String()}
 }
 
-// AcceptBoardAction accepts the board of this host.
+// AcceptBoardAction returns the action that accepts this host's board.
 func AcceptBoardAction() problem.Action { return problem.Action{Kind: "accept-board"} }
 
-// RemoveNodeAction removes a member from the cluster.
+// RemoveNodeAction returns the action that removes a member from the cluster.
 func RemoveNodeAction(node identity.NodeID) problem.Action {
 	return problem.Action{Kind: "remove-node", Node: node.String()}
 }

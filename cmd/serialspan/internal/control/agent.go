@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Agent does the work. Its methods may be called by several goroutines at once. Errors that are a
-// *client.Error, or wrap a client.Code, keep their code in the answer. All others become
+// Agent carries out the requests of the control API. Its methods must be safe for concurrent use. An error
+// that is a *client.Error, or wraps a client.Code, keeps its code in the response. All other errors become
 // client.Failed.
 type Agent interface {
 	Cluster
@@ -26,36 +26,38 @@ type Agent interface {
 	Inspector
 
 	Status() client.Status
-	// Watch returns a channel that signals when a result of another method may have changed,
-	// and a function that ends it. Byte counts need no signal.
+	// Watch returns a channel that signals when the result of another method may have changed, and a
+	// function that ends the watch. Changes of byte counts need no signal.
 	Watch() (changes <-chan struct{}, stop func())
-	// Separate gives up the node's identity. After its restart the agent is a new node.
+	// Separate gives up this host's identity. After a restart, the agent is a new member.
 	Separate(request client.SeparateRequest) (client.SeparateAnswer, error)
 }
 
-// Cluster is the part of an Agent that is a member of the cluster.
+// Cluster is the part of an Agent that handles cluster membership.
 type Cluster interface {
-	// IsStarting reports whether the agent has just started, and has not heard its members yet.
+	// IsStarting reports whether the agent has just started, and has not heard from the other members yet.
 	IsStarting() bool
 	// AwaitStart returns when IsStarting is false, which takes 10 s at most, or when ctx is done.
 	AwaitStart(ctx context.Context)
 	// Ping measures the path to the member with this name, alias or NodeID.
 	Ping(ctx context.Context, node string) (client.Pong, error)
-	// Connect makes a kept connection to such a member, ahead of a program's open.
+	// Connect opens a lasting connection to the member with this name, alias or NodeID, before a program
+	// opens one of its devices.
 	Connect(ctx context.Context, node string) error
-	// Invite makes an invitation to the cluster.
+	// Invite creates an invitation to the cluster.
 	Invite() (client.Invitation, error)
 	// RotateSecret begins to rotate the cluster secret, and returns the new key number. Status
 	// shows the progress.
 	RotateSecret(ctx context.Context, request client.RotateRequest) (uint32, error)
-	// RemoveNode removes the node with this name, alias or NodeID.
+	// RemoveNode removes the host with this name, alias or NodeID.
 	RemoveNode(ctx context.Context, node string) (client.Removal, error)
-	// TakeIdentityBack makes the agent, from its restart on, the member whose backup it runs on. It returns
-	// the NodeID that has stood in for that member, zero if there is nothing to take back.
+	// TakeIdentityBack applies to an agent that runs from a backup of another member. It makes the agent
+	// use that member's identity after the next restart. It returns the temporary NodeID that the agent
+	// has used instead, or zero if there is no identity to restore.
 	TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID, err error)
 }
 
-// Reachability is the part of an Agent that knows which members answer.
+// Reachability is the part of an Agent that knows which members respond.
 type Reachability interface {
 	Nodes() []client.Node
 	// PathSizes finds out how large a datagram may be on the path to each member. It returns when
@@ -63,61 +65,63 @@ type Reachability interface {
 	PathSizes(ctx context.Context) []client.PathSize
 }
 
-// Owner is the part of an Agent that has this host's devices.
+// Owner is the part of an Agent that manages this host's devices.
 type Owner interface {
-	// Ports lists the serial ports of this machine.
+	// Ports lists the serial ports of this host.
 	Ports() []client.SerialPort
-	// Gateways asks the networks of this machine for gateways.
+	// Gateways searches this host's networks for gateways.
 	Gateways(ctx context.Context) ([]client.Gateway, error)
-	// Publish publishes a port or a gateway; the request has been checked.
+	// Publish publishes a port or a gateway. The server has already validated the request.
 	Publish(ctx context.Context, request client.PublishRequest) (client.SerialPort, error)
-	// Unpublish stops publishing one of them.
+	// Unpublish stops publishing a port or a gateway.
 	Unpublish(ctx context.Context, port string) (client.SerialPort, error)
-	// AcceptBoard records the board that the agent runs on, if another one was recorded.
+	// AcceptBoard records the board that the agent runs on, if a different board was recorded before.
 	AcceptBoard() (changed bool, err error)
 }
 
 // Consumer is the part of an Agent that uses devices.
 type Consumer interface {
 	Devices() []client.Device
-	// AwaitDevice is AwaitStart, but also returns as soon as Resolve finds the name.
+	// AwaitDevice is like AwaitStart, but also returns as soon as Resolve finds the name.
 	AwaitDevice(ctx context.Context, name string)
-	// Resolve returns the device that NAME or NAME@NODE means now.
+	// Resolve returns the device that NAME or NAME@NODE currently refers to.
 	Resolve(name string) (client.Resolution, error)
-	// Accept makes this machine use the device that has the name now, whichever device it used
-	// under that name before.
+	// Accept makes this host use the device that currently has the name, even if it used a different
+	// device under that name before.
 	Accept(name string) (client.Resolution, error)
 	Attachments() []client.Attachment
-	// Attach makes an attachment. spec has been checked, apart from its device. Attach returns when
-	// the PTY or listener is there. It doesn't wait for the device. CallerOf(ctx) is the caller.
+	// Attach creates an attachment. The server has already validated spec, but has not resolved its
+	// device. Attach returns when the PTY or listener exists, and does not wait for the device.
+	// CallerOf(ctx) identifies the caller.
 	Attach(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error)
-	// Detach removes the attachment with this ID. CallerOf(ctx) is the caller.
+	// Detach removes the attachment with this ID. CallerOf(ctx) identifies the caller.
 	Detach(ctx context.Context, id string) error
 	// ESPHome lists the devices that are offered to Home Assistant, and returns their key.
 	ESPHome() client.ESPHomeAnswer
 	// Signal sets modem lines of a device, or resets it, and returns when that is done. note is a
 	// remark for the user, "" if there is none.
 	Signal(ctx context.Context, device string, words []string) (note string, err error)
-	// Uses returns the functions with which sessions of programs find devices and reach their
-	// owners. Hold and Window are not used.
+	// Uses returns the functions that programs' sessions use to find devices and reach their owners. The
+	// server ignores Hold and Window.
 	Uses() use.Config
-	// AddIncident makes an event of what a program reports; its kind is known. CallerOf(ctx) is the caller.
+	// AddIncident records an incident that a program has reported as an event. The server has already
+	// checked its kind. CallerOf(ctx) identifies the caller.
 	AddIncident(ctx context.Context, i use.Incident)
 }
 
-// Health is the part of an Agent that looks for problems.
+// Health is the part of an Agent that detects problems.
 type Health interface {
-	// AskNodes pings the other nodes, so that Status, Nodes and Devices show which ones don't
-	// answer. It takes less than a second.
+	// AskNodes pings the other members, so that Status, Nodes and Devices show which ones do not respond.
+	// It takes less than a second.
 	AskNodes(ctx context.Context)
-	// FollowNodes is AskNodes for a watch. It sends nothing over a metered line.
+	// FollowNodes is the variant of AskNodes for a watch. It sends nothing over a metered link.
 	FollowNodes(ctx context.Context)
 }
 
-// Reporter is the part of an Agent that reports what goes on with devices.
+// Reporter is the part of an Agent that reports the sessions and events of devices.
 type Reporter interface {
 	Sessions() []client.Session
-	// Events returns the events after the one with this number; 0: all.
+	// Events returns the events whose number is greater than after. With 0 it returns all events.
 	Events(after uint64) []client.Event
 	// Timeline returns the owner's report on its device, with the events of both hosts.
 	Timeline(ctx context.Context, device string) (client.DeviceReport, error)
@@ -130,11 +134,11 @@ type Inspector interface {
 
 // Restarter is an Agent that can restart.
 type Restarter interface {
-	// Restart begins the restart, and returns at once.
+	// Restart begins the restart, and returns immediately.
 	Restart() error
 }
 
-// APIError returns err with its code of the control API. nil stays nil.
+// APIError converts err to an error with a code of the control API. It returns nil for nil.
 func APIError(err error) error {
 	if err == nil {
 		return nil
@@ -147,7 +151,7 @@ func APIError(err error) error {
 		code client.Code
 		next string
 	}{
-		{registry.ErrNotFound, client.NotFound, ""}, // its text has the next step
+		{registry.ErrNotFound, client.NotFound, ""}, // the error's text already includes the next step
 		{registry.ErrAway, client.Away, ""},         // likewise
 		{registry.ErrAmbiguous, client.Ambiguous, ""},
 		{registry.ErrChanged, client.Changed, ""},

@@ -31,9 +31,9 @@ func (s *server) detach(w http.ResponseWriter, r *http.Request) {
 	respond(w, client.AttachmentAnswer{API: client.Version, Attachment: attachment}, err)
 }
 
-// checkAttach refuses a wrong spec. It also refuses a file for another user, or for a group in
-// which the caller is not. It checks that only if the agent runs as root. Otherwise the kernel
-// does.
+// checkAttach rejects an invalid spec. If the agent runs as root, checkAttach also stops a caller other
+// than root from setting the file's owner, or from choosing a group that the caller is not in. If the
+// agent does not run as root, the kernel enforces the permissions.
 func checkAttach(caller Caller, spec client.AttachmentSpec) error {
 	if err := spec.Err(); err != nil {
 		return err
@@ -86,11 +86,12 @@ func findAttachment(all []client.Attachment, which string) (client.Attachment, e
 	return client.Attachment{}, client.Errorf(client.NotFound, "list them with \"serialspan attachments\"", "detach %q: no such attachment", which)
 }
 
-// loopback is the host of the usual port, on a system without PTYs.
+// loopback is the address prefix of the default endpoint on a system without PTYs.
 const loopback = "127.0.0.1:"
 
-// setDefaultEndpoint gives an attachment without a place the usual one: a PTY, or else an RFC 2217 port on
-// loopback. A second such request for a device gets the port of the first.
+// setDefaultEndpoint gives a spec without an endpoint the default one. That is a PTY or, on a system
+// without PTYs, an RFC 2217 port on loopback. A repeated request for the same device reuses the port of
+// the first request.
 func (s *server) setDefaultEndpoint(spec *client.AttachmentSpec) error {
 	switch {
 	case spec.HasPlace() || s.config.LinkFor == nil:

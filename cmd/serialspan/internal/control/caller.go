@@ -11,17 +11,18 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// Caller has the user and groups that a process had when it connected to the socket.
+// Caller holds the user and groups that a process had when it connected to the socket.
 type Caller struct {
-	User   int   // as system.User numbers them; -1: not known
-	Groups []int // its group and supplementary groups; none on Windows
+	User   int   // user ID in the numbering of system.User; -1 if unknown
+	Groups []int // primary and supplementary groups; empty on Windows
 }
 
 // Governs reports whether the caller is root, an elevated administrator, or the agent's own user. Other
 // callers may only use devices, and change their own attachments.
 func (c Caller) Governs() bool { return c.isPrivilegedFor(system.User()) }
 
-// isPrivilegedFor is Governs for an agent of a user, who may be unknown too.
+// isPrivilegedFor reports whether the caller is root or agentUser. Two unknown users do not count as the
+// same user.
 func (c Caller) isPrivilegedFor(agentUser int) bool {
 	return c.User == 0 || (c.User == agentUser && c.User != system.UnknownUser)
 }
@@ -31,13 +32,13 @@ func (c Caller) isInGroup(group int) bool { return slices.Contains(c.Groups, gro
 // callerKey is the key of a func() Caller in a context.
 type callerKey struct{}
 
-// withCaller adds the Caller to the context of all requests of a connection. It is found out with the first
-// request, since Windows does not tell it earlier.
+// withCaller adds the Caller to the context of all requests on a connection. The Caller is looked up
+// during the first request, because Windows does not provide it earlier.
 func withCaller(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, callerKey{}, sync.OnceValue(func() Caller { return callerOn(conn) }))
 }
 
-// CallerOf returns who sent the request of this context.
+// CallerOf returns the sender of the request that ctx belongs to.
 func CallerOf(ctx context.Context) Caller {
 	if caller, ok := ctx.Value(callerKey{}).(func() Caller); ok {
 		return caller()

@@ -4,7 +4,7 @@ package control
 
 import "golang.org/x/sys/unix"
 
-// callerAt returns the process at the other end of a UNIX socket, with its first 16 groups.
+// callerAt returns the user and the first 16 groups of the process at the other end of a UNIX socket.
 func callerAt(fd uintptr) (Caller, error) {
 	credentials, err := unix.GetsockoptXucred(int(fd), unix.SOL_LOCAL, unix.LOCAL_PEERCRED)
 	if err != nil {

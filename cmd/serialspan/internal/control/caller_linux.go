@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// callerAt returns the process at the other end of a UNIX socket.
+// callerAt returns the user and groups of the process at the other end of a UNIX socket.
 func callerAt(fd uintptr) (Caller, error) {
 	credentials, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 	if err != nil {

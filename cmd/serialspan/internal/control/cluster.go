@@ -8,8 +8,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// privilegedOnly serves a request only if the caller governs the agent. what names what the request
-// changes, for the error.
+// privilegedOnly serves a request only if the caller is root, an elevated administrator or the agent's
+// user. what describes what the request changes, for the error message.
 func privilegedOnly(what string, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if caller := CallerOf(r.Context()); !caller.Governs() {

@@ -9,14 +9,15 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// events answers with the events of all devices, or of one. With watch it sends each event once.
+// events serves the events of all devices, or of one device. With watch=1 it streams them, and sends each
+// event once.
 func (s *server) events(w http.ResponseWriter, r *http.Request) {
 	next := client.EventsAnswer{API: client.Version, Events: nonNil(s.config.Agent.Events(0))}
 	last := uint64(0) // number of the last event that was sent
 	if n := len(next.Events); n > 0 {
 		last = next.Events[n-1].Number
 	}
-	host := "" // of new events, in the timeline of a device
+	host := "" // value for Event.Host of new events; set only for a single device
 	isWanted := func(client.Event) bool { return true }
 	if device := r.URL.Query().Get("device"); device != "" {
 		report, err := s.config.Agent.Timeline(r.Context(), device)
@@ -56,8 +57,8 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// addIncident takes what has happened to the session of a program. It ignores keys of later versions,
-// because the text says it all.
+// addIncident records an incident that a program reports about its session. It ignores unknown keys from
+// later versions, because the incident's text contains all the information.
 func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
 	var i use.Incident
 	if err := json.NewDecoder(r.Body).Decode(&i); err != nil {
@@ -68,7 +69,7 @@ func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
 		refuse(w, client.Errorf(client.Invalid, adviceIfOlder, "add incident: a device, a text and a known kind are required"))
 		return
 	}
-	if err := naming.Check(i.Device); err != nil { // it begins the event's text, before the name of the user
+	if err := naming.Check(i.Device); err != nil { // the device name starts the event's text, ahead of the user's name
 		refuse(w, client.Errorf(client.Invalid, "", "add incident: device: %v", err))
 		return
 	}

@@ -8,21 +8,21 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// pacedConn is a stream to another member, which knows its line.
+// pacedConn is a stream to another member that can report the state of its network link.
 type pacedConn interface {
 	Gap() time.Duration
 	IsMetered() bool
 }
 
-// pacer tells a program that runs its session itself what the agent knows of the line. It puts PACE
-// frames between the owner's frames. A program takes any frame for a sign of life of the owner, so none
-// goes alone.
+// pacer tells a program that runs its own session whether the link is congested or metered. It inserts
+// PACE frames between the owner's frames. A program treats any frame as proof that the owner is alive, so
+// a PACE frame is only sent together with a frame from the owner.
 type pacer struct {
-	ownerConn pacedConn // nil: the device is on this host
+	ownerConn pacedConn // nil if the device is on this host
 	metered   bool
 	lastSent  session.Pace
 
-	header    []byte // the part of a frame's header that has passed
+	header    []byte // bytes of the current frame's header that have been seen so far
 	remaining int    // bytes of the frame's payload that are still to come
 }
 
@@ -33,7 +33,8 @@ func newPacer(ownerConn net.Conn) *pacer {
 	return p
 }
 
-// withPace returns the owner's next bytes, after a PACE frame if one is due and they begin a frame.
+// withPace returns b, the next bytes from the owner. It prepends a PACE frame if the pace has changed and
+// b starts at a frame boundary.
 func (p *pacer) withPace(b []byte) []byte {
 	if p.ownerConn == nil {
 		return b
@@ -48,7 +49,7 @@ func (p *pacer) withPace(b []byte) []byte {
 	return append(session.AppendPace(nil, pace), b...)
 }
 
-// trackFrames keeps track of where frames end.
+// trackFrames scans b to keep track of frame boundaries.
 func (p *pacer) trackFrames(b []byte) {
 	for len(b) > 0 {
 		if n := min(p.remaining, len(b)); n > 0 {

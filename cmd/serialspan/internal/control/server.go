@@ -17,8 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// Config says what to serve and where. Agent is required, the rest works as
-// its zero value.
+// Config says what to serve and where. Only Agent is required.
 type Config struct {
 	Agent Agent
 	// Socket is the path of the socket; default client.DefaultSocket().
@@ -27,20 +26,21 @@ type Config struct {
 	Mode fs.FileMode
 	// Group is the group of the socket, name or number; default the agent's.
 	Group string
-	// SessionKey is the secret key for session IDs (idOf). It must be the same after a restart,
-	// otherwise programs lose their sessions.
+	// SessionKey is the secret key from which ownerSessionID derives session IDs. It must be the same
+	// after a restart, or programs lose their sessions.
 	SessionKey []byte
-	// LinkFor returns the link for an attachment without a place. Default: such an attachment is
-	// refused.
+	// LinkFor returns the path of the PTY link for an attachment that specifies no endpoint. If it is nil,
+	// such an attachment is rejected.
 	LinkFor func(device string) string
-	// Observe may replace the functions of Agent.Uses for one request of a program. Default: they
-	// stay.
+	// Observe may replace the functions from Agent.Uses for one session request of a program. If it is
+	// nil, they are used unchanged.
 	Observe func(who Caller, device string, config use.Config) use.Config
-	// Unplugged finds a device that is away although its node is alive. Default: none is found.
+	// Unplugged finds a device that is unplugged while its owner is online. If it is nil, such devices are
+	// not found.
 	Unplugged func(query string) (use.Target, bool)
-	// OnListening is called by Run when the socket is ready; default nothing.
+	// OnListening, if set, is called by Run when the socket is ready.
 	OnListening func()
-	// Logger gets each request at debug level; nil discards.
+	// Logger logs each request at debug level. If it is nil, nothing is logged.
 	Logger *slog.Logger
 }
 
@@ -49,7 +49,7 @@ const (
 	maxRequest = 64 << 10
 	// headerTimeout is how long a client has to send the header of a request.
 	headerTimeout = 10 * time.Second
-	// shutdownTimeout is how long unfinished answers may take when the server stops.
+	// shutdownTimeout is how long requests in progress may take when the server stops.
 	shutdownTimeout = 2 * time.Second
 )
 
@@ -57,8 +57,8 @@ const (
 type server struct {
 	config            Config
 	logger            *slog.Logger
-	running           sync.WaitGroup // session streams
-	streams, unopened quota          // of programs
+	running           sync.WaitGroup // running session streams
+	streams, unopened quota          // per user: all session streams, and those that have not sent an OPEN yet
 }
 
 func newServer(config Config) *server {
@@ -67,8 +67,8 @@ func newServer(config Config) *server {
 	return &server{config: config, logger: logger}
 }
 
-// Run makes the socket and serves it until ctx ends; then it ends the session
-// streams and removes the socket. The error is nil if ctx ended it.
+// Run creates the socket and serves it until ctx ends. It then closes the session streams and removes the
+// socket. Run returns nil if it stopped because ctx ended.
 func Run(ctx context.Context, config Config) error { return newServer(config).run(ctx) }
 
 func (s *server) run(ctx context.Context) error {
@@ -147,8 +147,8 @@ func (s *server) handler(ctx context.Context) http.Handler {
 			case "1":
 				ask = agent.FollowNodes
 				if list == client.ListDevices {
-					// A watcher takes a device that is not listed for gone. The Kubernetes controller
-					// would taint it, and so evict its pod.
+					// A watcher treats an unlisted device as gone. The Kubernetes controller would taint
+					// the device, which evicts its pod.
 					agent.AwaitStart(r.Context())
 					if r.Context().Err() != nil {
 						return
@@ -193,7 +193,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	})
 }
 
-// nonNil returns an empty list for nil, so that JSON has [] and not null.
+// nonNil replaces nil with an empty list, so that JSON has [] instead of null.
 func nonNil[T any](list []T) []T {
 	if list == nil {
 		return []T{}
@@ -201,7 +201,7 @@ func nonNil[T any](list []T) []T {
 	return list
 }
 
-// byName answers with the device that do returns for a name.
+// byName returns a handler that calls do with the name in the request, and responds with the resulting device.
 func (s *server) byName(verb string, do func(name string) (client.Resolution, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		name := r.URL.Query().Get("name")
@@ -230,7 +230,7 @@ func (s *server) ping(w http.ResponseWriter, r *http.Request) {
 	respond(w, client.PingAnswer{API: client.Version, Pong: pong}, err)
 }
 
-// sizesTimeout bounds how long sizes are tried.
+// sizesTimeout is the time limit for probing datagram sizes.
 const sizesTimeout = 8 * time.Second
 
 func (s *server) sizes(w http.ResponseWriter, r *http.Request) {
@@ -248,7 +248,7 @@ func (s *server) signal(w http.ResponseWriter, r *http.Request, request client.S
 	respond(w, client.SignalAnswer{API: client.Version, Note: note}, err)
 }
 
-// adviceIfOlder is the next step for requests of a later command.
+// adviceIfOlder is the next step for an error about a request that only a newer agent may understand.
 const adviceIfOlder = "if the agent is older than this command, update and restart it"
 
 // withBody decodes the JSON body of a request for serve. It refuses unknown fields, so that no option of a newer client is ignored.
@@ -260,7 +260,7 @@ func withBody[T any](verb string, serve func(http.ResponseWriter, *http.Request,
 		switch err := decoder.Decode(&body); {
 		case err == nil:
 			serve(w, r, body)
-		case strings.HasPrefix(err.Error(), "json: unknown field"): // it has no type
+		case strings.HasPrefix(err.Error(), "json: unknown field"): // encoding/json has no type for this error
 			refuse(w, client.Errorf(client.Invalid, "", "read %s request: %v; %s", verb, err, adviceIfOlder))
 		default:
 			refuse(w, client.Errorf(client.Invalid, "", "read %s request: %v", verb, err))
@@ -295,10 +295,10 @@ func refuse(w http.ResponseWriter, err error) {
 	w.Write(append(data, '\n'))
 }
 
-// Programs that were built before 0.1.0 open devices by routes that this agent does not serve.
-// They get an error answer, whose text they show.
+// Programs that were built before 0.1.0 open devices through routes that this agent no longer serves. The
+// agent sends them an error response, and they display its text.
 
-// oldPortUpgrade is the Upgrade header with which they open a device by POST /v1/ports.
+// oldPortUpgrade is the Upgrade header that programs from before 0.1.0 send with POST /v1/ports to open a device.
 const oldPortUpgrade = "serialspan-port"
 
 func tooOld() *client.Error {
@@ -306,19 +306,19 @@ func tooOld() *client.Error {
 		"use a device: this program is too old for the agent of this host")
 }
 
-// refuseOldRoutes adds the routes that only such programs call.
+// refuseOldRoutes registers error responses for the routes that only programs from before 0.1.0 call.
 func refuseOldRoutes(mux *http.ServeMux) {
 	refuseOld := func(w http.ResponseWriter, _ *http.Request) { refuse(w, tooOld()) }
 	mux.HandleFunc("POST /v1/console", refuseOld)
 	mux.HandleFunc("POST /v1/monitor", refuseOld)
-	// A program asks here why its stream ended, for example at the update of the agent. It shows
-	// the error only if the status is 200.
+	// An old program calls this route to learn why its stream ended, for example after an update of the
+	// agent. It displays the error only if the HTTP status is 200.
 	mux.HandleFunc("GET /v1/console/{id}", func(w http.ResponseWriter, _ *http.Request) {
 		answer(w, client.ErrorAnswer{API: client.Version, Error: tooOld()})
 	})
 }
 
-// unlessOldPort refuses such a program's open, and lets serve answer all other requests.
+// unlessOldPort rejects the open request of a program from before 0.1.0, and passes all other requests to serve.
 func unlessOldPort(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if strings.EqualFold(r.Header.Get("Upgrade"), oldPortUpgrade) {

@@ -27,18 +27,18 @@ import (
 )
 
 const (
-	// maxStreams is how many session streams a user may have. An open port has one, and two for a
-	// moment after its connection broke.
+	// maxStreams is the limit of session streams per user. An open port has one stream, and briefly two
+	// after its connection breaks.
 	maxStreams = 64
-	// maxUnopened is how many of these streams may have sent no OPEN yet. The owner of a device
-	// accepts only a few such streams from this machine, for all its users together.
+	// maxUnopened is the limit per user of streams that have not sent an OPEN yet. A device's owner
+	// accepts only a few such streams from this host, for all of the host's users together.
 	maxUnopened = 8
 	// openTimeout is how long a program has to send its OPEN.
 	openTimeout = 2 * time.Second
-	// closeTimeout is the time for the last frame of a stream.
+	// closeTimeout is the time limit for sending the final CLOSE frame of a stream.
 	closeTimeout = time.Second
-	// startTimeout is how long a first request waits for an agent that has just started. Package use
-	// gives an attempt 5 s.
+	// startTimeout is how long a program's first request waits for an agent that has just started. It is
+	// less than the 5 s that package use allows for an attempt.
 	startTimeout = 4 * time.Second
 )
 
@@ -48,7 +48,7 @@ type quota struct {
 	counts map[int]int
 }
 
-// acquire counts one more stream. It returns false if the user has as many as most already.
+// acquire counts one more stream for user. It returns false if the user has already reached limit.
 func (q *quota) acquire(user, limit int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -71,19 +71,19 @@ func (q *quota) release(user int) {
 	}
 }
 
-// programStream is a session stream between a program and the node of its device.
+// programStream is a session stream between a program and the owner of its device.
 type programStream struct {
 	*server
 	uses      use.Config
-	query     string // the device, as the program names it
+	query     string // device name as the program gave it
 	target    use.Target
-	resume    bool // the program continues a session, and gave the owner's NodeID
-	keep      bool // another program may continue the session
+	resume    bool // the program is resuming a session, and gave the owner's NodeID
+	keep      bool // another program may resume the session
 	caller    Caller
 	ownerConn net.Conn
 }
 
-// session connects a program with the owner of a device. Package client describes the answers.
+// session connects a program to the owner of a device. Package client describes the responses.
 func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	p := programStream{server: s, uses: s.config.Agent.Uses(), query: r.URL.Query().Get("device"), caller: CallerOf(r.Context())}
 	p.keep = r.URL.Query().Get("keep") == "1"
@@ -99,19 +99,19 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 	if s.config.Observe != nil {
 		p.uses = s.config.Observe(p.caller, p.query, p.uses)
 	}
-	if r.URL.Query().Get("first") == "1" { // a program that has a session resumes it without the name
+	if r.URL.Query().Get("first") == "1" { // later requests need not wait: they can resume a session without resolving the name
 		soon, cancel := context.WithTimeout(r.Context(), startTimeout)
 		s.config.Agent.AwaitDevice(soon, p.query)
 		cancel()
 	}
-	changes, unwatch := p.uses.Watch() // before reach, so that no change is missed
+	changes, unwatch := p.uses.Watch() // before resolveAndDial, so that no change is missed
 	defer unwatch()
 	err := p.resolveAndDial(w, r)
 	ended, isEnded := errors.AsType[*session.CloseError](err)
 	if err != nil && !isEnded {
 		refuse(w, err)
 		_ = http.NewResponseController(w).Flush()
-		select { // the end of the answer tells the program to try again
+		select { // ending the response tells the program to try again
 		case <-changes:
 		case <-r.Context().Done():
 		}
@@ -124,7 +124,7 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 		if p.ownerConn != nil {
 			p.ownerConn.Close()
 		}
-		return // the program has gone
+		return // the program has disconnected
 	}
 	defer program.Close()
 	if isEnded {
@@ -142,7 +142,7 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 	s.logger.Debug("session stream ended", "device", p.query, "user", p.caller.User, "err", err)
 }
 
-// resolveAndDial finds the device, tells the program where it is, and dials the owner.
+// resolveAndDial finds the device, describes it to the program in a 103 response, and connects to the owner.
 func (p *programStream) resolveAndDial(w http.ResponseWriter, r *http.Request) (err error) {
 	if node := r.URL.Query().Get("node"); node != "" {
 		p.resume = true
@@ -170,7 +170,8 @@ func (p *programStream) resolveAndDial(w http.ResponseWriter, r *http.Request) (
 	return err
 }
 
-// unplugged returns the device if the request is for its history, and only its stick is away.
+// unplugged returns the device if the request is for its history, and the device is unplugged while its
+// owner is online.
 func (p *programStream) unplugged(r *http.Request) (use.Target, bool) {
 	if r.URL.Query().Get("history") != "1" || p.config.Unplugged == nil {
 		return use.Target{}, false
@@ -178,7 +179,8 @@ func (p *programStream) unplugged(r *http.Request) (use.Target, bool) {
 	return p.config.Unplugged(p.query)
 }
 
-// hijack switches protocols. The reader may have bytes that came with the request.
+// hijack takes over the connection and sends the 101 response. The returned reader includes any bytes that
+// arrived with the request.
 func hijack(w http.ResponseWriter) (net.Conn, io.Reader, error) {
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
@@ -229,8 +231,9 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 		last, err := copyFrames(p.ownerConn, from)
 		leftWithoutClose := last != session.TypeClose && !errors.Is(err, net.ErrClosed)
 		mayBeResumed := ctx.Err() != nil || p.keep
-		// End the session if the program has gone without a CLOSE, since it won't continue it.
-		// With keep another program may, and if this agent stops, the program itself will.
+		// If the program has disconnected without a CLOSE, end its session, unless it may still be
+		// resumed. With keep, another program may resume it. If this agent is stopping, the same program
+		// will.
 		if leftWithoutClose && !mayBeResumed && accepted.Load() {
 			_ = p.ownerConn.SetWriteDeadline(time.Now().Add(closeTimeout))
 			_, _ = p.ownerConn.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
@@ -243,12 +246,12 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 		return err
 	}
 	if _, err := program.Write(first); err != nil {
-		return nil // the program has gone; the other goroutine ends too
+		return nil // the program has disconnected; the sending goroutine ends too
 	}
 	return copyToProgram(program, fromOwner, newPacer(p.ownerConn))
 }
 
-// readOpen reads the first frame of a program, and sets the fields that the agent decides.
+// readOpen reads the program's first frame, which must be an OPEN, and sets the fields that the agent controls.
 func (p *programStream) readOpen(from *bufio.Reader) (session.Open, error) {
 	f, size, err := nextFrame(from)
 	if err != nil {
@@ -272,7 +275,8 @@ func (p *programStream) readOpen(from *bufio.Reader) (session.Open, error) {
 	return open, err
 }
 
-// readFirstResponse reads the first frame of the owner, and returns it with the session ID of the program.
+// readFirstResponse reads and returns the owner's first frame. If it is an ACCEPT, readFirstResponse sets
+// accepted, and replaces the session ID with programID.
 func (p *programStream) readFirstResponse(from *bufio.Reader, id, programID session.ID, accepted *atomic.Bool) ([]byte, error) {
 	f, size, err := nextFrame(from)
 	if err != nil {
@@ -298,9 +302,10 @@ func (p *programStream) readFirstResponse(from *bufio.Reader, id, programID sess
 	return session.AppendAccept(nil, accept)
 }
 
-// ownerSessionID returns the session ID for the owner. It is a hash of the program's own ID and its user.
-// "serialspan sessions" shows IDs to everybody, and for the owner all users of this machine are
-// the same peer. With the hash no user can resume a session of another user or of an attachment.
+// ownerSessionID returns the session ID that the owner sees. It is a keyed hash of the program's own ID
+// and its user, so no user can resume the session of another user or of an attachment. That protection is
+// needed because "serialspan sessions" shows IDs to everyone, and the owner sees all users of this host as
+// one peer.
 func (p *programStream) ownerSessionID(programID session.ID) (id session.ID) {
 	hash := hmac.New(sha256.New, p.config.SessionKey)
 	fmt.Fprintf(hash, "%d %x", p.caller.User, programID[:])
@@ -308,7 +313,8 @@ func (p *programStream) ownerSessionID(programID session.ID) (id session.ID) {
 	return id
 }
 
-// nextFrame waits for a whole frame, and returns it with its size. The frame stays in from.
+// nextFrame waits for a complete frame, and returns it with its size. It does not consume the frame from
+// the reader.
 func nextFrame(from *bufio.Reader) (session.Frame, int, error) {
 	for {
 		have, _ := from.Peek(from.Buffered())
@@ -322,8 +328,8 @@ func nextFrame(from *bufio.Reader) (session.Frame, int, error) {
 	}
 }
 
-// copyFrames copies whole frames, so that another frame can follow the last one. It returns the
-// type of the last frame, and why it stopped.
+// copyFrames copies only complete frames, so that the caller can send another frame afterwards. It returns
+// the type of the last frame, and the error that stopped it.
 func copyFrames(to net.Conn, from *bufio.Reader) (last session.Type, err error) {
 	for {
 		if _, _, err := nextFrame(from); err != nil {
@@ -346,8 +352,8 @@ func copyFrames(to net.Conn, from *bufio.Reader) (last session.Type, err error) 
 	}
 }
 
-// copyToProgram copies from the owner to the program. It returns nil when the program has gone, and an
-// error when the owner has.
+// copyToProgram copies data from the owner to the program. It returns nil if the program disconnects, and
+// an error if the owner does.
 func copyToProgram(program net.Conn, from *bufio.Reader, pace *pacer) error {
 	for {
 		if _, err := from.Peek(1); err != nil {

@@ -23,23 +23,23 @@ import (
 // defaultMode gives access to the agent's user and group.
 const defaultMode fs.FileMode = 0o660
 
-// dialTimeout is how long another agent has to answer at the socket.
+// dialTimeout limits the connection attempt that checks whether another agent is listening on the socket.
 const dialTimeout = time.Second
 
-// socketListener is the listener, and the file to remove after it.
+// socketListener is a listener that remembers its socket file, so that it can remove the file later.
 type socketListener struct {
 	*net.UnixListener
 	path string
-	info fs.FileInfo // of the socket we made
+	info fs.FileInfo // identifies the socket that this agent created
 }
 
-// listen makes the control socket. If a socket is at the path, it replaces it, unless another
-// agent answers there. It never replaces any other file.
+// listen creates the control socket. It replaces an existing socket at path, unless another agent is
+// listening on it. It never replaces any other kind of file.
 func listen(path string, mode fs.FileMode, group string) (*socketListener, error) {
 	fail := func(err error) (*socketListener, error) {
 		return nil, fmt.Errorf("create control socket %q: %w", path, err)
 	}
-	// Nobody may connect before the mode is set, so the socket gets its path after that.
+	// Nobody may connect before the mode is set, so create the socket under a temporary name.
 	temporary := fmt.Sprintf("%s.%d", path, os.Getpid())
 	gid, err := groupID(group)
 	if err != nil {
@@ -65,7 +65,7 @@ func listen(path string, mode fs.FileMode, group string) (*socketListener, error
 	}
 	listener.SetUnlinkOnClose(false)
 	info, err := os.Lstat(temporary)
-	if gid < 0 && runtime.GOOS != "linux" { // there a new file gets the group of its folder
+	if gid < 0 && runtime.GOOS != "linux" { // on these systems a new file inherits the group of its directory
 		gid = os.Getegid()
 	}
 	if err == nil && gid >= 0 {
@@ -95,7 +95,7 @@ func (l *socketListener) remove() {
 	}
 }
 
-// callerOn returns the process at the other end of a connection.
+// callerOn identifies the process at the other end of a connection.
 func callerOn(conn net.Conn) Caller {
 	who := Caller{User: system.UnknownUser}
 	if unixConn, ok := conn.(*net.UnixConn); ok {
@@ -133,7 +133,7 @@ func CheckGroup(path, group string) error {
 	return nil
 }
 
-// groupID returns the number of control.group, -1 for none.
+// groupID returns the ID of a group that is given by name or number, or -1 if group is empty.
 func groupID(group string) (int, error) {
 	if group == "" {
 		return -1, nil
@@ -148,9 +148,9 @@ func groupID(group string) (int, error) {
 	return strconv.Atoi(found.Gid)
 }
 
-// makeSocketDir makes the directory of the socket. If the agent runs as root, everybody may enter
-// it, otherwise only the agent's user and the group gid. It refuses a directory of another user,
-// who could have made it first in /tmp.
+// makeSocketDir creates the directory of the socket. If the agent runs as root, everyone may enter it.
+// Otherwise only the agent's user and the group gid may. makeSocketDir rejects a directory that belongs to
+// another user, who could have created it first in /tmp.
 func makeSocketDir(dir string, gid int) error {
 	mode := fs.FileMode(0o700)
 	if os.Geteuid() == 0 {
@@ -200,7 +200,7 @@ func clearStale(path string) error {
 	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return nil // the rename replaces it
+	return nil // the socket is stale, and the rename in listen will replace it
 }
 
 func ownerOf(info fs.FileInfo) int {

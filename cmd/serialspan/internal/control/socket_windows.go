@@ -12,8 +12,9 @@ import (
 // socketListener is a named pipe.
 type socketListener struct{ net.Listener }
 
-// listen makes the control pipe. group is a user or group that may use it. The pipe of the host's agent is
-// also for the user who has installed the service. The configuration refuses a mode.
+// listen creates the control pipe. group is a user or group that may use it. The user who installed the
+// service may also use the pipe of the host's agent. The mode is ignored, because the configuration
+// rejects it on Windows.
 func listen(path string, _ fs.FileMode, group string) (*socketListener, error) {
 	var accounts []string
 	if group != "" {
@@ -38,10 +39,10 @@ func CheckGroup(path, group string) error {
 	return trial.Close()
 }
 
-// remove closes the listener. The pipe ends with its last connection.
+// remove closes the listener. The pipe disappears when its last connection closes.
 func (l *socketListener) remove() { l.Close() }
 
-// callerOn returns the process at the other end of a connection.
+// callerOn identifies the process at the other end of a connection.
 func callerOn(conn net.Conn) Caller {
 	if pipe, ok := conn.(system.PipeConn); ok {
 		return Caller{User: pipe.Caller()}
@@ -49,5 +50,5 @@ func callerOn(conn net.Conn) Caller {
 	return Caller{User: system.UnknownUser}
 }
 
-// groupID fails: no attachment is a file on Windows.
+// groupID always fails, because attachments are never files on Windows.
 func groupID(string) (int, error) { return 0, errors.ErrUnsupported }

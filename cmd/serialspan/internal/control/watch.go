@@ -12,16 +12,15 @@ import (
 )
 
 const (
-	// watchPause is the least time between two answers, so that many changes at once make one
-	// answer.
+	// watchPause is the minimum time between two responses, so that a burst of changes causes one response.
 	watchPause = 100 * time.Millisecond
-	// watchPoll is how often it looks for changes without a signal: byte counts, and states of
-	// attachments.
+	// watchPoll is how often watch polls for changes that have no signal, such as byte counts and the
+	// states of attachments.
 	watchPoll = time.Second
 )
 
-// watch writes the value of get after each change, as one JSON object per line, until the client
-// goes or the server stops. It skips nil.
+// watch writes the result of get after each change, as one JSON object per line, until the client
+// disconnects or the server stops. It skips nil results.
 func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 	changes, stop := s.config.Agent.Watch()
 	defer stop()
@@ -33,7 +32,7 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 		value := get()
 		now, err := json.Marshal(withoutVolatile(value))
 		if err != nil {
-			return // the types of the API can be encoded
+			return // cannot happen: all API types can be encoded
 		}
 		if value != nil && !bytes.Equal(now, written) {
 			line, err := json.Marshal(value)
@@ -57,7 +56,7 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 	}
 }
 
-// withoutVolatile returns an answer without the fields that change all the time, such as ages.
+// withoutVolatile returns a copy of a response without the fields that change constantly, such as ages.
 func withoutVolatile(value any) any {
 	switch v := value.(type) {
 	case client.StatusAnswer:
@@ -93,10 +92,10 @@ func withoutVolatileNodes(nodes []client.Node) []client.Node {
 	for i, n := range nodes {
 		nodes[i].Heard = nil
 		nodes[i].Lost = client.Loss{}
-		if n.Metered && n.State == client.NodeAlive && n.Heard != nil { // its state is as old as that
+		if n.Metered && n.State == client.NodeAlive && n.Heard != nil { // keep whole minutes: they show how old a metered member's state is
 			nodes[i].Heard = new(client.Seconds(time.Duration(*n.Heard).Truncate(time.Minute)))
 		}
-		if skew := nodes[i].Skew; skew != nil { // small differences are errors of measurement
+		if skew := nodes[i].Skew; skew != nil { // small differences are measurement errors
 			nodes[i].Skew = new(client.Seconds(time.Duration(*skew).Round(time.Second)))
 		}
 	}

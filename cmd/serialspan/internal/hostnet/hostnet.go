@@ -38,7 +38,7 @@ func Resolve(ctx context.Context, host string) ([]netip.Addr, error) {
 		return []netip.Addr{ip}, nil
 	}
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	if err != nil { // its text would blame only the DNS server
+	if err != nil { // the resolver's error would mention only the DNS server
 		return nil, &net.DNSError{Name: host, Err: "not found by mDNS or DNS", UnwrapErr: err}
 	}
 	return ips, nil

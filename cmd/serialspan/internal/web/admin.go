@@ -19,11 +19,11 @@ const (
 // admin guards everything that needs the admin token.
 type admin struct {
 	token   string         // empty if sign-in is off
-	control *client.Client // has the agent's own rights, so use it only after accepts
+	control *client.Client // has the agent's own rights, so use it only after checking the token with accepts
 }
 
 func newAdmin(config *Config) *admin {
-	if config.ControlSocket == "" { // a client would search for a socket, and might find another agent's
+	if config.ControlSocket == "" { // without a path, a client would search for a socket, and might find another agent's
 		return &admin{}
 	}
 	return &admin{token: config.AdminToken, control: client.New(client.Config{Socket: config.ControlSocket})}

@@ -1,21 +1,21 @@
-// Package web serves HTTP: a page for people, /metrics for Prometheus, and /livez and /readyz for
-// a supervisor. Without the admin token (admin.go), everything is read-only.
+// Package web serves the web UI, /metrics for Prometheus, and /livez and /readyz for a supervisor. Without
+// the admin token (admin.go), everything is read-only.
 //
-// The files of the page are in the folder page, and embedded into the program. The browser gets
-// all data by server-sent events from /live. Each event is one part of the page that has changed,
-// as JSON. While a page is open, one goroutine asks the agent for the data of all open pages, and
-// the agent asks the other machines.
+// The files of the web UI are in the directory "page", and are embedded in the program. The browser
+// receives all data as server-sent events from /live. Each event holds one changed part of the page, as
+// JSON. While any page is open, one goroutine polls the agent on behalf of all open pages, and the agent
+// queries the other hosts.
 //
 // # Who may read it
 //
-// The page gets only data that follows from the GET routes of the control API.
+// The web UI shows only data that can be derived from the GET routes of the control API.
 //
-// On a loopback address: every user of this machine. On any other address a request needs the
-// token, or has to come from a proxy that checks who people are. Without either, only /livez and
-// /readyz answer, which reveal nothing.
+// On a loopback address, every user of this host may read it. On any other address, a request needs the
+// token, or must come from a proxy that authenticates its users. Otherwise only /livez and /readyz
+// respond, and they reveal nothing.
 //
-// A foreign web site that is open in a browser must not read our page. So a request must have this
-// machine as its host, which prevents DNS rebinding, and must not come from another site.
+// Another web site that is open in the same browser must not be able to read the web UI. So a request's
+// Host header must name this host, which prevents DNS rebinding, and cross-site requests are rejected.
 //
-// Run owns all goroutines: one that accepts, one that asks the agent, and one per connection.
+// Run owns all goroutines: one that accepts connections, one that polls the agent, and one per connection.
 package web

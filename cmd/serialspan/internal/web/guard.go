@@ -72,7 +72,7 @@ func (c *Config) isProxy(r *http.Request) bool {
 	return err == nil && slices.Contains(c.Proxies, from.Addr().Unmap())
 }
 
-// hostOf returns the name or address by which a request reached this machine.
+// hostOf returns the host name or address from the request's Host header, in lower case and without the port.
 func hostOf(r *http.Request) string {
 	host, _, err := net.SplitHostPort(r.Host)
 	if err != nil {
@@ -86,8 +86,8 @@ func (c *Config) isOwnHost(host string) bool {
 	return err == nil || host == "localhost" || slices.ContainsFunc(c.Hosts, func(name string) bool { return strings.EqualFold(name, host) })
 }
 
-// How many connections there may be, in all and from one machine. One machine, or a proxy, can
-// have a hundred pages open, but cannot use up all connections.
+// The limits on connections, in total and per remote address. One host or proxy can have a hundred pages
+// open, but cannot use up all connections.
 const (
 	maxConnections           = 512
 	maxConnectionsPerAddress = 128
@@ -116,7 +116,8 @@ func (l *limitListener) Accept() (net.Conn, error) {
 	}
 }
 
-// adjust counts a new or closed connection. It returns false if a new one is too many.
+// adjust counts a new connection (by is 1) or a closed one (by is -1). It returns false if a new
+// connection would exceed a limit.
 func (l *limitListener) adjust(from netip.Addr, by int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -22,47 +22,46 @@ import (
 )
 
 const (
-	// minRefreshInterval is the least time between two questions to the agent, lookEvery the longest. With
-	// the page of a device open the longest is lookDevice.
+	// minRefreshInterval and maxRefreshInterval bound the time between two refreshes. While a device's
+	// page is open, the maximum is deviceRefreshInterval instead.
 	minRefreshInterval, maxRefreshInterval, deviceRefreshInterval = time.Second, 5 * time.Second, 2 * time.Second
-	// reportTimeout is how long the machines have to report on their devices, and reportRoundTrips what
-	// the handshakes with the slowest one add to that.
+	// reportTimeout is how long other hosts have to report on their devices. To allow for handshakes, it
+	// is extended by reportRoundTrips round trips to the slowest host.
 	reportTimeout, reportRoundTrips = 2 * time.Second, 4
-	// keepAlive is how often a page without changes gets the event "alive". Otherwise a proxy could close
-	// the connection, and page.js would report it as lost after silenceLimit.
+	// keepAlive is the interval of the "alive" event while a page has no changes. Without that event, a
+	// proxy could close the connection, and page.js would report it as lost after silenceLimit.
 	keepAlive = 10 * time.Second
-	// maxEvents is how many events a page gets.
+	// maxEvents is the number of recent events that a page receives.
 	maxEvents = 60
 )
 
-// live has the data of all open pages. All pages share it. While no page is open, live does
-// nothing.
+// live holds the data that all open pages share. It does nothing while no page is open.
 type live struct {
 	agent     Agent
 	hasSignIn bool
 	isApp     bool
-	opened    chan struct{} // capacity 1: a page was opened
+	opened    chan struct{} // capacity 1; signals that a page was opened
 
 	mu       sync.Mutex
 	pages    int
-	watched  map[string]int // open pages of a device
+	watched  map[string]int // number of open pages for each device
 	parts    map[string]part
 	changed  chan struct{} // closed and replaced when parts change
-	revision uint64        // how often the agent was asked
+	revision uint64        // number of calls of set
 }
 
-// part is a part of the data, as JSON.
+// part is one section of a page's data, encoded as JSON.
 type part struct {
 	text        []byte
-	withoutAges string // text without ages, which always change
-	revision    uint64 // number of the look in which it changed last
+	withoutAges string // text without the ages, which change constantly; used to detect changes
+	revision    uint64 // value of live.revision when the part last changed
 }
 
 func newLive(agent Agent) *live {
 	return &live{agent: agent, opened: make(chan struct{}, 1), watched: map[string]int{}, parts: map[string]part{}, changed: make(chan struct{})}
 }
 
-// run asks the agent while pages are open, until ctx is done.
+// run refreshes the data while pages are open, until ctx is done.
 func (l *live) run(ctx context.Context) {
 	changes, stop := l.agent.Watch()
 	defer stop()
@@ -95,8 +94,8 @@ func (l *live) openPages() (pages int, devices []string) {
 	return l.pages, slices.Collect(maps.Keys(l.watched))
 }
 
-// refresh asks the agent for all parts. With ask it also asks the other machines, which takes a
-// moment.
+// refresh fetches all parts from the agent. If askMembers is set, it also queries the other hosts, which
+// takes a moment.
 func (l *live) refresh(ctx context.Context, devices []string, askMembers bool) {
 	all := map[string]any{}
 	if askMembers {
@@ -122,7 +121,7 @@ func (l *live) refresh(ctx context.Context, devices []string, askMembers bool) {
 	for i, n := range nodes {
 		nodes[i].Heard = nil
 		nodes[i].Skew = nil
-		if n.Metered && n.Heard != nil { // in minutes, or the part would change at each look
+		if n.Metered && n.Heard != nil { // whole minutes, so that the part does not change at every refresh
 			nodes[i].Heard = new(client.Seconds(time.Duration(*n.Heard).Truncate(time.Minute)))
 		}
 	}
@@ -147,7 +146,7 @@ func withoutAdvice(events []client.Event) []client.Event {
 	return short
 }
 
-// longestRoundTrip returns that of the slowest machine that answers.
+// longestRoundTrip returns the round-trip time of the slowest online member.
 func longestRoundTrip(nodes []client.Node) (longest time.Duration) {
 	for _, n := range nodes {
 		if n.State == client.NodeAlive {
@@ -157,19 +156,19 @@ func longestRoundTrip(nodes []client.Node) (longest time.Duration) {
 	return longest
 }
 
-// devicePart is the start of the name of a part for the page of one device.
+// devicePart is the name prefix of the parts for device pages. The device's name follows it.
 const devicePart = "device "
 
 // devicePage is the part for the page of one device.
 type devicePage struct {
 	client.DeviceReport
-	// Access is that of the device's port in GET /v1/ports. It is nil for a device of another node, and for
-	// one that is unplugged.
+	// Access is the Access of the device's port, as GET /v1/ports returns it. It is nil if the device is
+	// unplugged or belongs to another host.
 	Access *client.PortAccess `json:"access,omitempty"`
 }
 
-// devicePage asks for the report on a device, and returns a devicePage or the error. A page names its device
-// as NAME@NODEID, since several nodes can have the same name.
+// devicePage fetches the report on a device, and returns a devicePage or a client.ErrorAnswer. A page
+// identifies its device as NAME@NODEID, since several hosts can have the same name.
 func (l *live) devicePage(ctx context.Context, device string, ask func(context.Context, string) (client.DeviceReport, error)) any {
 	report, err := ask(ctx, device)
 	if err != nil {
@@ -188,7 +187,7 @@ func (l *live) devicePage(ctx context.Context, device string, ask func(context.C
 	return page
 }
 
-// about is the part with data on the agent itself.
+// about is the part that describes the agent itself.
 type about struct {
 	Node      string            `json:"node"`
 	ID        identity.NodeID   `json:"id"`
@@ -204,7 +203,8 @@ type about struct {
 	Removable []identity.NodeID `json:"removable,omitempty"`
 }
 
-// attachment is what a page shows of an attachment of this node. It has no byte counts, which always change.
+// attachment is the data that a page shows for a local attachment. It omits byte counts, because they
+// change constantly.
 type attachment struct {
 	Device string      `json:"device"` // NAME, NAME@NODE or labels
 	Kind   client.Kind `json:"kind"`
@@ -213,7 +213,8 @@ type attachment struct {
 	Why    string      `json:"why,omitempty"` // why an ESPHome offer is not available
 }
 
-// attachments includes the ESPHome offers, but not their URLs, which contain the encryption key.
+// attachments converts attachments and ESPHome offers for the page. It omits the URLs of the offers, which
+// contain the encryption key.
 func attachments(all []client.Attachment, offers []client.ESPHomeDevice) []attachment {
 	shown := []attachment{}
 	for _, x := range all {
@@ -239,11 +240,11 @@ func (l *live) set(all map[string]any) {
 	for name, value := range all {
 		text, err := json.Marshal(value)
 		if err != nil {
-			continue // the types of the API can be encoded
+			continue // cannot happen: all API types can be encoded
 		}
 		text = bytes.Map(printableRune, text)
 		if device, is := strings.CutPrefix(name, devicePart); is && l.watched[device] == 0 {
-			continue // its page has been closed
+			continue // the device's page has been closed
 		}
 		if withoutAges := ages.ReplaceAllString(string(text), ""); withoutAges != l.parts[name].withoutAges {
 			l.parts[name] = part{text, withoutAges, l.revision}
@@ -256,7 +257,8 @@ func (l *live) set(all map[string]any) {
 	}
 }
 
-// addPage counts an open page, of a device, or of all with "". leave counts it as closed.
+// addPage registers an open page for a device, or for the overview if device is empty. Call leave when the
+// page closes.
 func (l *live) addPage(device string) (leave func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -280,8 +282,8 @@ func (l *live) addPage(device string) (leave func()) {
 	}
 }
 
-// writeChanges writes the parts that have changed since a look. It returns the number of the present
-// look, and a channel that is closed at the next change.
+// writeChanges writes the parts that have changed after revision since. It returns the current revision,
+// and a channel that is closed at the next change.
 func (l *live) writeChanges(to *bytes.Buffer, device string, since uint64) (now uint64, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -298,10 +300,10 @@ func (l *live) writeChanges(to *bytes.Buffer, device string, since uint64) (now 
 	return l.revision, l.changed
 }
 
-// maxDeviceName is the greatest length of NAME@NODE, in bytes.
+// maxDeviceName is the maximum length of NAME@NODE, in bytes.
 const maxDeviceName = 256
 
-// serve sends changed parts to a page, as server-sent events, until it is closed.
+// serve sends changed parts to a page as server-sent events, until the page is closed.
 func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	device := r.URL.Query().Get("device")
 	if len(device) > maxDeviceName {
@@ -314,7 +316,7 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	if device != "" { // at once, since the next look may be seconds away
+	if device != "" { // fetch the report now, since the next refresh may be seconds away
 		l.set(map[string]any{devicePart + device: l.devicePage(r.Context(), device, l.agent.Report)})
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
@@ -341,8 +343,8 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// printableRune replaces a character that a browser would not show, but obey, such as one that turns the
-// direction of text around.
+// printableRune replaces invisible control characters, such as those that reverse the direction of text in
+// a browser, with a question mark.
 func printableRune(r rune) rune {
 	if unicode.IsGraphic(r) {
 		return r

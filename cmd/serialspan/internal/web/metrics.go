@@ -15,13 +15,13 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// metrics answers in the text format of Prometheus. Only the series of collector.cluster grow
-// with the size of the cluster.
+// metrics returns a handler that serves the Prometheus text format. Only the series from collector.cluster
+// grow with the size of the cluster.
 func metrics(agent Agent) http.HandlerFunc {
 	all := prometheus.NewRegistry()
 	all.MustRegister(collector{agent}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return func(w http.ResponseWriter, r *http.Request) {
-		agent.FollowNodes(r.Context()) // so that it counts the same problems as status
+		agent.FollowNodes(r.Context()) // so that the metrics count the same problems as "serialspan status"
 		families, err := all.Gather()
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -30,13 +30,13 @@ func metrics(agent Agent) http.HandlerFunc {
 		w.Header().Set("Content-Type", string(expfmt.NewFormat(expfmt.TypeTextPlain)))
 		for _, family := range families {
 			if _, err := expfmt.MetricFamilyToText(w, family); err != nil {
-				return // the client has gone
+				return // the client has disconnected
 			}
 		}
 	}
 }
 
-// collector asks the agent and makes metrics of the answers.
+// collector converts the agent's state into metrics.
 type collector struct{ agent Agent }
 
 // Describe implements prometheus.Collector. It describes nothing, since the names of the counters
@@ -154,7 +154,7 @@ func flag(is bool) float64 {
 	return 0
 }
 
-// modbusMetrics sends the counts of each unit on this node's Modbus buses.
+// modbusMetrics sends the counts of each unit on this host's Modbus buses.
 func modbusMetrics(to chan<- prometheus.Metric, units []client.ModbusUnit, count counters) {
 	times := prometheus.NewDesc("serialspan_modbus_answer_seconds", "Time from sending a request to receiving the last byte of its response.", []string{"device", "unit"}, nil)
 	for _, u := range units {

@@ -10,8 +10,8 @@ import (
 //
 // The label is "member" because scrape configurations, including the chart's, often set "node" or "host".
 func (c collector) cluster(gauge gauges) {
-	// Devices shows those of an unresponsive host as away. It comes first, so that a host that fails
-	// between the two calls does not appear to be online without its devices.
+	// Devices reports the devices of an unresponsive host as away. Call it before Nodes, so that a host
+	// that fails between the two calls does not appear to be online without its devices.
 	devices := map[identity.NodeID][]client.Device{}
 	for _, d := range c.agent.Devices() {
 		devices[d.NodeID] = append(devices[d.NodeID], d)

@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	maxMonitors  = 16      // signed-in streams
-	maxUnacked   = 256_000 // bytes of a stream that the tab has not acknowledged
-	maxChunk     = 4096    // bytes from or to the device in one message
-	maxSignIn    = 1000    // bytes in a tab's first message
+	maxMonitors  = 16      // limit of signed-in streams
+	maxUnacked   = 256_000 // limit of bytes per stream that the tab has not acknowledged
+	maxChunk     = 4096    // limit of bytes from or to the device in one message
+	maxSignIn    = 1000    // limit of bytes in a tab's first message
 	tokenTimeout = 10 * time.Second
 	// Heartbeats are ordinary messages, because Home Assistant's Supervisor drops the payload of pings.
 	heartbeatInterval, heartbeatTimeout = 5 * time.Second, 20 * time.Second
@@ -38,8 +38,8 @@ type tabRequest struct {
 	History bool   `json:"history"` // first message: start with the device's history
 	Bytes   uint32 `json:"bytes"`   // ack: size of the events received since the previous ack
 	Shared  bool   `json:"shared"`  // open: the user has agreed to send alongside other programs
-	Data    []byte `json:"data"`    // write
-	Baud    uint32 `json:"baud"`    // baud
+	Data    []byte `json:"data"`    // write: the bytes to send
+	Baud    uint32 `json:"baud"`    // baud: the new baud rate
 }
 
 // tabMessage is a JSON message to a browser tab. It travels in a binary frame, whose size the tab can read.
@@ -48,8 +48,8 @@ type tabMessage struct {
 	// "released" for the port. Each open, write, break and baud also gets one response: "done", "failed" or "confirm".
 	Type string `json:"type"`
 	Text string `json:"text,omitempty"` // a reason, or an event as "serialspan monitor --hex" prints it
-	Kind string `json:"kind,omitempty"` // of an event
-	Data []byte `json:"data,omitempty"` // of an event
+	Kind string `json:"kind,omitempty"` // kind of an event
+	Data []byte `json:"data,omitempty"` // data of an event
 }
 
 // monitors serves the serial monitor: one WebSocket for each tab and device.
@@ -99,8 +99,8 @@ func (m *monitors) serve(w http.ResponseWriter, r *http.Request) {
 type tab struct {
 	conn    *websocket.Conn
 	workers sync.WaitGroup
-	unacked atomic.Int64  // bytes of events
-	acked   chan struct{} // capacity 1: unacked has dropped
+	unacked atomic.Int64  // bytes of events that the tab has not acknowledged
+	acked   chan struct{} // capacity 1; signals that unacked has decreased
 }
 
 // run serves a signed-in tab until it disconnects, stops responding or violates the protocol.
@@ -172,7 +172,7 @@ func (t *tab) sendHeartbeats(ctx context.Context) {
 // watch forwards the device's events. If the tab falls behind, the device's host drops events and reports a gap.
 func (t *tab) watch(ctx context.Context, s *sender, history bool) (err error) {
 	var monitor *client.Monitor
-	var start time.Duration // subtracted from all times, so that those of the history are negative
+	var start time.Duration // subtracted from all times, so that past events have negative times
 	if history {
 		start = session.MaxSince
 		monitor, err = s.control.OpenHistory(ctx, s.device, start)

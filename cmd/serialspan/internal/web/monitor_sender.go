@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	inputTimeout  = 5 * time.Minute       // an idle tab releases the device
-	stateInterval = 50 * time.Millisecond // between checks that an open port is still connected
+	inputTimeout  = 5 * time.Minute       // an idle tab releases the device after this time
+	stateInterval = 50 * time.Millisecond // how often hold checks that the port is still connected
 	breakLength   = 250 * time.Millisecond
 )
 
@@ -41,7 +41,7 @@ type sender struct {
 	device string // NAME@NODEID
 
 	busy atomic.Bool              // a request is running
-	port atomic.Pointer[heldPort] // nil: the tab only watches
+	port atomic.Pointer[heldPort] // nil while the tab only watches
 }
 
 // heldPort is a port that is open for sending. It never reconnects.
@@ -50,7 +50,7 @@ type heldPort struct {
 	release  context.CancelCauseFunc
 	idle     *time.Timer
 	mayShare bool    // the user has agreed to send alongside other programs
-	checked  *string // the other users when checkAlone last passed; nil: it has not run
+	checked  *string // the device's other users when checkAlone last passed; nil if it has not passed yet
 }
 
 // start runs a request in the background, and sends its response.
@@ -72,7 +72,7 @@ func (s *sender) start(ctx context.Context, request tabRequest) {
 }
 
 func (s *sender) do(ctx context.Context, request tabRequest) error {
-	if err := s.checkDevice(); err != nil { // every time, since a reload can change the result
+	if err := s.checkDevice(); err != nil { // check every time, since a configuration reload can change the result
 		s.release(err)
 		return err
 	}
@@ -115,7 +115,7 @@ func (s *sender) checkDevice() error {
 		return errors.New("this device is no longer published")
 	}
 	namesOurs := func(name string) bool {
-		found, _ := s.agent.Resolve(name) // fails for an ambiguous name, so compare that too
+		found, _ := s.agent.Resolve(name) // Resolve fails for an ambiguous name, so also compare the name itself
 		return isOurs(found.Device) || name == devices[i].Name
 	}
 	assistsOurs := func(a client.Attachment) bool { return a.Assist != "" && namesOurs(a.Device) }
@@ -133,7 +133,8 @@ func (s *sender) checkDevice() error {
 	return nil
 }
 
-// checkAlone returns errShared if the user must confirm first. It asks the device's host, since the registry can lag.
+// checkAlone returns errShared if another program can write to the device and the user must confirm first.
+// It asks the device's owner, since the registry can be out of date.
 func (s *sender) checkAlone(ctx context.Context, port *heldPort) error {
 	users := port.Status().Users
 	if port.mayShare || (port.checked != nil && *port.checked == users) {
@@ -204,7 +205,7 @@ func (s *sender) release(reason error) {
 	}
 }
 
-// explain words an error for the page, without advice that needs a shell. It returns "" for nil.
+// explain formats an error for the web UI, without advice that requires a shell. It returns "" for nil.
 func (s *sender) explain(err error) string {
 	if err == nil {
 		return ""

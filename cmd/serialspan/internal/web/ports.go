@@ -15,10 +15,11 @@ type unpublishedPort struct {
 	User string `json:"user,omitempty"`
 	Why  string `json:"why"`
 	Next string `json:"next,omitempty"`
-	Rule string `json:"rule,omitempty"` // publishes the port; empty if no rule would
+	Rule string `json:"rule,omitempty"` // rule that would publish the port; empty if no rule would
 }
 
-// unpublishedPorts leaves out placeholders without hardware, of which a host may have dozens.
+// unpublishedPorts lists this host's unpublished ports. It omits placeholders without hardware, of which a
+// host may have dozens.
 func (l *live) unpublishedPorts(status client.Status) []unpublishedPort {
 	isWithheld := slices.ContainsFunc(status.ProblemDetails, func(p client.Problem) bool { return p.Code == problem.IdentityOtherBoard })
 	ports, all := l.agent.Ports(), []unpublishedPort{}
@@ -38,11 +39,11 @@ func (l *live) unpublishedPorts(status client.Status) []unpublishedPort {
 	return all
 }
 
-// ruleFor returns a rule that matches p and no other of ports.
+// ruleFor returns a rule that matches p and no other port in ports.
 func (l *live) ruleFor(p client.SerialPort, ports []client.SerialPort) string {
 	hasTwin := slices.ContainsFunc(ports, func(o client.SerialPort) bool { return o.Path != p.Path && o.Hardware.IsSameStick(p.Hardware) })
 	match := profile.MatchOf(p.Candidate, hasTwin || !p.Hardware.HasOwnSerial()).YAML()
-	if l.isApp { // its options take the match as a string
+	if l.isApp { // the options of the Home Assistant app expect the match as a string
 		match = "'" + strings.ReplaceAll(match, "'", "''") + "'"
 	}
 	return "- {match: " + match + "}"

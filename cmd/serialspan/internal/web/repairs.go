@@ -117,8 +117,8 @@ func (r repairs) removeNode(ctx context.Context, target repairTarget) (repairRes
 	return r.record(removal.Node, "", fmt.Sprintf("removed the host %s (%s)", cmp.Or(removal.Node, "without a name"), removal.ID.Short()), removal.Notes...), nil
 }
 
-// hosts returns the members, and the hosts that the agent knows only from their devices, which have no name.
-// That is how a reinstalled host knows its old identity.
+// hosts returns the members, followed by nameless entries for the hosts that the agent knows only from
+// their devices. A reinstalled host knows its old identity only in that way.
 func hosts(agent Agent) []client.Node {
 	nodes := agent.Nodes()
 	isHubDown := slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Uncertain })
@@ -132,7 +132,7 @@ func hosts(agent Agent) []client.Node {
 	return nodes
 }
 
-// removable returns those of nodes that the web UI may remove.
+// removable returns the IDs of the hosts in nodes that the web UI may remove.
 func removable(agent Agent, nodes []client.Node) (all []identity.NodeID) {
 	if agent.IsStarting() { // every member still looks offline
 		return nil

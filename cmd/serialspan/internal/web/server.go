@@ -18,7 +18,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Agent provides the data. Its methods may be called by several goroutines.
+// Agent provides the data for the web UI and the metrics. Its methods must be safe for concurrent use.
 type Agent interface {
 	Status() client.Status
 	Nodes() []client.Node
@@ -28,35 +28,37 @@ type Agent interface {
 	ESPHome() client.ESPHomeAnswer
 	Resolve(name string) (client.Resolution, error)
 	DeviceReports
-	// Timeline is Report with all events. It always asks the owner, even a metered one.
+	// Timeline is like Report, but returns all events. It always asks the owner, even over a metered link.
 	Timeline(ctx context.Context, device string) (client.DeviceReport, error)
-	// FollowNodes pings the other nodes, for less than two seconds. It sends nothing over a metered line.
+	// FollowNodes pings the other members, which takes less than two seconds. It sends nothing over a
+	// metered link.
 	FollowNodes(ctx context.Context)
-	// Events returns the events after the one with this number; 0: all.
+	// Events returns the events whose number is greater than after. With 0 it returns all events.
 	Events(after uint64) []client.Event
-	// Watch returns a channel that signals when a result of the methods above may have changed, and
-	// a function that ends it.
+	// Watch returns a channel that signals when the result of a method above may have changed, and a
+	// function that ends the watch.
 	Watch() (changes <-chan struct{}, stop func())
-	// Ready returns why the agent cannot be used yet, nil if it can.
+	// Ready returns nil if the agent can be used, and otherwise the reason why it cannot.
 	Ready() error
 	IsStarting() bool
 	// FormerIdentity returns the identity that this host can take back after a restore; zero if there is none.
 	FormerIdentity() identity.NodeID
-	// IsHeardByPeers asks the other members whether they can reach a node.
+	// IsHeardByPeers asks the other members whether they can reach a host.
 	IsHeardByPeers(ctx context.Context, node identity.NodeID) bool
-	// RecordRepair adds an event about a node, or about one of its devices.
+	// RecordRepair adds an event about a host, or about one of its devices.
 	RecordRepair(node, device, text string)
 }
 
 // DeviceReports is the part of an Agent that reports on devices.
 type DeviceReports interface {
-	// Traffic returns the byte counts of this node's devices, by name.
+	// Traffic returns the byte counts of this host's devices, by name.
 	Traffic() map[string]client.Traffic
 	// Report returns the owner's report on a device, NAME or NAME@NODE.
 	Report(ctx context.Context, device string) (client.DeviceReport, error)
-	// FollowReport is Report for a page that stays open. A metered owner's report may be old.
+	// FollowReport is the variant of Report for a page that stays open. For a metered owner, it may return
+	// an old report.
 	FollowReport(ctx context.Context, device string) (client.DeviceReport, error)
-	// Reports asks all nodes about their devices. Metered nodes and those that do not answer are missing in it.
+	// Reports asks all owners about their devices. The result omits metered owners and those that do not respond.
 	Reports(ctx context.Context) map[identity.NodeID][]client.DeviceReport
 }
 
@@ -73,24 +75,25 @@ type Config struct {
 	AdminToken, ControlSocket string
 	// Proxies are addresses whose requests need no token. Default: none.
 	Proxies []netip.Addr
-	// Hosts are the names of this machine. IP addresses and localhost are always accepted.
+	// Hosts lists the names of this host that a request's Host header may contain. IP addresses and
+	// localhost are always accepted.
 	Hosts []string
 	// IsApp says that the agent is the Home Assistant app.
 	IsApp bool
-	// OnListening is called with the address when requests are accepted; default nothing.
+	// OnListening, if set, is called with the listen address once the server accepts requests.
 	OnListening func(net.Addr)
-	// Logger. Default: discard.
+	// Logger receives the HTTP server's errors at debug level. If it is nil, nothing is logged.
 	Logger *slog.Logger
 }
 
 const (
-	headerTimeout   = 10 * time.Second // for the client to send its request
-	responseTimeout = 30 * time.Second // for the client to read the answer
+	headerTimeout   = 10 * time.Second // time for the client to send its request
+	responseTimeout = 30 * time.Second // time for the client to read the response
 	idleTimeout     = 2 * time.Minute
-	shutdownTimeout = time.Second // for unfinished answers when the server stops
+	shutdownTimeout = time.Second // time for requests in progress when the server stops
 )
 
-// Run serves until ctx ends, and returns nil then.
+// Run serves HTTP until ctx ends, and then returns nil.
 func Run(ctx context.Context, config Config) error {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	listener, err := net.Listen("tcp", config.Listen)
@@ -126,8 +129,8 @@ func Run(ctx context.Context, config Config) error {
 //go:embed page
 var page embed.FS
 
-// files are the files of the page, with their types. http.FileServerFS would look up the types on
-// the machine, where they may be missing.
+// files maps the files of the web UI to their MIME types. http.FileServerFS would look up the types on the
+// host, where they may be missing.
 var files = map[string]string{
 	"admin.js": "text/javascript", "repairs.js": "text/javascript", "host_report.js": "text/javascript",
 	"index.html": "text/html", "page.js": "text/javascript", "style.css": "text/css", "icon.svg": "image/svg+xml",
@@ -156,8 +159,8 @@ func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.Serve
 	return mux
 }
 
-// probe answers /livez and /readyz. It calls methods of the agent first, so that it doesn't answer
-// if the agent hangs.
+// probe serves /livez and /readyz. It calls methods of the agent first, so that it does not respond if the
+// agent hangs.
 func (c *Config) probe(w http.ResponseWriter, r *http.Request) {
 	c.Agent.Nodes()
 	c.Agent.Traffic()

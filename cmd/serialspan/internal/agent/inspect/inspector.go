@@ -24,7 +24,7 @@ import (
 // Protocol takes an empty JSON object, and returns a response. Releases up to 0.5.0 lack it.
 const Protocol = cluster.InspectProtocol
 
-// timeout leaves time for the ports of a large site on a low-bandwidth link.
+// timeout is long enough to transfer the port list of a large site over a low-bandwidth link.
 const timeout = 2 * cluster.RequestTimeout
 
 // Inspector implements control.Inspector. It is safe for concurrent use.
@@ -33,7 +33,7 @@ type Inspector struct {
 	cluster  *cluster.Cluster
 	owner    *owner.Owner
 	problems *problems.List
-	rate     metered.Allowance // of responses to each admin
+	rate     metered.Allowance // limits the rate of responses to each admin
 }
 
 // New returns an Inspector for the parts of an agent.

@@ -26,7 +26,7 @@ func findings(all []problem.Problem) (found []finding) {
 			}
 		case problem.AgentHTTP: // a token may have been pasted in place of its file's name
 			p.Cause, p.Next = "the web UI or its sign-in could not start", seeStatus
-		case problem.ModbusMisfit: // it quotes the device's data, which allow may deny to an admin
+		case problem.ModbusMisfit: // the problem quotes the device's data, which the allow list may deny to an admin
 			p.Cause, p.Next = "a response did not match its request, and was discarded", seeStatus
 		}
 		found = append(found, finding{

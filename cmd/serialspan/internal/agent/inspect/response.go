@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-const maxItems = 256 // in each list of a response
+const maxItems = 256 // limit for each list in a response
 
 // response is the wire format. An error is only a code, so that the asking host writes the advice.
 type response struct {

@@ -10,17 +10,18 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// Allowance is a token bucket for each member: Burst questions at once, and then one in each
-// interval. Set both fields before the first use. It is safe for concurrent use.
+// Allowance limits the rate of requests with one token bucket per member. It allows a burst of Burst
+// requests, and after that one request per interval Every. Set both fields before the first use. It is
+// safe for concurrent use.
 type Allowance struct {
 	Burst int
 	Every time.Duration
 
 	mu     sync.Mutex
-	fullAt map[identity.NodeID]time.Time // when the member's bucket is full again
+	fullAt map[identity.NodeID]time.Time // when each member's bucket will be full again
 }
 
-// Take reports whether the member may be asked now, and counts the question if so.
+// Take reports whether a request for the member is allowed now. If so, it uses up one token.
 func (a *Allowance) Take(id identity.NodeID) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -40,15 +41,16 @@ func (a *Allowance) Take(id identity.NodeID) bool {
 	return true
 }
 
-// Refill gives a member its whole burst again.
+// Refill fills the member's bucket completely.
 func (a *Allowance) Refill(id identity.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.fullAt, id)
 }
 
-// BudgetProblems reports that a node's traffic of the last day exceeds a budget in bytes; 0 is none.
-// In the first day only the bytes since the start count: their extrapolation begins far too high.
+// BudgetProblems returns a problem if this host's traffic in the last day exceeds budget, in bytes. A
+// budget of 0 means no limit. During the first day, only the bytes since startup count, because the
+// extrapolated value starts far too high.
 func BudgetProblems(t mesh.Traffic, budget uint64) []problem.Problem {
 	used := min(t.PerDay, t.Sent+t.Received)
 	if budget == 0 || used <= budget {

@@ -1,11 +1,11 @@
-// Package metered keeps an agent from spending the bytes of a line that is paid by the byte, unless a
-// person or a program's data asks for it. A member counts as metered if its line or this node's is.
+// Package metered keeps an agent from causing traffic on a metered link, unless a user's action or a
+// program's data requires it. A member counts as metered if its link or this host's link is metered.
 //
-//	allowance.go   how often a member may be asked, and the problem of an exceeded mesh.metered_budget
+//	allowance.go   the rate limit for requests to a member, and the problem for an exceeded mesh.metered_budget
 //	long_waits.go  how often an attachment with "hangup: never" may try to reach its device
-//	reports.go     the last report on each device whose page is open
-//	refusals.go    an owner's refusal, repeated here for a program that tries again
+//	reports.go     a cache of the last report on each device whose page is open
+//	refusals.go    a cache of owners' refusals, for programs that keep retrying
 //
-// Packages reachability and esphome have their own rules for such members, and package mesh has those for
-// pings and gossip. This package starts no goroutine.
+// Packages reachability and esphome have their own rules for metered members, and package mesh has the
+// rules for pings and gossip. This package starts no goroutines.
 package metered

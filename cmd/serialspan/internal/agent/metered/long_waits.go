@@ -9,8 +9,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// A long wait makes longWaitBurst attempts at full speed, and then few: each starts a search for a path, which
-// lasts a minute. Pings are for an owner that is marked offline. It announces its return, so they are rarely needed.
+// During a long wait, the first longWaitBurst attempts are not delayed. Later attempts are rare, because
+// each starts a path search that lasts a minute. Pings apply to an owner that is marked offline. They are
+// rarely needed, because the owner announces its return.
 const (
 	longWaitBurst     = 30
 	longWaitDialEvery = 10 * time.Minute
@@ -20,15 +21,15 @@ const (
 // ErrLongWaitPaused is the result of an attempt that LongWaits did not allow.
 var ErrLongWaitPaused = errors.New("the link is metered, so the next attempt follows within 10 minutes")
 
-// LongWaits limits the traffic of attachments with "hangup: never", which may try to reach an owner for months.
-// Pings and dials are counted separately, so that an owner which comes back online is dialled at once.
-// It is safe for concurrent use.
+// LongWaits limits the traffic of attachments with "hangup: never", which may try to reach an owner for
+// months. It counts pings and dials separately, so that an owner that comes back online is dialled
+// immediately. It is safe for concurrent use.
 type LongWaits struct {
 	isMetered    func(identity.NodeID) bool
 	pings, dials Allowance
 }
 
-// NewLongWaits returns LongWaits whose allowances are unused.
+// NewLongWaits returns a LongWaits with full allowances.
 func NewLongWaits(isMetered func(identity.NodeID) bool) *LongWaits {
 	return &LongWaits{
 		isMetered: isMetered,
@@ -37,17 +38,19 @@ func NewLongWaits(isMetered func(identity.NodeID) bool) *LongWaits {
 	}
 }
 
-// MayPing reports whether the attempt of ctx may check that an owner is online, and counts the ping if so.
+// MayPing reports whether the attempt that ctx belongs to may ping the owner. If so, it counts the ping.
 func (w *LongWaits) MayPing(ctx context.Context, owner identity.NodeID) bool {
 	return !w.limits(ctx, owner) || w.pings.Take(owner)
 }
 
-// MayDial reports whether the attempt of ctx may open a stream to an owner, and counts the dial if so.
+// MayDial reports whether the attempt that ctx belongs to may open a stream to the owner. If so, it counts
+// the dial.
 func (w *LongWaits) MayDial(ctx context.Context, owner identity.NodeID) bool {
 	return !w.limits(ctx, owner) || w.dials.Take(owner)
 }
 
-// Reached notes that a dial has worked, so that all attachments of that owner may try again.
+// Reached records a successful dial. It refills the owner's allowances, so that all attachments of that
+// owner may try again.
 func (w *LongWaits) Reached(owner identity.NodeID) {
 	w.pings.Refill(owner)
 	w.dials.Refill(owner)

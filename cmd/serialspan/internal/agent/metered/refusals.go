@@ -13,42 +13,45 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// A refusal is repeated for half as long as the owner has been giving it, up to these times.
+// A cached refusal is valid for half as long as the owner has kept refusing, up to these limits.
 const (
-	// maxRefusedPause applies if the rule refuses this node. The owner says when its rules change.
+	// maxRefusedPause applies if the device's rule denies this host access. It can be long, because the
+	// owner notifies this host when its rules change.
 	maxRefusedPause = 30 * time.Minute
-	// maxPause applies to other causes. The registry shows the end of most, but not of all.
-	// It is shorter than session.PlaceKept.
+	// maxPause applies to all other causes. The registry shows when most of them end, but not all.
+	// maxPause is shorter than session.PlaceKept, so that a waiting host keeps its place in the queue.
 	maxPause = 10 * time.Minute
 )
 
-// minQueuedTime is how long an owner must have kept an OPEN before "busy" to count as having queued it. With
-// busy: wait each release keeps it for 3 s. Such a program must go on asking, unless the owner keeps its place.
+// minQueuedTime is how long an owner must hold an OPEN before it responds "busy" for the OPEN to count as
+// queued. With "busy: wait", owners of all versions hold it for 3 s. A queued program must keep asking the
+// owner, unless the owner reserves its place in the queue.
 const minQueuedTime = 2 * time.Second
 
-// maxRefusals bounds the kept refusals: a local program chooses the fields of its OPEN.
+// maxRefusals limits the size of the cache. A local program chooses the fields of its OPEN, so it could
+// otherwise add entries without limit.
 const maxRefusals = 256
 
 // RefusalsConfig has the arguments of NewRefusals. Both are required.
 type RefusalsConfig struct {
 	// Dial opens a session stream to an owner.
 	Dial func(ctx context.Context, owner identity.NodeID) (net.Conn, error)
-	// Entry returns the registry's entry of a device, the zero value if there is none.
+	// Entry returns the registry entry of a device, or the zero value if there is none.
 	Entry func(owner identity.NodeID, device string) registry.Status
 }
 
-// Refusals answers a program that tries again and again with the owner's last refusal, so that
-// the attempt costs no traffic. The owner is asked again when the device's entry in the registry changes,
-// after Forget, and after a pause that grows. It is safe for concurrent use.
+// Refusals caches the refusals of metered owners. A program that keeps retrying gets the cached refusal,
+// so its attempts cause no traffic. The owner is asked again when the device's registry entry changes,
+// after Forget, and after a pause that grows over time. Refusals is safe for concurrent use.
 type Refusals struct {
 	config RefusalsConfig
 
 	mu     sync.Mutex
 	cached map[request]refusal
-	open   map[session.ID]bool // sessions that an owner has accepted, until their stream closes
+	open   map[session.ID]bool // sessions that an owner has accepted and whose streams are still open
 }
 
-// request has the fields of an OPEN on which the owner's answer depends.
+// request holds the fields of an OPEN on which the owner's response depends.
 type request struct {
 	owner                     identity.NodeID
 	device, kind, claim, line string
@@ -62,11 +65,11 @@ func requestOf(owner identity.NodeID, o session.Open) request {
 
 type refusal struct {
 	reason      session.CloseError
-	version     registry.Version // of the device's entry when the owner was last asked
-	first, last time.Time        // when the owner gave it
+	version     registry.Version // version of the device's registry entry when the owner was last asked
+	first, last time.Time        // when the owner first and last sent this refusal
 }
 
-// isValid reports whether the refusal may still be repeated.
+// isValid reports whether the cached refusal may still be used.
 func (r refusal) isValid() bool {
 	limit := maxPause
 	if r.reason.Code == session.CodeRefused {
@@ -75,13 +78,14 @@ func (r refusal) isValid() bool {
 	return time.Since(r.last) < min(r.last.Sub(r.first)/2, limit)
 }
 
-// NewRefusals returns Refusals that has none.
+// NewRefusals returns an empty cache.
 func NewRefusals(config RefusalsConfig) *Refusals {
 	return &Refusals{config: config, cached: map[request]refusal{}, open: map[session.ID]bool{}}
 }
 
-// Dial opens a session stream to a metered owner. While that owner refuses anything, the stream
-// reaches it only when the OPEN has been written, and only if no refusal fits that OPEN.
+// Dial opens a session stream to a metered owner. If a valid refusal from that owner is cached, Dial
+// delays the connection until the OPEN is written. The stream then connects only if no cached refusal
+// matches the OPEN.
 func (r *Refusals) Dial(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
 	s := newStream(r, owner)
 	if r.Refuses(owner) {
@@ -101,7 +105,7 @@ func (r *Refusals) Forget(owner identity.NodeID) {
 	maps.DeleteFunc(r.cached, func(q request, _ refusal) bool { return q.owner == owner })
 }
 
-// Refuses reports whether a refusal of the owner is being repeated.
+// Refuses reports whether the cache holds a valid refusal from the owner.
 func (r *Refusals) Refuses(owner identity.NodeID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -113,8 +117,9 @@ func (r *Refusals) Refuses(owner identity.NodeID) bool {
 	return false
 }
 
-// find returns the refusal to repeat for a request, given the device's present entry. A program that
-// replaces its own session gets none: another program's refusal may be due to that very session.
+// find returns the cached refusal for a request, given the device's current registry entry. It returns
+// none for a program that replaces its own open session, because that session may be the reason why
+// another program was refused.
 func (r *Refusals) find(q request, entry registry.Status, replaces []session.ID) (reason session.CloseError, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -127,8 +132,9 @@ func (r *Refusals) find(q request, entry registry.Status, replaces []session.ID)
 	return cached.reason, ok && cached.isValid() && isDeviceUnchanged
 }
 
-// accepted notes that a session holds a device, and returns the function to call when its stream closes.
-// That ends the device's refusals, since the registry shows only later that it is free.
+// accepted records that a session holds a device, and returns a function to call when its stream closes.
+// That function drops the device's cached refusals, because the registry will show only later that the
+// device is free.
 func (r *Refusals) accepted(owner identity.NodeID, o session.Open) (closed func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -141,17 +147,17 @@ func (r *Refusals) accepted(owner identity.NodeID, o session.Open) (closed func(
 	}
 }
 
-// lastingCodes are the refusals whose cause does not depend on the single attempt.
+// lastingCodes lists the refusals that an immediate retry would also get.
 var lastingCodes = []session.Code{session.CodeRefused, session.CodeBusy, session.CodeOccupied, session.CodeGone, session.CodeFull}
 
-// recordResponse notes the owner's answer to a request. version is that of the device's entry before it was asked,
-// and took is how long the owner kept the request.
+// recordResponse updates the cache with the owner's response to a request. version is the version of the
+// device's registry entry before the request was sent. waited is how long the owner held the request.
 func (r *Refusals) recordResponse(q request, version registry.Version, response session.Frame, waited time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var reason *session.CloseError
 	if response.Type == session.TypeClose {
-		reason, _ = session.ParseClose(response.Payload) // the consumer reports a wrong one
+		reason, _ = session.ParseClose(response.Payload) // the consumer reports a malformed CLOSE
 	}
 	if !isCacheable(reason, waited) {
 		delete(r.cached, q)
@@ -179,14 +185,14 @@ func isCacheable(reason *session.CloseError, waited time.Duration) bool {
 	return !wasQueued || reason.KeepsPlace
 }
 
-// Refused has the members whose OPEN this node has refused since its rules last changed. The zero
-// value has none. It is safe for concurrent use.
+// Refused is the set of members whose OPEN this host has refused since its rules last changed. The zero
+// value is an empty set. It is safe for concurrent use.
 type Refused struct {
 	mu      sync.Mutex
 	members map[identity.NodeID]bool
 }
 
-// Add notes that a member's session ended with a code, if that is a refusal which the member may repeat.
+// Add adds a member whose session ended with code, if code is a refusal that the member may cache.
 func (r *Refused) Add(member identity.NodeID, code session.Code) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -198,7 +204,7 @@ func (r *Refused) Add(member identity.NodeID, code session.Code) {
 	}
 }
 
-// Take returns the members, and forgets them.
+// Take returns the members and empties the set.
 func (r *Refused) Take() []identity.NodeID {
 	r.mu.Lock()
 	defer r.mu.Unlock()

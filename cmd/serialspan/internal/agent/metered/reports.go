@@ -11,22 +11,25 @@ import (
 )
 
 const (
-	// reportEvery is how often an open page asks a metered owner. A report costs up to 20 kB, with the
-	// handshakes of its connection.
+	// reportEvery is how often an open page requests a report from a metered owner. A report costs up to
+	// 20 kB, including the handshakes of its connection.
 	reportEvery = time.Hour
-	// reportBurst is how many reports an owner is asked for in a row, as when a person reloads a page.
+	// reportBurst is how many reports may be requested from an owner in quick succession, as when a user
+	// reloads a page.
 	reportBurst = 10
-	// retryPause is the time after an owner gave no report. The first question may only have woken its line.
+	// retryPause is the delay after an owner failed to report. A retry is worthwhile, because the first
+	// request may only have woken the owner's link.
 	retryPause = 20 * time.Second
 	// ageStep is the precision of a report's age. A page gets the report again whenever its age changes.
 	ageStep = 10 * time.Second
 )
 
-// Reports has the last report on each device of a metered owner. It is safe for concurrent use.
+// Reports caches the last report on each device of a metered owner. It is safe for concurrent use.
 type Reports struct {
 	allowance Allowance
 
-	// lock guards last. It holds a token while an owner is asked, so that two pages make one question.
+	// lock is a mutex that guards last. It stays locked during a request to an owner, so that two pages
+	// cause only one request.
 	lock chan struct{}
 	last map[deviceKey]cachedReport
 }
@@ -39,11 +42,11 @@ type deviceKey struct {
 type cachedReport struct {
 	client.DeviceReport
 	fetchedAt, shownAt time.Time
-	failedAt           time.Time      // when the owner last gave no report
-	state              registry.State // of the device when it was asked
+	failedAt           time.Time      // when the owner last failed to report
+	state              registry.State // state of the device when the report was fetched
 }
 
-// NewReports returns Reports that has none.
+// NewReports returns an empty cache.
 func NewReports() *Reports {
 	return &Reports{allowance: Allowance{Burst: reportBurst, Every: reportEvery}, lock: make(chan struct{}, 1), last: map[deviceKey]cachedReport{}}
 }
@@ -51,14 +54,15 @@ func NewReports() *Reports {
 // Ask gets a report from a device's owner.
 type Ask func(context.Context) (client.DeviceReport, error)
 
-// Open returns the report for a page that a person has just opened. It is new, unless the owner has
-// been asked too often.
+// Open returns the report for a page that a user has just opened. It fetches a new report, unless the
+// owner has been asked too often.
 func (r *Reports) Open(ctx context.Context, device registry.Status, ask Ask) (client.DeviceReport, error) {
 	return r.get(ctx, device, ask, time.Second)
 }
 
-// Follow returns the report for a page that stays open. It is the last one, unless that is old or
-// the device's state has changed. The last report also stays while the owner gives no new one.
+// Follow returns the report for a page that stays open. It uses the cached report, unless that is old or
+// the device's state has changed. It also returns the cached report while the owner fails to send a new
+// one.
 func (r *Reports) Follow(ctx context.Context, device registry.Status, ask Ask) (client.DeviceReport, error) {
 	return r.get(ctx, device, ask, reportEvery)
 }

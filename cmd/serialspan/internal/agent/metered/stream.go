@@ -12,28 +12,28 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// stream is a session stream of Refusals.Dial. Its first Write has the whole OPEN, and comes before
-// the first Read. Close and the deadlines may be used at any time.
+// stream is the session stream that Refusals.Dial returns. The first Write must contain the complete OPEN,
+// and must precede the first Read. Close and the deadline methods may be called at any time.
 type stream struct {
 	refusals *Refusals
 	owner    identity.NodeID
-	ctx      context.Context // ends with Close
+	ctx      context.Context // cancelled by Close
 	cancel   context.CancelFunc
 
-	// The first Write sets these.
+	// The first Write sets these fields.
 	opening       sync.Once
 	openErr       error
-	cachedRefusal *bytes.Reader // the refusal that answers the OPEN; nil: the owner answers
-	request       *session.Open // nil: the answer is not to be noted, or has been
+	cachedRefusal *bytes.Reader // cached CLOSE frame that Read returns; nil if the OPEN goes to the owner
+	request       *session.Open // the OPEN whose response must still be recorded, or nil
 	version       registry.Version
-	sentAt        time.Time // when the OPEN left
+	sentAt        time.Time // when the OPEN was sent
 
-	response []byte // the start of the owner's first frame
+	response []byte // the part of the owner's first frame that has arrived so far
 
 	mu                          sync.Mutex
-	conn                        net.Conn // nil: not dialled
+	conn                        net.Conn // connection to the owner; nil until it is dialled
 	readDeadline, writeDeadline time.Time
-	onClose                     func() // of Refusals.accepted; nil: no ACCEPT came
+	onClose                     func() // result of Refusals.accepted; nil if no ACCEPT has arrived
 }
 
 func newStream(r *Refusals, owner identity.NodeID) *stream {
@@ -42,7 +42,7 @@ func newStream(r *Refusals, owner identity.NodeID) *stream {
 	return s
 }
 
-// dialled returns the stream to the owner, nil if there is none.
+// dialled returns the connection to the owner, or nil if there is none.
 func (s *stream) dialled() net.Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,18 +61,19 @@ func (s *stream) dial(ctx context.Context) error {
 		return net.ErrClosed
 	}
 	s.conn = conn
-	// Read and Write report a broken stream
+	// Errors can be ignored here, because Read and Write report a broken stream.
 	_ = conn.SetReadDeadline(s.readDeadline)
 	_ = conn.SetWriteDeadline(s.writeDeadline)
 	return nil
 }
 
-// lateDialTimeout bounds a dial in Write. The caller of Refusals.Dial may have no deadline for that.
+// lateDialTimeout limits a dial that was delayed until Write. The caller of Refusals.Dial may not have set
+// a deadline for it.
 const lateDialTimeout = 20 * time.Second
 
-// open decides who answers the OPEN in p.
+// open handles the OPEN in p. It either selects a cached refusal or connects to the owner.
 func (s *stream) open(p []byte) {
-	frame, size, _ := session.Decode(p) // the owner refuses a wrong one
+	frame, size, _ := session.Decode(p) // the owner will reject a malformed frame
 	if size > 0 && frame.Type == session.TypeOpen {
 		if o, err := session.ParseOpen(frame.Payload); err == nil {
 			entry := s.refusals.config.Entry(s.owner, o.Device)
@@ -118,7 +119,8 @@ func (s *stream) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// collectResponse collects the owner's first frame. session.Decode bounds its size.
+// collectResponse buffers the owner's first frame, and records it once it is complete. session.Decode
+// limits the frame's size.
 func (s *stream) collectResponse(p []byte) {
 	s.response = append(s.response, p...)
 	frame, size, err := session.Decode(s.response)
@@ -180,7 +182,7 @@ func (s *stream) SetWriteDeadline(t time.Time) error {
 	return s.conn.SetWriteDeadline(t)
 }
 
-// RoundTrip is that of the stream to the owner; 0: not known.
+// RoundTrip returns the round-trip time of the connection to the owner, or 0 if it is unknown.
 func (s *stream) RoundTrip() time.Duration {
 	if conn, ok := s.dialled().(interface{ RoundTrip() time.Duration }); ok {
 		return conn.RoundTrip()
@@ -188,7 +190,8 @@ func (s *stream) RoundTrip() time.Duration {
 	return 0
 }
 
-// Gap is that of the stream to the owner; 0: its line is free, or there is none.
+// Gap returns how far apart small writes to the owner should be. It returns 0 if the link is not
+// congested, or if there is no connection.
 func (s *stream) Gap() time.Duration {
 	if conn, ok := s.dialled().(interface{ Gap() time.Duration }); ok {
 		return conn.Gap()
@@ -196,16 +199,17 @@ func (s *stream) Gap() time.Duration {
 	return 0
 }
 
-// IsCongested is that of the mesh's stream, and false before the dial.
+// IsCongested reports whether the link to the owner is congested. It returns false before the dial.
 func (s *stream) IsCongested(within time.Duration) bool {
 	conn, ok := s.dialled().(interface{ IsCongested(time.Duration) bool })
 	return ok && conn.IsCongested(within)
 }
 
-// IsMetered is true, as for the stream to the owner.
+// IsMetered returns true, because this type is only used for metered owners.
 func (s *stream) IsMetered() bool { return true }
 
-// The addresses are those of the stream to the owner, and empty without one.
+// LocalAddr and RemoteAddr return the addresses of the connection to the owner, or empty addresses if
+// there is no connection.
 
 func (s *stream) LocalAddr() net.Addr {
 	if conn := s.dialled(); conn != nil {

@@ -15,20 +15,21 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// reportRequest is the request of cluster.ReportProtocol. The answer is a list of client.DeviceReport.
+// reportRequest is the request of cluster.ReportProtocol. The response is a list of client.DeviceReport.
 type reportRequest struct {
-	// Device is the name under which the node publishes it. Empty: all devices, without events.
-	// reachability.OutdatedMembers sends "@", which no device has.
+	// Device is the name under which the owner publishes the device. If it is empty, the owner reports on
+	// all its devices, without events. reachability.OutdatedMembers sends "@", which matches no device.
 	Device string `json:"device"`
-	// Timeline is the number of events wanted, about the device and the owner's agent. The answer then also has the
-	// device's Day. 0 asks only for the device's last events. Releases up to 0.2.0 neither send nor read it.
+	// Timeline is the requested number of events about the device and the owner's agent. If it is set, the
+	// response also includes the device's Day. With 0, only the device's latest events are returned.
+	// Releases up to 0.2.0 neither send nor read this field.
 	Timeline int `json:"story,omitempty"`
 }
 
-// maxReports is how many devices are in an answer at most, and how many nodes are asked.
+// maxReports limits both the number of devices in a response and the number of owners that Reports asks.
 const maxReports = 64
 
-// reportsOf asks a node about one of its devices, or about all.
+// reportsOf asks an owner for the report on one of its devices, or on all of them.
 func (rep *Reporter) reportsOf(ctx context.Context, owner identity.NodeID, request reportRequest) (all []client.DeviceReport, err error) {
 	if owner == rep.mesh.Self() {
 		return rep.localReports(request, owner), nil
@@ -36,7 +37,7 @@ func (rep *Reporter) reportsOf(ctx context.Context, owner identity.NodeID, reque
 	ctx, cancel := rep.config.Cluster.WithTimeoutFor(ctx, owner, cluster.RequestTimeout)
 	defer cancel()
 	err = rep.config.Cluster.Ask(ctx, owner, cluster.ReportProtocol, request, &all)
-	for i := range all { // this node sets these fields itself, because the owner could send false ones
+	for i := range all { // set these fields locally, because the owner could send false values
 		all[i].API = client.Version
 		all[i].Node = rep.config.Cluster.NameOf(owner)
 		all[i].Age = nil
@@ -53,7 +54,7 @@ func (rep *Reporter) Reports(ctx context.Context) map[identity.NodeID][]client.D
 		}
 	}
 	for _, m := range rep.mesh.Members() {
-		if m.Distant { // an open page would otherwise keep paths to all sites
+		if m.Distant { // otherwise an open page would keep paths to all sites alive
 			delete(owners, m.ID)
 		}
 	}
@@ -76,13 +77,13 @@ func (rep *Reporter) Reports(ctx context.Context) map[identity.NodeID][]client.D
 	return all
 }
 
-// serveReport answers any member.
+// serveReport handles a report request. Any member may send one.
 func (rep *Reporter) serveReport(_ context.Context, request reportRequest, from identity.NodeID) any {
 	return rep.localReports(request, from)
 }
 
-// localReports returns the reports about one device of this node, or about all, as far as the
-// rules show them to the asking member.
+// localReports returns the report on one device of this host, or on all of them. It omits the details that
+// the rules hide from the requesting member.
 func (rep *Reporter) localReports(request reportRequest, from identity.NodeID) []client.DeviceReport {
 	device := request.Device
 	sessions := map[string][]client.Session{}
@@ -116,7 +117,7 @@ func (rep *Reporter) localReports(request reportRequest, from identity.NodeID) [
 	return all
 }
 
-// addEvents adds to the report on a device of this node the events that a member asks for.
+// addEvents adds the requested events to the report on a local device.
 func (rep *Reporter) addEvents(r *client.DeviceReport, request reportRequest) {
 	now := time.Now()
 	switch {
@@ -139,6 +140,6 @@ func lastOf(events []client.Event, limit int) []client.Event {
 }
 
 func jsonSize(events []client.Event) int {
-	text, _ := json.Marshal(events) // the types of the API can be encoded
+	text, _ := json.Marshal(events) // all API types can be encoded
 	return len(text)
 }

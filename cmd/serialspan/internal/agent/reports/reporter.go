@@ -1,7 +1,7 @@
-// Package reports tells people what goes on with a device: its sessions, its traffic and its events.
+// Package reports describes the activity of a device for users: its sessions, its traffic and its events.
 //
-// A device's owner answers cluster.ReportProtocol with a report. The asking host merges its own events into that
-// report, which gives the device's timeline (timeline.go).
+// A device's owner responds to cluster.ReportProtocol with a report. The requesting host merges its own
+// events into that report, which gives the device's timeline (timeline.go).
 //
 // Reporter.Run owns all goroutines.
 package reports
@@ -35,11 +35,11 @@ import (
 // Config has the arguments of New.
 type Config struct {
 	Settings *settings.Settings    // the configuration in use
-	Cluster  *cluster.Cluster      // this member
-	Events   *events.Log           // the journal
-	Monitor  *reachability.Monitor // knows which members answer
-	Owner    *owner.Owner          // has this host's devices
-	Consumer *consumer.Consumer    // has this host's use of devices
+	Cluster  *cluster.Cluster      // provides the mesh and the registry
+	Events   *events.Log           // the event journal
+	Monitor  *reachability.Monitor // knows which members respond
+	Owner    *owner.Owner          // manages this host's devices
+	Consumer *consumer.Consumer    // manages this host's attachments and sessions as a consumer
 	Logger   *slog.Logger          // required
 }
 
@@ -48,10 +48,10 @@ type Reporter struct {
 	config  Config
 	mesh    *mesh.Mesh
 	log     *slog.Logger
-	metered *metered.Reports // the last reports of metered owners
+	metered *metered.Reports // caches the reports of metered owners
 }
 
-// New returns a Reporter for the parts of an agent, which must not run yet.
+// New returns a Reporter for the parts of an agent. Call it before those parts start running.
 func New(c Config) *Reporter {
 	c.Events.SetFormerNames(c.Owner.StoredNames())
 	return &Reporter{config: c, mesh: c.Cluster.Mesh, log: c.Logger, metered: metered.NewReports()}
@@ -119,19 +119,20 @@ func (rep *Reporter) Events(after uint64) []client.Event {
 }
 
 const (
-	// minEventInterval is the least time between two looks for events.
+	// minEventInterval is the minimum time between two checks for events.
 	minEventInterval = time.Second
-	// eventPoll is how often followEvents looks without a signal. Some events have none, such as a path that has
-	// lasted long enough.
+	// eventPoll is how often followEvents checks without a change signal. Some events have no signal, such
+	// as a new path that has lasted long enough to be reported.
 	eventPoll = 10 * time.Second
 )
 
-// followEvents looks for events until ctx is done.
+// followEvents passes snapshots of the agent's state to the journal, which derives events from them. It
+// runs until ctx is done.
 func (rep *Reporter) followEvents(ctx context.Context) {
 	changes, stop := rep.config.Cluster.Changes.Watch()
 	defer stop()
 	poll := time.Tick(eventPoll)
-	throttle := cluster.Throttle{Factor: 99, Longest: eventPoll} // a hundredth of a core
+	throttle := cluster.Throttle{Factor: 99, Longest: eventPoll} // use at most 1 % of a core
 	for {
 		began := time.Now()
 		rep.config.Events.Look(rep.snapshot())
@@ -156,7 +157,7 @@ func (rep *Reporter) snapshot() journal.View {
 		Starting:   rep.config.Cluster.IsStarting(),
 		Nodes:      rep.config.Monitor.Nodes(),
 		Devices:    rep.config.Cluster.Registry.Devices(),
-		LastUsable: rep.config.Cluster.Registry.LastUsable(), // after Devices, so that it covers each failure in them
+		LastUsable: rep.config.Cluster.Registry.LastUsable(), // read after Devices, so that it covers every failed device in that list
 		Traffic:    rep.Traffic(),
 		Held:       held,
 	}

@@ -18,13 +18,13 @@ import (
 const (
 	// shortTimeline is how many events Report asks for. The web UI asks every two seconds.
 	shortTimeline = 20
-	// wholeTimeline is more events than a journal has.
+	// wholeTimeline requests all events, because it exceeds the capacity of a journal.
 	wholeTimeline = 1000
-	// maxOwnEvents is how many events a member gets that asks for no timeline.
+	// maxOwnEvents is the number of events that are returned if a request does not ask for a timeline.
 	maxOwnEvents = 50
 )
 
-// Report implements web.DeviceReports. It is Timeline with the last events only.
+// Report implements web.DeviceReports. It is like Timeline, but returns only the latest events.
 func (rep *Reporter) Report(ctx context.Context, device string) (client.DeviceReport, error) {
 	return rep.report(ctx, device, rep.metered.Open)
 }
@@ -34,8 +34,8 @@ func (rep *Reporter) FollowReport(ctx context.Context, device string) (client.De
 	return rep.report(ctx, device, rep.metered.Follow)
 }
 
-// report returns the short timeline of a device. If the owner is metered, kept decides whether to ask it
-// or to return a stored report.
+// report returns the short timeline of a device. If the owner is metered, fromCache decides whether to ask
+// the owner or to return a cached report.
 func (rep *Reporter) report(ctx context.Context, device string, fromCache func(context.Context, registry.Status, metered.Ask) (client.DeviceReport, error)) (client.DeviceReport, error) {
 	ask := func(ctx context.Context) (client.DeviceReport, error) {
 		return rep.timeline(ctx, device, shortTimeline)
@@ -55,7 +55,7 @@ func (rep *Reporter) Timeline(ctx context.Context, device string) (client.Device
 	return rep.timeline(ctx, device, wholeTimeline)
 }
 
-// timeline returns the owner's report on a device, with the last events of both hosts.
+// timeline returns the owner's report on a device, with up to limit of the latest events from both hosts.
 func (rep *Reporter) timeline(ctx context.Context, device string, limit int) (client.DeviceReport, error) {
 	subject, owner, err := rep.findSubject(ctx, device)
 	if err != nil {
@@ -82,7 +82,7 @@ func (rep *Reporter) timeline(ctx context.Context, device string, limit int) (cl
 		}
 	}
 	if owner == rep.mesh.Self() {
-		// the merge below adds this host's events, which would then appear twice
+		// The merge below adds this host's events, which would otherwise appear twice.
 		report.Events = nil
 		report.Day = nil
 	}
@@ -92,8 +92,8 @@ func (rep *Reporter) timeline(ctx context.Context, device string, limit int) (cl
 	return report, nil
 }
 
-// findSubject returns the device that NAME or NAME@NODE means, and its owner. The owner is zero if only
-// this host's events know the name, as after a restart while the owner is off.
+// findSubject returns the device that NAME or NAME@NODE refers to, and its owner. The owner is zero if the
+// name appears only in this host's events, as after a restart while the owner is offline.
 func (rep *Reporter) findSubject(ctx context.Context, device string) (journal.Subject, identity.NodeID, error) {
 	rep.config.Consumer.AwaitDevice(ctx, device)
 	status, err := rep.config.Consumer.Resolver.Resolve(device)

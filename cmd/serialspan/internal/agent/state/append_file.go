@@ -23,59 +23,60 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// batchDelay is how long a write waits for more changes: one cause often makes several.
+// batchDelay is how long a write waits for more changes, because one cause often leads to several.
 const batchDelay = 100 * time.Millisecond
 
-// AppendConfig says where the records are. All fields are required. The two functions are never called at
-// the same time, and never by Changed. AppendFile skips a record that is larger than MaxRecord.
+// AppendConfig configures an AppendFile. All fields are required. New and All are never called
+// concurrently, and never from Changed. AppendFile skips a record that is larger than MaxRecord.
 type AppendConfig struct {
-	// Path is that of the file, which gets the mode 0600. Its directory must exist.
+	// Path is the path of the file, which is created with mode 0600. Its directory must exist.
 	Path string
-	// MaxSize bounds the file, in bytes.
+	// MaxSize is the size limit of the file, in bytes.
 	MaxSize int64
 	// New returns the records that neither New nor All has returned yet, the oldest first.
 	New func() iter.Seq[[]byte]
-	// All returns the records that replace the file, when it is full, a write has failed, or after Rewrite.
-	// They should fill about half of MaxSize at most. Those beyond MaxSize are left out.
+	// All returns the records for a new file. It is called when the file is full, after a failed write,
+	// and after Rewrite. The records should fill at most about half of MaxSize. Records beyond MaxSize are
+	// omitted.
 	All func() iter.Seq[[]byte]
 }
 
-// AppendFile keeps records in a bounded file, and spares the flash below it. It makes 20
-// writes at once, then one a minute, and none while nothing changes. A write appends all new records,
-// and waits until they are on the disk. When the file is full, it is replaced by a shorter one.
+// AppendFile stores records in a file of limited size, and limits flash wear. It allows a burst of 20
+// writes, and after that one write a minute. It writes nothing while nothing changes. A write appends all
+// new records, and waits until they are on the disk. A full file is replaced by a shorter one.
 //
-// The caller has the records in memory. An AppendFile asks for them when it may write, and keeps no copy.
+// The caller keeps the records in memory. An AppendFile requests them when it is about to write, and keeps
+// no copy.
 //
 // The file is a sequence of records:
 //
 //	f5 fe | size, 4 bytes | inverted CRC-32 of the content, 4 bytes | content      (big-endian)
 //
-// A power cut can leave half a record at the end, and worn flash can damage any. Reading skips those,
-// and goes on at the next whole record.
+// A power cut can leave a partial record at the end, and worn flash can damage any record. The reader
+// skips such records, and continues at the next complete one.
 //
-// A timer's goroutine makes the writes. Close and Remove wait for it.
-// An AppendFile is safe for concurrent use.
+// Writes run on a timer's goroutine, and Close and Remove wait for them. An AppendFile is safe for concurrent use.
 type AppendFile struct {
 	config     AppendConfig
 	isOutdated atomic.Bool // Rewrite was called since the last write
 
-	writing     mesh.WriteLock // held during a write; guards the next two fields; taken before mu
+	writing     mesh.WriteLock // held during a write; guards the next two fields; acquired before mu
 	size        int64
-	mustReplace bool // the next write replaces the file, which does not end with a whole record
+	mustReplace bool // the next write must replace the file, because it does not end with a complete record
 
 	mu           sync.Mutex
-	timer        *time.Timer // of the next write; nil: nothing has changed
-	bucketFullAt time.Time   // when writeBurst writes may be made at once again
+	timer        *time.Timer // schedules the next write; nil if nothing has changed
+	bucketFullAt time.Time   // when a full burst of writeBurst writes is allowed again
 	closed       bool
-	err          error // of the last write
+	err          error // error of the last write
 }
 
 // ErrDamaged says that records are missing before the end of the file, or that none can be read.
 var ErrDamaged = errors.New("some of its records are damaged")
 
-// OpenAppendFile calls each with the stored records, the oldest first; each may keep them. It reads the last
-// MaxSize bytes at most, and writes nothing. The AppendFile works even after an error, which says why records
-// are missing. A missing file is no error, and neither is a write that was cut short.
+// OpenAppendFile calls each for every stored record, oldest first. The callback may retain the records.
+// OpenAppendFile reads at most the last MaxSize bytes, and writes nothing. An error explains why records
+// are missing, but the AppendFile is still usable. A missing file or an interrupted write is not an error.
 func OpenAppendFile(config AppendConfig, each func(record []byte)) (*AppendFile, error) {
 	f := &AppendFile{config: config, bucketFullAt: time.Now()}
 	content, size, err := readEnd(config.Path, config.MaxSize)
@@ -85,7 +86,7 @@ func OpenAppendFile(config AppendConfig, each func(record []byte)) (*AppendFile,
 	skipped, isDamaged := decode(content, each)
 	f.size = size
 	f.mustReplace = size == 0 || err != nil || skipped > 0
-	// The first record is never appended: it comes with a whole file, so no power cut can have cut it short.
+	// The first record is always written as part of a complete new file, so a power cut cannot have truncated it.
 	isDamaged = isDamaged || (skipped > 0 && skipped == len(content))
 	if err == nil && isDamaged && size <= config.MaxSize {
 		err = fmt.Errorf("read %s: %w", config.Path, ErrDamaged)
@@ -93,7 +94,7 @@ func OpenAppendFile(config AppendConfig, each func(record []byte)) (*AppendFile,
 	return f, err
 }
 
-// openRegular opens a file, but no link and no FIFO, which would block.
+// openRegular opens a regular file. It rejects symbolic links, and FIFOs, which would block.
 func openRegular(path string, flag int) (*os.File, int64, error) {
 	file, err := os.OpenFile(path, flag|system.NoFollow|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
@@ -124,14 +125,16 @@ func readEnd(path string, limit int64) (content []byte, size int64, err error) {
 	return content[:n], size, err
 }
 
-// Changed says that AppendConfig.New has records. It never waits for the disk, and the caller may hold any lock.
+// Changed signals that AppendConfig.New has new records. It never waits for the disk, and the caller may
+// hold any lock.
 func (f *AppendFile) Changed() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.scheduleLocked(batchDelay)
 }
 
-// Rewrite is Changed for records that are stored already: the next write replaces the file.
+// Rewrite signals that stored records have changed, so the next write replaces the file. Otherwise it is
+// like Changed.
 func (f *AppendFile) Rewrite() {
 	f.isOutdated.Store(true)
 	f.Changed()
@@ -143,7 +146,7 @@ func (f *AppendFile) scheduleLocked(minDelay time.Duration) {
 	}
 }
 
-// Flush writes now, if something has changed, however many writes there were.
+// Flush writes pending changes now, regardless of the rate limit.
 func (f *AppendFile) Flush() {
 	f.writing.Lock()
 	defer f.writing.Unlock()
@@ -155,7 +158,7 @@ func (f *AppendFile) Flush() {
 	defer f.mu.Unlock()
 	f.err = err
 	if err != nil {
-		f.bucketFullAt = f.bucketFullAt.Add(-writeGap) // a disk that refuses the write does not wear
+		f.bucketFullAt = f.bucketFullAt.Add(-writeGap) // a failed write causes no wear, so it does not count
 		f.scheduleLocked(writeGap)
 	}
 }
@@ -176,7 +179,7 @@ func (f *AppendFile) beginWrite() bool {
 	return true
 }
 
-// write appends to the file, or else replaces it. writing is held.
+// write appends the new records, or replaces the file if that is not possible. The caller holds writing.
 func (f *AppendFile) write() (err error) {
 	if f.isOutdated.Swap(false) || f.mustReplace || f.append() != nil {
 		err = f.replace()
@@ -201,7 +204,7 @@ func (f *AppendFile) append() error {
 
 func (f *AppendFile) replace() error {
 	next := f.nextPath()
-	_ = os.Remove(next) // left by a power cut
+	_ = os.Remove(next) // a power cut may have left it behind
 	file, _, err := openRegular(next, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
 	if err != nil {
 		return err
@@ -222,10 +225,11 @@ func (f *AppendFile) replace() error {
 	return system.SyncDir(filepath.Dir(next))
 }
 
-// nextPath is where the file that replaces the present one is written.
+// nextPath returns the temporary path at which a replacement file is written.
 func (f *AppendFile) nextPath() string { return f.config.Path + ".new" }
 
-// writeRecords writes records to the disk. errFull: it has stopped before one that does not fit.
+// writeRecords writes records to file and syncs it. If a record does not fit, it stops before that record
+// and returns errFull without syncing.
 func (f *AppendFile) writeRecords(file *os.File, records iter.Seq[[]byte]) error {
 	out := bufio.NewWriterSize(file, 32<<10)
 	for record := range records {
@@ -236,7 +240,7 @@ func (f *AppendFile) writeRecords(file *os.File, records iter.Seq[[]byte]) error
 			return cmp.Or(out.Flush(), errFull)
 		default:
 			f.size += size
-			_, _ = out.Write(appendRecord(out.AvailableBuffer(), record)) // Flush returns its error
+			_, _ = out.Write(appendRecord(out.AvailableBuffer(), record)) // Flush reports any error
 		}
 	}
 	if err := out.Flush(); err != nil {
@@ -245,7 +249,7 @@ func (f *AppendFile) writeRecords(file *os.File, records iter.Seq[[]byte]) error
 	return file.Sync()
 }
 
-// Err returns why the last write has failed; nil: it has not. AppendFile tries again each minute.
+// Err returns the error of the last write, or nil if it succeeded. AppendFile retries a failed write every minute.
 func (f *AppendFile) Err() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -255,7 +259,7 @@ func (f *AppendFile) Err() error {
 // Stuck returns a problem while a write is stuck.
 func (f *AppendFile) Stuck() []problem.Problem { return f.writing.Diagnose() }
 
-// Retry repeats a failed write at once, if there were few writes lately.
+// Retry repeats a failed write immediately, if the rate limit allows it.
 func (f *AppendFile) Retry() {
 	f.mu.Lock()
 	isDue := f.err != nil && time.Until(f.bucketFullAt) <= (writeBurst-1)*writeGap
@@ -265,7 +269,7 @@ func (f *AppendFile) Retry() {
 	}
 }
 
-// Close writes what has changed, however many writes there were. Later changes are not written.
+// Close writes pending changes, regardless of the rate limit. Later changes are not written.
 func (f *AppendFile) Close() {
 	f.stop()
 	f.Flush()
@@ -276,7 +280,7 @@ func (f *AppendFile) Remove() error {
 	f.stop()
 	f.writing.Lock()
 	defer f.writing.Unlock()
-	f.beginWrite() // drops the changes
+	f.beginWrite() // discards the pending changes
 	_ = os.Remove(f.nextPath())
 	if err := os.Remove(f.config.Path); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -298,8 +302,8 @@ const (
 	marker = "\xf5\xfe"
 	// Overhead is how many bytes the file needs for a record besides its content.
 	Overhead = len(marker) + 4 + 4
-	// maxFalseStarts is how many damaged records decode steps over. It bounds the time for a file
-	// that is full of markers.
+	// maxFalseStarts is how many damaged records decode skips before it gives up. It limits the time spent
+	// on a file that is full of markers.
 	maxFalseStarts = 256
 )
 
@@ -310,12 +314,13 @@ func appendRecord(to, record []byte) []byte {
 	return append(to, record...)
 }
 
-// checksum is not 0 for an empty record, because a power cut can leave zeros behind a marker.
+// checksum returns the inverted CRC-32 of a record. The inversion keeps the zeros that a power cut can
+// leave after a marker from passing as a valid empty record.
 func checksum(record []byte) uint32 { return ^crc32.ChecksumIEEE(record) }
 
-// decode calls each with the whole records of content, which they alias. skipped is the number of all
-// other bytes. isDamaged says that some of them lie before a whole record, so that they are more than a
-// write that was cut short.
+// decode calls each for every complete record in content. The records alias content. skipped is the number
+// of all other bytes. isDamaged is set if some of those bytes precede a complete record, because an
+// interrupted write cannot explain that.
 func decode(content []byte, each func(record []byte)) (skipped int, isDamaged bool) {
 	for falseStarts := 0; len(content) > 0; {
 		if record, ok := firstRecord(content); ok {

@@ -1,8 +1,9 @@
-// Package state writes the agent's files in the state directory, and spares the flash below them. A File
-// holds one value as JSON. An AppendFile holds a bounded sequence of records.
+// Package state writes the agent's files in the state directory, and limits flash wear. A File holds one
+// value as JSON. An AppendFile holds a bounded sequence of records.
 //
-// The agent calls Retry of each file regularly, and Close when it stops. Both kinds write in the
-// background, and Close waits for that. Reading a value or its problems never waits for a write.
+// The agent calls each file's Retry regularly, and its Close when the agent stops. Both kinds of file
+// write in the background, and Close waits for those writes. Reading a value or its problems never waits
+// for a write.
 package state
 
 import (
@@ -19,17 +20,17 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// The first writeBurst changes are written at once, and then one per writeGap. Others can
-// cause changes, such as a stick that falls out every few seconds, and the flash of a small
-// machine would wear out.
+// The first writeBurst changes are written immediately, and later ones once per writeGap. External causes,
+// such as a stick that disconnects every few seconds, could otherwise wear out the flash storage of a
+// small host.
 const (
 	writeBurst = 20
 	writeGap   = time.Minute
 )
 
-// File keeps one value in the state directory. It writes the file only when the value
-// changes. If the disk is full or read-only, the node goes on, and File tries again
-// later. mesh.StateFile keeps the second copy, and reports damage. It is safe for concurrent use.
+// File stores one value in the state directory. It writes the file only when the value changes. If the
+// disk is full or read-only, the agent keeps running, and File tries again later. mesh.StateFile maintains
+// a second copy, and reports damage. A File is safe for concurrent use.
 type File[T any] struct {
 	dir, name string
 	loss      string // what happens after a restart if the file can't be written
@@ -37,27 +38,27 @@ type File[T any] struct {
 	file      *mesh.StateFile
 	wasLost   bool
 
-	writing sync.Mutex // held during a write; taken before mu
+	writing sync.Mutex // held during a write; acquired before mu
 
 	mu           sync.Mutex // guards the fields below
 	value        T
 	dirty        bool // value is neither on disk nor being written
 	isQueued     bool // a goroutine is waiting to write value
 	isClosed     bool
-	err          error     // of the last write
-	bucketFullAt time.Time // when writeBurst changes may be written at once again
+	err          error     // error of the last write
+	bucketFullAt time.Time // when a full burst of writeBurst writes is allowed again
 }
 
-// AnyFile is a File with any type of value, or files that behave like one.
+// AnyFile is implemented by a File of any value type, and by groups of files that behave like one.
 type AnyFile interface {
 	Retry()
 	Close()
 	Problems() []problem.Problem
 }
 
-// Open reads the value, from the second copy if the file is damaged. If that fails too, it
-// starts with the zero value and keeps the file as NAME.broken. loss says what happens after a
-// restart if the file is lost.
+// Open reads the stored value, from the second copy if the file is damaged. If that fails too, Open starts
+// with the zero value and keeps the damaged file as NAME.broken. loss describes, for messages, what
+// happens after a restart if the file is lost.
 func Open[T any](dir, name, loss string, log *slog.Logger) *File[T] {
 	f := &File[T]{dir: dir, name: name, loss: loss, log: log}
 	f.file = mesh.NewStateFile(dir, name, loss, func(content []byte) error { return json.Unmarshal(content, new(T)) })
@@ -75,8 +76,8 @@ func Open[T any](dir, name, loss string, log *slog.Logger) *File[T] {
 // maxPeek is the largest file that Peek reads, in bytes.
 const maxPeek = 64 << 10
 
-// Peek reads a small file of a state directory that this agent has not locked, so it repairs nothing. A file
-// that it cannot find gives the zero value.
+// Peek reads a small file in a state directory that this agent has not locked, so it repairs nothing. It
+// returns the zero value if it cannot find the file.
 func Peek[T any](path string) (value T, isDamaged bool) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -102,7 +103,7 @@ func (f *File[T]) Get() T {
 	return f.value
 }
 
-// Set replaces the value by the one that change returns, if changed is true. It never waits for the disk.
+// Set calls change with the current value, and stores the result if changed is true. It never waits for the disk.
 func (f *File[T]) Set(change func(T) (value T, changed bool)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -118,8 +119,9 @@ func (f *File[T]) Set(change func(T) (value T, changed bool)) {
 	}
 }
 
-// Put replaces the value and writes it at once, since a person asked for it. It waits for the disk, but Get returns
-// the new value meanwhile, and after a failure. The error says why the value isn't on disk.
+// Put replaces the value and writes it immediately. It is for changes that a user has requested. Put waits
+// for the disk, and returns an error if the value could not be written. Get returns the new value during
+// the write, and also after a failed write.
 func (f *File[T]) Put(value T) error {
 	f.mu.Lock()
 	if !reflect.DeepEqual(value, f.value) {
@@ -131,18 +133,19 @@ func (f *File[T]) Put(value T) error {
 	return f.lastError()
 }
 
-// isDirty reports whether the value needs a write. mu is held.
+// isDirty reports whether the value needs to be written. The caller holds mu.
 func (f *File[T]) isDirty() bool { return f.dirty }
 
-// isPending is isDirty for an open file.
+// isPending reports whether the value needs to be written and the file is not closed.
 func (f *File[T]) isPending() bool { return f.dirty && !f.isClosed }
 
-// isDue is isPending for a file that has not had too many writes lately.
+// isDue reports whether a write is pending and the rate limit allows it.
 func (f *File[T]) isDue() bool {
 	return f.isPending() && time.Until(f.bucketFullAt) <= (writeBurst-1)*writeGap
 }
 
-// writeIf waits for the current write. Then it writes the newest value if isNeeded, which it calls with mu held.
+// writeIf waits for any write in progress. It then calls isNeeded with mu held, and writes the latest
+// value if the result is true.
 func (f *File[T]) writeIf(isNeeded func() bool) {
 	f.writing.Lock()
 	defer f.writing.Unlock()
@@ -185,15 +188,15 @@ func (f *File[T]) lastError() error {
 	return f.err
 }
 
-// Flush waits until the result of Set is written, however many writes there were lately. It is for commands that
-// promise to have saved their change.
+// Flush writes the result of Set now, regardless of the rate limit, and waits for the disk. It is for
+// commands that promise to have saved their change.
 func (f *File[T]) Flush() { f.writeIf(f.isPending) }
 
 // Retry writes what could not be written before. It waits for the disk.
 func (f *File[T]) Retry() {
 	f.writeIf(f.isDue)
 	if f.lastError() == nil {
-		f.file.Retry() // the second copy, or a file that is restored from it
+		f.file.Retry() // also retry the second copy, or a file that is being restored from it
 	}
 }
 
@@ -205,10 +208,10 @@ func (f *File[T]) Close() {
 	f.writeIf(f.isDirty)
 }
 
-// Problems returns those for the status.
+// Problems returns the file's problems, for the agent's status.
 func (f *File[T]) Problems() []problem.Problem { return f.file.Diagnose() }
 
-// Problem says why the value is not on disk, "" if it is.
+// Problem returns the reason why the last write failed, as a message for the status, or "" if it succeeded.
 func (f *File[T]) Problem() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

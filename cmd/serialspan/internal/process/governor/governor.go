@@ -1,15 +1,15 @@
 // Package governor switches the agent between one processor and all of them (GOMAXPROCS).
 //
-// A byte passes a dozen goroutines of an agent, one after the other. With several processors the
-// Go scheduler wakes another thread each time, which finds nothing to do and sleeps again.
-// Measured with single bytes, this takes half of the CPU time and a third of the delay. So the
-// agent uses one processor while it has little to do. It uses all of them while it is busy: with
-// several devices at full speed, a large transfer, or hundreds of members that join.
+// A byte passes through a dozen goroutines of an agent, one after the other. With several processors, the
+// Go scheduler wakes another thread at each step, which finds nothing to do and sleeps again. Measured
+// with single bytes, these wake-ups account for half of the CPU time and a third of the latency. So the
+// agent uses one processor while it has little to do. It uses all processors while it is busy, for example
+// with several devices at full speed, a large transfer, or hundreds of joining members.
 //
 // The governor also returns free memory to the system after such work, and once a minute while the agent
-// is idle. It limits the memory that garbage may take (MemoryLimit).
-// It leaves GOGC alone: 200 takes more memory for the same delay, and 50 only costs CPU time.
-// Huge pages for the program's code gain 1 % of the delay, but keep 22 MB mapped.
+// is idle. It limits how much memory garbage may occupy (MemoryLimit). It does not change GOGC: 200 uses
+// more memory for the same latency, and 50 only costs CPU time. Huge pages for the program's code would
+// reduce latency by 1 %, but keep 22 MB mapped.
 package governor
 
 import (
@@ -24,31 +24,31 @@ import (
 )
 
 const (
-	// Period is how often the load is measured. A large transfer is slow for about this time at its
-	// start.
+	// Period is the interval at which the load is measured. A large transfer is slow for about this long
+	// when it starts.
 	Period = 250 * time.Millisecond
 
-	// highLoad is the load, in processors, above which the agent uses all processors. With one only,
-	// goroutines would then wait for it noticeably.
+	// highLoad is the load, in processors, above which the agent uses all processors. At that load,
+	// goroutines would wait noticeably for a single processor.
 	highLoad = 0.6
-	// lowLoad is the load below which one processor is enough again, if it lasts for calmFor periods.
+	// The agent returns to one processor when the load has stayed below lowLoad for settlePeriods periods.
 	lowLoad       = 0.4
 	settlePeriods = 20
-	// idleLoad is the load below which the agent does nothing worth mentioning.
-	idleLoad = 0.05
-	// periodsPerMinute is the number of periods in a minute.
+	// idleLoad is the load up to which the agent counts as idle.
+	idleLoad         = 0.05
 	periodsPerMinute = int(time.Minute / Period)
 )
 
-// Governor makes the decisions. It uses neither the clock nor the Go runtime.
+// Governor decides when to change the number of processors and when to return memory. It uses neither the
+// clock nor the Go runtime.
 type Governor struct {
 	useAll      bool
-	lowPeriods  int // in a row
-	idlePeriods int // in a row
+	lowPeriods  int // consecutive periods with a load below lowLoad
+	idlePeriods int // consecutive periods with a load of at most idleLoad
 }
 
-// UseAll takes the load of the last period: CPU time divided by wall time. It returns whether to use
-// all processors from now on.
+// UseAll records the load of the last period, which is CPU time divided by wall time. It reports whether
+// to use all processors from now on.
 func (g *Governor) UseAll(load float64) bool {
 	g.idlePeriods++
 	if load > idleLoad {
@@ -69,17 +69,17 @@ func (g *Governor) UseAll(load float64) bool {
 	return g.useAll
 }
 
-// BecameIdle reports that some work has ended, such as the start or a transfer. It returns true only
-// once for each. That is the time to return memory.
+// BecameIdle reports whether a phase of work, such as startup or a transfer, has just ended. It is true
+// for only one period after each such phase. The caller should then return memory to the system.
 func (g *Governor) BecameIdle() bool { return g.idlePeriods == settlePeriods }
 
-// StayedIdle reports true after each minute without work. An idle agent makes 10 kB of garbage a second.
-// If nobody returns that memory, the runtime keeps 1.5 MB for it.
+// StayedIdle is true once after each minute without work. An idle agent produces 10 kB of garbage a
+// second. Unless that memory is returned to the system, the runtime keeps 1.5 MB for it.
 func (g *Governor) StayedIdle() bool { return g.idlePeriods > 0 && g.idlePeriods%periodsPerMinute == 0 }
 
-// Run governs until ctx is done, and then allows all processors again. used returns the CPU time that
-// the process has used; nil asks the kernel. If the user has set GOMAXPROCS, or if there is only one
-// processor, Run only returns memory.
+// Run adjusts the runtime until ctx is done, and then allows all processors again. used returns the CPU
+// time that the process has consumed. If used is nil, Run asks the kernel. If the user has set GOMAXPROCS,
+// or if there is only one processor, Run manages only memory.
 func Run(ctx context.Context, used func() time.Duration) {
 	if used == nil {
 		used = system.CPUTime
@@ -107,10 +107,10 @@ func run(ctx context.Context, used func() time.Duration, setUseAll func(useAll b
 			return
 		case now := <-ticker:
 			cpu := used()
-			load := float64(cpu-before) / float64(now.Sub(at)) // monotonic
+			load := float64(cpu-before) / float64(now.Sub(at)) // Sub uses the monotonic clock
 			at = now
 			before = cpu
-			if load > idleLoad { // a limit that is too low also causes load
+			if load > idleLoad { // also catches a limit that is too low, since collections then cause load
 				if want := MemoryLimit(memoryInUse()); want != limit {
 					limit = want
 					setMemoryLimit(limit) // stops all goroutines for a moment
@@ -131,9 +131,10 @@ func run(ctx context.Context, used func() time.Duration, setUseAll func(useAll b
 }
 
 func setProcessors(useAll bool) {
-	// On Windows threads wait for ports in system calls, and would keep the only processor meanwhile.
+	// On Windows, threads wait for serial ports in system calls, and would occupy the only processor while
+	// they wait.
 	if useAll || runtime.GOOS == "windows" {
-		runtime.SetDefaultGOMAXPROCS() // follows the limits of a container
+		runtime.SetDefaultGOMAXPROCS() // respects the CPU limit of a container
 	} else {
 		runtime.GOMAXPROCS(1)
 	}
@@ -143,11 +144,11 @@ func setProcessors(useAll bool) {
 // The program's own pages add about 20 MB to the resident memory.
 const minMemoryLimit = 32 << 20
 
-// MemoryLimit returns how much memory the runtime may take before it collects garbage. Without a limit
-// it waits until there is as much garbage as memory in use. heap is the size of the objects in use.
+// MemoryLimit returns how much memory the runtime may use before it collects garbage. Without a limit, the
+// runtime waits until there is as much garbage as memory in use. heap is the size of the live objects.
 // other is all other memory of the runtime, such as stacks. Both are in bytes. The limit is always above
-// their sum, or the runtime would do nothing but collect. A quarter of heap is enough headroom, since under
-// load heap also includes the garbage that was made during the last collection.
+// their sum, because the runtime would otherwise collect continuously. A quarter of heap is enough
+// headroom, since under load heap also includes the garbage that was created during the last collection.
 func MemoryLimit(heap, other uint64) int64 { return int64(max(minMemoryLimit, other+heap+heap/4)) }
 
 // setMemoryLimit sets the limit, unless the user has set GOMEMLIMIT.
@@ -157,7 +158,7 @@ func setMemoryLimit(limit int64) {
 	}
 }
 
-// memoryInUse returns the arguments of MemoryLimit.
+// memoryInUse returns the size of the live heap and of the runtime's other memory, as MemoryLimit expects them.
 func memoryInUse() (heap, other uint64) {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
@@ -174,8 +175,8 @@ func memoryInUse() (heap, other uint64) {
 	return heap, other
 }
 
-// returnMemory gives all free memory back to the system. It collects twice, because a sync.Pool keeps
-// its content over one collection. After a transfer, the pool of wireguard-go has buffers of 64 KiB each.
+// returnMemory returns all free memory to the system. It collects twice, because the contents of a
+// sync.Pool survive one collection. After a transfer, wireguard-go's pool holds buffers of 64 KiB each.
 func returnMemory() {
 	runtime.GC()
 	debug.FreeOSMemory()

@@ -1,5 +1,5 @@
-// Package logging makes the logger of the program: text or JSON, with control characters
-// escaped, and with a rate limit for each event.
+// Package logging creates the program's logger. It writes text or JSON, escapes control characters, and
+// limits the rate of each event.
 package logging
 
 import (
@@ -28,33 +28,35 @@ func New(w io.Writer, config configs.Log, level *slog.LevelVar) (*slog.Logger, e
 	return slog.New(&rateLimitHandler{slog.NewTextHandler(w, &options), new(rateLimiter)}), nil
 }
 
-// Of each event paceBurst are written at once, and then one every paceGap.
+// Each event may be logged eventBurst times in a burst, and after that once per eventInterval.
 const (
 	eventBurst    = 100
 	eventInterval = time.Second
 )
 
-// rateLimitHandler leaves out events that come too often: another node can cause thousands a
-// second, and the flash of a small machine would wear out. At level debug it writes all.
+// rateLimitHandler drops events that occur too often. Another member can cause thousands of events a
+// second, which would wear out the flash storage of a small host. At debug level, the handler drops
+// nothing.
 type rateLimitHandler struct {
 	slog.Handler
 	limiter *rateLimiter
 }
 
-// rateLimiter counts events by their text, which is a constant in the code.
+// rateLimiter keeps a token bucket for each event. It identifies an event by its message, which is a
+// constant in the code.
 type rateLimiter struct {
 	mu     sync.Mutex
 	events map[string]*bucket
 }
 
-// bucket is the state of one event.
+// bucket is the token bucket of one event.
 type bucket struct {
-	fullAt  time.Time // when paceBurst events may be written at once again
-	omitted int       // events left out since the last written one
+	fullAt  time.Time // when the bucket will be full again
+	omitted int       // events dropped since the last one that was written
 }
 
-// Handle writes the event, unless it comes too often. The next written event has the number
-// of those left out.
+// Handle writes the event, unless it occurs too often. The next time the event is written, it includes the
+// number of dropped occurrences.
 func (h *rateLimitHandler) Handle(ctx context.Context, r slog.Record) error {
 	if !h.Enabled(ctx, slog.LevelDebug) {
 		omitted, ok := h.limiter.allow(r.Message)
@@ -79,7 +81,8 @@ func (h *rateLimitHandler) WithGroup(name string) slog.Handler {
 	return &rateLimitHandler{h.Handler.WithGroup(name), h.limiter}
 }
 
-// allow reports whether the event may be written, and how many were left out before.
+// allow reports whether the event may be written. If so, it also returns how often the event was dropped
+// since it was last written.
 func (p *rateLimiter) allow(event string) (omitted int, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -1,6 +1,6 @@
-// Package servicemanager speaks with the service manager that started the agent, if that knows
-// systemd's protocol. It tells the manager when the agent is ready and when it stops. And it gives
-// the manager open files to keep over a restart.
+// Package servicemanager talks to the service manager that started the agent, if that manager supports
+// systemd's protocol. It tells the manager when the agent is ready and when it is stopping. It also hands
+// the manager open files to keep across a restart.
 //
 //	agent ── READY=1 ─────────────────────────────▶ manager
 //	agent ── FDSTORE=1 FDNAME=n FDPOLL=0 + files ─▶ manager    the manager keeps duplicates
@@ -8,21 +8,21 @@
 //	agent ── STOPPING=1 ──────────────────────────▶ manager
 //	next agent ◀── descriptors 3, 4, … and LISTEN_FDS, LISTEN_FDNAMES, LISTEN_PID
 //
-// A message is one datagram to the socket in NOTIFY_SOCKET, with the files (SCM_RIGHTS). The manager
-// doesn't answer: only the next start shows whether it kept the files. systemd keeps up to
-// FileDescriptorStoreMax files. It closes them when the service is stopped, but not when it is
-// restarted. By default it also closes a file that polls as hung up. The master of a pseudoterminal
-// does that while no application has it open, so FDPOLL=0 turns it off.
+// A message is one datagram to the socket in NOTIFY_SOCKET, with the files attached (SCM_RIGHTS). The
+// manager does not respond, so only the next start shows whether it kept the files. systemd keeps up to
+// FileDescriptorStoreMax files. It closes them when the service is stopped, but not when it is restarted.
+// By default it also closes a file that polls as hung up. A PTY master polls as hung up while no program
+// has the PTY open, so the agent disables this check with FDPOLL=0.
 //
-// A container has no such manager. There the keeper keeps the files: "serialspan keep", which runs in
-// a container of its own. Its socket is in KeeperVariable, and has the type SOCK_SEQPACKET. The
-// keeper understands the same messages. When an agent connects, it first gets the files:
+// A container has no such manager. There, the files are held by the keeper, "serialspan keep", which runs
+// in a separate container. KeeperVariable holds the path of its socket, which has the type SOCK_SEQPACKET.
+// The keeper understands the same messages. When an agent connects, the keeper first sends it the files:
 //
 //	keeper ── name + file ─▶ agent     for each
 //	keeper ── "\n" ────────▶ agent     the end
 //
 // OpenRC has no such manager either. Its init script waits for the file SOCKET.ready, which the keeper
-// makes at READY=1.
+// creates when it receives READY=1.
 //
 // A keeper that was restarted has no files until the agent restarts too.
 //

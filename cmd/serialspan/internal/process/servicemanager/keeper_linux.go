@@ -27,7 +27,8 @@ const (
 	maxRights = 253
 	// endOfFiles is the message after the last file that an agent gets at its start.
 	endOfFiles = "\n"
-	// readySuffix makes the name of a file beside the socket. It exists while the agent has its attachments.
+	// readySuffix is appended to the socket's path to name the ready file. That file exists from when the
+	// agent reports that it is ready until the agent disconnects.
 	readySuffix = ".ready"
 )
 
@@ -37,9 +38,9 @@ type keptFile struct {
 	file *os.File
 }
 
-// Keep runs the keeper with a socket at path, until ctx is done. It serves one agent at a time. When
-// an agent has gone, it keeps its files for the next one. If none comes within patience, it closes
-// them, so that applications don't wait forever.
+// Keep runs the keeper with a socket at path, until ctx is done. It serves one agent at a time. When an
+// agent disconnects, the keeper holds its files for the next agent. If no agent connects within timeout,
+// the keeper closes the files, so that programs do not wait forever.
 func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Logger) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("create keeper socket: %w", err)
@@ -49,7 +50,7 @@ func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Log
 		return fmt.Errorf("create keeper socket: %w", err)
 	}
 	defer listener.Close()
-	_ = os.Remove(path + readySuffix) // of a keeper that was killed
+	_ = os.Remove(path + readySuffix) // a keeper that was killed may have left it behind
 	if err := os.Chmod(path, 0o600); err != nil {
 		return fmt.Errorf("create keeper socket: %w", err)
 	}
@@ -84,7 +85,7 @@ func closeAll(files []keptFile) {
 	}
 }
 
-// serve gives an agent the kept files, and then handles its messages until it ends. It returns the
+// serve sends an agent the kept files, and then handles its messages until it disconnects. It returns the
 // files to keep for the next agent.
 func serve(ctx context.Context, conn *net.UnixConn, files []keptFile, readyFile string) ([]keptFile, error) {
 	defer os.Remove(readyFile)
@@ -112,7 +113,7 @@ func serve(ctx context.Context, conn *net.UnixConn, files []keptFile, readyFile 
 			values[key] = value
 		}
 		if values["READY"] == "1" {
-			_ = os.WriteFile(readyFile, nil, 0o600) // without it an init script only waits longer
+			_ = os.WriteFile(readyFile, nil, 0o600) // if this fails, the init script only waits longer
 		}
 		name := values["FDNAME"]
 		for _, f := range received {
@@ -146,14 +147,14 @@ func receive(conn *net.UnixConn) (text string, files []*os.File, err error) {
 	return string(data[:n]), files, nil
 }
 
-// connectKeeper connects to the keeper at the path and takes the files that it has kept. The connection
+// connectKeeper connects to the keeper at path and receives the files that it has kept. The connection
 // stays open until the process ends.
 func (m *Manager) connectKeeper(path string) error {
 	conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: path, Net: "unixpacket"})
 	if err != nil {
 		return fmt.Errorf("find keeper: %w", err)
 	}
-	_ = conn.SetReadDeadline(time.Now().Add(sendTimeout)) // it may still serve the agent before
+	_ = conn.SetReadDeadline(time.Now().Add(sendTimeout)) // the keeper may still be serving the previous agent
 	for {
 		name, files, err := receive(conn)
 		if err != nil {

@@ -22,29 +22,29 @@ const (
 	firstFD = 3 // sd_listen_fds(3), SD_LISTEN_FDS_START
 	// maxName bounds FDNAME (sd_notify(3)).
 	maxName = 255
-	// sendTimeout is the time for one message. While the manager is busy, the queue of its socket
-	// may be full.
+	// sendTimeout is the time limit for sending one message. The queue of the manager's socket may be full
+	// while the manager is busy.
 	sendTimeout = 5 * time.Second
-	// maxFDs bounds LISTEN_FDS: no unit has more.
+	// maxFDs is the largest accepted value of LISTEN_FDS. No real unit has more files.
 	maxFDs = 1 << 16
 )
 
 // ErrName is wrapped by errors about an invalid name for kept files.
 var ErrName = errors.New("expected 1 to 255 printable ASCII characters and no colon")
 
-// Manager is the service manager. It is safe for concurrent use.
+// Manager is a client for the service manager or the keeper. It is safe for concurrent use.
 type Manager struct {
-	socket string        // empty: there is no manager
-	keeper *net.UnixConn // instead of socket; nil: none
+	socket string        // address of the service manager; empty if there is none
+	keeper *net.UnixConn // connection to the keeper, used instead of socket; nil if there is none
 
-	mu        sync.Mutex            // orders messages
+	mu        sync.Mutex            // serializes messages, and guards inherited
 	inherited map[string][]*os.File // files from before the restart, by name
 }
 
-// FromEnvironment finds the service manager that started this process, and takes the files that it
-// kept. It must be called once only, since it removes the variables from the environment, so that no
-// child process uses them. If no manager started this process, the returned Manager does nothing.
-// If the environment has mistakes, there is an error, but the Manager can be used all the same.
+// FromEnvironment finds the service manager that started this process, and takes over the files that it
+// kept. Call it only once, because it removes the manager's variables from the environment so that no
+// child process uses them. If no manager started this process, the returned Manager does nothing. If the
+// environment is invalid, FromEnvironment returns an error, but the Manager is still usable.
 func FromEnvironment() (*Manager, error) {
 	m := &Manager{socket: os.Getenv("NOTIFY_SOCKET"), inherited: map[string][]*os.File{}}
 	pid, count, names := os.Getenv("LISTEN_PID"), os.Getenv("LISTEN_FDS"), os.Getenv("LISTEN_FDNAMES")
@@ -68,7 +68,7 @@ func FromEnvironment() (*Manager, error) {
 	}
 	labels := strings.Split(names, ":")
 	for i := range n {
-		name := "" // sd_listen_fds_with_names(3) says "unknown"
+		name := "" // sd_listen_fds_with_names(3) would use "unknown" for a missing name
 		if i < len(labels) {
 			name = labels[i]
 		}
@@ -81,16 +81,16 @@ func FromEnvironment() (*Manager, error) {
 // Listens reports whether there is a service manager or a keeper.
 func (m *Manager) Listens() bool { return m.socket != "" || m.keeper != nil }
 
-// IsSystemd reports whether a service manager started this process. A keeper is none.
+// IsSystemd reports whether a service manager started this process. A keeper does not count as a service manager.
 func (m *Manager) IsSystemd() bool { return m.socket != "" }
 
 // Ready tells the manager that the agent is ready.
 func (m *Manager) Ready() error { return m.send("READY=1\n", nil) }
 
-// Stopping tells the manager that the agent stops.
+// Stopping tells the manager that the agent is stopping.
 func (m *Manager) Stopping() error { return m.send("STOPPING=1\n", nil) }
 
-// Names returns the sorted names of the inherited files that were not taken yet.
+// Names returns the sorted names of the inherited files that Take has not returned yet.
 func (m *Manager) Names() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -107,8 +107,8 @@ func (m *Manager) Take(name string) []*os.File {
 	return files
 }
 
-// Keep gives the manager files to keep under a name, in addition to those that it has. The error is
-// ErrName if the name is invalid.
+// Keep hands the manager files to keep under a name, in addition to any that it already has. The error
+// wraps ErrName if the name is invalid.
 func (m *Manager) Keep(name string, files ...syscall.Conn) error {
 	if !validName(name) {
 		return fmt.Errorf("keep files as %q: %w", name, ErrName)
@@ -128,8 +128,8 @@ func (m *Manager) Keep(name string, files ...syscall.Conn) error {
 	return nil
 }
 
-// Drop makes the manager close all files with a name. It also closes the inherited ones that were
-// not taken.
+// Drop makes the manager close all files with the given name. It also closes the inherited files with that
+// name that Take has not returned.
 func (m *Manager) Drop(name string) error {
 	if !validName(name) {
 		return fmt.Errorf("drop files kept as %q: %w", name, ErrName)
@@ -169,7 +169,7 @@ func (m *Manager) send(text string, rights []byte) error {
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &timeout); err != nil {
 		return fmt.Errorf("notify service manager: %w", err)
 	}
-	to := &unix.SockaddrUnix{Name: m.socket} // "@" first: abstract
+	to := &unix.SockaddrUnix{Name: m.socket} // a leading "@" means an abstract socket
 	for {
 		err := unix.Sendmsg(fd, []byte(text), rights, to, unix.MSG_NOSIGNAL)
 		if err == unix.EINTR {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Manager stands for no service manager: only Linux has one that knows systemd's protocol.
+// Manager does nothing on this system, because only Linux has a service manager that supports systemd's protocol.
 type Manager struct{}
 
 // FromEnvironment returns a Manager that does nothing.
@@ -29,13 +29,13 @@ func (*Manager) Ready() error { return nil }
 // Stopping does nothing.
 func (*Manager) Stopping() error { return nil }
 
-// Names returns none.
+// Names returns no names.
 func (*Manager) Names() []string { return nil }
 
 // Take returns no files.
 func (*Manager) Take(string) []*os.File { return nil }
 
-// Keep fails.
+// Keep returns errors.ErrUnsupported.
 func (*Manager) Keep(string, ...syscall.Conn) error { return errors.ErrUnsupported }
 
 // Drop does nothing.
