@@ -221,7 +221,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	users.Go(func() error { a.followStart(usersCtx); return nil })
 	users.Go(func() error { a.serveWeb(usersCtx); return nil })
 	users.Go(func() error { a.serveAppLoopback(usersCtx); return nil })
-	users.Go(func() error { a.tellManager(ctx, usersCtx); return nil })
+	users.Go(func() error { a.notifyManager(ctx, usersCtx); return nil })
 	users.Go(func() error { a.maintain(usersCtx); return nil })
 	users.Go(func() error { a.followCluster(usersCtx); return nil })
 	users.Go(func() error { a.retryWrites(usersCtx); return nil })
@@ -249,15 +249,15 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	stopMesh()
 	err = cmp.Or(meshRun.Wait(), err) // the mesh failed first, and its users after it
 	a.monitor.Silence.Wait()
-	if ctx.Err() != nil && onlyEnded(err) {
+	if ctx.Err() != nil && isCleanStop(err) {
 		a.log.Info("agent stopped")
 		return nil
 	}
 	return err
 }
 
-// onlyEnded reports whether err only says that the agent was stopped.
-func onlyEnded(err error) bool {
+// isCleanStop reports whether err only says that the agent was stopped.
+func isCleanStop(err error) bool {
 	return err == nil || errors.Is(err, context.Canceled) || errors.Is(err, net.ErrClosed)
 }
 
@@ -269,10 +269,10 @@ func (a *Agent) fileStore() attach.FileStore {
 	return nil
 }
 
-// tellManager tells the service manager when the attachments are there, so that services which
+// notifyManager tells the service manager when the attachments are there, so that services which
 // start after the agent find them. It also tells when the agent stops: either ctx is done, or
 // the agent fails, and users is done.
-func (a *Agent) tellManager(ctx, users context.Context) {
+func (a *Agent) notifyManager(ctx, users context.Context) {
 	m := a.options.Manager
 	isSetUp := a.consumer.Attacher.WaitSetUp(users) == nil
 	a.ready.Store(isSetUp)

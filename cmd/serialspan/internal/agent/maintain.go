@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// settle is how long a changed file must be left alone before it is read:
+	// reloadDelay is how long a changed file must be left alone before it is read:
 	// editors write in several steps.
-	settle = 100 * time.Millisecond
+	reloadDelay = 100 * time.Millisecond
 	// retryPause is the time between two attempts to write to a full disk, or to make an
 	// attachment whose path or port is taken.
 	retryPause = 10 * time.Second
-	// longestPause bounds the pause after a look at the devices of all members.
-	longestPause = 5 * time.Second
+	// maxThrottlePause bounds the pause after a look at the devices of all members.
+	maxThrottlePause = 5 * time.Second
 )
 
 // readSettings takes over the first configuration, and says which parts get its changes.
@@ -47,7 +47,7 @@ func (a *Agent) maintain(ctx context.Context) {
 		defer waiter.Wait()
 		waiter.Go(func() { a.settings.WatchFile(ctx, changed) })
 	}
-	quiet := time.NewTimer(settle) // the file may have changed since it was read
+	quiet := time.NewTimer(reloadDelay) // the file may have changed since it was read
 	defer quiet.Stop()
 	retry := time.Tick(retryPause)
 	for {
@@ -55,7 +55,7 @@ func (a *Agent) maintain(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changed:
-			quiet.Reset(settle)
+			quiet.Reset(reloadDelay)
 		case <-a.options.Hangups:
 			quiet.Reset(0)
 		case <-quiet.C:
@@ -79,22 +79,22 @@ func (a *Agent) followCluster(ctx context.Context) {
 	defer stopMembers()
 	devices, stopDevices := a.cluster.Registry.Watch()
 	defer stopDevices()
-	look, resume := devices, (<-chan time.Time)(nil)
-	throttle := cluster.Throttle{Factor: 9, Longest: longestPause} // a member that changes thousands of devices costs a tenth of a core
+	deviceChanges, resume := devices, (<-chan time.Time)(nil)
+	throttle := cluster.Throttle{Factor: 9, Longest: maxThrottlePause} // a member that changes thousands of devices costs a tenth of a core
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-members:
 			a.cluster.Changes.Notify()
-		case <-look:
+		case <-deviceChanges:
 			began := time.Now()
 			a.owner.SeeOthers()
 			a.consumer.SeeDevices()
 			a.cluster.Changes.Notify()
-			look, resume = nil, time.After(throttle.PauseAfter(time.Since(began)))
+			deviceChanges, resume = nil, time.After(throttle.PauseAfter(time.Since(began)))
 		case <-resume:
-			look, resume = devices, nil
+			deviceChanges, resume = devices, nil
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (c *Cluster) WithTimeoutFor(ctx context.Context, node identity.NodeID, base
 
 // Ask sends a request to a member, or to this node itself, and reads the answer. Both are JSON
 // in a stream of the protocol. After the request, Ask closes its direction of the stream.
-func (c *Cluster) Ask(ctx context.Context, member identity.NodeID, protocol string, request, answer any) error {
+func (c *Cluster) Ask(ctx context.Context, member identity.NodeID, protocol string, request, response any) error {
 	conn, err := c.Mesh.Dial(ctx, member, protocol)
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func (c *Cluster) Ask(ctx context.Context, member identity.NodeID, protocol stri
 			return err
 		}
 	}
-	return json.NewDecoder(io.LimitReader(conn, MaxAnswer)).Decode(answer)
+	return json.NewDecoder(io.LimitReader(conn, MaxAnswer)).Decode(response)
 }
 
 // ServeRequests answers the requests of a protocol until ctx is done. timeout is the time limit
@@ -71,7 +71,7 @@ func (c *Cluster) Ask(ctx context.Context, member identity.NodeID, protocol stri
 func ServeRequests[R any](ctx context.Context, c *Cluster, protocol string, timeout time.Duration, serve func(ctx context.Context, request R, from identity.NodeID) any) error {
 	var running sync.WaitGroup
 	defer running.Wait()
-	free := make(chan struct{}, maxServed)
+	slots := make(chan struct{}, maxServed)
 	c.AwaitPorts(ctx) // most requests are about devices of this node
 	for {
 		conn, from, err := c.Mesh.Accept(ctx, protocol)
@@ -83,8 +83,8 @@ func ServeRequests[R any](ctx context.Context, c *Cluster, protocol string, time
 			stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 			defer stop()
 			select {
-			case free <- struct{}{}:
-				defer func() { <-free }()
+			case slots <- struct{}{}:
+				defer func() { <-slots }()
 			case <-ctx.Done():
 				return
 			}

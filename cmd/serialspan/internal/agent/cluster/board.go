@@ -74,8 +74,8 @@ func boardNumber(text string) string {
 	characters := []byte(number)
 	slices.Sort(characters)
 	isWords := !strings.ContainsAny(number, "0123456789") && strings.Trim(number, "abcdef") != ""
-	counts := strings.Contains("12345678901234567890 123456789abcdef0123456789abcdef", number)
-	if len(slices.Compact(characters)) <= 2 || len(number) > 64 || isWords || counts || slices.Contains(placeholders, number) {
+	isSequence := strings.Contains("12345678901234567890 123456789abcdef0123456789abcdef", number)
+	if len(slices.Compact(characters)) <= 2 || len(number) > 64 || isWords || isSequence || slices.Contains(placeholders, number) {
 		return ""
 	}
 	return number

@@ -16,9 +16,9 @@ type Finder struct {
 	Aliases map[string]string // cluster.nodes of the configuration
 }
 
-// all returns each node that a word fits, once. A whole NodeID or an alias also fits a node that is not in
+// matches returns each node that a word fits, once. A whole NodeID or an alias also fits a node that is not in
 // Nodes. That node has only an ID.
-func (f Finder) all(word string) (found []client.Node) {
+func (f Finder) matches(word string) (found []client.Node) {
 	exact, err := identity.ParseNodeID(word)
 	if err != nil {
 		exact, _ = identity.ParseNodeID(f.Aliases[word]) // zero if the word is no alias
@@ -39,21 +39,21 @@ func (f Finder) all(word string) (found []client.Node) {
 // Member returns the member that a word means. Of several it takes the one that is alive. The error is
 // client.NotFound or client.Ambiguous.
 func (f Finder) Member(word string) (client.Node, error) {
-	found := slices.DeleteFunc(f.all(word), func(n client.Node) bool { return n.State == "" || n.State == client.NodeRemoved })
+	found := slices.DeleteFunc(f.matches(word), func(n client.Node) bool { return n.State == "" || n.State == client.NodeRemoved })
 	if living := slices.DeleteFunc(slices.Clone(found), isOffline); len(living) > 0 {
-		return only(word, living)
+		return single(word, living)
 	}
-	return only(word, found[:min(len(found), 1)])
+	return single(word, found[:min(len(found), 1)])
 }
 
 // Exactly is Member for a command that cannot be undone, so it never chooses between several nodes. The node
 // need not be a member.
-func (f Finder) Exactly(word string) (client.Node, error) { return only(word, f.all(word)) }
+func (f Finder) Exactly(word string) (client.Node, error) { return single(word, f.matches(word)) }
 
 func isOffline(n client.Node) bool { return n.State != client.NodeAlive }
 
-// only returns the one node that was found.
-func only(word string, found []client.Node) (client.Node, error) {
+// single returns the one node that was found.
+func single(word string, found []client.Node) (client.Node, error) {
 	switch len(found) {
 	case 0:
 		return client.Node{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists the members", "find host %q: no such member", word)

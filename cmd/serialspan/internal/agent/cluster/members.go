@@ -15,31 +15,31 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// followMembers hands changes of the members to the registry and to the rest of the agent.
-func (c *Cluster) followMembers(ctx context.Context) {
+// watchMembers hands changes of the members to the registry and to the rest of the agent.
+func (c *Cluster) watchMembers(ctx context.Context) {
 	changes, stop := c.Mesh.Watch()
 	defer stop()
 	epoch := c.Store.Epoch()
-	c.takeMembers(c.Mesh.Members())
+	c.applyMembers(c.Mesh.Members())
 	for seen := uint64(0); ; {
 		if now := c.Mesh.Status().Epoch; now != epoch {
 			epoch = now
 			if err := c.Sync.SetEpoch(epoch); err != nil {
 				c.log.Error("devices cannot be signed again", "err", err)
-				c.refused.Store(&err)
+				c.publishErr.Store(&err)
 			}
 		}
 		if now := c.Mesh.Membership(); now != seen {
 			seen = now
-			c.takeMembers(c.Mesh.Members())
+			c.applyMembers(c.Mesh.Members())
 		}
 		c.forgetRemovedOwners()
-		looked := time.Now()
+		refreshed := time.Now()
 		if !chans.Wait(ctx, changes) {
 			return
 		}
 		// If many nodes start at once, don't look at all members for each of them.
-		if !chans.Sleep(ctx, max(0, max(followGap, time.Duration(len(c.Peers()))*followEach)-time.Since(looked))) {
+		if !chans.Sleep(ctx, max(0, max(minRefreshInterval, time.Duration(len(c.Peers()))*refreshIntervalPerMember)-time.Since(refreshed))) {
 			return
 		}
 	}
@@ -48,11 +48,11 @@ func (c *Cluster) followMembers(ctx context.Context) {
 // The least time between two looks at all members is followGap, or followEach for each member
 // if that is more. A look takes microseconds a member.
 const (
-	followGap  = 100 * time.Millisecond
-	followEach = time.Millisecond
+	minRefreshInterval       = 100 * time.Millisecond
+	refreshIntervalPerMember = time.Millisecond
 )
 
-func (c *Cluster) takeMembers(members []mesh.Member) {
+func (c *Cluster) applyMembers(members []mesh.Member) {
 	views := make(map[identity.NodeID]registry.MemberView)
 	names := make(map[identity.NodeID]string)
 	var peers, near []identity.NodeID
@@ -71,7 +71,7 @@ func (c *Cluster) takeMembers(members []mesh.Member) {
 	c.peers.Store(&peers)
 	c.near.Store(&near)
 	c.hubs.update(c.Mesh.Joins(), members)
-	c.standIn.seePeers(near)
+	c.standIn.clearIfFormerIsOnline(near)
 	c.Registry.SetMembers(views)
 	c.Sync.MembersChanged()
 	c.onMembersChanged()
@@ -162,7 +162,7 @@ func (c *Cluster) Ping(ctx context.Context, node string) (client.Pong, error) {
 	}
 	err = c.Mesh.Ping(ctx, m.ID, 1, 0, func(p mesh.Pong) bool {
 		pong.RTT, pong.Skew = Milliseconds(p.RoundTrip), client.Seconds(p.Skew)
-		pong.Path, pong.Endpoint, pong.Lost = p.Path, p.Endpoint, lost(p.Lost)
+		pong.Path, pong.Endpoint, pong.Lost = p.Path, p.Endpoint, lossPercent(p.Lost)
 		return true
 	})
 	if err != nil {
@@ -178,7 +178,7 @@ func (c *Cluster) NodeOf(m mesh.Member) client.Node {
 	}
 	n := client.Node{
 		Name: m.Name, ID: m.ID, State: states[m.State], Path: m.Path, Endpoint: m.Endpoint,
-		RTT: Milliseconds(m.RoundTrip), Lost: lost(m.Lost), Version: m.Version, Self: m.Self, Class: classOf(m.Endpoint), KubeSpan: m.KubeSpan,
+		RTT: Milliseconds(m.RoundTrip), Lost: lossPercent(m.Lost), Version: m.Version, Self: m.Self, Class: classOf(m.Endpoint), KubeSpan: m.KubeSpan,
 		Metered: c.IsMetered(m.ID), Hub: m.Hub, Ephemeral: m.Ephemeral,
 	}
 	n.Distant = m.Distant
@@ -194,7 +194,7 @@ func (c *Cluster) NodeOf(m mesh.Member) client.Node {
 	return n
 }
 
-func lost(l mesh.Loss) client.Loss {
+func lossPercent(l mesh.Loss) client.Loss {
 	return client.Loss{To: int(math.Round(100 * l.To)), From: int(math.Round(100 * l.From))}
 }
 

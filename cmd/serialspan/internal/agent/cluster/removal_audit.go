@@ -53,8 +53,8 @@ type auditState struct {
 	ExposedKey uint32 `json:"exposed_key,omitempty"`
 }
 
-// isOpen reports whether a member still has to be asked.
-func (s auditState) isOpen(member identity.NodeID) bool {
+// needsAsking reports whether a member still has to be asked.
+func (s auditState) needsAsking(member identity.NodeID) bool {
 	_, isIgnoring := s.Ignoring[member]
 	return isIgnoring || slices.Contains(s.Unasked, member)
 }
@@ -116,14 +116,14 @@ func (a *removalAudit) markAllUnasked() {
 	})
 }
 
-// noteRotated notes that a rotation has followed the removal of these hosts. It waits for the disk.
-func (a *removalAudit) noteRotated(removed []identity.NodeID) {
+// recordRotation notes that a rotation has followed the removal of these hosts. It waits for the disk.
+func (a *removalAudit) recordRotation(removed []identity.NodeID) {
 	a.file.Set(func(s auditState) (auditState, bool) {
 		changed := len(removed) > 0 && !slices.Equal(s.Audited, removed)
 		s.Audited = removed
 		return s, changed
 	})
-	a.noteExposure()
+	a.recordExposure()
 	a.file.Flush()
 }
 
@@ -136,12 +136,12 @@ func (a *removalAudit) isAdmin() bool {
 func (a *removalAudit) run(ctx context.Context) {
 	for round := 1; chans.Sleep(ctx, reauditEvery); round++ {
 		s := a.file.Get()
-		hasOpen := len(s.Ignoring) > 0 || len(s.Unasked) > 0
-		if !hasOpen || !a.isAdmin() {
+		hasPending := len(s.Ignoring) > 0 || len(s.Unasked) > 0
+		if !hasPending || !a.isAdmin() {
 			continue
 		}
-		mayPay := round%meteredReaudits == 0
-		a.ask(ctx, func(member identity.NodeID) bool { return mayPay || !a.cluster.IsMetered(member) })
+		includeMetered := round%meteredReaudits == 0
+		a.ask(ctx, func(member identity.NodeID) bool { return includeMetered || !a.cluster.IsMetered(member) })
 	}
 }
 
@@ -157,7 +157,7 @@ func (a *removalAudit) ask(ctx context.Context, mayAsk func(identity.NodeID) boo
 	asking.SetLimit(maxAudited)
 	for _, m := range a.cluster.Mesh.Members() {
 		isReachable := m.State == mesh.Alive && !m.Uncertain
-		if !isReachable || !before.isOpen(m.ID) || !mayAsk(m.ID) || len(unsignedBy(m.ID, removals)) == 0 {
+		if !isReachable || !before.needsAsking(m.ID) || !mayAsk(m.ID) || len(unsignedBy(m.ID, removals)) == 0 {
 			continue
 		}
 		asking.Go(func() error {
@@ -218,7 +218,7 @@ func (a *removalAudit) store(results map[identity.NodeID]*auditResult) {
 		s.Unasked = unasked
 		return s, changed
 	})
-	a.noteExposure()
+	a.recordExposure()
 	if len(results) > 0 {
 		a.cluster.Changes.Notify()
 	}
@@ -296,9 +296,9 @@ func (a *removalAudit) problems() []problem.Problem {
 	return all
 }
 
-// noteExposure notes the newest key if a member may have given it to a removed host. The repair of that member does
+// recordExposure notes the newest key if a member may have given it to a removed host. The repair of that member does
 // not take the key back, so the problem lasts until the next rotation.
-func (a *removalAudit) noteExposure() {
+func (a *removalAudit) recordExposure() {
 	audited := a.file.Get().Audited
 	hasRotatedSince := func(r mesh.Removal) bool { return slices.Contains(audited, r.ID) }
 	mayHaveLeaked := slices.ContainsFunc(a.ignoring(), func(m ignoringMember) bool {

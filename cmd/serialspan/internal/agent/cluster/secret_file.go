@@ -75,12 +75,12 @@ func (s *SecretFile) copyPath() string { return filepath.Join(s.dir, configs.Sec
 func (s *SecretFile) writeLocked() {
 	have, err := identity.ReadSecretFile(s.path)
 	if err == nil && have == s.want {
-		s.written()
+		s.markWritten()
 		return
 	}
 	if err = identity.ReplaceSecretFile(s.path, s.want); err == nil {
 		s.log.Info("cluster secret written", "path", s.path, "fingerprint", s.want.Fingerprint())
-		s.written()
+		s.markWritten()
 		return
 	}
 	if s.err == nil {
@@ -93,8 +93,8 @@ func (s *SecretFile) writeLocked() {
 	s.copyErr = identity.ReplaceSecretFile(s.copyPath(), s.want)
 }
 
-// written notes that the file has the secret, and removes the copy.
-func (s *SecretFile) written() {
+// markWritten notes that the file has the secret, and removes the copy.
+func (s *SecretFile) markWritten() {
 	s.err = nil
 	if s.copyPath() == s.path {
 		return

@@ -34,10 +34,10 @@ type savedStandIn struct {
 // standIn knows whether this node has made its identity in place of one from another system. The state
 // directory is then a restored backup or a copy, and only a person knows which. It is safe for concurrent use.
 type standIn struct {
-	file   *state.File[savedStandIn]
-	path   string             // of setAsideFile
-	former *identity.Identity // the one in that file; nil: this node stands in for nobody
-	isBack atomic.Bool        // the next agent runs as former
+	file       *state.File[savedStandIn]
+	path       string             // of setAsideFile
+	former     *identity.Identity // the one in that file; nil: this node stands in for nobody
+	isRestored atomic.Bool        // the next agent runs as former
 }
 
 func openStandIn(store *mesh.Store, log *slog.Logger) *standIn {
@@ -57,16 +57,16 @@ func openStandIn(store *mesh.Store, log *slog.Logger) *standIn {
 	return s
 }
 
-// seePeers ends the record if the former identity runs on another host. Then this host is a copy, and from
+// clearIfFormerIsOnline ends the record if the former identity runs on another host. Then this host is a copy, and from
 // its next start on an ordinary member.
-func (s *standIn) seePeers(peers []identity.NodeID) {
+func (s *standIn) clearIfFormerIsOnline(peers []identity.NodeID) {
 	if s.former != nil && slices.Contains(peers, s.former.ID()) {
 		_ = s.file.Put(savedStandIn{Version: standInVersion}) // as in openStandIn
 	}
 }
 
-// isOpen reports whether the former identity can be taken back: its file is there, and nobody has removed it.
-func (s *standIn) isOpen(m *mesh.Mesh) bool {
+// canRestore reports whether the former identity can be taken back: its file is there, and nobody has removed it.
+func (s *standIn) canRestore(m *mesh.Mesh) bool {
 	if s.former == nil {
 		return false
 	}
@@ -79,9 +79,9 @@ func (c *Cluster) standInProblems() []problem.Problem {
 	s, self := c.standIn, c.Mesh.Self()
 	p := problem.Problem{Code: problem.IdentityReplaced, Object: "identity", Cause: "the state directory came from another host, so this host created a new identity, " + self.String()}
 	switch _, origin := c.Store.Identity(); {
-	case s.isBack.Load():
+	case s.isRestored.Load():
 		p.Cause, p.Next = "this host has restored the identity "+s.former.ID().Short(), "restart the agent, and then: serialspan nodes remove "+self.String()
-	case s.isOpen(c.Mesh):
+	case s.canRestore(c.Mesh):
 		p.Next = fmt.Sprintf("to become member %s again after restoring a backup: serialspan accept --board, and then serialspan nodes remove %s, or to remain a separate member: delete %s",
 			s.former.ID().Short(), self, s.path)
 		p.Actions = []problem.Action{control.AcceptBoardAction()} // no removal: a host cannot remove itself
@@ -97,7 +97,7 @@ func (c *Cluster) standInProblems() []problem.Problem {
 // identity can never be taken back. It changes all in place, and returns it.
 func (c *Cluster) SpareFormer(all []problem.Problem) []problem.Problem {
 	s := c.standIn
-	if !s.isBack.Load() && !s.isOpen(c.Mesh) {
+	if !s.isRestored.Load() && !s.canRestore(c.Mesh) {
 		return all
 	}
 	for i, p := range all {
@@ -111,7 +111,7 @@ func (c *Cluster) SpareFormer(all []problem.Problem) []problem.Problem {
 
 // FormerIdentity returns the identity that this node can take back, or will have after a restart; zero if there is none.
 func (c *Cluster) FormerIdentity() identity.NodeID {
-	if s := c.standIn; s.isBack.Load() || s.isOpen(c.Mesh) {
+	if s := c.standIn; s.isRestored.Load() || s.canRestore(c.Mesh) {
 		return s.former.ID()
 	}
 	return identity.NodeID{}
@@ -123,9 +123,9 @@ func (c *Cluster) TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID
 	switch {
 	case c.IsSeparated():
 		return stoodIn, nil
-	case s.isBack.Load():
+	case s.isRestored.Load():
 		return c.Mesh.Self(), nil
-	case !s.isOpen(c.Mesh):
+	case !s.canRestore(c.Mesh):
 		return stoodIn, nil
 	}
 	c.AwaitStart(ctx) // the original may run, and not be heard yet
@@ -140,7 +140,7 @@ func (c *Cluster) TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID
 	if err := c.Store.SetNextIdentity(s.former); err != nil {
 		return stoodIn, fmt.Errorf("accept board: %w; free up space or repair the disk", err)
 	}
-	s.isBack.Store(true)
+	s.isRestored.Store(true)
 	_ = os.Remove(s.path) // if it stays, it does no harm: standInFile does not name the next agent
 	c.Changes.Notify()
 	c.log.Info("identity taken back, the agent is that member after its restart", "node", former.String())

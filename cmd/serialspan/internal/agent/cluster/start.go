@@ -16,10 +16,10 @@ const (
 	StartLimit = 10 * time.Second
 	// searchTime covers three beacons on the local network, and the answers to them.
 	searchTime = 2 * time.Second
-	// lateTime is how long the agent waits for further members after it has compared its registry with the first one.
-	lateTime = 2 * time.Second
-	// pollGap is the time between two looks of Await.
-	pollGap = 20 * time.Millisecond
+	// lateMemberWait is how long the agent waits for further members after it has compared its registry with the first one.
+	lateMemberWait = 2 * time.Second
+	// startPollInterval is the time between two looks of Await.
+	startPollInterval = 20 * time.Millisecond
 )
 
 // StartFacts are what an agent knows at one moment.
@@ -34,16 +34,16 @@ type StartFacts struct {
 	IsHeard     func(identity.NodeID) bool // the registry has the member as alive, with all its devices
 }
 
-// isListening reports whether a member is alive whose devices have not arrived yet.
-func (f StartFacts) isListening() bool {
+// awaitsDevices reports whether a member is alive whose devices have not arrived yet.
+func (f StartFacts) awaitsDevices() bool {
 	return slices.ContainsFunc(f.Members, func(m mesh.Member) bool {
 		hasArrived := f.HasCompared && (m.Ephemeral || f.IsHeard(m.ID)) // an ephemeral member sends no list
 		return !m.Self && m.State == mesh.Alive && !hasArrived
 	})
 }
 
-// isExpecting reports whether a member or a seed has neither answered nor failed to.
-func (f StartFacts) isExpecting() bool {
+// awaitsMembers reports whether a member or a seed has neither answered nor failed to.
+func (f StartFacts) awaitsMembers() bool {
 	states := map[identity.NodeID]mesh.State{} // the zero value is mesh.Known
 	for _, m := range f.Members {
 		if m.State == mesh.Known && (len(m.Unanswered) == 0 || m.WebSocket != "") {
@@ -71,7 +71,7 @@ func (f StartFacts) isExpecting() bool {
 //
 // A start that is over stays so. A Start is safe for concurrent use.
 type Start struct {
-	look  func() StartFacts
+	facts func() StartFacts
 	began time.Time
 
 	mu       sync.Mutex // is held during look
@@ -80,14 +80,14 @@ type Start struct {
 }
 
 // NewStart returns a Start that begins now. It calls look only until the start is over.
-func NewStart(look func() StartFacts) *Start { return &Start{look: look, began: time.Now()} }
+func NewStart(facts func() StartFacts) *Start { return &Start{facts: facts, began: time.Now()} }
 
 // IsOver reports whether the agent has heard enough. Call it before you look a name up: the name may
 // arrive between the two calls.
 func (s *Start) IsOver() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.isOver = s.isOver || time.Since(s.began) >= StartLimit || s.isEnough(s.look())
+	s.isOver = s.isOver || time.Since(s.began) >= StartLimit || s.isEnough(s.facts())
 	return s.isOver
 }
 
@@ -97,10 +97,10 @@ func (s *Start) isEnough(f StartFacts) bool {
 		s.compared = time.Now()
 	}
 	switch {
-	case !f.HasPorts || f.isListening():
+	case !f.HasPorts || f.awaitsDevices():
 		return false
-	case f.isExpecting(), f.HasCompared && f.LacksDevice:
-		return f.HasCompared && time.Since(s.compared) >= lateTime
+	case f.awaitsMembers(), f.HasCompared && f.LacksDevice:
+		return f.HasCompared && time.Since(s.compared) >= lateMemberWait
 	}
 	return f.HasCompared || !f.Searches || time.Since(s.began) >= searchTime
 }
@@ -109,7 +109,7 @@ func (s *Start) isEnough(f StartFacts) bool {
 // be nil.
 func (s *Start) Await(ctx context.Context, isFound func() bool) {
 	for !s.IsOver() && (isFound == nil || !isFound()) {
-		if !chans.Sleep(ctx, pollGap) {
+		if !chans.Sleep(ctx, startPollInterval) {
 			return
 		}
 	}

@@ -64,7 +64,7 @@ func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest
 	case err != nil:
 		return 0, control.APIError(err)
 	}
-	c.audit.noteRotated(removed)
+	c.audit.recordRotation(removed)
 	c.log.Info("cluster secret is rotated on request", "user", control.CallerOf(ctx).User, "key", number)
 	return number, nil
 }
@@ -80,7 +80,7 @@ func (c *Cluster) checkRemovals() error {
 		if r.By != c.Mesh.Self() || len(causes) == maxShown {
 			continue
 		}
-		if members := c.yetToRemove(r.ID); members != "" {
+		if members := c.membersYetToRemove(r.ID); members != "" {
 			causes = append(causes, fmt.Sprintf("%s has not been removed on %s", nameOr(r.Name, r.ID), members))
 			commands = append(commands, "serialspan nodes remove "+r.ID.String())
 		}
@@ -92,9 +92,9 @@ func (c *Cluster) checkRemovals() error {
 		"rotate cluster secret: a removed host could obtain the new secret, because %s", strings.Join(causes, ", and "))
 }
 
-// yetToRemove names the members that have not signed the removal of a node, "" if there are none. It
+// membersYetToRemove names the members that have not signed the removal of a node, "" if there are none. It
 // omits dormant members, which a host other than a hub has forgotten.
-func (c *Cluster) yetToRemove(node identity.NodeID) string {
+func (c *Cluster) membersYetToRemove(node identity.NodeID) string {
 	signed := map[identity.NodeID]bool{}
 	for _, r := range c.Mesh.Removals() {
 		signed[r.By] = signed[r.By] || r.ID == node
@@ -154,7 +154,7 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 		Node: name, ID: id, Everywhere: slices.Contains(c.settings.Admins(), c.Mesh.Self()),
 		RotateSecret: config.Cluster.Admission == "secret",
 	}
-	elsewhere := c.whereElse(id)
+	elsewhere := c.remainingRemovalHosts(id)
 	if elsewhere != "" {
 		r.Notes = append(r.Notes, fmt.Sprintf("other members will ignore this removal, because this host is not in cluster.admins; run on %s: serialspan nodes remove %s", elsewhere, id))
 	}
@@ -165,12 +165,12 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 		}
 		r.Notes = append(r.Notes, note)
 	}
-	r.Notes = append(r.Notes, problem.Texts(mentions(config, id))...)
+	r.Notes = append(r.Notes, problem.Texts(configMentions(config, id))...)
 	return r, nil
 }
 
-// whereElse names the hosts on which a person still has to remove a node, "" if there are none.
-func (c *Cluster) whereElse(node identity.NodeID) string {
+// remainingRemovalHosts names the hosts on which a person still has to remove a node, "" if there are none.
+func (c *Cluster) remainingRemovalHosts(node identity.NodeID) string {
 	admins := c.settings.Admins()
 	if slices.ContainsFunc(c.Mesh.Removals(), func(r mesh.Removal) bool { return r.ID == node && slices.Contains(admins, r.By) }) {
 		return ""
@@ -178,17 +178,17 @@ func (c *Cluster) whereElse(node identity.NodeID) string {
 	if i := slices.IndexFunc(admins, func(id identity.NodeID) bool { return !c.Mesh.IsRemoved(id) }); i >= 0 {
 		return c.NameOf(admins[i])
 	}
-	return c.yetToRemove(node)
+	return c.membersYetToRemove(node)
 }
 
-// mentions lists the places at which the configuration names a removed node.
-func mentions(config configs.Config, id identity.NodeID) (all []problem.Problem) {
-	say := func(key string) {
+// configMentions lists the places at which the configuration names a removed node.
+func configMentions(config configs.Config, id identity.NodeID) (all []problem.Problem) {
+	report := func(key string) {
 		all = append(all, problem.Newf(problem.ConfigRemovedNode, config.Place(key), "refers to the removed host %s; delete this entry", id.Short()))
 	}
 	for _, name := range slices.Sorted(maps.Keys(config.Cluster.Nodes)) {
 		if parsed, err := identity.ParseNodeID(config.Cluster.Nodes[name]); err == nil && parsed == id {
-			say("cluster.nodes." + name)
+			report("cluster.nodes." + name)
 		}
 	}
 	lists := map[string][]string{"cluster.allow": config.Cluster.Allow, "cluster.admins": config.Cluster.Admins, "devices.default_allow": config.Devices.DefaultAllow}
@@ -200,7 +200,7 @@ func mentions(config configs.Config, id identity.NodeID) (all []problem.Problem)
 	for _, key := range slices.Sorted(maps.Keys(lists)) {
 		for i, word := range lists[key] {
 			if member, err := config.Cluster.Member(word); err == nil && member == id {
-				say(fmt.Sprintf("%s[%d]", key, i))
+				report(fmt.Sprintf("%s[%d]", key, i))
 			}
 		}
 	}
@@ -250,7 +250,7 @@ func (c *Cluster) TrustProblems() []problem.Problem {
 	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.SecretFile.Problems(c.secret.Cluster), c.audit.problems(), c.outdatedNotes())
 	config := c.settings.Current()
 	for _, n := range c.RemovedNodes() {
-		all = append(all, mentions(config, n.ID)...)
+		all = append(all, configMentions(config, n.ID)...)
 	}
 	// An ignored removal matters while its node is a member here. A host that joins later has never met that node.
 	var ignored []identity.NodeID

@@ -19,11 +19,11 @@ import (
 const (
 	// narrowPoll is how often the members are searched for suspect paths.
 	narrowPoll = 10 * time.Second
-	// maxTrialPause is the longest pause between two measurements of a suspect path. Each sends
+	// maxMeasurementPause is the longest pause between two measurements of a suspect path. Each sends
 	// some dozen datagrams of full size, and the line may be metered.
-	maxTrialPause = 5 * time.Minute
-	// trialTimeout bounds one measurement.
-	trialTimeout = 10 * time.Second
+	maxMeasurementPause = 5 * time.Minute
+	// measurementTimeout bounds one measurement.
+	measurementTimeout = 10 * time.Second
 )
 
 // NarrowMesh is what NarrowPaths needs of mesh.Mesh.
@@ -121,18 +121,18 @@ func (n *NarrowPaths) due(paths map[identity.NodeID]string) (ids []identity.Node
 		switch {
 		case p.cause == "" && now.Sub(p.last) > 2*narrowPoll:
 			delete(n.paths, id)
-		case paths[id] == "" && now.Sub(p.due) > maxTrialPause:
+		case paths[id] == "" && now.Sub(p.due) > maxMeasurementPause:
 			p.cause = ""
-		case paths[id] != "" && !now.Before(p.due) && len(ids) < sizesAtOnce:
+		case paths[id] != "" && !now.Before(p.due) && len(ids) < maxParallelMeasurements:
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// measured notes the result of a measurement. The longer a path is suspect, the longer is the
+// recordMeasurement notes the result of a measurement. The longer a path is suspect, the longer is the
 // pause until the next one.
-func (n *NarrowPaths) measured(id identity.NodeID, path, cause string) {
+func (n *NarrowPaths) recordMeasurement(id identity.NodeID, path, cause string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.paths[id]
@@ -142,9 +142,9 @@ func (n *NarrowPaths) measured(id identity.NodeID, path, cause string) {
 	if cause == "" && p.cause != "" {
 		p.first = time.Now()
 	}
-	pause := min(time.Since(p.first), maxTrialPause)
+	pause := min(time.Since(p.first), maxMeasurementPause)
 	if cause != "" {
-		pause = maxTrialPause
+		pause = maxMeasurementPause
 	}
 	p.path, p.cause, p.due = path, cause, time.Now().Add(pause)
 }
@@ -169,25 +169,25 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 				n.Suspect(m.ID, time.Time{})
 			}
 		}
-		var trials sync.WaitGroup
+		var measuring sync.WaitGroup
 		for _, id := range n.due(paths) {
-			trials.Go(func() { n.measured(id, paths[id], n.measurePath(ctx, id)); n.config.OnChange() })
+			measuring.Go(func() { n.recordMeasurement(id, paths[id], n.measurePath(ctx, id)); n.config.OnChange() })
 		}
-		trials.Wait()
+		measuring.Wait()
 	}
 }
 
 // measurePath returns the text about the path to a member, "" unless the path is narrow.
 func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) string {
-	trial, cancel := context.WithTimeout(ctx, trialTimeout)
+	trial, cancel := context.WithTimeout(ctx, measurementTimeout)
 	defer cancel()
 	size, err := n.config.Mesh.TryPathSize(trial, id)
 	if err != nil || size.There == 0 || isWide(size) || !n.IsNarrow(ctx, id) {
 		return ""
 	}
-	way, most := "to", size.There
-	if most >= size.Data {
-		way, most = "from", size.Back
+	direction, largest := "to", size.There
+	if largest >= size.Data {
+		direction, largest = "from", size.Back
 	}
 	node := n.config.NameOf(id)
 	update := ""
@@ -196,10 +196,10 @@ func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) strin
 	}
 	if size.Headers == 0 {
 		return fmt.Sprintf("large datagrams %s host %s get lost (%s): %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls between %s and both hosts, or forward a UDP port for a direct path, which uses smaller packets",
-			way, node, size.Path, most, size.Data, update, cmp.Or(client.RelayOf(size.Path), size.Path))
+			direction, node, size.Path, largest, size.Data, update, cmp.Or(client.RelayOf(size.Path), size.Path))
 	}
 	return fmt.Sprintf("large datagrams %s host %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls along the path and set the MTU of the route to %[4]d, or use a link with an MTU of at least %[5]d",
-		way, node, size.Path, most+size.Headers, size.Data+size.Headers, update)
+		direction, node, size.Path, largest+size.Headers, size.Data+size.Headers, update)
 }
 
 // isWide reports whether the largest datagrams of a stream get through.
@@ -215,13 +215,13 @@ func (n *NarrowPaths) IsNarrow(ctx context.Context, id identity.NodeID) bool {
 
 // Check forgets the narrow paths that are wide now, or gone. It leaves out the members that isSpared
 // names, and takes ShortTimeout at most.
-func (n *NarrowPaths) Check(ctx context.Context, isSpared func(identity.NodeID) bool) {
-	var trials sync.WaitGroup
-	defer trials.Wait()
+func (n *NarrowPaths) Check(ctx context.Context, isSkipped func(identity.NodeID) bool) {
+	var measuring sync.WaitGroup
+	defer measuring.Wait()
 	for id := range n.causes() {
-		trials.Go(func() {
-			if !isSpared(id) && !n.IsNarrow(ctx, id) && ctx.Err() == nil {
-				n.measured(id, "", "")
+		measuring.Go(func() {
+			if !isSkipped(id) && !n.IsNarrow(ctx, id) && ctx.Err() == nil {
+				n.recordMeasurement(id, "", "")
 			}
 		})
 	}
@@ -238,24 +238,24 @@ func (n *NarrowPaths) Problems() []problem.Problem {
 	return all
 }
 
-// sizesAtOnce is how many paths are tried at the same time. Each try sends some datagrams of
+// maxParallelMeasurements is how many paths are tried at the same time. Each try sends some datagrams of
 // full size at once.
-const sizesAtOnce = 8
+const maxParallelMeasurements = 8
 
 // sizes measures the paths to all members, suspect or not.
 func (n *NarrowPaths) sizes(ctx context.Context) []client.PathSize {
 	all := []client.PathSize{}
 	var mu sync.Mutex // guards all
 	var trying sync.WaitGroup
-	room := make(chan struct{}, sizesAtOnce)
+	slots := make(chan struct{}, maxParallelMeasurements)
 	for _, m := range n.config.Mesh.Members() {
 		if m.Self || m.State == mesh.Left || m.Path == "" {
 			continue
 		}
 		trying.Go(func() {
 			select {
-			case room <- struct{}{}:
-				defer func() { <-room }()
+			case slots <- struct{}{}:
+				defer func() { <-slots }()
 			case <-ctx.Done():
 				return
 			}

@@ -39,8 +39,8 @@ func (o *OutdatedMembers) ask(ctx context.Context, member identity.NodeID) error
 	return o.cluster.Ask(ctx, member, cluster.ReportProtocol, map[string]string{"device": "@"}, new([]client.DeviceReport))
 }
 
-// askOutdatedAgain is the pause before members that did not answer are asked again.
-const askOutdatedAgain = 5 * time.Second
+// outdatedRetryPause is the pause before members that did not answer are asked again.
+const outdatedRetryPause = 5 * time.Second
 
 // MembersChanged makes Run look at the members. It does not block.
 func (o *OutdatedMembers) MembersChanged() {
@@ -100,7 +100,7 @@ func (o *OutdatedMembers) Run(ctx context.Context) {
 					o.add(m)
 					o.cluster.Changes.Notify()
 				default:
-					again = time.After(askOutdatedAgain)
+					again = time.After(outdatedRetryPause)
 				}
 			}
 			if current[b] {

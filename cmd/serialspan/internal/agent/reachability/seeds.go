@@ -47,7 +47,7 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 		if text := naming.Printable(m.WebSocketErr.Error()); !slices.Contains(problem.Texts(all), text) {
 			p := problem.Parse(problem.JoinWebSocket, text).About(joinSubject(m.ID, m.Heard >= 0, alive))
 			if m.Path != "" && m.Path != "websocket" {
-				p = besideMember(p, m.ID)
+				p = asSecondaryPath(p, m.ID)
 			}
 			all = append(all, p)
 		}
@@ -64,9 +64,9 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 }
 
 // joinSubject returns what is broken if an address of a member fails. id is zero if the member is unknown.
-func joinSubject(id identity.NodeID, hasAnswered bool, alive []identity.NodeID) problem.Subject {
+func joinSubject(id identity.NodeID, hasResponded bool, alive []identity.NodeID) problem.Subject {
 	switch {
-	case len(alive) == 0 && !hasAnswered:
+	case len(alive) == 0 && !hasResponded:
 		return Joining
 	case !id.IsZero():
 		return problem.OfNode(id)
@@ -139,15 +139,15 @@ func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.Nod
 		p.Affects = "join address " + s.Address
 		isHeard := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.ID == id && m.Heard >= 0 })
 		if slices.Contains(alive, id) || isHeard && p.Code == problem.JoinNoAnswer {
-			p = besideMember(p, id)
+			p = asSecondaryPath(p, id)
 		}
 	}
 	return []problem.Problem{p}
 }
 
-// besideMember returns the problem of a way to a member that has answered on another way. It explains
+// asSecondaryPath returns the problem of a way to a member that has answered on another way. It explains
 // neither that member's silence nor the faults of its devices, so it must not hide them.
-func besideMember(p problem.Problem, id identity.NodeID) problem.Problem {
+func asSecondaryPath(p problem.Problem, id identity.NodeID) problem.Problem {
 	return p.About("").HiddenBy(problem.OfNode(id))
 }
 

@@ -22,12 +22,12 @@ const (
 	// A node with a round trip above distantAfter gets that much longer than AnswerTimeout. Above slowAfter
 	// nobody waits for it.
 	distantAfter, slowAfter = AnswerTimeout / 4, AnswerTimeout * 7 / 8
-	// heardLately: nodes that were heard so recently aren't asked.
-	heardLately = time.Second
-	// askAgain is how long the answers are used. After that, nodes are asked again.
-	askAgain = 2 * time.Second
-	// forgetSilent is how long a node counts as silent without being asked again.
-	forgetSilent = 5 * time.Second
+	// recentlyHeard: nodes that were heard so recently aren't asked.
+	recentlyHeard = time.Second
+	// probeCacheTime is how long the answers are used. After that, nodes are asked again.
+	probeCacheTime = 2 * time.Second
+	// silenceExpiry is how long a node counts as silent without being asked again.
+	silenceExpiry = 5 * time.Second
 	// maxConfirmPause is the longest time after which Confirm asks about a missed node again.
 	maxConfirmPause = 15 * time.Minute
 	// MostAsked is how many nodes are asked at once.
@@ -71,16 +71,16 @@ type Silence struct {
 	// allowance bounds how often Ask probes metered members.
 	allowance metered.Allowance
 
-	mu    sync.Mutex
-	nodes map[identity.NodeID]time.Duration // nodes that did not answer, and how long they had been silent
-	found time.Time                         // when nodes was set
-	// spared are the members that the present look leaves out. whole is when one last left out none.
-	spared    map[identity.NodeID]bool
-	whole     time.Time
-	confirmed time.Time // when Confirm last asked
-	// missed has the nodes that Problems has named last, and since when it does.
-	missed map[identity.NodeID]time.Time
-	relays map[identity.NodeID]identity.NodeID // the relay of each member's last path; see noteRelays
+	mu        sync.Mutex
+	silentFor map[identity.NodeID]time.Duration // nodes that did not answer, and how long they had been silent
+	recorded  time.Time                         // when nodes was set
+	// skipped are the members that the present look leaves out. whole is when one last left out none.
+	skipped      map[identity.NodeID]bool
+	lastComplete time.Time
+	confirmed    time.Time // when Confirm last asked
+	// missing has the nodes that Problems has named last, and since when it does.
+	missing map[identity.NodeID]time.Time
+	relays  map[identity.NodeID]identity.NodeID // the relay of each member's last path; see noteRelays
 
 	witnesses witnesses
 	lastSeen  lastSeen
@@ -95,42 +95,44 @@ func NewSilence(config SilenceConfig) *Silence {
 func (s *Silence) Of(id identity.NodeID) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.found) > forgetSilent {
+	if time.Since(s.recorded) > silenceExpiry {
 		return 0
 	}
-	return s.nodes[id]
+	return s.silentFor[id]
 }
 
 // Ask asks the nodes, unless the last answers are recent. It takes AnswerTimeout at most, and a distant
 // node's round trip. Each function of beside runs at the same time, and Ask waits for it.
-func (s *Silence) Ask(ctx context.Context, beside ...func(context.Context)) {
-	s.look(ctx, func() bool { return time.Since(s.whole) >= askAgain && s.allowance.Take(identity.NodeID{}) }, beside)
+func (s *Silence) Ask(ctx context.Context, parallel ...func(context.Context)) {
+	s.refresh(ctx, func() bool {
+		return time.Since(s.lastComplete) >= probeCacheTime && s.allowance.Take(identity.NodeID{})
+	}, parallel)
 }
 
-// look does the work of Ask and Follow. If there are metered members, mayPay decides whether they are asked too.
-func (s *Silence) look(ctx context.Context, mayPay func() bool, beside []func(context.Context)) {
+// refresh does the work of Ask and Follow. If there are metered members, mayPay decides whether they are asked too.
+func (s *Silence) refresh(ctx context.Context, includeMetered func() bool, parallel []func(context.Context)) {
 	s.asking <- struct{}{}
 	defer func() { <-s.asking }()
-	spared := s.meteredMembers()
-	if len(spared) > 0 && mayPay() {
-		spared = nil
-	} else if !s.asked.IsZero() && time.Since(s.asked) < askAgain {
+	skipped := s.meteredMembers()
+	if len(skipped) > 0 && includeMetered() {
+		skipped = nil
+	} else if !s.asked.IsZero() && time.Since(s.asked) < probeCacheTime {
 		return
 	}
-	s.spare(spared)
-	var trials sync.WaitGroup
-	defer trials.Wait()
-	for _, check := range beside {
-		trials.Go(func() { check(ctx) })
+	s.setSkipped(skipped)
+	var checks sync.WaitGroup
+	defer checks.Wait()
+	for _, check := range parallel {
+		checks.Go(func() { check(ctx) })
 	}
-	if s.ask(ctx) {
+	if s.probeAndRecord(ctx) {
 		s.asked = time.Now()
 	}
 }
 
-// ask asks the nodes and keeps the result. It returns false if the caller has left, so that the nodes
+// probeAndRecord asks the nodes and keeps the result. It returns false if the caller has left, so that the nodes
 // had less than AnswerTimeout to answer.
-func (s *Silence) ask(ctx context.Context) bool {
+func (s *Silence) probeAndRecord(ctx context.Context) bool {
 	isStarting := s.config.IsStarting != nil && s.config.IsStarting()
 	members := s.nodesToAsk()
 	var ids []identity.NodeID
@@ -149,9 +151,9 @@ func (s *Silence) ask(ctx context.Context) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes, s.found = silent, time.Now()
-	if len(s.spared) == 0 {
-		s.whole = s.found
+	s.silentFor, s.recorded = silent, time.Now()
+	if len(s.skipped) == 0 {
+		s.lastComplete = s.recorded
 	}
 	return true
 }
@@ -196,7 +198,7 @@ func (s *Silence) probe(ctx context.Context, ids []identity.NodeID) (silent []id
 	half, cancel := context.WithTimeout(ctx, AnswerTimeout/2)
 	defer cancel()
 	var asking sync.WaitGroup
-	doubt := func(ids []identity.NodeID) {
+	askWitnesses := func(ids []identity.NodeID) {
 		if len(ids) > 0 {
 			asking.Go(func() {
 				s.witnesses.ask(ctx, s.config, func(m mesh.Member) bool { return slices.Contains(ids, m.ID) })
@@ -204,9 +206,9 @@ func (s *Silence) probe(ctx context.Context, ids []identity.NodeID) (silent []id
 		}
 	}
 	pathless := s.pathless(ids)
-	doubt(pathless)
+	askWitnesses(pathless)
 	if late := s.config.Mesh.Ask(half, ids); len(late) > 0 {
-		doubt(slices.DeleteFunc(slices.Clone(late), func(id identity.NodeID) bool { return slices.Contains(pathless, id) }))
+		askWitnesses(slices.DeleteFunc(slices.Clone(late), func(id identity.NodeID) bool { return slices.Contains(pathless, id) }))
 		silent = s.config.Mesh.Ask(ctx, late) // an answer to the first probes still counts
 	}
 	asking.Wait()
@@ -217,10 +219,10 @@ func (s *Silence) probe(ctx context.Context, ids []identity.NodeID) (silent []id
 // pathless returns those of the nodes that are missed and have no path.
 func (s *Silence) pathless(ids []identity.NodeID) (found []identity.NodeID) {
 	s.mu.Lock()
-	missed := s.missed
+	missing := s.missing
 	s.mu.Unlock()
 	for _, m := range s.config.Mesh.Members() {
-		if _, isMissed := missed[m.ID]; isMissed && m.Path == "" && slices.Contains(ids, m.ID) {
+		if _, isMissing := missing[m.ID]; isMissing && m.Path == "" && slices.Contains(ids, m.ID) {
 			found = append(found, m.ID)
 		}
 	}
@@ -232,20 +234,20 @@ func (s *Silence) pathless(ids []identity.NodeID) (found []identity.NodeID) {
 // silent longest. Any other node without a path is left out, since nobody needs it now.
 func (s *Silence) nodesToAsk() []mesh.Member {
 	s.mu.Lock()
-	missed, relays, spared := s.missed, s.relays, s.spared
+	missing, relays, skipped := s.missing, s.relays, s.skipped
 	s.mu.Unlock()
 	needed := map[identity.NodeID]bool{}
 	for _, d := range s.config.Devices() {
 		needed[d.Owner], needed[relays[d.Owner]] = true, true
 	}
-	for id := range missed {
+	for id := range missing {
 		needed[id], needed[relays[id]] = true, true
 	}
 	all := slices.DeleteFunc(s.config.Mesh.Members(), func(m mesh.Member) bool {
-		_, isMissed := missed[m.ID]
-		isGone := m.State == mesh.Left || m.State != mesh.Alive && !isMissed
-		isLeftOut := m.Self || m.Distant || spared[m.ID]
-		return isLeftOut || isGone || !needed[m.ID] && m.Path == "" || m.Heard >= 0 && m.Heard < heardLately
+		_, isMissing := missing[m.ID]
+		isGone := m.State == mesh.Left || m.State != mesh.Alive && !isMissing
+		isLeftOut := m.Self || m.Distant || skipped[m.ID]
+		return isLeftOut || isGone || !needed[m.ID] && m.Path == "" || m.Heard >= 0 && m.Heard < recentlyHeard
 	})
 	slices.SortFunc(all, func(x, y mesh.Member) int {
 		switch {
@@ -259,23 +261,23 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 	return all[:min(len(all), MostAsked)]
 }
 
-// noteMissed keeps the nodes that are missed now. It omits dormant ones, since asking witnesses about them
+// setMissing keeps the nodes that are missed now. It omits dormant ones, since asking witnesses about them
 // would cost the sites traffic for ever.
-func (s *Silence) noteMissed(now map[identity.NodeID]bool) {
+func (s *Silence) setMissing(now map[identity.NodeID]bool) {
 	for _, m := range s.config.Mesh.Members() {
 		if m.Dormant {
 			delete(now, m.ID)
 		}
 	}
-	missed := map[identity.NodeID]time.Time{}
+	missing := map[identity.NodeID]time.Time{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, is := range now {
 		if is {
-			missed[id] = cmp.Or(s.missed[id], time.Now())
+			missing[id] = cmp.Or(s.missing[id], time.Now())
 		}
 	}
-	s.missed = missed
+	s.missing = missing
 }
 
 // Confirm is Ask for a caller that looks regularly. It asks only missed nodes and their relays, and the
@@ -283,34 +285,34 @@ func (s *Silence) noteMissed(now map[identity.NodeID]bool) {
 func (s *Silence) Confirm(ctx context.Context) bool {
 	s.mu.Lock()
 	isDue := false
-	for _, since := range s.missed {
-		isDue = isDue || min(time.Since(s.whole), time.Since(s.confirmed)) >= min(time.Since(since)/2, maxConfirmPause)
+	for _, since := range s.missing {
+		isDue = isDue || min(time.Since(s.lastComplete), time.Since(s.confirmed)) >= min(time.Since(since)/2, maxConfirmPause)
 	}
 	s.mu.Unlock()
 	if isDue {
 		s.asking <- struct{}{}
 		defer func() { <-s.asking }()
-		s.spare(s.unconcerned())
-		if s.ask(ctx) {
+		s.setSkipped(s.skippedByConfirm())
+		if s.probeAndRecord(ctx) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.confirmed = s.found
+			s.confirmed = s.recorded
 		}
 	}
 	return isDue
 }
 
-// unconcerned returns the members that Confirm leaves out. They include this node's hubs: the mesh looks
+// skippedByConfirm returns the members that Confirm leaves out. They include this node's hubs: the mesh looks
 // for those anyway, and urgent probes from all sites would congest the link of a returning hub.
-func (s *Silence) unconcerned() map[identity.NodeID]bool {
-	concerned, found := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
+func (s *Silence) skippedByConfirm() map[identity.NodeID]bool {
+	relevant, found := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
 	s.mu.Lock()
-	for id := range s.missed {
-		concerned[id], concerned[s.relays[id]] = true, true
+	for id := range s.missing {
+		relevant[id], relevant[s.relays[id]] = true, true
 	}
 	s.mu.Unlock()
 	for _, m := range s.config.Mesh.Members() {
-		if !m.Self && (!concerned[m.ID] || m.Followed) {
+		if !m.Self && (!relevant[m.ID] || m.Followed) {
 			found[m.ID] = true
 		}
 	}
@@ -337,8 +339,8 @@ const (
 
 // Follow is Ask for a caller that looks again and again. It leaves out the members whose line is paid by
 // the byte, and all if this node's is. Gossip, sessions and Confirm tell whether those answer.
-func (s *Silence) Follow(ctx context.Context, beside ...func(context.Context)) {
-	s.look(ctx, func() bool { return false }, beside)
+func (s *Silence) Follow(ctx context.Context, parallel ...func(context.Context)) {
+	s.refresh(ctx, func() bool { return false }, parallel)
 }
 
 // IsSpared reports whether the running call of Ask or Follow skips a metered member. The functions that those
@@ -346,7 +348,7 @@ func (s *Silence) Follow(ctx context.Context, beside ...func(context.Context)) {
 func (s *Silence) IsSpared(id identity.NodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.spared[id]
+	return s.skipped[id]
 }
 
 // meteredMembers returns the other members that it costs money to reach.
@@ -361,24 +363,24 @@ func (s *Silence) meteredMembers() map[identity.NodeID]bool {
 	return found
 }
 
-func (s *Silence) spare(members map[identity.NodeID]bool) {
+func (s *Silence) setSkipped(members map[identity.NodeID]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.spared = members
+	s.skipped = members
 }
 
 // stillSilent returns the spared members that did not answer when they were last asked and have not
 // been heard since, each with the length of its silence.
 func (s *Silence) stillSilent() map[identity.NodeID]time.Duration {
 	s.mu.Lock()
-	before, spared, since := maps.Clone(s.nodes), s.spared, time.Since(s.found)
+	before, skipped, since := maps.Clone(s.silentFor), s.skipped, time.Since(s.recorded)
 	s.mu.Unlock()
 	silent := map[identity.NodeID]time.Duration{}
-	if len(spared) == 0 {
+	if len(skipped) == 0 {
 		return silent
 	}
 	for _, m := range s.config.Mesh.Members() {
-		if spared[m.ID] && before[m.ID] > 0 && m.State == mesh.Alive && (m.Heard < 0 || m.Heard > since) {
+		if skipped[m.ID] && before[m.ID] > 0 && m.State == mesh.Alive && (m.Heard < 0 || m.Heard > since) {
 			silent[m.ID] = before[m.ID] + since
 		}
 	}

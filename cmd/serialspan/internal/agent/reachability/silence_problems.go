@@ -40,28 +40,28 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 		}
 	}
 	isStarting := s.config.IsStarting != nil && s.config.IsStarting()
-	relayOf := s.noteRelays(members)
-	missed, lost := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
+	relayOf := s.updateRelays(members)
+	missing, lost := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
 	for _, m := range members {
 		_, hasSymptom := symptoms[problem.OfNode(m.ID)]
 		isFailed := m.State == mesh.Dead || s.isOverdue(m) || s.Of(m.ID) > 0 || len(s.witnesses.of(m)) > 0
 		lost[m.ID] = isFailed || hasSymptom || m.State != mesh.Alive
-		missed[m.ID] = hasSymptom || isFailed && len(devices[m.ID]) > 0
+		missing[m.ID] = hasSymptom || isFailed && len(devices[m.ID]) > 0
 		if m.Followed && !isStarting {
 			lost[m.ID] = lost[m.ID] || m.Path == ""
-			missed[m.ID] = lost[m.ID]
+			missing[m.ID] = lost[m.ID]
 		}
 		if isHub && m.Hub && !isStarting { // often only a hub is monitored
-			missed[m.ID] = missed[m.ID] || isFailed || m.Stopped
+			missing[m.ID] = missing[m.ID] || isFailed || m.Stopped
 		}
 	}
 	hub := lostHub(members, lost)
 	for id, relay := range relayOf {
-		missed[relay] = missed[relay] || missed[id] && lost[relay]
+		missing[relay] = missing[relay] || missing[id] && lost[relay]
 	}
 	var unexplained []string
 	for _, m := range members {
-		if !missed[m.ID] {
+		if !missing[m.ID] {
 			continue
 		}
 		p := s.nodeProblem(m, members, devices[m.ID], symptoms[problem.OfNode(m.ID)])
@@ -81,7 +81,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 			p = p.HiddenBy(Joining)
 		}
 		if p = p.HiddenBy(problem.Membership); !explained[p.Subject] && m.State != mesh.Left &&
-			!slices.ContainsFunc(p.DependsOn, func(by problem.Subject) bool { return explained[by] }) && !(isRelayed && missed[relay]) {
+			!slices.ContainsFunc(p.DependsOn, func(by problem.Subject) bool { return explained[by] }) && !(isRelayed && missing[relay]) {
 			p, unexplained = p.HiddenBy(network), append(unexplained, m.Name)
 		}
 		all = append(all, p)
@@ -93,7 +93,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 			Next: "check this host's network first, and then whether the others are on",
 		})
 	}
-	s.noteMissed(missed)
+	s.setMissing(missing)
 	return all
 }
 
@@ -109,8 +109,8 @@ func (s *Silence) isOverdue(m mesh.Member) bool {
 // network is the subject of this node's own connection.
 const network problem.Subject = "network"
 
-// noteRelays returns the relay through which each member was last reached, if it was one.
-func (s *Silence) noteRelays(members []mesh.Member) map[identity.NodeID]identity.NodeID {
+// updateRelays returns the relay through which each member was last reached, if it was one.
+func (s *Silence) updateRelays(members []mesh.Member) map[identity.NodeID]identity.NodeID {
 	byName := map[string]identity.NodeID{}
 	for _, m := range members {
 		if _, isTaken := byName[m.Name]; m.Name != "" && (!isTaken || m.State == mesh.Alive) {
@@ -167,7 +167,7 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 		p.Next = "its agent was stopped, so start it, or switch that host on"
 	}
 	if len(devices) > 0 {
-		p.Cause += ", so " + few(devices) + " cannot be used"
+		p.Cause += ", so " + joinNames(devices) + " cannot be used"
 	}
 	return p
 }
@@ -193,8 +193,8 @@ func missingPath(m mesh.Member, witnesses []mesh.Member) (cause, next string) {
 	return fmt.Sprintf("%s, and %s does not relay", cause, w.Name), next + ", or " + forward
 }
 
-// few lists the first names.
-func few(names []string) string {
+// joinNames lists the first names.
+func joinNames(names []string) string {
 	text := strings.Join(names[:min(len(names), maxNamed)], ", ")
 	if more := len(names) - maxNamed; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)

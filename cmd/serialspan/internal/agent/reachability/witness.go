@@ -19,8 +19,8 @@ import (
 const (
 	// maxWitnesses is how many members are asked whether they hear a node.
 	maxWitnesses = 3
-	// maxDoubted is how many nodes they are asked about at once.
-	maxDoubted = 8
+	// maxSuspects is how many nodes they are asked about at once.
+	maxSuspects = 8
 	// witnessPause is the least time between two questions about one node, and meteredPause the same
 	// if the line of that node, of this one or of a witness is paid by the byte.
 	witnessPause, meteredPause = 5 * time.Second, 2 * time.Minute
@@ -33,26 +33,26 @@ const (
 type witnesses struct {
 	asking sync.WaitGroup // the open questions
 
-	mu    sync.Mutex
-	found map[identity.NodeID]testimony
+	mu      sync.Mutex
+	queries map[identity.NodeID]witnessQuery
 }
 
-// testimony is the result of the last question about a node.
-type testimony struct {
-	asked time.Time
-	says  []statement
+// witnessQuery is the result of the last question about a node.
+type witnessQuery struct {
+	asked   time.Time
+	results []witnessResult
 }
 
-// statement is the last answer of one witness.
-type statement struct {
+// witnessResult is the last answer of one witness.
+type witnessResult struct {
 	witness identity.NodeID
 	hears   bool
 	isSlow  bool // the answer took longer than AnswerTimeout/4, so the next one may miss AnswerTimeout
 	isOld   bool // it is the answer to an earlier question
 }
 
-// isAbout reports whether the testimony is about the present silence of a member.
-func (t testimony) isAbout(m mesh.Member) bool {
+// isCurrent reports whether the testimony is about the present silence of a member.
+func (t witnessQuery) isCurrent(m mesh.Member) bool {
 	return !t.asked.IsZero() && m.State != mesh.Left && (m.Heard < 0 || m.Heard > time.Since(t.asked))
 }
 
@@ -60,8 +60,8 @@ func (t testimony) isAbout(m mesh.Member) bool {
 func (w *witnesses) of(m mesh.Member) (heardBy []identity.NodeID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if t := w.found[m.ID]; t.isAbout(m) {
-		for _, s := range t.says {
+	if t := w.queries[m.ID]; t.isCurrent(m) {
+		for _, s := range t.results {
 			if s.hears {
 				heardBy = append(heardBy, s.witness)
 			}
@@ -74,54 +74,54 @@ func (w *witnesses) of(m mesh.Member) (heardBy []identity.NodeID) {
 func (w *witnesses) keep(isKept func(identity.NodeID) bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	maps.DeleteFunc(w.found, func(id identity.NodeID, _ testimony) bool { return !isKept(id) })
+	maps.DeleteFunc(w.queries, func(id identity.NodeID, _ witnessQuery) bool { return !isKept(id) })
 }
 
 // ask asks some members with a path about the doubted ones. It waits for their answers until ctx is done.
 // Later answers count too.
-func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isDoubted func(mesh.Member) bool) {
+func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isSuspect func(mesh.Member) bool) {
 	members := c.Mesh.Members()
 	isHub := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Hub })
 	asked := slices.DeleteFunc(slices.Clone(members), func(m mesh.Member) bool {
 		if m.Distant || isHub && !m.Relays { // a site that reaches only its hub knows no more than the hub
 			return true
 		}
-		return m.Self || m.State != mesh.Alive || m.Path == "" || isDoubted(m)
+		return m.Self || m.State != mesh.Alive || m.Path == "" || isSuspect(m)
 	})
-	slices.SortStableFunc(asked, func(a, b mesh.Member) int { return cmp.Compare(reach(b), reach(a)) })
+	slices.SortStableFunc(asked, func(a, b mesh.Member) int { return cmp.Compare(reachRank(b), reachRank(a)) })
 	asked = asked[:min(len(asked), maxWitnesses)]
-	isPaid := slices.ContainsFunc(asked, func(m mesh.Member) bool { return m.Metered }) || slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Metered })
-	var doubted []identity.NodeID
+	isMetered := slices.ContainsFunc(asked, func(m mesh.Member) bool { return m.Metered }) || slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Metered })
+	var suspects []identity.NodeID
 	w.mu.Lock()
 	for _, m := range members {
-		t, pause := w.found[m.ID], witnessPause
-		if isPaid || m.Metered {
+		t, pause := w.queries[m.ID], witnessPause
+		if isMetered || m.Metered {
 			pause = meteredPause
 		}
-		if isDoubted(m) && !mayBeSlow(m) && m.State != mesh.Left && len(doubted) < maxDoubted && (!t.isAbout(m) || time.Since(t.asked) >= pause) {
-			doubted = append(doubted, m.ID)
-			if !t.isAbout(m) {
-				delete(w.found, m.ID)
+		if isSuspect(m) && !mayBeSlow(m) && m.State != mesh.Left && len(suspects) < maxSuspects && (!t.isCurrent(m) || time.Since(t.asked) >= pause) {
+			suspects = append(suspects, m.ID)
+			if !t.isCurrent(m) {
+				delete(w.queries, m.ID)
 			}
 		}
 	}
 	w.mu.Unlock()
 	began := time.Now()
-	answered := make(chan struct{}, len(doubted)*len(asked))
-	for _, id := range doubted {
+	responded := make(chan struct{}, len(suspects)*len(asked))
+	for _, id := range suspects {
 		w.begin(id, began, asked)
 		for _, m := range asked {
 			w.asking.Go(func() {
 				ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), witnessTimeout)
 				defer cancel()
-				w.note(id, began, m.ID, c.AskWitness(ctx, m.ID, id))
-				answered <- struct{}{}
+				w.record(id, began, m.ID, c.AskWitness(ctx, m.ID, id))
+				responded <- struct{}{}
 			})
 		}
 	}
-	for range cap(answered) {
-		if !chans.Wait(ctx, answered) {
-			w.dropOverdue(doubted)
+	for range cap(responded) {
+		if !chans.Wait(ctx, responded) {
+			w.dropOverdue(suspects)
 			return
 		}
 	}
@@ -131,28 +131,28 @@ func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isDoubted func(mes
 func (w *witnesses) begin(id identity.NodeID, now time.Time, asked []mesh.Member) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	t := testimony{asked: now}
+	t := witnessQuery{asked: now}
 	for _, m := range asked {
-		t.says = append(t.says, statement{witness: m.ID})
-		for _, old := range w.found[id].says {
+		t.results = append(t.results, witnessResult{witness: m.ID})
+		for _, old := range w.queries[id].results {
 			if old.witness == m.ID {
-				t.says[len(t.says)-1] = statement{witness: m.ID, hears: old.hears, isSlow: old.isSlow, isOld: true}
+				t.results[len(t.results)-1] = witnessResult{witness: m.ID, hears: old.hears, isSlow: old.isSlow, isOld: true}
 			}
 		}
 	}
-	if w.found == nil {
-		w.found = map[identity.NodeID]testimony{}
+	if w.queries == nil {
+		w.queries = map[identity.NodeID]witnessQuery{}
 	}
-	w.found[id] = t
+	w.queries[id] = t
 }
 
-// note keeps the answer to a question that was asked at began.
-func (w *witnesses) note(id identity.NodeID, began time.Time, witness identity.NodeID, hears bool) {
+// record keeps the answer to a question that was asked at began.
+func (w *witnesses) record(id identity.NodeID, began time.Time, witness identity.NodeID, hears bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for i, s := range w.found[id].says {
-		if s.witness == witness && (hears || w.found[id].asked.Equal(began)) {
-			w.found[id].says[i] = statement{witness: witness, hears: hears, isSlow: time.Since(began) > AnswerTimeout/4}
+	for i, s := range w.queries[id].results {
+		if s.witness == witness && (hears || w.queries[id].asked.Equal(began)) {
+			w.queries[id].results[i] = witnessResult{witness: witness, hears: hears, isSlow: time.Since(began) > AnswerTimeout/4}
 		}
 	}
 }
@@ -162,8 +162,8 @@ func (w *witnesses) dropOverdue(ids []identity.NodeID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, id := range ids {
-		for i, s := range w.found[id].says {
-			w.found[id].says[i].hears = s.hears && (s.isSlow || !s.isOld)
+		for i, s := range w.queries[id].results {
+			w.queries[id].results[i].hears = s.hears && (s.isSlow || !s.isOld)
 		}
 	}
 }
@@ -174,8 +174,8 @@ func mayBeSlow(m mesh.Member) bool {
 	return m.Path != "" && (m.Metered || max(m.RoundTrip, m.LatestRoundTrip) > AnswerTimeout/4)
 }
 
-// reach rates how likely a member hears nodes in other networks.
-func reach(m mesh.Member) int {
+// reachRank rates how likely a member hears nodes in other networks.
+func reachRank(m mesh.Member) int {
 	switch {
 	case m.Relays:
 		return 2
@@ -193,14 +193,14 @@ type witnessRequest struct {
 	Node identity.NodeID `json:"node"`
 }
 
-type witnessAnswer struct {
+type witnessResponse struct {
 	Answers bool `json:"answers"`
 }
 
 // askWitness is SilenceConfig.AskWitness.
 func (mon *Monitor) askWitness(ctx context.Context, witness, node identity.NodeID) bool {
-	var answer witnessAnswer
-	return mon.cluster.Ask(ctx, witness, WitnessProtocol, witnessRequest{node}, &answer) == nil && answer.Answers
+	var response witnessResponse
+	return mon.cluster.Ask(ctx, witness, WitnessProtocol, witnessRequest{node}, &response) == nil && response.Answers
 }
 
 // IsHeardByPeers asks the members that have a path whether they hear a node, which need not be a member here.
@@ -219,5 +219,5 @@ func (mon *Monitor) IsHeardByPeers(ctx context.Context, node identity.NodeID) bo
 }
 
 func (mon *Monitor) serveWitness(ctx context.Context, request witnessRequest, _ identity.NodeID) any {
-	return witnessAnswer{Answers: slices.Contains(mon.cluster.Peers(), request.Node) && mon.cluster.Answers(ctx, request.Node)}
+	return witnessResponse{Answers: slices.Contains(mon.cluster.Peers(), request.Node) && mon.cluster.Answers(ctx, request.Node)}
 }

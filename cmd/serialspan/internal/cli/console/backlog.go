@@ -17,7 +17,7 @@ const maxBacklog = 1_000_000
 // goroutine calls run; the other methods are safe for concurrent use.
 type backlog struct {
 	pacer *pacer
-	tell  func(text string) // shows a message
+	show  func(text string) // shows a message
 	sent  func(n int)       // counts sent bytes
 	lost  func(n int)       // counts bytes that the device did not take
 	added chan struct{}     // capacity 1
@@ -44,7 +44,7 @@ func (b *backlog) add(p []byte) {
 	b.isFull = isFull
 	b.mu.Unlock()
 	if isFull && !wasFull {
-		b.tell(fmt.Sprintf("%s still queued; discarding what you type until the queue is empty or you press Ctrl-C", output.Size(maxBacklog)))
+		b.show(fmt.Sprintf("%s still queued; discarding what you type until the queue is empty or you press Ctrl-C", output.Size(maxBacklog)))
 	}
 	chans.Signal(b.added)
 }
@@ -64,7 +64,7 @@ func (b *backlog) discard() int {
 // stop empties the backlog, and tells the user if it had bytes.
 func (b *backlog) stop() {
 	if n := b.discard(); n > 0 {
-		b.tell(fmt.Sprintf("stopped: %s that you typed were not sent", output.Size(uint64(n))))
+		b.show(fmt.Sprintf("stopped: %s that you typed were not sent", output.Size(uint64(n))))
 	}
 }
 

@@ -53,7 +53,7 @@ type Config struct {
 func Run(ctx context.Context, agent *client.Client, name string, config Config) (err error) {
 	c := &console{in: config.In, out: config.Out, linger: config.Linger, opened: time.Now(), restore: func() {}, notes: make(chan client.PortEvent, 64)}
 	c.inputMap, c.outputMap = config.InputMap, config.OutputMap
-	c.say = &speaker{to: config.Err, terminal: config.In}
+	c.messages = &messageWriter{to: config.Err, terminal: config.In}
 	var logStamps stamper
 	if config.Timestamps {
 		c.stamper.layout, logStamps.layout = screenLayout, logLayout
@@ -73,7 +73,7 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 	}
 	c.device = &device{agent: agent, name: name, waits: terminal.Is(config.In), options: client.PortOptions{Take: right, Wait: config.Wait, Kind: client.KindConsole, Event: c.note}}
 	c.pacer = &pacer{port: c.device, charDelay: config.CharDelay, lineDelay: config.LineDelay}
-	past := c.inputMap.apply(pastOf(ctx, config.In, agent, name))
+	past := c.inputMap.apply(recentOutput(ctx, config.In, agent, name))
 	if err := c.device.open(ctx); err != nil {
 		return view.Reason(name, err)
 	}
@@ -94,21 +94,21 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 		defer c.restore()
 		c.in = terminal.Keys(config.In.(*os.File))
 		if c.pacer.hasDelays() {
-			c.backlog = &backlog{pacer: c.pacer, tell: c.say.tell, sent: c.count, lost: c.countDiscarded, added: make(chan struct{}, 1)}
+			c.backlog = &backlog{pacer: c.pacer, show: c.messages.show, sent: c.count, lost: c.countDiscarded, added: make(chan struct{}, 1)}
 		}
 		c.keys = &consoleKeys{
-			say: c.say, escape: config.Escape, port: c.device, backlog: c.backlog,
+			messages: c.messages, escape: config.Escape, port: c.device, backlog: c.backlog,
 			status: func() string { return c.status(ctx) },
-			file:   &consoleFile{port: c.device, pacer: c.pacer, say: c.say, sent: c.count, restoreOnPanic: c.restoreOnPanic},
+			file:   &consoleFile{port: c.device, pacer: c.pacer, messages: c.messages, sent: c.count, restoreOnPanic: c.restoreOnPanic},
 		}
 		if len(past) > 0 {
 			fmt.Fprintf(config.Out, "%s\r\n", past)
 		}
 		if port, _ := c.device.current(); port != nil {
-			fmt.Fprint(c.say, c.say.lines("", connectedText(port)))
+			fmt.Fprint(c.messages, c.messages.lines("", connectedText(port)))
 		}
-		fmt.Fprint(c.say, config.Escape.rename("Ctrl-A Ctrl-X quits, Ctrl-A Ctrl-H shows help\r\n"))
-		defer fmt.Fprint(c.say, "\r\n")
+		fmt.Fprint(c.messages, config.Escape.rename("Ctrl-A Ctrl-X quits, Ctrl-A Ctrl-H shows help\r\n"))
+		defer fmt.Fprint(c.messages, "\r\n")
 	}
 	return view.Reason(name, c.run(ctx))
 }
@@ -147,17 +147,17 @@ func (c *console) status(ctx context.Context) string {
 
 // console copies between a user and a device until either ends.
 type console struct {
-	device  *device
-	in      io.Reader
-	out     io.Writer
-	echo    io.Writer             // for typed bytes; nil: none
-	keys    *consoleKeys          // Ctrl-A commands; nil: every byte is sent
-	linger  time.Duration         // how long the device must be silent after the end of in
-	restore func()                // restores the terminal before a panic ends the process
-	stamper stamper               // of out
-	log     *logFile              // nil: none
-	say     *speaker              // for messages to the user
-	notes   chan client.PortEvent // to be shown to the user
+	device   *device
+	in       io.Reader
+	out      io.Writer
+	echo     io.Writer             // for typed bytes; nil: none
+	keys     *consoleKeys          // Ctrl-A commands; nil: every byte is sent
+	linger   time.Duration         // how long the device must be silent after the end of in
+	restore  func()                // restores the terminal before a panic ends the process
+	stamper  stamper               // of out
+	log      *logFile              // nil: none
+	messages *messageWriter        // for messages to the user
+	notes    chan client.PortEvent // to be shown to the user
 
 	inputMap, outputMap CharMap
 	pacer               *pacer   // all bytes for the device pass it
@@ -303,7 +303,7 @@ func (c *console) write(ctx context.Context, typed []byte) error {
 	}
 	p := c.outputMap.apply(typed)
 	taken := 0
-	err := c.device.with(func(*client.Port) (err error) {
+	err := c.device.withPort(func(*client.Port) (err error) {
 		if c.echo != nil {
 			c.echo.Write(bytes.ReplaceAll(typed, []byte("\r"), []byte("\r\n")))
 		}
@@ -334,7 +334,7 @@ func (c *console) receive(ctx context.Context, activity chan<- struct{}) error {
 		n, err := c.device.read(ctx, buf)
 		if n > 0 {
 			c.received.Add(uint64(n))
-			c.logged(c.log.write(buf[:n]))
+			c.showLogError(c.log.write(buf[:n]))
 			if _, err := c.out.Write(c.stamper.stamp(c.inputMap.apply(buf[:n]))); errors.Is(err, syscall.EPIPE) {
 				return io.EOF // the reader has enough, as head(1)
 			} else if err != nil {
@@ -349,25 +349,25 @@ func (c *console) receive(ctx context.Context, activity chan<- struct{}) error {
 }
 
 const (
-	// pastShown is how many earlier bytes a console shows at its start: about a screen.
-	pastShown = 2000
-	// pastSince is the maximum age of these bytes. pastTimeout limits the wait for them.
-	pastSince, pastTimeout = 24 * time.Hour, 2 * time.Second
+	// historyBytes is how many earlier bytes a console shows at its start: about a screen.
+	historyBytes = 2000
+	// historyAge is the maximum age of these bytes. pastTimeout limits the wait for them.
+	historyAge, historyTimeout = 24 * time.Hour, 2 * time.Second
 )
 
-// pastOf returns the last lines that a device sent. It returns nil if the device has no
+// recentOutput returns the last lines that a device sent. It returns nil if the device has no
 // history, or if the input is no terminal.
-func pastOf(ctx context.Context, in io.Reader, agent *client.Client, device string) []byte {
+func recentOutput(ctx context.Context, in io.Reader, agent *client.Client, device string) []byte {
 	if f, ok := in.(*os.File); !ok || !terminal.Is(f) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, pastTimeout)
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	found, err := agent.Resolve(ctx, device)
 	if err != nil || !slices.Contains(found.Device.Capabilities, session.CapabilityHistory) {
 		return nil // opening the device will report the error
 	}
-	history, err := agent.OpenHistory(ctx, device, pastSince)
+	history, err := agent.OpenHistory(ctx, device, historyAge)
 	if err != nil {
 		return nil
 	}
@@ -378,11 +378,11 @@ func pastOf(ctx context.Context, in io.Reader, agent *client.Client, device stri
 		}
 		if e.Kind == capture.FromDevice {
 			last = append(last, e.Data...)
-			last = last[max(0, len(last)-pastShown):]
+			last = last[max(0, len(last)-historyBytes):]
 		}
 		return nil
 	})
-	if i := bytes.IndexByte(last, '\n'); i >= 0 && len(last) == pastShown {
+	if i := bytes.IndexByte(last, '\n'); i >= 0 && len(last) == historyBytes {
 		last = last[i+1:]
 	}
 	if err != nil {

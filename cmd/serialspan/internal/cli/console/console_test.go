@@ -86,14 +86,14 @@ func TestConsoleLine(t *testing.T) {
 			t.Errorf("%s, key %#x: %v, want %s", test.from, test.key, have, test.want)
 		}
 	}
-	if s, err := lineOf("57600", parse("9600e71/rtscts")); err != nil || s != parse("57600e71/rtscts") {
+	if s, err := parseLine("57600", parse("9600e71/rtscts")); err != nil || s != parse("57600e71/rtscts") {
 		t.Errorf("%v, %v", s, err)
 	}
-	if s, err := lineOf("57600o72", parse("9600e71/rtscts")); err != nil || s != parse("57600o72") {
+	if s, err := parseLine("57600o72", parse("9600e71/rtscts")); err != nil || s != parse("57600o72") {
 		t.Errorf("%v, %v", s, err)
 	}
 	for _, wrong := range []string{"0", "fast", "9600x81", "-1"} {
-		if _, err := lineOf(wrong, line.Default()); err == nil {
+		if _, err := parseLine(wrong, line.Default()); err == nil {
 			t.Errorf("%q is taken", wrong)
 		}
 	}

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// lookPause is the time between two opens that the agent of this host has refused. They cost no traffic.
-	lookPause = 200 * time.Millisecond
-	// askPause is the time between two opens that the device's host has refused.
-	askPause = 2 * time.Second
+	// localRetryPause is the time between two opens that the agent of this host has refused. They cost no traffic.
+	localRetryPause = 200 * time.Millisecond
+	// remoteRetryPause is the time between two opens that the device's host has refused.
+	remoteRetryPause = 2 * time.Second
 	// busyTimeout is how long a device that is back may be busy. ModemManager probes each new tty,
 	// and the owner may still hold the console's last session.
 	busyTimeout = session.DefaultHold
@@ -78,7 +78,7 @@ func (d *device) attempt(ctx context.Context) error {
 		return err
 	}
 	d.options.Take = client.TakePolite // whoever has the device later did not have it when the user said --take
-	d.restate(port)
+	d.reapplySettings(port)
 	if !d.replace(port, nil) {
 		port.Close()
 		return net.ErrClosed
@@ -86,9 +86,9 @@ func (d *device) attempt(ctx context.Context) error {
 	return nil
 }
 
-// restate gives a new port what the user has set. A refusal is no reason to end: the user sees the
+// reapplySettings gives a new port what the user has set. A refusal is no reason to end: the user sees the
 // line settings in force, in the note that the device is back.
-func (d *device) restate(port *client.Port) {
+func (d *device) reapplySettings(port *client.Port) {
 	d.mu.Lock()
 	settings, driven, on := d.settings, d.driven, d.on
 	d.mu.Unlock()
@@ -121,14 +121,14 @@ func (d *device) read(ctx context.Context, p []byte) (int, error) {
 	for {
 		port, _ := d.current()
 		if port == nil {
-			if err := d.await(ctx); err != nil {
+			if err := d.reopen(ctx); err != nil {
 				return 0, err
 			}
 			continue
 		}
 		n, err := port.Read(p)
 		d.received += uint64(n)
-		if err == nil || !d.waits || !mayEnd(err) {
+		if err == nil || !d.waits || !isTemporary(err) {
 			return n, err
 		}
 		port.Close()
@@ -137,14 +137,14 @@ func (d *device) read(ctx context.Context, p []byte) (int, error) {
 	}
 }
 
-// await opens the device again and again, until that works or no wait can help.
-func (d *device) await(ctx context.Context) error {
+// reopen opens the device again and again, until that works or no wait can help.
+func (d *device) reopen(ctx context.Context) error {
 	var busySince time.Time
 	for {
 		_, err := d.current()
-		pause := askPause
+		pause := remoteRetryPause
 		if _, isLocal := errors.AsType[*use.TargetError](err); isLocal || errors.Is(err, client.ErrNoAgent) {
-			pause = lookPause
+			pause = localRetryPause
 		}
 		if !chans.Sleep(ctx, pause) {
 			return net.ErrClosed
@@ -153,7 +153,7 @@ func (d *device) await(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return net.ErrClosed
-		case mayEnd(err):
+		case isTemporary(err):
 			busySince = time.Time{}
 		case !errors.Is(err, client.Busy):
 			return err
@@ -165,9 +165,9 @@ func (d *device) await(ctx context.Context) error {
 	}
 }
 
-// mayEnd reports whether the cause of an error may end without a decision of a person. A name is
+// isTemporary reports whether the cause of an error may end without a decision of a person. A name is
 // not found while its host is off and this host's agent has restarted.
-func mayEnd(err error) bool {
+func isTemporary(err error) bool {
 	if err == nil || errors.Is(err, net.ErrClosed) || errors.Is(err, session.CodeWithdrawn) {
 		return false
 	}
@@ -182,17 +182,17 @@ func (d *device) current() (*client.Port, error) {
 	return d.port, d.failure
 }
 
-// reach says how far the console is from its device.
-type reach int
+// connectionState says how far the console is from its device.
+type connectionState int
 
 const (
-	connected   reach = iota
-	interrupted       // the connection is broken; the session keeps all bytes for the hold time
-	away              // nothing reaches the device
+	connected   connectionState = iota
+	interrupted                 // the connection is broken; the session keeps all bytes for the hold time
+	away                        // nothing reaches the device
 )
 
 // state returns the port, which is nil if there is none, and why it is not connected.
-func (d *device) state() (port *client.Port, now reach, why error) {
+func (d *device) state() (port *client.Port, now connectionState, why error) {
 	port, why = d.current()
 	if port == nil {
 		return nil, away, why
@@ -207,9 +207,9 @@ func (d *device) state() (port *client.Port, now reach, why error) {
 	}
 }
 
-// with calls do with the port, unless the device is waited for. A port would keep the request until
+// withPort calls do with the port, unless the device is waited for. A port would keep the request until
 // the device is back, and a board would then get keys that were typed long ago.
-func (d *device) with(do func(*client.Port) error) error {
+func (d *device) withPort(do func(*client.Port) error) error {
 	port, now, _ := d.state()
 	if port == nil || d.waits && now == away {
 		return errAway
@@ -219,7 +219,7 @@ func (d *device) with(do func(*client.Port) error) error {
 
 // Write implements io.Writer.
 func (d *device) Write(p []byte) (n int, err error) {
-	err = d.with(func(port *client.Port) error {
+	err = d.withPort(func(port *client.Port) error {
 		n, err = port.Write(p)
 		return err
 	})
@@ -227,7 +227,7 @@ func (d *device) Write(p []byte) (n int, err error) {
 }
 
 // Drain implements filePort.
-func (d *device) Drain() error { return d.with((*client.Port).Drain) }
+func (d *device) Drain() error { return d.withPort((*client.Port).Drain) }
 
 // ResetOutputBuffer implements filePort.
 func (d *device) ResetOutputBuffer() error {
@@ -239,7 +239,7 @@ func (d *device) ResetOutputBuffer() error {
 
 // Break implements consolePort.
 func (d *device) Break(length time.Duration) error {
-	return d.with(func(port *client.Port) error { return port.Break(length) })
+	return d.withPort(func(port *client.Port) error { return port.Break(length) })
 }
 
 // Line implements consolePort.
@@ -260,7 +260,7 @@ func (d *device) Modem() (known, on line.ModemLines) {
 
 // SetLine implements consolePort.
 func (d *device) SetLine(s line.Settings) error {
-	err := d.with(func(port *client.Port) error { return port.SetLine(s) })
+	err := d.withPort(func(port *client.Port) error { return port.SetLine(s) })
 	if err == nil {
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -276,7 +276,7 @@ func (d *device) SetDTR(on bool) error { return d.drive(line.DTR, (*client.Port)
 func (d *device) SetRTS(on bool) error { return d.drive(line.RTS, (*client.Port).SetRTS, on) }
 
 func (d *device) drive(output line.ModemLines, set func(*client.Port, bool) error, on bool) error {
-	err := d.with(func(port *client.Port) error { return set(port, on) })
+	err := d.withPort(func(port *client.Port) error { return set(port, on) })
 	if err == nil {
 		d.mu.Lock()
 		defer d.mu.Unlock()

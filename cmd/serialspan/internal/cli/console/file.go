@@ -32,10 +32,10 @@ type filePort interface {
 // consoleFile sends files to the device, one at a time, as fast as the device and the pacer take them.
 // A nil consoleFile sends none.
 type consoleFile struct {
-	port  filePort
-	pacer *pacer // writes to port
-	say   io.Writer
-	sent  func(n int) // counts sent bytes
+	port     filePort
+	pacer    *pacer // writes to port
+	messages io.Writer
+	sent     func(n int) // counts sent bytes
 
 	restoreOnPanic func() // of the terminal; deferred by the goroutine that sends
 
@@ -92,7 +92,7 @@ func (f *consoleFile) start(path string) error {
 		f.mu.Lock()
 		f.sending = false // before the message, after which the user may type the next file
 		f.mu.Unlock()
-		fmt.Fprint(f.say, outcome)
+		fmt.Fprint(f.messages, outcome)
 	}()
 	return nil
 }
@@ -106,7 +106,7 @@ func (f *consoleFile) abort() {
 }
 
 // join stops a file, and waits until its goroutine has ended, at most as long as patience.
-func (f *consoleFile) join(patience time.Duration) {
+func (f *consoleFile) join(timeout time.Duration) {
 	if f == nil {
 		return
 	}
@@ -119,7 +119,7 @@ func (f *consoleFile) join(patience time.Duration) {
 	stop()
 	select {
 	case <-ended:
-	case <-time.After(patience):
+	case <-time.After(timeout):
 	}
 }
 
@@ -146,7 +146,7 @@ func (f *consoleFile) send(ctx context.Context, file io.Reader, name string, tot
 		}
 		if time.Since(shown) >= progressGap {
 			shown = time.Now()
-			fmt.Fprintf(f.say, "\r*** %s: %s of %s, %d %% ", naming.Printable(name), output.Size(done), output.Size(uint64(total)), done*100/uint64(max(total, 1)))
+			fmt.Fprintf(f.messages, "\r*** %s: %s of %s, %d %% ", naming.Printable(name), output.Size(done), output.Size(uint64(total)), done*100/uint64(max(total, 1)))
 		}
 	}
 }

@@ -80,20 +80,20 @@ type consolePort interface {
 
 // consoleKeys interprets the keys of picocom(1): Ctrl-A, then a command.
 type consoleKeys struct {
-	escape  Escape        // typed in place of Ctrl-A
-	say     *speaker      // for messages to the user
-	status  func() string // one line
-	port    consolePort
-	file    *consoleFile                  // sends files
-	backlog *backlog                      // typed bytes that wait for their pauses
-	pending bool                          // Ctrl-A was typed
-	prompt  *prompt                       // open question; nil: typed bytes go to the device
-	line    atomic.Pointer[line.Settings] // last settings that the user asked for
+	escape   Escape         // typed in place of Ctrl-A
+	messages *messageWriter // for messages to the user
+	status   func() string  // one line
+	port     consolePort
+	file     *consoleFile                  // sends files
+	backlog  *backlog                      // typed bytes that wait for their pauses
+	pending  bool                          // Ctrl-A was typed
+	prompt   *prompt                       // open question; nil: typed bytes go to the device
+	line     atomic.Pointer[line.Settings] // last settings that the user asked for
 }
 
-// asked reports whether an event is the result of a key that was pressed here. A nil
+// wasRequested reports whether an event is the result of a key that was pressed here. A nil
 // consoleKeys returns false.
-func (k *consoleKeys) asked(e client.PortEvent) bool {
+func (k *consoleKeys) wasRequested(e client.PortEvent) bool {
 	if k == nil || e.Kind != client.PortLine {
 		return false
 	}
@@ -140,7 +140,7 @@ func (k *consoleKeys) feed(p []byte) (send []byte, do action, rest []byte) {
 // ask shows a question. Lines end with CR LF, since the terminal is in raw mode.
 func (k *consoleKeys) ask(question string, then func(string)) {
 	k.prompt = &prompt{then: then}
-	fmt.Fprintf(k.say, "\r\n*** %s: ", question)
+	fmt.Fprintf(k.messages, "\r\n*** %s: ", question)
 }
 
 // edit takes one key of the answer and shows it. It returns true when the answer is complete.
@@ -148,19 +148,19 @@ func (k *consoleKeys) edit(b byte) bool {
 	p := k.prompt
 	switch {
 	case b == enter || b == ctrlJ:
-		fmt.Fprint(k.say, "\r\n")
+		fmt.Fprint(k.messages, "\r\n")
 		return true
 	case b == ctrlC || b == escape:
 		k.prompt = nil
-		fmt.Fprint(k.say, "\r\n*** nothing was done\r\n")
+		fmt.Fprint(k.messages, "\r\n*** nothing was done\r\n")
 	case b == ctrlH || b == backspace:
 		if _, size := utf8.DecodeLastRune(p.typed); size > 0 {
 			p.typed = p.typed[:len(p.typed)-size]
-			fmt.Fprint(k.say, "\b \b")
+			fmt.Fprint(k.messages, "\b \b")
 		}
 	case b >= ' ' && len(p.typed) < 4096:
 		p.typed = append(p.typed, b)
-		k.say.Write([]byte{b})
+		k.messages.Write([]byte{b})
 	}
 	return false
 }
@@ -178,21 +178,21 @@ func (k *consoleKeys) do(a action) {
 		if text := strings.TrimSpace(string(p.typed)); text != "" {
 			p.then(text)
 		} else {
-			k.say.tell("nothing was done")
+			k.messages.show("nothing was done")
 		}
 	case abort:
 		k.file.abort()
 	case ctrlV:
-		k.say.tell(k.status())
+		k.messages.show(k.status())
 	case ctrlH, '?':
-		fmt.Fprintf(k.say, "\r\n*** %s\r\n", strings.ReplaceAll(strings.TrimRight(k.escape.rename(Keys), "\n"), "\n", "\r\n*** "))
+		fmt.Fprintf(k.messages, "\r\n*** %s\r\n", strings.ReplaceAll(strings.TrimRight(k.escape.rename(Keys), "\n"), "\n", "\r\n*** "))
 	default:
 		if k.file.busy() {
-			k.say.tell("a file is being sent; Ctrl-C stops it")
+			k.messages.show("a file is being sent; Ctrl-C stops it")
 			return
 		}
 		if k.backlog.busy() {
-			k.say.tell("what you typed is still being sent, so nothing was done; Ctrl-C stops it")
+			k.messages.show("what you typed is still being sent, so nothing was done; Ctrl-C stops it")
 			return
 		}
 		k.command(a)
@@ -203,7 +203,7 @@ func (k *consoleKeys) do(a action) {
 func (k *consoleKeys) command(a action) {
 	switch a {
 	case ctrlB:
-		k.ask("baud rate or line settings", func(text string) { k.setLine(lineOf(text, k.port.Line())) })
+		k.ask("baud rate or line settings", func(text string) { k.setLine(parseLine(text, k.port.Line())) })
 	case ctrlU, ctrlD, ctrlY, ctrlI, ctrlJ, ctrlF:
 		k.setLine(nextLine(k.port.Line(), a), nil)
 	case ctrlT:
@@ -226,7 +226,7 @@ func (k *consoleKeys) outcome(done string, err error) {
 	if err != nil {
 		done = err.Error()
 	}
-	k.say.tell(done)
+	k.messages.show(done)
 }
 
 func (k *consoleKeys) setLine(s line.Settings, err error) {

@@ -13,8 +13,8 @@ import (
 // consoleBauds are the rates that Ctrl-U and Ctrl-D select, in bit/s.
 var consoleBauds = []uint32{300, 600, 1200, 2400, 4800, 9600, 19200, 38400, 57600, 115200, 230400, 460800, 921600}
 
-// lineOf reads a baud rate, which replaces that of now, or line settings.
-func lineOf(text string, now line.Settings) (line.Settings, error) {
+// parseLine reads a baud rate, which replaces that of now, or line settings.
+func parseLine(text string, now line.Settings) (line.Settings, error) {
 	baud, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
 		var s line.Settings

@@ -20,7 +20,7 @@ func (c *console) note(e client.PortEvent) {
 		if c.device.waits {
 			c.device.replace(nil, client.Errorf(client.Busy, "", "%s", e.Text))
 		} else { // with a pipe, showNotes starts only after the open
-			c.tell(c.device.name + ": " + e.Text + "; waiting for it")
+			c.show(c.device.name + ": " + e.Text + "; waiting for it")
 		}
 		return
 	}
@@ -33,22 +33,22 @@ func (c *console) note(e client.PortEvent) {
 
 // showNotes shows the queued events until over is closed. In a pipe it shows only gaps.
 func (c *console) showNotes(over <-chan struct{}) {
-	var before consoleSeen
+	var before shownState
 	for {
 		select {
 		case e := <-c.notes:
-			text := before.text(e)
+			text := before.describeEvent(e)
 			if e.Kind == client.PortNote {
-				text = c.change(&before)
-				if before.reach == away { // it may be back before the end of a pause
+				text = c.describeChange(&before)
+				if before.state == away { // it may be back before the end of a pause
 					c.countDiscarded(c.backlog.discard())
 				}
 			}
-			if text != "" && (c.keys != nil || e.Kind == client.PortGap) && !c.keys.asked(e) {
-				c.logged(c.log.note(naming.Printable(text)))
-				c.tell(text)
+			if text != "" && (c.keys != nil || e.Kind == client.PortGap) && !c.keys.wasRequested(e) {
+				c.showLogError(c.log.note(naming.Printable(text)))
+				c.show(text)
 			}
-			if before.reach == interrupted { // the session would gather the rest, and deliver it without its pauses
+			if before.state == interrupted { // the session would gather the rest, and deliver it without its pauses
 				c.backlog.stop()
 			}
 		case <-over:
@@ -57,31 +57,31 @@ func (c *console) showNotes(over <-chan struct{}) {
 	}
 }
 
-// tell shows a message beside the bytes.
-func (c *console) tell(text string) {
+// show shows a message beside the bytes.
+func (c *console) show(text string) {
 	if c.keys != nil {
-		c.say.tell(text)
+		c.messages.show(text)
 	} else {
-		output.Streams{Err: c.say}.Note("%s", text)
+		output.Streams{Err: c.messages}.Note("%s", text)
 	}
 }
 
-// logged shows the error of a write to the log. The console goes on.
-func (c *console) logged(err error) {
+// showLogError shows the error of a write to the log. The console goes on.
+func (c *console) showLogError(err error) {
 	if err != nil {
-		c.tell(err.Error())
+		c.show(err.Error())
 	}
 }
 
-// change describes how the condition of the device differs from the one that was shown. It is
+// describeChange describes how the condition of the device differs from the one that was shown. It is
 // empty if nothing changed.
-func (c *console) change(seen *consoleSeen) string {
-	was, wasNote := seen.reach, seen.note
+func (c *console) describeChange(seen *shownState) string {
+	was, wasNote := seen.state, seen.note
 	now, note := c.device.condition()
 	if now == interrupted && was == away { // a reconnect is no news while the device is away
 		return ""
 	}
-	seen.reach, seen.note = now, note
+	seen.state, seen.note = now, note
 	switch {
 	case now == was && (note == wasNote || now == away && note == unknownReason):
 		seen.note = wasNote
@@ -115,7 +115,7 @@ func connectedText(port *client.Port) string {
 const unknownReason = "the device cannot be reached"
 
 // condition returns how far the device is, and a note on that. The note is empty if all is normal.
-func (d *device) condition() (reach, string) {
+func (d *device) condition() (connectionState, string) {
 	port, now, why := d.state()
 	switch now {
 	case interrupted:
@@ -129,30 +129,30 @@ func (d *device) condition() (reach, string) {
 	if errors.Is(why, client.ErrNoAgent) {
 		return now, "the agent is not running on this host"
 	}
-	if told := client.AsError(view.Reason(d.name, why)); told != nil && told.Code != client.Failed {
-		return now, problem.New("", "", told.Text).Cause
+	if reason := client.AsError(view.Reason(d.name, why)); reason != nil && reason.Code != client.Failed {
+		return now, problem.New("", "", reason.Text).Cause
 	}
 	return now, unknownReason
 }
 
-// consoleSeen is the last state that was shown. The first state of each kind is not shown.
-type consoleSeen struct {
+// shownState is the last state that was shown. The first state of each kind is not shown.
+type shownState struct {
 	line      line.Settings
 	known, on line.ModemLines
-	reach     reach
+	state     connectionState
 	note      string // of device.condition
 }
 
-// text describes an event. It is empty if nothing changed. It leaves out DTR and RTS, which
+// describeEvent describes an event. It is empty if nothing changed. It leaves out DTR and RTS, which
 // mostly this console sets itself.
-func (s *consoleSeen) text(e client.PortEvent) string {
+func (s *shownState) describeEvent(e client.PortEvent) string {
 	switch e.Kind {
 	case client.PortGap:
 		return gapText(e)
 	case client.PortLine:
 		was := s.line
 		s.line = e.Line
-		if !was.IsZero() && was != e.Line && s.reach != away { // the note that it is back has the line
+		if !was.IsZero() && was != e.Line && s.state != away { // the note that it is back has the line
 			return fmt.Sprintf("line settings changed from %v to %v", was, e.Line)
 		}
 	case client.PortModem:

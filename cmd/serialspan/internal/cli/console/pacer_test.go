@@ -130,7 +130,7 @@ func TestBacklog(t *testing.T) {
 				p := &paste{port: &recorder{began: time.Now()}, gone: make(chan int, 1)}
 				p.backlog = &backlog{
 					pacer: &pacer{port: p.port, lineDelay: time.Second}, added: make(chan struct{}, 1),
-					tell: func(text string) { p.told = append(p.told, text) }, sent: func(int) {}, lost: func(n int) { p.gone <- n },
+					show: func(text string) { p.told = append(p.told, text) }, sent: func(int) {}, lost: func(n int) { p.gone <- n },
 				}
 				ctx, end := context.WithCancel(t.Context())
 				p.end = end
@@ -157,7 +157,7 @@ func TestFileWithPauses(t *testing.T) {
 	for _, stop := range []func(*consoleFile){(*consoleFile).abort, func(f *consoleFile) { f.join(time.Millisecond) }} {
 		synctest.Test(t, func(t *testing.T) {
 			port := &recorder{began: time.Now()}
-			f := &consoleFile{port: port, pacer: &pacer{port: port, lineDelay: time.Minute}, say: io.Discard, sent: func(int) {}, restoreOnPanic: func() {}}
+			f := &consoleFile{port: port, pacer: &pacer{port: port, lineDelay: time.Minute}, messages: io.Discard, sent: func(int) {}, restoreOnPanic: func() {}}
 			if err := f.start(path); err != nil {
 				t.Fatal(err)
 			}

@@ -123,24 +123,24 @@ func (l *logFile) close() error {
 // notePrefix begins each line of the console between the bytes of the device.
 const notePrefix = "*** "
 
-// speaker writes the messages of the console. Several goroutines may write whole lines.
-type speaker struct {
+// messageWriter writes the messages of the console. Several goroutines may write whole lines.
+type messageWriter struct {
 	mu       sync.Mutex
 	to       io.Writer
 	terminal io.Reader // whose width the lines have; nil: any width
 }
 
-func (s *speaker) Write(p []byte) (int, error) {
+func (s *messageWriter) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.to.Write(p)
 }
 
 // lines returns a text in lines that fit a raw terminal, each with the prefix.
-func (s *speaker) lines(prefix, text string) string {
+func (s *messageWriter) lines(prefix, text string) string {
 	columns, _ := terminal.Size(s.terminal)
 	return prefix + strings.Join(output.Wrap(text, columns-len(prefix)), "\r\n"+prefix) + "\r\n"
 }
 
-// tell shows a message between the bytes of the device, on a raw terminal.
-func (s *speaker) tell(text string) { io.WriteString(s, "\r\n"+s.lines(notePrefix, text)) }
+// show shows a message between the bytes of the device, on a raw terminal.
+func (s *messageWriter) show(text string) { io.WriteString(s, "\r\n"+s.lines(notePrefix, text)) }

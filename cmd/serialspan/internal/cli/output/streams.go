@@ -23,14 +23,14 @@ func (s Streams) Note(format string, args ...any) {
 }
 
 // Confirm asks the user. otherwise is the answer if the user only presses Enter.
-func (s Streams) Confirm(ctx context.Context, question string, otherwise bool) (bool, error) {
+func (s Streams) Confirm(ctx context.Context, question string, byDefault bool) (bool, error) {
 	answer, err := terminal.Ask(ctx, s.In, s.Err, naming.Printable(question))
 	if err != nil {
 		return false, err
 	}
 	switch strings.ToLower(strings.TrimSpace(answer)) {
 	case "":
-		return otherwise, nil
+		return byDefault, nil
 	case "y", "yes":
 		return true, nil
 	}

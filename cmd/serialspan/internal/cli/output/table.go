@@ -66,7 +66,7 @@ func (t *Table) Write(p *Page) {
 
 // hidden returns the optional columns for which there is no room. A limit of 0 has room for all.
 func (t *Table) hidden(widths []int, limit int) (names []string) {
-	free := limit - total(widths)
+	free := limit - tableWidth(widths)
 	room := func(name string) int { return widths[slices.Index(t.Header, name)] + len(columnGap) }
 	for _, name := range t.Optional {
 		if limit > 0 && free < 0 && slices.Contains(t.Header, name) {
@@ -85,8 +85,8 @@ func (t *Table) hidden(widths []int, limit int) (names []string) {
 // StateColumn is the column whose cells have a colour.
 const StateColumn = "STATE"
 
-// total returns the width of a table with these columns.
-func total(widths []int) int {
+// tableWidth returns the width of a table with these columns.
+func tableWidth(widths []int) int {
 	sum := len(columnGap) * (len(widths) - 1)
 	for _, w := range widths {
 		sum += w
@@ -96,7 +96,7 @@ func total(widths []int) int {
 
 // shrink makes the widest column narrower until all fit into limit, but none below 8.
 func shrink(widths []int, limit int) {
-	for total(widths) > limit && slices.Max(widths) > 8 {
+	for tableWidth(widths) > limit && slices.Max(widths) > 8 {
 		widths[slices.Index(widths, slices.Max(widths))]--
 	}
 }

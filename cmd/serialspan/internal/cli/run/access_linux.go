@@ -22,10 +22,10 @@ func (c *Command) SetAccess(mode client.FileMode, group string) error {
 		if gid, err = groupID(group); err != nil {
 			return client.Errorf(client.Invalid, `"getent group" lists them`, "run: this host has no group %q", group)
 		}
-		if !mayGiveTo(gid) {
+		if !canChownTo(gid) {
 			return client.Errorf(client.Invalid, "choose one of your own groups, or run it as root", "run: you are not allowed to assign the port to group %q", group)
 		}
-	} else if name, id := publish.SerialGroup(); os.Geteuid() == 0 && name != "" && mayGiveTo(id) {
+	} else if name, id := publish.SerialGroup(); os.Geteuid() == 0 && name != "" && canChownTo(id) {
 		gid, hasGID = id, true
 	}
 	if mode == 0 && hasGID {
@@ -46,9 +46,9 @@ func groupID(group string) (int, error) {
 	return int(id), err
 }
 
-// mayGiveTo reports whether this process may give a file to a group. In a container root may lack the
+// canChownTo reports whether this process may give a file to a group. In a container root may lack the
 // capability, or the group. A pipe is a file that leaves nothing behind.
-func mayGiveTo(gid int) bool {
+func canChownTo(gid int) bool {
 	var pipe [2]int
 	if unix.Pipe2(pipe[:], unix.O_CLOEXEC) != nil {
 		return true // the PTY will tell

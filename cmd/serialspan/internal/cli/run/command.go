@@ -27,37 +27,37 @@ type Command struct {
 
 // NewCommand checks a command line. A link is PATH or NAME=PATH.
 func NewCommand(names, links, program []string, take client.Take) (Command, error) {
-	wrong := func(next, format string, args ...any) (Command, error) {
+	invalid := func(next, format string, args ...any) (Command, error) {
 		return Command{}, client.Errorf(client.Invalid, next, "run: "+format, args...)
 	}
 	if len(names) == 0 || len(program) == 0 || slices.Contains(names, "") {
-		return wrong("usage: serialspan run NAME -- PROGRAM ARGS...", "a device or the program is missing")
+		return invalid("usage: serialspan run NAME -- PROGRAM ARGS...", "a device or the program is missing")
 	}
 	c := Command{Program: program}
 	for i, name := range names {
 		if slices.Contains(names[:i], name) {
-			return wrong("list it only once", "device %q is listed twice", name)
+			return invalid("list it only once", "device %q is listed twice", name)
 		}
 		c.Devices = append(c.Devices, intercept.Device{Name: name, Take: take})
 	}
 	for _, link := range links {
 		d, path := c.deviceOfLink(link)
 		if d == nil {
-			return wrong("use --link NAME=PATH", "link %q does not match any of the devices", link)
+			return invalid("use --link NAME=PATH", "link %q does not match any of the devices", link)
 		}
 		absolute, err := filepath.Abs(path)
 		switch {
 		case path == "" || err != nil:
-			return wrong("use an absolute path", "link %q has no valid path", link)
+			return invalid("use an absolute path", "link %q has no valid path", link)
 		case d.Link != "":
-			return wrong("use one link per device", "device %q has two links", d.Name)
+			return invalid("use one link per device", "device %q has two links", d.Name)
 		case slices.ContainsFunc(c.Devices, func(d intercept.Device) bool { return d.Link == absolute }):
-			return wrong("use a different link for each device", "two devices have the link %q", path)
+			return invalid("use a different link for each device", "two devices have the link %q", path)
 		}
 		d.Link = absolute
 	}
 	if len(names) > 1 && slices.ContainsFunc(program[1:], func(a string) bool { return a == "{}" || strings.HasSuffix(a, "={}") }) {
-		return wrong("write {"+names[0]+"} or {"+names[1]+"}", "{} is ambiguous with several devices")
+		return invalid("write {"+names[0]+"} or {"+names[1]+"}", "{} is ambiguous with several devices")
 	}
 	return c, nil
 }

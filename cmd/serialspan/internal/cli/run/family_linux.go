@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// passed are the signals that the program gets. The others report faults or belong to the Go runtime.
-var passed = []os.Signal{
+// forwardedSignals are the signals that the program gets. The others report faults or belong to the Go runtime.
+var forwardedSignals = []os.Signal{
 	unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGTERM,
 	unix.SIGCONT, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU, unix.SIGWINCH, unix.SIGPWR,
 }
@@ -41,7 +41,7 @@ type family struct {
 func newFamily(w *witness) *family {
 	f := &family{witness: w, signals: make(chan os.Signal, 64), children: make(chan os.Signal, 1)}
 	signal.Notify(f.children, unix.SIGCHLD)
-	signal.Notify(f.signals, passed...)
+	signal.Notify(f.signals, forwardedSignals...)
 	for s := firstRealTime; s <= lastRealTime; s++ {
 		signal.Notify(f.signals, s)
 	}
@@ -77,7 +77,7 @@ func (f *family) wait() {
 		case <-f.children:
 		case s := <-f.signals:
 			if f.reap() { // the program may just have ended
-				f.pass(s.(unix.Signal))
+				f.forward(s.(unix.Signal))
 			}
 		}
 	}
@@ -114,15 +114,15 @@ func (f *family) followStop() {
 	}
 }
 
-// lateStop is how long after the end of a stop the signal that began it may still reach pass.
-const lateStop = 500 * time.Millisecond
+// lateStopWindow is how long after the end of a stop the signal that began it may still reach pass.
+const lateStopWindow = 500 * time.Millisecond
 
-// pass sends a signal to the program, or after its end to the daemons that it has left.
-func (f *family) pass(s unix.Signal) {
+// forward sends a signal to the program, or after its end to the daemons that it has left.
+func (f *family) forward(s unix.Signal) {
 	byTerminal := f.witness.sawTerminal(s)
 	switch s {
 	case unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU:
-		if f.pid == 0 || !byTerminal && time.Since(f.resumed) < lateStop {
+		if f.pid == 0 || !byTerminal && time.Since(f.resumed) < lateStopWindow {
 			return // a daemon is under no job control
 		}
 		f.stopping = true

@@ -27,9 +27,9 @@ const (
 	exitSignal    = 128 // plus the signal's number
 )
 
-// killedTime is how long the output of a killed program may take. At 9600 bit/s, what a session holds
+// killedDrainTimeout is how long the output of a killed program may take. At 9600 bit/s, what a session holds
 // takes minutes.
-const killedTime = 2 * time.Second
+const killedDrainTimeout = 2 * time.Second
 
 // Run runs the program, and returns when it and all its descendants have ended. ctx ends only the open
 // of the devices. If a signal has killed the program, Run kills this process with the same one.
@@ -55,7 +55,7 @@ func Run(ctx context.Context, agent *client.Client, c Command, note func(error))
 	closing, stop := signal.NotifyContext(context.WithoutCancel(ctx), unix.SIGINT, unix.SIGTERM)
 	defer stop()
 	if f.status.Signaled() {
-		defer time.AfterFunc(killedTime, stop).Stop()
+		defer time.AfterFunc(killedDrainTimeout, stop).Stop()
 	}
 	ports.Close(closing)
 	switch {
@@ -77,7 +77,7 @@ func find(name string) (string, error) {
 	if e, ok := errors.AsType[*exec.Error](err); ok && !errors.Is(err, exec.ErrDot) {
 		return "", startError(name, e.Err)
 	}
-	if its, ours := abiOf(path), abiOf("/proc/self/exe"); its != "" && ours != "" && its != ours {
+	if programABI, ownABI := abiOf(path), abiOf("/proc/self/exe"); programABI != "" && ownABI != "" && programABI != ownABI {
 		return "", startError(name, errors.New("it is built for a different architecture; use a matching serialspan build, or \"serialspan attach\""))
 	}
 	return path, nil

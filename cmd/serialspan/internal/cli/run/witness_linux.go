@@ -90,16 +90,16 @@ const sentByKernel = 0x80
 //
 //go:nosplit
 //go:norace
-func forkWitness(ours, its uintptr, m *witnessMemory) (pid uintptr, errno unix.Errno) {
+func forkWitness(parentSocket, childSocket uintptr, m *witnessMemory) (pid uintptr, errno unix.Errno) {
 	m.set = ^uint64(0)
 	_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, uintptr(unsafe.Pointer(&m.set)), uintptr(unsafe.Pointer(&m.before)), sigsetSize, 0, 0)
 	if pid, _, errno = syscall.RawSyscall6(unix.SYS_CLONE, 0, 0, 0, 0, 0, 0); pid != 0 || errno != 0 {
 		_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, uintptr(unsafe.Pointer(&m.before)), 0, sigsetSize, 0, 0)
 		return pid, errno
 	}
-	_, _, _ = syscall.RawSyscall6(unix.SYS_CLOSE, ours, 0, 0, 0, 0, 0)
+	_, _, _ = syscall.RawSyscall6(unix.SYS_CLOSE, parentSocket, 0, 0, 0, 0, 0)
 	for {
-		if n, _, _ := syscall.RawSyscall6(unix.SYS_READ, its, uintptr(unsafe.Pointer(&m.message)), 1, 0, 0, 0); n != 1 {
+		if n, _, _ := syscall.RawSyscall6(unix.SYS_READ, childSocket, uintptr(unsafe.Pointer(&m.message)), 1, 0, 0, 0); n != 1 {
 			_, _, _ = syscall.RawSyscall6(unix.SYS_EXIT_GROUP, 0, 0, 0, 0, 0, 0)
 		}
 		m.set, m.info.Code = 1<<((m.message-1)&63), 0
@@ -107,6 +107,6 @@ func forkWitness(ours, its uintptr, m *witnessMemory) (pid uintptr, errno unix.E
 		if m.message = 0; m.info.Code == sentByKernel {
 			m.message = 1
 		}
-		_, _, _ = syscall.RawSyscall6(unix.SYS_WRITE, its, uintptr(unsafe.Pointer(&m.message)), 1, 0, 0, 0)
+		_, _, _ = syscall.RawSyscall6(unix.SYS_WRITE, childSocket, uintptr(unsafe.Pointer(&m.message)), 1, 0, 0, 0)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// differsLately is how long a digest of another member shows that this registry is out of date.
-const differsLately = 30 * time.Second
+// recentDifference is how long a digest of another member shows that this registry is out of date.
+const recentDifference = 30 * time.Second
 
 // Trouble is a member whose devices this node may not know, or know wrongly.
 type Trouble struct {
@@ -33,8 +33,8 @@ type troubles struct {
 	differed time.Time                 // when a member last had another digest
 }
 
-// note notes how an exchange with a member ended. An error of the network changes nothing.
-func (t *troubles) note(peer identity.NodeID, err error) {
+// record notes how an exchange with a member ended. An error of the network changes nothing.
+func (t *troubles) record(peer identity.NodeID, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if errors.Is(err, registry.ErrMessage) {
@@ -55,7 +55,7 @@ func (t *troubles) setFailing(last Trouble) {
 	t.failing = last
 }
 
-func (t *troubles) noteDiffer() {
+func (t *troubles) recordDifference() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.differed = time.Now()
@@ -71,7 +71,7 @@ func (e *Engine) Troubles() []Trouble {
 	for _, id := range slices.SortedFunc(maps.Keys(t.byPeer), identity.NodeID.Compare) {
 		all = append(all, Trouble{id, t.byPeer[id]})
 	}
-	if f := t.failing; f.Err != nil && t.byPeer[f.Peer] == nil && time.Since(t.differed) < differsLately && slices.Contains(peers, f.Peer) {
+	if f := t.failing; f.Err != nil && t.byPeer[f.Peer] == nil && time.Since(t.differed) < recentDifference && slices.Contains(peers, f.Peer) {
 		all = append(all, f)
 	}
 	return all

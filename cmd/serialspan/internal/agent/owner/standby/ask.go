@@ -35,36 +35,36 @@ const (
 	// maxDiallers bounds the other hosts in an Answer, and maxMessages the messages that are taken of one.
 	maxDiallers = 3
 	maxMessages = 2 * (maxDiallers + 1)
-	// maxTold is how many hosts learn of a consumer's doubt. They tell the others.
-	maxTold = 16
+	// maxAlerted is how many hosts learn of a consumer's doubt. They tell the others.
+	maxAlerted = 16
 
-	// askPause is the pause before a request that has failed is repeated.
-	askPause = 100 * time.Millisecond
+	// retryPause is the pause before a request that has failed is repeated.
+	retryPause = 100 * time.Millisecond
 	// pingTimeout bounds a ping, and the request with a consumer's doubt.
 	pingTimeout = 2 * time.Second
-	// doubtGap is the least time between two doubts of this node's consumers about one gateway.
-	doubtGap = time.Second
+	// minSuspicionInterval is the least time between two doubts of this node's consumers about one gateway.
+	minSuspicionInterval = time.Second
 )
 
-// question is the request to one host in one round.
-type question struct {
-	gateway *gateway
-	name    string
-	host    identity.NodeID
-	round   uint64
-	doubt   bool
+// roundRequest is the request to one host in one round.
+type roundRequest struct {
+	gateway     *gateway
+	name        string
+	host        identity.NodeID
+	round       uint64
+	isSuspicion bool
 }
 
 // ask repeats a question until the host answers, or ctx is done.
-func (g *Gateways) ask(ctx context.Context, q question) {
-	for !g.exchange(ctx, q.host, Request{Device: q.name, Doubt: q.doubt, Messages: g.ownMessages(q.name)}) {
-		if !chans.Sleep(ctx, askPause) {
+func (g *Gateways) ask(ctx context.Context, q roundRequest) {
+	for !g.exchange(ctx, q.host, Request{Device: q.name, Doubt: q.isSuspicion, Messages: g.ownMessages(q.name)}) {
+		if !chans.Sleep(ctx, retryPause) {
 			return
 		}
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	q.gateway.machine.Answered(q.round, q.host)
+	q.gateway.machine.Responded(q.round, q.host)
 	g.Changed()
 }
 
@@ -78,9 +78,9 @@ func (g *Gateways) ownMessages(name string) [][]byte {
 
 // exchange sends a request, and reports whether it was answered.
 func (g *Gateways) exchange(ctx context.Context, host identity.NodeID, r Request) bool {
-	answer, err := g.config.Ask(ctx, host, r)
+	response, err := g.config.Ask(ctx, host, r)
 	if err == nil {
-		g.merge(answer.Messages)
+		g.merge(response.Messages)
 	}
 	return err == nil
 }
@@ -95,38 +95,38 @@ func (g *Gateways) merge(messages [][]byte) {
 func (g *Gateways) Serve(r Request) Answer {
 	g.merge(r.Messages)
 	if r.Doubt {
-		g.doubtHere(r.Device)
+		g.suspectDialler(r.Device)
 	}
-	answer := Answer{Messages: g.config.Registry.Messages(g.config.Self, r.Device)}
+	response := Answer{Messages: g.config.Registry.Messages(g.config.Self, r.Device)}
 	diallers := slices.DeleteFunc(g.config.Registry.StandbyHosts(r.Device), func(h registry.StandbyHost) bool {
 		return h.Node == g.config.Self || !h.IsAlive || !h.Role.Dials()
 	})
 	for _, h := range diallers[:min(len(diallers), maxDiallers)] {
-		answer.Messages = append(answer.Messages, g.config.Registry.Messages(h.Node, r.Device)...)
+		response.Messages = append(response.Messages, g.config.Registry.Messages(h.Node, r.Device)...)
 	}
-	return answer
+	return response
 }
 
 func (g *Gateways) ping(ctx context.Context, name string, host identity.NodeID) {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	if !g.config.Ping(ctx, host) {
-		g.doubtHere(name)
+		g.suspectDialler(name)
 	}
 }
 
 // Doubt tells the hosts of a gateway that a consumer of this node waits for it. It does not block.
 func (g *Gateways) Doubt(name string) {
-	g.doubts.add(name)
+	g.suspicions.add(name)
 	g.Changed()
 }
 
-// tellDoubt starts the requests of Doubt. Their answers bring the news of a takeover, also if its broadcast is lost.
-func (g *Gateways) tellDoubt(ctx context.Context, running *sync.WaitGroup, name string) {
+// sendSuspicion starts the requests of Doubt. Their answers bring the news of a takeover, also if its broadcast is lost.
+func (g *Gateways) sendSuspicion(ctx context.Context, running *sync.WaitGroup, name string) {
 	hosts := slices.DeleteFunc(g.config.Registry.StandbyHosts(name), func(h registry.StandbyHost) bool {
 		return h.Role == registry.RolePlain || !h.IsAlive
 	})
-	for _, h := range hosts[:min(len(hosts), maxTold)] {
+	for _, h := range hosts[:min(len(hosts), maxAlerted)] {
 		running.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 			defer cancel()
@@ -135,29 +135,29 @@ func (g *Gateways) tellDoubt(ctx context.Context, running *sync.WaitGroup, name 
 	}
 }
 
-// doubts are the gateways that consumers of this node wait for. The zero value is ready.
-type doubts struct {
-	mu     sync.Mutex
-	last   map[string]time.Time // by name
-	untold []string
+// suspicions are the gateways that consumers of this node wait for. The zero value is ready.
+type suspicions struct {
+	mu      sync.Mutex
+	last    map[string]time.Time // by name
+	pending []string
 }
 
-func (d *doubts) add(name string) {
+func (d *suspicions) add(name string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.last, func(_ string, at time.Time) bool { return time.Since(at) >= doubtGap })
+	maps.DeleteFunc(d.last, func(_ string, at time.Time) bool { return time.Since(at) >= minSuspicionInterval })
 	if _, isRecent := d.last[name]; isRecent {
 		return
 	}
 	if d.last == nil {
 		d.last = map[string]time.Time{}
 	}
-	d.last[name], d.untold = time.Now(), append(d.untold, name)
+	d.last[name], d.pending = time.Now(), append(d.pending, name)
 }
 
-func (d *doubts) take() (names []string) {
+func (d *suspicions) drain() (names []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	names, d.untold = d.untold, nil
+	names, d.pending = d.pending, nil
 	return names
 }

@@ -31,9 +31,9 @@ func openBars(config Config) bars {
 	return bars{config, state.Open[savedBars](config.Dir, barsFile, "this host may take over a gateway even if another host's rule is more restrictive", config.Logger)}
 }
 
-// complete adds the remembered host to those of the registry, unless that node has spoken since, or was removed.
+// addSaved adds the remembered host to those of the registry, unless that node has spoken since, or was removed.
 // A host that has started again no longer knows that it had the gateway, so it gets its remembered term.
-func (b bars) complete(rule registry.Standby, hosts []registry.StandbyHost) []registry.StandbyHost {
+func (b bars) addSaved(rule registry.Standby, hosts []registry.StandbyHost) []registry.StandbyHost {
 	by, ok := b.file.Get().By[rule.Name]
 	if at := slices.IndexFunc(hosts, func(h registry.StandbyHost) bool { return h.Node == by.Node }); at >= 0 {
 		hosts[at].Term = max(hosts[at].Term, by.Term)
@@ -45,8 +45,8 @@ func (b bars) complete(rule registry.Standby, hosts []registry.StandbyHost) []re
 	return append(hosts, by)
 }
 
-// follow remembers what bars this host. It writes at once, since a power cut must not open a device.
-func (b bars) follow(o takeover.Orders) {
+// save remembers what bars this host. It writes at once, since a power cut must not open a device.
+func (b bars) save(o takeover.Orders) {
 	by, saved := o.BarredBy, b.file.Get().By
 	_, was := saved[o.Own.Name]
 	isBarred := by.Node != identity.NodeID{}

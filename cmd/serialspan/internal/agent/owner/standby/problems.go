@@ -21,8 +21,8 @@ const maxNamed = 8
 // standby where several hosts dial one address.
 func (g *Gateways) Problems() (all []problem.Problem) {
 	last := cmp.Or(g.outcome.Load(), &outcome{})
-	if last.refused != nil {
-		for line := range strings.SplitSeq(last.refused.Error(), "\n") {
+	if last.publishErr != nil {
+		for line := range strings.SplitSeq(last.publishErr.Error(), "\n") {
 			all = append(all, problem.Parse(problem.RegistryRefused, line).OrNext("use standby for fewer gateways, or list fewer members"))
 		}
 	}

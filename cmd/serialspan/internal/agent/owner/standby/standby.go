@@ -59,11 +59,11 @@ type Cluster interface {
 
 // Gateways are the gateways with standby. It is safe for concurrent use.
 type Gateways struct {
-	config  Config
-	began   time.Time
-	changed chan struct{}
-	bars    bars
-	doubts  doubts
+	config     Config
+	began      time.Time
+	changed    chan struct{}
+	bars       bars
+	suspicions suspicions
 
 	outcome atomic.Pointer[outcome] // of the last step, for Problems; nil: there was none
 
@@ -73,8 +73,8 @@ type Gateways struct {
 
 // outcome is what a step has decided.
 type outcome struct {
-	orders  map[string]takeover.Orders // by name
-	refused error                      // why the registry lacks some of the gateways
+	orders     map[string]takeover.Orders // by name
+	publishErr error                      // why the registry lacks some of the gateways
 }
 
 // gateway is a gateway of this node's rules.
@@ -118,7 +118,7 @@ func (g *Gateways) step() (again time.Duration) {
 		if one == nil || one.orders.Own.Address != s.Rule.Address {
 			one = &gateway{machine: takeover.New(g.config.Self, now)}
 		}
-		hosts := g.bars.complete(s.Rule, g.config.Registry.StandbyHosts(s.Rule.Name))
+		hosts := g.bars.addSaved(s.Rule, g.config.Registry.StandbyHosts(s.Rule.Name))
 		o := one.machine.Step(now, takeover.Facts{Rule: s.Rule, Hosts: hosts, IsStarting: isStarting, IsOut: isOut, Failed: s.Failed, IsUp: s.IsUp, InUse: s.InUse, Cost: costOf(metered, hosts)})
 		if o.Own.Role != one.orders.Own.Role {
 			g.config.Logger.Debug("standby role changed", "device", s.Rule.Name, "reason", o.Own.Role.String())
@@ -127,13 +127,13 @@ func (g *Gateways) step() (again time.Duration) {
 			one.ping = o.Ping
 		}
 		one.orders, all[s.Rule.Name], records = o, one, append(records, o.Own)
-		g.bars.follow(o)
+		g.bars.save(o)
 		if left := max(o.Wake-now, time.Millisecond); again == 0 || left < again {
 			again = left
 		}
 	}
 	g.all = all
-	result := &outcome{orders: map[string]takeover.Orders{}, refused: g.config.Publish(records)}
+	result := &outcome{orders: map[string]takeover.Orders{}, publishErr: g.config.Publish(records)}
 	for name, one := range all {
 		o := one.orders
 		result.orders[name] = o
@@ -163,15 +163,15 @@ func (g *Gateways) Run(ctx context.Context) {
 	defer running.Wait()
 	changes, stop := g.config.Registry.Watch()
 	defer stop()
-	asking := map[question]context.CancelFunc{}
+	asking := map[roundRequest]context.CancelFunc{}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		if again := g.step(); again > 0 {
 			timer.Reset(again)
 		}
-		wanted := g.takeOrders(ctx, &running)
-		maps.DeleteFunc(asking, func(q question, cancel context.CancelFunc) bool {
+		wanted := g.applyOrders(ctx, &running)
+		maps.DeleteFunc(asking, func(q roundRequest, cancel context.CancelFunc) bool {
 			if !slices.Contains(wanted, q) {
 				cancel()
 			}
@@ -184,8 +184,8 @@ func (g *Gateways) Run(ctx context.Context) {
 				running.Go(func() { g.ask(until, q) })
 			}
 		}
-		for _, name := range g.doubts.take() {
-			g.tellDoubt(ctx, &running, name)
+		for _, name := range g.suspicions.drain() {
+			g.sendSuspicion(ctx, &running, name)
 		}
 		select {
 		case <-ctx.Done():
@@ -197,13 +197,13 @@ func (g *Gateways) Run(ctx context.Context) {
 	}
 }
 
-// takeOrders starts the pings that are ordered, and returns the questions that shall be under way.
-func (g *Gateways) takeOrders(ctx context.Context, running *sync.WaitGroup) (wanted []question) {
+// applyOrders starts the pings that are ordered, and returns the questions that shall be under way.
+func (g *Gateways) applyOrders(ctx context.Context, running *sync.WaitGroup) (wanted []roundRequest) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for name, one := range g.all {
 		for _, host := range one.orders.Ask {
-			wanted = append(wanted, question{one, name, host, one.orders.Round, one.orders.Own.Role == registry.RoleReady})
+			wanted = append(wanted, roundRequest{one, name, host, one.orders.Round, one.orders.Own.Role == registry.RoleReady})
 		}
 		if host := one.ping; !host.IsZero() {
 			one.ping = identity.NodeID{}
@@ -213,12 +213,12 @@ func (g *Gateways) takeOrders(ctx context.Context, running *sync.WaitGroup) (wan
 	return wanted
 }
 
-// doubtHere makes the machine of a gateway check the host that dials, if this node has one.
-func (g *Gateways) doubtHere(name string) {
+// suspectDialler makes the machine of a gateway check the host that dials, if this node has one.
+func (g *Gateways) suspectDialler(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if one := g.all[name]; one != nil {
-		one.machine.Doubt()
+		one.machine.SuspectDialler()
 		g.Changed()
 	}
 }

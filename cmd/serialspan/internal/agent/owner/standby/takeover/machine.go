@@ -13,14 +13,14 @@ import (
 const (
 	// listenTime is how long a new Machine listens at least. Hosts that start together hear each other in it.
 	listenTime = 2 * time.Second
-	// silentAfter is the limit of a round. A program notices an outage after 2 s, and a takeover may take 10.
-	silentAfter = 3 * time.Second
-	// dialAfter is the limit of the round before a dial. Users learn of a lost connection after 2 s.
-	dialAfter = 1500 * time.Millisecond
-	// leastWait is how long that round waits even for a host that was silent before.
-	leastWait = 200 * time.Millisecond
-	// askAgain is the time between the rounds of a host that waits for others to act.
-	askAgain = time.Second
+	// roundTimeout is the limit of a round. A program notices an outage after 2 s, and a takeover may take 10.
+	roundTimeout = 3 * time.Second
+	// dialRoundTimeout is the limit of the round before a dial. Users learn of a lost connection after 2 s.
+	dialRoundTimeout = 1500 * time.Millisecond
+	// minDialRoundWait is how long that round waits even for a host that was silent before.
+	minDialRoundWait = 200 * time.Millisecond
+	// roundInterval is the time between the rounds of a host that waits for others to act.
+	roundInterval = time.Second
 	// pingEvery is how often a host that stands by pings the one that dials.
 	pingEvery = 15 * time.Second
 
@@ -29,7 +29,7 @@ const (
 	firstTurn, laterTurn = 3 * time.Second, 30 * time.Second
 	// The pauses between the dials of a turn. A host that hears no other one dials rarely. It may be the one that is
 	// cut off, and a dial at the moment of its return would take the gateway back.
-	firstPause, laterPause, lonelyPause = 500 * time.Millisecond, 5 * time.Second, 15 * time.Second
+	firstPause, laterPause, isolatedPause = 500 * time.Millisecond, 5 * time.Second, 15 * time.Second
 
 	// contestTime: a connection that ends so soon may have been replaced by that of a silent host.
 	contestTime = 10 * time.Second
@@ -77,16 +77,16 @@ type Machine struct {
 	term, turn uint64
 	publishes  bool
 	dial       uint64 // as in Orders
-	dials      uint64 // the last number
+	lastDial   uint64 // the last number
 
-	notBefore time.Duration // of the next dial, or the end of listening
-	turnEnds  time.Duration
-	nextPing  time.Duration
-	doubts    bool
-	hasFailed bool          // a turn has ended without a connection, and no host has had one since
-	failedAt  time.Duration // when hasFailed last began
-	calmSince time.Duration // when Facts.Cost last changed, or the hosts that are alive
-	contest   time.Duration // the last pause after a contest; 0: the last connection has lasted
+	notBefore       time.Duration // of the next dial, or the end of listening
+	turnEnds        time.Duration
+	nextPing        time.Duration
+	suspectsDialler bool
+	hasFailed       bool          // a turn has ended without a connection, and no host has had one since
+	failedAt        time.Duration // when hasFailed last began
+	stableSince     time.Duration // when Facts.Cost last changed, or the hosts that are alive
+	contestPause    time.Duration // the last pause after a contest; 0: the last connection has lasted
 
 	// Those of the present Step.
 	now, wake time.Duration
@@ -99,11 +99,11 @@ func New(self identity.NodeID, now time.Duration) *Machine {
 	return &Machine{self: self, role: registry.RoleListening, since: now, notBefore: now + listenTime}
 }
 
-// Doubt says that the host that dials may be gone. Call Step afterwards.
-func (m *Machine) Doubt() { m.doubts = true }
+// SuspectDialler says that the host that dials may be gone. Call Step afterwards.
+func (m *Machine) SuspectDialler() { m.suspectsDialler = true }
 
-// Answered says that a host has answered in a round. The Facts of the next Step must have its answer.
-func (m *Machine) Answered(round uint64, host identity.NodeID) { m.round.noteAnswer(round, host) }
+// Responded says that a host has answered in a round. The Facts of the next Step must have its answer.
+func (m *Machine) Responded(round uint64, host identity.NodeID) { m.round.recordResponse(round, host) }
 
 // Step decides. Call it after each change of the facts, and at Orders.Wake.
 func (m *Machine) Step(now time.Duration, f Facts) Orders {
@@ -112,10 +112,10 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 	m.hosts = slices.DeleteFunc(slices.Clone(f.Hosts), func(h registry.StandbyHost) bool {
 		return h.Node == m.self || h.Address != f.Rule.Address || !f.Rule.Trusts.Has(h.Node)
 	})
-	if cost != f.Cost || !slices.EqualFunc(hosts, m.hosts, isSameLife) {
-		m.calmSince = now
+	if cost != f.Cost || !slices.EqualFunc(hosts, m.hosts, isSameHostState) {
+		m.stableSince = now
 	}
-	m.round.follow(now, m.hosts)
+	m.round.updateSilent(now, m.hosts)
 	var o Orders
 	for range maxChanges {
 		before, number := m.role, m.round.number
@@ -128,7 +128,7 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 	}
 	m.handOver()
 	for _, h := range m.hosts {
-		if hasGateway(h) && m.round.isSilent(h.Node) && h.Term >= max(m.term, m.above(termOf)-1) {
+		if hasGateway(h) && m.round.isSilent(h.Node) && h.Term >= max(m.term, m.nextAbove(termOf)-1) {
 			o.Silent = h.Node
 		}
 		if h.Role != registry.RolePlain && !(h.IsWithin(f.Rule) && f.Rule.IsWithin(h.Standby)) {
@@ -137,13 +137,13 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 	}
 	if isOpen := !m.isDue(m.round.ends); isOpen || m.role == registry.RoleTrying || m.role == registry.RoleRedialling {
 		// A host without a connection goes on asking, so that it hears a silent host as soon as that is back.
-		o.Ask = m.round.unanswered()
-		if !isOpen && m.isCalm() {
+		o.Ask = m.round.pending()
+		if !isOpen && m.canSkipRound() {
 			o.Ask = nil
 		}
 	}
 	o.Own, o.Publishes, o.Dial, o.Round, o.Wake = m.own().Standby, m.publishes, m.dial, m.round.number, m.wake
-	o.IsContested = m.role == registry.RoleListening && m.contest > 0
+	o.IsContested = m.role == registry.RoleListening && m.contestPause > 0
 	return o
 }
 
@@ -152,38 +152,38 @@ const maxChanges = 8
 
 func (m *Machine) decide(o *Orders) {
 	if m.facts.IsOut {
-		m.notBefore, m.contest = m.now+listenTime, 0
-		m.become(registry.RoleListening)
+		m.notBefore, m.contestPause = m.now+listenTime, 0
+		m.setRole(registry.RoleListening)
 		return
 	}
-	if m.facts.IsUp && m.dials == 0 { // the connection is older than the rule's standby
-		m.dials, m.dial = 1, 1
-		m.connect()
+	if m.facts.IsUp && m.lastDial == 0 { // the connection is older than the rule's standby
+		m.lastDial, m.dial = 1, 1
+		m.onConnected()
 	}
 	by, isBarred := m.barredBy()
 	if isBarred && m.role != registry.RoleListening && m.role != registry.RoleConnected && m.role != registry.RoleRedialling {
-		m.become(registry.RoleBarred)
+		m.setRole(registry.RoleBarred)
 		o.BarredBy = by
 		return
 	}
 	switch m.role {
 	case registry.RoleListening:
-		m.listen()
+		m.stepListening()
 	case registry.RoleBarred:
-		m.become(registry.RoleWaiting)
+		m.setRole(registry.RoleWaiting)
 	case registry.RoleWaiting:
-		m.wait(o)
+		m.stepWaiting(o)
 	case registry.RoleReady:
-		m.awaitTurn()
+		m.stepReady()
 	case registry.RoleTrying, registry.RoleRedialling:
-		m.try()
+		m.stepTrying()
 	case registry.RoleConnected:
-		m.keep()
+		m.stepConnected()
 	}
 }
 
-// become changes the role, and begins the round that tells the others.
-func (m *Machine) become(role registry.Role) {
+// setRole changes the role, and begins the round that tells the others.
+func (m *Machine) setRole(role registry.Role) {
 	if role == m.role {
 		return
 	}
@@ -191,23 +191,23 @@ func (m *Machine) become(role registry.Role) {
 	if role != registry.RoleConnected {
 		m.dial = 0
 	}
-	m.ask()
+	m.beginRound()
 }
 
-// ask begins a round.
-func (m *Machine) ask() {
-	limit := silentAfter
+// beginRound begins a round.
+func (m *Machine) beginRound() {
+	limit := roundTimeout
 	if m.role == registry.RoleTrying || m.role == registry.RoleRedialling {
-		limit = dialAfter
+		limit = dialRoundTimeout
 	}
 	m.round.begin(m.now, limit, m.hosts)
-	m.doubts = false
+	m.suspectsDialler = false
 }
 
-// askAfter begins a round if the last one is over, and began at least so long ago.
-func (m *Machine) askAfter(pause time.Duration) {
+// beginRoundAfter begins a round if the last one is over, and began at least so long ago.
+func (m *Machine) beginRoundAfter(pause time.Duration) {
 	if m.round.isSettled(m.now) && m.isDue(m.round.began+pause) {
-		m.ask()
+		m.beginRound()
 	}
 }
 
@@ -244,50 +244,50 @@ func (m *Machine) has(is func(registry.StandbyHost) bool) bool {
 	return ok
 }
 
-// above returns a number above that of all other hosts.
-func (m *Machine) above(number func(registry.StandbyHost) uint64) (n uint64) {
+// nextAbove returns a number above that of all other hosts.
+func (m *Machine) nextAbove(number func(registry.StandbyHost) uint64) (n uint64) {
 	for _, h := range m.hosts {
 		n = max(n, number(h))
 	}
 	return min(n, math.MaxUint64-1) + 1
 }
 
-func (m *Machine) listen() {
+func (m *Machine) stepListening() {
 	isOver := m.isDue(m.notBefore)
-	if m.contest > 0 {
-		isOver = isOver || !m.round.hasSilent() || m.has(dials) || m.doubts && m.isDue(m.since+laterPause)
+	if m.contestPause > 0 {
+		isOver = isOver || !m.round.hasSilent() || m.has(dials) || m.suspectsDialler && m.isDue(m.since+laterPause)
 	}
 	if isOver && !m.facts.IsStarting {
-		m.become(registry.RoleWaiting)
+		m.setRole(registry.RoleWaiting)
 	}
 }
 
-func (m *Machine) wait(o *Orders) {
+func (m *Machine) stepWaiting(o *Orders) {
 	h, ok := m.find(dials)
 	isSettled := m.round.isSettled(m.now)
 	switch {
 	case !ok && isSettled && m.now <= m.round.ends:
-		m.become(registry.RoleReady)
+		m.setRole(registry.RoleReady)
 	case !ok && isSettled:
-		m.ask() // the last round is too old to show who is there
+		m.beginRound() // the last round is too old to show who is there
 	case !ok:
-	case !m.round.isAsked(h.Node) || m.doubts || !h.IsAlive:
-		m.askAfter(askAgain)
+	case !m.round.isAsked(h.Node) || m.suspectsDialler || !h.IsAlive:
+		m.beginRoundAfter(roundInterval)
 	case m.isDue(m.nextPing):
 		o.Ping, m.nextPing = h.Node, m.now+pingEvery
 	}
 }
 
-func (m *Machine) awaitTurn() {
+func (m *Machine) stepReady() {
 	own := m.own()
 	switch {
 	case m.has(dials):
-		m.become(registry.RoleWaiting)
+		m.setRole(registry.RoleWaiting)
 	case !m.round.isSettled(m.now):
 	case m.has(func(h registry.StandbyHost) bool {
 		return m.round.isAsked(h.Node) && (h.Role == registry.RoleWaiting || h.Role == registry.RoleReady && compareTurns(h, own) < 0)
 	}):
-		m.askAfter(askAgain)
+		m.beginRoundAfter(roundInterval)
 	default:
 		m.beginTurn(registry.RoleTrying)
 	}
@@ -298,40 +298,40 @@ func (m *Machine) beginTurn(role registry.Role) {
 	if m.hasFailed {
 		m.turnEnds = m.now + laterTurn
 	}
-	m.become(role)
+	m.setRole(role)
 }
 
-func (m *Machine) try() {
+func (m *Machine) stepTrying() {
 	own := m.own()
 	switch {
 	case m.isDialling() && m.facts.IsUp:
-		m.connect()
+		m.onConnected()
 	case m.has(func(h registry.StandbyHost) bool {
 		return dials(h) && (!m.isDialling() || hasGateway(h)) && beats(h, own)
 	}):
-		m.become(registry.RoleWaiting)
+		m.setRole(registry.RoleWaiting)
 	case m.isDialling() && m.facts.Failed == m.dial:
-		m.fail()
+		m.onDialFailed()
 	case m.isDialling(), !m.isDue(m.notBefore):
-	case m.round.began < m.notBefore && !m.isCalm():
-		m.ask()
-	case !m.round.isSettled(m.now), len(m.round.unanswered()) > 0 && !m.isDue(m.round.began+leastWait):
+	case m.round.began < m.notBefore && !m.canSkipRound():
+		m.beginRound()
+	case !m.round.isSettled(m.now), len(m.round.pending()) > 0 && !m.isDue(m.round.began+minDialRoundWait):
 	case m.has(dials): // it stands by when it hears this host
-		m.askAfter(askAgain)
+		m.beginRoundAfter(roundInterval)
 	default:
-		m.dials++
-		m.dial = m.dials
+		m.lastDial++
+		m.dial = m.lastDial
 	}
 }
 
-func (m *Machine) connect() {
-	m.term = max(m.term, m.above(termOf))
+func (m *Machine) onConnected() {
+	m.term = max(m.term, m.nextAbove(termOf))
 	m.publishes, m.hasFailed = true, false
-	m.become(registry.RoleConnected)
+	m.setRole(registry.RoleConnected)
 }
 
-// fail follows a dial that has failed.
-func (m *Machine) fail() {
+// onDialFailed follows a dial that has failed.
+func (m *Machine) onDialFailed() {
 	m.dial = 0
 	// The device must be somewhere, so that people and programs learn the cause.
 	m.publishes = m.publishes || !m.has(func(h registry.StandbyHost) bool { return h.Publishes })
@@ -339,50 +339,50 @@ func (m *Machine) fail() {
 		m.hasFailed, m.failedAt = true, m.now
 	}
 	if m.now >= m.turnEnds && m.has(canTry) && !m.keepsTurn() {
-		m.turn = m.above(func(h registry.StandbyHost) uint64 { return h.Turn })
-		m.become(registry.RoleReady)
+		m.turn = m.nextAbove(func(h registry.StandbyHost) uint64 { return h.Turn })
+		m.setRole(registry.RoleReady)
 		return
 	}
 	pause := firstPause
 	if m.hasFailed {
 		pause = laterPause
 	}
-	if m.hasFailed && m.round.hasSilent() && !m.round.hasAnswer() {
-		pause = lonelyPause
+	if m.hasFailed && m.round.hasSilent() && !m.round.hasAnyResponse() {
+		pause = isolatedPause
 	}
 	m.notBefore = m.now + pause
 	m.wake = min(m.wake, m.notBefore) // there may be no round whose end wakes the Machine
-	m.become(registry.RoleTrying)
+	m.setRole(registry.RoleTrying)
 }
 
-func (m *Machine) keep() {
+func (m *Machine) stepConnected() {
 	if !m.facts.IsUp {
-		m.lose()
+		m.onConnectionLost()
 		return
 	}
 	own := m.own()
 	isRival := func(h registry.StandbyHost) bool { return h.Role != registry.RolePlain && dials(h) }
 	switch {
-	case m.has(func(h registry.StandbyHost) bool { return isRival(h) && beats(h, own) && m.round.hasAnswered(h.Node) }):
-		m.become(registry.RoleWaiting)
+	case m.has(func(h registry.StandbyHost) bool { return isRival(h) && beats(h, own) && m.round.hasResponded(h.Node) }):
+		m.setRole(registry.RoleWaiting)
 	case m.has(isRival):
-		m.askAfter(askAgain)
+		m.beginRoundAfter(roundInterval)
 	case slices.ContainsFunc(m.hosts, func(h registry.StandbyHost) bool { return isRival(h) && h.IsAlive }):
-		m.askAfter(pingEvery)
+		m.beginRoundAfter(pingEvery)
 	}
 }
 
-// lose follows the end of the connection. In a partition two hosts may replace each other at the gateway. Then the one
+// onConnectionLost follows the end of the connection. In a partition two hosts may replace each other at the gateway. Then the one
 // without a program lets the other have it.
-func (m *Machine) lose() {
+func (m *Machine) onConnectionLost() {
 	isBrief := m.now-m.since < contestTime
 	if !isBrief {
-		m.contest = 0
+		m.contestPause = 0
 	}
 	if isBrief && m.round.hasSilent() && !m.facts.InUse {
-		m.contest = min(max(2*m.contest, firstContest), longestContest)
-		m.notBefore = m.now + m.contest
-		m.become(registry.RoleListening)
+		m.contestPause = min(max(2*m.contestPause, firstContest), longestContest)
+		m.notBefore = m.now + m.contestPause
+		m.setRole(registry.RoleListening)
 		return
 	}
 	m.beginTurn(registry.RoleRedialling)
@@ -395,9 +395,9 @@ func (m *Machine) handOver() {
 	}
 	m.publishes = !m.has(func(h registry.StandbyHost) bool {
 		if hasGateway(h) && !m.role.Dials() {
-			return h.Term > m.term || m.round.hasAnswered(h.Node)
+			return h.Term > m.term || m.round.hasResponded(h.Node)
 		}
-		return h.Publishes && !m.role.Dials() && m.round.hasAnswered(h.Node) && cmp.Or(cmp.Compare(m.term, h.Term), h.Node.Compare(m.self)) < 0
+		return h.Publishes && !m.role.Dials() && m.round.hasResponded(h.Node) && cmp.Or(cmp.Compare(m.term, h.Term), h.Node.Compare(m.self)) < 0
 	})
 }
 
@@ -438,7 +438,7 @@ func beats(h, own registry.StandbyHost) bool {
 // Otherwise two hosts with different lists would bar each other.
 func (m *Machine) barredBy() (registry.StandbyHost, bool) {
 	own := m.own()
-	next := m.above(termOf)
+	next := m.nextAbove(termOf)
 	if m.term >= next {
 		return registry.StandbyHost{}, false
 	}
@@ -456,7 +456,7 @@ const (
 	// Beside a metered line a turn lasts a quarter of the time for which all have failed, up to longestTurn.
 	longestTurn = time.Hour
 	// A host whose questions cost money dials without a round if no host has come or gone for calmAfter.
-	calmAfter = time.Minute
+	stableAfter = time.Minute
 )
 
 // Cost says which messages of a host cross a metered line.
@@ -477,16 +477,16 @@ func (m *Machine) keepsTurn() bool {
 	return m.facts.Cost != Free && m.now-m.since < min((m.since-m.failedAt)/4, longestTurn) && !m.has(isNew)
 }
 
-// isCalm reports whether the last round still counts for the next dial. Each host that has begun to dial since has
+// canSkipRound reports whether the last round still counts for the next dial. Each host that has begun to dial since has
 // told this one, or gossip has called one of the two dead. A dead host need not have answered.
-func (m *Machine) isCalm() bool {
+func (m *Machine) canSkipRound() bool {
 	isMissed := func(h registry.StandbyHost) bool {
-		return h.IsAlive && m.round.isAsked(h.Node) && !m.round.hasAnswered(h.Node)
+		return h.IsAlive && m.round.isAsked(h.Node) && !m.round.hasResponded(h.Node)
 	}
 	return m.facts.Cost == Rounds && m.role == registry.RoleTrying && m.hasFailed &&
-		m.round.began >= m.calmSince+calmAfter && !slices.ContainsFunc(m.hosts, isMissed)
+		m.round.began >= m.stableSince+stableAfter && !slices.ContainsFunc(m.hosts, isMissed)
 }
 
-func isSameLife(a, b registry.StandbyHost) bool {
+func isSameHostState(a, b registry.StandbyHost) bool {
 	return a.Node == b.Node && a.IsAlive == b.IsAlive && a.Version.Epoch == b.Version.Epoch
 }

@@ -305,7 +305,7 @@ func TestOtherHosts(t *testing.T) {
 		m, dials := takeover.New(self, 0), false
 		for now := time.Duration(0); now < time.Minute; now += tick {
 			o := m.Step(now, f)
-			m.Answered(o.Round, other)
+			m.Responded(o.Round, other)
 			if dials = o.Dial != 0; dials && now < 2*time.Second && !f.IsUp || !dials && f.IsUp {
 				t.Fatalf("%s: at %v the orders are %+v", name, now, o)
 			}

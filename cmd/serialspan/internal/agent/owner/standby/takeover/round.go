@@ -21,8 +21,8 @@ type round struct {
 	number      uint64
 	began, ends time.Duration
 	asked       []identity.NodeID
-	answered    []identity.NodeID
-	isJudged    bool // the hosts that have not answered are in silent
+	responded   []identity.NodeID
+	hasTimedOut bool // the hosts that have not answered are in silent
 
 	silent     map[identity.NodeID]registry.StandbyHost // as each was when it did not answer
 	freshUntil time.Duration                            // see freshSilence
@@ -31,7 +31,7 @@ type round struct {
 // begin begins the next round.
 func (r *round) begin(now, limit time.Duration, hosts []registry.StandbyHost) {
 	r.number++
-	r.began, r.ends, r.asked, r.answered, r.isJudged = now, now+limit, nil, nil, false
+	r.began, r.ends, r.asked, r.responded, r.hasTimedOut = now, now+limit, nil, nil, false
 	rank := func(h registry.StandbyHost) int {
 		switch {
 		case dials(h) && !r.isSilent(h.Node):
@@ -47,13 +47,13 @@ func (r *round) begin(now, limit time.Duration, hosts []registry.StandbyHost) {
 	}
 }
 
-// follow updates the silent hosts. A host is no longer silent if it has published something, or if gossip says that it is back.
-func (r *round) follow(now time.Duration, hosts []registry.StandbyHost) {
-	isOver := !r.isJudged && now >= r.ends
+// updateSilent updates the silent hosts. A host is no longer silent if it has published something, or if gossip says that it is back.
+func (r *round) updateSilent(now time.Duration, hosts []registry.StandbyHost) {
+	isOver := !r.hasTimedOut && now >= r.ends
 	silent := map[identity.NodeID]registry.StandbyHost{}
 	for _, h := range hosts {
 		was, wasSilent := r.silent[h.Node]
-		isMissing := isOver && r.isAsked(h.Node) && !r.hasAnswered(h.Node)
+		isMissing := isOver && r.isAsked(h.Node) && !r.hasResponded(h.Node)
 		if isMissing || wasSilent && was.Version == h.Version && (was.IsAlive || !h.IsAlive) {
 			silent[h.Node] = h
 		}
@@ -61,32 +61,32 @@ func (r *round) follow(now time.Duration, hosts []registry.StandbyHost) {
 			r.freshUntil = now + freshSilence
 		}
 	}
-	r.silent, r.isJudged = silent, r.isJudged || isOver
+	r.silent, r.hasTimedOut = silent, r.hasTimedOut || isOver
 }
 
-func (r *round) noteAnswer(number uint64, host identity.NodeID) {
+func (r *round) recordResponse(number uint64, host identity.NodeID) {
 	delete(r.silent, host)
-	if number == r.number && !r.hasAnswered(host) {
-		r.answered = append(r.answered, host)
+	if number == r.number && !r.hasResponded(host) {
+		r.responded = append(r.responded, host)
 	}
 }
 
 // isSettled reports whether no further answer is worth waiting for. A host that was silent before is not, if that
 // was a moment ago, or if another host has answered: the answer would have told of a host that dials.
 func (r *round) isSettled(now time.Duration) bool {
-	return r.isJudged || !slices.ContainsFunc(r.unanswered(), func(id identity.NodeID) bool {
-		return !r.isSilent(id) || !r.hasAnswer() && (r.freshUntil == 0 || now > r.freshUntil)
+	return r.hasTimedOut || !slices.ContainsFunc(r.pending(), func(id identity.NodeID) bool {
+		return !r.isSilent(id) || !r.hasAnyResponse() && (r.freshUntil == 0 || now > r.freshUntil)
 	})
 }
 
-func (r *round) unanswered() []identity.NodeID {
-	return slices.DeleteFunc(slices.Clone(r.asked), r.hasAnswered)
+func (r *round) pending() []identity.NodeID {
+	return slices.DeleteFunc(slices.Clone(r.asked), r.hasResponded)
 }
 
-func (r *round) isAsked(id identity.NodeID) bool     { return slices.Contains(r.asked, id) }
-func (r *round) hasAnswered(id identity.NodeID) bool { return slices.Contains(r.answered, id) }
-func (r *round) hasAnswer() bool                     { return len(r.answered) > 0 }
-func (r *round) hasSilent() bool                     { return len(r.silent) > 0 }
+func (r *round) isAsked(id identity.NodeID) bool      { return slices.Contains(r.asked, id) }
+func (r *round) hasResponded(id identity.NodeID) bool { return slices.Contains(r.responded, id) }
+func (r *round) hasAnyResponse() bool                 { return len(r.responded) > 0 }
+func (r *round) hasSilent() bool                      { return len(r.silent) > 0 }
 
 func (r *round) isSilent(id identity.NodeID) bool {
 	_, is := r.silent[id]

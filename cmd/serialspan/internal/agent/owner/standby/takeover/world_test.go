@@ -201,14 +201,14 @@ func (w *world) exchange(h, other *host) {
 			h.learn(n, *r)
 		}
 	}
-	h.machine.Answered(h.orders.Round, other.id)
+	h.machine.Responded(h.orders.Round, other.id)
 	h.isDue = true
 }
 
 func (w *world) doubt(hosts ...*host) {
 	for _, h := range hosts {
 		if h.machine != nil {
-			h.machine.Doubt()
+			h.machine.SuspectDialler()
 			h.isDue = true
 		}
 	}
