@@ -293,7 +293,8 @@ func (a *Agent) notifyManager(ctx, users context.Context) {
 // Restart implements control.Restarter. Under systemd it fails: systemd ends a process that has
 // said that it stops, and only a restart of the unit returns the PTYs.
 func (a *Agent) Restart() error {
-	if m := a.options.Manager; a.options.Restart == nil || m != nil && m.IsSystemd() {
+	isUnderSystemd := a.options.Manager != nil && a.options.Manager.IsSystemd()
+	if a.options.Restart == nil || isUnderSystemd {
 		return client.Errorf(client.Unsupported, "restart its service", "restart the agent: it cannot restart itself")
 	}
 	a.log.Info("agent restarts on request")

@@ -79,7 +79,8 @@ func (a *Agent) followCluster(ctx context.Context) {
 	defer stopMembers()
 	devices, stopDevices := a.cluster.Registry.Watch()
 	defer stopDevices()
-	deviceChanges, resume := devices, (<-chan time.Time)(nil)
+	deviceChanges := devices
+	var resume <-chan time.Time
 	throttle := cluster.Throttle{Factor: 9, Longest: maxThrottlePause} // a member that changes thousands of devices costs a tenth of a core
 	for {
 		select {
@@ -92,9 +93,11 @@ func (a *Agent) followCluster(ctx context.Context) {
 			a.owner.SeeOthers()
 			a.consumer.SeeDevices()
 			a.cluster.Changes.Notify()
-			deviceChanges, resume = nil, time.After(throttle.PauseAfter(time.Since(began)))
+			deviceChanges = nil
+			resume = time.After(throttle.PauseAfter(time.Since(began)))
 		case <-resume:
-			deviceChanges, resume = devices, nil
+			deviceChanges = devices
+			resume = nil
 		}
 	}
 }

@@ -55,7 +55,8 @@ func (a *Agent) serveWeb(ctx context.Context) {
 			a.log.Info("web UI and metrics are unavailable, the address is in use", "address", config.HTTP.Listen)
 			return
 		}
-		if before := a.webProblem.Swap(new(problem.New(problem.AgentHTTP, config.Place("http"), err.Error()))); before == nil {
+		before := a.webProblem.Swap(new(problem.New(problem.AgentHTTP, config.Place("http"), err.Error())))
+		if before == nil {
 			a.log.Warn("web UI and metrics are unavailable, retrying", "err", err)
 		}
 		chans.Sleep(ctx, retryPause)

@@ -66,7 +66,9 @@ var placeholders = []string{
 // characters at most, or digits that count up.
 func boardNumber(text string) string {
 	number := strings.TrimLeft(strings.Map(func(c rune) rune {
-		if 'a' <= c && c <= 'z' || '0' <= c && c <= '9' {
+		isLetter := 'a' <= c && c <= 'z'
+		isDigit := '0' <= c && c <= '9'
+		if isLetter || isDigit {
 			return c
 		}
 		return -1
@@ -75,7 +77,9 @@ func boardNumber(text string) string {
 	slices.Sort(characters)
 	isWords := !strings.ContainsAny(number, "0123456789") && strings.Trim(number, "abcdef") != ""
 	isSequence := strings.Contains("12345678901234567890 123456789abcdef0123456789abcdef", number)
-	if len(slices.Compact(characters)) <= 2 || len(number) > 64 || isWords || isSequence || slices.Contains(placeholders, number) {
+	hasFewCharacters := len(slices.Compact(characters)) <= 2
+	isPlaceholder := hasFewCharacters || isWords || isSequence || slices.Contains(placeholders, number)
+	if isPlaceholder || len(number) > 64 {
 		return ""
 	}
 	return number
@@ -104,7 +108,9 @@ func (b board) agreement(other board) (agree []bool) {
 func isRecordedBoard(dir string, node identity.NodeID, here board, log *slog.Logger) bool {
 	recorded := openBoardFile(dir, log).Get()
 	_, known := recorded.compare(board{Serial: here.Serial, DMIUUID: here.DMIUUID})
-	return recorded.Version <= boardVersion && recorded.NodeID == node && known && !slices.Contains(recorded.agreement(here), false)
+	isValidRecord := recorded.Version <= boardVersion && recorded.NodeID == node
+	allAgree := !slices.Contains(recorded.agreement(here), false)
+	return isValidRecord && known && allAgree
 }
 
 func openBoardFile(dir string, log *slog.Logger) *state.File[savedBoard] {

@@ -39,7 +39,8 @@ func (c *Cluster) watchMembers(ctx context.Context) {
 			return
 		}
 		// If many nodes start at once, don't look at all members for each of them.
-		if !chans.Sleep(ctx, max(0, max(minRefreshInterval, time.Duration(len(c.Peers()))*refreshIntervalPerMember)-time.Since(refreshed))) {
+		interval := max(minRefreshInterval, time.Duration(len(c.Peers()))*refreshIntervalPerMember)
+		if !chans.Sleep(ctx, max(0, interval-time.Since(refreshed))) {
 			return
 		}
 	}
@@ -64,7 +65,8 @@ func (c *Cluster) applyMembers(members []mesh.Member) {
 		case m.Distant: // the hub checks that it exists
 			peers = append(peers, m.ID)
 		case m.Verified: // gossip may tell of members that don't exist
-			peers, near = append(peers, m.ID), append(near, m.ID)
+			peers = append(peers, m.ID)
+			near = append(near, m.ID)
 		}
 	}
 	c.names.Store(&names)
@@ -161,8 +163,11 @@ func (c *Cluster) Ping(ctx context.Context, node string) (client.Pong, error) {
 		return pong, nil
 	}
 	err = c.Mesh.Ping(ctx, m.ID, 1, 0, func(p mesh.Pong) bool {
-		pong.RTT, pong.Skew = Milliseconds(p.RoundTrip), client.Seconds(p.Skew)
-		pong.Path, pong.Endpoint, pong.Lost = p.Path, p.Endpoint, lossPercent(p.Lost)
+		pong.RTT = Milliseconds(p.RoundTrip)
+		pong.Skew = client.Seconds(p.Skew)
+		pong.Path = p.Path
+		pong.Endpoint = p.Endpoint
+		pong.Lost = lossPercent(p.Lost)
 		return true
 	})
 	if err != nil {
@@ -183,7 +188,8 @@ func (c *Cluster) NodeOf(m mesh.Member) client.Node {
 	}
 	n.Distant = m.Distant
 	if m.Uncertain && (m.State == mesh.Alive || m.State == mesh.Known) {
-		n.State, n.Uncertain = client.NodeKnown, true
+		n.State = client.NodeKnown
+		n.Uncertain = true
 	}
 	if m.SkewKnown {
 		n.Skew = new(client.Seconds(m.Skew))
@@ -229,7 +235,8 @@ func (c *Cluster) KubeSpan(s mesh.KubeSpanStatus) *client.KubeSpan {
 			Mesh: slices.ContainsFunc(p.NodeAddresses, func(n netip.Prefix) bool { return n.Contains(own) }),
 		}
 		if p.Endpoint.IsValid() {
-			peer.Endpoint, peer.Class = p.Endpoint.String(), classOf(p.Endpoint.String())
+			peer.Endpoint = p.Endpoint.String()
+			peer.Class = classOf(p.Endpoint.String())
 		}
 		k.Peers = append(k.Peers, peer)
 	}

@@ -157,7 +157,10 @@ func (a *removalAudit) ask(ctx context.Context, mayAsk func(identity.NodeID) boo
 	asking.SetLimit(maxAudited)
 	for _, m := range a.cluster.Mesh.Members() {
 		isReachable := m.State == mesh.Alive && !m.Uncertain
-		if !isReachable || !before.needsAsking(m.ID) || !mayAsk(m.ID) || len(unsignedBy(m.ID, removals)) == 0 {
+		if !isReachable || !before.needsAsking(m.ID) || !mayAsk(m.ID) {
+			continue
+		}
+		if len(unsignedBy(m.ID, removals)) == 0 {
 			continue
 		}
 		asking.Go(func() error {
@@ -264,7 +267,8 @@ func (a *removalAudit) check() error {
 	leaking := slices.DeleteFunc(a.ignoring(), func(m ignoringMember) bool { return m.Dormant || !m.mayLeak(a.cluster.Mesh.Self()) })
 	var causes, steps []string
 	for _, p := range a.describe(leaking) {
-		causes, steps = append(causes, p.Cause), append(steps, p.Next)
+		causes = append(causes, p.Cause)
+		steps = append(steps, p.Next)
 	}
 	if len(causes) == 0 {
 		return nil

@@ -46,7 +46,8 @@ func NewestSecret(path, dir string) (identity.Secret, error) {
 	if err != nil {
 		return secret, err
 	}
-	if kept, err := identity.ReadSecretFile(newSecretFile(path, dir, nil).copyPath()); err == nil && kept.Cluster == secret.Cluster && kept.Compare(secret) > 0 {
+	kept, err := identity.ReadSecretFile(newSecretFile(path, dir, nil).copyPath())
+	if err == nil && kept.Cluster == secret.Cluster && kept.Compare(secret) > 0 {
 		return kept, nil
 	}
 	return secret, nil
@@ -86,7 +87,8 @@ func (s *SecretFile) writeLocked() {
 	if s.err == nil {
 		s.log.Warn("cluster secret cannot be written where the configuration says", "err", err)
 	}
-	s.err, s.copyErr = err, nil
+	s.err = err
+	s.copyErr = nil
 	if have, readErr := identity.ReadSecretFile(s.copyPath()); readErr == nil && have == s.want {
 		return
 	}

@@ -80,7 +80,8 @@ func (c *Cluster) standInProblems() []problem.Problem {
 	p := problem.Problem{Code: problem.IdentityReplaced, Object: "identity", Cause: "the state directory came from another host, so this host created a new identity, " + self.String()}
 	switch _, origin := c.Store.Identity(); {
 	case s.isRestored.Load():
-		p.Cause, p.Next = "this host has restored the identity "+s.former.ID().Short(), "restart the agent, and then: serialspan nodes remove "+self.String()
+		p.Cause = "this host has restored the identity " + s.former.ID().Short()
+		p.Next = "restart the agent, and then: serialspan nodes remove " + self.String()
 	case s.canRestore(c.Mesh):
 		p.Next = fmt.Sprintf("to become member %s again after restoring a backup: serialspan accept --board, and then serialspan nodes remove %s, or to remain a separate member: delete %s",
 			s.former.ID().Short(), self, s.path)

@@ -256,7 +256,11 @@ func (c *Cluster) TrustProblems() []problem.Problem {
 	var ignored []identity.NodeID
 	for _, r := range c.Mesh.Removals() {
 		_, isMember := (*c.names.Load())[r.ID]
-		if !isMember || r.ID == c.Mesh.Self() || c.Mesh.IsRemoved(r.ID) || c.Mesh.IsRemoved(r.By) || slices.Contains(ignored, r.ID) || len(ignored) == maxShown {
+		if !isMember || r.ID == c.Mesh.Self() {
+			continue
+		}
+		isObsolete := c.Mesh.IsRemoved(r.ID) || c.Mesh.IsRemoved(r.By)
+		if isObsolete || slices.Contains(ignored, r.ID) || len(ignored) == maxShown {
 			continue
 		}
 		ignored = append(ignored, r.ID)

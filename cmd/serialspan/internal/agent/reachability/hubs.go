@@ -14,7 +14,7 @@ const manySites = 8
 
 // hubNotes returns advice for a host that neither is a hub nor follows one, if either would save traffic.
 func hubNotes(members []mesh.Member) []problem.Problem {
-	if slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Followed || m.Self && m.Hub }) {
+	if slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Followed || (m.Self && m.Hub) }) {
 		return nil
 	}
 	relayed := 0

@@ -77,8 +77,10 @@ func (n *NarrowPaths) Suspect(id identity.NodeID, since time.Time) {
 		p = &suspectPath{first: now}
 		n.paths[id] = p
 	}
-	if p.last = now; since.After(p.first) && p.cause == "" { // earlier measurements were of another fault
-		p.first, p.due = now, now
+	p.last = now
+	if since.After(p.first) && p.cause == "" { // the earlier measurements were for a different fault
+		p.first = now
+		p.due = now
 	}
 	if !since.IsZero() && !now.Before(p.due) {
 		chans.Signal(n.wake)
@@ -146,7 +148,9 @@ func (n *NarrowPaths) recordMeasurement(id identity.NodeID, path, cause string) 
 	if cause != "" {
 		pause = maxMeasurementPause
 	}
-	p.path, p.cause, p.due = path, cause, time.Now().Add(pause)
+	p.path = path
+	p.cause = cause
+	p.due = time.Now().Add(pause)
 }
 
 // Run measures suspect paths until ctx is done. A member that has a path and is not alive
@@ -162,10 +166,14 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 		}
 		paths := map[identity.NodeID]string{}
 		for _, m := range n.config.Mesh.Members() {
-			if m.Self || m.Distant || m.Path == "" || m.LineIsFull { // a measurement would fill that line for seconds
+			if m.Self || m.Distant || m.Path == "" {
 				continue
 			}
-			if paths[m.ID] = m.Path; m.State == mesh.Known || m.State == mesh.Dead {
+			if m.LineIsFull { // a measurement would occupy that link for seconds
+				continue
+			}
+			paths[m.ID] = m.Path
+			if m.State == mesh.Known || m.State == mesh.Dead {
 				n.Suspect(m.ID, time.Time{})
 			}
 		}
@@ -182,7 +190,8 @@ func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) strin
 	trial, cancel := context.WithTimeout(ctx, measurementTimeout)
 	defer cancel()
 	size, err := n.config.Mesh.TryPathSize(trial, id)
-	if err != nil || size.There == 0 || isWide(size) || !n.IsNarrow(ctx, id) {
+	isMeasured := err == nil && size.There != 0
+	if !isMeasured || isWide(size) || !n.IsNarrow(ctx, id) {
 		return ""
 	}
 	direction, largest := "to", size.There

@@ -92,7 +92,8 @@ func (o *OutdatedMembers) Run(ctx context.Context) {
 		for _, m := range o.cluster.Mesh.Members() {
 			b := buildOf(m)
 			isNearPeer := m.State == mesh.Alive && m.Verified && !m.Distant
-			if !current[b] && isNearPeer && !m.Self && !o.Has(m) {
+			isOtherBuild := !m.Self && !current[b]
+			if isNearPeer && isOtherBuild && !o.Has(m) {
 				switch err := o.ask(ctx, m.ID); {
 				case err == nil:
 					current[b] = true

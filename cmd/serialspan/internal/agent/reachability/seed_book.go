@@ -39,8 +39,11 @@ func openSeedBook(m *mesh.Mesh, dir string, log *slog.Logger) *SeedBook {
 
 // Update returns the current seeds, and stores their members if those have changed.
 func (b *SeedBook) Update() (seeds []Seed) {
-	joins, members, removals := b.mesh.Joins(), b.mesh.Members(), b.mesh.Removals()
-	stored, current := b.file.Get(), seedMembers{}
+	joins := b.mesh.Joins()
+	members := b.mesh.Members()
+	removals := b.mesh.Removals()
+	stored := b.file.Get()
+	current := seedMembers{}
 	for _, j := range joins {
 		s := Seed{JoinStatus: j, Addrs: b.mesh.JoinEndpoints(j.Address)}
 		s.Member = cmp.Or(memberAt(s, joins, members), stored[j.Address])

@@ -41,7 +41,8 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 	}
 	for _, m := range members {
 		// If this node reaches others, a member that is not alive is most likely switched off.
-		if m.WebSocketErr == nil || len(alive) > 0 && !slices.Contains(alive, m.ID) {
+		isProbablyOff := len(alive) > 0 && !slices.Contains(alive, m.ID)
+		if m.WebSocketErr == nil || isProbablyOff {
 			continue
 		}
 		if text := naming.Printable(m.WebSocketErr.Error()); !slices.Contains(problem.Texts(all), text) {
@@ -107,7 +108,7 @@ func seedProblems(s Seed, seeds []Seed, members []mesh.Member, alive []identity.
 func (s Seed) isSilent() bool {
 	host, _ := splitAddress(s.Address)
 	_, isLookup := errors.AsType[*net.DNSError](s.Err)
-	return errors.Is(s.Err, mesh.ErrNoAnswer) || isLookup && hostnet.IsMDNSName(host)
+	return errors.Is(s.Err, mesh.ErrNoAnswer) || (isLookup && hostnet.IsMDNSName(host))
 }
 
 // seedFault returns the problem that a seed's error stands for, if any.
@@ -119,7 +120,9 @@ func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.Nod
 	case errors.Is(s.Err, mesh.ErrNoAnswer) && !s.Node.IsZero(): // so the secret is right, and nothing blocks the way
 		p = problem.New(problem.NodeOffline, "join address "+s.Address, "it has stopped responding; check that its host is on"+orEditJoin).About(p.Subject)
 	case isURL && slices.Contains(alive, id):
-		p.Code, p.Subject, p.Cause = problem.NoteWebSocket, "", p.Cause+", but UDP reaches that member"
+		p.Code = problem.NoteWebSocket
+		p.Subject = ""
+		p.Cause += ", but UDP reaches that member"
 		if errors.Is(s.Err, mesh.ErrNoAnswer) {
 			return nil // the WebSocket was not tried to its end
 		}
@@ -138,7 +141,7 @@ func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.Nod
 	if s.Node.IsZero() {
 		p.Affects = "join address " + s.Address
 		isHeard := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.ID == id && m.Heard >= 0 })
-		if slices.Contains(alive, id) || isHeard && p.Code == problem.JoinNoAnswer {
+		if slices.Contains(alive, id) || (isHeard && p.Code == problem.JoinNoAnswer) {
 			p = asSecondaryPath(p, id)
 		}
 	}
@@ -159,7 +162,7 @@ func memberAt(j Seed, joins []mesh.JoinStatus, members []mesh.Member) identity.N
 	host, port := splitAddress(j.Address)
 	for _, m := range members {
 		isAt := func(at netip.AddrPort) bool {
-			return slices.Contains(j.Addrs, at) || port == 0 && at.Addr().String() == host
+			return slices.Contains(j.Addrs, at) || (port == 0 && at.Addr().String() == host)
 		}
 		if !m.Self && (m.WebSocket == j.Address || slices.ContainsFunc(m.Endpoints, isAt)) {
 			return m.ID
@@ -190,7 +193,8 @@ func seemsBlocked(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 	}
 	return !slices.ContainsFunc(members, func(m mesh.Member) bool {
 		at, _ := netip.ParseAddrPort(m.Endpoint)
-		return !m.Self && m.WebSocket != "" || slices.Contains(alive, m.ID) && isFar(at, members)
+		offersWebSocket := !m.Self && m.WebSocket != ""
+		return offersWebSocket || (slices.Contains(alive, m.ID) && isFar(at, members))
 	})
 }
 

@@ -145,13 +145,15 @@ func (s *Silence) probeAndRecord(ctx context.Context) bool {
 	}
 	silent := s.stillSilent()
 	for _, m := range members {
-		if m.State == mesh.Alive && slices.Contains(unanswered, m.ID) && (m.Heard >= 0 || !isStarting) {
+		mayNeedFirstContact := isStarting && m.Heard < 0
+		if m.State == mesh.Alive && slices.Contains(unanswered, m.ID) && !mayNeedFirstContact {
 			silent[m.ID] = m.Heard + AnswerTimeout
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.silentFor, s.recorded = silent, time.Now()
+	s.silentFor = silent
+	s.recorded = time.Now()
 	if len(s.skipped) == 0 {
 		s.lastComplete = s.recorded
 	}
@@ -173,7 +175,8 @@ func (s *Silence) allowForRoundTrips(ctx context.Context, unanswered []identity.
 		case m.Path == "" || roundTrip <= distantAfter:
 			silent = append(silent, m.ID)
 		case roundTrip <= slowAfter:
-			distant, longest = append(distant, m.ID), max(longest, roundTrip)
+			distant = append(distant, m.ID)
+			longest = max(longest, roundTrip)
 		}
 	}
 	if len(distant) == 0 {
@@ -234,20 +237,26 @@ func (s *Silence) pathless(ids []identity.NodeID) (found []identity.NodeID) {
 // silent longest. Any other node without a path is left out, since nobody needs it now.
 func (s *Silence) nodesToAsk() []mesh.Member {
 	s.mu.Lock()
-	missing, relays, skipped := s.missing, s.relays, s.skipped
+	missing := s.missing
+	relays := s.relays
+	skipped := s.skipped
 	s.mu.Unlock()
 	needed := map[identity.NodeID]bool{}
 	for _, d := range s.config.Devices() {
-		needed[d.Owner], needed[relays[d.Owner]] = true, true
+		needed[d.Owner] = true
+		needed[relays[d.Owner]] = true
 	}
 	for id := range missing {
-		needed[id], needed[relays[id]] = true, true
+		needed[id] = true
+		needed[relays[id]] = true
 	}
 	all := slices.DeleteFunc(s.config.Mesh.Members(), func(m mesh.Member) bool {
 		_, isMissing := missing[m.ID]
-		isGone := m.State == mesh.Left || m.State != mesh.Alive && !isMissing
+		isGone := m.State == mesh.Left || (m.State != mesh.Alive && !isMissing)
 		isLeftOut := m.Self || m.Distant || skipped[m.ID]
-		return isLeftOut || isGone || !needed[m.ID] && m.Path == "" || m.Heard >= 0 && m.Heard < recentlyHeard
+		isUnused := !needed[m.ID] && m.Path == ""
+		wasJustHeard := m.Heard >= 0 && m.Heard < recentlyHeard
+		return isLeftOut || isGone || isUnused || wasJustHeard
 	})
 	slices.SortFunc(all, func(x, y mesh.Member) int {
 		switch {
@@ -286,7 +295,9 @@ func (s *Silence) Confirm(ctx context.Context) bool {
 	s.mu.Lock()
 	isDue := false
 	for _, since := range s.missing {
-		isDue = isDue || min(time.Since(s.lastComplete), time.Since(s.confirmed)) >= min(time.Since(since)/2, maxConfirmPause)
+		sinceLastProbe := min(time.Since(s.lastComplete), time.Since(s.confirmed))
+		pause := min(time.Since(since)/2, maxConfirmPause)
+		isDue = isDue || sinceLastProbe >= pause
 	}
 	s.mu.Unlock()
 	if isDue {
@@ -308,7 +319,8 @@ func (s *Silence) skippedByConfirm() map[identity.NodeID]bool {
 	relevant, found := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
 	s.mu.Lock()
 	for id := range s.missing {
-		relevant[id], relevant[s.relays[id]] = true, true
+		relevant[id] = true
+		relevant[s.relays[id]] = true
 	}
 	s.mu.Unlock()
 	for _, m := range s.config.Mesh.Members() {
@@ -325,7 +337,8 @@ func (s *Silence) HeardBy(m mesh.Member) identity.NodeID { return cmp.Or(s.witne
 // Mark marks a device whose node doesn't answer.
 func (s *Silence) Mark(d client.Device) client.Device {
 	if silent := s.Of(d.NodeID); silent > 0 && d.State != registry.StateAway {
-		d.State, d.Detail = registry.StateAway, fmt.Sprintf("its host has not responded for %v", silent.Round(time.Second))
+		d.State = registry.StateAway
+		d.Detail = fmt.Sprintf("its host has not responded for %v", silent.Round(time.Second))
 	}
 	return d
 }
@@ -373,14 +386,18 @@ func (s *Silence) setSkipped(members map[identity.NodeID]bool) {
 // been heard since, each with the length of its silence.
 func (s *Silence) stillSilent() map[identity.NodeID]time.Duration {
 	s.mu.Lock()
-	before, skipped, since := maps.Clone(s.silentFor), s.skipped, time.Since(s.recorded)
+	before := maps.Clone(s.silentFor)
+	skipped := s.skipped
+	since := time.Since(s.recorded)
 	s.mu.Unlock()
 	silent := map[identity.NodeID]time.Duration{}
 	if len(skipped) == 0 {
 		return silent
 	}
 	for _, m := range s.config.Mesh.Members() {
-		if skipped[m.ID] && before[m.ID] > 0 && m.State == mesh.Alive && (m.Heard < 0 || m.Heard > since) {
+		wasSilent := before[m.ID] > 0
+		isUnheardSince := m.Heard < 0 || m.Heard > since
+		if skipped[m.ID] && m.State == mesh.Alive && wasSilent && isUnheardSince {
 			silent[m.ID] = before[m.ID] + since
 		}
 	}

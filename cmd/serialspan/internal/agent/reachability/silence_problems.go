@@ -28,17 +28,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 	for _, d := range s.config.Devices() {
 		devices[d.Owner] = append(devices[d.Owner], d.Device.Name)
 	}
-	symptoms, explained := map[problem.Subject]time.Duration{}, map[problem.Subject]bool{}
-	for _, p := range others {
-		switch {
-		case p.Code != problem.NodeOffline:
-			explained[p.Subject] = explained[p.Subject] || p.Code.Rank() <= problem.NodeOffline.Rank()
-		case p.Since.IsZero():
-			symptoms[p.Subject] = max(symptoms[p.Subject], 0)
-		default:
-			symptoms[p.Subject] = max(symptoms[p.Subject], time.Since(p.Since))
-		}
-	}
+	symptoms, explained := classifyProblems(others)
 	isStarting := s.config.IsStarting != nil && s.config.IsStarting()
 	relayOf := s.updateRelays(members)
 	missing, lost := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
@@ -46,7 +36,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 		_, hasSymptom := symptoms[problem.OfNode(m.ID)]
 		isFailed := m.State == mesh.Dead || s.isOverdue(m) || s.Of(m.ID) > 0 || len(s.witnesses.of(m)) > 0
 		lost[m.ID] = isFailed || hasSymptom || m.State != mesh.Alive
-		missing[m.ID] = hasSymptom || isFailed && len(devices[m.ID]) > 0
+		missing[m.ID] = hasSymptom || (isFailed && len(devices[m.ID]) > 0)
 		if m.Followed && !isStarting {
 			lost[m.ID] = lost[m.ID] || m.Path == ""
 			missing[m.ID] = lost[m.ID]
@@ -57,7 +47,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 	}
 	hub := lostHub(members, lost)
 	for id, relay := range relayOf {
-		missing[relay] = missing[relay] || missing[id] && lost[relay]
+		missing[relay] = missing[relay] || (missing[id] && lost[relay])
 	}
 	var unexplained []string
 	for _, m := range members {
@@ -80,9 +70,12 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 		if m.Heard < 0 {
 			p = p.HiddenBy(Joining)
 		}
-		if p = p.HiddenBy(problem.Membership); !explained[p.Subject] && m.State != mesh.Left &&
-			!slices.ContainsFunc(p.DependsOn, func(by problem.Subject) bool { return explained[by] }) && !(isRelayed && missing[relay]) {
-			p, unexplained = p.HiddenBy(network), append(unexplained, m.Name)
+		p = p.HiddenBy(problem.Membership)
+		isExplained := explained[p.Subject] || slices.ContainsFunc(p.DependsOn, func(by problem.Subject) bool { return explained[by] })
+		isRelayMissing := isRelayed && missing[relay]
+		if !isExplained && !isRelayMissing && m.State != mesh.Left {
+			p = p.HiddenBy(network)
+			unexplained = append(unexplained, m.Name)
 		}
 		all = append(all, p)
 	}
@@ -95,6 +88,24 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 	}
 	s.setMissing(missing)
 	return all
+}
+
+// classifyProblems sorts the problems of other parts by subject. symptoms holds the subjects that a problem reports
+// as offline, and for how long. explained holds the subjects with a different problem that is at least as severe.
+func classifyProblems(others []problem.Problem) (symptoms map[problem.Subject]time.Duration, explained map[problem.Subject]bool) {
+	symptoms = map[problem.Subject]time.Duration{}
+	explained = map[problem.Subject]bool{}
+	for _, p := range others {
+		switch {
+		case p.Code != problem.NodeOffline:
+			explained[p.Subject] = explained[p.Subject] || p.Code.Rank() <= problem.NodeOffline.Rank()
+		case p.Since.IsZero():
+			symptoms[p.Subject] = max(symptoms[p.Subject], 0)
+		default:
+			symptoms[p.Subject] = max(symptoms[p.Subject], time.Since(p.Since))
+		}
+	}
+	return symptoms, explained
 }
 
 // returnWithin is how long members get to find this agent after its start. A metered one can take over a minute.
@@ -138,7 +149,8 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 	p := problem.Problem{Code: problem.NodeOffline, Object: "host " + m.Name, Subject: problem.OfNode(m.ID), Next: "check that it is on and connected to the network"}
 	p.Affects = p.Object
 	lasted := max(waited, s.lastSeen.heard(m), s.Of(m.ID))
-	if p.Cause = "no response"; m.State != mesh.Alive {
+	p.Cause = "no response"
+	if m.State != mesh.Alive {
 		p.Cause = "offline"
 	}
 	if lasted > 0 {
@@ -150,7 +162,8 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 		p.Cause += " for " + duration
 	}
 	namesake := slices.IndexFunc(members, func(o mesh.Member) bool {
-		return o.ID != m.ID && o.Name == m.Name && o.State == mesh.Alive && s.Of(o.ID) == 0
+		isNamesake := o.ID != m.ID && o.Name == m.Name
+		return isNamesake && o.State == mesh.Alive && s.Of(o.ID) == 0
 	})
 	switch heardBy := s.witnesses.of(m); {
 	case len(heardBy) > 0:

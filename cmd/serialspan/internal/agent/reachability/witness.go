@@ -53,7 +53,10 @@ type witnessResult struct {
 
 // isCurrent reports whether the testimony is about the present silence of a member.
 func (t witnessQuery) isCurrent(m mesh.Member) bool {
-	return !t.asked.IsZero() && m.State != mesh.Left && (m.Heard < 0 || m.Heard > time.Since(t.asked))
+	if t.asked.IsZero() || m.State == mesh.Left {
+		return false
+	}
+	return m.Heard < 0 || m.Heard > time.Since(t.asked)
 }
 
 // of returns the members that hear m.
@@ -83,10 +86,11 @@ func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isSuspect func(mes
 	members := c.Mesh.Members()
 	isHub := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Hub })
 	asked := slices.DeleteFunc(slices.Clone(members), func(m mesh.Member) bool {
-		if m.Distant || isHub && !m.Relays { // a site that reaches only its hub knows no more than the hub
+		if m.Distant || (isHub && !m.Relays) { // a site that reaches only its hub knows no more than the hub
 			return true
 		}
-		return m.Self || m.State != mesh.Alive || m.Path == "" || isSuspect(m)
+		isReachable := m.State == mesh.Alive && m.Path != ""
+		return m.Self || !isReachable || isSuspect(m)
 	})
 	slices.SortStableFunc(asked, func(a, b mesh.Member) int { return cmp.Compare(reachRank(b), reachRank(a)) })
 	asked = asked[:min(len(asked), maxWitnesses)]
@@ -98,7 +102,9 @@ func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isSuspect func(mes
 		if isMetered || m.Metered {
 			pause = meteredPause
 		}
-		if isSuspect(m) && !mayBeSlow(m) && m.State != mesh.Left && len(suspects) < maxSuspects && (!t.isCurrent(m) || time.Since(t.asked) >= pause) {
+		needsWitness := isSuspect(m) && !mayBeSlow(m) && m.State != mesh.Left
+		isDue := !t.isCurrent(m) || time.Since(t.asked) >= pause
+		if needsWitness && isDue && len(suspects) < maxSuspects {
 			suspects = append(suspects, m.ID)
 			if !t.isCurrent(m) {
 				delete(w.queries, m.ID)

@@ -52,11 +52,13 @@ type Config struct {
 // Keys, and waits for a device that is away. Run returns nil when the user quits, In ends, or ctx is done.
 func Run(ctx context.Context, agent *client.Client, name string, config Config) (err error) {
 	c := &console{in: config.In, out: config.Out, linger: config.Linger, opened: time.Now(), restore: func() {}, notes: make(chan client.PortEvent, 64)}
-	c.inputMap, c.outputMap = config.InputMap, config.OutputMap
+	c.inputMap = config.InputMap
+	c.outputMap = config.OutputMap
 	c.messages = &messageWriter{to: config.Err, terminal: config.In}
 	var logStamps stamper
 	if config.Timestamps {
-		c.stamper.layout, logStamps.layout = screenLayout, logLayout
+		c.stamper.layout = screenLayout
+		logStamps.layout = logLayout
 	}
 	if config.Echo {
 		c.echo = config.Out
@@ -249,7 +251,8 @@ func (c *console) wait(ctx context.Context, typed, received <-chan error, activi
 			return ended(err)
 		case err := <-typed:
 			typed = nil
-			if errors.Is(err, errQuit) || c.keys != nil && err == nil {
+			hasTerminalEnded := c.keys != nil && err == nil
+			if errors.Is(err, errQuit) || hasTerminalEnded {
 				return nil
 			}
 			if err != nil { // the reader of the device has the better error

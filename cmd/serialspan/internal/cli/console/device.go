@@ -90,7 +90,8 @@ func (d *device) attempt(ctx context.Context) error {
 // line settings in force, in the note that the device is back.
 func (d *device) reapplySettings(port *client.Port) {
 	d.mu.Lock()
-	settings, driven, on := d.settings, d.driven, d.on
+	settings := d.settings
+	driven, on := d.driven, d.on
 	d.mu.Unlock()
 	if !settings.IsZero() {
 		_ = port.SetLine(settings)
@@ -211,7 +212,7 @@ func (d *device) state() (port *client.Port, now connectionState, why error) {
 // the device is back, and a board would then get keys that were typed long ago.
 func (d *device) withPort(do func(*client.Port) error) error {
 	port, now, _ := d.state()
-	if port == nil || d.waits && now == away {
+	if port == nil || (d.waits && now == away) {
 		return errAway
 	}
 	return do(port)

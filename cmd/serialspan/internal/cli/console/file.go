@@ -78,7 +78,9 @@ func (f *consoleFile) start(path string) error {
 	ctx, stop := context.WithCancel(context.Background())
 	f.mu.Lock()
 	before := f.ended
-	f.sending, f.ended, f.stop = true, ended, stop
+	f.sending = true
+	f.ended = ended
+	f.stop = stop
 	f.mu.Unlock()
 	go func() {
 		defer f.restoreOnPanic()
@@ -128,9 +130,11 @@ func (f *consoleFile) join(timeout time.Duration) {
 func (f *consoleFile) send(ctx context.Context, file io.Reader, name string, total int64) (outcome string) {
 	began, shown := time.Now(), time.Time{}
 	var done uint64
-	buf, most := make([]byte, 1024), fileStep
+	buf := make([]byte, 1024)
+	most := fileStep
 	if f.pacer.hasDelays() { // a whole fileStep could take minutes
-		buf, most = buf[:pacedPiece], pacedPiece
+		buf = buf[:pacedPiece]
+		most = pacedPiece
 	}
 	for {
 		step, err := f.step(ctx, file, buf, most)

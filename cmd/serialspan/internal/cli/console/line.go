@@ -45,7 +45,8 @@ func nextLine(s line.Settings, key action) line.Settings {
 	case ctrlY:
 		s.Parity = (s.Parity + 1) % (line.ParitySpace + 1)
 	case ctrlI:
-		if s.DataBits--; s.DataBits < 5 {
+		s.DataBits--
+		if s.DataBits < 5 {
 			s.DataBits = 8
 		}
 		return withStop(s, s.StopBits != line.StopOne)

@@ -44,7 +44,8 @@ func (c *console) showNotes(over <-chan struct{}) {
 					c.countDiscarded(c.backlog.discard())
 				}
 			}
-			if text != "" && (c.keys != nil || e.Kind == client.PortGap) && !c.keys.wasRequested(e) {
+			mayShow := c.keys != nil || e.Kind == client.PortGap
+			if text != "" && mayShow && !c.keys.wasRequested(e) {
 				c.showLogError(c.log.note(naming.Printable(text)))
 				c.show(text)
 			}
@@ -81,9 +82,11 @@ func (c *console) describeChange(seen *shownState) string {
 	if now == interrupted && was == away { // a reconnect is no news while the device is away
 		return ""
 	}
-	seen.state, seen.note = now, note
+	seen.state = now
+	seen.note = note
+	isAwayWithoutReason := now == away && note == unknownReason
 	switch {
-	case now == was && (note == wasNote || now == away && note == unknownReason):
+	case now == was && (note == wasNote || isAwayWithoutReason):
 		seen.note = wasNote
 		return ""
 	case now == away && was != away:

@@ -40,7 +40,8 @@ func (p *pacer) hasDelays() bool { return p.charDelay > 0 || p.lineDelay > 0 }
 
 // pause returns the time between two bytes. A line ends with CR, LF or CR LF.
 func (p *pacer) pause(before, next byte) time.Duration {
-	if before == '\n' || before == '\r' && next != '\n' {
+	isLineEnd := before == '\n' || (before == '\r' && next != '\n')
+	if isLineEnd {
 		return max(p.charDelay, p.lineDelay)
 	}
 	return p.charDelay
@@ -87,7 +88,8 @@ func (p *pacer) writePiece(piece []byte) (int, error) {
 		idle := time.Now().Add(timeOnLine(p.port.Line(), n))
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.last, p.idle = piece[n-1], idle
+		p.last = piece[n-1]
+		p.idle = idle
 	}
 	return n, err
 }

@@ -40,7 +40,8 @@ func (s *stamper) stamp(p []byte) []byte {
 		if !s.inLine && !isEnd {
 			stamped = append(stamped, now...)
 		}
-		stamped, s.inLine = append(stamped, b), !isEnd
+		stamped = append(stamped, b)
+		s.inLine = !isEnd
 	}
 	return stamped
 }

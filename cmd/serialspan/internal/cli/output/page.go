@@ -55,7 +55,8 @@ func (p *Page) Line(name, format string, args ...any) {
 // Entry adds a name, padded to width, and a text beside it. On a terminal a long text is
 // broken into lines below each other. The name has the colour of state.
 func (p *Page) Entry(width int, name, state, text string) {
-	name, text = naming.Printable(name), naming.Printable(text)
+	name = naming.Printable(name)
+	text = naming.Printable(text)
 	gap := strings.Repeat(" ", max(0, width-utf8.RuneCountInString(name))) + columnGap
 	indent := max(width, utf8.RuneCountInString(name)) + len(columnGap)
 	for i, line := range wrapped(text, p.Columns-indent) {
@@ -94,15 +95,19 @@ func wrapped(text string, width int) (lines []string) {
 	for width >= 20 && utf8.RuneCountInString(text) > width {
 		line := string([]rune(text)[:width+1])
 		i := strings.LastIndexByte(line, ' ')
-		if quote := strings.LastIndexByte(line, '"'); strings.Count(line, `"`)%2 == 1 && quote > 1 && strings.IndexByte(text[quote+1:], '"') < width-1 {
+		quote := strings.LastIndexByte(line, '"')
+		endsInsideQuotes := strings.Count(line, `"`)%2 == 1
+		if endsInsideQuotes && quote > 1 && strings.IndexByte(text[quote+1:], '"') < width-1 {
 			i = strings.LastIndexByte(line[:quote], ' ')
 		}
 		if i <= 0 {
-			if i = strings.IndexByte(text, ' '); i <= 0 {
+			i = strings.IndexByte(text, ' ')
+			if i <= 0 {
 				break // one long word, such as a path
 			}
 		}
-		lines, text = append(lines, strings.ReplaceAll(text[:i], glue, " ")), text[i+1:]
+		lines = append(lines, strings.ReplaceAll(text[:i], glue, " "))
+		text = text[i+1:]
 	}
 	return append(lines, strings.ReplaceAll(text, glue, " "))
 }

@@ -70,7 +70,8 @@ func (t *Table) hidden(widths []int, limit int) (names []string) {
 	room := func(name string) int { return widths[slices.Index(t.Header, name)] + len(columnGap) }
 	for _, name := range t.Optional {
 		if limit > 0 && free < 0 && slices.Contains(t.Header, name) {
-			names, free = append(names, name), free+room(name)
+			names = append(names, name)
+			free += room(name)
 		}
 	}
 	for i := len(names) - 1; i >= 0; i-- { // a wide column may have made room for narrow ones

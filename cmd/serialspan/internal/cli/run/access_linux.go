@@ -33,7 +33,8 @@ func (c *Command) SetAccess(mode client.FileMode, group string) error {
 	}
 	for i := range c.Devices {
 		d := &c.Devices[i]
-		d.Mode, d.GID, d.HasGID = mode.Perm(), gid, hasGID
+		d.Mode = mode.Perm()
+		d.GID, d.HasGID = gid, hasGID
 	}
 	return nil
 }

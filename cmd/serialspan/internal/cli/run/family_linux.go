@@ -100,7 +100,9 @@ func (f *family) reap() bool {
 		case status.Continued():
 			f.stopped = 0
 		default:
-			f.pid, f.status, f.stopped = 0, status, 0
+			f.pid = 0
+			f.status = status
+			f.stopped = 0
 		}
 	}
 }
@@ -110,7 +112,9 @@ func (f *family) reap() bool {
 func (f *family) followStop() {
 	if f.stopped != 0 && (f.stopped != unix.SIGSTOP || f.stopping) {
 		raise(f.stopped)
-		f.stopped, f.stopping, f.resumed = 0, false, time.Now()
+		f.stopped = 0
+		f.stopping = false
+		f.resumed = time.Now()
 	}
 }
 
@@ -122,8 +126,9 @@ func (f *family) forward(s unix.Signal) {
 	byTerminal := f.witness.sawTerminal(s)
 	switch s {
 	case unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU:
-		if f.pid == 0 || !byTerminal && time.Since(f.resumed) < lateStopWindow {
-			return // a daemon is under no job control
+		isLate := !byTerminal && time.Since(f.resumed) < lateStopWindow
+		if f.pid == 0 || isLate {
+			return // a daemon is not under job control, and a late signal must not stop the program again
 		}
 		f.stopping = true
 	case unix.SIGCONT:

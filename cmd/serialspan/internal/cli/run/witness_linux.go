@@ -93,7 +93,8 @@ const sentByKernel = 0x80
 func forkWitness(parentSocket, childSocket uintptr, m *witnessMemory) (pid uintptr, errno unix.Errno) {
 	m.set = ^uint64(0)
 	_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, uintptr(unsafe.Pointer(&m.set)), uintptr(unsafe.Pointer(&m.before)), sigsetSize, 0, 0)
-	if pid, _, errno = syscall.RawSyscall6(unix.SYS_CLONE, 0, 0, 0, 0, 0, 0); pid != 0 || errno != 0 {
+	pid, _, errno = syscall.RawSyscall6(unix.SYS_CLONE, 0, 0, 0, 0, 0, 0)
+	if pid != 0 || errno != 0 {
 		_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, uintptr(unsafe.Pointer(&m.before)), 0, sigsetSize, 0, 0)
 		return pid, errno
 	}
@@ -102,9 +103,11 @@ func forkWitness(parentSocket, childSocket uintptr, m *witnessMemory) (pid uintp
 		if n, _, _ := syscall.RawSyscall6(unix.SYS_READ, childSocket, uintptr(unsafe.Pointer(&m.message)), 1, 0, 0, 0); n != 1 {
 			_, _, _ = syscall.RawSyscall6(unix.SYS_EXIT_GROUP, 0, 0, 0, 0, 0, 0)
 		}
-		m.set, m.info.Code = 1<<((m.message-1)&63), 0
+		m.set = 1 << ((m.message - 1) & 63)
+		m.info.Code = 0
 		_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGTIMEDWAIT, uintptr(unsafe.Pointer(&m.set)), uintptr(unsafe.Pointer(&m.info)), uintptr(unsafe.Pointer(&m.noWait)), sigsetSize, 0, 0)
-		if m.message = 0; m.info.Code == sentByKernel {
+		m.message = 0
+		if m.info.Code == sentByKernel {
 			m.message = 1
 		}
 		_, _, _ = syscall.RawSyscall6(unix.SYS_WRITE, childSocket, uintptr(unsafe.Pointer(&m.message)), 1, 0, 0, 0)

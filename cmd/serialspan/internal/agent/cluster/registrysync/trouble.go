@@ -71,7 +71,10 @@ func (e *Engine) Troubles() []Trouble {
 	for _, id := range slices.SortedFunc(maps.Keys(t.byPeer), identity.NodeID.Compare) {
 		all = append(all, Trouble{id, t.byPeer[id]})
 	}
-	if f := t.failing; f.Err != nil && t.byPeer[f.Peer] == nil && time.Since(t.differed) < recentDifference && slices.Contains(peers, f.Peer) {
+	f := t.failing
+	isUnlistedFailure := f.Err != nil && t.byPeer[f.Peer] == nil
+	isOutOfDate := time.Since(t.differed) < recentDifference
+	if isUnlistedFailure && isOutOfDate && slices.Contains(peers, f.Peer) {
 		all = append(all, f)
 	}
 	return all

@@ -152,12 +152,14 @@ func (d *suspicions) add(name string) {
 	if d.last == nil {
 		d.last = map[string]time.Time{}
 	}
-	d.last[name], d.pending = time.Now(), append(d.pending, name)
+	d.last[name] = time.Now()
+	d.pending = append(d.pending, name)
 }
 
 func (d *suspicions) drain() (names []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	names, d.pending = d.pending, nil
+	names = d.pending
+	d.pending = nil
 	return names
 }

@@ -58,7 +58,9 @@ func (b bars) save(o takeover.Orders) {
 	delete(next.By, o.Own.Name)
 	if isBarred {
 		// Of the term only counts whether the host has had the gateway. So a new connection causes no write.
-		by.Role, by.Term, by.Turn = registry.RoleListening, min(by.Term, 1), 0
+		by.Role = registry.RoleListening
+		by.Term = min(by.Term, 1)
+		by.Turn = 0
 		next.By[o.Own.Name] = registry.StandbyHost{Standby: by.Standby, Node: by.Node, NodeName: by.NodeName}
 	}
 	if !reflect.DeepEqual(next.By, saved) {

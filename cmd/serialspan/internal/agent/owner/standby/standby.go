@@ -110,8 +110,11 @@ func (g *Gateways) step() (again time.Duration) {
 	if len(rules) == 0 && len(g.all) == 0 {
 		return 0
 	}
-	isStarting, isOut, now := g.config.Cluster.IsStarting(), g.config.IsOut(), time.Since(g.began)
-	all, metered := map[string]*gateway{}, g.config.Cluster.LivingMetered()
+	isStarting := g.config.Cluster.IsStarting()
+	isOut := g.config.IsOut()
+	now := time.Since(g.began)
+	metered := g.config.Cluster.LivingMetered()
+	all := map[string]*gateway{}
 	var records []registry.Standby
 	for _, s := range rules {
 		one := g.all[s.Rule.Name]
@@ -126,7 +129,9 @@ func (g *Gateways) step() (again time.Duration) {
 		if !o.Ping.IsZero() {
 			one.ping = o.Ping
 		}
-		one.orders, all[s.Rule.Name], records = o, one, append(records, o.Own)
+		one.orders = o
+		all[s.Rule.Name] = one
+		records = append(records, o.Own)
 		g.bars.save(o)
 		if left := max(o.Wake-now, time.Millisecond); again == 0 || left < again {
 			again = left

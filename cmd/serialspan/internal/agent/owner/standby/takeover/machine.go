@@ -108,7 +108,9 @@ func (m *Machine) Responded(round uint64, host identity.NodeID) { m.round.record
 // Step decides. Call it after each change of the facts, and at Orders.Wake.
 func (m *Machine) Step(now time.Duration, f Facts) Orders {
 	cost, hosts := m.facts.Cost, m.hosts
-	m.now, m.wake, m.facts = now, now+pingEvery, f
+	m.now = now
+	m.wake = now + pingEvery
+	m.facts = f
 	m.hosts = slices.DeleteFunc(slices.Clone(f.Hosts), func(h registry.StandbyHost) bool {
 		return h.Node == m.self || h.Address != f.Rule.Address || !f.Rule.Trusts.Has(h.Node)
 	})
@@ -119,12 +121,14 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 	var o Orders
 	for range maxChanges {
 		before, number := m.role, m.round.number
-		if m.decide(&o); m.role == before && m.round.number == number {
+		m.decide(&o)
+		if m.role == before && m.round.number == number {
 			break
 		}
 	}
 	if h, ok := m.find(hasGateway); ok {
-		o.Dialler, m.hasFailed = h.Node, false
+		o.Dialler = h.Node
+		m.hasFailed = false
 	}
 	m.handOver()
 	for _, h := range m.hosts {
@@ -135,14 +139,19 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 			o.DiffersFrom = h
 		}
 	}
-	if isOpen := !m.isDue(m.round.ends); isOpen || m.role == registry.RoleTrying || m.role == registry.RoleRedialling {
+	isOpen := !m.isDue(m.round.ends)
+	if isOpen || m.role == registry.RoleTrying || m.role == registry.RoleRedialling {
 		// A host without a connection goes on asking, so that it hears a silent host as soon as that is back.
 		o.Ask = m.round.pending()
 		if !isOpen && m.canSkipRound() {
 			o.Ask = nil
 		}
 	}
-	o.Own, o.Publishes, o.Dial, o.Round, o.Wake = m.own().Standby, m.publishes, m.dial, m.round.number, m.wake
+	o.Own = m.own().Standby
+	o.Publishes = m.publishes
+	o.Dial = m.dial
+	o.Round = m.round.number
+	o.Wake = m.wake
 	o.IsContested = m.role == registry.RoleListening && m.contestPause > 0
 	return o
 }
@@ -152,16 +161,19 @@ const maxChanges = 8
 
 func (m *Machine) decide(o *Orders) {
 	if m.facts.IsOut {
-		m.notBefore, m.contestPause = m.now+listenTime, 0
+		m.notBefore = m.now + listenTime
+		m.contestPause = 0
 		m.setRole(registry.RoleListening)
 		return
 	}
 	if m.facts.IsUp && m.lastDial == 0 { // the connection is older than the rule's standby
-		m.lastDial, m.dial = 1, 1
+		m.lastDial = 1
+		m.dial = 1
 		m.onConnected()
 	}
 	by, isBarred := m.barredBy()
-	if isBarred && m.role != registry.RoleListening && m.role != registry.RoleConnected && m.role != registry.RoleRedialling {
+	ownsGateway := m.role == registry.RoleConnected || m.role == registry.RoleRedialling
+	if isBarred && !ownsGateway && m.role != registry.RoleListening {
 		m.setRole(registry.RoleBarred)
 		o.BarredBy = by
 		return
@@ -187,7 +199,9 @@ func (m *Machine) setRole(role registry.Role) {
 	if role == m.role {
 		return
 	}
-	m.role, m.since, m.nextPing = role, m.now, m.now+pingEvery
+	m.role = role
+	m.since = m.now
+	m.nextPing = m.now + pingEvery
 	if role != registry.RoleConnected {
 		m.dial = 0
 	}
@@ -224,7 +238,9 @@ func (m *Machine) isDialling() bool { return m.dial != 0 && m.role != registry.R
 // own returns this host as the others see it.
 func (m *Machine) own() registry.StandbyHost {
 	s := m.facts.Rule
-	s.Role, s.Term, s.Turn = m.role, m.term, m.turn
+	s.Role = m.role
+	s.Term = m.term
+	s.Turn = m.turn
 	return registry.StandbyHost{Standby: s, Node: m.self}
 }
 
@@ -254,12 +270,21 @@ func (m *Machine) nextAbove(number func(registry.StandbyHost) uint64) (n uint64)
 
 func (m *Machine) stepListening() {
 	isOver := m.isDue(m.notBefore)
-	if m.contestPause > 0 {
-		isOver = isOver || !m.round.hasSilent() || m.has(dials) || m.suspectsDialler && m.isDue(m.since+laterPause)
+	if m.contestPause > 0 && !isOver {
+		isOver = m.mayEndContestPause()
 	}
 	if isOver && !m.facts.IsStarting {
 		m.setRole(registry.RoleWaiting)
 	}
+}
+
+// mayEndContestPause reports whether the pause after a contest may end early. It may if no host is silent any more, or
+// if a responding host dials. After laterPause, a call of SuspectDialler ends it too.
+func (m *Machine) mayEndContestPause() bool {
+	if !m.round.hasSilent() || m.has(dials) {
+		return true
+	}
+	return m.suspectsDialler && m.isDue(m.since+laterPause)
 }
 
 func (m *Machine) stepWaiting(o *Orders) {
@@ -274,19 +299,22 @@ func (m *Machine) stepWaiting(o *Orders) {
 	case !m.round.isAsked(h.Node) || m.suspectsDialler || !h.IsAlive:
 		m.beginRoundAfter(roundInterval)
 	case m.isDue(m.nextPing):
-		o.Ping, m.nextPing = h.Node, m.now+pingEvery
+		o.Ping = h.Node
+		m.nextPing = m.now + pingEvery
 	}
 }
 
 func (m *Machine) stepReady() {
 	own := m.own()
+	mustWaitFor := func(h registry.StandbyHost) bool {
+		hasEarlierTurn := h.Role == registry.RoleReady && compareTurns(h, own) < 0
+		return m.round.isAsked(h.Node) && (h.Role == registry.RoleWaiting || hasEarlierTurn)
+	}
 	switch {
 	case m.has(dials):
 		m.setRole(registry.RoleWaiting)
 	case !m.round.isSettled(m.now):
-	case m.has(func(h registry.StandbyHost) bool {
-		return m.round.isAsked(h.Node) && (h.Role == registry.RoleWaiting || h.Role == registry.RoleReady && compareTurns(h, own) < 0)
-	}):
+	case m.has(mustWaitFor):
 		m.beginRoundAfter(roundInterval)
 	default:
 		m.beginTurn(registry.RoleTrying)
@@ -294,7 +322,8 @@ func (m *Machine) stepReady() {
 }
 
 func (m *Machine) beginTurn(role registry.Role) {
-	m.notBefore, m.turnEnds = m.now, m.now+firstTurn
+	m.notBefore = m.now
+	m.turnEnds = m.now + firstTurn
 	if m.hasFailed {
 		m.turnEnds = m.now + laterTurn
 	}
@@ -303,12 +332,14 @@ func (m *Machine) beginTurn(role registry.Role) {
 
 func (m *Machine) stepTrying() {
 	own := m.own()
+	mustYieldTo := func(h registry.StandbyHost) bool {
+		mayInterrupt := !m.isDialling() || hasGateway(h)
+		return dials(h) && mayInterrupt && beats(h, own)
+	}
 	switch {
 	case m.isDialling() && m.facts.IsUp:
 		m.onConnected()
-	case m.has(func(h registry.StandbyHost) bool {
-		return dials(h) && (!m.isDialling() || hasGateway(h)) && beats(h, own)
-	}):
+	case m.has(mustYieldTo):
 		m.setRole(registry.RoleWaiting)
 	case m.isDialling() && m.facts.Failed == m.dial:
 		m.onDialFailed()
@@ -326,7 +357,8 @@ func (m *Machine) stepTrying() {
 
 func (m *Machine) onConnected() {
 	m.term = max(m.term, m.nextAbove(termOf))
-	m.publishes, m.hasFailed = true, false
+	m.publishes = true
+	m.hasFailed = false
 	m.setRole(registry.RoleConnected)
 }
 
@@ -336,7 +368,8 @@ func (m *Machine) onDialFailed() {
 	// The device must be somewhere, so that people and programs learn the cause.
 	m.publishes = m.publishes || !m.has(func(h registry.StandbyHost) bool { return h.Publishes })
 	if !m.hasFailed && m.now >= m.turnEnds {
-		m.hasFailed, m.failedAt = true, m.now
+		m.hasFailed = true
+		m.failedAt = m.now
 	}
 	if m.now >= m.turnEnds && m.has(canTry) && !m.keepsTurn() {
 		m.turn = m.nextAbove(func(h registry.StandbyHost) uint64 { return h.Turn })
@@ -394,10 +427,14 @@ func (m *Machine) handOver() {
 		return
 	}
 	m.publishes = !m.has(func(h registry.StandbyHost) bool {
-		if hasGateway(h) && !m.role.Dials() {
+		if m.role.Dials() {
+			return false
+		}
+		if hasGateway(h) {
 			return h.Term > m.term || m.round.hasResponded(h.Node)
 		}
-		return h.Publishes && !m.role.Dials() && m.round.hasResponded(h.Node) && cmp.Or(cmp.Compare(m.term, h.Term), h.Node.Compare(m.self)) < 0
+		ranksHigher := cmp.Or(cmp.Compare(m.term, h.Term), h.Node.Compare(m.self)) < 0
+		return h.Publishes && m.round.hasResponded(h.Node) && ranksHigher
 	})
 }
 
@@ -474,7 +511,8 @@ const (
 // keepsTurn reports whether a turn goes on to spare a metered line. A host that has had no turn does not wait for that.
 func (m *Machine) keepsTurn() bool {
 	isNew := func(h registry.StandbyHost) bool { return canTry(h) && h.Turn == 0 }
-	return m.facts.Cost != Free && m.now-m.since < min((m.since-m.failedAt)/4, longestTurn) && !m.has(isNew)
+	extendedTurn := min((m.since-m.failedAt)/4, longestTurn)
+	return m.facts.Cost != Free && m.now-m.since < extendedTurn && !m.has(isNew)
 }
 
 // canSkipRound reports whether the last round still counts for the next dial. Each host that has begun to dial since has
@@ -483,8 +521,12 @@ func (m *Machine) canSkipRound() bool {
 	isMissed := func(h registry.StandbyHost) bool {
 		return h.IsAlive && m.round.isAsked(h.Node) && !m.round.hasResponded(h.Node)
 	}
-	return m.facts.Cost == Rounds && m.role == registry.RoleTrying && m.hasFailed &&
-		m.round.began >= m.stableSince+stableAfter && !slices.ContainsFunc(m.hosts, isMissed)
+	if m.facts.Cost != Rounds {
+		return false
+	}
+	isRetrying := m.role == registry.RoleTrying && m.hasFailed
+	isStable := m.round.began >= m.stableSince+stableAfter
+	return isRetrying && isStable && !slices.ContainsFunc(m.hosts, isMissed)
 }
 
 func isSameHostState(a, b registry.StandbyHost) bool {

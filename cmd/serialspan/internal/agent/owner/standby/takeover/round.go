@@ -31,7 +31,11 @@ type round struct {
 // begin begins the next round.
 func (r *round) begin(now, limit time.Duration, hosts []registry.StandbyHost) {
 	r.number++
-	r.began, r.ends, r.asked, r.responded, r.hasTimedOut = now, now+limit, nil, nil, false
+	r.began = now
+	r.ends = now + limit
+	r.asked = nil
+	r.responded = nil
+	r.hasTimedOut = false
 	rank := func(h registry.StandbyHost) int {
 		switch {
 		case dials(h) && !r.isSilent(h.Node):
@@ -54,14 +58,17 @@ func (r *round) updateSilent(now time.Duration, hosts []registry.StandbyHost) {
 	for _, h := range hosts {
 		was, wasSilent := r.silent[h.Node]
 		isMissing := isOver && r.isAsked(h.Node) && !r.hasResponded(h.Node)
-		if isMissing || wasSilent && was.Version == h.Version && (was.IsAlive || !h.IsAlive) {
+		isBack := !was.IsAlive && h.IsAlive
+		isStillSilent := wasSilent && was.Version == h.Version && !isBack
+		if isMissing || isStillSilent {
 			silent[h.Node] = h
 		}
 		if isMissing {
 			r.freshUntil = now + freshSilence
 		}
 	}
-	r.silent, r.hasTimedOut = silent, r.hasTimedOut || isOver
+	r.silent = silent
+	r.hasTimedOut = r.hasTimedOut || isOver
 }
 
 func (r *round) recordResponse(number uint64, host identity.NodeID) {
@@ -74,8 +81,13 @@ func (r *round) recordResponse(number uint64, host identity.NodeID) {
 // isSettled reports whether no further answer is worth waiting for. A host that was silent before is not, if that
 // was a moment ago, or if another host has answered: the answer would have told of a host that dials.
 func (r *round) isSettled(now time.Duration) bool {
-	return r.hasTimedOut || !slices.ContainsFunc(r.pending(), func(id identity.NodeID) bool {
-		return !r.isSilent(id) || !r.hasAnyResponse() && (r.freshUntil == 0 || now > r.freshUntil)
+	if r.hasTimedOut {
+		return true
+	}
+	isSilenceFresh := r.freshUntil != 0 && now <= r.freshUntil
+	maySkipSilent := r.hasAnyResponse() || isSilenceFresh
+	return !slices.ContainsFunc(r.pending(), func(id identity.NodeID) bool {
+		return !r.isSilent(id) || !maySkipSilent
 	})
 }
 
