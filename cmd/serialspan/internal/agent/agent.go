@@ -46,47 +46,48 @@ import (
 // Options are the arguments of New.
 type Options struct {
 	Config  configs.Config
-	Logger  *slog.Logger // nil discards
-	Version string       // of the software; any text, see fitVersion
+	Logger  *slog.Logger // nil discards the log
+	Version string       // the software version; may be any text, see fitVersion
 
-	// Reload reads the configuration again after its file changed, and for each
-	// of Hangups. Default: the file is not watched.
+	// Reload reads the configuration again. It is called when the file has changed, and for each signal on
+	// Hangups. Default: the file is not watched.
 	Reload  func() (configs.Config, error)
 	Hangups <-chan os.Signal
-	// Restart gets a value when a caller asks for a restart; it needs a buffer. Default: the agent refuses.
+	// Restart receives a value when a caller requests a restart. It must be buffered. Default: the agent refuses
+	// such requests.
 	Restart chan<- struct{}
-	// Level is the level of Logger. The agent sets it when log.level changes. Default: that needs
-	// a restart.
+	// Level is the level of Logger. The agent sets it when log.level changes. Default: such a change needs a restart.
 	Level *slog.LevelVar
 	// LogQueue is the queue that Logger writes to. The status reports when it drops lines. Default: there is none.
 	LogQueue *logqueue.Queue
-	// MachineID tells this machine from one whose state directory was copied.
-	// Default: what machine-id(5) says.
+	// MachineID distinguishes this host from another one with a copy of the same state directory. Default: the
+	// ID from machine-id(5).
 	MachineID string
-	// Root has the /sys and /proc that tell this board from another. Default: the machine's.
+	// Root contains the /sys and /proc from which the board's serial numbers are read. Default: the host's file
+	// system.
 	Root fs.FS
 
-	// Manager is the service manager that started the process. It is told when the agent is
-	// ready and when it stops, and it keeps PTYs over a restart. Default: there is none.
+	// Manager is the service manager that started the process. The agent notifies it when it is ready and when
+	// it stops. The manager also keeps PTYs open across a restart. Default: there is none.
 	Manager *servicemanager.Manager
 	// ManagerErr says why there is no Manager, although the environment names one.
 	ManagerErr error
-	// Socket is the UDP socket; default one at Config.Mesh.Listen. Run closes it.
+	// Socket is the UDP socket. Run closes it. Default: a new socket at Config.Mesh.Listen.
 	Socket mesh.Socket
-	// WebSocket has the listener and the dialler of WebSockets; default those of Config.Mesh.WebSocket, by TCP.
+	// WebSocket holds the listener and the dialler for WebSockets. Default: TCP, as set in Config.Mesh.WebSocket.
 	WebSocket mesh.WebSocket
 	// Wall is the wall clock, as in mesh.Config.
 	Wall func() time.Time
-	// Ports are the serial ports to publish; default this machine's.
+	// Ports are the serial ports to publish. Default: this host's ports.
 	Ports publish.Ports
 	// IsApp says that this is the Home Assistant app; see publish.Config.OnlyAsked.
 	IsApp bool
-	// Clock gives the events of earlier runs their age; default this machine's.
+	// Clock is used to calculate the age of events from earlier runs. Default: this host's clock.
 	Clock events.Clock
 }
 
-// Agent is one node. It makes, runs and stops its parts. It implements control.Agent and web.Agent; its
-// methods are safe for concurrent use, before and after Run too.
+// Agent is one member of the cluster. It creates, runs and stops its parts. It implements control.Agent and
+// web.Agent. Its methods are safe for concurrent use, also before and after Run.
 type Agent struct {
 	api
 
@@ -102,11 +103,11 @@ type Agent struct {
 	reporter *reports.Reporter
 	inspect  *inspect.Inspector
 
-	ready      atomic.Bool                     // the attachments are there
+	ready      atomic.Bool                     // the attachments have been set up
 	webProblem atomic.Pointer[problem.Problem] // why HTTP is not served
 }
 
-// api has the methods of the parts that commands and the web UI call.
+// api embeds the methods of the parts that commands and the web UI call.
 type api struct {
 	control.Cluster
 	control.Reachability
@@ -126,9 +127,9 @@ var (
 // New reads the cluster secret, and opens the state directory and the UDP socket. Run closes
 // them. If New fails, it closes them itself.
 //
-// Each part gets the parts before it. The functions that New passes are the only calls in the other direction.
-// They use parts that are made later, so no Open may call them. That includes Cluster.IsStarting and
-// Resolver.Resolve, which call startFacts.
+// Each part depends on the parts that are created before it. The callbacks that New passes are the only calls in
+// the other direction. They use parts that are created later, so no part's Open may call them. That also applies
+// to Cluster.IsStarting and Resolver.Resolve, because they call startFacts.
 func New(options Options) (agent *Agent, err error) {
 	options.Logger = cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
 	options.Version = fitVersion(options.Version)
@@ -181,15 +182,15 @@ func New(options Options) (agent *Agent, err error) {
 	return a, nil
 }
 
-// Run runs the node until ctx ends, and returns nil then.
+// Run runs the agent until ctx is done, and then returns nil. It returns an error if a part fails.
 func (a *Agent) Run(ctx context.Context) (err error) {
 	defer a.cluster.Close()
 	a.events.Start()
 	defer func() { a.events.Stop(err) }()
-	// The end has an order:
+	// The agent shuts down in this order:
 	//
-	//  1. The mesh tells the members that this node leaves. Sessions still run in that second.
-	//  2. What uses the mesh stops. It closes its sessions, or leaves them to the next agent.
+	//  1. The mesh tells the members that this host is leaving. Sessions keep running during that second.
+	//  2. The parts that use the mesh stop. They close their sessions, or leave them to the next agent.
 	//  3. The mesh stops.
 	usersCtx, stopUsers := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopUsers()
@@ -247,7 +248,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		f.Close()
 	}
 	stopMesh()
-	err = cmp.Or(meshRun.Wait(), err) // the mesh failed first, and its users after it
+	err = cmp.Or(meshRun.Wait(), err) // prefer the mesh's error: if the mesh failed, it caused the other errors
 	a.monitor.Silence.Wait()
 	if ctx.Err() != nil && isCleanStop(err) {
 		a.log.Info("agent stopped")
@@ -256,12 +257,12 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	return err
 }
 
-// isCleanStop reports whether err only says that the agent was stopped.
+// isCleanStop reports whether err is nil, or only says that the agent was stopped.
 func isCleanStop(err error) bool {
 	return err == nil || errors.Is(err, context.Canceled) || errors.Is(err, net.ErrClosed)
 }
 
-// fileStore returns the store that keeps PTYs open over a restart, nil if there is none.
+// fileStore returns the store that keeps PTYs open across a restart, or nil if there is none.
 func (a *Agent) fileStore() attach.FileStore {
 	if m := a.options.Manager; m != nil && m.Listens() {
 		return m
@@ -269,9 +270,9 @@ func (a *Agent) fileStore() attach.FileStore {
 	return nil
 }
 
-// notifyManager tells the service manager when the attachments are there, so that services which
-// start after the agent find them. It also tells when the agent stops: either ctx is done, or
-// the agent fails, and users is done.
+// notifyManager notifies the service manager when the attachments have been set up, so that services that start
+// after the agent find them. It also notifies the manager when the agent stops. That happens when ctx is done,
+// or when the agent fails and the context users is done.
 func (a *Agent) notifyManager(ctx, users context.Context) {
 	m := a.options.Manager
 	isSetUp := a.consumer.Attacher.WaitSetUp(users) == nil
@@ -290,8 +291,8 @@ func (a *Agent) notifyManager(ctx, users context.Context) {
 	}
 }
 
-// Restart implements control.Restarter. Under systemd it fails: systemd ends a process that has
-// said that it stops, and only a restart of the unit returns the PTYs.
+// Restart implements control.Restarter. It fails under systemd, for two reasons: systemd ends a process that has
+// announced that it is stopping, and it returns the stored PTYs only when the unit is restarted.
 func (a *Agent) Restart() error {
 	isUnderSystemd := a.options.Manager != nil && a.options.Manager.IsSystemd()
 	if a.options.Restart == nil || isUnderSystemd {
@@ -302,10 +303,10 @@ func (a *Agent) Restart() error {
 	return nil
 }
 
-// startFacts returns what cluster.Start judges.
+// startFacts returns the facts from which cluster.Start decides whether the start is over.
 func (a *Agent) startFacts() cluster.StartFacts {
 	return cluster.StartFacts{
-		HasCompared: a.cluster.Sync.HasCompared(), // first, so that the rest has all that the comparison brought
+		HasCompared: a.cluster.Sync.HasCompared(), // read first, so that the other facts include the results of the comparison
 		LacksDevice: a.consumer.LacksDevice(),
 		Searches:    a.options.Config.Mesh.LAN || a.cluster.Mesh.Status().KubeSpan.Present,
 		Members:     a.cluster.Mesh.Members(), Seeds: a.cluster.Mesh.Joins(), Owners: a.consumer.Resolver.Owners(), IsHeard: a.cluster.Registry.IsHeard,
@@ -313,7 +314,7 @@ func (a *Agent) startFacts() cluster.StartFacts {
 	}
 }
 
-// followStart updates what was held back during the start, when that is over.
+// followStart waits until the start is over, and then makes the updates that were held back during it.
 func (a *Agent) followStart(ctx context.Context) {
 	a.cluster.AwaitStart(ctx)
 	if ctx.Err() == nil {
@@ -322,16 +323,15 @@ func (a *Agent) followStart(ctx context.Context) {
 	}
 }
 
-// nodeRemoved is cluster.Config.OnRemoved. It ends the sessions of the node and forgets its
-// devices.
+// nodeRemoved implements cluster.Config.OnRemoved. It ends the removed host's sessions and forgets its devices.
 func (a *Agent) nodeRemoved(id identity.NodeID) {
 	a.owner.Publisher.EndPeer(id, session.CloseError{Code: session.CodeRemoved, Text: id.Short()})
 	a.cluster.Registry.Forget(id)
-	a.monitor.Seeds.Update() // while the mesh still knows the member's addresses
+	a.monitor.Seeds.Update() // do this while the mesh still knows the member's addresses
 	a.cluster.Changes.Notify()
 }
 
-// ownAddresses returns where this agent listens. None of these may be published as a gateway.
+// ownAddresses returns the addresses at which this agent listens. None of them may be published as a gateway.
 func (a *Agent) ownAddresses() []string {
 	all := []string{a.options.Config.Control.Socket}
 	for _, s := range a.consumer.Attacher.Statuses() {
@@ -368,9 +368,9 @@ func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAn
 	return done, nil
 }
 
-// forgetOriginal forgets the original's sticks after Separate. Their names would be in conflict,
-// and programs that opened them as local devices would now reach them on the original. Run calls
-// it again at its end, since the names may have been saved meanwhile.
+// forgetOriginal makes a separated clone forget the sticks of the original host. Otherwise their names would
+// conflict, and programs that opened them as local devices would now reach them on the original host. Run calls
+// it again at its end, because the names may have been saved again in the meantime.
 func (a *Agent) forgetOriginal() {
 	if !a.cluster.IsSeparated() {
 		return

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// reloadDelay is how long a changed file must be left alone before it is read:
-	// editors write in several steps.
+	// reloadDelay is how long a changed file must stay unchanged before it is read, because editors write in
+	// several steps.
 	reloadDelay = 100 * time.Millisecond
-	// retryPause is the time between two attempts to write to a full disk, or to make an
-	// attachment whose path or port is taken.
+	// retryPause is the time between two attempts to write to a full disk, or to create an attachment whose path
+	// or port is in use.
 	retryPause = 10 * time.Second
-	// maxThrottlePause bounds the pause after a look at the devices of all members.
+	// maxThrottlePause is the longest pause after followCluster has processed changed devices.
 	maxThrottlePause = 5 * time.Second
 )
 
-// readSettings takes over the first configuration, and says which parts get its changes.
+// readSettings loads the initial configuration, and registers the callbacks that pass its changes to the parts.
 func (a *Agent) readSettings() (err error) {
 	a.settings, err = settings.New(settings.Config{
 		Start: a.options.Config, Reload: a.options.Reload, Level: a.options.Level, Logger: a.log,
@@ -81,7 +81,7 @@ func (a *Agent) followCluster(ctx context.Context) {
 	defer stopDevices()
 	deviceChanges := devices
 	var resume <-chan time.Time
-	throttle := cluster.Throttle{Factor: 9, Longest: maxThrottlePause} // a member that changes thousands of devices costs a tenth of a core
+	throttle := cluster.Throttle{Factor: 9, Longest: maxThrottlePause} // limits this work to a tenth of a core, even if a member changes thousands of devices
 	for {
 		select {
 		case <-ctx.Done():

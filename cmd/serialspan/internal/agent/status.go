@@ -8,7 +8,7 @@ import (
 
 // Status implements control.Agent.
 func (a *Agent) Status() client.Status {
-	isStarting := a.cluster.IsStarting() // first, so that the rest is complete if it is false
+	isStarting := a.cluster.IsStarting() // read first, so that the other fields are complete if it is false
 	s := a.cluster.Mesh.Status()
 	shown, notes := a.health.List.Look()
 	return client.Status{

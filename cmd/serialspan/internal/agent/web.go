@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// errStarting is the reason of an agent that is not ready yet.
+// errStarting is the error that Ready returns while the agent is not ready yet.
 var errStarting = errors.New("attachments are being set up")
 
 // Ready implements web.Agent.
@@ -51,7 +51,7 @@ func (a *Agent) serveWeb(ctx context.Context) {
 			return
 		}
 		if errors.Is(err, system.AddressInUse) && config.At["http.listen"] == "" {
-			// The address is the default, and another agent of this machine probably has it.
+			// This is the default address, and another agent on this host is probably using it.
 			a.log.Info("web UI and metrics are unavailable, the address is in use", "address", config.HTTP.Listen)
 			return
 		}
@@ -77,7 +77,7 @@ func (a *Agent) runWeb(ctx context.Context) error {
 	}
 	var proxies []netip.Addr
 	for _, text := range config.HTTP.Proxies {
-		if proxy, err := netip.ParseAddr(text); err == nil { // the configuration was checked
+		if proxy, err := netip.ParseAddr(text); err == nil { // the configuration has already been validated
 			proxies = append(proxies, proxy)
 		}
 	}
@@ -95,7 +95,8 @@ func (a *Agent) runWeb(ctx context.Context) error {
 	})
 }
 
-// serveAppLoopback keeps the default address, read-only, while the Home Assistant app uses http.listen for ingress.
+// serveAppLoopback also serves HTTP at the default address, read-only, while the Home Assistant app uses
+// http.listen for ingress.
 func (a *Agent) serveAppLoopback(ctx context.Context) {
 	if a.options.IsApp && a.options.Config.HTTP.Listen == "172.30.32.1:9646" {
 		if err := web.Run(ctx, web.Config{Agent: a, Listen: "127.0.0.1:9646", IsApp: true, Logger: a.log}); err != nil {

@@ -17,27 +17,27 @@ import (
 )
 
 const (
-	// maxRequest is the greatest size of a request, in bytes.
+	// maxRequest is the maximum size of a request, in bytes.
 	maxRequest = 8 << 10
-	// MaxAnswer is the greatest size of an answer, in bytes.
+	// MaxAnswer is the maximum size of a response, in bytes.
 	MaxAnswer = 256 << 10
-	// RequestTimeout is the usual time limit of a request, without round trips.
+	// RequestTimeout is the usual timeout of a request. WithTimeoutFor adds time for the round trips.
 	RequestTimeout = 5 * time.Second
-	// maxServed is how many requests are served at once. Others wait.
+	// maxServed is how many requests of one protocol are served concurrently. Further requests wait.
 	maxServed = 16
 )
 
-// askRoundTrips is how many round trips a request may take: a path, the handshakes of WireGuard and QUIC,
-// and the request itself.
+// askRoundTrips is how many round trips a request may take: one to find a path, one each for the handshakes of
+// WireGuard and QUIC, and one for the request itself.
 const askRoundTrips = 4
 
-// PingTimeout is how long a node on a fast path has to answer a ping or a short request. If a ping fails, the
-// resolver looks for the device at other nodes, or reports it as away.
+// PingTimeout is how long a host on a fast path has to respond to a ping or a short request. If a ping fails,
+// the resolver looks for the device on other hosts, or reports it as unavailable.
 const PingTimeout = time.Second
 
-// WithTimeoutFor returns a context for one request to a node. Its timeout is base plus askRoundTrips round trips.
-// A node that is not alive gets only base, because its stick may be at another node by now. A late answer still
-// marks it as alive.
+// WithTimeoutFor returns a context for one request to a host. Its timeout is base plus askRoundTrips round
+// trips. For a host that is not alive the timeout is only base, because its stick may have moved to a different
+// host. A late response still marks the host as alive.
 func (c *Cluster) WithTimeoutFor(ctx context.Context, node identity.NodeID, base time.Duration) (context.Context, context.CancelFunc) {
 	if slices.Contains(c.Peers(), node) {
 		base += askRoundTrips * c.Mesh.RoundTrip(node)
@@ -45,8 +45,8 @@ func (c *Cluster) WithTimeoutFor(ctx context.Context, node identity.NodeID, base
 	return context.WithTimeout(ctx, base)
 }
 
-// Ask sends a request to a member, or to this node itself, and reads the answer. Both are JSON
-// in a stream of the protocol. After the request, Ask closes its direction of the stream.
+// Ask sends a request to a member, or to this host itself, and reads the response. Both are sent as JSON in one
+// stream of the given protocol. After the request, Ask closes its sending direction of the stream.
 func (c *Cluster) Ask(ctx context.Context, member identity.NodeID, protocol string, request, response any) error {
 	conn, err := c.Mesh.Dial(ctx, member, protocol)
 	if err != nil {
@@ -66,13 +66,13 @@ func (c *Cluster) Ask(ctx context.Context, member identity.NodeID, protocol stri
 	return json.NewDecoder(io.LimitReader(conn, MaxAnswer)).Decode(response)
 }
 
-// ServeRequests answers the requests of a protocol until ctx is done. timeout is the time limit
-// for each.
+// ServeRequests responds to the requests of a protocol until ctx is done. timeout applies to each request, with
+// additional time for the round trips.
 func ServeRequests[R any](ctx context.Context, c *Cluster, protocol string, timeout time.Duration, serve func(ctx context.Context, request R, from identity.NodeID) any) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	slots := make(chan struct{}, maxServed)
-	c.AwaitPorts(ctx) // most requests are about devices of this node
+	c.AwaitPorts(ctx) // most requests are about this host's devices
 	for {
 		conn, from, err := c.Mesh.Accept(ctx, protocol)
 		if err != nil {
@@ -106,8 +106,8 @@ func serveRequest[R any](ctx context.Context, conn net.Conn, from identity.NodeI
 	return json.NewEncoder(conn).Encode(serve(ctx, request, from))
 }
 
-// DialSession opens a session stream to the owner of a device. If the owner was removed, the
-// error says that the device is gone for good.
+// DialSession opens a session stream to the owner of a device. If the owner was removed from the cluster, the
+// error says that the device is permanently gone.
 func (c *Cluster) DialSession(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
 	conn, err := c.Mesh.Dial(ctx, owner, SessionProtocol)
 	if errors.Is(err, mesh.ErrRemoved) {

@@ -13,10 +13,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// boardFile has the board on which the identity was first used.
+// boardFile records the board on which the identity was first used.
 const boardFile = "board.json"
 
-// boardVersion is the version of boardFile. A file of a later version counts as no record.
+// boardVersion is the version of boardFile. A file with a later version is ignored.
 const boardVersion = 1
 
 type savedBoard struct {
@@ -25,16 +25,17 @@ type savedBoard struct {
 	board
 }
 
-// board has what the firmware says of a machine's board. Empty means unknown. There is no MAC
-// address: adapters get exchanged, and many draw a random one.
+// board holds the serial numbers that the firmware reports for a host's main board. An empty field is unknown.
+// MAC addresses are not used, because network adapters get replaced, and many choose a random address.
 type board struct {
-	Serial    string `json:"serial,omitempty"` // of the system on a chip
+	Serial    string `json:"serial,omitempty"` // serial number of the system on a chip
 	DMIUUID   string `json:"dmi_uuid,omitempty"`
 	DMISerial string `json:"dmi_serial,omitempty"`
 }
 
-// readBoard reads the board from sysfs and procfs below root. Only root may read DMI's numbers, and
-// containers hide the device tree. If root is nil, it reads the machine's.
+// readBoard reads the board's numbers from sysfs and procfs below root. If root is nil, it uses the host's file
+// system. Numbers may be missing: only the root user may read the DMI numbers, and containers hide the device
+// tree.
 func readBoard(root fs.FS) board {
 	root = cmp.Or(root, os.DirFS("/"))
 	read := func(path string) string {
@@ -54,8 +55,8 @@ func readBoard(root fs.FS) board {
 	}
 }
 
-// placeholders are numbers that firmware has for all boards, as boardNumber writes them. The first
-// two are one UUID in both byte orders.
+// placeholders are numbers that some firmware reports for all of its boards, in the form that boardNumber
+// returns. The first two are the same UUID in both byte orders.
 var placeholders = []string{
 	"3000200040005000006000700080009", "20003000400050006000700080009",
 	"123456781234567890abcddeefaabbcc",
@@ -85,14 +86,15 @@ func boardNumber(text string) string {
 	return number
 }
 
-// compare says whether two boards are the same, by the first number that both have. If there is
-// none, known is false.
+// compare reports whether two boards are the same. It compares the first number that is known for both. If there
+// is no such number, known is false.
 func (b board) compare(other board) (same, known bool) {
 	agree := b.agreement(other)
 	return len(agree) > 0 && agree[0], len(agree) > 0
 }
 
-// agreement says for each number that both boards have whether it is equal.
+// agreement compares each number that is known for both boards. It returns true for each equal pair, and false
+// for each different one.
 func (b board) agreement(other board) (agree []bool) {
 	for _, pair := range [][2]string{{b.Serial, other.Serial}, {b.DMIUUID, other.DMIUUID}, {b.DMISerial, other.DMISerial}} {
 		if pair[0] != "" && pair[1] != "" {
@@ -103,7 +105,7 @@ func (b board) agreement(other board) (agree []bool) {
 }
 
 // isRecordedBoard reports whether here is certainly the board that the state directory dir has recorded for a
-// node. All numbers must agree, because some firmware gives one UUID to many boards. DMI's serial number alone
+// host. All numbers must agree, because some firmware gives one UUID to many boards. DMI's serial number alone
 // is not enough, because it is free text, with more placeholders than boardNumber knows.
 func isRecordedBoard(dir string, node identity.NodeID, here board, log *slog.Logger) bool {
 	recorded := openBoardFile(dir, log).Get()
@@ -117,16 +119,16 @@ func openBoardFile(dir string, log *slog.Logger) *state.File[savedBoard] {
 	return state.Open[savedBoard](dir, boardFile, "this host can't tell whether its disk comes from another board", log)
 }
 
-// BoardRecord records the board on which a node's identity was first used. A cloned disk has the
-// same machine-id, so only the board tells the copy from the original. It is safe for concurrent use.
+// BoardRecord records the board on which a host's identity was first used. A cloned disk has the same
+// machine-id, so only the board distinguishes the clone from the original. It is safe for concurrent use.
 type BoardRecord struct {
 	file    *state.File[savedBoard]
-	here    savedBoard  // of the board that the agent runs on
-	isOther atomic.Bool // that is not the recorded one
+	here    savedBoard  // describes the board that the agent is running on
+	isOther atomic.Bool // the agent is running on a different board than the recorded one
 }
 
-// openBoardRecord compares this machine's board with the one recorded for a node in the state directory dir,
-// and records it if there is none.
+// openBoardRecord compares this host's board with the board that the state directory dir records for node. If no
+// board is recorded for node, it records this one.
 func openBoardRecord(dir string, node identity.NodeID, numbers board, log *slog.Logger) *BoardRecord {
 	here := savedBoard{Version: boardVersion, NodeID: node, board: numbers}
 	r := &BoardRecord{here: here, file: openBoardFile(dir, log)}
@@ -141,17 +143,17 @@ func openBoardRecord(dir string, node identity.NodeID, numbers board, log *slog.
 		r.isOther.Store(known && !same)
 		return recorded, false
 	})
-	r.file.Flush() // a start that fails closes no files
+	r.file.Flush() // write now, because a failed start does not close the files
 	if r.isOther.Load() {
 		log.Warn("state directory comes from another board, so only known sticks with unique serial numbers are published", "path", dir)
 	}
 	return r
 }
 
-// IsOther reports whether this machine's board is certainly not the recorded one.
+// IsOther reports whether this host's board is certainly not the recorded one.
 func (r *BoardRecord) IsOther() bool { return r.isOther.Load() }
 
-// accept records this machine's board in place of the other one.
+// accept replaces the recorded board with this host's board.
 func (r *BoardRecord) accept() {
 	_ = r.file.Put(r.here) // the status reports a failure, and the write is tried again
 	r.isOther.Store(false)

@@ -22,7 +22,7 @@ func (c *Changes) Notify() {
 	}
 }
 
-// Watch returns a channel that gets a signal after changes, and a function that ends this.
+// Watch returns a channel that receives a signal after each change, and a function that stops the signals.
 func (c *Changes) Watch() (signals <-chan struct{}, stop func()) {
 	watcher := make(chan struct{}, 1)
 	c.mu.Lock()
@@ -38,13 +38,13 @@ func (c *Changes) Watch() (signals <-chan struct{}, stop func()) {
 	}
 }
 
-// Throttle bounds the share of a core that a watcher of changes takes, by a pause after each round of its work.
-// The time of a round includes waits for the disk and for a processor. So one slow round alone makes no
-// long pause.
+// Throttle limits the CPU share of a watcher, which pauses after each round of its work. A round's duration
+// includes waits for the disk and for the CPU, so a single round may be slow by chance. The pause is therefore
+// based on the shorter of the last two rounds.
 type Throttle struct {
 	Factor  int           // the pause is Factor times the duration of a round
-	Longest time.Duration // bounds the pause
-	last    time.Duration // what the round before took
+	Longest time.Duration // maximum pause
+	last    time.Duration // duration of the previous round
 }
 
 // PauseAfter returns the pause after a round, given that round's duration.

@@ -21,7 +21,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// CopyProblems names the machines that run with a cloned, moved or restored disk, this one first.
+// CopyProblems returns a problem for each host that runs with a cloned, moved or restored disk. This host's
+// problems come first.
 func (c *Cluster) CopyProblems() (all []problem.Problem) {
 	const (
 		withheld = "its disk comes from another board, so it publishes only known sticks with unique serial numbers"
@@ -47,7 +48,7 @@ func (c *Cluster) CopyProblems() (all []problem.Problem) {
 	return all
 }
 
-// atText returns " at 192.0.2.1" for the first two addresses, "" for none.
+// atText formats the first two addresses for a message, as in " at 192.0.2.1". It returns "" if there are none.
 func atText(addresses []netip.Addr) string {
 	var texts []string
 	for _, a := range addresses[:min(len(addresses), 2)] {
@@ -59,7 +60,7 @@ func atText(addresses []netip.Addr) string {
 	return " at " + strings.Join(texts, " and ")
 }
 
-// AdoptBoard records this host's board in place of another one. changed is false if there was no other one.
+// AdoptBoard replaces the recorded board with this host's board. changed is false if the two were not known to differ.
 func (c *Cluster) AdoptBoard() (changed bool, err error) {
 	if !c.Board.IsOther() {
 		return false, nil
@@ -73,8 +74,8 @@ func (c *Cluster) AdoptBoard() (changed bool, err error) {
 	return true, nil
 }
 
-// GiveUpIdentity sets this node's identity aside, so that the next agent makes a new one. It returns the
-// name that the new member should have.
+// GiveUpIdentity moves this host's identity file aside, so that the agent creates a new identity at its next
+// start. It returns the name that the new member should have.
 func (c *Cluster) GiveUpIdentity(request client.SeparateRequest) (name string, err error) {
 	config := c.settings.Current()
 	name = cmp.Or(request.Name, c.freeName(config.Node.Name))
@@ -102,7 +103,7 @@ func (c *Cluster) isNodeName(name string) bool {
 	return slices.Contains(slices.Collect(maps.Values(*c.names.Load())), name)
 }
 
-// freeName returns a name with a number that no member has.
+// freeName appends a number to name, so that the result is not the name of any member.
 func (c *Cluster) freeName(name string) string {
 	for n := 2; ; n++ {
 		number := "-" + strconv.Itoa(n)

@@ -9,19 +9,21 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Finder finds the node that a word in a command means: an alias, a name, or a NodeID as
-// identity.NodeID.Matches takes it. The agent and the commands both use it.
+// Finder resolves a host argument of a command. The argument is an alias, a name, or a NodeID in a form that
+// identity.NodeID.Matches accepts. The agent and the commands both use it.
 type Finder struct {
-	Nodes   []client.Node     // a removed one is not found by its name, which a member may have by now
-	Aliases map[string]string // cluster.nodes of the configuration
+	// Nodes are the hosts to search. A removed host is not found by its name, because a member may have that name now.
+	Nodes []client.Node
+	// Aliases is cluster.nodes from the configuration.
+	Aliases map[string]string
 }
 
-// matches returns each node that a word fits, once. A whole NodeID or an alias also fits a node that is not in
-// Nodes. That node has only an ID.
+// matches returns the hosts that match word, without duplicates. A complete NodeID or an alias also matches a
+// host that is not in Nodes. For such a host, only the ID is set.
 func (f Finder) matches(word string) (found []client.Node) {
 	exact, err := identity.ParseNodeID(word)
 	if err != nil {
-		exact, _ = identity.ParseNodeID(f.Aliases[word]) // zero if the word is no alias
+		exact, _ = identity.ParseNodeID(f.Aliases[word]) // zero if word is not an alias
 	}
 	for _, n := range append(slices.Clone(f.Nodes), client.Node{ID: exact}) {
 		name := n.Name
@@ -36,8 +38,8 @@ func (f Finder) matches(word string) (found []client.Node) {
 	return found
 }
 
-// Member returns the member that a word means. Of several it takes the one that is alive. The error is
-// client.NotFound or client.Ambiguous.
+// Member returns the member that word refers to. If several match, it prefers the one that is alive. The error
+// is client.NotFound or client.Ambiguous.
 func (f Finder) Member(word string) (client.Node, error) {
 	found := slices.DeleteFunc(f.matches(word), func(n client.Node) bool { return n.State == "" || n.State == client.NodeRemoved })
 	if living := slices.DeleteFunc(slices.Clone(found), isOffline); len(living) > 0 {
@@ -46,13 +48,13 @@ func (f Finder) Member(word string) (client.Node, error) {
 	return single(word, found[:min(len(found), 1)])
 }
 
-// Exactly is Member for a command that cannot be undone, so it never chooses between several nodes. The node
-// need not be a member.
+// Exactly is like Member, but never chooses between several matches. It is for commands that cannot be undone.
+// The host need not be a member.
 func (f Finder) Exactly(word string) (client.Node, error) { return single(word, f.matches(word)) }
 
 func isOffline(n client.Node) bool { return n.State != client.NodeAlive }
 
-// single returns the one node that was found.
+// single returns the only element of found. It fails if found is empty or has several elements.
 func single(word string, found []client.Node) (client.Node, error) {
 	switch len(found) {
 	case 0:
@@ -71,7 +73,7 @@ func single(word string, found []client.Node) (client.Node, error) {
 	return client.Node{}, client.Errorf(client.Ambiguous, "use an ID instead: "+strings.Join(choices, " or "), "find host %q: %d members have that name", word, len(found))
 }
 
-// finder returns a Finder of the members, and of all nodes that somebody has removed.
+// finder returns a Finder that searches the members and all removed hosts.
 func (c *Cluster) finder() Finder {
 	f := Finder{Aliases: c.settings.Current().Cluster.Nodes}
 	for _, m := range c.Mesh.Members() {

@@ -33,6 +33,6 @@ func (k knownHubs) update(joins []mesh.JoinStatus, members []mesh.Member) {
 	k.file.Set(func(old hubAddresses) (hubAddresses, bool) { return current, !maps.Equal(old, current) })
 }
 
-// NearPeers returns those of Peers that background work may contact; see mesh.Member.Distant. The caller
-// must not change the slice.
+// NearPeers returns the peers that background work may contact; see mesh.Member.Distant. The caller must not
+// change the slice.
 func (c *Cluster) NearPeers() []identity.NodeID { return *c.near.Load() }

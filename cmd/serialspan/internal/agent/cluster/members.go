@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// watchMembers hands changes of the members to the registry and to the rest of the agent.
+// watchMembers passes changes of the members to the registry and to the rest of the agent, until ctx is done.
 func (c *Cluster) watchMembers(ctx context.Context) {
 	changes, stop := c.Mesh.Watch()
 	defer stop()
@@ -38,7 +38,7 @@ func (c *Cluster) watchMembers(ctx context.Context) {
 		if !chans.Wait(ctx, changes) {
 			return
 		}
-		// If many nodes start at once, don't look at all members for each of them.
+		// Limit the rate of refreshes, so that many hosts starting together do not cause one refresh each.
 		interval := max(minRefreshInterval, time.Duration(len(c.Peers()))*refreshIntervalPerMember)
 		if !chans.Sleep(ctx, max(0, interval-time.Since(refreshed))) {
 			return
@@ -46,8 +46,8 @@ func (c *Cluster) watchMembers(ctx context.Context) {
 	}
 }
 
-// The least time between two looks at all members is followGap, or followEach for each member
-// if that is more. A look takes microseconds a member.
+// The minimum time between two refreshes of the member list is minRefreshInterval, or refreshIntervalPerMember
+// times the number of members if that is longer. A refresh takes microseconds per member.
 const (
 	minRefreshInterval       = 100 * time.Millisecond
 	refreshIntervalPerMember = time.Millisecond
@@ -62,9 +62,9 @@ func (c *Cluster) applyMembers(members []mesh.Member) {
 		names[m.ID] = m.Name
 		switch {
 		case m.State != mesh.Alive || m.Self || m.Uncertain:
-		case m.Distant: // the hub checks that it exists
+		case m.Distant: // the hub verifies that the member exists
 			peers = append(peers, m.ID)
-		case m.Verified: // gossip may tell of members that don't exist
+		case m.Verified: // gossip alone may report members that do not exist
 			peers = append(peers, m.ID)
 			near = append(near, m.ID)
 		}
@@ -79,9 +79,9 @@ func (c *Cluster) applyMembers(members []mesh.Member) {
 	c.onMembersChanged()
 }
 
-// forgetRemovedOwners drops the devices of removed nodes that are no members here. The mesh calls
-// Config.OnRemoved only for members. But a host that joins after another has died gets that host's devices
-// from the registry, although it never meets that host.
+// forgetRemovedOwners drops the devices of removed hosts that are not in this host's member list. The mesh calls
+// Config.OnRemoved only for members in that list. But a host that joins after another has died still receives
+// the dead host's devices through the registry, although it never meets that host.
 func (c *Cluster) forgetRemovedOwners() {
 	for _, r := range c.Mesh.Removals() {
 		if _, isMember := (*c.names.Load())[r.ID]; r.Honoured && !isMember {
@@ -93,7 +93,7 @@ func (c *Cluster) forgetRemovedOwners() {
 // Peers returns the other members that are alive. The caller must not change the slice.
 func (c *Cluster) Peers() []identity.NodeID { return *c.peers.Load() }
 
-// NameOf returns a member's name for people, its short NodeID if it has none.
+// NameOf returns a member's display name, or its short NodeID if it has no name.
 func (c *Cluster) NameOf(id identity.NodeID) string {
 	if name := (*c.names.Load())[id]; name != "" {
 		return name
@@ -109,7 +109,8 @@ func (c *Cluster) IsMetered(id identity.NodeID) bool {
 	return id != c.Mesh.Self() && c.Mesh.IsMetered(id)
 }
 
-// LivingMetered returns the living members on a metered line, including this node. It returns none if this node is alone.
+// LivingMetered returns the members that are alive and on a metered link, including this host. It returns none
+// if this host is alone.
 func (c *Cluster) LivingMetered() (ids []identity.NodeID) {
 	alive := slices.DeleteFunc(c.Mesh.Members(), func(m mesh.Member) bool { return m.State != mesh.Alive })
 	for _, m := range alive {
@@ -130,7 +131,7 @@ func (c *Cluster) Member(ctx context.Context, node string) (client.Node, error) 
 	return c.finder().Member(node)
 }
 
-// Answers reports whether a node answers a ping.
+// Answers reports whether a host responds to a ping.
 func (c *Cluster) Answers(ctx context.Context, node identity.NodeID) bool {
 	if node == c.Mesh.Self() {
 		return true
@@ -204,10 +205,11 @@ func lossPercent(l mesh.Loss) client.Loss {
 	return client.Loss{To: int(math.Round(100 * l.To)), From: int(math.Round(100 * l.From))}
 }
 
-// Milliseconds returns a round trip in the unit of the control API.
+// Milliseconds converts a round-trip time to milliseconds, the unit of the control API.
 func Milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// KubeSpan returns the state of this machine's KubeSpan, nil if it has none.
+// KubeSpan converts the state of this host's KubeSpan to the form of the control API. It returns nil if the host
+// has no KubeSpan.
 func (c *Cluster) KubeSpan(s mesh.KubeSpanStatus) *client.KubeSpan {
 	if s.Link == 0 {
 		return nil
@@ -243,8 +245,8 @@ func (c *Cluster) KubeSpan(s mesh.KubeSpanStatus) *client.KubeSpan {
 	return k
 }
 
-// classOf returns the class of an endpoint's address, for people. It says from where the address
-// can be reached.
+// classOf returns the class of an endpoint's address, such as "private" or "public". The class tells the user
+// from where the address can be reached.
 func classOf(endpoint string) string {
 	e, err := netip.ParseAddrPort(endpoint)
 	if err != nil {

@@ -21,9 +21,10 @@ import (
 )
 
 const (
-	// maxAudited is how many members are asked at once.
+	// maxAudited is how many members are asked concurrently.
 	maxAudited = 16
-	// auditTimeout is the time limit for one member, without round trips. An admin gets that member's whole report.
+	// auditTimeout is the timeout for asking one member, not counting round trips. It is longer than usual
+	// because the member sends an admin its whole report.
 	auditTimeout = 2 * RequestTimeout
 	// reauditEvery is how often the members that ignore a removal are asked again. On a metered link, only
 	// every meteredReaudits-th request is sent.
@@ -31,9 +32,11 @@ const (
 	meteredReaudits = 60
 )
 
-// removalAudit finds the members that ignore the removals of this admin, because their cluster.admins does not
-// list it. A removed host stays a member there. All members are asked at the first rotation after a removal.
-// After that, only those that did not respond or that ignore it are asked, whenever they are online.
+// removalAudit finds the members that ignore this admin's removals, because their cluster.admins does not list
+// this host. On such a member, a removed host remains a member.
+//
+// All members are asked at the first secret rotation after a removal. After that, the audit asks only the
+// members that did not respond or that ignore the removal, whenever they are online.
 //
 // It is safe for concurrent use.
 type removalAudit struct {
@@ -43,13 +46,14 @@ type removalAudit struct {
 
 // auditState is the content of removal-audit.json.
 type auditState struct {
-	// Audited are the removed hosts that a rotation has followed.
+	// Audited are the removed hosts after whose removal the secret has been rotated.
 	Audited []identity.NodeID `json:"audited,omitempty"`
 	// Ignoring are the members that did not accept this host as an admin when they were last asked.
 	Ignoring map[identity.NodeID]auditResult `json:"ignoring,omitempty"`
 	// Unasked are the members that have not responded since the latest removal.
 	Unasked []identity.NodeID `json:"unasked,omitempty"`
-	// ExposedKey is the number of the latest key that a member may have given to a removed host; 0: there is none.
+	// ExposedKey is the number of the latest key that a member may have given to a removed host, or 0 if there
+	// is none.
 	ExposedKey uint32 `json:"exposed_key,omitempty"`
 }
 
@@ -61,9 +65,10 @@ func (s auditState) needsAsking(member identity.NodeID) bool {
 
 // auditResult describes a member that does not accept this host as an admin.
 type auditResult struct {
-	// Withholds: it still gives no secret to a host that this one has removed. See mesh.Mesh.WithholdsSecret.
+	// Withholds is true if the member nevertheless withholds new secrets from the hosts that this host has
+	// removed. See mesh.Mesh.WithholdsSecret.
 	Withholds bool `json:"withholds,omitempty"`
-	// IsTooOld: its release lacks InspectProtocol, so its cluster.admins is unknown.
+	// IsTooOld is true if the member's release lacks InspectProtocol, so that its cluster.admins is unknown.
 	IsTooOld bool `json:"too_old,omitempty"`
 }
 
@@ -79,7 +84,8 @@ func openRemovalAudit(c *Cluster) *removalAudit {
 	return &removalAudit{cluster: c, file: state.Open[auditState](c.Store.Dir(), "removal-audit.json", loss, c.log)}
 }
 
-// askBeforeRotation asks the members that may ignore a removal. It returns the removed hosts, for noteRotated.
+// askBeforeRotation asks the members that may be ignoring a removal. It returns the removed hosts, which the
+// caller passes to recordRotation.
 func (a *removalAudit) askBeforeRotation(ctx context.Context) (removed []identity.NodeID) {
 	c, before := a.cluster, a.file.Get()
 	if !a.isAdmin() {
@@ -93,7 +99,7 @@ func (a *removalAudit) askBeforeRotation(ctx context.Context) (removed []identit
 	if !hasNewRemoval && len(before.Ignoring) == 0 && len(before.Unasked) == 0 {
 		return removed
 	}
-	c.AwaitStart(ctx) // until then, few members count as online
+	c.AwaitStart(ctx) // during the start, few members are known to be online
 	if hasNewRemoval {
 		a.markAllUnasked()
 	}
@@ -116,7 +122,7 @@ func (a *removalAudit) markAllUnasked() {
 	})
 }
 
-// recordRotation notes that a rotation has followed the removal of these hosts. It waits for the disk.
+// recordRotation records that the secret has been rotated after the removal of these hosts. It waits for the disk.
 func (a *removalAudit) recordRotation(removed []identity.NodeID) {
 	a.file.Set(func(s auditState) (auditState, bool) {
 		changed := len(removed) > 0 && !slices.Equal(s.Audited, removed)
@@ -131,8 +137,8 @@ func (a *removalAudit) isAdmin() bool {
 	return slices.Contains(a.cluster.settings.Admins(), a.cluster.Mesh.Self())
 }
 
-// run asks members again until ctx is done. So a member that was offline at the rotation is checked when it
-// returns, and a problem ends once its member is repaired.
+// run repeats the audit until ctx is done. A member that was offline during the rotation is therefore checked
+// when it returns, and a problem disappears once the member's configuration is fixed.
 func (a *removalAudit) run(ctx context.Context) {
 	for round := 1; chans.Sleep(ctx, reauditEvery); round++ {
 		s := a.file.Get()
@@ -145,8 +151,9 @@ func (a *removalAudit) run(ctx context.Context) {
 	}
 }
 
-// ask asks the online members that are still open and that mayAsk allows, and stores what they say. It skips those
-// that have signed each removal themselves. A member that does not respond stays as it was.
+// ask asks each online member that still needs asking and that mayAsk allows, and stores the results. It skips
+// members that have signed every removal themselves. If a member does not respond, its stored result is
+// unchanged.
 func (a *removalAudit) ask(ctx context.Context, mayAsk func(identity.NodeID) bool) {
 	before, removals := a.file.Get(), a.cluster.Mesh.Removals()
 	var (
@@ -175,11 +182,11 @@ func (a *removalAudit) ask(ctx context.Context, mayAsk func(identity.NodeID) boo
 			return nil
 		})
 	}
-	_ = asking.Wait() // none of them returns an error
+	_ = asking.Wait() // the goroutines never return an error
 	a.store(results)
 }
 
-// askMember returns nil if a member accepts this host as an admin.
+// askMember asks a member whether it accepts this host as an admin. The result is nil if it does.
 func (a *removalAudit) askMember(ctx context.Context, member identity.NodeID) (*auditResult, error) {
 	ctx, cancel := a.cluster.WithTimeoutFor(ctx, member, auditTimeout)
 	defer cancel()
@@ -195,7 +202,7 @@ func (a *removalAudit) askMember(ctx context.Context, member identity.NodeID) (*
 	case response.Error != client.Refused:
 		return nil, nil
 	}
-	withholds, _ := a.cluster.Mesh.WithholdsSecret(ctx, member) // without a response, it may run an older release
+	withholds, _ := a.cluster.Mesh.WithholdsSecret(ctx, member) // a member that does not respond may be running an older release
 	return &auditResult{Withholds: withholds}, nil
 }
 
@@ -227,7 +234,8 @@ func (a *removalAudit) store(results map[identity.NodeID]*auditResult) {
 	}
 }
 
-// ignoring returns the members that neither accept this admin nor have signed each removal themselves, by name.
+// ignoring returns the members that neither accept this admin nor have signed every removal themselves, sorted
+// by name.
 func (a *removalAudit) ignoring() (all []ignoringMember) {
 	results := a.file.Get().Ignoring
 	if len(results) == 0 || !a.isAdmin() {
@@ -247,7 +255,7 @@ func (a *removalAudit) ignoring() (all []ignoringMember) {
 	return all
 }
 
-// unsignedBy returns the removals that count here, of the hosts that a member has not removed itself.
+// unsignedBy returns the removals that this host honours, except for the hosts that member has removed itself.
 func unsignedBy(member identity.NodeID, removals []mesh.Removal) []mesh.Removal {
 	signed := map[identity.NodeID]bool{}
 	for _, r := range removals {
@@ -256,8 +264,8 @@ func unsignedBy(member identity.NodeID, removals []mesh.Removal) []mesh.Removal 
 	return slices.DeleteFunc(slices.Clone(removals), func(r mesh.Removal) bool { return !r.Honoured || signed[r.ID] })
 }
 
-// mayLeak reports whether the member could give a secret that issuer makes to a removed host. A member withholds
-// it only from the hosts that the issuer has removed, and not from those of another admin.
+// mayLeak reports whether the member could pass a secret created by issuer to a removed host. A member withholds
+// the secret only from hosts that the issuer has removed, not from hosts that a different admin has removed.
 func (m ignoringMember) mayLeak(issuer identity.NodeID) bool {
 	return !m.Withholds || len(unsignedBy(issuer, m.removals)) > 0
 }
@@ -280,7 +288,7 @@ func (a *removalAudit) check() error {
 		"rotate cluster secret: a removed host could obtain the new secret, because %s", strings.Join(causes, ", and "))
 }
 
-// problems returns those for the status.
+// problems returns the audit's problems, for the status.
 func (a *removalAudit) problems() []problem.Problem {
 	all := a.describe(a.ignoring())
 	exposed := a.file.Get().ExposedKey
@@ -300,8 +308,8 @@ func (a *removalAudit) problems() []problem.Problem {
 	return all
 }
 
-// recordExposure notes the newest key if a member may have given it to a removed host. The repair of that member does
-// not take the key back, so the problem lasts until the next rotation.
+// recordExposure records the newest key as exposed if a member may have given it to a removed host. Fixing that
+// member does not take the key back, so the problem lasts until the next rotation.
 func (a *removalAudit) recordExposure() {
 	audited := a.file.Get().Audited
 	hasRotatedSince := func(r mesh.Removal) bool { return slices.Contains(audited, r.ID) }
@@ -319,7 +327,7 @@ func (a *removalAudit) recordExposure() {
 	})
 }
 
-// newestKey returns the number of the key in use, or of the one that is being handed out.
+// newestKey returns the number of the key in use, or of the next key if a rotation is distributing one.
 func (a *removalAudit) newestKey() uint32 {
 	keys := a.cluster.Mesh.Keys()
 	return max(keys.Number, keys.Next)
@@ -358,7 +366,8 @@ func (a *removalAudit) describe(members []ignoringMember) (all []problem.Problem
 	return all
 }
 
-// namesIn names all of the members, and the first few of the removed hosts that they have not removed.
+// namesIn returns two lists for a message: the names of all the members, and the names of the first few hosts
+// whose removal they ignore.
 func namesIn(members []ignoringMember) (hosts, removed string) {
 	var hostNames, removedNames []string
 	for _, m := range members {

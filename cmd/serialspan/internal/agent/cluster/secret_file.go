@@ -16,22 +16,22 @@ import (
 )
 
 // SecretFile writes a rotated secret to the file that cluster.secret_file names. Some files cannot be written,
-// such as a secret that Kubernetes mounts. Then SecretFile writes a copy into the state
-// directory, which a person has to copy to where the file comes from. The agent itself doesn't
-// need the copy, since the mesh keeps its keys in a file of its own.
+// such as a secret that Kubernetes mounts. SecretFile then writes a copy to the state directory, and the
+// operator has to copy that to the file's source. The agent itself does not need the copy, because the mesh
+// stores its keys in a separate file.
 //
 // It is safe for concurrent use.
 type SecretFile struct {
-	path string // of the configuration
+	path string // the value of cluster.secret_file
 	dir  string // the state directory
 	log  *slog.Logger
 
-	unsaved atomic.Pointer[problem.Problem] // as of the last completed write
+	unsaved atomic.Pointer[problem.Problem] // the problem that the last completed write left
 
-	writing mesh.WriteLock // guards what follows
+	writing mesh.WriteLock // guards the fields below
 	want    identity.Secret
-	err     error // why the file does not have the secret; nil: it does
-	copyErr error // the same for the copy, while err is set
+	err     error // why the file does not contain the secret; nil if it does
+	copyErr error // why the copy could not be written; valid only while err is set
 }
 
 // newSecretFile returns the SecretFile at path. dir is the state directory. newSecretFile reads and writes nothing.
@@ -39,8 +39,8 @@ func newSecretFile(path, dir string, log *slog.Logger) *SecretFile {
 	return &SecretFile{path: path, dir: dir, log: log}
 }
 
-// NewestSecret returns the secret in the file at path, or the newer one in the state directory dir. That is there
-// after a rotation, if the file cannot be written.
+// NewestSecret returns the secret in the file at path, or the copy in the state directory dir if that is newer.
+// A copy exists after a rotation if the file could not be written.
 func NewestSecret(path, dir string) (identity.Secret, error) {
 	secret, err := identity.ReadSecretFile(path)
 	if err != nil {
@@ -53,7 +53,7 @@ func NewestSecret(path, dir string) (identity.Secret, error) {
 	return secret, nil
 }
 
-// Keep writes a secret to the file. It is mesh.Config.OnSecret.
+// Keep writes a secret to the file. It is used as mesh.Config.OnSecret.
 func (s *SecretFile) Keep(secret identity.Secret) {
 	s.writing.Lock()
 	defer s.endWrite()
@@ -95,7 +95,7 @@ func (s *SecretFile) writeLocked() {
 	s.copyErr = identity.ReplaceSecretFile(s.copyPath(), s.want)
 }
 
-// markWritten notes that the file has the secret, and removes the copy.
+// markWritten records that the file contains the secret, and removes the copy.
 func (s *SecretFile) markWritten() {
 	s.err = nil
 	if s.copyPath() == s.path {
@@ -120,13 +120,13 @@ func (s *SecretFile) Problems(inUse identity.ClusterID) []problem.Problem {
 
 const secretFileKey = "cluster.secret_file"
 
-// endWrite shows the result of a write to Problems, and unlocks writing.
+// endWrite makes the result of a write visible to Problems, and unlocks s.writing.
 func (s *SecretFile) endWrite() {
 	s.unsaved.Store(new(problem.New(problem.SecretNotWritten, secretFileKey, s.problem())))
 	s.writing.Unlock()
 }
 
-// problem describes the problem for the status, "" if there is none. writing is held.
+// problem returns the text of the problem for the status, or "" if there is none. The caller holds s.writing.
 func (s *SecretFile) problem() string {
 	if s.err == nil {
 		return ""
@@ -140,8 +140,8 @@ func (s *SecretFile) problem() string {
 		s.want.KeyNumber, s.err, s.copyPath())
 }
 
-// otherClusterProblem reports that the file of the secret is of another cluster than the one in
-// use, "" if it is not.
+// otherClusterProblem returns the text of a problem if the file contains the secret of a different cluster than
+// inUse. Otherwise it returns "".
 func (s *SecretFile) otherClusterProblem(inUse identity.ClusterID) string {
 	secret, err := identity.ReadSecretFile(s.path)
 	if err != nil || secret.Cluster == inUse {

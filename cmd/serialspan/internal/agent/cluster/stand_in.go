@@ -20,24 +20,25 @@ import (
 const (
 	// setAsideFile is where identity.Load and GiveUpIdentity put the identity that a host no longer uses.
 	setAsideFile = "identity.from-another-machine"
-	// standInFile names the identity that may give way to that of setAsideFile.
+	// standInFile records the identity that was created to replace the one in setAsideFile.
 	standInFile = "stand-in.json"
-	// standInVersion is the version of standInFile. A file of another version counts as no record.
+	// standInVersion is the version of standInFile. A file with a different version is ignored.
 	standInVersion = 1
 )
 
 type savedStandIn struct {
 	Version int             `json:"version"`
-	NodeID  identity.NodeID `json:"node_id,omitzero"` // zero: none
+	NodeID  identity.NodeID `json:"node_id,omitzero"` // zero if no identity is a stand-in
 }
 
-// standIn knows whether this node has made its identity in place of one from another system. The state
-// directory is then a restored backup or a copy, and only a person knows which. It is safe for concurrent use.
+// standIn tracks whether this host created its identity to replace one that came from a different system. The
+// state directory is then either a restored backup or a clone, and only the operator knows which. It is safe for
+// concurrent use.
 type standIn struct {
 	file       *state.File[savedStandIn]
-	path       string             // of setAsideFile
-	former     *identity.Identity // the one in that file; nil: this node stands in for nobody
-	isRestored atomic.Bool        // the next agent runs as former
+	path       string             // the path of setAsideFile
+	former     *identity.Identity // the identity in that file; nil if this host is not a stand-in
+	isRestored atomic.Bool        // the agent will use the former identity after its restart
 }
 
 func openStandIn(store *mesh.Store, log *slog.Logger) *standIn {
@@ -51,21 +52,22 @@ func openStandIn(store *mesh.Store, log *slog.Logger) *standIn {
 		_ = s.file.Put(record) // the status reports a failure, and the write is tried again
 	}
 	if s.file.Get() == record {
-		content, _ := os.ReadFile(s.path) // a person may have deleted it
+		content, _ := os.ReadFile(s.path) // the operator may have deleted the file
 		s.former, _, _ = identity.ParseFile(content, "")
 	}
 	return s
 }
 
-// clearIfFormerIsOnline ends the record if the former identity runs on another host. Then this host is a copy, and from
-// its next start on an ordinary member.
+// clearIfFormerIsOnline clears the record if a peer is using the former identity. That proves that this host is
+// a clone, so it is an ordinary member from its next start.
 func (s *standIn) clearIfFormerIsOnline(peers []identity.NodeID) {
 	if s.former != nil && slices.Contains(peers, s.former.ID()) {
-		_ = s.file.Put(savedStandIn{Version: standInVersion}) // as in openStandIn
+		_ = s.file.Put(savedStandIn{Version: standInVersion}) // the status reports a failure, and the write is tried again
 	}
 }
 
-// canRestore reports whether the former identity can be taken back: its file is there, and nobody has removed it.
+// canRestore reports whether the former identity can be restored: its file exists, and nobody has removed it
+// from the cluster.
 func (s *standIn) canRestore(m *mesh.Mesh) bool {
 	if s.former == nil {
 		return false
@@ -74,7 +76,7 @@ func (s *standIn) canRestore(m *mesh.Mesh) bool {
 	return err == nil && !slices.ContainsFunc(m.Removals(), func(r mesh.Removal) bool { return r.ID == s.former.ID() })
 }
 
-// standInProblems reports that this node does not have the identity that its state directory came with.
+// standInProblems returns a problem if this host is not using the identity that came with its state directory.
 func (c *Cluster) standInProblems() []problem.Problem {
 	s, self := c.standIn, c.Mesh.Self()
 	p := problem.Problem{Code: problem.IdentityReplaced, Object: "identity", Cause: "the state directory came from another host, so this host created a new identity, " + self.String()}
@@ -85,7 +87,7 @@ func (c *Cluster) standInProblems() []problem.Problem {
 	case s.canRestore(c.Mesh):
 		p.Next = fmt.Sprintf("to become member %s again after restoring a backup: serialspan accept --board, and then serialspan nodes remove %s, or to remain a separate member: delete %s",
 			s.former.ID().Short(), self, s.path)
-		p.Actions = []problem.Action{control.AcceptBoardAction()} // no removal: a host cannot remove itself
+		p.Actions = []problem.Action{control.AcceptBoardAction()} // offer no removal, because a host cannot remove itself
 	case origin == identity.Replaced:
 		p.Next = "update any allow lists that contain the old NodeID"
 	default:
@@ -94,8 +96,8 @@ func (c *Cluster) standInProblems() []problem.Problem {
 	return []problem.Problem{p}
 }
 
-// SpareFormer replaces each advice to remove the member that this node stands in for, because a removed
-// identity can never be taken back. It changes all in place, and returns it.
+// SpareFormer replaces any advice to remove this host's former identity, because a removed identity can never be
+// restored. It modifies the slice all in place, and returns it.
 func (c *Cluster) SpareFormer(all []problem.Problem) []problem.Problem {
 	s := c.standIn
 	if !s.isRestored.Load() && !s.canRestore(c.Mesh) {
@@ -110,7 +112,8 @@ func (c *Cluster) SpareFormer(all []problem.Problem) []problem.Problem {
 	return all
 }
 
-// FormerIdentity returns the identity that this node can take back, or will have after a restart; zero if there is none.
+// FormerIdentity returns the identity that this host can restore, or has restored for its next start. It returns
+// zero if there is none.
 func (c *Cluster) FormerIdentity() identity.NodeID {
 	if s := c.standIn; s.isRestored.Load() || s.canRestore(c.Mesh) {
 		return s.former.ID()
@@ -129,7 +132,7 @@ func (c *Cluster) TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID
 	case !s.canRestore(c.Mesh):
 		return stoodIn, nil
 	}
-	c.AwaitStart(ctx) // the original may run, and not be heard yet
+	c.AwaitStart(ctx) // the original may be running, although this host has not heard from it yet
 	if err := ctx.Err(); err != nil {
 		return stoodIn, err
 	}
@@ -142,7 +145,7 @@ func (c *Cluster) TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID
 		return stoodIn, fmt.Errorf("accept board: %w; free up space or repair the disk", err)
 	}
 	s.isRestored.Store(true)
-	_ = os.Remove(s.path) // if it stays, it does no harm: standInFile does not name the next agent
+	_ = os.Remove(s.path) // a leftover file is harmless, because standInFile does not name the restored identity
 	c.Changes.Notify()
 	c.log.Info("identity taken back, the agent is that member after its restart", "node", former.String())
 	return c.Mesh.Self(), nil

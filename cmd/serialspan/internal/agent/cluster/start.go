@@ -12,29 +12,29 @@ import (
 )
 
 const (
-	// StartLimit is how long a start lasts at most.
+	// StartLimit is the maximum duration of the start; see Start.
 	StartLimit = 10 * time.Second
-	// searchTime covers three beacons on the local network, and the answers to them.
+	// searchTime is long enough for three beacons on the local network, and the responses to them.
 	searchTime = 2 * time.Second
-	// lateMemberWait is how long the agent waits for further members after it has compared its registry with the first one.
+	// lateMemberWait is how long the agent waits for further members after its first registry comparison.
 	lateMemberWait = 2 * time.Second
-	// startPollInterval is the time between two looks of Await.
+	// startPollInterval is the time between two checks in Await.
 	startPollInterval = 20 * time.Millisecond
 )
 
-// StartFacts are what an agent knows at one moment.
+// StartFacts is a snapshot of what the agent knows. Start uses it to decide whether the start is over.
 type StartFacts struct {
-	HasPorts    bool                       // its own devices are in the registry
-	HasCompared bool                       // it has compared its registry with a member's
-	LacksDevice bool                       // a device that it needed at its start is not found
-	Searches    bool                       // it looks for members on the local network or in a KubeSpan
-	Members     []mesh.Member              // with this node
-	Seeds       []mesh.JoinStatus          // of cluster.join
-	Owners      []identity.NodeID          // of the devices in the registry, and of those that it has opened
-	IsHeard     func(identity.NodeID) bool // the registry has the member as alive, with all its devices
+	HasPorts    bool                       // this host's devices are in the registry
+	HasCompared bool                       // the agent has compared its registry with a member's
+	LacksDevice bool                       // a device that the agent needed at its start has not been found
+	Searches    bool                       // the agent searches for members on the local network or in a KubeSpan
+	Members     []mesh.Member              // all known members, including this host
+	Seeds       []mesh.JoinStatus          // the state of each address in cluster.join
+	Owners      []identity.NodeID          // the owners of the devices that are in the registry or were opened here
+	IsHeard     func(identity.NodeID) bool // reports whether the registry has a member as alive, with all its devices
 }
 
-// awaitsDevices reports whether a member is alive whose devices have not arrived yet.
+// awaitsDevices reports whether the devices of a member that is alive have not arrived yet.
 func (f StartFacts) awaitsDevices() bool {
 	return slices.ContainsFunc(f.Members, func(m mesh.Member) bool {
 		hasArrived := f.HasCompared && (m.Ephemeral || f.IsHeard(m.ID)) // an ephemeral member sends no list
@@ -42,7 +42,7 @@ func (f StartFacts) awaitsDevices() bool {
 	})
 }
 
-// awaitsMembers reports whether a member or a seed has neither answered nor failed to.
+// awaitsMembers reports whether an expected member or a seed has neither responded nor failed yet.
 func (f StartFacts) awaitsMembers() bool {
 	states := map[identity.NodeID]mesh.State{} // the zero value is mesh.Known
 	for _, m := range f.Members {
@@ -55,35 +55,35 @@ func (f StartFacts) awaitsMembers() bool {
 		slices.ContainsFunc(f.Seeds, func(s mesh.JoinStatus) bool { return s.Err == nil && states[s.Node] == mesh.Known })
 }
 
-// Start knows whether an agent that has just started has heard enough to call something
-// missing. An agent stores no devices of other nodes, so at first its registry is empty.
+// Start decides whether a newly started agent knows enough to report a device or a host as missing. An agent
+// does not store the devices of other hosts, so its registry is empty at first.
 //
-// The start is over when the agent has listed its own ports, has the devices of each member that is
-// alive, and expects no further member. It expects the members in its state, the owners of devices
-// that it has heard of or has opened, and its seeds, until they answer or an attempt fails.
-// The state lacks members that the agent has never met itself. So a device that it needs and doesn't
-// find counts as a sign of a late member too.
+// The start is over when the agent has listed its own ports, has the devices of every member that is alive, and
+// expects no further member. It expects the members in its state directory, the owners of devices that it has
+// heard of or has opened, and its seeds, until they respond or an attempt fails. The state directory lacks
+// members that the agent has never met itself. So the agent also expects a late member while a device that it
+// needs is missing. The start ends as follows:
 //
-//	nobody is expected                          at once
-//	members may be found without an address     searchTime after the start
-//	some have answered, and others are off      lateTime after the first registry arrived
+//	no member is expected                       immediately
+//	members may be discovered on the network    searchTime after the start
+//	some have responded, and others are off     lateMemberWait after the first registry arrived
 //	in any case                                 StartLimit after the start
 //
-// A start that is over stays so. A Start is safe for concurrent use.
+// Once the start is over, it never begins again. A Start is safe for concurrent use.
 type Start struct {
 	facts func() StartFacts
 	began time.Time
 
-	mu       sync.Mutex // is held during look
+	mu       sync.Mutex // held while facts is called
 	isOver   bool
-	compared time.Time // when HasCompared was first seen; zero: not yet
+	compared time.Time // when HasCompared was first true; zero until then
 }
 
-// NewStart returns a Start that begins now. It calls look only until the start is over.
+// NewStart returns a Start that begins now. It calls facts only until the start is over.
 func NewStart(facts func() StartFacts) *Start { return &Start{facts: facts, began: time.Now()} }
 
-// IsOver reports whether the agent has heard enough. Call it before you look a name up: the name may
-// arrive between the two calls.
+// IsOver reports whether the start is over. Call it before looking up a name, not afterwards. Otherwise the name
+// could arrive between the two calls, and would be reported as missing.
 func (s *Start) IsOver() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +91,7 @@ func (s *Start) IsOver() bool {
 	return s.isOver
 }
 
-// isEnough reports whether the facts end the start. mu is held.
+// isEnough reports whether the facts are sufficient to end the start. The caller holds mu.
 func (s *Start) isEnough(f StartFacts) bool {
 	if f.HasCompared && s.compared.IsZero() {
 		s.compared = time.Now()

@@ -49,7 +49,7 @@ func isOwnPublic(endpoint netip.AddrPort, advertised []netip.AddrPort, own []net
 // RotateSecret implements control.Cluster.
 func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest) (uint32, error) {
 	removed := c.audit.askBeforeRotation(ctx)
-	if err := ctx.Err(); err != nil { // members that were not asked must not pass as correct
+	if err := ctx.Err(); err != nil { // the audit was cut short, so members that it did not ask must not count as correct
 		return 0, err
 	}
 	if !request.Force {
@@ -69,8 +69,8 @@ func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest
 	return number, nil
 }
 
-// checkRemovals fails if a member would give a new secret to a node that this one has removed. Without
-// administrators, each member has to sign the removal.
+// checkRemovals fails if a member would give a new secret to a host that this host has removed. In a cluster
+// without admins, every member has to sign the removal itself.
 func (c *Cluster) checkRemovals() error {
 	if len(c.settings.Admins()) > 0 {
 		return c.audit.check()
@@ -92,8 +92,8 @@ func (c *Cluster) checkRemovals() error {
 		"rotate cluster secret: a removed host could obtain the new secret, because %s", strings.Join(causes, ", and "))
 }
 
-// membersYetToRemove names the members that have not signed the removal of a node, "" if there are none. It
-// omits dormant members, which a host other than a hub has forgotten.
+// membersYetToRemove returns the names of the members that have not signed the removal of a host, or "" if there
+// are none. It omits dormant members, because only hubs still list them.
 func (c *Cluster) membersYetToRemove(node identity.NodeID) string {
 	signed := map[identity.NodeID]bool{}
 	for _, r := range c.Mesh.Removals() {
@@ -131,7 +131,7 @@ func (c *Cluster) Key() *client.Key {
 // RemoveNode implements control.Cluster.
 func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, error) {
 	if _, err := identity.ParseNodeID(node); err != nil {
-		c.AwaitStart(ctx) // a second member of that name may not be heard yet
+		c.AwaitStart(ctx) // a second member with that name may not have been heard from yet
 	}
 	if err := ctx.Err(); err != nil {
 		return client.Removal{}, err
@@ -169,7 +169,8 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 	return r, nil
 }
 
-// remainingRemovalHosts names the hosts on which a person still has to remove a node, "" if there are none.
+// remainingRemovalHosts returns the names of the hosts on which the operator still has to remove node, or "" if
+// there are none.
 func (c *Cluster) remainingRemovalHosts(node identity.NodeID) string {
 	admins := c.settings.Admins()
 	if slices.ContainsFunc(c.Mesh.Removals(), func(r mesh.Removal) bool { return r.ID == node && slices.Contains(admins, r.By) }) {
@@ -181,7 +182,7 @@ func (c *Cluster) remainingRemovalHosts(node identity.NodeID) string {
 	return c.membersYetToRemove(node)
 }
 
-// configMentions lists the places at which the configuration names a removed node.
+// configMentions returns a problem for each place where the configuration refers to a removed host.
 func configMentions(config configs.Config, id identity.NodeID) (all []problem.Problem) {
 	report := func(key string) {
 		all = append(all, problem.Newf(problem.ConfigRemovedNode, config.Place(key), "refers to the removed host %s; delete this entry", id.Short()))
@@ -207,7 +208,7 @@ func configMentions(config configs.Config, id identity.NodeID) (all []problem.Pr
 	return all
 }
 
-// RemovedNodes lists the removed nodes, each once.
+// RemovedNodes lists the removed hosts, without duplicates.
 func (c *Cluster) RemovedNodes() (all []client.Node) {
 	seen := make(map[identity.NodeID]bool)
 	for _, r := range c.Mesh.Removals() {
@@ -226,11 +227,12 @@ func nameOr(name string, id identity.NodeID) string {
 	return name
 }
 
-// maxShown is how many unfinished removals a status or an error names. Any member can make some.
+// maxShown is the maximum number of unfinished removals in a status or an error. The limit is needed because any
+// member can create removals.
 const maxShown = 3
 
-// outdatedNotes describes the hosts that this one refuses because of their old secret. The operator may have no
-// other way to see them.
+// outdatedNotes describes the hosts that this host refuses because their secret is outdated. The operator may
+// have no other way to see them.
 func (c *Cluster) outdatedNotes() (notes []problem.Problem) {
 	for _, h := range c.Mesh.OutdatedHosts() {
 		next := `if it is yours, give it the secret that "serialspan secret show" prints here and restart its agent`
@@ -252,7 +254,8 @@ func (c *Cluster) TrustProblems() []problem.Problem {
 	for _, n := range c.RemovedNodes() {
 		all = append(all, configMentions(config, n.ID)...)
 	}
-	// An ignored removal matters while its node is a member here. A host that joins later has never met that node.
+	// An ignored removal matters only while the removed host is in this host's member list. A host that joined
+	// later has never met the removed host.
 	var ignored []identity.NodeID
 	for _, r := range c.Mesh.Removals() {
 		_, isMember := (*c.names.Load())[r.ID]

@@ -5,7 +5,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// forgottenProblems reports that this node has been cut off for so long that it lists no other member.
+// forgottenProblems returns a problem if this host has been isolated for so long that it lists no other member.
 func (mon *Monitor) forgottenProblems() []problem.Problem {
 	for _, m := range mon.mesh.Forgotten() {
 		if m.State != mesh.Dead || mon.cluster.IsStarting() || len(mon.mesh.Members()) > 1 {

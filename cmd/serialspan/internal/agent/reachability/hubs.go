@@ -12,7 +12,8 @@ import (
 // manySites is how many members must have this host as their home relay before status recommends mesh.hub.
 const manySites = 8
 
-// hubNotes returns advice for a host that neither is a hub nor follows one, if either would save traffic.
+// hubNotes recommends becoming a hub or following one, if that would save traffic. It returns nothing if this
+// host already is a hub or follows one.
 func hubNotes(members []mesh.Member) []problem.Problem {
 	if slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Followed || (m.Self && m.Hub) }) {
 		return nil
@@ -42,7 +43,8 @@ func hubNotes(members []mesh.Member) []problem.Problem {
 	return nil
 }
 
-// lostHub returns this host's first hub if all of its hubs are lost, and otherwise zero.
+// lostHub returns this host's first hub if all of its hubs are unreachable, according to lost. Otherwise it
+// returns zero.
 func lostHub(members []mesh.Member, lost map[identity.NodeID]bool) (first identity.NodeID) {
 	for _, m := range slices.Backward(members) {
 		switch {

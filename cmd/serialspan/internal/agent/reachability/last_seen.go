@@ -8,15 +8,15 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// lastSeen remembers when each member was last known to be online. mesh.Member.Heard cannot tell that for long,
-// because the tunnel forgets a peer after five idle minutes. The agent's list of problems causes an update every ten
-// seconds. The zero value has seen nobody. It is safe for concurrent use.
+// lastSeen remembers when each member was last known to be online. mesh.Member.Heard is not enough, because the
+// tunnel forgets a peer after five idle minutes. It is updated with the agent's list of problems, every ten
+// seconds. The zero value is ready to use. It is safe for concurrent use.
 type lastSeen struct {
 	mu sync.Mutex
 	at map[identity.NodeID]time.Time
 }
 
-// update takes all members, and forgets the others.
+// update records which members are online. It forgets hosts that are not in members.
 func (l *lastSeen) update(members []mesh.Member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -36,8 +36,9 @@ func (l *lastSeen) update(members []mesh.Member) {
 	l.at = at
 }
 
-// heard returns m.Heard. If the mesh has none for an offline member, it returns the time since that member was last
-// online. The result is negative if the member has not been online since this agent started.
+// heard returns the time since a member was last heard from, which is normally m.Heard. If the mesh has
+// forgotten that time for an offline member, heard returns the time since the member was last online. The result
+// is negative if the member has not been online since this agent started.
 func (l *lastSeen) heard(m mesh.Member) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

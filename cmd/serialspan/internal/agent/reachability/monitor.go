@@ -1,16 +1,16 @@
-// Package reachability knows which members answer, and why the others don't.
+// Package reachability finds out which members respond, and why the others do not.
 //
-//	silence.go             members that do not answer now; silence_problems.go has their problems
+//	silence.go             members that are not responding now; silence_problems.go describes them for the status
 //	last_seen.go           how long a member has been offline
-//	witness.go             asks other members whether they hear a silent one
+//	witness.go             asks other members whether they can reach a silent member
 //	seeds.go               why a join fails; seed_book.go knows the member at each join address
 //	hubs.go                when to recommend a hub
-//	forgotten.go           this node has been cut off for so long that it lists nobody
+//	forgotten.go           the problem of a host that has been isolated until it lists no other member
 //	narrow.go              paths that drop large datagrams
 //	outdated.go            members that are too old to share devices
-//	monitor.go             all of them together, and the other problems of members
+//	monitor.go             combines these parts, and reports the remaining problems of members
 //
-// Monitor.Run owns the goroutines, apart from late questions to witnesses, which Silence.Wait joins.
+// Monitor.Run owns all goroutines, except for outstanding requests to witnesses. Silence.Wait waits for those.
 package reachability
 
 import (
@@ -36,7 +36,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// A metered owner is asked about idle waits checkBurst times in a row, and then once in checkEvery.
+// checkBurst and checkEvery limit the requests that MayCheck allows to a metered owner: checkBurst in a row, and
+// then one per checkEvery.
 const checkBurst, checkEvery = 20, time.Hour
 
 // Monitor implements control.Reachability. It is safe for concurrent use.
@@ -49,7 +50,7 @@ type Monitor struct {
 	settings *settings.Settings
 	cluster  *cluster.Cluster
 	mesh     *mesh.Mesh
-	checks   metered.Allowance // of idle waits
+	checks   metered.Allowance // the rate limit of MayCheck, for each owner
 }
 
 // New returns a Monitor. At first it counts no member as silent.
@@ -62,10 +63,10 @@ func New(s *settings.Settings, c *cluster.Cluster, log *slog.Logger) *Monitor {
 	return mon
 }
 
-// Files returns the state files of this part.
+// Files returns the state files of this package.
 func (mon *Monitor) Files() []state.AnyFile { return []state.AnyFile{mon.Seeds.file} }
 
-// Run serves WitnessProtocol, measures suspect paths and asks members of other versions, until ctx is done.
+// Run serves WitnessProtocol, measures suspect paths and detects outdated members, until ctx is done.
 func (mon *Monitor) Run(ctx context.Context) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
@@ -90,7 +91,8 @@ func (mon *Monitor) Nodes() []client.Node {
 		}
 		all = append(all, n)
 	}
-	// A member comes before a removed node of its name: "nodes remove" of 0.3.0 asks about the first of them.
+	// A member is listed before a removed host with the same name, because "nodes remove" in 0.3.0 uses the
+	// first match.
 	all = append(all, mon.cluster.RemovedNodes()...)
 	slices.SortStableFunc(all, func(x, y client.Node) int { return strings.Compare(x.Name, y.Name) })
 	return all
@@ -99,24 +101,26 @@ func (mon *Monitor) Nodes() []client.Node {
 // PathSizes implements control.Reachability.
 func (mon *Monitor) PathSizes(ctx context.Context) []client.PathSize { return mon.Narrow.sizes(ctx) }
 
-// CheckNarrow measures the narrow paths again. Pass it to Silence.Ask or Silence.Follow, which run it while they
-// ping.
+// CheckNarrow measures the narrow paths again. Pass it to Silence.Ask or Silence.Follow, which run it in
+// parallel with their probes.
 func (mon *Monitor) CheckNarrow(ctx context.Context) { mon.Narrow.Check(ctx, mon.Silence.IsSpared) }
 
-// MayCheck reports whether an owner may be asked about an idle wait now.
+// MayCheck reports whether this host may now ask an owner about a device for which an idle program is waiting.
+// Such requests are rate-limited if the link is metered.
 func (mon *Monitor) MayCheck(owner identity.NodeID) bool {
 	return !mon.cluster.IsMetered(owner) || mon.checks.Take(owner)
 }
 
-// IsNarrow reports whether the path to the owner of an idle wait drops large datagrams.
+// IsNarrow reports whether the path to an owner drops large datagrams. On a metered link it only returns the
+// last known result.
 func (mon *Monitor) IsNarrow(ctx context.Context, owner identity.NodeID) bool {
-	if mon.cluster.IsMetered(owner) { // each measurement sends large ones
+	if mon.cluster.IsMetered(owner) { // a measurement sends large datagrams, which cost money
 		return mon.Narrow.Cause(owner) != ""
 	}
 	return mon.Narrow.IsNarrow(ctx, owner)
 }
 
-// NetworkProblems returns the problems with joining, with old members, and with metered and narrow lines.
+// NetworkProblems returns the problems with joining, old members, metered links and narrow paths.
 func (mon *Monitor) NetworkProblems(s mesh.Status) []problem.Problem {
 	return slices.Concat(
 		mon.contactProblems(s),
@@ -129,7 +133,7 @@ func (mon *Monitor) NetworkProblems(s mesh.Status) []problem.Problem {
 	)
 }
 
-// contactProblems says why this node does not find other members.
+// contactProblems returns the reasons why this host cannot find other members.
 func (mon *Monitor) contactProblems(s mesh.Status) []problem.Problem {
 	peers := mon.cluster.Peers()
 	all := JoinProblems(mon.Seeds.Update(), mon.mesh.Members(), peers)
@@ -142,8 +146,9 @@ func (mon *Monitor) contactProblems(s mesh.Status) []problem.Problem {
 	return all
 }
 
-// Unmet returns the subjects whose problems explain why this node knows no devices of others: Joining and,
-// while it is alone, the members that it has not heard since its start.
+// Unmet returns the subjects whose problems can explain why this host knows no devices of other hosts. The
+// result always contains Joining. While this host is alone, it also contains the members that it has not heard
+// from since its start.
 func (mon *Monitor) Unmet() []problem.Subject {
 	all := []problem.Subject{Joining}
 	if len(mon.cluster.Peers()) > 0 {
@@ -157,7 +162,7 @@ func (mon *Monitor) Unmet() []problem.Subject {
 	return all
 }
 
-// meteredProblems names the members that do not spare this node's metered line.
+// meteredProblems lists the members that are too old to reduce their traffic on this host's metered link.
 func (mon *Monitor) meteredProblems() []problem.Problem {
 	if !mon.settings.AtStart().Mesh.Metered {
 		return nil
@@ -179,7 +184,7 @@ func (mon *Monitor) meteredProblems() []problem.Problem {
 	return []problem.Problem{problem.Newf(problem.VersionMetered, "mesh.metered", "an older version is running on %s, and does not reduce its traffic on metered links; update SerialSpan there", strings.Join(old, ", "))}
 }
 
-// MemberProblems returns the problems with the names and versions of nodes.
+// MemberProblems returns the problems with the names and versions of hosts.
 func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
 	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {
 		all = append(all, problem.Newf(problem.AgentStrangeJoins, "join messages from "+source.Source.String(), "%d could not be decrypted; a host there may have a different secret (compare `serialspan secret id`)", source.Junk))
@@ -189,7 +194,7 @@ func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
 		if m.State != mesh.Alive || mon.Silence.Of(m.ID) > 0 {
 			continue
 		}
-		// Replicas of one job may share a name, since they have no devices to tell apart.
+		// Replicas of one job may share a name, because they publish no devices that could be confused.
 		if other, taken := names[m.Name]; taken && !(m.Ephemeral && other.Ephemeral) {
 			all = append(all, problem.Newf(problem.NodeNameTwice, fmt.Sprintf("host name %q", m.Name), "both %s and %s use this name; set node.name on one of them, in its serialspan.yaml", other.ID.Short(), m.ID.Short()))
 		}
@@ -201,10 +206,10 @@ func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
 	return all
 }
 
-// maxTroubles is how many members with registry troubles the status names.
+// maxTroubles is the maximum number of members for which the status reports a registry problem.
 const maxTroubles = 3
 
-// RegistryProblems lists the members whose devices this node may not know.
+// RegistryProblems lists the members whose devices this host may not know.
 func (mon *Monitor) RegistryProblems() []problem.Problem {
 	troubles := mon.cluster.Sync.Troubles()
 	var all []problem.Problem

@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	// narrowPoll is how often the members are searched for suspect paths.
+	// narrowPoll is how often Run checks the members for suspect paths.
 	narrowPoll = 10 * time.Second
-	// maxMeasurementPause is the longest pause between two measurements of a suspect path. Each sends
-	// some dozen datagrams of full size, and the line may be metered.
+	// maxMeasurementPause is the longest pause between two measurements of a suspect path. Each measurement
+	// sends a few dozen full-size datagrams, and the link may be metered.
 	maxMeasurementPause = 5 * time.Minute
-	// measurementTimeout bounds one measurement.
+	// measurementTimeout is the timeout of one measurement.
 	measurementTimeout = 10 * time.Second
 )
 
-// NarrowMesh is what NarrowPaths needs of mesh.Mesh.
+// NarrowMesh is the part of mesh.Mesh that NarrowPaths uses.
 type NarrowMesh interface {
 	Members() []mesh.Member
 	TryPathSize(ctx context.Context, id identity.NodeID) (mesh.PathSize, error)
@@ -35,40 +35,40 @@ type NarrowMesh interface {
 // NarrowConfig has the arguments of NewNarrowPaths. All are required.
 type NarrowConfig struct {
 	Mesh         NarrowMesh                   // measures the paths
-	ShortTimeout time.Duration                // bounds IsNarrow and Check
-	NameOf       func(identity.NodeID) string // a member's name for people
-	OnChange     func()                       // is called after each measurement of Run
+	ShortTimeout time.Duration                // the timeout of IsNarrow and Check
+	NameOf       func(identity.NodeID) string // returns a member's display name
+	OnChange     func()                       // called after each measurement that Run makes
 }
 
-// NarrowPaths finds the paths that carry small datagrams and drop large ones. Probes are small, so
-// such a path looks fine, and no stream works on it. With an MTU of 1280 or more this happens only
-// to members that are too old to join halves of datagrams. A path is only measured while something
-// fails on it, or when a person asks.
+// NarrowPaths finds narrow paths, which carry small datagrams but drop large ones. Such a path looks fine,
+// because probes are small, but no stream works on it. With an MTU of 1280 or more, this affects only members
+// that are too old to reassemble fragmented datagrams. A path is measured only while something fails on it, or
+// when the user asks.
 //
 // It is safe for concurrent use. Each method joins its goroutines before it returns.
 type NarrowPaths struct {
 	config NarrowConfig
-	wake   chan struct{} // signals that a program waits for a measurement
+	wake   chan struct{} // signals that a program is waiting for a measurement
 
 	mu    sync.Mutex
 	paths map[identity.NodeID]*suspectPath
 }
 
-// NewNarrowPaths returns NarrowPaths of which none is suspect.
+// NewNarrowPaths returns a NarrowPaths without any suspect paths.
 func NewNarrowPaths(config NarrowConfig) *NarrowPaths {
 	return &NarrowPaths{config: config, wake: make(chan struct{}, 1), paths: map[identity.NodeID]*suspectPath{}}
 }
 
-// suspectPath is the path to a member with which something fails.
+// suspectPath is the state of a path on which communication has failed.
 type suspectPath struct {
-	first, last time.Time // when something failed
-	due         time.Time // of the next measurement
-	path        string    // as in mesh.Member, when it was measured
-	cause       string    // "cause; what to do"; empty: it is not known to be narrow
+	first, last time.Time // the times of the first and the latest failure
+	due         time.Time // the time of the next measurement
+	path        string    // the value of mesh.Member.Path at the last measurement
+	cause       string    // the problem, as "cause; what to do"; empty unless the path is known to be narrow
 }
 
-// Suspect notes that a member does not answer on a stream. since is when that began; zero: not
-// known.
+// Suspect records that a member is not responding on a stream. since is when the failure began, or zero if that
+// is unknown.
 func (n *NarrowPaths) Suspect(id identity.NodeID, since time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -87,7 +87,7 @@ func (n *NarrowPaths) Suspect(id identity.NodeID, since time.Time) {
 	}
 }
 
-// Cause returns the text about the narrow path to a member, "" if it has none.
+// Cause returns the description of the narrow path to a member, or "" if the path is not known to be narrow.
 func (n *NarrowPaths) Cause(id identity.NodeID) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -97,7 +97,7 @@ func (n *NarrowPaths) Cause(id identity.NodeID) string {
 	return ""
 }
 
-// causes returns the texts about all narrow paths.
+// causes returns the descriptions of all narrow paths.
 func (n *NarrowPaths) causes() map[identity.NodeID]string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -110,8 +110,8 @@ func (n *NarrowPaths) causes() map[identity.NodeID]string {
 	return all
 }
 
-// due returns the members whose paths are to be measured now. paths are the present ones, by
-// member. It forgets suspects with which nothing fails any more.
+// due returns the members whose paths should be measured now. paths holds each member's current path. due also
+// forgets suspect paths on which nothing fails any more.
 func (n *NarrowPaths) due(paths map[identity.NodeID]string) (ids []identity.NodeID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -132,8 +132,8 @@ func (n *NarrowPaths) due(paths map[identity.NodeID]string) (ids []identity.Node
 	return ids
 }
 
-// recordMeasurement notes the result of a measurement. The longer a path is suspect, the longer is the
-// pause until the next one.
+// recordMeasurement records the result of a measurement. The longer a path has been suspect, the longer the
+// pause before the next measurement.
 func (n *NarrowPaths) recordMeasurement(id identity.NodeID, path, cause string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -153,8 +153,8 @@ func (n *NarrowPaths) recordMeasurement(id identity.NodeID, path, cause string) 
 	p.due = time.Now().Add(pause)
 }
 
-// Run measures suspect paths until ctx is done. A member that has a path and is not alive
-// is suspect too: it has joined, but its first stream fails.
+// Run measures suspect paths until ctx is done. A path is also suspect if its member is not alive, because the
+// member may have joined and then failed to open its first stream.
 func (n *NarrowPaths) Run(ctx context.Context) {
 	poll := time.Tick(narrowPoll)
 	for {
@@ -185,7 +185,7 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 	}
 }
 
-// measurePath returns the text about the path to a member, "" unless the path is narrow.
+// measurePath measures the path to a member. It returns a description if the path is narrow, and "" otherwise.
 func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) string {
 	trial, cancel := context.WithTimeout(ctx, measurementTimeout)
 	defer cancel()
@@ -214,7 +214,8 @@ func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) strin
 // isWide reports whether the largest datagrams of a stream get through.
 func isWide(s mesh.PathSize) bool { return s.There >= s.Data && (s.Back == 0 || s.Back >= s.Data) }
 
-// IsNarrow is a short measurement, which does not search for the largest size.
+// IsNarrow reports whether the path to a member drops large datagrams. It makes only a short measurement, which
+// does not search for the largest size that gets through.
 func (n *NarrowPaths) IsNarrow(ctx context.Context, id identity.NodeID) bool {
 	ctx, cancel := context.WithTimeout(ctx, n.config.ShortTimeout)
 	defer cancel()
@@ -222,8 +223,8 @@ func (n *NarrowPaths) IsNarrow(ctx context.Context, id identity.NodeID) bool {
 	return err == nil && size.There > 0 && !isWide(size)
 }
 
-// Check forgets the narrow paths that are wide now, or gone. It leaves out the members that isSpared
-// names, and takes ShortTimeout at most.
+// Check measures the narrow paths again, and forgets those that are no longer narrow or no longer exist. It
+// skips the members for which isSkipped returns true. It takes at most ShortTimeout.
 func (n *NarrowPaths) Check(ctx context.Context, isSkipped func(identity.NodeID) bool) {
 	var measuring sync.WaitGroup
 	defer measuring.Wait()
@@ -247,8 +248,8 @@ func (n *NarrowPaths) Problems() []problem.Problem {
 	return all
 }
 
-// maxParallelMeasurements is how many paths are tried at the same time. Each try sends some datagrams of
-// full size at once.
+// maxParallelMeasurements is how many paths are measured concurrently. Each measurement sends a burst of
+// full-size datagrams.
 const maxParallelMeasurements = 8
 
 // sizes measures the paths to all members, suspect or not.
@@ -270,7 +271,7 @@ func (n *NarrowPaths) sizes(ctx context.Context) []client.PathSize {
 			}
 			s, err := n.config.Mesh.TryPathSize(ctx, m.ID)
 			if err != nil {
-				return // it has no path any more
+				return // the member no longer has a path
 			}
 			mu.Lock()
 			defer mu.Unlock()

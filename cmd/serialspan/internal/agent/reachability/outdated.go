@@ -14,9 +14,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// OutdatedMembers knows the members that run the release before 0.1.0. Such a member joins the cluster,
-// but its registry messages have another format, so no device crosses. Its version is a commit's
-// hash or "dev", which says nothing about its age. So the agent asks it.
+// OutdatedMembers tracks the members that run the release before 0.1.0. Such a member can join the cluster, but
+// its registry messages have a different format, so no devices are shared with it. Its version is a commit hash
+// or "dev", which does not reveal its age. The agent therefore tests it with a request.
 //
 // It is safe for concurrent use.
 type OutdatedMembers struct {
@@ -24,30 +24,30 @@ type OutdatedMembers struct {
 	wake    chan struct{} // capacity 1: the members have changed
 
 	mu     sync.Mutex
-	epochs map[identity.NodeID]uint64 // of the outdated processes
+	epochs map[identity.NodeID]uint64 // the epoch of each member's outdated process
 }
 
 func newOutdatedMembers(c *cluster.Cluster) *OutdatedMembers {
 	return &OutdatedMembers{cluster: c, wake: make(chan struct{}, 1), epochs: map[identity.NodeID]uint64{}}
 }
 
-// ask sends a request that each release from 0.1.0 on understands: it asks for a report on a device that cannot
-// exist, so that the answer is short. An outdated member causes mesh.ErrUnknownProtocol.
+// ask sends a request that every release since 0.1.0 understands. It requests a report on a device that cannot
+// exist, so that the response is short. For an outdated member the error is mesh.ErrUnknownProtocol.
 func (o *OutdatedMembers) ask(ctx context.Context, member identity.NodeID) error {
 	ctx, cancel := o.cluster.WithTimeoutFor(ctx, member, cluster.RequestTimeout)
 	defer cancel()
 	return o.cluster.Ask(ctx, member, cluster.ReportProtocol, map[string]string{"device": "@"}, new([]client.DeviceReport))
 }
 
-// outdatedRetryPause is the pause before members that did not answer are asked again.
+// outdatedRetryPause is the pause before members that did not respond are asked again.
 const outdatedRetryPause = 5 * time.Second
 
-// MembersChanged makes Run look at the members. It does not block.
+// MembersChanged makes Run check the members again. It does not block.
 func (o *OutdatedMembers) MembersChanged() {
 	chans.Signal(o.wake)
 }
 
-// Has reports whether the present process of a member is outdated.
+// Has reports whether a member's current process is outdated.
 func (o *OutdatedMembers) Has(m mesh.Member) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -61,10 +61,10 @@ func (o *OutdatedMembers) add(m mesh.Member) {
 	o.epochs[m.ID] = m.Epoch
 }
 
-// build tells programs apart: members with equal ones run the same program.
+// build identifies a build of SerialSpan. Members with equal builds run the same program.
 type build struct {
 	version string
-	node    identity.NodeID // with epoch, only for programs without a version of their own
+	node    identity.NodeID // node and epoch are set only for "dev" builds, whose version does not identify them
 	epoch   uint64
 }
 
@@ -75,8 +75,8 @@ func buildOf(m mesh.Member) build {
 	return build{version: m.Version}
 }
 
-// Run asks one member of each other version whether it is outdated, and all members of
-// an outdated version. It runs until ctx is done.
+// Run detects outdated members until ctx is done. It asks one member for each version that differs from this
+// host's. If that version is outdated, it asks all members that run it.
 func (o *OutdatedMembers) Run(ctx context.Context) {
 	current := map[build]bool{{version: o.cluster.Version}: true}
 	var again <-chan time.Time

@@ -13,20 +13,20 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Seed is an address in cluster.join, and what this node knows about it.
+// Seed is an address in cluster.join, and what this host knows about it.
 type Seed struct {
 	mesh.JoinStatus
-	Addrs     []netip.AddrPort // as last resolved; none for a URL
-	Member    identity.NodeID  // the member last known at the address; zero: none
+	Addrs     []netip.AddrPort // the addresses from the last lookup; empty for a URL
+	Member    identity.NodeID  // the member last known at the address; zero if there is none
 	IsRemoved bool             // Member was removed from the cluster
-	IsLocal   bool             // it is in one of this host's subnets, or is this host's public address
+	IsLocal   bool             // the address is in one of this host's subnets, or is this host's public address
 }
 
 // seedMembers maps a join address to the member last known there.
 type seedMembers map[string]identity.NodeID
 
-// SeedBook remembers across restarts which member each join address belongs to. The member list can't
-// tell: it has neither DNS names nor removed members. It is safe for concurrent use.
+// SeedBook remembers across restarts which member each join address belongs to. The member list is not enough,
+// because it contains neither DNS names nor removed members. It is safe for concurrent use.
 type SeedBook struct {
 	mesh *mesh.Mesh
 	file *state.File[seedMembers]
@@ -48,7 +48,7 @@ func (b *SeedBook) Update() (seeds []Seed) {
 		s := Seed{JoinStatus: j, Addrs: b.mesh.JoinEndpoints(j.Address)}
 		s.Member = cmp.Or(memberAt(s, joins, members), stored[j.Address])
 		s.IsRemoved = slices.ContainsFunc(removals, func(r mesh.Removal) bool { return r.ID == s.Member && r.Honoured })
-		if j.Err != nil { // a healthy agent need not list its interfaces
+		if j.Err != nil { // list the network interfaces only if the seed has failed
 			s.IsLocal = isLocal(s, members, hostnet.Addresses())
 		}
 		if !s.Member.IsZero() {
@@ -60,7 +60,7 @@ func (b *SeedBook) Update() (seeds []Seed) {
 	return seeds
 }
 
-// isLocal reports whether a seed is at this host's site. Only subnets in which this node has an endpoint
+// isLocal reports whether a seed is at this host's site. Only subnets in which this host has an endpoint
 // count, since the subnet of a container bridge may also be in use at another site.
 func isLocal(s Seed, members []mesh.Member, subnets []netip.Prefix) bool {
 	if host, _ := splitAddress(s.Address); hostnet.IsMDNSName(host) && len(s.Addrs) == 0 {

@@ -19,14 +19,14 @@ import (
 const (
 	openUDP    = "; check that the agent there is running, and that firewalls along the path let UDP through"
 	orEditJoin = ", or correct cluster.join"
-	// noWebSocket follows openUDP.
+	// noWebSocket is appended to openUDP.
 	noWebSocket = ". UDP may be blocked here, and no member is known to offer a WebSocket: if only HTTPS gets out, set mesh.websocket on a member and add its URL to cluster.join"
 )
 
-// Joining is the subject of a node that has met no member, while its join addresses fail.
+// Joining is the subject of the problems of a host that has met no member because its join addresses fail.
 const Joining problem.Subject = "joining"
 
-// JoinProblems returns the problems of join addresses and of WebSockets. alive are the other members
+// JoinProblems returns the problems with join addresses and WebSockets. The slice alive lists the other members
 // that are alive.
 func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) (all []problem.Problem) {
 	for _, s := range seeds {
@@ -40,7 +40,7 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 		}
 	}
 	for _, m := range members {
-		// If this node reaches others, a member that is not alive is most likely switched off.
+		// If this host reaches others, a member that is not alive is most likely switched off.
 		isProbablyOff := len(alive) > 0 && !slices.Contains(alive, m.ID)
 		if m.WebSocketErr == nil || isProbablyOff {
 			continue
@@ -53,7 +53,8 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 			all = append(all, p)
 		}
 	}
-	// Of problems with one subject the first is shown, and an answer says more than silence.
+	// Only the first problem of each subject is shown. Put errors first, because they say more than a missing
+	// response.
 	order := []problem.Code{problem.JoinFailed, problem.JoinWebSocket, problem.JoinNoAnswer}
 	slices.SortStableFunc(all, func(a, b problem.Problem) int {
 		return cmp.Compare(slices.Index(order, a.Code), slices.Index(order, b.Code))
@@ -64,7 +65,8 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 	return all
 }
 
-// joinSubject returns what is broken if an address of a member fails. id is zero if the member is unknown.
+// joinSubject returns the subject of the problem for a failing address of the member id. id is zero if the
+// member is unknown.
 func joinSubject(id identity.NodeID, hasResponded bool, alive []identity.NodeID) problem.Subject {
 	switch {
 	case len(alive) == 0 && !hasResponded:
@@ -75,7 +77,8 @@ func joinSubject(id identity.NodeID, hasResponded bool, alive []identity.NodeID)
 	return ""
 }
 
-// seedProblems decides whether a failing seed is merely outdated, shows that a member is down, or is a fault.
+// seedProblems returns the problems of a failing seed. It distinguishes an outdated address, a member that is
+// down, and a real fault.
 func seedProblems(s Seed, seeds []Seed, members []mesh.Member, alive []identity.NodeID) []problem.Problem {
 	object := "join address " + s.Address
 	outdated := func(code problem.Code, cause string) []problem.Problem {
@@ -91,7 +94,7 @@ func seedProblems(s Seed, seeds []Seed, members []mesh.Member, alive []identity.
 	case s.IsRemoved && s.isSilent():
 		return outdated(problem.JoinNoAnswer, removed)
 	case isUnreached && isDown:
-		// Silence.Problems reports the member itself when it sees this symptom.
+		// Silence.Problems turns this symptom into a problem about the member itself.
 		offline := problem.New(problem.NodeOffline, object, "it is not responding; check that its host is on"+orEditJoin).About(problem.OfNode(s.Member))
 		if s.isSilent() {
 			return []problem.Problem{offline}
@@ -103,28 +106,28 @@ func seedProblems(s Seed, seeds []Seed, members []mesh.Member, alive []identity.
 	return seedFault(s, seeds, members, alive)
 }
 
-// isSilent reports whether the seed fails as it would if its host were off. Such a host does not answer
-// for its mDNS name either.
+// isSilent reports whether the seed's error is the one that a switched-off host would cause. That includes a
+// failed mDNS lookup, because such a host does not respond to mDNS queries either.
 func (s Seed) isSilent() bool {
 	host, _ := splitAddress(s.Address)
 	_, isLookup := errors.AsType[*net.DNSError](s.Err)
 	return errors.Is(s.Err, mesh.ErrNoAnswer) || (isLookup && hostnet.IsMDNSName(host))
 }
 
-// seedFault returns the problem that a seed's error stands for, if any.
+// seedFault converts a seed's error to a problem. It may return none.
 func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.NodeID) []problem.Problem {
 	id, text := s.Member, naming.Printable(s.Err.Error())
 	_, isLookup := errors.AsType[*net.DNSError](s.Err)
 	p := problem.Parse(problem.JoinFailed, text).OrNext("check cluster.join, and run `serialspan status` on that host").About(joinSubject(id, !s.Node.IsZero(), alive))
 	switch isURL := mesh.IsURL(s.Address); {
-	case errors.Is(s.Err, mesh.ErrNoAnswer) && !s.Node.IsZero(): // so the secret is right, and nothing blocks the way
+	case errors.Is(s.Err, mesh.ErrNoAnswer) && !s.Node.IsZero(): // the seed has responded before, so the secret is right and no firewall blocks it
 		p = problem.New(problem.NodeOffline, "join address "+s.Address, "it has stopped responding; check that its host is on"+orEditJoin).About(p.Subject)
 	case isURL && slices.Contains(alive, id):
 		p.Code = problem.NoteWebSocket
 		p.Subject = ""
 		p.Cause += ", but UDP reaches that member"
 		if errors.Is(s.Err, mesh.ErrNoAnswer) {
-			return nil // the WebSocket was not tried to its end
+			return nil // the WebSocket attempt did not run to completion
 		}
 	case isURL && !mesh.IsRefusal(s.Err):
 		p.Code = problem.JoinWebSocket
@@ -148,13 +151,13 @@ func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.Nod
 	return []problem.Problem{p}
 }
 
-// asSecondaryPath returns the problem of a way to a member that has answered on another way. It explains
-// neither that member's silence nor the faults of its devices, so it must not hide them.
+// asSecondaryPath adjusts the problem of a failing address whose member has responded on a different path. Such
+// a problem explains neither the member's silence nor the faults of its devices, so it must not hide them.
 func asSecondaryPath(p problem.Problem, id identity.NodeID) problem.Problem {
 	return p.About("").HiddenBy(problem.OfNode(id))
 }
 
-// memberAt returns the member to which a join address leads, zero if that is not known.
+// memberAt returns the member at a join address, or zero if that is unknown.
 func memberAt(j Seed, joins []mesh.JoinStatus, members []mesh.Member) identity.NodeID {
 	if !j.Node.IsZero() {
 		return j.Node
@@ -176,17 +179,17 @@ func memberAt(j Seed, joins []mesh.JoinStatus, members []mesh.Member) identity.N
 	return identity.NodeID{}
 }
 
-// splitAddress returns the host of a join address, and its UDP port; 0 for a URL.
+// splitAddress returns the host and the UDP port of a join address. The port is 0 for a URL.
 func splitAddress(address string) (host string, port uint16) {
 	if u, err := url.Parse(address); err == nil && mesh.IsURL(address) {
 		return u.Hostname(), 0
 	}
-	host, port, _ = mesh.SplitAddress(address) // the configuration was checked
+	host, port, _ = mesh.SplitAddress(address) // the configuration has already been validated
 	return host, port
 }
 
-// seemsBlocked reports whether a firewall may block UDP to distant addresses, while no WebSocket is
-// known. It does not if UDP reaches a distant member.
+// seemsBlocked reports whether a firewall may be blocking UDP to distant addresses while no WebSocket is known.
+// It returns false if UDP reaches any distant member.
 func seemsBlocked(seeds []Seed, members []mesh.Member, alive []identity.NodeID) bool {
 	if slices.ContainsFunc(seeds, func(s Seed) bool { return mesh.IsURL(s.Address) }) {
 		return false
@@ -198,8 +201,9 @@ func seemsBlocked(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 	})
 }
 
-// blockedMember returns the first member that is far away and has never answered, and its address, if
-// UDP seems blocked. A node that knows its members from its state may have no join address to fail.
+// blockedMember returns the first distant member that has never responded, and its address, if UDP seems to be
+// blocked. This covers a host that knows its members from its state directory, and has no join address that
+// could fail.
 func blockedMember(seeds []Seed, members []mesh.Member, alive []identity.NodeID) (mesh.Member, netip.AddrPort) {
 	for _, m := range members {
 		for _, addr := range m.Unanswered {
@@ -215,8 +219,8 @@ func blockedMember(seeds []Seed, members []mesh.Member, alive []identity.NodeID)
 	return mesh.Member{}, netip.AddrPort{}
 }
 
-// isFar reports whether an address is public, and in no network of this node. Hosts of one home have
-// public IPv6 addresses in one /64, and share their router's IPv4 address.
+// isFar reports whether an address is public and outside this host's networks. A public address alone is not
+// enough: hosts at one site have public IPv6 addresses in the same /64, and share their router's IPv4 address.
 func isFar(addr netip.AddrPort, members []mesh.Member) bool {
 	bits := 32
 	if addr.Addr().Is6() {

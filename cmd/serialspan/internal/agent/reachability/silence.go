@@ -17,24 +17,24 @@ import (
 )
 
 const (
-	// AnswerTimeout is how long a node has to answer when somebody asks for its state.
+	// AnswerTimeout is how long a host has to respond to a probe when a caller asks for its state.
 	AnswerTimeout = 800 * time.Millisecond
-	// A node with a round trip above distantAfter gets that much longer than AnswerTimeout. Above slowAfter
-	// nobody waits for it.
+	// A host whose round trip is above distantAfter gets one round trip in addition to AnswerTimeout. If its
+	// round trip is above slowAfter, Silence does not wait for it.
 	distantAfter, slowAfter = AnswerTimeout / 4, AnswerTimeout * 7 / 8
-	// recentlyHeard: nodes that were heard so recently aren't asked.
+	// A host that was heard from within recentlyHeard is not probed.
 	recentlyHeard = time.Second
-	// probeCacheTime is how long the answers are used. After that, nodes are asked again.
+	// probeCacheTime is how long the results of probes are reused. After that, the hosts are probed again.
 	probeCacheTime = 2 * time.Second
-	// silenceExpiry is how long a node counts as silent without being asked again.
+	// silenceExpiry is how long a host counts as silent without being probed again.
 	silenceExpiry = 5 * time.Second
-	// maxConfirmPause is the longest time after which Confirm asks about a missed node again.
+	// maxConfirmPause is the longest time before Confirm probes a missing host again.
 	maxConfirmPause = 15 * time.Minute
-	// MostAsked is how many nodes are asked at once.
+	// MostAsked is the maximum number of hosts that are probed together.
 	MostAsked = 32
 )
 
-// SilenceMesh is what Silence needs of mesh.Mesh.
+// SilenceMesh is the part of mesh.Mesh that Silence uses.
 type SilenceMesh interface {
 	Members() []mesh.Member
 	Ask(ctx context.Context, ids []identity.NodeID) (silent []identity.NodeID)
@@ -42,56 +42,58 @@ type SilenceMesh interface {
 
 // SilenceConfig has the arguments of NewSilence. Mesh and Devices are required.
 type SilenceConfig struct {
-	Mesh    SilenceMesh              // asks the nodes
-	Devices func() []registry.Status // of the cluster
-	// AskWitness reports whether a member says that a node answers it. Default: no member is asked.
+	Mesh    SilenceMesh              // probes the hosts
+	Devices func() []registry.Status // returns all devices of the cluster
+	// AskWitness asks the member witness whether node responds to it. Default: no member is asked.
 	AskWitness func(ctx context.Context, witness, node identity.NodeID) bool
-	// IsStarting reports whether this agent has just started. Then a node that was never heard does not
-	// count as silent: the first contact may take longer than AnswerTimeout. Default: it has not.
+	// IsStarting reports whether this agent has just started. During that time, a host that has never been heard
+	// from does not count as silent, because the first contact may take longer than AnswerTimeout. Default:
+	// false.
 	IsStarting func() bool
 }
 
-// Silence knows which nodes don't answer. Gossip needs half a minute to find that out, but
-// people who look at a list want to know at once.
+// Silence finds the hosts that are silent, which means that they do not respond to a probe. Gossip needs half a
+// minute to detect a failed host, but a user who lists the hosts wants to know immediately.
 //
-// Nodes are asked only when somebody looks, or when one is missed. Other members are witnesses then: a node
-// that they hear is not offline, but lacks a path. A witness may answer after Ask has returned;
-// Wait joins those goroutines.
+// Hosts are probed only when a caller asks, or when a host is missing (see Problems). Other members then act as
+// witnesses: if a witness can reach the host, the host is not offline, and only the path to it is missing. A
+// witness may respond after Ask has returned. Wait waits for those goroutines.
 //
-// Ask does not wait for a slow node. Such a node is silent only when the mesh has lost its path, by deadlines
-// that follow the round trip.
+// Ask does not wait for a slow host. Such a host counts as silent only when the mesh has lost its path. The
+// mesh's timeouts for that depend on the round trip.
 //
 // It is safe for concurrent use.
 type Silence struct {
 	config SilenceConfig
 	began  time.Time
 
-	asking chan struct{} // holds a token while nodes are asked; guards asked
+	asking chan struct{} // holds a token while hosts are being probed; guards asked
 	asked  time.Time
 	// allowance bounds how often Ask probes metered members.
 	allowance metered.Allowance
 
 	mu        sync.Mutex
-	silentFor map[identity.NodeID]time.Duration // nodes that did not answer, and how long they had been silent
-	recorded  time.Time                         // when nodes was set
-	// skipped are the members that the present look leaves out. whole is when one last left out none.
-	skipped      map[identity.NodeID]bool
+	silentFor map[identity.NodeID]time.Duration // the hosts that did not respond, and how long each had been silent
+	recorded  time.Time                         // when silentFor was last set
+	// skipped holds the members that the current round of probes leaves out.
+	skipped map[identity.NodeID]bool
+	// lastComplete is the time of the last round of probes that skipped no member.
 	lastComplete time.Time
-	confirmed    time.Time // when Confirm last asked
-	// missing has the nodes that Problems has named last, and since when it does.
+	confirmed    time.Time // when Confirm last probed
+	// missing holds the hosts that Problems last reported as missing, and when it first reported each.
 	missing map[identity.NodeID]time.Time
-	relays  map[identity.NodeID]identity.NodeID // the relay of each member's last path; see noteRelays
+	relays  map[identity.NodeID]identity.NodeID // the relay of each member's last path; see updateRelays
 
 	witnesses witnesses
 	lastSeen  lastSeen
 }
 
-// NewSilence returns a Silence for which no node is silent.
+// NewSilence returns a Silence for which no host is silent.
 func NewSilence(config SilenceConfig) *Silence {
 	return &Silence{config: config, began: time.Now(), asking: make(chan struct{}, 1), allowance: metered.Allowance{Burst: meteredBurst, Every: meteredEvery}}
 }
 
-// Of returns for how long a node has been silent, 0 if it answers or wasn't asked.
+// Of returns how long a host has been silent. It returns 0 if the host responded or has not been probed recently.
 func (s *Silence) Of(id identity.NodeID) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,15 +103,15 @@ func (s *Silence) Of(id identity.NodeID) time.Duration {
 	return s.silentFor[id]
 }
 
-// Ask asks the nodes, unless the last answers are recent. It takes AnswerTimeout at most, and a distant
-// node's round trip. Each function of beside runs at the same time, and Ask waits for it.
+// Ask probes the hosts, unless the last results are recent. It takes at most AnswerTimeout plus the round trip
+// of a distant host. Ask runs the functions in parallel alongside the probes, and waits for them.
 func (s *Silence) Ask(ctx context.Context, parallel ...func(context.Context)) {
 	s.refresh(ctx, func() bool {
 		return time.Since(s.lastComplete) >= probeCacheTime && s.allowance.Take(identity.NodeID{})
 	}, parallel)
 }
 
-// refresh does the work of Ask and Follow. If there are metered members, mayPay decides whether they are asked too.
+// refresh implements Ask and Follow. If there are metered members, includeMetered decides whether they are probed too.
 func (s *Silence) refresh(ctx context.Context, includeMetered func() bool, parallel []func(context.Context)) {
 	s.asking <- struct{}{}
 	defer func() { <-s.asking }()
@@ -130,8 +132,8 @@ func (s *Silence) refresh(ctx context.Context, includeMetered func() bool, paral
 	}
 }
 
-// probeAndRecord asks the nodes and keeps the result. It returns false if the caller has left, so that the nodes
-// had less than AnswerTimeout to answer.
+// probeAndRecord probes the hosts and records the result. If ctx ends first, the hosts have had too little time
+// to respond. It then records nothing and returns false.
 func (s *Silence) probeAndRecord(ctx context.Context) bool {
 	isStarting := s.config.IsStarting != nil && s.config.IsStarting()
 	members := s.nodesToAsk()
@@ -160,8 +162,8 @@ func (s *Silence) probeAndRecord(ctx context.Context) bool {
 	return true
 }
 
-// allowForRoundTrips gives distant nodes one more round trip to answer, and returns the nodes that are still
-// silent. A node with a path slower than slowAfter never counts as silent here.
+// allowForRoundTrips gives distant hosts one more round trip to respond, and returns the hosts that are still
+// silent. A host whose path is slower than slowAfter never counts as silent here.
 func (s *Silence) allowForRoundTrips(ctx context.Context, unanswered []identity.NodeID) (silent []identity.NodeID) {
 	if len(unanswered) == 0 {
 		return nil
@@ -169,7 +171,7 @@ func (s *Silence) allowForRoundTrips(ctx context.Context, unanswered []identity.
 	var distant []identity.NodeID
 	var longest time.Duration
 	for _, m := range s.config.Mesh.Members() {
-		roundTrip := max(m.RoundTrip, m.LatestRoundTrip) // one short sample must not make a slow node silent
+		roundTrip := max(m.RoundTrip, m.LatestRoundTrip) // a single short sample must not make a slow host count as silent
 		switch {
 		case !slices.Contains(unanswered, m.ID):
 		case m.Path == "" || roundTrip <= distantAfter:
@@ -184,14 +186,15 @@ func (s *Silence) allowForRoundTrips(ctx context.Context, unanswered []identity.
 	}
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
-	return append(silent, s.config.Mesh.Ask(ctx, distant)...) // an answer to the first probes still counts
+	return append(silent, s.config.Mesh.Ask(ctx, distant)...) // a response to the first probes still counts
 }
 
-// Wait blocks until no question to a witness is open. They end when the mesh stops.
+// Wait blocks until all requests to witnesses have ended. They end when the mesh stops.
 func (s *Silence) Wait() { s.witnesses.asking.Wait() }
 
-// probe returns the nodes that do not answer within AnswerTimeout. After half of that time it asks witnesses
-// about them too. About a missed node without a path it asks at once, since two slow lines need that time.
+// probe returns the hosts that do not respond within AnswerTimeout. After half of that time, it also asks
+// witnesses about them. For a missing host without a path it asks the witnesses immediately, because the request
+// may have to cross two slow links.
 func (s *Silence) probe(ctx context.Context, ids []identity.NodeID) (silent []identity.NodeID) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
@@ -212,14 +215,14 @@ func (s *Silence) probe(ctx context.Context, ids []identity.NodeID) (silent []id
 	askWitnesses(pathless)
 	if late := s.config.Mesh.Ask(half, ids); len(late) > 0 {
 		askWitnesses(slices.DeleteFunc(slices.Clone(late), func(id identity.NodeID) bool { return slices.Contains(pathless, id) }))
-		silent = s.config.Mesh.Ask(ctx, late) // an answer to the first probes still counts
+		silent = s.config.Mesh.Ask(ctx, late) // a response to the first probes still counts
 	}
 	asking.Wait()
 	s.witnesses.keep(func(id identity.NodeID) bool { return slices.Contains(silent, id) || s.IsSpared(id) })
 	return silent
 }
 
-// pathless returns those of the nodes that are missed and have no path.
+// pathless returns the hosts among ids that are missing and have no path.
 func (s *Silence) pathless(ids []identity.NodeID) (found []identity.NodeID) {
 	s.mu.Lock()
 	missing := s.missing
@@ -232,9 +235,10 @@ func (s *Silence) pathless(ids []identity.NodeID) (found []identity.NodeID) {
 	return found
 }
 
-// nodesToAsk returns the nodes that were not heard lately, and that gossip calls alive or that are
-// missed. Nodes with devices, their relays and missed nodes come first, and among them the one that was
-// silent longest. Any other node without a path is left out, since nobody needs it now.
+// nodesToAsk returns the hosts to probe: those that were not heard from recently, and that are missing or alive
+// according to gossip. Hosts with devices, missing hosts and their relays come first. Within each group, the
+// host that has been silent longest comes first. Any other host is left out if it has no path, because nobody
+// needs it now.
 func (s *Silence) nodesToAsk() []mesh.Member {
 	s.mu.Lock()
 	missing := s.missing
@@ -270,8 +274,8 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 	return all[:min(len(all), MostAsked)]
 }
 
-// setMissing keeps the nodes that are missed now. It omits dormant ones, since asking witnesses about them
-// would cost the sites traffic for ever.
+// setMissing records the hosts that are missing now. It omits dormant members, because asking witnesses about
+// them would cause traffic at the sites for ever.
 func (s *Silence) setMissing(now map[identity.NodeID]bool) {
 	for _, m := range s.config.Mesh.Members() {
 		if m.Dormant {
@@ -289,8 +293,8 @@ func (s *Silence) setMissing(now map[identity.NodeID]bool) {
 	s.missing = missing
 }
 
-// Confirm is Ask for a caller that looks regularly. It asks only missed nodes and their relays, and the
-// longer they are missed, the more rarely. It reports whether it has asked.
+// Confirm is like Ask, for a caller that polls regularly. It probes only missing hosts and their relays. The
+// longer they have been missing, the less often it probes. It reports whether it has probed.
 func (s *Silence) Confirm(ctx context.Context) bool {
 	s.mu.Lock()
 	isDue := false
@@ -313,8 +317,8 @@ func (s *Silence) Confirm(ctx context.Context) bool {
 	return isDue
 }
 
-// skippedByConfirm returns the members that Confirm leaves out. They include this node's hubs: the mesh looks
-// for those anyway, and urgent probes from all sites would congest the link of a returning hub.
+// skippedByConfirm returns the members that Confirm does not probe. They include this host's hubs: the mesh
+// tries to reach those anyway, and urgent probes from all sites would congest the link of a returning hub.
 func (s *Silence) skippedByConfirm() map[identity.NodeID]bool {
 	relevant, found := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
 	s.mu.Lock()
@@ -331,10 +335,10 @@ func (s *Silence) skippedByConfirm() map[identity.NodeID]bool {
 	return found
 }
 
-// HeardBy returns a member that hears m, although this node does not; zero: none is known to.
+// HeardBy returns a member that can reach m although this host cannot. It returns zero if no such member is known.
 func (s *Silence) HeardBy(m mesh.Member) identity.NodeID { return cmp.Or(s.witnesses.of(m)...) }
 
-// Mark marks a device whose node doesn't answer.
+// Mark returns d with the state "away" if its owner is silent, and unchanged otherwise.
 func (s *Silence) Mark(d client.Device) client.Device {
 	if silent := s.Of(d.NodeID); silent > 0 && d.State != registry.StateAway {
 		d.State = registry.StateAway
@@ -343,15 +347,15 @@ func (s *Silence) Mark(d client.Device) client.Device {
 	return d
 }
 
-// Ask probes metered members meteredBurst times in a row, and then once in meteredEvery. That is enough
-// for a person, and bounds what a script costs that runs `status` in a loop.
+// Ask probes metered members meteredBurst times in a row, and then once per meteredEvery. That is enough for
+// interactive use, and limits the cost of a script that runs `status` in a loop.
 const (
 	meteredBurst = 20
 	meteredEvery = 10 * time.Minute
 )
 
-// Follow is Ask for a caller that looks again and again. It leaves out the members whose line is paid by
-// the byte, and all if this node's is. Gossip, sessions and Confirm tell whether those answer.
+// Follow is like Ask, for a caller that refreshes continuously. It skips the members on a metered link, and all
+// members if this host's link is metered. Gossip, sessions and Confirm detect whether those members respond.
 func (s *Silence) Follow(ctx context.Context, parallel ...func(context.Context)) {
 	s.refresh(ctx, func() bool { return false }, parallel)
 }
@@ -382,8 +386,8 @@ func (s *Silence) setSkipped(members map[identity.NodeID]bool) {
 	s.skipped = members
 }
 
-// stillSilent returns the spared members that did not answer when they were last asked and have not
-// been heard since, each with the length of its silence.
+// stillSilent returns the skipped members that did not respond to their last probe and have not been heard from
+// since. The map holds how long each has been silent.
 func (s *Silence) stillSilent() map[identity.NodeID]time.Duration {
 	s.mu.Lock()
 	before := maps.Clone(s.silentFor)

@@ -13,12 +13,15 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// maxNamed is how many devices or nodes a problem names.
+// maxNamed is the maximum number of devices or hosts that a problem lists.
 const maxNamed = 8
 
-// Problems returns one problem for each node that cannot be reached and is missed. A node is missed if it
-// has devices, if it is this node's hub, if both are hubs, if one of the other problems says that it is offline, or if it
-// was the relay to such a node.
+// Problems returns one problem for each missing host. An unreachable host counts as missing if:
+//   - it has devices,
+//   - it is this host's hub,
+//   - both it and this host are hubs,
+//   - one of the problems in others says that it is offline, or
+//   - it was the relay to a missing host.
 func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 	members := s.config.Mesh.Members()
 	isHub := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Hub })
@@ -41,7 +44,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 			lost[m.ID] = lost[m.ID] || m.Path == ""
 			missing[m.ID] = lost[m.ID]
 		}
-		if isHub && m.Hub && !isStarting { // often only a hub is monitored
+		if isHub && m.Hub && !isStarting { // operators often monitor only one hub, so it must report the others
 			missing[m.ID] = missing[m.ID] || isFailed || m.Stopped
 		}
 	}
@@ -108,7 +111,7 @@ func classifyProblems(others []problem.Problem) (symptoms map[problem.Subject]ti
 	return symptoms, explained
 }
 
-// returnWithin is how long members get to find this agent after its start. A metered one can take over a minute.
+// returnWithin is how long members have to find this agent after its start. A metered member can take over a minute.
 const returnWithin = 2 * time.Minute
 
 // isOverdue reports whether a member failed before this agent started. Gossip never declares such a member dead.
@@ -117,10 +120,10 @@ func (s *Silence) isOverdue(m mesh.Member) bool {
 	return isUnexplained && time.Since(s.began) > returnWithin
 }
 
-// network is the subject of this node's own connection.
+// network is the subject of problems with this host's own network connection.
 const network problem.Subject = "network"
 
-// updateRelays returns the relay through which each member was last reached, if it was one.
+// updateRelays records and returns the relay of each member that was last reached through a relay.
 func (s *Silence) updateRelays(members []mesh.Member) map[identity.NodeID]identity.NodeID {
 	byName := map[string]identity.NodeID{}
 	for _, m := range members {
@@ -144,7 +147,8 @@ func (s *Silence) updateRelays(members []mesh.Member) map[identity.NodeID]identi
 	return relays
 }
 
-// nodeProblem describes a member that cannot be reached. waited is for how long something has waited for it.
+// nodeProblem describes a member that cannot be reached. waited is how long other problems have reported it as
+// offline.
 func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []string, waited time.Duration) problem.Problem {
 	p := problem.Problem{Code: problem.NodeOffline, Object: "host " + m.Name, Subject: problem.OfNode(m.ID), Next: "check that it is on and connected to the network"}
 	p.Affects = p.Object
@@ -155,7 +159,7 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 	}
 	if lasted > 0 {
 		duration := lasted.Round(time.Second).String()
-		if m.State != mesh.Alive && s.lastSeen.heard(m) < 0 { // it may have failed long before this agent started
+		if m.State != mesh.Alive && s.lastSeen.heard(m) < 0 { // the member may have failed long before this agent started
 			duration = "more than " + duration
 		}
 		p.Since = time.Now().Add(-lasted)
@@ -185,10 +189,10 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 	return p
 }
 
-// missingPath returns the cause and the next step for a member that only witnesses hear.
+// missingPath returns the cause and the next step for a member that witnesses can reach, but this host cannot.
 func missingPath(m mesh.Member, witnesses []mesh.Member) (cause, next string) {
 	const forward = "forward a UDP port to one of the two hosts and add it to mesh.advertise"
-	if len(witnesses) == 0 { // they were forgotten since
+	if len(witnesses) == 0 { // the witnesses are no longer in the member list
 		return "it is online, but this host has no path to it", forward
 	}
 	w := witnesses[max(0, slices.IndexFunc(witnesses, func(w mesh.Member) bool { return w.Relays }))]
@@ -206,7 +210,7 @@ func missingPath(m mesh.Member, witnesses []mesh.Member) (cause, next string) {
 	return fmt.Sprintf("%s, and %s does not relay", cause, w.Name), next + ", or " + forward
 }
 
-// joinNames lists the first names.
+// joinNames lists the first maxNamed names, followed by the number of the others.
 func joinNames(names []string) string {
 	text := strings.Join(names[:min(len(names), maxNamed)], ", ")
 	if more := len(names) - maxNamed; more > 0 {

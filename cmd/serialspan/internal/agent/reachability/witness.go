@@ -17,41 +17,42 @@ import (
 )
 
 const (
-	// maxWitnesses is how many members are asked whether they hear a node.
+	// maxWitnesses is how many members are asked whether they can reach a host.
 	maxWitnesses = 3
-	// maxSuspects is how many nodes they are asked about at once.
+	// maxSuspects is the maximum number of hosts that witnesses are asked about together.
 	maxSuspects = 8
-	// witnessPause is the least time between two questions about one node, and meteredPause the same
-	// if the line of that node, of this one or of a witness is paid by the byte.
+	// witnessPause is the minimum time between two queries about one host. meteredPause applies instead if that
+	// host, this host or a witness is on a metered link.
 	witnessPause, meteredPause = 5 * time.Second, 2 * time.Minute
-	// witnessTimeout ends a question: two round trips of 5 s to the witness, and two from there to the node.
-	// This node does not know the second kind.
+	// witnessTimeout is the timeout of a request to a witness. It allows two round trips of 5 s to the witness,
+	// and two from there to the host. It is fixed because this host does not know the witness's round trip to
+	// the host.
 	witnessTimeout = 20 * time.Second
 )
 
-// witnesses knows which members hear the nodes that this node does not hear. It is safe for concurrent use.
+// witnesses tracks which members can reach the hosts that this host cannot reach. It is safe for concurrent use.
 type witnesses struct {
-	asking sync.WaitGroup // the open questions
+	asking sync.WaitGroup // counts the outstanding requests
 
 	mu      sync.Mutex
 	queries map[identity.NodeID]witnessQuery
 }
 
-// witnessQuery is the result of the last question about a node.
+// witnessQuery is the latest query about one host, with the result from each witness.
 type witnessQuery struct {
 	asked   time.Time
 	results []witnessResult
 }
 
-// witnessResult is the last answer of one witness.
+// witnessResult is the latest response of one witness.
 type witnessResult struct {
 	witness identity.NodeID
 	hears   bool
-	isSlow  bool // the answer took longer than AnswerTimeout/4, so the next one may miss AnswerTimeout
-	isOld   bool // it is the answer to an earlier question
+	isSlow  bool // the response took longer than AnswerTimeout/4, so the next one may miss AnswerTimeout
+	isOld   bool // the response belongs to an earlier query
 }
 
-// isCurrent reports whether the testimony is about the present silence of a member.
+// isCurrent reports whether the query was made during the member's current silence, and so still applies.
 func (t witnessQuery) isCurrent(m mesh.Member) bool {
 	if t.asked.IsZero() || m.State == mesh.Left {
 		return false
@@ -59,7 +60,7 @@ func (t witnessQuery) isCurrent(m mesh.Member) bool {
 	return m.Heard < 0 || m.Heard > time.Since(t.asked)
 }
 
-// of returns the members that hear m.
+// of returns the witnesses that can reach m.
 func (w *witnesses) of(m mesh.Member) (heardBy []identity.NodeID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -73,15 +74,15 @@ func (w *witnesses) of(m mesh.Member) (heardBy []identity.NodeID) {
 	return heardBy
 }
 
-// keep forgets the nodes for which isKept returns false.
+// keep forgets the hosts for which isKept returns false.
 func (w *witnesses) keep(isKept func(identity.NodeID) bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.DeleteFunc(w.queries, func(id identity.NodeID, _ witnessQuery) bool { return !isKept(id) })
 }
 
-// ask asks some members with a path about the doubted ones. It waits for their answers until ctx is done.
-// Later answers count too.
+// ask asks a few reachable members whether they can reach the hosts for which isSuspect returns true. It waits
+// for the responses until ctx is done. Responses that arrive later are still recorded.
 func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isSuspect func(mesh.Member) bool) {
 	members := c.Mesh.Members()
 	isHub := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Hub })
@@ -133,7 +134,7 @@ func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isSuspect func(mes
 	}
 }
 
-// begin notes a new question about a node. What a witness has said last counts until it answers again.
+// begin records a new query about a host. A witness's previous result remains valid until the witness responds again.
 func (w *witnesses) begin(id identity.NodeID, now time.Time, asked []mesh.Member) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -152,7 +153,7 @@ func (w *witnesses) begin(id identity.NodeID, now time.Time, asked []mesh.Member
 	w.queries[id] = t
 }
 
-// record keeps the answer to a question that was asked at began.
+// record stores a witness's response to the query that was sent at the time began.
 func (w *witnesses) record(id identity.NodeID, began time.Time, witness identity.NodeID, hears bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -163,7 +164,8 @@ func (w *witnesses) record(id identity.NodeID, began time.Time, witness identity
 	}
 }
 
-// dropOverdue ends the old statements of witnesses that were quick the last time, and have not answered now.
+// dropOverdue invalidates the previous results of witnesses that responded quickly last time, but have not
+// responded now.
 func (w *witnesses) dropOverdue(ids []identity.NodeID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -174,13 +176,14 @@ func (w *witnesses) dropOverdue(ids []identity.NodeID) {
 	}
 }
 
-// mayBeSlow reports whether a late answer is no reason to doubt a member's path. Its witnesses would ping
-// it at each look. A mobile radio needs time to wake, whatever the round trip is.
+// mayBeSlow reports whether a member's path is slow enough to explain a late response. Without this check,
+// witnesses would ping such a member at every refresh. A metered link always counts as slow, because a mobile
+// radio needs time to wake up, whatever its round trip.
 func mayBeSlow(m mesh.Member) bool {
 	return m.Path != "" && (m.Metered || max(m.RoundTrip, m.LatestRoundTrip) > AnswerTimeout/4)
 }
 
-// reachRank rates how likely a member hears nodes in other networks.
+// reachRank rates how likely a member is to reach hosts in other networks. Higher is better.
 func reachRank(m mesh.Member) int {
 	switch {
 	case m.Relays:
@@ -191,8 +194,8 @@ func reachRank(m mesh.Member) int {
 	return 0
 }
 
-// WitnessProtocol asks a member whether a node answers its ping. The request is a witnessRequest, the
-// answer a witnessAnswer (see cluster.Cluster.Ask).
+// WitnessProtocol asks a member whether a host responds to its ping. The request is a witnessRequest, and the
+// response is a witnessResponse (see cluster.Cluster.Ask).
 const WitnessProtocol = "witness/1"
 
 type witnessRequest struct {
@@ -203,13 +206,14 @@ type witnessResponse struct {
 	Answers bool `json:"answers"`
 }
 
-// askWitness is SilenceConfig.AskWitness.
+// askWitness implements SilenceConfig.AskWitness.
 func (mon *Monitor) askWitness(ctx context.Context, witness, node identity.NodeID) bool {
 	var response witnessResponse
 	return mon.cluster.Ask(ctx, witness, WitnessProtocol, witnessRequest{node}, &response) == nil && response.Answers
 }
 
-// IsHeardByPeers asks the members that have a path whether they hear a node, which need not be a member here.
+// IsHeardByPeers asks all reachable members whether they can reach a host. That host need not be in this host's
+// member list.
 func (mon *Monitor) IsHeardByPeers(ctx context.Context, node identity.NodeID) bool {
 	ctx, cancel := context.WithTimeout(ctx, witnessTimeout)
 	defer cancel()

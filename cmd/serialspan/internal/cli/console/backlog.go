@@ -9,28 +9,28 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 )
 
-// maxBacklog is how many typed bytes may wait for their pauses.
+// maxBacklog is the maximum number of typed bytes that may wait in the backlog.
 const maxBacklog = 1_000_000
 
-// backlog has the typed bytes that wait for their pauses. With it the console goes on reading the terminal
-// during a long paste, and sees the escape key behind that paste. A nil backlog is always empty. One
-// goroutine calls run; the other methods are safe for concurrent use.
+// backlog queues typed bytes until the pacer lets them through. It allows the console to keep reading the
+// terminal during a long paste, and so to see an escape key that is typed after the paste. A nil backlog is
+// always empty. One goroutine calls run; the other methods are safe for concurrent use.
 type backlog struct {
 	pacer *pacer
 	show  func(text string) // shows a message
 	sent  func(n int)       // counts sent bytes
-	lost  func(n int)       // counts bytes that the device did not take
+	lost  func(n int)       // counts bytes that the device did not accept
 	added chan struct{}     // capacity 1
 
-	writing sync.Mutex // held from taking a piece until the port has it
+	writing sync.Mutex // held from removing a piece from waiting until the port has accepted it
 
 	mu      sync.Mutex
 	waiting []byte
-	isFull  bool // add discards until waiting is empty, so that the device gets no text with a hole
+	isFull  bool // add discards input until waiting is empty, so that the device gets no text with a gap in it
 }
 
-// add queues typed bytes, and does not wait for the device. Ctrl-C first discards those that wait, if it
-// comes alone. Among other bytes it is a part of a paste.
+// add queues typed bytes, and does not wait for the device. A Ctrl-C that arrives alone first discards the
+// queued bytes. A Ctrl-C among other bytes is treated as part of a paste.
 func (b *backlog) add(p []byte) {
 	if len(p) == 1 && p[0] == ctrlC {
 		b.stop()
@@ -68,7 +68,8 @@ func (b *backlog) stop() {
 	}
 }
 
-// busy reports whether bytes wait. If not, the port has all typed bytes, so a command cannot overtake one.
+// busy reports whether any bytes are queued. If it returns false, the port has accepted all typed bytes, so a
+// command cannot overtake them.
 func (b *backlog) busy() bool {
 	if b == nil {
 		return false
@@ -103,8 +104,8 @@ func (b *backlog) run(ctx context.Context) {
 	}
 }
 
-// writePiece sends the bytes up to the next pause. If the device does not take them, it gets none of the
-// rest either: a board that has just restarted must not get the second half of a paste.
+// writePiece sends the bytes up to the next pause. If the device does not accept them, the rest of the backlog
+// is discarded too, because a board that has just restarted must not get the second half of a paste.
 func (b *backlog) writePiece() {
 	b.writing.Lock()
 	defer b.writing.Unlock()

@@ -13,26 +13,26 @@ type mapping struct {
 	to   string
 }
 
-// mappings have the names and the meanings that they have in picocom(1).
+// mappings uses the same names and meanings as picocom(1).
 var mappings = []mapping{
 	{"crlf", '\r', "\n"}, {"crcrlf", '\r', "\r\n"}, {"igncr", '\r', ""},
 	{"lfcr", '\n', "\r"}, {"lfcrlf", '\n', "\r\n"}, {"ignlf", '\n', ""},
 	{"bsdel", '\b', "\x7f"}, {"delbs", '\x7f', "\b"},
 }
 
-// Mappings says which names a CharMap has.
+// Mappings is the help text that lists the names that a CharMap accepts.
 const Mappings = `  crlf    CR becomes LF       lfcr    LF becomes CR
   crcrlf  CR becomes CR LF    lfcrlf  LF becomes CR LF
   igncr   CR is ignored       ignlf   LF is ignored
   bsdel   BS becomes DEL      delbs   DEL becomes BS
 `
 
-// CharMap replaces line ends and backspaces in one direction. It maps each byte by itself and only
-// once, so crlf with lfcr exchanges the two. The zero value changes nothing.
+// CharMap replaces line endings and backspaces in one direction. It maps each byte separately and only once, so
+// crlf together with lfcr swaps CR and LF. The zero value changes nothing.
 type CharMap struct{ chosen []mapping }
 
-// Set reads names with commas between them, such as crcrlf,delbs. It refuses two names for the same
-// byte, of which picocom would ignore one. It implements pflag.Value.
+// Set parses comma-separated names, such as crcrlf,delbs. It refuses two names for the same byte, where picocom
+// would ignore one of them. It implements pflag.Value.
 func (m *CharMap) Set(text string) error {
 	var next CharMap
 	for name := range strings.FieldsSeq(strings.ReplaceAll(text, ",", " ")) {
@@ -52,7 +52,7 @@ func (m *CharMap) Set(text string) error {
 // Type implements pflag.Value.
 func (CharMap) Type() string { return "map" }
 
-// String returns the names as Set reads them.
+// String returns the names in the format that Set accepts.
 func (m CharMap) String() string {
 	var names []string
 	for _, one := range m.chosen {

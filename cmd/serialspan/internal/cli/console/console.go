@@ -1,9 +1,10 @@
 // Package console connects a terminal or a pipe to a device, with the keys of picocom(1).
 //
-// Typed bytes pass the keys, the local echo, the output map and the pauses, in that order. A file
-// passes only the pauses. The device's bytes go to the log, and then pass the input map and the timestamps.
+// Typed bytes go through the key commands, the local echo, the output map and the pacer, in that order. A file
+// goes only through the pacer. The device's bytes are written to the log, and then go through the input map and
+// the timestamps.
 //
-// Run starts all goroutines. It joins them, except the one that reads the input.
+// Run starts all goroutines. It waits for them to end, except for the one that reads the input.
 package console
 
 import (
@@ -33,23 +34,24 @@ import (
 // Config says how a console runs.
 type Config struct {
 	output.Streams
-	Take   bool          // take the device from its present user
+	Take   bool          // take the device from its current user
 	Wait   bool          // wait while the device is in use
 	Echo   bool          // show typed bytes
-	Linger time.Duration // how long the device must be silent after the end of a pipe
+	Linger time.Duration // after a pipe has ended, exit when the device has been silent for this long
 
 	Log        string // file to which the device's bytes are appended; empty: none
 	Timestamps bool   // put the time before each line, in Out and in Log
-	Escape     Escape // begins each command
+	Escape     Escape // the key that begins each command
 
-	InputMap  CharMap       // for the device's bytes in Out, but not in Log
-	OutputMap CharMap       // for the bytes of In
-	CharDelay time.Duration // pause between two characters for the device; 0: none
-	LineDelay time.Duration // pause between two lines for the device; at least CharDelay is used
+	InputMap  CharMap       // applied to the device's bytes in Out, but not in Log
+	OutputMap CharMap       // applied to the bytes from In
+	CharDelay time.Duration // pause between two characters sent to the device; 0 for none
+	LineDelay time.Duration // pause between two lines sent to the device; at least CharDelay is used
 }
 
-// Run opens a device and connects the streams to it. If In is a terminal, Run makes it raw, obeys the
-// Keys, and waits for a device that is away. Run returns nil when the user quits, In ends, or ctx is done.
+// Run opens a device and connects the streams to it. If In is a terminal, Run puts it into raw mode, handles the
+// commands in Keys, and waits for an unavailable device. Run returns nil when the user quits, In ends, or ctx is
+// done.
 func Run(ctx context.Context, agent *client.Client, name string, config Config) (err error) {
 	c := &console{in: config.In, out: config.Out, linger: config.Linger, opened: time.Now(), restore: func() {}, notes: make(chan client.PortEvent, 64)}
 	c.inputMap = config.InputMap
@@ -69,7 +71,7 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 		}
 		defer func() { err = errors.Join(err, c.log.close()) }()
 	}
-	right := client.TakePolite // looking at a device must not end its present use
+	right := client.TakePolite // by default, opening a console must not interrupt the device's current user
 	if config.Take {
 		right = client.TakeForce
 	}
@@ -85,7 +87,7 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 		var stop func()
 		ctx, stop = signal.NotifyContext(ctx, syscall.SIGQUIT)
 		defer stop()
-		// SIGPIPE also comes when the agent's socket breaks, so only the error of the write counts.
+		// SIGPIPE also arrives when the agent's socket breaks, so discard it and rely on the errors of writes.
 		brokenPipes := make(chan os.Signal, 1)
 		signal.Notify(brokenPipes, syscall.SIGPIPE)
 		defer signal.Stop(brokenPipes)
@@ -118,7 +120,7 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 // statusTimeout is how long the status line waits for the agent.
 const statusTimeout = time.Second
 
-// status is the line that Ctrl-A Ctrl-V shows.
+// status returns the line that Ctrl-A Ctrl-V shows.
 func (c *console) status(ctx context.Context) string {
 	text := c.device.name
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
@@ -152,22 +154,22 @@ type console struct {
 	device   *device
 	in       io.Reader
 	out      io.Writer
-	echo     io.Writer             // for typed bytes; nil: none
-	keys     *consoleKeys          // Ctrl-A commands; nil: every byte is sent
-	linger   time.Duration         // how long the device must be silent after the end of in
+	echo     io.Writer             // receives the echo of typed bytes; nil for no echo
+	keys     *consoleKeys          // handles Ctrl-A commands; if nil, every byte is sent
+	linger   time.Duration         // see Config.Linger
 	restore  func()                // restores the terminal before a panic ends the process
-	stamper  stamper               // of out
-	log      *logFile              // nil: none
-	messages *messageWriter        // for messages to the user
-	notes    chan client.PortEvent // to be shown to the user
+	stamper  stamper               // adds timestamps to out
+	log      *logFile              // nil if there is no log
+	messages *messageWriter        // shows messages to the user
+	notes    chan client.PortEvent // events that are waiting to be shown
 
 	inputMap, outputMap CharMap
-	pacer               *pacer   // all bytes for the device pass it
+	pacer               *pacer   // all bytes for the device go through it
 	backlog             *backlog // nil without a terminal, or without pauses
 
 	opened         time.Time
 	sent, received atomic.Uint64 // bytes
-	discarded      atomic.Uint64 // typed bytes, since the device was last connected
+	discarded      atomic.Uint64 // typed bytes that were discarded since the device was last connected
 }
 
 // joinTimeout is how long to wait at the end for a terminal that is stuck.
@@ -175,14 +177,14 @@ const joinTimeout = time.Second
 
 // run returns nil when the user quits, in ends, or ctx is done.
 //
-// It starts three goroutines: one copies from in to the device, one from the device to out,
-// and one shows events. A fourth sends the backlog, and a fifth a file while there is one. On return
-// the one that reads the device has ended, unless out is stuck. The one that reads in may still
-// block in Read, which cannot be interrupted for a terminal. It ends with the process.
+// It starts three goroutines: one copies from c.in to the device, one copies from the device to c.out, and one
+// shows events. A fourth sends the backlog, and a fifth runs while a file is being sent. When run returns, the
+// goroutine that reads the device has ended, unless c.out is stuck. The goroutine that reads c.in may still be
+// blocked in Read, which cannot be interrupted on a terminal. It ends with the process.
 func (c *console) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	typed := make(chan error, 1) // nil: end of input or quit
+	typed := make(chan error, 1) // receives the result of send
 	go func() {
 		defer c.restoreOnPanic()
 		typed <- c.send(ctx)
@@ -255,7 +257,7 @@ func (c *console) wait(ctx context.Context, typed, received <-chan error, activi
 			if errors.Is(err, errQuit) || hasTerminalEnded {
 				return nil
 			}
-			if err != nil { // the reader of the device has the better error
+			if err != nil { // the goroutine that reads the device gets a more useful error
 				return ended(<-received)
 			}
 			idle = time.After(c.linger)
@@ -272,7 +274,7 @@ func (c *console) wait(ctx context.Context, typed, received <-chan error, activi
 // errQuit means that the user typed Ctrl-A Ctrl-X.
 var errQuit = errors.New("quit")
 
-// send copies from the user to the device; the error is nil at the end of in.
+// send copies from the user to the device. It returns nil at the end of the input.
 func (c *console) send(ctx context.Context) error {
 	buf := make([]byte, 4096)
 	for {
@@ -294,12 +296,12 @@ func (c *console) send(ctx context.Context) error {
 			p = rest
 		}
 		if readErr != nil {
-			return nil // whatever ended it, there is no more input
+			return nil // any read error counts as the end of the input
 		}
 	}
 }
 
-// write sends typed bytes. Without a backlog it waits for their pauses.
+// write sends typed bytes to the device. If there is no backlog, it blocks during the pacer's pauses.
 func (c *console) write(ctx context.Context, typed []byte) error {
 	if len(typed) == 0 {
 		return nil
@@ -319,7 +321,7 @@ func (c *console) write(ctx context.Context, typed []byte) error {
 		c.count(taken)
 		return err
 	})
-	if c.device.waits { // the reader of the device decides whether the console ends
+	if c.device.waits { // the goroutine that reads the device decides whether the console ends
 		c.countDiscarded(len(p) - taken)
 		return nil
 	}
@@ -330,7 +332,7 @@ func (c *console) count(n int) { c.sent.Add(uint64(max(n, 0))) }
 
 func (c *console) countDiscarded(n int) { c.discarded.Add(uint64(n)) }
 
-// receive copies from the device to the user and returns what ended it.
+// receive copies from the device to the user, and returns the error that ended the copying.
 func (c *console) receive(ctx context.Context, activity chan<- struct{}) error {
 	buf := make([]byte, 32<<10)
 	for {
@@ -339,7 +341,7 @@ func (c *console) receive(ctx context.Context, activity chan<- struct{}) error {
 			c.received.Add(uint64(n))
 			c.showLogError(c.log.write(buf[:n]))
 			if _, err := c.out.Write(c.stamper.stamp(c.inputMap.apply(buf[:n]))); errors.Is(err, syscall.EPIPE) {
-				return io.EOF // the reader has enough, as head(1)
+				return io.EOF // the pipe's reader has exited, as head(1) does
 			} else if err != nil {
 				return fmt.Errorf("write output: %w", err)
 			}
@@ -354,12 +356,12 @@ func (c *console) receive(ctx context.Context, activity chan<- struct{}) error {
 const (
 	// historyBytes is how many earlier bytes a console shows at its start: about a screen.
 	historyBytes = 2000
-	// historyAge is the maximum age of these bytes. pastTimeout limits the wait for them.
+	// historyAge is the maximum age of these bytes. historyTimeout limits the wait for them.
 	historyAge, historyTimeout = 24 * time.Hour, 2 * time.Second
 )
 
-// recentOutput returns the last lines that a device sent. It returns nil if the device has no
-// history, or if the input is no terminal.
+// recentOutput returns the last lines that a device sent. It returns nil if the device has no history, or if the
+// input is not a terminal.
 func recentOutput(ctx context.Context, in io.Reader, agent *client.Client, device string) []byte {
 	if f, ok := in.(*os.File); !ok || !terminal.Is(f) {
 		return nil

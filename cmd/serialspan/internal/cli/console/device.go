@@ -16,40 +16,43 @@ import (
 )
 
 const (
-	// localRetryPause is the time between two opens that the agent of this host has refused. They cost no traffic.
+	// localRetryPause is the pause after this host's agent has refused an open. Such attempts cause no network
+	// traffic.
 	localRetryPause = 200 * time.Millisecond
-	// remoteRetryPause is the time between two opens that the device's host has refused.
+	// remoteRetryPause is the pause after the device's host has refused an open.
 	remoteRetryPause = 2 * time.Second
-	// busyTimeout is how long a device that is back may be busy. ModemManager probes each new tty,
-	// and the owner may still hold the console's last session.
+	// busyTimeout is how long the console waits for a device that has returned but is busy. ModemManager probes
+	// each new tty, and the owner may still hold the console's previous session.
 	busyTimeout = session.DefaultHold
 )
 
 // errAway is the result of a write or a command while the device is away.
 var errAway = errors.New("the device is unavailable, so nothing was done")
 
-// device is the device of a console. If it waits, it outlives its ports: read opens the next one when
-// the device is back. Only one goroutine may call read; the other methods are safe for concurrent use.
+// device is the console's connection to a device. If waits is set, it survives the loss of its port: read opens
+// a new port when the device is back. Only one goroutine may call read; the other methods are safe for
+// concurrent use.
 type device struct {
 	agent   *client.Client
 	name    string
-	waits   bool               // for a device that is away
-	options client.PortOptions // of the next open; Event also learns of each change of port and failure
+	waits   bool               // wait for an unavailable device instead of failing
+	options client.PortOptions // for the next open; Event is also called when port or failure changes
 
-	received uint64        // bytes of all ports; only read uses it
-	offset   atomic.Uint64 // bytes of earlier ports
+	received uint64        // bytes received from all ports; only read uses it
+	offset   atomic.Uint64 // bytes received from earlier ports
 
 	mu      sync.Mutex
-	port    *client.Port // nil: it waits
+	port    *client.Port // nil while the console waits for the device
 	failure error        // why there is no port
 	closed  bool
-	lost    client.Losses // of earlier ports
-	// What the user has set. Each new port gets it again.
+	lost    client.Losses // the losses of earlier ports
+	// These hold the settings and modem outputs that the user has set. They are applied to each new port.
 	settings   line.Settings
 	driven, on line.ModemLines
 }
 
-// open makes the first attempt to open the device. It returns nil also if the device is waited for.
+// open makes the first attempt to open the device. It also returns nil if the device is unavailable and the
+// console will wait for it.
 func (d *device) open(ctx context.Context) error {
 	first := d.attempt
 	if d.waits && d.options.Wait {
@@ -62,8 +65,8 @@ func (d *device) open(ctx context.Context) error {
 	return err
 }
 
-// postpone checks the name, and leaves the open to read. By then the console is reading the terminal, so keys
-// that are typed during a long wait are discarded instead of piling up.
+// postpone only checks the name, and leaves it to read to open the device. By then the console is reading the
+// terminal, so keys that are typed during a long wait are discarded instead of piling up.
 func (d *device) postpone(ctx context.Context) error {
 	_, err := d.agent.Resolve(ctx, d.name)
 	d.replace(nil, &use.TargetError{Err: client.Errorf(client.Away, "", "the device is not open yet")})
@@ -77,7 +80,7 @@ func (d *device) attempt(ctx context.Context) error {
 		d.replace(nil, err)
 		return err
 	}
-	d.options.Take = client.TakePolite // whoever has the device later did not have it when the user said --take
+	d.options.Take = client.TakePolite // --take applies only to the first open, not to later users of the device
 	d.reapplySettings(port)
 	if !d.replace(port, nil) {
 		port.Close()
@@ -86,8 +89,8 @@ func (d *device) attempt(ctx context.Context) error {
 	return nil
 }
 
-// reapplySettings gives a new port what the user has set. A refusal is no reason to end: the user sees the
-// line settings in force, in the note that the device is back.
+// reapplySettings applies the user's settings to a new port. It ignores errors, because the message that the
+// device is back shows the line settings in effect.
 func (d *device) reapplySettings(port *client.Port) {
 	d.mu.Lock()
 	settings := d.settings
@@ -104,7 +107,7 @@ func (d *device) reapplySettings(port *client.Port) {
 	}
 }
 
-// replace sets the port, or why there is none. It returns false after close.
+// replace sets the current port, or the reason why there is none. It returns false if the device has been closed.
 func (d *device) replace(port *client.Port, failure error) bool {
 	defer d.options.Event(client.PortEvent{Kind: client.PortNote})
 	d.mu.Lock()
@@ -117,7 +120,7 @@ func (d *device) replace(port *client.Port, failure error) bool {
 	return true
 }
 
-// read waits for bytes of the device. An error ends the console.
+// read waits for bytes from the device. An error ends the console.
 func (d *device) read(ctx context.Context, p []byte) (int, error) {
 	for {
 		port, _ := d.current()
@@ -138,7 +141,7 @@ func (d *device) read(ctx context.Context, p []byte) (int, error) {
 	}
 }
 
-// reopen opens the device again and again, until that works or no wait can help.
+// reopen tries to open the device until it succeeds, or until it gets an error that waiting cannot fix.
 func (d *device) reopen(ctx context.Context) error {
 	var busySince time.Time
 	for {
@@ -166,8 +169,8 @@ func (d *device) reopen(ctx context.Context) error {
 	}
 }
 
-// isTemporary reports whether the cause of an error may end without a decision of a person. A name is
-// not found while its host is off and this host's agent has restarted.
+// isTemporary reports whether an error may go away without anybody's intervention. That includes an unknown
+// device name, which occurs if this host's agent has restarted while the device's host is off.
 func isTemporary(err error) bool {
 	if err == nil || errors.Is(err, net.ErrClosed) || errors.Is(err, session.CodeWithdrawn) {
 		return false
@@ -176,23 +179,23 @@ func isTemporary(err error) bool {
 	return code == client.Away || code == client.NotFound || code == client.Stopping || code == client.Failed
 }
 
-// current returns the port, or why there is none.
+// current returns the port, or the reason why there is none.
 func (d *device) current() (*client.Port, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.port, d.failure
 }
 
-// connectionState says how far the console is from its device.
+// connectionState is the state of the console's connection to its device.
 type connectionState int
 
 const (
 	connected   connectionState = iota
 	interrupted                 // the connection is broken; the session keeps all bytes for the hold time
-	away                        // nothing reaches the device
+	away                        // the device is unavailable, and typed bytes are discarded
 )
 
-// state returns the port, which is nil if there is none, and why it is not connected.
+// state returns the port (nil if there is none), the state of the connection, and the reason if it is not connected.
 func (d *device) state() (port *client.Port, now connectionState, why error) {
 	port, why = d.current()
 	if port == nil {
@@ -208,8 +211,9 @@ func (d *device) state() (port *client.Port, now connectionState, why error) {
 	}
 }
 
-// withPort calls do with the port, unless the device is waited for. A port would keep the request until
-// the device is back, and a board would then get keys that were typed long ago.
+// withPort calls the function do with the port, or returns errAway while the console is waiting for the device.
+// Otherwise the port would queue the request until the device is back, and a board would then get keys that were
+// typed long ago.
 func (d *device) withPort(do func(*client.Port) error) error {
 	port, now, _ := d.state()
 	if port == nil || (d.waits && now == away) {
@@ -308,7 +312,7 @@ func (d *device) lossesLocked() client.Losses {
 	}
 }
 
-// close closes the port, and lets no other one take its place.
+// close closes the port, and prevents a new one from being opened.
 func (d *device) close() {
 	d.mu.Lock()
 	port := d.port

@@ -16,33 +16,33 @@ import (
 )
 
 const (
-	// fileStep is how many bytes of a file may be on their way to the device at once. It is
-	// small, so that the progress is right and Ctrl-C acts soon.
+	// fileStep is how many bytes of a file may be in flight to the device. It is small, so that the progress is
+	// accurate and Ctrl-C takes effect quickly.
 	fileStep = 16 << 10
-	// progressGap is the time between two lines of progress.
+	// progressGap is the time between two progress updates.
 	progressGap = 500 * time.Millisecond
 )
 
 // filePort has the methods of a port that are needed to send a file.
 type filePort interface {
 	Drain() error             // waits until the device has all written bytes
-	ResetOutputBuffer() error // drops those that it doesn't have yet
+	ResetOutputBuffer() error // drops the bytes that the device has not received yet
 }
 
-// consoleFile sends files to the device, one at a time, as fast as the device and the pacer take them.
-// A nil consoleFile sends none.
+// consoleFile sends files to the device, one at a time, as fast as the device and the pacer allow. A nil
+// consoleFile is never busy.
 type consoleFile struct {
 	port     filePort
 	pacer    *pacer // writes to port
 	messages io.Writer
 	sent     func(n int) // counts sent bytes
 
-	restoreOnPanic func() // of the terminal; deferred by the goroutine that sends
+	restoreOnPanic func() // restores the terminal; deferred by the sending goroutine
 
 	mu      sync.Mutex
 	sending bool
-	ended   chan struct{}      // closed after the last message about the last file; nil: no file yet
-	stop    context.CancelFunc // of the last file
+	ended   chan struct{}      // closed after the final message about the latest file; nil before the first file
+	stop    context.CancelFunc // cancels the sending of the latest file
 }
 
 // busy reports whether a file is being sent.
@@ -63,7 +63,7 @@ func (f *consoleFile) start(path string) error {
 			path = filepath.Join(home, rest)
 		}
 	}
-	info, err := os.Stat(path) // before the open, which would block on a FIFO
+	info, err := os.Stat(path) // check before opening, because opening a FIFO would block
 	if err == nil && !info.Mode().IsRegular() {
 		err = errors.New("not a regular file")
 	}
@@ -92,7 +92,7 @@ func (f *consoleFile) start(path string) error {
 		}
 		outcome := f.send(ctx, file, filepath.Base(path), info.Size())
 		f.mu.Lock()
-		f.sending = false // before the message, after which the user may type the next file
+		f.sending = false // clear this before the message, after which the user may start the next file
 		f.mu.Unlock()
 		fmt.Fprint(f.messages, outcome)
 	}()
@@ -107,7 +107,7 @@ func (f *consoleFile) abort() {
 	f.port.ResetOutputBuffer() // unblocks Write; if this fails, Write fails too
 }
 
-// join stops a file, and waits until its goroutine has ended, at most as long as patience.
+// join stops sending, and waits up to timeout for the goroutine to end.
 func (f *consoleFile) join(timeout time.Duration) {
 	if f == nil {
 		return
@@ -155,11 +155,11 @@ func (f *consoleFile) send(ctx context.Context, file io.Reader, name string, tot
 	}
 }
 
-// errAborted means that the user stopped it.
+// errAborted means that the user stopped the sending of a file.
 var errAborted = errors.New("aborted")
 
-// step sends up to most bytes, and waits until the device has them. It returns their
-// number, and io.EOF with the last ones.
+// step sends the next part of the file, and waits until the device has received it. The part ends once its size
+// has reached most. step returns the number of bytes sent, and io.EOF with the last part.
 func (f *consoleFile) step(ctx context.Context, file io.Reader, buf []byte, most int) (done int, err error) {
 	for done < most && err == nil {
 		var n int

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Keys says which keys a console has.
+// Keys is the help text that lists the console's key commands.
 const Keys = `  Ctrl-A Ctrl-X   quit
   Ctrl-A Ctrl-V   show device, line settings, modem lines and byte counts
   Ctrl-A Ctrl-B   set the baud rate or line settings: 9600, 9600e71/rtscts
@@ -54,14 +54,14 @@ const (
 	backspace     = 0x7f
 )
 
-// action is what the console shall do besides sending bytes: nothing (sendOnly), quit,
-// answer, abort, or the command of the key after Ctrl-A.
+// action is what the console must do after sending bytes: nothing (sendOnly), quit, answer, abort, or the
+// command for the key that followed Ctrl-A.
 type action int
 
 const (
 	sendOnly action = 0
 	quit     action = ctrlX
-	answer   action = 0x100 // use the answer to a question
+	answer   action = 0x100 // the user has completed the input at a prompt
 	abort    action = 0x101 // stop sending a file
 )
 
@@ -80,18 +80,18 @@ type consolePort interface {
 
 // consoleKeys interprets the keys of picocom(1): Ctrl-A, then a command.
 type consoleKeys struct {
-	escape   Escape         // typed in place of Ctrl-A
-	messages *messageWriter // for messages to the user
-	status   func() string  // one line
+	escape   Escape         // the key that is typed in place of Ctrl-A
+	messages *messageWriter // shows messages to the user
+	status   func() string  // returns the status line
 	port     consolePort
 	file     *consoleFile                  // sends files
-	backlog  *backlog                      // typed bytes that wait for their pauses
-	pending  bool                          // Ctrl-A was typed
-	prompt   *prompt                       // open question; nil: typed bytes go to the device
+	backlog  *backlog                      // typed bytes that are waiting for the pacer
+	pending  bool                          // Ctrl-A was typed, so the next key is a command
+	prompt   *prompt                       // the open prompt; if nil, typed bytes go to the device
 	line     atomic.Pointer[line.Settings] // last settings that the user asked for
 }
 
-// wasRequested reports whether an event is the result of a key that was pressed here. A nil
+// wasRequested reports whether an event shows the line settings that the user last requested with a key. A nil
 // consoleKeys returns false.
 func (k *consoleKeys) wasRequested(e client.PortEvent) bool {
 	if k == nil || e.Kind != client.PortLine {
@@ -107,8 +107,8 @@ type prompt struct {
 	then  func(answer string) // not called if the user cancels
 }
 
-// feed takes typed bytes. It returns the bytes to send to the device, the action to do after
-// that, and the typed bytes that follow the action. send shares memory with p.
+// feed processes typed bytes. It returns the bytes to send to the device, the action to perform after that, and
+// the typed bytes that follow the action. send shares memory with p.
 func (k *consoleKeys) feed(p []byte) (send []byte, do action, rest []byte) {
 	send = p[:0]
 	for i, b := range p {
@@ -143,7 +143,7 @@ func (k *consoleKeys) ask(question string, then func(string)) {
 	fmt.Fprintf(k.messages, "\r\n*** %s: ", question)
 }
 
-// edit takes one key of the answer and shows it. It returns true when the answer is complete.
+// edit handles one key at a prompt and echoes it. It returns true when the input is complete.
 func (k *consoleKeys) edit(b byte) bool {
 	p := k.prompt
 	switch {
@@ -221,7 +221,7 @@ func (k *consoleKeys) command(a action) {
 	}
 }
 
-// outcome shows done, or the error.
+// outcome shows the error, or the message done if err is nil.
 func (k *consoleKeys) outcome(done string, err error) {
 	if err != nil {
 		done = err.Error()
@@ -256,14 +256,14 @@ func onOff(on bool) string {
 // with the escape key Ctrl-T, Ctrl-T Ctrl-A toggles DTR.
 type Escape struct{ key byte }
 
-// escapeKeys are the keys that form an escape key together with Ctrl. The missing ones would give Enter,
+// escapeKeys are the keys that may form the escape key together with Ctrl. The other keys would produce Enter,
 // Tab, Backspace, Esc, or Ctrl-C, which stops the sending of a file.
 const escapeKeys = `ABDEFGKLNOPQRSTUVWXYZ\]^_`
 
 // controlBit is the bit that Ctrl clears in the code of a key.
 const controlBit = 0x40
 
-// Set reads a key such as ctrl-t, ^T or t. It implements pflag.Value.
+// Set parses a key such as ctrl-t, ^T or t. It implements pflag.Value.
 func (e *Escape) Set(text string) error {
 	name := strings.ToUpper(text)
 	for _, prefix := range []string{"CTRL-", "CTRL+", "C-", "^"} {
@@ -288,7 +288,7 @@ func (e Escape) String() string { return "Ctrl-" + string(rune(e.code()|controlB
 // code returns the byte that a terminal sends for the key.
 func (e Escape) code() byte { return max(e.key, ctrlA) }
 
-// swap exchanges the escape key and Ctrl-A, which turns a typed key into the one that Keys lists.
+// swap exchanges the escape key and Ctrl-A. The rest of the code can then treat Ctrl-A as the escape key.
 func (e Escape) swap(typed byte) byte {
 	switch typed {
 	case e.code():

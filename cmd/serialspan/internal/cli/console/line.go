@@ -13,7 +13,7 @@ import (
 // consoleBauds are the rates that Ctrl-U and Ctrl-D select, in bit/s.
 var consoleBauds = []uint32{300, 600, 1200, 2400, 4800, 9600, 19200, 38400, 57600, 115200, 230400, 460800, 921600}
 
-// parseLine reads a baud rate, which replaces that of now, or line settings.
+// parseLine parses complete line settings, or a baud rate. For a baud rate, the other settings are taken from now.
 func parseLine(text string, now line.Settings) (line.Settings, error) {
 	baud, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
@@ -28,7 +28,7 @@ func parseLine(text string, now line.Settings) (line.Settings, error) {
 	return now, now.Check()
 }
 
-// nextLine returns the settings that a key selects after s.
+// nextLine returns the settings that result from applying a key command to s.
 func nextLine(s line.Settings, key action) line.Settings {
 	s = cmp.Or(s, line.Default())
 	switch key {
@@ -58,7 +58,7 @@ func nextLine(s line.Settings, key action) line.Settings {
 	return s
 }
 
-// withStop gives s one stop bit, or with long two: one and a half with 5 data bits.
+// withStop returns s with one stop bit, or with two if long is true. With 5 data bits, long means one and a half.
 func withStop(s line.Settings, long bool) line.Settings {
 	switch {
 	case !long:
@@ -71,7 +71,7 @@ func withStop(s line.Settings, long bool) line.Settings {
 	return s
 }
 
-// modemText writes the modem lines that are known: "DTR on, RTS off, CTS on".
+// modemText formats the known modem lines, as in "DTR on, RTS off, CTS on".
 func modemText(known, on line.ModemLines) string {
 	if known == 0 {
 		return "no modem lines"

@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// note queues an event of the port, which is then shown beside the bytes. It does not
-// block: if the terminal is stuck, events are dropped. The status still counts them.
+// note queues a port event, to be shown between the device's bytes. It does not block: if the terminal is stuck,
+// events are dropped. The status line still counts all gaps.
 func (c *console) note(e client.PortEvent) {
 	if e.Kind == client.PortWaiting {
 		if c.device.waits {
@@ -31,7 +31,7 @@ func (c *console) note(e client.PortEvent) {
 	}
 }
 
-// showNotes shows the queued events until over is closed. In a pipe it shows only gaps.
+// showNotes shows the queued events until the channel over is closed. If the input is a pipe, it shows only gaps.
 func (c *console) showNotes(over <-chan struct{}) {
 	var before shownState
 	for {
@@ -40,7 +40,7 @@ func (c *console) showNotes(over <-chan struct{}) {
 			text := before.describeEvent(e)
 			if e.Kind == client.PortNote {
 				text = c.describeChange(&before)
-				if before.state == away { // it may be back before the end of a pause
+				if before.state == away { // discard now, because the device may be back before the pacer's pause ends
 					c.countDiscarded(c.backlog.discard())
 				}
 			}
@@ -49,7 +49,7 @@ func (c *console) showNotes(over <-chan struct{}) {
 				c.showLogError(c.log.note(naming.Printable(text)))
 				c.show(text)
 			}
-			if before.state == interrupted { // the session would gather the rest, and deliver it without its pauses
+			if before.state == interrupted { // the session would buffer the rest, and later deliver it without the pauses
 				c.backlog.stop()
 			}
 		case <-over:
@@ -58,7 +58,7 @@ func (c *console) showNotes(over <-chan struct{}) {
 	}
 }
 
-// show shows a message beside the bytes.
+// show displays a message between the device's bytes.
 func (c *console) show(text string) {
 	if c.keys != nil {
 		c.messages.show(text)
@@ -67,19 +67,19 @@ func (c *console) show(text string) {
 	}
 }
 
-// showLogError shows the error of a write to the log. The console goes on.
+// showLogError shows the error of a write to the log, if there is one. The console keeps running.
 func (c *console) showLogError(err error) {
 	if err != nil {
 		c.show(err.Error())
 	}
 }
 
-// describeChange describes how the condition of the device differs from the one that was shown. It is
-// empty if nothing changed.
+// describeChange describes how the device's condition differs from the one last shown, and updates seen. It
+// returns "" if nothing has changed.
 func (c *console) describeChange(seen *shownState) string {
 	was, wasNote := seen.state, seen.note
 	now, note := c.device.condition()
-	if now == interrupted && was == away { // a reconnect is no news while the device is away
+	if now == interrupted && was == away { // do not report a broken connection while the device is unavailable anyway
 		return ""
 	}
 	seen.state = now
@@ -114,10 +114,11 @@ func connectedText(port *client.Port) string {
 	return fmt.Sprintf("connected to %s, %s", view.StickText(port.Stick()), output.Dash(port.Line().String()))
 }
 
-// unknownReason is the note for a device that is away for a reason that only a programmer understands.
+// unknownReason is shown for an unavailable device if the actual error would mean nothing to the user.
 const unknownReason = "the device cannot be reached"
 
-// condition returns how far the device is, and a note on that. The note is empty if all is normal.
+// condition returns the state of the connection, and a message that describes it. The message is empty if all is
+// normal.
 func (d *device) condition() (connectionState, string) {
 	port, now, why := d.state()
 	switch now {
@@ -138,16 +139,16 @@ func (d *device) condition() (connectionState, string) {
 	return now, unknownReason
 }
 
-// shownState is the last state that was shown. The first state of each kind is not shown.
+// shownState is the state that was last shown to the user. The initial value of each field is not shown.
 type shownState struct {
 	line      line.Settings
 	known, on line.ModemLines
 	state     connectionState
-	note      string // of device.condition
+	note      string // the last message from device.condition
 }
 
-// describeEvent describes an event. It is empty if nothing changed. It leaves out DTR and RTS, which
-// mostly this console sets itself.
+// describeEvent describes an event, or returns "" if nothing has changed. It ignores changes of DTR and RTS,
+// because this console usually sets those itself.
 func (s *shownState) describeEvent(e client.PortEvent) string {
 	switch e.Kind {
 	case client.PortGap:
@@ -155,7 +156,7 @@ func (s *shownState) describeEvent(e client.PortEvent) string {
 	case client.PortLine:
 		was := s.line
 		s.line = e.Line
-		if !was.IsZero() && was != e.Line && s.state != away { // the note that it is back has the line
+		if !was.IsZero() && was != e.Line && s.state != away { // the message that the device is back includes the line settings
 			return fmt.Sprintf("line settings changed from %v to %v", was, e.Line)
 		}
 	case client.PortModem:

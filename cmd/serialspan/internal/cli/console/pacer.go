@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
-// pacedPiece is the most bytes that a pacer writes at once. Written bytes cannot be taken back, so it is small.
+// pacedPiece is the maximum size of a pacer's write. It is small, because written bytes cannot be cancelled.
 const pacedPiece = 64
 
 // pacedPort has the methods of a port that a pacer needs.
@@ -19,20 +19,20 @@ type pacedPort interface {
 	Line() line.Settings
 }
 
-// pacer writes to a device with pauses between characters and between lines. Without delays it writes
-// at once. It is safe for concurrent use, but the pauses hold only for one writer at a time.
+// pacer writes to a device with pauses between characters and between lines. If no delays are set, it writes
+// immediately. It is safe for concurrent use, but the pauses are only correct with one writer at a time.
 //
-// A pause begins when the serial line has had the time to carry the bytes before it. Otherwise 80 characters
-// at 9600 baud would use up a pause of 80 ms. The pacer calculates that time and does not ask the device's
-// host, which would add a round trip to each pause. A byte enters the session only after its pause, so the pause
-// does not count towards max_stale.
+// A pause begins when the serial line has had time to transmit the preceding bytes. Otherwise 80 characters at
+// 9600 baud would use up a pause of 80 ms. The pacer calculates that time instead of asking the device's host,
+// which would add a round trip to each pause. A byte enters the session only after its pause, so the pause does
+// not count towards max_stale.
 type pacer struct {
 	port                 pacedPort
 	charDelay, lineDelay time.Duration
 
 	mu   sync.Mutex
 	last byte      // the last byte that was written
-	idle time.Time // when the serial line has carried it; zero: nothing was written
+	idle time.Time // when the serial line will have transmitted that byte; zero before the first write
 }
 
 // hasDelays reports whether the pacer makes any pause.
@@ -47,7 +47,7 @@ func (p *pacer) pause(before, next byte) time.Duration {
 	return p.charDelay
 }
 
-// write writes all of b with its pauses. The end of ctx ends a pause with an error.
+// write writes all of b, with the pauses. It returns an error if ctx ends during a pause.
 func (p *pacer) write(ctx context.Context, b []byte) (done int, err error) {
 	if !p.hasDelays() {
 		return p.port.Write(b)
@@ -81,7 +81,7 @@ func (p *pacer) firstPiece(b []byte) []byte {
 	return b[:n]
 }
 
-// writePiece writes a result of firstPiece at once, and notes when the next pause begins.
+// writePiece writes a result of firstPiece immediately, and records when the next pause begins.
 func (p *pacer) writePiece(piece []byte) (int, error) {
 	n, err := p.port.Write(piece)
 	if n > 0 {
@@ -94,7 +94,7 @@ func (p *pacer) writePiece(piece []byte) (int, error) {
 	return n, err
 }
 
-// timeOnLine returns how long a serial line takes for n characters; 0 if its settings are not known.
+// timeOnLine returns how long a serial line takes to transmit n characters, or 0 if its settings are unknown.
 // One and a half stop bits count as two.
 func timeOnLine(s line.Settings, n int) time.Duration {
 	if s.Baud == 0 {

@@ -24,11 +24,11 @@ const (
 // stamper puts the time before each line. Its zero value adds nothing.
 type stamper struct {
 	layout string
-	inLine bool // the last byte was no line end
+	inLine bool // the last byte was not a line ending
 }
 
-// stamp returns p with timestamps. A timestamp comes with the first byte of its line, and again
-// after a carriage return, because the text that follows overwrites it.
+// stamp returns p with timestamps. It inserts a timestamp before the first byte of each line. It also inserts
+// one after a carriage return, because the following text overwrites the previous timestamp.
 func (s *stamper) stamp(p []byte) []byte {
 	if s.layout == "" {
 		return p
@@ -52,12 +52,13 @@ type logFile struct {
 	mu      sync.Mutex
 	file    *os.File
 	stamper stamper
-	err     error // of the write that ended the log
+	err     error // the write error that ended the log
 }
 
-// openLog opens or creates the file, for its owner only: a device may echo passwords.
+// openLog opens or creates the log file. A new file is readable only by its owner, because a device may echo
+// passwords.
 func openLog(path string, stamps stamper) (*logFile, error) {
-	// O_NONBLOCK: the open of a named pipe without a reader would block.
+	// Without O_NONBLOCK, opening a named pipe that has no reader would block.
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open log %q: %w; pass a writable file to --log", path, withoutPath(err))
@@ -72,7 +73,7 @@ func withoutPath(err error) error {
 	return err
 }
 
-// write appends bytes of the device. Only the first write that fails returns an error; later ones do nothing.
+// write appends bytes from the device. Only the first failed write returns an error. Later writes do nothing.
 func (l *logFile) write(p []byte) error {
 	if l == nil {
 		return nil
@@ -92,8 +93,8 @@ func (l *logFile) writeLocked(p []byte) error {
 	return l.err
 }
 
-// note appends a line of the console, if the log has timestamps. Without them it has only the
-// device's bytes. The error is that of write.
+// note appends one of the console's own messages, if the log has timestamps. A log without timestamps contains
+// only the device's bytes. Errors are returned as in write.
 func (l *logFile) note(text string) error {
 	if l == nil {
 		return nil
@@ -110,9 +111,9 @@ func (l *logFile) note(text string) error {
 	return l.writeLocked([]byte(text))
 }
 
-// close closes the file, and returns why the log is not complete.
+// close closes the file. It returns an error if the log is incomplete.
 func (l *logFile) close() error {
-	err := l.file.Close() // first, since that ends a write to a full pipe
+	err := l.file.Close() // close before locking, because that ends a blocked write to a full pipe
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err == nil && err != nil {
@@ -121,14 +122,14 @@ func (l *logFile) close() error {
 	return l.err
 }
 
-// notePrefix begins each line of the console between the bytes of the device.
+// notePrefix begins each of the console's own lines, to set it apart from the device's bytes.
 const notePrefix = "*** "
 
-// messageWriter writes the messages of the console. Several goroutines may write whole lines.
+// messageWriter writes the console's own messages. Several goroutines may write whole lines concurrently.
 type messageWriter struct {
 	mu       sync.Mutex
 	to       io.Writer
-	terminal io.Reader // whose width the lines have; nil: any width
+	terminal io.Reader // lines are wrapped to its width; if nil, they are not wrapped
 }
 
 func (s *messageWriter) Write(p []byte) (int, error) {
@@ -137,11 +138,11 @@ func (s *messageWriter) Write(p []byte) (int, error) {
 	return s.to.Write(p)
 }
 
-// lines returns a text in lines that fit a raw terminal, each with the prefix.
+// lines wraps a text to the terminal's width. Each line begins with prefix, and ends with CR LF for raw mode.
 func (s *messageWriter) lines(prefix, text string) string {
 	columns, _ := terminal.Size(s.terminal)
 	return prefix + strings.Join(output.Wrap(text, columns-len(prefix)), "\r\n"+prefix) + "\r\n"
 }
 
-// show shows a message between the bytes of the device, on a raw terminal.
+// show displays a message between the device's bytes, on a terminal in raw mode.
 func (s *messageWriter) show(text string) { io.WriteString(s, "\r\n"+s.lines(notePrefix, text)) }

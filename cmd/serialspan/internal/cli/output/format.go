@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// Cut shortens s to width characters. The last one is then "…".
+// Cut shortens s to width characters. If it removes any, the result ends with "…".
 func Cut(s string, width int) string {
 	if utf8.RuneCountInString(s) <= width {
 		return s
@@ -16,12 +16,12 @@ func Cut(s string, width int) string {
 	return string([]rune(s)[:width-1]) + "…"
 }
 
-// Dash returns "-" for an empty cell.
+// Dash returns s, or "-" if s is empty.
 func Dash(s string) string {
 	return cmp.Or(s, "-")
 }
 
-// Since writes a duration: 4s, 12m, 3h05m, 2d07h.
+// Since formats a duration, as in 4s, 12m, 3h05m or 2d07h.
 func Since(d time.Duration) string {
 	switch {
 	case d < time.Minute:
@@ -34,7 +34,7 @@ func Since(d time.Duration) string {
 	return fmt.Sprintf("%dd%02dh", int(d.Hours())/24, int(d.Hours())%24)
 }
 
-// Size writes a number of bytes: 512 B, 1.5 kB, 20 MB.
+// Size formats a number of bytes, as in 512 B, 1.5 kB or 20 MB.
 func Size(n uint64) string {
 	if n < 1000 {
 		return fmt.Sprintf("%d B", n)
@@ -51,7 +51,7 @@ func Size(n uint64) string {
 	return fmt.Sprintf("%.0f %cB", value, units[i])
 }
 
-// SignedSkew writes how far a wall clock is ahead (+) or behind (-): "+0.2s", "-3h", "-10y".
+// SignedSkew formats how far a wall clock is ahead (+) or behind (-), as in "+0.2s", "-3h" or "-10y".
 func SignedSkew(skew time.Duration) string {
 	sign := "+"
 	if skew < 0 {

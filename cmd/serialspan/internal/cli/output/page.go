@@ -1,9 +1,9 @@
 // Package output writes text for people: pages, tables and notes that fit the terminal, and
 // short forms of durations and sizes.
 //
-// Texts of users, sticks and other hosts must not control the terminal, add lines, or change a
-// command that somebody copies. So a value is printed by a Page, by naming.Printable, by
-// naming.ShellWord or with %q. TestArchPrinted checks that in each package that imports this one.
+// Text from users, sticks and other hosts must not be able to control the terminal, add lines, or change a
+// command that somebody copies. So every value is printed through a Page, naming.Printable, naming.ShellWord or
+// %q. TestArchPrinted checks that in each package that imports this one.
 package output
 
 import (
@@ -21,16 +21,15 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Page is what a command shows to people: lines for standard output, and notes for standard
-// error.
+// Page collects the output of a command: lines for standard output, and notes for standard error.
 type Page struct {
 	Out, Notes    bytes.Buffer
-	Columns, Rows int  // of the terminal; 0: the output is no terminal
+	Columns, Rows int  // the size of the terminal; 0 if the output is not a terminal
 	colour        bool // whether to write escape sequences
 }
 
-// NewPage returns an empty page for w. There is colour on a terminal, unless
-// NO_COLOR (no-color.org) is set or the terminal is dumb.
+// NewPage returns an empty page for w. The page uses colour on a terminal, unless NO_COLOR (no-color.org) is set
+// or TERM is "dumb".
 func NewPage(w io.Writer) *Page {
 	p := &Page{}
 	p.Columns, p.Rows = terminal.Size(w)
@@ -45,15 +44,15 @@ func (p *Page) Note(format string, args ...any) {
 	fmt.Fprintln(&p.Notes, strings.Join(lines, "\n"+indent))
 }
 
-// Line adds a line of a name and a value.
+// Line adds a line with a name and a value.
 func (p *Page) Line(name, format string, args ...any) {
 	name = fmt.Sprintf("%-13s ", name)
 	lines := Wrap(fmt.Sprintf(format, args...), p.Columns-len(name))
 	fmt.Fprintln(&p.Out, name+strings.Join(lines, "\n"+strings.Repeat(" ", len(name))))
 }
 
-// Entry adds a name, padded to width, and a text beside it. On a terminal a long text is
-// broken into lines below each other. The name has the colour of state.
+// Entry adds a name, padded to width, with a text beside it. On a terminal, a long text is wrapped and indented.
+// The name is shown in the colour for state.
 func (p *Page) Entry(width int, name, state, text string) {
 	name = naming.Printable(name)
 	text = naming.Printable(text)
@@ -75,19 +74,19 @@ func (p *Page) Say(format string, args ...any) {
 	}
 }
 
-// TextColumns is the greatest width of a paragraph. Longer lines are hard to read.
+// TextColumns is the maximum width of a paragraph. Longer lines are hard to read.
 const TextColumns = 80
 
 // Wrap makes a text printable, and breaks it into lines of at most width. With a width below 20 it
 // returns one line.
 func Wrap(text string, width int) []string { return wrapped(naming.Printable(text), width) }
 
-// wrapped breaks a text at its spaces into lines of at most width. With a width below 20 it
-// doesn't break the text. A quoted command stays in one line if it fits, so that people can
-// copy it. A command after a colon and a word in a shell's quotes always stay in one line: a
-// shell would run their parts as commands of their own.
+// wrapped breaks a text at its spaces into lines of at most width. With a width below 20 it does not break the
+// text. A command in double quotes stays on one line if it fits, so that users can copy it. A command after a
+// colon and a word in single quotes always stay on one line, because a shell would run each part as a separate
+// command.
 func wrapped(text string, width int) (lines []string) {
-	const glue = "\x00" // naming.Printable leaves none in text
+	const glue = "\x00" // replaces spaces that must not break; naming.Printable has removed NUL from text
 	text = unbreakable.ReplaceAllStringFunc(text, func(whole string) string {
 		begin := strings.IndexFunc(whole, func(r rune) bool { return r != ':' && r != ' ' })
 		return whole[:begin] + strings.ReplaceAll(whole[begin:], " ", glue)
@@ -112,10 +111,11 @@ func wrapped(text string, width int) (lines []string) {
 	return append(lines, strings.ReplaceAll(text, glue, " "))
 }
 
-// unbreakable matches a command after a colon, up to "; " or ", ", and a word in single quotes.
+// unbreakable matches text that must stay on one line: a command after a colon, up to "; " or ", ", or a word in
+// single quotes.
 var unbreakable = regexp.MustCompile(`: (sudo|serialspan|systemctl|rc-service|kubectl|chmod|rm|mv|cp)( ('[^']*'|\\'|[^ ',;]|[,;][^ '])+)+|(^| )('[^']*'|\\')+`)
 
-// The colours of a state.
+// These escape sequences set the colours for states.
 const (
 	green  = "\x1b[32m"
 	yellow = "\x1b[33m"
@@ -123,7 +123,7 @@ const (
 	plain  = "\x1b[0m"
 )
 
-// paint gives a cell the colour of a state. Most states have none.
+// paint returns cell in the colour for state. Most states have no colour.
 func (p *Page) paint(state, cell string) string {
 	if !p.colour {
 		return cell
@@ -142,12 +142,11 @@ func (p *Page) paint(state, cell string) string {
 // Write writes the lines of a page to out, and its notes to notes.
 func (p *Page) Write(out, notes io.Writer) error {
 	_, err := out.Write(p.Out.Bytes())
-	_, notesErr := bytes.NewReader(p.Notes.Bytes()).WriteTo(notes) // makes no write if there are no notes
+	_, notesErr := bytes.NewReader(p.Notes.Bytes()).WriteTo(notes) // does not call Write if there are no notes
 	return errors.Join(err, notesErr)
 }
 
-// Redraw draws a page over the one before. It leaves out the lines for which the terminal has
-// no rows.
+// Redraw draws the page over the previous one. It omits the lines that do not fit on the terminal.
 func (p *Page) Redraw(w io.Writer, first bool) error {
 	const (
 		home      = "\x1b[H"

@@ -19,10 +19,10 @@ type Streams struct {
 func (s Streams) Note(format string, args ...any) {
 	p := NewPage(s.Err)
 	p.Note(format, args...)
-	_, _ = p.Notes.WriteTo(s.Err) // there is no other place to say it
+	_, _ = p.Notes.WriteTo(s.Err) // there is nowhere else to report an error
 }
 
-// Confirm asks the user. otherwise is the answer if the user only presses Enter.
+// Confirm asks the user a yes-or-no question. If the user only presses Enter, it returns byDefault.
 func (s Streams) Confirm(ctx context.Context, question string, byDefault bool) (bool, error) {
 	answer, err := terminal.Ask(ctx, s.In, s.Err, naming.Printable(question))
 	if err != nil {

@@ -16,7 +16,7 @@ const columnGap = "  "
 // then the widest columns are cut. Output to a pipe is always complete.
 type Table struct {
 	Header []string
-	// Optional has names of Header, in the order in which their columns are left out.
+	// Optional lists the columns of Header that may be left out, in the order in which they are dropped.
 	Optional []string
 	rows     [][]string
 }
@@ -64,7 +64,7 @@ func (t *Table) Write(p *Page) {
 	}
 }
 
-// hidden returns the optional columns for which there is no room. A limit of 0 has room for all.
+// hidden returns the optional columns that do not fit into limit. A limit of 0 means that all columns fit.
 func (t *Table) hidden(widths []int, limit int) (names []string) {
 	free := limit - tableWidth(widths)
 	room := func(name string) int { return widths[slices.Index(t.Header, name)] + len(columnGap) }
@@ -74,7 +74,7 @@ func (t *Table) hidden(widths []int, limit int) (names []string) {
 			free += room(name)
 		}
 	}
-	for i := len(names) - 1; i >= 0; i-- { // a wide column may have made room for narrow ones
+	for i := len(names) - 1; i >= 0; i-- { // hiding a wide column may have made room for narrow ones
 		if room(names[i]) <= free {
 			free -= room(names[i])
 			names = slices.Delete(names, i, i+1)
@@ -83,7 +83,7 @@ func (t *Table) hidden(widths []int, limit int) (names []string) {
 	return names
 }
 
-// StateColumn is the column whose cells have a colour.
+// StateColumn is the header of the column whose cells are coloured.
 const StateColumn = "STATE"
 
 // tableWidth returns the width of a table with these columns.
@@ -95,7 +95,8 @@ func tableWidth(widths []int) int {
 	return sum
 }
 
-// shrink makes the widest column narrower until all fit into limit, but none below 8.
+// shrink repeatedly narrows the widest column until the table fits into limit. It narrows no column below 8
+// characters.
 func shrink(widths []int, limit int) {
 	for tableWidth(widths) > limit && slices.Max(widths) > 8 {
 		widths[slices.Index(widths, slices.Max(widths))]--

@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// ErrorLines returns the lines of an error: one for each error that errors.Join has put together.
-// Any other line end comes from a path or another value, and stays inside its line.
+// ErrorLines returns the lines of an error: one for each error that errors.Join has combined. Any other newline
+// comes from a path or another value, and is escaped instead of starting a line.
 func ErrorLines(err error) []string {
 	text := err.Error()
 	if joined, ok := err.(interface{ Unwrap() []error }); ok && errors.Join(joined.Unwrap()...).Error() == text {
@@ -33,9 +33,9 @@ func ErrorLines(err error) []string {
 	return []string{naming.Printable(text)}
 }
 
-// Escaping returns a writer that passes on whole lines of JSON or of the log. Their encoders leave
-// some characters as they are that a terminal obeys, such as U+009B and U+202E. The writer writes them
-// as \uXXXX, which is the same text for a program.
+// Escaping returns a writer for whole lines of JSON or of the log. Their encoders do not escape some characters
+// that control a terminal, such as U+009B and U+202E. The writer escapes them as \uXXXX, which a program decodes
+// to the same text.
 func Escaping(to io.Writer) io.Writer { return escaping{to} }
 
 type escaping struct{ to io.Writer }

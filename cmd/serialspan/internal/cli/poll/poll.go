@@ -1,4 +1,4 @@
-// Package poll lets a command wait for a state of an agent by asking again and again.
+// Package poll lets a command wait until an agent reaches a state, by polling it.
 package poll
 
 import (
@@ -12,7 +12,8 @@ import (
 // gap is the time between two checks.
 const gap = 10 * time.Millisecond
 
-// Until waits until holds returns true. what describes that in the error.
+// Until waits until the function holds returns true, or ctx is done. The argument what describes the condition
+// in the error.
 func Until(ctx context.Context, what string, holds func() bool) error {
 	tick := time.Tick(gap)
 	for !holds() {

@@ -13,8 +13,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 )
 
-// SetAccess sets the mode and the group of all PTYs; both may be zero. Root's PTYs get the group of the
-// host's serial ports, since daemons such as gpsd open their port after they have given up root.
+// SetAccess sets the mode and the group of all PTYs. Both arguments are optional. If root gives no group, the
+// PTYs get the group of the host's serial ports, because daemons such as gpsd open their port after dropping
+// root privileges.
 func (c *Command) SetAccess(mode client.FileMode, group string) error {
 	gid, hasGID := 0, group != ""
 	if hasGID {
@@ -47,12 +48,12 @@ func groupID(group string) (int, error) {
 	return int(id), err
 }
 
-// canChownTo reports whether this process may give a file to a group. In a container root may lack the
-// capability, or the group. A pipe is a file that leaves nothing behind.
+// canChownTo reports whether this process may change a file's group to gid. In a container, even root may lack
+// the capability, or the group may not be mapped. It tests this on a pipe, which leaves no file behind.
 func canChownTo(gid int) bool {
 	var pipe [2]int
 	if unix.Pipe2(pipe[:], unix.O_CLOEXEC) != nil {
-		return true // the PTY will tell
+		return true // creating the PTY will report any error
 	}
 	defer unix.Close(pipe[0])
 	defer unix.Close(pipe[1])

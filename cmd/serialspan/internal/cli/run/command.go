@@ -22,10 +22,12 @@ const PortVariable = "SERIALSPAN_PORT"
 // Command is a program with its devices.
 type Command struct {
 	Devices []intercept.Device
-	Program []string // its name and arguments, with {} and {NAME}; {{}} and {{NAME}} stand for those texts
+	// Program is the program's name and arguments. {} and {NAME} in an argument are replaced by a device's path.
+	// {{}} and {{NAME}} produce the literal texts {} and {NAME}.
+	Program []string
 }
 
-// NewCommand checks a command line. A link is PATH or NAME=PATH.
+// NewCommand validates a command line and returns its Command. Each element of links is PATH or NAME=PATH.
 func NewCommand(names, links, program []string, take client.Take) (Command, error) {
 	invalid := func(next, format string, args ...any) (Command, error) {
 		return Command{}, client.Errorf(client.Invalid, next, "run: "+format, args...)
@@ -62,7 +64,7 @@ func NewCommand(names, links, program []string, take client.Take) (Command, erro
 	return c, nil
 }
 
-// deviceOfLink returns the device that a value of --link is for, and the path; nil: none.
+// deviceOfLink parses a value of --link, and returns its device and its path. The device is nil if none matches.
 func (c Command) deviceOfLink(link string) (*intercept.Device, string) {
 	for i := range c.Devices {
 		for _, name := range c.namesOf(i) {
@@ -77,7 +79,8 @@ func (c Command) deviceOfLink(link string) (*intercept.Device, string) {
 	return nil, ""
 }
 
-// namesOf returns the name of a device as it was typed, and also without @NODE if no other has that.
+// namesOf returns the names by which arguments may refer to a device: the name as typed, and the name without
+// @NODE if no other device has the same short name.
 func (c Command) namesOf(device int) []string {
 	typed := c.Devices[device].Name
 	short, _, hasNode := strings.Cut(typed, "@")
@@ -92,7 +95,7 @@ func (c Command) namesOf(device int) []string {
 	return []string{typed}
 }
 
-// arguments returns the program's name and its arguments with the paths of the devices.
+// arguments returns the program's name and arguments, with the placeholders replaced by the devices' paths.
 func (c Command) arguments(paths []string) []string {
 	pairs := []string{"{{}}", "{}"}
 	if len(paths) == 1 {
@@ -116,10 +119,10 @@ func withPort(environment []string, path string) []string {
 	return append(rest, PortVariable+"="+path)
 }
 
-// Exit is the error of a run whose exit code is not one of serialspan's own.
+// Exit is an error that makes serialspan exit with the program's exit code, or with a shell's code for a failed start.
 type Exit struct {
 	Code int
-	Err  error // why the program did not start; nil: it has run, and there is nothing to print
+	Err  error // why the program did not start; nil if it ran, and there is nothing to print
 }
 
 func (e *Exit) Error() string {
@@ -129,8 +132,8 @@ func (e *Exit) Error() string {
 	return e.Err.Error()
 }
 
-// Notes returns a function that passes an error's text to print, unless it equals the previous one.
-// A program may repeat a refused setting for ever.
+// Notes returns a function that passes an error's text to print, unless it equals the previous text. This is
+// needed because a program may retry a refused setting for ever.
 func Notes(print func(format string, args ...any)) func(error) {
 	var mu sync.Mutex
 	last := ""

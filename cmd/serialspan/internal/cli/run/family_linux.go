@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forwardedSignals are the signals that the program gets. The others report faults or belong to the Go runtime.
+// forwardedSignals are the signals that are forwarded to the program. The others report faults or belong to the
+// Go runtime.
 var forwardedSignals = []os.Signal{
 	unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGTERM,
 	unix.SIGCONT, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU, unix.SIGWINCH, unix.SIGPWR,
@@ -24,20 +25,20 @@ var forwardedSignals = []os.Signal{
 // The real-time signals that the C libraries leave to programs.
 const firstRealTime, lastRealTime = unix.Signal(35), unix.Signal(64)
 
-// family is the program with its descendants. One goroutine both reaps and signals them, so no
-// signal reaches a process that has inherited a PID.
+// family tracks the program and its descendants. A single goroutine both reaps and signals them, so a signal is
+// never sent to an unrelated process that has reused a PID.
 type family struct {
 	witness  *witness
 	signals  chan os.Signal
 	children chan os.Signal
-	pid      int             // of the program; 0: it has ended
-	status   unix.WaitStatus // with which it has ended
-	stopping bool            // it was told to stop
-	stopped  unix.Signal     // that has stopped it, until we have stopped too; 0: none
+	pid      int             // the program's PID; 0 after it has ended
+	status   unix.WaitStatus // the program's exit status
+	stopping bool            // a stop signal has been forwarded to the program
+	stopped  unix.Signal     // the signal that stopped the program, until this process has stopped too; otherwise 0
 	resumed  time.Time       // when this process was last continued after such a stop
 }
 
-// newFamily begins to collect signals. The caller must release the result.
+// newFamily starts catching signals. The caller must call release on the result.
 func newFamily(w *witness) *family {
 	f := &family{witness: w, signals: make(chan os.Signal, 64), children: make(chan os.Signal, 1)}
 	signal.Notify(f.children, unix.SIGCHLD)
@@ -45,7 +46,7 @@ func newFamily(w *witness) *family {
 	for s := firstRealTime; s <= lastRealTime; s++ {
 		signal.Notify(f.signals, s)
 	}
-	signal.Notify(make(chan os.Signal, 1), unix.SIGPIPE) // a note into a closed pipe must not end the program
+	signal.Notify(make(chan os.Signal, 1), unix.SIGPIPE) // writing a note to a closed pipe must not kill this process, and with it the program
 	return f
 }
 
@@ -55,12 +56,13 @@ func (f *family) release() {
 }
 
 func (f *family) start(path string, arguments, environment []string) (err error) {
-	// A daemon becomes our child when its parent ends. Under Yama only then may we read its memory.
+	// As a subreaper, this process adopts a daemon whose parent has ended. The Yama security module allows us to
+	// read the daemon's memory only while it is our descendant.
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("become a subreaper: %w", err)
 	}
 	for _, s := range ignored {
-		signal.Ignore(s) // the program inherits this
+		signal.Ignore(s) // the program inherits the ignored state
 		if s != unix.SIGPIPE {
 			defer signal.Notify(f.signals, s)
 		}
@@ -69,7 +71,7 @@ func (f *family) start(path string, arguments, environment []string) (err error)
 	return err
 }
 
-// wait passes signals on until no child is left.
+// wait forwards signals until no child is left.
 func (f *family) wait() {
 	for f.reap() {
 		f.followStop()
@@ -107,8 +109,9 @@ func (f *family) reap() bool {
 	}
 }
 
-// followStop stops this process after the program, and not before: the program's handler may need
-// our answers to restore the terminal. Who sends SIGSTOP to the program alone would not continue us.
+// followStop stops this process after the program has stopped. It must not stop earlier, because the program's
+// signal handler may need our responses to restore the terminal. If somebody sends SIGSTOP only to the program,
+// this process keeps running, because that sender would not send SIGCONT to us.
 func (f *family) followStop() {
 	if f.stopped != 0 && (f.stopped != unix.SIGSTOP || f.stopping) {
 		raise(f.stopped)
@@ -118,10 +121,11 @@ func (f *family) followStop() {
 	}
 }
 
-// lateStopWindow is how long after the end of a stop the signal that began it may still reach pass.
+// lateStopWindow is how long after this process resumes the signal that caused the stop may still reach forward.
 const lateStopWindow = 500 * time.Millisecond
 
-// forward sends a signal to the program, or after its end to the daemons that it has left.
+// forward sends a signal to the program. After the program has ended, it sends the signal to the daemons that
+// the program has left behind.
 func (f *family) forward(s unix.Signal) {
 	byTerminal := f.witness.sawTerminal(s)
 	switch s {
@@ -141,7 +145,7 @@ func (f *family) forward(s unix.Signal) {
 	for _, pid := range receivers {
 		group, _ := unix.Getpgid(pid)
 		if pid != f.witness.pid && !(byTerminal && group == unix.Getpgrp()) {
-			_ = unix.Kill(pid, s) // it may have ended, or changed its user
+			_ = unix.Kill(pid, s) // the process may have ended, or changed its user
 		}
 	}
 }
@@ -166,14 +170,15 @@ func children() (pids []int) {
 // sigsetSize is the size of the kernel's sigset_t.
 const sigsetSize = 8
 
-// raise makes a signal take its default action on this process. Package signal cannot restore that.
+// raise sends a signal to this process with the default action in place. It uses raw system calls, because
+// package signal cannot restore the default action.
 func raise(s unix.Signal) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var byDefault, before [4]uint64 // struct sigaction; SIG_DFL is 0
 	_, _, errno := unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(s), uintptr(unsafe.Pointer(&byDefault)), uintptr(unsafe.Pointer(&before)), sigsetSize, 0, 0)
 	_ = unix.Tgkill(unix.Getpid(), unix.Gettid(), s)
-	if errno == 0 { // SIGKILL and SIGSTOP have no other action
+	if errno == 0 { // this fails for SIGKILL and SIGSTOP, whose action cannot be changed
 		_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(s), uintptr(unsafe.Pointer(&before)), 0, sigsetSize, 0, 0)
 	}
 }

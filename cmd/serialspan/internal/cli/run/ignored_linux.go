@@ -10,13 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ignored are the signals that this process inherited as ignored, as under nohup. The first
-// signal.Notify would hide that.
+// ignored are the signals that this process inherited as ignored, for example under nohup. They must be read
+// before the first signal.Notify, which would overwrite that state.
 var ignored = ignoredSignals()
 
-// ignoredSignals returns those that can be known. The Go runtime replaces the action of all others before
-// any code runs, and does not tell the earlier one. SIGPIPE is among them, so it counts as ignored in a
-// service of systemd, whose default that is (IgnoreSIGPIPE in systemd.exec(5)).
+// ignoredSignals returns the inherited ignored signals, as far as they can be detected. For all other signals,
+// the Go runtime replaces the action before any of our code runs, and does not reveal the earlier one. SIGPIPE
+// is one of those. It is assumed to be ignored in a systemd service, because that is systemd's default (see
+// IgnoreSIGPIPE in systemd.exec(5)).
 func ignoredSignals() (all []os.Signal) {
 	for _, s := range []unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU} {
 		const ignore = 1      // SIG_IGN

@@ -27,18 +27,18 @@ const (
 	exitSignal    = 128 // plus the signal's number
 )
 
-// killedDrainTimeout is how long the output of a killed program may take. At 9600 bit/s, what a session holds
-// takes minutes.
+// killedDrainTimeout limits the wait for a killed program's output to reach the device. At 9600 bit/s, sending
+// all the data that a session buffers would take minutes.
 const killedDrainTimeout = 2 * time.Second
 
-// Run runs the program, and returns when it and all its descendants have ended. ctx ends only the open
-// of the devices. If a signal has killed the program, Run kills this process with the same one.
+// Run runs the program, and returns when it and all its descendants have ended. ctx only cancels the opening of
+// the devices. If a signal killed the program, Run kills this process with the same signal.
 func Run(ctx context.Context, agent *client.Client, c Command, note func(error)) error {
 	path, err := find(c.Program[0])
 	if err != nil {
 		return err
 	}
-	witness := startWitness() // first, so that it inherits no PTY and no socket
+	witness := startWitness() // start it first, so that it inherits no PTY and no socket
 	defer witness.stop()
 	ports, err := intercept.Open(ctx, agent, c.Devices, note)
 	if err != nil {
@@ -46,7 +46,7 @@ func Run(ctx context.Context, agent *client.Client, c Command, note func(error))
 	}
 	f := newFamily(witness)
 	defer f.release()
-	if err = ctx.Err(); err == nil { // a signal has come that the program would not get
+	if err = ctx.Err(); err == nil { // do not start the program after a signal that it would never receive
 		ports.Do(func() { err = f.start(path, c.arguments(ports.Paths), withPort(os.Environ(), ports.Paths[0])) })
 	}
 	if err == nil {
@@ -64,14 +64,15 @@ func Run(ctx context.Context, agent *client.Client, c Command, note func(error))
 	case f.status.Signaled():
 		_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) // the program's core dump is the one that matters
 		raise(f.status.Signal())
-		return &Exit{Code: exitSignal + int(f.status.Signal())} // process 1 survives its own signals
+		return &Exit{Code: exitSignal + int(f.status.Signal())} // reached as process 1, which survives its own signals
 	case f.status.ExitStatus() != 0:
 		return &Exit{Code: f.status.ExitStatus()}
 	}
 	return nil
 }
 
-// find returns the path of a program that can be served.
+// find returns the path of a program. It fails if the program's architecture differs from ours, because its
+// system calls could then not be intercepted.
 func find(name string) (string, error) {
 	path, err := exec.LookPath(name)
 	if e, ok := errors.AsType[*exec.Error](err); ok && !errors.Is(err, exec.ErrDot) {
@@ -94,7 +95,7 @@ func startError(name string, err error) error {
 	return &Exit{Code: code, Err: fmt.Errorf("start %q: %w", name, err)}
 }
 
-// abiOf returns class, byte order and machine of an ELF file; empty for any other file.
+// abiOf returns the class, byte order and machine type of an ELF file. It returns "" for any other file.
 func abiOf(path string) string {
 	f, err := os.Open(path)
 	if err != nil {
@@ -112,7 +113,7 @@ func abiOf(path string) string {
 func forkExec(path string, arguments, environment []string) (int, error) {
 	attributes := &syscall.ProcAttr{Env: environment, Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL}}
 	pid, err := syscall.ForkExec(path, arguments, attributes)
-	if err == unix.ENOEXEC { // a script without #!, as execvp(3) runs it
+	if err == unix.ENOEXEC { // run a script without #! in the shell, as execvp(3) does
 		pid, err = syscall.ForkExec("/bin/sh", append([]string{"sh", path}, arguments[1:]...), attributes)
 	}
 	if err != nil {

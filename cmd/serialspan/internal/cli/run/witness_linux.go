@@ -10,19 +10,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// witness tells which signals come from the terminal. The terminal sends those to the whole process
-// group, so the program must not get them from us too: many programs quit without cleaning up at a
-// second SIGINT. Go does not tell a signal's sender. So a process in our group blocks all signals,
-// and says on request whether the kernel has sent it one.
+// witness detects which signals come from the terminal. The terminal sends its signals to the whole process
+// group, so we must not forward them as well: many programs quit without cleaning up when they get a second
+// SIGINT. Go does not report the sender of a signal. So a helper process in our group blocks all signals, and
+// reports on request whether the kernel has sent it a given signal.
 //
-// The kernel signals the newest member of a group first, so the witness has a signal before we do.
+// The kernel signals the newest member of a group first, so the witness receives a signal before we do.
 type witness struct {
-	pid    int // 0: there is none
+	pid    int // the helper's PID; 0 if there is no helper
 	socket int
 }
 
-// startWitness starts a witness if this process has a terminal. Without one, or if that fails, no
-// signal counts as the terminal's.
+// startWitness starts a witness if this process has a terminal. If there is no terminal, or the start fails, no
+// signal counts as coming from the terminal.
 func startWitness() *witness {
 	tty, err := unix.Open("/dev/tty", unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -41,11 +41,11 @@ func startWitness() *witness {
 		_ = unix.Close(pair[0])
 		return &witness{}
 	}
-	_ = unix.SetsockoptTimeval(pair[0], unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 5}) // somebody may stop the witness
+	_ = unix.SetsockoptTimeval(pair[0], unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 5}) // the witness does not respond if somebody stops it
 	return &witness{pid: int(pid), socket: pair[0]}
 }
 
-// sawTerminal reports whether the terminal has sent s to our process group since the last question.
+// sawTerminal reports whether the terminal has sent s to our process group since the last call for that signal.
 func (w *witness) sawTerminal(s unix.Signal) bool {
 	if w.pid == 0 {
 		return false
@@ -73,7 +73,7 @@ func (w *witness) stop() {
 	w.pid = 0
 }
 
-// witnessMemory has the variables of forkWitness, whose stack must stay small.
+// witnessMemory holds the variables of forkWitness, whose stack must stay small.
 type witnessMemory struct {
 	set, before uint64
 	info        unix.Siginfo
@@ -84,9 +84,9 @@ type witnessMemory struct {
 // sentByKernel is SI_KERNEL.
 const sentByKernel = 0x80
 
-// forkWitness forks the witness, which answers on its socket until ours is closed. It has no Go
-// runtime, so it must call nothing that may grow the stack. It sends no SIGCHLD, and wait4 without
-// WALL does not count it as a child.
+// forkWitness forks the witness process, which responds on childSocket until parentSocket is closed. That
+// process has no Go runtime, so it must call nothing that may grow the stack. It causes no SIGCHLD when it ends,
+// and wait4 counts it as a child only with the WALL flag.
 //
 //go:nosplit
 //go:norace

@@ -7,5 +7,5 @@ import (
 	"os"
 )
 
-// Keys returns the reader for all keys of a raw terminal.
+// Keys returns a reader for the keys that are typed on a terminal in raw mode.
 func Keys(f *os.File) io.Reader { return f }

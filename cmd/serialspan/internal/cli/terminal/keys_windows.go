@@ -9,12 +9,13 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// Keys returns the reader for all keys of a raw console, as UTF-8. An os.File would take Ctrl-Z for the end.
+// Keys returns a reader for the keys that are typed on a console in raw mode, as UTF-8. Reading from the os.File
+// would treat Ctrl-Z as the end of the input.
 func Keys(f *os.File) io.Reader { return &keys{console: windows.Handle(f.Fd())} }
 
 type keys struct {
 	console windows.Handle
-	half    []uint16 // the first of a pair of surrogates
+	half    []uint16 // a high surrogate whose low surrogate has not been read yet
 	typed   bytes.Buffer
 }
 

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// check fails if the descriptor is no terminal.
+// check fails if the descriptor is not a terminal.
 func check(fd int) error {
 	_, err := unix.IoctlGetTermios(fd, getModes)
 	return err
@@ -28,8 +28,8 @@ func hideInput(f *os.File) (restore func(), err error) {
 	return change(f, func(t *unix.Termios) { t.Lflag &^= unix.ECHO })
 }
 
-// MakeRaw puts the terminal into raw mode, as cfmakeraw(3). restore restores the settings from
-// before, and may be called twice.
+// MakeRaw puts the terminal into raw mode, like cfmakeraw(3). The function restore restores the previous
+// settings, and may be called twice.
 func MakeRaw(f *os.File) (restore func(), err error) {
 	return change(f, func(t *unix.Termios) {
 		t.Iflag &^= unix.IGNBRK | unix.BRKINT | unix.PARMRK | unix.ISTRIP | unix.INLCR | unix.IGNCR | unix.ICRNL | unix.IXON

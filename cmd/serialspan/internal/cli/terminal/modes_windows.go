@@ -7,13 +7,13 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// check fails if the handle is no console. It also makes a console's output understand escape
-// sequences, since all who print them ask first.
+// check fails if the handle is not a console. It also enables escape sequences on a console's output. This is
+// the right place, because all code that prints escape sequences first checks for a terminal.
 func check(fd int) error {
 	var mode uint32
 	err := windows.GetConsoleMode(windows.Handle(fd), &mode)
-	if columns, _ := size(fd); err == nil && columns > 0 { // only an output has a size
-		_ = windows.SetConsoleMode(windows.Handle(fd), mode|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING) // Windows 10 has it
+	if columns, _ := size(fd); err == nil && columns > 0 { // only an output handle has a size
+		_ = windows.SetConsoleMode(windows.Handle(fd), mode|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING) // supported since Windows 10
 	}
 	return err
 }
@@ -31,8 +31,8 @@ func hideInput(f *os.File) (restore func(), err error) {
 	return change(f, windows.ENABLE_ECHO_INPUT, 0)
 }
 
-// MakeRaw makes the console pass on each key at once, Ctrl-C too, and special keys as escape
-// sequences. restore restores the settings from before, and may be called twice.
+// MakeRaw makes the console deliver each key immediately, including Ctrl-C, and special keys as escape
+// sequences. The function restore restores the previous settings, and may be called twice.
 func MakeRaw(f *os.File) (restore func(), err error) {
 	return change(f, windows.ENABLE_ECHO_INPUT|windows.ENABLE_LINE_INPUT|windows.ENABLE_PROCESSED_INPUT, windows.ENABLE_VIRTUAL_TERMINAL_INPUT)
 }

@@ -21,7 +21,7 @@ func Is(v any) bool {
 	return ok && control(f, check) == nil
 }
 
-// Size returns the columns and rows of the terminal v, 0 and 0 if it is none.
+// Size returns the columns and rows of the terminal v. Both are 0 if v is not a terminal.
 func Size(v any) (columns, rows int) {
 	f, ok := v.(*os.File)
 	if !ok {
@@ -34,8 +34,8 @@ func Size(v any) (columns, rows int) {
 	return columns, rows
 }
 
-// control calls do with the descriptor of f. Unlike f.Fd it leaves a
-// non-blocking file as it is.
+// control calls the function do with the file descriptor of f. Unlike f.Fd, it does not switch a non-blocking
+// file to blocking mode.
 func control(f *os.File, do func(fd int) error) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -45,9 +45,9 @@ func control(f *os.File, do func(fd int) error) error {
 	return cmp.Or(closed, err)
 }
 
-// Ask reads one line from in and returns it without its end. If in is a terminal, it first writes
-// prompt to out. It also returns when ctx is done. The goroutine that reads may then block until the
-// process ends, so only a command that is about to exit may use Ask.
+// Ask reads one line from in and returns it without the line ending. If in is a terminal, it first writes prompt
+// to out. It also returns when ctx is done. The reading goroutine may then block until the process ends, so only
+// a command that is about to exit may use Ask.
 func Ask(ctx context.Context, in io.Reader, out io.Writer, prompt string) (string, error) {
 	if Is(in) {
 		fmt.Fprint(out, prompt)

@@ -134,7 +134,7 @@ func (o *one) publish() {
 	}
 }
 
-// followMembers is the agent's.
+// followMembers does what the agent's Cluster.watchMembers does.
 func (o *one) followMembers(ctx context.Context) {
 	changes, stop := o.mesh.Watch()
 	defer stop()

@@ -12,28 +12,28 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// recentDifference is how long a digest of another member shows that this registry is out of date.
+// recentDifference is how long this registry counts as out of date after a member's digest differed.
 const recentDifference = 30 * time.Second
 
-// Trouble is a member whose devices this node may not know, or know wrongly.
+// Trouble describes a member whose devices may be missing or outdated in this host's registry.
 type Trouble struct {
 	Peer identity.NodeID
 	// Err wraps ErrNotUnderstood or registry.ErrFull. Any other error says why comparisons fail.
 	Err error
 }
 
-// ErrNotUnderstood is wrapped by a Trouble's error if the member sends what doesn't parse.
+// ErrNotUnderstood is wrapped by a Trouble's error if the member sent data that cannot be parsed.
 var ErrNotUnderstood = errors.New("the peer violated the protocol")
 
-// troubles has the results of the latest exchanges.
+// troubles holds the results of the latest exchanges.
 type troubles struct {
 	mu       sync.Mutex
-	byPeer   map[identity.NodeID]error // the last exchange brought what this node refuses
-	failing  Trouble                   // the last of warnAfter or more failures in a row; zero: none
-	differed time.Time                 // when a member last had another digest
+	byPeer   map[identity.NodeID]error // why this host refused data in its last exchange with each member
+	failing  Trouble                   // the latest failure, after at least warnAfter in a row; otherwise zero
+	differed time.Time                 // when a member's digest last differed
 }
 
-// record notes how an exchange with a member ended. An error of the network changes nothing.
+// record stores the result of an exchange with a member. It ignores network errors.
 func (t *troubles) record(peer identity.NodeID, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -61,7 +61,8 @@ func (t *troubles) recordDifference() {
 	t.differed = time.Now()
 }
 
-// Troubles returns the members that are alive and with which comparisons go wrong, by NodeID.
+// Troubles returns the members that are alive and with which comparisons fail. Members whose data was refused
+// come first, sorted by NodeID.
 func (e *Engine) Troubles() []Trouble {
 	peers, t := e.cfg.Peers(), &e.troubles
 	t.mu.Lock()

@@ -15,38 +15,43 @@ import (
 // Protocol is the stream protocol of Request and Answer.
 const Protocol = "standby/1"
 
-// Request asks a host what it knows of a gateway.
+// Request asks a host for its information about a gateway.
 type Request struct {
 	Device string `json:"device"`
-	// Doubt says that the host that dials does not answer the sender. The receiver checks that itself.
+	// Doubt is true if the host that dials the gateway is not responding to the sender. The receiver then checks
+	// that host itself.
 	Doubt bool `json:"doubt,omitempty"`
-	// Messages are the sender's own list and entry, as the registry has them. They are left out if they are long.
+	// Messages are the sender's own device list and device entry, as signed registry messages. They are omitted
+	// if they exceed maxSent.
 	Messages [][]byte `json:"messages,omitempty"`
 }
 
-// Answer has the registry's messages of the host that answers, and of those that it knows to dial.
+// Answer is the response to a Request. It holds the registry messages of the responding host, and of the hosts
+// that it knows to be dialling the gateway.
 type Answer struct {
 	Messages [][]byte `json:"messages"`
 }
 
 const (
-	// maxSent bounds the bytes of Request.Messages, so that the request stays below 8 KiB.
+	// maxSent is the maximum size of Request.Messages in bytes. It keeps the request below 8 KiB.
 	maxSent = 4 << 10
-	// maxDiallers bounds the other hosts in an Answer, and maxMessages the messages that are taken of one.
+	// maxDiallers is the maximum number of other hosts in an Answer. maxMessages is the maximum number of
+	// messages that are merged from one request or response.
 	maxDiallers = 3
 	maxMessages = 2 * (maxDiallers + 1)
-	// maxAlerted is how many hosts learn of a consumer's doubt. They tell the others.
+	// maxAlerted is how many hosts are alerted when a consumer gets no response from a gateway's host. Those
+	// hosts inform the others.
 	maxAlerted = 16
 
-	// retryPause is the pause before a request that has failed is repeated.
+	// retryPause is the pause before a failed request is repeated.
 	retryPause = 100 * time.Millisecond
-	// pingTimeout bounds a ping, and the request with a consumer's doubt.
+	// pingTimeout is the timeout of a ping, and of the requests that sendSuspicion sends.
 	pingTimeout = 2 * time.Second
-	// minSuspicionInterval is the least time between two doubts of this node's consumers about one gateway.
+	// minSuspicionInterval is the minimum time between two alerts from this host's consumers about one gateway.
 	minSuspicionInterval = time.Second
 )
 
-// roundRequest is the request to one host in one round.
+// roundRequest identifies the request to one host in one round.
 type roundRequest struct {
 	gateway     *gateway
 	name        string
@@ -55,7 +60,7 @@ type roundRequest struct {
 	isSuspicion bool
 }
 
-// ask repeats a question until the host answers, or ctx is done.
+// ask repeats a request until the host responds, or ctx is done.
 func (g *Gateways) ask(ctx context.Context, q roundRequest) {
 	for !g.exchange(ctx, q.host, Request{Device: q.name, Doubt: q.isSuspicion, Messages: g.ownMessages(q.name)}) {
 		if !chans.Sleep(ctx, retryPause) {
@@ -76,7 +81,7 @@ func (g *Gateways) ownMessages(name string) [][]byte {
 	return own
 }
 
-// exchange sends a request, and reports whether it was answered.
+// exchange sends a request and merges the response into the registry. It reports whether the host responded.
 func (g *Gateways) exchange(ctx context.Context, host identity.NodeID, r Request) bool {
 	response, err := g.config.Ask(ctx, host, r)
 	if err == nil {
@@ -91,7 +96,8 @@ func (g *Gateways) merge(messages [][]byte) {
 	}
 }
 
-// Serve answers the request of any member. An answer has only what the registry gives to all members.
+// Serve responds to a request from any member. It needs no access check, because the response contains only what
+// the registry shares with all members.
 func (g *Gateways) Serve(r Request) Answer {
 	g.merge(r.Messages)
 	if r.Doubt {
@@ -115,13 +121,14 @@ func (g *Gateways) ping(ctx context.Context, name string, host identity.NodeID) 
 	}
 }
 
-// Doubt tells the hosts of a gateway that a consumer of this node waits for it. It does not block.
+// Doubt alerts the hosts of a gateway that a consumer on this host is waiting for it. It does not block.
 func (g *Gateways) Doubt(name string) {
 	g.suspicions.add(name)
 	g.Changed()
 }
 
-// sendSuspicion starts the requests of Doubt. Their answers bring the news of a takeover, also if its broadcast is lost.
+// sendSuspicion starts the requests for a call of Doubt. The responses report any takeover, even if its
+// broadcast was lost.
 func (g *Gateways) sendSuspicion(ctx context.Context, running *sync.WaitGroup, name string) {
 	hosts := slices.DeleteFunc(g.config.Registry.StandbyHosts(name), func(h registry.StandbyHost) bool {
 		return h.Role == registry.RolePlain || !h.IsAlive
@@ -135,10 +142,10 @@ func (g *Gateways) sendSuspicion(ctx context.Context, running *sync.WaitGroup, n
 	}
 }
 
-// suspicions are the gateways that consumers of this node wait for. The zero value is ready.
+// suspicions holds the gateways for which consumers on this host are waiting. The zero value is ready to use.
 type suspicions struct {
 	mu      sync.Mutex
-	last    map[string]time.Time // by name
+	last    map[string]time.Time // when each gateway was last added, by name
 	pending []string
 }
 

@@ -11,17 +11,18 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// barsFile has the hosts that keep this one from taking a gateway over. The registry is not stored, and a restriction
-// must not end because this node starts while such a host is off.
+// barsFile stores the hosts that bar this host from taking over a gateway; see package takeover. The registry is
+// not stored on disk. Without this file, a restriction would end if this host restarted while the barring host
+// was off.
 const barsFile = "standby.json"
 
 // savedBars is the content of barsFile. Later versions only add keys.
 type savedBars struct {
-	Version int                             `json:"version"`   // 1
-	By      map[string]registry.StandbyHost `json:"barred_by"` // by the gateway's name
+	Version int                             `json:"version"`   // always 1
+	By      map[string]registry.StandbyHost `json:"barred_by"` // the barring host, by gateway name
 }
 
-// bars remembers what keeps this host from taking gateways over.
+// bars remembers across restarts which hosts bar this host from taking over gateways.
 type bars struct {
 	config Config
 	file   *state.File[savedBars]
@@ -31,8 +32,9 @@ func openBars(config Config) bars {
 	return bars{config, state.Open[savedBars](config.Dir, barsFile, "this host may take over a gateway even if another host's rule is more restrictive", config.Logger)}
 }
 
-// addSaved adds the remembered host to those of the registry, unless that node has spoken since, or was removed.
-// A host that has started again no longer knows that it had the gateway, so it gets its remembered term.
+// addSaved adds the saved barring host to the hosts from the registry, unless that host has been heard from
+// since, or was removed. If the host is already in the list, addSaved restores its saved term, because a
+// restarted host no longer knows that it had the gateway.
 func (b bars) addSaved(rule registry.Standby, hosts []registry.StandbyHost) []registry.StandbyHost {
 	by, ok := b.file.Get().By[rule.Name]
 	if at := slices.IndexFunc(hosts, func(h registry.StandbyHost) bool { return h.Node == by.Node }); at >= 0 {
@@ -45,7 +47,8 @@ func (b bars) addSaved(rule registry.Standby, hosts []registry.StandbyHost) []re
 	return append(hosts, by)
 }
 
-// save remembers what bars this host. It writes at once, since a power cut must not open a device.
+// save records which host bars this one. It writes immediately, because a power cut must not lift an access
+// restriction.
 func (b bars) save(o takeover.Orders) {
 	by, saved := o.BarredBy, b.file.Get().By
 	_, was := saved[o.Own.Name]
@@ -57,7 +60,8 @@ func (b bars) save(o takeover.Orders) {
 	maps.Copy(next.By, saved)
 	delete(next.By, o.Own.Name)
 	if isBarred {
-		// Of the term only counts whether the host has had the gateway. So a new connection causes no write.
+		// It only matters whether the host has ever had the gateway, so the term is saved as 0 or 1. A new
+		// connection then causes no write.
 		by.Role = registry.RoleListening
 		by.Term = min(by.Term, 1)
 		by.Turn = 0

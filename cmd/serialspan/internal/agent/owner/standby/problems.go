@@ -14,11 +14,11 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// maxNamed is how many devices a note names.
+// maxNamed is the maximum number of devices that a note lists.
 const maxNamed = 8
 
-// Problems says why this host would not take a gateway over, and where the hosts' rules differ. Its notes recommend
-// standby where several hosts dial one address.
+// Problems reports why this host would not take over a gateway, and where the hosts' rules differ. It also
+// returns notes that recommend standby where several hosts dial the same address.
 func (g *Gateways) Problems() (all []problem.Problem) {
 	last := cmp.Or(g.outcome.Load(), &outcome{})
 	if last.publishErr != nil {
@@ -38,7 +38,8 @@ func (g *Gateways) Problems() (all []problem.Problem) {
 	return append(all, dialledTwice(g.config.Registry.Devices())...)
 }
 
-// problemOf returns the problem of a gateway of this node, without its object; zero: it has none.
+// problemOf returns the problem with one of this host's gateways, or the zero value if there is none. The caller
+// sets the problem's object.
 func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 	switch by := o.BarredBy; {
 	case o.Own.Role == registry.RoleBarred:
@@ -63,7 +64,8 @@ func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 	return problem.Problem{}
 }
 
-// allowProblem is problemOf for hosts that let different members use the device. A barred host has its own text.
+// allowProblem returns a problem if the hosts' rules allow different members to use the device. It returns the
+// zero value for a barred host, which problemOf already reports.
 func allowProblem(o takeover.Orders) problem.Problem {
 	other := o.DiffersFrom
 	if other.Node.IsZero() || o.Own.Role == registry.RoleBarred {
@@ -87,8 +89,8 @@ func orRemove(p problem.Problem, h registry.StandbyHost) problem.Problem {
 
 func nameOf(h registry.StandbyHost) string { return cmp.Or(h.NodeName, h.Node.Short()) }
 
-// dialledTwice returns a note for each address that several hosts publish. It is no problem, since they may be at
-// different sites.
+// dialledTwice returns a note for each gateway address that several hosts publish. It is only a note, because
+// the same address may refer to different gateways at different sites.
 func dialledTwice(devices []registry.Status) (all []problem.Problem) {
 	byAddress := map[string][]registry.Status{}
 	for _, s := range devices {

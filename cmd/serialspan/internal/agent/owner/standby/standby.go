@@ -1,14 +1,15 @@
-// Package standby runs this node's part for the gateways with standby. For each it has a takeover.Machine, which
-// it feeds from the registry and the publisher, and whose orders it carries out.
+// Package standby runs this host's side of failover for gateways with standby. It has one takeover.Machine for
+// each gateway. It gives that state machine its input from the registry and the publisher, and carries out its
+// orders.
 //
 //	registry ──records of the hosts──▶ takeover.Machine ──orders──▶ publisher: dial, hang up, publish
 //	    ▲                                    │
-//	    └──── own record; answers of hosts ◀─┘
+//	    └── own record; replies of hosts ◀─┘
 //
-// Gossip is too slow for a takeover, so hosts also send each other their signed messages directly (Request).
-// A consumer that gets no answer tells the hosts in the same way.
+// Gossip is too slow for a takeover, so hosts also send each other their signed messages directly; see Request.
+// A consumer that gets no response alerts the hosts in the same way.
 //
-// Run owns all goroutines: one for each request or ping under way.
+// Run owns all goroutines: one for each outstanding request or ping.
 package standby
 
 import (
@@ -27,37 +28,37 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// startPoll is how often the end of the agent's start is looked for.
+// startPoll is how often Run checks whether the agent's start is over.
 const startPoll = 100 * time.Millisecond
 
 // Config has the arguments of Open. All are required.
 type Config struct {
-	Self     identity.NodeID    // this node
+	Self     identity.NodeID    // this host's ID
 	Dir      string             // the state directory
-	Cluster  Cluster            // knows the members
-	Registry *registry.Registry // has the hosts' records
-	Logger   *slog.Logger       // gets changes of the role
+	Cluster  Cluster            // provides information about the members
+	Registry *registry.Registry // holds the standby records of all hosts
+	Logger   *slog.Logger       // logs changes of role
 
-	Gateways func() []publish.Standby           // of this node's rules
-	Obey     func(name string, o publish.Order) // must not block
-	Publish  func([]registry.Standby) error     // signs and broadcasts this node's records
-	Merge    func(message []byte)               // puts a message of another node into the registry
+	Gateways func() []publish.Standby           // returns the gateways in this host's rules
+	Obey     func(name string, o publish.Order) // passes an order to the publisher; must not block
+	Publish  func([]registry.Standby) error     // signs and broadcasts this host's records
+	Merge    func(message []byte)               // merges a message from another host into the registry
 
-	Ask  func(context.Context, identity.NodeID, Request) (Answer, error) // by Protocol
-	Ping func(context.Context, identity.NodeID) bool                     // until the node answers, or the context ends
+	Ask  func(context.Context, identity.NodeID, Request) (Answer, error) // sends a request by Protocol
+	Ping func(context.Context, identity.NodeID) bool                     // pings a host until it responds or the context ends
 
-	IsRemoved func(identity.NodeID) bool // the node was removed from the cluster
-	IsOut     func() bool                // this node knows that it was removed, or that it is a copy
+	IsRemoved func(identity.NodeID) bool // reports whether a host was removed from the cluster
+	IsOut     func() bool                // reports whether this host knows that it was removed or is a clone
 }
 
-// Cluster is what Gateways need of cluster.Cluster.
+// Cluster is the part of cluster.Cluster that Gateways uses.
 type Cluster interface {
 	IsStarting() bool
 	NameOf(identity.NodeID) string
 	LivingMetered() []identity.NodeID
 }
 
-// Gateways are the gateways with standby. It is safe for concurrent use.
+// Gateways manages this host's gateways with standby. It is safe for concurrent use.
 type Gateways struct {
 	config     Config
 	began      time.Time
@@ -65,26 +66,26 @@ type Gateways struct {
 	bars       bars
 	suspicions suspicions
 
-	outcome atomic.Pointer[outcome] // of the last step, for Problems; nil: there was none
+	outcome atomic.Pointer[outcome] // the result of the last step, for Problems; nil before the first
 
-	mu  sync.Mutex          // held while bars are written, so the status must not take it
-	all map[string]*gateway // by name
+	mu  sync.Mutex          // held during disk writes of bars, so the status must not lock it
+	all map[string]*gateway // by gateway name
 }
 
-// outcome is what a step has decided.
+// outcome is the result of a step.
 type outcome struct {
-	orders     map[string]takeover.Orders // by name
+	orders     map[string]takeover.Orders // by gateway name
 	publishErr error                      // why the registry lacks some of the gateways
 }
 
-// gateway is a gateway of this node's rules.
+// gateway is the state of one gateway in this host's rules.
 type gateway struct {
 	machine *takeover.Machine
 	orders  takeover.Orders
-	ping    identity.NodeID // ordered, and not begun
+	ping    identity.NodeID // the host to ping, until the ping has been started
 }
 
-// Open reads the state. It starts nothing.
+// Open reads the state file and returns a Gateways. It starts no goroutines.
 func Open(config Config) *Gateways {
 	return &Gateways{config: config, began: time.Now(), changed: make(chan struct{}, 1), bars: openBars(config), all: map[string]*gateway{}}
 }
@@ -94,15 +95,16 @@ func (g *Gateways) Changed() {
 	chans.Signal(g.changed)
 }
 
-// Update applies the present rules at once. Call it before the node publishes its devices. Otherwise its first list
-// would say that it has no standby, which ends what its rules forbid the other hosts.
+// Update applies the current rules immediately. Call it before this host publishes its devices. Otherwise its
+// first device list would contain no standby records, and that would lift the restrictions that its rules place
+// on the other hosts.
 func (g *Gateways) Update() {
 	g.step()
 	g.Changed()
 }
 
-// step lets each machine decide, and carries out all but its requests and pings. It returns when to call it again; 0: after
-// a change.
+// step advances each gateway's state machine and carries out its orders, except for requests and pings (see
+// applyOrders). It returns the time until the next step is due, or 0 if a step is needed only after a change.
 func (g *Gateways) step() (again time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -151,7 +153,7 @@ func (g *Gateways) step() (again time.Duration) {
 	return again
 }
 
-// costOf says which messages about a gateway cross a metered line.
+// costOf returns which messages about a gateway cross a metered link.
 func costOf(metered []identity.NodeID, hosts []registry.StandbyHost) takeover.Cost {
 	switch {
 	case slices.ContainsFunc(hosts, func(h registry.StandbyHost) bool { return slices.Contains(metered, h.Node) }):
@@ -162,7 +164,7 @@ func costOf(metered []identity.NodeID, hosts []registry.StandbyHost) takeover.Co
 	return takeover.Free
 }
 
-// Run follows the changes until ctx is done.
+// Run reacts to changes in the registry and the rules until ctx is done.
 func (g *Gateways) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -202,7 +204,7 @@ func (g *Gateways) Run(ctx context.Context) {
 	}
 }
 
-// applyOrders starts the pings that are ordered, and returns the questions that shall be under way.
+// applyOrders starts the pings that the state machines have ordered, and returns the requests that should be running.
 func (g *Gateways) applyOrders(ctx context.Context, running *sync.WaitGroup) (wanted []roundRequest) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -218,7 +220,8 @@ func (g *Gateways) applyOrders(ctx context.Context, running *sync.WaitGroup) (wa
 	return wanted
 }
 
-// suspectDialler makes the machine of a gateway check the host that dials, if this node has one.
+// suspectDialler makes a gateway's state machine check the host that dials it. It does nothing if this host has
+// no standby rule for the gateway.
 func (g *Gateways) suspectDialler(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -1,5 +1,4 @@
-// Package terminaltest makes terminals for tests: the test is the person in
-// front of it.
+// Package terminaltest creates terminals for tests. The test plays the role of the user.
 package terminaltest
 
 import (
@@ -10,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Open returns both ends of a new PTY with the default settings: echo and
-// whole lines. They are closed when the test ends.
+// Open returns both ends of a new PTY with the default settings: echo and canonical mode. Both ends are closed
+// when the test ends.
 func Open(t testing.TB) (person, program *os.File) {
 	t.Helper()
 	person, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
@@ -45,7 +44,7 @@ func Settings(t testing.TB, f *os.File) unix.Termios {
 	return *settings
 }
 
-// Resize sets the columns that the terminal claims to have.
+// Resize sets the number of columns that the terminal reports.
 func Resize(t testing.TB, f *os.File, columns uint16) {
 	t.Helper()
 	control(t, f, func(fd int) error {
@@ -53,7 +52,7 @@ func Resize(t testing.TB, f *os.File, columns uint16) {
 	})
 }
 
-// control calls do with the descriptor of f, and fails the test on an error.
+// control calls the function do with the file descriptor of f, and fails the test on an error.
 func control(t testing.TB, f *os.File, do func(fd int) error) {
 	t.Helper()
 	raw, err := f.SyscallConn()

@@ -1,45 +1,49 @@
 // Package takeover decides which of several hosts dials a gateway with standby. Each host runs a Machine for
 // each such gateway. There is no leader, and no host compares its clock with another's.
 //
-// A Machine takes the time and what the other hosts have published, and says what its own host shall publish
-// and do. It does no input or output. Package standby runs it.
+// A Machine is a state machine. Its input is the time and the records that the other hosts have published. Its
+// output says what its own host must publish and do. It does no I/O; package standby runs it.
 //
 // # Roles
 //
-//	            a host dials           none answers          all others are ready,
+//	            a host dials           none responds         all others are ready,
 //	Listening ───────────────▶ Waiting ────────────▶ Ready ── and this one is first ──▶ Trying
 //	    ▲                         ▲                    ▲                                 │ ▲ │
 //	    │                         │                    └────── its turn is over ─────────┘ │ ▼
 //	    └── a pause ──────────────┴── another host wins ─────────────────── Redialling ◀──▶ Connected
 //
-// A host is Barred instead while its rule allows more than another host's, or while another host does not trust it.
-// A host ignores the hosts that it does not trust.
+// A host is Barred instead, and does not take over, while its rule allows more members than another host's rule,
+// or while another host does not trust it. A host ignores the hosts that it does not trust.
 //
-// A host that is out of the cluster hears nobody, and would take the gateway from a member again and again. It
-// stays Listening.
+// A host that was removed from the cluster, or is a clone, stays Listening. It hears no other host, so it would
+// otherwise take the gateway from a member again and again.
 //
 // # Rounds
 //
-// In a round a host sends its record to the others, and gets theirs. A host that does not answer within the
-// round's limit is silent, until it is heard again. Each change of the role begins a round. So does a doubt: a
-// program gets no answer, gossip calls the host that dials dead, or that host misses a ping.
+// In a round, a host sends its record to the other hosts and receives theirs. A host that does not respond
+// before the round's timeout counts as silent until it is heard from again. Each change of role begins a round.
+// A round also begins when the dialling host is suspected of having failed: a program gets no response, gossip
+// marks that host as dead, or it misses a ping.
 //
 // # One at a time
 //
-// Many gateways drop their client for a new one, so a dial is never a test. Before each dial a host publishes
-// that it dials, and then asks the others. It dials only if none that answers says the same. Of two hosts that
-// reach each other, at least one sees the other's record. A host that still reaches the one that dials stays
-// Waiting, and so keeps all others from their turn.
+// Many gateways drop their current client when a new one connects, so a host never dials just as a test. Before
+// each dial, a host publishes that it is dialling, and then asks the other hosts. It dials only if no responding
+// host is dialling too. If two hosts can reach each other, at least one of them sees the other's record. A host
+// that can still reach the dialling host stays Waiting, which prevents all others from starting their turn.
 //
-// Hosts that do not reach each other may both dial. When they meet, one that has a connection or has just lost it
-// wins over one that only tries. Then the higher term wins, which is the later takeover. Then the one with a
-// connection, the lower turn, and the smaller NodeID.
+// Hosts that cannot reach each other may both dial. When they meet again, these rules decide which one continues:
+//  1. A host that has a connection, or has just lost one, wins over a host that is only trying.
+//  2. The higher term wins. A host's term rises above all others when it connects, so this is the later takeover.
+//  3. A host that has a connection wins over one that has lost it.
+//  4. The lower turn wins, and then the smaller NodeID.
 //
-// The first to try is the host with the lowest turn, and then the smallest NodeID. A host that gives up takes a turn
-// above all others.
+// The host with the lowest turn number tries first, and among equal turns the one with the smallest NodeID. A
+// host that gives up sets its turn number above all others.
 //
-// # Metered lines
+// # Metered links
 //
-// While the gateway is off, the turns grow if a member is metered. If a host is metered, the round at the start of a turn
-// counts for all its dials, as long as gossip reports no change.
+// If any member is metered, the turns get longer while the gateway is off. If one of the gateway's hosts is
+// metered, the round at the start of a turn is valid for all dials in that turn, as long as gossip reports no
+// change.
 package takeover

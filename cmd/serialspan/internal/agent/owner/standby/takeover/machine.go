@@ -11,63 +11,72 @@ import (
 )
 
 const (
-	// listenTime is how long a new Machine listens at least. Hosts that start together hear each other in it.
+	// listenTime is the minimum time for which a new Machine listens. Hosts that start together discover each
+	// other during this time.
 	listenTime = 2 * time.Second
-	// roundTimeout is the limit of a round. A program notices an outage after 2 s, and a takeover may take 10.
+	// roundTimeout is the timeout of a round. A program notices an outage after 2 s, and a takeover may take 10 s.
 	roundTimeout = 3 * time.Second
-	// dialRoundTimeout is the limit of the round before a dial. Users learn of a lost connection after 2 s.
+	// dialRoundTimeout is the timeout of the round before a dial. It is shorter because users are notified of a
+	// lost connection after 2 s.
 	dialRoundTimeout = 1500 * time.Millisecond
-	// minDialRoundWait is how long that round waits even for a host that was silent before.
+	// minDialRoundWait is how long the round before a dial waits even for a host that was already silent.
 	minDialRoundWait = 200 * time.Millisecond
-	// roundInterval is the time between the rounds of a host that waits for others to act.
+	// roundInterval is the time between rounds while a host waits for other hosts to act.
 	roundInterval = time.Second
-	// pingEvery is how often a host that stands by pings the one that dials.
+	// pingEvery is how often a standby host pings the dialling host.
 	pingEvery = 15 * time.Second
 
-	// A host's first turn is short, since the fault may be its own. Further ones are long: all have failed,
-	// and each new turn costs messages to the whole cluster.
+	// A turn is the time for which one host tries to connect. A host's first turn is short, because the fault
+	// may be its own. Later turns are long, because all hosts have failed, and each new turn sends messages to
+	// the whole cluster.
 	firstTurn, laterTurn = 3 * time.Second, 30 * time.Second
-	// The pauses between the dials of a turn. A host that hears no other one dials rarely. It may be the one that is
-	// cut off, and a dial at the moment of its return would take the gateway back.
+	// These are the pauses between the dials of a turn. A host that hears no other host uses the long
+	// isolatedPause. That host may be the one that is cut off, and a dial at the moment of its return would take
+	// the gateway back.
 	firstPause, laterPause, isolatedPause = 500 * time.Millisecond, 5 * time.Second, 15 * time.Second
 
-	// contestTime: a connection that ends so soon may have been replaced by that of a silent host.
+	// A connection that ends within contestTime may have been replaced by a silent host's connection. This is
+	// called a contest.
 	contestTime = 10 * time.Second
-	// The pause after that doubles from firstContest to longestContest.
+	// The pause after a contest doubles each time, from firstContest up to longestContest.
 	firstContest, longestContest = 30 * time.Second, 5 * time.Minute
 )
 
-// Facts are what a host knows at one moment.
+// Facts is the input of Step: a snapshot of what this host knows.
 type Facts struct {
-	Rule       registry.Standby       // its own; Role, Term and Turn are ignored
-	Hosts      []registry.StandbyHost // with the gateway's name; those with another address are ignored
-	IsStarting bool                   // the agent has not heard its members yet
-	IsOut      bool                   // it was removed from the cluster, or is a copy of a member
+	Rule       registry.Standby       // this host's rule; Role, Term and Turn are ignored
+	Hosts      []registry.StandbyHost // the hosts with a gateway of this name; those with a different address are ignored
+	IsStarting bool                   // the agent has just started, and has not heard from all members yet
+	IsOut      bool                   // this host was removed from the cluster, or is a clone of a member
 	Failed     uint64                 // the last Orders.Dial whose dial has failed, or whose connection has ended
-	IsUp       bool                   // it has a connection to the gateway
-	InUse      bool                   // a program uses the device here
+	IsUp       bool                   // this host has a connection to the gateway
+	InUse      bool                   // a program is using the device through this host
 	Cost       Cost
 }
 
-// Orders say what a host shall do until the next Step. It must publish Own before it asks a host.
+// Orders is the output of Step: what this host must do until the next Step. The host must publish Own before it
+// asks any other host.
 type Orders struct {
 	Own       registry.Standby
-	Publishes bool   // it has the device's entry
-	Dial      uint64 // allows one dial and its connection; each has another number. 0: no dial and no connection
+	Publishes bool // this host must publish the device's registry entry
+	// Dial permits one dial and the resulting connection. Each dial has a new number. If it is 0, the host must
+	// neither dial nor stay connected.
+	Dial uint64
 
-	Round uint64            // for Answered
-	Ask   []identity.NodeID // ask these until they answer in this round
-	Ping  identity.NodeID   // ping this host once, and call Doubt if it is silent; zero: none
+	Round uint64            // the current round, to be passed to Responded
+	Ask   []identity.NodeID // ask these hosts until they respond in this round
+	Ping  identity.NodeID   // unless zero, ping this host once, and call SuspectDialler if it does not respond
 	Wake  time.Duration     // call Step at this time at the latest
 
-	Dialler     identity.NodeID      // another host that has the gateway; zero: none is known to
-	Silent      identity.NodeID      // a silent host that had the gateway; zero: none
-	BarredBy    registry.StandbyHost // with registry.RoleBarred
-	DiffersFrom registry.StandbyHost // a host with another allow or allow_read; zero: there is none
-	IsContested bool                 // it makes a pause, since a silent host may dial too
+	Dialler     identity.NodeID      // another host that has the gateway; zero if none is known
+	Silent      identity.NodeID      // a silent host that had the gateway; zero if there is none
+	BarredBy    registry.StandbyHost // the host that bars this one; set only with registry.RoleBarred
+	DiffersFrom registry.StandbyHost // a host whose allow or allow_read differs; zero if there is none
+	IsContested bool                 // this host is pausing, because a silent host may be dialling too
 }
 
-// Machine is one host's part for one gateway. Times are monotonic, from any origin. It is not safe for concurrent use.
+// Machine is the state machine of one host for one gateway. Times are monotonic, and may have any origin. It is
+// not safe for concurrent use.
 type Machine struct {
 	self  identity.NodeID
 	round round
@@ -76,36 +85,36 @@ type Machine struct {
 	since      time.Duration // when the role began
 	term, turn uint64
 	publishes  bool
-	dial       uint64 // as in Orders
-	lastDial   uint64 // the last number
+	dial       uint64 // the current value of Orders.Dial
+	lastDial   uint64 // the number of the latest dial
 
-	notBefore       time.Duration // of the next dial, or the end of listening
+	notBefore       time.Duration // the earliest time of the next dial, or the end of listening
 	turnEnds        time.Duration
 	nextPing        time.Duration
 	suspectsDialler bool
 	hasFailed       bool          // a turn has ended without a connection, and no host has had one since
-	failedAt        time.Duration // when hasFailed last began
-	stableSince     time.Duration // when Facts.Cost last changed, or the hosts that are alive
-	contestPause    time.Duration // the last pause after a contest; 0: the last connection has lasted
+	failedAt        time.Duration // when hasFailed last became true
+	stableSince     time.Duration // when Facts.Cost or the set of live hosts last changed
+	contestPause    time.Duration // the pause after the last contest; 0 if the last connection was stable
 
-	// Those of the present Step.
+	// These fields belong to the current Step.
 	now, wake time.Duration
 	facts     Facts
-	hosts     []registry.StandbyHost // the others that this host trusts
+	hosts     []registry.StandbyHost // the other hosts that this host trusts
 }
 
-// New returns the Machine of a host that has just got its rule.
+// New returns the Machine for a host that has just received its rule.
 func New(self identity.NodeID, now time.Duration) *Machine {
 	return &Machine{self: self, role: registry.RoleListening, since: now, notBefore: now + listenTime}
 }
 
-// SuspectDialler says that the host that dials may be gone. Call Step afterwards.
+// SuspectDialler records that the dialling host may have failed. Call Step afterwards.
 func (m *Machine) SuspectDialler() { m.suspectsDialler = true }
 
-// Responded says that a host has answered in a round. The Facts of the next Step must have its answer.
+// Responded records that a host has responded in a round. The Facts of the next Step must include its response.
 func (m *Machine) Responded(round uint64, host identity.NodeID) { m.round.recordResponse(round, host) }
 
-// Step decides. Call it after each change of the facts, and at Orders.Wake.
+// Step advances the state machine and returns its orders. Call it after each change of the facts, and at Orders.Wake.
 func (m *Machine) Step(now time.Duration, f Facts) Orders {
 	cost, hosts := m.facts.Cost, m.hosts
 	m.now = now
@@ -141,7 +150,7 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 	}
 	isOpen := !m.isDue(m.round.ends)
 	if isOpen || m.role == registry.RoleTrying || m.role == registry.RoleRedialling {
-		// A host without a connection goes on asking, so that it hears a silent host as soon as that is back.
+		// A host without a connection keeps asking, so that it notices as soon as a silent host is back.
 		o.Ask = m.round.pending()
 		if !isOpen && m.canSkipRound() {
 			o.Ask = nil
@@ -156,7 +165,8 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 	return o
 }
 
-// maxChanges bounds the changes of role and round in one Step. A lone host has the most: from Listening to a dial.
+// maxChanges limits the changes of role and round in one Step. A lone host needs the most, to go from Listening
+// to a dial.
 const maxChanges = 8
 
 func (m *Machine) decide(o *Orders) {
@@ -166,7 +176,7 @@ func (m *Machine) decide(o *Orders) {
 		m.setRole(registry.RoleListening)
 		return
 	}
-	if m.facts.IsUp && m.lastDial == 0 { // the connection is older than the rule's standby
+	if m.facts.IsUp && m.lastDial == 0 { // the connection was opened before standby was added to the rule
 		m.lastDial = 1
 		m.dial = 1
 		m.onConnected()
@@ -194,7 +204,7 @@ func (m *Machine) decide(o *Orders) {
 	}
 }
 
-// setRole changes the role, and begins the round that tells the others.
+// setRole changes the role, and begins a round to inform the other hosts.
 func (m *Machine) setRole(role registry.Role) {
 	if role == m.role {
 		return
@@ -208,7 +218,7 @@ func (m *Machine) setRole(role registry.Role) {
 	m.beginRound()
 }
 
-// beginRound begins a round.
+// beginRound begins a round, with the timeout for the current role.
 func (m *Machine) beginRound() {
 	limit := roundTimeout
 	if m.role == registry.RoleTrying || m.role == registry.RoleRedialling {
@@ -218,14 +228,14 @@ func (m *Machine) beginRound() {
 	m.suspectsDialler = false
 }
 
-// beginRoundAfter begins a round if the last one is over, and began at least so long ago.
+// beginRoundAfter begins a round if the last one is settled, and began at least pause ago.
 func (m *Machine) beginRoundAfter(pause time.Duration) {
 	if m.round.isSettled(m.now) && m.isDue(m.round.began+pause) {
 		m.beginRound()
 	}
 }
 
-// isDue reports whether a time has come. If not, the Machine wakes then.
+// isDue reports whether the time at has been reached. If not, it schedules the next Step for that time at the latest.
 func (m *Machine) isDue(at time.Duration) bool {
 	if at > m.now {
 		m.wake = min(m.wake, at)
@@ -244,7 +254,7 @@ func (m *Machine) own() registry.StandbyHost {
 	return registry.StandbyHost{Standby: s, Node: m.self}
 }
 
-// find returns the first host that is not silent, and for which is returns true.
+// find returns the first host that is not silent and that satisfies the predicate is.
 func (m *Machine) find(is func(registry.StandbyHost) bool) (registry.StandbyHost, bool) {
 	for _, h := range m.hosts {
 		if is(h) && !m.round.isSilent(h.Node) {
@@ -260,7 +270,7 @@ func (m *Machine) has(is func(registry.StandbyHost) bool) bool {
 	return ok
 }
 
-// nextAbove returns a number above that of all other hosts.
+// nextAbove returns a value that is higher than number(h) for every other host h.
 func (m *Machine) nextAbove(number func(registry.StandbyHost) uint64) (n uint64) {
 	for _, h := range m.hosts {
 		n = max(n, number(h))
@@ -294,7 +304,7 @@ func (m *Machine) stepWaiting(o *Orders) {
 	case !ok && isSettled && m.now <= m.round.ends:
 		m.setRole(registry.RoleReady)
 	case !ok && isSettled:
-		m.beginRound() // the last round is too old to show who is there
+		m.beginRound() // the last round is too old to show which hosts are reachable
 	case !ok:
 	case !m.round.isAsked(h.Node) || m.suspectsDialler || !h.IsAlive:
 		m.beginRoundAfter(roundInterval)
@@ -347,7 +357,7 @@ func (m *Machine) stepTrying() {
 	case m.round.began < m.notBefore && !m.canSkipRound():
 		m.beginRound()
 	case !m.round.isSettled(m.now), len(m.round.pending()) > 0 && !m.isDue(m.round.began+minDialRoundWait):
-	case m.has(dials): // it stands by when it hears this host
+	case m.has(dials): // the other host will yield when it receives this host's record
 		m.beginRoundAfter(roundInterval)
 	default:
 		m.lastDial++
@@ -362,10 +372,10 @@ func (m *Machine) onConnected() {
 	m.setRole(registry.RoleConnected)
 }
 
-// onDialFailed follows a dial that has failed.
+// onDialFailed schedules the next dial after a failure, or gives up the turn.
 func (m *Machine) onDialFailed() {
 	m.dial = 0
-	// The device must be somewhere, so that people and programs learn the cause.
+	// Some host must publish the device, so that users and programs can see why it is unavailable.
 	m.publishes = m.publishes || !m.has(func(h registry.StandbyHost) bool { return h.Publishes })
 	if !m.hasFailed && m.now >= m.turnEnds {
 		m.hasFailed = true
@@ -384,7 +394,7 @@ func (m *Machine) onDialFailed() {
 		pause = isolatedPause
 	}
 	m.notBefore = m.now + pause
-	m.wake = min(m.wake, m.notBefore) // there may be no round whose end wakes the Machine
+	m.wake = min(m.wake, m.notBefore) // there may be no running round whose end would wake the Machine
 	m.setRole(registry.RoleTrying)
 }
 
@@ -405,8 +415,9 @@ func (m *Machine) stepConnected() {
 	}
 }
 
-// onConnectionLost follows the end of the connection. In a partition two hosts may replace each other at the gateway. Then the one
-// without a program lets the other have it.
+// onConnectionLost handles the end of the connection. During a network partition, two hosts may keep replacing
+// each other at the gateway. The host whose device is not in use then pauses, and leaves the gateway to the
+// other.
 func (m *Machine) onConnectionLost() {
 	isBrief := m.now-m.since < contestTime
 	if !isBrief {
@@ -421,7 +432,8 @@ func (m *Machine) onConnectionLost() {
 	m.beginTurn(registry.RoleRedialling)
 }
 
-// handOver withdraws the device's entry if a host with a better right to it has one.
+// handOver withdraws this host's registry entry for the device if another host has the gateway, or publishes the
+// device and ranks higher.
 func (m *Machine) handOver() {
 	if !m.publishes || m.role == registry.RoleConnected {
 		return
@@ -449,13 +461,13 @@ func termOf(h registry.StandbyHost) uint64 { return h.Term }
 // hasGateway reports whether a host says that it has a connection, or had one a moment ago.
 func hasGateway(h registry.StandbyHost) bool { return dials(h) && h.Role != registry.RoleTrying }
 
-// compareTurns orders hosts as they try.
+// compareTurns sorts hosts into the order in which they try to connect.
 func compareTurns(a, b registry.StandbyHost) int {
 	return cmp.Or(cmp.Compare(a.Turn, b.Turn), a.Node.Compare(b.Node))
 }
 
-// beats reports whether own has to leave the gateway to h, if both dial. The package comment has the order. A host
-// that does not trust own wins in any case, since it would never give way.
+// beats reports whether own must leave the gateway to h when both are dialling. The package comment lists the
+// rules. A host that does not trust own always wins, because it would never yield.
 func beats(h, own registry.StandbyHost) bool {
 	switch {
 	case !h.Trusts.Has(own.Node):
@@ -468,11 +480,13 @@ func beats(h, own registry.StandbyHost) bool {
 	return cmp.Or(cmp.Compare(own.Term, h.Term), cmp.Compare(own.Role, h.Role), compareTurns(h, own)) < 0
 }
 
-// barredBy returns a host that keeps this one from taking over. Silent hosts count: a restriction does not end with
-// its host. The host that had the gateway last takes nothing over, so nobody bars it.
+// barredBy returns a host that bars this one from taking over. Silent hosts count too, because a restriction
+// must not end when its host fails. The host that had the gateway last is never barred, because it takes nothing
+// over.
 //
-// This host must be within the allow of that last host. Of the others only those bar it whose allow is narrower.
-// Otherwise two hosts with different lists would bar each other.
+// A host that does not trust this one always bars it. The host that had the gateway last also bars it if this
+// host allows any additional member. The allow list of any other host bars it only if that list is strictly
+// narrower. Otherwise two hosts with different lists would bar each other.
 func (m *Machine) barredBy() (registry.StandbyHost, bool) {
 	own := m.own()
 	next := m.nextAbove(termOf)
@@ -490,33 +504,35 @@ func (m *Machine) barredBy() (registry.StandbyHost, bool) {
 }
 
 const (
-	// Beside a metered line a turn lasts a quarter of the time for which all have failed, up to longestTurn.
+	// If a link is metered, a turn lasts a quarter of the time for which all hosts have failed, up to longestTurn.
 	longestTurn = time.Hour
-	// A host whose questions cost money dials without a round if no host has come or gone for calmAfter.
+	// If rounds cross a metered link, a host dials without a new round once no host has come or gone for stableAfter.
 	stableAfter = time.Minute
 )
 
-// Cost says which messages of a host cross a metered line.
+// Cost says which of a host's messages cross a metered link.
 type Cost int
 
 const (
-	// Free: none do, or the host hears no member.
+	// Free means that no messages cross a metered link, or that the host hears no member.
 	Free Cost = iota
-	// Records: its records do, since they reach all members.
+	// Records means that the host's records cross a metered link, because they are sent to all members.
 	Records
-	// Rounds: its questions to other hosts do too.
+	// Rounds means that the host's requests in rounds cross a metered link too.
 	Rounds
 )
 
-// keepsTurn reports whether a turn goes on to spare a metered line. A host that has had no turn does not wait for that.
+// keepsTurn reports whether this host extends its turn to save traffic on a metered link. It does not if another
+// host is still waiting for its first turn.
 func (m *Machine) keepsTurn() bool {
 	isNew := func(h registry.StandbyHost) bool { return canTry(h) && h.Turn == 0 }
 	extendedTurn := min((m.since-m.failedAt)/4, longestTurn)
 	return m.facts.Cost != Free && m.now-m.since < extendedTurn && !m.has(isNew)
 }
 
-// canSkipRound reports whether the last round still counts for the next dial. Each host that has begun to dial since has
-// told this one, or gossip has called one of the two dead. A dead host need not have answered.
+// canSkipRound reports whether the last round is still valid for the next dial. That is safe because any host
+// that has begun to dial since then has informed this one, unless gossip has marked one of the two as dead. A
+// dead host need not have responded in the round.
 func (m *Machine) canSkipRound() bool {
 	isMissed := func(h registry.StandbyHost) bool {
 		return h.IsAlive && m.round.isAsked(h.Node) && !m.round.hasResponded(h.Node)

@@ -10,21 +10,23 @@ import (
 )
 
 const (
-	// maxAsked bounds the hosts of a round. With more hosts, those further back wait until these have had their turn.
+	// maxAsked is the maximum number of hosts in a round. If there are more, the later hosts wait until the
+	// first ones have had their turn.
 	maxAsked = 16
-	// freshSilence is how long after a round its silent hosts need not be waited for again.
+	// freshSilence is how long after a round its silent hosts are known to be silent. New rounds need not wait
+	// for them during that time.
 	freshSilence = 2 * time.Second
 )
 
-// round is the present round, and knows which hosts are silent. The zero value is a round that is over.
+// round holds the current round, and tracks which hosts are silent. The zero value is a finished round.
 type round struct {
 	number      uint64
 	began, ends time.Duration
 	asked       []identity.NodeID
 	responded   []identity.NodeID
-	hasTimedOut bool // the hosts that have not answered are in silent
+	hasTimedOut bool // the timeout has passed, and the hosts that did not respond have been added to silent
 
-	silent     map[identity.NodeID]registry.StandbyHost // as each was when it did not answer
+	silent     map[identity.NodeID]registry.StandbyHost // each silent host's record at the time when it did not respond
 	freshUntil time.Duration                            // see freshSilence
 }
 
@@ -51,7 +53,8 @@ func (r *round) begin(now, limit time.Duration, hosts []registry.StandbyHost) {
 	}
 }
 
-// updateSilent updates the silent hosts. A host is no longer silent if it has published something, or if gossip says that it is back.
+// updateSilent updates the set of silent hosts. A host is no longer silent if it has published something, or if
+// gossip reports that it is back.
 func (r *round) updateSilent(now time.Duration, hosts []registry.StandbyHost) {
 	isOver := !r.hasTimedOut && now >= r.ends
 	silent := map[identity.NodeID]registry.StandbyHost{}
@@ -78,8 +81,9 @@ func (r *round) recordResponse(number uint64, host identity.NodeID) {
 	}
 }
 
-// isSettled reports whether no further answer is worth waiting for. A host that was silent before is not, if that
-// was a moment ago, or if another host has answered: the answer would have told of a host that dials.
+// isSettled reports whether the round need not wait for further responses. The round need not wait for a host
+// that was already silent, in two cases: the silence was confirmed within freshSilence, or another host has
+// responded. That response would have reported any host that is dialling.
 func (r *round) isSettled(now time.Duration) bool {
 	if r.hasTimedOut {
 		return true
