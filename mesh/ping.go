@@ -81,8 +81,8 @@ func (m *Mesh) ping(conn net.Conn, token uint64) (Pong, error) {
 	return p, nil
 }
 
-// answerPings answers the pings of other members until ctx ends.
-func (m *Mesh) answerPings(ctx context.Context) error {
+// servePings answers the pings of other members until ctx ends.
+func (m *Mesh) servePings(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for {

@@ -59,10 +59,10 @@ type StateFile struct {
 
 // fileStatus is what Diagnose reports about a StateFile.
 type fileStatus struct {
-	fileErr       error // of the last write
-	copyErr       error
-	notice        string // of damage that has left no file to show it, until the next write
-	isBrokenSound bool   // NAME.broken is sound: only an older version could not read it
+	fileErr           error // of the last write
+	copyErr           error
+	notice            string // of damage that has left no file to show it, until the next write
+	isBrokenFileValid bool   // NAME.broken is sound: only an older version could not read it
 }
 
 // NewStateFile returns the file with that name in a state directory, which need not exist. loss
@@ -79,7 +79,7 @@ func (f *StateFile) path(suffix string) string { return filepath.Join(f.dir, f.n
 // damaged and no second copy can replace it, Read renames it to NAME.broken, and returns what it
 // could read together with the error.
 func (f *StateFile) Read() ([]byte, error) {
-	f.lookAtBroken()
+	f.checkBrokenFile()
 	f.writing.Lock()
 	defer f.endWrite()
 	content, second, err := f.inspect()
@@ -131,11 +131,11 @@ func (f *StateFile) checkContent(content []byte) error {
 	return f.check(content)
 }
 
-func (f *StateFile) lookAtBroken() {
+func (f *StateFile) checkBrokenFile() {
 	f.writing.Lock()
 	defer f.endWrite()
 	content, err := readRegular(f.path(brokenSuffix))
-	f.isBrokenSound = err == nil && f.checkContent(content) == nil
+	f.isBrokenFileValid = err == nil && f.checkContent(content) == nil
 }
 
 // setAside renames the damaged file, so that the next write does not destroy it.
@@ -144,7 +144,7 @@ func (f *StateFile) setAside(damage error) {
 	if exists(to) {
 		to = f.path(brokenSuffix2)
 	} else {
-		f.isBrokenSound = false
+		f.isBrokenFileValid = false
 	}
 	if info, err := os.Stat(f.path("")); err != nil || !info.Mode().IsRegular() || os.Rename(f.path(""), to) != nil {
 		f.notice = fmt.Sprintf("it cannot be read, so %s: %v; check the disk", f.loss, damage)
@@ -211,7 +211,7 @@ func (f *StateFile) Diagnose() (all []problem.Problem) {
 		all = append(all, problem.New(problem.StateDamaged, "state file "+f.name, status.notice))
 	}
 	for _, suffix := range []string{brokenSuffix, brokenSuffix2, healedSuffix} {
-		if !exists(f.path(suffix)) || suffix == brokenSuffix && status.isBrokenSound {
+		if !exists(f.path(suffix)) || suffix == brokenSuffix && status.isBrokenFileValid {
 			continue
 		}
 		cause := "it was damaged and had no usable second copy, so " + f.loss

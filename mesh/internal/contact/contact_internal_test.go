@@ -58,16 +58,16 @@ func TestSeeds(t *testing.T) {
 		t.Errorf("status of the shed: %v", s.Err)
 	}
 
-	c.noAnswer([]netip.AddrPort{netip.MustParseAddrPort(cloud)})
+	c.noteNoResponse([]netip.AddrPort{netip.MustParseAddrPort(cloud)})
 	for range 3 {
 		c.logFailures()
-		c.noAnswer([]netip.AddrPort{netip.MustParseAddrPort(cloud)})
+		c.noteNoResponse([]netip.AddrPort{netip.MustParseAddrPort(cloud)})
 	}
 	if n := strings.Count(log.String(), "no response from cloud"); n != 1 {
 		t.Errorf("one failure is logged %d times", n)
 	}
 
-	c.answered(member, netip.MustParseAddrPort(cloud))
+	c.noteResponse(member, netip.MustParseAddrPort(cloud))
 	alive = []identity.NodeID{member}
 	targets(shed)
 	if s := c.Seeds()[0]; s.Node != member || s.Err != nil {

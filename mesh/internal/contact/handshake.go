@@ -57,7 +57,7 @@ func (c *Contact) expireLoop(ctx context.Context) {
 	ticker := time.Tick(expireEvery)
 	for chans.Wait(ctx, ticker) {
 		if addrs := c.join.Expire(c.now()); len(addrs) > 0 {
-			c.noAnswer(addrs)
+			c.noteNoResponse(addrs)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func (c *Contact) expireLoop(ctx context.Context) {
 // Handle handles a join message that came from an address to one of ours.
 func (c *Contact) Handle(message []byte, from netip.AddrPort, local netip.Addr) {
 	r := c.join.Handle(c.now(), from, message)
-	if !c.mayGoOn(r, from, local) {
+	if !c.mayContinue(r, from, local) {
 		return
 	}
 	if r.Reply != nil {
@@ -85,16 +85,16 @@ func (c *Contact) Handle(message []byte, from netip.AddrPort, local netip.Addr) 
 
 func (c *Contact) handleDone(peer *join.Peer, local netip.Addr) {
 	id := peer.Record.ID()
-	c.prove(id, peer.Addr) // first, because the exchange that OnMember starts depends on it
+	c.noteProven(id, peer.Addr) // first, because the exchange that OnMember starts depends on it
 	c.cfg.OnMember(peer)
 	c.cfg.Paths.Verify(id)
 	c.cfg.Paths.Self.SeenAt(peer.SeenAs)
 	c.cfg.Paths.JoinDone(id, peer.Addr, local)
 	c.cfg.Trust.Joined(peer.Old)
-	c.answered(id, peer.Addr)
+	c.noteResponse(id, peer.Addr)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	clear(c.turned)
+	clear(c.reversedAt)
 }
 
 func (c *Contact) handleRefusal(refused *join.RefusedError) {

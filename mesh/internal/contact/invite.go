@@ -74,9 +74,9 @@ func AskSecret(ctx context.Context, socket GuestSocket, i identity.Invitation, n
 	}
 	var secret identity.Secret
 	var answered netip.AddrPort
-	failed := show(ctx, socket, i.Addrs, datagram, func(from netip.AddrPort, answer []byte) bool {
+	failed := presentInvitation(ctx, socket, i.Addrs, datagram, func(from netip.AddrPort, response []byte) bool {
 		answered = from
-		secret, err = guest.Open(from, answer)
+		secret, err = guest.Open(from, response)
 		return !errors.Is(err, join.ErrStray)
 	})
 	if failed != nil {
@@ -85,9 +85,9 @@ func AskSecret(ctx context.Context, socket GuestSocket, i identity.Invitation, n
 	return secret, answered, err
 }
 
-// show sends a guest's datagram to all addresses, again and again. It gives each datagram that comes
+// presentInvitation sends a guest's datagram to all addresses, again and again. It gives each datagram that comes
 // back to take, until that returns true or ctx ends.
-func show(ctx context.Context, socket GuestSocket, addrs []netip.AddrPort, datagram []byte, take func(netip.AddrPort, []byte) (done bool)) (err error) {
+func presentInvitation(ctx context.Context, socket GuestSocket, addrs []netip.AddrPort, datagram []byte, handle func(netip.AddrPort, []byte) (done bool)) (err error) {
 	defer context.AfterFunc(ctx, func() { _ = socket.SetReadDeadline(time.Unix(1, 0)) })()
 	buf := make([]byte, join.FirstLen+1)
 	for ctx.Err() == nil {
@@ -106,7 +106,7 @@ func show(ctx context.Context, socket GuestSocket, addrs []netip.AddrPort, datag
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				break
 			}
-			if err != nil || take(from, buf[:n]) {
+			if err != nil || handle(from, buf[:n]) {
 				return err
 			}
 		}

@@ -79,14 +79,14 @@ func (c *Contact) SetSeeds(addresses []string) {
 			continue
 		}
 		seeds = append(seeds, seed{SeedStatus: SeedStatus{Address: a, Proven: c.cfg.Proven[a]}})
-		c.Again()
+		c.RetryNow()
 	}
 	c.seeds = seeds
 	c.reportProven()
 }
 
-// prove notes that a member has completed a handshake at an address.
-func (c *Contact) prove(id identity.NodeID, addr netip.AddrPort) {
+// noteProven notes that a member has completed a handshake at an address.
+func (c *Contact) noteProven(id identity.NodeID, addr netip.AddrPort) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range c.seeds {
@@ -132,9 +132,9 @@ func (c *Contact) editSeeds(addrs []netip.AddrPort, edit func(*seed)) {
 	}
 }
 
-// noAnswer notes the addresses that did not answer. A seed whose member is alive has another
+// noteNoResponse notes the addresses that did not answer. A seed whose member is alive has another
 // address that answers, or the member has joined through us.
-func (c *Contact) noAnswer(addrs []netip.AddrPort) {
+func (c *Contact) noteNoResponse(addrs []netip.AddrPort) {
 	c.mu.Lock()
 	for _, addr := range addrs {
 		if len(c.unanswered) >= maxUnanswered {
@@ -160,8 +160,8 @@ func (c *Contact) noAnswer(addrs []netip.AddrPort) {
 	})
 }
 
-// answered notes that a member was reached at an address. Either side may have begun.
-func (c *Contact) answered(id identity.NodeID, addr netip.AddrPort) {
+// noteResponse notes that a member was reached at an address. Either side may have begun.
+func (c *Contact) noteResponse(id identity.NodeID, addr netip.AddrPort) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.unanswered, addr)

@@ -81,7 +81,7 @@ func AskSecretVia(ctx context.Context, socket GuestSocket, i identity.Invitation
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		// UDP is expected to fail.
-		_ = show(ctx, socket, i.Addrs, datagram, func(from netip.AddrPort, answer []byte) bool { return open(from, from.String(), answer) })
+		_ = presentInvitation(ctx, socket, i.Addrs, datagram, func(from netip.AddrPort, answer []byte) bool { return open(from, from.String(), answer) })
 	})
 	err = websocket.Exchange(ctx, url, i.Key.JoinKey(), datagram, func(answer []byte) bool { return open(netip.AddrPort{}, url, answer) })
 	asking.Wait()

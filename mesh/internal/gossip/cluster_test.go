@@ -104,7 +104,7 @@ func (c *cluster) start(index int, version byte, change func(*gossip.Config)) *n
 		Meta: n.ownMeta,
 		Verify: func(meta []byte) (gossip.Record, error) {
 			r, err := verify(meta)
-			r.Take = func() { n.mu.Lock(); defer n.mu.Unlock(); n.records[r.ID] = meta }
+			r.Apply = func() { n.mu.Lock(); defer n.mu.Unlock(); n.records[r.ID] = meta }
 			return r, err
 		},
 		Packets: packets, Addr: memnet.AddrOf, NodeOf: memnet.NodeOf,

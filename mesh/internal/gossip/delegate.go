@@ -50,40 +50,40 @@ func (d *delegate) set(n *memberlist.Node, s State) {
 		g.mu.Unlock()
 		return // it was expelled or forgotten
 	}
-	m := g.member(id)
-	if m.leaving = (time.Time{}); m.record.Leaving {
+	m := g.ensureMember(id)
+	if m.leavingSince = (time.Time{}); m.record.Leaving {
 		if s == Alive {
-			m.leaving = now
+			m.leavingSince = now
 		}
 		s = Left
 	}
 	if m.state == Alive != (s == Alive) {
-		g.living, g.near, m.pinged = nil, nil, false
+		g.cachedLiving, g.cachedNeighbours, m.wasPinged = nil, nil, false
 	}
 	if s == Dead {
-		m.died = now
+		m.diedAt = now
 	} else if m.state == Dead {
-		m.revived = now
+		m.revivedAt = now
 	}
-	if m.state, m.meta = s, m.verified; !bytes.Equal(m.meta, n.Meta) {
+	if m.state, m.meta = s, m.verifiedMeta; !bytes.Equal(m.meta, n.Meta) {
 		m.meta = bytes.Clone(n.Meta)
 	}
-	m.row = summaryRow(id, m.meta)
-	g.pending.change(id)
-	g.changed, g.sum = now, nil
+	m.digestPart = digestPartOf(id, m.meta)
+	g.pending.markChanged(id)
+	g.changedAt, g.cachedSum = now, nil
 	g.mu.Unlock()
-	g.signal()
+	g.wakeDispatcher()
 }
 
-func (p *pending) change(id identity.NodeID) {
+func (p *pending) markChanged(id identity.NodeID) {
 	if p.changed == nil {
 		p.changed = make(map[identity.NodeID]struct{})
 	}
 	p.changed[id] = struct{}{}
 }
 
-// member is called with mu held.
-func (g *Gossip) member(id identity.NodeID) *member {
+// ensureMember is called with mu held.
+func (g *Gossip) ensureMember(id identity.NodeID) *member {
 	m, ok := g.members[id]
 	if !ok {
 		m = &member{}
@@ -125,7 +125,7 @@ func (g *Gossip) receiveMessage(from identity.NodeID, buf []byte) {
 		return
 	}
 	g.mu.Unlock()
-	if !g.mayBringNews(from) || g.cfg.Known(m.body) {
+	if !g.allowUpdateFrom(from) || g.cfg.Known(m.body) {
 		return
 	}
 	g.mu.Lock()
@@ -134,7 +134,7 @@ func (g *Gossip) receiveMessage(from identity.NodeID, buf []byte) {
 	}
 	key := g.supersede(m)
 	g.mu.Unlock()
-	g.signal()
+	g.wakeDispatcher()
 	if key != "" {
 		g.spread(key, frame)
 	}
@@ -143,14 +143,14 @@ func (g *Gossip) receiveMessage(from identity.NodeID, buf []byte) {
 // supersede returns the key under which a message is queued; "" if a newer message
 // of the same name and run was queued before. The caller holds mu.
 func (g *Gossip) supersede(m message) string {
-	key := string(m.run[:]) + m.name
-	if newest, ok := g.queued[key]; ok && newest > m.counter {
+	key := string(m.runID[:]) + m.name
+	if newest, ok := g.newestCounter[key]; ok && newest > m.counter {
 		return ""
 	}
-	if len(g.queued) >= seenLimit {
-		clear(g.queued) // at worst some older messages are passed on, too
+	if len(g.newestCounter) >= seenLimit {
+		clear(g.newestCounter) // at worst some older messages are passed on, too
 	}
-	g.queued[key] = m.counter
+	g.newestCounter[key] = m.counter
 	return key
 }
 

@@ -32,9 +32,9 @@ var errNoListing = errors.New("the member did not list its members")
 
 // listed is one entry of a listing, in the layout for encoding/binary.
 type listed struct {
-	ID    identity.NodeID
-	Order uint32
-	Row   [8]byte
+	ID         identity.NodeID
+	Order      uint32
+	DigestPart [8]byte
 }
 
 type listing map[identity.NodeID]listed
@@ -63,8 +63,8 @@ func dialDelta(ctx context.Context, g *Gossip, peer identity.NodeID) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errNoListing, err)
 	}
-	g.meet(peer)
-	if err := d.takeUpdates(theirs); err != nil {
+	g.markMet(peer)
+	if err := d.receiveUpdates(theirs); err != nil {
 		return err
 	}
 	if _, err := conn.Write(d.appendUpdates(nil, theirs)); err != nil {
@@ -83,7 +83,7 @@ func (d delta) serve() error {
 	if _, err := d.w.Write(d.appendUpdates(d.appendListing(nil), theirs)); err != nil {
 		return err
 	}
-	return d.takeUpdates(theirs)
+	return d.receiveUpdates(theirs)
 }
 
 func (d delta) appendListing(b []byte) []byte {
@@ -93,7 +93,7 @@ func (d delta) appendListing(b []byte) []byte {
 	b = binary.BigEndian.AppendUint16(b, uint16(g.countAlive()))
 	for _, id := range g.livingMembers() {
 		m := g.members[id]
-		b, _ = binary.Append(b, binary.BigEndian, listed{id, m.record.Order, m.row}) // the size is fixed, so it cannot fail
+		b, _ = binary.Append(b, binary.BigEndian, listed{id, m.record.Order, m.digestPart}) // the size is fixed, so it cannot fail
 	}
 	return b
 }
@@ -103,29 +103,29 @@ func (d delta) appendUpdates(b []byte, theirs listing) []byte {
 	g := d.gossip
 	var updates [][]byte
 	g.mu.Lock()
-	meta := g.member(g.cfg.Self).meta // Config.Meta may be one that a clone must not spread
+	meta := g.ensureMember(g.cfg.Self).meta // Config.Meta may be one that a clone must not spread
 	g.mu.Unlock()
 	if own, err := g.cfg.Verify(meta); err == nil {
-		updates = append(updates, announcement(own, meta, g.cfg.Address(own.ID)))
+		updates = append(updates, aliveMessage(own, meta, g.cfg.Address(own.ID)))
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	peer := g.member(d.peer)
+	peer := g.ensureMember(d.peer)
 	for id, m := range g.members {
 		if id == g.cfg.Self || m.state == 0 {
 			continue
 		}
 		entry, isListed := theirs[id]
-		lacksRecord := m.record.Order >= entry.Order && m.row != entry.Row
+		lacksRecord := m.record.Order >= entry.Order && m.digestPart != entry.DigestPart
 		if lacksRecord && (m.state == Alive || m.state == Left && isListed) {
-			updates = append(updates, announcement(m.record, m.verified, g.cfg.Address(id)))
+			updates = append(updates, aliveMessage(m.record, m.verifiedMeta, g.cfg.Address(id)))
 		}
 		switch {
 		case m.state != Dead || !isListed:
 		case id == d.peer: // its listing lacks its own order
-			updates = append(updates, verdict(id, uint64(m.record.Order), g.cfg.Self))
+			updates = append(updates, deadMessage(id, uint64(m.record.Order), g.cfg.Self))
 		case m.record.Order >= entry.Order && !m.mayReturnWith(peer):
-			updates = append(updates, verdict(id, uint64(entry.Order), g.cfg.Self))
+			updates = append(updates, deadMessage(id, uint64(entry.Order), g.cfg.Self))
 		}
 	}
 	b = binary.BigEndian.AppendUint16(b, uint16(len(updates)))
@@ -138,12 +138,12 @@ func (d delta) appendUpdates(b []byte, theirs listing) []byte {
 // mayReturnWith reports whether a dead member failed together with one that is just returning. Then the
 // cause was probably this host's own link, and the member is about to return too.
 func (m *member) mayReturnWith(other *member) bool {
-	isReturning := other.state == Dead || time.Since(other.revived) < returnTime
-	return isReturning && m.died.Sub(other.died).Abs() < returnTime
+	isReturning := other.state == Dead || time.Since(other.revivedAt) < returnTime
+	return isReturning && m.diedAt.Sub(other.diedAt).Abs() < returnTime
 }
 
-// takeUpdates reads the peer's updates, and hands those that pass vetting to memberlist.
-func (d delta) takeUpdates(theirs listing) error {
+// receiveUpdates reads the peer's updates, and hands those that pass vetting to memberlist.
+func (d delta) receiveUpdates(theirs listing) error {
 	count, err := readCount(d.r, maxExchanged)
 	if err != nil {
 		return err
@@ -154,7 +154,7 @@ func (d delta) takeUpdates(theirs listing) error {
 			return err
 		}
 		passed, err := d.gossip.vetMessage(d.peer, update)
-		if errors.Is(err, errTooMuch) {
+		if errors.Is(err, errRateLimit) {
 			return err
 		}
 		d.gossip.transport.deliver(passed)
@@ -173,11 +173,11 @@ func (g *Gossip) noteListed(isListed func(identity.NodeID) bool) {
 	for id, m := range g.members {
 		switch {
 		case m.state != Alive || isListed(id):
-			m.omitted, m.isUnlisted = time.Time{}, false
-		case m.omitted.IsZero():
-			m.omitted = time.Now()
+			m.omittedSince, m.isUnlisted = time.Time{}, false
+		case m.omittedSince.IsZero():
+			m.omittedSince = time.Now()
 		default:
-			m.isUnlisted = time.Since(m.omitted) >= returnTime
+			m.isUnlisted = time.Since(m.omittedSince) >= returnTime
 		}
 	}
 }

@@ -22,7 +22,7 @@ func (h *fixedHubs) View() *topology.View { return &h.view }
 
 func TestDeltaGolden(t *testing.T) {
 	g := newVetted(t)
-	g.members[vetAlive].row = [8]byte{1, 2, 3, 4, 5, 6, 7, 8}
+	g.members[vetAlive].digestPart = [8]byte{1, 2, 3, 4, 5, 6, 7, 8}
 	const want = "c8" + "0001" + "02000000000000000000000000000000" + "00000005" + "0102030405060708"
 	b := delta{gossip: g}.appendListing([]byte{typeDelta})
 	if got := hex.EncodeToString(b); got != want {
@@ -56,10 +56,10 @@ func TestDeltaUpdates(t *testing.T) {
 		"the peer is taken for dead": {state: Dead, theirs: same, wasCutOff: true, peer: vetAlive, want: []byte{typeDead}},
 	} {
 		g := newVetted(t)
-		g.members[vetAlive].state, g.members[vetAlive].row = c.state, row
+		g.members[vetAlive].state, g.members[vetAlive].digestPart = c.state, row
 		if c.wasCutOff {
-			g.members[vetAlive].died = time.Now()
-			g.member(c.peer).state, g.member(c.peer).died = Dead, time.Now()
+			g.members[vetAlive].diedAt = time.Now()
+			g.ensureMember(c.peer).state, g.ensureMember(c.peer).diedAt = Dead, time.Now()
 		}
 		r := bytes.NewReader(delta{gossip: g, peer: c.peer}.appendUpdates(nil, c.theirs))
 		count, _ := readCount(r, maxExchanged)
@@ -81,12 +81,12 @@ func TestDeltaUpdates(t *testing.T) {
 func TestFollowerSuspectsNoDistantMember(t *testing.T) {
 	g := newVetted(t)
 	g.cfg.Hubs = &fixedHubs{view: topology.View{Hubs: []identity.NodeID{vetSender}}}
-	if got := g.vetPacket(vetSender, suspicion(vetAlive, 5, vetSender)); len(got) > 0 {
+	if got := g.vetPacket(vetSender, suspectMessage(vetAlive, 5, vetSender)); len(got) > 0 {
 		t.Errorf("memberlist gets %q", got)
 	}
 	g.notePingRequest(vetAlive)
 	for i, want := range []bool{true, false} {
-		if isSent := g.answerLocally(vetAlive, said(typePing, number("SeqNo", 1))) != nil; isSent != want {
+		if isSent := g.ackLocally(vetAlive, said(typePing, number("SeqNo", 1))) != nil; isSent != want {
 			t.Errorf("after one request, ping %d is sent: %v", i+1, isSent)
 		}
 	}
@@ -99,14 +99,14 @@ func TestVerdictOfAHub(t *testing.T) {
 		view topology.View
 		want [][]byte
 	}{
-		"distant member":  {topology.View{Hubs: hub}, [][]byte{verdict(vetAlive, 5, vetSender)}},
-		"local member":    {topology.View{Hubs: hub, Members: map[identity.NodeID]topology.Member{vetAlive: {IsLocal: true}}}, [][]byte{suspicion(vetAlive, 5, vetSender)}},
+		"distant member":  {topology.View{Hubs: hub}, [][]byte{deadMessage(vetAlive, 5, vetSender)}},
+		"local member":    {topology.View{Hubs: hub, Members: map[identity.NodeID]topology.Member{vetAlive: {IsLocal: true}}}, [][]byte{suspectMessage(vetAlive, 5, vetSender)}},
 		"not our hub":     {topology.View{Hubs: other}, nil}, // it goes to our hub instead
 		"our hub is down": {topology.View{Hubs: other, Uplink: topology.Interrupted}, nil},
 	} {
 		g := newVetted(t)
 		g.cfg.Hubs = &fixedHubs{view: c.view}
-		if got := g.vetPacket(vetSender, verdict(vetAlive, 5, vetSender)); !slices.EqualFunc(got, c.want, bytes.Equal) {
+		if got := g.vetPacket(vetSender, deadMessage(vetAlive, 5, vetSender)); !slices.EqualFunc(got, c.want, bytes.Equal) {
 			t.Errorf("%s: memberlist gets %q, want %q", name, got, c.want)
 		}
 	}

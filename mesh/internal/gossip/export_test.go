@@ -13,7 +13,7 @@ func (g *Gossip) Announce(to identity.NodeID, records [][]byte) error {
 		if err != nil {
 			return errors.New("a record is not valid")
 		}
-		g.transport.write(to, announcement(r, meta, g.cfg.Address(r.ID)))
+		g.transport.write(to, aliveMessage(r, meta, g.cfg.Address(r.ID)))
 	}
 	return nil
 }

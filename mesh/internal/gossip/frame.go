@@ -23,7 +23,7 @@ var errFrame = errors.New("malformed frame")
 
 // message is a frame of type 1.
 type message struct {
-	run     [8]byte
+	runID   [8]byte
 	counter uint32
 	name    string
 	body    []byte // aliases the frame it was parsed from
@@ -36,7 +36,7 @@ func (m message) encode() ([]byte, error) {
 	}
 	b := make([]byte, 0, messageHeader+len(m.name)+len(m.body))
 	b = append(b, frameMessage)
-	b = append(b, m.run[:]...)
+	b = append(b, m.runID[:]...)
 	b = binary.BigEndian.AppendUint32(b, m.counter)
 	b = append(b, byte(len(m.name)))
 	b = append(b, m.name...)
@@ -48,7 +48,7 @@ func parseMessage(b []byte) (message, error) {
 	if len(b) < messageHeader || b[0] != frameMessage {
 		return m, fmt.Errorf("parse message: %w", errFrame)
 	}
-	copy(m.run[:], b[1:])
+	copy(m.runID[:], b[1:])
 	m.counter = binary.BigEndian.Uint32(b[9:])
 	name, rest := int(b[13]), b[messageHeader:]
 	if name > MaxName || name > len(rest) || len(rest)-name > MaxMessage {
@@ -60,9 +60,9 @@ func parseMessage(b []byte) (message, error) {
 
 // digest is a frame of type 3: what from knows, and what Config.Digest says.
 type digest struct {
-	from  identity.NodeID
-	sum   [8]byte
-	users [8]byte
+	from       identity.NodeID
+	membersSum [8]byte
+	userSum    [8]byte
 }
 
 const digestSize = 1 + identity.NodeIDLen + 8 + 8
@@ -71,8 +71,8 @@ func (d digest) encode() []byte {
 	b := make([]byte, 0, digestSize)
 	b = append(b, frameDigest)
 	b = append(b, d.from[:]...)
-	b = append(b, d.sum[:]...)
-	return append(b, d.users[:]...)
+	b = append(b, d.membersSum[:]...)
+	return append(b, d.userSum[:]...)
 }
 
 // parseDigest ignores bytes after the fields: room for growth.
@@ -82,16 +82,16 @@ func parseDigest(b []byte) (digest, error) {
 		return d, fmt.Errorf("parse digest: %w", errFrame)
 	}
 	copy(d.from[:], b[1:])
-	copy(d.sum[:], b[1+identity.NodeIDLen:])
-	copy(d.users[:], b[1+identity.NodeIDLen+8:])
+	copy(d.membersSum[:], b[1+identity.NodeIDLen:])
+	copy(d.userSum[:], b[1+identity.NodeIDLen+8:])
 	return d, nil
 }
 
 // seen remembers messages for seenFor at least and twice that at most, and no more than
 // twice seenLimit of them. Its zero value is ready.
 type seen struct {
-	young, old map[[16]byte]struct{}
-	since      time.Time // of young, monotonic
+	current, previous map[[16]byte]struct{}
+	since             time.Time // of young, monotonic
 }
 
 const (
@@ -108,22 +108,22 @@ func (s *seen) add(now time.Time, name string, body []byte) bool {
 	key := [16]byte(h.Sum(nil))
 	switch age := now.Sub(s.since); {
 	case age >= 2*seenFor:
-		s.old, s.young, s.since = nil, nil, now
+		s.previous, s.current, s.since = nil, nil, now
 	case age >= seenFor:
-		s.old, s.young, s.since = s.young, nil, now
+		s.previous, s.current, s.since = s.current, nil, now
 	}
-	if _, ok := s.young[key]; ok {
+	if _, ok := s.current[key]; ok {
 		return false
 	}
-	if _, ok := s.old[key]; ok {
+	if _, ok := s.previous[key]; ok {
 		return false
 	}
-	if len(s.young) >= seenLimit {
-		s.old, s.young, s.since = s.young, nil, now
+	if len(s.current) >= seenLimit {
+		s.previous, s.current, s.since = s.current, nil, now
 	}
-	if s.young == nil {
-		s.young = make(map[[16]byte]struct{})
+	if s.current == nil {
+		s.current = make(map[[16]byte]struct{})
 	}
-	s.young[key] = struct{}{}
+	s.current[key] = struct{}{}
 	return true
 }

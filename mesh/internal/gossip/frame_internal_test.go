@@ -25,13 +25,13 @@ func golden(t *testing.T, name string, got []byte) {
 }
 
 func TestFramesGolden(t *testing.T) {
-	m, err := message{run: [8]byte{1, 2, 3, 4, 5, 6, 7, 8}, counter: 0x01020304, name: "dev", body: []byte("hello")}.encode()
+	m, err := message{runID: [8]byte{1, 2, 3, 4, 5, 6, 7, 8}, counter: 0x01020304, name: "dev", body: []byte("hello")}.encode()
 	if err != nil {
 		t.Fatal(err)
 	}
 	golden(t, "message.hex", m)
 	id := identity.NodeID{0xaa, 15: 0xbb}
-	golden(t, "digest.hex", digest{from: id, sum: [8]byte{1, 7: 8}, users: [8]byte{2, 7: 9}}.encode())
+	golden(t, "digest.hex", digest{from: id, membersSum: [8]byte{1, 7: 8}, userSum: [8]byte{2, 7: 9}}.encode())
 }
 
 func TestFrameLimits(t *testing.T) {
@@ -85,7 +85,7 @@ func TestSeenIsBoundedAndRemembers(t *testing.T) {
 			t.Fatalf("frame %d was forgotten after %d", i-seenLimit+1, i)
 		}
 	}
-	if n := len(s.young) + len(s.old); n > 2*seenLimit {
+	if n := len(s.current) + len(s.previous); n > 2*seenLimit {
 		t.Errorf("%d frames are remembered", n)
 	}
 	last := name(3*seenLimit - 1)
@@ -98,8 +98,8 @@ func TestSeenIsBoundedAndRemembers(t *testing.T) {
 }
 
 func TestOlderMessageDoesNotReplaceNewer(t *testing.T) {
-	g := &Gossip{cfg: Config{Known: knowsNothing}, members: make(map[identity.NodeID]*member), queued: make(map[string]uint32), wake: make(chan struct{}, 1), floods: make(chan struct{}, 1)}
-	g.queue.NumNodes = g.alive
+	g := &Gossip{cfg: Config{Known: knowsNothing}, members: make(map[identity.NodeID]*member), newestCounter: make(map[string]uint32), wake: make(chan struct{}, 1), floodWake: make(chan struct{}, 1)}
+	g.queue.NumNodes = g.clusterSize
 	g.queue.RetransmitMult = repeats
 	for _, counter := range []uint32{2, 1} {
 		frame, err := message{counter: counter, name: "n", body: []byte{byte(counter)}}.encode()
@@ -115,7 +115,7 @@ func TestOlderMessageDoesNotReplaceNewer(t *testing.T) {
 	if len(queued) != 1 || queued[0][len(queued[0])-1] != 2 {
 		t.Errorf("queued %x, want the newer one only", queued)
 	}
-	if len(g.flooding) != 1 || !bytes.Equal(g.flooding[0].message[1:], queued[0]) {
-		t.Errorf("to be flooded: %x, want the newer one only", g.flooding)
+	if len(g.floodQueue) != 1 || !bytes.Equal(g.floodQueue[0].message[1:], queued[0]) {
+		t.Errorf("to be flooded: %x, want the newer one only", g.floodQueue)
 	}
 }

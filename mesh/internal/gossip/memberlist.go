@@ -116,7 +116,7 @@ type statement struct {
 	member identity.NodeID // who is alive, suspect, dead or pinged
 	order  uint64          // Record.Order of that member, which memberlist calls its incarnation
 	record []byte          // of that member; only with typeAlive and in an exchange
-	by     identity.NodeID // who suspects, takes for dead, or pings
+	author identity.NodeID // who suspects, takes for dead, or pings
 }
 
 // readStatement reads a message of any type but typeUser.
@@ -139,7 +139,7 @@ func readStatement(message []byte) (s statement, err error) {
 		return s, fmt.Errorf("%w of type %d", errMessage, s.kind)
 	}
 	if by != "" {
-		if s.by, err = identity.ParseNodeID(f.text(by)); err != nil {
+		if s.author, err = identity.ParseNodeID(f.text(by)); err != nil {
 			return s, err
 		}
 	}
@@ -147,26 +147,26 @@ func readStatement(message []byte) (s statement, err error) {
 	return s, err
 }
 
-// suspicion is the message that a member with a record of that order is suspect.
-func suspicion(id identity.NodeID, order uint64, by identity.NodeID) []byte {
+// suspectMessage is the message that a member with a record of that order is suspect.
+func suspectMessage(id identity.NodeID, order uint64, by identity.NodeID) []byte {
 	return fields{text("From", by.String()), number("Incarnation", order), text("Node", id.String())}.append([]byte{typeSuspect})
 }
 
-// verdict is the message that a member with a record of that order is dead.
-func verdict(id identity.NodeID, order uint64, by identity.NodeID) []byte {
+// deadMessage is the message that a member with a record of that order is dead.
+func deadMessage(id identity.NodeID, order uint64, by identity.NodeID) []byte {
 	return fields{text("From", by.String()), number("Incarnation", order), text("Node", id.String())}.append([]byte{typeDead})
 }
 
-// departure is the message that a member has left.
-func departure(r Record) []byte { return verdict(r.ID, uint64(r.Order), r.ID) }
+// leaveMessage is the message that a member has left.
+func leaveMessage(r Record) []byte { return deadMessage(r.ID, uint64(r.Order), r.ID) }
 
-// isDeparture reports whether a message is one of those.
-func isDeparture(message []byte) bool {
+// isLeaveMessage reports whether a message is one of those.
+func isLeaveMessage(message []byte) bool {
 	if message[0] != typeDead {
 		return false
 	}
 	s, err := readStatement(message)
-	return err == nil && s.by == s.member
+	return err == nil && s.author == s.member
 }
 
 // isRumour reports whether memberlist sends a message to all members.
@@ -174,8 +174,8 @@ func isRumour(message []byte) bool {
 	return message[0] == typeAlive || message[0] == typeSuspect || message[0] == typeDead
 }
 
-// announcement is the message that a member is alive, with its record and mesh address.
-func announcement(r Record, record []byte, address netip.Addr) []byte {
+// aliveMessage is the message that a member is alive, with its record and mesh address.
+func aliveMessage(r Record, record []byte, address netip.Addr) []byte {
 	a := address.As16()
 	return fields{
 		text("Addr", a[:]), number("Incarnation", uint64(r.Order)), text("Meta", record),

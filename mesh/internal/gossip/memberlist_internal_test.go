@@ -170,12 +170,12 @@ func (w *wiretap) checkPackets(t *testing.T, a, b, silent identity.NodeID) {
 			var again []byte
 			switch s.kind {
 			case typeAlive:
-				again = announcement(Record{ID: s.member, Order: uint32(s.order)}, testRecord(s.member, 1, 0), tappedAddress(s.member))
+				again = aliveMessage(Record{ID: s.member, Order: uint32(s.order)}, testRecord(s.member, 1, 0), tappedAddress(s.member))
 			case typeSuspect, typeDead:
-				again = suspicion(silent, 1, s.by)
+				again = suspectMessage(silent, 1, s.author)
 				again[0] = s.kind
 			case typePing, typeIndirectPing:
-				if all := []identity.NodeID{a, b, silent}; !slices.Contains(all, s.member) || !slices.Contains(all, s.by) || s.by == s.member {
+				if all := []identity.NodeID{a, b, silent}; !slices.Contains(all, s.member) || !slices.Contains(all, s.author) || s.author == s.member {
 					t.Errorf("a ping is read as %+v", s)
 				}
 			}

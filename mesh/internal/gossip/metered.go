@@ -18,33 +18,33 @@ const (
 	relayedRepeat = time.Hour
 )
 
-// answerLocally answers the pings in a packet for a member, if the member need not be asked or is
+// ackLocally answers the pings in a packet for a member, if the member need not be asked or is
 // slow. It returns the rest of the packet, nil if there is none.
-func (g *Gossip) answerLocally(to identity.NodeID, packet []byte) (rest []byte) {
+func (g *Gossip) ackLocally(to identity.NodeID, packet []byte) (rest []byte) {
 	view := g.cfg.Hubs.View()
-	isDoubted, isRequested := g.doubts(to, packet)
+	wasMissed, isRequested := g.pingNeeds(to, packet)
 	isCovered := isLeftToWatcher(view, to) && !isRequested
-	isFresh := isCovered || g.cfg.IsFresh(to) || g.cfg.IsLeftToRelay(to) && !isDoubted
+	mayOmitPing := isCovered || g.cfg.IsFresh(to) || g.cfg.IsLeftToRelay(to) && !wasMissed
 	mustFail := g.hasOtherKey(to) && !view.IsDistant(to)
-	if !isFresh && !g.cfg.IsSlow(to) || mustFail {
+	if !mayOmitPing && !g.cfg.IsSlow(to) || mustFail {
 		return packet
 	}
-	var answers [][]byte
+	var acks [][]byte
 	others := slices.DeleteFunc(messagesIn(packet), func(m []byte) bool {
 		if m[0] != typePing {
 			return false
 		}
 		f, err := readFields(bytes.NewReader(m[1:]))
 		if err == nil {
-			answers = append(answers, ack(f.get("SeqNo").number))
+			acks = append(acks, ack(f.get("SeqNo").number))
 		}
 		return err == nil
 	})
-	if len(answers) == 0 {
+	if len(acks) == 0 {
 		return packet
 	}
-	g.transport.offer(answers)
-	if !isFresh {
+	g.transport.tryDeliver(acks)
+	if !mayOmitPing {
 		return packet // without an answer its path gets into doubt
 	}
 	if len(others) == 0 {
@@ -53,63 +53,63 @@ func (g *Gossip) answerLocally(to identity.NodeID, packet []byte) (rest []byte) 
 	return packets(others)[0] // they came in one, so they fit in one
 }
 
-// doubtedFor is how long a member that is left to its relay gets pings after another member has missed
+// missedFor is how long a member that is left to its relay gets pings after another member has missed
 // it. That outlasts a suspicion.
-const doubtedFor = 2 * time.Minute
+const missedFor = 2 * time.Minute
 
 // notePingRequest notes that another member asks for a ping to a member. That ping must be real.
 func (g *Gossip) notePingRequest(id identity.NodeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if m := g.members[id]; m != nil {
-		if time.Since(m.requested) >= probeTimeout {
-			m.requests = 0 // memberlist has dropped them
+		if time.Since(m.pingRequestedAt) >= probeTimeout {
+			m.pingRequests = 0 // memberlist has dropped them
 		}
-		m.requests++
-		m.requested, m.doubted = time.Now(), time.Now()
+		m.pingRequests++
+		m.pingRequestedAt, m.missedAt = time.Now(), time.Now()
 	}
 }
 
-// noteDoubted notes that another member suspects a member.
-func (g *Gossip) noteDoubted(id identity.NodeID) {
+// noteMissed notes that another member suspects a member.
+func (g *Gossip) noteMissed(id identity.NodeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if m := g.members[id]; m != nil {
-		m.doubted = time.Now()
+		m.missedAt = time.Now()
 	}
 }
 
-// doubts reports whether another member has missed a member lately, and whether it has asked for the ping in
+// pingNeeds reports whether another member has missed a member lately, and whether it has asked for the ping in
 // a packet. Each request counts once, or this host's own next ping could fail and accuse a distant member.
-func (g *Gossip) doubts(id identity.NodeID, packet []byte) (isDoubted, isRequested bool) {
+func (g *Gossip) pingNeeds(id identity.NodeID, packet []byte) (wasMissed, isRequested bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m := g.members[id]
 	if m == nil {
 		return true, true
 	}
-	isAwaited := m.requests > 0 && time.Since(m.requested) < probeTimeout
+	isAwaited := m.pingRequests > 0 && time.Since(m.pingRequestedAt) < probeTimeout
 	isRequested = isAwaited && slices.ContainsFunc(messagesIn(packet), func(message []byte) bool { return message[0] == typePing })
 	if isRequested {
-		m.requests--
+		m.pingRequests--
 	}
-	return time.Since(m.doubted) < doubtedFor, isRequested
+	return time.Since(m.missedAt) < missedFor, isRequested
 }
 
-// noteOpened notes whether the last packet of a member opened with one of our keys. If it did not,
+// noteDecrypted notes whether the last packet of a member opened with one of our keys. If it did not,
 // one of the two has missed a rotation. Then pings must fail: that makes them compare their secrets.
-func (g *Gossip) noteOpened(id identity.NodeID, opened bool) {
+func (g *Gossip) noteDecrypted(id identity.NodeID, isDecrypted bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if m := g.members[id]; m != nil {
-		m.otherKey = !opened
+		m.hasOtherKey = !isDecrypted
 	}
 }
 
 func (g *Gossip) hasOtherKey(id identity.NodeID) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.members[id] != nil && g.members[id].otherKey
+	return g.members[id] != nil && g.members[id].hasOtherKey
 }
 
 // sentDigest is the last digest that went to a member on a metered line.
@@ -133,12 +133,12 @@ func (g *Gossip) isDigestDue(now time.Time, to identity.NodeID, own digest) bool
 	switch {
 	case m == nil:
 		return false
-	case m.sent == nil || m.sent.digest != own:
-		m.sent = &sentDigest{digest: own, first: now}
-	case m.differs: // it repairs only after a digest of ours
-	case now.Sub(m.sent.first) > meteredFresh && now.Sub(m.sent.last) < repeat:
+	case m.sentDigest == nil || m.sentDigest.digest != own:
+		m.sentDigest = &sentDigest{digest: own, first: now}
+	case m.digestDiffers: // it repairs only after a digest of ours
+	case now.Sub(m.sentDigest.first) > meteredFresh && now.Sub(m.sentDigest.last) < repeat:
 		return false
 	}
-	m.sent.last, m.differs = now, false
+	m.sentDigest.last, m.digestDiffers = now, false
 	return true
 }

@@ -26,8 +26,8 @@ import (
 // rumours remembers messages on their way through the overlay for at least
 // rumourFor. It is Gossip's, guarded by mu; its zero value is ready.
 type rumours struct {
-	young, old map[uint64]*rumour
-	since      time.Time // of young, monotonic
+	current, previous map[uint64]*rumour
+	since             time.Time // of young, monotonic
 }
 
 type rumour struct {
@@ -46,31 +46,31 @@ const (
 var hashSeed = maphash.MakeSeed()
 
 func (r *rumours) get(now time.Time, message []byte) *rumour {
-	if age := now.Sub(r.since); age >= rumourFor || len(r.young) >= rumourLimit {
-		r.old, r.young, r.since = r.young, nil, now
+	if age := now.Sub(r.since); age >= rumourFor || len(r.current) >= rumourLimit {
+		r.previous, r.current, r.since = r.current, nil, now
 		if age >= 2*rumourFor {
-			r.old = nil
+			r.previous = nil
 		}
 	}
 	key := maphash.Bytes(hashSeed, message)
-	if r.young == nil {
-		r.young = make(map[uint64]*rumour)
+	if r.current == nil {
+		r.current = make(map[uint64]*rumour)
 	}
-	if one := r.young[key]; one != nil {
+	if one := r.current[key]; one != nil {
 		return one
 	}
-	one := r.old[key]
+	one := r.previous[key]
 	if one == nil {
 		one = &rumour{}
 	}
-	r.young[key] = one
+	r.current[key] = one
 	return one
 }
 
-// forget frees the memory when no message has come for some time.
-func (r *rumours) forget(now time.Time) {
+// expire frees the memory when no message has come for some time.
+func (r *rumours) expire(now time.Time) {
 	if now.Sub(r.since) >= 2*rumourFor {
-		r.young, r.old = nil, nil
+		r.current, r.previous = nil, nil
 	}
 }
 
@@ -84,14 +84,14 @@ func (g *Gossip) noteSender(from identity.NodeID, message []byte) {
 	}
 }
 
-// divert takes the rumours out of a packet that memberlist sends to a member, sends
+// divertRumours takes the rumours out of a packet that memberlist sends to a member, sends
 // those that are new along the overlay, and returns the rest of the packet.
-func (g *Gossip) divert(to identity.NodeID, packet []byte) (rest []byte) {
+func (g *Gossip) divertRumours(to identity.NodeID, packet []byte) (rest []byte) {
 	messages := messagesIn(packet)
 	if !slices.ContainsFunc(messages, isRumour) {
 		return packet
 	}
-	if messages = slices.DeleteFunc(messages, isDeparture); len(messages) == 0 {
+	if messages = slices.DeleteFunc(messages, isLeaveMessage); len(messages) == 0 {
 		return nil
 	}
 	now := time.Now()
@@ -110,13 +110,13 @@ func (g *Gossip) divert(to identity.NodeID, packet []byte) (rest []byte) {
 	}
 	// A member that is taken for dead is no one's neighbour, but must hear of it.
 	m, known := g.members[to]
-	keep := g.countAlive() < sparse || !known || m.state != Alive
+	keep := g.countAlive() < smallCluster || !known || m.state != Alive
 	for _, m := range fresh {
-		g.toFlood("", m)
+		g.queueFlood("", m)
 	}
 	g.mu.Unlock()
 	if len(fresh) > 0 {
-		chans.Signal(g.floods)
+		chans.Signal(g.floodWake)
 	}
 	switch {
 	case keep:

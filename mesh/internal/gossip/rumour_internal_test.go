@@ -22,11 +22,11 @@ func TestRumoursAreRememberedForAWhile(t *testing.T) {
 	for i := range 3 * rumourLimit {
 		r.get(now.Add(10*rumourFor), []byte{byte(i), byte(i >> 8), byte(i >> 16)})
 	}
-	if n := len(r.young) + len(r.old); n > 2*rumourLimit {
+	if n := len(r.current) + len(r.previous); n > 2*rumourLimit {
 		t.Errorf("%d rumours are remembered", n)
 	}
-	r.forget(now.Add(20 * rumourFor))
-	if r.young != nil || r.old != nil {
+	r.expire(now.Add(20 * rumourFor))
+	if r.current != nil || r.previous != nil {
 		t.Error("rumours are kept when nothing is sent any more")
 	}
 }
@@ -44,9 +44,9 @@ func TestDivert(t *testing.T) {
 	}{
 		"large cluster":  {20, Alive, ping},
 		"dead":           {20, Dead, both},
-		"sparse cluster": {sparse - 2, Alive, both},
+		"sparse cluster": {smallCluster - 2, Alive, both},
 	} {
-		g := &Gossip{cfg: Config{Hubs: noHubs{}, Self: id(0)}, members: make(map[identity.NodeID]*member), floods: make(chan struct{}, 1)}
+		g := &Gossip{cfg: Config{Hubs: noHubs{}, Self: id(0)}, members: make(map[identity.NodeID]*member), floodWake: make(chan struct{}, 1)}
 		for i := range row.members {
 			g.members[id(i)] = &member{state: Alive}
 		}
@@ -58,11 +58,11 @@ func TestDivert(t *testing.T) {
 		near := g.neighbourhood()
 		g.noteSender(near[0], alive)
 		for range 2 {
-			if rest := g.divert(other, both); !bytes.Equal(rest, row.want) {
+			if rest := g.divertRumours(other, both); !bytes.Equal(rest, row.want) {
 				t.Errorf("%s: %x is left, want %x", name, rest, row.want)
 			}
 		}
-		flood := g.takeFlooding(time.Now())
+		flood := g.drainFloodQueue(time.Now())
 		if len(flood) != len(near)-1 || flood[near[0]] != nil {
 			t.Errorf("%s: sent to %d of %d neighbours, want all but the one that has sent it", name, len(flood), len(near))
 		}

@@ -37,9 +37,9 @@ func TestServedStreams(t *testing.T) {
 		if open(99) != nil {
 			t.Errorf("more than %d streams are open", maxServed)
 		}
-		time.Sleep(servedFor)
+		time.Sleep(minServeTime)
 		if open(99) == nil {
-			t.Errorf("there is no room for another after %v", servedFor)
+			t.Errorf("there is no room for another after %v", minServeTime)
 		}
 		if n := count(); n != maxServed {
 			t.Errorf("%d streams are open, want %d", n, maxServed)

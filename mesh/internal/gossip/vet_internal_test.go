@@ -43,7 +43,7 @@ func newVetted(t testing.TB) *Gossip {
 		t.Fatal(err)
 	}
 	meta := testRecord(vetAlive, 5, 0)
-	g.members[vetAlive] = &member{state: Alive, meta: meta, verified: meta, record: Record{ID: vetAlive, Order: 5}}
+	g.members[vetAlive] = &member{state: Alive, meta: meta, verifiedMeta: meta, record: Record{ID: vetAlive, Order: 5}}
 	return g
 }
 
@@ -64,7 +64,7 @@ func TestVetPacket(t *testing.T) {
 	g := newVetted(t)
 	alive := func(id identity.NodeID, order, leaving byte) []byte {
 		r := Record{ID: id, Order: uint32(order)}
-		return announcement(r, testRecord(id, order, leaving), g.cfg.Address(id))
+		return aliveMessage(r, testRecord(id, order, leaving), g.cfg.Address(id))
 	}
 	suspect := saidGone(typeSuspect, vetAlive, vetSender, 5)
 	ping := func(from identity.NodeID) []byte {
@@ -105,8 +105,8 @@ func TestVetPacket(t *testing.T) {
 		if got := g.vetPacket(vetSender, row.said); !slices.EqualFunc(got, row.want, bytes.Equal) {
 			t.Errorf("%s: memberlist gets %q, want %q", name, got, row.want)
 		}
-		if name == "this node is dead" && g.pending.suspect != 7 {
-			t.Errorf("%s: OnSuspected would get order %d, want 7", name, g.pending.suspect)
+		if name == "this node is dead" && g.pending.suspectedOrder != 7 {
+			t.Errorf("%s: OnSuspected would get order %d, want 7", name, g.pending.suspectedOrder)
 		}
 	}
 }
@@ -255,15 +255,15 @@ func TestTooManyRecords(t *testing.T) {
 			}
 			return looked - before
 		}
-		if got := tell(vetSender, newsBurst+100); got != newsBurst {
-			t.Errorf("%d records were looked at, want %d", got, newsBurst)
+		if got := tell(vetSender, updateBurst+100); got != updateBurst {
+			t.Errorf("%d records were looked at, want %d", got, updateBurst)
 		}
 		if tell(vetAlive, 1) != 1 {
 			t.Error("another member is not heard")
 		}
 		time.Sleep(time.Second)
-		if got := tell(vetSender, 100); got != newsRate {
-			t.Errorf("%d records were looked at a second later, want %d", got, newsRate)
+		if got := tell(vetSender, 100); got != updateRate {
+			t.Errorf("%d records were looked at a second later, want %d", got, updateRate)
 		}
 	})
 }
@@ -284,7 +284,7 @@ func TestListIsFull(t *testing.T) {
 		t.Errorf("%d members are on the list, memberlist got %d", len(g.members), passed)
 	}
 	newcomer := identity.NodeID{5, 255, 255}
-	g.meet(newcomer)
+	g.markMet(newcomer)
 	if told(newcomer, 1<<16-1) != 1 {
 		t.Error("one that came by itself has no room")
 	}

@@ -25,8 +25,8 @@ const returnTime = time.Minute
 // A hub watches every member that it has verified. A follower watches its audience. Both also watch members
 // that are in doubt. Only the goroutine of Gossip.repair uses a watcher.
 type watcher struct {
-	gossip *Gossip
-	lost   map[watched]int // for how many rounds each member has been unreachable
+	gossip     *Gossip
+	lostRounds map[watched]int // for how many rounds each member has been unreachable
 }
 
 // watched is a member with one particular record. A newer record proves that it lives.
@@ -43,27 +43,27 @@ func isLeftToWatcher(view *topology.View, id identity.NodeID) bool {
 
 // round probes the silent members, and accuses those that stay unreachable.
 func (w *watcher) round(view *topology.View) {
-	g, before := w.gossip, w.lost
-	if w.lost = nil; !view.HasHub() {
+	g, before := w.gossip, w.lostRounds
+	if w.lostRounds = nil; !view.HasHub() {
 		return
 	}
-	w.lost = make(map[watched]int)
+	w.lostRounds = make(map[watched]int)
 	w.reconnect(view)
 	var accusations [][]byte
 	for m, isSuspect := range w.targets(view) {
 		// Searching for thousands of invented members would overload a hub. A real one refutes the suspicion.
-		isStranger := view.IsHub && !view.Members[m.id].IsVerified
-		if !isStranger && !g.cfg.Hubs.Probe(m.id) {
+		isUnverified := view.IsHub && !view.Members[m.id].IsVerified
+		if !isUnverified && !g.cfg.Hubs.Probe(m.id) {
 			if isSuspect { // it may have been cut off when the suspicion was flooded
-				g.transport.write(m.id, suspicion(m.id, uint64(m.order), g.cfg.Self))
+				g.transport.write(m.id, suspectMessage(m.id, uint64(m.order), g.cfg.Self))
 			}
 			continue
 		}
-		w.lost[m] = before[m] + 1
-		if w.lost[m] >= deadRounds {
-			accusations = append(accusations, verdict(m.id, uint64(m.order), g.cfg.Self))
-		} else if w.lost[m] >= suspectRounds && !isSuspect {
-			accusations = append(accusations, suspicion(m.id, uint64(m.order), g.cfg.Self))
+		w.lostRounds[m] = before[m] + 1
+		if w.lostRounds[m] >= deadRounds {
+			accusations = append(accusations, deadMessage(m.id, uint64(m.order), g.cfg.Self))
+		} else if w.lostRounds[m] >= suspectRounds && !isSuspect {
+			accusations = append(accusations, suspectMessage(m.id, uint64(m.order), g.cfg.Self))
 		}
 	}
 	g.transport.deliver(accusations)
@@ -74,12 +74,12 @@ func (w *watcher) targets(view *topology.View) map[watched]bool {
 	g := w.gossip
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	all, audience := make(map[watched]bool), g.audience(view)
+	all, recipients := make(map[watched]bool), g.recipients(view)
 	for id, m := range g.members {
 		if m.state != Alive || id == g.cfg.Self {
 			continue
 		}
-		facts, isSuspect := view.Members[id], m.suspected == m.record.Order
+		facts, isSuspect := view.Members[id], m.suspectedOrder == m.record.Order
 		var isWatched bool
 		switch {
 		case view.IsDistant(id):
@@ -89,9 +89,9 @@ func (w *watcher) targets(view *topology.View) map[watched]bool {
 		case facts.IsSpared:
 		case view.IsHub:
 			// A restarted hub hears of all sites from the first one, before the others are back.
-			isWatched = facts.IsVerified && (m.met || time.Since(g.start) >= returnTime)
+			isWatched = facts.IsVerified && (m.isMet || time.Since(g.start) >= returnTime)
 		default:
-			isWatched = slices.Contains(audience, id)
+			isWatched = slices.Contains(recipients, id)
 		}
 		if isWatched {
 			all[watched{id, m.record.Order}] = isSuspect
@@ -115,7 +115,7 @@ func (w *watcher) reconnect(view *topology.View) {
 		return
 	}
 	g.mu.Lock()
-	public := livingThat(g, func(id identity.NodeID) bool { return !view.Members[id].HasHomeRelay })
+	public := livingMatching(g, func(id identity.NodeID) bool { return !view.Members[id].HasHomeRelay })
 	sites := slices.Concat(neighbours(g.cfg.Self, g.livingMembers()), neighbours(g.cfg.Self, public))
 	g.mu.Unlock()
 	for _, id := range sites {

@@ -25,11 +25,11 @@ func (p *process) react(r reaction) {
 	}
 	if r.sign {
 		p.own.Sequence++
-		p.own.Claim = p.wire(p.now)
+		p.own.Claim = p.forRecord(p.now)
 	}
 }
 
-func (p *process) sees(s sighting) { p.react(p.see(p.now, p.own, s)) }
+func (p *process) sees(s sighting) { p.react(p.observe(p.now, p.own, s)) }
 
 func (p *process) passes(d time.Duration) {
 	for end := p.now + d; p.now < end; {
@@ -45,17 +45,17 @@ func TestOldRecordsSilenceNobody(t *testing.T) {
 	for i := range 100 {
 		old := newProcess(byte(100+i), uint64(100+i)).own
 		old.Claim = roster.Claim{Met: true, Age: time.Hour, Rivals: []roster.StartHint{{2}}}
-		p.sees(sighting{record: old, held: true, relayed: true})
-		if p.passes(time.Second); p.now > maxUnanswered*2*askFor && !p.serves(p.now) {
+		p.sees(sighting{record: old, isHeld: true, isForwarded: true})
+		if p.passes(time.Second); p.now > maxUnanswered*2*challengeTimeout && !p.mayServe(p.now) {
 			t.Fatalf("after %v the node does not serve", p.now)
 		}
 	}
 
 	winner := roster.Record{Start: roster.Start{2}, Epoch: 7, Sequence: 9, Claim: roster.Claim{Met: true, Rivals: []roster.StartHint{{1}}}}
-	for i := range 2 * int(goneAfter/time.Second) {
-		p.sees(sighting{record: winner, held: true, relayed: true})
-		if (p.standing == waiting) != (i < int(goneAfter/time.Second)) {
-			t.Fatalf("%d s after the only answer the standing is %d", i, p.standing)
+	for i := range 2 * int(winnerTimeout/time.Second) {
+		p.sees(sighting{record: winner, isHeld: true, isForwarded: true})
+		if (p.state == waiting) != (i < int(winnerTimeout/time.Second)) {
+			t.Fatalf("%d s after the only answer the standing is %d", i, p.state)
 		}
 		p.passes(time.Second)
 	}
@@ -65,20 +65,20 @@ func TestOldRecordsSilenceNobody(t *testing.T) {
 // but serves nobody until the original has taken it back. It tries that less and less often.
 func TestMembersThatPassNothingOn(t *testing.T) {
 	original, clone := newProcess(1, 5), newProcess(2, 6)
-	original.meet(0)
+	original.noteMemberMet(0)
 	original.passes(time.Hour)
-	for _, patience := range []time.Duration{goneAfter, 2 * goneAfter, 4 * goneAfter} {
-		clone.sees(sighting{record: original.own, held: true})
-		clone.passes(askFor)
-		clone.meet(clone.now)
-		if clone.passes(2 * time.Second); clone.standing != holding || clone.serves(clone.now) || clone.own.Epoch <= original.own.Epoch {
-			t.Fatalf("standing %d, serves %v, epoch %d", clone.standing, clone.serves(clone.now), clone.own.Epoch)
+	for _, patience := range []time.Duration{winnerTimeout, 2 * winnerTimeout, 4 * winnerTimeout} {
+		clone.sees(sighting{record: original.own, isHeld: true})
+		clone.passes(challengeTimeout)
+		clone.noteMemberMet(clone.now)
+		if clone.passes(2 * time.Second); clone.state != active || clone.mayServe(clone.now) || clone.own.Epoch <= original.own.Epoch {
+			t.Fatalf("standing %d, serves %v, epoch %d", clone.state, clone.mayServe(clone.now), clone.own.Epoch)
 		}
-		original.sees(sighting{record: clone.own, held: true})
-		clone.sees(sighting{record: original.own, held: true})
+		original.sees(sighting{record: clone.own, isHeld: true})
+		clone.sees(sighting{record: original.own, isHeld: true})
 		clone.passes(patience - time.Second)
-		if clone.standing != waiting || original.standing != holding || original.own.Epoch <= clone.own.Epoch {
-			t.Fatalf("the copy's standing is %d, the original's %d", clone.standing, original.standing)
+		if clone.state != waiting || original.state != active || original.own.Epoch <= clone.own.Epoch {
+			t.Fatalf("the copy's standing is %d, the original's %d", clone.state, original.state)
 		}
 		clone.passes(time.Second)
 	}
@@ -87,14 +87,14 @@ func TestMembersThatPassNothingOn(t *testing.T) {
 // An original of 0.1.0 answers handshakes, but no questions.
 func TestRivalThatAnswersOnlyHandshakes(t *testing.T) {
 	original, clone := newProcess(1, 5), newProcess(2, 6)
-	clone.sees(sighting{record: original.own, held: true})
+	clone.sees(sighting{record: original.own, isHeld: true})
 	for range 60 {
-		clone.sees(sighting{record: original.own, proven: true})
-		if clone.passes(time.Second); clone.standing == holding {
+		clone.sees(sighting{record: original.own, isFromHandshake: true})
+		if clone.passes(time.Second); clone.state == active {
 			t.Fatalf("the copy holds the identity after %v", clone.now)
 		}
 	}
-	if clone.passes(goneAfter); !clone.serves(clone.now) {
+	if clone.passes(winnerTimeout); !clone.mayServe(clone.now) {
 		t.Error("the copy does not go on when the original is gone")
 	}
 }
@@ -104,24 +104,24 @@ func TestEqualAgesAreDecided(t *testing.T) {
 	for lead := -3 * time.Second; lead <= 3*time.Second; lead += 150 * time.Millisecond {
 		for _, delay := range []time.Duration{50 * time.Millisecond, time.Second} {
 			one, two := newProcess(1, 5), newProcess(2, 5)
-			one.meet(0)
-			two.meet(0)
+			one.noteMemberMet(0)
+			two.noteMemberMet(0)
 			one.now, two.now = time.Minute+lead, time.Minute
 			for range 12 { // their records cross each time
 				ofOne, ofTwo := one.own, two.own
 				one.passes(delay)
 				two.passes(delay)
-				one.sees(sighting{record: ofTwo, held: true})
-				two.sees(sighting{record: ofOne, held: true})
+				one.sees(sighting{record: ofTwo, isHeld: true})
+				two.sees(sighting{record: ofOne, isHeld: true})
 			}
-			if (one.standing == waiting) == (two.standing == waiting) || lead.Abs() > delay && (two.standing == waiting) != (lead > 0) {
-				t.Errorf("lead %v, delay %v: the standings are %d and %d", lead, delay, one.standing, two.standing)
+			if (one.state == waiting) == (two.state == waiting) || lead.Abs() > delay && (two.state == waiting) != (lead > 0) {
+				t.Errorf("lead %v, delay %v: the standings are %d and %d", lead, delay, one.state, two.state)
 			}
 		}
 	}
 }
 
-func TestSamePlace(t *testing.T) {
+func TestHadSameAddress(t *testing.T) {
 	at := func(endpoints ...string) (r roster.Record) {
 		for _, e := range endpoints {
 			r.Endpoints = append(r.Endpoints, netip.MustParseAddrPort(e))
@@ -145,7 +145,7 @@ func TestSamePlace(t *testing.T) {
 		{"another temporary address", at(home, "[2001:db8::1]:51821"), at(home), "[2001:db8::2]:51821", true},
 		{"another site, by IPv6", at(home, "[2001:db8::1]:51821"), at(home), "[2001:db8:1::2]:51821", false},
 	} {
-		if got := samePlace(row.earlier, row.own, netip.MustParseAddrPort(row.seenAs)); got != row.same {
+		if got := hadSameAddress(row.earlier, row.own, netip.MustParseAddrPort(row.seenAs)); got != row.same {
 			t.Errorf("%s: %v", row.what, got)
 		}
 	}

@@ -14,48 +14,48 @@ import (
 // An exchange that failed is tried again after pauses that grow from exchangePause to exchangeLast.
 // Then package contact tries the member again, if it is still missing.
 const (
-	exchangePause = 500 * time.Millisecond
-	exchangeLast  = 4 * time.Second
+	firstRetryPause = 500 * time.Millisecond
+	maxRetryPause   = 4 * time.Second
 )
 
 // When a whole site starts, a host completes many handshakes at once. Exchanges therefore take
 // turns: the first few bring the whole member list, and the rest only have to compare secrets.
 const (
-	// exchangeTurns is how many exchanges have their turn at a time.
-	exchangeTurns = 2
+	// exchangeSlots is how many exchanges have their turn at a time.
+	exchangeSlots = 2
 	// After longestTurn an exchange continues without its turn, so a silent member cannot block the others.
-	longestTurn = time.Second
+	maxSlotTime = time.Second
 )
 
-// due is what exchangeLoop has to do. It is safe for concurrent use; the lock is a leaf.
-type due struct {
+// pendingWork is what exchangeLoop has to do. It is safe for concurrent use; the lock is a leaf.
+type pendingWork struct {
 	wake chan struct{}
 
-	mu      sync.Mutex
-	members map[identity.NodeID]struct{} // to exchange memberships with
-	spread  bool                         // our record has changed
+	mu            sync.Mutex
+	members       map[identity.NodeID]struct{} // to exchange memberships with
+	recordChanged bool                         // our record has changed
 }
 
-func (d *due) add(what func()) {
+func (d *pendingWork) add(edit func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	what()
+	edit()
 	chans.Signal(d.wake)
 }
 
-// take returns what is due, and forgets it.
-func (d *due) take() (ids []identity.NodeID, spread bool) {
+// drain returns what is due, and forgets it.
+func (d *pendingWork) drain() (ids []identity.NodeID, recordChanged bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	ids = slices.SortedFunc(maps.Keys(d.members), identity.NodeID.Compare)
 	clear(d.members)
-	spread, d.spread = d.spread, false
-	return ids, spread
+	recordChanged, d.recordChanged = d.recordChanged, false
+	return ids, recordChanged
 }
 
 // exchangeWith has memberships exchanged with a member.
 func (m *Members) exchangeWith(id identity.NodeID) {
-	m.due.add(func() { m.due.members[id] = struct{}{} })
+	m.pending.add(func() { m.pending.members[id] = struct{}{} })
 }
 
 // exchangeLoop exchanges memberships with the members that were just reached, and spreads our record
@@ -63,7 +63,7 @@ func (m *Members) exchangeWith(id identity.NodeID) {
 func (m *Members) exchangeLoop(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	turns, ended := make(chan struct{}, exchangeTurns), make(chan *exchange)
+	slots, ended := make(chan struct{}, exchangeSlots), make(chan *exchange)
 	active := make(map[identity.NodeID]*exchange)
 	start := func(e *exchange) {
 		active[e.peer] = e
@@ -84,16 +84,16 @@ func (m *Members) exchangeLoop(ctx context.Context) {
 			if len(e.again) > 0 {
 				start(e)
 			}
-		case <-m.due.wake:
-			ids, spread := m.due.take()
-			if spread {
-				m.cfg.Spread()
+		case <-m.pending.wake:
+			ids, recordChanged := m.pending.drain()
+			if recordChanged {
+				m.cfg.GossipRecord()
 			}
 			for _, id := range ids {
 				if e := active[id]; e != nil {
 					e.requestAgain()
 				} else {
-					start(&exchange{members: m, peer: id, turns: turns, again: make(chan struct{}, 1)})
+					start(&exchange{members: m, peer: id, slots: slots, again: make(chan struct{}, 1)})
 				}
 			}
 		}
@@ -104,7 +104,7 @@ func (m *Members) exchangeLoop(ctx context.Context) {
 type exchange struct {
 	members *Members
 	peer    identity.NodeID
-	turns   chan struct{} // a semaphore that all exchanges share
+	slots   chan struct{} // a semaphore that all exchanges share
 	again   chan struct{} // has a value if a request has come since the latest attempt began
 }
 
@@ -115,20 +115,20 @@ func (e *exchange) requestAgain() {
 
 // run makes attempts until one succeeds, the retries are used up, or ctx ends.
 func (e *exchange) run(ctx context.Context) {
-	for pause := exchangePause; ; {
+	for pause := firstRetryPause; ; {
 		err := e.attempt(ctx)
 		if err == nil {
 			return
 		}
 		e.members.log.Debug("membership exchange failed", "node", e.peer.Short(), "err", err)
-		if pause > exchangeLast {
+		if pause > maxRetryPause {
 			return
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-e.again:
-			pause = exchangePause
+			pause = firstRetryPause
 		case <-time.After(pause):
 			pause *= 2
 		}
@@ -138,19 +138,19 @@ func (e *exchange) run(ctx context.Context) {
 // attempt waits for a turn, and then calls Config.Exchange.
 func (e *exchange) attempt(ctx context.Context) error {
 	select {
-	case e.turns <- struct{}{}:
+	case e.slots <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	endTurn := sync.OnceFunc(func() { <-e.turns })
-	defer endTurn()
-	defer time.AfterFunc(longestTurn, endTurn).Stop()
+	releaseSlot := sync.OnceFunc(func() { <-e.slots })
+	defer releaseSlot()
+	defer time.AfterFunc(maxSlotTime, releaseSlot).Stop()
 	select {
 	case <-e.again: // this attempt serves that request too
 	default:
 	}
 	m := e.members
 	var together bool
-	m.do(func() { together = m.liveness[e.peer].gossipAlive })
+	m.withLock(func() { together = m.liveness[e.peer].gossipAlive })
 	return m.cfg.Exchange(ctx, e.peer, together)
 }

@@ -42,7 +42,7 @@ func TestExchangesTakeTurns(t *testing.T) {
 			return nil
 		}
 		for i := range byte(20) {
-			m.TakeJoined(w.reached(1 + i))
+			m.HandleJoined(w.reached(1 + i))
 		}
 		time.Sleep(time.Second)
 		if all.Load() != 20 || whole.Load() > 4 || len(m.Alive()) != 20 {
@@ -66,10 +66,10 @@ func TestSilentMembersDoNotBlockExchanges(t *testing.T) {
 			return ctx.Err()
 		}
 		for i := range byte(3) {
-			m.TakeJoined(w.reached(1 + i))
+			m.HandleJoined(w.reached(1 + i))
 		}
 		synctest.Wait()
-		m.TakeJoined(healthy)
+		m.HandleJoined(healthy)
 		select {
 		case <-done:
 		case <-time.After(1100 * time.Millisecond):
@@ -100,7 +100,7 @@ func TestOneExchangePerMember(t *testing.T) {
 				}
 			}
 			for range 3 {
-				m.TakeJoined(w.reached(1))
+				m.HandleJoined(w.reached(1))
 				want(1)
 			}
 			results <- first

@@ -17,7 +17,7 @@ const (
 	maxForgotten = 8
 	// An outage makes a host forget all members within minutes, in any order. So that the last few do not
 	// displace the hub, each point of rankOf counts like being forgotten rankWorth later.
-	rankWorth = 12 * time.Hour
+	rankBonus = 12 * time.Hour
 )
 
 // forgotten has the last records of a few forgotten members, the most promising first. A host cannot tell
@@ -58,7 +58,7 @@ func (f *forgotten) add(now time.Duration, s roster.Signed) {
 		return
 	}
 	all := slices.DeleteFunc(*f, func(old forgottenMember) bool { return old.ID() == s.ID() })
-	all = append(all, forgottenMember{s, now + time.Duration(rank)*rankWorth})
+	all = append(all, forgottenMember{s, now + time.Duration(rank)*rankBonus})
 	slices.SortStableFunc(all, func(a, b forgottenMember) int { return cmp.Compare(b.priority, a.priority) })
 	*f = all[:min(len(all), maxForgotten)]
 }
@@ -66,7 +66,7 @@ func (f *forgotten) add(now time.Duration, s roster.Signed) {
 // Forgotten returns the last records of the forgotten members that are still worth trying, the most
 // promising first.
 func (m *Members) Forgotten() (records []roster.Signed) {
-	m.do(func() {
+	m.withLock(func() {
 		m.forgotten = slices.DeleteFunc(m.forgotten, func(f forgottenMember) bool {
 			isBack := m.cfg.Paths.Status(f.ID()).Verified
 			return isBack || !m.cfg.Admits(f.ID())

@@ -135,18 +135,18 @@ func (w *world) start() (m *members.Members, stop func()) {
 			}
 			return nil
 		},
-		Spread:     func() { w.mu.Lock(); defer w.mu.Unlock(); w.spread++ },
-		Forget:     func(identity.NodeID) {},
-		Broadcast:  func(string, []byte) {},
-		Ask:        func([]netip.AddrPort) {},
-		Rekey:      func() {},
-		OnOutdated: func() { w.outdated++ },
-		OnChange:   func() {},
+		GossipRecord: func() { w.mu.Lock(); defer w.mu.Unlock(); w.spread++ },
+		Forget:       func(identity.NodeID) {},
+		Broadcast:    func(string, []byte) {},
+		SendRecord:   func([]netip.AddrPort) {},
+		Rekey:        func() {},
+		OnOutdated:   func() { w.outdated++ },
+		OnChange:     func() {},
 	})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	m.Recall()
+	m.Load()
 	ctx, cancel := context.WithCancel(w.t.Context())
 	done := make(chan error)
 	go func() { done <- m.Run(ctx) }()
@@ -183,7 +183,7 @@ func TestKeys(t *testing.T) {
 		if all := w.roster.All(); len(all) != 2 {
 			t.Fatalf("%d records after two claims of keys that others have, want ours and the first", len(all))
 		}
-		m.TakeJoined(&join.Peer{Record: second, Initiator: true})
+		m.HandleJoined(&join.Peer{Record: second, Initiator: true})
 		if _, known := w.roster.Get(first.ID()); known {
 			t.Error("the member that only claimed the key is still known")
 		}
@@ -236,7 +236,7 @@ func TestLiveness(t *testing.T) {
 		defer stop()
 		one, two := w.sign(1, 10, 1), w.sign(2, 20, 1)
 		for _, s := range []roster.Signed{one, two} {
-			m.TakeJoined(&join.Peer{Record: s})
+			m.HandleJoined(&join.Peer{Record: s})
 			w.Verify(s.ID())
 		}
 		m.TakeLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Alive}, {ID: two.ID(), State: gossip.Alive}})
@@ -247,14 +247,14 @@ func TestLiveness(t *testing.T) {
 		m.TakeLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Dead}})
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
-		if got := m.Answering(); !slices.Equal(got, []identity.NodeID{one.ID()}) {
+		if got := m.AliveByPath(); !slices.Equal(got, []identity.NodeID{one.ID()}) {
 			t.Fatalf("only their path shows that %v are alive, want the first", got)
 		}
 		w.answers[one.ID()] = false
 		m.PathLost(one.ID())
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
-		if _, known := w.roster.Get(one.ID()); known || len(m.Answering()) != 0 {
+		if _, known := w.roster.Get(one.ID()); known || len(m.AliveByPath()) != 0 {
 			t.Error("a member that was gone for two hours is still known")
 		}
 		stop()

@@ -20,11 +20,11 @@ const (
 // forgetEphemeral is how long an ephemeral member may be gone before it is forgotten.
 const forgetEphemeral = 10 * time.Minute
 
-// TakeJoined takes over the record that a completed join handshake has brought.
-func (m *Members) TakeJoined(peer *join.Peer) {
-	m.do(func() {
+// HandleJoined takes over the record that a completed join handshake has brought.
+func (m *Members) HandleJoined(peer *join.Peer) {
+	m.withLock(func() {
 		m.merge(peer.Record, true)
-		m.own.claim.meet(m.now())
+		m.own.claim.noteMemberMet(m.now())
 	})
 	if peer.Initiator {
 		m.exchangeWith(peer.Record.ID())
@@ -45,19 +45,19 @@ func (m *Members) ReadMeta(meta []byte) (gossip.Record, error) {
 	record := signed.Record()
 	return gossip.Record{
 		ID: signed.ID(), Order: order(record), Leaving: record.Leaving,
-		Take: func() { m.Take(signed) },
+		Apply: func() { m.Take(signed) },
 	}, nil
 }
 
 // Take takes a record that somebody has passed on. Its signature is valid.
-func (m *Members) Take(s roster.Signed) { m.do(func() { m.merge(s, false) }) }
+func (m *Members) Take(s roster.Signed) { m.withLock(func() { m.merge(s, false) }) }
 
 // merge takes a record whose signature is valid: of a member, or of this node as others know it.
 // With verified, the member has shown that it holds the WireGuard key in it. mu is held.
 func (m *Members) merge(s roster.Signed, verified bool) {
 	id := s.ID()
 	if id == m.self {
-		m.see(m.heldSighting(s))
+		m.observe(m.heldSighting(s))
 		return
 	}
 	if !m.cfg.Admits(id) {
@@ -144,7 +144,7 @@ func (m *Members) makeRoom(verified bool) bool {
 
 // Forget removes all that is known of a member.
 func (m *Members) Forget(id identity.NodeID) {
-	m.do(func() {
+	m.withLock(func() {
 		m.Dormant.remove(id)
 		m.forget(id)
 	})
@@ -161,19 +161,19 @@ func (m *Members) forget(id identity.NodeID) {
 		delete(m.liveness, id)
 	}
 	m.Changed()
-	m.later(func() { m.cfg.Forget(id) })
+	m.afterUnlock(func() { m.cfg.Forget(id) })
 }
 
 // forgetGone forgets the members that have been gone for too long.
 func (m *Members) forgetGone() {
-	m.do(func() {
+	m.withLock(func() {
 		var gone []roster.Signed
 		for _, s := range m.cfg.Roster.All() {
 			l := m.liveness[s.ID()]
 			switch {
 			case s.ID() == m.self:
 				continue
-			case l.gossipAlive || l.pathAnswers:
+			case l.gossipAlive || l.pathResponds:
 				l.goneSince = 0
 			case l.goneSince == 0:
 				l.goneSince = m.now()

@@ -14,14 +14,14 @@ import (
 // MayComplete looks at the record of this node that the peer of a handshake holds. It reports
 // whether this process may complete the handshake: the peer would take it for the node then.
 func (m *Members) MayComplete(peer *join.Peer) (may bool) {
-	m.do(func() {
+	m.withLock(func() {
 		m.own.seenAs = peer.SeenAs
 		if held := peer.TheirRecordOfUs; held != nil {
 			s := m.heldSighting(*held)
-			s.ended, s.relayed = s.ended || peer.TakesUsFor == join.HeldDead, peer.TakesUsFor != join.HeldUnknown
-			m.see(s)
+			s.hasEnded, s.isForwarded = s.hasEnded || peer.TakesUsFor == join.HeldDead, peer.TakesUsFor != join.HeldUnknown
+			m.observe(s)
 		}
-		may = m.own.claim.standing == holding
+		may = m.own.claim.state == active
 	})
 	return may
 }
@@ -29,31 +29,31 @@ func (m *Members) MayComplete(peer *join.Peer) (may bool) {
 // heldSighting describes a record of this node that a member holds; mu is held.
 func (m *Members) heldSighting(held roster.Signed) sighting {
 	record := held.Record()
-	return sighting{record: record, held: true, ended: record.Leaving || samePlace(record, m.own.Record, m.own.seenAs)}
+	return sighting{record: record, isHeld: true, hasEnded: record.Leaving || hadSameAddress(record, m.own.Record, m.own.seenAs)}
 }
 
-// TakeDuplicate takes the record of another process with this node's identity, which has just
+// HandleDuplicate takes the record of another process with this node's identity, which has just
 // answered a handshake.
-func (m *Members) TakeDuplicate(s roster.Signed) {
-	m.do(func() { m.see(sighting{record: s.Record(), proven: true}) })
+func (m *Members) HandleDuplicate(s roster.Signed) {
+	m.withLock(func() { m.observe(sighting{record: s.Record(), isFromHandshake: true}) })
 }
 
-// see judges a record of this node; mu is held.
-func (m *Members) see(s sighting) {
+// observe judges a record of this node; mu is held.
+func (m *Members) observe(s sighting) {
 	if s.record.Start == m.own.Start {
 		return
 	}
-	was := m.own.claim.standing
-	m.react(was, m.own.claim.see(m.now(), m.own.Record, s))
+	previous := m.own.claim.state
+	m.react(previous, m.own.claim.observe(m.now(), m.own.Record, s))
 }
 
 // react carries out what the claim has decided. was is its standing before. mu is held.
-func (m *Members) react(was standing, r reaction) {
+func (m *Members) react(previous claimState, r reaction) {
 	c := &m.own.claim
 	switch {
-	case c.standing == waiting && was != waiting:
+	case c.state == waiting && previous != waiting:
 		m.log.Error("another host is running with this host's identity, so this one is staying out of the cluster", "node", m.self.Short())
-	case c.standing != waiting && was == waiting:
+	case c.state != waiting && previous == waiting:
 		m.log.Info("the other host with this host's identity is gone, so this one is joining the cluster", "node", m.self.Short())
 	case r.epoch > 0 && r.rekey:
 		m.log.Warn("another process has used this host's identity, continuing in a later epoch", "epoch", r.epoch, "was", m.own.Epoch)
@@ -65,21 +65,21 @@ func (m *Members) react(was standing, r reaction) {
 		m.setEpoch(r.epoch)
 	}
 	if r.rekey {
-		m.later(m.cfg.Rekey)
+		m.afterUnlock(m.cfg.Rekey)
 	}
 	if r.sign {
 		m.publish()
 	}
-	if r.ask {
-		addresses := c.addresses()
-		m.later(func() { m.cfg.Ask(addresses) })
+	if r.send {
+		addresses := c.rivalAddresses()
+		m.afterUnlock(func() { m.cfg.SendRecord(addresses) })
 	}
-	if r.resume {
-		m.later(m.cfg.OnOutdated)
+	if r.reconnect {
+		m.afterUnlock(m.cfg.OnOutdated)
 	}
-	if c.standing != was {
+	if c.state != previous {
 		m.Changed()
-		chans.Signal(m.standingChanged)
+		chans.Signal(m.claimChanged)
 	}
 }
 
@@ -87,48 +87,48 @@ func (m *Members) react(was standing, r reaction) {
 func (m *Members) claimLoop(ctx context.Context) {
 	for {
 		var due <-chan time.Time
-		m.do(func() {
+		m.withLock(func() {
 			c := &m.own.claim
-			was := c.standing
-			m.react(was, c.tick(m.now(), m.own.Record))
-			if at, ok := c.next(m.now()); ok {
+			previous := c.state
+			m.react(previous, c.tick(m.now(), m.own.Record))
+			if at, ok := c.nextTick(m.now()); ok {
 				due = time.After(at - m.now())
 			}
 		})
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.standingChanged:
+		case <-m.claimChanged:
 		case <-due:
 			m.cfg.OnChange() // the probation may have ended
 		}
 	}
 }
 
-// Standing reports whether this process may speak as its node, and whether it has yet to learn
+// IdentityState reports whether this process may speak as its node, and whether it has yet to learn
 // from a member if another process does.
-func (m *Members) Standing() (holds, starting bool) {
-	m.do(func() {
+func (m *Members) IdentityState() (isActive, isStarting bool) {
+	m.withLock(func() {
 		c := &m.own.claim
 		// An identity in its first epoch has never been on another disk.
-		holds, starting = c.standing == holding, c.standing != holding || !c.met && m.own.Epoch > 1
+		isActive, isStarting = c.state == active, c.state != active || !c.hasMetMember && m.own.Epoch > 1
 	})
-	return holds, starting
+	return isActive, isStarting
 }
 
-// Serves reports whether streams of other members may be answered now. If not, they are refused
+// MayServe reports whether streams of other members may be answered now. If not, they are refused
 // if yielded, and else wait for a moment.
-func (m *Members) Serves() (serves, yielded bool) {
-	m.do(func() { serves, yielded = m.own.claim.serves(m.now()), m.own.claim.standing == waiting })
-	return serves, yielded
+func (m *Members) MayServe() (mayServe, yielded bool) {
+	m.withLock(func() { mayServe, yielded = m.own.claim.mayServe(m.now()), m.own.claim.state == waiting })
+	return mayServe, yielded
 }
 
 // Winner returns the addresses of the process to which this one has yielded. ok is false if it
 // has not.
 func (m *Members) Winner() (addresses []netip.Addr, ok bool) {
-	m.do(func() {
-		if c := &m.own.claim; c.standing == waiting {
-			addresses, ok = ownAddresses(c.winner.record, m.own.Record), true
+	m.withLock(func() {
+		if c := &m.own.claim; c.state == waiting {
+			addresses, ok = distinctAddresses(c.winner.record, m.own.Record), true
 		}
 	})
 	return addresses, ok
@@ -136,13 +136,13 @@ func (m *Members) Winner() (addresses []netip.Addr, ok bool) {
 
 // IsStateOutdated reports whether a member knew of a start of this node that the state directory had not recorded.
 func (m *Members) IsStateOutdated() (is bool) {
-	m.do(func() { is = m.own.isStateOutdated })
+	m.withLock(func() { is = m.own.isStateOutdated })
 	return is
 }
 
 // AcceptBoard makes the board that this process runs on the node's own.
 func (m *Members) AcceptBoard() {
-	m.do(func() {
+	m.withLock(func() {
 		if m.own.claim.otherBoard {
 			m.own.claim.otherBoard = false
 			m.publish()
@@ -154,8 +154,8 @@ func (m *Members) AcceptBoard() {
 // HeldState says what this node thinks of the process whose record it holds of a member.
 func (m *Members) HeldState(id identity.NodeID) join.HeldState {
 	state := join.HeldAsked
-	m.do(func() {
-		if l := m.liveness[id]; l.gossipDead && !l.pathAnswers {
+	m.withLock(func() {
+		if l := m.liveness[id]; l.gossipDead && !l.pathResponds {
 			state = join.HeldDead
 		}
 	})

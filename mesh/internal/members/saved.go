@@ -38,14 +38,14 @@ type savedList struct {
 	notBefore time.Duration     // the earliest time for the next check
 }
 
-// Recall takes the members that were known at the last stop.
-func (m *Members) Recall() {
+// Load takes the members that were known at the last stop.
+func (m *Members) Load() {
 	records, forgotten := m.saved.read(&m.cfg, File), m.saved.read(&m.cfg, ForgottenFile)
 	m.saved.records, m.saved.distant = records, m.saved.read(&m.cfg, DistantFile)
 	if m.cfg.Own.Hub {
 		m.saved.dormant = m.saved.read(&m.cfg, DormantFile)
 	}
-	m.do(func() {
+	m.withLock(func() {
 		for _, r := range records {
 			m.merge(r, false)
 			m.cfg.Paths.Verify(r.ID()) // File has only verified members
@@ -107,8 +107,8 @@ func (m *Members) saveEpoch() {
 	}
 }
 
-// verified returns the records of the other members that are verified and not ephemeral, by NodeID.
-func (m *Members) verified() []roster.Signed {
+// verifiedRecords returns the records of the other members that are verified and not ephemeral, by NodeID.
+func (m *Members) verifiedRecords() []roster.Signed {
 	return slices.DeleteFunc(m.cfg.Roster.All(), func(s roster.Signed) bool { return s.IsEphemeral() || !m.cfg.Paths.Status(s.ID()).Verified })
 }
 
@@ -138,7 +138,7 @@ func (m *Members) saveIfSetChanged() {
 	if changes == m.saved.changes || m.now() < m.saved.notBefore {
 		return
 	}
-	records, distant := m.verified(), m.saved.currentDistant(&m.cfg)
+	records, distant := m.verifiedRecords(), m.saved.currentDistant(&m.cfg)
 	m.saved.changes = changes
 	m.saved.notBefore = m.now() + max(saveGap, time.Duration(len(records)+len(distant))*saveGapPerMember)
 	differ := func(a, b []roster.Signed) bool { return slices.CompareFunc(a, b, byID) != 0 }
@@ -151,7 +151,7 @@ func (m *Members) saveIfSetChanged() {
 // them in the opposite order, and a crash cannot lose a member that has just moved.
 func (m *Members) save() {
 	m.saved.distant = m.saved.currentDistant(&m.cfg)
-	m.saved.records = m.verified()
+	m.saved.records = m.verifiedRecords()
 	m.saved.dormant = m.Dormant.records()
 	if _, exists := m.saved.texts[DormantFile]; exists || len(m.saved.dormant) > 0 {
 		m.saved.write(&m.cfg, DormantFile, m.saved.dormant)

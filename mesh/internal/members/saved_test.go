@@ -30,7 +30,7 @@ func TestListIsSavedSoon(t *testing.T) {
 		for i := range byte(20) {
 			peer := w.reached(1 + i)
 			w.Verify(peer.Record.ID())
-			m.TakeJoined(peer)
+			m.HandleJoined(peer)
 			time.Sleep(150 * time.Millisecond)
 		}
 		want("20 joins", 20, 2)

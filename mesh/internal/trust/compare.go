@@ -55,7 +55,7 @@ func (t *Trust) compare(ctx context.Context, id identity.NodeID) (after admissio
 	}
 	defer conn.Close()
 	defer interrupt(ctx, conn)()
-	if after, err = t.ask(conn, id); err != nil {
+	if after, err = t.compareAsDialer(conn, id); err != nil {
 		return after, fmt.Errorf("compare secrets with %s: %w", id.Short(), err)
 	}
 	t.noteKeyNumber(id, after.Newest())
@@ -67,17 +67,17 @@ func interrupt(ctx context.Context, conn net.Conn) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 }
 
-// holdings are what this node holds at one moment.
-type holdings struct {
+// snapshot are what this node holds at one moment.
+type snapshot struct {
 	hello    admission.Hello
 	keys     []keyring.Key
 	removals []removal.Statement
 }
 
-func (t *Trust) holdings() holdings {
+func (t *Trust) snapshot() snapshot {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h := holdings{keys: t.ring.Keys(), removals: t.removals.All()}
+	h := snapshot{keys: t.ring.Keys(), removals: t.removals.All()}
 	h.hello = admission.Hello{Version: admission.Version, Keys: admission.Tags(h.keys), Removals: t.removals.Digest(), Withholds: true}
 	for i, k := range h.keys {
 		isRotated := k.Secret.KeyNumber > 1
@@ -87,9 +87,9 @@ func (t *Trust) holdings() holdings {
 	return h
 }
 
-// ask is the dialer's side of a comparison.
-func (t *Trust) ask(conn net.Conn, id identity.NodeID) (after admission.Hello, err error) {
-	ours := t.holdings()
+// compareAsDialer is the dialer's side of a comparison.
+func (t *Trust) compareAsDialer(conn net.Conn, id identity.NodeID) (after admission.Hello, err error) {
+	ours := t.snapshot()
 	out, err := admission.Append(nil, ours.hello)
 	if err != nil {
 		return after, err
@@ -115,7 +115,7 @@ func (t *Trust) ask(conn net.Conn, id identity.NodeID) (after admission.Hello, e
 	}
 	out, err = admission.Append(nil, transcript.Prove(secret, admission.Dialer))
 	if err == nil {
-		out, err = admission.Append(out, t.giftFor(id, ours, theirs))
+		out, err = admission.Append(out, t.keyUpdateFor(id, ours, theirs))
 	}
 	if err == nil {
 		_, err = conn.Write(out)
@@ -123,27 +123,27 @@ func (t *Trust) ask(conn net.Conn, id identity.NodeID) (after admission.Hello, e
 	if err != nil {
 		return after, err
 	}
-	_, gift, err := receive[admission.Gift](conn)
+	_, update, err := receive[admission.KeyUpdate](conn)
 	if err != nil {
 		return after, err
 	}
-	t.takeGift(id, gift)
+	t.applyKeyUpdate(id, update)
 	if _, after, err = receive[admission.Hello](conn); err != nil {
 		return after, err
 	}
-	if out, err = admission.Append(nil, t.holdings().hello); err == nil {
+	if out, err = admission.Append(nil, t.snapshot().hello); err == nil {
 		_, err = conn.Write(out)
 	}
 	return after, err
 }
 
-// answer is the accepter's side of a comparison.
-func (t *Trust) answer(conn net.Conn, id identity.NodeID) error {
+// compareAsAccepter is the accepter's side of a comparison.
+func (t *Trust) compareAsAccepter(conn net.Conn, id identity.NodeID) error {
 	frame, theirs, err := receive[admission.Hello](conn)
 	if err != nil {
 		return err
 	}
-	ours := t.holdings()
+	ours := t.snapshot()
 	out, err := admission.Append(nil, ours.hello)
 	if err != nil {
 		return err
@@ -169,14 +169,14 @@ func (t *Trust) answer(conn net.Conn, id identity.NodeID) error {
 	if !transcript.Verify(secret, admission.Dialer, proof) {
 		return fmt.Errorf("%w: it does not hold the secret", admission.ErrMessage)
 	}
-	_, gift, err := receive[admission.Gift](conn)
+	_, update, err := receive[admission.KeyUpdate](conn)
 	if err != nil {
 		return err
 	}
-	t.takeGift(id, gift)
-	out, err = admission.Append(nil, t.giftFor(id, ours, theirs))
+	t.applyKeyUpdate(id, update)
+	out, err = admission.Append(nil, t.keyUpdateFor(id, ours, theirs))
 	if err == nil {
-		out, err = admission.Append(out, t.holdings().hello)
+		out, err = admission.Append(out, t.snapshot().hello)
 	}
 	if err == nil {
 		_, err = conn.Write(out)
@@ -190,7 +190,7 @@ func (t *Trust) answer(conn net.Conn, id identity.NodeID) error {
 	return err
 }
 
-func receive[M admission.Hello | admission.Proof | admission.Gift](conn net.Conn) (frame []byte, message M, err error) {
+func receive[M admission.Hello | admission.Proof | admission.KeyUpdate](conn net.Conn) (frame []byte, message M, err error) {
 	if frame, err = admission.ReadFrame(conn); err != nil {
 		return nil, message, err
 	}
@@ -198,22 +198,22 @@ func receive[M admission.Hello | admission.Proof | admission.Gift](conn net.Conn
 	return frame, message, err
 }
 
-// giftFor returns what a member lacks of ours. A removed node gets nothing: the
+// keyUpdateFor returns what a member lacks of ours. A removed node gets nothing: the
 // removal may be in what it has just given us. An excluded one gets only removals.
-func (t *Trust) giftFor(id identity.NodeID, ours holdings, theirs admission.Hello) admission.Gift {
+func (t *Trust) keyUpdateFor(id identity.NodeID, ours snapshot, theirs admission.Hello) admission.KeyUpdate {
 	if !t.Admits(id) {
-		return admission.Gift{}
+		return admission.KeyUpdate{}
 	}
-	var gift admission.Gift
+	var update admission.KeyUpdate
 	if _, isExcluded := excludedBy(t, id); !isExcluded && !t.cfg.Ephemeral {
-		gift.Keys = admission.Missing(ours.keys, theirs)
+		update.Keys = admission.Missing(ours.keys, theirs)
 	}
 	if ours.hello.Removals != theirs.Removals {
 		for _, s := range ours.removals {
-			gift.Removals = append(gift.Removals, s.Wire())
+			update.Removals = append(update.Removals, s.Wire())
 		}
 	}
-	return gift
+	return update
 }
 
 // noneInCommon says which side's secrets are too old.
@@ -222,17 +222,17 @@ func (t *Trust) noneInCommon(id identity.NodeID, theirs admission.Hello) error {
 	if newest <= ours {
 		return fmt.Errorf("%w: its newest key is %d, this host's is %d", ErrTooOld, newest, ours)
 	}
-	t.report(secretOutdated, problem.Newf(problem.SecretOutdated, "cluster secret", "this member's secret is %d rotations old (key %d, %s uses key %d), too old to be updated automatically; copy the secret file from an up-to-date member, and restart the agent",
+	t.setProblem(secretOutdated, problem.Newf(problem.SecretOutdated, "cluster secret", "this member's secret is %d rotations old (key %d, %s uses key %d), too old to be updated automatically; copy the secret file from an up-to-date member, and restart the agent",
 		newest-ours, ours, t.cfg.NameOf(id), newest))
 	t.cfg.OnChange()
 	return fmt.Errorf("%w: this member's secret is %d rotations old", ErrTooOld, newest-ours)
 }
 
-// takeGift adds the secrets and removals of a gift that count here.
-func (t *Trust) takeGift(from identity.NodeID, gift admission.Gift) {
+// applyKeyUpdate adds the secrets and removals of a gift that count here.
+func (t *Trust) applyKeyUpdate(from identity.NodeID, update admission.KeyUpdate) {
 	cluster := t.cfg.Secret.Cluster
 	var statements []removal.Statement
-	for _, wire := range gift.Removals {
+	for _, wire := range update.Removals {
 		s, err := removal.Parse(cluster, wire)
 		if err != nil {
 			t.log.Debug("removal not valid", "node", from.Short(), "err", err)
@@ -243,8 +243,8 @@ func (t *Trust) takeGift(from identity.NodeID, gift admission.Gift) {
 	// Removals first: the secrets of a removed node do not count.
 	changed := t.addRemovals(statements)
 	var keys, refused []keyring.Key
-	for _, g := range gift.Keys {
-		key, err := g.Key(cluster)
+	for _, entry := range update.Keys {
+		key, err := entry.Key(cluster)
 		switch {
 		case err != nil:
 			t.log.Debug("secret not valid", "node", from.Short(), "err", err)

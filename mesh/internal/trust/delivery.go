@@ -18,8 +18,8 @@ import (
 //
 // The zero value is ready, and safe for concurrent use. Its lock is a leaf.
 type deliveries struct {
-	mu   sync.Mutex
-	owed map[identity.NodeID]delivery
+	mu      sync.Mutex
+	pending map[identity.NodeID]delivery
 }
 
 type delivery struct {
@@ -34,45 +34,45 @@ func recipients(view *topology.View, alive []identity.NodeID) []identity.NodeID 
 	})
 }
 
-// owe notes that a member lacks a change that happened at now.
-func (d *deliveries) owe(id identity.NodeID, now time.Duration) {
+// add notes that a member lacks a change that happened at now.
+func (d *deliveries) add(id identity.NodeID, now time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.owed == nil {
-		d.owed = make(map[identity.NodeID]delivery)
+	if d.pending == nil {
+		d.pending = make(map[identity.NodeID]delivery)
 	}
-	d.owed[id] = delivery{since: now, pause: retryPause}
+	d.pending[id] = delivery{since: now, pause: retryPause}
 }
 
-// settle takes the result of a comparison that started at began. It returns the pause before the next
+// finish takes the result of a comparison that started at began. It returns the pause before the next
 // attempt, or 0 if none is needed. Members that are not alive compare by themselves when they return.
-func (d *deliveries) settle(id identity.NodeID, began time.Duration, err error, alive []identity.NodeID) time.Duration {
+func (d *deliveries) finish(id identity.NodeID, began time.Duration, err error, alive []identity.NodeID) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.owed, func(id identity.NodeID, _ delivery) bool { return !slices.Contains(alive, id) })
-	owed, isOwed := d.owed[id]
+	maps.DeleteFunc(d.pending, func(id identity.NodeID, _ delivery) bool { return !slices.Contains(alive, id) })
+	entry, isPending := d.pending[id]
 	isHopeless := errors.Is(err, ErrTooOld) || errors.Is(err, quicnet.ErrUnknownProtocol)
-	if !isOwed || isHopeless || err == nil && began >= owed.since {
-		delete(d.owed, id)
+	if !isPending || isHopeless || err == nil && began >= entry.since {
+		delete(d.pending, id)
 		return 0
 	}
-	d.owed[id] = delivery{since: owed.since, pause: min(2*owed.pause, compareEvery)}
-	return owed.pause
+	d.pending[id] = delivery{since: entry.since, pause: min(2*entry.pause, compareEvery)}
+	return entry.pause
 }
 
 func (d *deliveries) isPending() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.owed) > 0
+	return len(d.pending) > 0
 }
 
-// askDistantEvery is how often askDistant runs while a rotation is incomplete.
-const askDistantEvery = 30 * time.Second
+// checkDistantEvery is how often askDistant runs while a rotation is incomplete.
+const checkDistantEvery = 30 * time.Second
 
-// askDistant plans a comparison with each distant member that has missed this host's rotation and is back.
+// checkDistant plans a comparison with each distant member that has missed this host's rotation and is back.
 // The hub gives it the secret, but this host would go on listing it as missing. askDistant reports whether
 // any member is still missing.
-func askDistant(t *Trust) bool {
+func checkDistant(t *Trust) bool {
 	view, alive := t.cfg.View(), t.cfg.Alive()
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -46,8 +46,8 @@ func (t *Trust) Secret() identity.Secret {
 	return t.ring.Current().Secret
 }
 
-// keys returns a copy of the secrets.
-func (t *Trust) keys() *keyring.Ring {
+// cloneRing returns a copy of the secrets.
+func (t *Trust) cloneRing() *keyring.Ring {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.ring.Clone()
@@ -58,7 +58,7 @@ func (t *Trust) keys() *keyring.Ring {
 func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed bool) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
-	ring := t.keys()
+	ring := t.cloneRing()
 	before := ring.Current().Secret
 	if !edit(ring) {
 		return false
@@ -79,7 +79,7 @@ func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed boo
 		t.cfg.OnSecret(now)
 	}
 	t.cfg.OnChange()
-	chans.Signal(t.rotate)
+	chans.Signal(t.rotateWake)
 	return true
 }
 
@@ -88,27 +88,27 @@ func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed boo
 func (t *Trust) saveKeys(ring *keyring.Ring) {
 	var unsaved problem.Problem
 	if err := t.cfg.Files.Write(KeysFile, string(ring.Marshal())); err != nil {
-		if !t.has(keysNotSaved) {
+		if !t.hasProblem(keysNotSaved) {
 			t.log.Warn("cluster keys not saved", "err", err)
 		}
 		unsaved = problem.Newf(problem.StateNotWritten, "state directory", "cluster keys could not be saved: %v; free up space or repair the disk, or you may have to copy the secret to this host after a restart", err)
 	}
-	t.report(keysNotSaved, unsaved)
+	t.setProblem(keysNotSaved, unsaved)
 }
 
 // SaveAgain writes the secrets and the removals if their last write has failed.
 func (t *Trust) SaveAgain() {
 	t.changing.Lock()
 	defer t.changing.Unlock()
-	if t.has(keysNotSaved) {
-		t.saveKeys(t.keys())
+	if t.hasProblem(keysNotSaved) {
+		t.saveKeys(t.cloneRing())
 	}
-	if t.has(removalsNotSaved) {
+	if t.hasProblem(removalsNotSaved) {
 		t.saveRemovals()
 	}
 }
 
-func (t *Trust) has(kind problemKind) bool {
+func (t *Trust) hasProblem(kind problemKind) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return !t.problems[kind].IsZero()
@@ -119,7 +119,7 @@ func (t *Trust) has(kind problemKind) bool {
 func (t *Trust) addKeys(ring *keyring.Ring, keys []keyring.Key) (changed bool) {
 	for _, key := range keys {
 		if key.InUse && key.Secret.Compare(ring.Current().Secret) > 0 {
-			ring.Know(t.cfg.Members())
+			ring.RememberMembers(t.cfg.Members())
 		}
 		added, err := ring.Add(key)
 		if err != nil {
@@ -136,14 +136,14 @@ func (t *Trust) refuseKey(key keyring.Key) {
 		return
 	}
 	t.log.Warn("new cluster secret refused, its creator is not in cluster.admins", "node", key.Statement.Issuer().Short(), "key", key.Secret.KeyNumber)
-	t.report(secretRefused, problem.Newf(problem.SecretRefused, "cluster secret", "key %d was refused because its creator %s is not in cluster.admins on this host; add it if the rotation was intended, or this member will fall behind",
+	t.setProblem(secretRefused, problem.Newf(problem.SecretRefused, "cluster secret", "key %d was refused because its creator %s is not in cluster.admins on this host; add it if the rotation was intended, or this member will fall behind",
 		key.Secret.KeyNumber, key.Statement.Issuer()))
 	t.cfg.OnChange()
 }
 
-// accepted returns the secrets of a ring that are accepted. The one in use is the
+// acceptedKeys returns the secrets of a ring that are accepted. The one in use is the
 // first: whoever seals uses the first.
-func accepted(ring *keyring.Ring) []keyring.Key {
+func acceptedKeys(ring *keyring.Ring) []keyring.Key {
 	current := ring.Current()
 	others := slices.DeleteFunc(ring.Keys(), func(k keyring.Key) bool { return k.Secret == current.Secret })
 	return append([]keyring.Key{current}, others...)
@@ -151,9 +151,9 @@ func accepted(ring *keyring.Ring) []keyring.Key {
 
 // JoinKeys returns the keys for join handshakes.
 func (t *Trust) JoinKeys() []join.Key {
-	ring := t.keys()
+	ring := t.cloneRing()
 	var keys []join.Key
-	for _, k := range accepted(ring) {
+	for _, k := range acceptedKeys(ring) {
 		use := join.UseCurrent
 		if k.Secret.Compare(ring.Current().Secret) < 0 {
 			use = join.UseOld
@@ -173,7 +173,7 @@ func (t *Trust) GossipKeys() [][32]byte { return t.derive(identity.Secret.Gossip
 func (t *Trust) BeaconKeys() [][32]byte { return t.derive(identity.Secret.BeaconKey) }
 
 func (t *Trust) derive(key func(identity.Secret) [32]byte) (keys [][32]byte) {
-	for _, k := range accepted(t.keys()) {
+	for _, k := range acceptedKeys(t.cloneRing()) {
 		keys = append(keys, key(k.Secret))
 	}
 	return keys

@@ -70,7 +70,7 @@ func (t *Trust) statements() []removal.Statement {
 }
 
 // AdminsChanged makes Trust look again whose removals count.
-func (t *Trust) AdminsChanged() { chans.Signal(t.look) }
+func (t *Trust) AdminsChanged() { chans.Signal(t.compareWake) }
 
 // addRemovals adds removals and saves them. It reports whether any was new. They take effect before the
 // write, so that a stalled disk does not keep a removed host connected.
@@ -93,7 +93,7 @@ func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 	if !changed {
 		return false
 	}
-	chans.Signal(t.look)
+	chans.Signal(t.compareWake)
 	t.changing.Lock()
 	defer t.changing.Unlock()
 	t.saveRemovals()
@@ -108,12 +108,12 @@ func (t *Trust) saveRemovals() {
 	t.mu.Unlock()
 	var unsaved problem.Problem
 	if err := t.cfg.Files.Write(RemovalsFile, text); err != nil {
-		if !t.has(removalsNotSaved) {
+		if !t.hasProblem(removalsNotSaved) {
 			t.log.Warn("list of removed hosts not saved", "err", err)
 		}
 		unsaved = problem.Newf(problem.StateNotWritten, "state directory", "list of removed hosts could not be saved: %v; free up space or repair the disk, or a removed host may be admitted after a restart", err)
 	}
-	t.report(removalsNotSaved, unsaved)
+	t.setProblem(removalsNotSaved, unsaved)
 }
 
 // disconnecting says what comes next for a removed member.
@@ -134,16 +134,16 @@ func (t *Trust) disconnectRemoved(saving *sync.WaitGroup) {
 			continue
 		}
 		step := disconnecting{nextStep: now + stepTime}
-		var toTell []identity.NodeID
+		var toNotify []identity.NodeID
 		if s.Issuer() == t.self && t.cfg.IsHub(id) { // a hub cannot be trusted to flood its own removal
-			toTell, step.relayUntil = t.cfg.Alive(), now+handOutTime
+			toNotify, step.relayUntil = t.cfg.Alive(), now+handOutTime
 		}
 		t.mu.Lock()
 		_, begun := t.disconnecting[id]
 		if !begun {
 			t.disconnecting[id] = step
-			for _, member := range toTell {
-				t.deliveries.owe(member, now)
+			for _, member := range toNotify {
+				t.deliveries.add(member, now)
 				t.planComparison(member, 0)
 			}
 		}
@@ -177,7 +177,7 @@ func (t *Trust) disconnectRemoved(saving *sync.WaitGroup) {
 		t.cfg.Forget(id)
 		saving.Go(func() {
 			t.changeKeys(func(ring *keyring.Ring) bool {
-				known := ring.Knows(id)
+				known := ring.WasMember(id)
 				ring.Forget(id)
 				return known
 			})

@@ -146,53 +146,53 @@ func (t *Trust) rotationLocked() Rotation {
 // rotateLoop carries on what Rotate began, in this run or in an earlier one.
 func (t *Trust) rotateLoop(ctx context.Context) {
 	for {
-		if next, ok := t.keys().Next(); ok && next.Statement.Issuer() == t.self && !t.cfg.Ephemeral {
-			t.carryOut(ctx, next)
+		if next, ok := t.cloneRing().Next(); ok && next.Statement.Issuer() == t.self && !t.cfg.Ephemeral {
+			t.runRotation(ctx, next)
 		}
 		var again <-chan time.Time
-		if askDistant(t) {
-			again = time.After(askDistantEvery)
+		if checkDistant(t) {
+			again = time.After(checkDistantEvery)
 		}
 		select {
 		case <-again:
 		case <-ctx.Done():
 			return
-		case <-t.rotate:
+		case <-t.rotateWake:
 		}
 	}
 }
 
-// carryOut gives a new secret to all members that it can reach, puts it in use, and
+// runRotation gives a new secret to all members that it can reach, puts it in use, and
 // tells them so.
-func (t *Trust) carryOut(ctx context.Context, next keyring.Key) {
+func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
 	r := Rotation{Number: next.Secret.KeyNumber, Phase: PhaseHandOut}
-	overtaken := func() bool { return t.keys().Keys()[0].Secret != next.Secret }
-	if t.reachAll(ctx, next, &r, handOutTime, overtaken); ctx.Err() != nil {
+	overtaken := func() bool { return t.cloneRing().Keys()[0].Secret != next.Secret }
+	if t.distribute(ctx, next, &r, handOutTime, overtaken); ctx.Err() != nil {
 		return // the next start carries it on
 	}
 	if overtaken() {
 		r.Phase = PhaseOvertaken
 		t.setRotation(r)
-		t.log.Warn("another member's rotation of the cluster secret takes precedence", "key", t.keys().Keys()[0].Secret.KeyNumber)
+		t.log.Warn("another member's rotation of the cluster secret takes precedence", "key", t.cloneRing().Keys()[0].Secret.KeyNumber)
 		return
 	}
 	next.InUse = true
 	t.changeKeys(func(ring *keyring.Ring) bool { return t.addKeys(ring, []keyring.Key{next}) })
 	r.Phase = PhaseSwitch
 	t.setRotation(r)
-	t.reachAll(ctx, next, &r, switchTime, func() bool { return false })
+	t.distribute(ctx, next, &r, switchTime, func() bool { return false })
 	t.planHint()
 	r.Phase = PhaseDone
 	t.setRotation(r)
 	t.log.Info("cluster secret rotated", "key", r.Number, "members", len(r.Has), "missing", len(r.Missing))
 }
 
-// reachAll compares with all members that are alive until each has the key, in use if it
+// distribute compares with all members that are alive until each has the key, in use if it
 // is in use here. It gives up after patience, or when stop returns true.
-func (t *Trust) reachAll(ctx context.Context, key keyring.Key, r *Rotation, patience time.Duration, stop func() bool) {
+func (t *Trust) distribute(ctx context.Context, key keyring.Key, r *Rotation, timeout time.Duration, stop func() bool) {
 	began, has := t.now(), make(map[identity.NodeID]bool)
 	for {
-		missing := t.reachOnce(ctx, key, has)
+		missing := t.distributeOnce(ctx, key, has)
 		// After a start nobody may be reached yet: then try again, too.
 		complete := len(missing) == 0
 		r.Has = slices.SortedFunc(maps.Keys(has), identity.NodeID.Compare)
@@ -200,13 +200,13 @@ func (t *Trust) reachAll(ctx context.Context, key keyring.Key, r *Rotation, pati
 		expectsOthers := !complete
 		for _, id := range t.cfg.Members() {
 			if missing[id] == "" && !has[id] && id != t.self {
-				r.Missing[id] = whyAway(key)
+				r.Missing[id] = offlineReason(key)
 				expectsOthers = expectsOthers || !t.cfg.IsDormant(id)
 			}
 		}
 		alone := len(has) == 0 && expectsOthers
 		t.setRotation(*r)
-		if ctx.Err() != nil || stop() || complete && !alone || t.now()-began >= patience {
+		if ctx.Err() != nil || stop() || complete && !alone || t.now()-began >= timeout {
 			return
 		}
 		select {
@@ -216,18 +216,18 @@ func (t *Trust) reachAll(ctx context.Context, key keyring.Key, r *Rotation, pati
 	}
 }
 
-// whyAway is the text for an offline member. This node does not know which key that member has, or through
+// offlineReason is the text for an offline member. This node does not know which key that member has, or through
 // which host it will return.
-func whyAway(key keyring.Key) string {
+func offlineReason(key keyring.Key) string {
 	if key.Statement.DropsOlder() {
 		return "away; older keys are dropped, so copy the new secret to it"
 	}
 	return "away; check that it rejoins when it is back"
 }
 
-// reachOnce compares with the members that are alive and do not have the key yet. It adds
+// distributeOnce compares with the members that are alive and do not have the key yet. It adds
 // to has those that have it then, and returns why the others do not.
-func (t *Trust) reachOnce(ctx context.Context, key keyring.Key, has map[identity.NodeID]bool) (missing map[identity.NodeID]string) {
+func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[identity.NodeID]bool) (missing map[identity.NodeID]string) {
 	var (
 		mu      sync.Mutex
 		running sync.WaitGroup
@@ -238,7 +238,7 @@ func (t *Trust) reachOnce(ctx context.Context, key keyring.Key, has map[identity
 		running.Go(func() {
 			limit <- struct{}{}
 			defer func() { <-limit }()
-			err := t.give(ctx, id, key)
+			err := t.sendKey(ctx, id, key)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
@@ -252,9 +252,9 @@ func (t *Trust) reachOnce(ctx context.Context, key keyring.Key, has map[identity
 	return missing
 }
 
-// give compares with a member, and returns an error if it does not have the key then, in
+// sendKey compares with a member, and returns an error if it does not have the key then, in
 // use if it is in use here.
-func (t *Trust) give(ctx context.Context, id identity.NodeID, key keyring.Key) error {
+func (t *Trust) sendKey(ctx context.Context, id identity.NodeID, key keyring.Key) error {
 	after, err := t.compare(ctx, id)
 	held, inUse := after.Holds(key)
 	remover, isExcluded := excludedBy(t, id)

@@ -128,7 +128,7 @@ func (c *cluster) start(prepare func(*node)) *node {
 		},
 		Broadcast: func(_ string, message []byte) {
 			for _, o := range c.others(n) {
-				o.TakeBroadcast(message)
+				o.HandleBroadcast(message)
 			}
 		},
 		IsMetered: func(identity.NodeID) bool { return n.metered },
@@ -305,9 +305,9 @@ func TestHints(t *testing.T) {
 		c := newCluster(t)
 		a, b := c.start(nil), c.start(nil)
 		for i := range 10_000 {
-			a.TakeBroadcast(admission.Hint{From: identity.NodeID{0xff, byte(i), byte(i >> 8)}, Number: 9}.Encode())
+			a.HandleBroadcast(admission.Hint{From: identity.NodeID{0xff, byte(i), byte(i >> 8)}, Number: 9}.Encode())
 		}
-		a.TakeBroadcast([]byte{0xff, 1})
+		a.HandleBroadcast([]byte{0xff, 1})
 		time.Sleep(time.Minute)
 		if _, err := b.Rotate(trust.RotateOptions{DropOld: true}); err != nil {
 			t.Fatal(err)

@@ -65,7 +65,7 @@ func frames(t testing.TB) map[string][]byte {
 	put("hello", frame, err)
 	frame, err = admission.Append(nil, transcript().Prove(key(t, 2, 0, true).Secret, admission.Dialer))
 	put("proof", frame, err)
-	frame, err = admission.Append(nil, admission.Gift{
+	frame, err = admission.Append(nil, admission.KeyUpdate{
 		Keys:     admission.Missing([]keyring.Key{key(t, 3, 0, false), key(t, 2, 0, true)}, hello(t, key(t, 1, 0, true))),
 		Removals: [][]byte{removed(t).Wire()},
 	})
@@ -111,7 +111,7 @@ func TestRoundTrip(t *testing.T) {
 	if err != nil || p != transcript().Prove(key(t, 2, 0, true).Secret, admission.Dialer) {
 		t.Errorf("proof: %v", err)
 	}
-	g, err := admission.Parse[admission.Gift](read("gift"))
+	g, err := admission.Parse[admission.KeyUpdate](read("gift"))
 	if err != nil || len(g.Keys) != 2 || len(g.Removals) != 1 {
 		t.Fatalf("gift: %v, %v", g, err)
 	}
@@ -121,7 +121,7 @@ func TestRoundTrip(t *testing.T) {
 	if text := fmt.Sprintf("%v %+v %#v %s", g, g, g, &g); strings.Contains(text, "ssp1") {
 		t.Errorf("a gift prints its secrets: %s", text)
 	}
-	if _, err := admission.Parse[admission.Gift](read("hello")); !errors.Is(err, admission.ErrMessage) {
+	if _, err := admission.Parse[admission.KeyUpdate](read("hello")); !errors.Is(err, admission.ErrMessage) {
 		t.Errorf("hello as gift: %v", err)
 	}
 	r, err := admission.ParseBroadcast(cluster, all["hint"])
@@ -242,12 +242,12 @@ func FuzzHandOver(f *testing.F) {
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		fuzz[admission.Hello](t, frame)
 		fuzz[admission.Proof](t, frame)
-		fuzz[admission.Gift](t, frame)
+		fuzz[admission.KeyUpdate](t, frame)
 	})
 }
 
 // fuzz reads a frame; what is read must survive being written.
-func fuzz[M admission.Hello | admission.Proof | admission.Gift](t *testing.T, frame []byte) {
+func fuzz[M admission.Hello | admission.Proof | admission.KeyUpdate](t *testing.T, frame []byte) {
 	m, err := admission.Parse[M](frame)
 	if err != nil {
 		if !errors.Is(err, admission.ErrMessage) && !errors.Is(err, admission.ErrVersion) {
@@ -255,7 +255,7 @@ func fuzz[M admission.Hello | admission.Proof | admission.Gift](t *testing.T, fr
 		}
 		return
 	}
-	if g, ok := any(m).(admission.Gift); ok {
+	if g, ok := any(m).(admission.KeyUpdate); ok {
 		for _, k := range g.Keys {
 			k.Key(cluster)
 		}

@@ -30,9 +30,9 @@ type Type byte
 
 // The types of frames.
 const (
-	TypeHello Type = 1
-	TypeProof Type = 2
-	TypeGift  Type = 3
+	TypeHello     Type = 1
+	TypeProof     Type = 2
+	TypeKeyUpdate Type = 3
 )
 
 var (
@@ -68,27 +68,27 @@ type Proof struct {
 	MAC [32]byte `cbor:"1,keyasint"`
 }
 
-// GiftKey is a secret that the receiver lacks.
-type GiftKey struct {
+// KeyEntry is a secret that the receiver lacks.
+type KeyEntry struct {
 	Secret    string `cbor:"1,keyasint"` // identity.Secret.Text
 	Statement []byte `cbor:"2,keyasint"` // keyring.Statement
 	InUse     bool   `cbor:"3,keyasint,omitempty"`
 }
 
-// Gift is what the receiver lacks. It must reach nobody but who has proven to
+// KeyUpdate is what the receiver lacks. It must reach nobody but who has proven to
 // hold a secret that is accepted.
-type Gift struct {
-	Keys     []GiftKey `cbor:"1,keyasint,omitempty"`
-	Removals [][]byte  `cbor:"2,keyasint,omitempty"`
+type KeyUpdate struct {
+	Keys     []KeyEntry `cbor:"1,keyasint,omitempty"`
+	Removals [][]byte   `cbor:"2,keyasint,omitempty"`
 }
 
 // String keeps the secrets out of logs.
-func (g Gift) String() string {
-	return fmt.Sprintf("gift of %d keys, %d removals", len(g.Keys), len(g.Removals))
+func (u KeyUpdate) String() string {
+	return fmt.Sprintf("gift of %d keys, %d removals", len(u.Keys), len(u.Removals))
 }
 
 // GoString keeps the secrets out of %#v.
-func (g Gift) GoString() string { return g.String() }
+func (u KeyUpdate) GoString() string { return u.String() }
 
 // ReadFrame reads a frame and returns it without its length. The error is that
 // of r, or wraps ErrMessage.
@@ -113,7 +113,7 @@ func ReadFrame(r io.Reader) ([]byte, error) {
 }
 
 // Append appends a frame with a Hello, Proof or Gift to dst.
-func Append[M Hello | Proof | Gift](dst []byte, message M) ([]byte, error) {
+func Append[M Hello | Proof | KeyUpdate](dst []byte, message M) ([]byte, error) {
 	body, err := encoder.Marshal(message)
 	if err != nil {
 		return nil, fmt.Errorf("encode admission message: %w", err)
@@ -125,19 +125,19 @@ func Append[M Hello | Proof | Gift](dst []byte, message M) ([]byte, error) {
 	return append(append(dst, byte(typeOf[M]())), body...), nil
 }
 
-func typeOf[M Hello | Proof | Gift]() Type {
+func typeOf[M Hello | Proof | KeyUpdate]() Type {
 	switch any(*new(M)).(type) {
 	case Hello:
 		return TypeHello
 	case Proof:
 		return TypeProof
 	}
-	return TypeGift
+	return TypeKeyUpdate
 }
 
 // Parse reads a frame without its length as a Hello, Proof or Gift. The error
 // wraps ErrMessage or ErrVersion.
-func Parse[M Hello | Proof | Gift](frame []byte) (message M, err error) {
+func Parse[M Hello | Proof | KeyUpdate](frame []byte) (message M, err error) {
 	if len(frame) == 0 || len(frame) > MaxFrame || Type(frame[0]) != typeOf[M]() {
 		return message, fmt.Errorf("parse admission message: %w: unexpected type", ErrMessage)
 	}
@@ -164,7 +164,7 @@ func check(message any) error {
 		if len(m.Keys) == 0 || len(m.Keys) > maxKeys {
 			return fmt.Errorf("%d keys", len(m.Keys))
 		}
-	case Gift:
+	case KeyUpdate:
 		if len(m.Keys) > maxKeys || len(m.Removals) > removal.MaxStatements {
 			return fmt.Errorf("%d keys, %d removals", len(m.Keys), len(m.Removals))
 		}

@@ -98,7 +98,7 @@ func (r *Ring) unmarshalKey(words []string) bool {
 	}
 	r.cluster = secret.Cluster
 	statement, err := ParseStatement(secret.Cluster, wire)
-	if err != nil || !statement.Fits(secret) {
+	if err != nil || !statement.Matches(secret) {
 		return false
 	}
 	if slices.ContainsFunc(r.keys, func(k Key) bool { return k.Secret == secret }) {

@@ -51,7 +51,7 @@ func TestRotations(t *testing.T) {
 	member := identity.NodeID{7}
 	for n := uint32(2); n <= 7; n++ {
 		if n == 2 {
-			r.Know([]identity.NodeID{member})
+			r.RememberMembers([]identity.NodeID{member})
 		}
 		if changed, err := r.Add(made(t, n, 0, 1, 0)); !changed || err != nil {
 			t.Fatalf("offer %d: %v, %v", n, changed, err)
@@ -68,7 +68,7 @@ func TestRotations(t *testing.T) {
 		if _, ok := r.Next(); ok || r.Current().Secret.KeyNumber != n {
 			t.Fatalf("%d is not in use", n)
 		}
-		if knows := r.Knows(member); knows != (n <= 3) {
+		if knows := r.WasMember(member); knows != (n <= 3) {
 			t.Errorf("in use %d: a member of key 1 is known: %v", n, knows)
 		}
 	}
@@ -230,13 +230,13 @@ func TestMergeDoesNotDependOnOrder(t *testing.T) {
 
 func TestFile(t *testing.T) {
 	r := keyring.New(made(t, 3, 0, 1, 0))
-	r.Know([]identity.NodeID{{1}, {2}})
+	r.RememberMembers([]identity.NodeID{{1}, {2}})
 	for _, k := range []keyring.Key{inUse(made(t, 6, 0, 2, 0)), made(t, 7, 1, 1, 7)} {
 		if _, err := r.Add(k); err != nil {
 			t.Fatal(err)
 		}
 	}
-	r.Know([]identity.NodeID{{2}, {3}})
+	r.RememberMembers([]identity.NodeID{{2}, {3}})
 	text := r.Marshal()
 	golden(t, "ring.txt", text)
 	back, err := keyring.Unmarshal(text)
@@ -267,10 +267,10 @@ func TestStatement(t *testing.T) {
 	wire := k.Statement.Wire()
 	golden(t, "statement.hex", []byte(hex.EncodeToString(wire)+"\n"))
 	back, err := keyring.ParseStatement(cluster, wire)
-	if err != nil || back != k.Statement || !back.Fits(k.Secret) || back.Issuer() != identity.FromSeed([32]byte{1}).ID() {
+	if err != nil || back != k.Statement || !back.Matches(k.Secret) || back.Issuer() != identity.FromSeed([32]byte{1}).ID() {
 		t.Fatalf("read back: %+v, %v", back, err)
 	}
-	if back.Fits(made(t, 4, 1, 1, 2).Secret) || (keyring.Statement{}).Fits(identity.Secret{}) {
+	if back.Matches(made(t, 4, 1, 1, 2).Secret) || (keyring.Statement{}).Matches(identity.Secret{}) {
 		t.Error("it fits another secret")
 	}
 	if _, err := keyring.ParseStatement(identity.ClusterID{9}, wire); !errors.Is(err, keyring.ErrStatement) {
@@ -292,7 +292,7 @@ func TestLaterVersion(t *testing.T) {
 	text := append(wire[:len(wire)-ed25519.SignatureSize], 0x18, 99, 0xf5) // 99: true
 	text[0]++
 	wire = append(text, identity.FromSeed([32]byte{1}).Sign("serialspan key statement v1", append(cluster[:], text...))...)
-	if s, err := keyring.ParseStatement(cluster, wire); err != nil || !bytes.Equal(s.Wire(), wire) || !s.Fits(k.Secret) {
+	if s, err := keyring.ParseStatement(cluster, wire); err != nil || !bytes.Equal(s.Wire(), wire) || !s.Matches(k.Secret) {
 		t.Errorf("%+v, %v", s, err)
 	}
 }
@@ -329,7 +329,7 @@ func FuzzParseStatement(f *testing.F) {
 
 func FuzzUnmarshal(f *testing.F) {
 	r := keyring.New(made(f, 3, 0, 1, 0))
-	r.Know([]identity.NodeID{{1}})
+	r.RememberMembers([]identity.NodeID{{1}})
 	r.Add(inUse(made(f, 6, 0, 2, 0)))
 	f.Add(r.Marshal())
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -144,7 +144,7 @@ func (r *Ring) Add(k Key) (changed bool, err error) {
 	switch {
 	case k.Secret.Cluster != r.cluster:
 		err = ErrCluster
-	case !k.Statement.Fits(k.Secret):
+	case !k.Statement.Matches(k.Secret):
 		err = ErrStatement
 	case k.Secret.KeyNumber < r.Oldest():
 		err = ErrOld
@@ -200,9 +200,9 @@ func (r *Ring) trim() {
 	maps.DeleteFunc(r.known, func(_ identity.NodeID, n uint32) bool { return n < oldest })
 }
 
-// Know notes who is a member while the present secret is in use. It reports
+// RememberMembers notes who is a member while the present secret is in use. It reports
 // whether the ring changed.
-func (r *Ring) Know(members []identity.NodeID) (changed bool) {
+func (r *Ring) RememberMembers(members []identity.NodeID) (changed bool) {
 	n := r.Current().Secret.KeyNumber
 	for _, id := range members {
 		was, known := r.known[id]
@@ -214,8 +214,8 @@ func (r *Ring) Know(members []identity.NodeID) (changed bool) {
 	return changed
 }
 
-// Knows reports whether a node was a member under a secret that is accepted.
-func (r *Ring) Knows(id identity.NodeID) bool {
+// WasMember reports whether a node was a member under a secret that is accepted.
+func (r *Ring) WasMember(id identity.NodeID) bool {
 	_, known := r.known[id]
 	return known
 }

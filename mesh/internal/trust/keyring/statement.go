@@ -87,8 +87,8 @@ func ParseStatement(cluster identity.ClusterID, wire []byte) (Statement, error) 
 	}, nil
 }
 
-// Fits reports whether the statement is about secret.
-func (s Statement) Fits(secret identity.Secret) bool {
+// Matches reports whether the statement is about secret.
+func (s Statement) Matches(secret identity.Secret) bool {
 	return s.wire != "" && s.number == secret.KeyNumber && s.hash == secret.Hash()
 }
 

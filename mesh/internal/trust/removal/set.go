@@ -16,9 +16,9 @@ import (
 const (
 	// MaxStatements bounds a Set.
 	MaxStatements = 2048
-	// maxIdle bounds the statements in a Set whose issuer does not count here:
+	// maxUnhonoured bounds the statements in a Set whose issuer does not count here:
 	// they are kept and passed on because it may count elsewhere, or later.
-	maxIdle = 256
+	maxUnhonoured = 256
 )
 
 // ErrFull means that a Set takes no more statements.
@@ -36,7 +36,7 @@ type Set struct {
 
 // Add takes in a statement; counts says whether its issuer's statements do here.
 // It reports whether the statement is new; the error wraps ErrFull.
-func (s *Set) Add(statement Statement, counts func(issuer identity.NodeID) bool) (added bool, err error) {
+func (s *Set) Add(statement Statement, honours func(issuer identity.NodeID) bool) (added bool, err error) {
 	k := key{statement.node, statement.issuer}
 	if held, ok := s.statements[k]; ok {
 		// One of each issuer: all members keep the same.
@@ -46,8 +46,8 @@ func (s *Set) Add(statement Statement, counts func(issuer identity.NodeID) bool)
 		return added, nil
 	}
 	limit := MaxStatements
-	if !counts(statement.issuer) {
-		limit = maxIdle
+	if !honours(statement.issuer) {
+		limit = maxUnhonoured
 	}
 	if len(s.statements) >= limit {
 		return false, fmt.Errorf("store removal of %s: %w: %d", statement.node, ErrFull, len(s.statements))
@@ -63,10 +63,10 @@ func (s *Set) Add(statement Statement, counts func(issuer identity.NodeID) bool)
 
 // Find returns a statement about node whose issuer counts; of several that of
 // the smallest issuer.
-func (s *Set) Find(node identity.NodeID, counts func(issuer identity.NodeID) bool) (Statement, bool) {
+func (s *Set) Find(node identity.NodeID, honours func(issuer identity.NodeID) bool) (Statement, bool) {
 	var found Statement
 	for _, issuer := range s.nodes[node] {
-		if counts(issuer) && (found.issuer.IsZero() || issuer.Compare(found.issuer) < 0) {
+		if honours(issuer) && (found.issuer.IsZero() || issuer.Compare(found.issuer) < 0) {
 			found = s.statements[key{node, issuer}]
 		}
 	}
@@ -105,7 +105,7 @@ func (s *Set) Marshal() []byte {
 
 // Unmarshal adds what Marshal wrote, as far as it is valid and there is room;
 // the error then says how much is not.
-func (s *Set) Unmarshal(cluster identity.ClusterID, text []byte, counts func(issuer identity.NodeID) bool) error {
+func (s *Set) Unmarshal(cluster identity.ClusterID, text []byte, honours func(issuer identity.NodeID) bool) error {
 	bad := 0
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
@@ -116,7 +116,7 @@ func (s *Set) Unmarshal(cluster identity.ClusterID, text []byte, counts func(iss
 		if err == nil {
 			var statement Statement
 			if statement, err = Parse(cluster, wire); err == nil {
-				_, err = s.Add(statement, counts)
+				_, err = s.Add(statement, honours)
 			}
 		}
 		if err != nil {

@@ -16,54 +16,56 @@ const (
 	// While a session waits for a path, silent seeds are tried every recallFast during the first
 	// recallFor, and then every recallSlow. While none waits, their names are looked up every
 	// recallSlow, for recallFor.
-	recallFast = time.Second
-	recallSlow = 5 * time.Second
-	recallFor  = time.Minute
+	seedRetryFast   = time.Second
+	seedRetrySlow   = 5 * time.Second
+	seedRetryPeriod = time.Minute
 )
 
-// Recall looks for seeds that have fallen silent, long before gossip takes their members for dead.
+// SeedWatcher looks for seeds that have fallen silent, long before gossip takes their members for dead.
 // A seed's name may have a new address. Make one with NewRecall.
-type Recall struct {
+type SeedWatcher struct {
 	contact *Contact
 	wake    chan struct{}
 }
 
-// NewRecall returns a Recall for the seeds of c.
-func NewRecall(c *Contact) *Recall { return &Recall{contact: c, wake: make(chan struct{}, 1)} }
+// NewSeedWatcher returns a Recall for the seeds of c.
+func NewSeedWatcher(c *Contact) *SeedWatcher {
+	return &SeedWatcher{contact: c, wake: make(chan struct{}, 1)}
+}
 
 // Wake says that a path is lost, or that a session needs one. It does not block.
-func (r *Recall) Wake() {
-	chans.Signal(r.wake)
+func (w *SeedWatcher) Wake() {
+	chans.Signal(w.wake)
 }
 
 // Run looks for silent seeds after each Wake, until ctx ends.
-func (r *Recall) Run(ctx context.Context) error {
+func (w *SeedWatcher) Run(ctx context.Context) error {
 	var due <-chan time.Time // nil: no seed is silent
 	var began time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.wake:
+		case <-w.wake:
 		case <-due:
 		}
 		if due == nil {
 			began = time.Now()
 		}
-		waiting, late := r.contact.cfg.Paths.IsWaiting(), time.Since(began) >= recallFor
+		waiting, late := w.contact.cfg.Paths.IsWaiting(), time.Since(began) >= seedRetryPeriod
 		due = nil
 		if late && !waiting {
 			continue
 		}
-		isSilent, roundTrip := r.trySilent(ctx, waiting)
+		isSilent, roundTrip := w.trySilent(ctx, waiting)
 		if !isSilent {
 			continue
 		}
-		least, most := recallFast, recallSlow
+		least, most := seedRetryFast, seedRetrySlow
 		if late {
-			least = recallSlow
+			least = seedRetrySlow
 		} else if waiting {
-			most = recallFast
+			most = seedRetryFast
 		}
 		due = time.After(most + roundTrip)
 		chans.Sleep(ctx, least+roundTrip)
@@ -73,8 +75,8 @@ func (r *Recall) Run(ctx context.Context) error {
 // trySilent looks up the seeds whose members have no path, all at once, and begins handshakes with
 // their new addresses. While a session waits or no hub responds, it tries their known addresses too. It reports
 // whether a seed is silent, and the longest round trip that such a seed had: its line may only be full.
-func (r *Recall) trySilent(ctx context.Context, waiting bool) (silent bool, roundTrip time.Duration) {
-	c := r.contact
+func (w *SeedWatcher) trySilent(ctx context.Context, waiting bool) (silent bool, roundTrip time.Duration) {
+	c := w.contact
 	c.mu.Lock()
 	seeds := slices.Clone(c.seeds)
 	c.mu.Unlock()

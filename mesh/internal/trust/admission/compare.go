@@ -64,22 +64,22 @@ func (h Hello) wantsStatement(k keyring.Key) bool {
 
 // Missing returns the secrets of ours that a Hello does not name, does not
 // have in use although we have, or wants our statement of.
-func Missing(ours []keyring.Key, theirs Hello) []GiftKey {
-	var gift []GiftKey
+func Missing(ours []keyring.Key, theirs Hello) []KeyEntry {
+	var entries []KeyEntry
 	for _, k := range ours {
 		held, inUse := theirs.Holds(k)
 		lacksUse := k.InUse && !inUse
 		lacksStatement := k.Statement.NamesOldest() && theirs.wantsStatement(k)
 		if !held || lacksUse || lacksStatement {
-			gift = append(gift, GiftKey{Secret: k.Secret.Text(), Statement: k.Statement.Wire(), InUse: k.InUse})
+			entries = append(entries, KeyEntry{Secret: k.Secret.Text(), Statement: k.Statement.Wire(), InUse: k.InUse})
 		}
 	}
-	return gift
+	return entries
 }
 
 // Key reads a secret of a Gift. The error wraps identity.ErrSecret or
 // keyring.ErrStatement; whether the statement fits is not checked.
-func (k GiftKey) Key(cluster identity.ClusterID) (keyring.Key, error) {
+func (k KeyEntry) Key(cluster identity.ClusterID) (keyring.Key, error) {
 	secret, err := identity.ParseSecret(k.Secret)
 	if err != nil {
 		return keyring.Key{}, err
