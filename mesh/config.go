@@ -141,7 +141,8 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Metered || c.Ephemeral {
-		c.Relay, c.Hub = RelayOff, false
+		c.Relay = RelayOff
+		c.Hub = false
 	}
 	if c.Hub {
 		c.Relay = RelayOn

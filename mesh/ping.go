@@ -50,7 +50,9 @@ func (m *Mesh) Ping(ctx context.Context, id identity.NodeID, n int, gap time.Dur
 			return fmt.Errorf("ping host %s: %w", id, err)
 		}
 		path := m.paths.Status(id)
-		pong.Path, pong.Endpoint, pong.Lost = path.Path, path.Endpoint, path.Lost
+		pong.Path = path.Path
+		pong.Endpoint = path.Endpoint
+		pong.Lost = path.Lost
 		if !each(pong) || i == n-1 {
 			return nil
 		}

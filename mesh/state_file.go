@@ -92,7 +92,8 @@ func (f *StateFile) Read() ([]byte, error) {
 		return content, nil
 	case second != nil:
 		isNoted := identity.ReplaceFile(f.path(healedSuffix), content) == nil
-		if f.save(second); !isNoted {
+		f.save(second)
+		if !isNoted {
 			f.notice = healedCause + "; check the disk"
 		}
 		return second, nil
@@ -110,7 +111,8 @@ func (f *StateFile) inspect() (content, second []byte, err error) {
 		return nil, nil, err
 	}
 	second = readCopy(f.path(copySuffix))
-	if err == nil && f.isOfCluster && second != nil && bytes.Equal(content, second) {
+	matchesCopy := err == nil && second != nil && bytes.Equal(content, second)
+	if f.isOfCluster && matchesCopy {
 		return content, nil, nil
 	}
 	if err == nil {
@@ -171,10 +173,12 @@ func (f *StateFile) Retry() {
 
 // save writes the second copy first, so that it is never older than the file.
 func (f *StateFile) save(content []byte) {
-	if f.copyErr = replaceUnlessEqual(f.path(copySuffix), encodeCopy(content)); f.copyErr != nil {
+	f.copyErr = replaceUnlessEqual(f.path(copySuffix), encodeCopy(content))
+	if f.copyErr != nil {
 		_ = os.Remove(f.path(copySuffix)) // this needs no free space, and may free enough for the file
 	}
-	f.fileErr, f.unsaved = replaceUnlessEqual(f.path(""), content), nil
+	f.fileErr = replaceUnlessEqual(f.path(""), content)
+	f.unsaved = nil
 	if f.copyErr != nil || f.fileErr != nil {
 		f.unsaved = bytes.Clone(content)
 	}
@@ -211,7 +215,8 @@ func (f *StateFile) Diagnose() (all []problem.Problem) {
 		all = append(all, problem.New(problem.StateDamaged, "state file "+f.name, status.notice))
 	}
 	for _, suffix := range []string{brokenSuffix, brokenSuffix2, healedSuffix} {
-		if !exists(f.path(suffix)) || suffix == brokenSuffix && status.isBrokenFileValid {
+		isFalseAlarm := suffix == brokenSuffix && status.isBrokenFileValid
+		if !exists(f.path(suffix)) || isFalseAlarm {
 			continue
 		}
 		cause := "it was damaged and had no usable second copy, so " + f.loss

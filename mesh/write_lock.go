@@ -25,7 +25,8 @@ func (l *WriteLock) Lock() {
 	l.writing.Lock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.isHeld, l.since = true, time.Now()
+	l.isHeld = true
+	l.since = time.Now()
 }
 
 // Unlock ends a write.

@@ -102,7 +102,10 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 	refused.Where = c.cfg.Paths.WebSocketHosts.Describe(refused.Addr)
 	switch {
 	case errors.Is(refused, join.ErrSelf):
-		c.editSeeds(tried, func(s *seed) { s.notBefore, s.Err = c.now()+selfPause, nil })
+		c.editSeeds(tried, func(s *seed) {
+			s.notBefore = c.now() + selfPause
+			s.Err = nil
+		})
 		return
 	case errors.Is(refused, join.ErrUsed):
 		c.log.Warn("invitation presented again after it was used", "endpoint", refused.Where)
@@ -124,6 +127,9 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 	} else {
 		c.log.Warn("join handshake refused", "err", refused)
 	}
-	c.editSeeds(tried, func(s *seed) { s.Err, s.logged = refused, true })
+	c.editSeeds(tried, func(s *seed) {
+		s.Err = refused
+		s.logged = true
+	})
 	c.cfg.OnChange()
 }

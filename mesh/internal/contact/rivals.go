@@ -60,13 +60,14 @@ func (c *Contact) mayContinue(r join.Result, from netip.AddrPort, local netip.Ad
 func (c *Contact) mayRespond(joiner *join.Joiner, from netip.AddrPort, local netip.Addr) bool {
 	c.cfg.OnJoiner(joiner.Record)
 	isActive, isStarting := c.cfg.IdentityState()
+	wantsReversal := isStarting && !joiner.Starting && !joiner.Old
 	switch {
 	case joiner.Record.ID() == c.cfg.Self:
 		return true // the answer shows a rival that this process runs
 	case !isActive:
 		c.noteRecentMember(from)
 		return false
-	case !isStarting || joiner.Starting || joiner.Old || !c.mayReverse(from):
+	case !wantsReversal || !c.mayReverse(from):
 		return true
 	}
 	c.tryWith(from, local, 0)

@@ -87,7 +87,8 @@ func (w *SeedWatcher) trySilent(ctx context.Context, waiting bool) (silent bool,
 		if s.Node.IsZero() || c.cfg.Trust.IsRemoved(s.Node) || !c.cfg.Paths.Status(s.Node).Route.IsZero() {
 			continue
 		}
-		silent, roundTrip = true, max(roundTrip, c.cfg.Paths.Quality.RoundTrip(s.Node))
+		silent = true
+		roundTrip = max(roundTrip, c.cfg.Paths.Quality.RoundTrip(s.Node))
 		isOnlyHub := view.Follows(s.Node) && view.Uplink != topology.Connected
 		trying.Go(func() {
 			c.try(slices.DeleteFunc(slices.Clone(c.resolveSeed(ctx, s.Address)), func(addr netip.AddrPort) bool {

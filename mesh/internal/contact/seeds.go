@@ -128,7 +128,7 @@ func (c *Contact) editSeeds(addrs []netip.AddrPort, edit func(*seed)) {
 		before, logged := fmt.Sprint(s.Err), s.logged
 		s.logged = false
 		edit(s)
-		s.logged = s.logged || logged && fmt.Sprint(s.Err) == before
+		s.logged = s.logged || (logged && fmt.Sprint(s.Err) == before)
 	}
 }
 
@@ -150,7 +150,8 @@ func (c *Contact) noteNoResponse(addrs []netip.AddrPort) {
 			return // it is this node, which does not answer itself
 		}
 		if id, ok := reached[s.Address]; ok {
-			s.Node, s.Err = id, nil
+			s.Node = id
+			s.Err = nil
 		} else if !slices.Contains(alive, s.Node) {
 			s.Err = fmt.Errorf("no response from %s: %w", s.Address, ErrNoAnswer)
 			if websocket.IsURL(s.Address) {
@@ -167,7 +168,9 @@ func (c *Contact) noteResponse(id identity.NodeID, addr netip.AddrPort) {
 	delete(c.unanswered, addr)
 	for i := range c.seeds {
 		if s := &c.seeds[i]; s.Node == id || slices.Contains(s.addrs, addr) {
-			s.Node, s.Err, s.logged = id, nil, false
+			s.Node = id
+			s.Err = nil
+			s.logged = false
 		}
 	}
 }
@@ -218,7 +221,8 @@ func (c *Contact) resolveSeed(ctx context.Context, address string) []netip.AddrP
 	if err == nil {
 		s.addrs = addrs
 	} else if fmt.Sprint(s.Err) != fmt.Sprint(err) {
-		s.Err, s.logged = err, false
+		s.Err = err
+		s.logged = false
 	}
 	return s.addrs
 }

@@ -68,7 +68,8 @@ func AskSecretVia(ctx context.Context, socket GuestSocket, i identity.Invitation
 		if address != "" {
 			return true
 		}
-		if secret, refusal = guest.Open(from, answer); errors.Is(refusal, join.ErrStray) {
+		secret, refusal = guest.Open(from, answer)
+		if errors.Is(refusal, join.ErrStray) {
 			return false
 		}
 		if refused, ok := errors.AsType[*join.RefusedError](refusal); ok {

@@ -46,31 +46,40 @@ func (d *delegate) set(n *memberlist.Node, s State) {
 	g := (*Gossip)(d)
 	now := time.Now()
 	g.mu.Lock()
-	if _, known := g.members[id]; g.expelled[id] || !known && s == Dead {
+	_, known := g.members[id]
+	isForgotten := !known && s == Dead
+	if g.expelled[id] || isForgotten {
 		g.mu.Unlock()
 		return // it was expelled or forgotten
 	}
 	m := g.ensureMember(id)
-	if m.leavingSince = (time.Time{}); m.record.Leaving {
+	m.leavingSince = time.Time{}
+	if m.record.Leaving {
 		if s == Alive {
 			m.leavingSince = now
 		}
 		s = Left
 	}
-	if m.state == Alive != (s == Alive) {
-		g.cachedLiving, g.cachedNeighbours, m.wasPinged = nil, nil, false
+	wasAlive, isAlive := m.state == Alive, s == Alive
+	if wasAlive != isAlive {
+		g.cachedLiving = nil
+		g.cachedNeighbours = nil
+		m.wasPinged = false
 	}
 	if s == Dead {
 		m.diedAt = now
 	} else if m.state == Dead {
 		m.revivedAt = now
 	}
-	if m.state, m.meta = s, m.verifiedMeta; !bytes.Equal(m.meta, n.Meta) {
+	m.state = s
+	m.meta = m.verifiedMeta
+	if !bytes.Equal(m.meta, n.Meta) {
 		m.meta = bytes.Clone(n.Meta)
 	}
 	m.digestPart = digestPartOf(id, m.meta)
 	g.pending.markChanged(id)
-	g.changedAt, g.cachedSum = now, nil
+	g.changedAt = now
+	g.cachedSum = nil
 	g.mu.Unlock()
 	g.wakeDispatcher()
 }

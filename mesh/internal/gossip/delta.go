@@ -117,7 +117,8 @@ func (d delta) appendUpdates(b []byte, theirs listing) []byte {
 		}
 		entry, isListed := theirs[id]
 		lacksRecord := m.record.Order >= entry.Order && m.digestPart != entry.DigestPart
-		if lacksRecord && (m.state == Alive || m.state == Left && isListed) {
+		hasMissedLeave := m.state == Left && isListed
+		if lacksRecord && (m.state == Alive || hasMissedLeave) {
 			updates = append(updates, aliveMessage(m.record, m.verifiedMeta, g.cfg.Address(id)))
 		}
 		switch {
@@ -173,7 +174,8 @@ func (g *Gossip) noteListed(isListed func(identity.NodeID) bool) {
 	for id, m := range g.members {
 		switch {
 		case m.state != Alive || isListed(id):
-			m.omittedSince, m.isUnlisted = time.Time{}, false
+			m.omittedSince = time.Time{}
+			m.isUnlisted = false
 		case m.omittedSince.IsZero():
 			m.omittedSince = time.Now()
 		default:

@@ -54,7 +54,8 @@ func parseMessage(b []byte) (message, error) {
 	if name > MaxName || name > len(rest) || len(rest)-name > MaxMessage {
 		return m, fmt.Errorf("parse message: %w: lengths", errFrame)
 	}
-	m.name, m.body = string(rest[:name]), rest[name:]
+	m.name = string(rest[:name])
+	m.body = rest[name:]
 	return m, nil
 }
 
@@ -108,9 +109,13 @@ func (s *seen) add(now time.Time, name string, body []byte) bool {
 	key := [16]byte(h.Sum(nil))
 	switch age := now.Sub(s.since); {
 	case age >= 2*seenFor:
-		s.previous, s.current, s.since = nil, nil, now
+		s.previous = nil
+		s.current = nil
+		s.since = now
 	case age >= seenFor:
-		s.previous, s.current, s.since = s.current, nil, now
+		s.previous = s.current
+		s.current = nil
+		s.since = now
 	}
 	if _, ok := s.current[key]; ok {
 		return false
@@ -119,7 +124,9 @@ func (s *seen) add(now time.Time, name string, body []byte) bool {
 		return false
 	}
 	if len(s.current) >= seenLimit {
-		s.previous, s.current, s.since = s.current, nil, now
+		s.previous = s.current
+		s.current = nil
+		s.since = now
 	}
 	if s.current == nil {
 		s.current = make(map[[16]byte]struct{})

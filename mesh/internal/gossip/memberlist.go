@@ -89,7 +89,11 @@ func packets(messages [][]byte) [][]byte {
 	var all [][]byte
 	for len(messages) > 0 {
 		n, size := 0, 2
-		for n < len(messages) && n < maxCompound && (n == 0 || size+2+len(messages[n]) <= packetBudget) {
+		for n < len(messages) && n < maxCompound {
+			fits := size+2+len(messages[n]) <= packetBudget
+			if n > 0 && !fits {
+				break
+			}
 			size += 2 + len(messages[n])
 			n++
 		}
@@ -125,7 +129,9 @@ func readStatement(message []byte) (s statement, err error) {
 	if err != nil {
 		return s, err
 	}
-	s.kind, s.order, s.record = message[0], f.get("Incarnation").number, f.get("Meta").text
+	s.kind = message[0]
+	s.order = f.get("Incarnation").number
+	s.record = f.get("Meta").text
 	by := ""
 	switch s.kind {
 	case typeAck, typeNack:

@@ -24,9 +24,10 @@ func (g *Gossip) ackLocally(to identity.NodeID, packet []byte) (rest []byte) {
 	view := g.cfg.Hubs.View()
 	wasMissed, isRequested := g.pingNeeds(to, packet)
 	isCovered := isLeftToWatcher(view, to) && !isRequested
-	mayOmitPing := isCovered || g.cfg.IsFresh(to) || g.cfg.IsLeftToRelay(to) && !wasMissed
+	mayOmitPing := isCovered || g.cfg.IsFresh(to) || (g.cfg.IsLeftToRelay(to) && !wasMissed)
 	mustFail := g.hasOtherKey(to) && !view.IsDistant(to)
-	if !mayOmitPing && !g.cfg.IsSlow(to) || mustFail {
+	mayAck := mayOmitPing || g.cfg.IsSlow(to)
+	if !mayAck || mustFail {
 		return packet
 	}
 	var acks [][]byte
@@ -66,7 +67,8 @@ func (g *Gossip) notePingRequest(id identity.NodeID) {
 			m.pingRequests = 0 // memberlist has dropped them
 		}
 		m.pingRequests++
-		m.pingRequestedAt, m.missedAt = time.Now(), time.Now()
+		m.pingRequestedAt = time.Now()
+		m.missedAt = time.Now()
 	}
 }
 
@@ -139,6 +141,7 @@ func (g *Gossip) isDigestDue(now time.Time, to identity.NodeID, own digest) bool
 	case now.Sub(m.sentDigest.first) > meteredFresh && now.Sub(m.sentDigest.last) < repeat:
 		return false
 	}
-	m.sentDigest.last, m.digestDiffers = now, false
+	m.sentDigest.last = now
+	m.digestDiffers = false
 	return true
 }

@@ -47,7 +47,9 @@ var hashSeed = maphash.MakeSeed()
 
 func (r *rumours) get(now time.Time, message []byte) *rumour {
 	if age := now.Sub(r.since); age >= rumourFor || len(r.current) >= rumourLimit {
-		r.previous, r.current, r.since = r.current, nil, now
+		r.previous = r.current
+		r.current = nil
+		r.since = now
 		if age >= 2*rumourFor {
 			r.previous = nil
 		}
@@ -70,7 +72,8 @@ func (r *rumours) get(now time.Time, message []byte) *rumour {
 // expire frees the memory when no message has come for some time.
 func (r *rumours) expire(now time.Time) {
 	if now.Sub(r.since) >= 2*rumourFor {
-		r.current, r.previous = nil, nil
+		r.current = nil
+		r.previous = nil
 	}
 }
 
@@ -91,7 +94,8 @@ func (g *Gossip) divertRumours(to identity.NodeID, packet []byte) (rest []byte) 
 	if !slices.ContainsFunc(messages, isRumour) {
 		return packet
 	}
-	if messages = slices.DeleteFunc(messages, isLeaveMessage); len(messages) == 0 {
+	messages = slices.DeleteFunc(messages, isLeaveMessage)
+	if len(messages) == 0 {
 		return nil
 	}
 	now := time.Now()

@@ -38,13 +38,14 @@ type watched struct {
 // isLeftToWatcher reports whether memberlist need not ping a member, because a watcher covers it: either
 // this host's, or a hub's.
 func isLeftToWatcher(view *topology.View, id identity.NodeID) bool {
-	return view.IsFollower() || view.IsHub && view.Members[id].IsVerified
+	return view.IsFollower() || (view.IsHub && view.Members[id].IsVerified)
 }
 
 // round probes the silent members, and accuses those that stay unreachable.
 func (w *watcher) round(view *topology.View) {
 	g, before := w.gossip, w.lostRounds
-	if w.lostRounds = nil; !view.HasHub() {
+	w.lostRounds = nil
+	if !view.HasHub() {
 		return
 	}
 	w.lostRounds = make(map[watched]int)

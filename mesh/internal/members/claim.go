@@ -79,6 +79,9 @@ type rival struct {
 	responses            int           // its records that name this process
 }
 
+// hasOpenChallenge reports whether this process is still waiting for the rival's response.
+func (r *rival) hasOpenChallenge() bool { return r.isChallenged && !r.isSettled }
+
 // sighting is a record of a rival, and how it came.
 type sighting struct {
 	record          roster.Record
@@ -106,7 +109,9 @@ func (c *claim) forRecord(now time.Duration) roster.Claim {
 		}
 	}
 	if len(out.Rivals) > 0 {
-		out.Met, out.Waiting, out.Age = c.hasMetMember, c.state == waiting, now-c.ageStart
+		out.Met = c.hasMetMember
+		out.Waiting = c.state == waiting
+		out.Age = now - c.ageStart
 	}
 	return out
 }
@@ -114,7 +119,8 @@ func (c *claim) forRecord(now time.Duration) roster.Claim {
 // noteMemberMet notes a completed handshake with a member.
 func (c *claim) noteMemberMet(now time.Duration) {
 	if !c.hasMetMember {
-		c.hasMetMember, c.ageStart = true, now
+		c.hasMetMember = true
+		c.ageStart = now
 	}
 }
 
@@ -125,7 +131,8 @@ func (c *claim) mayServe(now time.Duration) bool { return c.state == active && n
 func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r reaction) {
 	other, isNewer := c.trackRival(s.record)
 	if s.isHeld && compareRecords(s.record, c.heldRecord) >= 0 {
-		c.heldRecord, c.heldHasEnded = s.record, s.hasEnded
+		c.heldRecord = s.record
+		c.heldHasEnded = s.hasEnded
 	}
 	other.respondedToHandshake = other.respondedToHandshake || s.isFromHandshake
 	c.isForwarded = c.isForwarded || s.isForwarded
@@ -134,31 +141,40 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 	if isResponse {
 		other.responses++
 	}
+	isPending := other.isChallenged && !s.hasEnded
+	losesByBoard := s.isHeld && s.record.Claim.OtherBoard && !c.otherBoard
 	switch {
 	case c.state == waiting:
 		return c.observeWhileWaiting(now, other, s, isNewer, isResponse)
 	case isResponse && c.yieldsTo(now, other):
 		return c.yield(now, other)
 	case isResponse:
-		other.isSettled, c.heldHasEnded = true, false
+		other.isSettled = true
+		c.heldHasEnded = false
 		c.nameRival(other)
-		r.sign, r.send = true, !s.record.Claim.Waiting
-	case other.isSettled || other.isChallenged && !s.hasEnded:
+		r.sign = true
+		r.send = !s.record.Claim.Waiting
+	case other.isSettled || isPending:
 	case s.isHeld && s.hasEnded:
 		other.isSettled = true
 	case s.isHeld && c.mustChallenge(now, own, s.record):
 		if c.state == active {
-			c.state, c.deadline, c.nextChallenge, c.isForwarded = challenging, now+challengeTimeout, now+challengeInterval, s.isForwarded
+			c.state = challenging
+			c.deadline = now + challengeTimeout
+			c.nextChallenge = now + challengeInterval
+			c.isForwarded = s.isForwarded
 		}
-		other.isChallenged, other.respondedToHandshake = true, false
+		other.isChallenged = true
+		other.respondedToHandshake = false
 		c.nameRival(other)
 		return reaction{sign: true, send: true}
-	case !other.isNamed && (s.isFromHandshake || s.isHeld && s.record.Claim.OtherBoard && !c.otherBoard):
+	case !other.isNamed && (s.isFromHandshake || losesByBoard):
 		// A rival on another board is told at once. An idle one would notice only after a timeout.
 		c.nameRival(other)
-		r.sign, r.send = true, true
+		r.sign = true
+		r.send = true
 	}
-	if c.state == challenging && !slices.ContainsFunc(c.rivals, func(other *rival) bool { return other.isChallenged && !other.isSettled }) {
+	if c.state == challenging && !slices.ContainsFunc(c.rivals, (*rival).hasOpenChallenge) {
 		return c.endChallenge(own)
 	}
 	return c.supersedeHeld(own, r)
@@ -190,7 +206,8 @@ func (c *claim) yieldsTo(now time.Duration, other *rival) bool {
 	// for the older one, and the smaller start has to yield.
 	lead := now - c.ageStart - theirs.Age
 	tie := other.responses > 2 && lead < initialTieMargin<<min(other.responses-3, 8)
-	return lead < 0 || tie && bytes.Compare(c.start[:], other.record.Start[:]) < 0
+	hasSmallerStart := bytes.Compare(c.start[:], other.record.Start[:]) < 0
+	return lead < 0 || (tie && hasSmallerStart)
 }
 
 // yield yields to a rival.
@@ -200,7 +217,10 @@ func (c *claim) yield(now time.Duration, other *rival) reaction {
 	} else {
 		c.waitTimeout = winnerTimeout
 	}
-	c.state, c.winner, c.deadline, c.nextChallenge = waiting, other, now+c.waitTimeout, now+waitingInterval
+	c.state = waiting
+	c.winner = other
+	c.deadline = now + c.waitTimeout
+	c.nextChallenge = now + waitingInterval
 	c.nameRival(other)
 	return reaction{sign: true, send: true}
 }
@@ -208,13 +228,15 @@ func (c *claim) yield(now time.Duration, other *rival) reaction {
 // observeWhileWaiting is see for a process that waits.
 func (c *claim) observeWhileWaiting(now time.Duration, other *rival, s sighting, isNewer, isResponse bool) reaction {
 	theirs := s.record.Claim
+	isWinnerUpdate := isNewer && other == c.winner
 	switch {
 	case s.record.Leaving || theirs.Waiting:
 		return reaction{}
 	case isResponse && theirs.OtherBoard && !c.otherBoard:
 		return c.endWaiting(now)
-	case isResponse || s.isFromHandshake || isNewer && other == c.winner:
-		c.winner, c.deadline = other, now+c.waitTimeout
+	case isResponse || s.isFromHandshake || isWinnerUpdate:
+		c.winner = other
+		c.deadline = now + c.waitTimeout
 	case !s.isHeld:
 		return reaction{}
 	}
@@ -253,14 +275,15 @@ func (c *claim) nextTick(now time.Duration) (at time.Duration, ok bool) {
 
 func (c *claim) giveUpChallenge(now time.Duration, own roster.Record) reaction {
 	for _, other := range c.rivals {
-		if other.isChallenged && !other.isSettled && other.respondedToHandshake && !other.record.Claim.Waiting {
+		if other.hasOpenChallenge() && other.respondedToHandshake && !other.record.Claim.Waiting {
 			return c.yield(now, other) // an agent of 0.1.0 answers handshakes, but no questions
 		}
 	}
 	for _, other := range c.rivals {
 		other.isSettled = other.isSettled || other.isChallenged
 	}
-	if c.unanswered++; !c.isForwarded {
+	c.unanswered++
+	if !c.isForwarded {
 		c.serveAt = now + serveDelay
 	}
 	return c.endChallenge(own)
@@ -278,10 +301,17 @@ func (c *claim) endChallenge(own roster.Record) reaction {
 // endWaiting ends waiting. The process goes on as if it had just started: it asks again if a member
 // holds the record of another.
 func (c *claim) endWaiting(now time.Duration) reaction {
-	c.state, c.winner, c.hasMetMember, c.ageStart, c.waitEndedAt, c.unanswered = active, nil, false, now, now, 0
+	c.state = active
+	c.winner = nil
+	c.hasMetMember = false
+	c.ageStart = now
+	c.waitEndedAt = now
+	c.unanswered = 0
 	c.heldRecord = roster.Record{}
 	for _, other := range c.rivals {
-		other.isChallenged, other.isSettled, other.responses = false, false, 0
+		other.isChallenged = false
+		other.isSettled = false
+		other.responses = 0
 	}
 	return reaction{rekey: true, sign: true, reconnect: true}
 }
@@ -295,7 +325,10 @@ func (c *claim) supersedeHeld(own roster.Record, r reaction) reaction {
 		other, _ := c.trackRival(c.heldRecord)
 		c.nameRival(other)
 	}
-	r.epoch, r.rekey, r.sign, r.reconnect = c.heldRecord.Epoch+1, c.hasMetMember && !c.heldHasEnded, true, true
+	r.epoch = c.heldRecord.Epoch + 1
+	r.rekey = c.hasMetMember && !c.heldHasEnded
+	r.sign = true
+	r.reconnect = true
 	return r
 }
 
@@ -303,7 +336,8 @@ func (c *claim) supersedeHeld(own roster.Record, r reaction) reaction {
 func (c *claim) trackRival(record roster.Record) (other *rival, isNewer bool) {
 	for _, other := range c.rivals {
 		if other.record.Start == record.Start {
-			if isNewer = compareRecords(record, other.record) > 0; isNewer {
+			isNewer = compareRecords(record, other.record) > 0
+			if isNewer {
 				other.record = record
 			}
 			return other, isNewer
@@ -346,14 +380,16 @@ func compareRecords(a, b roster.Record) int {
 // member sees at seenAs. Its process has ended then, since two can't have one address.
 func hadSameAddress(earlier, own roster.Record, seenAs netip.AddrPort) bool {
 	seen := seenAs.Addr()
-	if slices.Contains(earlier.Endpoints, seenAs) || seen.IsValid() && seen == earlier.KubeSpan {
+	isSameKubeSpanAddr := seen.IsValid() && seen == earlier.KubeSpan
+	if slices.Contains(earlier.Endpoints, seenAs) || isSameKubeSpanAddr {
 		return true
 	}
 	// A router may have chosen another port, and a host another IPv6 address. Then our IPv4
 	// addresses must be the same, and so must the network: two sites may use the same private ones.
 	same := 0
 	for _, e := range own.Endpoints {
-		if e.Addr().Is4() && e.Addr() != seen || e == seenAs {
+		isOtherIPv4 := e.Addr().Is4() && e.Addr() != seen
+		if isOtherIPv4 || e == seenAs {
 			if !slices.Contains(earlier.Endpoints, e) {
 				return false
 			}
@@ -361,6 +397,7 @@ func hadSameAddress(earlier, own roster.Record, seenAs netip.AddrPort) bool {
 		}
 	}
 	network, _ := seen.Prefix(min(seen.BitLen(), 64))
-	return same > 0 && (seen.IsLinkLocalUnicast() || seen.IsLoopback() ||
-		slices.ContainsFunc(earlier.Endpoints, func(e netip.AddrPort) bool { return network.Contains(e.Addr()) }))
+	isSeenLocally := seen.IsLinkLocalUnicast() || seen.IsLoopback()
+	isSameNetwork := slices.ContainsFunc(earlier.Endpoints, func(e netip.AddrPort) bool { return network.Contains(e.Addr()) })
+	return same > 0 && (isSeenLocally || isSameNetwork)
 }

@@ -38,6 +38,10 @@ type processKey struct {
 	start roster.Start
 }
 
+func (k processKey) compare(other processKey) int {
+	return cmp.Or(k.id.Compare(other.id), bytes.Compare(k.start[:], other.start[:]))
+}
+
 type challenge struct {
 	record     roster.Record
 	receivedAt time.Duration
@@ -90,9 +94,11 @@ func (m *Members) acceptChallenge(s roster.Signed) bool {
 
 // store keeps a question, and reports whether it is the newest of its process.
 func (c *cloneTable) store(key processKey, ch challenge) bool {
-	if last, known := c.latest[key]; known && compareRecords(ch.record, last.record) <= 0 {
+	last, known := c.latest[key]
+	if known && compareRecords(ch.record, last.record) <= 0 {
 		return false
-	} else if !known {
+	}
+	if !known {
 		c.makeRoom(key.id)
 	}
 	if c.latest == nil {
@@ -104,24 +110,28 @@ func (c *cloneTable) store(key processKey, ch challenge) bool {
 
 // makeRoom forgets the copy that was silent longest, if there is no room for another one of a node.
 func (c *cloneTable) makeRoom(id identity.NodeID) {
-	all := slices.Collect(maps.Keys(c.latest))
-	if own := slices.DeleteFunc(slices.Clone(all), func(k processKey) bool { return k.id != id }); len(own) >= maxClonesPerMember {
-		all = own
-	} else if len(all) < maxClones {
+	candidates := slices.Collect(maps.Keys(c.latest))
+	ofMember := slices.DeleteFunc(slices.Clone(candidates), func(k processKey) bool { return k.id != id })
+	switch {
+	case len(ofMember) >= maxClonesPerMember:
+		candidates = ofMember
+	case len(candidates) < maxClones:
 		return
 	}
-	delete(c.latest, slices.MinFunc(all, func(a, b processKey) int { return cmp.Compare(c.latest[a].receivedAt, c.latest[b].receivedAt) }))
+	oldest := slices.MinFunc(candidates, func(a, b processKey) int {
+		return cmp.Compare(c.latest[a].receivedAt, c.latest[b].receivedAt)
+	})
+	delete(c.latest, oldest)
 }
 
 // Copies returns the copies that run now, by NodeID. This process is not among them.
 func (m *Members) Copies() (all []Copy) {
 	m.withLock(func() {
-		for _, key := range slices.SortedFunc(maps.Keys(m.clones.latest), func(a, b processKey) int {
-			return cmp.Or(a.id.Compare(b.id), bytes.Compare(a.start[:], b.start[:]))
-		}) {
+		for _, key := range slices.SortedFunc(maps.Keys(m.clones.latest), processKey.compare) {
 			ch := m.clones.latest[key]
 			held, known := m.cfg.Roster.Get(key.id)
-			if known && ch.record.Claim.Waiting && m.now()-ch.receivedAt < cloneTimeout && held.Record().Start != key.start {
+			isStillWaiting := ch.record.Claim.Waiting && m.now()-ch.receivedAt < cloneTimeout
+			if known && isStillWaiting && held.Record().Start != key.start {
 				all = append(all, Copy{Of: key.id, Addresses: distinctAddresses(ch.record, held.Record()), OtherBoard: ch.record.Claim.OtherBoard})
 			}
 		}

@@ -49,7 +49,8 @@ func (d *pendingWork) drain() (ids []identity.NodeID, recordChanged bool) {
 	defer d.mu.Unlock()
 	ids = slices.SortedFunc(maps.Keys(d.members), identity.NodeID.Compare)
 	clear(d.members)
-	recordChanged, d.recordChanged = d.recordChanged, false
+	recordChanged = d.recordChanged
+	d.recordChanged = false
 	return ids, recordChanged
 }
 

@@ -34,7 +34,7 @@ type forgottenMember struct {
 func rankOf(r roster.Record) (rank int) {
 	hasPublic := slices.ContainsFunc(r.Endpoints, func(e netip.AddrPort) bool { return paths.IsPublic(e.Addr()) })
 	// The public address of a member with home relays is usually a closed NAT mapping.
-	isOpen := hasPublic && len(r.HomeRelays) == 0 || r.WebSocket != ""
+	isOpen := (hasPublic && len(r.HomeRelays) == 0) || r.WebSocket != ""
 	if r.Hub {
 		rank += 4
 	}

@@ -131,8 +131,10 @@ func (m *Members) makeRoom(verified bool) bool {
 		if silent < 0 {
 			silent = m.now()
 		}
-		if rank < lowest || rank == lowest && silent > longest {
-			chosen, lowest, longest = id, rank, silent
+		if rank < lowest || (rank == lowest && silent > longest) {
+			chosen = id
+			lowest = rank
+			longest = silent
 		}
 	}
 	if chosen.IsZero() {

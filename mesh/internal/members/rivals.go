@@ -18,7 +18,8 @@ func (m *Members) MayComplete(peer *join.Peer) (may bool) {
 		m.own.seenAs = peer.SeenAs
 		if held := peer.TheirRecordOfUs; held != nil {
 			s := m.heldSighting(*held)
-			s.hasEnded, s.isForwarded = s.hasEnded || peer.TakesUsFor == join.HeldDead, peer.TakesUsFor != join.HeldUnknown
+			s.hasEnded = s.hasEnded || peer.TakesUsFor == join.HeldDead
+			s.isForwarded = peer.TakesUsFor != join.HeldUnknown
 			m.observe(s)
 		}
 		may = m.own.claim.state == active
@@ -110,8 +111,10 @@ func (m *Members) claimLoop(ctx context.Context) {
 func (m *Members) IdentityState() (isActive, isStarting bool) {
 	m.withLock(func() {
 		c := &m.own.claim
+		isActive = c.state == active
 		// An identity in its first epoch has never been on another disk.
-		isActive, isStarting = c.state == active, c.state != active || !c.hasMetMember && m.own.Epoch > 1
+		mayBeClone := !c.hasMetMember && m.own.Epoch > 1
+		isStarting = !isActive || mayBeClone
 	})
 	return isActive, isStarting
 }
@@ -119,7 +122,10 @@ func (m *Members) IdentityState() (isActive, isStarting bool) {
 // MayServe reports whether streams of other members may be answered now. If not, they are refused
 // if yielded, and else wait for a moment.
 func (m *Members) MayServe() (mayServe, yielded bool) {
-	m.withLock(func() { mayServe, yielded = m.own.claim.mayServe(m.now()), m.own.claim.state == waiting })
+	m.withLock(func() {
+		mayServe = m.own.claim.mayServe(m.now())
+		yielded = m.own.claim.state == waiting
+	})
 	return mayServe, yielded
 }
 

@@ -40,8 +40,10 @@ type savedList struct {
 
 // Load takes the members that were known at the last stop.
 func (m *Members) Load() {
-	records, forgotten := m.saved.read(&m.cfg, File), m.saved.read(&m.cfg, ForgottenFile)
-	m.saved.records, m.saved.distant = records, m.saved.read(&m.cfg, DistantFile)
+	records := m.saved.read(&m.cfg, File)
+	forgotten := m.saved.read(&m.cfg, ForgottenFile)
+	m.saved.records = records
+	m.saved.distant = m.saved.read(&m.cfg, DistantFile)
 	if m.cfg.Own.Hub {
 		m.saved.dormant = m.saved.read(&m.cfg, DormantFile)
 	}

@@ -52,7 +52,8 @@ func (d *deliveries) finish(id identity.NodeID, began time.Duration, err error, 
 	maps.DeleteFunc(d.pending, func(id identity.NodeID, _ delivery) bool { return !slices.Contains(alive, id) })
 	entry, isPending := d.pending[id]
 	isHopeless := errors.Is(err, ErrTooOld) || errors.Is(err, quicnet.ErrUnknownProtocol)
-	if !isPending || isHopeless || err == nil && began >= entry.since {
+	isDelivered := err == nil && began >= entry.since
+	if !isPending || isHopeless || isDelivered {
 		delete(d.pending, id)
 		return 0
 	}

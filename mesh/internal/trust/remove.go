@@ -136,7 +136,8 @@ func (t *Trust) disconnectRemoved(saving *sync.WaitGroup) {
 		step := disconnecting{nextStep: now + stepTime}
 		var toNotify []identity.NodeID
 		if s.Issuer() == t.self && t.cfg.IsHub(id) { // a hub cannot be trusted to flood its own removal
-			toNotify, step.relayUntil = t.cfg.Alive(), now+handOutTime
+			toNotify = t.cfg.Alive()
+			step.relayUntil = now + handOutTime
 		}
 		t.mu.Lock()
 		_, begun := t.disconnecting[id]

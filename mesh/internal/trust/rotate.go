@@ -131,7 +131,8 @@ func (t *Trust) setRotation(r Rotation) {
 // got the secret since, or were removed. mu is held.
 func (t *Trust) rotationLocked() Rotation {
 	r := t.rotation
-	r.Has, r.Missing = slices.Clone(r.Has), make(map[identity.NodeID]string)
+	r.Has = slices.Clone(r.Has)
+	r.Missing = make(map[identity.NodeID]string)
 	for id, why := range t.rotation.Missing {
 		if r.Phase == PhaseDone && t.plan.keyNumbers[id] >= r.Number {
 			r.Has = append(r.Has, id)
@@ -167,7 +168,8 @@ func (t *Trust) rotateLoop(ctx context.Context) {
 func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
 	r := Rotation{Number: next.Secret.KeyNumber, Phase: PhaseHandOut}
 	overtaken := func() bool { return t.cloneRing().Keys()[0].Secret != next.Secret }
-	if t.distribute(ctx, next, &r, handOutTime, overtaken); ctx.Err() != nil {
+	t.distribute(ctx, next, &r, handOutTime, overtaken)
+	if ctx.Err() != nil {
 		return // the next start carries it on
 	}
 	if overtaken() {
@@ -206,7 +208,11 @@ func (t *Trust) distribute(ctx context.Context, key keyring.Key, r *Rotation, ti
 		}
 		alone := len(has) == 0 && expectsOthers
 		t.setRotation(*r)
-		if ctx.Err() != nil || stop() || complete && !alone || t.now()-began >= timeout {
+		if ctx.Err() != nil || stop() {
+			return
+		}
+		isDone := complete && !alone
+		if isDone || t.now()-began >= timeout {
 			return
 		}
 		select {

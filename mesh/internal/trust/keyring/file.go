@@ -90,7 +90,8 @@ func (r *Ring) unmarshalLine(words []string) bool {
 func (r *Ring) unmarshalKey(words []string) bool {
 	secret, err := identity.ParseSecret(words[2])
 	wire, wireErr := hex.DecodeString(words[3])
-	if err != nil || wireErr != nil || words[1] != "in-use" && words[1] != "offered" {
+	hasValidState := words[1] == "in-use" || words[1] == "offered"
+	if err != nil || wireErr != nil || !hasValidState {
 		return false
 	}
 	if len(r.keys) > 0 && secret.Cluster != r.cluster {

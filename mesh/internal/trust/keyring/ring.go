@@ -186,7 +186,8 @@ func (r *Ring) trim() {
 		case k.InUse && k.Secret == current:
 			return false
 		}
-		return !k.InUse && k.Secret.Compare(current) < 0 || perNumber[n] > maxPerNumber
+		isOutdatedOffer := !k.InUse && k.Secret.Compare(current) < 0
+		return isOutdatedOffer || perNumber[n] > maxPerNumber
 	})
 	slices.SortStableFunc(r.tooOld, func(a, b TooOldKey) int { return cmp.Compare(b.Number, a.Number) })
 	r.tooOld = slices.Compact(r.tooOld)
@@ -206,10 +207,13 @@ func (r *Ring) RememberMembers(members []identity.NodeID) (changed bool) {
 	n := r.Current().Secret.KeyNumber
 	for _, id := range members {
 		was, known := r.known[id]
-		if known && was >= n || !known && len(r.known) >= maxKnown {
+		isUpToDate := known && was >= n
+		lacksRoom := !known && len(r.known) >= maxKnown
+		if isUpToDate || lacksRoom {
 			continue
 		}
-		r.known[id], changed = n, true
+		r.known[id] = n
+		changed = true
 	}
 	return changed
 }

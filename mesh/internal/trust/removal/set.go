@@ -41,7 +41,8 @@ func (s *Set) Add(statement Statement, honours func(issuer identity.NodeID) bool
 	if held, ok := s.statements[k]; ok {
 		// One of each issuer: all members keep the same.
 		if statement.wire < held.wire {
-			s.statements[k], added = statement, true
+			s.statements[k] = statement
+			added = true
 		}
 		return added, nil
 	}
