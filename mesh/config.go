@@ -14,30 +14,31 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/underlay"
 )
 
-// DefaultForgetAfter outlasts a long weekend without power.
+// DefaultForgetAfter is the default of Config.ForgetAfter. It is longer than a power failure over a long
+// weekend.
 const DefaultForgetAfter = 7 * 24 * time.Hour
 
-// Socket is the node's UDP socket; ListenUDP opens the real one.
+// Socket is the host's UDP socket. ListenUDP opens a real one.
 type Socket interface {
 	paths.Socket
 	Close() error
 }
 
-// KubeSpan follows the KubeSpan of this host; *kubespan.Reader is the real one.
+// KubeSpan monitors the KubeSpan of this host. *kubespan.Reader implements it.
 type KubeSpan = paths.KubeSpan
 
-// RelayMode says whether this node passes messages on for members that cannot reach each other.
+// RelayMode says whether this host forwards packets for members that cannot reach each other.
 type RelayMode = paths.RelayMode
 
 // The relay modes.
 const (
-	RelayAuto = paths.RelayAuto // as soon as it has direct paths to two members
+	RelayAuto = paths.RelayAuto // relay as soon as this host has direct paths to two members
 	RelayOn   = paths.RelayOn
 	RelayOff  = paths.RelayOff
 )
 
-// ListenUDP opens the node's UDP socket at "HOST:PORT"; an empty host means
-// all addresses of both families, port 0 any free port.
+// ListenUDP opens the host's UDP socket at "HOST:PORT". An empty HOST means all IPv4 and IPv6 addresses, and
+// port 0 means any free port.
 func ListenUDP(address string) (Socket, error) {
 	s, err := underlay.Listen(address)
 	if err != nil {
@@ -46,95 +47,92 @@ func ListenUDP(address string) (Socket, error) {
 	return s, nil
 }
 
-// Config is what a Mesh needs. Store, Secret, Name and Socket must be set.
+// Config holds the settings of a Mesh. Store, Secret, Name and Socket must be set.
 type Config struct {
-	Store  *Store          // open; the caller closes it after Run
-	Secret identity.Secret // of the cluster
-	Name   string          // this node's name for people, see roster.ValidName
-	Socket Socket          // open; the caller closes it after Run
+	Store  *Store          // the open state directory, which the caller closes after Run
+	Secret identity.Secret // the cluster secret
+	Name   string          // this host's display name; see roster.ValidName
+	Socket Socket          // an open socket, which the caller closes after Run
 
-	// OtherBoard says that the state directory was made on another board. This process then yields
-	// to one with the same identity that does not say so. Default: it was not, or nobody knows.
+	// OtherBoard says that the state directory was created on different hardware. This process then yields to
+	// a process that has the same identity and runs on the original hardware. Leave it false if the hardware
+	// is the same or unknown.
 	OtherBoard bool
-	// Version is the software version that others see; default none.
+	// Version is the software version that other members see. Default: none.
 	Version string
-	// Join are addresses to join through, "HOST[:PORT]" or the URL of a WebSocket; default none. Names
-	// are resolved again at each try.
+	// Join lists the addresses to join through, each "HOST[:PORT]" or the URL of a WebSocket. Names are
+	// resolved again for each attempt. Default: none.
 	Join []string
-	// Advertise are addresses, besides those of the interfaces, at which
-	// others may try to reach this node; default none.
+	// Advertise lists addresses at which other members may reach this host, in addition to those of its
+	// interfaces. Default: none.
 	Advertise []netip.AddrPort
-	// Protocols are the stream protocols that Accept will be called for;
-	// default none.
+	// Protocols lists the stream protocols for which the caller will call Accept. Default: none.
 	Protocols []string
-	// KeptProtocols are the protocols whose streams leave their connection open for a day, so that the
-	// next stream needs no handshake. Both members must list them. Default: none; a connection ends
-	// after 30 s without traffic.
+	// KeptProtocols lists the protocols whose streams keep their connection open for a day, so that the next
+	// stream needs no handshake. Both members must list the protocol. Other connections end after 30 s
+	// without traffic. Default: none.
 	KeptProtocols []string
-	// Admit says who may be a member besides holding the secret (admission:
-	// allowlist); default everybody. It must not block.
+	// Admit reports whether a host that holds the secret may be a member. It implements "admission:
+	// allowlist", and must not block. By default, all such hosts are admitted.
 	Admit func(identity.NodeID) bool
-	// Admins are the nodes whose removals of others are honoured here, and, if
-	// there are any, the only ones whose new secrets are taken. Asked again and
-	// again; it must not block. Default: none.
+	// Admins returns the hosts whose removals this host honours. If the list is not empty, this host also
+	// accepts new secrets only from these hosts. Admins is called often, and must not block. Default: none.
 	Admins func() []identity.NodeID
-	// OnSecret is told the cluster secret when another is in use than before.
-	// Calls do not overlap; the mesh goes on when it returns. Default: nothing.
+	// OnSecret is called with the new cluster secret when it comes into use. Calls do not overlap, and the
+	// mesh waits for each to return. Optional.
 	OnSecret func(identity.Secret)
-	// OnRemoved is told of a member that was removed, a moment before its
-	// connections are closed: its streams should be ended. It must not block
-	// for long. Default: nothing.
+	// OnRemoved is called with a removed member shortly before its connections are closed. It should end the
+	// member's streams, and must not block for long. Optional.
 	OnRemoved func(identity.NodeID)
-	// LAN finds members on the same link by a multicast beacon; default off.
-	// It opens sockets of its own.
+	// LAN enables the discovery of members on the local network with multicast beacons. It opens additional
+	// sockets. Default: off.
 	LAN bool
-	// Relay says whether this node passes messages on for others; default
-	// RelayAuto.
+	// Relay says whether this host forwards packets for other members. Default: RelayAuto.
 	Relay RelayMode
-	// Metered says that this node's line is paid by the byte. Then it relays for nobody, whatever
-	// Relay says, and it and the others send each other less while nothing happens. Default: off.
+	// Metered says that this host's link is paid for by the byte. The host then never relays, regardless of
+	// Relay, and exchanges less idle traffic with other members. Default: off.
 	Metered bool
-	// Hub offers this node as the hub of the members that join through it. It implies RelayOn, and
+	// Hub offers this host as the hub of the members that join through it. It implies RelayOn, and
 	// is ignored with Metered or Ephemeral. Default: off.
 	Hub bool
-	// KnownHubs has JoinStatus.Proven of an earlier run, by join address. With it, a node follows its hubs
-	// even if they are down when it starts. Default: none.
+	// KnownHubs holds the values of JoinStatus.Proven from an earlier run, keyed by join address. It lets a
+	// host follow its hubs even if they are down when it starts. Default: none.
 	KnownHubs map[string]identity.NodeID
-	// Ephemeral says that this node's identity is short-lived. Other members forget it soon after it has
-	// gone. It relays for nobody, whatever Relay says, and never hands out or rotates the secret. Default: off.
+	// Ephemeral says that this host's identity is short-lived. Other members forget the host soon after it
+	// goes offline. It never relays, regardless of Relay, and never hands out or rotates the secret. Default:
+	// off.
 	Ephemeral bool
-	// WebSocket is the way through networks that pass only HTTPS.
+	// WebSocket configures the fallback for networks that allow only HTTPS.
 	WebSocket WebSocket
-	// KubeSpan follows the KubeSpan of this host; Run runs it. Default: none is
-	// looked for, and none used.
+	// KubeSpan monitors the KubeSpan of this host, and is run by Mesh.Run. By default, KubeSpan is neither
+	// detected nor used.
 	KubeSpan KubeSpan
-	// ForgetAfter is how long a member may be gone before it is forgotten, or on a hub
-	// becomes Member.Dormant; default DefaultForgetAfter.
+	// ForgetAfter is how long a member may be offline before it is forgotten. On a hub, the member becomes
+	// Member.Dormant instead. Default: DefaultForgetAfter.
 	ForgetAfter time.Duration
-	// OnBroadcast gets every message of Broadcast from other members, at least
-	// once each; it must not block or keep the message. Default: ignored.
+	// OnBroadcast is called with the messages that other members have broadcast, possibly more than once for
+	// the same message. It must not block or keep the message. Optional.
 	OnBroadcast func(message []byte)
-	// Known reports whether a message of Broadcast would tell this node nothing:
-	// it is then neither told nor passed on. It must be quick. Default: nothing
-	// is known.
+	// Known reports whether this host already has the information in a broadcast. Such a message is neither
+	// passed to OnBroadcast nor forwarded. Known must be quick. By default, every message is new.
 	Known func(message []byte) bool
-	// Digest stands for what should be the same on all members; it must be
-	// quick. Default: nothing is compared.
+	// Digest returns a hash of the caller's data that should be the same on all members. It must be quick. By
+	// default, nothing is compared.
 	Digest func() [8]byte
-	// OnDiffer is told of a member whose Digest is another; it must not block.
-	// Default: ignored.
+	// OnDiffer is called with a member whose Digest differs from this host's. It must not block. Optional.
 	OnDiffer func(identity.NodeID)
-	// Addresses returns this host's own addresses; default those of the
-	// network interfaces that are up. If it is set, no member counts as on the same link.
+	// Addresses returns this host's own addresses. By default, these are the addresses of the network
+	// interfaces that are up. If Addresses is set, no member counts as being on the local network.
 	Addresses func() ([]netip.Addr, error)
-	// Resolve looks a host name up; default net.DefaultResolver.
+	// Resolve resolves a host name. Default: net.DefaultResolver.
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
-	// Wall is the wall clock: shown to people as skew, and watched for going
-	// back, which needs a new WireGuard key. Default time.Now, which WireGuard uses.
+	// Wall returns the wall clock. The mesh uses it to report clock skew, and to detect that the clock has
+	// gone backwards, which requires a new WireGuard key. Default: time.Now, which WireGuard also uses.
 	Wall func() time.Time
-	// NewDevice makes the WireGuard device; for package meshtest. Default: wireguard-go's.
+	// NewDevice creates the WireGuard device. Package meshtest replaces it. Default: a device of
+	// wireguard-go.
 	NewDevice tunnel.NewDevice
-	// Logger; nil discards.
+	// Logger receives the log. If it is nil, the log is discarded.
 	Logger *slog.Logger
 }
 

@@ -7,8 +7,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Forgotten returns up to eight members that were gone for Config.ForgetAfter, and whose addresses this node
-// still tries now and then. They are not among Members, except on a hub. Only ID, Name and State (Left or Dead) are set.
+// Forgotten returns up to eight members that have been offline for Config.ForgetAfter, and whose addresses
+// this host still tries occasionally. Members does not list them, except on a hub. Only ID, Name and State
+// (Left or Dead) are set.
 func (m *Mesh) Forgotten() (all []Member) {
 	for _, s := range m.members.Forgotten() {
 		record := s.Record()
@@ -21,7 +22,8 @@ func (m *Mesh) Forgotten() (all []Member) {
 	return all
 }
 
-// withDormant adds the dormant members that all lacks. all and the result are ordered by NodeID.
+// withDormant adds the dormant members to the list all, unless they are already in it. Both the list and the
+// result are sorted by NodeID.
 func withDormant(m *Mesh, all []Member) []Member {
 	for _, d := range m.members.Dormant.All() {
 		i, isListed := slices.BinarySearchFunc(all, d.ID(), func(member Member, id identity.NodeID) int { return member.ID.Compare(id) })
@@ -44,6 +46,6 @@ func withDormant(m *Mesh, all []Member) []Member {
 	return all
 }
 
-// NameOf returns a node's name for people, or its short NodeID. Unlike Members, it still knows an ephemeral
-// member for some minutes after it has gone.
+// NameOf returns a host's display name, or its short NodeID if the name is unknown. Unlike Members, it still
+// knows an ephemeral member for some minutes after that has gone offline.
 func (m *Mesh) NameOf(id identity.NodeID) string { return m.roster.NameOf(id) }

@@ -13,26 +13,26 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
-// pingProtocol is a stream on which each request of 8 bytes, a token, is
-// answered by 16: the token, and the wall clock of the member that answers in
-// nanoseconds since 1970, both big endian.
+// pingProtocol is the stream protocol of Ping. Each request is an 8-byte token. The response repeats the
+// token, and adds the responder's wall clock as 8 bytes, in nanoseconds since 1970. Both numbers are big
+// endian.
 const pingProtocol = "ping/1"
 
-// pingIdle ends a ping stream that nobody uses.
+// pingIdle is how long the responder keeps an idle ping stream open.
 const pingIdle = 30 * time.Second
 
-// Pong is the answer of a member to Ping.
+// Pong is the result of one ping.
 type Pong struct {
 	RoundTrip time.Duration
-	Skew      time.Duration // how far its wall clock is ahead of ours, for people only
-	Path      string        // as in Member
+	Skew      time.Duration // how far the member's wall clock is ahead of ours, for display only
+	Path      string        // Path, Endpoint and Lost have the same meaning as in Member
 	Endpoint  string
 	Lost      Loss
 }
 
-// Ping measures the round trip to a member over a stream, n times in a row with
-// a gap in between, and tells each result to each. It ends early when each
-// returns false. The error is that of Dial, or why an answer did not come.
+// Ping measures the round trip to a member n times over one stream, and pauses for gap between measurements.
+// It passes every result to the callback each, and stops early if the callback returns false. It returns an
+// error if the stream cannot be opened, or if a response does not arrive.
 func (m *Mesh) Ping(ctx context.Context, id identity.NodeID, n int, gap time.Duration, each func(Pong) bool) error {
 	conn, err := m.quic.Dial(ctx, id, pingProtocol)
 	if err != nil {
@@ -83,7 +83,7 @@ func (m *Mesh) ping(conn net.Conn, token uint64) (Pong, error) {
 	return p, nil
 }
 
-// servePings answers the pings of other members until ctx ends.
+// servePings responds to the pings of other members until ctx ends.
 func (m *Mesh) servePings(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()

@@ -16,68 +16,68 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// The files beside a state file NAME.
+// These suffixes name the files that accompany a state file NAME.
 const (
 	copySuffix    = ".copy"     // the second copy: copyHeader, then the content
-	healedSuffix  = ".damaged"  // what NAME held before the second copy replaced it
-	brokenSuffix  = ".broken"   // what NAME held when no second copy could replace it
-	brokenSuffix2 = ".broken.2" // the same, if NAME.broken exists
+	healedSuffix  = ".damaged"  // the damaged content of NAME, after the second copy has replaced it
+	brokenSuffix  = ".broken"   // the damaged content of NAME, if no second copy could replace it
+	brokenSuffix2 = ".broken.2" // used instead of brokenSuffix if NAME.broken already exists
 )
 
-// copyHeader is the first line of a second copy. It has the version of this format, and the
-// SHA-256 of the content. It is a comment in an identity, so that cp can restore one.
+// copyHeader is the first line of a second copy. It contains the version of this format, and the SHA-256 of
+// the content. In an identity file this line is a comment, so an operator can restore that file with cp.
 const copyHeader = "# SerialSpan second copy 1 %x\n"
 
 // maxStateFile is the largest state file that is read, in bytes.
 const maxStateFile = 64 << 20
 
-// StateFile is a file of the state directory with a second copy, NAME.copy. Each write goes to
-// both. A damaged file is restored from the copy; a missing one never is, since a person may
-// have removed it. A sound file counts, whatever the copy says.
+// StateFile is a file in the state directory that has a second copy, NAME.copy. Each write goes to both. A
+// damaged file is restored from the copy. A missing file is never restored, because an operator may have
+// deleted it on purpose. A valid file always takes precedence over the copy.
 //
-// Version 0.1.0 writes only the first copy. But each of its starts changes the boot counter. So
-// no second copy counts while the boot counter differs from its own second copy.
+// Version 0.1.0 does not update the second copies, but it increments the boot counter at each start. So all
+// second copies are ignored while the boot counter differs from its own second copy.
 //
-// It is safe for concurrent use. Diagnose and Problems never wait for a write.
+// A StateFile is safe for concurrent use. Diagnose and Problems never wait for a write.
 type StateFile struct {
 	dir, name string
 	loss      string
 	check     func([]byte) error
 
-	// Only for the files of the mesh.
-	isVital      bool // Read does not set it aside: without it, the node would become another
-	isOfCluster  bool // check also fails for a sound file of another cluster
-	ownerReports bool // the caller of Write reports its errors
+	// These flags are set only for the files of the mesh.
+	isVital      bool // Read never renames this file, because the host would get a new identity
+	isOfCluster  bool // check also fails for an undamaged file from a different cluster
+	ownerReports bool // the caller of Write reports write errors, so Diagnose omits them
 
-	writing WriteLock // guards the next two fields; taken before mu
-	unsaved []byte    // the content, while the file or its second copy lacks it
+	writing WriteLock // guards the next two fields; lock it before mu
+	unsaved []byte    // the content for Retry to write; nil if the file and its copy are up to date
 	fileStatus
 
 	mu       sync.Mutex
-	reported fileStatus // as of the last completed write
+	reported fileStatus // a copy of fileStatus from the last completed write
 }
 
 // fileStatus is what Diagnose reports about a StateFile.
 type fileStatus struct {
-	fileErr           error // of the last write
+	fileErr           error // the error of the last write to the file
 	copyErr           error
-	notice            string // of damage that has left no file to show it, until the next write
-	isBrokenFileValid bool   // NAME.broken is sound: only an older version could not read it
+	notice            string // describes damage of which no file could be kept; cleared by the next write
+	isBrokenFileValid bool   // NAME.broken is valid, so only an older version failed to read it
 }
 
-// NewStateFile returns the file with that name in a state directory, which need not exist. loss
-// says for people what happens without its content, such as "the names of sticks may change".
-// check returns an error for damaged content.
+// NewStateFile returns the StateFile with the given name in dir. The file need not exist. loss tells an
+// operator what happens if the content is lost, for example "the names of sticks may change". check returns
+// an error for damaged content.
 func NewStateFile(dir, name, loss string, check func(content []byte) error) *StateFile {
 	return &StateFile{dir: dir, name: name, loss: loss, check: check}
 }
 
 func (f *StateFile) path(suffix string) string { return filepath.Join(f.dir, f.name+suffix) }
 
-// Read returns the content, and brings file and second copy in line. Call it once, after OpenStore
-// and before the first Write. The error wraps fs.ErrNotExist if there is no file. If the file is
-// damaged and no second copy can replace it, Read renames it to NAME.broken, and returns what it
-// could read together with the error.
+// Read returns the content, and makes the file and its second copy identical. Call it once, after OpenStore
+// and before the first Write. The error wraps fs.ErrNotExist if there is no file. If the file is damaged and
+// no second copy can replace it, Read renames it to NAME.broken, and returns the damaged content together
+// with an error.
 func (f *StateFile) Read() ([]byte, error) {
 	f.checkBrokenFile()
 	f.writing.Lock()
@@ -85,7 +85,7 @@ func (f *StateFile) Read() ([]byte, error) {
 	content, second, err := f.inspect()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		_ = os.Remove(f.path(copySuffix)) // if it stays, the next Write replaces it
+		_ = os.Remove(f.path(copySuffix)) // if this fails, the next Write replaces the copy
 		return nil, err
 	case err == nil:
 		f.save(content)
@@ -103,8 +103,8 @@ func (f *StateFile) Read() ([]byte, error) {
 	return content, fmt.Errorf("read state %q: %w", f.path(""), err)
 }
 
-// inspect reads and checks the file, and changes nothing. second is the content of the second
-// copy, if the file is damaged and that copy may replace it.
+// inspect reads and checks the file without changing anything. If the file is damaged and its second copy can
+// replace it, second is the content of that copy.
 func (f *StateFile) inspect() (content, second []byte, err error) {
 	content, err = readRegular(f.path(""))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -153,8 +153,8 @@ func (f *StateFile) setAside(damage error) {
 	}
 }
 
-// Write replaces the content. After a power failure the file has the old or the new content, as a
-// whole. The error says why the file does not have it; then Retry tries again.
+// Write replaces the content atomically: after a power failure, the file has either the old or the new
+// content. If Write returns an error, the file was not updated, and Retry tries again.
 func (f *StateFile) Write(content []byte) error {
 	f.writing.Lock()
 	defer f.endWrite()
@@ -162,7 +162,7 @@ func (f *StateFile) Write(content []byte) error {
 	return f.fileErr
 }
 
-// Retry repeats the last write if the file or its second copy lacks it.
+// Retry repeats the last write if it failed for the file or for its second copy.
 func (f *StateFile) Retry() {
 	f.writing.Lock()
 	defer f.endWrite()
@@ -175,7 +175,7 @@ func (f *StateFile) Retry() {
 func (f *StateFile) save(content []byte) {
 	f.copyErr = replaceUnlessEqual(f.path(copySuffix), encodeCopy(content))
 	if f.copyErr != nil {
-		_ = os.Remove(f.path(copySuffix)) // this needs no free space, and may free enough for the file
+		_ = os.Remove(f.path(copySuffix)) // removing the outdated copy needs no free space, and may make room for the file
 	}
 	f.fileErr = replaceUnlessEqual(f.path(""), content)
 	f.unsaved = nil
@@ -187,7 +187,7 @@ func (f *StateFile) save(content []byte) {
 	}
 }
 
-// endWrite shows the result of a write to readers, and unlocks writing.
+// endWrite publishes the result of a write to readers, and unlocks writing.
 func (f *StateFile) endWrite() {
 	defer f.writing.Unlock()
 	f.mu.Lock()
@@ -203,11 +203,11 @@ func (f *StateFile) status() fileStatus {
 
 func (f *StateFile) writeError() error { return f.status().fileErr }
 
-// Problems returns those of Diagnose, each as "object: cause; next step".
+// Problems returns the result of Diagnose as text, each problem in the form "object: cause; next step".
 func (f *StateFile) Problems() []string { return problem.Texts(f.Diagnose()) }
 
-// Diagnose returns what a person should know. A notice of damage stays until a person removes the
-// damaged file that it names.
+// Diagnose returns the problems to show to an operator. A notice of damage stays until the operator removes
+// the damaged file that it names.
 func (f *StateFile) Diagnose() (all []problem.Problem) {
 	all = f.writing.Diagnose()
 	status := f.status()
@@ -240,7 +240,8 @@ func encodeCopy(content []byte) []byte {
 	return append(fmt.Appendf(nil, copyHeader, sha256.Sum256(content)), content...)
 }
 
-// decodeCopy returns the content of a second copy, nil if it is damaged or of another version.
+// decodeCopy returns the content of a second copy, or nil if the copy is damaged or has a different format
+// version.
 func decodeCopy(data []byte) []byte {
 	if _, content, _ := bytes.Cut(data, []byte("\n")); bytes.Equal(data, encodeCopy(content)) {
 		return content
@@ -248,9 +249,9 @@ func decodeCopy(data []byte) []byte {
 	return nil
 }
 
-// readCopy returns the content of a second copy, nil if there is no sound one.
+// readCopy returns the content of a second copy, or nil if there is no valid copy.
 func readCopy(path string) []byte {
-	data, _ := readRegular(path) // after an error the checksum decides
+	data, _ := readRegular(path) // after a read error, the checksum does not match
 	return decodeCopy(data)
 }
 
@@ -272,7 +273,8 @@ func readRegular(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(file, maxStateFile))
 }
 
-// replaceUnlessEqual spares the flash a write that changes nothing.
+// replaceUnlessEqual replaces a file unless it already has the given content. That avoids wear on flash
+// storage.
 func replaceUnlessEqual(path string, data []byte) error {
 	if have, err := readRegular(path); err == nil && bytes.Equal(have, data) {
 		return nil

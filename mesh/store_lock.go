@@ -15,8 +15,8 @@ const lockFile = "lock"
 // storeLock keeps other agents out of a state directory. Versions up to 0.5.0 lock lockFile, or on a read-only disk
 // the directory itself. The disk can be remounted while an agent runs, so storeLock holds both locks.
 type storeLock struct {
-	file *os.File // nil: a read-only disk has no lockFile
-	dir  *os.File // nil: the system cannot lock a directory
+	file *os.File // nil if lockFile does not exist on a read-only disk
+	dir  *os.File // nil if the system cannot lock a directory
 }
 
 func lockStore(dir string) (storeLock, error) {

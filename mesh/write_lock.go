@@ -15,7 +15,7 @@ const stuckAfter = 20 * time.Second
 type WriteLock struct {
 	writing sync.Mutex
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	isHeld bool
 	since  time.Time
 }

@@ -9,10 +9,12 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/topology"
 )
 
-// The pauses between tries of forgotten members. Most of them are retired for good, and the tries never end.
+// These are the pauses between attempts to reach forgotten members. They are long because the attempts never
+// end, and most forgotten members never return.
 const (
 	forgottenAlonePause = time.Minute
-	// forgottenPause applies while another member is alive, which may be cut off together with this node.
+	// forgottenPause applies while another member is alive. That member may be cut off together with this
+	// host.
 	forgottenPause = 10 * time.Minute
 	// forgottenRelayedPause applies while a hub responds, or Paths.Self.LeavesSearchToRelay holds.
 	forgottenRelayedPause = 6 * time.Hour
@@ -40,8 +42,8 @@ func (c *Contact) pauseForForgotten() time.Duration {
 	return forgottenPause
 }
 
-// forgottenAddresses returns the addresses to try, and asks for the WebSockets among them. Each member gets
-// an equal share of maxTries.
+// forgottenAddresses returns the addresses of the forgotten members, and starts connecting to their
+// WebSockets. Each member gets an equal share of maxTries.
 func (c *Contact) forgottenAddresses() (targets []netip.AddrPort) {
 	forgotten, alive := c.cfg.Forgotten(), c.cfg.Alive()
 	for _, s := range forgotten {
@@ -51,7 +53,7 @@ func (c *Contact) forgottenAddresses() (targets []netip.AddrPort) {
 			addrs = append(addrs, c.cfg.Paths.WebSocketHosts.DialWebSocket(record.WebSocket))
 		}
 		for _, addr := range guestAddrs(record.Endpoints) {
-			if !c.cfg.Paths.IsAt(addr, alive) { // else a new member has taken over the address
+			if !c.cfg.Paths.IsAt(addr, alive) { // otherwise a new member has taken over the address
 				addrs = append(addrs, addr)
 			}
 		}

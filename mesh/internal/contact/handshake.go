@@ -11,11 +11,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/join"
 )
 
-// maxUnanswered bounds the addresses that are known not to have answered.
+// maxUnanswered limits the size of Contact.unanswered.
 const maxUnanswered = 1024
 
-// Try begins a join handshake with an address. If that did not answer before, it tries an
-// older secret too: the member there may have missed a rotation.
+// Try begins a join handshake with an address. If the address did not respond last time, Try also sends a
+// handshake with an older secret, because the member there may have missed a rotation.
 func (c *Contact) Try(to netip.AddrPort) {
 	c.tryWith(to, netip.Addr{}, 0)
 	if older := c.olderKey(to); older > 0 {
@@ -23,8 +23,8 @@ func (c *Contact) Try(to netip.AddrPort) {
 	}
 }
 
-// olderKey returns which of the older join keys to try with an address, by its index: each
-// time another one. 0 means none.
+// olderKey returns the index of the older join key to try with an address, or 0 if none should be tried. It
+// moves on to the next key after each unanswered handshake.
 func (c *Contact) olderKey(to netip.AddrPort) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -34,7 +34,8 @@ func (c *Contact) olderKey(to netip.AddrPort) int {
 	return 0
 }
 
-// tryWith begins a handshake from our address local, or from any if that is zero.
+// tryWith begins a handshake with the join key of the given index. local is the source address, or zero for
+// any.
 func (c *Contact) tryWith(to netip.AddrPort, local netip.Addr, key int) {
 	first, err := c.join.BeginWith(c.now(), to, key)
 	if err != nil {
@@ -52,7 +53,7 @@ func (c *Contact) tryWith(to netip.AddrPort, local netip.Addr, key int) {
 // now is the monotonic time since New.
 func (c *Contact) now() time.Duration { return time.Since(c.start) }
 
-// expireLoop gives up handshakes that get no answer.
+// expireLoop abandons the handshakes that get no response in time.
 func (c *Contact) expireLoop(ctx context.Context) {
 	ticker := time.Tick(expireEvery)
 	for chans.Wait(ctx, ticker) {
@@ -62,14 +63,15 @@ func (c *Contact) expireLoop(ctx context.Context) {
 	}
 }
 
-// Handle handles a join message that came from an address to one of ours.
+// Handle handles a join message. from is the sender's address, and local is the address at which the message
+// arrived.
 func (c *Contact) Handle(message []byte, from netip.AddrPort, local netip.Addr) {
 	r := c.join.Handle(c.now(), from, message)
 	if !c.mayContinue(r, from, local) {
 		return
 	}
 	if r.Reply != nil {
-		_ = c.cfg.Socket.WriteTo(r.Reply, from, local) // else it is lost, as any datagram may be
+		_ = c.cfg.Socket.WriteTo(r.Reply, from, local) // a failed write is the same as a lost datagram
 	}
 	if r.Guest != "" {
 		c.log.Info("invitation used, the cluster secret was sent", "node", r.Guest, "endpoint", c.cfg.Paths.WebSocketHosts.Describe(from))
@@ -85,7 +87,7 @@ func (c *Contact) Handle(message []byte, from netip.AddrPort, local netip.Addr) 
 
 func (c *Contact) handleDone(peer *join.Peer, local netip.Addr) {
 	id := peer.Record.ID()
-	c.noteProven(id, peer.Addr) // first, because the exchange that OnMember starts depends on it
+	c.noteProven(id, peer.Addr) // must come first, because the exchange that OnMember starts depends on it
 	c.cfg.OnMember(peer)
 	c.cfg.Paths.Verify(id)
 	c.cfg.Paths.Self.SeenAt(peer.SeenAs)
@@ -123,7 +125,7 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 		c.outdated.add(c.now(), OutdatedHost{ID: refused.Node, Name: refused.Name, Where: refused.Where, Key: refused.Key})
 	}
 	if refused.Side == join.Here && errors.Is(refused, join.ErrRemoved) {
-		c.log.Debug("join handshake refused", "err", refused) // a removed node tries for ever
+		c.log.Debug("join handshake refused", "err", refused) // not a warning, because a removed host retries forever
 	} else {
 		c.log.Warn("join handshake refused", "err", refused)
 	}

@@ -16,11 +16,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/paths"
 )
 
-// guestPause lies between two messages of a guest.
+// guestPause is how long a guest waits for a response before it sends its invitation again.
 const guestPause = 250 * time.Millisecond
 
-// Invite makes an invitation. The first machine that shows it to this node (AskSecret) gets
-// the cluster secret. It is valid for join.InvitationLifetime.
+// Invite creates an invitation. The first host that presents it to this host, with AskSecret, receives the
+// cluster secret. The invitation is valid for join.InvitationLifetime.
 func (c *Contact) Invite() (identity.Invitation, error) {
 	addrs := guestAddrs(c.cfg.Roster.Self().Record().Endpoints)
 	if len(addrs) == 0 {
@@ -34,8 +34,8 @@ func (c *Contact) Invite() (identity.Invitation, error) {
 	return i, nil
 }
 
-// guestAddrs sorts addresses: first those that most machines can reach. It leaves out private
-// IPv6 addresses if there are others, because they make the invitation long.
+// guestAddrs returns the endpoints sorted so that those which most hosts can reach come first. It omits
+// private IPv6 addresses if there are other addresses, because they make the invitation long.
 func guestAddrs(endpoints []netip.AddrPort) []netip.AddrPort {
 	all := slices.Clone(endpoints)
 	rank := func(a netip.AddrPort) int {
@@ -56,17 +56,19 @@ func guestAddrs(endpoints []netip.AddrPort) []netip.AddrPort {
 	return all
 }
 
-// GuestSocket is the UDP socket of a machine that has no cluster secret yet.
+// GuestSocket is the UDP socket of a host that has no cluster secret yet.
 type GuestSocket interface {
 	ReadFrom(b []byte) (n int, from netip.AddrPort, local netip.Addr, link int, err error)
 	WriteTo(b []byte, to netip.AddrPort, local netip.Addr) error
 	SetReadDeadline(t time.Time) error
 }
 
-// AskSecret shows an invitation to the node that made it, until that answers or ctx ends. It
-// returns the cluster secret and the address that answered. People at that node are shown name.
-// The error is ErrNoAnswer if nobody answers: a node does not answer either if it does not know
-// the invitation, or if that has expired.
+// AskSecret presents an invitation to the host that created it, and repeats that until the host responds or
+// ctx ends. It returns the cluster secret and the address that responded. The inviting host logs name as the
+// name of the guest.
+//
+// The error wraps ErrNoAnswer if there is no response. A host does not respond to an unknown or expired
+// invitation either.
 func AskSecret(ctx context.Context, socket GuestSocket, i identity.Invitation, name string) (identity.Secret, netip.AddrPort, error) {
 	guest, datagram, err := join.NewGuest(i.Key, name, rand.Reader)
 	if err != nil {
@@ -85,8 +87,8 @@ func AskSecret(ctx context.Context, socket GuestSocket, i identity.Invitation, n
 	return secret, answered, err
 }
 
-// presentInvitation sends a guest's datagram to all addresses, again and again. It gives each datagram that comes
-// back to take, until that returns true or ctx ends.
+// presentInvitation repeatedly sends a guest's datagram to all addresses. It passes each received datagram to
+// handle, until handle returns true or ctx ends.
 func presentInvitation(ctx context.Context, socket GuestSocket, addrs []netip.AddrPort, datagram []byte, handle func(netip.AddrPort, []byte) (done bool)) (err error) {
 	defer context.AfterFunc(ctx, func() { _ = socket.SetReadDeadline(time.Unix(1, 0)) })()
 	buf := make([]byte, join.FirstLen+1)

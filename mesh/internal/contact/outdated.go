@@ -10,19 +10,20 @@ import (
 )
 
 const (
-	// maxOutdated bounds the hosts in outdatedHosts. Any holder of an old secret can invent them.
+	// maxOutdated limits the size of outdatedHosts, because any holder of an old secret can invent hosts.
 	maxOutdated = 8
-	// outdatedMemory is how long a host is listed after its last attempt. It tries twice a minute.
+	// outdatedMemory is how long a host stays listed after its last attempt. A refused host retries twice a
+	// minute.
 	outdatedMemory = 5 * time.Minute
 )
 
-// OutdatedHost is a host that this node has lately refused because of its old secret. It has not proved its
-// identity or its name.
+// OutdatedHost is a host that this host has recently refused because of its old secret. Neither its identity
+// nor its name has been verified.
 type OutdatedHost struct {
 	ID    identity.NodeID
 	Name  string
-	Where string // the source of its last attempt, for people
-	Key   uint32 // key number of its secret
+	Where string // the source of the host's last attempt, for display
+	Key   uint32 // the key number of the host's secret
 }
 
 // outdatedHosts lists the hosts that keep trying an old secret. The zero value is ready, and safe for
@@ -37,7 +38,7 @@ type outdatedAttempt struct {
 	at time.Duration
 }
 
-// add notes an attempt. A new host never displaces a listed one, so that the list is steady.
+// add records an attempt. A new host never displaces a listed one, so that the list stays stable.
 func (o *outdatedHosts) add(now time.Duration, host OutdatedHost) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -69,13 +70,13 @@ func (o *outdatedHosts) list(now time.Duration, isSettled func(identity.NodeID) 
 	return all
 }
 
-// expire forgets the hosts that have stopped trying. mu is held.
+// expire forgets the hosts that have stopped trying. The caller holds mu.
 func (o *outdatedHosts) expire(now time.Duration) {
 	maps.DeleteFunc(o.hosts, func(_ identity.NodeID, a outdatedAttempt) bool { return now-a.at >= outdatedMemory })
 }
 
-// OutdatedHosts returns up to eight hosts that were lately refused for an old secret, and that have neither
-// joined nor been removed since.
+// OutdatedHosts returns up to eight hosts that were recently refused because of an old secret. It omits those
+// that have joined or been removed since.
 func (c *Contact) OutdatedHosts() []OutdatedHost {
 	alive := c.cfg.Alive()
 	return c.outdated.list(c.now(), func(id identity.NodeID) bool { return slices.Contains(alive, id) || c.cfg.Trust.IsRemoved(id) })

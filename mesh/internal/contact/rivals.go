@@ -9,17 +9,19 @@ import (
 )
 
 const (
-	// maxRecentMembers bounds the addresses of members to which Ask sends, maxRivalAddresses those of
+	// SendRecord sends to at most maxRecentMembers addresses of members, and maxRivalAddresses addresses of
 	// the rival.
 	maxRecentMembers, maxRivalAddresses = 3, 4
-	// reverseFor is how long a handshake from one address is turned round. Later ones are answered:
-	// the way back may not work. maxTurned bounds the addresses that are remembered for that.
+	// reverseFor is how long handshakes from one address are reversed (see mayRespond). Later ones get a
+	// normal response, because a handshake in the opposite direction may not get through. maxReversed limits
+	// the size of Contact.reversedAt.
 	reverseFor  = time.Second
 	maxReversed = 256
 )
 
-// SendRecord begins a handshake with the members that answered last, and with a rival: another process
-// that has this node's identity. They get this node's record by it, and answer with what they hold.
+// SendRecord begins a handshake with the most recently contacted members, and with the addresses of a rival.
+// A rival is another process with this host's identity. The handshake delivers our record, and each member
+// responds with the record that it holds for our identity.
 func (c *Contact) SendRecord(rival []netip.AddrPort) {
 	c.mu.Lock()
 	targets := slices.Concat(c.recentMembers, rival[:min(len(rival), maxRivalAddresses)])
@@ -27,15 +29,15 @@ func (c *Contact) SendRecord(rival []netip.AddrPort) {
 	c.try(targets)
 }
 
-// Resume makes contact at once, after handshakes were left incomplete or this node's record has
-// overtaken another.
+// Resume contacts the members immediately. Call it after handshakes were left incomplete, or after this host
+// has moved to a later epoch.
 func (c *Contact) Resume() {
 	c.SendRecord(nil)
 	c.RetryNow()
 }
 
-// mayContinue reports whether the reply of a handshake may be sent, and its peer taken. The peer takes
-// this process for the node as soon as it has that reply, and drops a rival that it talks with.
+// mayContinue reports whether this host may send the next message of a handshake and accept the peer. As soon
+// as the peer completes the handshake, it uses this process for our identity, and disconnects from a rival.
 func (c *Contact) mayContinue(r join.Result, from netip.AddrPort, local netip.Addr) bool {
 	switch {
 	case r.Joiner != nil:
@@ -55,15 +57,16 @@ func (c *Contact) mayContinue(r join.Result, from netip.AddrPort, local netip.Ad
 	return true
 }
 
-// mayRespond is mayGoOn for a first message. Only the side that begins a handshake learns which record
-// the other holds of it. So a process that is starting turns the handshake round: it begins its own.
+// mayRespond is the part of mayContinue for the first message of a handshake. Only the side that begins a
+// handshake learns which record the other side holds for it. A starting process needs that record to detect a
+// rival. So it reverses the handshake: instead of responding, it begins a handshake of its own.
 func (c *Contact) mayRespond(joiner *join.Joiner, from netip.AddrPort, local netip.Addr) bool {
 	c.cfg.OnJoiner(joiner.Record)
 	isActive, isStarting := c.cfg.IdentityState()
 	wantsReversal := isStarting && !joiner.Starting && !joiner.Old
 	switch {
 	case joiner.Record.ID() == c.cfg.Self:
-		return true // the answer shows a rival that this process runs
+		return true // the response shows the rival that this process is running
 	case !isActive:
 		c.noteRecentMember(from)
 		return false

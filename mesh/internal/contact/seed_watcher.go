@@ -13,34 +13,35 @@ import (
 )
 
 const (
-	// While a session waits for a path, silent seeds are tried every recallFast during the first
-	// recallFor, and then every recallSlow. While none waits, their names are looked up every
-	// recallSlow, for recallFor.
+	// While a session is waiting for a path, silent seeds are tried every seedRetryFast during the first
+	// seedRetryPeriod, and every seedRetrySlow after that. While no session is waiting, their names are
+	// resolved every seedRetrySlow, until seedRetryPeriod has passed.
 	seedRetryFast   = time.Second
 	seedRetrySlow   = 5 * time.Second
 	seedRetryPeriod = time.Minute
 )
 
-// SeedWatcher looks for seeds that have fallen silent, long before gossip takes their members for dead.
-// A seed's name may have a new address. Make one with NewRecall.
+// SeedWatcher tries to reach seeds that have stopped responding, long before gossip declares their members
+// dead. It resolves their names again, because a seed may have a new address. Create it with NewSeedWatcher.
 type SeedWatcher struct {
 	contact *Contact
 	wake    chan struct{}
 }
 
-// NewSeedWatcher returns a Recall for the seeds of c.
+// NewSeedWatcher returns a SeedWatcher for the seeds of c.
 func NewSeedWatcher(c *Contact) *SeedWatcher {
 	return &SeedWatcher{contact: c, wake: make(chan struct{}, 1)}
 }
 
-// Wake says that a path is lost, or that a session needs one. It does not block.
+// Wake starts a check of the seeds. Call it when a path is lost, or when a session needs a path. It does not
+// block.
 func (w *SeedWatcher) Wake() {
 	chans.Signal(w.wake)
 }
 
-// Run looks for silent seeds after each Wake, until ctx ends.
+// Run checks for silent seeds after each Wake, until ctx ends.
 func (w *SeedWatcher) Run(ctx context.Context) error {
-	var due <-chan time.Time // nil: no seed is silent
+	var due <-chan time.Time // nil while no retry is scheduled
 	var began time.Time
 	for {
 		select {
@@ -72,9 +73,12 @@ func (w *SeedWatcher) Run(ctx context.Context) error {
 	}
 }
 
-// trySilent looks up the seeds whose members have no path, all at once, and begins handshakes with
-// their new addresses. While a session waits or no hub responds, it tries their known addresses too. It reports
-// whether a seed is silent, and the longest round trip that such a seed had: its line may only be full.
+// trySilent resolves the seeds whose members have no path, in parallel, and begins handshakes with their new
+// addresses. It also tries the known addresses if a session is waiting, or if the seed is a hub and no hub
+// responds.
+//
+// It reports whether any seed is silent, and returns the longest round trip that such a seed had. The caller
+// waits that much longer, because the link may only be congested.
 func (w *SeedWatcher) trySilent(ctx context.Context, waiting bool) (silent bool, roundTrip time.Duration) {
 	c := w.contact
 	c.mu.Lock()

@@ -17,36 +17,36 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
 )
 
-// DefaultPort is the UDP port of a node, and of a seed without one.
+// DefaultPort is the default UDP port of an agent. It is also used for a seed that specifies no port.
 const DefaultPort = 51821
 
 const (
 	resolveTimeout = 5 * time.Second
-	// selfPause is how long a seed is left out that leads back to this node.
+	// selfPause is how long a seed is skipped after it has turned out to be this host's own address.
 	selfPause = 10 * time.Minute
 )
 
-// SeedStatus says how it went with a seed.
+// SeedStatus is the result of the attempts to join through one seed.
 type SeedStatus struct {
-	Address string          // as configured
-	Node    identity.NodeID // the member that answered last; zero: none yet
-	Err     error           // why the last try failed; nil: it did not, or has not ended
-	// Proven is the member that last completed a handshake at this very address; zero: none has. Unlike
-	// Node, it never rests on what a member advertises.
+	Address string          // the seed as it is written in the configuration
+	Node    identity.NodeID // the member that responded last; zero if none has
+	Err     error           // why the last attempt failed; nil if it succeeded or is still running
+	// Proven is the member that last completed a handshake at exactly this address, or zero if none has.
+	// Unlike Node, it is never derived from the addresses that a member advertises.
 	Proven identity.NodeID
 }
 
-// seed is an address in the configuration to join through.
+// seed is a join address from the configuration.
 type seed struct {
 	SeedStatus
-	addrs []netip.AddrPort // as last resolved
-	// notBefore is set if the seed seems to lead back to this node. Whoever can reflect our
-	// own datagrams can make it seem so; therefore it is tried again later.
+	addrs []netip.AddrPort // the addresses to which the seed last resolved
+	// notBefore is the earliest time for the next attempt. It is set if the seed seems to be this host's own
+	// address. Anybody who reflects our datagrams can fake that, so the seed is tried again later.
 	notBefore time.Duration
 	logged    bool // Err was logged, and has not changed since
 }
 
-// Seeds returns how it went with the seeds, in their order.
+// Seeds returns the status of each seed, in the configured order.
 func (c *Contact) Seeds() []SeedStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,7 +68,7 @@ func (c *Contact) SeedEndpoints(address string) []netip.AddrPort {
 	return slices.Clone(c.seeds[i].addrs)
 }
 
-// SetSeeds replaces the seeds. New ones are tried at once.
+// SetSeeds replaces the seeds. New seeds are tried immediately.
 func (c *Contact) SetSeeds(addresses []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +97,8 @@ func (c *Contact) noteProven(id identity.NodeID, addr netip.AddrPort) {
 	c.reportProven()
 }
 
-// reportProven tells paths which members it may follow as hubs; mu is held.
+// reportProven passes the proven members to package paths, which may follow them as hubs. The caller holds
+// mu.
 func (c *Contact) reportProven() {
 	var ids []identity.NodeID
 	for _, s := range c.seeds {
@@ -111,12 +112,13 @@ func (c *Contact) reportProven() {
 	}
 }
 
-// findSeed returns the index of a seed, -1 if there is none; mu is held.
+// findSeed returns the index of a seed, or -1 if there is none. The caller holds mu.
 func (c *Contact) findSeed(address string) int {
 	return slices.IndexFunc(c.seeds, func(s seed) bool { return s.Address == address })
 }
 
-// editSeeds edits the seeds that have one of these addresses.
+// editSeeds calls edit for each seed that resolves to one of addrs. If edit changes the seed's error, the new
+// error will be logged.
 func (c *Contact) editSeeds(addrs []netip.AddrPort, edit func(*seed)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,8 +134,9 @@ func (c *Contact) editSeeds(addrs []netip.AddrPort, edit func(*seed)) {
 	}
 }
 
-// noteNoResponse notes the addresses that did not answer. A seed whose member is alive has another
-// address that answers, or the member has joined through us.
+// noteNoResponse records that handshakes with these addresses have timed out. That is not an error for a seed
+// whose member is alive: either another of its addresses responds, or the member has joined through this
+// host.
 func (c *Contact) noteNoResponse(addrs []netip.AddrPort) {
 	c.mu.Lock()
 	for _, addr := range addrs {
@@ -147,7 +150,7 @@ func (c *Contact) noteNoResponse(addrs []netip.AddrPort) {
 	reached := c.seedsBehindWebSockets(alive)
 	c.editSeeds(addrs, func(s *seed) {
 		if c.now() < s.notBefore && len(s.addrs) == 1 {
-			return // it is this node, which does not answer itself
+			return // the seed is this host, which does not respond to itself
 		}
 		if id, ok := reached[s.Address]; ok {
 			s.Node = id
@@ -161,7 +164,7 @@ func (c *Contact) noteNoResponse(addrs []netip.AddrPort) {
 	})
 }
 
-// noteResponse notes that a member was reached at an address. Either side may have begun.
+// noteResponse records that a member was reached at an address. Either side may have begun the handshake.
 func (c *Contact) noteResponse(id identity.NodeID, addr netip.AddrPort) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -175,7 +178,7 @@ func (c *Contact) noteResponse(id identity.NodeID, addr netip.AddrPort) {
 	}
 }
 
-// logFailures logs each failure of a seed once, until it changes.
+// logFailures logs the error of each seed, unless the same error has been logged already.
 func (c *Contact) logFailures() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,8 +190,8 @@ func (c *Contact) logFailures() {
 	}
 }
 
-// missingSeeds resolves the seeds again, all at once, and returns the addresses of those whose
-// member is not alive. A name that cannot be resolved now keeps its last addresses.
+// missingSeeds resolves the seeds whose member is not alive, in parallel, and returns their addresses. A name
+// that cannot be resolved keeps its previous addresses.
 func (c *Contact) missingSeeds(ctx context.Context, alive []identity.NodeID) (targets []netip.AddrPort) {
 	c.mu.Lock()
 	seeds := slices.Clone(c.seeds)
@@ -208,7 +211,7 @@ func (c *Contact) missingSeeds(ctx context.Context, alive []identity.NodeID) (ta
 	return targets
 }
 
-// resolveSeed returns the addresses of a seed and keeps them.
+// resolveSeed resolves a seed, stores its addresses, and returns them.
 func (c *Contact) resolveSeed(ctx context.Context, address string) []netip.AddrPort {
 	addrs, err := c.resolve(ctx, address)
 	c.mu.Lock()
@@ -227,8 +230,8 @@ func (c *Contact) resolveSeed(ctx context.Context, address string) []netip.AddrP
 	return s.addrs
 }
 
-// resolve returns the addresses of "HOST[:PORT]". For a URL it asks for a WebSocket, and returns the
-// address that stands for that.
+// resolve returns the addresses of "HOST[:PORT]". For a URL, it starts connecting a WebSocket, and returns
+// the placeholder address of that WebSocket.
 func (c *Contact) resolve(ctx context.Context, address string) (all []netip.AddrPort, err error) {
 	if websocket.IsURL(address) {
 		return []netip.AddrPort{c.cfg.Paths.WebSocketHosts.DialWebSocket(address)}, nil

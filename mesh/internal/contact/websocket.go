@@ -14,21 +14,22 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
 )
 
-// DialKeys returns the keys with which this node asks for a WebSocket.
+// DialKeys returns the keys with which this host authenticates when it opens a WebSocket.
 func (c *Contact) DialKeys() [][32]byte { return c.join.OwnKeys() }
 
-// AcceptKeys returns the keys with which others may ask this node for a WebSocket.
+// AcceptKeys returns the keys that this host accepts from hosts that open a WebSocket to it.
 func (c *Contact) AcceptKeys() [][32]byte { return c.join.KnownKeys(c.now()) }
 
-// Unanswered returns those of the addresses at which the last handshake got no answer.
+// Unanswered returns those of addrs at which the last handshake got no response.
 func (c *Contact) Unanswered(addrs []netip.AddrPort) []netip.AddrPort {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.AddrPort) bool { return c.unanswered[a] == 0 })
 }
 
-// seedsBehindWebSockets returns the members behind the seeds that are UDP addresses of a member
-// with a WebSocket as its path. Such a seed does not answer, but it has done its work.
+// seedsBehindWebSockets finds the seeds that are UDP addresses of members which this host reaches through a
+// WebSocket. It maps each such seed to its member. These seeds do not respond, but that is not an error,
+// because the member is connected.
 func (c *Contact) seedsBehindWebSockets(alive []identity.NodeID) map[string]identity.NodeID {
 	c.mu.Lock()
 	seeds := slices.Clone(c.seeds)
@@ -47,8 +48,8 @@ func (c *Contact) seedsBehindWebSockets(alive []identity.NodeID) map[string]iden
 	return found
 }
 
-// AskSecretVia is AskSecret by UDP and through a WebSocket to url, both at once. It returns the
-// join address that answered first. If neither does, the error is that of the WebSocket.
+// AskSecretVia is like AskSecret, but tries UDP and a WebSocket to url in parallel. It returns the join
+// address that responded first. If neither responds, it returns the error of the WebSocket.
 func AskSecretVia(ctx context.Context, socket GuestSocket, i identity.Invitation, url, name string) (identity.Secret, string, error) {
 	guest, datagram, err := join.NewGuest(i.Key, name, rand.Reader)
 	if err != nil {
@@ -57,7 +58,7 @@ func AskSecretVia(ctx context.Context, socket GuestSocket, i identity.Invitation
 	ctx, answered := context.WithCancel(ctx)
 	defer answered()
 	var (
-		mu      sync.Mutex // guards guest and the first answer:
+		mu      sync.Mutex // guards guest and the following results of the first response
 		secret  identity.Secret
 		address string
 		refusal error

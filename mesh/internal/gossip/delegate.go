@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// delegate is what memberlist calls, with its locks held: no method may block or call
-// memberlist, except by the queue's NumNodes.
+// delegate implements memberlist's callbacks. memberlist calls them with its locks held, so they must not
+// block or call methods of the Memberlist. They may use the broadcast queue, which calls Gossip.clusterSize.
 type delegate Gossip
 
 var (
@@ -18,8 +18,8 @@ var (
 	_ memberlist.EventDelegate = (*delegate)(nil)
 )
 
-// NodeMeta returns our record. If it is too long, memberlist would panic; so it gets an
-// empty one, which everyone refuses.
+// NodeMeta returns our record. memberlist would panic if the record were too long, so NodeMeta then returns
+// an empty one, which all members refuse.
 func (d *delegate) NodeMeta(limit int) []byte {
 	meta := d.cfg.Meta()
 	if len(meta) > limit {
@@ -41,7 +41,7 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) { d.set(n, Dead) }
 func (d *delegate) set(n *memberlist.Node, s State) {
 	id, err := identity.ParseNodeID(n.Name)
 	if err != nil {
-		return // vetRecord has let none in
+		return // cannot happen, because vetRecord admits only valid names
 	}
 	g := (*Gossip)(d)
 	now := time.Now()
@@ -50,7 +50,7 @@ func (d *delegate) set(n *memberlist.Node, s State) {
 	isForgotten := !known && s == Dead
 	if g.expelled[id] || isForgotten {
 		g.mu.Unlock()
-		return // it was expelled or forgotten
+		return // the member was expelled or forgotten
 	}
 	m := g.ensureMember(id)
 	m.leavingSince = time.Time{}
@@ -91,7 +91,7 @@ func (p *pending) markChanged(id identity.NodeID) {
 	p.changed[id] = struct{}{}
 }
 
-// ensureMember is called with mu held.
+// ensureMember returns the entry of a member, and creates it if necessary. The caller holds mu.
 func (g *Gossip) ensureMember(id identity.NodeID) *member {
 	m, ok := g.members[id]
 	if !ok {
@@ -101,10 +101,10 @@ func (g *Gossip) ensureMember(id identity.NodeID) *member {
 	return m
 }
 
-// NotifyMsg is not called: vetPacket keeps our frames from memberlist.
+// NotifyMsg is never called, because vetPacket handles our frames before memberlist sees them.
 func (d *delegate) NotifyMsg([]byte) {}
 
-// receive takes a user message of another member, a frame of ours.
+// receive handles a user message from another member. Its content is one of our frames (frame.go).
 func (g *Gossip) receive(from identity.NodeID, m []byte) {
 	frame := m[1:]
 	if len(frame) > 0 && frame[0] == frameMessage {
@@ -119,14 +119,14 @@ func (g *Gossip) receive(from identity.NodeID, m []byte) {
 	g.cfg.Logger.Debug("gossip refused", "node", from, "err", errFrame)
 }
 
-// receiveMessage gives a message that is new to OnMessage, and passes it on.
+// receiveMessage queues a new broadcast for OnMessage, and forwards it to the neighbours.
 func (g *Gossip) receiveMessage(from identity.NodeID, buf []byte) {
 	if _, err := parseMessage(buf); err != nil {
 		g.cfg.Logger.Debug("gossip refused", "node", from, "err", err)
 		return
 	}
 	frame := bytes.Clone(buf)
-	m, _ := parseMessage(frame) // has succeeded above
+	m, _ := parseMessage(frame) // the same bytes parsed without error above
 	now := time.Now()
 	g.mu.Lock()
 	if !g.seen.add(now, m.name, m.body) {
@@ -149,29 +149,29 @@ func (g *Gossip) receiveMessage(from identity.NodeID, buf []byte) {
 	}
 }
 
-// supersede returns the key under which a message is queued; "" if a newer message
-// of the same name and run was queued before. The caller holds mu.
+// supersede records m as the newest message with its name and run ID, and returns the key under which to
+// queue it. It returns "" if a newer such message has been queued already. The caller holds mu.
 func (g *Gossip) supersede(m message) string {
 	key := string(m.runID[:]) + m.name
 	if newest, ok := g.newestCounter[key]; ok && newest > m.counter {
 		return ""
 	}
 	if len(g.newestCounter) >= seenLimit {
-		clear(g.newestCounter) // at worst some older messages are passed on, too
+		clear(g.newestCounter) // at worst, some outdated messages are forwarded
 	}
 	g.newestCounter[key] = m.counter
 	return key
 }
 
-// GetBroadcasts gives memberlist frames to put into a packet.
+// GetBroadcasts returns queued frames for memberlist to add to a packet.
 func (d *delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	return d.queue.GetBroadcasts(overhead, limit)
 }
 
-// LocalState adds nothing to an exchange of memberships.
+// LocalState returns nil, because we add no data to memberlist's exchange of member lists.
 func (d *delegate) LocalState(bool) []byte { return nil }
 
-// MergeRemoteState is not called: vetExchange refuses exchanges with data for it.
+// MergeRemoteState is never called, because vetExchange refuses an exchange that contains user data.
 func (d *delegate) MergeRemoteState([]byte, bool) {}
 
 // broadcast is a queued frame.
@@ -182,7 +182,7 @@ type broadcast struct {
 
 var _ memberlist.NamedBroadcast = (*broadcast)(nil)
 
-// Name returns the key; a newer frame of the same key replaces this one.
+// Name returns the queue key. A newer frame with the same key replaces this one.
 func (b *broadcast) Name() string { return b.name }
 
 // Invalidates is not used for named broadcasts.
@@ -194,5 +194,5 @@ func (b *broadcast) Invalidates(other memberlist.Broadcast) bool {
 // Message returns the frame.
 func (b *broadcast) Message() []byte { return b.frame }
 
-// Finished has nothing to do.
+// Finished does nothing.
 func (b *broadcast) Finished() {}

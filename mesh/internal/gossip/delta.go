@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// memberlist's exchange sends every record both ways, which is about 80 kB among 100 members. Hubs and
-// followers send only what differs:
+// memberlist's own exchange sends every record in both directions, which is about 80 kB for 100 members.
+// Hubs and followers use a delta exchange instead, which sends only the differences:
 //
 //	dialer     typeDelta ‖ listing
 //	accepter   listing ‖ updates
@@ -24,7 +24,8 @@ import (
 //
 // Numbers are big endian. Each update is vetted like a message in a packet.
 
-// typeDelta is not one of memberlist's types, so versions before 0.6.0 close the stream.
+// typeDelta is the first byte of a delta exchange. memberlist has no such type, so versions before 0.6.0
+// close the stream.
 const typeDelta = 200
 
 // errNoListing means that the other member did not take part in a delta exchange.
@@ -98,12 +99,12 @@ func (d delta) appendListing(b []byte) []byte {
 	return b
 }
 
-// appendUpdates appends what the peer lacks, according to its listing.
+// appendUpdates appends the updates that the peer needs, judging by its listing.
 func (d delta) appendUpdates(b []byte, theirs listing) []byte {
 	g := d.gossip
 	var updates [][]byte
 	g.mu.Lock()
-	meta := g.ensureMember(g.cfg.Self).meta // Config.Meta may be one that a clone must not spread
+	meta := g.ensureMember(g.cfg.Self).meta // not Config.Meta, which on a clone returns a record that must not spread
 	g.mu.Unlock()
 	if own, err := g.cfg.Verify(meta); err == nil {
 		updates = append(updates, aliveMessage(own, meta, g.cfg.Address(own.ID)))
@@ -123,7 +124,7 @@ func (d delta) appendUpdates(b []byte, theirs listing) []byte {
 		}
 		switch {
 		case m.state != Dead || !isListed:
-		case id == d.peer: // its listing lacks its own order
+		case id == d.peer: // the peer's listing does not contain the Order of its own record
 			updates = append(updates, deadMessage(id, uint64(m.record.Order), g.cfg.Self))
 		case m.record.Order >= entry.Order && !m.mayReturnWith(peer):
 			updates = append(updates, deadMessage(id, uint64(entry.Order), g.cfg.Self))
@@ -136,8 +137,8 @@ func (d delta) appendUpdates(b []byte, theirs listing) []byte {
 	return b
 }
 
-// mayReturnWith reports whether a dead member failed together with one that is just returning. Then the
-// cause was probably this host's own link, and the member is about to return too.
+// mayReturnWith reports whether the dead member m failed at about the same time as other, which is just
+// returning. If so, the cause was probably this host's own link, and m is about to return too.
 func (m *member) mayReturnWith(other *member) bool {
 	isReturning := other.state == Dead || time.Since(other.revivedAt) < returnTime
 	return isReturning && m.diedAt.Sub(other.diedAt).Abs() < returnTime

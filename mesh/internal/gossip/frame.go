@@ -10,18 +10,18 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Types of frames. Append only.
+// These are the frame types. They are sent on the wire, so never change or reuse a value.
 const (
 	frameMessage = 1
 	frameDigest  = 3 // 2 is reserved
 )
 
-// messageHeader is type, run, counter and length of name.
+// messageHeader is the size of a message's type, run ID, counter and name length, in bytes.
 const messageHeader = 1 + 8 + 4 + 1
 
 var errFrame = errors.New("malformed frame")
 
-// message is a frame of type 1.
+// message is a broadcast, which is sent in a frame of type frameMessage.
 type message struct {
 	runID   [8]byte
 	counter uint32
@@ -59,7 +59,8 @@ func parseMessage(b []byte) (message, error) {
 	return m, nil
 }
 
-// digest is a frame of type 3: what from knows, and what Config.Digest says.
+// digest is a frame of type frameDigest. It has a hash of the sender's living members, and the result of the
+// sender's Config.Digest.
 type digest struct {
 	from       identity.NodeID
 	membersSum [8]byte
@@ -76,7 +77,7 @@ func (d digest) encode() []byte {
 	return append(b, d.userSum[:]...)
 }
 
-// parseDigest ignores bytes after the fields: room for growth.
+// parseDigest parses a digest frame. It ignores trailing bytes, so that later versions can add fields.
 func parseDigest(b []byte) (digest, error) {
 	var d digest
 	if len(b) < digestSize || b[0] != frameDigest {
@@ -88,11 +89,11 @@ func parseDigest(b []byte) (digest, error) {
 	return d, nil
 }
 
-// seen remembers messages for seenFor at least and twice that at most, and no more than
-// twice seenLimit of them. Its zero value is ready.
+// seen detects duplicate broadcasts. It keeps two generations of hashes, and drops the previous one after
+// seenFor, or earlier if the current one reaches seenLimit entries. The zero value is ready to use.
 type seen struct {
 	current, previous map[[16]byte]struct{}
-	since             time.Time // of young, monotonic
+	since             time.Time // when the current generation began; monotonic
 }
 
 const (
@@ -100,7 +101,8 @@ const (
 	seenFor   = 30 * time.Second
 )
 
-// add reports whether the message is new, whoever sent it.
+// add records a message, and reports whether it is new. Messages with the same name and body are duplicates,
+// even if their senders differ.
 func (s *seen) add(now time.Time, name string, body []byte) bool {
 	h := sha256.New()
 	h.Write([]byte{byte(len(name))})

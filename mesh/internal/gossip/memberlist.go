@@ -11,21 +11,20 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// memberlist keeps its messages private, but we have to read them: to check what other
-// members send (vet.go), and to send rumours along the overlay (rumour.go). All that this
-// package knows of them is in this file. They are part of memberlist's protocol, so they
-// should not change. If they do, TestRealMessages fails: there the real memberlist makes
-// each of them.
+// memberlist does not export its message types, but this package has to read them: vet.go checks what other
+// members send, and rumour.go redirects rumours to the overlay. This file describes their format. The format
+// is part of memberlist's protocol, so it should not change. If it does, TestRealMessages fails, because
+// that test has the real memberlist produce each type of message.
 //
 //	packet    message
 //	          7 ‖ count (1) ‖ length of each message (2, big endian) ‖ messages
 //	          12 ‖ CRC (4) ‖ one of the above
 //	message   type (1) ‖ fields (msgpack.go)
-//	          8 ‖ a frame of ours (frame.go)
+//	          8 ‖ one of our frames (frame.go)
 //	stream    6 ‖ fields ‖ fields of each member
 //	          13 ‖ fields
 
-// The types of messages.
+// These are memberlist's message types.
 const (
 	typePing         = 0
 	typeIndirectPing = 1
@@ -42,19 +41,19 @@ const (
 )
 
 const (
-	checkedHeader = 1 + 4 // of typeChecked
-	maxCompound   = 255   // messages in one of typeCompound
+	checkedHeader = 1 + 4 // size of the type and the CRC in a packet of typeChecked
+	maxCompound   = 255   // most messages in a packet of typeCompound
 )
 
-// protocol is what our members say that they speak (BuildVsnArray): the range of
-// memberlist's versions, the one in use, and the same of a delegate's.
+// protocol is the version array that our members announce, as memberlist's BuildVsnArray builds it. It has
+// the lowest, highest and current version of memberlist's protocol, and then the same three for the delegate.
 var protocol = []byte{memberlist.ProtocolVersionMin, memberlist.ProtocolVersionMax, memberlist.ProtocolVersion2Compatible, 0, 0, 0}
 
-// messagesIn returns the messages in a packet, which alias it; nil if it is
-// malformed.
+// messagesIn splits a packet into its messages, which share the packet's memory. It returns nil if the packet
+// is malformed.
 func messagesIn(packet []byte) [][]byte {
 	if len(packet) > checkedHeader && packet[0] == typeChecked {
-		packet = packet[checkedHeader:] // the seal is a better checksum
+		packet = packet[checkedHeader:] // skip the CRC, because decryption has already authenticated the packet
 	}
 	if len(packet) == 0 {
 		return nil
@@ -83,8 +82,8 @@ func messagesIn(packet []byte) [][]byte {
 	return all
 }
 
-// packets puts messages into as few packets of at most packetBudget as their
-// order allows.
+// packets combines messages into as few packets as possible, without reordering them. A packet with several
+// messages has at most packetBudget bytes.
 func packets(messages [][]byte) [][]byte {
 	var all [][]byte
 	for len(messages) > 0 {
@@ -114,16 +113,16 @@ func packets(messages [][]byte) [][]byte {
 	return all
 }
 
-// statement is what a message, or one member of an exchange, says.
+// statement is the decoded content of a message, or of one member's entry in an exchange.
 type statement struct {
 	kind   byte
-	member identity.NodeID // who is alive, suspect, dead or pinged
-	order  uint64          // Record.Order of that member, which memberlist calls its incarnation
-	record []byte          // of that member; only with typeAlive and in an exchange
-	author identity.NodeID // who suspects, takes for dead, or pings
+	member identity.NodeID // the member that is alive, suspect, dead or being pinged
+	order  uint64          // that member's Record.Order, which memberlist calls the incarnation
+	record []byte          // that member's record; set only for typeAlive and in an exchange
+	author identity.NodeID // the member that made the accusation or sent the ping
 }
 
-// readStatement reads a message of any type but typeUser.
+// readStatement decodes a message of any type except typeUser.
 func readStatement(message []byte) (s statement, err error) {
 	f, err := readFields(bytes.NewReader(message[1:]))
 	if err != nil {
@@ -153,20 +152,21 @@ func readStatement(message []byte) (s statement, err error) {
 	return s, err
 }
 
-// suspectMessage is the message that a member with a record of that order is suspect.
+// suspectMessage encodes the message in which by suspects member id, whose record has the given order.
 func suspectMessage(id identity.NodeID, order uint64, by identity.NodeID) []byte {
 	return fields{text("From", by.String()), number("Incarnation", order), text("Node", id.String())}.append([]byte{typeSuspect})
 }
 
-// deadMessage is the message that a member with a record of that order is dead.
+// deadMessage encodes the message in which by declares member id dead, whose record has the given order.
 func deadMessage(id identity.NodeID, order uint64, by identity.NodeID) []byte {
 	return fields{text("From", by.String()), number("Incarnation", order), text("Node", id.String())}.append([]byte{typeDead})
 }
 
-// leaveMessage is the message that a member has left.
+// leaveMessage encodes the message that a member has left. In memberlist, that is a dead message from the
+// member itself.
 func leaveMessage(r Record) []byte { return deadMessage(r.ID, uint64(r.Order), r.ID) }
 
-// isLeaveMessage reports whether a message is one of those.
+// isLeaveMessage reports whether a message says that a member has left.
 func isLeaveMessage(message []byte) bool {
 	if message[0] != typeDead {
 		return false
@@ -175,12 +175,13 @@ func isLeaveMessage(message []byte) bool {
 	return err == nil && s.author == s.member
 }
 
-// isRumour reports whether memberlist sends a message to all members.
+// isRumour reports whether a message is an alive, suspect or dead message. memberlist spreads these to all
+// members.
 func isRumour(message []byte) bool {
 	return message[0] == typeAlive || message[0] == typeSuspect || message[0] == typeDead
 }
 
-// aliveMessage is the message that a member is alive, with its record and mesh address.
+// aliveMessage encodes the message that a member is alive, with its record and mesh address.
 func aliveMessage(r Record, record []byte, address netip.Addr) []byte {
 	a := address.As16()
 	return fields{
@@ -189,7 +190,7 @@ func aliveMessage(r Record, record []byte, address netip.Addr) []byte {
 	}.append([]byte{typeAlive})
 }
 
-// ping is the message that asks a member for an answer to from, at its mesh address.
+// ping encodes a ping. address is the mesh address of the sender, to which the ack goes.
 func ping(to, from identity.NodeID, address netip.Addr) []byte {
 	a := address.As16()
 	return fields{
@@ -198,22 +199,23 @@ func ping(to, from identity.NodeID, address netip.Addr) []byte {
 	}.append([]byte{typePing})
 }
 
-// ack is the answer to the ping with a sequence number.
+// ack encodes the response to the ping with the given sequence number.
 func ack(sequence uint64) []byte { return fields{number("SeqNo", sequence)}.append([]byte{typeAck}) }
 
-// The states of members in an exchange; all others mean that the member is gone.
+// These are the states of a member in an exchange. Any other value means that the member is dead or has left.
 const (
 	exchangedAlive   = 0
 	exchangedSuspect = 1
 )
 
-// exchange begins what each side of a stream sends: a list of members.
+// exchange is the header of the member list that each side sends on a stream.
 type exchange struct {
 	join  bool
 	count uint64
 }
 
-// readExchange reads up to the first member. The other side may report an error instead.
+// readExchange reads the header of a member list. If the other side has sent an error instead, readExchange
+// returns that error.
 func readExchange(r source) (exchange, error) {
 	kind, err := r.ReadByte()
 	if err != nil {
@@ -250,7 +252,7 @@ func readMember(r source) (statement, error) {
 	return s, err
 }
 
-// append appends the exchange, with the count of members that follow.
+// append appends the encoded header to b.
 func (e exchange) append(b []byte) []byte {
 	join := field{name: "Join", kind: isBool}
 	if e.join {
@@ -259,7 +261,7 @@ func (e exchange) append(b []byte) []byte {
 	return fields{join, number("Nodes", e.count), number("UserStateLen", 0)}.append(append(b, typeExchange))
 }
 
-// appendMember appends a member of an exchange, which is alive or suspect.
+// appendMember appends one entry of a member list to b. The member must be alive or suspect.
 func (s statement) appendMember(b []byte, address netip.Addr) []byte {
 	a, state := address.As16(), uint64(exchangedAlive)
 	if s.kind == typeSuspect {

@@ -8,18 +8,19 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// On a metered line, a new digest is sent as often as to any member for meteredFresh, since packets
-// get lost. Then it is repeated after meteredRepeat.
+// On a metered link, a new digest is sent at the normal rate for meteredFresh, because packets may be lost.
+// After that, the same digest is repeated only every meteredRepeat.
 const (
 	meteredFresh  = 30 * time.Second
 	meteredRepeat = 15 * time.Minute
-	// relayedRepeat replaces meteredRepeat for a member that is left to its relay. Each digest to it
-	// needs a handshake and probes, about 3 kB in all.
+	// relayedRepeat replaces meteredRepeat for a member that a relay monitors for us. Each digest to such a
+	// member needs a handshake and probes, which cost about 3 kB.
 	relayedRepeat = time.Hour
 )
 
-// ackLocally answers the pings in a packet for a member, if the member need not be asked or is
-// slow. It returns the rest of the packet, nil if there is none.
+// ackLocally acknowledges the pings in an outgoing packet on behalf of the member, if the member needs no
+// ping or is too slow to respond in time. It returns the packet that must still be sent, or nil if nothing is
+// left.
 func (g *Gossip) ackLocally(to identity.NodeID, packet []byte) (rest []byte) {
 	view := g.cfg.Hubs.View()
 	wasMissed, isRequested := g.pingNeeds(to, packet)
@@ -46,25 +47,26 @@ func (g *Gossip) ackLocally(to identity.NodeID, packet []byte) (rest []byte) {
 	}
 	g.transport.tryDeliver(acks)
 	if !mayOmitPing {
-		return packet // without an answer its path gets into doubt
+		return packet // a slow member still gets the ping, so that a missing response casts suspicion on its path
 	}
 	if len(others) == 0 {
 		return nil
 	}
-	return packets(others)[0] // they came in one, so they fit in one
+	return packets(others)[0] // the messages came from one packet, so they fit into one
 }
 
-// missedFor is how long a member that is left to its relay gets pings after another member has missed
-// it. That outlasts a suspicion.
+// missedFor is how long this host sends real pings to a member that a relay monitors, after another member
+// has failed to reach it. That is longer than a suspicion lasts.
 const missedFor = 2 * time.Minute
 
-// notePingRequest notes that another member asks for a ping to a member. That ping must be real.
+// notePingRequest records that another member has asked this host to ping a member. That ping must really be
+// sent, instead of being acknowledged locally.
 func (g *Gossip) notePingRequest(id identity.NodeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if m := g.members[id]; m != nil {
 		if time.Since(m.pingRequestedAt) >= probeTimeout {
-			m.pingRequests = 0 // memberlist has dropped them
+			m.pingRequests = 0 // the earlier requests have timed out in memberlist
 		}
 		m.pingRequests++
 		m.pingRequestedAt = time.Now()
@@ -72,7 +74,7 @@ func (g *Gossip) notePingRequest(id identity.NodeID) {
 	}
 }
 
-// noteMissed notes that another member suspects a member.
+// noteMissed records that another member suspects member id.
 func (g *Gossip) noteMissed(id identity.NodeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -81,8 +83,11 @@ func (g *Gossip) noteMissed(id identity.NodeID) {
 	}
 }
 
-// pingNeeds reports whether another member has missed a member lately, and whether it has asked for the ping in
-// a packet. Each request counts once, or this host's own next ping could fail and accuse a distant member.
+// pingNeeds returns two reasons to send a real ping to a member. The first is that another member has
+// recently failed to reach it. The second is that another member has requested the ping in packet.
+//
+// Each request counts only once. Otherwise this host's own next ping would be sent too, and its failure could
+// make this host accuse a distant member.
 func (g *Gossip) pingNeeds(id identity.NodeID, packet []byte) (wasMissed, isRequested bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -98,8 +103,9 @@ func (g *Gossip) pingNeeds(id identity.NodeID, packet []byte) (wasMissed, isRequ
 	return time.Since(m.missedAt) < missedFor, isRequested
 }
 
-// noteDecrypted notes whether the last packet of a member opened with one of our keys. If it did not,
-// one of the two has missed a rotation. Then pings must fail: that makes them compare their secrets.
+// noteDecrypted records whether a member's last packet could be decrypted with one of our keys. If not, one
+// of the two hosts has missed a rotation. Pings to the member must then fail, because that makes the hosts
+// compare their secrets.
 func (g *Gossip) noteDecrypted(id identity.NodeID, isDecrypted bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -114,13 +120,14 @@ func (g *Gossip) hasOtherKey(id identity.NodeID) bool {
 	return g.members[id] != nil && g.members[id].hasOtherKey
 }
 
-// sentDigest is the last digest that went to a member on a metered line.
+// sentDigest is the last digest that was sent to a member over a metered link.
 type sentDigest struct {
 	digest
-	first, last time.Time // monotonic
+	first, last time.Time // when this digest was first and last sent; monotonic
 }
 
-// isDigestDue reports whether a member gets our digest now.
+// isDigestDue reports whether to send our digest to a member now. On a metered link, it also records that the
+// digest is sent.
 func (g *Gossip) isDigestDue(now time.Time, to identity.NodeID, own digest) bool {
 	if !g.cfg.IsMetered(to) {
 		return true
@@ -137,7 +144,7 @@ func (g *Gossip) isDigestDue(now time.Time, to identity.NodeID, own digest) bool
 		return false
 	case m.sentDigest == nil || m.sentDigest.digest != own:
 		m.sentDigest = &sentDigest{digest: own, first: now}
-	case m.digestDiffers: // it repairs only after a digest of ours
+	case m.digestDiffers: // the member starts a repair only after it has received our digest
 	case now.Sub(m.sentDigest.first) > meteredFresh && now.Sub(m.sentDigest.last) < repeat:
 		return false
 	}

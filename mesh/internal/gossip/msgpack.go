@@ -8,16 +8,16 @@ import (
 	"slices"
 )
 
-// memberlist writes its messages in MessagePack: a struct is a map of field names
-// to values. What other members send is read here first (vet.go). Only what memberlist
-// itself would write is accepted: no value is longer than maxValue, no value contains
-// others, and no name comes twice. So a message cannot make us allocate more than it has
-// bytes, and memberlist cannot read it in another way than we do.
+// memberlist encodes its messages in MessagePack, with each struct as a map from field names to values. This
+// file decodes the messages of other members before memberlist sees them (vet.go). It accepts only what
+// memberlist itself would write: no value is longer than maxValue, no value is nested, and no name occurs
+// twice. So a message cannot cause a large allocation, and memberlist cannot interpret it differently than we
+// do.
 
 const (
-	// maxFields is more than any message of memberlist's has, 8.
+	// maxFields limits the fields of a message. memberlist's largest message has 8.
 	maxFields = 12
-	// maxValue bounds a value, bytes: the longest is a record.
+	// maxValue limits the size of a value, in bytes. The longest value is a record.
 	maxValue = MaxMeta
 )
 
@@ -27,8 +27,8 @@ var errMessage = errors.New("malformed message")
 type field struct {
 	name   string
 	kind   fieldKind
-	number uint64 // with isNumber; 0 or 1 with isBool
-	text   []byte // with isText
+	number uint64 // the value if kind is isNumber; 0 or 1 if kind is isBool
+	text   []byte // the value if kind is isText
 }
 
 type fieldKind int
@@ -45,7 +45,7 @@ func text[T ~string | ~[]byte](name string, t T) field {
 	return field{name: name, kind: isText, text: []byte(t)}
 }
 
-// fields are those of a message, or of one member in an exchange.
+// fields is the content of a message, or of one member's entry in an exchange.
 type fields []field
 
 func (f fields) get(name string) field {
@@ -57,7 +57,7 @@ func (f fields) get(name string) field {
 
 func (f fields) text(name string) string { return string(f.get(name).text) }
 
-// source is what fields are read from.
+// source is a reader from which fields can be decoded.
 type source interface {
 	io.Reader
 	io.ByteReader
@@ -144,8 +144,9 @@ func readText(r source, size uint64) (field, error) {
 	return field{kind: isText, text: b}, err
 }
 
-// append appends the fields as memberlist writes them. They must be in the order of their
-// names: then the bytes are the same, and a rumour is recognised whoever has encoded it.
+// append appends the fields to b, encoded as memberlist encodes them. The fields must be sorted by name. The
+// bytes are then identical to memberlist's, which matters because duplicate rumours are recognised by their
+// bytes.
 func (f fields) append(b []byte) []byte {
 	b = append(b, 0x80|byte(len(f)))
 	for _, one := range f {

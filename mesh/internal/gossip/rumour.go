@@ -9,30 +9,30 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
-// memberlist sends its rumours (who is alive, suspect or dead) to random members,
-// again and again. Here they take the way of our own messages instead: along the
-// overlay, once to each neighbour that has not sent them itself. memberlist still
-// decides what is a rumour: it sends one only after it has accepted it.
+// A rumour is memberlist's message that a member is alive, suspect or dead. memberlist sends each rumour
+// repeatedly to random members. This file intercepts those packets, and floods the rumour over the overlay
+// instead, once to each neighbour that has not sent it to us. memberlist still decides which rumours spread,
+// because it sends only those that it has accepted.
 //
-// Random members mostly have no WireGuard session with the sender. With them, a start
-// of 100 members takes about twice the time and packets. A smaller RetransmitMult is no
-// remedy: by calculation a rumour then misses 2 to 20 % of the members, and the repair
-// costs more than it saves. Where most members are made up, random members are mostly
-// those, and news does not reach the real ones (TestInventedMembers).
+// Random members are a poor choice, because most have no WireGuard session with the sender. With them,
+// starting 100 members takes about twice the time and twice the packets. A smaller RetransmitMult does not
+// help: by calculation, a rumour would then miss 2 to 20% of the members, and the repairs would cost more
+// than was saved. Also, if most members are invented, random choices rarely reach a real member
+// (TestInventedMembers).
 //
-// In a sparse cluster memberlist's own packets leave as well, because there a lost
-// packet matters.
+// In a small cluster, memberlist's own packets are sent as well, because a single lost packet matters there.
 
-// rumours remembers messages on their way through the overlay for at least
-// rumourFor. It is Gossip's, guarded by mu; its zero value is ready.
+// rumours tracks the messages that pass through the overlay, keyed by their hash. It keeps two generations,
+// and drops the previous one after rumourFor, or earlier if the current one reaches rumourLimit entries.
+// Gossip.mu guards it. The zero value is ready to use.
 type rumours struct {
 	current, previous map[uint64]*rumour
-	since             time.Time // of young, monotonic
+	since             time.Time // when the current generation began; monotonic
 }
 
 type rumour struct {
-	senders []identity.NodeID // neighbours that have it already; at most maxSenders
-	queued  bool              // waits to be sent, or was sent
+	senders []identity.NodeID // the neighbours that have sent us the message; at most maxSenders
+	queued  bool              // the message is in the flood queue, or has been sent
 	sent    bool
 }
 
@@ -42,7 +42,7 @@ const (
 	maxSenders  = 2 * rings
 )
 
-// hashSeed keys the hashes of messages: nobody outside can make two collide.
+// hashSeed is the random key for the hashes of messages, so that an attacker cannot construct a collision.
 var hashSeed = maphash.MakeSeed()
 
 func (r *rumours) get(now time.Time, message []byte) *rumour {
@@ -69,7 +69,7 @@ func (r *rumours) get(now time.Time, message []byte) *rumour {
 	return one
 }
 
-// expire frees the memory when no message has come for some time.
+// expire frees the memory if no message has arrived for some time.
 func (r *rumours) expire(now time.Time) {
 	if now.Sub(r.since) >= 2*rumourFor {
 		r.current = nil
@@ -77,7 +77,7 @@ func (r *rumours) expire(now time.Time) {
 	}
 }
 
-// noteSender notes that a member has sent a message, and so needs no copy.
+// noteSender records that a member has sent us a message, so that the flood does not send it back.
 func (g *Gossip) noteSender(from identity.NodeID, message []byte) {
 	now := time.Now()
 	g.mu.Lock()
@@ -87,8 +87,9 @@ func (g *Gossip) noteSender(from identity.NodeID, message []byte) {
 	}
 }
 
-// divertRumours takes the rumours out of a packet that memberlist sends to a member, sends
-// those that are new along the overlay, and returns the rest of the packet.
+// divertRumours intercepts a packet that memberlist is sending to a member. It queues the new rumours in the
+// packet for the overlay, and drops leave messages. It returns the packet that must still be sent, or nil if
+// nothing is left.
 func (g *Gossip) divertRumours(to identity.NodeID, packet []byte) (rest []byte) {
 	messages := messagesIn(packet)
 	if !slices.ContainsFunc(messages, isRumour) {
@@ -112,7 +113,8 @@ func (g *Gossip) divertRumours(to identity.NodeID, packet []byte) (rest []byte) 
 			fresh = append(fresh, slices.Clone(m))
 		}
 	}
-	// A member that is taken for dead is no one's neighbour, but must hear of it.
+	// Keep the rumours in the packet if the cluster is small, or if the recipient is not alive. A dead member
+	// has no neighbours, but must learn that it was declared dead.
 	m, known := g.members[to]
 	keep := g.countAlive() < smallCluster || !known || m.state != Alive
 	for _, m := range fresh {
@@ -124,7 +126,7 @@ func (g *Gossip) divertRumours(to identity.NodeID, packet []byte) (rest []byte) 
 	}
 	switch {
 	case keep:
-		return packets(messages)[0] // they came in one, so they fit in one
+		return packets(messages)[0] // the messages came from one packet, so they fit into one
 	case len(others) == 0:
 		return nil
 	}

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 )
 
-// Packets and streams are encrypted here and not by memberlist, because rumours have to be
-// separated from pings before they leave (rumour.go).
+// This package encrypts (seals) packets and streams itself. If memberlist did that, rumour.go could not
+// separate the rumours from the pings in an outgoing packet.
 //
 //	packet   nonce (12) ‖ AES-256-GCM of what memberlist sends; additional data: the label
 //	stream   chunks of: length of what follows (4, big endian) ‖ nonce (12) ‖ AES-256-GCM;
@@ -21,8 +21,8 @@ import (
 //	         the direction is 1 from the side that dialed, 2 from the side that accepted
 const (
 	sealOverhead = 12 + 16
-	// maxChunk bounds the plain bytes of a chunk, and so the memory that a stranger can
-	// make us allocate.
+	// maxChunk limits the plaintext of a chunk, in bytes. It thereby limits the memory that a peer without
+	// the key can make us allocate.
 	maxChunk = 16 << 10
 
 	fromDialer   = 1
@@ -31,12 +31,11 @@ const (
 
 var errSealed = errors.New("cannot be decrypted with any gossip key")
 
-// sealer seals with the first of its keys and opens with any. It is safe for
-// concurrent use.
+// sealer encrypts with the first of its keys, and decrypts with any of them. It is safe for concurrent use.
 type sealer struct {
 	label []byte
 
-	keys atomic.Pointer[[]cipher.AEAD] // replaced as a whole
+	keys atomic.Pointer[[]cipher.AEAD] // the slice is replaced, never modified
 }
 
 func (s *sealer) set(keys [][32]byte) error {
@@ -61,12 +60,12 @@ func (s *sealer) set(keys [][32]byte) error {
 
 func (s *sealer) all() []cipher.AEAD { return *s.keys.Load() }
 
-// seal appends plain, sealed, to dst.
+// seal encrypts plain, and appends the result to dst.
 func (s *sealer) seal(dst, plain, authenticated []byte) []byte {
 	return s.all()[0].Seal(dst, nil, plain, authenticated)
 }
 
-// open returns what was sealed.
+// open decrypts sealed with the first key that fits.
 func (s *sealer) open(sealed, authenticated []byte) ([]byte, error) {
 	for _, key := range s.all() {
 		if plain, err := key.Open(nil, nil, sealed, authenticated); err == nil {
@@ -76,9 +75,9 @@ func (s *sealer) open(sealed, authenticated []byte) ([]byte, error) {
 	return nil, errSealed
 }
 
-// SetKeys replaces the keys while the gossip runs: packets and streams are sealed with the
-// first key and open with any. A new key must be with all members, in a later place, before
-// any member has it in the first. The only error is that no key was given.
+// SetKeys replaces the keys, and may be called while Run is running. Packets and streams are encrypted with
+// the first key, and decrypted with any. So all members must have a new key in their list before any member
+// moves it to the front. SetKeys fails only if keys is empty.
 func (g *Gossip) SetKeys(keys [][32]byte) error {
 	if err := g.transport.seals.set(keys); err != nil {
 		return fmt.Errorf("set gossip keys: %w", err)
@@ -86,15 +85,15 @@ func (g *Gossip) SetKeys(keys [][32]byte) error {
 	return nil
 }
 
-// sealedConn seals a stream. It may be read and written by one goroutine each.
+// sealedConn encrypts a stream. One goroutine may read while another writes.
 type sealedConn struct {
 	net.Conn
 	*sealer
 	in, out direction
-	pending []byte // opened and not yet read
+	pending []byte // decrypted bytes that Read has not returned yet
 }
 
-// direction counts the chunks that went one way.
+// direction counts the chunks in one direction of a stream.
 type direction struct {
 	from   byte
 	number uint64
@@ -108,7 +107,7 @@ func newSealedConn(conn net.Conn, s *sealer, dialed bool) *sealedConn {
 	return c
 }
 
-// next returns what is authenticated with the next chunk.
+// next returns the additional authenticated data for the next chunk, and advances the counter.
 func (d *direction) next(label []byte) []byte {
 	b := append(slices.Clone(label), d.from)
 	b = binary.BigEndian.AppendUint64(b, d.number)
@@ -116,7 +115,7 @@ func (d *direction) next(label []byte) []byte {
 	return b
 }
 
-// Write seals b and writes it.
+// Write encrypts b and writes it in chunks.
 func (c *sealedConn) Write(b []byte) (n int, err error) {
 	for part := range slices.Chunk(b, maxChunk) {
 		chunk := make([]byte, 4, 4+len(part)+sealOverhead)
@@ -129,7 +128,7 @@ func (c *sealedConn) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// Read reads what the other side has sealed.
+// Read reads and decrypts the data from the other side.
 func (c *sealedConn) Read(b []byte) (int, error) {
 	for len(c.pending) == 0 {
 		var header [4]byte

@@ -8,35 +8,39 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/topology"
 )
 
-// The watcher counts rounds of repairInterval instead of time, so a host that was stalled accuses nobody.
+// The watcher counts rounds of repairInterval instead of measuring time. So a host that was paused does not
+// accuse other members when it resumes.
 const (
-	// suspectRounds is how long a member must be unreachable to become suspect. That leaves time to find a relay.
+	// suspectRounds is how many rounds a member must be unreachable to become a suspect. That leaves time to
+	// find a relay.
 	suspectRounds = 2
-	// deadRounds adds the time in which a suspect can publish a newer record.
+	// deadRounds is how many rounds a member must be unreachable to be declared dead. It includes the time
+	// that a suspect has to publish a newer record.
 	deadRounds = suspectRounds + int(suspicionFactor*probeInterval/repairInterval)
 )
 
 // returnTime is how long sites need to find a hub again after its restart or outage.
 const returnTime = time.Minute
 
-// watcher detects failures on hubs and followers. memberlist cannot: it pings one member every 5 s, and
-// relies on all other members to cover the rest and to confirm its suspicions.
+// watcher detects failures on hubs and followers. memberlist cannot do that there: it pings only one member
+// every 5 s, and relies on all other members to ping the rest and to confirm its suspicions.
 //
-// A hub watches every member that it has verified. A follower watches its audience. Both also watch members
-// that are in doubt. Only the goroutine of Gossip.repair uses a watcher.
+// A hub watches every member that it has verified. A follower watches the members to which it sends gossip.
+// Both also watch suspects. Only the goroutine of Gossip.repairLoop uses a watcher.
 type watcher struct {
 	gossip     *Gossip
 	lostRounds map[watched]int // for how many rounds each member has been unreachable
 }
 
-// watched is a member with one particular record. A newer record proves that it lives.
+// watched identifies a member together with one of its records. A newer record proves that the member is
+// alive, so it starts a new count.
 type watched struct {
 	id    identity.NodeID
 	order uint32
 }
 
-// isLeftToWatcher reports whether memberlist need not ping a member, because a watcher covers it: either
-// this host's, or a hub's.
+// isLeftToWatcher reports whether a watcher, on this host or on a hub, monitors a member. memberlist then
+// need not ping that member.
 func isLeftToWatcher(view *topology.View, id identity.NodeID) bool {
 	return view.IsFollower() || (view.IsHub && view.Members[id].IsVerified)
 }
@@ -52,10 +56,11 @@ func (w *watcher) round(view *topology.View) {
 	w.reconnect(view)
 	var accusations [][]byte
 	for m, isSuspect := range w.targets(view) {
-		// Searching for thousands of invented members would overload a hub. A real one refutes the suspicion.
+		// A hub does not probe unverified members, because a search for thousands of invented ones would
+		// overload it. They count as unreachable, and a real member refutes the suspicion.
 		isUnverified := view.IsHub && !view.Members[m.id].IsVerified
 		if !isUnverified && !g.cfg.Hubs.Probe(m.id) {
-			if isSuspect { // it may have been cut off when the suspicion was flooded
+			if isSuspect { // tell the member, which may have been cut off when the suspicion was flooded
 				g.transport.write(m.id, suspectMessage(m.id, uint64(m.order), g.cfg.Self))
 			}
 			continue
@@ -89,7 +94,8 @@ func (w *watcher) targets(view *topology.View) map[watched]bool {
 			isWatched = true
 		case facts.IsSpared:
 		case view.IsHub:
-			// A restarted hub hears of all sites from the first one, before the others are back.
+			// After a restart, a hub learns of all sites from the first one that reconnects. Give the others
+			// returnTime to reconnect too.
 			isWatched = facts.IsVerified && (m.isMet || time.Since(g.start) >= returnTime)
 		default:
 			isWatched = slices.Contains(recipients, id)
@@ -101,9 +107,10 @@ func (w *watcher) targets(view *topology.View) map[watched]bool {
 	return all
 }
 
-// reconnect makes a follower look for its lost hubs, and for other sites while it is stranded. Ring
-// neighbours probe each other at the same time, which opens cone NATs. Members without a home relay
-// may be reachable from anywhere, and can then relay.
+// reconnect makes a follower search for its lost hubs. While the follower is stranded, it also searches for
+// direct paths to other sites. It chooses its ring neighbours, which probe this host at the same time, so
+// that cone NATs open. It also chooses neighbours among the members without a home relay, because these may
+// be publicly reachable and able to relay.
 func (w *watcher) reconnect(view *topology.View) {
 	g := w.gossip
 	if view.Uplink == topology.Connected {

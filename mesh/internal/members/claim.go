@@ -11,28 +11,31 @@ import (
 )
 
 const (
-	// A process that asks sends its question every askEvery, and waits askFor for the answer.
-	// Through a member, the answer takes two round trips and a round of gossip.
+	// A challenging process sends its challenge every challengeInterval, and gives up after challengeTimeout.
+	// A response that travels through a member needs two round trips and one round of gossip.
 	challengeInterval = 200 * time.Millisecond
 	challengeTimeout  = 1500 * time.Millisecond
-	// A process asks about an earlier one until youngFor after it has met its first member, and
-	// gives up at most maxUnanswered questions: a bad member can show any number of old records.
+	// A process stops challenging earlier processes challengeWindow after its first handshake with a member,
+	// or when maxUnanswered challenges have timed out. These limits are needed because a malicious member can
+	// present any number of old records.
 	challengeWindow = 5 * time.Second
 	maxUnanswered   = 3
-	// Members of 0.1.0 pass no question on. If only those were asked, streams wait for probation.
-	// In that time a rival with a session finds that it has lost its place, and takes it back.
+	// serveDelay is how long streams wait after a challenge that no member has forwarded. Members of version
+	// 0.1.0 do not forward challenges. The delay lets a rival with an open session notice that it has been
+	// replaced, and take the identity back.
 	serveDelay = 3 * time.Second
-	// A process that waits asks every waitEvery, and goes on after goneAfter without an answer.
-	// That outlasts a restart of the winner's agent. If it loses again within relapseWithin, the
-	// winner was only out of reach, and goneAfter doubles up to maxGoneAfter.
+	// A waiting process repeats its challenge every waitingInterval. It stops waiting after winnerTimeout
+	// without a response, which is longer than a restart of the winner's agent. If it has to yield again
+	// within relapseWindow, the winner was only unreachable. The timeout then doubles, up to
+	// maxWinnerTimeout.
 	waitingInterval  = 4 * time.Second
 	winnerTimeout    = 20 * time.Second
 	relapseWindow    = time.Minute
 	maxWinnerTimeout = 10 * time.Minute
-	// initialTieMargin is the difference in age that counts as none, when two have answered each other
-	// twice and neither has yielded. It doubles with each further answer.
+	// initialTieMargin is the age difference below which two processes count as equally old. It applies from
+	// the rival's third response on, if neither process has yielded, and doubles with each further response.
 	initialTieMargin = 250 * time.Millisecond
-	// maxRivals bounds the other processes that are remembered.
+	// maxRivals limits how many other processes a claim remembers.
 	maxRivals = 16
 )
 
@@ -40,67 +43,68 @@ const (
 type claimState int
 
 const (
-	active      claimState = iota // it does
-	challenging                   // it finds out whether another process still does
-	waiting                       // another process does
+	active      claimState = iota // this process uses the identity
+	challenging                   // this process is checking whether a rival is still running
+	waiting                       // this process has yielded the identity to a rival
 )
 
-// claim decides whether this process or another one has the node's identity; the package comment
-// has the rules. It is a pure machine: the caller passes in the time and carries out the reaction.
+// claim decides whether this process or a rival may use the identity. The package comment explains the rules.
+// claim is a pure state machine: the caller passes in the time, and carries out the returned reaction.
 type claim struct {
 	start      roster.Start
 	otherBoard bool
 
 	state        claimState
-	hasMetMember bool          // see roster.Claim
-	ageStart     time.Duration // from when its age counts
-	rivals       []*rival      // the one that was named last comes first
-	// heldRecord is the newest record of another process that a member holds. Ours must be newer.
+	hasMetMember bool          // this process has completed a handshake with a member
+	ageStart     time.Duration // the time from which roster.Claim.Age is measured
+	rivals       []*rival      // the known rivals, the most recently named first
+	// heldRecord is the newest record of a rival that a member is known to hold. Members accept our record
+	// only if it is newer.
 	heldRecord   roster.Record
-	heldHasEnded bool // its process has ended
+	heldHasEnded bool // the process that signed heldRecord has ended
 
-	nextChallenge time.Duration // unless holding
-	deadline      time.Duration // unless holding: when the rival counts as gone
-	isForwarded   bool          // asking: a member passes the question on
-	unanswered    int           // how often asking has ended without an answer
-	serveAt       time.Duration // the end of the probation
-	winner        *rival        // waiting: for whom
-	waitTimeout   time.Duration // waiting: goneAfter, or more
-	waitEndedAt   time.Duration // when waiting last ended; 0: never
+	nextChallenge time.Duration // when to send the next challenge; unused while active
+	deadline      time.Duration // when the rival counts as gone; unused while active
+	isForwarded   bool          // a member forwards the current challenge to the rival
+	unanswered    int           // number of challenges that have timed out
+	serveAt       time.Duration // streams are not served before this time; see serveDelay
+	winner        *rival        // the rival to which this process has yielded; nil unless waiting
+	waitTimeout   time.Duration // how long to wait for the winner's response; at least winnerTimeout
+	waitEndedAt   time.Duration // when this process last stopped waiting, or 0 if it never has
 }
 
-// rival is another process with this node's identity. It may have ended long ago.
+// rival is another process with this host's identity. It may have ended long ago.
 type rival struct {
-	record               roster.Record // its newest
-	isNamed              bool          // our record names it
-	isChallenged         bool          // the question that is open is about it
-	respondedToHandshake bool          // it has answered a handshake since that question
-	isSettled            bool          // it has ended, or it has lost
-	responses            int           // its records that name this process
+	record               roster.Record // the rival's newest known record
+	isNamed              bool          // our records name this rival
+	isChallenged         bool          // the current challenge is addressed to this rival
+	respondedToHandshake bool          // the rival has responded to a handshake since it was challenged
+	isSettled            bool          // the rival has ended, or has the worse claim
+	responses            int           // number of the rival's records that have named this process
 }
 
 // hasOpenChallenge reports whether this process is still waiting for the rival's response.
 func (r *rival) hasOpenChallenge() bool { return r.isChallenged && !r.isSettled }
 
-// sighting is a record of a rival, and how it came.
+// sighting is a rival's record, together with what its source says about the rival.
 type sighting struct {
 	record          roster.Record
-	isHeld          bool // a member takes it for the node's newest
-	hasEnded        bool // its process has most likely ended
-	isForwarded     bool // that member passes questions on
-	isFromHandshake bool // its process has just answered a handshake
+	isHeld          bool // a member holds this record as the newest one of our identity
+	hasEnded        bool // the rival has most likely ended
+	isForwarded     bool // the member that holds the record forwards challenges
+	isFromHandshake bool // the rival itself has just sent the record in a handshake
 }
 
-// reaction is what the caller has to do, in this order.
+// reaction lists the actions that the caller has to carry out, in the order of the fields.
 type reaction struct {
-	epoch     uint64 // go on in this epoch; 0: stay
-	rekey     bool   // draw another WireGuard key: members have dropped ours for the rival's
-	sign      bool   // sign a record with the claim as it is now
-	send      bool   // show that record to members and rivals
-	reconnect bool   // make contact with the members again
+	epoch     uint64 // move to this epoch; 0 means no change
+	rekey     bool   // generate a new WireGuard key, because members have replaced ours with the rival's
+	sign      bool   // sign a new record with the current claim
+	send      bool   // send that record to some members and to the rival
+	reconnect bool   // contact the members again
 }
 
-// forRecord returns the claim for a record that is signed now.
+// forRecord returns the claim to put into a record that is signed now.
 func (c *claim) forRecord(now time.Duration) roster.Claim {
 	out := roster.Claim{OtherBoard: c.otherBoard}
 	for _, other := range c.rivals {
@@ -116,7 +120,7 @@ func (c *claim) forRecord(now time.Duration) roster.Claim {
 	return out
 }
 
-// noteMemberMet notes a completed handshake with a member.
+// noteMemberMet records that a handshake with a member has completed. The first one restarts the age.
 func (c *claim) noteMemberMet(now time.Duration) {
 	if !c.hasMetMember {
 		c.hasMetMember = true
@@ -124,10 +128,11 @@ func (c *claim) noteMemberMet(now time.Duration) {
 	}
 }
 
-// mayServe reports whether streams of other members may be answered.
+// mayServe reports whether this process may serve the streams of other members.
 func (c *claim) mayServe(now time.Duration) bool { return c.state == active && now >= c.serveAt }
 
-// observe takes a record of a rival. own is this process's newest.
+// observe updates the claim with a rival's record, and returns what the caller has to do. own is the newest
+// record of this process.
 func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r reaction) {
 	other, isNewer := c.trackRival(s.record)
 	if s.isHeld && compareRecords(s.record, c.heldRecord) >= 0 {
@@ -136,7 +141,8 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 	}
 	other.respondedToHandshake = other.respondedToHandshake || s.isFromHandshake
 	c.isForwarded = c.isForwarded || s.isForwarded
-	// Only a record that names us shows that its process lives. Anybody can show an old one.
+	// Anybody can replay an old record. Only a new record that names this process proves that the rival is
+	// running. A rival's challenge counts as a response too.
 	isResponse := isNewer && !s.record.Leaving && s.record.Claim.Names(c.start)
 	if isResponse {
 		other.responses++
@@ -149,12 +155,14 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 	case isResponse && c.yieldsTo(now, other):
 		return c.yield(now, other)
 	case isResponse:
+		// Our claim is better. Respond, so that the rival yields or keeps waiting.
 		other.isSettled = true
 		c.heldHasEnded = false
 		c.nameRival(other)
 		r.sign = true
 		r.send = !s.record.Claim.Waiting
 	case other.isSettled || isPending:
+		// This rival is dealt with, or is being challenged already.
 	case s.isHeld && s.hasEnded:
 		other.isSettled = true
 	case s.isHeld && c.mustChallenge(now, own, s.record):
@@ -169,7 +177,8 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 		c.nameRival(other)
 		return reaction{sign: true, send: true}
 	case !other.isNamed && (s.isFromHandshake || losesByBoard):
-		// A rival on another board is told at once. An idle one would notice only after a timeout.
+		// The rival is running, or is on different hardware and so has the worse claim. Tell it immediately,
+		// because an idle rival would notice this process only after a timeout.
 		c.nameRival(other)
 		r.sign = true
 		r.send = true
@@ -180,8 +189,8 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 	return c.supersedeHeld(own, r)
 }
 
-// mustChallenge reports whether this process has to find out if the process of a record still runs.
-// Otherwise it goes on, and a rival that runs will object.
+// mustChallenge reports whether this process has to check that the signer of held has ended. If not, this
+// process stays active, and a rival that is still running will object.
 func (c *claim) mustChallenge(now time.Duration, own, held roster.Record) bool {
 	if c.otherBoard != held.Claim.OtherBoard {
 		if !c.otherBoard || compareRecords(held, own) >= 0 {
@@ -191,7 +200,7 @@ func (c *claim) mustChallenge(now time.Duration, own, held roster.Record) bool {
 	return c.unanswered < maxUnanswered && (!c.hasMetMember || now-c.ageStart < challengeWindow)
 }
 
-// yieldsTo compares this process with a rival that has just answered.
+// yieldsTo reports whether a rival that has just responded has the better claim.
 func (c *claim) yieldsTo(now time.Duration, other *rival) bool {
 	theirs := other.record.Claim
 	switch {
@@ -202,15 +211,16 @@ func (c *claim) yieldsTo(now time.Duration, other *rival) bool {
 	case c.hasMetMember != theirs.Met:
 		return theirs.Met
 	}
-	// The rival has aged while its record travelled. So if the ages are close, each takes itself
-	// for the older one, and the smaller start has to yield.
+	// The older process wins. But the rival has aged while its record was in transit, so if the ages are
+	// close, each process believes that it is the older one. The process with the smaller Start then has to
+	// yield.
 	lead := now - c.ageStart - theirs.Age
 	tie := other.responses > 2 && lead < initialTieMargin<<min(other.responses-3, 8)
 	hasSmallerStart := bytes.Compare(c.start[:], other.record.Start[:]) < 0
 	return lead < 0 || (tie && hasSmallerStart)
 }
 
-// yield yields to a rival.
+// yield enters the waiting state, with other as the winner.
 func (c *claim) yield(now time.Duration, other *rival) reaction {
 	if c.hasMetMember && c.waitEndedAt > 0 && now-c.waitEndedAt < relapseWindow {
 		c.waitTimeout = min(2*c.waitTimeout, maxWinnerTimeout)
@@ -225,7 +235,8 @@ func (c *claim) yield(now time.Duration, other *rival) reaction {
 	return reaction{sign: true, send: true}
 }
 
-// observeWhileWaiting is see for a process that waits.
+// observeWhileWaiting is the part of observe for the waiting state. Each sign that the winner is running
+// extends the deadline.
 func (c *claim) observeWhileWaiting(now time.Duration, other *rival, s sighting, isNewer, isResponse bool) reaction {
 	theirs := s.record.Claim
 	isWinnerUpdate := isNewer && other == c.winner
@@ -247,7 +258,7 @@ func (c *claim) observeWhileWaiting(now time.Duration, other *rival, s sighting,
 	return reaction{sign: true, send: true}
 }
 
-// tick does what is due. The caller calls it again at next.
+// tick repeats a challenge or handles a timeout, if one is due. The caller calls it again at nextTick.
 func (c *claim) tick(now time.Duration, own roster.Record) reaction {
 	switch {
 	case c.state == active:
@@ -265,7 +276,7 @@ func (c *claim) tick(now time.Duration, own roster.Record) reaction {
 	return reaction{}
 }
 
-// nextTick returns when something is due. ok is false if nothing is.
+// nextTick returns the time of the next timed event. ok is false if there is none.
 func (c *claim) nextTick(now time.Duration) (at time.Duration, ok bool) {
 	if c.state == active {
 		return c.serveAt, now < c.serveAt
@@ -273,10 +284,11 @@ func (c *claim) nextTick(now time.Duration) (at time.Duration, ok bool) {
 	return min(c.deadline, c.nextChallenge), true
 }
 
+// giveUpChallenge handles a challenge that has timed out without a response.
 func (c *claim) giveUpChallenge(now time.Duration, own roster.Record) reaction {
 	for _, other := range c.rivals {
 		if other.hasOpenChallenge() && other.respondedToHandshake && !other.record.Claim.Waiting {
-			return c.yield(now, other) // an agent of 0.1.0 answers handshakes, but no questions
+			return c.yield(now, other) // version 0.1.0 responds to handshakes, but not to challenges
 		}
 	}
 	for _, other := range c.rivals {
@@ -289,7 +301,7 @@ func (c *claim) giveUpChallenge(now time.Duration, own roster.Record) reaction {
 	return c.endChallenge(own)
 }
 
-// endChallenge ends asking.
+// endChallenge returns from the challenging state to the active state.
 func (c *claim) endChallenge(own roster.Record) reaction {
 	c.state = active
 	for _, other := range c.rivals {
@@ -298,8 +310,8 @@ func (c *claim) endChallenge(own roster.Record) reaction {
 	return c.supersedeHeld(own, reaction{sign: true, reconnect: true})
 }
 
-// endWaiting ends waiting. The process goes on as if it had just started: it asks again if a member
-// holds the record of another.
+// endWaiting returns from the waiting state to the active state. The process behaves as if it had just
+// started, so it sends a new challenge if a member still holds a rival's record.
 func (c *claim) endWaiting(now time.Duration) reaction {
 	c.state = active
 	c.winner = nil
@@ -316,7 +328,8 @@ func (c *claim) endWaiting(now time.Duration) reaction {
 	return reaction{rekey: true, sign: true, reconnect: true}
 }
 
-// supersedeHeld adds a later epoch to r, if members hold a record that is not older than ours.
+// supersedeHeld adds a move to a later epoch to r, if members hold a rival's record that is not older than
+// ours. They would ignore our records otherwise.
 func (c *claim) supersedeHeld(own roster.Record, r reaction) reaction {
 	if c.state != active || compareRecords(c.heldRecord, own) < 0 || c.heldRecord.Epoch >= roster.MaxCount {
 		return r
@@ -332,7 +345,8 @@ func (c *claim) supersedeHeld(own roster.Record, r reaction) reaction {
 	return r
 }
 
-// trackRival returns the rival that has made a record, and whether the record is its newest so far.
+// trackRival returns the rival that signed a record, and adds that rival if it is unknown. isNewer reports
+// whether the record is newer than all earlier ones of that rival.
 func (c *claim) trackRival(record roster.Record) (other *rival, isNewer bool) {
 	for _, other := range c.rivals {
 		if other.record.Start == record.Start {
@@ -344,7 +358,8 @@ func (c *claim) trackRival(record roster.Record) (other *rival, isNewer bool) {
 		}
 	}
 	if len(c.rivals) == maxRivals {
-		// A rival that has answered is forgotten last: its old answers would count again.
+		// Prefer to drop a rival that has never responded. If we forgot a rival that has responded, replays
+		// of its old responses would count as new.
 		drop := maxRivals - 1
 		for i, other := range c.rivals {
 			if !other.isNamed && other.responses == 0 {
@@ -358,13 +373,13 @@ func (c *claim) trackRival(record roster.Record) (other *rival, isNewer bool) {
 	return other, true
 }
 
-// nameRival makes a rival the first that our record names.
+// nameRival moves a rival to the front of the list, so that our next record names it.
 func (c *claim) nameRival(other *rival) {
 	other.isNamed = true
 	c.rivals = slices.Insert(slices.DeleteFunc(c.rivals, func(listed *rival) bool { return listed == other }), 0, other)
 }
 
-// rivalAddresses returns where the rival that was named last may be reached.
+// rivalAddresses returns the endpoints of the most recently named rival.
 func (c *claim) rivalAddresses() []netip.AddrPort {
 	if len(c.rivals) == 0 {
 		return nil
@@ -376,16 +391,18 @@ func compareRecords(a, b roster.Record) int {
 	return cmp.Or(cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.Sequence, b.Sequence))
 }
 
-// hadSameAddress reports whether an earlier record was made at the address of this process, which a
-// member sees at seenAs. Its process has ended then, since two can't have one address.
+// hadSameAddress reports whether the process that signed earlier had the same address as this process. If so,
+// it has ended, because two processes cannot share an address. seenAs is the address of this process as a
+// member sees it.
 func hadSameAddress(earlier, own roster.Record, seenAs netip.AddrPort) bool {
 	seen := seenAs.Addr()
 	isSameKubeSpanAddr := seen.IsValid() && seen == earlier.KubeSpan
 	if slices.Contains(earlier.Endpoints, seenAs) || isSameKubeSpanAddr {
 		return true
 	}
-	// A router may have chosen another port, and a host another IPv6 address. Then our IPv4
-	// addresses must be the same, and so must the network: two sites may use the same private ones.
+	// A NAT router may have chosen a different port, and the host may have a new IPv6 address. In that case
+	// the earlier record must contain all of our IPv4 addresses. It must also be from the same network,
+	// because two sites may use the same private addresses.
 	same := 0
 	for _, e := range own.Endpoints {
 		isOtherIPv4 := e.Addr().Is4() && e.Addr() != seen

@@ -39,7 +39,7 @@ func (p *process) passes(d time.Duration) {
 }
 
 // A bad member can show old records of a node, and say anything about them. That delays the node's
-// start by some seconds at most, and a node that waits no longer than its patience.
+// start by some seconds at most, and a node that waits no longer than its waitTimeout.
 func TestOldRecordsSilenceNobody(t *testing.T) {
 	p := newProcess(1, 200)
 	for i := range 100 {
@@ -61,7 +61,7 @@ func TestOldRecordsSilenceNobody(t *testing.T) {
 	}
 }
 
-// Members of 0.1.0 pass no question on. A copy that can't reach the original then takes its place,
+// Members of 0.1.0 forward no challenges. A clone that can't reach the original then takes its place,
 // but serves nobody until the original has taken it back. It tries that less and less often.
 func TestMembersThatPassNothingOn(t *testing.T) {
 	original, clone := newProcess(1, 5), newProcess(2, 6)
@@ -84,7 +84,7 @@ func TestMembersThatPassNothingOn(t *testing.T) {
 	}
 }
 
-// An original of 0.1.0 answers handshakes, but no questions.
+// An original of 0.1.0 responds to handshakes, but not to challenges.
 func TestRivalThatAnswersOnlyHandshakes(t *testing.T) {
 	original, clone := newProcess(1, 5), newProcess(2, 6)
 	clone.sees(sighting{record: original.own, isHeld: true})

@@ -13,26 +13,31 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// challengeMarker begins the broadcast of a question, and the record follows. The registry of 0.1.0
-// ignores a message that begins so, and its gossip passes it on.
+// This file handles the challenges of all members: it forwards them, and remembers them so that Copies can
+// list the running clones. The package comment explains clone detection with an example.
+
+// challengeMarker is the first byte of a broadcast challenge, and is followed by the record. Version 0.1.0
+// forwards such a message in gossip, and its registry ignores it.
 const challengeMarker = 0xfe
 
 const (
-	// cloneTimeout is how long a copy counts as running after its last question: two may get lost.
+	// cloneTimeout is how long a clone counts as running after its last challenge. It allows for two lost
+	// challenges.
 	cloneTimeout = 3*waitingInterval + time.Second
-	// maxClones bounds the copies that are remembered, and maxCopiesOfOne those of one node.
+	// maxClones limits how many clones are remembered in total, and maxClonesPerMember how many of one
+	// identity.
 	maxClones, maxClonesPerMember = 256, 8
-	// How many questions a second this node passes on, and how many at once.
+	// This host forwards at most challengeRate challenges per second, in bursts of up to challengeBurst.
 	challengeRate, challengeBurst = 4, 32
 )
 
-// cloneTable has the last question of each process that has asked another one with its identity.
-// Members.mu guards it.
+// cloneTable stores the latest challenge of each process that has challenged a rival. Members.mu guards it.
 type cloneTable struct {
 	latest       map[processKey]challenge
 	forwardQuota quota.Quota
 }
 
+// processKey identifies one process among those that share an identity.
 type processKey struct {
 	id    identity.NodeID
 	start roster.Start
@@ -42,22 +47,23 @@ func (k processKey) compare(other processKey) int {
 	return cmp.Or(k.id.Compare(other.id), bytes.Compare(k.start[:], other.start[:]))
 }
 
+// challenge is a record in which a process names a rival.
 type challenge struct {
 	record     roster.Record
 	receivedAt time.Duration
 }
 
-// Copy is a machine that runs with the identity of a member, and has yielded to it.
+// Copy describes a clone: a host that runs with the identity of a member, and has yielded to that member.
 type Copy struct {
 	Of         identity.NodeID
-	Addresses  []netip.Addr // those that the member does not have too
-	OtherBoard bool         // its board is not the one that the state directory was made on
+	Addresses  []netip.Addr // the clone's addresses, preferably only those that the member lacks
+	OtherBoard bool         // the clone's state directory was created on different hardware
 }
 
-// IsChallenge reports whether a broadcast is for TakeQuestion.
+// IsChallenge reports whether a broadcast is an identity challenge, which belongs to HandleChallenge.
 func IsChallenge(message []byte) bool { return len(message) > 0 && message[0] == challengeMarker }
 
-// HandleChallenge takes a question that another member has passed on.
+// HandleChallenge handles a challenge that another member has broadcast.
 func (m *Members) HandleChallenge(message []byte) {
 	s, err := roster.Parse(m.cfg.Cluster, message[1:])
 	if err != nil {
@@ -67,8 +73,8 @@ func (m *Members) HandleChallenge(message []byte) {
 	m.withLock(func() { m.acceptChallenge(s) })
 }
 
-// HandleJoiner takes the record in the first message of a handshake. If that is a question, it goes
-// to all members: the process that is asked may be out of the asker's reach.
+// HandleJoiner handles the record in the first message of a handshake. If the record is a new challenge,
+// HandleJoiner broadcasts it, because the challenger may be unable to reach its rival directly.
 func (m *Members) HandleJoiner(s roster.Signed) {
 	m.withLock(func() {
 		if m.acceptChallenge(s) && m.clones.forwardQuota.Take(m.now(), 1, challengeRate, challengeBurst) {
@@ -78,8 +84,11 @@ func (m *Members) HandleJoiner(s roster.Signed) {
 	})
 }
 
-// acceptChallenge reports whether a record is a new question to the process that this node takes for
-// the member. A question that comes again does not count, since anybody can repeat it. mu is held.
+// acceptChallenge stores a record if it is a challenge, and reports whether that challenge is new. A record
+// is a challenge if it names the process that the roster has for the same identity. If that is this process,
+// the claim handles the record too.
+//
+// A repeated challenge does not count, because anybody can replay one. The caller holds mu.
 func (m *Members) acceptChallenge(s roster.Signed) bool {
 	record := s.Record()
 	held, known := m.cfg.Roster.Get(s.ID())
@@ -92,7 +101,7 @@ func (m *Members) acceptChallenge(s roster.Signed) bool {
 	return m.clones.store(processKey{s.ID(), record.Start}, challenge{record, m.now()})
 }
 
-// store keeps a question, and reports whether it is the newest of its process.
+// store saves a challenge if it is newer than the last one from the same process, and reports whether it was.
 func (c *cloneTable) store(key processKey, ch challenge) bool {
 	last, known := c.latest[key]
 	if known && compareRecords(ch.record, last.record) <= 0 {
@@ -108,7 +117,8 @@ func (c *cloneTable) store(key processKey, ch challenge) bool {
 	return true
 }
 
-// makeRoom forgets the copy that was silent longest, if there is no room for another one of a node.
+// makeRoom makes room for another process with identity id. If a limit has been reached, it deletes the entry
+// that has been silent longest.
 func (c *cloneTable) makeRoom(id identity.NodeID) {
 	candidates := slices.Collect(maps.Keys(c.latest))
 	ofMember := slices.DeleteFunc(slices.Clone(candidates), func(k processKey) bool { return k.id != id })
@@ -124,7 +134,7 @@ func (c *cloneTable) makeRoom(id identity.NodeID) {
 	delete(c.latest, oldest)
 }
 
-// Copies returns the copies that run now, by NodeID. This process is not among them.
+// Copies returns the clones that are running now, sorted by NodeID. It never includes this process.
 func (m *Members) Copies() (all []Copy) {
 	m.withLock(func() {
 		for _, key := range slices.SortedFunc(maps.Keys(m.clones.latest), processKey.compare) {
@@ -139,8 +149,8 @@ func (m *Members) Copies() (all []Copy) {
 	return all
 }
 
-// distinctAddresses returns the addresses in a record that tell its machine from that of another. If
-// there are none, it returns them all.
+// distinctAddresses returns the IP addresses that the first record has and the second lacks. They let a
+// person tell the two hosts apart. If there are none, it returns all addresses of the first record.
 func distinctAddresses(of, other roster.Record) []netip.Addr {
 	var own, all []netip.Addr
 	for _, e := range of.Endpoints {

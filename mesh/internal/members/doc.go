@@ -1,50 +1,80 @@
-// Package members keeps the newest record of each member, and knows who is alive.
+// Package members keeps the newest record of each member, and tracks which members are alive.
 //
 // # Records
 //
-// This node signs its own record, and spreads it when it has changed (own.go). The records of others
-// come by join handshakes, by gossip (records.go) and from the last run (saved.go). One that came by a handshake
-// is verified: the member has shown that it holds the WireGuard key in it.
+// This host signs its own record, and gossips it after each change (own.go). The records of other members
+// come from join handshakes, from gossip (records.go) and from the state directory (saved.go). A member is
+// verified once it has proved to this host, for example in a handshake, that it holds the WireGuard key in
+// its record.
 //
-// A member that is gone for Config.ForgetAfter is forgotten, and an ephemeral one much sooner. The
-// addresses of a few forgotten members are kept, in case it was this node that was cut off (forgotten.go).
-// A hub also keeps the record of each verified member that it takes out of the roster (dormant.go).
+// A member is forgotten when it has been offline for Config.ForgetAfter, and an ephemeral member much sooner.
+// This host keeps the addresses of a few forgotten members, in case its own link was the one that failed
+// (forgotten.go). A hub also keeps the record of each verified member that it forgets (dormant.go).
 //
-// # Two processes with one identity
+// # Clone detection
 //
-// A cloned disk gives two machines one identity. To members the second looks like a restart, so the
-// two processes settle it between them (claim.go, carried out by rivals.go):
+// A cloned disk gives two hosts the same identity. To the other members the clone looks like a restart of the
+// original, so the two processes have to decide between themselves which one stays in the cluster.
 //
-//	           a member holds the record            the rival answers,
-//	           of a process that may run            and has the better claim
-//	holding ────────────────────────────▶ asking ───────────────────────────▶ waiting
-//	 ▲   ▲      no answer, or a worse claim  │                                   │
-//	 │   └───────────────────────────────────┘         no answer for 20 s        │
-//	 └───────────────────────────────────────────────────────────────────────────┘
+// Each process puts a random number, roster.Start, into its records. A process with the same identity and a
+// different Start is a rival. A record names a rival by listing the first bytes of its Start (roster.Claim).
 //
-// Only a process that is holding completes handshakes, spreads its record and serves streams. It goes
-// on in a later epoch whenever members hold a newer record, as they also do after a disk was restored.
-// It asks nothing if the earlier process has left, had its own address, or is dead for the member. So a
-// restart takes no longer.
+// For example, host A is running, and B boots from a copy of A's disk. M is any other member.
 //
-// A question is a record that names the rival (roster.Claim), in the first message of a handshake with
-// the rival and with members. Members broadcast it, and so all know of the copy (copies.go):
+//  1. B begins a join handshake with M. M's response contains the record that M holds for this identity.
+//     That record has A's Start, so B knows that a rival exists or has existed.
+//  2. B leaves the handshake incomplete, because M would otherwise drop A. It signs a challenge, which is
+//     a record that names A. Every 200 ms it sends a challenge to M and to A's addresses, as the first
+//     message of a new handshake.
+//  3. M broadcasts the challenge, because B may be unable to reach A directly (clones.go).
+//  4. A receives the challenge, and compares the two claims. Its own is better, so it stays active. It signs
+//     a response, which is a record that names B. B gets that record from A, or in M's next handshake.
+//  5. B makes the same comparison, and yields. It stays out of the cluster, and repeats its challenge every
+//     4 s with the flag Waiting. All members receive these broadcasts, and list B in [Members.Copies].
+//  6. A signs a new record for each challenge. If B sees no sign of A for 20 s, it starts again at step 1.
+//     This time nobody responds, so B takes over the identity.
 //
-//	question = 0xfe ‖ record
+// A response proves that the rival is running: only a holder of the identity key can sign it, and only after
+// learning the challenger's random Start. So a member cannot silence a host by replaying an old record.
 //
-// The answer is a record that names the asker. Nobody else can make one, so no member can silence a
-// node with an old record. Any process that gets an answer with a better claim waits. Better is, in
-// this order: on the recorded board, not waiting, has met a member, did so earlier.
+// The first of these rules that tells two processes apart decides which claim is better (claim.yieldsTo):
 //
-// # Who is alive
+//   - The process runs on the hardware on which the state directory was created.
+//   - The process is not waiting already.
+//   - The process has completed a handshake with a member.
+//   - The process completed its first handshake earlier.
 //
-// Gossip says it. But if it takes a member for dead whose path answers, the member counts as alive
-// (liveness.go). A member that was just reached may be in another part of a mesh that was cut in two:
-// the two exchange memberships then (exchange.go).
+// An ordinary restart also finds the record of an earlier process at step 1. The new process skips the
+// challenge if the earlier one has left, had the same address, or is dead according to M, so the restart is
+// not delayed. Otherwise the challenge times out after 1.5 s.
+//
+// claim.go has the state machine, and rivals.go carries out its decisions:
+//
+//	          a member holds the record                the rival responds,
+//	          of a rival that may be running           and has the better claim
+//	active ─────────────────────────────▶ challenging ─────────────────────────▶ waiting
+//	 ▲   ▲   no response, or a worse claim     │                                    │
+//	 │   └─────────────────────────────────────┘        no response for 20 s        │
+//	 └──────────────────────────────────────────────────────────────────────────────┘
+//
+// Only an active process completes handshakes, gossips its record and serves streams. It also yields if a rival
+// with a better claim challenges it. If members hold a rival's record that is not older than its own, it moves
+// to a later epoch, so that they accept its records again. The same happens after a disk is restored from a
+// backup.
+//
+// The broadcast of a challenge has this layout:
+//
+//	challenge = 0xfe ‖ record
+//
+// # Liveness
+//
+// Gossip decides which members are alive, with one exception: a member that gossip has declared dead counts
+// as alive while its path responds (liveness.go). A member that has just been reached may come from the other
+// side of a network partition, so the two hosts exchange their member lists (exchange.go).
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use. Members.mu is held for moments only. Of Config, only
-// Admits, Paths, OwnAddresses, Roster and OnChange are called meanwhile, and they must not call Members. Run owns
-// the goroutines.
+// All methods are safe for concurrent use. Members.mu is held only briefly. Of the fields of Config, only
+// Admits, Paths, OwnAddresses, Roster and OnChange are called while it is held, and they must not call Members.
+// Run owns the goroutines.
 package members

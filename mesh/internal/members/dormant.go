@@ -10,25 +10,27 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// DormantFile has the records of Members.Dormant in the state directory, in the format of File.
+// DormantFile is the file in the state directory that stores Members.Dormant. It has the same format as File.
 const DormantFile = "dormant"
 
-// Dormant is a verified member that has been gone for Config.ForgetAfter. Only a hub has such members. It keeps
-// them until they return or are removed, so that they can rejoin with an older secret. They are in neither the
-// roster nor gossip, so they cause no more traffic than forgotten members.
+// Dormant is a verified member that has been offline for Config.ForgetAfter. Only a hub has dormant members.
+// It keeps them until they return or are removed, so that they can rejoin with an older secret. They are in
+// neither the roster nor gossip, so they cause no more traffic than forgotten members.
 type Dormant struct {
 	roster.Signed
-	HeardAt time.Time // when data last came from it, with a monotonic reading; zero: not in this run
+	// HeardAt is when data last arrived from the member, with a monotonic reading. It is zero if none has
+	// arrived since this process started.
+	HeardAt time.Time
 }
 
-// DormantSet has at most roster.MaxRecords members. The zero value is ready, and safe for concurrent use.
-// Its lock is a leaf.
+// DormantSet holds up to roster.MaxRecords dormant members. The zero value is ready to use, and safe for
+// concurrent use. No other lock is acquired while its lock is held.
 type DormantSet struct {
 	mu      sync.Mutex
 	members map[identity.NodeID]Dormant
 }
 
-// add reports whether there was room. New members never displace saved ones.
+// add stores a member, and returns false if the set is full. New members never displace saved ones.
 func (d *DormantSet) add(member Dormant) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -56,14 +58,14 @@ func (d *DormantSet) Has(id identity.NodeID) bool {
 	return has
 }
 
-// All returns the members by NodeID. One that has just returned is in the roster too.
+// All returns the dormant members, sorted by NodeID. A member that has just returned is also in the roster.
 func (d *DormantSet) All() []Dormant {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.SortedFunc(maps.Values(d.members), func(a, b Dormant) int { return byID(a.Signed, b.Signed) })
 }
 
-// records returns the records for DormantFile, by NodeID.
+// records returns the records for DormantFile, sorted by NodeID.
 func (d *DormantSet) records() (records []roster.Signed) {
 	for _, member := range d.All() {
 		records = append(records, member.Signed)
@@ -71,8 +73,8 @@ func (d *DormantSet) records() (records []roster.Signed) {
 	return records
 }
 
-// keepDormant makes a verified member dormant if this node is a hub, and reports whether it did. heard is the time
-// since data last came from the member, or negative.
+// keepDormant makes a verified member dormant if this host is a hub, and reports whether it did. heard is the
+// time since data last arrived from the member, or negative if none has.
 func keepDormant(m *Members, s roster.Signed, heard time.Duration) bool {
 	if !m.cfg.Own.Hub || s.IsEphemeral() || !m.cfg.Admits(s.ID()) {
 		return false
@@ -84,7 +86,8 @@ func keepDormant(m *Members, s roster.Signed, heard time.Duration) bool {
 	return m.Dormant.add(member)
 }
 
-// wakeReturned ends the dormancy of the members that are verified again, and so saved in File. mu is held.
+// wakeReturned removes the members that are verified again from the dormant set, because File now stores
+// them. The caller holds mu.
 func wakeReturned(m *Members) {
 	for _, member := range m.Dormant.All() {
 		if _, isKnown := m.cfg.Roster.Get(member.ID()); isKnown && m.cfg.Paths.Status(member.ID()).Verified {

@@ -11,29 +11,32 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
-// An exchange that failed is tried again after pauses that grow from exchangePause to exchangeLast.
-// Then package contact tries the member again, if it is still missing.
+// A failed exchange is retried after pauses that double from firstRetryPause to maxRetryPause. After that,
+// package contact tries to reach the member again if it is still missing.
 const (
 	firstRetryPause = 500 * time.Millisecond
 	maxRetryPause   = 4 * time.Second
 )
 
-// When a whole site starts, a host completes many handshakes at once. Exchanges therefore take
-// turns: the first few bring the whole member list, and the rest only have to compare secrets.
+// When a whole site starts, a host completes many handshakes at the same time. Limiting the concurrent
+// exchanges saves traffic: the first few fetch the whole member list, and the rest only have to compare
+// secrets.
 const (
-	// exchangeSlots is how many exchanges have their turn at a time.
+	// exchangeSlots is how many exchanges may hold a slot at the same time.
 	exchangeSlots = 2
-	// After longestTurn an exchange continues without its turn, so a silent member cannot block the others.
+	// After maxSlotTime an exchange releases its slot and continues, so that a silent member cannot block the
+	// others.
 	maxSlotTime = time.Second
 )
 
-// pendingWork is what exchangeLoop has to do. It is safe for concurrent use; the lock is a leaf.
+// pendingWork is the work that is waiting for exchangeLoop. It is safe for concurrent use. No other lock is
+// acquired while its lock is held.
 type pendingWork struct {
 	wake chan struct{}
 
 	mu            sync.Mutex
-	members       map[identity.NodeID]struct{} // to exchange memberships with
-	recordChanged bool                         // our record has changed
+	members       map[identity.NodeID]struct{} // the members that need an exchange
+	recordChanged bool                         // our record has changed, and must be gossiped
 }
 
 func (d *pendingWork) add(edit func()) {
@@ -43,7 +46,7 @@ func (d *pendingWork) add(edit func()) {
 	chans.Signal(d.wake)
 }
 
-// drain returns what is due, and forgets it.
+// drain returns the pending work and clears it.
 func (d *pendingWork) drain() (ids []identity.NodeID, recordChanged bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -54,13 +57,13 @@ func (d *pendingWork) drain() (ids []identity.NodeID, recordChanged bool) {
 	return ids, recordChanged
 }
 
-// exchangeWith has memberships exchanged with a member.
+// exchangeWith schedules an exchange of member lists with a member.
 func (m *Members) exchangeWith(id identity.NodeID) {
 	m.pending.add(func() { m.pending.members[id] = struct{}{} })
 }
 
-// exchangeLoop exchanges memberships with the members that were just reached, and spreads our record
-// when it has changed. It runs at most one goroutine for each member, and joins them.
+// exchangeLoop runs the scheduled exchanges, and gossips our record after it has changed. It runs at most one
+// goroutine for each member, and waits for them before it returns.
 func (m *Members) exchangeLoop(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -101,15 +104,16 @@ func (m *Members) exchangeLoop(ctx context.Context) {
 	}
 }
 
-// exchange is the exchange of memberships with one member, including its retries.
+// exchange is the exchange of member lists with one member, including its retries.
 type exchange struct {
 	members *Members
 	peer    identity.NodeID
 	slots   chan struct{} // a semaphore that all exchanges share
-	again   chan struct{} // has a value if a request has come since the latest attempt began
+	again   chan struct{} // holds a value if another exchange was requested after the latest attempt began
 }
 
-// requestAgain asks for an attempt that begins after this call, since the member may have restarted.
+// requestAgain requests an attempt that begins after this call. The running attempt is not enough, because
+// the member may have restarted since it began.
 func (e *exchange) requestAgain() {
 	chans.Signal(e.again)
 }
@@ -136,7 +140,7 @@ func (e *exchange) run(ctx context.Context) {
 	}
 }
 
-// attempt waits for a turn, and then calls Config.Exchange.
+// attempt waits for a free slot, and then calls Config.Exchange.
 func (e *exchange) attempt(ctx context.Context) error {
 	select {
 	case e.slots <- struct{}{}:
@@ -147,7 +151,7 @@ func (e *exchange) attempt(ctx context.Context) error {
 	defer releaseSlot()
 	defer time.AfterFunc(maxSlotTime, releaseSlot).Stop()
 	select {
-	case <-e.again: // this attempt serves that request too
+	case <-e.again: // this attempt also satisfies a pending request
 	default:
 	}
 	m := e.members

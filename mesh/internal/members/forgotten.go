@@ -10,19 +10,21 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// ForgottenFile has the records of Members.Forgotten in the state directory, in the format of File.
+// ForgottenFile is the file in the state directory that stores the records of Members.Forgotten. It has the
+// same format as File.
 const ForgottenFile = "forgotten"
 
 const (
 	maxForgotten = 8
-	// An outage makes a host forget all members within minutes, in any order. So that the last few do not
-	// displace the hub, each point of rankOf counts like being forgotten rankWorth later.
+	// rankBonus is the priority that each point of rankOf adds, as if the member had been forgotten that much
+	// later. After a long outage, a host forgets all members within minutes and in any order. Without the
+	// bonus, the last few would push the hub out of the list.
 	rankBonus = 12 * time.Hour
 )
 
-// forgotten has the last records of a few forgotten members, the most promising first. A host cannot tell
-// its own outage from that of everybody else, so these addresses may be its only way back into the cluster.
-// They grant no rights.
+// forgotten holds the last records of a few forgotten members, with those most likely to respond first. A
+// host cannot tell whether it is cut off or all others are offline, so these addresses may be its only way
+// back into the cluster. An entry grants the member no rights.
 type forgotten []forgottenMember
 
 type forgottenMember struct {
@@ -30,7 +32,8 @@ type forgottenMember struct {
 	priority time.Duration
 }
 
-// rankOf rates how likely a member is to answer a handshake from another site; 0: not at all.
+// rankOf rates how likely a member is to respond to a handshake from a different site. 0 means that it is not
+// worth trying.
 func rankOf(r roster.Record) (rank int) {
 	hasPublic := slices.ContainsFunc(r.Endpoints, func(e netip.AddrPort) bool { return paths.IsPublic(e.Addr()) })
 	// The public address of a member with home relays is usually a closed NAT mapping.
@@ -50,7 +53,7 @@ func rankOf(r roster.Record) (rank int) {
 	return rank
 }
 
-// add keeps the record of a verified member that is forgotten now, if it is worth trying.
+// add keeps the record of a verified member that is being forgotten, if its addresses are worth trying.
 func (f *forgotten) add(now time.Duration, s roster.Signed) {
 	record := s.Record()
 	rank := rankOf(record)
@@ -63,8 +66,8 @@ func (f *forgotten) add(now time.Duration, s roster.Signed) {
 	*f = all[:min(len(all), maxForgotten)]
 }
 
-// Forgotten returns the last records of the forgotten members that are still worth trying, the most
-// promising first.
+// Forgotten returns the last records of the forgotten members that are still worth trying, with those most
+// likely to respond first.
 func (m *Members) Forgotten() (records []roster.Signed) {
 	m.withLock(func() {
 		m.forgotten = slices.DeleteFunc(m.forgotten, func(f forgottenMember) bool {

@@ -10,17 +10,18 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Members that were not verified may have been made up by somebody who holds the secret. If more
-// than manyGone members are gone, those are forgotten after forgetUnverified.
+// Anybody who holds the secret can invent members, but invented members are never verified. If more than
+// manyGone members are offline, the unverified ones among them are forgotten after forgetUnverified.
 const (
 	manyGone         = 100
 	forgetUnverified = 10 * time.Minute
 )
 
-// forgetEphemeral is how long an ephemeral member may be gone before it is forgotten.
+// forgetEphemeral is how long an ephemeral member may be offline before it is forgotten.
 const forgetEphemeral = 10 * time.Minute
 
-// HandleJoined takes over the record that a completed join handshake has brought.
+// HandleJoined stores the peer's record from a completed join handshake. The side that began the handshake
+// also schedules an exchange of member lists.
 func (m *Members) HandleJoined(peer *join.Peer) {
 	m.withLock(func() {
 		m.merge(peer.Record, true)
@@ -32,7 +33,7 @@ func (m *Members) HandleJoined(peer *join.Peer) {
 }
 
 // ReadMeta reads the signed record that gossip carries for each member. It refuses a record that
-// is not valid, or whose member is not admitted. It accepts members that this node does not know yet,
+// is not valid, or whose member is not admitted. It accepts members that this host does not know yet,
 // because gossip does not pass on what is refused.
 func (m *Members) ReadMeta(meta []byte) (gossip.Record, error) {
 	signed, err := roster.Parse(m.cfg.Cluster, meta)
@@ -49,11 +50,12 @@ func (m *Members) ReadMeta(meta []byte) (gossip.Record, error) {
 	}, nil
 }
 
-// Take takes a record that somebody has passed on. Its signature is valid.
+// Take stores a record that another member has forwarded. The caller has checked its signature.
 func (m *Members) Take(s roster.Signed) { m.withLock(func() { m.merge(s, false) }) }
 
-// merge takes a record whose signature is valid: of a member, or of this node as others know it.
-// With verified, the member has shown that it holds the WireGuard key in it. mu is held.
+// merge handles a record with a valid signature. It stores the record of another member in the roster, and
+// passes a record of our own identity to the claim. verified is true if the member has just proved that it
+// holds the WireGuard key in the record. The caller holds mu.
 func (m *Members) merge(s roster.Signed, verified bool) {
 	id := s.ID()
 	if id == m.self {
@@ -84,9 +86,9 @@ func (m *Members) merge(s roster.Signed, verified bool) {
 	}
 }
 
-// mayHaveKey reports whether a member may have the WireGuard key in its record. Nobody may take
-// another's key by claiming it. A member that has shown that it holds the key is believed, and
-// the one that claimed it before is forgotten. mu is held.
+// mayHaveKey reports whether a member may use the WireGuard key in its record. A member must not be able to
+// take over the key of another member just by listing it. But if the member has proved that it holds the key,
+// it wins, and the member that listed the key earlier is forgotten. The caller holds mu.
 func (m *Members) mayHaveKey(s roster.Signed, verified bool) bool {
 	key := s.Record().WireGuard
 	if key == m.own.WireGuard {
@@ -102,12 +104,12 @@ func (m *Members) mayHaveKey(s roster.Signed, verified bool) bool {
 	return verified
 }
 
-// makeRoom forgets a member so that another fits in, and reports whether it did. For a member
-// that is not verified it forgets only one that is neither verified nor alive. mu is held.
+// makeRoom forgets one member to make room in the roster, and reports whether it did. If the new member is
+// not verified, it can only displace a member that is neither verified nor alive. The caller holds mu.
 func (m *Members) makeRoom(verified bool) bool {
 	var (
 		chosen  identity.NodeID
-		lowest  = 4 // above all ranks
+		lowest  = 4 // higher than any rank
 		longest time.Duration
 	)
 	for _, s := range m.cfg.Roster.All() {
@@ -126,7 +128,7 @@ func (m *Members) makeRoom(verified bool) bool {
 		if rank > 0 && !verified {
 			continue
 		}
-		// Among equals, the one that was silent longest.
+		// Among members of equal rank, choose the one that has been silent longest.
 		silent := path.Heard
 		if silent < 0 {
 			silent = m.now()
@@ -144,7 +146,7 @@ func (m *Members) makeRoom(verified bool) bool {
 	return true
 }
 
-// Forget removes all that is known of a member.
+// Forget removes everything that this host knows about a member.
 func (m *Members) Forget(id identity.NodeID) {
 	m.withLock(func() {
 		m.Dormant.remove(id)
@@ -152,8 +154,8 @@ func (m *Members) Forget(id identity.NodeID) {
 	})
 }
 
-// forget removes a member from the roster, the paths and gossip. That it is alive stays noted until gossip has
-// forgotten it too. mu is held.
+// forget removes a member from the roster, the paths and gossip. If gossip reports the member as alive, its
+// liveness entry stays until gossip has forgotten it too. The caller holds mu.
 func (m *Members) forget(id identity.NodeID) {
 	m.cfg.Roster.Remove(id)
 	m.cfg.Paths.Forget(id)
@@ -166,7 +168,7 @@ func (m *Members) forget(id identity.NodeID) {
 	m.afterUnlock(func() { m.cfg.Forget(id) })
 }
 
-// forgetGone forgets the members that have been gone for too long.
+// forgetGone forgets the members that have been offline for too long.
 func (m *Members) forgetGone() {
 	m.withLock(func() {
 		var gone []roster.Signed

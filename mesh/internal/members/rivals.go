@@ -11,8 +11,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// MayComplete looks at the record of this node that the peer of a handshake holds. It reports
-// whether this process may complete the handshake: the peer would take it for the node then.
+// MayComplete reports whether this process may complete a handshake. It first checks the record that the peer
+// holds for our identity, because the completed handshake would make the peer replace a rival with this
+// process.
 func (m *Members) MayComplete(peer *join.Peer) (may bool) {
 	m.withLock(func() {
 		m.own.seenAs = peer.SeenAs
@@ -27,19 +28,18 @@ func (m *Members) MayComplete(peer *join.Peer) (may bool) {
 	return may
 }
 
-// heldSighting describes a record of this node that a member holds; mu is held.
+// heldSighting returns the sighting for a record of our identity that a member holds. The caller holds mu.
 func (m *Members) heldSighting(held roster.Signed) sighting {
 	record := held.Record()
 	return sighting{record: record, isHeld: true, hasEnded: record.Leaving || hadSameAddress(record, m.own.Record, m.own.seenAs)}
 }
 
-// HandleDuplicate takes the record of another process with this node's identity, which has just
-// answered a handshake.
+// HandleDuplicate handles the record of a rival that has just responded to a handshake.
 func (m *Members) HandleDuplicate(s roster.Signed) {
 	m.withLock(func() { m.observe(sighting{record: s.Record(), isFromHandshake: true}) })
 }
 
-// observe judges a record of this node; mu is held.
+// observe passes a record of our identity to the claim, unless this process signed it. The caller holds mu.
 func (m *Members) observe(s sighting) {
 	if s.record.Start == m.own.Start {
 		return
@@ -48,7 +48,8 @@ func (m *Members) observe(s sighting) {
 	m.react(previous, m.own.claim.observe(m.now(), m.own.Record, s))
 }
 
-// react carries out what the claim has decided. was is its standing before. mu is held.
+// react carries out a decision of the claim. previous is the claim's state before that decision. The caller
+// holds mu.
 func (m *Members) react(previous claimState, r reaction) {
 	c := &m.own.claim
 	switch {
@@ -84,7 +85,8 @@ func (m *Members) react(previous claimState, r reaction) {
 	}
 }
 
-// claimLoop asks rivals when it is due. It sleeps while this process holds its identity.
+// claimLoop runs the timers of the claim until ctx ends. No timer runs while this process is active and
+// serving.
 func (m *Members) claimLoop(ctx context.Context) {
 	for {
 		var due <-chan time.Time
@@ -101,26 +103,26 @@ func (m *Members) claimLoop(ctx context.Context) {
 			return
 		case <-m.claimChanged:
 		case <-due:
-			m.cfg.OnChange() // the probation may have ended
+			m.cfg.OnChange() // serveDelay may have ended
 		}
 	}
 }
 
-// IdentityState reports whether this process may speak as its node, and whether it has yet to learn
-// from a member if another process does.
+// IdentityState reports whether this process may use its identity. isStarting is true while the process is
+// not active, or has yet to learn from a member whether it has a rival.
 func (m *Members) IdentityState() (isActive, isStarting bool) {
 	m.withLock(func() {
 		c := &m.own.claim
 		isActive = c.state == active
-		// An identity in its first epoch has never been on another disk.
+		// An identity in its first epoch was created by this process, so this process cannot be a clone.
 		mayBeClone := !c.hasMetMember && m.own.Epoch > 1
 		isStarting = !isActive || mayBeClone
 	})
 	return isActive, isStarting
 }
 
-// MayServe reports whether streams of other members may be answered now. If not, they are refused
-// if yielded, and else wait for a moment.
+// MayServe reports whether this process may serve the streams of other members now. If it may not, the caller
+// refuses a stream when yielded is true, and otherwise delays the stream.
 func (m *Members) MayServe() (mayServe, yielded bool) {
 	m.withLock(func() {
 		mayServe = m.own.claim.mayServe(m.now())
@@ -129,8 +131,8 @@ func (m *Members) MayServe() (mayServe, yielded bool) {
 	return mayServe, yielded
 }
 
-// Winner returns the addresses of the process to which this one has yielded. ok is false if it
-// has not.
+// Winner returns the addresses of the rival to which this process has yielded. ok is false if it has not
+// yielded.
 func (m *Members) Winner() (addresses []netip.Addr, ok bool) {
 	m.withLock(func() {
 		if c := &m.own.claim; c.state == waiting {
@@ -140,13 +142,14 @@ func (m *Members) Winner() (addresses []netip.Addr, ok bool) {
 	return addresses, ok
 }
 
-// IsStateOutdated reports whether a member knew of a start of this node that the state directory had not recorded.
+// IsStateOutdated reports whether a member knew of a start of this host that is missing from the state
+// directory.
 func (m *Members) IsStateOutdated() (is bool) {
 	m.withLock(func() { is = m.own.isStateOutdated })
 	return is
 }
 
-// AcceptBoard makes the board that this process runs on the node's own.
+// AcceptBoard declares that the current hardware is this host's own. It clears Claim.OtherBoard.
 func (m *Members) AcceptBoard() {
 	m.withLock(func() {
 		if m.own.claim.otherBoard {
@@ -157,7 +160,8 @@ func (m *Members) AcceptBoard() {
 	})
 }
 
-// HeldState says what this node thinks of the process whose record it holds of a member.
+// HeldState returns what a handshake reports about the process whose record this host holds for a member:
+// either that it is dead, or that this host forwards challenges to it.
 func (m *Members) HeldState(id identity.NodeID) join.HeldState {
 	state := join.HeldAsked
 	m.withLock(func() {

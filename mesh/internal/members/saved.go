@@ -13,32 +13,33 @@ import (
 // File is the list of known members in the state directory.
 const File = "members"
 
-// DistantFile has the members that this node knows only through a hub, in the format of File. A follower
-// rarely verifies them, but must not forget those that are offline: they can still be removed, and
-// block a rotation.
+// DistantFile stores the members that this host knows only through a hub. It has the same format as File. A
+// follower rarely verifies these members. It must still remember them while they are offline, because an
+// operator may want to remove them, and because they block a rotation.
 const DistantFile = "distant"
 
-// maxDistant bounds DistantFile, because its members may be invented.
+// maxDistant limits the size of DistantFile, because its members are unverified and may be invented.
 const maxDistant = 512
 
-// Added and removed members are saved in batches, at least saveGap apart. A long list takes more to
-// write and changes more often, so its gap is saveGapPerMember for each member.
+// Added and removed members are saved in batches, at least saveGap apart. A long list is more expensive to
+// write and changes more often, so the gap grows to saveGapPerMember times the number of members.
 const (
 	saveGap          = 3 * time.Second
 	saveGapPerMember = 50 * time.Millisecond
 )
 
-// savedList is the state of File, DistantFile, DormantFile and ForgottenFile. Only Recall uses it, and later saveLoop.
+// savedList tracks the content of File, DistantFile, DormantFile and ForgottenFile. It needs no lock, because
+// only Load uses it, and afterwards only saveLoop.
 type savedList struct {
-	texts     map[string]string // of each file, as last read or written; empty: unknown
-	records   []roster.Signed   // of File, as last read or passed to the store, by NodeID
-	distant   []roster.Signed   // the same of DistantFile
-	dormant   []roster.Signed   // the same of DormantFile
+	texts     map[string]string // the content of each file as last read or written; empty if unknown
+	records   []roster.Signed   // the records of File as last read or saved, sorted by NodeID
+	distant   []roster.Signed   // likewise for DistantFile
+	dormant   []roster.Signed   // likewise for DormantFile
 	changes   uint64            // Members.Changes at the last check
 	notBefore time.Duration     // the earliest time for the next check
 }
 
-// Load takes the members that were known at the last stop.
+// Load reads the members that the previous process saved in the state directory.
 func (m *Members) Load() {
 	records := m.saved.read(&m.cfg, File)
 	forgotten := m.saved.read(&m.cfg, ForgottenFile)
@@ -109,12 +110,13 @@ func (m *Members) saveEpoch() {
 	}
 }
 
-// verifiedRecords returns the records of the other members that are verified and not ephemeral, by NodeID.
+// verifiedRecords returns the records of the other members that are verified and not ephemeral, sorted by NodeID.
 func (m *Members) verifiedRecords() []roster.Signed {
 	return slices.DeleteFunc(m.cfg.Roster.All(), func(s roster.Signed) bool { return s.IsEphemeral() || !m.cfg.Paths.Status(s.ID()).Verified })
 }
 
-// currentDistant returns the records for DistantFile, by NodeID. New members never displace saved ones.
+// currentDistant returns the records for DistantFile, sorted by NodeID. New members never displace saved
+// ones.
 func (l *savedList) currentDistant(cfg *Config) (records []roster.Signed) {
 	room := maxDistant - len(l.distant)
 	for _, s := range cfg.Roster.All() {

@@ -16,10 +16,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// Protocol is the stream protocol of comparisons. Package admission has its messages.
+// Protocol is the name of the stream protocol for comparisons. Package admission defines its messages.
 const Protocol = "admission/1"
 
-// compareTimeout bounds one comparison, its dial included. It is compareRoundTrips longer.
+// A comparison, including the time to connect, may take compareTimeout plus compareRoundTrips round trips.
 const compareTimeout, compareRoundTrips = 10 * time.Second, 6
 
 // withCompareTimeout returns the context for one comparison with a member.
@@ -35,14 +35,14 @@ func (t *Trust) withCompareTimeout(ctx context.Context, id identity.NodeID) (con
 // too old for the other.
 var ErrTooOld = errors.New("no secret in common")
 
-// Compare compares secrets and removals with a member. Each side then gets what it
-// lacks.
+// Compare compares secrets and removals with a member. Each side sends the other what it lacks.
 func (t *Trust) Compare(ctx context.Context, id identity.NodeID) error {
 	_, err := t.compare(ctx, id)
 	return err
 }
 
-// compare returns what the member holds afterwards.
+// compare is like Compare, but also returns the member's last Hello, which shows its state after the
+// comparison.
 func (t *Trust) compare(ctx context.Context, id identity.NodeID) (after admission.Hello, err error) {
 	if !t.Admits(id) {
 		return after, fmt.Errorf("compare secrets with %s: %w", id.Short(), join.ErrNotAdmitted)
@@ -62,12 +62,12 @@ func (t *Trust) compare(ctx context.Context, id identity.NodeID) (after admissio
 	return after, nil
 }
 
-// interrupt ends reads and writes of conn when ctx ends.
+// interrupt makes the reads and writes of conn fail when ctx ends.
 func interrupt(ctx context.Context, conn net.Conn) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 }
 
-// snapshot are what this node holds at one moment.
+// snapshot is a copy of this host's secrets and removals, with the Hello that describes them.
 type snapshot struct {
 	hello    admission.Hello
 	keys     []keyring.Key
@@ -83,7 +83,7 @@ func (t *Trust) snapshot() snapshot {
 		isRotated := k.Secret.KeyNumber > 1
 		h.hello.Keys[i].WantsStatement = isRotated && !k.Statement.NamesOldest()
 	}
-	_, _ = rand.Read(h.hello.Nonce[:]) // never fails, crypto/rand
+	_, _ = rand.Read(h.hello.Nonce[:]) // never fails
 	return h
 }
 
@@ -198,8 +198,9 @@ func receive[M admission.Hello | admission.Proof | admission.KeyUpdate](conn net
 	return frame, message, err
 }
 
-// keyUpdateFor returns what a member lacks of ours. A removed node gets nothing: the
-// removal may be in what it has just given us. An excluded one gets only removals.
+// keyUpdateFor returns the secrets and removals that a member lacks. A removed host gets nothing. That is
+// checked again here, because the member's own update may have contained its removal. An excluded host (see
+// excludedBy) gets only removals.
 func (t *Trust) keyUpdateFor(id identity.NodeID, ours snapshot, theirs admission.Hello) admission.KeyUpdate {
 	if !t.Admits(id) {
 		return admission.KeyUpdate{}
@@ -216,7 +217,8 @@ func (t *Trust) keyUpdateFor(id identity.NodeID, ours snapshot, theirs admission
 	return update
 }
 
-// noneInCommon says which side's secrets are too old.
+// noneInCommon returns the error for a member that shares no secret with this host. If this host is the
+// outdated one, it also reports a problem.
 func (t *Trust) noneInCommon(id identity.NodeID, theirs admission.Hello) error {
 	ours, newest := t.Secret().KeyNumber, theirs.Newest()
 	if newest <= ours {
@@ -228,7 +230,7 @@ func (t *Trust) noneInCommon(id identity.NodeID, theirs admission.Hello) error {
 	return fmt.Errorf("%w: this member's secret is %d rotations old", ErrTooOld, newest-ours)
 }
 
-// applyKeyUpdate adds the secrets and removals of a gift that count here.
+// applyKeyUpdate stores the valid removals in an update, and the valid secrets whose issuer may rotate.
 func (t *Trust) applyKeyUpdate(from identity.NodeID, update admission.KeyUpdate) {
 	cluster := t.cfg.Secret.Cluster
 	var statements []removal.Statement
@@ -240,7 +242,7 @@ func (t *Trust) applyKeyUpdate(from identity.NodeID, update admission.KeyUpdate)
 		}
 		statements = append(statements, s)
 	}
-	// Removals first: the secrets of a removed node do not count.
+	// Add the removals first, so that the secrets issued by a removed host are refused.
 	changed := t.addRemovals(statements)
 	var keys, refused []keyring.Key
 	for _, entry := range update.Keys {
@@ -258,7 +260,7 @@ func (t *Trust) applyKeyUpdate(from identity.NodeID, update admission.KeyUpdate)
 	if len(keys) > 0 && t.changeKeys(func(ring *keyring.Ring) bool { return t.addKeys(ring, keys) }) {
 		changed = true
 	}
-	for _, key := range refused { // last, because a newer key of this gift makes it harmless
+	for _, key := range refused { // this comes last, because a refusal is harmless if the update also had a newer key
 		t.refuseKey(key)
 	}
 	if t.Secret() != before && !t.cfg.Ephemeral {

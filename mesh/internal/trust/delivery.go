@@ -12,11 +12,12 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/topology"
 )
 
-// deliveries tracks the members that must hear of a new secret or removal. A flood through a hub reaches
-// each site only once, so a single lost packet would leave a site without it. Hubs and followers therefore
-// compare with each other after a change, and retry while the other is alive.
+// deliveries tracks the members that have yet to receive a new secret or removal. A flood through a hub
+// reaches each site only once, so a site would miss the change if a single packet were lost. Hubs and
+// followers therefore compare with each other after a change, and retry while the other side is alive.
 //
-// The zero value is ready, and safe for concurrent use. Its lock is a leaf.
+// The zero value is ready to use, and safe for concurrent use. No other lock is acquired while its lock is
+// held.
 type deliveries struct {
 	mu      sync.Mutex
 	pending map[identity.NodeID]delivery
@@ -24,17 +25,18 @@ type deliveries struct {
 
 type delivery struct {
 	since time.Duration // when the latest change happened
-	pause time.Duration // before the next retry
+	pause time.Duration // how long to wait before the next retry
 }
 
-// recipients returns those of the living members that depend on this host for changes.
+// recipients returns the living members that depend on this host for changes: its hubs, or on a hub all
+// verified members. It modifies alive.
 func recipients(view *topology.View, alive []identity.NodeID) []identity.NodeID {
 	return slices.DeleteFunc(alive, func(id identity.NodeID) bool {
 		return !view.Follows(id) && !(view.IsHub && view.Members[id].IsVerified)
 	})
 }
 
-// add notes that a member lacks a change that happened at now.
+// add records that a member lacks a change that happened at now.
 func (d *deliveries) add(id identity.NodeID, now time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -44,8 +46,9 @@ func (d *deliveries) add(id identity.NodeID, now time.Duration) {
 	d.pending[id] = delivery{since: now, pause: retryPause}
 }
 
-// finish takes the result of a comparison that started at began. It returns the pause before the next
-// attempt, or 0 if none is needed. Members that are not alive compare by themselves when they return.
+// finish records the result of a comparison that started at began. It returns the pause before the next
+// attempt, or 0 if none is needed. It also drops the members that are not alive, because they start a
+// comparison themselves when they return.
 func (d *deliveries) finish(id identity.NodeID, began time.Duration, err error, alive []identity.NodeID) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -67,12 +70,12 @@ func (d *deliveries) isPending() bool {
 	return len(d.pending) > 0
 }
 
-// checkDistantEvery is how often askDistant runs while a rotation is incomplete.
+// checkDistantEvery is how often checkDistant runs while a rotation is incomplete.
 const checkDistantEvery = 30 * time.Second
 
-// checkDistant plans a comparison with each distant member that has missed this host's rotation and is back.
-// The hub gives it the secret, but this host would go on listing it as missing. askDistant reports whether
-// any member is still missing.
+// checkDistant schedules a comparison with each distant member that missed this host's rotation and is online
+// again. Such a member gets the secret from the hub, so without a comparison this host would keep listing it
+// as missing. checkDistant reports whether any member is still missing.
 func checkDistant(t *Trust) bool {
 	view, alive := t.cfg.View(), t.cfg.Alive()
 	t.mu.Lock()

@@ -1,41 +1,39 @@
-// Package trust decides which nodes belong to the cluster, and makes that the
-// same on all members. It keeps two things, in memory and in the state directory:
+// Package trust decides which hosts belong to the cluster, and keeps that decision consistent on all members.
+// It keeps two things, both in memory and in the state directory:
 //
-//	the cluster's secrets: one in use, older ones, perhaps the next one   (package keyring)
-//	the removals: signed statements that a node is no member any more    (package removal)
+//	secrets    the cluster secret in use, older ones, and possibly the next one   (package keyring)
+//	removals   signed statements that a host is no longer a member               (package removal)
 //
-// # How members come to hold the same
+// # Synchronisation
 //
-// Two members compare what they hold over a stream of their own, and give each
-// other what is missing (compare.go; the messages are in package admission). A
-// member compares
+// In a comparison, two members list their secrets and removals on a dedicated stream, and send each other
+// what is missing (compare.go). Package admission defines the messages. A member compares
 //
 //   - with each member that it joins through, or that joins through it,
-//   - with a member whose path is back after an outage (PathBack in plan.go),
-//   - with a member that holds something else, as its hint says,
-//   - with a member chosen at random, every 15 minutes or so.
+//   - with a member whose path has returned after an outage (PathBack in plan.go),
+//   - with a member whose hint differs from its own state,
+//   - with a random member, about every 15 minutes.
 //
-// Gossip carries hints and removals, never secrets (plan.go). A hint is a digest
-// of what a member holds.
+// A hint is a digest of a member's secrets and removals. Gossip carries hints and removals, but never secrets
+// (plan.go).
 //
 // # Rotation
 //
-// The member where Rotate was called first gives the new secret to every member
-// that it can reach. Then it puts the secret in use, and tells them so. A member
-// that was away gets the secret when it is back, if its own is still accepted.
+// The member on which Rotate was called first sends the new secret to every member that it can reach. It then
+// puts the secret in use, and tells them to do the same. A member that was offline receives the secret when it
+// returns, provided that its own secret is still accepted.
 //
-// No member gives secrets to a node that the issuer of one of its secrets has removed, even
-// if it does not honour that removal (exclusion.go).
+// A member sends no secrets to a host that was removed by the issuer of one of those secrets. This applies
+// even if the member does not honour that removal (exclusion.go).
 //
 // # Removal
 //
-// A member disconnects from a removed node in three steps, so that the reason still
-// reaches it. First it ends the sessions, then it closes the connections, then it
-// forgets everything about the node (remove.go).
+// A member disconnects from a removed host in three steps, so that the host can still learn the reason. It
+// first ends the sessions, then closes the connections, and finally forgets the host (remove.go).
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use. Run owns the goroutines. Trust.mu is held
-// for moments only; of Config's functions only Admins is called meanwhile. The others
-// may call Trust again, but OnKeys and OnSecret must not change secrets or removals.
+// All methods are safe for concurrent use. Run owns the goroutines. Trust.mu is held only briefly, and Admins
+// is the only function of Config that is called while it is held. The other functions may call Trust, but
+// OnKeys and OnSecret must not change secrets or removals.
 package trust

@@ -8,8 +8,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
 )
 
-// excludedBy returns the issuer of a held key that has removed a node. This node gives such a node no keys,
-// even if it does not honour the removal: the issuer has rotated in order to keep that node out.
+// excludedBy reports whether the issuer of one of our keys has removed host id, and returns that issuer. This
+// host sends no keys to an excluded host, even if it does not honour the removal, because the issuer rotated
+// the secret in order to lock that host out.
 //
 // An issuer that may no longer rotate excludes nobody. Otherwise a stolen host could sign removals of all
 // members, and so stop the rotation that locks it out.
@@ -32,8 +33,8 @@ func heldKeys(t *Trust) []keyring.Key {
 	return t.ring.Keys()
 }
 
-// Withholds compares with a member, and reports whether that member gives no keys to the hosts that a key's
-// issuer has removed. Releases up to 0.6.0 do give them.
+// Withholds compares with a member, and reports whether that member withholds keys from the hosts that a
+// key's issuer has removed. Releases up to 0.6.0 do not withhold them.
 func Withholds(ctx context.Context, t *Trust, id identity.NodeID) (bool, error) {
 	after, err := t.compare(ctx, id)
 	return err == nil && after.Withholds, err

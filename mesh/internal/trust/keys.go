@@ -12,8 +12,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// loadKeys reads the secrets that the last run saved, and adds that of the
-// configuration.
+// loadKeys reads the secrets that the last run saved, and adds the configured secret.
 func (t *Trust) loadKeys() error {
 	statement, err := keyring.SignStatement(t.cfg.Identity, t.cfg.Secret, 0)
 	if err != nil {
@@ -25,8 +24,8 @@ func (t *Trust) loadKeys() error {
 	if err == nil {
 		var saved *keyring.Ring
 		if saved, err = keyring.Unmarshal(text); err == nil && saved.Cluster() == t.cfg.Secret.Cluster {
-			// If the configured secret is far ahead, a person put it there, long after
-			// the last run: the saved ones are of no use then.
+			// If the configured secret is far ahead of the saved ones, an operator has installed it long
+			// after the last run. The saved secrets are useless in that case.
 			if _, addErr := saved.Add(configured); !errors.Is(addErr, keyring.ErrAhead) {
 				t.ring = saved
 			}
@@ -46,15 +45,15 @@ func (t *Trust) Secret() identity.Secret {
 	return t.ring.Current().Secret
 }
 
-// cloneRing returns a copy of the secrets.
+// cloneRing returns a copy of the key ring.
 func (t *Trust) cloneRing() *keyring.Ring {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.ring.Clone()
 }
 
-// changeKeys calls edit with a copy of the secrets. If edit changed it, the copy is
-// saved and used from then on. changeKeys waits for the disk.
+// changeKeys calls edit with a copy of the key ring. If edit reports a change, changeKeys saves the copy and
+// uses it from then on. It blocks until the disk write has finished.
 func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed bool) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
@@ -83,8 +82,8 @@ func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed boo
 	return true
 }
 
-// saveKeys writes the secrets. After a failure this node goes on: other members have them too.
-// changing is held.
+// saveKeys writes the secrets to disk. A failure is reported but not fatal, because other members have the
+// secrets too. The caller holds changing.
 func (t *Trust) saveKeys(ring *keyring.Ring) {
 	var unsaved problem.Problem
 	if err := t.cfg.Files.Write(KeysFile, string(ring.Marshal())); err != nil {
@@ -114,8 +113,8 @@ func (t *Trust) hasProblem(kind problemKind) bool {
 	return !t.problems[kind].IsZero()
 }
 
-// addKeys adds secrets to a ring. Before another one comes into use, it notes who
-// is a member now.
+// addKeys adds secrets to a ring. Before a newer secret comes into use, it records the current members, so
+// that they can later rejoin with the old secret.
 func (t *Trust) addKeys(ring *keyring.Ring, keys []keyring.Key) (changed bool) {
 	for _, key := range keys {
 		if key.InUse && key.Secret.Compare(ring.Current().Secret) > 0 {
@@ -130,7 +129,8 @@ func (t *Trust) addKeys(ring *keyring.Ring, keys []keyring.Key) (changed bool) {
 	return changed
 }
 
-// refuseKey reports a new secret whose maker is no administrator.
+// refuseKey reports a problem for a secret whose issuer may not rotate, unless the secret is no newer than
+// the one in use.
 func (t *Trust) refuseKey(key keyring.Key) {
 	if key.Secret.Compare(t.Secret()) <= 0 {
 		return
@@ -141,8 +141,8 @@ func (t *Trust) refuseKey(key keyring.Key) {
 	t.cfg.OnChange()
 }
 
-// acceptedKeys returns the secrets of a ring that are accepted. The one in use is the
-// first: whoever seals uses the first.
+// acceptedKeys returns the accepted secrets of a ring. The secret in use comes first, because the callers
+// encrypt with the first key.
 func acceptedKeys(ring *keyring.Ring) []keyring.Key {
 	current := ring.Current()
 	others := slices.DeleteFunc(ring.Keys(), func(k keyring.Key) bool { return k.Secret == current.Secret })
@@ -179,21 +179,21 @@ func (t *Trust) derive(key func(identity.Secret) [32]byte) (keys [][32]byte) {
 	return keys
 }
 
-// Keys is the state of the cluster secret on this node.
+// Keys is the state of the cluster secret on this host.
 type Keys struct {
-	Number      uint32 // key number in use
-	Fingerprint string // of the secret in use
+	Number      uint32 // the key number of the secret in use
+	Fingerprint string // the fingerprint of the secret in use
 	Oldest      uint32 // smallest key number that is accepted
-	Next        uint32 // key number that is handed out and not in use yet; 0: none
-	// Behind are the members that are alive and use an older key, as far as this
-	// node knows, by NodeID.
+	Next        uint32 // the key number of a secret that is offered but not in use yet; 0 if there is none
+	// Behind lists the living members that are known to use an older key, sorted by NodeID.
 	Behind    []identity.NodeID
 	Rotation  Rotation
-	Diagnosis []problem.Problem // what a person should know
+	Diagnosis []problem.Problem // the problems to show to an operator
 	Problems  []string          // Diagnosis as text
 }
 
-// oldestHeld is Ring.Oldest, unless the ring lacks the oldest keys that it would accept.
+// oldestHeld returns the oldest key number that this host really accepts. It differs from Ring.Oldest if the
+// ring lacks the oldest keys that it would accept.
 func oldestHeld(ring *keyring.Ring) uint32 {
 	keys := ring.Keys()
 	if last := keys[len(keys)-1].Secret.KeyNumber; last > 1 {
@@ -202,7 +202,7 @@ func oldestHeld(ring *keyring.Ring) uint32 {
 	return ring.Oldest()
 }
 
-// Keys returns the state of the cluster secret on this node.
+// Keys returns the state of the cluster secret on this host.
 func (t *Trust) Keys() Keys {
 	alive := t.cfg.Alive()
 	t.mu.Lock()

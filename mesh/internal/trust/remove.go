@@ -14,25 +14,25 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// stepTime lies between the steps in which this node disconnects from a removed one. Meanwhile
-// the ends of the sessions reach that node, and say why.
+// stepTime is the pause between the steps of disconnecting from a removed host. It lets the messages that end
+// the sessions, and give the reason, reach that host.
 const stepTime = 250 * time.Millisecond
 
-// ErrRemoveSelf means that a node was told to remove itself.
+// ErrRemoveSelf means that a host was asked to remove itself.
 var ErrRemoveSelf = errors.New("a host cannot remove itself; run the command on another host")
 
-// Removal says that a node was removed.
+// Removal describes the removal of a host.
 type Removal struct {
 	ID   identity.NodeID
-	Name string // as the remover knew it; may be empty
+	Name string // the name under which the issuer knew the host; may be empty
 	By   identity.NodeID
-	// Honoured: this node has removed it too. If not, By is not among the
-	// administrators here, and the removal is only passed on.
+	// Honoured is true if this host enforces the removal. Otherwise By is not one of this host's
+	// administrators, and this host only forwards the removal.
 	Honoured bool
 }
 
-// Remove removes a node for ever: here at once, and on each member that has this node
-// among its administrators. name is for people. To remove a node again changes nothing.
+// Remove removes a host permanently. The removal takes effect immediately on this host, and on each member
+// that lists this host as an administrator. name is only for display. Removing a host again changes nothing.
 func (t *Trust) Remove(id identity.NodeID, name string) (Removal, error) {
 	if id == t.self {
 		return Removal{}, fmt.Errorf("remove host %s: %w", id.Short(), ErrRemoveSelf)
@@ -50,7 +50,7 @@ func (t *Trust) Remove(id identity.NodeID, name string) (Removal, error) {
 	return t.describe(s), nil
 }
 
-// Removals returns all removals that this node knows, by NodeID.
+// Removals returns all removals that this host knows, sorted by NodeID.
 func (t *Trust) Removals() []Removal {
 	var all []Removal
 	for _, s := range t.statements() {
@@ -69,7 +69,8 @@ func (t *Trust) statements() []removal.Statement {
 	return t.removals.All()
 }
 
-// AdminsChanged makes Trust look again whose removals count.
+// AdminsChanged makes Trust check again which removals it honours. Call it after the result of Config.Admins
+// has changed.
 func (t *Trust) AdminsChanged() { chans.Signal(t.compareWake) }
 
 // addRemovals adds removals and saves them. It reports whether any was new. They take effect before the
@@ -101,7 +102,7 @@ func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 	return true
 }
 
-// saveRemovals writes the removals. changing is held.
+// saveRemovals writes the removals to disk. The caller holds changing.
 func (t *Trust) saveRemovals() {
 	t.mu.Lock()
 	text := string(t.removals.Marshal())
@@ -116,16 +117,16 @@ func (t *Trust) saveRemovals() {
 	t.setProblem(removalsNotSaved, unsaved)
 }
 
-// disconnecting says what comes next for a removed member.
+// disconnecting tracks the progress of disconnecting from a removed member.
 type disconnecting struct {
 	nextStep     time.Duration
 	disconnected bool
-	// relayUntil is how long a removed hub may still relay this node's deliveries.
+	// relayUntil is the time until which a removed hub may still relay this host's pending deliveries.
 	relayUntil time.Duration
 }
 
-// disconnectRemoved does the next step with each member that was removed: it ends the sessions,
-// then disconnects, then forgets the member. Its writes run in saving.
+// disconnectRemoved carries out the next step for each removed member. The steps are to end its sessions, to
+// disconnect it, and to forget it. The disk writes run in goroutines of saving.
 func (t *Trust) disconnectRemoved(saving *sync.WaitGroup) {
 	now := t.now()
 	for _, s := range t.statements() {

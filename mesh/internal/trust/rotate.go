@@ -15,36 +15,36 @@ import (
 )
 
 const (
-	// handOutTime is how long a rotation tries to give the new secret to members that
-	// are alive. Then it goes on without the rest.
+	// handOutTime is how long a rotation tries to send the new secret to the living members. After that, it
+	// continues without those that it has not reached.
 	handOutTime = 20 * time.Second
-	// switchTime is how long it then tries to tell them that the new secret is in use.
-	// The rest learns it by a hint.
+	// switchTime is how long a rotation then tries to tell the members that the new secret is in use. The
+	// remaining members learn that from a hint.
 	switchTime = 10 * time.Second
-	// retryPause lies between two tries.
+	// retryPause is the pause between two attempts.
 	retryPause = time.Second
 )
 
-// ErrNotAdmin means that there are administrators, and this node is none.
+// ErrNotAdmin means that administrators are configured, and this host is not one of them.
 var ErrNotAdmin = errors.New("this host is not in cluster.admins")
 
-// ErrEphemeral means that an ephemeral node was asked to hand out a secret. Nobody waits for such a node to
-// learn of a removal while it is offline, so it might give the secret to a removed one.
+// ErrEphemeral means that an ephemeral host was asked to hand out a secret. Such a host can miss a removal
+// while it is offline, because nobody waits for it. It might then give the secret to the removed host.
 var ErrEphemeral = errors.New("a host with node.ephemeral does not hand out the cluster secret; run the command on a permanent member")
 
-// Phase is how far a rotation is.
+// Phase is the progress of a rotation.
 type Phase int
 
 const (
-	// PhaseNone: this node has not rotated since it started.
+	// PhaseNone means that this host has not begun a rotation since it started.
 	PhaseNone Phase = iota
-	// PhaseHandOut: this node gives the new secret to the other members.
+	// PhaseHandOut means that this host is sending the new secret to the other members.
 	PhaseHandOut
-	// PhaseSwitch: the new secret is in use here, and this node tells the others so.
+	// PhaseSwitch means that this host uses the new secret, and is telling the other members to use it.
 	PhaseSwitch
-	// PhaseDone: nothing is left to do.
+	// PhaseDone means that the rotation has finished.
 	PhaseDone
-	// PhaseOvertaken: another member has rotated meanwhile, and its secret counts.
+	// PhaseOvertaken means that another member has rotated at the same time, and its secret takes precedence.
 	PhaseOvertaken
 )
 
@@ -57,24 +57,24 @@ func (p Phase) String() string {
 	return names[p]
 }
 
-// Rotation is the last rotation that this node began.
+// Rotation is the last rotation that this host began.
 type Rotation struct {
 	Number  uint32 // key number of the new secret
 	Phase   Phase
 	Has     []identity.NodeID          // other members that have the new secret
-	Missing map[identity.NodeID]string // members that do not have it, and why
+	Missing map[identity.NodeID]string // the members that lack the new secret, each with the reason
 }
 
-// RotateOptions is how to rotate.
+// RotateOptions holds the options of a rotation.
 type RotateOptions struct {
-	// DropOld: as soon as the new secret is in use, older ones are not accepted any
-	// more. A person must then give the new secret to members that are away now.
+	// DropOld stops accepting older secrets as soon as the new one is in use. An operator must then copy the
+	// new secret to the members that are offline now.
 	DropOld bool
 }
 
-// Rotate makes a new cluster secret and returns its key number. Run gives it to the
-// members, also after a restart; Keys says how far that is. The error wraps ErrNotAdmin
-// if the others would refuse this node's secret, or ErrEphemeral.
+// Rotate creates a new cluster secret, and returns its key number. Run distributes the secret to the members,
+// and resumes that after a restart. Keys reports the progress. The error wraps ErrNotAdmin if the other
+// members would refuse a secret from this host, or ErrEphemeral.
 func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 	if t.cfg.Ephemeral {
 		return 0, fmt.Errorf("rotate cluster secret: %w", ErrEphemeral)
@@ -83,7 +83,8 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 		return 0, fmt.Errorf("rotate cluster secret: %w; other members would refuse the new secret, so run the command on an admin host", ErrNotAdmin)
 	}
 	t.changeKeys(func(ring *keyring.Ring) bool {
-		// Newer than all that are known, those too that another member offers now.
+		// The number must exceed all known ones, including that of a secret which another member is offering
+		// now.
 		number = ring.Keys()[0].Secret.KeyNumber + 1
 		var next keyring.Key
 		if next, err = t.nextKey(ring, number, options); err != nil {
@@ -103,7 +104,7 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 	return number, nil
 }
 
-// nextKey makes a secret that comes after those of a ring.
+// nextKey creates and signs a new secret with the given key number.
 func (t *Trust) nextKey(ring *keyring.Ring, number uint32, options RotateOptions) (keyring.Key, error) {
 	if number == 0 {
 		return keyring.Key{}, errors.New("the key numbers are exhausted")
@@ -127,8 +128,8 @@ func (t *Trust) setRotation(r Rotation) {
 	t.cfg.OnChange()
 }
 
-// rotationLocked returns the rotation as it stands now: members that were away may have
-// got the secret since, or were removed. mu is held.
+// rotationLocked returns the current state of the rotation. It allows for missing members that have since
+// received the secret or been removed. The caller holds mu.
 func (t *Trust) rotationLocked() Rotation {
 	r := t.rotation
 	r.Has = slices.Clone(r.Has)
@@ -144,7 +145,7 @@ func (t *Trust) rotationLocked() Rotation {
 	return r
 }
 
-// rotateLoop carries on what Rotate began, in this run or in an earlier one.
+// rotateLoop completes the rotations that Rotate has begun, including one from before a restart.
 func (t *Trust) rotateLoop(ctx context.Context) {
 	for {
 		if next, ok := t.cloneRing().Next(); ok && next.Statement.Issuer() == t.self && !t.cfg.Ephemeral {
@@ -163,14 +164,14 @@ func (t *Trust) rotateLoop(ctx context.Context) {
 	}
 }
 
-// runRotation gives a new secret to all members that it can reach, puts it in use, and
-// tells them so.
+// runRotation sends a new secret to all reachable members, puts it in use, and then tells the members to use
+// it too.
 func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
 	r := Rotation{Number: next.Secret.KeyNumber, Phase: PhaseHandOut}
 	overtaken := func() bool { return t.cloneRing().Keys()[0].Secret != next.Secret }
 	t.distribute(ctx, next, &r, handOutTime, overtaken)
 	if ctx.Err() != nil {
-		return // the next start carries it on
+		return // the rotation resumes after the next start
 	}
 	if overtaken() {
 		r.Phase = PhaseOvertaken
@@ -189,13 +190,14 @@ func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
 	t.log.Info("cluster secret rotated", "key", r.Number, "members", len(r.Has), "missing", len(r.Missing))
 }
 
-// distribute compares with all members that are alive until each has the key, in use if it
-// is in use here. It gives up after patience, or when stop returns true.
+// distribute compares with all living members until each of them has the key. If the key is in use here, they
+// must use it too. distribute gives up after timeout, or when stop returns true.
 func (t *Trust) distribute(ctx context.Context, key keyring.Key, r *Rotation, timeout time.Duration, stop func() bool) {
 	began, has := t.now(), make(map[identity.NodeID]bool)
 	for {
 		missing := t.distributeOnce(ctx, key, has)
-		// After a start nobody may be reached yet: then try again, too.
+		// Right after a start, the other members may not be alive yet. The result then looks complete, so
+		// alone forces a retry.
 		complete := len(missing) == 0
 		r.Has = slices.SortedFunc(maps.Keys(has), identity.NodeID.Compare)
 		r.Missing = missing
@@ -222,8 +224,8 @@ func (t *Trust) distribute(ctx context.Context, key keyring.Key, r *Rotation, ti
 	}
 }
 
-// offlineReason is the text for an offline member. This node does not know which key that member has, or through
-// which host it will return.
+// offlineReason returns the text in Rotation.Missing for an offline member. The text is vague because this
+// host knows neither which key the member has, nor through which host it will return.
 func offlineReason(key keyring.Key) string {
 	if key.Statement.DropsOlder() {
 		return "away; older keys are dropped, so copy the new secret to it"
@@ -231,8 +233,8 @@ func offlineReason(key keyring.Key) string {
 	return "away; check that it rejoins when it is back"
 }
 
-// distributeOnce compares with the members that are alive and do not have the key yet. It adds
-// to has those that have it then, and returns why the others do not.
+// distributeOnce compares with each living member that is not in has. It adds the members that have the key
+// afterwards to has, and returns the others with the reason.
 func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[identity.NodeID]bool) (missing map[identity.NodeID]string) {
 	var (
 		mu      sync.Mutex
@@ -258,8 +260,8 @@ func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[ide
 	return missing
 }
 
-// sendKey compares with a member, and returns an error if it does not have the key then, in
-// use if it is in use here.
+// sendKey compares with a member, and returns an error unless the member has the key afterwards. If the key
+// is in use here, the member must use it too.
 func (t *Trust) sendKey(ctx context.Context, id identity.NodeID, key keyring.Key) error {
 	after, err := t.compare(ctx, id)
 	held, inUse := after.Holds(key)

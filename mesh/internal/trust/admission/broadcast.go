@@ -8,25 +8,24 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/trust/removal"
 )
 
-// BroadcastMark begins the broadcasts of package trust. Gossip carries them among others,
-// which are CBOR: no CBOR item begins with it (RFC 8949 section 3.2.1: a break alone is
-// no item).
+// BroadcastMark is the first byte of the broadcasts of package trust. It tells them apart from the CBOR
+// broadcasts that gossip also carries, because no CBOR item begins with this byte (RFC 8949 section 3.2.1).
 const BroadcastMark = 0xff
 
-// Kinds of broadcasts, their second byte. Append only.
+// The second byte of a broadcast is its kind. Never change or reuse a value.
 const (
 	broadcastHint    = 1
 	broadcastRemoval = 2
 )
 
-// Hint tells, without a secret, what a member holds: who holds something else
-// compares with it. It is worth no more than that: whoever has the gossip key
-// can make one up.
+// Hint announces a digest of a member's secrets and removals, without revealing a secret. A member with a
+// different digest starts a comparison with the sender. A hint is trusted for nothing else, because anybody
+// with the gossip key can forge one.
 //
 //	0xff ‖ 1 ‖ NodeID (16) ‖ digest (8) ‖ key number in use (4, big endian)
 type Hint struct {
 	From   identity.NodeID
-	Digest [8]byte // equal on members that hold the same
+	Digest [8]byte // equal on members that have the same secrets and removals
 	Number uint32
 }
 
@@ -44,7 +43,7 @@ func EncodeRemoval(s removal.Statement) []byte {
 	return append([]byte{BroadcastMark, broadcastRemoval}, s.Wire()...)
 }
 
-// Broadcast is a Hint or a removal, whichever is not nil.
+// Broadcast is a parsed broadcast. Exactly one of its fields is set.
 type Broadcast struct {
 	Hint    *Hint
 	Removal *removal.Statement

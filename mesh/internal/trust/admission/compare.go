@@ -9,13 +9,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
 )
 
-// Tag names a secret.
+// Tag returns the tag that identifies a secret without revealing it.
 func Tag(k keyring.Key) KeyTag {
 	hash := k.Secret.Hash()
 	return KeyTag{Number: k.Secret.KeyNumber, Tag: [tagLen]byte(hash[:tagLen]), InUse: k.InUse}
 }
 
-// Tags names all secrets of a ring that are accepted, newest first.
+// Tags returns the tags of keys, in the same order.
 func Tags(keys []keyring.Key) []KeyTag {
 	var all []KeyTag
 	for _, k := range keys {
@@ -27,7 +27,7 @@ func Tags(keys []keyring.Key) []KeyTag {
 // same reports whether two tags name one secret.
 func (t KeyTag) same(other KeyTag) bool { return t.Number == other.Number && t.Tag == other.Tag }
 
-// Holds reports whether a Hello names a secret, and whether it is in use there.
+// Holds reports whether the sender of the Hello has a secret, and whether the sender has put it in use.
 func (h Hello) Holds(k keyring.Key) (held, inUse bool) {
 	i := slices.IndexFunc(h.Keys, Tag(k).same)
 	if i < 0 {
@@ -46,7 +46,7 @@ func (h Hello) Newest() (number uint32) {
 	return number
 }
 
-// Common returns the newest of our secrets that a Hello names.
+// Common returns the newest of our secrets that the other side has too.
 func Common(ours []keyring.Key, theirs Hello) (identity.Secret, bool) {
 	for _, k := range ours {
 		if held, _ := theirs.Holds(k); held {
@@ -56,14 +56,14 @@ func Common(ours []keyring.Key, theirs Hello) (identity.Secret, bool) {
 	return identity.Secret{}, false
 }
 
-// wantsStatement reports whether a Hello asks for a better statement of a secret.
+// wantsStatement reports whether the Hello asks for a statement about k that names the oldest accepted key.
 func (h Hello) wantsStatement(k keyring.Key) bool {
 	i := slices.IndexFunc(h.Keys, Tag(k).same)
 	return i >= 0 && h.Keys[i].WantsStatement
 }
 
-// Missing returns the secrets of ours that a Hello does not name, does not
-// have in use although we have, or wants our statement of.
+// Missing returns the secrets to send to the other side. These are the secrets that it lacks, those that are
+// in use here but not there, and those for which it has asked for our statement.
 func Missing(ours []keyring.Key, theirs Hello) []KeyEntry {
 	var entries []KeyEntry
 	for _, k := range ours {
@@ -77,8 +77,8 @@ func Missing(ours []keyring.Key, theirs Hello) []KeyEntry {
 	return entries
 }
 
-// Key reads a secret of a Gift. The error wraps identity.ErrSecret or
-// keyring.ErrStatement; whether the statement fits is not checked.
+// Key parses the entry. The error wraps identity.ErrSecret or keyring.ErrStatement. Key does not check that
+// the statement matches the secret.
 func (k KeyEntry) Key(cluster identity.ClusterID) (keyring.Key, error) {
 	secret, err := identity.ParseSecret(k.Secret)
 	if err != nil {
@@ -100,13 +100,13 @@ const (
 	Accepter Role = "accepter"
 )
 
-// Transcript is what an exchange began with; both sides must see the same.
+// Transcript holds the opening of an exchange. The proofs cover it, so both sides must have seen the same.
 type Transcript struct {
 	Dialer, Accepter           identity.NodeID
-	DialerHello, AccepterHello []byte // frames without their length
+	DialerHello, AccepterHello []byte // the frames, without their length prefix
 }
 
-// Prove makes the proof of one side that it holds secret.
+// Prove returns the proof that the given side holds secret.
 func (t Transcript) Prove(secret identity.Secret, side Role) Proof {
 	h := sha256.New()
 	h.Write([]byte("serialspan hand-over v1\x00"))
@@ -124,7 +124,7 @@ func (t Transcript) Prove(secret identity.Secret, side Role) Proof {
 	return Proof{MAC: [32]byte(mac.Sum(nil))}
 }
 
-// Verify reports whether a proof is that of the given side.
+// Verify reports whether p proves that the given side holds secret.
 func (t Transcript) Verify(secret identity.Secret, side Role, p Proof) bool {
 	want := t.Prove(secret, side)
 	return hmac.Equal(want.MAC[:], p.MAC[:])

@@ -15,17 +15,17 @@ const (
 	// Version is the version of the messages that this package speaks.
 	Version = 1
 
-	// MaxFrame bounds a frame without its length, bytes: 2048 removals of 256
-	// bytes and their framing are 0.6 MB.
+	// MaxFrame limits the size of a frame without its length prefix, in bytes. The largest content is 2048
+	// removals of 256 bytes, which need 0.6 MB with their encoding.
 	MaxFrame = 1 << 20
-	// maxKeys bounds the keys of a Hello or a Gift.
+	// maxKeys limits the number of keys in a Hello or a KeyUpdate.
 	maxKeys = 64
 
 	nonceLen = 16
 	tagLen   = 8
 )
 
-// Type tells the frames apart. Append only.
+// Type is the type byte of a frame. Never change or reuse a value.
 type Type byte
 
 // The types of frames.
@@ -36,10 +36,9 @@ const (
 )
 
 var (
-	// ErrMessage is wrapped by every error for bytes that no correct member
-	// sends.
+	// ErrMessage is wrapped by the errors for messages that a correct member would never send.
 	ErrMessage = errors.New("not a valid admission message")
-	// ErrVersion means that the other side speaks another version.
+	// ErrVersion means that the other side uses a different protocol version.
 	ErrVersion = errors.New("incompatible admission protocol version; update the older host")
 )
 
@@ -52,31 +51,31 @@ type KeyTag struct {
 	WantsStatement bool `cbor:"4,keyasint,omitempty"`
 }
 
-// Hello says what a member holds.
+// Hello lists the secrets that a member has, and a digest of its removals.
 type Hello struct {
 	Version  uint64         `cbor:"1,keyasint"`
 	Nonce    [nonceLen]byte `cbor:"2,keyasint"`
 	Keys     []KeyTag       `cbor:"3,keyasint"`
 	Removals [32]byte       `cbor:"4,keyasint"`
-	// Withholds: the sender gives no keys to a host that the issuer of one of its keys has removed.
-	// Releases up to 0.6.0 do give them.
+	// Withholds is true if the sender gives no keys to a host that was removed by the issuer of one of the
+	// sender's keys. Releases up to 0.6.0 do give keys to such a host.
 	Withholds bool `cbor:"5,keyasint,omitempty"`
 }
 
-// Proof shows that its sender holds the secret in common.
+// Proof shows that its sender holds the common secret.
 type Proof struct {
 	MAC [32]byte `cbor:"1,keyasint"`
 }
 
-// KeyEntry is a secret that the receiver lacks.
+// KeyEntry is one secret in a KeyUpdate.
 type KeyEntry struct {
 	Secret    string `cbor:"1,keyasint"` // identity.Secret.Text
 	Statement []byte `cbor:"2,keyasint"` // keyring.Statement
 	InUse     bool   `cbor:"3,keyasint,omitempty"`
 }
 
-// KeyUpdate is what the receiver lacks. It must reach nobody but who has proven to
-// hold a secret that is accepted.
+// KeyUpdate carries the secrets and removals that the receiver lacks. It must be sent only to a peer that has
+// proved that it holds an accepted secret.
 type KeyUpdate struct {
 	Keys     []KeyEntry `cbor:"1,keyasint,omitempty"`
 	Removals [][]byte   `cbor:"2,keyasint,omitempty"`
@@ -90,8 +89,8 @@ func (u KeyUpdate) String() string {
 // GoString keeps the secrets out of %#v.
 func (u KeyUpdate) GoString() string { return u.String() }
 
-// ReadFrame reads a frame and returns it without its length. The error is that
-// of r, or wraps ErrMessage.
+// ReadFrame reads a frame, and returns it without its length prefix. The error either comes from r or wraps
+// ErrMessage.
 func ReadFrame(r io.Reader) ([]byte, error) {
 	var length [4]byte
 	if _, err := io.ReadFull(r, length[:]); err != nil {
@@ -101,7 +100,7 @@ func ReadFrame(r io.Reader) ([]byte, error) {
 	if n == 0 || n > MaxFrame {
 		return nil, fmt.Errorf("read frame: %w: %d bytes", ErrMessage, n)
 	}
-	// Grows with what comes, not with what is announced.
+	// Let the buffer grow as data arrives, instead of trusting the announced length.
 	frame, err := io.ReadAll(io.LimitReader(r, int64(n)))
 	if err == nil && len(frame) < int(n) {
 		err = io.ErrUnexpectedEOF
@@ -112,7 +111,7 @@ func ReadFrame(r io.Reader) ([]byte, error) {
 	return frame, nil
 }
 
-// Append appends a frame with a Hello, Proof or Gift to dst.
+// Append encodes a message as a frame, and appends it to dst.
 func Append[M Hello | Proof | KeyUpdate](dst []byte, message M) ([]byte, error) {
 	body, err := encoder.Marshal(message)
 	if err != nil {
@@ -135,8 +134,8 @@ func typeOf[M Hello | Proof | KeyUpdate]() Type {
 	return TypeKeyUpdate
 }
 
-// Parse reads a frame without its length as a Hello, Proof or Gift. The error
-// wraps ErrMessage or ErrVersion.
+// Parse decodes a frame, without its length prefix, as a message of type M. The error wraps ErrMessage or
+// ErrVersion.
 func Parse[M Hello | Proof | KeyUpdate](frame []byte) (message M, err error) {
 	if len(frame) == 0 || len(frame) > MaxFrame || Type(frame[0]) != typeOf[M]() {
 		return message, fmt.Errorf("parse admission message: %w: unexpected type", ErrMessage)

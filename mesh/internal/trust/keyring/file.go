@@ -13,15 +13,15 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// ErrFile is wrapped by every error of Unmarshal. The errors never quote what
-// was read.
+// ErrFile is wrapped by every error of Unmarshal. These errors never quote the file, because it contains
+// secrets.
 var ErrFile = errors.New("not a key file")
 
-// MaxFile bounds what Unmarshal reads, bytes: 4096 known nodes of 44 bytes, and
-// the keys.
+// MaxFile is the size of the largest file that Unmarshal accepts, in bytes. It has room for the keys and for
+// 4096 known hosts of 44 bytes each.
 const MaxFile = 256 << 10
 
-// Marshal returns the text form; doc.go has its lines.
+// Marshal returns the ring as text, in the format that the package comment describes.
 func (r *Ring) Marshal() []byte {
 	var out bytes.Buffer
 	out.WriteString("# SerialSpan cluster keys. Whoever reads this file can join the cluster.\n")
@@ -37,7 +37,7 @@ func (r *Ring) Marshal() []byte {
 	return out.Bytes()
 }
 
-// Unmarshal reads the text form. The error wraps ErrFile.
+// Unmarshal parses the text that Marshal returns. The error wraps ErrFile.
 func Unmarshal(text []byte) (*Ring, error) {
 	r := &Ring{known: make(map[identity.NodeID]uint32)}
 	if len(text) > MaxFile {
@@ -62,7 +62,7 @@ func Unmarshal(text []byte) (*Ring, error) {
 	return r, nil
 }
 
-// unmarshalLine takes in a line and reports whether it makes sense.
+// unmarshalLine adds the item on one line to the ring, and reports whether the line is valid.
 func (r *Ring) unmarshalLine(words []string) bool {
 	switch {
 	case words[0] == "key" && len(words) == 4:

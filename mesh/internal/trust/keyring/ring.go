@@ -12,43 +12,44 @@ import (
 )
 
 const (
-	// AcceptedAge is how many key numbers older than the one in use a secret may be
-	// at most, and still let a former member in. The statements set the actual limit.
+	// AcceptedAge is the greatest age, in key numbers, at which a secret can still admit a former member. The
+	// statements may set a lower limit.
 	AcceptedAge = 8
-	// impliedAge is the limit of a statement that names no oldest key. Releases up to 0.6.0
-	// never accept more, so a larger value would revive keys that they have dropped.
+	// impliedAge is the accepted age for a statement that names no oldest key. Releases up to 0.6.0 never
+	// accept older keys, so a larger value would revive keys that they have dropped.
 	impliedAge = 2
-	// AnsweredAge is up to which age the holder of a secret is told that it is too
-	// old. Holders of older ones get no answer. Each further key is tried on every junk datagram.
+	// AnsweredAge is the greatest age at which a host is still told that its secret is too old. A host with
+	// an older secret gets no response. The limit exists because each kept key is tried on every junk
+	// datagram.
 	AnsweredAge = 12
 
-	// maxAhead bounds how far a secret may be ahead of the newest one here:
-	// nobody can use up the key numbers in a few steps.
+	// maxAhead limits how far a secret's key number may be ahead of the newest one in the ring. It stops an
+	// attacker from using up all key numbers in a few steps.
 	maxAhead = AcceptedAge
-	// maxPerNumber bounds the secrets of one key number, made at the same time.
+	// maxPerNumber limits the secrets with the same key number, which result from simultaneous rotations.
 	maxPerNumber = 3
-	// maxKnown bounds the former members remembered.
+	// maxKnown limits how many former members the ring remembers.
 	maxKnown = 4096
 )
 
 // Errors of Ring.Add.
 var (
-	// ErrCluster: the secret is that of another cluster.
+	// ErrCluster means that the secret belongs to a different cluster.
 	ErrCluster = errors.New("secret belongs to a different cluster")
-	// ErrAhead: the key number is too far ahead to be believed.
+	// ErrAhead means that the key number is implausibly far ahead.
 	ErrAhead = errors.New("key number too far ahead")
-	// ErrOld: the secret is older than those accepted.
+	// ErrOld means that the secret is older than the oldest accepted one.
 	ErrOld = errors.New("secret too old")
 )
 
 // Key is a secret of the cluster.
 type Key struct {
 	Secret    identity.Secret
-	Statement Statement // says who made it
-	InUse     bool      // false: offered, so members have it but do not use it yet
+	Statement Statement // identifies the issuer of the secret
+	InUse     bool      // false while the secret is only offered: members have it, but do not use it yet
 }
 
-// update takes over what another copy of the same secret adds, and reports whether there was anything.
+// update merges another copy of the same secret into k, and reports whether k changed.
 func (k *Key) update(other Key) (changed bool) {
 	if other.InUse && !k.InUse {
 		k.InUse = true
@@ -61,8 +62,8 @@ func (k *Key) update(other Key) (changed bool) {
 	return changed
 }
 
-// TooOldKey is what the ring keeps of a secret that is too old. It opens the join
-// message of a member that still has this secret, to tell it so.
+// TooOldKey is the join key of a secret that is no longer accepted. It decrypts the join message of a host
+// that still has that secret, so that the host can be told that its secret is too old.
 type TooOldKey struct {
 	Number  uint32
 	JoinKey [32]byte
@@ -74,16 +75,16 @@ type Ring struct {
 	cluster identity.ClusterID
 	keys    []Key                      // newest first, none older than Oldest
 	tooOld  []TooOldKey                // newest first
-	known   map[identity.NodeID]uint32 // the newest key number under which a node was a member
+	known   map[identity.NodeID]uint32 // the newest key number under which each host was a member
 }
 
-// New makes a ring with one secret, in use.
+// New returns a ring with one secret, which is in use.
 func New(first Key) *Ring {
 	first.InUse = true
 	return &Ring{cluster: first.Secret.Cluster, keys: []Key{first}, known: make(map[identity.NodeID]uint32)}
 }
 
-// Clone returns a copy that changes apart from r.
+// Clone returns an independent copy of the ring.
 func (r *Ring) Clone() *Ring {
 	return &Ring{cluster: r.cluster, keys: slices.Clone(r.keys), tooOld: slices.Clone(r.tooOld), known: maps.Clone(r.known)}
 }
@@ -104,8 +105,8 @@ func (r *Ring) Next() (Key, bool) {
 // Keys returns all secrets that are accepted, newest first.
 func (r *Ring) Keys() []Key { return slices.Clone(r.keys) }
 
-// TooOld returns the join keys of secrets up to AnsweredAge that are not accepted,
-// newest first.
+// TooOld returns the join keys of the secrets that are no longer accepted, but not older than AnsweredAge.
+// The newest comes first.
 func (r *Ring) TooOld() []TooOldKey { return slices.Clone(r.tooOld) }
 
 // Find returns an accepted secret by its hash.
@@ -128,8 +129,8 @@ func (r *Ring) Oldest() uint32 {
 	return oldest
 }
 
-// OldestAfter returns the oldest key number that a rotation to number signs. It is never below
-// Oldest, so a key that was dropped stays dropped.
+// OldestAfter returns the oldest accepted key number to put into the statement of a new key with the given
+// number. The result is never below Oldest, so a dropped key stays dropped.
 func (r *Ring) OldestAfter(number uint32) uint32 {
 	return max(1, r.Oldest(), older(number, AcceptedAge))
 }
@@ -137,9 +138,9 @@ func (r *Ring) OldestAfter(number uint32) uint32 {
 // older returns the key number that is age rotations older than number, or 0 if there is none.
 func older(number, age uint32) uint32 { return number - min(number, age) }
 
-// Add adds a secret. If the ring has it as offered and k is in use, it is in use from now
-// on. A statement that names the oldest key replaces one that does not. changed reports whether the ring changed. The error wraps ErrCluster, ErrAhead,
-// ErrOld or ErrStatement.
+// Add adds a secret, and reports whether the ring changed. If the ring has the secret as offered and k is in
+// use, the secret comes into use. A statement that names the oldest key replaces one that does not. The error
+// wraps ErrCluster, ErrAhead, ErrOld or ErrStatement.
 func (r *Ring) Add(k Key) (changed bool, err error) {
 	switch {
 	case k.Secret.Cluster != r.cluster:
@@ -171,8 +172,8 @@ func (r *Ring) add(k Key) (changed bool) {
 	return kept
 }
 
-// trim drops secrets that are too old, offered ones that are older than the one in use,
-// and those over a bound.
+// trim drops the secrets that are too old, the offered secrets that are older than the one in use, and the
+// secrets that exceed maxPerNumber.
 func (r *Ring) trim() {
 	current, oldest := r.Current().Secret, r.Oldest()
 	perNumber := make(map[uint32]int)
@@ -201,8 +202,8 @@ func (r *Ring) trim() {
 	maps.DeleteFunc(r.known, func(_ identity.NodeID, n uint32) bool { return n < oldest })
 }
 
-// RememberMembers notes who is a member while the present secret is in use. It reports
-// whether the ring changed.
+// RememberMembers records that these hosts are members under the current secret. It reports whether the ring
+// changed.
 func (r *Ring) RememberMembers(members []identity.NodeID) (changed bool) {
 	n := r.Current().Secret.KeyNumber
 	for _, id := range members {
@@ -218,11 +219,11 @@ func (r *Ring) RememberMembers(members []identity.NodeID) (changed bool) {
 	return changed
 }
 
-// WasMember reports whether a node was a member under a secret that is accepted.
+// WasMember reports whether a host was a member under a secret that is still accepted.
 func (r *Ring) WasMember(id identity.NodeID) bool {
 	_, known := r.known[id]
 	return known
 }
 
-// Forget removes a node from the known members: an old secret no longer lets it in.
+// Forget removes a host from the remembered members, so that an old secret no longer admits it.
 func (r *Ring) Forget(id identity.NodeID) { delete(r.known, id) }

@@ -12,20 +12,21 @@ import (
 )
 
 const (
-	// MaxStatement bounds a statement's wire form, bytes: a map of 5 pairs
-	// (1 + 2 + 6 + 35 + 6 + 35) and the signature (64), with room to grow.
+	// MaxStatement limits the size of an encoded statement, in bytes. It covers a map of 5 pairs (1 + 2 + 6 +
+	// 35 + 6 + 35) and the signature (64), with room to grow.
 	MaxStatement = 256
 
 	statementVersion = 1
-	// signatureContext keeps these signatures apart from all other statements.
+	// signatureContext ensures that these signatures are not valid for any other kind of statement.
 	signatureContext = "serialspan key statement v1"
 )
 
-// ErrStatement is wrapped by every error of ParseStatement and Statement.Fits.
+// ErrStatement is wrapped by every error of ParseStatement, and by the error of Ring.Add for a statement that
+// does not match its secret.
 var ErrStatement = errors.New("not a valid key statement")
 
-// Statement says who made a secret, without the secret. It is immutable; the
-// zero value says nothing.
+// Statement is a signed statement that identifies the issuer of a secret. It does not contain the secret. It
+// is immutable, and the zero value matches no secret.
 type Statement struct {
 	number uint32
 	oldest uint32
@@ -43,8 +44,8 @@ type statementBody struct {
 	Issuer  []byte `cbor:"5,keyasint"`
 }
 
-// SignStatement states that id made secret. oldest is the smallest key number
-// that is to be accepted once the secret is in use; 0 means the two before it.
+// SignStatement signs the statement that id has issued secret. oldest is the smallest key number to accept
+// once the secret is in use. If it is 0, the two previous keys are accepted.
 func SignStatement(id *identity.Identity, secret identity.Secret, oldest uint32) (Statement, error) {
 	hash := secret.Hash()
 	body, err := encoder.Marshal(statementBody{
@@ -92,8 +93,9 @@ func (s Statement) Matches(secret identity.Secret) bool {
 	return s.wire != "" && s.number == secret.KeyNumber && s.hash == secret.Hash()
 }
 
-// NamesOldest reports whether the statement names the oldest accepted key. Only the member that made
-// the secret signs such a statement. Any host signs one without it for the secret in its file.
+// NamesOldest reports whether the statement names the oldest accepted key. Only the member that created the
+// secret signs such a statement. A host that reads the secret from its secret file signs a statement without
+// that number.
 func (s Statement) NamesOldest() bool { return s.oldest != 0 }
 
 // DropsOlder reports whether no older key is accepted once the secret is in use.
@@ -107,7 +109,7 @@ func (s Statement) oldestAccepted() uint32 {
 	return older(s.number, impliedAge)
 }
 
-// Issuer returns who made the secret.
+// Issuer returns the host that signed the statement.
 func (s Statement) Issuer() identity.NodeID { return s.issuer }
 
 // Wire returns a copy of the wire form, at most MaxStatement bytes.

@@ -14,32 +14,33 @@ import (
 )
 
 const (
-	// MaxStatements bounds a Set.
+	// MaxStatements is the capacity of a Set.
 	MaxStatements = 2048
-	// maxUnhonoured bounds the statements in a Set whose issuer does not count here:
-	// they are kept and passed on because it may count elsewhere, or later.
+	// maxUnhonoured is the size from which on a Set refuses statements whose issuer this host does not
+	// honour. Such statements are stored and forwarded because other members may honour them, or this host
+	// may do so later.
 	maxUnhonoured = 256
 )
 
-// ErrFull means that a Set takes no more statements.
+// ErrFull means that a Set has no room for another statement.
 var ErrFull = errors.New("too many removals")
 
-// key is what a Set has one statement of.
+// key identifies a statement in a Set, which holds one statement for each pair of removed host and issuer.
 type key struct{ node, issuer identity.NodeID }
 
-// Set holds statements and grows only. It is not safe for concurrent use. The
-// zero value is empty.
+// Set holds statements, and never shrinks. It is not safe for concurrent use. The zero value is an empty set.
 type Set struct {
 	statements map[key]Statement
-	nodes      map[identity.NodeID][]identity.NodeID // who removed it
+	nodes      map[identity.NodeID][]identity.NodeID // for each removed host, the issuers that have removed it
 }
 
-// Add takes in a statement; counts says whether its issuer's statements do here.
-// It reports whether the statement is new; the error wraps ErrFull.
+// Add adds a statement, and reports whether the set changed. honours reports whether this host honours an
+// issuer. The error wraps ErrFull.
 func (s *Set) Add(statement Statement, honours func(issuer identity.NodeID) bool) (added bool, err error) {
 	k := key{statement.node, statement.issuer}
 	if held, ok := s.statements[k]; ok {
-		// One of each issuer: all members keep the same.
+		// Of two statements with the same key, keep the one with the smaller encoding, so that all members
+		// keep the same one.
 		if statement.wire < held.wire {
 			s.statements[k] = statement
 			added = true
@@ -62,8 +63,8 @@ func (s *Set) Add(statement Statement, honours func(issuer identity.NodeID) bool
 	return true, nil
 }
 
-// Find returns a statement about node whose issuer counts; of several that of
-// the smallest issuer.
+// Find returns a statement that removes node and whose issuer is honoured. If there are several, it returns
+// the one with the smallest issuer.
 func (s *Set) Find(node identity.NodeID, honours func(issuer identity.NodeID) bool) (Statement, bool) {
 	var found Statement
 	for _, issuer := range s.nodes[node] {
@@ -74,7 +75,7 @@ func (s *Set) Find(node identity.NodeID, honours func(issuer identity.NodeID) bo
 	return found, !found.node.IsZero()
 }
 
-// All returns the statements by removed node, then by issuer.
+// All returns the statements, sorted by removed host and then by issuer.
 func (s *Set) All() []Statement {
 	all := make([]Statement, 0, len(s.statements))
 	for _, statement := range s.statements {
@@ -84,7 +85,7 @@ func (s *Set) All() []Statement {
 	return all
 }
 
-// Digest is equal on members that hold the same statements.
+// Digest returns a hash of all statements. It is equal on members that hold the same statements.
 func (s *Set) Digest() [sha256.Size]byte {
 	h := sha256.New()
 	for _, statement := range s.All() {
@@ -94,7 +95,7 @@ func (s *Set) Digest() [sha256.Size]byte {
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// Marshal returns the text form; doc.go has its lines.
+// Marshal returns the set as text, in the format that the package comment describes.
 func (s *Set) Marshal() []byte {
 	var out bytes.Buffer
 	out.WriteString("# SerialSpan nodes that were removed from the cluster, as signed.\n")
@@ -104,8 +105,8 @@ func (s *Set) Marshal() []byte {
 	return out.Bytes()
 }
 
-// Unmarshal adds what Marshal wrote, as far as it is valid and there is room;
-// the error then says how much is not.
+// Unmarshal adds the statements in a text from Marshal. It skips those that are invalid or do not fit, and
+// then returns an error with their number.
 func (s *Set) Unmarshal(cluster identity.ClusterID, text []byte, honours func(issuer identity.NodeID) bool) error {
 	bad := 0
 	for line := range strings.Lines(string(text)) {

@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// MaxWire bounds a statement's wire form, bytes: a map of 4 pairs
-	// (1 + 2 + 18 + 35 + 66) and the signature (64), with room to grow.
+	// MaxWire limits the size of an encoded statement, in bytes. It covers a map of 4 pairs (1 + 2 + 18 + 35
+	// + 66) and the signature (64), with room to grow.
 	MaxWire = 256
-	// MaxName bounds the removed node's name, bytes.
+	// MaxName limits the length of the removed host's name, in bytes.
 	MaxName = 63
 
 	version = 1
-	// signatureContext keeps these signatures apart from all other statements.
+	// signatureContext ensures that these signatures are not valid for any other kind of statement.
 	signatureContext = "serialspan removal v1"
 )
 
 // ErrStatement is wrapped by every error of Sign and Parse.
 var ErrStatement = errors.New("not a valid removal")
 
-// Statement says that a node is removed, and who says so. It is immutable and
-// comparable; the zero value says nothing.
+// Statement is an issuer's signed statement that a host is removed. It is immutable and comparable. The zero
+// value removes nobody.
 type Statement struct {
 	node   identity.NodeID
 	issuer identity.NodeID
@@ -44,8 +44,8 @@ type body struct {
 	Name    string `cbor:"4,keyasint,omitempty"`
 }
 
-// Sign makes the statement of id that node is removed. The name is for people;
-// one that is too long is left out.
+// Sign returns a statement, signed by id, that removes node. name is only for display, and is omitted if it
+// is too long or not valid UTF-8.
 func Sign(id *identity.Identity, cluster identity.ClusterID, node identity.NodeID, name string) (Statement, error) {
 	if node.IsZero() || node == id.ID() {
 		return Statement{}, fmt.Errorf("sign removal: %w: a host cannot remove itself", ErrStatement)
@@ -90,13 +90,13 @@ func Parse(cluster identity.ClusterID, wire []byte) (Statement, error) {
 	return s, nil
 }
 
-// Node returns who is removed.
+// Node returns the removed host.
 func (s Statement) Node() identity.NodeID { return s.node }
 
-// Issuer returns who says so.
+// Issuer returns the host that signed the statement.
 func (s Statement) Issuer() identity.NodeID { return s.issuer }
 
-// Name returns the removed node's name, for people; it may be empty.
+// Name returns the display name of the removed host. It may be empty.
 func (s Statement) Name() string { return s.name }
 
 // Wire returns a copy of the wire form, at most MaxWire bytes.
