@@ -20,7 +20,7 @@ func (r *Registry) ShowUnpublished(devices []Device) {
 		before := h.shown().device
 		h.unpublished = nil
 		if i := slices.IndexFunc(devices, func(d Device) bool { return d.Name == name }); i >= 0 {
-			h.unpublished = &message{owner: h.owner, version: h.version, device: devices[i].tidy()}
+			h.unpublished = &message{owner: h.owner, version: h.version, device: devices[i].sanitize()}
 		}
 		if !reflect.DeepEqual(before, h.shown().device) {
 			r.signal()
@@ -29,7 +29,7 @@ func (r *Registry) ShowUnpublished(devices []Device) {
 }
 
 // shown returns the entry as this registry's callers see it.
-func (h *held) shown() *message {
+func (h *storedEntry) shown() *message {
 	if h.unpublished != nil {
 		return h.unpublished
 	}
