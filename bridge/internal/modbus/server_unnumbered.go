@@ -39,7 +39,7 @@ type unnumbered struct {
 	isTrusted bool
 
 	outstanding   int           // number of responses that may still arrive
-	distrustUntil time.Duration // all responses are rejected until this time; see distrustTime
+	distrustUntil time.Duration // unnumbered responses are rejected until this time; see distrustTime
 
 	recent          []received    // responses within the last duplicateWindow; the latest may be older
 	sendsDuplicates bool          // the server has sent a response twice

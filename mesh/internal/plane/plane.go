@@ -21,7 +21,7 @@
 // In gossip and QUIC datagrams, the upper five bits hold a sequence number, if the receiver has
 // announced in a probe that it supports them. The first number is 0, and the following ones cycle from
 // 1 to 31. The receiver counts the gaps, and reports the loss rate to the sender. If that rate is about
-// 1 % or more, the sender sends each small QUIC packet several times.
+// 1 % or more, the sender repeats small QUIC packets that carry data, up to repeatRate.
 //
 // The plane starts no goroutines, apart from the timers for these repeats. It may lose datagrams. If a
 // reader's queue is full, the plane drops and counts new datagrams, because Deliver runs on the

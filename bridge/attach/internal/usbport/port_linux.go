@@ -27,8 +27,8 @@ import (
 )
 
 const (
-	// lookupPause is the minimum pause between two registry lookups. It limits their rate while the
-	// registry keeps changing.
+	// lookupPause is the pause between two registry lookups while the registry keeps changing. Jitter
+	// shortens it by up to half.
 	lookupPause = 500 * time.Millisecond
 	// pollPause is the pause between lookups if the registry does not signal changes.
 	pollPause = 2 * time.Second
