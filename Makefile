@@ -21,61 +21,61 @@ endif
 
 .PHONY: help build demo release push publish gate test test-change test-all stress soak lint fuzz cover bench bench-compare clean
 
-help: ## list the targets
+help: ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
-build: ## build bin/serialspan: static, stripped, the same bytes for the same commit
+build: ## build bin/serialspan as a static, stripped and reproducible binary
 	@$(GO) build -ldflags '-s -w -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
 
 # Without PGO the build is quicker, and make test can reuse the compiled packages.
-demo: ## run three agents with simulated devices and two network faults, until Ctrl-C
+demo: ## run a demo with three agents, simulated devices and two network faults; Ctrl-C stops it
 	@echo 'Building the demo. The first build takes about two minutes.'
 	@$(GO) build -pgo=off -ldflags '-s -w -X main.release=$(VERSION)' -o $(DEMO) ./cmd/serialspan
 	@$(DEMO) demo --outage
 
-release: ## build packages, images and archives of CHANGELOG.md's newest release in dist/
+release: ## build the packages, images and archives of CHANGELOG.md's newest release into dist/
 	@rm -rf dist
 	@$(RELEASE)
 
-push: ## put the images and the chart of dist/ into REGISTRY=HOST[:PORT][/OWNER]
+push: ## upload the images and the Helm chart from dist/ to REGISTRY=HOST[:PORT][/OWNER]
 	@$(if $(REGISTRY)$(GITHUB_REPOSITORY),,$(error name the registry: make push REGISTRY=192.168.1.10:5000))
 	@$(RELEASE) -push
 
-publish: push ## push, and make the GitHub release TAG=v1.2.3 of dist/
+publish: push ## run push, then create the GitHub release TAG=v1.2.3 from the files in dist/
 	@gh release create '$(TAG)' --verify-tag --title 'SerialSpan $(TAG:v%=%)' --notes-file dist/RELEASE_NOTES.md dist/*
 
-gate: ## what CI runs: lint, test and test-change; no test may skip
+gate: ## run lint, test and test-change, as CI does; a skipped test counts as a failure
 	@./.ci/run
 
-test: ## the tests that need only Go
+test: ## run the quick tests, which need only Go
 	@$(GO) run ./tests/internal/gate test
 
-test-change: ## the part of test-all that CI runs for each change, as root on Debian; or one LANE=NAME
+test-change: ## run the part of test-all that CI runs for every commit; also needs root and accepts LANE
 	@./tests/with-tools $(GO) run ./tests/internal/gate change '$(LANE)'
 
-test-all: ## all other tests, as root on Debian: race detector, hosts, virtual machines, Kubernetes; or one LANE=NAME
+test-all: ## run every test that make test omits; needs root on Debian; LANE=NAME selects one lane
 	@./tests/with-tools $(GO) run ./tests/internal/gate all '$(LANE)'
 
-stress: ## the tests RUN=NAME,NAME again and again beside busy loops, for five minutes at most
+stress: ## repeat the tests RUN=NAME,NAME under CPU load for up to five minutes
 	@./tests/with-tools $(GO) run ./tests/internal/gate stress '$(RUN)'
 
-soak: ## the tests with fresh seeds, again and again for SOAK=30m
+soak: ## repeat the randomised tests with new seeds for the duration SOAK (default 30m)
 	@./tests/with-tools $(GO) run ./tests/internal/gate soak $(SOAK)
 
-lint: ## gofmt, vet, staticcheck, govulncheck, actionlint
+lint: ## check the code with gofmt, vet, staticcheck, govulncheck and actionlint
 	@./tests/lint
 
-fuzz: ## each fuzz target of each module for FUZZ=30s
+fuzz: ## run each fuzz target for the duration FUZZ (default 30s)
 	@$(GO) run ./tests/internal/gate fuzz '$(FUZZ)'
 
-cover: ## a table per package: lines, exported names, lines of tests, coverage
+cover: ## print each package's lines of code, exported names, lines of tests and test coverage
 	@{ SERIALSPAN_TEST_ALL=1 $(GO) test -cover $$($(GO) list ./... | grep -v '/tests$$') || echo FAIL; } 2>&1 | $(GO) run ./tests/internal/cover
 
-bench: ## next to ser2net, socat and wireguard-go: ROUNDS=5 CHAINS=… QUICK=1 (docs/performance.md)
+bench: ## benchmark against ser2net, socat and wireguard-go; accepts ROUNDS=5, PARTS=NAME, CHAINS=NAME and QUICK=1
 	@ROUNDS="$(ROUNDS)" CHAINS="$(CHAINS)" QUICK="$(QUICK)" PARTS="$(PARTS)" MEMBERS="$(MEMBERS)" ./tests/bench/run measure
 
-bench-compare: ## this tree next to BASE=revision, in turns: what is worse by more than the noise
+bench-compare: ## benchmark this tree against BASE=REVISION, and report regressions that exceed the noise
 	@ROUNDS="$(ROUNDS)" CHAINS="$(CHAINS)" QUICK="$(QUICK)" PARTS="$(PARTS)" MEMBERS="$(MEMBERS)" ./tests/bench/run compare "$(BASE)"
 
-clean: ## remove what was built
+clean: ## delete bin/ and dist/
 	@rm -rf bin dist
