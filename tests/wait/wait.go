@@ -3,7 +3,7 @@
 //
 // For, Until and Receive wait for up to two minutes. That limit only detects a hang, so a busy or
 // stalled host does not fail a test. Within is for a time that the manual promises. A test in virtual time
-// has exact bounds, and waits with the helpers of its own world.
+// has exact bounds, and waits with InVirtualTime or with the helpers of its own world.
 //
 // All functions end the test with Fatalf, so only the test's goroutine may call them.
 package wait

@@ -43,6 +43,9 @@ func TestWait(t *testing.T) {
 	}
 	every := func(tb testing.TB, at time.Time) { wait.For(tb, "the stick", wait.Every(time.Second, check(at))) }
 	receive := func(tb testing.TB, at time.Time) { wait.Receive(tb, "the stick", time.After(time.Until(at))) }
+	virtual := func(tb testing.TB, at time.Time) {
+		wait.InVirtualTime(tb, time.Minute, "the stick", func() bool { return check(at)() == nil })
+	}
 	for _, test := range []struct {
 		name        string
 		wait        func(testing.TB, time.Time)
@@ -59,6 +62,10 @@ func TestWait(t *testing.T) {
 		{"Until, never", until, never, wait.Limit, "wait for the stick: not within 2m0s: it does not hold"},
 		{"Every, at once", every, 0, 0, ""},
 		{"Every, between two checks", every, 2100 * time.Millisecond, 3 * time.Second, ""},
+		{"InVirtualTime, soon", virtual, 3 * time.Millisecond, 3 * time.Millisecond, ""},
+		{"InVirtualTime, after a second", virtual, time.Second, time.Second, ""},
+		{"InVirtualTime, at the limit", virtual, time.Minute, time.Minute, ""},
+		{"InVirtualTime, just too late", virtual, time.Minute + 1, time.Minute, "wait for the stick: not within 1m0s"},
 		{"Receive", receive, time.Minute, time.Minute, ""},
 		{"Receive, never", receive, never, wait.Limit, "wait for the stick: not within 2m0s"},
 	} {

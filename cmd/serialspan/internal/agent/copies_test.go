@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // onBoard returns the files of a machine whose board has this serial number.
@@ -120,7 +121,7 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 				}
 				clone.stop()
 				h.start(clone)
-				h.net.WaitFor(20*time.Second, "a third node, and no copy", func() bool { return len(server.Devices()) == 2 && !server.reports("a copy")() })
+				wait.InVirtualTime(t, 20*time.Second, "a third node, and no copy", func() bool { return len(server.Devices()) == 2 && !server.reports("a copy")() })
 				if found, err := server.Resolve("stick"); err != nil || found.Device.NodeID != shed.Status().ID || clone.reports("board")() {
 					t.Errorf("the name leads to %+v, %v; the new node reports %q", found.Device, err, clone.Status().Problems)
 				}
@@ -232,7 +233,7 @@ func TestCopyOffersNothing(t *testing.T) {
 			t.Errorf("the copy reports %q; the original offers %v", clone.Status().Problems, shed.Offers())
 		}
 		shed.crash()
-		h.net.WaitFor(30*time.Second, "the copy to take over", func() bool { return len(clone.Offers()) == 1 })
+		wait.InVirtualTime(t, 30*time.Second, "the copy to take over", func() bool { return len(clone.Offers()) == 1 })
 	})
 }
 
@@ -250,7 +251,7 @@ func TestRemovalOfAHostThatWasNeverMet(t *testing.T) {
 		hasOld := func() bool {
 			return slices.ContainsFunc(again.Devices(), func(d client.Device) bool { return d.NodeID == old })
 		}
-		h.net.WaitFor(time.Minute, "the old member's device", hasOld)
+		wait.InVirtualTime(t, time.Minute, "the old member's device", hasOld)
 		if slices.ContainsFunc(again.Nodes(), func(n client.Node) bool { return n.ID == old }) {
 			t.Fatal("the new host knows the old member, so this scene shows nothing")
 		}

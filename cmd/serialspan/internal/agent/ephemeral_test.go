@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func ephemeral(c *configs.Config) { c.Node.Ephemeral = true }
@@ -83,7 +84,7 @@ func TestJobsBehindHub(t *testing.T) {
 			time.Sleep(time.Second) // until the owner has released the stick
 			job.crash()
 		}
-		t.Log(w.net.WaitFor(3*time.Minute, "the killed jobs to be unlisted", func() bool { return len(w.cloud.Nodes()) == 2 && len(w.edge.Nodes()) == 2 }))
+		wait.InVirtualTime(t, 3*time.Minute, "the killed jobs to be unlisted", func() bool { return len(w.cloud.Nodes()) == 2 && len(w.edge.Nodes()) == 2 })
 	})
 }
 
@@ -109,7 +110,7 @@ func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 		}
 		finished.stop()
 		killed.crash() // the metered host vouches for it for a while
-		w.net.WaitFor(4*time.Minute, "only cloud, edge and the removed host to be listed", func() bool { return len(w.cloud.Nodes()) == 3 })
+		wait.InVirtualTime(t, 4*time.Minute, "only cloud, edge and the removed host to be listed", func() bool { return len(w.cloud.Nodes()) == 3 })
 		if _, err := w.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err != nil {
 			t.Fatal(err)
 		}
@@ -140,6 +141,6 @@ func TestEphemeralHostPublishesNothing(t *testing.T) {
 		w.edge.stop()
 		w.edge.change = func(c *configs.Config) { c.Node.Ephemeral, c.Devices.Rules = true, nil }
 		w.start(w.edge)
-		w.net.WaitFor(time.Minute, "a host that became ephemeral to withdraw its stick", func() bool { return len(w.cloud.Devices()) == 0 })
+		wait.InVirtualTime(t, time.Minute, "a host that became ephemeral to withdraw its stick", func() bool { return len(w.cloud.Devices()) == 0 })
 	})
 }

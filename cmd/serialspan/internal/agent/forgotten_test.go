@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestStatusAfterAllMembersAreForgotten(t *testing.T) {
@@ -24,10 +25,10 @@ func TestStatusAfterAllMembersAreForgotten(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.start(shed)
-		h.net.WaitFor(time.Minute, "the advice", shed.reports("serialspan nodes remove "+id))
+		wait.InVirtualTime(t, time.Minute, "the advice", shed.reports("serialspan nodes remove "+id))
 		if _, err := shed.RemoveNode(t.Context(), id); err != nil {
 			t.Fatal(err)
 		}
-		h.net.WaitFor(time.Minute, "the problem to end", func() bool { return len(shed.Status().Problems) == 0 })
+		wait.InVirtualTime(t, time.Minute, "the problem to end", func() bool { return len(shed.Status().Problems) == 0 })
 	})
 }

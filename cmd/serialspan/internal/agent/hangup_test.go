@@ -41,7 +41,7 @@ func TestLongWaitOnMeteredLink(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		onlyProblem(t, w.shed, problem.NodeOffline)
 		w.start(edge)
-		w.net.WaitFor(90*time.Second, "a session with the restarted owner", program.HasSession)
+		wait.InVirtualTime(t, 90*time.Second, "a session with the restarted owner", program.HasSession)
 	})
 }
 

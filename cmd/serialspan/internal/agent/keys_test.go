@@ -114,7 +114,7 @@ func TestNodesShowsSkew(t *testing.T) {
 		h := newHouse(t, meshtest.Link{})
 		cloud := h.start(&node{name: "cloud"})
 		edge := h.start(&node{name: "edge", join: []string{cloud.addr.String()}})
-		h.net.WaitFor(time.Minute, "the skew to be known", func() bool {
+		wait.InVirtualTime(t, time.Minute, "the skew to be known", func() bool {
 			for _, n := range cloud.Nodes() {
 				if n.ID == edge.Status().ID && n.Skew != nil {
 					return n.Heard != nil && *n.Skew == 0

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // meteredWorld is a lawWorld whose shed is metered and relayed, with a fourth member.
@@ -108,7 +109,7 @@ func TestRefusalOfMeteredHostEndsWithItsCause(t *testing.T) {
 		flows := func(p *lawProgram, after string) {
 			t.Helper()
 			// The program pauses for up to 7 s after a refusal.
-			w.net.WaitFor(20*time.Second, "bytes after "+after, func() bool { return p.silence() < time.Second })
+			wait.InVirtualTime(t, 20*time.Second, "bytes after "+after, func() bool { return p.silence() < time.Second })
 			p.stop()
 		}
 		w.onlyDesk()
@@ -155,7 +156,7 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newMeteredWorld(t, nil)
 		w.mustUse(w.desk)
-		w.net.WaitFor(time.Minute, "the attic to see the lock in use", func() bool { return w.attic.Devices()[0].State == client.DeviceInUse })
+		wait.InVirtualTime(t, time.Minute, "the attic to see the lock in use", func() bool { return w.attic.Devices()[0].State == client.DeviceInUse })
 		w.net.WaitFor(time.Minute, "a connection to the shed", func() bool { _, err := w.attic.Ping(t.Context(), "shed"); return err == nil })
 		w.openPage(w.attic)
 		time.Sleep(time.Minute + 5*time.Second)

@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const oldSystem, newSystem = "old system", "new system"
@@ -118,7 +119,7 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 				h.net.WaitFor(10*time.Second, "the stick", server.resolves("stick"))
 				server.opens(t, "stick")
 				wantKept(t, restored, id)
-				h.net.WaitFor(time.Minute, "the advice", server.reports("serialspan nodes remove "+standIn.String()))
+				wait.InVirtualTime(t, time.Minute, "the advice", server.reports("serialspan nodes remove "+standIn.String()))
 				for _, n := range []*node{restored, server} {
 					if _, err := n.RemoveNode(t.Context(), standIn.Short()); err != nil {
 						t.Fatalf("remove on %s: %v", n.name, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestStalledHosts: three hosts stall in turn while a program talks to a device. No byte is lost, doubled or
@@ -59,6 +60,6 @@ func stallHouse(t *testing.T, seed uint64) {
 		t.Errorf("%d bytes sent, %d came back, %v", sent, back, c.failed)
 	}
 	for _, n := range nodes {
-		h.net.WaitFor(30*time.Second, "all to be alive at "+n.name, func() bool { return n.Status().Members == len(nodes) })
+		wait.InVirtualTime(t, 30*time.Second, "all to be alive at "+n.name, func() bool { return n.Status().Members == len(nodes) })
 	}
 }

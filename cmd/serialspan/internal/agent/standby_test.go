@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestStandbyTakesOver: a program goes on within the promised time. The host that returns leaves the gateway alone.
@@ -231,7 +232,7 @@ func TestStandbyOtherListStaysBarred(t *testing.T) {
 		h.start(a)
 		h.awaitDialler(30*time.Second, nil)
 		h.start(b)
-		h.net.WaitFor(time.Minute, "b to be barred", func() bool { return says(b, "gateway-no-takeover") })
+		wait.InVirtualTime(t, time.Minute, "b to be barred", func() bool { return says(b, "gateway-no-takeover") })
 		a.stop()
 		h.gateway.setWay("a", false)
 		h.start(a)
@@ -281,7 +282,7 @@ func TestStandbyListsDiffer(t *testing.T) {
 					mended := map[string]*node{"a": a, "b": b}[narrower]
 					mended.stop()
 					h.start(mended)
-					h.net.WaitFor(time.Minute, "the problems to end", func() bool { return !says(a, "gateway-") && !says(b, "gateway-") })
+					wait.InVirtualTime(t, time.Minute, "the problems to end", func() bool { return !says(a, "gateway-") && !says(b, "gateway-") })
 				})
 			})
 		}
@@ -340,7 +341,7 @@ func TestCopyDialsNoGateway(t *testing.T) {
 					wantSays(t, clone, "gateway-away", "treated as a copy", "fix the identity problem first")
 				}
 				original.crash()
-				h.net.WaitFor(time.Minute, "the copy to dial", func() bool { return h.gateway.connections() == 2 })
+				wait.InVirtualTime(t, time.Minute, "the copy to dial", func() bool { return h.gateway.connections() == 2 })
 			})
 		})
 	}

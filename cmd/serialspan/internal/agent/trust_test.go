@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // ownSecret gives a node a secret file of its own.
@@ -108,7 +109,7 @@ func TestRotateUnderASession(t *testing.T) {
 		if err := os.RemoveAll(lockedFile + identity.PreviousSuffix); err != nil {
 			t.Fatal(err)
 		}
-		h.net.WaitFor(time.Minute, "the file to be written", func() bool { return keyIn(t, lockedFile) == 2 && !told() })
+		wait.InVirtualTime(t, time.Minute, "the file to be written", func() bool { return keyIn(t, lockedFile) == 2 && !told() })
 		if _, err := os.Stat(spare); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("a copy of the secret is left about: %v", err)
 		}
