@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // cloning is a cluster in which the disk of shed gets cloned. server talks with shed.
@@ -166,7 +167,7 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 				}
 
 				two.Crash()
-				c.net.WaitFor(15*time.Second, "the second copy to be forgotten", named([]*meshtest.Node{c.cloud, c.server, c.shed}, one))
+				wait.InVirtualTime(t, 15*time.Second, "the second copy to be forgotten", named([]*meshtest.Node{c.cloud, c.server, c.shed}, one))
 				c.shed.Crash()
 				took := c.net.WaitFor(25*time.Second, "the copy to take over", c.reaches(one))
 				t.Logf("the copy answers %v after the original's end", took)
@@ -195,7 +196,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 				time.Sleep(time.Minute)
 				c.shed = c.serve(c.shed.Restart())
 				c.net.WaitFor(2*time.Second, "the recorded board to answer", c.reaches(c.shed))
-				c.net.WaitFor(20*time.Second, "the other board to yield", named([]*meshtest.Node{c.cloud, c.server, c.shed}, other))
+				wait.InVirtualTime(t, 20*time.Second, "the other board to yield", named([]*meshtest.Node{c.cloud, c.server, c.shed}, other))
 				if !c.server.Copies()[0].OtherBoard {
 					t.Errorf("the server knows %v", c.server.Copies())
 				}
@@ -207,7 +208,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 					time.Sleep(time.Minute)
 					c.net.Heal([]*meshtest.Node{c.shed}, rest)
 					c.net.WaitFor(45*time.Second, "the original to be back", c.reaches(c.shed))
-					c.net.WaitFor(20*time.Second, "the copy to yield", func() bool { return yielded(other) })
+					wait.InVirtualTime(t, 20*time.Second, "the copy to yield", func() bool { return yielded(other) })
 					other.AcceptBoard() // in the second round the boards are alike
 				}
 			})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func startJob(net *meshtest.Network, members ...*meshtest.Node) *meshtest.Node {
@@ -27,7 +28,7 @@ func TestEphemeralMemberPassesNoSecretOn(t *testing.T) {
 		if _, err := cloud.Remove(retired.Self(), "retired"); err != nil {
 			t.Fatal(err)
 		}
-		net.WaitFor(2*time.Minute, "the job to be unlisted", out(job, cloud))
+		wait.InVirtualTime(t, 2*time.Minute, "the job to be unlisted", out(job, cloud))
 		rotate(t, net, cloud, mesh.RotateOptions{})
 		job = net.Start("job", meshtest.Options{Ephemeral: true, StateDir: job.Dir, Secret: cloud.Secret(), Join: nodes})
 		time.Sleep(5 * time.Minute)
@@ -57,7 +58,7 @@ func TestEphemeralIdentityCannotTradeOldSecret(t *testing.T) {
 				job.Stop()
 				rotate(t, net, cloud, mesh.RotateOptions{})
 				if row.isForgotten {
-					net.WaitFor(11*time.Minute, "the job to be forgotten", func() bool { return cloud.RecordOf(job.Self()).IsZero() })
+					wait.InVirtualTime(t, 11*time.Minute, "the job to be forgotten", func() bool { return cloud.RecordOf(job.Self()).IsZero() })
 				}
 				if row.isReplayed {
 					cloud.Hear(record)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // day stands for a day in these tests, since a real week takes minutes even in virtual time.
@@ -35,7 +36,7 @@ func cutOffSite(t *testing.T, hosts int, meanwhile func(*meshtest.Network, *mesh
 	if meanwhile != nil {
 		meanwhile(net, cloud)
 	}
-	net.WaitFor(8*day+time.Minute, "both sides to forget", func() bool { return out(cloud, site...)() && len(cloud.Members()) == 1 })
+	wait.InVirtualTime(t, 8*day+time.Minute, "both sides to forget", func() bool { return out(cloud, site...)() && len(cloud.Members()) == 1 })
 	if !allAlive(site...)() {
 		t.Fatal("the hosts of the site have lost each other")
 	}
@@ -67,7 +68,7 @@ func TestSiteFindsItsWayBack(t *testing.T) {
 					time.Sleep(10 * time.Second)
 				}
 				net.Heal(site, []*meshtest.Node{cloud})
-				net.WaitFor(row.within, "the site to be back", allAlive(append(site, cloud)...))
+				wait.InVirtualTime(t, row.within, "the site to be back", allAlive(append(site, cloud)...))
 				net.WaitFor(time.Minute, "the site to be up to date", func() bool {
 					return len(site[0].Forgotten()) == 0 && site[0].Secret() == cloud.Secret()
 				})
@@ -84,12 +85,12 @@ func TestFollowerFindsItsWayBack(t *testing.T) {
 		shed, other := net.Start("shed", o), net.Start("other", o)
 		net.WaitFor(30*time.Second, "the sites to join", allAlive(hub, shed, other))
 		net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{hub, other})
-		net.WaitFor(8*day+2*time.Minute, "the site to forget, and the hub to stop looking", func() bool {
+		wait.InVirtualTime(t, 8*day+2*time.Minute, "the site to forget, and the hub to stop looking", func() bool {
 			m, _ := hub.Member(shed)
 			return m.Dormant && out(hub, shed)() && out(shed, other)()
 		})
 		net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{hub, other})
-		net.WaitFor(2*time.Minute, "the site to be back", allAlive(hub, shed, other))
+		wait.InVirtualTime(t, 2*time.Minute, "the site to be back", allAlive(hub, shed, other))
 	})
 }
 
@@ -132,9 +133,9 @@ func TestWayBackThroughWebSocket(t *testing.T) {
 		w.WaitFor(30*time.Second, "the site to join", allAlive(w.hub, shed))
 		shed.SetJoin(nil)
 		w.hub.Crash()
-		w.WaitFor(8*day+time.Minute, "the site to forget", out(w.hub, shed))
+		wait.InVirtualTime(t, 8*day+time.Minute, "the site to forget", out(w.hub, shed))
 		time.Sleep(time.Minute)
 		back := w.start("hub", meshtest.Options{StateDir: w.hub.Dir, Addr: w.hub.Addr, WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
-		w.WaitFor(3*time.Minute, "the site to be back", allAlive(back, shed))
+		wait.InVirtualTime(t, 3*time.Minute, "the site to be back", allAlive(back, shed))
 	})
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/roster"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -194,7 +195,7 @@ func TestTriesOftenAfterOutage(t *testing.T) {
 		net.WaitFor(time.Minute, "both to be alive", allAlive(hub, shed))
 		time.Sleep(time.Hour)
 		hub.Crash()
-		net.WaitFor(time.Minute, "the hub to be missed", func() bool { return shed.State(hub) != mesh.Alive })
+		wait.InVirtualTime(t, time.Minute, "the hub to be missed", func() bool { return shed.State(hub) != mesh.Alive })
 		before := shed.Status().Joins.Begun
 		time.Sleep(2 * time.Minute)
 		if tries := shed.Status().Joins.Begun - before; tries < 15 {
@@ -304,7 +305,7 @@ func TestPeersOfTheDeadAreRemoved(t *testing.T) {
 			t.Fatalf("a has %d peers while b is alive, want 1", peers)
 		}
 		b.Crash()
-		net.WaitFor(15*time.Minute, "a to remove its peer", func() bool { return a.Status().Peers == 0 })
+		wait.InVirtualTime(t, 15*time.Minute, "a to remove its peer", func() bool { return a.Status().Peers == 0 })
 	})
 }
 
@@ -494,7 +495,7 @@ func TestSeedThatJoinsUsIsFine(t *testing.T) {
 		edge := net.Start("edge", meshtest.Options{Join: []*meshtest.Node{hub}})
 		net.WaitFor(2*time.Second, "both to see each other", allAlive(hub, edge))
 		hub.Crash()
-		net.WaitFor(5*time.Minute, "the edge to miss its seed", func() bool { return edge.Joins()[0].Err != nil })
+		wait.InVirtualTime(t, 5*time.Minute, "the edge to miss its seed", func() bool { return edge.Joins()[0].Err != nil })
 		hub = hub.Restart()
 		net.WaitFor(time.Minute, "both to see each other", allAlive(hub, edge))
 		time.Sleep(time.Minute)
@@ -552,7 +553,7 @@ func TestGoneMemberIsForgotten(t *testing.T) {
 		if !knows(a)() || !knows(b)() {
 			t.Error("forgotten too early")
 		}
-		net.WaitFor(15*time.Minute, "a and b to forget c", func() bool { return !knows(a)() && !knows(b)() })
+		wait.InVirtualTime(t, 15*time.Minute, "a and b to forget c", func() bool { return !knows(a)() && !knows(b)() })
 		time.Sleep(10 * time.Minute)
 		if knows(a)() || knows(b)() {
 			t.Error("it was raised from the dead")

@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // start starts nodes of these names that join through the first.
@@ -157,7 +158,7 @@ func TestRotateDuringPartition(t *testing.T) {
 				nodes := start(net, meshtest.Options{}, "a", "b", "c", "d")
 				one, other := nodes[:2], nodes[2:]
 				net.Cut(one, other)
-				net.WaitFor(2*time.Minute, "the halves to lose each other", func() bool {
+				wait.InVirtualTime(t, 2*time.Minute, "the halves to lose each other", func() bool {
 					return one[0].State(other[0]) == mesh.Dead && one[0].State(other[1]) == mesh.Dead &&
 						other[0].State(one[0]) == mesh.Dead && other[1].State(one[0]) == mesh.Dead
 				})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const hubURL = "ws://hub.test/serialspan"
@@ -311,7 +312,7 @@ func TestWebSocketComesBack(t *testing.T) {
 			}
 		}
 		w.hub = w.start("hub", meshtest.Options{StateDir: w.hub.Dir, Addr: w.hub.Addr, WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
-		w.WaitFor(40*time.Second, "the hub to be back", allAlive(w.hub, w.server, stick))
+		wait.InVirtualTime(t, 40*time.Second, "the hub to be back", allAlive(w.hub, w.server, stick))
 		say(t, stick, w.server)
 	})
 }
@@ -386,7 +387,7 @@ func TestRemovedNodeLosesWebSocket(t *testing.T) {
 		if _, err := w.hub.Remove(stick.Self(), "stick"); err != nil {
 			t.Fatal(err)
 		}
-		w.WaitFor(20*time.Second, "the WebSocket to be closed", w.proxy.isIdle)
+		wait.InVirtualTime(t, 20*time.Second, "the WebSocket to be closed", w.proxy.isIdle)
 	})
 }
 
