@@ -91,6 +91,8 @@ var (
 // eleventh reads nothing. That one gets a beginning of them, and is closed and counted.
 func TestTenReadersAndAStoppedOne(t *testing.T) {
 	b := newBench(t, 0)
+	// The owner flushes the port when it opens it. Until a Read of the stick sees that, each Write waits for 0.5 s.
+	go func() { _, _ = io.Copy(io.Discard, b.stick) }()
 	_, dial := b.place(client.KindTCP, client.AttachmentSpec{Busy: profile.BusyShare, ReadOnly: true})
 	var all []net.Conn
 	for range 11 {
