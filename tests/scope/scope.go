@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -20,16 +21,32 @@ const (
 	None = "^$"
 )
 
+// FullSize ends the name of a test that simulates a large cluster or a long period. make test omits such
+// tests, and make test-change runs them. As a pattern, it also selects them for -run and -skip.
+const FullSize = "AtFullSize"
+
 func isAll() bool { return os.Getenv(AllVariable) == "1" }
 
 // IsShort reports whether a test should omit its expensive cases. Use it instead of testing.Short.
-func IsShort() bool { return testing.Short() || !isAll() }
+func IsShort() bool { return !isAll() || testing.Short() }
+
+// IsFullSize reports whether tb is a full-size test, or a subtest of one. It lets a full-size test and its small
+// version share a function.
+func IsFullSize(tb testing.TB) bool { return strings.Contains(tb.Name(), FullSize) }
+
+// HasCase divides the cases of a table between a test and its full-size version, so that each case runs once.
+// It reports whether tb runs the case. isQuick selects the cases for make test.
+func HasCase(tb testing.TB, isQuick bool) bool { return isQuick != IsFullSize(tb) }
+
+// BaseName returns the name of tb without FullSize. A test that derives random values from its name uses it, so
+// that a case keeps its values if it moves to the full-size test.
+func BaseName(tb testing.TB) string { return strings.Replace(tb.Name(), FullSize, "", 1) }
 
 // Restrict runs only the tests that match pattern, unless all tests are enabled or -run selects some.
 // Call it from TestMain, so that it also applies to tests that are added later.
 func Restrict(pattern string) {
 	flag.Parse()
-	if isAll() || flag.Lookup("test.run").Value.String() != "" {
+	if isAll() || isSet("test.run") {
 		return
 	}
 	fmt.Printf("skipping the tests that make test omits; to run them, use tests/with-tools or set %s=1\n", AllVariable)
@@ -38,6 +55,21 @@ func Restrict(pattern string) {
 	// all tests. Without the log file, it stores no result.
 	set("test.testlogfile", "")
 }
+
+// OmitFullSize omits the tests whose names end in FullSize, unless all tests are enabled, or -run or -skip
+// selects some. They are not reported as skipped. Call it from TestMain.
+//
+// Go's test cache does not track what TestMain reads. It notices AllVariable only if a test reads it too, so
+// one of the package's tests must call IsShort, or get a seed from tests/seeds.
+func OmitFullSize() {
+	flag.Parse()
+	if isAll() || isSet("test.run") || isSet("test.skip") {
+		return
+	}
+	set("test.skip", FullSize)
+}
+
+func isSet(name string) bool { return flag.Lookup(name).Value.String() != "" }
 
 func set(name, value string) {
 	if err := flag.Set(name, value); err != nil {

@@ -9,21 +9,25 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// TestSelection uses the real go test. The second row also fails if Go has cached the result of the first.
+// TestSelection uses the real go test. The second row of each package also fails if Go reuses the result
+// of the first.
 func TestSelection(t *testing.T) {
-	for _, row := range []struct{ all, flags, want string }{
-		{"", "", "TestDemo"},
-		{"1", "", "TestDemo TestNew TestNew/expensive"},
-		{"1", "-short", "TestDemo TestNew"},
-		{"", "-run=TestNew", "TestNew"},
+	for _, row := range []struct{ all, args, want string }{
+		{"", "./testdata/sample", "TestDemo"},
+		{"1", "./testdata/sample", "TestDemo TestNew TestNew/expensive"},
+		{"1", "./testdata/sample -short", "TestDemo TestNew"},
+		{"", "./testdata/sample -run=TestNew", "TestNew"},
+		{"", "./testdata/sizes -short", "TestFleet TestFleet/small"},
+		{"1", "./testdata/sizes -short", "TestFleet TestFleet/small TestFleetAtFullSize TestFleetAtFullSize/large"},
+		{"", "./testdata/sizes -run=" + scope.FullSize, "TestFleetAtFullSize TestFleetAtFullSize/large"},
 	} {
 		t.Setenv(scope.AllVariable, row.all)
-		out, err := exec.Command("go", strings.Fields("test -vet=off -v ./testdata/sample "+row.flags)...).CombinedOutput()
-		var passed []string
-		for _, match := range regexp.MustCompile(`--- PASS: (\S+)`).FindAllStringSubmatch(string(out), -1) {
-			passed = append(passed, match[1])
+		out, err := exec.Command("go", strings.Fields("test -vet=off -v "+row.args)...).CombinedOutput()
+		var ran []string
+		for _, match := range regexp.MustCompile(`--- (?:PASS|SKIP): (\S+)`).FindAllStringSubmatch(string(out), -1) {
+			ran = append(ran, match[1])
 		}
-		if err != nil || strings.Join(passed, " ") != row.want {
+		if err != nil || strings.Join(ran, " ") != row.want {
 			t.Errorf("%+v: %v\n%s", row, err, out)
 		}
 	}

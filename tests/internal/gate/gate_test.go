@@ -38,6 +38,9 @@ func TestReport(t *testing.T) {
 		broken = `{"ImportPath":"r","Action":"build-output","Output":"r.go:1: undefined: x\n"}
 {"ImportPath":"r","Action":"build-fail"}
 `
+		scripts = `{"Action":"pass","Package":"` + module + `/tests","Test":"TestScripts"}
+` + pass + `{"Action":"pass","Package":"` + module + `/tests","Elapsed":9}
+`
 		skippedLine = "  q B: needs root: run it with sudo\n"
 	)
 	for _, test := range []struct {
@@ -50,6 +53,7 @@ func TestReport(t *testing.T) {
 	}{
 		{name: "pass", in: pass, well: true, has: "ok  \tp\t0.1s\n", hasNot: "quiet"},
 		{name: "pass, required", in: pass, require: true, well: true, has: "ok"},
+		{name: "./tests beside another package", in: scripts, well: true, has: "ok  \ttests\t9.0s\n"},
 		{name: "skip", in: pass + skip, well: true, has: skippedLine, hasNot: "RUN"},
 		{name: "skip, required", in: pass + skip, require: true, has: skippedLine},
 		{name: "only skips", in: skip, has: skippedLine},

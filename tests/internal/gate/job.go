@@ -62,7 +62,7 @@ func (g *gate) command(ctx context.Context, j job) *exec.Cmd {
 		args = slices.Concat([]string{"unshare", "--mount", "sh", "-ec", isolate, "sh"}, args)
 	}
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	all := []string{scope.AllVariable + "=1"} // each job selects its tests with flags
+	all := []string{scope.AllVariable + "=1"} // a job selects its tests with flags, or clears the variable
 	cmd.Dir, cmd.Env = j.dir, slices.Concat(os.Environ(), all, g.env, j.env)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: j.nice == idle, Setpgid: j.nice != idle}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }

@@ -106,6 +106,7 @@ func (g *gate) allLanes(tests []wholeTest, arch string) lanes {
 }
 
 // lanesOf returns lanes that run these tests of ./tests, and these packages under the race detector.
+// The lanes also run all full-size tests without the race detector.
 func (g *gate) lanesOf(tests []wholeTest, units []string) lanes {
 	l := lanes{}
 	for _, name := range laneNames {
@@ -124,7 +125,7 @@ func (g *gate) lanesOf(tests []wholeTest, units []string) lanes {
 		}
 	}
 	virtual, others := splitUnits(units)
-	l.add("simulation", g.raced("simulated packages", virtual))
+	l.add("simulation", g.raced("simulated packages", virtual), g.fullSizeTests())
 	l.add("units", g.raced("other packages", others))
 	return l
 }

@@ -1,16 +1,38 @@
 package main
 
 import (
+	"context"
 	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/scope"
 )
+
+// sharedGate lists the repository's packages once for all tests, because that takes a second or two.
+var sharedGate = sync.OnceValues(func() (*gate, error) {
+	g, err := newGate(context.Background())
+	if err != nil {
+		return nil, err
+	}
+	return g, os.RemoveAll(g.dir) // these tests only plan jobs, so they need no files
+})
+
+// repositoryGate changes to the repository's root and returns its gate, which the test must not modify.
+func repositoryGate(t *testing.T) *gate {
+	t.Helper()
+	t.Chdir("../../..")
+	g, err := sharedGate()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
 
 // countJobs counts the jobs that have an argument, by that argument and the variant.
 func countJobs(l lanes) map[string]int {
@@ -29,12 +51,7 @@ func countJobs(l lanes) map[string]int {
 
 // No test may leave the gate: a lane that nobody starts, or a list with an old name, would drop it in silence.
 func TestLanesHaveEveryTest(t *testing.T) {
-	t.Chdir("../../..")
-	g, err := newGate(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(g.dir)
+	g := repositoryGate(t)
 	tests, err := findWholeTests("tests")
 	if err != nil {
 		t.Fatal(err)
@@ -67,29 +84,68 @@ func TestLanesHaveEveryTest(t *testing.T) {
 	}
 }
 
+// testsMention reports whether a test file of a package contains the text.
+func testsMention(dir, text string) bool {
+	files, _ := filepath.Glob(filepath.Join(dir, "*_test.go"))
+	return slices.ContainsFunc(files, func(file string) bool {
+		source, err := os.ReadFile(file)
+		return err == nil && strings.Contains(string(source), text)
+	})
+}
+
 // A plain go test must omit the same packages as make test, and a lane must omit nothing.
 func TestOmittedPackagesAreRestricted(t *testing.T) {
-	t.Chdir("../../..")
+	g := repositoryGate(t)
 	t.Setenv(scope.AllVariable, "")
-	g, err := newGate(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(g.dir)
 	const call = "scope.Restrict"
-	hasCall := func(file string) bool {
-		text, err := os.ReadFile(file)
-		return err == nil && strings.Contains(string(text), call)
-	}
 	for _, name := range g.harness {
-		files, _ := filepath.Glob(filepath.Join(name, "*_test.go"))
-		if !slices.ContainsFunc(files, hasCall) {
+		if !testsMention(name, call) {
 			t.Errorf("make test omits %s, so its TestMain must call %s", name, call)
 		}
 	}
 	out, err := g.command(t.Context(), job{args: []string{"printenv", scope.AllVariable}}).Output()
 	if string(out) != "1\n" {
 		t.Errorf("a job has %s=%q (%v), want 1", scope.AllVariable, out, err)
+	}
+	plain := g.plainTests()
+	plain.args = []string{"printenv", scope.AllVariable}
+	out, err = g.command(t.Context(), plain).Output()
+	if string(out) != "\n" {
+		t.Errorf("make test has %s=%q (%v), so it would run all tests of ./tests", scope.AllVariable, out, err)
+	}
+}
+
+// make test and make test-change divide the tests of each package between them. Each test must run in exactly
+// one of the two, and a plain go test must omit the same tests as make test.
+func TestEachSizeRunsOnce(t *testing.T) {
+	g := repositoryGate(t)
+	inMakeTest := countJobs(lanes{"": {{jobs: []job{g.plainTests()}}}})
+	for _, arg := range append([]string{"-short", "-skip=" + scope.FullSize, "./tests", "./tests/arch"}, g.units...) {
+		if inMakeTest[arg] != 1 {
+			t.Errorf("make test has the argument %s %d times", arg, inMakeTest[arg])
+		}
+	}
+	if !slices.Contains(g.fullSize, "./mesh") {
+		t.Errorf("found full-size tests in %v, want ./mesh among them", g.fullSize)
+	}
+	for target, l := range map[string]lanes{"test-change": g.lanesOf(quickPart(nil, g.units)), "test-all": g.allLanes(nil, "386")} {
+		runs := countJobs(l)
+		for _, arg := range append([]string{"-short", "-run=" + scope.FullSize}, g.fullSize...) {
+			if n := runs[arg+" (full size)"]; n != 1 {
+				t.Errorf("the full-size job of make %s has the argument %s %d times", target, arg, n)
+			}
+		}
+		if runs["-race (full size)"] > 0 {
+			t.Errorf("the full-size job of make %s uses the race detector", target)
+		}
+	}
+	for _, name := range g.fullSize {
+		if !testsMention(name, "scope.OmitFullSize()") {
+			t.Errorf("%s has a full-size test, so its TestMain must call scope.OmitFullSize", name)
+		}
+		if !testsMention(name, "seeds.") && !testsMention(name, "scope.IsShort") {
+			t.Errorf("%s must use tests/seeds or scope.IsShort; see scope.OmitFullSize", name)
+		}
 	}
 }
 

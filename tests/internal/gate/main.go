@@ -57,7 +57,7 @@ func run(ctx context.Context, args []string) error {
 	switch args[0] {
 	case "test":
 		g.test(ctx)
-		last = fmt.Sprintf(`left out: the race detector, 32 bits, several hosts, virtual machines, packages, Kubernetes, and %d tests that need root or other programs; "make test-all" as root on Debian runs them`, len(g.report.skipped))
+		last = fmt.Sprintf(`left out: full-size simulations, the race detector, 32 bits, several hosts, virtual machines, packages, Kubernetes, and %d tests that need root or other programs; "make test-all" as root on Debian runs them`, len(g.report.skipped))
 	case "all", "change":
 		chosen, err := chooseLanes(value)
 		if err != nil {

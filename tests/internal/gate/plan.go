@@ -22,6 +22,11 @@ const (
 	hangLimit = "2h"
 	// soakFactor is how many times as many seeds a soak gives each loop.
 	soakFactor = 10
+	// packagesAtOnce is how many packages make test runs side by side, at least. Many tests wait in real time,
+	// so Go's default of one package for each processor would leave a small machine half idle.
+	packagesAtOnce = 4
+	// fewerCollections trades memory for processor time, because the simulations allocate a lot.
+	fewerCollections = "GOGC=200"
 )
 
 // enduring are the tests of ./tests that wait for about ten minutes in a soak. They have a queue of their
@@ -30,14 +35,15 @@ var enduring = []string{"TestProgramsOnUSB", "TestModbusThroughCuts", "TestZigbe
 
 // gate is one run.
 type gate struct {
-	report  *report
-	dir     string   // temporary
-	env     []string // of all jobs
-	units   []string // packages whose tests need nothing but Go
-	harness []string // packages below tests/ whose tests start hosts and virtual machines
-	race    bool     // there is a C compiler, which the race detector needs
-	private bool     // a job can have a mount namespace
-	counted bool     // each job gets a control group, which counts its processor time
+	report   *report
+	dir      string   // temporary
+	env      []string // of all jobs
+	units    []string // packages whose tests need nothing but Go
+	fullSize []string // those of units that have full-size tests
+	harness  []string // packages below tests/ whose tests start hosts and virtual machines
+	race     bool     // there is a C compiler, which the race detector needs
+	private  bool     // a job can have a mount namespace
+	counted  bool     // each job gets a control group, which counts its processor time
 }
 
 func newGate(ctx context.Context) (*gate, error) {
@@ -55,6 +61,10 @@ func newGate(ctx context.Context) (*gate, error) {
 			g.units = append(g.units, name)
 		}
 	}
+	g.fullSize, err = findFullSizePackages(g.units)
+	if err != nil {
+		return nil, fmt.Errorf("find the full-size tests: %w", err)
+	}
 	_, err = exec.LookPath("cc")
 	g.race = err == nil
 	g.private = exec.CommandContext(ctx, "unshare", "--mount", "sh", "-ec", isolate, "sh", "true").Run() == nil
@@ -62,13 +72,30 @@ func newGate(ctx context.Context) (*gate, error) {
 	return g, err
 }
 
-// test is make test. Go caches the results of the unit tests. It can't see what the tests of
-// ./tests depend on, so these always run.
+// test is make test.
 func (g *gate) test(ctx context.Context) {
-	g.phase(ctx, phase{name: "make test"}, queue{jobs: []job{
-		goTest("unit tests", "", g.units, "-short"),
-		goTest("scripts, architecture, demo", "", []string{"./tests", "./tests/arch"}, "-short", "-count=1", "-run", scope.Plain),
-	}})
+	g.phase(ctx, phase{name: "make test"}, queue{jobs: []job{g.plainTests()}})
+}
+
+// plainTests runs the same tests as go test ./..., in one job, so that tests that wait overlap with tests that
+// compute. Go caches the results of the unit tests. It cannot see what the tests of ./tests and ./tests/arch depend
+// on, so scope.Restrict keeps their results out of the cache.
+func (g *gate) plainTests() job {
+	// The slowest packages start first, so that none of them runs alone at the end.
+	first := slices.Concat([]string{"./mesh"}, slowUnits, []string{"./tests", "./tests/arch"})
+	rest := slices.DeleteFunc(slices.Clone(g.units), func(name string) bool { return slices.Contains(first, name) })
+	atOnce := fmt.Sprint("-p=", max(packagesAtOnce, runtime.GOMAXPROCS(0)))
+	j := goTest("plain tests", "", slices.Concat(first, rest), "-short", "-skip="+scope.FullSize, atOnce)
+	j.env = []string{scope.AllVariable + "=", fewerCollections}
+	return j
+}
+
+// fullSizeTests runs the full-size tests, which plainTests omits. It uses the same seeds, and Go caches its
+// results too.
+func (g *gate) fullSizeTests() job {
+	j := goTest("simulations", "full size", g.fullSize, "-short", "-run="+scope.FullSize)
+	j.env = []string{fewerCollections}
+	return j
 }
 
 // soak runs rounds of tests with fresh seeds and in a fresh order. It stops those that still run after length.

@@ -10,12 +10,7 @@ import (
 
 // A list with an old name would drop a test from the quick gate in silence. A new test must not get in by itself.
 func TestQuickPart(t *testing.T) {
-	t.Chdir("../../..")
-	g, err := newGate(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(g.dir)
+	g := repositoryGate(t)
 	all, err := findWholeTests("tests")
 	if err != nil {
 		t.Fatal(err)

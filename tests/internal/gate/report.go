@@ -48,7 +48,7 @@ type stream struct {
 	*report
 	variant string
 	pending map[string]string // output of tests and packages that have not ended, by package and test
-	last    string            // the top-level test that ended last
+	last    string            // the top-level test of ./tests that ended last
 }
 
 // read takes the events of one job until ctx ends, and returns whether they reported a failure.
@@ -133,7 +133,9 @@ func (s *stream) testEnded(e event, text string) {
 	name := s.name(e.Package, e.Test)
 	if !strings.Contains(e.Test, "/") {
 		s.tests = append(s.tests, timed{name: name, took: time.Duration(e.Elapsed * float64(time.Second))})
-		s.last = e.Test
+		if e.Package == module+"/tests" {
+			s.last = e.Test
+		}
 	}
 	switch e.Action {
 	case "pass":

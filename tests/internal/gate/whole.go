@@ -70,6 +70,15 @@ func findFunctions(root string, isWanted func(name string) bool) (found []testFu
 	return found, err
 }
 
+// findFullSizePackages returns those of the packages that have a full-size test.
+func findFullSizePackages(packages []string) ([]string, error) {
+	tests, err := findFunctions(".", func(name string) bool { return isTest(name) && strings.Contains(name, scope.FullSize) })
+	hasNone := func(name string) bool {
+		return !slices.ContainsFunc(tests, func(t testFunction) bool { return t.dir == filepath.Clean(name) })
+	}
+	return slices.DeleteFunc(slices.Clone(packages), hasNone), err
+}
+
 // eachFunction visits the functions of a Go file, without the methods.
 func eachFunction(path string, visit func(*ast.FuncDecl)) error {
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
