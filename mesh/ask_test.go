@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // ask asks and returns who was silent, and how long that took.
@@ -34,6 +35,9 @@ func ids(nodes ...*meshtest.Node) (all []identity.NodeID) {
 func TestAsk(t *testing.T) {
 	for _, kind := range []meshtest.NATKind{meshtest.NoNAT, meshtest.Cone, meshtest.Symmetric} {
 		for _, inUse := range []bool{false, true} {
+			if !scope.HasCase(t, kind == meshtest.Symmetric && inUse) {
+				continue
+			}
 			t.Run(fmt.Sprintf("router %d, in use %v", kind, inUse), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					net := newNetwork(t, lan)
@@ -78,3 +82,5 @@ func TestAsk(t *testing.T) {
 		}
 	}
 }
+
+func TestAskAtFullSize(t *testing.T) { TestAsk(t) }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -136,6 +137,9 @@ func named(nodes []*meshtest.Node, copies ...*meshtest.Node) func() bool {
 // takes over when the machine is gone, but not while its agent restarts.
 func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 	for name, router := range routers {
+		if !scope.HasCase(t, router == meshtest.Cone) {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCloning(t, newNetwork(t, lan), router)
@@ -179,10 +183,17 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 	}
 }
 
+func TestCopiesYieldToTheMachineThatRunsAtFullSize(t *testing.T) {
+	TestCopiesYieldToTheMachineThatRuns(t)
+}
+
 // The recorded board takes its identity from a copy that started first, and gets it back after an
 // outage. So does the process that ran first.
 func TestCopyGivesTheIdentityBack(t *testing.T) {
 	for name, router := range routers {
+		if !scope.HasCase(t, router == meshtest.Symmetric) {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCloning(t, newNetwork(t, lan), router)
@@ -215,6 +226,8 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 		})
 	}
 }
+
+func TestCopyGivesTheIdentityBackAtFullSize(t *testing.T) { TestCopyGivesTheIdentityBack(t) }
 
 // Somebody clones the only machine of a cluster, to make a second one.
 func TestCopyOfTheOnlyMember(t *testing.T) {
@@ -280,6 +293,9 @@ func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
 		{what: "crash, and at once another address", crash: true, moved: true, limit: asked},
 	} {
 		for name, router := range routers {
+			if !scope.HasCase(t, router == meshtest.NoNAT) {
+				continue
+			}
 			t.Run(row.what+", "+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := newCloning(t, newNetwork(t, lan), router)
@@ -312,4 +328,8 @@ func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestStartWaitsOnlyForAProcessThatMayRunAtFullSize(t *testing.T) {
+	TestStartWaitsOnlyForAProcessThatMayRun(t)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -49,6 +50,9 @@ func TestEphemeralIdentityCannotTradeOldSecret(t *testing.T) {
 		"replayed":                  {isForgotten: true, isReplayed: true, keepsFlag: true},
 		"replayed, drops the flag":  {isForgotten: true, isReplayed: true},
 	} {
+		if !scope.HasCase(t, name == "unlisted" || name == "replayed, drops the flag") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
@@ -74,6 +78,10 @@ func TestEphemeralIdentityCannotTradeOldSecret(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEphemeralIdentityCannotTradeOldSecretAtFullSize(t *testing.T) {
+	TestEphemeralIdentityCannotTradeOldSecret(t)
 }
 
 // Nobody saves a job or looks for it, so it has to come back by itself.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -55,6 +56,9 @@ func TestSiteFindsItsWayBack(t *testing.T) {
 		"after an early rotation": {hosts: 1, rotatesEarly: true, within: 70 * time.Second},
 		"two hosts":               {hosts: 2, within: 11 * time.Minute},
 	} {
+		if !scope.HasCase(t, row.rotatesEarly) {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net, cloud, site := cutOffSite(t, row.hosts, func(net *meshtest.Network, cloud *meshtest.Node) {
@@ -76,6 +80,8 @@ func TestSiteFindsItsWayBack(t *testing.T) {
 		})
 	}
 }
+
+func TestSiteFindsItsWayBackAtFullSize(t *testing.T) { TestSiteFindsItsWayBack(t) }
 
 func TestFollowerFindsItsWayBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // The hub keeps running and takes all sites for dead. They must not believe that when it returns.
@@ -179,7 +180,11 @@ func TestFollowerRemembersOfflineSite(t *testing.T) {
 // A hub neither drops a burst of news for many sites, nor repairs them only one at a time.
 func TestHubKeepsManySitesInformed(t *testing.T) {
 	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
-		const sites, messages = 30, 40
+		const messages = 40
+		sites := 5
+		if scope.IsFullSize(t) {
+			sites = 30
+		}
 		var heard atomic.Int32
 		o := joining(s.hub)
 		o.OnBroadcast = func([]byte) { heard.Add(1) }
@@ -191,7 +196,7 @@ func TestHubKeepsManySitesInformed(t *testing.T) {
 			s.hub.Broadcast(fmt.Sprint(i), fmt.Appendf(nil, "%900d", i))
 		}
 		time.Sleep(time.Second)
-		if heard.Load() != sites*messages {
+		if int(heard.Load()) != sites*messages {
 			t.Errorf("%d of %d messages arrived", heard.Load(), sites*messages)
 		}
 
@@ -208,3 +213,5 @@ func TestHubKeepsManySitesInformed(t *testing.T) {
 		s.want(0, late, isAlive, s.sites...)
 	})
 }
+
+func TestHubKeepsManySitesInformedAtFullSize(t *testing.T) { TestHubKeepsManySitesInformed(t) }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // overhead of a datagram on the wire: IPv4 and UDP headers, bytes.
@@ -75,6 +76,9 @@ const idleMost = 400
 // TestIdleTraffic bounds what members send that have nothing to say.
 func TestIdleTraffic(t *testing.T) {
 	for _, members := range sizes(t, []int{3, 10}, 50) {
+		if !scope.HasCase(t, members == 3) {
+			continue
+		}
 		t.Run(fmt.Sprintf("%d members", members), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
@@ -90,9 +94,14 @@ func TestIdleTraffic(t *testing.T) {
 	}
 }
 
+func TestIdleTrafficAtFullSize(t *testing.T) { TestIdleTraffic(t) }
+
 // TestTrafficToTheDead bounds what members send when half of all are gone.
 func TestTrafficToTheDead(t *testing.T) {
 	for _, members := range sizes(t, []int{4, 12}, 20) {
+		if !scope.HasCase(t, members == 4) {
+			continue
+		}
 		t.Run(fmt.Sprintf("%d members", members), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
@@ -114,3 +123,5 @@ func TestTrafficToTheDead(t *testing.T) {
 		})
 	}
 }
+
+func TestTrafficToTheDeadAtFullSize(t *testing.T) { TestTrafficToTheDead(t) }

@@ -22,10 +22,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/roster"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	scope.OmitFullSize()
+	goleak.VerifyTestMain(m)
+}
 
 // lan is a link with a round trip of 20 ms.
 var lan = meshtest.Link{Delay: 10 * time.Millisecond}

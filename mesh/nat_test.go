@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // TestNATKinds has two members behind routers of every kind reach each other,
@@ -29,6 +30,9 @@ func TestNATKinds(t *testing.T) {
 	} {
 		for _, timeout := range []time.Duration{30 * time.Second, 8 * time.Second} {
 			forgets := timeout < 25*time.Second // sooner than probes keep it
+			if !scope.HasCase(t, c.a == cone && c.b == cone) {
+				continue
+			}
 			t.Run(fmt.Sprintf("%s, %v", c.name, timeout), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					net := newNetwork(t, lan)
@@ -74,6 +78,8 @@ func TestNATKinds(t *testing.T) {
 	}
 }
 
+func TestNATKindsAtFullSize(t *testing.T) { TestNATKinds(t) }
+
 // TestNATIsKeptOpen has a member behind a router keep the flow to a relay alive,
 // by which those reach it that the router does not let in: in a larger mesh a
 // pair meets too rarely for the router to remember it.
@@ -84,13 +90,17 @@ func TestNATIsKeptOpen(t *testing.T) {
 		hub := net.Start("hub", o)
 		o.Join, o.Relay = []*meshtest.Node{hub}, mesh.RelayOff
 		all := []*meshtest.Node{hub}
-		for i := range 12 {
+		members, callers := 4, 1
+		if scope.IsFullSize(t) {
+			members, callers = 12, 3
+		}
+		for i := range members {
 			all = append(all, net.Start(fmt.Sprintf("m%d", i), o))
 		}
 		o.NAT = meshtest.NAT{Kind: meshtest.Symmetric, Timeout: 30 * time.Second}
 		edge := net.Start("edge", o)
 		until(t, time.Minute, "one membership", func() string { return disagreement(append(all, edge)) })
-		for _, n := range all[1:4] {
+		for _, n := range all[1 : 1+callers] {
 			time.Sleep(5 * time.Minute)
 			first := say(t, n, edge)
 			t.Logf("%s to the edge: first byte after %v, %q", n.Name, first, path(n, edge))
@@ -106,3 +116,5 @@ func TestNATIsKeptOpen(t *testing.T) {
 		}
 	})
 }
+
+func TestNATIsKeptOpenAtFullSize(t *testing.T) { TestNATIsKeptOpen(t) }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -75,6 +76,9 @@ func TestPacedRequests(t *testing.T) {
 		{"20 %", 0.2, 0, 35 * time.Millisecond, 6},
 		{"bursts", 0, 500 * time.Millisecond, 25 * time.Millisecond, 6},
 	} {
+		if !scope.HasCase(t, c.name == "5 %") {
+			continue
+		}
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				link := meshtest.Link{Delay: 500 * time.Microsecond}
@@ -126,6 +130,8 @@ func TestPacedRequests(t *testing.T) {
 		})
 	}
 }
+
+func TestPacedRequestsAtFullSize(t *testing.T) { TestPacedRequests(t) }
 
 // Whoever sends repeats, a relay passes on what it gets.
 func TestPacedRequestsThroughRelay(t *testing.T) {

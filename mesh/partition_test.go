@@ -8,12 +8,13 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // TestPartitionHeals splits a mesh into halves that are healthy for an hour, in
 // which members restart, leave, die and are forgotten, and joins the halves:
 // one membership again, with the newest records, and none of those that are
-// gone comes back.
+// gone comes back. The partition lasts an hour only at full size.
 func TestPartitionHeals(t *testing.T) {
 	for _, half := range sizes(t, []int{3}, 10) {
 		t.Run(fmt.Sprintf("%d+%d", half, half), func(t *testing.T) {
@@ -23,6 +24,8 @@ func TestPartitionHeals(t *testing.T) {
 		})
 	}
 }
+
+func TestPartitionHealsAtFullSize(t *testing.T) { TestPartitionHeals(t) }
 
 // gone are members that must stay what they are.
 type gone struct {
@@ -53,7 +56,12 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 	random := rand.New(rand.NewPCG(seed, 0))
 	link := meshtest.Link{Delay: time.Duration(1+random.IntN(50)) * time.Millisecond, Loss: 0.05 * random.Float64()}
 	net := meshtest.NewSeeded(t, link, seed)
-	o := meshtest.Options{ForgetAfter: 65 * time.Minute}
+	beforeCut, beforeChanges, beforeHeal := 3*time.Minute, 3*time.Minute, 6*time.Minute
+	if scope.IsFullSize(t) {
+		beforeCut, beforeChanges, beforeHeal = 8*time.Minute, 10*time.Minute, 50*time.Minute
+	}
+	// The member that dies first is forgotten three minutes before the partition ends.
+	o := meshtest.Options{ForgetAfter: beforeCut + beforeChanges + beforeHeal - 3*time.Minute}
 	var halves [2][]*meshtest.Node
 	start := func(half int, name string) *meshtest.Node {
 		n := net.Start(name, o)
@@ -75,10 +83,10 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 	all := append(append([]*meshtest.Node{}, halves[0]...), halves[1]...)
 	until(t, time.Minute, "the first membership", func() string { return disagreement(all) })
 	g.forgotten.Crash()
-	time.Sleep(8 * time.Minute)
+	time.Sleep(beforeCut)
 
 	net.Cut(halves[0], halves[1])
-	time.Sleep(10 * time.Minute)
+	time.Sleep(beforeChanges)
 	g.dead.Crash()
 	g.left.Stop()
 	for half := range halves {
@@ -89,9 +97,9 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 		halves[half][i] = halves[half][i].Restart()
 		g.restarted[halves[half][i]] = true
 	}
-	time.Sleep(50 * time.Minute)
+	time.Sleep(beforeHeal)
 	for half, one := range halves {
-		requireHealthy(t, fmt.Sprintf("half %d after an hour", half), one)
+		requireHealthy(t, fmt.Sprintf("half %d at the end of the partition", half), one)
 		for _, n := range one {
 			for _, other := range halves[1-half] {
 				if n.State(other) == mesh.Alive {

@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/roster"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // TestRelaysOfALargeMesh has two members behind symmetric NATs reach each other
@@ -17,7 +18,10 @@ import (
 func TestRelaysOfALargeMesh(t *testing.T) {
 	overSeeds(t, 1, "first byte", func(t *testing.T, seed uint64) (worst time.Duration) {
 		net := meshtest.NewSeeded(t, lan, seed)
-		const members, relays = 30, 12
+		members, relays, rounds := 9, 6, 2
+		if scope.IsFullSize(t) {
+			members, relays, rounds = 30, 12, 4
+		}
 		o := meshtest.Options{Protocols: []string{"chat/1"}, Relay: mesh.RelayOn, PassThrough: true}
 		all := []*meshtest.Node{net.Start("r0", o)}
 		o.Join = all[:1:1]
@@ -33,7 +37,7 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 		}
 		a, b := all[members-2], all[members-1]
 		until(t, time.Minute, "one membership", func() string { return disagreement(all) })
-		for round := range 4 {
+		for round := range rounds {
 			time.Sleep(75 * time.Second) // a record may change each minute
 			if round%2 == 1 {
 				a.Crash()
@@ -53,6 +57,8 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 		return worst
 	})
 }
+
+func TestRelaysOfALargeMeshAtFullSize(t *testing.T) { TestRelaysOfALargeMesh(t) }
 
 // doors returns the relays that a member's record names, of which there must be
 // three.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // wan has a round trip of 50 ms.
@@ -116,6 +117,9 @@ func TestTrafficAtRest(t *testing.T) {
 		metered bool
 		most    float64 // MB a day
 	}{{"direct", false, 27}, {"via hub", false, 32}, {"direct", true, 6}, {"via hub", true, 6}} {
+		if !scope.HasCase(t, c.way == "via hub" && c.metered) {
+			continue
+		}
 		t.Run(fmt.Sprintf("%s, metered %v", c.way, c.metered), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSites(t, wan, ways[c.way], meshtest.Options{Metered: c.metered})
@@ -141,6 +145,8 @@ func TestTrafficAtRest(t *testing.T) {
 		})
 	}
 }
+
+func TestTrafficAtRestAtFullSize(t *testing.T) { TestTrafficAtRest(t) }
 
 // Z-Wave waits 1.6 s for the answer.
 func TestFirstAnswerAfterSilentDeath(t *testing.T) {

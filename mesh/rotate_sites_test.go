@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -325,7 +326,11 @@ func TestSitesOverAYear(t *testing.T) {
 					r.install()
 				}
 				steps := []func(){r.fail, r.fail, r.fail, r.comeBack, r.comeBack, r.retire, r.rotateSome, r.rotateSome, r.waitAWeek, r.restartHub}
-				for range 24 {
+				length := 8
+				if scope.IsFullSize(t) {
+					length = 24
+				}
+				for range length {
 					steps[r.random.IntN(len(steps))]()
 					r.check()
 				}
@@ -337,6 +342,8 @@ func TestSitesOverAYear(t *testing.T) {
 		})
 	}
 }
+
+func TestSitesOverAYearAtFullSize(t *testing.T) { TestSitesOverAYear(t) }
 
 func (r *routine) install() {
 	o := r.siteOptions(r.random.IntN(3) > 0)

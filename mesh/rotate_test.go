@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -63,6 +64,9 @@ func problems(n *meshtest.Node) string {
 // then it is told that it is too old, and at last it is a stranger.
 func TestRotateWhileOneIsAway(t *testing.T) {
 	for _, rotations := range []uint32{1, 3, 8, 9, 13} {
+		if !scope.HasCase(t, rotations == 1 || rotations == 9) {
+			continue
+		}
 		t.Run(fmt.Sprint(rotations), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
@@ -124,6 +128,8 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 	}
 }
 
+func TestRotateWhileOneIsAwayAtFullSize(t *testing.T) { TestRotateWhileOneIsAway(t) }
+
 // Whoever got hold of an old secret makes no new member with it, and is told;
 // with --drop-old even a former member does not come back.
 func TestOldSecretMakesNoNewMembers(t *testing.T) {
@@ -152,6 +158,9 @@ func TestOldSecretMakesNoNewMembers(t *testing.T) {
 // with one secret, in both orders of who is asked and who asks.
 func TestRotateDuringPartition(t *testing.T) {
 	for _, turns := range [][2]int{{1, 0}, {1, 1}, {0, 2}, {2, 1}} {
+		if !scope.HasCase(t, turns == [2]int{1, 1}) {
+			continue
+		}
 		t.Run(fmt.Sprint(turns), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
@@ -176,6 +185,8 @@ func TestRotateDuringPartition(t *testing.T) {
 	}
 }
 
+func TestRotateDuringPartitionAtFullSize(t *testing.T) { TestRotateDuringPartition(t) }
+
 // Two members rotate at the same moment: one of the two secrets counts.
 func TestRotateTwiceAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -198,6 +209,9 @@ func TestRotateTwiceAtOnce(t *testing.T) {
 // an end when it is back, and nobody is lost.
 func TestRotationSurvivesACrash(t *testing.T) {
 	for _, after := range []time.Duration{0, 15, 35, 55, 75, 120, 1500} {
+		if !scope.HasCase(t, after == 35 || after == 75) {
+			continue
+		}
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
@@ -215,6 +229,8 @@ func TestRotationSurvivesACrash(t *testing.T) {
 		})
 	}
 }
+
+func TestRotationSurvivesACrashAtFullSize(t *testing.T) { TestRotationSurvivesACrash(t) }
 
 // Where there are administrators, new secrets of others are refused and said to
 // be.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -25,7 +26,7 @@ func newNetwork(t *testing.T, link meshtest.Link) *meshtest.Network {
 	t.Helper()
 	if _, isSeeded := seededTests.LoadOrStore(t, true); !isSeeded {
 		t.Cleanup(func() { seededTests.Delete(t) })
-		cryptotest.SetGlobalRandom(t, seeds.One(t)^uint64(crc32.ChecksumIEEE([]byte(t.Name())))<<32)
+		cryptotest.SetGlobalRandom(t, seeds.One(t)^uint64(crc32.ChecksumIEEE([]byte(scope.BaseName(t))))<<32)
 	}
 	return meshtest.New(t, link)
 }

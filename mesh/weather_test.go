@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // TestTimeToMember measures from the start of an agent to its being alive at
@@ -30,6 +31,9 @@ func TestTimeToMember(t *testing.T) {
 		link.Loss = c.loss
 		for _, again := range []bool{false, true} {
 			name := map[bool]string{false: "first start", true: "restart with old epoch and clock"}[again]
+			if !scope.HasCase(t, c.loss == 0.05) {
+				continue
+			}
 			t.Run(fmt.Sprintf("loss %.0f %%, %s", 100*c.loss, name), func(t *testing.T) {
 				overSeeds(t, 5, "member", func(t *testing.T, seed uint64) time.Duration {
 					net := meshtest.NewSeeded(t, link, seed)
@@ -63,6 +67,8 @@ func TestTimeToMember(t *testing.T) {
 	}
 }
 
+func TestTimeToMemberAtFullSize(t *testing.T) { TestTimeToMember(t) }
+
 // TestBadWeather has members on a network that loses, doubles and
 // reorders datagrams, with clocks that step: all stay members, whom one takes
 // for dead is alive again soon, and what each says arrives everywhere.
@@ -73,6 +79,9 @@ func TestBadWeather(t *testing.T) {
 		daily  []int         // sizes
 	}{{0.01, 30 * time.Second, []int{10}}, {0.05, time.Minute, nil}, {0.10, time.Minute, []int{10}}, {0.30, 3 * time.Minute, []int{10}}} {
 		for _, members := range sizes(t, c.daily, 50) {
+			if !scope.HasCase(t, c.loss == 0.10) {
+				continue
+			}
 			t.Run(fmt.Sprintf("%d members, loss %.0f %%", members, 100*c.loss), func(t *testing.T) {
 				overSeeds(t, 1, "records everywhere", func(t *testing.T, seed uint64) time.Duration {
 					return weather(t, seed, members, c.loss, c.settle)
@@ -81,6 +90,8 @@ func TestBadWeather(t *testing.T) {
 		}
 	}
 }
+
+func TestBadWeatherAtFullSize(t *testing.T) { TestBadWeather(t) }
 
 func weather(t *testing.T, seed uint64, members int, loss float64, settle time.Duration) (worst time.Duration) {
 	random := rand.New(rand.NewPCG(seed, 1))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -21,6 +22,7 @@ import (
 const (
 	cutHouses   = 1
 	cutsInHouse = 100
+	fewCuts     = 20 // in make test
 	shortestCut = 10 * time.Millisecond
 	longestCut  = 5 * time.Second
 	// resumeTarget is the budget for a resume after a broken path is back (docs/performance.md).
@@ -167,6 +169,8 @@ func TestCuts(t *testing.T) {
 	}
 }
 
+func TestCutsAtFullSize(t *testing.T) { TestCuts(t) }
+
 func cutHouse(t *testing.T, seed uint64) (first, caught []time.Duration, n int) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	h := newSeededHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}, seed)
@@ -182,7 +186,11 @@ func cutHouse(t *testing.T, seed uint64) (first, caught []time.Duration, n int) 
 	running.Go(c.write)
 	running.Go(c.read)
 	one, other := []*meshtest.Node{{Addr: edge.addr}}, []*meshtest.Node{{Addr: consumer.addr}}
-	for range cutsInHouse {
+	cuts := fewCuts
+	if scope.IsFullSize(t) {
+		cuts = cutsInHouse
+	}
+	for range cuts {
 		time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
 		h.net.Cut(one, other)
 		time.Sleep(shortestCut + time.Duration(random.Int64N(int64(longestCut-shortestCut))))

@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -60,6 +61,9 @@ func (w jobWorld) spentAfterJobs(change func(*configs.Config)) uint64 {
 // Searching for the five would cost about 170 kB.
 func TestMeteredTrafficAfterJobs(t *testing.T) {
 	for name, change := range map[string]func(*configs.Config){"ephemeral": ephemeral, "permanent": nil} {
+		if !scope.HasCase(t, name == "ephemeral") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				spent := newJobWorld(t).spentAfterJobs(change)
@@ -71,6 +75,8 @@ func TestMeteredTrafficAfterJobs(t *testing.T) {
 		})
 	}
 }
+
+func TestMeteredTrafficAfterJobsAtFullSize(t *testing.T) { TestMeteredTrafficAfterJobs(t) }
 
 func TestJobsBehindHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

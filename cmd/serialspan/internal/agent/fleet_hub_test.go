@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -192,6 +193,9 @@ func TestHubWithStandby(t *testing.T) {
 		nat      meshtest.NATKind
 		isHubOff bool
 	}{{"hub on", meshtest.Symmetric, false}, {"hub off", meshtest.Cone, true}} {
+		if !scope.HasCase(t, row.isHubOff) {
+			continue
+		}
 		t.Run(row.name, func(t *testing.T) {
 			inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
 				h := addStandbySites(f, row.nat)
@@ -222,6 +226,8 @@ func TestHubWithStandby(t *testing.T) {
 		})
 	}
 }
+
+func TestHubWithStandbyAtFullSize(t *testing.T) { TestHubWithStandby(t) }
 
 // The standby hosts lose each other with the hub, so both connect to the gateway. That ends when the hub is back.
 func TestHubOffSeparatesStandbyHosts(t *testing.T) {

@@ -21,8 +21,22 @@ var fleetTargets = map[string]float64{
 	"slow_crash_back":         60,
 }
 
-// With a hub, a site pays only for what it uses. With even seeds, all sites have met before.
+// With a hub, a site pays only for what it uses. This small fleet checks only the idle traffic and a restart.
 func TestFleetTargets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newMeasuredFleet(t, seeds.One(t), 5, hostSpec{isHub: true})
+		idle := f.measureIdle()
+		bytes, back := f.measureRestart(f.server.shutDown)
+		for measure, value := range map[string]float64{"idle": idle, "restart": bytes, "restart_back": back.Seconds()} {
+			if value > fleetTargets[measure] {
+				t.Errorf("%s is %.0f, above its target of %.0f", measure, value, fleetTargets[measure])
+			}
+		}
+	})
+}
+
+// TestFleetTargetsAtFullSize checks all targets. With even seeds, all sites have met before.
+func TestFleetTargetsAtFullSize(t *testing.T) {
 	for seed := range seeds.Few(t, 2) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newMeasuredFleet(t, seed, 12, hostSpec{isHub: true})

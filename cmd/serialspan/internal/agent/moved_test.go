@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // stick is a USB stick in memory that can be plugged into nodes. It sends a
@@ -218,6 +219,9 @@ func holes(words []uint32) (missing [][2]uint32, ok bool) {
 func TestStickMoves(t *testing.T) {
 	var data []time.Duration
 	for i := range 5 {
+		if !scope.HasCase(t, i == 0) {
+			continue
+		}
 		synctest.Test(t, func(t *testing.T) { data = append(data, stickMoves(t, i)) })
 	}
 	slices.Sort(data)
@@ -226,6 +230,8 @@ func TestStickMoves(t *testing.T) {
 		t.Errorf("data came after %v", most)
 	}
 }
+
+func TestStickMovesAtFullSize(t *testing.T) { TestStickMoves(t) }
 
 func stickMoves(t *testing.T, round int) time.Duration {
 	h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond})

@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // reader keeps the words that an application reads.
@@ -82,11 +83,16 @@ func TestNameLeadsToOneStick(t *testing.T) {
 		{"its serial number copied, the node named", stickUSB.Serial, true, false},
 		{"the stick itself", stickUSB.Serial, false, true},
 	} {
+		if !scope.HasCase(t, row.what == "another stick") {
+			continue
+		}
 		t.Run(row.what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { nameLeadsToOneStick(t, row.serial, row.byNodeID, row.same) })
 		})
 	}
 }
+
+func TestNameLeadsToOneStickAtFullSize(t *testing.T) { TestNameLeadsToOneStick(t) }
 
 func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})

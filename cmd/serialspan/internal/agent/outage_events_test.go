@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // TestOutageIsListedOnce cuts the network under a program. Its host lists the outage once and with its whole
@@ -27,6 +28,9 @@ func TestOutageIsListedOnce(t *testing.T) {
 		{"a writer", 7 * time.Second, true, true},
 		{"no data flows", 7 * time.Second, false, false},
 	} {
+		if !scope.HasCase(t, test.name == "a writer" || test.name == "no data flows") {
+			continue
+		}
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h, s := newHouse(t, meshtest.Link{Delay: time.Millisecond}), newStick()
@@ -82,3 +86,5 @@ func TestOutageIsListedOnce(t *testing.T) {
 		})
 	}
 }
+
+func TestOutageIsListedOnceAtFullSize(t *testing.T) { TestOutageIsListedOnce(t) }

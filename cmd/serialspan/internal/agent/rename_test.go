@@ -12,15 +12,21 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // TestRename: both hosts tell of a rename, and the device keeps its past, also after restarts. A program
 // that opens the old name learns the new one.
 func TestRename(t *testing.T) {
 	for _, how := range []string{"by command", "by a rule", "by a rule, while the agent is stopped"} {
+		if !scope.HasCase(t, how == "by a rule") {
+			continue
+		}
 		t.Run(how, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { renameStick(t, how) }) })
 	}
 }
+
+func TestRenameAtFullSize(t *testing.T) { TestRename(t) }
 
 func renameStick(t *testing.T, how string) {
 	h, s := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond}), newStick()

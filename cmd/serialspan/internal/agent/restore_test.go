@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -86,6 +87,9 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 	for what, boards := range map[string][2]string{
 		"another board": {firstBoard, secondBoard}, "unknown now": {firstBoard, ""}, "unknown before": {"", firstBoard}, "never known": {},
 	} {
+		if !scope.HasCase(t, what == "another board") {
+			continue
+		}
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -133,6 +137,8 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 		})
 	}
 }
+
+func TestBackupOnAnotherBoardAtFullSize(t *testing.T) { TestBackupOnAnotherBoard(t) }
 
 // In each of these cases the new identity is meant. After a restart nothing offers or takes the former one.
 func TestCopyStaysAMemberOfItsOwn(t *testing.T) {

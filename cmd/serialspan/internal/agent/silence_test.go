@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // A node behind a slow link, as by satellite, that was idle is not called silent; one
@@ -23,7 +24,11 @@ func TestSlowNodeIsNotSilent(t *testing.T) {
 			consumer.AskNodes(t.Context())
 			return slices.ContainsFunc(consumer.Devices(), func(d client.Device) bool { return d.State == registry.StateAway })
 		}
-		for range 5 {
+		idlePeriods := 1
+		if scope.IsFullSize(t) {
+			idlePeriods = 5
+		}
+		for range idlePeriods {
 			time.Sleep(11*time.Minute + 700*time.Millisecond)
 			if away() {
 				t.Error("the stick of a node that answers is away")
@@ -36,6 +41,8 @@ func TestSlowNodeIsNotSilent(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowNodeIsNotSilentAtFullSize(t *testing.T) { TestSlowNodeIsNotSilent(t) }
 
 // TestSilentWithoutDevices: a machine without devices that has disappeared is shown as silent at once, before
 // gossip finds out.

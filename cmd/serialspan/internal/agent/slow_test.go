@@ -30,6 +30,9 @@ func TestSlowHostIsHealthy(t *testing.T) {
 			if scope.IsShort() && (network == direct) != (roundTrip < time.Second) {
 				continue // one round trip for each network
 			}
+			if !scope.HasCase(t, network == direct && roundTrip < time.Second) {
+				continue
+			}
 			t.Run(fmt.Sprint(name, " ", roundTrip), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					w := newSlowWorld(t, network, roundTrip, newEcho, configs.Rule{})
@@ -79,6 +82,8 @@ func TestSlowHostIsHealthy(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowHostIsHealthyAtFullSize(t *testing.T) { TestSlowHostIsHealthy(t) }
 
 // doorStick notes when its command arrives. It answers the reset of a Zigbee program.
 type doorStick struct {
@@ -176,6 +181,9 @@ func TestNoDoorOpensLater(t *testing.T) {
 			if scope.IsShort() && name != "max_stale" && line.roundTrip != 3000*ms {
 				continue
 			}
+			if !scope.HasCase(t, name == "max_stale" && line.roundTrip == 2*ms) {
+				continue
+			}
 			t.Run(fmt.Sprint(name, " ", line.way, " ", line.roundTrip), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					stick := doorStick{command: kind.command, mu: new(sync.Mutex), opened: new([]time.Time)}
@@ -200,6 +208,8 @@ func TestNoDoorOpensLater(t *testing.T) {
 		}
 	}
 }
+
+func TestNoDoorOpensLaterAtFullSize(t *testing.T) { TestNoDoorOpensLater(t) }
 
 // TestWebSocketIsBackSoon: the hub is away for long, and a program needs a WebSocket.
 func TestWebSocketIsBackSoon(t *testing.T) {
@@ -230,6 +240,9 @@ func TestWebSocketIsBackSoon(t *testing.T) {
 					continue
 				}
 			}
+			if !scope.HasCase(t, name == "its device was in use") {
+				continue
+			}
 			t.Run(fmt.Sprint(name, ", silent ", isSilent), func(t *testing.T) {
 				for _, lasts := range durations {
 					synctest.Test(t, func(t *testing.T) {
@@ -257,6 +270,8 @@ func TestWebSocketIsBackSoon(t *testing.T) {
 		}
 	}
 }
+
+func TestWebSocketIsBackSoonAtFullSize(t *testing.T) { TestWebSocketIsBackSoon(t) }
 
 // waitForDevice runs a program that opens a device again and again.
 func (n *node) waitForDevice(t *testing.T, device string) *use.Use {

@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -35,6 +36,9 @@ func TestStandbyTakesOver(t *testing.T) {
 			return func() { h.gateway.setWay(n.name, true) }
 		}, false, 40 * time.Second},
 	} {
+		if !scope.HasCase(t, row.name == "crash" || row.name == "no way to the gateway") {
+			continue
+		}
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newStandbyHouse(t, "a", "b", "c")
@@ -75,6 +79,8 @@ func TestStandbyTakesOver(t *testing.T) {
 		})
 	}
 }
+
+func TestStandbyTakesOverAtFullSize(t *testing.T) { TestStandbyTakesOver(t) }
 
 // An idle close changes nothing but a gap. NAME@NODE does not follow.
 func TestStandbyAtRest(t *testing.T) {

@@ -50,6 +50,9 @@ func TestThrottledLineCarriesADevice(t *testing.T) {
 		scene thinScene
 		share float64
 	}{{mobile(thinRelayed, 32000), 0.95}, {mobile(thinWebSocket, 64000), 0.95}} {
+		if !scope.HasCase(t, test.scene.path == thinRelayed) {
+			continue
+		}
 		synctest.Test(t, func(t *testing.T) {
 			const lasts = 40 * time.Second
 			w := newThinWorld(t, test.scene, 1)
@@ -69,6 +72,8 @@ func TestThrottledLineCarriesADevice(t *testing.T) {
 		})
 	}
 }
+
+func TestThrottledLineCarriesADeviceAtFullSize(t *testing.T) { TestThrottledLineCarriesADevice(t) }
 
 // attach restarts the desk with an attachment of the meter. Its port is taken, because a listener would stop virtual time.
 func (w *thinWorld) attach() {
@@ -115,6 +120,9 @@ func TestOpenOnAThinLine(t *testing.T) {
 		"metered and opened before": {true, true, nil},
 		"metered and only attached": {true, false, []func(*thinWorld){(*thinWorld).attach}},
 	} {
+		if !scope.HasCase(t, name == "attached" || name == "claimed") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := mobile(thinDirect, 32000)
@@ -142,11 +150,16 @@ func TestOpenOnAThinLine(t *testing.T) {
 	}
 }
 
+func TestOpenOnAThinLineAtFullSize(t *testing.T) { TestOpenOnAThinLine(t) }
+
 // The hosts have no connection when the program opens the device. The short queue holds no half of a full packet.
 func TestHostsConnectOnAThinLine(t *testing.T) {
 	short := mobile(thinDirect, 32000)
 	short.queue = 150 * time.Millisecond
 	for s, within := range map[thinScene]time.Duration{mobile(thinRelayed, 16000): 8 * time.Second, short: 12 * time.Second} {
+		if !scope.HasCase(t, s == short) {
+			continue
+		}
 		synctest.Test(t, func(t *testing.T) {
 			w := newThinWorld(t, s, 1)
 			w.program.Close()
@@ -163,6 +176,8 @@ func TestHostsConnectOnAThinLine(t *testing.T) {
 		})
 	}
 }
+
+func TestHostsConnectOnAThinLineAtFullSize(t *testing.T) { TestHostsConnectOnAThinLine(t) }
 
 // A device at 115200 baud is throttled for a while, on a line whose queue holds no two full packets.
 func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {

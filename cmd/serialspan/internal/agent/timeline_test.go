@@ -195,6 +195,9 @@ func TestStoryNamesTheCause(t *testing.T) {
 			"03:00:15  desk  lock: a program of user 1000 was hung up after an outage of 15 s: the device was taken by desk (port)",
 		}},
 	} {
+		if !scope.HasCase(t, test.name == "unplugged" || test.name == "host off") {
+			continue
+		}
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newStoryWorld(t, func(r *configs.Rule) { r.MaxStale = configs.Age(2 * time.Second) })
@@ -221,6 +224,8 @@ func TestStoryNamesTheCause(t *testing.T) {
 		})
 	}
 }
+
+func TestStoryNamesTheCauseAtFullSize(t *testing.T) { TestStoryNamesTheCause(t) }
 
 // TestStoryWithoutTheOwner: the stick's host is still off when the program's host has restarted.
 func TestStoryWithoutTheOwner(t *testing.T) {
