@@ -13,7 +13,8 @@
 //	SERIALSPAN_ATTACHMENTS='[{device: garage-zwave, tcp: "127.0.0.1:6639"}]'
 //
 // Other variables that begin with SERIALSPAN_ are ignored, since Kubernetes sets
-// some itself (SERIALSPAN_SERVICE_HOST for a service with that name).
+// some itself (SERIALSPAN_SERVICE_HOST for a service with that name). VariableNotes
+// lists those that look misspelt.
 //
 // The loader refuses unknown keys. It reports all mistakes of a file at once, each
 // with file, line, key and what to write instead (Problem). It takes scalars as

@@ -129,7 +129,7 @@ func (r *reference) page() {
 The paths on this page are for Linux. [Windows](../docs/windows.md#install) and [macOS](../docs/macos.md#install) use different paths, and reject some keys.
 
 **Environment.** A variable overrides its key in the file, and ` + "`serialspan agent --set KEY=VALUE`" + ` overrides both. In a variable, separate the items
-of a list with commas, and write a list of mappings as YAML in one line.
+of a list with commas, and write a list of mappings as YAML in one line. A misspelt variable is ignored, and gets a note in the log and in ` + "`status`" + `.
 
 **Changes.** The agent watches the file. Changes to ` + "`devices`, `attachments`, `esphome`, `cluster.join`, `cluster.nodes`, `cluster.admins`, `node.labels`" + `
 and ` + "`log.level`" + ` apply immediately, and so do new items in ` + "`cluster.allow`" + `. For other keys ` + "`serialspan status`" + ` says that the agent has to be restarted.
@@ -188,7 +188,7 @@ func (r *reference) rows(t reflect.Type, v reflect.Value, prefix string) {
 			continue
 		}
 		env := "-"
-		if !strings.Contains(key, "[]") {
+		if !nested && !strings.Contains(key, "[]") { // a section has no variable
 			env = "`" + variable(key) + "`"
 		}
 		fmt.Fprintf(&r.out, "| `%s` | %s | %s | %s | %s |\n", key, typeName(field), cmp.Or(meaning.initial, defaultText(field.Type, value)), env, meaning.text)

@@ -44,7 +44,7 @@ type leaf struct {
 
 // variable returns the name of the leaf's environment variable.
 func (l leaf) variable() string {
-	return "SERIALSPAN_" + strings.ToUpper(strings.ReplaceAll(l.key, ".", "_"))
+	return variablePrefix + strings.ToUpper(strings.ReplaceAll(l.key, ".", "_"))
 }
 
 // leaves lists the leaves of a Config in the order of the schema.

@@ -45,6 +45,10 @@ func (a *app) agentCommand() *cobra.Command {
 		if err := setup.ReadAppOptions(); err != nil {
 			return err
 		}
+		// The status has these notes too, but the typo may keep the agent from starting or from joining.
+		for _, note := range configs.VariableNotes() {
+			a.note("%s", note)
+		}
 		settings, err := a.settings(*set)
 		if err != nil {
 			return err

@@ -57,9 +57,10 @@ type Config struct {
 // Settings are the configuration in use, and the problems of its file. They are safe for
 // concurrent use.
 type Settings struct {
-	options   Config
-	log       *slog.Logger
-	admission admission // without mu, since the mesh asks it while Reload calls the mesh
+	options       Config
+	log           *slog.Logger
+	variableNotes []problem.Problem // the environment does not change
+	admission     admission         // without mu, since the mesh asks it while Reload calls the mesh
 
 	reloading sync.Mutex // held by Reload, also while it waits for the disk; taken before mu
 
@@ -81,7 +82,7 @@ func New(c Config) (*Settings, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Settings{options: c, log: c.Logger, config: c.Start, policy: policy}
+	s := &Settings{options: c, log: c.Logger, config: c.Start, policy: policy, variableNotes: configs.VariableNotes()}
 	if err := s.admission.set(c.Start.Cluster); err != nil {
 		return nil, fmt.Errorf("%s: %w", c.Start.Place("cluster.allow"), err)
 	}
@@ -112,7 +113,7 @@ func (s *Settings) Policy() profile.Policy {
 // Problems returns the problems of the present file, and of the private files that the next start needs.
 func (s *Settings) Problems() []problem.Problem {
 	config := s.Current() // the checks read the disk, so mu is not held
-	return slices.Concat(s.fileProblems(), secretProblems(config), identityProblems(config.Node.StateDir))
+	return slices.Concat(s.fileProblems(), s.variableNotes, secretProblems(config), identityProblems(config.Node.StateDir))
 }
 
 func (s *Settings) fileProblems() []problem.Problem {
@@ -267,7 +268,7 @@ func containsAll(list, words []string) bool {
 // whether an empty list was always empty.
 func Notes(config configs.Config) []problem.Problem {
 	known, _ := loadProfiles(config) // the configuration is valid
-	all := fileNotes(config, known)
+	all := append(fileNotes(config, known), configs.VariableNotes()...)
 	for i, rule := range config.Devices.Rules {
 		if rule.Allow == nil || len(rule.Allow) > 0 {
 			continue
