@@ -3,6 +3,7 @@ package publish_test
 import (
 	"errors"
 	"reflect"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -89,15 +90,20 @@ func TestLeftAlone(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll, Rules: rules}}, console, empty)
 		defer w.Close()
 		d := w.Device("con")
-		if d.State != registry.StateFault || d.Detail != "skipped: console" {
+		if d.State != registry.StateFault || d.Detail != publish.DetailConsole {
 			t.Errorf("%v, %q", d.State, d.Detail)
 		}
 		time.Sleep(time.Minute)
 		if have := w.Published(); len(have) != 1 || w.Opens != 0 {
 			t.Errorf("published %q, %d opens", have, w.Opens)
 		}
+		problems := w.Publisher.Diagnose()
+		if len(problems) != 1 || problems[0].Object != "device con" || !strings.Contains(problems[0].Next, "console=ttyS0") {
+			t.Fatalf("the problems are %q, want the advice to remove console=ttyS0", problems)
+		}
+		advice := problems[0].Next
 		want := []client.SerialPort{
-			{Candidate: console, Device: "con", By: "devices.rules[0]", Why: "skipped: console", Settings: client.PortSettings{
+			{Candidate: console, Device: "con", By: "devices.rules[0]", Why: "skipped: console", Next: advice, Settings: client.PortSettings{
 				Name: client.PortSetting{Value: "con", By: "devices.rules[0]"}, Kind: client.PortSetting{Value: "serial", By: client.ByDefault},
 				Line: client.PortSetting{Value: "115200n81", By: client.ByDefault}, Busy: client.PortSetting{Value: "kick", By: client.ByDefault},
 				Hold: client.PortSetting{Value: "15s", By: client.ByDefault},

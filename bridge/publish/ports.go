@@ -63,6 +63,9 @@ func (p *Publisher) inspect(one *client.SerialPort, d *device.Device) {
 		one.Why = gatewayText(d)
 	case !seen.User.IsZero():
 		one.User = p.config.NameOf(seen.User)
+	case seen.Detail == DetailConsole:
+		one.Why = seen.Detail
+		_, one.Next = whyNever(one.Candidate)
 	case seen.State == registry.StateFault, seen.State == registry.StateAway:
 		one.Why = seen.Detail
 	case profile.IsGateway(one.Path):

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -42,7 +44,8 @@ func (p *Publisher) Problems() []string { return problem.Texts(p.Diagnose()) }
 const nextNotListed = "check that /sys is mounted, and that the agent can read it"
 
 // Diagnose says why devices that the policy wants are not there, or silent. Devices in
-// registry.StateFault are left out, since OnDevices reports their cause.
+// registry.StateFault are left out, since OnDevices reports their cause. The kernel's console is an
+// exception, because its remedy depends on this host.
 func (p *Publisher) Diagnose() []problem.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,6 +58,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	all = append(all, p.inventory.choiceProblems()...)
 	all = append(all, p.inventory.unnamed...)
 	all = append(all, p.inventory.notInDevProblems()...)
+	all = append(all, p.inventory.consoleProblems()...)
 	all = append(all, p.gatewayProblemsLocked()...)
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		if text := p.devices[name].HUPCLProblem(); text != "" {
@@ -92,6 +96,23 @@ func (v *inventory) notInDevProblems() (all []problem.Problem) {
 	return all
 }
 
+// DetailConsole is the registry.Device.Detail of a device whose port is the kernel's console.
+const DetailConsole = "skipped: " + string(port.SkipConsole)
+
+// consoleProblems lists the devices whose port is the kernel's console.
+func (v *inventory) consoleProblems() (all []problem.Problem) {
+	for _, s := range v.sticks {
+		if s.Name == "" || !s.isPublished || s.Skip != string(port.SkipConsole) {
+			continue
+		}
+		why, next := whyNever(s.Candidate)
+		p := problem.Newf(problem.DeviceUnusable, "device "+s.Name, "%s is not opened, because %s; %s", s.Path, why, next)
+		all = append(all, p.About(problem.OfDevice(s.Name)))
+	}
+	slices.SortFunc(all, func(a, b problem.Problem) int { return cmp.Compare(a.Object, b.Object) })
+	return all
+}
+
 // isNamedBy reports whether by, as in client.SerialPort.By, is a rule or a command.
 func isNamedBy(by string) bool { return by != "" && by != client.ByProfile && by != client.ByPublish }
 
@@ -114,6 +135,17 @@ func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Pr
 	return problem.Problem{}
 }
 
+// SilenceAdvice returns the next step for a silent device. name is what a command on this host calls it.
+// Only a radio is offered its reset recipe: those of a generic adapter fit only some of the devices behind it.
+func SilenceAdvice(d registry.Device, name string) string {
+	const check = "check its power, cable and line settings, or try"
+	name = naming.ShellWord(name)
+	if slices.Contains(radioKinds, d.Kind) && slices.Contains(d.Capabilities, session.CapabilityReset+"run") {
+		return check + " `serialspan signal " + name + " reset=run`, and if it stays silent: serialspan replug " + name
+	}
+	return check + ": serialspan replug " + name
+}
+
 // silentProblemsLocked lists the silent devices, and the rules whose WhenSilent cannot act. mu is held.
 func (p *Publisher) silentProblemsLocked() (all []problem.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
@@ -123,7 +155,7 @@ func (p *Publisher) silentProblemsLocked() (all []problem.Problem) {
 			if meanwhile != "" {
 				meanwhile = " (" + meanwhile + ")"
 			}
-			all = append(all, problem.Newf(problem.DeviceSilent, "device "+name, "silent: %s, although its port is open%s; check its power, cable and line settings, or try: serialspan replug %s", seen.Silent, meanwhile, naming.ShellWord(name)).HiddenBy(problem.OfDevice(name)))
+			all = append(all, problem.Newf(problem.DeviceSilent, "device "+name, "silent: %s, although its port is open%s; %s", seen.Silent, meanwhile, SilenceAdvice(seen, name)).HiddenBy(problem.OfDevice(name)))
 		}
 		if never != "" {
 			all = append(all, problem.Newf(problem.RuleNoEffect, "device "+name, "when_silent has no effect, since %s; remove it from the device's rule", never))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -186,4 +187,36 @@ func TestPolicyCountsWithoutList(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A silent radio is told its reset recipe, and that recipe runs.
+func TestSilenceAdviceNamesReset(t *testing.T) {
+	run := []profile.Recipe{{Name: "run", Steps: []profile.Step{{RTS: line.DriveOn}, {RTS: line.DriveOff}}}}
+	for name, row := range map[string]struct {
+		known       profile.Profile
+		isSuggested bool
+	}{
+		"radio with the recipe":   {profile.Profile{Kind: "zigbee", Recipes: run}, true},
+		"radio without it":        {profile.Profile{Kind: "zigbee"}, false},
+		"adapter with the recipe": {profile.Profile{Kind: "serial", Recipes: run}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				row.known.Name = "model"
+				rule := profile.Rule{Match: profile.Match{Path: bridgetest.Pinned.Path}, Name: "stick", Profile: "model", Expect: time.Second}
+				policy := profile.Policy{Rules: []profile.Rule{rule}, Profiles: []profile.Profile{row.known}}
+				w := bridgetest.NewWorld(t, publish.Config{Policy: policy}, bridgetest.Pinned)
+				defer w.Close()
+				w.DialOwner(session.Open{Device: "stick"})
+				time.Sleep(2 * time.Second)
+				have := strings.Join(w.Publisher.Problems(), "\n")
+				if strings.Contains(have, "serialspan signal stick reset=run") != row.isSuggested || !strings.HasSuffix(have, "serialspan replug stick") {
+					t.Errorf("the problem is %q, want a replug, and a reset: %v", have, row.isSuggested)
+				}
+				if err := w.Publisher.Reset(t.Context(), "stick", "run"); row.isSuggested && err != nil {
+					t.Errorf("follow the advice: %v", err)
+				}
+			})
+		})
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
@@ -105,6 +106,12 @@ func (h *Checker) findProblems() []problem.Problem {
 	return all
 }
 
+// These texts are for another host's device whose port is the kernel's console.
+const (
+	causeConsole = "its port is the kernel console"
+	nextConsole  = "remove the port's console= option from the kernel command line, as `serialspan status` there explains"
+)
+
 // deviceProblems returns the devices that are silent or in fault, and the names that several devices have.
 func (h *Checker) deviceProblems() []problem.Problem {
 	self := h.mesh.Self()
@@ -115,6 +122,12 @@ func (h *Checker) deviceProblems() []problem.Problem {
 			continue
 		}
 		p := problem.New(problem.DeviceUnusable, "device "+d.Name, cmp.Or(naming.Printable(d.Detail), "the device has failed")).OrNext("check the device and its cable, and read the kernel log")
+		if d.Detail == publish.DetailConsole {
+			if d.NodeID == self {
+				continue // the owner's problem names the port's option
+			}
+			p.Cause, p.Next = causeConsole, nextConsole
+		}
 		if d.NodeID != self {
 			p.Cause, p.Next = "host "+d.Node+" cannot use it: "+p.Cause, "on "+d.Node+": "+p.Next
 		}

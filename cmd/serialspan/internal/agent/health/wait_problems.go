@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
@@ -159,6 +160,9 @@ func closeProblem(node string, closed *session.CloseError) problem.Problem {
 func goneProblem(node, why string) problem.Problem {
 	if resolver.AwayCode(why) == problem.DeviceUnplugged {
 		return problem.Newf(problem.DeviceUnplugged, "", "it is unplugged from host %s; plug it in there, or into any other host", node)
+	}
+	if why == publish.DetailConsole {
+		return problem.Newf(problem.DeviceUnusable, "", "host %s cannot use it: %s; on %[1]s: %[3]s", node, causeConsole, nextConsole)
 	}
 	return problem.Newf(problem.DeviceUnusable, "", "host %s cannot use it: %s", node, why).OrNext("check the device and its cable there")
 }
