@@ -217,12 +217,16 @@ profiles:
     always_answers: true
     radio: znp
     line: 115200n81
+    dtr: off
+    rts: off
+    pulse: The zzh-p stays in reset while RTS is on. It runs when DTR and RTS are both off.
     max_stale_to_device: 6s
     hold: 2m
     busy: kick
     recipes: {bootloader: cc2538-bootloader, run: cc2652-run}
     sources:
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
+      - https://github.com/Koenkk/zigbee-herdsman/pull/193
       - https://github.com/Koenkk/zigbee-herdsman/pull/196
   - name: tubeszb
     title: TubesZB coordinator on USB
