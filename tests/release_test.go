@@ -1,8 +1,11 @@
 package tests
 
 import (
+	"archive/tar"
 	"bytes"
+	"compress/gzip"
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -73,6 +76,56 @@ func TestRelease(t *testing.T) {
 			t.Errorf("no %s in\n%s", name, sums)
 		}
 	}
+}
+
+// TestReleaseLicenses: the image, the Talos extension and the app have our license, and the notices of the modules.
+func TestReleaseLicenses(t *testing.T) {
+	t.Parallel()
+	license, err := os.ReadFile("../LICENSE")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const source = "https://github.com/hashicorp/memberlist, or: go mod download github.com/hashicorp/memberlist@v"
+	for _, name := range []string{"image.tar", "talos.tar", "home-assistant.tar.gz"} {
+		archive, err := os.ReadFile(filepath.Join(releaseHere(t, ""), "serialspan_"+newestVersion(t)+"_"+name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		files := filesBesideProgram(archive)
+		if !bytes.Equal(files["LICENSE"], license) {
+			t.Errorf("%s lacks LICENSE", name)
+		}
+		if !bytes.Contains(files["licenses.txt"], []byte(source)) {
+			t.Errorf("licenses.txt in %s does not say where the source of memberlist is", name)
+		}
+	}
+}
+
+// filesBesideProgram searches nested tar archives for the one with the program, and returns its files by their base names.
+func filesBesideProgram(archive []byte) map[string][]byte {
+	var packed io.Reader = bytes.NewReader(archive)
+	if unpacked, err := gzip.NewReader(bytes.NewReader(archive)); err == nil {
+		packed = unpacked
+	}
+	files := map[string][]byte{}
+	for reader := tar.NewReader(packed); ; {
+		header, err := reader.Next()
+		if err != nil { // the end, or not an archive
+			break
+		}
+		if header.Typeflag == tar.TypeReg {
+			files[filepath.Base(header.Name)], _ = io.ReadAll(reader)
+		}
+	}
+	if files["serialspan"] != nil {
+		return files
+	}
+	for _, data := range files {
+		if found := filesBesideProgram(data); found != nil {
+			return found
+		}
+	}
+	return nil
 }
 
 // TestBuildIsReproducible builds in two folders and compares. The second build has an empty

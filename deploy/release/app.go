@@ -30,7 +30,8 @@ func (r *release) app(programs []program) error {
 	config, err1 := r.deployed("home-assistant/serialspan/config.yaml")
 	page, err2 := r.deployed("home-assistant/serialspan/DOCS.md")
 	licenses, err3 := os.ReadFile(r.licensesFile())
-	if err := errors.Join(err1, err2, err3); err != nil {
+	license, err4 := os.ReadFile(r.ownLicenseFile())
+	if err := errors.Join(err1, err2, err3, err4); err != nil {
 		return err
 	}
 	var out bytes.Buffer
@@ -39,12 +40,13 @@ func (r *release) app(programs []program) error {
 	put := func(name string, data []byte) error { return add(folder, "serialspan/"+name, 0o644, r.date, data) }
 	err := errors.Join(
 		put("config.yaml", appVersion.ReplaceAll(config, fmt.Appendf(nil, "version: %q", r.version))),
-		put("DOCS.md", page), put("Dockerfile", []byte(localDockerfile)))
+		put("DOCS.md", page), put("LICENSE", license), put("Dockerfile", []byte(localDockerfile)))
 	for _, p := range programs {
 		agent, readErr := os.ReadFile(p.path)
 		var root bytes.Buffer
 		files := tar.NewWriter(&root)
-		err = errors.Join(err, readErr, add(files, "serialspan", 0o755, r.date, agent), add(files, "licenses.txt", 0o644, r.date, licenses), files.Close())
+		err = errors.Join(err, readErr, add(files, "serialspan", 0o755, r.date, agent),
+			add(files, "LICENSE", 0o644, r.date, license), add(files, "licenses.txt", 0o644, r.date, licenses), files.Close())
 		err = errors.Join(err, put(appArch[p.arch]+".tar", root.Bytes()))
 	}
 	if err := errors.Join(err, folder.Close(), packed.Close()); err != nil {

@@ -116,7 +116,7 @@ func (r *release) imageFor(p program) (v1.Image, error) {
 			return nil, err
 		}
 	}
-	contents := []file{{from: r.licensesFile(), mode: 0o644}}
+	contents := []file{{from: r.ownLicenseFile(), mode: 0o644}, {from: r.licensesFile(), mode: 0o644}}
 	for _, path := range p.all() {
 		contents = append(contents, file{from: path, mode: 0o755})
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -33,7 +34,7 @@ func (r *release) licenses() error {
 	var parts []string
 	for text, names := range modules {
 		slices.Sort(names)
-		parts = append(parts, strings.Join(names, "\n")+"\n\n"+text)
+		parts = append(parts, strings.Join(names, "\n")+"\n\n"+sourceNotice(names, text)+text)
 	}
 	slices.Sort(parts)
 	const head = "SerialSpan is built with these modules. Go's standard library has the license of golang.org/x/sys.\n"
@@ -41,7 +42,27 @@ func (r *release) licenses() error {
 	return os.WriteFile(r.licensesFile(), []byte(head+rule+strings.Join(parts, rule)), 0o644)
 }
 
+// sourceNotice says where the source of modules is, if their license is the MPL, whose section 3.2 requires that.
+func sourceNotice(modules []string, license string) string {
+	if !strings.Contains(license, "Mozilla Public License") {
+		return ""
+	}
+	notice := "These modules are used unmodified. Their source code is available under the license below:\n"
+	for _, module := range modules {
+		path, _, _ := strings.Cut(module, "@")
+		repository := majorVersion.ReplaceAllString(path, "")
+		notice += fmt.Sprintf("  https://%s, or: go mod download %s\n", repository, module)
+	}
+	return notice + "\n"
+}
+
+// majorVersion matches the end of a module's path that is not part of its repository's address.
+var majorVersion = regexp.MustCompile(`/v\d+$`)
+
 func (r *release) licensesFile() string { return filepath.Join(r.work, "licenses.txt") }
+
+// ownLicenseFile returns the path of SerialSpan's license.
+func (r *release) ownLicenseFile() string { return filepath.Join(r.root, "LICENSE") }
 
 // modules returns the folders of the modules of others in a program for a system, by their names.
 func (r *release) modules(program, system string) (map[string]string, error) {

@@ -32,7 +32,7 @@ func (r *release) files() ([]file, error) {
 		{filepath.Join(r.work, "completion.bash"), "/usr/share/bash-completion/completions/serialspan", 0o644},
 		{filepath.Join(r.work, "completion.zsh"), "/usr/share/zsh/vendor-completions/_serialspan", 0o644},
 		{filepath.Join(r.work, "completion.fish"), "/usr/share/fish/vendor_completions.d/serialspan.fish", 0o644},
-		{repository("LICENSE"), "/usr/share/doc/serialspan/copyright", 0o644},
+		{r.ownLicenseFile(), "/usr/share/doc/serialspan/copyright", 0o644},
 		{r.licensesFile(), "/usr/share/doc/serialspan/licenses.txt", 0o644},
 		{repository("configs/REFERENCE.md"), "/usr/share/doc/serialspan/REFERENCE.md", 0o644},
 		{repository("configs/serialspan.schema.json"), "/usr/share/serialspan/serialspan.schema.json", 0o644},

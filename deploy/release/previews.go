@@ -74,7 +74,7 @@ func (r *release) packPreview(p program) error {
 	}
 	for _, f := range []file{
 		{p.path, name, 0o755},
-		{filepath.Join(r.root, "LICENSE"), "LICENSE.txt", 0o644},
+		{r.ownLicenseFile(), "LICENSE.txt", 0o644},
 		{r.licensesFile(), "licenses.txt", 0o644},
 		{filepath.Join(r.root, "configs/REFERENCE.md"), "REFERENCE.md", 0o644},
 	} {

@@ -16,7 +16,8 @@ func (r *release) extensionFor(p program) (v1.Image, error) {
 	service, err2 := r.deployed("talos/service.yaml")
 	agent, err3 := os.ReadFile(p.path)
 	licenses, err4 := os.ReadFile(r.licensesFile())
-	if err := errors.Join(err1, err2, err3, err4); err != nil {
+	license, err5 := os.ReadFile(r.ownLicenseFile())
+	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
 		return nil, err
 	}
 	const local = "rootfs/usr/local/"
@@ -30,6 +31,7 @@ func (r *release) extensionFor(p program) (v1.Image, error) {
 		add(writer, "manifest.yaml", 0o644, r.date, bytes.Replace(manifest, []byte("VERSION # make release writes it"), []byte(r.version), 1)),
 		add(writer, local+"etc/containers/serialspan.yaml", 0o644, r.date, service),
 		add(writer, local+"lib/containers/serialspan/serialspan", 0o755, r.date, agent),
+		add(writer, local+"lib/containers/serialspan/LICENSE", 0o644, r.date, license),
 		add(writer, local+"lib/containers/serialspan/licenses.txt", 0o644, r.date, licenses),
 		writer.Close())
 	if err != nil {
