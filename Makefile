@@ -19,7 +19,7 @@ ifneq ($(OLD),)
 $(error $(OLD)is too old, SerialSpan needs 1.26; install it from https://go.dev/doc/install or Debian's backports)
 endif
 
-.PHONY: help build demo release push publish gate test test-change test-all stress soak lint fuzz cover bench bench-compare clean
+.PHONY: help build demo release push publish gate test test-change test-all stress soak lint tidy fuzz cover bench bench-compare clean
 
 help: ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -62,8 +62,12 @@ stress: ## repeat the tests RUN=NAME,NAME under CPU load for up to five minutes
 soak: ## repeat the randomised tests with new seeds for the duration SOAK (default 30m)
 	@./tests/with-tools $(GO) run ./tests/internal/gate soak $(SOAK)
 
-lint: ## check the code with gofmt, vet, staticcheck, govulncheck and actionlint
+lint: ## check the code with gofmt, vet, staticcheck, govulncheck and actionlint, and check that make tidy is not due
 	@./tests/lint
+
+# The root module comes first, because the Kubernetes module depends on it.
+tidy: ## update go.mod and go.sum of the modules that a release is built from
+	@for module in . cmd/serialspan-kube deploy/release; do $(GO) -C $$module mod tidy || exit; done
 
 fuzz: ## run each fuzz target for the duration FUZZ (default 30s)
 	@$(GO) run ./tests/internal/gate fuzz '$(FUZZ)'
