@@ -77,6 +77,7 @@ func TestCableOnRealDrivers(t *testing.T) {
 		address := freeTCP(t)
 		consumer.MustRun("attach", cableDevice, "--rfc2217", address)
 		checkPyserialRates(t, chip, address)
+		owner.wantNoFalseAlarm(t)
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -149,6 +150,12 @@ func TestDemo(t *testing.T) {
 		}
 		return nil
 	})
+	for _, host := range []string{"edge", "cloud", "consumer"} {
+		agent := client.New(client.Config{Socket: filepath.Join(filepath.Dir(link), "..", host, "agent.sock")})
+		if status, err := agent.Status(t.Context()); err != nil || len(status.Problems)+len(status.Notes) > 0 {
+			t.Errorf("%s has the problems %q and the notes %+v, %v; want none", host, status.Problems, status.Notes, err)
+		}
+	}
 	if err := cmd.Process.Signal(unix.SIGINT); err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm"
@@ -120,6 +122,21 @@ func (a *guestAgent) stop(t *testing.T) {
 	}
 	if _, err := a.Wait(); err != nil {
 		t.Errorf("agent %s: %v", a.name, err)
+	}
+}
+
+// wantNoFalseAlarm fails the test if the agent complains of a working port's settings, or of its environment.
+func (a *guestAgent) wantNoFalseAlarm(t *testing.T) {
+	t.Helper()
+	status, err := a.Client.Status(t.Context())
+	if err != nil {
+		t.Fatalf("status of agent %s: %v", a.name, err)
+	}
+	falseAlarms := []problem.Code{problem.DeviceSettings, problem.DeviceUnusable, problem.NoteUnknownVariable}
+	for _, p := range slices.Concat(status.Details(), status.Notes) {
+		if slices.Contains(falseAlarms, problem.Code(p.Code)) {
+			t.Errorf("agent %s reports %+v", a.name, p)
+		}
 	}
 }
 

@@ -159,4 +159,5 @@ func (d *drivers) frame(t *testing.T, name string, chip *usbip.Device, settings,
 		}
 		return nil
 	})
+	d.edge.wantNoFalseAlarm(t)
 }

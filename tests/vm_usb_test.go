@@ -52,6 +52,7 @@ func TestUSBSticks(t *testing.T) {
 	for _, s := range sticks {
 		t.Run(s.device, func(t *testing.T) { useStick(t, consumer, s) })
 	}
+	edge.wantNoFalseAlarm(t)
 	edge.stop(t)
 	// Closing a port with HUPCL would have dropped DTR and RTS.
 	for _, s := range sticks {
