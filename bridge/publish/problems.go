@@ -139,11 +139,10 @@ func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Pr
 // Only a radio is offered its reset recipe: those of a generic adapter fit only some of the devices behind it.
 func SilenceAdvice(d registry.Device, name string) string {
 	const check = "check its power, cable and line settings, or try"
-	name = naming.ShellWord(name)
 	if slices.Contains(radioKinds, d.Kind) && slices.Contains(d.Capabilities, session.CapabilityReset+"run") {
-		return check + " `serialspan signal " + name + " reset=run`, and if it stays silent: serialspan replug " + name
+		return check + " `serialspan signal " + naming.ShellWord(name) + " reset=run`, and if it stays silent: serialspan replug " + naming.ShellWord(name)
 	}
-	return check + ": serialspan replug " + name
+	return check + ": serialspan replug " + naming.ShellWord(name)
 }
 
 // silentProblemsLocked lists the silent devices, and the rules whose WhenSilent cannot act. mu is held.
