@@ -32,7 +32,7 @@ func (w *kubeWorld) extension(t *testing.T) {
 	w.n1.Copy(filepath.Join(e.dir, talosServiceRoot, e.Container.Entrypoint), filepath.Join(root, e.Container.Entrypoint))
 	w.n1.MustRun("chmod", "755", filepath.Join(root, e.Container.Entrypoint))
 	words := append([]string{"exec", "env", "-i"}, e.Container.Environment...)
-	for _, variable := range manualEnvironment(t, w.secretFile(), w.network.Host("n2").Addr.String()) {
+	for _, variable := range manualEnvironment(t, w.secretFile(), w.network.Host("n2").Addr.String(), "") {
 		words = append(words, naming.ShellWord(strings.Replace(variable, "garage-zwave", "attic-meter", 1)))
 	}
 	words = append(append(words, "/usr/sbin/chroot", root, e.Container.Entrypoint), e.Container.Args...)

@@ -89,21 +89,63 @@ func (s talosService) rootScript(root, node string) string {
 	return script + "mount -o remount,bind,ro " + root + "\n"
 }
 
+// manualTalosPatch returns the manual's first patch that contains text.
+func manualTalosPatch(t *testing.T, text string) string {
+	t.Helper()
+	blocks := manual.Blocks(t, "yaml talos")
+	at := slices.IndexFunc(blocks, func(b manual.Block) bool { return strings.Contains(b.Text, text) })
+	if at < 0 {
+		t.Fatalf("the manual has no patch with %q", text)
+	}
+	return blocks[at].Text
+}
+
 // manualEnvironment returns the environment that the manual's ExtensionServiceConfig gives the service.
-func manualEnvironment(t *testing.T, secretFile string, join string) []string {
+func manualEnvironment(t *testing.T, secretFile, join, admin string) []string {
 	t.Helper()
 	secret, err := os.ReadFile(secretFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks := manual.Blocks(t, "yaml talos")
-	block := blocks[slices.IndexFunc(blocks, func(b manual.Block) bool { return strings.Contains(b.Text, "ExtensionServiceConfig") })]
 	var config struct{ Environment []string }
-	text := strings.NewReplacer("CLUSTER-SECRET", strings.TrimSpace(string(secret)), "192.168.1.10", join, "serial: A1B2C3D4", "path: /dev/ttyS9").Replace(block.Text)
+	text := strings.NewReplacer("CLUSTER-SECRET", strings.TrimSpace(string(secret)), "192.168.1.10", join, "ADMIN-NODEID", admin,
+		"serial: A1B2C3D4", "path: /dev/ttyS9").Replace(manualTalosPatch(t, "SERIALSPAN_SECRET="))
 	if err := yaml.Unmarshal([]byte(text), &config); err != nil {
 		t.Fatal(err)
 	}
 	return config.Environment
+}
+
+// checkRemovedVariable has Talos's patcher apply the manual's serialspan.yaml, and then the same without its admin.
+func checkRemovedVariable(t *testing.T, program string) {
+	t.Helper()
+	const admin = "SERIALSPAN_CLUSTER_ADMINS=ADMIN-NODEID"
+	environment := func(patches ...string) string {
+		arguments := []string{"environment"}
+		for _, patch := range patches {
+			arguments = append(arguments, lab.WriteTemp(t, patch))
+		}
+		out, err := exec.Command(program, arguments...).CombinedOutput()
+		if err != nil {
+			t.Fatalf("apply %q: %v: %s", patches, err, out)
+		}
+		return string(out)
+	}
+	withoutAdmin := strings.NewReplacer("- "+admin+"\n", "").Replace
+	patch, deletion := manualTalosPatch(t, "SERIALSPAN_SECRET="), manualTalosPatch(t, "$patch: delete")
+	if strings.Contains(patch, "$patch") {
+		t.Error("the first patch has a deletion, which crashes the patcher of Talos 1.13")
+	}
+	first := environment(patch)
+	if !strings.Contains(first, admin) {
+		t.Errorf("the first patch gives\n%swant %s in it", first, admin)
+	}
+	if have, want := environment(patch, deletion+"\n---\n"+withoutAdmin(patch)), strings.ReplaceAll(first, admin+" ", ""); have != want {
+		t.Errorf("the patch without the admin gives\n%swant\n%s", have, want)
+	}
+	if control := environment(patch, withoutAdmin(patch)); !strings.Contains(control, admin) {
+		t.Errorf("Talos removes the admin without $patch: delete, so the manual's warning is outdated:\n%s", control)
+	}
 }
 
 // TestTalosValidators has Talos's own code check the extension, and each patch of the manual.
@@ -117,6 +159,7 @@ func TestTalosValidators(t *testing.T) {
 	if out, err := check("extension", unpackExtension(t).dir); err != nil || out != "serialspan "+newestVersion(t) {
 		t.Errorf("the extension: %s, %v", out, err)
 	}
+	checkRemovedVariable(t, program)
 	var installers []string // the versions that accept a patch with the installer's image
 	for _, b := range manual.Blocks(t, "yaml talos") {
 		out, err := check("patch", lab.WriteTemp(t, b.Text))
@@ -224,7 +267,12 @@ func TestTalosExtension(t *testing.T) {
 		t.Fatalf("make the service's root: %s, %v", line, err)
 	}
 
-	environment := manualEnvironment(t, secret, network.Host("server").Addr.String())
+	admin, err := server.Client().Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	environment := manualEnvironment(t, secret, network.Host("server").Addr.String(), admin.ID.String())
+	environment = append(environment, "SERIALSPAN_NODE_NAME=talos", "SERIALSPAN_LOG_LEVLE=debug")
 	for i := range environment {
 		environment[i] = strings.Replace(environment[i], "/dev/ttyS9", stick.Path, 1)
 	}
@@ -259,6 +307,10 @@ func TestTalosExtension(t *testing.T) {
 	talk(t, app, stick, 100*time.Millisecond)
 	if !strings.Contains(log.String(), "time=2016-") {
 		t.Error("the service's clock is not in 2016")
+	}
+	const note = "if you meant SERIALSPAN_LOG_LEVEL"
+	if report := server.MustRun("status", "talos"); !strings.Contains(report, note) || !strings.Contains(log.String(), note) {
+		t.Errorf("want %q in the service's log, and in the admin's report:\n%s", note, report)
 	}
 	if _, err := os.Stat(node + "/var/lib/serialspan/secret/cluster.secret"); err != nil {
 		t.Errorf("the chart's controller would not find the secret: %v", err)

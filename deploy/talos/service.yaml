@@ -4,6 +4,8 @@ restart: always
 depends:
 - service: cri # it mounts /var, and does not wait for the time
 - network: [addresses, hostname, etcfiles]
+# Talos does not finish booting until the ExtensionServiceConfig exists. Without this line, the agent would
+# restart every few seconds instead, and would get its first configuration only after a manual restart.
 - configuration: true
 container:
   entrypoint: ./serialspan

@@ -3,6 +3,7 @@
 //
 //	talos extension FOLDER   an unpacked system extension, with its services
 //	talos patch FILE         a patch of the machine configuration
+//	talos environment FILE…  the extension's environment after these patches, applied one by one
 package main
 
 import (
@@ -11,6 +12,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/blang/semver/v4"
 	"github.com/siderolabs/talos/pkg/machinery/config"
@@ -28,9 +30,15 @@ var versions = []*config.VersionContract{config.TalosVersion1_13, config.TalosVe
 
 func main() {
 	log.SetFlags(0)
+	if len(os.Args) > 2 && os.Args[1] == "environment" {
+		if err := printEnvironment(os.Args[2:]); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	checks := map[string]func(string) error{"extension": checkExtension, "patch": checkPatch}
 	if len(os.Args) != 3 || checks[os.Args[1]] == nil {
-		log.Fatal("usage: talos extension FOLDER | talos patch FILE")
+		log.Fatal("usage: talos extension FOLDER | talos patch FILE | talos environment FILE…")
 	}
 	if err := checks[os.Args[1]](os.Args[2]); err != nil {
 		log.Fatal(err)
@@ -77,7 +85,7 @@ func checkPatch(file string) error {
 	}
 	var refusals []error
 	for _, version := range versions {
-		if err := apply(version, patches); err != nil {
+		if _, err := apply(version, patches); err != nil {
 			refusals = append(refusals, fmt.Errorf("%s: %w", version, err))
 		} else {
 			fmt.Println(version)
@@ -89,26 +97,51 @@ func checkPatch(file string) error {
 	return errors.Join(refusals...)
 }
 
-func apply(version *config.VersionContract, patches []configpatcher.Patch) error {
+// printEnvironment prints a line for each version: the variables that the patches give the extension services.
+func printEnvironment(files []string) error {
+	var patches []configpatcher.Patch
+	for _, file := range files {
+		loaded, err := configpatcher.LoadPatches([]string{"@" + file})
+		if err != nil {
+			return err
+		}
+		patches = append(patches, loaded...)
+	}
+	for _, version := range versions {
+		patched, err := apply(version, patches)
+		if err != nil {
+			return fmt.Errorf("%s: %w", version, err)
+		}
+		var variables []string
+		for _, service := range patched.ExtensionServiceConfigs() {
+			variables = append(variables, service.Environment()...)
+		}
+		fmt.Println(strings.Join(variables, " "))
+	}
+	return nil
+}
+
+// apply returns the validated result of patching the configuration that a version generates.
+func apply(version *config.VersionContract, patches []configpatcher.Patch) (config.Provider, error) {
 	input, err := generate.NewInput("home", "https://192.0.2.1:6443", constants.DefaultKubernetesVersion,
 		generate.WithVersionContract(version), generate.WithInstallDisk("/dev/sda"), generate.WithClusterDiscovery(true))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	generated, err := input.Config(machine.TypeControlPlane)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	output, err := configpatcher.Apply(configpatcher.WithConfig(generated), patches)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	patched, err := output.Config()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	_, err = patched.ValidateAsClient(metal{})
-	return err
+	return patched, err
 }
 
 // metal is the mode of a Talos on hardware.
