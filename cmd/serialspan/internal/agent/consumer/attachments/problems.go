@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
@@ -96,7 +97,7 @@ func (s *Set) SilentProblems(devices []client.Device, self identity.NodeID, used
 		if d.Device.User != self && !used[waits.Device{Owner: d.NodeID, Name: d.Name}] && !s.isAttached(d) {
 			continue
 		}
-		all = append(all, problem.Newf(problem.DeviceSilent, "device "+d.Name, "silent: %s, although the network to %s is fine and the port there is open; check its power, cable and line settings, or try: serialspan replug %s", naming.Printable(d.Silent), d.Node, naming.ShellWord(d.Name+"@"+d.Node)).HiddenBy(resolver.Subject(d.NodeID, d.Name, self), problem.OfNode(d.NodeID)))
+		all = append(all, problem.Newf(problem.DeviceSilent, "device "+d.Name, "silent: %s, although the network to %s is fine and the port there is open; %s", naming.Printable(d.Silent), d.Node, publish.SilenceAdvice(d.Device, d.Name+"@"+d.Node)).HiddenBy(resolver.Subject(d.NodeID, d.Name, self), problem.OfNode(d.NodeID)))
 	}
 	return all
 }
