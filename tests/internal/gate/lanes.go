@@ -39,7 +39,7 @@ const setupTest = "TestSetup"
 // release, so a test of another lane builds that, at its higher priority.
 var building = []string{
 	"TestBuildIsReproducible", "TestRelease", "TestGoldenBytesAreChecked", "TestPromiseProgramsDarwin", "TestTalosValidators",
-	"TestReleaseForWindows", "TestTypesOfOtherSystems",
+	"TestReleaseForWindows", "TestReleaseLicenses", "TestTypesOfOtherSystems",
 }
 
 // otherSystems are the tests of ./tests that run the back end of Windows and macOS.
