@@ -561,7 +561,7 @@ func (a *app) report(i incident.Incident) {
 	a.mu.Lock()
 	stood := time.Since(a.stopped) // the timers of a played pause run on, so its begin does not count
 	a.mu.Unlock()
-	if a.agent.isShut() && stood > standstill.Least && strings.Contains(i.Text, "was hung up after an outage") {
+	if a.agent.isShut() && stood > standstill.MinPause && strings.Contains(i.Text, "was hung up after an outage") {
 		a.fail("it is hung up while its agent stands still")
 	}
 }
@@ -838,7 +838,7 @@ func (h *history) pauseAgent(d time.Duration) {
 	a.mu.Lock()
 	p := a.port
 	a.mu.Unlock()
-	if p != nil && d > standstill.Least && a.wanted && p.Status().State == use.Holding {
+	if p != nil && d > standstill.MinPause && a.wanted && p.Status().State == use.Holding {
 		h.wantsTold = append(h.wantsTold, "app 0: the host of {program} was suspended")
 	}
 	a.agent.open()

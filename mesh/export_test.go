@@ -12,13 +12,13 @@ import (
 )
 
 // Hear takes a record that somebody passed on.
-func (m *Mesh) Hear(s roster.Signed) { m.members.Take(s) }
+func (m *Mesh) Hear(s roster.Signed) { m.members.HandleRecord(s) }
 
 // HearAlive takes a record that somebody passed on, of a member that is alive as
 // others say.
 func (m *Mesh) HearAlive(s roster.Signed) {
 	m.Hear(s)
-	m.members.TakeLiveness([]gossip.Member{{ID: s.ID(), State: gossip.Alive}})
+	m.members.HandleLiveness([]gossip.Member{{ID: s.ID(), State: gossip.Alive}})
 }
 
 // Contact sends a member a packet of gossip that means nothing.

@@ -51,7 +51,7 @@ func TestModbusServerGetsNoAbandonedWrite(t *testing.T) {
 		all := b.attacher.Statuses()
 		return all[0].Sent+all[1].Sent >= uint64(len(readOf(1))+3*len(writeOf(1)))
 	})
-	<-time.After(2 * modbus.LeastPatience)
+	<-time.After(2 * modbus.MinClientTimeout)
 	b.passes(retrier, modbus.TCP(7, writeOf(3)), nil, nil)
 	_, _ = leaver.Close(), rtuLeaver.Close()
 	wait.Until(t, "three cancelled writes", func() bool {

@@ -11,7 +11,7 @@ import (
 // deletes history files.
 type deviceChange struct {
 	config     device.Config
-	wanted     map[string]device.Want // by name
+	wanted     map[string]device.Spec // by name
 	histories  map[string]string      // for HistoryFiles.Retain
 	isEventful bool                   // see device.Device.Update
 }

@@ -5,7 +5,7 @@
 // device with its port and its sessions.
 // This package is part of the agent, and is not designed for use in other programs.
 //
-//	Discover, Watch ─▶ inventory ─▶ Want ─▶ Device ─▶ OnDevices ─▶ registry
+//	Discover, Watch ─▶ inventory ─▶ Spec ─▶ Device ─▶ OnDevices ─▶ registry
 //	                                          ▲
 //	a stream that the mesh accepted ─▶ Serve ─┘
 //

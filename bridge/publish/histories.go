@@ -26,7 +26,7 @@ type historyOwners struct {
 
 // historyOwner is the stick that a name was last given to.
 type historyOwner struct {
-	stick int    // see device.Want.Stick
+	stick int    // see device.Spec.Stick
 	model string // see modelOf; empty: it is no USB device
 }
 
@@ -49,7 +49,7 @@ func newHistoryOwners(files HistoryFiles, v *inventory) *historyOwners {
 }
 
 // follow returns the argument for HistoryFiles.Retain with which each wanted device loads only its own file.
-func (o *historyOwners) follow(wanted map[string]device.Want, v *inventory) map[string]string {
+func (o *historyOwners) follow(wanted map[string]device.Spec, v *inventory) map[string]string {
 	if o.files == nil {
 		return nil
 	}

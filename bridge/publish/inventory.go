@@ -153,7 +153,7 @@ func (v *inventory) noteOpened(name string) {
 // wanted applies the policy to all sticks, also to those that are unplugged. It returns the devices
 // to run. If a stick must wait for its name or link, or may have a twin, again says when to call wanted
 // again; otherwise it is 0.
-func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Want, again time.Duration) {
+func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
 	before := estates(v)
 	if wanted, again = applyPolicy(v, candidates); passByRules(v, before) {
 		return applyPolicy(v, candidates) // no device runs without what it has inherited
@@ -198,7 +198,7 @@ func followHardware(v *inventory, candidates []profile.Candidate) []profile.Cand
 }
 
 // applyPolicy is inventory.wanted, except that a name passes to another stick alone.
-func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[string]device.Want, again time.Duration) {
+func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
 	v.dropConfigured()
 	v.unnamed = nil
 	if v.listErr == nil {
@@ -215,7 +215,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 	}
 	waits := false
 	v.dropOldest()
-	chosen := map[string]device.Want{} // by key
+	chosen := map[string]device.Spec{} // by key
 	for k, s := range v.sticks {
 		w, by := v.choose(s.forRules())
 		s.access = v.accessOf(s)
@@ -229,7 +229,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 			s.RulePath = w.Rule.Match.Path
 		}
 	}
-	wanted = map[string]device.Want{}
+	wanted = map[string]device.Spec{}
 	for _, k := range v.inOrder(chosen) {
 		s, w := v.sticks[k], chosen[k]
 		if s == nil { // giveName has given its name to another stick
@@ -449,7 +449,7 @@ func (v *inventory) keepsHistory(s *stick) bool {
 // keep their present order, so that "zwave" comes before "zwave-2" if all of them get new
 // names. Before that, each stick whose rule gives another name now loses its old one. So
 // two sticks can swap their names.
-func (v *inventory) inOrder(chosen map[string]device.Want) []string {
+func (v *inventory) inOrder(chosen map[string]device.Spec) []string {
 	keys := slices.SortedFunc(maps.Keys(chosen), func(a, b string) int {
 		one, two := v.sticks[a].Name, v.sticks[b].Name
 		if one == "" || two == "" {
@@ -476,7 +476,7 @@ func (v *inventory) rank(k string) int {
 }
 
 // baseOf returns the name that the rule gives, before a number such as "-2" is added.
-func (v *inventory) baseOf(w device.Want) (string, error) {
+func (v *inventory) baseOf(w device.Spec) (string, error) {
 	base, err := w.Rule.Expand(v.config.NodeName, w.Kind)
 	return tidyName(base), err
 }
@@ -484,7 +484,7 @@ func (v *inventory) baseOf(w device.Want) (string, error) {
 // isOfOtherProfile reports whether the rule gave the name base while the stick had another profile,
 // or none. The stick keeps such a name, since an update may bring new profiles: "shed-serial" does
 // not become "shed-zwave". It does if a person says the kind or the profile.
-func (v *inventory) isOfOtherProfile(base string, w device.Want) bool {
+func (v *inventory) isOfOtherProfile(base string, w device.Spec) bool {
 	if w.Rule.Kind != "" || w.Rule.Profile != "" {
 		return false
 	}
@@ -498,7 +498,7 @@ func (v *inventory) isOfOtherProfile(base string, w device.Want) bool {
 
 // giveName gives the stick with key k its name, if it has none. It returns false if the
 // stick has to wait: another stick has the name, and may still appear after the start.
-func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err error) {
+func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err error) {
 	base, err := v.baseOf(w)
 	if err != nil {
 		return false, err

@@ -100,7 +100,7 @@ func TestManySticks(t *testing.T) {
 		lock := adapter("B77Q2M", "1-2")
 		m.has("the lock", list(lock), "garage-serial 1-2")
 		m.found.noteOpened("garage-serial")
-		var wanted map[string]device.Want
+		var wanted map[string]device.Spec
 		for i := range 300 {
 			time.Sleep(time.Minute)
 			wanted, _ = m.found.wanted(list(adapter(fmt.Sprintf("A%05dX", i), "1-1")))

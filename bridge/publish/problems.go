@@ -67,7 +67,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 		if text := p.devices[name].LineProblem(); text != "" {
 			all = append(all, problem.New(problem.DeviceSettings, "device "+name, text))
 		}
-		if text := p.devices[name].ThinProblem(); text != "" {
+		if text := p.devices[name].SlowLinkProblem(); text != "" {
 			all = append(all, problem.New(problem.PathThin, "device "+name, text))
 		}
 	}

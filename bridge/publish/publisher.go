@@ -259,7 +259,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		d := devices[name]
 		p.takeOverLocked(name, d)
 		running.Go(func() {
-			if d.Run(deviceCtx); d.AwaitsAnswers() {
+			if d.Run(deviceCtx); d.AwaitsResponses() {
 				p.mu.Lock()
 				defer p.mu.Unlock()
 				p.deviceConfig.CrashedAt, p.leavesAnswers = time.Now(), ctx.Err() != nil

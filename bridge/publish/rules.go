@@ -19,9 +19,9 @@ import (
 
 // choose returns how c is published, and what publishes it, as in client.SerialPort.By. by
 // is empty if c is not published.
-func (v *inventory) choose(c profile.Candidate) (w device.Want, by string) {
+func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 	if c.Skip == string(port.SkipVirtual) {
-		return device.Want{}, "" // not even by its path: a real stick may have had that
+		return device.Spec{}, "" // not even by its path: a real stick may have had that
 	}
 	var chosen profile.Rule
 	if at := v.ruleFor(c); at >= 0 {
@@ -29,7 +29,7 @@ func (v *inventory) choose(c profile.Candidate) (w device.Want, by string) {
 	}
 	if at := slices.IndexFunc(v.policy.Choices, func(o profile.Choice) bool { return mayMatch(o.Match, c) }); at >= 0 {
 		if v.policy.Choices[at].Unpublished {
-			return device.Want{}, ""
+			return device.Spec{}, ""
 		}
 		chosen, by = v.policy.Choices[at].Over(chosen), client.ByCommand
 		// A later rule may contradict the choice, which choiceProblems reports. The port must not be opened and closed in a loop.
@@ -52,7 +52,7 @@ func (v *inventory) choose(c profile.Candidate) (w device.Want, by string) {
 	case v.policy.Publish != profile.PublishListed && isKnown:
 		by = client.ByProfile
 	}
-	return device.Want{Kind: kind, Rule: chosen.Over(known, v.config.Hold), Profile: known, Labels: v.policy.Labels}, by
+	return device.Spec{Kind: kind, Rule: chosen.Over(known, v.config.Hold), Profile: known, Labels: v.policy.Labels}, by
 }
 
 // mayMatch reports whether m selects c. Only a path selects a port that is to be left alone.

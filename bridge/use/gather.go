@@ -33,7 +33,7 @@ type gatherer struct {
 }
 
 func newGatherer(to link.Sink, silence time.Duration) *gatherer {
-	g := &gatherer{Sink: to, silence: silence, retry: backoff.Backoff{First: time.Millisecond, Most: gatherAge}}
+	g := &gatherer{Sink: to, silence: silence, retry: backoff.Backoff{First: time.Millisecond, Max: gatherAge}}
 	g.timer = time.AfterFunc(time.Hour, func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()

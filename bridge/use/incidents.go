@@ -226,7 +226,7 @@ const recoveryTime = 10 * time.Second
 // describeLocked returns the cause of the current outage as text. mu is held.
 func (r *reporter) describeLocked() string {
 	pause := r.pauses.Last()
-	if !isFromOwner(r.cause) && pause.Began.Sub(r.outageStart) < standstill.Least && time.Since(pause.Ended) < recoveryTime {
+	if !isFromOwner(r.cause) && pause.Began.Sub(r.outageStart) < standstill.MinPause && time.Since(pause.Ended) < recoveryTime {
 		return "its own host was paused"
 	}
 	return describe(r.cause, r.outageTarget)

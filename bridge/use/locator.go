@@ -74,7 +74,7 @@ func (f *locator) lookUpInBackground(ctx context.Context) (stop func()) {
 	looking.Go(func() {
 		changes, unwatch := u.config.Watch()
 		defer unwatch()
-		pause := backoff.Backoff{First: firstRedialPause, Most: maxLookupPause, Least: minRedialPause}
+		pause := backoff.Backoff{First: firstRedialPause, Max: maxLookupPause, Min: minRedialPause}
 		for ctx.Err() == nil {
 			if t, err := u.config.Look(ctx, u.Device); err == nil && t.isSameDevice(inUse) {
 				f.applyLookup(t)

@@ -239,7 +239,7 @@ func TestModbusBusWithdrawsNoWrite(t *testing.T) {
 		var c use.ModbusConnection
 		for range 2 {
 			c.Ask(u, request(6, 1), func([]byte) {})
-			time.Sleep(modbus.LeastPatience)
+			time.Sleep(modbus.MinClientTimeout)
 		}
 		c.Disconnect(u)
 		w.says(request(6, 9))

@@ -39,7 +39,7 @@ func (u *Use) run(ctx context.Context) error {
 	defer u.program.stop()
 	defer u.requests.close()
 	defer u.shutDown()
-	l := loop{use: u, changes: changes, backoff: backoff.Backoff{First: firstRedialPause, Most: link.MaxRedialPause, Least: minRedialPause}}
+	l := loop{use: u, changes: changes, backoff: backoff.Backoff{First: firstRedialPause, Max: link.MaxRedialPause, Min: minRedialPause}}
 	for {
 		if err := l.step(ctx); err != nil {
 			return err

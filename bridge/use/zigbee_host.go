@@ -46,7 +46,7 @@ type SavedZigbee struct {
 }
 
 func newZigbeeHost(u *Use) *zigbeeHost {
-	h := &zigbeeHost{use: u, began: time.Now(), near: new(ash.Near), retry: backoff.Backoff{First: time.Millisecond, Most: 100 * time.Millisecond}}
+	h := &zigbeeHost{use: u, began: time.Now(), near: new(ash.Near), retry: backoff.Backoff{First: time.Millisecond, Max: 100 * time.Millisecond}}
 	h.sleepStep = standstill.SleepSteps(u.slept)
 	h.flushed.L = &h.mu
 	h.timer = time.AfterFunc(time.Hour, func() { h.step(func(time.Duration) {}) })
@@ -221,7 +221,7 @@ func (h *zigbeeHost) reportsLostStick() bool {
 	return h.refused == "" && h.near.ReportsLostStick()
 }
 
-func (h *zigbeeHost) noteStateLost() { h.near.Doubt() }
+func (h *zigbeeHost) noteStateLost() { h.near.AssumeUnknownRun() }
 
 func (h *zigbeeHost) start() (stop func()) {
 	_ = h.step(func(time.Duration) {}) // frames from the previous process may be waiting

@@ -8,13 +8,13 @@ import (
 )
 
 // Backoff implements exponential backoff with jitter. The first pause is First, and each later one
-// doubles, up to Most. Each pause is shortened at random by up to half, so that hosts that lost the same
+// doubles, up to Max. Each pause is shortened at random by up to half, so that hosts that lost the same
 // peer do not all retry at the same moment. It is not safe for concurrent use.
 type Backoff struct {
-	First, Most time.Duration
-	// Least is the initial part of each pause that Wait does not shorten for spent or wake. The default
+	First, Max time.Duration
+	// Min is the initial part of each pause that Wait does not shorten for spent or wake. The default
 	// is 0.
-	Least time.Duration
+	Min   time.Duration
 	pause time.Duration
 }
 
@@ -23,7 +23,7 @@ func (b *Backoff) Reset() { b.pause = 0 }
 
 // Next returns the length of the next pause, for callers that wait themselves.
 func (b *Backoff) Next() time.Duration {
-	b.pause = min(max(2*b.pause, b.First), b.Most)
+	b.pause = min(max(2*b.pause, b.First), b.Max)
 	return b.pause - rand.N(b.pause/2+1)
 }
 
@@ -31,7 +31,7 @@ func (b *Backoff) Next() time.Duration {
 // is done or it can receive from wake. wake may be nil.
 func (b *Backoff) Wait(ctx context.Context, spent time.Duration, wake <-chan struct{}) {
 	pause := b.Next()
-	least := min(pause, b.Least)
+	least := min(pause, b.Min)
 	wait(ctx, least, nil)
 	wait(ctx, pause-least-spent, wake)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestNext(t *testing.T) {
-	b := backoff.Backoff{First: 100 * time.Millisecond, Most: time.Second}
+	b := backoff.Backoff{First: 100 * time.Millisecond, Max: time.Second}
 	for range 2 {
 		for i, most := range []time.Duration{100, 200, 400, 800, 1000, 1000} {
 			most *= time.Millisecond
@@ -22,13 +22,13 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// TestLeast: a caller that is woken all the time still pauses for Least.
+// TestLeast: a caller that is woken all the time still pauses for Min.
 func TestLeast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ready := make(chan struct{})
 		close(ready)
 		began := time.Now()
-		b := backoff.Backoff{First: 20 * time.Millisecond, Most: time.Minute, Least: time.Second}
+		b := backoff.Backoff{First: 20 * time.Millisecond, Max: time.Minute, Min: time.Second}
 		for range 100 {
 			b.Wait(t.Context(), 0, ready)
 		}
@@ -59,7 +59,7 @@ func TestWait(t *testing.T) {
 					cancel()
 				}
 				began := time.Now()
-				b := backoff.Backoff{First: time.Minute, Most: time.Hour}
+				b := backoff.Backoff{First: time.Minute, Max: time.Hour}
 				b.Wait(ctx, test.spent, ready[test.sooner])
 				waits := !test.sooner && !test.done && test.spent == 0
 				if took := time.Since(began); (took >= 30*time.Second) != waits {

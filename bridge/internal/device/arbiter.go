@@ -151,7 +151,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 }
 
 // refusal returns the reason why the rule forbids the peer to open the device, or nil if the rule allows it.
-func (a *arbiter) refusal(spec *Want, peer identity.NodeID, readOnly bool) *session.CloseError {
+func (a *arbiter) refusal(spec *Spec, peer identity.NodeID, readOnly bool) *session.CloseError {
 	admits := func(r profile.Rule) bool { return r.Allows(peer) || (readOnly && r.AllowsRead(peer)) }
 	if admits(spec.Rule) {
 		return nil

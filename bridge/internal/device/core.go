@@ -26,7 +26,7 @@ type core struct {
 	log         *slog.Logger
 	name        string
 	id          uint64               // random and never 0; distinguishes this device from an earlier one with the same name
-	currentSpec atomic.Pointer[Want] // only portManager.applySpec replaces the spec
+	currentSpec atomic.Pointer[Spec] // only portManager.applySpec replaces the spec
 	slot        *slot.Slot
 	leases      *leaseSet
 	queue       queue
@@ -42,7 +42,7 @@ type core struct {
 	opens            atomic.Int64  // number of times that the port has been opened
 }
 
-func newCore(config Config, spec Want) *core {
+func newCore(config Config, spec Spec) *core {
 	if config.Slept == nil {
 		config.Slept = standstill.SleepClock()
 	}
@@ -55,7 +55,7 @@ func newCore(config Config, spec Want) *core {
 }
 
 // spec returns the device's current spec. The caller must not modify it.
-func (c *core) spec() *Want { return c.currentSpec.Load() }
+func (c *core) spec() *Spec { return c.currentSpec.Load() }
 
 // record adds an event to the history and passes it to the monitors. It never blocks.
 func (c *core) record(e capture.Event) {

@@ -82,7 +82,7 @@ type parts struct {
 
 // New returns a device that does nothing until Run. cancel must cancel the context
 // that Run gets.
-func New(config Config, spec Want, cancel context.CancelCauseFunc) *Device {
+func New(config Config, spec Spec, cancel context.CancelCauseFunc) *Device {
 	c := newCore(config, spec)
 	c.historyStore.Open(&c.history, config.Histories, spec.Name, spec.storedHistorySize())
 	return newDevice(c, cancel)
@@ -90,9 +90,9 @@ func New(config Config, spec Want, cancel context.CancelCauseFunc) *Device {
 
 // Renamed is like New, but for the hardware of the withdrawn device d under a new name. The new device takes over
 // d's history. If the history is stored, its file must already have been renamed.
-func (d *Device) Renamed(spec Want, cancel context.CancelCauseFunc) *Device {
+func (d *Device) Renamed(spec Spec, cancel context.CancelCauseFunc) *Device {
 	config := d.config
-	if d.AwaitsAnswers() {
+	if d.AwaitsResponses() {
 		config.CrashedAt = time.Now()
 	}
 	if d.spec().Rule.History == 0 {
@@ -122,7 +122,7 @@ func (d *Device) Withdraw() { d.cancel(errWithdrawn) }
 // Update applies a new spec, after the rule or the location of the hardware has changed. An open port stays open
 // unless the change requires a reopen. hardwareChanged means that hardware was plugged in or removed. An open that
 // failed earlier may then succeed, so it is retried immediately. Calls must not overlap.
-func (d *Device) Update(spec Want, hardwareChanged bool) {
+func (d *Device) Update(spec Spec, hardwareChanged bool) {
 	old := d.spec().Rule
 	d.silence.applySpec(spec)
 	if old.Line.Baud != spec.Rule.Line.Baud || old.DTR != spec.Rule.DTR || old.RTS != spec.Rule.RTS {

@@ -67,7 +67,7 @@ func newBus(c *core) *bus {
 }
 
 // busConfig returns the settings of the device's Modbus bus.
-func (s *Want) busConfig() modbus.Config {
+func (s *Spec) busConfig() modbus.Config {
 	rule := s.Rule.Modbus
 	return modbus.Config{
 		Baud: int(s.ruleLine().Baud), Timeout: rule.Timeout, Pause: rule.Pause, Echo: rule.Echo,
@@ -76,11 +76,11 @@ func (s *Want) busConfig() modbus.Config {
 }
 
 // configure applies the spec to the queue. The caller holds mu.
-func (b *bus) configure(spec *Want) {
+func (b *bus) configure(spec *Spec) {
 	if b.queue == nil { // the queue is large, and most devices are not Modbus buses
 		b.queue = &modbus.Bus[*master]{Config: spec.busConfig()}
 		if at := b.config.CrashedAt; !at.IsZero() {
-			b.queue.Suspect(at.Sub(b.began))
+			b.queue.ExpectLateResponses(at.Sub(b.began))
 			if left := b.queue.SettledAt() - time.Since(b.began); left > 0 && spec.isModbusServer() {
 				b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf("no request is sent for %v, since responses to earlier requests may still arrive", left.Round(time.Second))})
 			}
@@ -237,10 +237,10 @@ func (b *bus) stop() {
 	b.timer.Stop()
 }
 
-func (s *Want) isModbusServer() bool { return profile.IsModbusTCP(s.Candidate.Path) }
+func (s *Spec) isModbusServer() bool { return profile.IsModbusTCP(s.Candidate.Path) }
 
 // chooseWire selects Modbus TCP framing if the device's address is that of a Modbus TCP server. The caller holds mu.
-func (b *bus) chooseWire(spec *Want) {
+func (b *bus) chooseWire(spec *Spec) {
 	if !spec.isModbusServer() {
 		return
 	}
@@ -274,8 +274,8 @@ func (b *bus) survivesCloses() bool {
 	return b.spec().isModbusServer() && time.Since(b.began) >= b.mode.closeFailureUntil
 }
 
-// AwaitsAnswers reports whether responses to the device's Modbus requests may still arrive.
-func (d *Device) AwaitsAnswers() bool {
+// AwaitsResponses reports whether responses to the device's Modbus requests may still arrive.
+func (d *Device) AwaitsResponses() bool {
 	d.bus.mu.Lock()
 	defer d.bus.mu.Unlock()
 	return d.bus.queue != nil && time.Since(d.bus.began) < d.bus.queue.SettledAt()
@@ -389,17 +389,17 @@ func rounded(d time.Duration) time.Duration { return d.Round(100 * time.Microsec
 func describeHeard(h modbus.Heard) string {
 	switch h.Kind {
 	case modbus.HeardLate:
-		return fmt.Sprintf("unit %d responded too late, after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeAnswer(h.Frame))
+		return fmt.Sprintf("unit %d responded too late, after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeResponse(h.Frame))
 	case modbus.HeardOtherRequest:
 		return "another master asks " + modbus.DescribeRequest(h.Frame)
-	case modbus.HeardOtherAnswer:
-		return fmt.Sprintf("unit %d responded to the other master after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeAnswer(h.Frame))
+	case modbus.HeardOtherResponse:
+		return fmt.Sprintf("unit %d responded to the other master after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeResponse(h.Frame))
 	case modbus.HeardStray:
-		return fmt.Sprintf("unit %d sent an unsolicited response: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
+		return fmt.Sprintf("unit %d sent an unsolicited response: %s", h.Frame[0], modbus.DescribeResponse(h.Frame))
 	case modbus.HeardMisfit, modbus.HeardUnsure:
 		return "response discarded: it " + h.Why
 	case modbus.HeardAtZero:
-		return fmt.Sprintf("unit %d responded to a broadcast: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
+		return fmt.Sprintf("unit %d responded to a broadcast: %s", h.Frame[0], modbus.DescribeResponse(h.Frame))
 	}
 	return ""
 }
@@ -408,7 +408,7 @@ func describeHeard(h modbus.Heard) string {
 func describeEnd(r modbus.Result[*master]) string {
 	switch unit := r.Frame[0]; r.Outcome {
 	case modbus.Answered:
-		return fmt.Sprintf("unit %d responded after %v: %s", unit, rounded(r.Took), modbus.DescribeAnswer(r.Answer))
+		return fmt.Sprintf("unit %d responded after %v: %s", unit, rounded(r.Took), modbus.DescribeResponse(r.Response))
 	case modbus.TimedOut:
 		return fmt.Sprintf("unit %d did not respond within %v", unit, rounded(r.Took))
 	case modbus.Damaged:
@@ -463,11 +463,11 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 		return problem.Newf(problem.NoteModbusWaits, device, "requests to its server are paused for another %v, because responses to requests from before the device was opened may still arrive", f.Left.Truncate(time.Second)+time.Second)
 	case modbus.AnswersLate:
 		return problem.Newf(problem.ModbusUnitLate, unit, `it responded after %v, but the timeout is %v; set "modbus: {timeout: %v}" in the device's rule`,
-			f.Took.Round(10*time.Millisecond), b.queue.Config.AnswerTimeout(), (f.Took+f.Took/4).Truncate(time.Second)+time.Second)
+			f.Took.Round(10*time.Millisecond), b.queue.Config.ResponseTimeout(), (f.Took+f.Took/4).Truncate(time.Second)+time.Second)
 	case modbus.AnswersAtZero:
 		return problem.New(problem.ModbusUnitZero, unit, `it responds to requests for unit 0, and those responses are discarded; use its own address, or set "modbus: {unit_zero: answers}" in the device's rule`)
 	case modbus.Misfit:
-		return problem.Newf(problem.ModbusMisfit, unit, `a request (%s) got the response "% .20x", which was discarded: it %s`, modbus.DescribeRequest(f.Request), f.Answer.Frame, f.Answer.Why)
+		return problem.Newf(problem.ModbusMisfit, unit, `a request (%s) got the response "% .20x", which was discarded: it %s`, modbus.DescribeRequest(f.Request), f.Response.Frame, f.Response.Why)
 	case modbus.Garbled:
 		return problem.Newf(problem.ModbusDamaged, unit, "its responses have been corrupted for more than %v; check the line settings, the cable and its terminators, and that no other unit has the same address", modbus.FailingLimit)
 	case modbus.Starved:

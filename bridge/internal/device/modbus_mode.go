@@ -54,7 +54,7 @@ func (m *gatewayMode) noteBytes(now time.Duration, p []byte) {
 // noteReport updates the evidence after a step of the bus. isReopened is true if that step found a new connection.
 func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master], isReopened bool) {
 	for _, h := range report.Heard {
-		isResponse := h.Kind == modbus.HeardAnswer || h.Kind == modbus.HeardLate || h.Kind == modbus.HeardOtherAnswer
+		isResponse := h.Kind == modbus.HeardResponse || h.Kind == modbus.HeardLate || h.Kind == modbus.HeardOtherResponse
 		wasDiscarded := h.Why != ""
 		m.isConfirmed = m.isConfirmed || isResponse || wasDiscarded
 	}

@@ -74,7 +74,7 @@ type fault struct {
 
 // applySpec replaces the device's spec, and closes the port if the new spec requires a different one. It holds mu,
 // so that no open combines the new rule with settings that were kept for the old rule.
-func (m *portManager) applySpec(spec Want, hardwareChanged bool) {
+func (m *portManager) applySpec(spec Spec, hardwareChanged bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old, lineBefore := m.spec(), m.settings.inForce()
@@ -111,7 +111,7 @@ func (m *portManager) applySpec(spec Want, hardwareChanged bool) {
 
 // run keeps the port open while it is needed, until ctx is done.
 func (m *portManager) run(ctx context.Context) {
-	pause := backoff.Backoff{First: reopenFirst, Most: reopenMax}
+	pause := backoff.Backoff{First: reopenFirst, Max: reopenMax}
 	hold := time.NewTimer(time.Hour)
 	hold.Stop()
 	for ctx.Err() == nil {
@@ -597,7 +597,7 @@ func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool
 		return wasOpen, err
 	}
 	defer func() { m.dialTimeout = 0 }()
-	pause := backoff.Backoff{First: redialFirst, Most: redialMax}
+	pause := backoff.Backoff{First: redialFirst, Max: redialMax}
 	for lost := time.Now(); ctx.Err() == nil && m.mayRedialAfter(err) && time.Since(lost) < redialGrace; {
 		m.log.Debug("gateway is dialled again", "err", err)
 		m.dialTimeout = max(redialGrace-time.Since(lost), minRedialTimeout)

@@ -51,14 +51,14 @@ func (m *portManager) hasSentAll(ctx context.Context) bool {
 
 // mayReopenAutomatically reports whether silence justifies a reopen. An open can reset a board or a printer.
 // A Modbus bus is silent whenever nobody polls it, and its requests outlive their sessions.
-func (s *Want) mayReopenAutomatically() bool {
+func (s *Spec) mayReopenAutomatically() bool {
 	toleratesReset := profile.MayReplugUnasked(s.Kind) && profile.MayReplugUnasked(s.Profile.Kind)
 	return toleratesReset && !s.isModbus() && s.isUSBSerial()
 }
 
 // isUSBSerial reports whether the port is a ttyUSB. It uses the driver's name if that is known, because in a
 // container the device node can have any name. cdc_acm recovers from a stall by itself.
-func (s *Want) isUSBSerial() bool {
+func (s *Spec) isUSBSerial() bool {
 	switch c := s.Candidate; {
 	case runtime.GOOS != "linux" || s.isGateway():
 		return false

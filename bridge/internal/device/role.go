@@ -32,7 +32,7 @@ type role interface {
 	// minHold returns the minimum hold time of the session, or 0 if the rule's hold time applies.
 	minHold() time.Duration
 	// whyIncompatible returns why the role cannot continue under spec, or "" if it can.
-	whyIncompatible(spec *Want) string
+	whyIncompatible(spec *Spec) string
 	// stop ends the role, after the link was closed. After stop returns, the role writes nothing more to the port.
 	stop(why session.Code)
 }
@@ -110,7 +110,7 @@ func (r *reader) purgeInput(log *slog.Logger) {
 	}
 }
 
-func (r *reader) whyIncompatible(spec *Want) string {
+func (r *reader) whyIncompatible(spec *Spec) string {
 	if spec.isModbus() {
 		return otherProtocol
 	}

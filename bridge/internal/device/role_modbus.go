@@ -70,13 +70,13 @@ func describeBus(c modbus.Config) (millis, bits uint64) {
 	if c.Server {
 		bits |= session.BusServer
 	}
-	return uint64(max(c.AnswerTimeout().Milliseconds(), 1)), bits
+	return uint64(max(c.ResponseTimeout().Milliseconds(), 1)), bits
 }
 
 // fromDevice does nothing, because the bus sends each response to the master that made the request.
 func (m *master) fromDevice([]byte) {}
 
-func (m *master) whyIncompatible(spec *Want) string {
+func (m *master) whyIncompatible(spec *Spec) string {
 	if !spec.isModbus() {
 		return otherProtocol
 	}
@@ -170,7 +170,7 @@ func (m *master) add(now time.Duration, r modbus.Request[*master]) {
 	if m.bus.queue.Config.IsBroadcast(r.Frame) {
 		m.respond(modbus.Result[*master]{Request: r, Outcome: modbus.Broadcast})
 	} else {
-		m.respond(modbus.Result[*master]{Request: r, Answer: modbus.Exception(r.Frame, modbus.IllegalFunction)})
+		m.respond(modbus.Result[*master]{Request: r, Response: modbus.Exception(r.Frame, modbus.IllegalFunction)})
 	}
 }
 
@@ -180,7 +180,7 @@ func (m *master) respond(r modbus.Result[*master]) {
 	switch to := m.lease.link; {
 	case m.stopped:
 	case r.Number != 0:
-		c := session.Control{Kind: session.KindAnswer, Number: r.Number, Frame: session.ModbusFrame(r.Answer), ClockMillis: m.clock()}
+		c := session.Control{Kind: session.KindAnswer, Number: r.Number, Frame: session.ModbusFrame(r.Response), ClockMillis: m.clock()}
 		c.Millis, c.Mask = describeBus(m.bus.queue.Config)
 		switch {
 		case r.Wait > 0:
@@ -199,10 +199,10 @@ func (m *master) respond(r modbus.Result[*master]) {
 		to.OfferControl(c)
 	case r.Outcome == modbus.Unsent:
 		m.notifyLostWrite(len(r.Frame))
-	case len(r.Answer) <= to.Room():
-		to.Offer(r.Answer)
+	case len(r.Response) <= to.Room():
+		to.Offer(r.Response)
 	default:
-		m.lease.countLost(incident.FromDevice, uint64(len(r.Answer)))
+		m.lease.countLost(incident.FromDevice, uint64(len(r.Response)))
 	}
 }
 
@@ -248,6 +248,6 @@ func (m *master) stop(why session.Code) {
 		m.bus.queue.Cancel(now, func(r modbus.Request[*master]) bool {
 			return r.From == m && (why != session.CodeNormal || modbus.IsRead(r.Frame))
 		})
-		m.bus.queue.Bequeath(now, m, nil) // all ended sessions share one turn on the bus
+		m.bus.queue.Transfer(now, m, nil) // all ended sessions share one turn on the bus
 	})
 }

@@ -18,7 +18,7 @@ func (m *monitor) observe(e capture.Event) {
 	m.lease.link.Record(e)
 }
 
-func (m *monitor) whyIncompatible(*Want) string { return "" }
+func (m *monitor) whyIncompatible(*Spec) string { return "" }
 
 // replayer is the role of a monitor that starts in the past. It reads all events from the history, on its own
 // goroutine.
@@ -32,7 +32,7 @@ func (r *replayer) start(session.Open, *slog.Logger) { r.leases.spawn(r.replay) 
 
 func (r *replayer) fromDevice([]byte)            {}
 func (r *replayer) minHold() time.Duration       { return session.HistoryHold }
-func (r *replayer) whyIncompatible(*Want) string { return "" }
+func (r *replayer) whyIncompatible(*Spec) string { return "" }
 func (r *replayer) stop(session.Code)            { close(r.done) }
 
 // replay sends the history, and then each new event, until the session ends.

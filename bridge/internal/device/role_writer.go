@@ -109,7 +109,7 @@ func (w *writer) ControlArrived(c session.Control) {
 func (w *writer) noteOthersWaiting() {
 	if w.programClosed.Load() {
 		w.blocksOthers.Store(true)
-		w.out.SetPatience(w.settings.stuckAfter())
+		w.out.SetStuckTimeout(w.settings.stuckAfter())
 	}
 }
 

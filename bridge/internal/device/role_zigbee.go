@@ -19,7 +19,7 @@ const roomPollInterval = 50 * time.Millisecond
 
 // whyNoZigbeeAssist returns "cause; next step" if the spec does not allow the Zigbee assist. Otherwise it returns
 // "".
-func whyNoZigbeeAssist(spec *Want) string {
+func whyNoZigbeeAssist(spec *Spec) string {
 	switch radio := spec.Profile.Radio; {
 	case spec.isModbus():
 		return "the device is a Modbus bus; remove assist"
@@ -67,7 +67,7 @@ func (a *zigbeeAssistant) accept(_ session.Open, accept *session.Accept) {
 
 func (a *zigbeeAssistant) minHold() time.Duration { return session.AssistHold }
 
-func (a *zigbeeAssistant) whyIncompatible(spec *Want) string {
+func (a *zigbeeAssistant) whyIncompatible(spec *Spec) string {
 	if !spec.isModbus() && spec.isShared() {
 		return "the device's rule now shares it"
 	}
@@ -189,14 +189,14 @@ func (r *lastRun) checkRestart(p []byte) {
 
 // portLost discards the saved run when the port is lost between sessions, under the same condition as
 // zigbeeAssistant.portLost.
-func (r *lastRun) portLost(spec *Want) {
+func (r *lastRun) portLost(spec *Spec) {
 	if !spec.isGateway() {
 		r.Store(nil)
 	}
 }
 
 // handoverHeader returns the first line of a Handover, which identifies the stick and its location.
-func (s *Want) handoverHeader() []byte {
+func (s *Spec) handoverHeader() []byte {
 	h := s.Candidate.Hardware
 	return fmt.Appendf(nil, "%q\n", []string{s.Candidate.Path, h.VID, h.PID, h.Serial, h.Port})
 }

@@ -54,7 +54,7 @@ func (a *zwaveAssistant) minHold() time.Duration { return session.AssistHold }
 
 // whyIncompatible rejects a shared device. With several writers, the assistant could not determine which writer's
 // frame the stick is responding to.
-func (a *zwaveAssistant) whyIncompatible(spec *Want) string {
+func (a *zwaveAssistant) whyIncompatible(spec *Spec) string {
 	if !spec.isModbus() && spec.isShared() {
 		return "the device's rule now shares it"
 	}

@@ -61,7 +61,7 @@ type silence struct {
 }
 
 // applySpec reads the settings from the device's rule and profile.
-func (s *silence) applySpec(spec Want) {
+func (s *silence) applySpec(spec Spec) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	expect := spec.Rule.Expect
@@ -81,7 +81,7 @@ func (s *silence) applySpec(spec Want) {
 }
 
 // WhyNoReplug returns why the rule's WhenSilent must not or cannot replug the device, or "" if it may.
-func (s Want) WhyNoReplug() string {
+func (s Spec) WhyNoReplug() string {
 	for _, kind := range []string{s.Kind, s.Profile.Kind} {
 		if !profile.MayReplugUnasked(kind) {
 			return "the agent never replugs a " + kind + " automatically"
@@ -296,7 +296,7 @@ func (s *silence) whySilent() string {
 }
 
 // notes implements Device.SilenceNotes.
-func (s *silence) notes(spec *Want) (never, current string) {
+func (s *silence) notes(spec *Spec) (never, current string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {

@@ -8,8 +8,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// Want describes the desired state of a device: its name, its hardware and its rule.
-type Want struct {
+// Spec describes the desired state of a device: its name, its hardware and its rule.
+type Spec struct {
 	Name      string       // device name, without the host
 	Stick     int          // identifies the hardware; unique for each stick during the life of the process
 	Kind      string       // "zwave", "serial", ...
@@ -32,27 +32,27 @@ type Limit struct {
 }
 
 // Openable reports whether there is a port that may be opened.
-func (s Want) Openable() bool { return s.Present && s.Candidate.Skip == "" }
+func (s Spec) Openable() bool { return s.Present && s.Candidate.Skip == "" }
 
 // port returns the parameters for opening the port.
-func (s Want) port() PortSpec {
+func (s Spec) port() PortSpec {
 	return PortSpec{Path: s.Candidate.Path, Line: s.Rule.Line, DTR: s.Rule.DTR, RTS: s.Rule.RTS, RS485: s.Rule.RS485}
 }
 
 // ruleLine returns the rule's line settings. They are zero for a Modbus TCP server, which has none.
-func (s *Want) ruleLine() line.Settings {
+func (s *Spec) ruleLine() line.Settings {
 	if s.isModbusServer() {
 		return line.Settings{}
 	}
 	return cmp.Or(s.Rule.Line, line.Default())
 }
 
-func (s *Want) isShared() bool  { return s.Rule.Busy == profile.BusyShare }
-func (s *Want) isModbus() bool  { return s.Rule.Protocol == profile.ProtocolModbus }
-func (s *Want) isGateway() bool { return profile.IsGateway(s.Candidate.Path) }
+func (s *Spec) isShared() bool  { return s.Rule.Busy == profile.BusyShare }
+func (s *Spec) isModbus() bool  { return s.Rule.Protocol == profile.ProtocolModbus }
+func (s *Spec) isGateway() bool { return profile.IsGateway(s.Candidate.Path) }
 
 // isRawGateway reports whether the device is behind a gateway that carries only data, without RFC 2217.
-func (s *Want) isRawGateway() bool {
+func (s *Spec) isRawGateway() bool {
 	if !s.isGateway() {
 		return false
 	}
@@ -61,7 +61,7 @@ func (s *Want) isRawGateway() bool {
 }
 
 // storedHistorySize returns how many bytes of history to store in a file. It is 0 without keep_history.
-func (s *Want) storedHistorySize() int {
+func (s *Spec) storedHistorySize() int {
 	if !s.Rule.KeepHistory {
 		return 0
 	}
@@ -69,7 +69,7 @@ func (s *Want) storedHistorySize() int {
 }
 
 // recipe returns the steps of a reset recipe of the profile.
-func (s *Want) recipe(name string) ([]profile.Step, error) {
+func (s *Spec) recipe(name string) ([]profile.Step, error) {
 	r, ok := s.Profile.Recipe(name)
 	if !ok {
 		return nil, fmt.Errorf("recipe %.64q: %w", name, profile.ErrNoRecipe)

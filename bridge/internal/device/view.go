@@ -165,9 +165,9 @@ func (d *Device) Unprotected() (nodes []identity.NodeID) {
 	return nodes
 }
 
-// ThinProblem returns "cause; next step" if the link to a consumer is too slow for the traffic. Otherwise it
+// SlowLinkProblem returns "cause; next step" if the link to a consumer is too slow for the traffic. Otherwise it
 // returns "".
-func (d *Device) ThinProblem() string {
+func (d *Device) SlowLinkProblem() string {
 	for _, l := range d.leases.all() {
 		stats, _ := l.link.View()
 		if stats.ThinOut != (session.Shortfall{}) || stats.ThinIn != (session.Shortfall{}) {

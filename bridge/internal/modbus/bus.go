@@ -24,12 +24,12 @@ const (
 // Result describes how a request ended.
 type Result[C comparable] struct {
 	Request[C]
-	Outcome Outcome
-	Answer  []byte        // the response frame, if Outcome is Answered
-	Took    time.Duration // time from sending the request until it ended
-	IsDown  bool          // the request's unit is considered down
+	Outcome  Outcome
+	Response []byte        // the response frame, if Outcome is Answered
+	Took     time.Duration // time from sending the request until it ended
+	IsDown   bool          // the request's unit is considered down
 	// Wait is the time left in the server's waiting period, if the request was rejected because of that period. See
-	// Bus.Suspect.
+	// Bus.ExpectLateResponses.
 	Wait time.Duration
 	// IsSkipped reports that the request is Unsent because the server ignores this read.
 	IsSkipped bool
@@ -68,7 +68,7 @@ type Bus[C comparable] struct {
 	// sentAt is when the port accepted the current request. transmittedAt is the last time at which the port still
 	// had bytes of it to transmit.
 	sentAt, transmittedAt time.Duration
-	notBefore             time.Duration // no request is sent before this time; see Suspect
+	notBefore             time.Duration // no request is sent before this time; see ExpectLateResponses
 }
 
 func (b *Bus[C]) wire() Wire {
@@ -105,7 +105,7 @@ func (b *Bus[C]) Add(now time.Duration, r Request[C]) {
 // request in flight. That is never assumed for client 0, which may stand for several programs.
 func (b *Bus[C]) abandonsCurrent(e *entry[C]) bool {
 	isSameClient := e.Client != 0 && e.client() == b.current.client()
-	if !isSameClient || e.queuedAt < b.current.queuedAt+LeastPatience {
+	if !isSameClient || e.queuedAt < b.current.queuedAt+MinClientTimeout {
 		return false
 	}
 	return !slices.ContainsFunc(b.schedule.waiting, func(other *entry[C]) bool { return other.client() == e.client() })
@@ -136,9 +136,9 @@ func (b *Bus[C]) AddSleep(slept time.Duration) {
 	}
 }
 
-// Bequeath transfers the queued requests of the consumer from to the consumer heir. They then count as the requests
+// Transfer transfers the queued requests of the consumer from to the consumer heir. They then count as the requests
 // of a single client.
-func (b *Bus[C]) Bequeath(now time.Duration, from, heir C) {
+func (b *Bus[C]) Transfer(now time.Duration, from, heir C) {
 	for _, e := range b.schedule.remove(func(e *entry[C]) bool { return e.From == from }) {
 		e.From = heir
 		e.Client = 0
@@ -160,12 +160,12 @@ func (b *Bus[C]) dropWaiting(now time.Duration, outcome Outcome, matches func(*e
 	}
 }
 
-// Suspect tells the bus that another process may have sent requests up to the time until, and exited before it
+// ExpectLateResponses tells the bus that another process may have sent requests up to the time until, and exited before it
 // received the responses. The bus sends nothing while those responses may still arrive, because a simple gateway
 // would label them with the transaction number of a new request.
-func (b *Bus[C]) Suspect(until time.Duration) { b.notBefore = until + b.Config.LateLimit() }
+func (b *Bus[C]) ExpectLateResponses(until time.Duration) { b.notBefore = until + b.Config.LateLimit() }
 
-// serverWait returns the time left in a server's waiting period, which Suspect starts. Requests are not queued
+// serverWait returns the time left in a server's waiting period, which ExpectLateResponses starts. Requests are not queued
 // during that period. A write to a server may stay queued for longer than its client waits, so the server would
 // execute every retry.
 func (b *Bus[C]) serverWait(now time.Duration) time.Duration {
@@ -316,7 +316,7 @@ func (b *Bus[C]) pollWire(now time.Duration) time.Duration {
 		switch {
 		case (h.Kind == HeardUnsure || h.Kind == HeardClose) && b.current != nil:
 			b.resend(now, h.Kind)
-		case h.Kind == HeardAnswer && b.current != nil:
+		case h.Kind == HeardResponse && b.current != nil:
 			b.endCurrent(now, Answered, h.Frame)
 		case h.Kind == HeardDamage && b.current != nil:
 			b.endCurrent(now, Damaged, nil)
@@ -360,8 +360,8 @@ func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte)
 			if !u.needsFullTimeout { // if the bus waited longer than expected, no other request needed it
 				cost = min(took, s.expectedDuration(c, e))
 			}
-			if outcome == TimedOut && took < c.AnswerTimeout() {
-				u.cutShortUntil = b.transmittedAt + c.AnswerTimeout() + c.WireTime(2*maxFrame)
+			if outcome == TimedOut && took < c.ResponseTimeout() {
+				u.cutShortUntil = b.transmittedAt + c.ResponseTimeout() + c.WireTime(2*maxFrame)
 			}
 			s.units.noteMiss(now, address, cost, !e.isRead)
 		case outcome == Answered:
@@ -372,7 +372,7 @@ func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte)
 			s.units.noteNoise(now)
 		}
 	})
-	result := Result[C]{Request: e.Request, Outcome: outcome, Answer: slices.Clone(response), Took: now - b.sentAt}
+	result := Result[C]{Request: e.Request, Outcome: outcome, Response: slices.Clone(response), Took: now - b.sentAt}
 	// If the program has repeated this read, the repeat gets the response to the first attempt, as it would on a
 	// cable.
 	if outcome == Answered && e.isRead {
@@ -392,7 +392,7 @@ func isGatewayFailure(response []byte) bool {
 func (b *Bus[C]) reportResult(now time.Duration, r Result[C]) {
 	r.IsDown = b.schedule.units.all[r.Frame[0]].isDown()
 	outcome := r.Outcome
-	if outcome == Answered && b.Config.Server && isGatewayFailure(r.Answer) {
+	if outcome == Answered && b.Config.Server && isGatewayFailure(r.Response) {
 		outcome = TimedOut
 	}
 	if !b.Config.IsBroadcast(r.Frame) && now >= b.notBefore {
@@ -405,7 +405,7 @@ func (b *Bus[C]) reportResult(now time.Duration, r Result[C]) {
 // Requests and responses cross this interface as RTU frames with a CRC, regardless of the format on the port.
 //
 // Only one request is in flight at a time. It is in flight from Begin until GiveUp, or until Listen returns
-// HeardAnswer, HeardDamage, HeardUnsure or HeardClose. A broadcast is never in flight.
+// HeardResponse, HeardDamage, HeardUnsure or HeardClose. A broadcast is never in flight.
 type Wire interface {
 	// FreeAt returns the earliest time at which the request may be sent. The Bus calls it only for queued requests.
 	FreeAt(now time.Duration, request []byte) time.Duration
@@ -435,18 +435,18 @@ type HeardKind uint8
 
 // The kinds of Heard.
 const (
-	HeardAnswer       HeardKind = iota // the response to the request in flight
-	HeardDamage                        // a bad CRC in the response, or a collision with another master's request
-	HeardLate                          // the response to a request that has timed out
-	HeardNoise                         // bytes that do not form a frame
-	HeardEcho                          // the adapter's echo of the request
-	HeardOtherRequest                  // a request from another master
-	HeardOtherAnswer                   // the response to another master's request
-	HeardStray                         // a response to no known request, or an unsolicited vendor-specific frame
-	HeardAtZero                        // a response to a broadcast
-	HeardMisfit                        // a frame from a server that was rejected as a response
-	HeardUnsure                        // a response that may belong to the request in flight or to a different one
-	HeardClose                         // the connection closed while a request was in flight
+	HeardResponse      HeardKind = iota // the response to the request in flight
+	HeardDamage                         // a bad CRC in the response, or a collision with another master's request
+	HeardLate                           // the response to a request that has timed out
+	HeardNoise                          // bytes that do not form a frame
+	HeardEcho                           // the adapter's echo of the request
+	HeardOtherRequest                   // a request from another master
+	HeardOtherResponse                  // the response to another master's request
+	HeardStray                          // a response to no known request, or an unsolicited vendor-specific frame
+	HeardAtZero                         // a response to a broadcast
+	HeardMisfit                         // a frame from a server that was rejected as a response
+	HeardUnsure                         // a response that may belong to the request in flight or to a different one
+	HeardClose                          // the connection closed while a request was in flight
 )
 
 // Heard is a frame, noise or another event that a Wire has received from the port.
@@ -455,7 +455,7 @@ type Heard struct {
 	// Frame is normally an RTU frame. It holds arbitrary bytes for HeardNoise, HeardMisfit and HeardUnsure, and is
 	// empty for HeardDamage and HeardClose.
 	Frame []byte
-	// Took is the time since the request was sent, for HeardLate and HeardOtherAnswer.
+	// Took is the time since the request was sent, for HeardLate and HeardOtherResponse.
 	Took time.Duration
 	// Why explains the rejection of a frame that may have been meant for the request in flight. It has the form
 	// "cause; next step".

@@ -308,7 +308,7 @@ func TestBusToAServer(t *testing.T) {
 			b.saysZero(10*ms, valueOf(2, 1))
 		}, events: "10s send a1, 20s timeout a1, 21s send b1, 21.01s answered b1"},
 		"after a crash, an answer for the previous process has no effect": {play: func(b serverBus) {
-			b.Suspect(0)
+			b.ExpectLateResponses(0)
 			b.add("a", 1, one)
 			b.saysZero(10*ms, valueOf(1, 2))
 			b.pass(30*time.Second - b.now)
@@ -344,7 +344,7 @@ func TestPartialFrameIsAFault(t *testing.T) {
 	partial := modbus.TCP(0x1201, valueOf(1, 1))[:10]
 	b.hear(10*ms, slices.Clone(partial))
 	b.pass(11 * time.Second)
-	if all := b.Faults(b.now); len(all) != 1 || all[0].Kind != modbus.Misfit || !bytes.Equal(all[0].Answer.Frame, partial) {
+	if all := b.Faults(b.now); len(all) != 1 || all[0].Kind != modbus.Misfit || !bytes.Equal(all[0].Response.Frame, partial) {
 		t.Errorf("%+v", all)
 	}
 }

@@ -34,7 +34,7 @@ func (b *bus) step() {
 	report, b.wake = b.Step(b.now, func(p []byte) bool { b.sent = p; return true })
 	for _, r := range report.Ended {
 		if r.Outcome == modbus.Answered {
-			b.answer = r.Answer
+			b.answer = r.Response
 		}
 		b.note([]string{"answered", "broadcast", "timeout", "damaged", "unsent", "cancelled"}[r.Outcome], r.Request)
 	}
@@ -206,7 +206,7 @@ func TestBus(t *testing.T) {
 			b.hear(20*ms, valueOf(1, 2))
 		}, events: "0s send a1, 5ms damaged a1"},
 		"after a crash": {play: func(b *bus) {
-			b.Suspect(0)
+			b.ExpectLateResponses(0)
 			b.add("a", 1, one)
 			b.hear(2*time.Second, valueOf(1, 2))
 		}, events: "3s send a1, 4s timeout a1"},

@@ -8,9 +8,9 @@ import (
 // Never stands for a time that is never reached.
 const Never = time.Duration(math.MaxInt64)
 
-// LeastPatience is slightly less than the shortest timeout among common clients, which is that of libmodbus. If a
+// MinClientTimeout is slightly less than the shortest timeout among common clients, which is that of libmodbus. If a
 // client sends another request or closes sooner than this after a request, it has not timed out.
-const LeastPatience = 450 * time.Millisecond
+const MinClientTimeout = 450 * time.Millisecond
 
 const (
 	defaultTimeout = time.Second
@@ -30,7 +30,7 @@ const (
 // Config describes a bus. The zero value works.
 type Config struct {
 	Baud     int           // bit/s; 0 means that transmission takes no time
-	Timeout  time.Duration // from the end of a request to the start of its response; see AnswerTimeout for 0
+	Timeout  time.Duration // from the end of a request to the start of its response; see ResponseTimeout for 0
 	Pause    time.Duration // silence before a request; at least 3.5 characters and 1.75 ms
 	Echo     bool          // the adapter echoes each request before the response
 	UnitZero bool          // unit 0 is an ordinary unit, and there are no broadcasts
@@ -39,8 +39,8 @@ type Config struct {
 	Server bool
 }
 
-// AnswerTimeout returns Timeout or its default, which is 1 s, and 10 s for a Server.
-func (c Config) AnswerTimeout() time.Duration {
+// ResponseTimeout returns Timeout or its default, which is 1 s, and 10 s for a Server.
+func (c Config) ResponseTimeout() time.Duration {
 	switch {
 	case c.Timeout > 0:
 		return c.Timeout
@@ -51,7 +51,7 @@ func (c Config) AnswerTimeout() time.Duration {
 }
 
 // LateLimit returns how long after a request the bus still expects a late response.
-func (c Config) LateLimit() time.Duration { return lateTimeouts * c.AnswerTimeout() }
+func (c Config) LateLimit() time.Duration { return lateTimeouts * c.ResponseTimeout() }
 
 // IsBroadcast reports whether a request is addressed to all units, and so gets no response.
 func (c Config) IsBroadcast(request []byte) bool {

@@ -49,8 +49,8 @@ func DescribeRequest(frame []byte) string {
 	return text + octets(data)
 }
 
-// DescribeAnswer returns a human-readable description of a response, without the unit number.
-func DescribeAnswer(frame []byte) string {
+// DescribeResponse returns a human-readable description of a response, without the unit number.
+func DescribeResponse(frame []byte) string {
 	data := frame[2 : len(frame)-crcSize]
 	if responseSize(frame) == len(frame) {
 		switch frame[1] {

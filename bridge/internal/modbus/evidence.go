@@ -18,7 +18,7 @@ type FaultKind uint8
 const (
 	NeverAnswered FaultKind = iota // no unit has responded yet
 	Echoes                         // the adapter echoes, and Config.Echo is not set
-	Waits                          // the server is in its waiting period; see Bus.Suspect
+	Waits                          // the server is in its waiting period; see Bus.ExpectLateResponses
 	AnswersLate                    // the unit responds after the timeout
 	AnswersAtZero                  // the unit responds to broadcasts
 	Misfit                         // a request failed because its apparent response was rejected
@@ -38,8 +38,8 @@ type Fault struct {
 	Left  time.Duration // for Waits: the time left in the waiting period
 	Noise bool          // for NeverAnswered: bytes were received, but no valid response
 
-	Request []byte // for Misfit and Ignores: the affected request
-	Answer  Heard  // for Misfit: the rejected response
+	Request  []byte // for Misfit and Ignores: the affected request
+	Response Heard  // for Misfit: the rejected response
 }
 
 // observation remembers for FaultMemory that a symptom was seen. The zero value means that it was never seen.
@@ -76,7 +76,7 @@ type evidence struct {
 
 // isTooLate reports whether a HeardLate arrived after the timeout. If it did not, the bus had stopped waiting early.
 func isTooLate(c Config, h Heard) bool {
-	return h.Took > c.AnswerTimeout()+c.WireTime(minFrame+len(h.Frame))
+	return h.Took > c.ResponseTimeout()+c.WireTime(minFrame+len(h.Frame))
 }
 
 func (e *evidence) noteHeard(now time.Duration, c Config, h Heard) {
@@ -101,7 +101,7 @@ func (e *evidence) noteHeard(now time.Duration, c Config, h Heard) {
 // noteMisfit records a frame that was rejected as the response to a request, after that request has failed.
 func (e *evidence) noteMisfit(now time.Duration, request []byte, h Heard) {
 	u := &e.units[request[0]]
-	u.lastMisfit = &Fault{Kind: Misfit, Unit: request[0], Request: request, Answer: h}
+	u.lastMisfit = &Fault{Kind: Misfit, Unit: request[0], Request: request, Response: h}
 	u.misfit.note(now)
 	e.anyMisfit.note(now)
 }

@@ -33,7 +33,7 @@ type writer struct {
 	responses [][]byte // by step; only for Modbus TCP
 }
 
-// newWriter returns a writer that switches a register of its own. Its pauses are on both sides of LeastPatience.
+// newWriter returns a writer that switches a register of its own. Its pauses are on both sides of MinClientTimeout.
 func newWriter(r *rand.Rand, p *program) *writer {
 	address := byte(p.number)
 	on, off := modbus.Seal([]byte{1, 6, 0, address, 0, 1}), modbus.Seal([]byte{1, 6, 0, address, 0, 0})
@@ -43,7 +43,7 @@ func newWriter(r *rand.Rand, p *program) *writer {
 		if p.Way == consumer.Numbered && r.IntN(6) == 0 {
 			request = readOf(1, address, 1)
 		}
-		w.Steps = append(w.Steps, step{request, oneOf(r, 0, modbus.LeastPatience-ms, modbus.LeastPatience, time.Second)})
+		w.Steps = append(w.Steps, step{request, oneOf(r, 0, modbus.MinClientTimeout-ms, modbus.MinClientTimeout, time.Second)})
 	}
 	w.responses = make([][]byte, len(w.Steps))
 	return w
@@ -88,14 +88,14 @@ func (w *writer) fates() []fate {
 	for i := 1; i < len(w.Steps); i++ {
 		before := w.Steps[i-1]
 		isSameWrite := !modbus.IsRead(before.Request) && bytes.Equal(before.Request, w.Steps[i].Request)
-		isTCPRetry := outstanding == 1 && before.Pause >= modbus.LeastPatience
+		isTCPRetry := outstanding == 1 && before.Pause >= modbus.MinClientTimeout
 		if isSameWrite && (isTCPRetry || w.Way == consumer.PTY) {
 			fates[i-1] = replaced
 		} else {
 			outstanding++
 		}
 	}
-	hasGivenUp := w.Closes && w.Steps[len(w.Steps)-1].Pause >= modbus.LeastPatience
+	hasGivenUp := w.Closes && w.Steps[len(w.Steps)-1].Pause >= modbus.MinClientTimeout
 	for i, s := range w.Steps {
 		if hasGivenUp && fates[i] == executed && !modbus.IsRead(s.Request) {
 			fates[i] = dropped

@@ -145,7 +145,7 @@ func (w *world) checkWrites(t *testing.T) {
 		limit += 300 * ms // it gets a moment to acknowledge a write that was sent at its deadline
 	}
 	if w.server != nil {
-		limit += modbus.Config{Server: true}.AnswerTimeout() // for the request under way
+		limit += modbus.Config{Server: true}.ResponseTimeout() // for the request under way
 	}
 	for _, p := range w.programs {
 		var last time.Time

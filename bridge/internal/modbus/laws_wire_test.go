@@ -188,7 +188,7 @@ func (w *wire) serve(request []byte) {
 func (w *wire) meetsFirstSilence(t try) bool {
 	due := t.at.Add(consumer.TypicalTimeout)
 	return slices.ContainsFunc(w.units, func(u simUnit) bool {
-		return due.After(u.fellSilent) && due.Before(u.fellSilent.Add(modbus.Config{}.AnswerTimeout()+100*ms))
+		return due.After(u.fellSilent) && due.Before(u.fellSilent.Add(modbus.Config{}.ResponseTimeout()+100*ms))
 	})
 }
 

@@ -182,8 +182,8 @@ func TestDescribe(t *testing.T) {
 		{modbus.DescribeRequest(frame("9d 03 006b 0002")), "unit 157: read holding registers, 2 at 107"},
 		{modbus.DescribeRequest(frame("01 10 0001 0002 04 000a 0102")), "unit 1: write registers at 1: 10 258"},
 		{modbus.DescribeRequest(frame("01 41 0102")), "unit 1: function 65 01 02"},
-		{modbus.DescribeAnswer(frame("01 03 04 022b 0064")), "values 555 100"},
-		{modbus.DescribeAnswer(frame("01 83 02")), "exception 02 illegal data address"},
+		{modbus.DescribeResponse(frame("01 03 04 022b 0064")), "values 555 100"},
+		{modbus.DescribeResponse(frame("01 83 02")), "exception 02 illegal data address"},
 	} {
 		if c[0] != c[1] {
 			t.Errorf("%q, want %q", c[0], c[1])
@@ -215,7 +215,7 @@ func FuzzFrames(f *testing.F) {
 		if !modbus.IsFrame(request) {
 			return
 		}
-		_, _, _ = modbus.DescribeRequest(request), modbus.DescribeAnswer(request), modbus.IsRead(request)
+		_, _, _ = modbus.DescribeRequest(request), modbus.DescribeResponse(request), modbus.IsRead(request)
 		b := newBus(modbus.Config{Baud: 9600, Echo: piece%2 == 0})
 		b.add("a", 1, request)
 		for _, p := range pieces {

@@ -118,7 +118,7 @@ func (r *rtu) BusyUntil() time.Duration {
 	case r.tentative != nil:
 		return r.tentativeUntil
 	case len(r.input.bytes) > 0:
-		return min(r.input.lastByteAt+max(settleTime, c.frameEndSilence()), r.transmittedAt+2*c.AnswerTimeout()+c.WireTime(2*maxFrame))
+		return min(r.input.lastByteAt+max(settleTime, c.frameEndSilence()), r.transmittedAt+2*c.ResponseTimeout()+c.WireTime(2*maxFrame))
 	}
 	return 0
 }
@@ -192,7 +192,7 @@ func (r *rtu) handleOtherRequest(now time.Duration, request []byte) {
 		r.unanswered.add(now, r.lastAsUnanswered())
 		r.heard = append(r.heard, Heard{Kind: HeardDamage})
 	}
-	wait := r.config.AnswerTimeout()
+	wait := r.config.ResponseTimeout()
 	if r.config.IsBroadcast(request) {
 		r.keepQuiet(now, settleTime)
 		return
@@ -252,7 +252,7 @@ func (r *rtu) handleResponse(now time.Duration, response []byte) {
 		if d, ok := r.unanswered.removeForOtherMaster(now, response); ok {
 			r.responseTime[response[0]] = decayingMax(r.responseTime[response[0]], now-d.sentAt)
 			r.otherMasterUntil = 0
-			r.heard = append(r.heard, Heard{Kind: HeardOtherAnswer, Frame: response, Took: now - d.sentAt})
+			r.heard = append(r.heard, Heard{Kind: HeardOtherResponse, Frame: response, Took: now - d.sentAt})
 			return
 		}
 	}
@@ -280,8 +280,8 @@ func (r *rtu) handleResponse(now time.Duration, response []byte) {
 	case c.hasDifferent:
 		r.tentative = response
 		r.tentativeUntil = now + r.nextResponseWithin(response[0])
-		overdue := r.unanswered.remove(c.oldest)
-		if r.config.IsBroadcast(overdue.request) { // few units respond to a broadcast, so a short wait is enough
+		oldest := r.unanswered.remove(c.oldest)
+		if r.config.IsBroadcast(oldest.request) { // few units respond to a broadcast, so a short wait is enough
 			r.tentativeUntil = now + settleTime
 		}
 	case c.oldest >= 0: // the same request was sent earlier, so a second response may still arrive
@@ -297,7 +297,7 @@ func (r *rtu) handleResponse(now time.Duration, response []byte) {
 
 // nextResponseWithin returns how long a unit may need, after one response, to respond to its next request.
 func (r *rtu) nextResponseWithin(unit byte) time.Duration {
-	return min(max(cmp.Or(2*r.responseTime[unit], r.config.AnswerTimeout()/4), settleTime), r.config.AnswerTimeout())
+	return min(max(cmp.Or(2*r.responseTime[unit], r.config.ResponseTimeout()/4), settleTime), r.config.ResponseTimeout())
 }
 
 // handleLate assigns a response to the unanswered request at index i. It removes that request and returns it.
@@ -308,7 +308,7 @@ func (r *rtu) handleLate(now time.Duration, i int, response []byte) unansweredRe
 	case d.isFromOtherMaster && !r.hasOtherMaster:
 		kind = HeardStray
 	case d.isFromOtherMaster:
-		kind = HeardOtherAnswer
+		kind = HeardOtherResponse
 	case r.config.IsBroadcast(d.request):
 		kind = HeardAtZero
 	case d.request[0] == directUnit && d.liveUntil > now:
@@ -343,7 +343,7 @@ func (r *rtu) accept(now time.Duration, response []byte, mayRespondAgain bool) {
 	r.lastResponse = response
 	r.lastResponseAt = now
 	r.keepQuiet(now, 0)
-	r.heard = append(r.heard, Heard{Kind: HeardAnswer, Frame: response})
+	r.heard = append(r.heard, Heard{Kind: HeardResponse, Frame: response})
 }
 
 func (r *rtu) noteSize(request, response []byte) {
@@ -461,7 +461,7 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 // The latter applies to a broadcast, and after a first copy was accepted as the response.
 func (r *rtu) mayBeEcho(now time.Duration) bool {
 	sent := r.last.request
-	if !r.isEchoPending || now >= r.transmittedAt+r.config.AnswerTimeout()+r.config.WireTime(len(sent)) {
+	if !r.isEchoPending || now >= r.transmittedAt+r.config.ResponseTimeout()+r.config.WireTime(len(sent)) {
 		return false
 	}
 	if r.expectsEcho() || !responseMayEqualRequest(sent) {

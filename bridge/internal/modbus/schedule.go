@@ -101,7 +101,7 @@ func (s *schedule[C]) hasTimeFor(now time.Duration, c Config, write, read *entry
 
 // expectedDuration returns the expected time from the start of a request to the end of its response.
 func (s *schedule[C]) expectedDuration(c Config, e *entry[C]) time.Duration {
-	return s.unitOf(e).expectedResponseTime(c.AnswerTimeout()) + c.WireTime(len(e.Frame)+ExpectedResponseSize(e.Frame))
+	return s.unitOf(e).expectedResponseTime(c.ResponseTimeout()) + c.WireTime(len(e.Frame)+ExpectedResponseSize(e.Frame))
 }
 
 // mayOvertake reports whether e may be sent to a server without waiting for the abandoned read in flight.
@@ -126,7 +126,7 @@ func (s *schedule[C]) mayOvertake(w Wire, e, current *entry[C]) bool {
 // That is normally at its timeout. It is earlier if the response is no longer expected, and either another request
 // needs the bus or Request.Hurry applies.
 func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], transmittedAt time.Duration) time.Duration {
-	at := transmittedAt + c.WireTime(len(current.Frame)) + c.AnswerTimeout()
+	at := transmittedAt + c.WireTime(len(current.Frame)) + c.ResponseTimeout()
 	expected := transmittedAt + s.expectedDuration(c, current)
 	u := s.unitOf(current)
 	mayHurry := current.Hurry > 0 && !u.needsFullTimeout

@@ -197,7 +197,7 @@ func (w *ServerWire) confirmsAnother(now time.Duration, t *transaction, response
 
 // handleResponse handles a response that has the transaction number of t.
 func (w *ServerWire) handleResponse(now time.Duration, t *transaction, response []byte) {
-	h := Heard{Kind: HeardAnswer, Frame: response, Took: now - t.sentAt}
+	h := Heard{Kind: HeardResponse, Frame: response, Took: now - t.sentAt}
 	if t != w.current {
 		h.Kind = HeardLate
 	}
@@ -259,7 +259,7 @@ func (w *ServerWire) resolveAmbiguous(now time.Duration, t *transaction, earlier
 	isStillBehind := earlier[0].othersMayComeFirst && !isPrompt && !t.isCausedByClose
 	t.othersMayComeFirst = len(earlier) > 1 || isStillBehind
 	if t.othersMayComeFirst || (t.isCausedByClose && isPrompt) {
-		timeout := w.config.AnswerTimeout()
+		timeout := w.config.ResponseTimeout()
 		caughtUp := now + min(usual*time.Duration(len(earlier)), timeout)
 		if isPrompt {
 			t.holdUntil = min(t.sentAt+timeout, caughtUp)
@@ -319,8 +319,8 @@ func (w *ServerWire) Listen(now time.Duration) (heard []Heard, wake time.Duratio
 		heard, wake = w.unnumbered.listen(now)
 	}
 	for _, h := range heard {
-		if h.Kind == HeardAnswer || h.Kind == HeardUnsure {
-			w.current.isAnswered = h.Kind == HeardAnswer
+		if h.Kind == HeardResponse || h.Kind == HeardUnsure {
+			w.current.isAnswered = h.Kind == HeardResponse
 			w.deliver(now, w.current, h)
 		} else {
 			w.heard = append(w.heard, h)

@@ -64,8 +64,8 @@ func (w *ServerWire) trackLag(now time.Duration, t, old *transaction, response [
 	}
 	// A lagging gateway seems faster than it is, because it has a head start. Only the interval between two
 	// responses shows its real response time.
-	pause := max(2*(now-first.arrivedAt), min(w.promptLimit(t), LeastPatience))
-	t.holdUntil = now + min(pause, w.config.AnswerTimeout())
+	pause := max(2*(now-first.arrivedAt), min(w.promptLimit(t), MinClientTimeout))
+	t.holdUntil = now + min(pause, w.config.ResponseTimeout())
 	t.lag.since = now
 	if isInSync {
 		t.pendingUntil = t.holdUntil

@@ -26,14 +26,14 @@ func (w *ServerWire) mayBeBuffered(now time.Duration, t *transaction, response [
 // nearly overdue. The limit is below three timeouts, because a program that polls at that interval pauses for
 // slightly less.
 func (w *ServerWire) isAfterPause(t *transaction, earlier []*transaction) bool {
-	return w.connection.hasMissed && len(earlier) > 0 && t.sentAt > earlier[len(earlier)-1].sentAt+2*w.config.AnswerTimeout()
+	return w.connection.hasMissed && len(earlier) > 0 && t.sentAt > earlier[len(earlier)-1].sentAt+2*w.config.ResponseTimeout()
 }
 
 // mayBeOnePollOld reports whether t must be sent again even if it is identical to the earlier request, because its
 // response may be left over from the previous poll. A buffered response arrives immediately. After a slow response
 // the read is not repeated, because a second read could exceed the client's timeout at every poll.
 func (w *ServerWire) mayBeOnePollOld(now time.Duration, t, earlier *transaction) bool {
-	isQuick := now < t.sentAt+LeastPatience/2
+	isQuick := now < t.sentAt+MinClientTimeout/2
 	return w.connection.hasMissed && isQuick && w.isLaterPoll(t, max(earlier.sentAt, earlier.lag.arrivedAt, earlier.holdUntil))
 }
 

@@ -69,7 +69,7 @@ func hearInPieces(w *ServerWire, all []byte, size int) (text string) {
 			} else if h.Kind == HeardMisfit {
 				text += "misfit; "
 			} else if IsFrame(h.Frame) {
-				text += fmt.Sprintf("%s %x after %v; ", map[HeardKind]string{HeardAnswer: "answer", HeardLate: "late"}[h.Kind], h.Frame[:len(h.Frame)-crcSize], h.Took)
+				text += fmt.Sprintf("%s %x after %v; ", map[HeardKind]string{HeardResponse: "answer", HeardLate: "late"}[h.Kind], h.Frame[:len(h.Frame)-crcSize], h.Took)
 			}
 		}
 	}
@@ -128,7 +128,7 @@ func FuzzServerWire(f *testing.F) {
 			}
 			heard, _ := w.Listen(now)
 			for _, h := range heard {
-				if h.Kind != HeardAnswer {
+				if h.Kind != HeardResponse {
 					continue
 				}
 				if answers++; answers > 1 || !IsFrame(h.Frame) || h.Frame[0] != 1 || h.Frame[1]&^exceptionBit != 3 || !bytes.Contains(all, h.Frame[1:len(h.Frame)-crcSize]) {

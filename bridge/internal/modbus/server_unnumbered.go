@@ -172,7 +172,7 @@ func (u *unnumbered) hold(r received, isDuplicate bool) {
 	}
 }
 
-// listen works like Wire.Listen. Of the results, only HeardAnswer and HeardUnsure end the request in flight.
+// listen works like Wire.Listen. Of the results, only HeardResponse and HeardUnsure end the request in flight.
 func (u *unnumbered) listen(now time.Duration) (heard []Heard, wake time.Duration) {
 	if r := u.held; r != nil && now >= u.heldUntil {
 		u.held = nil
@@ -183,7 +183,7 @@ func (u *unnumbered) listen(now time.Duration) (heard []Heard, wake time.Duratio
 	}
 	heard, wake = u.bus.Listen(now)
 	for i := range heard {
-		if h := &heard[i]; h.Kind == HeardAnswer && !u.updateTrust(now) {
+		if h := &heard[i]; h.Kind == HeardResponse && !u.updateTrust(now) {
 			h.Kind = HeardUnsure
 			h.Why = fmt.Sprintf("has the unknown transaction ID %04x, and may be meant for another client; keep polling until the agent detects that the server does not echo IDs", u.number)
 		}

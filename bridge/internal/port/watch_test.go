@@ -32,7 +32,7 @@ func TestWatchModemCorrectsAnotherRead(t *testing.T) {
 	serving.Go(func() {
 		for call, err := driver.Receive(); err == nil; call, err = driver.Receive() {
 			_ = call.Write(binary.NativeEndian.AppendUint32(nil, bits.Load())) // a failure shows in seen
-			call.Answer(0)
+			call.Respond(0)
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)

@@ -52,11 +52,11 @@ type Writer struct {
 	expiry expiry
 
 	// Guarded by Slot.mu.
-	stuckTimeout      time.Duration // the timeout from SetPatience; 0 means no limit
+	stuckTimeout      time.Duration // the timeout from SetStuckTimeout; 0 means no limit
 	stuckTimeoutSetAt time.Time
 }
 
-// ErrStuck is returned by a write when the port has accepted no bytes for too long; see SetPatience.
+// ErrStuck is returned by a write when the port has accepted no bytes for too long; see SetStuckTimeout.
 var ErrStuck = errors.New("the device is not accepting data")
 
 // ErrStale is returned by WriteWithin when the bytes have become too old while waiting for a lost port.
@@ -199,7 +199,7 @@ func (w *Writer) TryWrite(p []byte) int {
 
 // Write writes all of p. It blocks until there is a port, it is this writer's turn, and the driver has
 // accepted the bytes. It returns os.ErrDeadlineExceeded when the writer's deadline passes, and ErrStuck
-// when the timeout from SetPatience expires.
+// when the timeout from SetStuckTimeout expires.
 func (w *Writer) Write(p []byte) (int, error) { return w.WriteWithin(p, 0) }
 
 // stopwatch returns a function that reports the time elapsed since this call, including time that the
@@ -261,10 +261,10 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 	}
 }
 
-// SetPatience makes the writes of w fail with ErrStuck once the port has accepted no byte from any
+// SetStuckTimeout makes the writes of w fail with ErrStuck once the port has accepted no byte from any
 // writer for the duration d. The timeout starts no earlier than this call, and restarts when Put
 // installs a new port. Later calls have no effect.
-func (w *Writer) SetPatience(d time.Duration) {
+func (w *Writer) SetStuckTimeout(d time.Duration) {
 	s := w.slot
 	s.mu.Lock()
 	defer s.mu.Unlock()

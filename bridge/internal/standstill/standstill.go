@@ -18,9 +18,9 @@ import (
 
 const (
 	tickInterval = time.Second
-	// Least is the shortest pause that is always detected. It is no longer than the timeout for a silent
+	// MinPause is the shortest pause that is always detected. It is no longer than the timeout for a silent
 	// stream, so a pause that breaks a stream is detected.
-	Least = 2 * tickInterval
+	MinPause = 2 * tickInterval
 )
 
 // Pause is a period in which the process did not run. Began may be up to a second too early.
@@ -76,7 +76,9 @@ func (w *Watch) note(woke time.Time) (p Pause) {
 	return p
 }
 
-func (w *Watch) isLateLocked() bool { return !w.lastWake.IsZero() && time.Since(w.lastWake) >= Least }
+func (w *Watch) isLateLocked() bool {
+	return !w.lastWake.IsZero() && time.Since(w.lastWake) >= MinPause
+}
 
 // Last returns the most recent pause, or the zero Pause if there was none. This includes a pause that
 // has just ended and that Run has not seen yet.

@@ -190,7 +190,7 @@ func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) 
 	held, err := roster.Parse(m.config.Secret.Cluster, p.Held)
 	if err == nil && held.ID() == m.config.Record().ID() && held.Hash() != out.sentRecord {
 		peer.TheirRecordOfUs = &held
-		peer.TakesUsFor = p.State
+		peer.TheirStateOfUs = p.State
 	}
 	return peer, nil
 }

@@ -62,7 +62,7 @@ type Peer struct {
 	Addr            netip.AddrPort // the source address of the peer's last message
 	SeenAs          netip.AddrPort // our address as the peer sees it; zero if unknown
 	TheirRecordOfUs *roster.Signed // the peer's newest record for us; nil unless it differs from the one that we sent
-	TakesUsFor      HeldState      // what the peer knows about the process that created TheirRecordOfUs
+	TheirStateOfUs  HeldState      // what the peer knows about the process that created TheirRecordOfUs
 	Initiator       bool           // we started the handshake
 	Old             bool           // the join key belongs to a secret that is no longer current
 }

@@ -37,7 +37,7 @@ func TestExchangesTakeTurns(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 			if !together {
 				whole.Add(1)
-				m.TakeLiveness(halves[halfOf[id]])
+				m.HandleLiveness(halves[halfOf[id]])
 			}
 			return nil
 		}

@@ -177,9 +177,9 @@ func TestKeys(t *testing.T) {
 		m, stop := w.start()
 		defer stop()
 		first, second := w.sign(1, 10, 1), w.sign(2, 10, 1)
-		m.Take(first)
-		m.Take(second)
-		m.Take(w.sign(3, 1, 1)) // our own key
+		m.HandleRecord(first)
+		m.HandleRecord(second)
+		m.HandleRecord(w.sign(3, 1, 1)) // our own key
 		if all := w.roster.All(); len(all) != 2 {
 			t.Fatalf("%d records after two claims of keys that others have, want ours and the first", len(all))
 		}
@@ -239,12 +239,12 @@ func TestLiveness(t *testing.T) {
 			m.HandleJoined(&join.Peer{Record: s})
 			w.Verify(s.ID())
 		}
-		m.TakeLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Alive}, {ID: two.ID(), State: gossip.Alive}})
+		m.HandleLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Alive}, {ID: two.ID(), State: gossip.Alive}})
 		if got := m.Alive(); len(got) != 2 {
 			t.Fatalf("alive are %v, want both", got)
 		}
 		w.answers[one.ID()] = true
-		m.TakeLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Dead}})
+		m.HandleLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Dead}})
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
 		if got := m.AliveByPath(); !slices.Equal(got, []identity.NodeID{one.ID()}) {

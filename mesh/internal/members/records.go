@@ -46,12 +46,12 @@ func (m *Members) ReadMeta(meta []byte) (gossip.Record, error) {
 	record := signed.Record()
 	return gossip.Record{
 		ID: signed.ID(), Order: order(record), Leaving: record.Leaving,
-		Apply: func() { m.Take(signed) },
+		Apply: func() { m.HandleRecord(signed) },
 	}, nil
 }
 
-// Take stores a record that another member has forwarded. The caller has checked its signature.
-func (m *Members) Take(s roster.Signed) { m.withLock(func() { m.merge(s, false) }) }
+// HandleRecord stores a record that another member has forwarded. The caller has checked its signature.
+func (m *Members) HandleRecord(s roster.Signed) { m.withLock(func() { m.merge(s, false) }) }
 
 // merge handles a record with a valid signature. It stores the record of another member in the roster, and
 // passes a record of our own identity to the claim. verified is true if the member has just proved that it

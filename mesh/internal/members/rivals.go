@@ -19,8 +19,8 @@ func (m *Members) MayComplete(peer *join.Peer) (may bool) {
 		m.own.seenAs = peer.SeenAs
 		if held := peer.TheirRecordOfUs; held != nil {
 			s := m.heldSighting(*held)
-			s.hasEnded = s.hasEnded || peer.TakesUsFor == join.HeldDead
-			s.isForwarded = peer.TakesUsFor != join.HeldUnknown
+			s.hasEnded = s.hasEnded || peer.TheirStateOfUs == join.HeldDead
+			s.isForwarded = peer.TheirStateOfUs != join.HeldUnknown
 			m.observe(s)
 		}
 		may = m.own.claim.state == active

@@ -34,9 +34,9 @@ func TestListIsSavedSoon(t *testing.T) {
 			time.Sleep(150 * time.Millisecond)
 		}
 		want("20 joins", 20, 2)
-		m.Take(w.sign(30, 40, 1))
+		m.HandleRecord(w.sign(30, 40, 1))
 		want("an unverified member", 20, 0)
-		m.Take(w.sign(1, 50, 2))
+		m.HandleRecord(w.sign(1, 50, 2))
 		want("a newer record", 20, 0)
 		m.Forget(w.reached(2).Record.ID())
 		want("a removal", 19, 1)
@@ -45,7 +45,7 @@ func TestListIsSavedSoon(t *testing.T) {
 		stop()
 		m, stop = w.start()
 		defer stop()
-		m.Take(w.sign(1, 51, 3))
+		m.HandleRecord(w.sign(1, 51, 3))
 		want("a restart", 19, 0)
 	})
 }
@@ -60,7 +60,7 @@ func TestEpochIsSavedInTheBackground(t *testing.T) {
 			t.Error("the state is outdated before any handshake")
 		}
 		peer, began := w.reached(1), time.Now()
-		peer.TheirRecordOfUs, peer.TakesUsFor = new(w.sign(0, 7, 9)), join.HeldDead
+		peer.TheirRecordOfUs, peer.TheirStateOfUs = new(w.sign(0, 7, 9)), join.HeldDead
 		if !m.MayComplete(peer) || time.Since(began) > 0 || !m.IsStateOutdated() {
 			t.Errorf("the handshake took %v; the state is outdated: %t", time.Since(began), m.IsStateOutdated())
 		}

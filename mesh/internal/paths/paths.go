@@ -194,7 +194,7 @@ func New(cfg Config) *Paths {
 		NewDevice:   cfg.NewDevice,
 		Logger:      cfg.Logger,
 	})
-	p.core.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.core.send, IsThin: p.Quality.hasLowBandwidth, Relay: p.relays.forward, Relayed: p.receiveRelayed})
+	p.core.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.core.send, IsSlow: p.Quality.hasLowBandwidth, Relay: p.relays.forward, Relayed: p.receiveRelayed})
 	return p
 }
 

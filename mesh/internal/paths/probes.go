@@ -50,7 +50,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 		}
 		p.core.apply(p.core.peering.Request(p.now(), id, d.route, opened.Token, opened.Initiate))
 		p.requestKubeSpanProof(id, d.route)
-	case opened.Kind == probe.Answer && p.provesKubeSpan(id, d.route, opened.Seen):
+	case opened.Kind == probe.Response && p.provesKubeSpan(id, d.route, opened.Seen):
 		p.handleResponse(id, d.route, opened)
 	}
 	return true
@@ -58,7 +58,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 
 // handleResponse handles the response to one of our probes. The caller holds mu.
 func (p *Paths) handleResponse(id identity.NodeID, r peering.Route, response probe.Probe) {
-	p.core.tunnel.Answered(id)
+	p.core.tunnel.NoteProbeResponse(id)
 	p.core.apply(p.core.peering.Answer(p.now(), id, r, response.Token))
 	status := p.core.peering.Status(id)
 	p.core.tunnel.SetRoundTrip(id, status.Latest)

@@ -37,7 +37,7 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 			p := plane.New(plane.Config{Self: identity.NodeID{1}, Send: func(identity.NodeID, plane.Kind, []byte, bool) error {
 				left = append(left, sending)
 				return nil
-			}, IsThin: func(identity.NodeID) bool { return c.line == "thin" }})
+			}, IsSlow: func(identity.NodeID) bool { return c.line == "thin" }})
 			send := func(name any, packet []byte) {
 				sending = fmt.Sprint(name)
 				if _, err := p.QUIC().WriteTo(packet, plane.Addr{ID: to}); err != nil {
@@ -86,7 +86,7 @@ func TestRepeatDoesNotDisplaceTheAnswer(t *testing.T) {
 		p := plane.New(plane.Config{Self: identity.NodeID{1}, Send: func(_ identity.NodeID, _ plane.Kind, packet []byte, _ bool) error {
 			left = append(left, len(packet))
 			return nil
-		}, IsThin: func(identity.NodeID) bool { return true }})
+		}, IsSlow: func(identity.NodeID) bool { return true }})
 		p.SetNumbered(to, true)
 		p.SetRoundTrip(to, 3*time.Second)
 		for i, answer := range slices.Repeat(answers, 2) { // more handshakes than the plane remembers

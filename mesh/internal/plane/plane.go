@@ -102,9 +102,9 @@ type Config struct {
 	// message that a relay has forwarded to this host. If a function is nil, the plane drops and counts
 	// its messages.
 	Relay, Relayed PassFunc
-	// IsThin reports whether the link to a member seems to be slow. The plane calls it for handshake
+	// IsSlow reports whether the link to a member seems to be slow. The plane calls it for handshake
 	// packets. If it is nil, no link counts as slow.
-	IsThin func(identity.NodeID) bool
+	IsSlow func(identity.NodeID) bool
 }
 
 // Plane dispatches datagrams by their kind. It is safe for concurrent use.

@@ -86,8 +86,8 @@ type Kind uint8
 
 // The kinds of probe.
 const (
-	Request Kind = 1
-	Answer  Kind = 2
+	Request  Kind = 1
+	Response Kind = 2
 )
 
 // Sender identifies the sender of a probe on the wire.
@@ -246,7 +246,7 @@ func (p *Pair) Open(datagram []byte) (Probe, error) {
 	if addr := netip.AddrFrom16([16]byte(body[10:26])).Unmap(); !addr.IsUnspecified() {
 		pr.Seen = netip.AddrPortFrom(addr, binary.BigEndian.Uint16(body[26:28]))
 	}
-	if pr.Kind != Request && pr.Kind != Answer {
+	if pr.Kind != Request && pr.Kind != Response {
 		return Probe{}, ErrMalformed
 	}
 	if !p.window.accept(binary.BigEndian.Uint64(datagram[9:17])) {

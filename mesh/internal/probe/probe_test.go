@@ -38,9 +38,9 @@ func pairs(t testing.TB) (a, b *probe.Pair) {
 var samples = []probe.Probe{
 	{Kind: probe.Request, Token: 1},
 	{Kind: probe.Request, Token: 1<<64 - 1, Initiate: true},
-	{Kind: probe.Answer, Token: 7, Seen: netip.MustParseAddrPort("192.0.2.1:51821")},
-	{Kind: probe.Answer, Token: 7, Seen: netip.MustParseAddrPort("[2001:db8::1]:65535"), Wall: 1451606400e9},
-	{Kind: probe.Answer, Token: 8, Wall: -1},
+	{Kind: probe.Response, Token: 7, Seen: netip.MustParseAddrPort("192.0.2.1:51821")},
+	{Kind: probe.Response, Token: 7, Seen: netip.MustParseAddrPort("[2001:db8::1]:65535"), Wall: 1451606400e9},
+	{Kind: probe.Response, Token: 8, Wall: -1},
 	{Kind: probe.Request, Token: 9, Initiate: true, SameSize: true},
 	{Kind: probe.Request, Token: 10, Numbers: true, Lost: 13},
 }

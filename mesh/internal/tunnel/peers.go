@@ -209,8 +209,8 @@ func (t *Tunnel) Await(id identity.NodeID) {
 	}
 }
 
-// Answered ends the wait that Await started. Call it when the peer has responded to a probe.
-func (t *Tunnel) Answered(id identity.NodeID) {
+// NoteProbeResponse ends the wait that Await started. Call it when the peer has responded to a probe.
+func (t *Tunnel) NoteProbeResponse(id identity.NodeID) {
 	if peer := t.peer(id); peer != nil {
 		peer.responseWait.since.Store(0)
 	}

@@ -100,9 +100,9 @@ func isTLSOrSTUN(head []byte) bool { return isClientHello(head) || isSTUN(head) 
 func isClientHello(head []byte) bool {
 	isHandshakeRecord := head[0] == 22 && head[1] == 3
 	isHello := head[5] == 1 && head[6] == 0
-	isTLS12 := head[9] == 3 && head[10] == 3
+	isTLS12OrLater := head[9] == 3 && head[10] == 3
 	fillsRecord := binary.BigEndian.Uint16(head[3:]) == binary.BigEndian.Uint16(head[7:])+4
-	return isHandshakeRecord && isHello && isTLS12 && fillsRecord
+	return isHandshakeRecord && isHello && isTLS12OrLater && fillsRecord
 }
 
 // isSTUN reports whether head begins a STUN message. It checks the magic cookie, and the bits that are

@@ -97,7 +97,7 @@ func New(id string, s client.AttachmentSpec, claim string, devices *Devices, log
 // Repeat calls serve in a loop until ctx is done. serve must set up the local side, call SetUp, and then
 // serve programs. If it fails, the status shows its error, and the next call follows after a pause.
 func (a *Attachment) Repeat(ctx context.Context, serve func(context.Context) error) {
-	pause := backoff.Backoff{First: FirstSetupPause, Most: MaxSetupPause}
+	pause := backoff.Backoff{First: FirstSetupPause, Max: MaxSetupPause}
 	for ctx.Err() == nil {
 		err := serve(ctx)
 		if err == nil {

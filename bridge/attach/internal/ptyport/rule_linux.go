@@ -38,9 +38,9 @@ func (p *Port) followRule(ctx context.Context, master *pty.PTY) {
 	a := p.attachment
 	changes, stop := a.Devices.Watch()
 	defer stop()
-	pause := backoff.Backoff{First: firstLookupPause, Most: maxLookupPause}
+	pause := backoff.Backoff{First: firstLookupPause, Max: maxLookupPause}
 	if changes == nil {
-		pause.Most = maxPollPause
+		pause.Max = maxPollPause
 	}
 	for ctx.Err() == nil {
 		_, _ = a.Devices.Lookup(ctx, a.Spec.Device, local.LookupTimeout) // on failure, the remembered settings are kept
@@ -59,7 +59,7 @@ func (p *Port) followRule(ctx context.Context, master *pty.PTY) {
 		case <-poll:
 		case <-ctx.Done():
 		}
-		if time.Since(since) > pause.Most {
+		if time.Since(since) > pause.Max {
 			pause.Reset()
 		}
 	}

@@ -223,7 +223,7 @@ func (s *stick) watchDevice(ctx context.Context) error {
 		if changes == nil && again == nil {
 			again = time.After(pollPause)
 		}
-		(&backoff.Backoff{First: lookupPause, Most: lookupPause}).Wait(ctx, 0, nil) // limit the rate of lookups
+		(&backoff.Backoff{First: lookupPause, Max: lookupPause}).Wait(ctx, 0, nil) // limit the rate of lookups
 		select {
 		case <-changes:
 		case <-again:
@@ -241,11 +241,11 @@ func (p *Port) waitUnplugged(ctx context.Context, why error) {
 	defer p.attachment.SwapError(before)
 	changes, stop := p.attachment.Devices.Watch()
 	defer stop()
-	pause := backoff.Backoff{First: local.FirstSetupPause, Least: lookupPause}
+	pause := backoff.Backoff{First: local.FirstSetupPause, Min: lookupPause}
 	for isFound := true; ctx.Err() == nil; {
-		pause.Most = link.MaxRedialPause
+		pause.Max = link.MaxRedialPause
 		if !isFound && changes != nil {
-			pause.Most = local.MaxSetupPause // a long pause is fine, because a change in the registry ends it early
+			pause.Max = local.MaxSetupPause // a long pause is fine, because a change in the registry ends it early
 		}
 		pause.Wait(ctx, 0, changes)
 		target, err := p.lookUpDevice(ctx)

@@ -59,10 +59,10 @@ func (b Bus) Deadlines(way Way, request []byte) (send, response time.Duration) {
 		send = tcpReadLimit
 	}
 	if b.Server { // the request in flight may need a whole timeout
-		send += b.AnswerTimeout()
+		send += b.ResponseTimeout()
 	}
 	send = min(send, sendLimit)
-	return send, send + b.AnswerTimeout() + b.WireTime(len(request)+modbus.ExpectedResponseSize(request)) + b.RoundTrip + slack
+	return send, send + b.ResponseTimeout() + b.WireTime(len(request)+modbus.ExpectedResponseSize(request)) + b.RoundTrip + slack
 }
 
 // Arrival returns the time within which a request must reach the owner. That is normally the send deadline. It is

@@ -210,7 +210,7 @@ func TestOtherProtocolsPass(t *testing.T) {
 			b.want("the probe", "", spinel[1:])
 		},
 		"after a crash": func(b *bench) {
-			b.near.Doubt()
+			b.near.AssumeUnknownRun()
 			b.fromHost(block[:700])
 			b.want("a block", "", block[:700])
 		},

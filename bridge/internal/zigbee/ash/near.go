@@ -99,9 +99,9 @@ func (h *Near) IsAdopting() bool { return h.s.Mode == modeOn && !h.s.Framed }
 // received an ERROR after the stick's last bytes.
 func (h *Near) ReportsLostStick() bool { return h.s.Mode == modeOn || h.s.Lost || h.resetAfterError }
 
-// Doubt tells Near that the host may be in a run whose state is unknown. After a crash, call it before
+// AssumeUnknownRun tells Near that the host may be in a run whose state is unknown. After a crash, call it before
 // any other method.
-func (h *Near) Doubt() {
+func (h *Near) AssumeUnknownRun() {
 	h.s.Mode = modeFailed
 	h.s.Parted = true
 }

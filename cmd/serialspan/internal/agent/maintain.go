@@ -91,7 +91,7 @@ func (a *Agent) followCluster(ctx context.Context) {
 		case <-deviceChanges:
 			began := time.Now()
 			a.owner.SeeOthers()
-			a.consumer.SeeDevices()
+			a.consumer.RefreshDevices()
 			a.cluster.Changes.Notify()
 			deviceChanges = nil
 			resume = time.After(throttle.PauseAfter(time.Since(began)))

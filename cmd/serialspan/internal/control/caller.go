@@ -17,9 +17,9 @@ type Caller struct {
 	Groups []int // primary and supplementary groups; empty on Windows
 }
 
-// Governs reports whether the caller is root, an elevated administrator, or the agent's own user. Other
+// IsPrivileged reports whether the caller is root, an elevated administrator, or the agent's own user. Other
 // callers may only use devices, and change their own attachments.
-func (c Caller) Governs() bool { return c.isPrivilegedFor(system.User()) }
+func (c Caller) IsPrivileged() bool { return c.isPrivilegedFor(system.User()) }
 
 // isPrivilegedFor reports whether the caller is root or agentUser. Two unknown users do not count as the
 // same user.

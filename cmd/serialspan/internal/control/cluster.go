@@ -12,7 +12,7 @@ import (
 // user. what describes what the request changes, for the error message.
 func privilegedOnly(what string, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if caller := CallerOf(r.Context()); !caller.Governs() {
+		if caller := CallerOf(r.Context()); !caller.IsPrivileged() {
 			refuse(w, client.Errorf(client.Refused, "run it as "+system.Admin+", or as the agent's user", "user %d may not change %s", caller.User, what))
 			return
 		}

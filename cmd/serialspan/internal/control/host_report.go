@@ -9,7 +9,7 @@ import (
 
 func (s *server) hostReport(w http.ResponseWriter, r *http.Request) {
 	switch caller, node := CallerOf(r.Context()), r.URL.Query().Get("node"); {
-	case !caller.Governs():
+	case !caller.IsPrivileged():
 		refuse(w, client.Errorf(client.Refused, "run it as "+system.Admin+", or as the agent's user", "user %d may not ask other hosts", caller.User))
 	case node == "":
 		refuse(w, client.Errorf(client.Invalid, "use a member's name, alias or NodeID", "ask host: no host given"))

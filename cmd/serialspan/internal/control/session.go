@@ -265,7 +265,7 @@ func (p *programStream) readOpen(from *bufio.Reader) (session.Open, error) {
 	open.User = fmt.Sprintf("user %d", p.caller.User)
 	switch {
 	case err != nil:
-	case open.Claim != "" && !p.caller.Governs():
+	case open.Claim != "" && !p.caller.IsPrivileged():
 		err = fmt.Errorf("read OPEN: %w: user %d may not claim a device; run the program as %s", session.ErrProtocol, p.caller.User, system.Admin)
 	case !p.resume:
 		open.Device = p.target.Device

@@ -19,8 +19,8 @@ import (
 const (
 	// maxRequest is the maximum size of a request, in bytes.
 	maxRequest = 8 << 10
-	// MaxAnswer is the maximum size of a response, in bytes.
-	MaxAnswer = 256 << 10
+	// MaxResponse is the maximum size of a response, in bytes.
+	MaxResponse = 256 << 10
 	// RequestTimeout is the usual timeout of a request. WithTimeoutFor adds time for the round trips.
 	RequestTimeout = 5 * time.Second
 	// maxServed is how many requests of one protocol are served concurrently. Further requests wait.
@@ -63,7 +63,7 @@ func (c *Cluster) Ask(ctx context.Context, member identity.NodeID, protocol stri
 			return err
 		}
 	}
-	return json.NewDecoder(io.LimitReader(conn, MaxAnswer)).Decode(response)
+	return json.NewDecoder(io.LimitReader(conn, MaxResponse)).Decode(response)
 }
 
 // ServeRequests responds to the requests of a protocol until ctx is done. timeout applies to each request, with

@@ -140,10 +140,10 @@ func (c *Consumer) Run(ctx context.Context) error {
 	return running.Wait()
 }
 
-// SeeDevices resolves names again. Call it after the devices of the cluster have changed.
-func (c *Consumer) SeeDevices() {
+// RefreshDevices resolves names again. Call it after the devices of the cluster have changed.
+func (c *Consumer) RefreshDevices() {
 	c.Resolver.FollowStandby()
-	c.AttachmentSet.LookForMissing()
+	c.AttachmentSet.CheckMissing()
 	c.Offers.Update()
 }
 
@@ -153,7 +153,7 @@ func (c *Consumer) LacksDevice() bool { return slices.ContainsFunc(c.needed, c.R
 // Attachments implements control.Consumer.
 func (c *Consumer) Attachments() []client.Attachment {
 	all := c.AttachmentSet.List()
-	why, _ := c.AttachmentSet.LookForMissing()
+	why, _ := c.AttachmentSet.CheckMissing()
 	denials := c.Denials()
 	for i, x := range all {
 		err := cmp.Or(why[x.Device], denials[attachmentKey(x.Where, x.Device)].Cause)
@@ -215,7 +215,7 @@ func (c *Consumer) observeHomeAssistant(device string, config use.Config) use.Co
 // AddIncident implements control.Consumer.
 func (c *Consumer) AddIncident(ctx context.Context, i use.Incident) {
 	who := control.CallerOf(ctx)
-	c.events.ReportProgram(i, fmt.Sprint(waits.UserConsumer, who.User), who.Governs())
+	c.events.ReportProgram(i, fmt.Sprint(waits.UserConsumer, who.User), who.IsPrivileged())
 }
 
 // Problems returns the problems of attachments, offers and names.

@@ -98,8 +98,8 @@ func (l *Log) added(events ...client.Event) {
 	}
 }
 
-// Look compares now with the view from the previous call, and adds an event for each change.
-func (l *Log) Look(now journal.View) {
+// Update compares now with the view from the previous call, and adds an event for each change.
+func (l *Log) Update(now journal.View) {
 	var skews []time.Duration
 	for _, n := range now.Nodes {
 		if n.Skew != nil {

@@ -148,15 +148,15 @@ func (h *Checker) FollowNodes(ctx context.Context) {
 
 // askDead asks the dead members that a problem names: seeds, and owners of devices.
 // Otherwise the mesh tries them only twice a minute, and the problem would outlast its cause.
-// askDead returns when those that answer count as alive, when ctx is done, or after reachability.AnswerTimeout.
+// askDead returns when those that answer count as alive, when ctx is done, or after reachability.ResponseTimeout.
 func (h *Checker) askDead(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, reachability.AnswerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reachability.ResponseTimeout)
 	defer cancel()
 	named := map[identity.NodeID]bool{}
 	for _, j := range h.mesh.Joins() {
 		named[j.Node] = named[j.Node] || j.Err != nil
 	}
-	why, _ := h.config.Consumer.AttachmentSet.LookForMissing()
+	why, _ := h.config.Consumer.AttachmentSet.CheckMissing()
 	for _, err := range why {
 		if away, ok := errors.AsType[*registry.AwayError](err); ok {
 			named[away.Device.Owner] = true
@@ -167,8 +167,8 @@ func (h *Checker) askDead(ctx context.Context) {
 	}
 	var dead []identity.NodeID
 	for _, m := range h.mesh.Members() {
-		isSpared := m.Distant || m.Dormant || h.config.Monitor.Silence.IsSpared(m.ID)
-		if named[m.ID] && m.State == mesh.Dead && !isSpared && len(dead) < reachability.MostAsked {
+		isSpared := m.Distant || m.Dormant || h.config.Monitor.Silence.IsSkipped(m.ID)
+		if named[m.ID] && m.State == mesh.Dead && !isSpared && len(dead) < reachability.MaxProbed {
 			dead = append(dead, m.ID)
 		}
 	}

@@ -32,7 +32,7 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 		if where, isAttachment := strings.CutPrefix(w.Consumer, waits.AttachmentConsumer); isAttachment {
 			if missing == nil {
 				attachments = h.config.Consumer.AttachmentSet.Places()
-				missing, _ = h.config.Consumer.AttachmentSet.LookForMissing()
+				missing, _ = h.config.Consumer.AttachmentSet.CheckMissing()
 			}
 			isWanted := slices.ContainsFunc(attachments, func(x client.Attachment) bool { return x.Where == where && x.Device == w.Device })
 			if !isWanted || missing[w.Device] != nil && !resolver.IsEarly(missing[w.Device]) {

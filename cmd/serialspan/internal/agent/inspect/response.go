@@ -77,7 +77,7 @@ func (r *response) truncate() {
 	for n := maxItems; ; n /= 2 {
 		r.Truncated = r.Truncated || max(len(r.Problems), len(r.Notes), len(r.Ports)) > n
 		r.Problems, r.Notes, r.Ports = r.Problems.first(n), r.Notes.first(n), r.Ports.first(n)
-		if data, _ := json.Marshal(r); len(data) < cluster.MaxAnswer { // these types can always be encoded
+		if data, _ := json.Marshal(r); len(data) < cluster.MaxResponse { // these types can always be encoded
 			return
 		}
 	}

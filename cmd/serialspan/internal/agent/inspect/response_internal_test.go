@@ -66,7 +66,7 @@ func TestTruncate(t *testing.T) {
 	for _, test := range []struct{ ports, size, want int }{{maxItems, 1, maxItems}, {maxItems + 1, 1, maxItems}, {100, 5000, 32}} {
 		r := response{Problems: make([]finding, 3), Ports: slices.Repeat([]client.SerialPort{{Why: strings.Repeat("x", test.size)}}, test.ports)}
 		r.truncate()
-		if data, _ := json.Marshal(r); len(data) >= cluster.MaxAnswer || len(r.Problems) != 3 {
+		if data, _ := json.Marshal(r); len(data) >= cluster.MaxResponse || len(r.Problems) != 3 {
 			t.Errorf("%+v: %d bytes, %d problems", test, len(data), len(r.Problems))
 		}
 		if len(r.Ports) != test.want || r.Truncated != (test.want < test.ports) {

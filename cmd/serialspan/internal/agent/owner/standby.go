@@ -35,10 +35,10 @@ func (o *Owner) isRemoved() bool {
 	return slices.ContainsFunc(o.mesh.Keys().Diagnosis, func(p problem.Problem) bool { return p.Code == problem.IdentityRemoved })
 }
 
-func (o *Owner) askStandby(ctx context.Context, host identity.NodeID, request standby.Request) (answer standby.Answer, err error) {
+func (o *Owner) askStandby(ctx context.Context, host identity.NodeID, request standby.Request) (answer standby.Response, err error) {
 	o.mesh.KeepNear(host)
 	if err = o.cluster.Ask(ctx, host, standby.Protocol, request, &answer); errors.Is(err, mesh.ErrUnknownProtocol) {
-		return standby.Answer{}, nil // the host is alive, but too old for this protocol
+		return standby.Response{}, nil // the host is alive, but too old for this protocol
 	}
 	return answer, err
 }

@@ -57,7 +57,7 @@ type Monitor struct {
 func New(s *settings.Settings, c *cluster.Cluster, log *slog.Logger) *Monitor {
 	mon := &Monitor{settings: s, cluster: c, mesh: c.Mesh, checks: metered.Allowance{Burst: checkBurst, Every: checkEvery}}
 	mon.Silence = NewSilence(SilenceConfig{Mesh: c.Mesh, Devices: c.Registry.Devices, AskWitness: mon.askWitness, IsStarting: c.IsStarting})
-	mon.Narrow = NewNarrowPaths(NarrowConfig{Mesh: c.Mesh, ShortTimeout: AnswerTimeout, NameOf: c.NameOf, OnChange: c.Changes.Notify})
+	mon.Narrow = NewNarrowPaths(NarrowConfig{Mesh: c.Mesh, ShortTimeout: ResponseTimeout, NameOf: c.NameOf, OnChange: c.Changes.Notify})
 	mon.Outdated = newOutdatedMembers(c)
 	mon.Seeds = openSeedBook(c.Mesh, c.Store.Dir(), log)
 	return mon
@@ -103,7 +103,7 @@ func (mon *Monitor) PathSizes(ctx context.Context) []client.PathSize { return mo
 
 // CheckNarrow measures the narrow paths again. Pass it to Silence.Ask or Silence.Follow, which run it in
 // parallel with their probes.
-func (mon *Monitor) CheckNarrow(ctx context.Context) { mon.Narrow.Check(ctx, mon.Silence.IsSpared) }
+func (mon *Monitor) CheckNarrow(ctx context.Context) { mon.Narrow.Check(ctx, mon.Silence.IsSkipped) }
 
 // MayCheck reports whether this host may now ask an owner about a device for which an idle program is waiting.
 // Such requests are rate-limited if the link is metered.

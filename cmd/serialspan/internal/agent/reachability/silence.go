@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// AnswerTimeout is how long a host has to respond to a probe when a caller asks for its state.
-	AnswerTimeout = 800 * time.Millisecond
-	// A host whose round trip is above distantAfter gets one round trip in addition to AnswerTimeout. If its
+	// ResponseTimeout is how long a host has to respond to a probe when a caller asks for its state.
+	ResponseTimeout = 800 * time.Millisecond
+	// A host whose round trip is above distantAfter gets one round trip in addition to ResponseTimeout. If its
 	// round trip is above slowAfter, Silence does not wait for it.
-	distantAfter, slowAfter = AnswerTimeout / 4, AnswerTimeout * 7 / 8
+	distantAfter, slowAfter = ResponseTimeout / 4, ResponseTimeout * 7 / 8
 	// A host that was heard from within recentlyHeard is not probed.
 	recentlyHeard = time.Second
 	// probeCacheTime is how long the results of probes are reused. After that, the hosts are probed again.
@@ -30,8 +30,8 @@ const (
 	silenceExpiry = 5 * time.Second
 	// maxConfirmPause is the longest time before Confirm probes a missing host again.
 	maxConfirmPause = 15 * time.Minute
-	// MostAsked is the maximum number of hosts that are probed together.
-	MostAsked = 32
+	// MaxProbed is the maximum number of hosts that are probed together.
+	MaxProbed = 32
 )
 
 // SilenceMesh is the part of mesh.Mesh that Silence uses.
@@ -47,7 +47,7 @@ type SilenceConfig struct {
 	// AskWitness asks the member witness whether node responds to it. Default: no member is asked.
 	AskWitness func(ctx context.Context, witness, node identity.NodeID) bool
 	// IsStarting reports whether this agent has just started. During that time, a host that has never been heard
-	// from does not count as silent, because the first contact may take longer than AnswerTimeout. Default:
+	// from does not count as silent, because the first contact may take longer than ResponseTimeout. Default:
 	// false.
 	IsStarting func() bool
 }
@@ -103,7 +103,7 @@ func (s *Silence) Of(id identity.NodeID) time.Duration {
 	return s.silentFor[id]
 }
 
-// Ask probes the hosts, unless the last results are recent. It takes at most AnswerTimeout plus the round trip
+// Ask probes the hosts, unless the last results are recent. It takes at most ResponseTimeout plus the round trip
 // of a distant host. Ask runs the functions in parallel alongside the probes, and waits for them.
 func (s *Silence) Ask(ctx context.Context, parallel ...func(context.Context)) {
 	s.refresh(ctx, func() bool {
@@ -149,7 +149,7 @@ func (s *Silence) probeAndRecord(ctx context.Context) bool {
 	for _, m := range members {
 		mayNeedFirstContact := isStarting && m.Heard < 0
 		if m.State == mesh.Alive && slices.Contains(unanswered, m.ID) && !mayNeedFirstContact {
-			silent[m.ID] = m.Heard + AnswerTimeout
+			silent[m.ID] = m.Heard + ResponseTimeout
 		}
 	}
 	s.mu.Lock()
@@ -192,16 +192,16 @@ func (s *Silence) allowForRoundTrips(ctx context.Context, unanswered []identity.
 // Wait blocks until all requests to witnesses have ended. They end when the mesh stops.
 func (s *Silence) Wait() { s.witnesses.asking.Wait() }
 
-// probe returns the hosts that do not respond within AnswerTimeout. After half of that time, it also asks
+// probe returns the hosts that do not respond within ResponseTimeout. After half of that time, it also asks
 // witnesses about them. For a missing host without a path it asks the witnesses immediately, because the request
 // may have to cross two slow links.
 func (s *Silence) probe(ctx context.Context, ids []identity.NodeID) (silent []identity.NodeID) {
-	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ResponseTimeout)
 	defer cancel()
 	if s.config.AskWitness == nil {
 		return s.config.Mesh.Ask(ctx, ids)
 	}
-	half, cancel := context.WithTimeout(ctx, AnswerTimeout/2)
+	half, cancel := context.WithTimeout(ctx, ResponseTimeout/2)
 	defer cancel()
 	var asking sync.WaitGroup
 	askWitnesses := func(ids []identity.NodeID) {
@@ -218,7 +218,7 @@ func (s *Silence) probe(ctx context.Context, ids []identity.NodeID) (silent []id
 		silent = s.config.Mesh.Ask(ctx, late) // a response to the first probes still counts
 	}
 	asking.Wait()
-	s.witnesses.keep(func(id identity.NodeID) bool { return slices.Contains(silent, id) || s.IsSpared(id) })
+	s.witnesses.keep(func(id identity.NodeID) bool { return slices.Contains(silent, id) || s.IsSkipped(id) })
 	return silent
 }
 
@@ -271,7 +271,7 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 		}
 		return 1
 	})
-	return all[:min(len(all), MostAsked)]
+	return all[:min(len(all), MaxProbed)]
 }
 
 // setMissing records the hosts that are missing now. It omits dormant members, because asking witnesses about
@@ -360,9 +360,9 @@ func (s *Silence) Follow(ctx context.Context, parallel ...func(context.Context))
 	s.refresh(ctx, func() bool { return false }, parallel)
 }
 
-// IsSpared reports whether the running call of Ask or Follow skips a metered member. The functions that those
+// IsSkipped reports whether the running call of Ask or Follow skips a metered member. The functions that those
 // calls run in parallel use it.
-func (s *Silence) IsSpared(id identity.NodeID) bool {
+func (s *Silence) IsSkipped(id identity.NodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.skipped[id]

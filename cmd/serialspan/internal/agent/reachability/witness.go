@@ -48,7 +48,7 @@ type witnessQuery struct {
 type witnessResult struct {
 	witness identity.NodeID
 	hears   bool
-	isSlow  bool // the response took longer than AnswerTimeout/4, so the next one may miss AnswerTimeout
+	isSlow  bool // the response took longer than ResponseTimeout/4, so the next one may miss ResponseTimeout
 	isOld   bool // the response belongs to an earlier query
 }
 
@@ -159,7 +159,7 @@ func (w *witnesses) record(id identity.NodeID, began time.Time, witness identity
 	defer w.mu.Unlock()
 	for i, s := range w.queries[id].results {
 		if s.witness == witness && (hears || w.queries[id].asked.Equal(began)) {
-			w.queries[id].results[i] = witnessResult{witness: witness, hears: hears, isSlow: time.Since(began) > AnswerTimeout/4}
+			w.queries[id].results[i] = witnessResult{witness: witness, hears: hears, isSlow: time.Since(began) > ResponseTimeout/4}
 		}
 	}
 }
@@ -180,7 +180,7 @@ func (w *witnesses) dropOverdue(ids []identity.NodeID) {
 // witnesses would ping such a member at every refresh. A metered link always counts as slow, because a mobile
 // radio needs time to wake up, whatever its round trip.
 func mayBeSlow(m mesh.Member) bool {
-	return m.Path != "" && (m.Metered || max(m.RoundTrip, m.LatestRoundTrip) > AnswerTimeout/4)
+	return m.Path != "" && (m.Metered || max(m.RoundTrip, m.LatestRoundTrip) > ResponseTimeout/4)
 }
 
 // reachRank rates how likely a member is to reach hosts in other networks. Higher is better.

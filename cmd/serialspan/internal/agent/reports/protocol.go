@@ -130,7 +130,7 @@ func (rep *Reporter) addEvents(r *client.DeviceReport, request reportRequest) {
 		r.Events = rep.config.Events.Own(r.Device, now)
 	}
 	r.Events = lastOf(r.Events, cmp.Or(max(0, request.Timeline), maxOwnEvents))
-	for size := jsonSize(r.Events); size > cluster.MaxAnswer/2; size = jsonSize(r.Events) {
+	for size := jsonSize(r.Events); size > cluster.MaxResponse/2; size = jsonSize(r.Events) {
 		r.Events = lastOf(r.Events, len(r.Events)*3/4)
 	}
 }

@@ -135,7 +135,7 @@ func (rep *Reporter) followEvents(ctx context.Context) {
 	throttle := cluster.Throttle{Factor: 99, Longest: eventPoll} // use at most 1 % of a core
 	for {
 		began := time.Now()
-		rep.config.Events.Look(rep.snapshot())
+		rep.config.Events.Update(rep.snapshot())
 		if !chans.Sleep(ctx, max(minEventInterval, throttle.PauseAfter(time.Since(began)))) {
 			return
 		}

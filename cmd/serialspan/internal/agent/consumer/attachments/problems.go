@@ -27,10 +27,10 @@ type missingDevices struct {
 	since map[string]time.Time
 }
 
-// LookForMissing resolves the devices of all attachments. For each device that cannot be found, it
+// CheckMissing resolves the devices of all attachments. For each device that cannot be found, it
 // returns the reason, and since when the device has been missing. The maps are never changed
 // afterwards.
-func (s *Set) LookForMissing() (why map[string]error, since map[string]time.Time) {
+func (s *Set) CheckMissing() (why map[string]error, since map[string]time.Time) {
 	why = map[string]error{}
 	for _, w := range s.Places() {
 		_, err := s.resolve(w.Device)
@@ -50,7 +50,7 @@ func (s *Set) LookForMissing() (why map[string]error, since map[string]time.Time
 
 // missingProblems lists the attachments whose devices can't be found.
 func (s *Set) missingProblems(self identity.NodeID) []problem.Problem {
-	why, since := s.LookForMissing()
+	why, since := s.CheckMissing()
 	var all []problem.Problem
 	for _, w := range s.Places() {
 		err := why[w.Device]

@@ -427,7 +427,7 @@ func (w *wantedAttachment) mayListen() error {
 	_, text, err := net.SplitHostPort(w.spec.Where())
 	port, _ := strconv.Atoi(text)
 	isPrivileged := err == nil && port != 0 && port < firstUnprivilegedPort
-	if !isPrivileged || w.origin == client.OriginFile || w.who.Governs() {
+	if !isPrivileged || w.origin == client.OriginFile || w.who.IsPrivileged() {
 		return nil
 	}
 	return client.Errorf(client.Refused, fmt.Sprintf("use port %d or higher, or run it as %s", firstUnprivilegedPort, system.Admin),
@@ -439,7 +439,7 @@ func (w *wantedAttachment) mayListen() error {
 // few ports.
 func (w *wantedAttachment) mayPlug() error {
 	isVirtualStick := w.spec.Kind() == client.KindUSB && attach.HasPTYs
-	if !isVirtualStick || w.origin == client.OriginFile || w.who.Governs() {
+	if !isVirtualStick || w.origin == client.OriginFile || w.who.IsPrivileged() {
 		return nil
 	}
 	return client.Errorf(client.Refused, `run it as root, or use "serialspan run", which needs no privileges`,
@@ -449,7 +449,7 @@ func (w *wantedAttachment) mayPlug() error {
 // mayChange refuses a caller who neither created the attachment nor administers the agent. The
 // attachments in the configuration file count as created by the file's owner.
 func (w *wantedAttachment) mayChange(verb string, who control.Caller) error {
-	if who.Governs() || (who.User >= 0 && who.User == w.who.User) {
+	if who.IsPrivileged() || (who.User >= 0 && who.User == w.who.User) {
 		return nil
 	}
 	next := "run it as " + system.Admin

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Protocol is the stream protocol of Request and Answer.
+// Protocol is the stream protocol of Request and Response.
 const Protocol = "standby/1"
 
 // Request asks a host for its information about a gateway.
@@ -26,16 +26,16 @@ type Request struct {
 	Messages [][]byte `json:"messages,omitempty"`
 }
 
-// Answer is the response to a Request. It holds the registry messages of the responding host, and of the hosts
+// Response is the response to a Request. It holds the registry messages of the responding host, and of the hosts
 // that it knows to be dialling the gateway.
-type Answer struct {
+type Response struct {
 	Messages [][]byte `json:"messages"`
 }
 
 const (
 	// maxSent is the maximum size of Request.Messages in bytes. It keeps the request below 8 KiB.
 	maxSent = 4 << 10
-	// maxDiallers is the maximum number of other hosts in an Answer. maxMessages is the maximum number of
+	// maxDiallers is the maximum number of other hosts in an Response. maxMessages is the maximum number of
 	// messages that are merged from one request or response.
 	maxDiallers = 3
 	maxMessages = 2 * (maxDiallers + 1)
@@ -98,12 +98,12 @@ func (g *Gateways) merge(messages [][]byte) {
 
 // Serve responds to a request from any member. It needs no access check, because the response contains only what
 // the registry shares with all members.
-func (g *Gateways) Serve(r Request) Answer {
+func (g *Gateways) Serve(r Request) Response {
 	g.merge(r.Messages)
 	if r.Doubt {
 		g.suspectDialler(r.Device)
 	}
-	response := Answer{Messages: g.config.Registry.Messages(g.config.Self, r.Device)}
+	response := Response{Messages: g.config.Registry.Messages(g.config.Self, r.Device)}
 	diallers := slices.DeleteFunc(g.config.Registry.StandbyHosts(r.Device), func(h registry.StandbyHost) bool {
 		return h.Node == g.config.Self || !h.IsAlive || !h.Role.Dials()
 	})

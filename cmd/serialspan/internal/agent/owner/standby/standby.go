@@ -44,8 +44,8 @@ type Config struct {
 	Publish  func([]registry.Standby) error     // signs and broadcasts this host's records
 	Merge    func(message []byte)               // merges a message from another host into the registry
 
-	Ask  func(context.Context, identity.NodeID, Request) (Answer, error) // sends a request by Protocol
-	Ping func(context.Context, identity.NodeID) bool                     // pings a host until it responds or the context ends
+	Ask  func(context.Context, identity.NodeID, Request) (Response, error) // sends a request by Protocol
+	Ping func(context.Context, identity.NodeID) bool                       // pings a host until it responds or the context ends
 
 	IsRemoved func(identity.NodeID) bool // reports whether a host was removed from the cluster
 	IsOut     func() bool                // reports whether this host knows that it was removed or is a clone
