@@ -399,7 +399,8 @@ func (m *portManager) mayOpenNowLocked() bool {
 	return m.spec().Openable() && m.leases.closeReason() == nil && !time.Now().Before(m.noOpenBefore)
 }
 
-// portErrorLocked returns nil if the port is open, and otherwise the reason why it is not. The caller holds mu.
+// portErrorLocked returns why the device has ended, or why its port is not open. Otherwise it returns nil. The
+// caller holds mu.
 func (m *portManager) portErrorLocked() error {
 	why := session.CloseError{Code: session.CodeGone, Text: m.whyGoneLocked()}
 	switch closed := m.leases.closeReason(); {

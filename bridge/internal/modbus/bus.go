@@ -136,7 +136,7 @@ func (b *Bus[C]) AddSleep(slept time.Duration) {
 	}
 }
 
-// Transfer transfers the queued requests of the consumer from to the consumer heir. They then count as the requests
+// Transfer moves the queued requests of the consumer from to the consumer heir. They then count as the requests
 // of a single client.
 func (b *Bus[C]) Transfer(now time.Duration, from, heir C) {
 	for _, e := range b.schedule.remove(func(e *entry[C]) bool { return e.From == from }) {

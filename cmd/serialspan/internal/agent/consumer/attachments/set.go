@@ -435,7 +435,7 @@ func (w *wantedAttachment) mayListen() error {
 }
 
 // mayPlug refuses a virtual USB stick that is created by command, unless the user administers the agent
-// (control.Caller.Governs). Such a stick is visible to the whole host, and its controller has only a
+// (control.Caller.IsPrivileged). Such a stick is visible to the whole host, and its controller has only a
 // few ports.
 func (w *wantedAttachment) mayPlug() error {
 	isVirtualStick := w.spec.Kind() == client.KindUSB && attach.HasPTYs

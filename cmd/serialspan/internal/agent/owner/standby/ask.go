@@ -35,7 +35,7 @@ type Response struct {
 const (
 	// maxSent is the maximum size of Request.Messages in bytes. It keeps the request below 8 KiB.
 	maxSent = 4 << 10
-	// maxDiallers is the maximum number of other hosts in an Response. maxMessages is the maximum number of
+	// maxDiallers is the maximum number of other hosts in a Response. maxMessages is the maximum number of
 	// messages that are merged from one request or response.
 	maxDiallers = 3
 	maxMessages = 2 * (maxDiallers + 1)
