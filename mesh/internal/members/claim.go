@@ -148,7 +148,7 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 		other.responses++
 	}
 	isPending := other.isChallenged && !s.hasEnded
-	losesByBoard := s.isHeld && s.record.Claim.OtherBoard && !c.otherBoard
+	rivalLosesByBoard := s.isHeld && s.record.Claim.OtherBoard && !c.otherBoard
 	switch {
 	case c.state == waiting:
 		return c.observeWhileWaiting(now, other, s, isNewer, isResponse)
@@ -176,7 +176,7 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 		other.respondedToHandshake = false
 		c.nameRival(other)
 		return reaction{sign: true, send: true}
-	case !other.isNamed && (s.isFromHandshake || losesByBoard):
+	case !other.isNamed && (s.isFromHandshake || rivalLosesByBoard):
 		// The rival is running, or is on different hardware and so has the worse claim. Tell it immediately,
 		// because an idle rival would notice this process only after a timeout.
 		c.nameRival(other)
