@@ -38,8 +38,8 @@ func (c Config) Validate() error {
 	return where.err()
 }
 
-// fill sets defaults, and paths relative to the file.
-func (c *Config) fill() {
+// fillDefaults sets defaults, and paths relative to the file.
+func (c *Config) fillDefaults() {
 	dir := DefaultDir()
 	if c.File != "" {
 		dir = filepath.Dir(c.File)
@@ -48,15 +48,15 @@ func (c *Config) fill() {
 		c.Node.Labels = map[string]string{}
 	}
 	c.Control.Mode = cmp.Or(c.Control.Mode, 0o660)
-	c.Node.StateDir = under(dir, c.Node.StateDir)
-	c.Cluster.SecretFile = under(dir, c.Cluster.SecretFile)
-	c.Control.Socket = under(dir, c.Control.Socket)
-	c.HTTP.TokenFile = under(dir, c.HTTP.TokenFile)
-	c.HTTP.AdminTokenFile = under(dir, c.HTTP.AdminTokenFile)
-	c.Devices.ProfilesDir = under(dir, c.Devices.ProfilesDir)
+	c.Node.StateDir = resolvePath(dir, c.Node.StateDir)
+	c.Cluster.SecretFile = resolvePath(dir, c.Cluster.SecretFile)
+	c.Control.Socket = resolvePath(dir, c.Control.Socket)
+	c.HTTP.TokenFile = resolvePath(dir, c.HTTP.TokenFile)
+	c.HTTP.AdminTokenFile = resolvePath(dir, c.HTTP.AdminTokenFile)
+	c.Devices.ProfilesDir = resolvePath(dir, c.Devices.ProfilesDir)
 }
 
-func under(dir, path string) string {
+func resolvePath(dir, path string) string {
 	if path == "" || filepath.IsAbs(path) {
 		return path
 	}
@@ -190,9 +190,9 @@ func (f firstRules) earlier(what any, i int) (j int, ok bool) {
 	return j, ok
 }
 
-// unknownKeys returns the keys of a match for which a system has no value. Such a rule would be ignored,
+// unsupportedMatchKeys returns the keys of a match for which a system has no value. Such a rule would be ignored,
 // and its allow list too.
-func unknownKeys(goos string, m profile.Match) (keys []string) {
+func unsupportedMatchKeys(goos string, m profile.Match) (keys []string) {
 	for _, field := range [...]struct{ key, value string }{
 		{"vid", m.VID}, {"pid", m.PID}, {"product", m.Product}, {"manufacturer", m.Manufacturer},
 		{"interface", m.Interface}, {"driver", m.Driver}, {"serial", m.Serial}, {"port", m.Port},
@@ -233,7 +233,7 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 			p.report(key+".match."+field.key, "%q is not valid", field.value).advise("use %s", field.want)
 		}
 	}
-	for _, unknown := range unknownKeys(runtime.GOOS, rule.Match) {
+	for _, unknown := range unsupportedMatchKeys(runtime.GOOS, rule.Match) {
 		p.report(key+".match."+unknown, "is not available on this system, so the rule would match nothing").advise("remove it, or match by path")
 	}
 	if path := rule.Match.Path; profile.IsGateway(path) {

@@ -32,14 +32,14 @@ func (ESPHome) PSK(text string) ([]byte, error) {
 func (e ESPHome) Port() (host string, port uint16, err error) {
 	host, text, err := net.SplitHostPort(e.Listen)
 	number, parseErr := strconv.ParseUint(text, 10, 16)
-	if err != nil || parseErr != nil || number == 0 || number > 1<<16-1-mostOffered || host != "" && !isIP(host) {
+	if err != nil || parseErr != nil || number == 0 || number > 1<<16-1-maxOffered || host != "" && !isIP(host) {
 		return "", 0, fmt.Errorf("%q is not a valid TCP address; use \":6060\" or \"IP:PORT\"", e.Listen)
 	}
 	return host, uint16(number), nil
 }
 
-// mostOffered is how many devices one agent offers at most.
-const mostOffered = 100
+// maxOffered is how many devices one agent offers at most.
+const maxOffered = 100
 
 func (c *Config) checkESPHome(p *places) {
 	e := c.ESPHome
@@ -57,10 +57,10 @@ func (c *Config) checkESPHome(p *places) {
 			p.report(key, "%q is not a valid device name", device).advise("use NAME or NAME@NODE")
 		case slices.Contains(e.Devices[:i], device):
 			p.report(key, "%q is listed twice", device).advise("remove one")
-		case i == mostOffered:
-			p.report(key, "an agent can offer at most %d devices", mostOffered).advise("remove this one")
+		case i == maxOffered:
+			p.report(key, "an agent can offer at most %d devices", maxOffered).advise("remove this one")
 		}
-		if i >= mostOffered {
+		if i >= maxOffered {
 			return
 		}
 	}

@@ -16,9 +16,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
-// respell replaces the other spellings of texts by the canonical one. It leaves a wrong text for
+// normalize replaces the other spellings of texts by the canonical one. It leaves a wrong text for
 // check to report.
-func (c *Config) respell() {
+func (c *Config) normalize() {
 	c.Mesh.Listen = spelling.Listen(c.Mesh.Listen, "", "udp")
 	c.Mesh.WebSocket.Listen = spelling.Listen(c.Mesh.WebSocket.Listen, "", "tcp")
 	c.Mesh.WebSocket.URL = lowerScheme(c.Mesh.WebSocket.URL)
@@ -36,14 +36,14 @@ func (c *Config) respell() {
 		}
 	}
 	for i := range c.Devices.Rules {
-		c.Devices.Rules[i].respell()
+		c.Devices.Rules[i].normalize()
 	}
 	for i := range c.Attachments {
 		c.Attachments[i] = c.Attachments[i].Canonical()
 	}
 }
 
-func (r *Rule) respell() {
+func (r *Rule) normalize() {
 	m := &r.Match
 	m.VID, m.PID, m.Interface = spelling.Hex(m.VID, 4), spelling.Hex(m.PID, 4), spelling.Hex(m.Interface, 2)
 	m.Path = portPath(m.Path)
@@ -167,8 +167,8 @@ func commaList(text string, line int) *yaml.Node {
 	return list
 }
 
-// unknownKey says what to write instead of the key name in section, which has the keys known.
-func unknownKey(section string, name, value *yaml.Node, known []string) string {
+// unknownKeyAdvice says what to write instead of the key name in section, which has the keys known.
+func unknownKeyAdvice(section string, name, value *yaml.Node, known []string) string {
 	if slices.Contains(known, "line") {
 		if advice := yamlfile.LineAdvice(name.Value, value.Value); advice != "" {
 			return advice
@@ -180,5 +180,5 @@ func unknownKey(section string, name, value *yaml.Node, known []string) string {
 	if spelling.IsPort(name.Value) && slices.Contains(known, "line") {
 		return "inside { } a comma ends the value, so put it in quotes: line: \"9600,8,N,1\""
 	}
-	return elsewhere(section, name.Value, suggestion(name.Value, known))
+	return sectionAdvice(section, name.Value, suggestion(name.Value, known))
 }

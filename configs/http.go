@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
-// shortestToken is the least length of a token, in characters. Shorter ones could be guessed.
-const shortestToken = 16
+// minTokenLength is the least length of a token, in characters. Shorter ones could be guessed.
+const minTokenLength = 16
 
 func (c *Config) checkHTTP(p *places) {
 	h := c.HTTP
@@ -83,8 +83,8 @@ func checkToken(path string, read func(path string) (string, error)) error {
 func readToken(path string) (string, error) {
 	data, err := readBounded(path)
 	token := strings.TrimSpace(string(spelling.Text(data)))
-	if err == nil && len(token) < shortestToken {
-		err = fmt.Errorf("read token in %s: it has %d characters; use at least %d, or delete the file to get a new token", path, len(token), shortestToken)
+	if err == nil && len(token) < minTokenLength {
+		err = fmt.Errorf("read token in %s: it has %d characters; use at least %d, or delete the file to get a new token", path, len(token), minTokenLength)
 	}
 	return token, err
 }

@@ -142,9 +142,9 @@ func SocketIn(path string) string {
 	file, err := Find(path)
 	if socket := strings.TrimRight(os.Getenv(client.SocketVariable), "\r\n"); socket != "" {
 		if err != nil {
-			return under(DefaultDir(), socket)
+			return resolvePath(DefaultDir(), socket)
 		}
-		return under(filepath.Dir(file), socket)
+		return resolvePath(filepath.Dir(file), socket)
 	}
 	if err != nil {
 		return ""
@@ -160,7 +160,7 @@ func SocketIn(path string) string {
 		keys, _ := w.value(control, reflect.TypeFor[Control](), "control", "").(map[string]any)
 		socket, _ = keys["socket"].(string)
 	}
-	return under(filepath.Dir(file), socket)
+	return resolvePath(filepath.Dir(file), socket)
 }
 
 func readBounded(file string) ([]byte, error) {
@@ -233,8 +233,8 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 	}
 	config.File = file
 	config.At, config.MisplacedSecrets = where.texts(), where.notes
-	config.respell()
-	config.fill()
+	config.normalize()
+	config.fillDefaults()
 	config.check(where)
 	if err := where.err(); err != nil {
 		return Config{}, err
@@ -276,8 +276,8 @@ func fromText(where *places, l leaf, source, text string) any {
 	node := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}
 	kind, trimmed := l.field.Type.Kind(), strings.TrimSpace(text)
 	isYAML := strings.IndexAny(trimmed, "[{-") == 0
-	switch _, notHost := JoinAddress(commaList(text, 0).Content[0].Value); {
-	case kind == reflect.Slice && (!isYAML || notHost == nil && strings.Contains(trimmed, "]:")): // [2001:db8::1]:51821
+	switch _, addressErr := JoinAddress(commaList(text, 0).Content[0].Value); {
+	case kind == reflect.Slice && (!isYAML || addressErr == nil && strings.Contains(trimmed, "]:")): // [2001:db8::1]:51821
 		node = commaList(text, 0)
 	case kind == reflect.Map && !isYAML && strings.Contains(text, "=") && !strings.Contains(text, ":"):
 		node = &yaml.Node{Kind: yaml.MappingNode}
@@ -340,8 +340,8 @@ const (
 	maxProblemText = 1000 // bytes
 )
 
-// mostItems returns how many items the list at key may have.
-func mostItems(key string) int {
+// maxItemsAt returns how many items the list at key may have.
+func maxItemsAt(key string) int {
 	if key == "attachments" {
 		return maxAttachments
 	}

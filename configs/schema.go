@@ -161,9 +161,9 @@ func (w *walker) mapping(n *yaml.Node, t reflect.Type, key string) any {
 		first, twice := seen[word]
 		switch {
 		case !ok:
-			w.add(w.place(name), full, "unknown key").advise("%s", unknownKey(key, name, value, k.known))
+			w.add(w.place(name), full, "unknown key").advise("%s", unknownKeyAdvice(key, name, value, k.known))
 		case twice:
-			w.add(w.place(name), full, "duplicate key, first set on line %d", all[first].Line).advise("%s", twiceAdvice(all[first], all[first+1], value))
+			w.add(w.place(name), full, "duplicate key, first set on line %d", all[first].Line).advise("%s", duplicateKeyAdvice(all[first], all[first+1], value))
 		default:
 			seen[word] = i
 			if v := w.value(value, field.Type, full, field.Tag.Get("oneof")); v != nil {
@@ -181,9 +181,9 @@ func suggestion(word string, known []string) string {
 	return "use one of: " + strings.Join(known, ", ")
 }
 
-// elsewhere says to which section an unknown key belongs. If no other section has such a
+// sectionAdvice says to which section an unknown key belongs. If no other section has such a
 // key, it returns otherwise.
-func elsewhere(section, word, otherwise string) string {
+func sectionAdvice(section, word, otherwise string) string {
 	for _, l := range leaves(Config{}) {
 		if i := strings.LastIndexByte(l.key, '.'); i > 0 && l.key[i+1:] == word && l.key[:i] != section {
 			return fmt.Sprintf("it belongs in %s: move %q under %q", l.key[:i], word+":", l.key[:i]+":")
@@ -235,8 +235,8 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 		w.add(w.place(n), key, "expected a list, got %s", kindName(n)).advise("use [ … ] or lines that begin with \"- \"")
 		return nil
 	}
-	if len(n.Content) > mostItems(key) {
-		w.add(w.place(n), key, "has %d items", len(n.Content)).advise("use at most %d", mostItems(key))
+	if len(n.Content) > maxItemsAt(key) {
+		w.add(w.place(n), key, "has %d items", len(n.Content)).advise("use at most %d", maxItemsAt(key))
 		return nil
 	}
 	out := []any{}
@@ -345,9 +345,9 @@ func kindName(n *yaml.Node) string {
 	return fmt.Sprintf("%q", n.Value)
 }
 
-// twiceAdvice says what to do about a key that a mapping has twice, as after a snippet was pasted at the end of a
+// duplicateKeyAdvice says what to do about a key that a mapping has twice, as after a snippet was pasted at the end of a
 // file. first is the key where it stands first, and the values are those of both places.
-func twiceAdvice(first, firstValue, secondValue *yaml.Node) string {
+func duplicateKeyAdvice(first, firstValue, secondValue *yaml.Node) string {
 	second, target := first.Value, first
 	firstValue, secondValue = resolved(firstValue), resolved(secondValue)
 	// "devices:" with only "rules:" below it belongs into the first "rules:".

@@ -12,10 +12,10 @@ func TestKeysThatASystemNeverKnows(t *testing.T) {
 	for goos, want := range map[string]string{
 		"linux": "", "windows": "manufacturer", "darwin": "vid pid product manufacturer interface driver serial port",
 	} {
-		if have := strings.Join(unknownKeys(goos, all), " "); have != want {
+		if have := strings.Join(unsupportedMatchKeys(goos, all), " "); have != want {
 			t.Errorf("%s refuses %q, want %q", goos, have, want)
 		}
-		if have := unknownKeys(goos, profile.Match{Path: "1"}); have != nil {
+		if have := unsupportedMatchKeys(goos, profile.Match{Path: "1"}); have != nil {
 			t.Errorf("%s refuses %q of a rule with only a path", goos, have)
 		}
 	}

@@ -23,13 +23,13 @@ type WebSocket struct {
 }
 
 // checkURL checks the URL of a WebSocket. Its error does not quote the URL, which may have a password.
-func checkURL(s string, most int) error {
+func checkURL(s string, maxLength int) error {
 	u, err := url.Parse(s)
 	switch {
 	case strings.HasPrefix(s, "https://"), strings.HasPrefix(s, "http://"):
 		return errors.New("a WebSocket URL must start with wss:// or ws://; use wss:// instead of https://")
-	case len(s) > most:
-		return fmt.Errorf("the URL is %d bytes long, but the limit is %d; use a shorter host name or path", len(s), most)
+	case len(s) > maxLength:
+		return fmt.Errorf("the URL is %d bytes long, but the limit is %d; use a shorter host name or path", len(s), maxLength)
 	case err != nil, !strings.HasPrefix(s, "wss://") && !strings.HasPrefix(s, "ws://"), u.Hostname() == "",
 		strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }), u.Port() != "" && !isTCPPort(u.Port()):
 		return errors.New("not a valid WebSocket URL; use wss://HOST[:PORT]/PATH, in ASCII")

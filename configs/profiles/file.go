@@ -96,8 +96,8 @@ type reader struct {
 	problems []error
 }
 
-// wrong adds each line of text as a problem of its own.
-func (r *reader) wrong(line int, text string) {
+// report adds each line of text as a problem of its own.
+func (r *reader) report(line int, text string) {
 	for part := range strings.Lines(text) {
 		if len(r.problems) < maxProblems {
 			r.problems = append(r.problems, &Problem{Source: r.source, Line: line, Text: oneLine(part)})
@@ -108,7 +108,7 @@ func (r *reader) wrong(line int, text string) {
 func (r *reader) drive(t text) line.Drive {
 	drive, err := line.ParseDrive(spelling.OnOff(t.value))
 	if err != nil {
-		r.wrong(t.line, err.Error())
+		r.report(t.line, err.Error())
 	}
 	return drive
 }
@@ -119,7 +119,7 @@ func (r *reader) duration(t text) time.Duration {
 	}
 	d, ok := spelling.Duration(t.value)
 	if !ok {
-		r.wrong(t.line, strconv.Quote(t.value)+" is not a valid duration; "+spelling.DurationAdvice(t.value, "1500ms or 15s"))
+		r.report(t.line, strconv.Quote(t.value)+" is not a valid duration; "+spelling.DurationAdvice(t.value, "1500ms or 15s"))
 	}
 	return d
 }
@@ -138,7 +138,7 @@ func (r *reader) baud(t text) uint32 {
 	}
 	baud, err := strconv.ParseUint(t.value, 10, 32)
 	if err != nil || baud == 0 {
-		r.wrong(t.line, strconv.Quote(t.value)+" is not a valid baud rate; use a number such as 1200")
+		r.report(t.line, strconv.Quote(t.value)+" is not a valid baud rate; use a number such as 1200")
 	}
 	return uint32(baud)
 }
@@ -146,7 +146,7 @@ func (r *reader) baud(t text) uint32 {
 func (r *reader) settings(t text) line.Settings {
 	var s line.Settings
 	if err := s.UnmarshalText([]byte(t.value)); err != nil {
-		r.wrong(t.line, err.Error())
+		r.report(t.line, err.Error())
 	}
 	return s
 }
@@ -159,8 +159,8 @@ func (r *reader) texts(all []text) []string {
 	return out
 }
 
-// usesOthers reports whether a profile uses a recipe that is not in the file.
-func (f file) usesOthers() bool {
+// usesExternalRecipes reports whether a profile uses a recipe that is not in the file.
+func (f file) usesExternalRecipes() bool {
 	for _, e := range f.Profiles {
 		for _, reference := range e.Recipes {
 			if _, own := f.Recipes[reference.value]; !own {
@@ -184,7 +184,7 @@ func (f file) recipes() (map[string]profile.Recipe, error) {
 			})
 		}
 		if err := recipe.Check(); err != nil {
-			r.wrong(entry.line(), err.Error())
+			r.report(entry.line(), err.Error())
 		}
 		all[name] = recipe
 	}
@@ -222,14 +222,14 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 			reference := e.Recipes[name]
 			recipe, ok := known[reference.value]
 			if !ok {
-				r.wrong(reference.line, "there is no recipe named "+strconv.Quote(reference.value))
+				r.report(reference.line, "there is no recipe named "+strconv.Quote(reference.value))
 				continue
 			}
 			recipe.Name = name
 			p.Recipes = append(p.Recipes, recipe)
 		}
 		if err := p.Check(); err != nil {
-			r.wrong(e.Name.line, err.Error())
+			r.report(e.Name.line, err.Error())
 		}
 		all = append(all, p)
 	}

@@ -69,7 +69,7 @@ func Parse(name string, data []byte) ([]profile.Profile, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f.usesOthers() {
+	if f.usesExternalRecipes() {
 		_, all, err := embedded()
 		if err != nil {
 			return nil, err

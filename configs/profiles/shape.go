@@ -32,14 +32,14 @@ func decode(source string, data []byte) (file, error) {
 	if root != nil && r.problems == nil {
 		err = root.Decode(&f)
 	}
-	r.failed(err)
+	r.reportError(err)
 	return f, errors.Join(r.problems...)
 }
 
-// failed adds the problems in an error of yamlfile or of the library.
-func (r *reader) failed(err error) {
+// reportError adds the problems in an error of yamlfile or of the library.
+func (r *reader) reportError(err error) {
 	if one, ok := errors.AsType[*yamlfile.Error](err); ok {
-		r.wrong(one.Line, one.Text)
+		r.report(one.Line, one.Text)
 	} else if several, ok := errors.AsType[*yaml.TypeError](err); ok {
 		for _, message := range several.Errors {
 			line := 0
@@ -47,10 +47,10 @@ func (r *reader) failed(err error) {
 				line, _ = strconv.Atoi(m[1])
 				message = m[2]
 			}
-			r.wrong(line, oneLine(message))
+			r.report(line, oneLine(message))
 		}
 	} else if err != nil {
-		r.wrong(0, oneLine(err.Error()))
+		r.report(0, oneLine(err.Error()))
 	}
 }
 
@@ -67,7 +67,7 @@ func (r *reader) shape(n *yaml.Node, t reflect.Type) *yaml.Node {
 	case reflect.Bool:
 		on, ok := spelling.Bool(n.Value)
 		if !ok {
-			r.wrong(n.Line, strconv.Quote(n.Value)+" is neither true nor false")
+			r.report(n.Line, strconv.Quote(n.Value)+" is neither true nor false")
 		}
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!bool", Value: strconv.FormatBool(on), Line: n.Line}
 	case reflect.Slice:
@@ -89,13 +89,13 @@ func (r *reader) shapeMapping(written *yaml.Node, t reflect.Type) *yaml.Node {
 	n, err := yamlfile.Mapping(written)
 	switch {
 	case err != nil:
-		r.failed(err)
+		r.reportError(err)
 		return written
 	case n.Kind != yaml.MappingNode:
-		r.wrong(n.Line, "expected a mapping")
+		r.report(n.Line, "expected a mapping")
 		return n
 	case len(n.Content) > 2*maxKeys:
-		r.wrong(n.Line, "more than "+strconv.Itoa(maxKeys)+" keys; split them over several files")
+		r.report(n.Line, "more than "+strconv.Itoa(maxKeys)+" keys; split them over several files")
 		return n
 	}
 	mapping := &yaml.Node{Kind: yaml.MappingNode, Line: n.Line}
@@ -107,7 +107,7 @@ func (r *reader) shapeMapping(written *yaml.Node, t reflect.Type) *yaml.Node {
 			if advice := yamlfile.LineAdvice(key.Value, value.Value); advice != "" && t == reflect.TypeFor[entry]() {
 				text += "; " + advice
 			}
-			r.wrong(key.Line, text)
+			r.report(key.Line, text)
 			continue
 		}
 		mapping.Content = append(mapping.Content, key, r.shape(value, inner))

@@ -16,11 +16,11 @@ import (
 
 // listener is a place at which clients connect: a TCP address, or a UNIX socket.
 type listener struct {
-	address netip.AddrPort
-	only6   bool           // ser2net took no IPv4 clients at [::], and an attachment does
-	from    []netip.Prefix // empty: all
-	socket  string
-	rights  string // further keys of the socket
+	address    netip.AddrPort
+	only6      bool           // ser2net took no IPv4 clients at [::], and an attachment does
+	from       []netip.Prefix // empty: all
+	socket     string
+	accessKeys string // further keys of the socket
 }
 
 func (l listener) String() string {
@@ -188,7 +188,7 @@ func (p *port) readSocket(l layer, name string) error {
 		}
 	}
 	p.kind = "unix"
-	p.listeners = []listener{{socket: path.Clean(name), rights: fmt.Sprintf(", mode: \"0%s\"%s", mode[len(mode)-3:], rights)}}
+	p.listeners = []listener{{socket: path.Clean(name), accessKeys: fmt.Sprintf(", mode: \"0%s\"%s", mode[len(mode)-3:], rights)}}
 	return nil
 }
 

@@ -94,7 +94,7 @@ func (c conf) setDefault(name, text string) {
 	if name == "remaddr" && strings.Contains(class, ",") { // the colon is one of an IPv6 address
 		value, class = text, ""
 	}
-	if isCarriedOut(name) && !className.MatchString(class) {
+	if isTranslated(name) && !className.MatchString(class) {
 		c.defaults.refuse(fmt.Errorf("the default %s is %.80q, and %.40q is not a class; use DEFAULT:%[1]s:VALUE without an extra colon", name, text, class))
 	}
 	switch name {

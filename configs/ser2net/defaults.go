@@ -34,15 +34,15 @@ var defaultClasses = func() map[string]string {
 	return classes
 }()
 
-// isCarriedOut reports whether the value of a default changes the translation, beyond a note.
-func isCarriedOut(name string) bool { return defaultClasses[name] != "" && unsupported[name] == "" }
+// isTranslated reports whether the value of a default changes the translation, beyond a note.
+func isTranslated(name string) bool { return defaultClasses[name] != "" && unsupported[name] == "" }
 
 // boolDefaults take true, false or a number.
 var boolDefaults = strings.Fields("xonxoff rtscts local hangup-when-done rfc2217 kickolduser chardelay telnet-brk-on-sync mdns")
 
-// idleDefaults change nothing for a connection that can be imported: they tune buffers and
+// ignoredDefaults change nothing for a connection that can be imported: they tune buffers and
 // timers, or belong to gensios that are left out.
-var idleDefaults = strings.Fields(`nodelay reuseaddr drain_timeout custspeed uucplock flock drain_time char_drain_wait nobreak winsize delsock
+var ignoredDefaults = strings.Fields(`nodelay reuseaddr drain_timeout custspeed uucplock flock drain_time char_drain_wait nobreak winsize delsock
 	dev-to-net-bufsize net-to-dev-bufsize accepter-retry-time connector-retry-time timeout-on-os-queue
 	mdns-sysattrs mdns-type mdns-domain mdns-host mdns-interface authdir authdir-admin pamauth pamauth-admin allowed-users
 	mttl instreams ostreams sack_freq sack_delay max-channels CA cert key clientauth allow-authfail username password service
@@ -50,7 +50,7 @@ var idleDefaults = strings.Fields(`nodelay reuseaddr drain_timeout custspeed uuc
 	deassert-CTS-DCD-DSR-on-connect`)
 
 func (d *defaults) set(class, name, value string) {
-	if slices.Contains(idleDefaults, name) {
+	if slices.Contains(ignoredDefaults, name) {
 		return
 	}
 	if slices.Contains(boolDefaults, name) {

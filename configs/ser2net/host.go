@@ -84,7 +84,7 @@ func (r *reader) include(patterns string) error {
 		return nil
 	}
 	if r.depth++; r.depth > maxDepth {
-		return errCircle
+		return errIncludeCycle
 	}
 	defer func() { r.depth, r.isAfterInclude = r.depth-1, true }()
 	isLate := r.isAfterInclude
@@ -105,8 +105,8 @@ func (r *reader) include(patterns string) error {
 		}
 		for _, path := range paths {
 			r.isAfterInclude = isLate
-			if err := r.includeFile(path); errors.Is(err, errCircle) {
-				return errCircle
+			if err := r.includeFile(path); errors.Is(err, errIncludeCycle) {
+				return errIncludeCycle
 			} else if err != nil {
 				return fmt.Errorf("include %.200q: %w", path, err)
 			}
@@ -115,7 +115,7 @@ func (r *reader) include(patterns string) error {
 	return nil
 }
 
-var errCircle = fmt.Errorf("includes are nested more than %d deep; remove the include that makes a file include itself", maxDepth)
+var errIncludeCycle = fmt.Errorf("includes are nested more than %d deep; remove the include that makes a file include itself", maxDepth)
 
 func (r *reader) includeFile(path string) error {
 	if err := r.host.cancelled(); err != nil {

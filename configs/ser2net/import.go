@@ -52,7 +52,7 @@ func (r *reader) translate(data []byte, node string, match func(path string) str
 	if err := r.read(data); err != nil {
 		return Import{}, err
 	}
-	w := writer{node: node, match: match, rules: map[string]*rule{}, names: map[string]int{}, known: map[string]bool{}, places: map[string][]place{}}
+	w := writer{node: node, match: match, rules: map[string]*rule{}, names: map[string]int{}, known: map[string]bool{}, listeners: map[string][]usedListener{}}
 	ports, rules := make([]port, len(r.connections)), make([]*rule, len(r.connections))
 	for i, c := range r.connections {
 		ports[i].connection = c

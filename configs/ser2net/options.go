@@ -73,8 +73,8 @@ var unsupported = map[string]string{
 	"authdir": noLogin, "pamauth": noLogin, "allowed-users": noLogin,
 }
 
-// idleOption matches the options that tune ser2net itself, or an option that has a note.
-var idleOption = regexp.MustCompile(`^((dev-to-net|net-to-dev)-bufsize|(accepter|connector)-retry-time|timeout-on-os-queue|connback-timeout|` +
+// ignoredOption matches the options that tune ser2net itself, or an option that has a note.
+var ignoredOption = regexp.MustCompile(`^((dev-to-net|net-to-dev)-bufsize|(accepter|connector)-retry-time|timeout-on-os-queue|connback-timeout|` +
 	`trace-((read|write|both)-)?(hexdump|timestamp)|mdns-(sysattrs|port|interface|nettype|name|type|domain|host|txt))$`)
 
 // options are the values of a connection's options, by name. The last one counts.
@@ -134,15 +134,15 @@ func (p *port) setOption(o options, s setting) (err error) {
 	default:
 		if unsupported[s.name] != "" {
 			o.texts[s.name] = s.value
-		} else if !idleOption.MatchString(s.name) {
+		} else if !ignoredOption.MatchString(s.name) {
 			return fmt.Errorf("%.40q is not a ser2net option; correct or remove it", s.word[:min(len(s.name), len(s.word))])
 		}
 	}
 	return err
 }
 
-// greatestMaxClients is the limit of the key max_clients.
-const greatestMaxClients = 256
+// maxClientsLimit is the limit of the key max_clients.
+const maxClientsLimit = 256
 
 func (p *port) noteOptions(o options) {
 	for _, name := range slices.Sorted(maps.Keys(o.texts)) {
@@ -159,9 +159,9 @@ func (p *port) noteOptions(o options) {
 	if p.readOnly && p.kind == "rfc2217" {
 		p.note("no-acc-to-con: clients cannot change line settings either")
 	}
-	if p.maxClients > greatestMaxClients {
-		p.maxClients = greatestMaxClients
-		p.note("max-connections: at most %d clients", greatestMaxClients)
+	if p.maxClients > maxClientsLimit {
+		p.maxClients = maxClientsLimit
+		p.note("max-connections: at most %d clients", maxClientsLimit)
 	}
 	if p.maxClients > 1 && p.kick {
 		p.note("kickolduser: when %d clients are connected, a new one is refused instead of replacing one of them", p.maxClients)
@@ -181,7 +181,7 @@ func (p *port) setGather(o options) {
 		}
 		return time.Duration(preset)
 	}
-	scale, pause, most := value("chardelay-scale", 20), value("chardelay-min", 1000)*time.Microsecond, value("chardelay-max", 20000)*time.Microsecond
+	scale, pause, maxWait := value("chardelay-scale", 20), value("chardelay-min", 1000)*time.Microsecond, value("chardelay-max", 20000)*time.Microsecond
 	if !named {
 		return
 	}
@@ -195,7 +195,7 @@ func (p *port) setGather(o options) {
 		}
 		pause = max(pause, scale*bits*100_000/time.Duration(s.Baud)*time.Microsecond)
 	}
-	if p.gather = min(pause, most, client.MaxGather); p.gather > 0 && most != client.MaxGather {
-		p.note("chardelay-max: bytes wait for a pause for at most %v, not %v", client.MaxGather, most)
+	if p.gather = min(pause, maxWait, client.MaxGather); p.gather > 0 && maxWait != client.MaxGather {
+		p.note("chardelay-max: bytes wait for a pause for at most %v, not %v", client.MaxGather, maxWait)
 	}
 }

@@ -20,8 +20,8 @@ const (
 	maxText        = 4096    // bytes of one value that is translated
 )
 
-// errNone means that there is nothing to import.
-var errNone = errors.New("it contains no ser2net connections")
+// errNoConnections means that there is nothing to import.
+var errNoConnections = errors.New("it contains no ser2net connections")
 
 // connection is a connection of ser2net, with its texts as the file has them.
 type connection struct {
@@ -77,9 +77,9 @@ func (r *reader) read(data []byte) error {
 		return err
 	}
 	if parts := append(r.leftOut, r.notes...); len(parts) > 0 {
-		return fmt.Errorf("%w; %s", errNone, oneLine(parts[0]))
+		return fmt.Errorf("%w; %s", errNoConnections, oneLine(parts[0]))
 	}
-	return errNone
+	return errNoConnections
 }
 
 // decode counts a file, and returns it as UTF-8.

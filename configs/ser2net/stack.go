@@ -16,8 +16,8 @@ type layer struct {
 	family string // of all its addresses; see leadingFamily
 }
 
-// ends are the gensios that end a stack. An address follows them.
-var ends = strings.Fields("tcp udp sctp unix unixdgram unixseq stdio pty serialdev sdev dev file ipmisol echo dummy conacc mdns sound cm108gpio")
+// transports are the gensios that end a stack. An address follows them.
+var transports = strings.Fields("tcp udp sctp unix unixdgram unixseq stdio pty serialdev sdev dev file ipmisol echo dummy conacc mdns sound cm108gpio")
 
 // filters are the gensios that need another one below them.
 var filters = strings.Fields("telnet ssl certauth mux msgdelim relpkt ratelimit chardelay trace perf xlt keepopen script kiss ax25 afskmdm")
@@ -35,7 +35,7 @@ func split(text string) (layers []layer, rest string, err error) {
 		switch {
 		case strings.HasPrefix(text, "/"):
 			return append(layers, layer{kind: "serialdev"}), text, nil
-		case !slices.Contains(ends, l.kind) && !slices.Contains(filters, l.kind):
+		case !slices.Contains(transports, l.kind) && !slices.Contains(filters, l.kind):
 			return append(layers, layer{kind: "tcp", family: leadingFamily(text)}), text, nil
 		}
 		if text = text[n:]; strings.HasPrefix(text, "(") {
@@ -46,7 +46,7 @@ func split(text string) (layers []layer, rest string, err error) {
 			text = after
 		}
 		layers, text = append(layers, l), strings.TrimPrefix(text, ",")
-		if slices.Contains(ends, l.kind) {
+		if slices.Contains(transports, l.kind) {
 			return layers, strings.TrimLeftFunc(text, unicode.IsSpace), nil
 		}
 	}

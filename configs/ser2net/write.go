@@ -18,24 +18,24 @@ import (
 // maxAttachments is the number of attachments that a configuration of SerialSpan may have.
 const maxAttachments = 10_000
 
-// maxPlaces is the number of listeners that may have one port number.
-const maxPlaces = 1024
+// maxListenersPerPort is the number of listeners that may have one port number.
+const maxListenersPerPort = 1024
 
 type writer struct {
-	out    Import
-	node   string
-	match  func(path string) string
-	rules  map[string]*rule // by rule.target
-	order  []*rule
-	names  map[string]int     // of devices, with the last number that was appended to each
-	known  map[string]bool    // names of connections
-	places map[string][]place // by listener.key
+	out       Import
+	node      string
+	match     func(path string) string
+	rules     map[string]*rule // by rule.target
+	order     []*rule
+	names     map[string]int            // of devices, with the last number that was appended to each
+	known     map[string]bool           // names of connections
+	listeners map[string][]usedListener // by listener.key
 
 	attachments, sources int
 }
 
-// place is a listener that a connection has.
-type place struct {
+// usedListener is a listener that a connection has.
+type usedListener struct {
 	listener
 	owner string
 }
@@ -83,10 +83,10 @@ func (w *writer) admit(p *port, h *host) (*rule, error) {
 		return nil, err
 	}
 	for _, l := range p.listeners {
-		if len(w.places[l.key()]) >= maxPlaces {
-			return nil, fmt.Errorf("more than %d addresses use port %s", maxPlaces, l.key())
+		if len(w.listeners[l.key()]) >= maxListenersPerPort {
+			return nil, fmt.Errorf("more than %d addresses use port %s", maxListenersPerPort, l.key())
 		}
-		for _, other := range w.places[l.key()] {
+		for _, other := range w.listeners[l.key()] {
 			if l.overlaps(other.listener) {
 				return nil, fmt.Errorf("%v overlaps with %v of %s; give it a different port", l, other.listener, other.owner)
 			}
@@ -97,7 +97,7 @@ func (w *writer) admit(p *port, h *host) (*rule, error) {
 		return nil, err
 	}
 	for _, l := range p.listeners {
-		w.places[l.key()] = append(w.places[l.key()], place{l, p.label()})
+		w.listeners[l.key()] = append(w.listeners[l.key()], usedListener{l, p.label()})
 		w.attachments, w.sources = w.attachments+1, w.sources+len(l.from)
 	}
 	return r, nil
@@ -134,8 +134,8 @@ func (w *writer) join(p *port) (*rule, error) {
 // numbered matches names of connections that say nothing about the device, such as con0096.
 var numbered = regexp.MustCompile(`^(con|conn|connection|port)?[-_]?[0-9]*$`)
 
-// unfit matches characters that a device's name can't have.
-var unfit = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
+// invalidNameChars matches characters that a device's name can't have.
+var invalidNameChars = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
 
 // newName returns a device name that no other rule has.
 func (w *writer) newName(p *port) string {
@@ -144,7 +144,7 @@ func (w *writer) newName(p *port) string {
 		word = strings.TrimPrefix(path.Base(p.device.path), "usb-")
 	}
 	cut := func(name string, length int) string { return strings.TrimRight(name[:min(len(name), length)], "-._") }
-	base := cmp.Or(cut(strings.TrimLeft(unfit.ReplaceAllString(w.node+"-"+word, "-"), "-._"), 60), "serial")
+	base := cmp.Or(cut(strings.TrimLeft(invalidNameChars.ReplaceAllString(w.node+"-"+word, "-"), "-._"), 60), "serial")
 	name := base
 	for w.names[name] > 0 {
 		w.names[base]++
@@ -219,7 +219,7 @@ func (w *writer) writePort(b *strings.Builder, p *port, r *rule) {
 func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {
 	keys := strconv.Quote(l.String())
 	if l.socket != "" {
-		keys = "{link: " + keys + l.rights + "}"
+		keys = "{link: " + keys + l.accessKeys + "}"
 	} else if !l.address.Addr().IsLoopback() {
 		keys += ", expose: true"
 		if len(p.sources) == 0 {

@@ -80,7 +80,7 @@ func (r *reader) readDocument(text string, first int) error {
 	}
 	top := root.Content[len(root.Content)-1]
 	if top.Kind != yaml.MappingNode && !yamlfile.IsNull(top) {
-		return errNone
+		return errNoConnections
 	}
 	for key, value := range pairs(top) {
 		if err := r.readStatement(strings.ToLower(key.Value), value); err != nil {
@@ -187,7 +187,7 @@ func (r *reader) readDefault(kind, name string, n *yaml.Node) {
 		r.defaults.refuse(fmt.Errorf("the default %.40q: %w", name, problem))
 	case kind == "default" && n.Kind != yaml.MappingNode:
 		r.defaults.refuse(fmt.Errorf("the default %.40q has no \"value\" key", name))
-	case kind == "default" && fields["value"] == "" && isCarriedOut(name):
+	case kind == "default" && fields["value"] == "" && isTranslated(name):
 		r.defaults.refuse(fmt.Errorf("the default %s has no value; add a value, or remove the default", name))
 	case kind == "default":
 		r.defaults.set(fields["class"], name, fields["value"])

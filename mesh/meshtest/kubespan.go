@@ -22,10 +22,10 @@ type KubeSpan struct {
 	// datagrams. Set it before nodes are started.
 	Unprivileged bool
 
-	net    *Network
-	prefix netip.Prefix
-	nodes  []*spanNode
-	given  uint64
+	net           *Network
+	prefix        netip.Prefix
+	nodes         []*spanNode
+	assignedAddrs uint64
 }
 
 // KubeSpan makes a KubeSpan without nodes.
@@ -44,18 +44,18 @@ func (k *KubeSpan) Revive() { k.net.hub.Heal(k.addrs(), k.addrs()) }
 func (k *KubeSpan) Leave(n *Node) {
 	n.socket.SetOverlay(netip.Addr{})
 	n.span.addr = netip.Addr{}
-	k.tell()
+	k.notify()
 }
 
 // Enter gives a node a new address in the KubeSpan, in place of the old one if there is
 // one.
 func (k *KubeSpan) Enter(n *Node) {
-	k.given++
+	k.assignedAddrs++
 	b := k.prefix.Addr().As16()
-	binary.BigEndian.PutUint64(b[8:], k.given)
+	binary.BigEndian.PutUint64(b[8:], k.assignedAddrs)
 	n.span.addr = netip.AddrFrom16(b)
 	n.socket.SetOverlay(n.span.addr)
-	k.tell()
+	k.notify()
 }
 
 // add takes a node in that is started, or started again.
@@ -73,12 +73,12 @@ func (k *KubeSpan) add(n *Node) *spanNode {
 	n.span.addr = k.nodes[old].addr
 	k.nodes[old] = n.span
 	n.socket.SetOverlay(n.span.addr)
-	k.tell()
+	k.notify()
 	return n.span
 }
 
-// tell gives all nodes the present state of the KubeSpan.
-func (k *KubeSpan) tell() {
+// notify gives all nodes the present state of the KubeSpan.
+func (k *KubeSpan) notify() {
 	for _, s := range k.nodes {
 		state := kubespan.State{Why: "no link named kubespan"}
 		if s.addr.IsValid() {

@@ -83,7 +83,7 @@ type Node struct {
 	span    *spanNode
 	cancel  context.CancelFunc
 	done    chan error
-	over    bool
+	stopped bool
 	crashed bool
 }
 
@@ -192,10 +192,10 @@ type Traffic struct{ Datagrams, Bytes uint64 }
 
 // Stop stops the node properly: it tells the others.
 func (n *Node) Stop() {
-	if n.over {
+	if n.stopped {
 		return
 	}
-	n.over = true
+	n.stopped = true
 	n.cancel()
 	if err := <-n.done; err != nil && !(n.crashed && errors.Is(err, net.ErrClosed)) {
 		n.net.t.Errorf("node %s: %v", n.Name, err)

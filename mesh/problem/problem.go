@@ -100,8 +100,8 @@ func Parse(code Code, line string) Problem {
 		return New(code, "", line)
 	}
 	if i := strings.LastIndexByte(object, ':'); i >= 0 {
-		_, notLine := strconv.Atoi(object[i+1:])
-		if key, rest, found := strings.Cut(text, ": "); notLine == nil && found && rest != "" && !strings.Contains(key, " ") { // else it is a port
+		_, lineErr := strconv.Atoi(object[i+1:])
+		if key, rest, found := strings.Cut(text, ": "); lineErr == nil && found && rest != "" && !strings.Contains(key, " ") { // else it is a port
 			object, text = object+": "+key, rest
 		}
 	}

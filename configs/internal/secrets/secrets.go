@@ -15,12 +15,12 @@ import (
 const Hidden = "(secret)"
 
 const (
-	// piece is how many bytes of a secret give it away. A message may quote only a part of a value.
-	piece = 8
-	// shortest is the length of the shortest value that is looked for in other texts.
-	shortest = 5
-	// leastBare is how long a value must be if only a space is between it and the name. Else it is prose.
-	leastBare = 16
+	// pieceLength is how many bytes of a secret give it away. A message may quote only a part of a value.
+	pieceLength = 8
+	// minLength is the length of the shortest value that is looked for in other texts.
+	minLength = 5
+	// minBareLength is how long a value must be if only a space is between it and the name. Else it is prose.
+	minBareLength = 16
 	// maxPieces bounds the memory of a Set. It has room for a thousand keys.
 	maxPieces = 40_000
 )
@@ -58,19 +58,19 @@ func (s *Set) Learn(text string) string {
 		s.add(found)
 	}
 	var out strings.Builder
-	below := -1 // the indentation of a secret's key, while its value may go on
+	keyColumn := -1 // the indentation of a secret's key, while its value may go on
 	for line := range strings.Lines(text) {
 		content := strings.TrimSpace(line)
 		indent := len(line) - len(strings.TrimLeft(line, " \t"))
 		switch {
 		case content == "":
 			out.WriteString(line)
-		case below >= 0 && content[0] != '#' && (indent > below || !keyLine.MatchString(line)):
+		case keyColumn >= 0 && content[0] != '#' && (indent > keyColumn || !keyLine.MatchString(line)):
 			s.add(content)
 			out.WriteString(strings.Replace(line, content, Hidden, 1))
 		default:
 			if at := s.learnLine(&out, line); at >= 0 || content[0] != '#' {
-				below = at
+				keyColumn = at
 			}
 		}
 	}
@@ -126,8 +126,8 @@ func valueAfter(line string, at int, isFlow bool) (from, to int, ok bool) {
 	if from < len(line) && strings.IndexByte(":=;", line[from]) >= 0 {
 		from = len(line) - len(strings.TrimLeft(line[from:], ":=; \t"))
 	} else {
-		word := line[from:min(len(line), from+leastBare)]
-		if from == at || len(word) < leastBare || strings.ContainsAny(word, " \t#,") {
+		word := line[from:min(len(line), from+minBareLength)]
+		if from == at || len(word) < minBareLength || strings.ContainsAny(word, " \t#,") {
 			return 0, 0, false
 		}
 	}
@@ -156,14 +156,14 @@ func isNameByte(c byte) bool {
 	return 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || c == '_' || c == '-'
 }
 
-// names are how the names of secret keys end.
-var names = []string{"key", "secret", "token", "password", "passwd", "passphrase", "psk"}
+// secretNames are how the names of secret keys end.
+var secretNames = []string{"key", "secret", "token", "password", "passwd", "passphrase", "psk"}
 
 // isSecretName reports whether a key's name ends in one of names, or its last word is one with a typo.
 func isSecretName(name string) bool {
 	name = strings.ToLower(name)
 	last := name[strings.LastIndexAny(name, "_-")+1:]
-	return slices.ContainsFunc(names, func(known string) bool { return strings.HasSuffix(name, known) || isTypoOf(last, known) })
+	return slices.ContainsFunc(secretNames, func(known string) bool { return strings.HasSuffix(name, known) || isTypoOf(last, known) })
 }
 
 // isTypoOf reports whether one added, missing or wrong letter, or two swapped ones, make known into word.
@@ -184,11 +184,11 @@ func (s *Set) add(value string) {
 		s.pieces = map[string]bool{}
 	}
 	for _, word := range strings.FieldsFunc(value, func(r rune) bool { return r <= ' ' || strings.ContainsRune(`"',:{}[]*&`, r) }) {
-		if len(word) >= shortest && len(word) < piece && len(s.pieces) < maxPieces {
+		if len(word) >= minLength && len(word) < pieceLength && len(s.pieces) < maxPieces {
 			s.pieces[word] = true
 		}
-		for at := 0; at+piece <= len(word) && len(s.pieces) < maxPieces; at++ {
-			s.pieces[word[at:at+piece]] = true
+		for at := 0; at+pieceLength <= len(word) && len(s.pieces) < maxPieces; at++ {
+			s.pieces[word[at:at+pieceLength]] = true
 		}
 	}
 }
@@ -202,7 +202,7 @@ func (s *Set) Hide(text string) string {
 	var out strings.Builder
 	until := -1 // the end of what is hidden so far
 	for at := range len(text) {
-		for size := shortest; size <= piece && at+size <= len(text); size++ {
+		for size := minLength; size <= pieceLength && at+size <= len(text); size++ {
 			if !s.pieces[text[at:at+size]] {
 				continue
 			}

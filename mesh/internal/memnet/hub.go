@@ -204,8 +204,8 @@ func (h *Hub) transmit(w delivery, to net.Addr, p []byte) {
 		return
 	}
 	l := h.link(w.direction)
-	takes, arrives := h.throughLines(w.direction, len(p))
-	l.Delay += takes
+	lineDelay, arrives := h.throughLines(w.direction, len(p))
+	l.Delay += lineDelay
 	switch {
 	case !arrives || l.Down || (l.MTU > 0 && len(p) > l.MTU) || (l.Loss > 0 && h.rand.Float64() < l.Loss):
 		h.stats.Lost++

@@ -61,34 +61,34 @@ func (l *Line) Bytes() (sent, received uint64) {
 }
 
 // carry returns how long a packet takes, and whether it arrives.
-func (l *Line) carry(way, size int) (takes time.Duration, arrives bool) {
+func (l *Line) carry(way, size int) (delay time.Duration, arrives bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	w := &l.ways[way]
-	takes = max(0, time.Until(w.free))
+	delay = max(0, time.Until(w.free))
 	if l.shape.Rate > 0 {
-		if takes > l.shape.Queue {
+		if delay > l.shape.Queue {
 			return 0, false
 		}
-		takes += time.Duration(size) * 8 * time.Second / time.Duration(l.shape.Rate)
+		delay += time.Duration(size) * 8 * time.Second / time.Duration(l.shape.Rate)
 	}
-	w.free, w.bytes = time.Now().Add(takes), w.bytes+uint64(size)
+	w.free, w.bytes = time.Now().Add(delay), w.bytes+uint64(size)
 	if l.shape.IsPoliced {
-		takes = 0
+		delay = 0
 	}
-	return takes + l.shape.Delay, l.rand.Float64() >= l.shape.Loss
+	return delay + l.shape.Delay, l.rand.Float64() >= l.shape.Loss
 }
 
 // throughLines is Line.carry for the lines of both ends of a direction; mu is held.
-func (h *Hub) throughLines(d direction, size int) (takes time.Duration, arrives bool) {
+func (h *Hub) throughLines(d direction, size int) (delay time.Duration, arrives bool) {
 	for way, end := range []any{up: d.from, down: d.to} {
 		if l := h.lines[end]; l != nil {
 			more, arrives := l.carry(way, size+udpHeaders)
 			if !arrives {
 				return 0, false
 			}
-			takes += more
+			delay += more
 		}
 	}
-	return takes, true
+	return delay, true
 }

@@ -10,8 +10,8 @@ const (
 	// tcpHeaders is what IPv4 and TCP with timestamps add to a segment, and tlsRecord what TLS adds.
 	tcpHeaders, tlsRecord = 52, 22
 	maxSegment            = 1400
-	// minRepeatAfter is the shortest time after which Linux sends a segment again.
-	minRepeatAfter = 200 * time.Millisecond
+	// minRetransmitTimeout is the shortest time after which Linux sends a segment again.
+	minRetransmitTimeout = 200 * time.Millisecond
 	// maxSegments bounds the segments that are under way.
 	maxSegments = 4096
 )
@@ -68,12 +68,12 @@ func (l *Line) sendSegments(way int, from net.Conn, to chan<- segment, closed <-
 		for repeats := 0; ; repeats++ {
 			wait, roundTrip := l.room(way)
 			time.Sleep(wait)
-			takes, arrives := l.carry(way, n+tcpHeaders+tlsRecord)
+			delay, arrives := l.carry(way, n+tcpHeaders+tlsRecord)
 			if arrives || repeats > 8 {
-				late += takes
+				late += delay
 				break
 			}
-			late += max(takes+roundTrip/2, minRepeatAfter)
+			late += max(delay+roundTrip/2, minRetransmitTimeout)
 		}
 		l.carry(1-way, tcpHeaders)
 		select {

@@ -78,18 +78,18 @@ type Device struct {
 }
 
 type peer struct {
-	key        identity.WireGuardKey
-	at         conn.Endpoint
-	addr       netip.Addr
-	initiated  uint32    // index of our initiation that has no response yet; 0: none
-	lastTry    time.Time // when we made our last initiation
-	responded  bool      // we have answered an initiation, and no data has come since
-	session    time.Time // of the last handshake; zero: none
-	ours       bool      // we initiated it
-	waiting    [][]byte  // data that waits for a handshake
-	unanswered bool      // data came, and nothing has left since
-	retry      *time.Timer
-	keepalive  *time.Timer
+	key            identity.WireGuardKey
+	at             conn.Endpoint
+	addr           netip.Addr
+	pendingIndex   uint32    // index of our initiation that has no response yet; 0: none
+	lastInitiation time.Time // when we made our last initiation
+	responded      bool      // we have answered an initiation, and no data has come since
+	sessionStart   time.Time // of the last handshake; zero: none
+	isInitiator    bool      // we initiated it
+	waiting        [][]byte  // data that waits for a handshake
+	needsKeepalive bool      // data came, and nothing has left since
+	retry          *time.Timer
+	keepalive      *time.Timer
 }
 
 // New is a tunnel.NewDevice.
@@ -104,7 +104,7 @@ func (d *Device) SetKey(private identity.WireGuardPrivate) error {
 	key := private.Public()
 	d.self, d.index = sender(key[:]), binary.LittleEndian.Uint32(key[:]) // others begin elsewhere
 	for _, p := range d.peers {
-		p.session, p.lastTry, p.initiated, p.responded = time.Time{}, time.Time{}, 0, false
+		p.sessionStart, p.lastInitiation, p.pendingIndex, p.responded = time.Time{}, time.Time{}, 0, false
 	}
 	return nil
 }
@@ -206,8 +206,8 @@ func (d *Device) carry(packet []byte) {
 	if p == nil {
 		return
 	}
-	age := time.Since(p.session)
-	if age > rejectAfter || p.ours && age > rekeyAfter {
+	age := time.Since(p.sessionStart)
+	if age > rejectAfter || p.isInitiator && age > rekeyAfter {
 		d.initiate(p)
 	}
 	switch {
@@ -220,11 +220,11 @@ func (d *Device) carry(packet []byte) {
 
 // initiate begins a handshake, unless one began within the last 5 s.
 func (d *Device) initiate(p *peer) {
-	if time.Since(p.lastTry) < rekeyTimeout {
+	if time.Since(p.lastInitiation) < rekeyTimeout {
 		return
 	}
 	d.index++
-	p.initiated, p.lastTry = d.index, time.Now()
+	p.pendingIndex, p.lastInitiation = d.index, time.Now()
 	p.retry.Reset(rekeyTimeout)
 	d.handshake(p, typeInitiation, initiationLen, 4, d.index)
 }
@@ -258,7 +258,7 @@ func data(packet []byte) []byte {
 // send sends data.
 func (d *Device) send(p *peer, m []byte) {
 	copy(m[4:], d.self[:])
-	p.unanswered = false
+	p.needsKeepalive = false
 	p.keepalive.Stop()
 	_ = d.outside.Send([][]byte{m}, p.at)
 }
@@ -284,10 +284,10 @@ func (d *Device) open(m []byte) []byte {
 	}
 	switch m[0] {
 	case typeInitiation:
-		p.responded, p.initiated = true, 0
+		p.responded, p.pendingIndex = true, 0
 		d.handshake(p, typeResponse, responseLen, 8, binary.LittleEndian.Uint32(m[4:]))
 	case typeResponse:
-		if index := binary.LittleEndian.Uint32(m[8:]); index != 0 && index == p.initiated {
+		if index := binary.LittleEndian.Uint32(m[8:]); index != 0 && index == p.pendingIndex {
 			d.establish(p, true)
 		}
 	case typeData:
@@ -298,8 +298,8 @@ func (d *Device) open(m []byte) []byte {
 		if n == 0 || n > len(m)-dataHeader-tagLen {
 			return nil
 		}
-		if !p.unanswered {
-			p.unanswered = true
+		if !p.needsKeepalive {
+			p.needsKeepalive = true
 			p.keepalive.Reset(keepaliveAfter)
 		}
 		return m[dataHeader:][:n]
@@ -310,11 +310,11 @@ func (d *Device) open(m []byte) []byte {
 // establish begins a session and sends what waited for it. For the initiator that is when
 // the response comes. For the other side it is when the first data comes, which confirms
 // that the response arrived (white paper, section 5.1).
-func (d *Device) establish(p *peer, ours bool) {
-	p.session, p.ours, p.initiated, p.responded = time.Now(), ours, 0, false
+func (d *Device) establish(p *peer, isInitiator bool) {
+	p.sessionStart, p.isInitiator, p.pendingIndex, p.responded = time.Now(), isInitiator, 0, false
 	waiting := p.waiting
 	p.waiting = nil
-	if ours && len(waiting) == 0 {
+	if isInitiator && len(waiting) == 0 {
 		waiting = [][]byte{data(nil)} // it confirms the session
 	}
 	for _, m := range waiting {
