@@ -65,7 +65,7 @@ func (c *Config) checkRuleList(p *places, key string, list []string) ([]identity
 
 // isAllow reports whether key is a rule's allow, or its default.
 func isAllow(key string) bool {
-	return key == defaultAllowKey || strings.HasPrefix(key, "devices.rules[") && strings.HasSuffix(key, "].allow")
+	return key == defaultAllowKey || (strings.HasPrefix(key, "devices.rules[") && strings.HasSuffix(key, "].allow"))
 }
 
 // ShadowedWords returns the keys in cluster.nodes that are called all or none. A rule's allow takes

@@ -150,7 +150,8 @@ func (c *Config) checkMesh(p *places) {
 	}
 	host, port, err := net.SplitHostPort(c.Mesh.Listen)
 	n, portErr := strconv.ParseUint(port, 10, 16)
-	if err != nil || portErr != nil || host != "" && !isIP(host) {
+	isValid := err == nil && portErr == nil && isEmptyOrIP(host)
+	if !isValid {
 		p.report("mesh.listen", "%q is not a valid UDP address", c.Mesh.Listen).advise("use \":%d\" or \"IP:PORT\"", DefaultPort)
 	} else if n == kubeSpanPort {
 		p.report("mesh.listen", "port %d is reserved for KubeSpan", n).advise("use a different port, such as the default \":%d\"", DefaultPort)
@@ -174,6 +175,9 @@ func isIP(s string) bool {
 	return err == nil
 }
 
+// isEmptyOrIP reports whether host is valid in a listen address, where "" means all addresses.
+func isEmptyOrIP(host string) bool { return host == "" || isIP(host) }
+
 var (
 	usbID        = regexp.MustCompile(`^[0-9a-f]{4}$`)
 	usbInterface = regexp.MustCompile(`^[0-9a-f]{2}(\.(0|[1-9][0-9]?))?$`)
@@ -184,7 +188,8 @@ type firstRules map[any]int
 
 // earlier returns the index of an earlier rule for what. If there is none, it notes the rule i.
 func (f firstRules) earlier(what any, i int) (j int, ok bool) {
-	if j, ok = f[what]; !ok {
+	j, ok = f[what]
+	if !ok {
 		f[what] = i
 	}
 	return j, ok
@@ -197,7 +202,8 @@ func unsupportedMatchKeys(goos string, m profile.Match) (keys []string) {
 		{"vid", m.VID}, {"pid", m.PID}, {"product", m.Product}, {"manufacturer", m.Manufacturer},
 		{"interface", m.Interface}, {"driver", m.Driver}, {"serial", m.Serial}, {"port", m.Port},
 	} {
-		if isKnown := goos == "linux" || goos == "windows" && field.key != "manufacturer"; !isKnown && field.value != "" {
+		isSupported := goos == "linux" || (goos == "windows" && field.key != "manufacturer")
+		if !isSupported && field.value != "" {
 			keys = append(keys, field.key)
 		}
 	}
@@ -250,7 +256,8 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 	}
 	for _, found := range parsed.Problems(c.Node.Name) {
 		hasBadAddress := rule.Connect != "" && parsed.Match.Path == ""
-		if needsAddress := found.Object == "match" || found.Object == "standby"; !hasBadAddress || !needsAddress {
+		needsAddress := found.Object == "match" || found.Object == "standby"
+		if !hasBadAddress || !needsAddress {
 			p.report(key+"."+found.Object, "%s", found.Cause).advise("%s", found.Next)
 		}
 	}
@@ -284,7 +291,8 @@ func (c *Config) parseRule(p *places, key string, r Rule) profile.Rule {
 	p.reportError(key+".line", result.Line.UnmarshalText([]byte(r.Line)))
 	result.Allow, result.Access = c.checkRuleList(p, key+".allow", r.Allow)
 	readers, access := c.checkRuleList(p, key+".allow_read", r.AllowRead)
-	result.AllowRead, result.AllMayRead = readers, access == profile.AccessAll
+	result.AllowRead = readers
+	result.AllMayRead = access == profile.AccessAll
 	c.checkStandby(p, key+".standby", r)
 	result.Standby, result.StandbyNodes, _ = c.Cluster.StandbyMembers(r.Standby) // checkStandby reports the error
 	return result

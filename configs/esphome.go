@@ -32,7 +32,8 @@ func (ESPHome) PSK(text string) ([]byte, error) {
 func (e ESPHome) Port() (host string, port uint16, err error) {
 	host, text, err := net.SplitHostPort(e.Listen)
 	number, parseErr := strconv.ParseUint(text, 10, 16)
-	if err != nil || parseErr != nil || number == 0 || number > 1<<16-1-maxOffered || host != "" && !isIP(host) {
+	isPortValid := parseErr == nil && number != 0 && number <= 1<<16-1-maxOffered
+	if err != nil || !isPortValid || !isEmptyOrIP(host) {
 		return "", 0, fmt.Errorf("%q is not a valid TCP address; use \":6060\" or \"IP:PORT\"", e.Listen)
 	}
 	return host, uint16(number), nil
@@ -53,7 +54,7 @@ func (c *Config) checkESPHome(p *places) {
 		key := fmt.Sprintf("esphome.devices[%d]", i)
 		name, node, at := strings.Cut(device, "@")
 		switch {
-		case !naming.Valid(name) || at && !naming.Valid(node):
+		case !naming.Valid(name) || (at && !naming.Valid(node)):
 			p.report(key, "%q is not a valid device name", device).advise("use NAME or NAME@NODE")
 		case slices.Contains(e.Devices[:i], device):
 			p.report(key, "%q is listed twice", device).advise("remove one")

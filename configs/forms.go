@@ -45,7 +45,9 @@ func (c *Config) normalize() {
 
 func (r *Rule) normalize() {
 	m := &r.Match
-	m.VID, m.PID, m.Interface = spelling.Hex(m.VID, 4), spelling.Hex(m.PID, 4), spelling.Hex(m.Interface, 2)
+	m.VID = spelling.Hex(m.VID, 4)
+	m.PID = spelling.Hex(m.PID, 4)
+	m.Interface = spelling.Hex(m.Interface, 2)
 	m.Path = portPath(m.Path)
 	r.Profile = spelling.Word(r.Profile)
 	var settings line.Settings

@@ -33,7 +33,7 @@ func (c *Config) checkHTTP(p *places) {
 	host, _, err := net.SplitHostPort(h.Listen)
 	address, _ := netip.ParseAddr(host)
 	switch {
-	case err != nil || host != "" && !address.IsValid():
+	case err != nil || (host != "" && !address.IsValid()):
 		p.report("http.listen", "%q is not a valid TCP address", h.Listen).advise("use \"IP:PORT\" or off")
 	case !address.IsLoopback() && h.TokenFile == "" && len(h.Proxies) == 0:
 		p.report("http.listen", "other hosts could read everything at %s", h.Listen).advise("set http.token_file too, or http.proxies if a proxy authenticates users")

@@ -66,7 +66,8 @@ func insert(data []byte, items Items) ([]byte, error) {
 	}
 	words := strings.Split(items.Key, ".")
 	for node != nil && len(words) > 0 {
-		if node.Kind != yaml.MappingNode || node.Style&yaml.FlowStyle != 0 && len(node.Content) > 0 {
+		isInlineAndNotEmpty := node.Style&yaml.FlowStyle != 0 && len(node.Content) > 0
+		if node.Kind != yaml.MappingNode || isInlineAndNotEmpty {
 			return nil, fmt.Errorf("line %d is not in block style (one key per line); add %s there by hand", node.Line, items.Key)
 		}
 		key, value := entryOf(node, words[0])

@@ -63,7 +63,7 @@ func Find(path string) (string, error) {
 	for _, candidate := range all {
 		_, err := os.Stat(candidate)
 		isHere := filepath.Dir(candidate) == "."
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) && !isHere {
+		if errors.Is(err, fs.ErrNotExist) || (errors.Is(err, fs.ErrPermission) && !isHere) {
 			continue
 		}
 		if err != nil {
@@ -198,7 +198,7 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 	if err != nil {
 		return Config{}, err
 	}
-	isEmpty := root == nil || yamlfile.IsNull(root) && root.Value == "" // "---" alone is a null without text
+	isEmpty := root == nil || (yamlfile.IsNull(root) && root.Value == "") // "---" alone is a null without text
 	if !isEmpty {
 		w := newWalker(where, file)
 		if values, ok := w.value(root, reflect.TypeFor[Config](), "", "").(map[string]any); ok {
@@ -232,7 +232,8 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 		return Config{}, fmt.Errorf("read configuration %q: %w", file, err)
 	}
 	config.File = file
-	config.At, config.MisplacedSecrets = where.texts(), where.notes
+	config.At = where.texts()
+	config.MisplacedSecrets = where.notes
 	config.normalize()
 	config.fillDefaults()
 	config.check(where)
@@ -276,10 +277,13 @@ func fromText(where *places, l leaf, source, text string) any {
 	node := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}
 	kind, trimmed := l.field.Type.Kind(), strings.TrimSpace(text)
 	isYAML := strings.IndexAny(trimmed, "[{-") == 0
-	switch _, addressErr := JoinAddress(commaList(text, 0).Content[0].Value); {
-	case kind == reflect.Slice && (!isYAML || addressErr == nil && strings.Contains(trimmed, "]:")): // [2001:db8::1]:51821
+	_, addressErr := JoinAddress(commaList(text, 0).Content[0].Value)
+	isIPv6List := addressErr == nil && strings.Contains(trimmed, "]:")
+	hasPairs := strings.Contains(text, "=") && !strings.Contains(text, ":")
+	switch {
+	case kind == reflect.Slice && (!isYAML || isIPv6List): // [2001:db8::1]:51821
 		node = commaList(text, 0)
-	case kind == reflect.Map && !isYAML && strings.Contains(text, "=") && !strings.Contains(text, ":"):
+	case kind == reflect.Map && !isYAML && hasPairs:
 		node = &yaml.Node{Kind: yaml.MappingNode}
 		for _, pair := range commaList(text, 0).Content {
 			key, value, ok := strings.Cut(pair.Value, "=")

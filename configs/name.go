@@ -44,9 +44,13 @@ func withNodeName(text string, root *yaml.Node, quoted string) string {
 		return strings.TrimSuffix(text, "\n") + "\nnode:\n  name: " + quoted + "\n"
 	}
 	// Without a name, one goes in front of the first key.
-	at, length, put := node.Content[0], 0, "name: "+quoted+", "
+	at := node.Content[0]
+	length := 0
+	put := "name: " + quoted + ", "
 	if old := valueOf(node, "name"); old != nil {
-		at, length, put = old, len(old.Value), quoted
+		at = old
+		length = len(old.Value)
+		put = quoted
 		if old.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0 {
 			length += 2
 		}

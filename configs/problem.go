@@ -52,7 +52,8 @@ func (p *Problem) Location() string {
 		if !ok {
 			break
 		}
-		known, t = joinKey(known, part), field.Type
+		known = joinKey(known, part)
+		t = field.Type
 		if t.Kind() == reflect.Slice {
 			t = t.Elem()
 		}
@@ -90,7 +91,8 @@ func (p place) problem(key, cause string) *Problem {
 
 // advise sets Next, and returns p.
 func (p *Problem) advise(format string, args ...any) *Problem {
-	if p.Next = shortened(fmt.Sprintf(format, args...)); p.Next != "" {
+	p.Next = shortened(fmt.Sprintf(format, args...))
+	if p.Next != "" {
 		p.Text = shortened(p.Cause + "; " + p.Next)
 	}
 	return p

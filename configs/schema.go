@@ -144,7 +144,8 @@ func (w *walker) keysOf(t reflect.Type) keys {
 }
 
 func (w *walker) mapping(n *yaml.Node, t reflect.Type, key string) any {
-	if n = w.asMapping(n, key); n == nil {
+	n = w.asMapping(n, key)
+	if n == nil {
 		return nil
 	}
 	k, all := w.keysOf(t), pairs(n)
@@ -194,7 +195,8 @@ func sectionAdvice(section, word, otherwise string) string {
 
 // words reads a mapping of free keys to strings (labels).
 func (w *walker) words(n *yaml.Node, key string) any {
-	if n = w.asMapping(n, key); n == nil {
+	n = w.asMapping(n, key)
+	if n == nil {
 		return nil
 	}
 	all := pairs(n)
@@ -225,8 +227,11 @@ func (w *walker) words(n *yaml.Node, key string) any {
 // list reads a list. A single item may stand without a list around it: join: server, or
 // attachments: {device: garage-zwave, …}.
 func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
-	switch hasKeys, isWord := elem.Kind() == reflect.Struct && !isText(elem), n.Kind == yaml.ScalarNode; {
-	case isWord && !hasKeys && n.Value != "" && key != "control.link_dirs": // only a path may have a comma
+	hasKeys := elem.Kind() == reflect.Struct && !isText(elem)
+	isWord := n.Kind == yaml.ScalarNode
+	splitsAtCommas := !hasKeys && key != "control.link_dirs"
+	switch {
+	case isWord && splitsAtCommas && n.Value != "": // only a path may have a comma
 		n = commaList(n.Value, n.Line)
 	case isWord && !hasKeys, hasKeys && (n.Kind == yaml.MappingNode || strings.HasPrefix(strings.TrimSpace(n.Value), "{")):
 		n = &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{n}}
@@ -246,7 +251,9 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 		}
 		at := fmt.Sprintf("%s[%d]", key, i)
 		v := w.value(item, elem, at, oneof)
-		if item := resolved(item); v == nil && (yamlfile.IsNull(item) || item.Kind == yaml.ScalarNode && item.Value == "") {
+		item = resolved(item)
+		isEmpty := yamlfile.IsNull(item) || (item.Kind == yaml.ScalarNode && item.Value == "")
+		if v == nil && isEmpty {
 			w.add(w.place(item), at, "is empty").advise("remove it")
 		}
 		out = append(out, v)
@@ -292,7 +299,8 @@ func (w *walker) scalar(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	case t == durationType:
 		d, ok := spelling.Duration(text)
 		mayBeZero := strings.Contains(key, ".rs485.") // elsewhere zero would stand for the default
-		if !ok || d < 0 || d == 0 && !mayBeZero || d > maxAge {
+		isTooShort := d < 0 || (d == 0 && !mayBeZero)
+		if !ok || isTooShort || d > maxAge {
 			w.add(w.place(n), key, "%q is not a duration between 0 and 24h", text).advise("%s", spelling.DurationAdvice(text, "15s or 500ms"))
 			return nil
 		}
@@ -349,14 +357,17 @@ func kindName(n *yaml.Node) string {
 // file. first is the key where it stands first, and the values are those of both places.
 func duplicateKeyAdvice(first, firstValue, secondValue *yaml.Node) string {
 	second, target := first.Value, first
-	firstValue, secondValue = resolved(firstValue), resolved(secondValue)
+	firstValue = resolved(firstValue)
+	secondValue = resolved(secondValue)
 	// "devices:" with only "rules:" below it belongs into the first "rules:".
 	for secondValue.Kind == yaml.MappingNode && len(secondValue.Content) == 2 && secondValue.Content[1].Kind != yaml.ScalarNode {
 		key, value := entryOf(firstValue, secondValue.Content[0].Value)
 		if key == nil {
 			break
 		}
-		target, firstValue, secondValue = key, resolved(value), secondValue.Content[1]
+		target = key
+		firstValue = resolved(value)
+		secondValue = secondValue.Content[1]
 	}
 	what := "keys"
 	switch secondValue.Kind {

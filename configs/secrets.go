@@ -47,8 +47,10 @@ func withoutSecrets(err error, data []byte, settings []Setting) error {
 		if !ok {
 			return errors.New(set.Hide(err.Error()))
 		}
-		problem.Key, problem.Text = set.Hide(problem.Key), set.Hide(problem.Text)
-		problem.Cause, problem.Next = set.Hide(problem.Cause), set.Hide(problem.Next)
+		problem.Key = set.Hide(problem.Key)
+		problem.Text = set.Hide(problem.Text)
+		problem.Cause = set.Hide(problem.Cause)
+		problem.Next = set.Hide(problem.Next)
 	}
 	return err
 }
@@ -70,9 +72,11 @@ func (w *walker) withoutMisplacedSecret(n *yaml.Node, key string) (text string, 
 	var cause, advice string
 	switch {
 	case secrets.IsCode(n.Value):
-		cause, advice = "this is a cluster secret or an invitation, which does not belong in the configuration", `pass it to "serialspan join", or save a secret in the file that cluster.secret_file names`
+		cause = "this is a cluster secret or an invitation, which does not belong in the configuration"
+		advice = `pass it to "serialspan join", or save a secret in the file that cluster.secret_file names`
 	case secrets.IsKey(n.Value) && key != "esphome.key" && !strings.HasPrefix(key, "node.labels."):
-		cause, advice = "this looks like an ESPHome key", "move it to esphome.key"
+		cause = "this looks like an ESPHome key"
+		advice = "move it to esphome.key"
 	default:
 		return n.Value, true
 	}

@@ -85,8 +85,10 @@ func nodeOf(v reflect.Value, key string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.MappingNode}
 	for i := range v.NumField() {
 		field := v.Field(i)
+		isInList := strings.Contains(key, "[]")
 		// An empty text is no value of a key, but false and an empty list may replace a default.
-		if field.IsZero() && (strings.Contains(key, "[]") || field.Kind() == reflect.String || field.Kind() == reflect.Struct || field.Type() == reflect.TypeFor[Budget]()) {
+		zeroMeansUnset := field.Kind() == reflect.String || field.Kind() == reflect.Struct || field.Type() == reflect.TypeFor[Budget]()
+		if field.IsZero() && (isInList || zeroMeansUnset) {
 			continue
 		}
 		name := fieldKey(v.Type().Field(i))

@@ -46,7 +46,9 @@ func isTCPPort(s string) bool {
 
 func (c *Config) checkWebSocket(p *places) {
 	w := c.Mesh.WebSocket
-	if host, port, err := net.SplitHostPort(w.Listen); w.Listen != "" && (err != nil || !isTCPPort(port) || host != "" && !isIP(host)) {
+	host, port, err := net.SplitHostPort(w.Listen)
+	isValid := err == nil && isTCPPort(port) && isEmptyOrIP(host)
+	if w.Listen != "" && !isValid {
 		p.report("mesh.websocket.listen", "%q is not a valid TCP address", w.Listen).advise("use \":8443\" or \"IP:PORT\"")
 	}
 	if w.URL == "" {

@@ -217,7 +217,8 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 			MaxStale: r.age(e.MaxStale), Busy: profile.Busy(spelling.Word(e.Busy.value)), Radio: spelling.Word(e.Radio.value), Hold: r.duration(e.Hold),
 			Sources: r.texts(e.Sources), Notes: e.Notes.value, AlwaysAnswers: e.AlwaysAnswers, MaxStaleToDevice: r.duration(e.ToDevice),
 		}
-		p.Matches, p.Bootloaders = matchesOf(e.Match), matchesOf(e.Bootloader)
+		p.Matches = matchesOf(e.Match)
+		p.Bootloaders = matchesOf(e.Bootloader)
 		for _, name := range slices.Sorted(maps.Keys(e.Recipes)) {
 			reference := e.Recipes[name]
 			recipe, ok := known[reference.value]

@@ -32,7 +32,12 @@ func (l listener) String() string {
 
 // overlaps reports whether two listeners of one port number cannot both be open.
 func (l listener) overlaps(other listener) bool {
-	covers := func(a, b netip.Addr) bool { return a == b || a.IsUnspecified() && (a.Is6() || b.Is4()) }
+	covers := func(a, b netip.Addr) bool {
+		if a == b {
+			return true
+		}
+		return a.IsUnspecified() && (a.Is6() || b.Is4())
+	}
 	return covers(l.address.Addr(), other.address.Addr()) || covers(other.address.Addr(), l.address.Addr())
 }
 
@@ -60,7 +65,8 @@ func (p *port) readAccepter(h *host) error {
 		if err != nil {
 			return err
 		}
-		if p.kind = "rfc2217"; !has {
+		p.kind = "rfc2217"
+		if !has {
 			p.note("telnet: the port offers RFC 2217 too, so clients can change line settings and modem lines")
 		}
 	}
@@ -74,7 +80,9 @@ func (p *port) readAccepter(h *host) error {
 		if err := p.readAddresses(rest, end.family); err != nil {
 			return err
 		}
-		if s, found := end.arg("tcpd"); h == nil || s.value == "off" || !found && p.defaults["tcpd"] == "off" {
+		s, found := end.arg("tcpd")
+		wrappersAreOff := s.value == "off" || (!found && p.defaults["tcpd"] == "off")
+		if h == nil || wrappersAreOff {
 			return nil
 		}
 		for _, l := range p.listeners {
@@ -103,7 +111,8 @@ func (p *port) readAddresses(text, family string) error {
 			return err
 		}
 		for _, ip := range ips {
-			only6 := ip == netip.IPv6Unspecified() && e.family != "ipv6n4" && (e.host != "" || e.family == "ipv6")
+			excludesIPv4 := e.family != "ipv6n4" && (e.host != "" || e.family == "ipv6")
+			only6 := ip == netip.IPv6Unspecified() && excludesIPv4
 			p.addListener(listener{address: netip.AddrPortFrom(ip, uint16(number)), only6: only6})
 		}
 	}
@@ -168,16 +177,21 @@ func (p *port) readSocket(l layer, name string) error {
 		return err
 	}
 	spec := client.AttachmentSpec{Device: "any"}
-	if spec.Unix.Link = name; !isPlainPath(name) || len(spec.Check()) > 0 {
+	spec.Unix.Link = name
+	if !isPlainPath(name) || len(spec.Check()) > 0 {
 		return fmt.Errorf("%.120q is not a valid socket path; use a short absolute path", name)
 	}
 	mode, rights := "600", ""
 	if s, found := l.arg("perm"); !found {
 		p.note("unix: only the socket's owner can connect; \"mode\" changes that")
-	} else if mode = s.value; !permissions.MatchString(mode) {
-		return fmt.Errorf("perm is %.40q; use three octal digits", mode)
-	} else if strings.Trim(mode, "0") == "" {
-		return errors.New("perm=000 has no equivalent; use a mode such as 600")
+	} else {
+		mode = s.value
+		if !permissions.MatchString(mode) {
+			return fmt.Errorf("perm is %.40q; use three octal digits", mode)
+		}
+		if strings.Trim(mode, "0") == "" {
+			return errors.New("perm=000 has no equivalent; use a mode such as 600")
+		}
 	}
 	for _, key := range []string{"owner", "group"} {
 		if s, found := l.arg(key); found {
@@ -199,7 +213,8 @@ const maxSources = 256
 func (p *port) addSources(text string) error {
 	before := len(p.sources)
 	for item := range strings.SplitSeq(text, ";") {
-		if item = strings.TrimSpace(item); strings.HasPrefix(item, "!") {
+		item = strings.TrimSpace(item)
+		if strings.HasPrefix(item, "!") {
 			return errConnectBack
 		}
 		family := leadingFamily(item)
@@ -210,7 +225,8 @@ func (p *port) addSources(text string) error {
 			if err != nil {
 				return fmt.Errorf("remaddr: %w", err)
 			}
-			if p.sources = append(p.sources, prefixes...); len(p.sources) > maxSources {
+			p.sources = append(p.sources, prefixes...)
+			if len(p.sources) > maxSources {
 				return fmt.Errorf("remaddr has more than %d addresses; use prefixes", maxSources)
 			}
 		}
@@ -260,7 +276,8 @@ func (p *port) limitListeners() error {
 		case l.only6 && len(p.sources) == 0:
 			l.from = []netip.Prefix{netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
 		case l.only6:
-			if l.from = slices.DeleteFunc(slices.Clone(p.sources), func(s netip.Prefix) bool { return s.Addr().Is4() }); len(l.from) == 0 {
+			l.from = slices.DeleteFunc(slices.Clone(p.sources), func(s netip.Prefix) bool { return s.Addr().Is4() })
+			if len(l.from) == 0 {
 				return errors.New("it listens on IPv6 only, but remaddr has only IPv4 addresses")
 			}
 		}

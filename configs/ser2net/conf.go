@@ -33,7 +33,8 @@ func (r *reader) readConf(text string) error {
 			continue
 		}
 		part, continues := strings.CutSuffix(strings.TrimSuffix(line, "\n"), `\`)
-		if joined.WriteString(part); continues {
+		joined.WriteString(part)
+		if continues {
 			continue
 		}
 		if whole := strings.TrimSpace(joined.String()); whole != "" && !c.readLine(whole) {
@@ -92,7 +93,8 @@ var className = regexp.MustCompile(`^([a-z][a-z0-9]*)?$`)
 func (c conf) setDefault(name, text string) {
 	value, class, _ := strings.Cut(text, ":")
 	if name == "remaddr" && strings.Contains(class, ",") { // the colon is one of an IPv6 address
-		value, class = text, ""
+		value = text
+		class = ""
 	}
 	if isTranslated(name) && !className.MatchString(class) {
 		c.defaults.refuse(fmt.Errorf("the default %s is %.80q, and %.40q is not a class; use DEFAULT:%[1]s:VALUE without an extra colon", name, text, class))
@@ -178,7 +180,7 @@ func splitAtCommas(words []string) (split []string) {
 	for _, word := range words {
 		if name, _, hasValue := strings.Cut(word, "="); hasValue && !strings.Contains(name, ",") {
 			split = append(split, word)
-		} else if word != "" && word[0] >= '0' && word[0] <= '9' && hasValue {
+		} else if startsWithDigit(word) && hasValue {
 			split = append(split, word) // all of it belongs to the connector
 		} else {
 			split = append(split, strings.FieldsFunc(word, func(c rune) bool { return c == ',' })...)
@@ -186,6 +188,8 @@ func splitAtCommas(words []string) (split []string) {
 	}
 	return split
 }
+
+func startsWithDigit(word string) bool { return word != "" && word[0] >= '0' && word[0] <= '9' }
 
 // rs485Numbers is BEFORE:AFTER:RTS_ON_SEND:RX_DURING_TX of ser2net 3.
 var rs485Numbers = regexp.MustCompile(`^(\d+:\d+):([01]):([01])$`)

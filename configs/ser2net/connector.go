@@ -122,7 +122,8 @@ func (p *port) readTTY(text string) error {
 	}
 	switch {
 	case t.flags["rtscts"]:
-		if t.Flow = line.FlowRTSCTS; t.flags["xonxoff"] {
+		t.Flow = line.FlowRTSCTS
+		if t.flags["xonxoff"] {
 			p.note("xonxoff: only one kind of flow control is supported at a time, so rtscts is used")
 		}
 	case t.flags["xonxoff"]:

@@ -73,7 +73,8 @@ func (d *defaults) set(class, name, value string) {
 		d.refuse(fmt.Errorf("the default %s is longer than %d bytes", name, maxText))
 	case name == "tcpd" && class == "": // ser2net has set it for the class
 	default:
-		d.values[defaultKey{class, name}], d.merged = value, nil
+		d.values[defaultKey{class, name}] = value
+		d.merged = nil
 	}
 }
 

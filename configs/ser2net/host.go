@@ -39,7 +39,8 @@ func inspect(ctx context.Context, etc string) *host {
 	for _, name := range []string{"hosts.allow", "hosts.deny"} {
 		file := filepath.Join(etc, name)
 		data, err := readLimited(file)
-		if err != nil && !errors.Is(err, os.ErrNotExist) || len(data) > maxSize {
+		isUnreadable := err != nil && !errors.Is(err, os.ErrNotExist)
+		if isUnreadable || len(data) > maxSize {
 			h.wrappers[0] = file + " cannot be read, and may limit"
 		}
 		for _, m := range wrapperLine.FindAllStringSubmatch(strings.ToLower(strings.ReplaceAll(string(data), "\\\n", "")), -1) {
@@ -83,10 +84,14 @@ func (r *reader) include(patterns string) error {
 		r.leftOut = append(r.leftOut, fmt.Sprintf("include %.200s: import those files too", patterns))
 		return nil
 	}
-	if r.depth++; r.depth > maxDepth {
+	r.depth++
+	if r.depth > maxDepth {
 		return errIncludeCycle
 	}
-	defer func() { r.depth, r.isAfterInclude = r.depth-1, true }()
+	defer func() {
+		r.depth--
+		r.isAfterInclude = true
+	}()
 	isLate := r.isAfterInclude
 	words, err := fields(patterns, "")
 	if err != nil || strings.ContainsAny(patterns, "$~`") {
@@ -97,7 +102,8 @@ func (r *reader) include(patterns string) error {
 		if err != nil {
 			return fmt.Errorf("include %.200q: %w", pattern, err)
 		}
-		if r.includes += max(1, len(paths)); r.includes > maxIncludes {
+		r.includes += max(1, len(paths))
+		if r.includes > maxIncludes {
 			return tooMuch(maxIncludes, "includes")
 		}
 		if len(paths) == 0 {

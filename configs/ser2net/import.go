@@ -68,7 +68,8 @@ func (r *reader) translate(data []byte, node string, match func(path string) str
 	for i := range ports {
 		w.writePort(&attachmentItems, &ports[i], rules[i])
 	}
-	w.out.Rules, w.out.Attachments = ruleItems.String(), attachmentItems.String()
+	w.out.Rules = ruleItems.String()
+	w.out.Attachments = attachmentItems.String()
 	if len(w.order) > maxPublished {
 		r.notes = append(r.notes, fmt.Sprintf("there are %d devices, but a host can publish at most %d at a time", len(w.order), maxPublished))
 	}

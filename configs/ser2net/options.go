@@ -105,7 +105,9 @@ func (p *port) readOptions() error {
 	if o.flags["no-con-to-acc"] {
 		return errors.New("no-con-to-acc has no equivalent: every client gets the device's bytes")
 	}
-	p.kick, p.readOnly, p.maxClients = o.flags["kickolduser"], o.flags["no-acc-to-con"], max(1, o.numbers["max-connections"])
+	p.kick = o.flags["kickolduser"]
+	p.readOnly = o.flags["no-acc-to-con"]
+	p.maxClients = max(1, o.numbers["max-connections"])
 	p.setGather(o)
 	p.noteOptions(o)
 	if p.timeout == "" {
@@ -177,11 +179,14 @@ func (p *port) setGather(o options) {
 	}
 	value := func(name string, preset int) time.Duration {
 		if n, ok := o.numbers[name]; ok {
-			named, preset = true, n
+			named = true
+			preset = n
 		}
 		return time.Duration(preset)
 	}
-	scale, pause, maxWait := value("chardelay-scale", 20), value("chardelay-min", 1000)*time.Microsecond, value("chardelay-max", 20000)*time.Microsecond
+	scale := value("chardelay-scale", 20)
+	pause := value("chardelay-min", 1000) * time.Microsecond
+	maxWait := value("chardelay-max", 20000) * time.Microsecond
 	if !named {
 		return
 	}
@@ -195,7 +200,8 @@ func (p *port) setGather(o options) {
 		}
 		pause = max(pause, scale*bits*100_000/time.Duration(s.Baud)*time.Microsecond)
 	}
-	if p.gather = min(pause, maxWait, client.MaxGather); p.gather > 0 && maxWait != client.MaxGather {
+	p.gather = min(pause, maxWait, client.MaxGather)
+	if p.gather > 0 && maxWait != client.MaxGather {
 		p.note("chardelay-max: bytes wait for a pause for at most %v, not %v", client.MaxGather, maxWait)
 	}
 }

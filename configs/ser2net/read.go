@@ -63,7 +63,8 @@ var (
 
 // read reads the main file, in either form.
 func (r *reader) read(data []byte) error {
-	r.defines, r.defaults.values = map[string]define{}, map[defaultKey]string{}
+	r.defines = map[string]define{}
+	r.defaults.values = map[defaultKey]string{}
 	text, err := r.decode(data)
 	if err != nil {
 		return err
@@ -84,7 +85,8 @@ func (r *reader) read(data []byte) error {
 
 // decode counts a file, and returns it as UTF-8.
 func (r *reader) decode(data []byte) (string, error) {
-	if r.size += len(data); r.size > maxSize {
+	r.size += len(data)
+	if r.size > maxSize {
 		return "", tooMuch(maxSize, "bytes")
 	}
 	return string(spelling.Text(data)), nil

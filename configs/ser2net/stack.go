@@ -38,14 +38,18 @@ func split(text string) (layers []layer, rest string, err error) {
 		case !slices.Contains(transports, l.kind) && !slices.Contains(filters, l.kind):
 			return append(layers, layer{kind: "tcp", family: leadingFamily(text)}), text, nil
 		}
-		if text = text[n:]; strings.HasPrefix(text, "(") {
+		text = text[n:]
+		if strings.HasPrefix(text, "(") {
 			args, after, closed := strings.Cut(text[1:], ")")
-			if l.args, err = fields(args, ","); err != nil || !closed || after != "" && after[0] != ',' {
+			l.args, err = fields(args, ",")
+			isCommaOrEnd := after == "" || after[0] == ','
+			if err != nil || !closed || !isCommaOrEnd {
 				return nil, "", fmt.Errorf("cannot parse the parentheses after %s; use %[1]s(OPTION,OPTION) followed by a comma", l.kind)
 			}
 			text = after
 		}
-		layers, text = append(layers, l), strings.TrimPrefix(text, ",")
+		layers = append(layers, l)
+		text = strings.TrimPrefix(text, ",")
 		if slices.Contains(transports, l.kind) {
 			return layers, strings.TrimLeftFunc(text, unicode.IsSpace), nil
 		}
@@ -132,7 +136,8 @@ func (l layer) check(names string) error {
 // arg returns the last argument of that name.
 func (l layer) arg(name string) (s setting, found bool) {
 	for _, arg := range slices.Backward(l.args) {
-		if s = settingOf(arg); s.name == name {
+		s = settingOf(arg)
+		if s.name == name {
 			return s, true
 		}
 	}
@@ -158,13 +163,18 @@ func endpoints(text string) (all []endpoint) {
 	words := strings.FieldsFunc(text, func(c rune) bool { return c == ',' })
 	for len(words) > 0 {
 		var e endpoint
-		if first := strings.TrimSpace(words[0]); len(words) > 1 && (first == "ipv4" || first == "ipv6" || first == "ipv6n4") {
-			e.family, words = first, words[1:]
+		first := strings.TrimSpace(words[0])
+		isFamily := first == "ipv4" || first == "ipv6" || first == "ipv6n4"
+		if len(words) > 1 && isFamily {
+			e.family = first
+			words = words[1:]
 		}
 		if len(words) > 1 {
-			e.host, words = strings.TrimSpace(words[0]), words[1:]
+			e.host = strings.TrimSpace(words[0])
+			words = words[1:]
 		}
-		e.port, words = strings.TrimSpace(words[0]), words[1:]
+		e.port = strings.TrimSpace(words[0])
+		words = words[1:]
 		all = append(all, e)
 	}
 	return all

@@ -98,7 +98,8 @@ func (w *writer) admit(p *port, h *host) (*rule, error) {
 	}
 	for _, l := range p.listeners {
 		w.listeners[l.key()] = append(w.listeners[l.key()], usedListener{l, p.label()})
-		w.attachments, w.sources = w.attachments+1, w.sources+len(l.from)
+		w.attachments++
+		w.sources += len(l.from)
 	}
 	return r, nil
 }
@@ -114,7 +115,8 @@ func (w *writer) join(p *port) (*rule, error) {
 	switch {
 	case r == nil:
 		r = &rule{target: target, name: w.newName(p), settings: d.settings}
-		w.rules[target], w.order = r, append(w.order, r)
+		w.rules[target] = r
+		w.order = append(w.order, r)
 	case d.wiring != r.ports[0].device.wiring:
 		return nil, fmt.Errorf("dtr, rts or rs485 differ from those of %s, but they apply to the whole device; use the same values", r.ports[0].label())
 	case p.readOnly && r.hasReader && d.settings != r.settings:
@@ -122,7 +124,8 @@ func (w *writer) join(p *port) (*rule, error) {
 	}
 	r.isMixed = r.isMixed || d.settings != r.settings
 	if p.readOnly { // a read-only attachment cannot set the line
-		r.settings, r.hasReader = d.settings, true
+		r.settings = d.settings
+		r.hasReader = true
 	}
 	if !d.isGateway && !strings.Contains(target, "path: "+strconv.Quote(d.path)) {
 		p.note("the rule matches the hardware currently at %s, not the path itself", d.path)
@@ -195,13 +198,17 @@ func (w *writer) writePort(b *strings.Builder, p *port, r *rule) {
 		w.out.LeftOut = append(w.out.LeftOut, p.label()+": "+oneLine(p.err.Error()))
 		return
 	}
-	if len(r.ports) > 1 && p.readOnly {
+	hasOtherPorts := len(r.ports) > 1
+	hasSeveralAddresses := len(p.listeners) > 1
+	if hasOtherPorts && p.readOnly {
 		p.note("no-acc-to-con: this port also reads while another port has the device, and does not block other ports")
 	}
-	if !p.readOnly && (len(r.ports) > 1 || len(p.listeners) > 1 && p.busy() == "refuse") {
+	clientsMayWait := hasOtherPorts || (hasSeveralAddresses && p.busy() == "refuse")
+	if !p.readOnly && clientsMayWait {
 		p.note("a client waits while another port or address has the device, and its bytes are sent afterwards; ser2net disconnected it")
 	}
-	if len(p.listeners) > 1 && (p.maxClients > 1 || p.readOnly || p.kick && len(r.ports) > 1) {
+	limitsArePerAddress := p.maxClients > 1 || p.readOnly || (p.kick && hasOtherPorts)
+	if hasSeveralAddresses && limitsArePerAddress {
 		p.note("max-connections and kickolduser apply to each of its addresses separately")
 	}
 	for _, note := range p.notes {
@@ -213,7 +220,8 @@ func (w *writer) writePort(b *strings.Builder, p *port, r *rule) {
 		writeAttachment(b, p, r, l)
 		places = append(places, l.String())
 	}
-	move.Device, move.Now = r.name, p.kind+" "+strings.Join(places, " ")
+	move.Device = r.name
+	move.Now = p.kind + " " + strings.Join(places, " ")
 }
 
 func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {

@@ -41,7 +41,8 @@ func (r *reader) readYAML(text string) error {
 				return err
 			}
 			document.Reset()
-			first, line = number, line[3:]
+			first = number
+			line = line[3:]
 		}
 		if strings.HasPrefix(line, "%YAML") {
 			line = "\n"
@@ -150,7 +151,8 @@ func (r *reader) readItem(kind, name string, n *yaml.Node) {
 	switch kind {
 	case "define":
 		text, err := r.scalar(n)
-		r.defines[name], r.defines[n.Anchor] = define{text, err}, define{text, err}
+		r.defines[name] = define{text, err}
+		r.defines[n.Anchor] = define{text, err}
 	case "default", "delete_default":
 		r.hasLateDefault = r.hasLateDefault || r.isAfterInclude
 		r.readDefault(kind, name, n)
@@ -175,7 +177,8 @@ func (r *reader) readDefault(kind, name string, n *yaml.Node) {
 		if field != "name" && field != "value" && field != "class" {
 			err = fmt.Errorf("%.40q is not name, value or class", key.Value)
 		}
-		if fields[field] = text; err != nil {
+		fields[field] = text
+		if err != nil {
 			problem = err
 		}
 	}
@@ -220,7 +223,8 @@ func (r *reader) readConnection(name string, n *yaml.Node) {
 		case "timeout":
 			c.timeout = text
 		case "enable":
-			if c.disabled = strings.EqualFold(text, "off"); !c.disabled && !strings.EqualFold(text, "on") {
+			c.disabled = strings.EqualFold(text, "off")
+			if !c.disabled && !strings.EqualFold(text, "on") {
 				c.refuse(fmt.Errorf("enable is %.40q; use on or off", text))
 			}
 		default:
@@ -266,7 +270,8 @@ func (r *reader) lookUp(name string) (string, error) {
 	if !ok || name == "" {
 		return "", fmt.Errorf("%.40q is not defined; import the file that defines it and includes this one", name)
 	}
-	if r.expanded += len(d.text); r.expanded > maxExpanded {
+	r.expanded += len(d.text)
+	if r.expanded > maxExpanded {
 		return "", r.checkLimits()
 	}
 	return d.text, d.err

@@ -213,7 +213,8 @@ func (n *Node) Crash() {
 // Stop or Crash.
 func (n *Node) Restart() *Node {
 	o := n.options
-	o.StateDir, o.Addr = n.Dir, n.Addr
+	o.StateDir = n.Dir
+	o.Addr = n.Addr
 	return n.net.Start(n.Name, o)
 }
 

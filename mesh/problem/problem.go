@@ -101,8 +101,11 @@ func Parse(code Code, line string) Problem {
 	}
 	if i := strings.LastIndexByte(object, ':'); i >= 0 {
 		_, lineErr := strconv.Atoi(object[i+1:])
-		if key, rest, found := strings.Cut(text, ": "); lineErr == nil && found && rest != "" && !strings.Contains(key, " ") { // else it is a port
-			object, text = object+": "+key, rest
+		key, rest, found := strings.Cut(text, ": ")
+		hasKey := found && rest != "" && !strings.Contains(key, " ")
+		if lineErr == nil && hasKey { // else it is a port
+			object = object + ": " + key
+			text = rest
 		}
 	}
 	return New(code, object, text)

@@ -61,11 +61,10 @@ func (s *Set) Learn(text string) string {
 	keyColumn := -1 // the indentation of a secret's key, while its value may go on
 	for line := range strings.Lines(text) {
 		content := strings.TrimSpace(line)
-		indent := len(line) - len(strings.TrimLeft(line, " \t"))
 		switch {
 		case content == "":
 			out.WriteString(line)
-		case keyColumn >= 0 && content[0] != '#' && (indent > keyColumn || !keyLine.MatchString(line)):
+		case keyColumn >= 0 && content[0] != '#' && continuesValue(line, keyColumn):
 			s.add(content)
 			out.WriteString(strings.Replace(line, content, Hidden, 1))
 		default:
@@ -80,18 +79,27 @@ func (s *Set) Learn(text string) string {
 	})
 }
 
+// continuesValue reports whether line continues the value of a key that is at keyColumn in an earlier line.
+func continuesValue(line string, keyColumn int) bool {
+	indent := len(line) - len(strings.TrimLeft(line, " \t"))
+	return indent > keyColumn || !keyLine.MatchString(line)
+}
+
 // learnLine is Learn for one line. If a value may go on in the next line, it returns the column of its
 // key; else -1.
 func (s *Set) learnLine(out *strings.Builder, line string) (column int) {
 	column = -1
-	done, isComment, isFlow := 0, false, false
+	done := 0
+	isComment := false
+	isFlow := false
 	for at := 0; at < len(line); {
 		begin := at
 		for at < len(line) && isNameByte(line[at]) {
 			at++
 		}
 		if at == begin {
-			isComment = isComment || line[at] == '#' && (at == 0 || line[at-1] <= ' ')
+			startsComment := line[at] == '#' && (at == 0 || line[at-1] <= ' ')
+			isComment = isComment || startsComment
 			isFlow = isFlow || line[at] == '{'
 			at++
 			continue
@@ -138,11 +146,16 @@ func valueAfter(line string, at int, isFlow bool) (from, to int, ok bool) {
 			quote = c
 		case quote != 0 && c == quote:
 			quote = 0
-		case quote == 0 && isFlow && (c == '}' || c == ',' && nextKey.MatchString(line[to:min(len(line), to+64)])):
+		case quote == 0 && isFlow && endsFlowValue(line[to:]):
 			return from, to, true
 		}
 	}
 	return from, to, true
+}
+
+// endsFlowValue reports whether a value inside { } ends where rest begins. rest must not be empty.
+func endsFlowValue(rest string) bool {
+	return rest[0] == '}' || (rest[0] == ',' && nextKey.MatchString(rest[:min(len(rest), 64)]))
 }
 
 // isHarmless reports whether a value is known to be no secret.
@@ -153,7 +166,9 @@ func isHarmless(value string) bool {
 }
 
 func isNameByte(c byte) bool {
-	return 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || c == '_' || c == '-'
+	isLetter := 'a' <= c|0x20 && c|0x20 <= 'z'
+	isDigit := '0' <= c && c <= '9'
+	return isLetter || isDigit || c == '_' || c == '-'
 }
 
 // secretNames are how the names of secret keys end.
@@ -174,7 +189,10 @@ func isTypoOf(word, known string) bool {
 	for word != "" && known != "" && word[len(word)-1] == known[len(known)-1] {
 		word, known = word[:len(word)-1], known[:len(known)-1]
 	}
-	return len(word) <= 1 && len(known) <= 1 || len(word) == 2 && len(known) == 2 && word[0] == known[1] && word[1] == known[0]
+	if len(word) == 2 && len(known) == 2 {
+		return word[0] == known[1] && word[1] == known[0]
+	}
+	return len(word) <= 1 && len(known) <= 1
 }
 
 // add adds a value, and each of its words: a message may quote one alone.

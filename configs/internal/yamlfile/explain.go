@@ -48,7 +48,8 @@ func (r *lineReader) Read(p []byte) (int, error) {
 	if !r.midLine {
 		r.lines++
 	}
-	r.rest, r.midLine = r.rest[len(piece):], end < 0
+	r.rest = r.rest[len(piece):]
+	r.midLine = end < 0
 	return copy(p, piece), nil
 }
 
@@ -67,7 +68,8 @@ func explain(data []byte, read int, err error) error {
 	for budget := searchBytes; low < high; {
 		middle := (low + high) / 2
 		start := firstLines(data, middle)
-		if budget -= len(start); budget < 0 {
+		budget -= len(start)
+		if budget < 0 {
 			break
 		}
 		if _, again := decode(bytes.NewReader(start)); again != nil && again.Error() == err.Error() {
@@ -85,7 +87,8 @@ func explain(data []byte, read int, err error) error {
 func firstLines(data []byte, n int) []byte {
 	end := 0
 	for line := range bytes.Lines(data) {
-		if n--; n < 0 {
+		n--
+		if n < 0 {
 			break
 		}
 		end += len(line)

@@ -146,7 +146,8 @@ func estimate(data []byte) (nodes int) {
 			isAlone := i+1 == len(line) || line[i+1] <= ' '
 			switch {
 			case c == ':' && isAlone, c == '?' && isAlone:
-				nodes, keyed = nodes+2, true
+				nodes += 2
+				keyed = true
 			case c == ',' && !keyed:
 				nodes += 2 // in a mapping, "a," is a key and its empty value
 			case c == ',':
@@ -179,7 +180,8 @@ func (c counter) count(n *yaml.Node) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		if total += nodes; total > MaxNodes {
+		total += nodes
+		if total > MaxNodes {
 			return 0, tooMany(child.Line)
 		}
 	}

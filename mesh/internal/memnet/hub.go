@@ -206,8 +206,10 @@ func (h *Hub) transmit(w delivery, to net.Addr, p []byte) {
 	l := h.link(w.direction)
 	lineDelay, arrives := h.throughLines(w.direction, len(p))
 	l.Delay += lineDelay
+	isTooLarge := l.MTU > 0 && len(p) > l.MTU
+	isBlocked := !arrives || l.Down || isTooLarge
 	switch {
-	case !arrives || l.Down || (l.MTU > 0 && len(p) > l.MTU) || (l.Loss > 0 && h.rand.Float64() < l.Loss):
+	case isBlocked || (l.Loss > 0 && h.rand.Float64() < l.Loss):
 		h.stats.Lost++
 		return
 	case w.receiver == nil:

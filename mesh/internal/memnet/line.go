@@ -72,7 +72,8 @@ func (l *Line) carry(way, size int) (delay time.Duration, arrives bool) {
 		}
 		delay += time.Duration(size) * 8 * time.Second / time.Duration(l.shape.Rate)
 	}
-	w.free, w.bytes = time.Now().Add(delay), w.bytes+uint64(size)
+	w.free = time.Now().Add(delay)
+	w.bytes += uint64(size)
 	if l.shape.IsPoliced {
 		delay = 0
 	}

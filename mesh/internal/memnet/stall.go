@@ -64,7 +64,8 @@ func (h *Hub) hold(o outgoing) bool {
 	if s == nil {
 		return false
 	}
-	o.data, o.isHeld = bytes.Clone(o.data), true
+	o.data = bytes.Clone(o.data)
+	o.isHeld = true
 	s.held = append(s.held, o)
 	return true
 }

@@ -26,7 +26,8 @@ func (l *Line) TCP() (near, far net.Conn) {
 	closed := make(chan struct{})
 	closeBoth := sync.OnceFunc(func() {
 		close(closed)
-		_, _ = nearInside.Close(), farInside.Close()
+		_ = nearInside.Close()
+		_ = farInside.Close()
 	})
 	for way, ends := range [][2]net.Conn{up: {nearInside, farInside}, down: {farInside, nearInside}} {
 		segments := make(chan segment, maxSegments)

@@ -102,9 +102,13 @@ func (d *Device) SetKey(private identity.WireGuardPrivate) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	key := private.Public()
-	d.self, d.index = sender(key[:]), binary.LittleEndian.Uint32(key[:]) // others begin elsewhere
+	d.self = sender(key[:])
+	d.index = binary.LittleEndian.Uint32(key[:]) // others begin elsewhere
 	for _, p := range d.peers {
-		p.sessionStart, p.lastInitiation, p.pendingIndex, p.responded = time.Time{}, time.Time{}, 0, false
+		p.sessionStart = time.Time{}
+		p.lastInitiation = time.Time{}
+		p.pendingIndex = 0
+		p.responded = false
 	}
 	return nil
 }
@@ -120,7 +124,8 @@ func (d *Device) SetPeer(key identity.WireGuardKey, at conn.Endpoint, addr netip
 		}
 	})
 	p.keepalive = d.timer(p, func() { d.send(p, data(nil)) })
-	d.peers[sender(key[:])], d.addrs[addr] = p, p
+	d.peers[sender(key[:])] = p
+	d.addrs[addr] = p
 	return nil
 }
 
@@ -167,7 +172,9 @@ func (d *Device) Up() error {
 	}
 	for _, receive := range receivers {
 		d.running.Go(func() {
-			bufs, sizes, from := [][]byte{make([]byte, maxMessage)}, make([]int, 1), make([]conn.Endpoint, 1)
+			bufs := [][]byte{make([]byte, maxMessage)}
+			sizes := make([]int, 1)
+			from := make([]conn.Endpoint, 1)
 			for {
 				if _, err := receive(bufs, sizes, from); err != nil {
 					return
@@ -207,7 +214,7 @@ func (d *Device) carry(packet []byte) {
 		return
 	}
 	age := time.Since(p.sessionStart)
-	if age > rejectAfter || p.isInitiator && age > rekeyAfter {
+	if age > rejectAfter || (p.isInitiator && age > rekeyAfter) {
 		d.initiate(p)
 	}
 	switch {
@@ -224,7 +231,8 @@ func (d *Device) initiate(p *peer) {
 		return
 	}
 	d.index++
-	p.pendingIndex, p.lastInitiation = d.index, time.Now()
+	p.pendingIndex = d.index
+	p.lastInitiation = time.Now()
 	p.retry.Reset(rekeyTimeout)
 	d.handshake(p, typeInitiation, initiationLen, 4, d.index)
 }
@@ -284,7 +292,8 @@ func (d *Device) open(m []byte) []byte {
 	}
 	switch m[0] {
 	case typeInitiation:
-		p.responded, p.pendingIndex = true, 0
+		p.responded = true
+		p.pendingIndex = 0
 		d.handshake(p, typeResponse, responseLen, 8, binary.LittleEndian.Uint32(m[4:]))
 	case typeResponse:
 		if index := binary.LittleEndian.Uint32(m[8:]); index != 0 && index == p.pendingIndex {
@@ -311,7 +320,10 @@ func (d *Device) open(m []byte) []byte {
 // the response comes. For the other side it is when the first data comes, which confirms
 // that the response arrived (white paper, section 5.1).
 func (d *Device) establish(p *peer, isInitiator bool) {
-	p.sessionStart, p.isInitiator, p.pendingIndex, p.responded = time.Now(), isInitiator, 0, false
+	p.sessionStart = time.Now()
+	p.isInitiator = isInitiator
+	p.pendingIndex = 0
+	p.responded = false
 	waiting := p.waiting
 	p.waiting = nil
 	if isInitiator && len(waiting) == 0 {

@@ -56,7 +56,7 @@ func (c *Controller) noteFault(ctx context.Context, reason string, err error) bo
 		c.faults[reason] = &fault{began: time.Now()}
 		c.Log.Warn(faultTexts[reason], "err", err)
 		return false
-	case time.Since(f.began) < faultTime || f.text != "" && time.Since(f.told) < renewPause:
+	case time.Since(f.began) < faultTime || (f.text != "" && time.Since(f.told) < renewPause):
 		return false
 	}
 	f.told, f.text = time.Now(), c.tellFault(ctx, reason, err)

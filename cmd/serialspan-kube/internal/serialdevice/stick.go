@@ -120,7 +120,7 @@ func (d SerialDevice) Choose(named []client.Device) (client.Device, bool) {
 	}); len(last) > 0 {
 		fit = last
 	}
-	if len(fit) == 0 || len(fit) > 1 && fit[0].State != client.DeviceAway {
+	if len(fit) == 0 || (len(fit) > 1 && fit[0].State != client.DeviceAway) {
 		return client.Device{}, false
 	}
 	return fit[0], true
