@@ -39,7 +39,7 @@ func (c *Config) checkNodes(p *places) {
 	}
 }
 
-// Members returns the NodeIDs for the items of such a list.
+// Members calls Member for each item of a list, and returns the NodeIDs.
 func (c Cluster) Members(words []string) ([]identity.NodeID, error) {
 	var ids []identity.NodeID
 	for _, word := range words {
@@ -65,14 +65,14 @@ func (c *Config) checkAdmission(p *places) {
 	}
 }
 
-// checkAllow checks the list at key.
+// checkAllow checks that each item of the list at key identifies a member.
 func (c *Config) checkAllow(p *places, key string, allow []string) {
 	for i, word := range allow {
 		c.checkMember(p, fmt.Sprintf("%s[%d]", key, i), word)
 	}
 }
 
-// checkMember checks the item at key.
+// checkMember checks that word, the list item at key, is a NodeID or a name from cluster.nodes.
 func (c *Config) checkMember(p *places, key, word string) {
 	if _, named := c.Cluster.Nodes[word]; named || p.isFull() {
 		return // checkNodes reports a wrong NodeID
@@ -91,8 +91,8 @@ func (c *Config) checkControl(p *places) {
 	}
 }
 
-// Owner is the user on whose behalf attachments of the configuration are made:
-// the owner of the file.
+// Owner returns the user on whose behalf the agent creates the configured attachments. This is the owner
+// of the file, or the current user if the owner is unknown.
 func (c *Config) Owner() int {
 	if c.File != "" {
 		if owner := system.Owner(c.File); owner != system.UnknownUser {

@@ -9,22 +9,24 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// The words that a rule's allow and allow_read take besides members.
+// The keywords that a rule's allow and allow_read lists accept in addition to members.
 const (
 	wordAll  = "all"
 	wordNone = "none"
 )
 
-// defaultAllowKey is the one list of a section for which an empty list differs from no list.
+// defaultAllowKey is the only list outside rules and attachments for which an empty list differs from a
+// missing list.
 const defaultAllowKey = "devices.default_allow"
 
-// isWord reports whether an item of a rule's list is that word. A name of cluster.nodes comes first.
+// isWord reports whether a list item is the given keyword. If cluster.nodes has an alias with that name,
+// the alias takes precedence.
 func (c Cluster) isWord(item, word string) bool {
 	_, isName := c.Nodes[word]
 	return !isName && strings.EqualFold(item, word)
 }
 
-// RuleMembers returns what a rule's allow or allow_read says. list is nil if the rule lacks the key.
+// RuleMembers parses the allow or allow_read list of a rule. list is nil if the rule lacks the key.
 func (c Cluster) RuleMembers(list []string) (ids []identity.NodeID, access profile.Access, err error) {
 	if list != nil && len(list) == 0 {
 		return nil, profile.AccessEmpty, nil
@@ -46,7 +48,7 @@ func (c Cluster) RuleMembers(list []string) (ids []identity.NodeID, access profi
 	return ids, access, nil
 }
 
-// checkRuleList checks a rule's allow or allow_read, which is at key, and returns its RuleMembers.
+// checkRuleList checks the allow or allow_read list at key, and returns the result of RuleMembers for it.
 func (c *Config) checkRuleList(p *places, key string, list []string) ([]identity.NodeID, profile.Access) {
 	has := func(word string) bool {
 		return slices.ContainsFunc(list, func(item string) bool { return c.Cluster.isWord(item, word) })
@@ -63,13 +65,13 @@ func (c *Config) checkRuleList(p *places, key string, list []string) ([]identity
 	return ids, access
 }
 
-// isAllow reports whether key is a rule's allow, or its default.
+// isAllow reports whether key is the allow list of a rule, or devices.default_allow.
 func isAllow(key string) bool {
 	return key == defaultAllowKey || (strings.HasPrefix(key, "devices.rules[") && strings.HasSuffix(key, "].allow"))
 }
 
-// ShadowedWords returns the keys in cluster.nodes that are called all or none. A rule's allow takes
-// them for those nodes.
+// ShadowedWords returns the aliases in cluster.nodes that are named all or none. In a rule's allow list,
+// such a name means that host and not the keyword.
 func (c Cluster) ShadowedWords() (names []string) {
 	for _, word := range []string{wordAll, wordNone} {
 		if _, isName := c.Nodes[word]; isName {

@@ -23,22 +23,21 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// kubeSpanPort belongs to Talos. An agent on this port would take KubeSpan's packets.
+// kubeSpanPort is the UDP port of KubeSpan in Talos. An agent on this port would receive KubeSpan's packets.
 const kubeSpanPort = 51820
 
 // maxAdvertise is how many addresses fit into a node record.
 const maxAdvertise = 8
 
-// Validate checks a configuration that was made by code, as Load does for
-// files, and returns every Problem.
+// Validate checks a configuration that was built in code, as Load does for files, and returns every Problem.
 func (c Config) Validate() error {
 	where := newPlaces()
-	where.at[""] = place{source: c.File} // for each key: only Load knows their lines
+	where.at[""] = place{source: c.File} // all problems get this place, because only Load knows line numbers
 	c.check(where)
 	return where.err()
 }
 
-// fillDefaults sets defaults, and paths relative to the file.
+// fillDefaults sets missing defaults, and resolves relative paths against the directory of the file.
 func (c *Config) fillDefaults() {
 	dir := DefaultDir()
 	if c.File != "" {
@@ -63,8 +62,8 @@ func resolvePath(dir, path string) string {
 	return filepath.Join(dir, path)
 }
 
-// JoinAddress completes HOST[:PORT] with the default port and checks it. It also takes the URL of
-// a WebSocket.
+// JoinAddress checks an address of the form HOST[:PORT], and adds the default port if it has none. It also
+// accepts a WebSocket URL.
 func JoinAddress(s string) (string, error) {
 	if strings.Contains(s, "://") {
 		s = lowerScheme(s)
@@ -122,7 +121,7 @@ func (c *Config) check(p *places) {
 	c.checkHTTP(p)
 }
 
-// As much as fits into an entry of the registry.
+// The limits of labels, which must fit into a registry entry.
 const (
 	maxLabels     = 16
 	maxLabelValue = 63 // bytes
@@ -183,10 +182,11 @@ var (
 	usbInterface = regexp.MustCompile(`^[0-9a-f]{2}(\.(0|[1-9][0-9]?))?$`)
 )
 
-// firstRules has the index of the first rule for each profile.Match and each address of a gateway.
+// firstRules maps each profile.Match and each gateway address to the index of the first rule that uses it.
 type firstRules map[any]int
 
-// earlier returns the index of an earlier rule for what. If there is none, it notes the rule i.
+// earlier returns the index of an earlier rule with the same match or gateway address. If there is none,
+// it records i as the first such rule.
 func (f firstRules) earlier(what any, i int) (j int, ok bool) {
 	j, ok = f[what]
 	if !ok {
@@ -195,8 +195,8 @@ func (f firstRules) earlier(what any, i int) (j int, ok bool) {
 	return j, ok
 }
 
-// unsupportedMatchKeys returns the keys of a match for which a system has no value. Such a rule would be ignored,
-// and its allow list too.
+// unsupportedMatchKeys returns the keys that are set in m, but that the operating system provides no value
+// for. A rule with such a key would never match, so its allow list would be ignored too.
 func unsupportedMatchKeys(goos string, m profile.Match) (keys []string) {
 	for _, field := range [...]struct{ key, value string }{
 		{"vid", m.VID}, {"pid", m.PID}, {"product", m.Product}, {"manufacturer", m.Manufacturer},
@@ -210,7 +210,8 @@ func unsupportedMatchKeys(goos string, m profile.Match) (keys []string) {
 	return keys
 }
 
-// checkRule checks how a rule is written, and leaves its meaning to profile.Rule.Problems. first has the rules before it.
+// checkRule checks the syntax of rule i, and calls profile.Rule.Problems to check its meaning. first holds
+// the earlier rules, to detect duplicates.
 func (c *Config) checkRule(p *places, i int, first firstRules) {
 	rule := c.Devices.Rules[i]
 	key := fmt.Sprintf("devices.rules[%d]", i)
@@ -251,7 +252,7 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 	if len(rule.AllowRead) > 0 && rule.Allow == nil && c.Devices.DefaultAllow == nil {
 		p.report(key+".allow_read", "has no effect without allow, because every member can already open the device").advise("add allow, or remove this key")
 	}
-	if parsed.Standby && len(rule.Allow) == 0 { // standby limits the length of the default list too
+	if parsed.Standby && len(rule.Allow) == 0 { // with standby, the length limit applies to the default list too
 		parsed.Allow, _, _ = c.Cluster.RuleMembers(c.Devices.DefaultAllow)
 	}
 	for _, found := range parsed.Problems(c.Node.Name) {
@@ -310,7 +311,8 @@ func (c Cluster) StandbyMembers(list []string) (isOn bool, ids []identity.NodeID
 	return len(ids) > 0, ids, err
 }
 
-// standbyWord reads an item of standby as true or false. A name of cluster.nodes comes first.
+// standbyWord parses an item of a standby list as a boolean. An alias in cluster.nodes with the same name
+// takes precedence.
 func (c Cluster) standbyWord(item string) (on, ok bool) {
 	if _, isName := c.Nodes[item]; isName {
 		return false, false
@@ -318,12 +320,12 @@ func (c Cluster) standbyWord(item string) (on, ok bool) {
 	return spelling.Bool(item)
 }
 
-// isStandby reports whether key is a rule's standby.
+// isStandby reports whether key is the standby list of a rule.
 func isStandby(key string) bool {
 	return strings.HasPrefix(key, "devices.rules[") && strings.HasSuffix(key, "].standby")
 }
 
-// checkStandby checks the standby of a rule, which is at key.
+// checkStandby checks the standby list of a rule. key is the key of that list.
 func (c *Config) checkStandby(p *places, key string, rule Rule) {
 	if rule.Standby != nil && len(rule.Standby) == 0 {
 		p.report(key, "is empty").advise("set it to true, list the members that may stand by, or remove it")
@@ -337,7 +339,7 @@ func (c *Config) checkStandby(p *places, key string, rule Rule) {
 	}
 }
 
-// usb reads the mapping at the key usb of an attachment. Its link is optional.
+// usb reads the "usb" mapping of an attachment. If the mapping has no link, usb sets the default link.
 func (w *walker) usb(n *yaml.Node, t reflect.Type, key string) any {
 	file, ok := w.mapping(n, t, key).(map[string]any)
 	if !ok {

@@ -1,6 +1,6 @@
 package configs
 
-// checkRoles reports keys that give this host roles which exclude each other.
+// checkRoles reports keys that give this host mutually exclusive roles.
 func (c *Config) checkRoles(p *places) {
 	isRelay := c.Mesh.Relay == "on"
 	for _, conflict := range []struct {

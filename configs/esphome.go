@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// NoKey is the value of esphome.key with which clients need no key.
+// NoKey is the value of esphome.key that lets clients connect without a key.
 const NoKey = "none"
 
 // PSK decodes the text of a key. It returns nil for NoKey.
@@ -39,7 +39,7 @@ func (e ESPHome) Port() (host string, port uint16, err error) {
 	return host, uint16(number), nil
 }
 
-// maxOffered is how many devices one agent offers at most.
+// maxOffered is the maximum number of devices that one agent offers over ESPHome.
 const maxOffered = 100
 
 func (c *Config) checkESPHome(p *places) {
@@ -48,7 +48,7 @@ func (c *Config) checkESPHome(p *places) {
 		p.reportError("esphome.listen", err)
 	}
 	if _, err := e.PSK(e.Key); e.Key != "" && err != nil {
-		p.reportError("esphome.key", err) // never the key itself
+		p.reportError("esphome.key", err) // the error never quotes the key
 	}
 	for i, device := range e.Devices {
 		key := fmt.Sprintf("esphome.devices[%d]", i)

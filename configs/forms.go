@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
-// normalize replaces the other spellings of texts by the canonical one. It leaves a wrong text for
+// normalize replaces alternative spellings of values with the canonical ones. It leaves invalid values for
 // check to report.
 func (c *Config) normalize() {
 	c.Mesh.Listen = spelling.Listen(c.Mesh.Listen, "", "udp")
@@ -66,7 +66,7 @@ func lowerScheme(url string) string {
 	return url
 }
 
-// oneOf returns the word of a list that text means, "" if there is none.
+// oneOf returns the item of words that text is a spelling of, or "" if there is none.
 func oneOf(text string, words []string) string {
 	word := spelling.OnOff(text)
 	if word == "warning" {
@@ -78,8 +78,8 @@ func oneOf(text string, words []string) string {
 	return ""
 }
 
-// asMapping returns the mapping that n stands for: n itself, a string that holds one, or a list of
-// one. Otherwise it adds a problem and returns nil.
+// asMapping returns n as a mapping. n may be a mapping, a string that contains a mapping, or a list whose
+// only item is a mapping. Otherwise asMapping returns nil, and adds a problem unless n is an empty string.
 func (w *walker) asMapping(n *yaml.Node, key string) *yaml.Node {
 	if n.Kind == yaml.SequenceNode && len(n.Content) == 1 && n.Content[0].Kind == yaml.MappingNode {
 		return n.Content[0]
@@ -90,14 +90,14 @@ func (w *walker) asMapping(n *yaml.Node, key string) *yaml.Node {
 		w.reportError(key, errors.New(err.(*yamlfile.Error).Text))
 	case mapping.Kind == yaml.MappingNode:
 		return mapping
-	case n.Kind != yaml.ScalarNode || n.Value != "": // a form's empty field means that the key is not set
+	case n.Kind != yaml.ScalarNode || n.Value != "": // an empty field in a web form means that the key is not set
 		w.add(w.place(n), key, "expected a mapping, got %s", kindName(n))
 	}
 	return nil
 }
 
-// shortForm reads a mapping that is written as one word: a File as its link, rs485 and usb as a
-// boolean. ok is false if n is no such word.
+// shortForm reads a mapping that is abbreviated to a single value. A client.File may be written as just
+// its link, and rs485 and usb as a boolean. ok is false if n is not such an abbreviation.
 func (w *walker) shortForm(n *yaml.Node, t reflect.Type, key string) (value any, ok bool) {
 	if n.Kind != yaml.ScalarNode || strings.HasPrefix(strings.TrimSpace(n.Value), "{") {
 		return nil, false
@@ -113,13 +113,13 @@ func (w *walker) shortForm(n *yaml.Node, t reflect.Type, key string) (value any,
 	case t != reflect.TypeFor[client.File]():
 		return nil, false
 	}
-	link, _ := w.withoutMisplacedSecret(n, key+".link") // a link is one of keptKeys
+	link, _ := w.withoutMisplacedSecret(n, key+".link") // cannot fail, because links match keptKeys
 	return map[string]any{"link": link}, true
 }
 
 func isUSB(key string) bool { return strings.HasSuffix(key, "]."+string(client.KindUSB)) }
 
-// pairs returns the keys and values of a mapping in turns, with those that its merge keys (<<) add.
+// pairs returns the keys and values of a mapping, alternating. It includes the entries that merge keys (<<) add.
 func pairs(n *yaml.Node) []*yaml.Node {
 	var own, merged []*yaml.Node
 	for i := 0; i+1 < len(n.Content); i += 2 {
@@ -152,7 +152,7 @@ func pairs(n *yaml.Node) []*yaml.Node {
 	return own
 }
 
-// resolved returns the node that an alias stands for, and any other node as it is.
+// resolved returns the target of n if n is an alias, and otherwise n itself.
 func resolved(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias
@@ -160,7 +160,7 @@ func resolved(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// commaList returns the words of a text with commas as a list.
+// commaList splits text at commas, and returns the parts as a YAML list.
 func commaList(text string, line int) *yaml.Node {
 	list := &yaml.Node{Kind: yaml.SequenceNode, Line: line}
 	for _, word := range strings.SplitN(strings.TrimSuffix(strings.TrimSpace(text), ","), ",", maxItems+1) {
@@ -169,7 +169,7 @@ func commaList(text string, line int) *yaml.Node {
 	return list
 }
 
-// unknownKeyAdvice says what to write instead of the key name in section, which has the keys known.
+// unknownKeyAdvice suggests a fix for the unknown key name in section. known lists the valid keys of that section.
 func unknownKeyAdvice(section string, name, value *yaml.Node, known []string) string {
 	if slices.Contains(known, "line") {
 		if advice := yamlfile.LineAdvice(name.Value, value.Value); advice != "" {

@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
-// minTokenLength is the least length of a token, in characters. Shorter ones could be guessed.
+// minTokenLength is the minimum length of a token, in characters. Shorter tokens could be guessed.
 const minTokenLength = 16
 
 func (c *Config) checkHTTP(p *places) {
@@ -40,11 +40,10 @@ func (c *Config) checkHTTP(p *places) {
 	}
 }
 
-// IsOn reports whether anything is served.
+// IsOn reports whether the HTTP server is enabled.
 func (h HTTP) IsOn() bool { return h.Listen != "off" }
 
-// Token returns the token from TokenFile, "" if TokenFile is empty. It makes the file if it
-// doesn't exist.
+// Token returns the token from TokenFile, or "" if TokenFile is not set. It creates the file if it doesn't exist.
 func (h HTTP) Token() (string, error) { return ensureToken(h.TokenFile, readToken) }
 
 // AdminToken is like Token for AdminTokenFile. The two tokens must differ.

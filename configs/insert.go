@@ -14,14 +14,14 @@ import (
 
 // Items are new items for a list of a configuration file.
 type Items struct {
-	Key  string // "devices.rules"
-	Text string // lines; each item begins with "- ", comments may stand between them
+	Key  string // the key of the list, such as "devices.rules"
+	Text string // YAML lines: items that begin with "- ", and optional comments between them
 }
 
-// Insert adds items to lists of a configuration file. Everything else in the file stays as
-// it is, comments too. The new items come first: of two rules for one device the first
-// counts. If the result is no valid configuration, Insert doesn't change the file, and the
-// error holds every Problem.
+// Insert adds items to lists in a configuration file. The rest of the file is unchanged, including
+// comments. The new items go before the existing ones, because the first rule that matches a device
+// applies. If the result is not a valid configuration, Insert doesn't change the file, and the error holds
+// every Problem.
 func Insert(file string, all ...Items) error {
 	file, err := filepath.Abs(file)
 	if err != nil {
@@ -48,7 +48,7 @@ func Insert(file string, all ...Items) error {
 // emptyBraces matches a line up to the end of its first {} or { }.
 var emptyBraces = regexp.MustCompile(`^([^{]*)\{\s*\}`)
 
-// insert returns data with the items.
+// insert returns data with the items added at the start of their list.
 func insert(data []byte, items Items) ([]byte, error) {
 	if strings.TrimSpace(items.Text) == "" {
 		return data, nil
@@ -62,7 +62,7 @@ func insert(data []byte, items Items) ([]byte, error) {
 	at, indent := len(lines), 0 // where the next key would go
 	isEmptyMapping := node != nil && node.Kind == yaml.MappingNode && len(node.Content) == 0
 	if isEmptyMapping && node.Line <= len(lines) {
-		lines[node.Line-1] = emptyBraces.ReplaceAllString(lines[node.Line-1], "$1") // no key may follow it
+		lines[node.Line-1] = emptyBraces.ReplaceAllString(lines[node.Line-1], "$1") // YAML allows no keys after {}
 	}
 	words := strings.Split(items.Key, ".")
 	for node != nil && len(words) > 0 {
@@ -77,7 +77,7 @@ func insert(data []byte, items Items) ([]byte, error) {
 			}
 			break
 		}
-		if value.Line > len(lines)+1 || key.Line > len(lines) { // YAML knows more line breaks than "\n"
+		if value.Line > len(lines)+1 || key.Line > len(lines) { // YAML has other line breaks besides "\n"
 			return nil, fmt.Errorf("the file has unusual line breaks; add %s by hand", items.Key)
 		}
 		at, indent = key.Line, key.Column+1

@@ -25,15 +25,15 @@ import (
 )
 
 const (
-	// FileName is what a configuration file is called.
+	// FileName is the default name of the configuration file.
 	FileName = "serialspan.yaml"
-	// SecretFileName is what the cluster secret beside it is called.
+	// SecretFileName is the default name of the cluster secret's file, which is next to the configuration file.
 	SecretFileName = "cluster.secret"
-	// FileVariable names the file in the environment.
+	// FileVariable is the environment variable that holds the path of the configuration file.
 	FileVariable = "SERIALSPAN_CONFIG"
-	// SecretFileVariable is cluster.secret_file in the environment.
+	// SecretFileVariable is the environment variable for cluster.secret_file.
 	SecretFileVariable = "SERIALSPAN_CLUSTER_SECRET_FILE"
-	// SecretVariable holds the text of the cluster secret.
+	// SecretVariable is the environment variable that holds the cluster secret itself.
 	SecretVariable = "SERIALSPAN_SECRET"
 )
 
@@ -41,12 +41,11 @@ const (
 // configuration file.
 var ErrNoConfig = errors.New("no configuration")
 
-// Find returns the configuration file to use: path if it is not empty, else
-// what $SERIALSPAN_CONFIG names, else the first that exists of
-// ./serialspan.yaml, DefaultDir()/serialspan.yaml and
-// /etc/serialspan/serialspan.yaml, else the first serialspan.yml in these folders. A file of
-// another user in the current directory is refused, since
-// everybody who can write there could have made it.
+// Find returns the configuration file to use: path if it is not empty, or else $SERIALSPAN_CONFIG. If both
+// are empty, it returns the first that exists of ./serialspan.yaml, DefaultDir()/serialspan.yaml and
+// /etc/serialspan/serialspan.yaml, and then tries serialspan.yml in the same directories. It rejects a
+// file in the current directory that belongs to a different user, since anyone who can write there could
+// have created it.
 func Find(path string) (string, error) {
 	path = cmp.Or(path, os.Getenv(FileVariable))
 	if path != "" {
@@ -78,8 +77,7 @@ func Find(path string) (string, error) {
 		ErrNoConfig, strings.Join(candidates, ", "))
 }
 
-// OrYML returns the path with the ending .yml if it ends in .yaml and only that other file exists.
-// Otherwise it returns path.
+// OrYML replaces the extension .yaml with .yml if only the .yml file exists. Otherwise it returns path unchanged.
 func OrYML(path string) string {
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) && strings.HasSuffix(path, ".yaml") {
 		if _, err := os.Stat(asYML(path)); err == nil {
@@ -91,11 +89,11 @@ func OrYML(path string) string {
 
 func asYML(path string) string { return strings.TrimSuffix(path, ".yaml") + ".yml" }
 
-// Setting is a value that is stronger than file and environment, from a flag.
+// Setting is a value from a command-line flag. It overrides the file and the environment.
 type Setting struct {
-	Source string // "flag --socket", for problems
-	Key    string // "control.socket"
-	Value  string // as in the environment
+	Source string // the source that error messages name, such as "flag --socket"
+	Key    string // the configuration key, such as "control.socket"
+	Value  string // the value, in the same format as in an environment variable
 }
 
 // Load reads the configuration from the file that Find names, from the
@@ -176,8 +174,8 @@ func readBounded(file string) ([]byte, error) {
 	return data, err
 }
 
-// merge combines the defaults, the file, the environment and the settings. Later ones
-// override earlier ones. Its error has no secret.
+// merge combines the defaults, the file, the environment and the settings. Later ones override earlier
+// ones. It removes secrets from the error that it returns.
 func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 	defer func() {
 		if err != nil {
@@ -186,10 +184,10 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 	}()
 	where := newPlaces()
 	where.at[""] = place{source: file}
-	// Not ".", which is part of labels such as app.kubernetes.io/name. "::" is in no key.
+	// The delimiter cannot be ".", which occurs in labels such as app.kubernetes.io/name. No key contains "::".
 	v := viper.NewWithOptions(viper.KeyDelimiter("::"))
 	for _, l := range leaves(Default()) {
-		// A default that is a map would be a leaf to viper, and hide the keys below.
+		// viper would treat a default map as a single value, and hide the keys inside it.
 		if !l.value.IsZero() && l.field.Type.Kind() != reflect.Map {
 			v.SetDefault(viperKey(l.key), l.value.Interface())
 		}
@@ -209,7 +207,8 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 	}
 	for _, l := range leaves(Config{}) {
 		if text := variableText(l); text != "" {
-			source := cmp.Or(os.Getenv(l.variable()+"_SOURCE"), "environment "+l.variable()) // the Home Assistant app names its option
+			// The Home Assistant app sets the _SOURCE variable to the name of its option.
+			source := cmp.Or(os.Getenv(l.variable()+"_SOURCE"), "environment "+l.variable())
 			if value := fromText(where, l, source, text); value != nil {
 				v.Set(viperKey(l.key), value)
 			}
@@ -245,7 +244,7 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 
 func viperKey(key string) string { return strings.ReplaceAll(key, ".", "::") }
 
-// leafOf finds the key of a setting. If there is no such key, it adds a problem.
+// leafOf returns the leaf for the key of s. If there is no such key, it adds a problem.
 func leafOf(where *places, s Setting) (leaf, bool) {
 	var known []string
 	for _, l := range leaves(Config{}) {
@@ -258,13 +257,14 @@ func leafOf(where *places, s Setting) (leaf, bool) {
 	return leaf{}, false
 }
 
-// variableText returns the text of a leaf's variable. An env file of Docker leaves quotes in it, and
-// one from Windows a carriage return. Quotes around a path stay, since a path may have them.
+// variableText returns the value of a leaf's environment variable. It removes the quotes that a Docker env
+// file leaves in a value, and the carriage return from a Windows file. It keeps quotes around a path,
+// since they may be part of the path.
 func variableText(l leaf) string {
 	text, isSet := os.LookupEnv(l.variable())
 	text = strings.TrimRight(text, "\r\n")
 	if isSet && l.key == defaultAllowKey && spelling.Unquote(text) == "" {
-		return "[]" // a list that a script has left empty must not open every device
+		return "[]" // a list that a script left empty must not give every member access
 	}
 	if strings.HasSuffix(l.key, "_dir") || strings.HasSuffix(l.key, "_file") || l.key == "control.socket" {
 		return text
@@ -281,7 +281,7 @@ func fromText(where *places, l leaf, source, text string) any {
 	isIPv6List := addressErr == nil && strings.Contains(trimmed, "]:")
 	hasPairs := strings.Contains(text, "=") && !strings.Contains(text, ":")
 	switch {
-	case kind == reflect.Slice && (!isYAML || isIPv6List): // [2001:db8::1]:51821
+	case kind == reflect.Slice && (!isYAML || isIPv6List): // [2001:db8::1]:51821 begins like YAML, but is an address
 		node = commaList(text, 0)
 	case kind == reflect.Map && !isYAML && hasPairs:
 		node = &yaml.Node{Kind: yaml.MappingNode}
@@ -319,8 +319,8 @@ func parse(data []byte, source string) (*yaml.Node, error) {
 	return root, err
 }
 
-// readToEdit returns the text of a file to which the lines of parse refer. restore gives an edited
-// text the line ends of the file.
+// readToEdit reads a file and cleans its text, so that the line and column numbers from parse match the
+// text. restore converts an edited text back to the file's line endings.
 func readToEdit(file string) (text []byte, restore func([]byte) []byte, err error) {
 	data, err := readBounded(file)
 	return yamlfile.Clean(data), func(edited []byte) []byte {
@@ -334,17 +334,17 @@ func readToEdit(file string) (text []byte, restore func([]byte) []byte, err erro
 // The limits that REFERENCE.md states, besides yamlfile.MaxNodes.
 const (
 	maxFile        = yamlfile.MaxSize // bytes
-	maxItems       = 20_000           // of any list or mapping, so also rules
+	maxItems       = 20_000           // items of any list or mapping, including devices.rules
 	maxAttachments = 10_000
 )
 
-// Bounds of the error of Load.
+// Limits on the size of the error that Load returns.
 const (
 	maxProblems    = 100
 	maxProblemText = 1000 // bytes
 )
 
-// maxItemsAt returns how many items the list at key may have.
+// maxItemsAt returns the maximum number of items in the list at key.
 func maxItemsAt(key string) int {
 	if key == "attachments" {
 		return maxAttachments

@@ -11,9 +11,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// SetNodeName sets node.name in a configuration file. Everything else in the file stays as it is,
-// comments too. If the name would not be in effect afterwards, SetNodeName changes nothing and
-// returns an error.
+// SetNodeName sets node.name in a configuration file. The rest of the file is unchanged, including
+// comments. If the name would not be in effect afterwards, SetNodeName changes nothing and returns an
+// error.
 func SetNodeName(file, name string) error {
 	data, restore, err := readToEdit(file)
 	if err != nil {
@@ -37,13 +37,13 @@ func SetNodeName(file, name string) error {
 	return nil
 }
 
-// withNodeName returns the text of a configuration with another node.name. root is the parsed text.
+// withNodeName returns the text of a configuration with node.name set to quoted. root is the parsed text.
 func withNodeName(text string, root *yaml.Node, quoted string) string {
 	node := valueOf(root, "node")
 	if node == nil || len(node.Content) == 0 {
 		return strings.TrimSuffix(text, "\n") + "\nnode:\n  name: " + quoted + "\n"
 	}
-	// Without a name, one goes in front of the first key.
+	// If the section has no name yet, insert it before the first key.
 	at := node.Content[0]
 	length := 0
 	put := "name: " + quoted + ", "
@@ -58,7 +58,7 @@ func withNodeName(text string, root *yaml.Node, quoted string) string {
 		put = "name: " + quoted + "\n" + strings.Repeat(" ", at.Column-1)
 	}
 	lines := strings.Split(text, "\n")
-	if at.Line > len(lines) { // YAML knows more line breaks than "\n"
+	if at.Line > len(lines) { // YAML has other line breaks besides "\n"
 		return text
 	}
 	line := []rune(lines[at.Line-1])

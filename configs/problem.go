@@ -13,12 +13,12 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Problem is one mistake in a configuration. Load and Validate return all of
-// them at once, joined by errors.Join; errors.As finds the first.
+// Problem is one mistake in a configuration. Load and Validate return all problems together, joined by
+// errors.Join. errors.As finds the first.
 type Problem struct {
 	Source string // the file, or "environment" and the variable; "" if unknown
-	Line   int    // from 1; 0 if the source has no lines
-	Key    string // "devices.rules[1].line"; "" for the file as a whole
+	Line   int    // the line number, from 1; 0 if the source has no lines
+	Key    string // such as "devices.rules[1].line"; "" if the problem concerns the whole file
 	Text   string // Cause and Next in one line
 	Cause  string // what is wrong
 	Next   string // how to fix it; may be empty
@@ -61,20 +61,20 @@ func (p *Problem) Location() string {
 	return strings.TrimSuffix((&Problem{Source: p.Source, Line: p.Line, Key: known}).Error(), ": ")
 }
 
-// place is where a key was written.
+// place is the source and line at which a key was set.
 type place struct {
 	source string
 	line   int
 }
 
-// places collects the places of keys, and their problems.
+// places records where each key was set, and collects the problems that are found.
 type places struct {
 	at       map[string]place
 	problems []*Problem
 	notes    []Problem // for Config.MisplacedSecrets
 }
 
-// String returns "FILE:LINE", the source alone where it has no lines.
+// String returns "FILE:LINE", or only the source if it has no line numbers.
 func (p place) String() string {
 	if p.line == 0 {
 		return p.source
@@ -98,7 +98,7 @@ func (p *Problem) advise(format string, args ...any) *Problem {
 	return p
 }
 
-// add adds a problem with the given cause, and returns it for advise.
+// add adds a problem with the given cause. It returns the problem so that the caller can call advise on it.
 func (p *places) add(where place, key, format string, args ...any) *Problem {
 	added := where.problem(key, fmt.Sprintf(format, args...))
 	if !p.isFull() {
@@ -107,10 +107,11 @@ func (p *places) add(where place, key, format string, args ...any) *Problem {
 	return added
 }
 
-// isFull reports whether further problems are dropped. Then nobody needs to look for them.
+// isFull reports whether maxProblems has been reached. Further problems are dropped, so callers can stop checking.
 func (p *places) isFull() bool { return len(p.problems) >= maxProblems }
 
-// shortened leaves out the middle of a long text, where it quotes a value.
+// shortened cuts a text down to about maxProblemText bytes. It removes the middle, which is usually a long
+// quoted value.
 func shortened(text string) string {
 	if len(text) <= maxProblemText {
 		return text
@@ -118,13 +119,13 @@ func shortened(text string) string {
 	return strings.ToValidUTF8(text[:maxProblemText/2]+"…"+text[len(text)-maxProblemText/2:], "")
 }
 
-// report adds a problem at the place of key, or of the nearest key around it
-// that was written.
+// report adds a problem at the place where key was set. If key was not set, it uses the place of the
+// nearest parent key.
 func (p *places) report(key, format string, args ...any) *Problem {
 	return p.add(p.find(key), key, format, args...)
 }
 
-// reportError is report for a parser's error, whose text may end with advice. It ignores nil.
+// reportError reports a parser's error at key. The error's text may end with advice. A nil error is ignored.
 func (p *places) reportError(key string, err error) {
 	if err == nil {
 		return
@@ -167,13 +168,13 @@ func (p *places) err() error {
 	return errors.Join(all...)
 }
 
-// nearest returns the candidate with the smallest edit distance to word, ""
-// if none is near enough to be meant: a third of the letters, at least 2.
+// nearest returns the candidate with the smallest edit distance to word, or "" if none is close enough.
+// The maximum distance is a third of the length of word, but at least 2.
 func nearest(word string, candidates []string) string {
 	best, bestDistance := "", max(2, len(word)/3)+1
 	for _, c := range candidates {
 		if len(word) > 2*naming.MaxLen || len(c) > naming.MaxLen {
-			continue // no key or name, and the distance would take long
+			continue // too long for a key or a name, and the distance would be slow to compute
 		}
 		if d := naming.Distance(strings.ToLower(word), c); d < bestDistance {
 			best, bestDistance = c, d

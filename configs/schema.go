@@ -32,10 +32,11 @@ func fieldKey(f reflect.StructField) string {
 	return key
 }
 
-// isText reports whether a type parses its own text, which is one word.
+// isText reports whether t implements encoding.TextUnmarshaler, and so is written as a single scalar.
 func isText(t reflect.Type) bool { return reflect.PointerTo(t).Implements(textUnmarshalerType) }
 
-// leaf is a key with a value. It has no further keys below it that the schema names.
+// leaf is a configuration key that holds a value, as opposed to a section with further keys. A whole list
+// or map is one leaf.
 type leaf struct {
 	key   string // "node.state_dir"
 	field reflect.StructField
@@ -66,8 +67,8 @@ func leavesOf(v reflect.Value, prefix string) []leaf {
 	return all
 }
 
-// walker turns YAML nodes into the plain values that the loader merges, and
-// checks them against the Go type on the way.
+// walker converts YAML nodes into the plain values that the loader merges. It also checks each node
+// against its Go type.
 type walker struct {
 	*places
 	source string
@@ -80,8 +81,8 @@ func newWalker(where *places, source string) *walker {
 
 func (w *walker) place(n *yaml.Node) place { return place{w.source, n.Line} }
 
-// value reads n as a t. It returns nil for a null and for a wrong value, and adds a
-// problem for the latter.
+// value converts n to a plain value for type t. It returns nil if n is null or invalid, and adds a problem
+// if n is invalid.
 func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	n = resolved(n)
 	w.at[key] = w.place(n)
@@ -89,7 +90,7 @@ func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 		return w.sources(n, key)
 	}
 	if yamlfile.IsNull(n) && (isAllow(key) || isStandby(key)) {
-		return []any{} // its items are commented out, which is not the same as no list
+		return []any{} // the list's items are commented out; an empty list differs from a missing list
 	}
 	if yamlfile.IsNull(n) {
 		return nil
@@ -121,7 +122,7 @@ func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	return w.scalar(n, t, key, oneof)
 }
 
-// keys are the keys of a struct, in their order, and its fields by key.
+// keys describes the configuration keys of a struct. known lists them in order, and fields maps each to its field.
 type keys struct {
 	known  []string
 	fields map[string]reflect.StructField
@@ -155,7 +156,7 @@ func (w *walker) mapping(n *yaml.Node, t reflect.Type, key string) any {
 		name, value := all[i], all[i+1]
 		word := name.Value
 		if word == "true" && t == reflect.TypeFor[RS485]() {
-			word = "on" // a program that follows YAML 1.1 has rewritten the key
+			word = "on" // a YAML 1.1 tool has rewritten the key "on" as "true"
 		}
 		full := joinKey(key, word)
 		field, ok := k.fields[word]
@@ -182,8 +183,8 @@ func suggestion(word string, known []string) string {
 	return "use one of: " + strings.Join(known, ", ")
 }
 
-// sectionAdvice says to which section an unknown key belongs. If no other section has such a
-// key, it returns otherwise.
+// sectionAdvice returns advice to move an unknown key to the section that has a key of that name. If no
+// other section has one, it returns the argument otherwise.
 func sectionAdvice(section, word, otherwise string) string {
 	for _, l := range leaves(Config{}) {
 		if i := strings.LastIndexByte(l.key, '.'); i > 0 && l.key[i+1:] == word && l.key[:i] != section {
@@ -193,7 +194,7 @@ func sectionAdvice(section, word, otherwise string) string {
 	return otherwise
 }
 
-// words reads a mapping of free keys to strings (labels).
+// words reads a mapping with user-defined keys and string values, such as node.labels.
 func (w *walker) words(n *yaml.Node, key string) any {
 	n = w.asMapping(n, key)
 	if n == nil {
@@ -213,7 +214,7 @@ func (w *walker) words(n *yaml.Node, key string) any {
 			continue
 		}
 		if name.Value != strings.ToLower(name.Value) {
-			// viper would change the key to lower case without a word.
+			// viper would silently change the key to lower case.
 			w.add(w.place(name), full, "contains upper-case letters").advise("use lower case")
 			continue
 		}
@@ -224,14 +225,14 @@ func (w *walker) words(n *yaml.Node, key string) any {
 	return out
 }
 
-// list reads a list. A single item may stand without a list around it: join: server, or
-// attachments: {device: garage-zwave, …}.
+// list reads a list. A single item may be written without a list around it: join: server, or attachments:
+// {device: garage-zwave, …}.
 func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 	hasKeys := elem.Kind() == reflect.Struct && !isText(elem)
 	isWord := n.Kind == yaml.ScalarNode
 	splitsAtCommas := !hasKeys && key != "control.link_dirs"
 	switch {
-	case isWord && splitsAtCommas && n.Value != "": // only a path may have a comma
+	case isWord && splitsAtCommas && n.Value != "": // a path in link_dirs may contain a comma
 		n = commaList(n.Value, n.Line)
 	case isWord && !hasKeys, hasKeys && (n.Kind == yaml.MappingNode || strings.HasPrefix(strings.TrimSpace(n.Value), "{")):
 		n = &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{n}}
@@ -259,7 +260,7 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 		out = append(out, v)
 	}
 	if slices.Contains(out, nil) {
-		return nil // an item was wrong; without it the others would have wrong indices
+		return nil // an item was invalid, and dropping it would shift the indices of the others
 	}
 	return out
 }
@@ -298,7 +299,7 @@ func (w *walker) scalar(n *yaml.Node, t reflect.Type, key, oneof string) any {
 		return nil
 	case t == durationType:
 		d, ok := spelling.Duration(text)
-		mayBeZero := strings.Contains(key, ".rs485.") // elsewhere zero would stand for the default
+		mayBeZero := strings.Contains(key, ".rs485.") // for other keys, zero would mean the default
 		isTooShort := d < 0 || (d == 0 && !mayBeZero)
 		if !ok || isTooShort || d > maxAge {
 			w.add(w.place(n), key, "%q is not a duration between 0 and 24h", text).advise("%s", spelling.DurationAdvice(text, "15s or 500ms"))
@@ -353,13 +354,14 @@ func kindName(n *yaml.Node) string {
 	return fmt.Sprintf("%q", n.Value)
 }
 
-// duplicateKeyAdvice says what to do about a key that a mapping has twice, as after a snippet was pasted at the end of a
-// file. first is the key where it stands first, and the values are those of both places.
+// duplicateKeyAdvice returns advice for a key that occurs twice in a mapping, typically because a snippet
+// was pasted at the end of the file. first is the first occurrence of the key. firstValue and secondValue
+// are the values of the two occurrences.
 func duplicateKeyAdvice(first, firstValue, secondValue *yaml.Node) string {
 	second, target := first.Value, first
 	firstValue = resolved(firstValue)
 	secondValue = resolved(secondValue)
-	// "devices:" with only "rules:" below it belongs into the first "rules:".
+	// If the second "devices:" contains only "rules:", its items belong under the first "rules:".
 	for secondValue.Kind == yaml.MappingNode && len(secondValue.Content) == 2 && secondValue.Content[1].Kind != yaml.ScalarNode {
 		key, value := entryOf(firstValue, secondValue.Content[0].Value)
 		if key == nil {

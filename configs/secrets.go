@@ -12,15 +12,15 @@ import (
 	"github.com/serialspan/serialspan/configs/internal/yamlfile"
 )
 
-// HideSecrets returns the text of a configuration without its secrets: the values of keys such as
-// esphome.key, also if the key has a typo or the text is no valid YAML. hide removes the same secrets,
-// and those of the environment, from any other text.
+// HideSecrets returns the text of a configuration with its secrets hidden. Secrets are the values of keys
+// such as esphome.key, even if the key has a typo or the text is not valid YAML. hide removes the same
+// secrets, and those in the environment, from any other text.
 func HideSecrets(text string) (shown string, hide func(string) string) {
 	set := environmentSecrets()
 	return set.Hide(set.Learn(text)), set.Hide
 }
 
-// environmentSecrets returns the secrets in the variables of the configuration and of a proxy.
+// environmentSecrets returns the secrets in the SERIALSPAN_* and *_PROXY environment variables.
 func environmentSecrets() *secrets.Set {
 	set := new(secrets.Set)
 	for _, variable := range os.Environ() {
@@ -31,7 +31,8 @@ func environmentSecrets() *secrets.Set {
 	return set
 }
 
-// withoutSecrets removes the secrets of a file, the environment and the settings from an error of merge.
+// withoutSecrets hides secrets in an error that merge returns. It finds the secrets in the file's data,
+// the environment and the settings.
 func withoutSecrets(err error, data []byte, settings []Setting) error {
 	set := environmentSecrets()
 	set.Learn(string(yamlfile.Clean(data)))
@@ -55,19 +56,22 @@ func withoutSecrets(err error, data []byte, settings []Setting) error {
 	return err
 }
 
-// Version 0.2.0 runs with a secret at these keys, so it must not stop an agent. At keptKeys the value
-// may have an effect: it selects a stick, or names a file that the agent makes. At replacedKeys it has none.
+// Version 0.2.0 accepts a misplaced secret as the value of these keys, so such a value must not stop the
+// agent. The value of keptKeys is kept, because it may have an effect: it selects a stick, or names a file
+// that the agent creates. The value of replacedKeys has no effect, and is replaced.
 var (
 	keptKeys     = regexp.MustCompile(`^(node\.labels\..*|node\.state_dir|control\.socket|.*\.match\.serial|attachments\[\d+]\.(pty|usb|unix)\.link)$`)
 	replacedKeys = regexp.MustCompile(`^((cluster\.join|control\.link_dirs|http\.hosts)\[\d+]|devices\.profiles_dir|http\.token_file|` +
 		`.*\.match\.(product|manufacturer|driver|path)|.*\.(device|owner|group))$`)
 )
 
-// misplacedSecret replaces a secret at replacedKeys, so that no output has it. As a host it never resolves (RFC 2606).
+// misplacedSecret replaces a secret in one of replacedKeys, so that the secret appears in no output. If it
+// is used as a host name, it never resolves (RFC 2606).
 const misplacedSecret = "secret.invalid"
 
-// withoutMisplacedSecret returns the text of n. If that is a secret in a wrong key, it adds a note, or
-// adds a problem and returns false.
+// withoutMisplacedSecret returns the text of n, and checks whether that text is a secret under the wrong
+// key. For keptKeys and replacedKeys, such a secret only adds a note. For other keys it adds a problem,
+// and ok is false.
 func (w *walker) withoutMisplacedSecret(n *yaml.Node, key string) (text string, ok bool) {
 	var cause, advice string
 	switch {

@@ -19,11 +19,12 @@ import (
 	"github.com/serialspan/serialspan/configs/internal/secrets"
 )
 
-// hiddenKey stands for esphome.key. Load refuses it, so a copy never runs with another key.
+// hiddenKey replaces the value of esphome.key in the output. Load rejects it, so an agent that is given a
+// copy of the output cannot start with a different key by accident.
 const hiddenKey = "(hidden)"
 
-// ShowYAML returns the configuration as a file, in canonical form and without esphome.key. Sections
-// have their defaults too. Rules and attachments have only the keys that are set.
+// ShowYAML returns the configuration as YAML, in canonical form and with esphome.key hidden. Sections
+// include their default values. Rules and attachments have only the keys that are set.
 func (c Config) ShowYAML() ([]byte, error) {
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
@@ -34,7 +35,7 @@ func (c Config) ShowYAML() ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// ShowJSON is ShowYAML in JSON, which Load reads too.
+// ShowJSON is like ShowYAML, but returns JSON. Load accepts JSON too.
 func (c Config) ShowJSON() ([]byte, error) {
 	var out bytes.Buffer
 	if err := json.Indent(&out, append(appendJSON(nil, c.shown()), '\n'), "", "  "); err != nil {
@@ -50,7 +51,7 @@ func (c Config) shown() *yaml.Node {
 	return nodeOf(reflect.ValueOf(c), "")
 }
 
-// nodeOf returns the value at key as YAML.
+// nodeOf converts v, the value of the given key, to a YAML node.
 func nodeOf(v reflect.Value, key string) *yaml.Node {
 	switch value := v.Interface().(type) {
 	case bool:
@@ -86,14 +87,15 @@ func nodeOf(v reflect.Value, key string) *yaml.Node {
 	for i := range v.NumField() {
 		field := v.Field(i)
 		isInList := strings.Contains(key, "[]")
-		// An empty text is no value of a key, but false and an empty list may replace a default.
+		// Omit zero values that mean "not set". In a section, false and an empty list are shown, because
+		// they may override a default.
 		zeroMeansUnset := field.Kind() == reflect.String || field.Kind() == reflect.Struct || field.Type() == reflect.TypeFor[Budget]()
 		if field.IsZero() && (isInList || zeroMeansUnset) {
 			continue
 		}
 		name := fieldKey(v.Type().Field(i))
 		if field.IsZero() && joinKey(key, name) == defaultAllowKey {
-			continue // an empty list would close every device
+			continue // an empty list would deny access to every device
 		}
 		if name != "" {
 			n.Content = append(n.Content, textNode(name), nodeOf(field, joinKey(key, name)))
@@ -102,7 +104,7 @@ func nodeOf(v reflect.Value, key string) *yaml.Node {
 	return n
 }
 
-// textNode returns a text that every YAML reader takes for one, also a reader of YAML 1.1.
+// textNode returns a string node. It quotes the text if a YAML 1.1 parser could read it as a boolean or a number.
 func textNode(text string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}
 	if slices.Contains([]string{"on", "off", "yes", "no", "y", "n"}, strings.ToLower(text)) || strings.Trim(text, "0123456789:._") == "" {
@@ -111,7 +113,7 @@ func textNode(text string) *yaml.Node {
 	return n
 }
 
-// shortDuration leaves out the zeros at the end of 1h0m0s.
+// shortDuration removes trailing zero units, so that 1h0m0s becomes 1h.
 func shortDuration(text string) string {
 	if strings.HasSuffix(text, "m0s") {
 		text = strings.TrimSuffix(text, "0s")
@@ -122,7 +124,7 @@ func shortDuration(text string) string {
 	return text
 }
 
-// appendJSON appends a node of nodeOf as JSON, with the keys in their order.
+// appendJSON appends a result of nodeOf as JSON, and keeps the order of the keys.
 func appendJSON(out []byte, n *yaml.Node) []byte {
 	if n.Kind == yaml.ScalarNode {
 		if n.Tag != "!!str" {
@@ -130,7 +132,7 @@ func appendJSON(out []byte, n *yaml.Node) []byte {
 		}
 		text, _ := json.Marshal(n.Value) // never fails for a string
 		for _, r := range string(text) {
-			if unicode.IsControl(r) { // JSON allows those from U+007F on, but YAML does not
+			if unicode.IsControl(r) { // JSON allows unescaped control characters from U+007F up, but YAML does not
 				out = fmt.Appendf(out, `\u%04x`, r)
 			} else {
 				out = utf8.AppendRune(out, r)

@@ -6,15 +6,14 @@ import (
 	"strings"
 )
 
-// Starter has the values of a first configuration file, which "init" and "join" write.
+// Starter holds the values for the initial configuration file that "init" and "join" write.
 type Starter struct {
-	Name     string   // of the node
-	StateDir string   // "": the default, not written
-	Join     []string // HOST:PORT of members; empty: the first node
+	Name     string   // the value of node.name
+	StateDir string   // the value of node.state_dir; if empty, the key is omitted
+	Join     []string // the HOST:PORT of members to join; empty for the first host of a cluster
 }
 
-// File returns the text of the configuration file. The file with the cluster secret
-// belongs into the same folder.
+// File returns the text of the configuration file. It expects the cluster secret's file in the same directory.
 func (s Starter) File() []byte {
 	var b strings.Builder
 	b.WriteString(starterHead)

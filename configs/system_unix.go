@@ -13,7 +13,7 @@ import (
 // schemaPath is where the packages install the JSON Schema.
 const schemaPath = "/usr/share/serialspan/serialspan.schema.json"
 
-// Parts of a first configuration file.
+// The system-specific parts of the initial configuration file.
 const (
 	starterHead     = "# yaml-language-server: $schema=" + schemaPath + "\n"
 	starterSecret   = "keep its mode at 0600"
@@ -29,7 +29,7 @@ var usbPortPath = regexp.MustCompile(`^[0-9]+-[0-9]+(\.[0-9]+)*$`)
 
 const usbPortForm = `a USB port path such as "1-1.2"`
 
-// portPathForm says what isPortPath accepts.
+// portPathForm describes the paths that isPortPath accepts, for error messages.
 const portPathForm = "an absolute path such as /dev/ttyS1"
 
 // portPath returns the usual spelling of a serial port's path.
@@ -53,7 +53,7 @@ func defaultLinkDirs() []string {
 	return []string{"/dev/serialspan", "/run/serialspan"}
 }
 
-// checkControlOfSystem refuses the keys that this system cannot carry out.
+// checkControlOfSystem reports the keys of the control section that this operating system does not support.
 func (c *Config) checkControlOfSystem(p *places) {
 	if runtime.GOOS != "linux" && len(c.Control.LinkDirs) > 0 {
 		p.report("control.link_dirs", "has no effect on this system, where attachments do not create links").advise("remove it")

@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// Parts of a first configuration file.
+// The system-specific parts of the initial configuration file.
 const (
 	starterHead     = ""
 	starterSecret   = "keep it private"
@@ -25,7 +25,7 @@ var usbPortPath = regexp.MustCompile(`^COM[0-9]+$`)
 
 const usbPortForm = portPathForm
 
-// portPathForm says what isPortPath accepts.
+// portPathForm describes the paths that isPortPath accepts, for error messages.
 const portPathForm = "a COM port such as COM5"
 
 // portPath returns the usual spelling of a serial port's path.
@@ -42,8 +42,8 @@ func isPortPath(path string) bool {
 // isOwn reports whether only this user and administrators can change a file.
 func isOwn(path string) bool { return system.CheckTrusted(path) == nil }
 
-// readTrusted reads a configuration file. It checks who can change that of the host, since every user can
-// make its folder before an administrator does.
+// readTrusted reads a configuration file. For the system-wide file, it first checks who can change the
+// file and its directory, since any user can create that directory before an administrator does.
 func readTrusted(file string) ([]byte, error) {
 	if dir := filepath.Dir(file); strings.EqualFold(dir, system.ConfigDir()) {
 		for _, path := range [...]string{dir, file} {
@@ -57,7 +57,7 @@ func readTrusted(file string) ([]byte, error) {
 
 func defaultLinkDirs() []string { return nil }
 
-// checkControlOfSystem refuses the keys that this system cannot carry out.
+// checkControlOfSystem reports the keys of the control section that this operating system does not support.
 func (c *Config) checkControlOfSystem(p *places) {
 	if len(c.Control.LinkDirs) > 0 {
 		p.report("control.link_dirs", "has no effect on Windows, where attachments do not create links").advise("remove it")

@@ -35,7 +35,7 @@ func (s *Size) UnmarshalText(text []byte) error {
 // Budget is a number of bytes a day, written as 10MB. Zero means that the key is not set.
 type Budget int
 
-// minBudget is less than any member of a cluster needs.
+// minBudget is the smallest accepted budget. Every member of a cluster needs more traffic than this.
 const minBudget = 100e3
 
 // String returns the text for the configuration file, "" for zero.
@@ -54,14 +54,14 @@ func (b *Budget) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Age is how old something may be: a duration, or off for any age. Zero means that the
-// key is not set, negative means off.
+// Age is a maximum age: a duration, or off for no limit. Zero means that the key is not set, and a
+// negative value means off.
 type Age time.Duration
 
 // AgeOff allows any age.
 const AgeOff Age = -1
 
-// maxAge is the greatest Age, and the greatest duration of any key.
+// maxAge is the upper limit for an Age, and for every other duration in the configuration.
 const maxAge = 24 * time.Hour
 
 // String returns the text for the configuration file, "" for zero.
@@ -80,7 +80,7 @@ func (a Age) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (a *Age) UnmarshalText(text []byte) error {
-	if spelling.OnOff(string(text)) == "off" && string(text) != "0" { // 0 could also mean that nothing may wait
+	if spelling.OnOff(string(text)) == "off" && string(text) != "0" { // "0" is rejected, because it could also mean that no data may wait
 		*a = AgeOff
 		return nil
 	}

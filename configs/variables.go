@@ -13,18 +13,20 @@ import (
 
 const variablePrefix = "SERIALSPAN_"
 
-// otherVariables are the variables of SerialSpan that set no key, without variablePrefix.
+// otherVariables are SerialSpan's environment variables that do not set a key. They are listed without
+// variablePrefix.
 var otherVariables = []string{"SECRET", "CONFIG", "LEAVE", "KEEPER", "OPTIONS", "KUBE_PLUGIN", "KUBE_SECRET"}
 
-// generatedVariable matches the variables that no person has typed. Kubernetes sets the first two kinds for each
-// Service, and the Home Assistant app sets a _SOURCE for each option.
+// generatedVariable matches variables that software sets, so they cannot be typos. Kubernetes sets the
+// _SERVICE_ and _PORT variables for each Service, and the Home Assistant app sets a _SOURCE variable for
+// each option.
 var generatedVariable = regexp.MustCompile(`_SERVICE_(HOST|PORT(_.+)?)$|_PORT(_\d+_(TCP|UDP|SCTP)(_[A-Z]+)?)?$|_SOURCE$`)
 
 // typoDistance is the edit distance of one or two typing errors.
 const typoDistance = 2
 
-// VariableNotes returns a note for each environment variable that has no effect, but resembles one that
-// has. The notes never contain a value.
+// VariableNotes returns a note for each unknown environment variable whose name resembles a known one. The
+// notes never contain a value.
 func VariableNotes() (notes []problem.Problem) {
 	known := slices.Clone(otherVariables)
 	for _, l := range leaves(Config{}) {
@@ -32,7 +34,7 @@ func VariableNotes() (notes []problem.Problem) {
 	}
 	for _, entry := range slices.Sorted(slices.Values(os.Environ())) {
 		name, _, _ := strings.Cut(entry, "=")
-		if runtime.GOOS == "windows" { // which ignores the case of a name
+		if runtime.GOOS == "windows" { // Windows ignores the case of variable names
 			name = strings.ToUpper(name)
 		}
 		if meant := meantVariable(name, known); meant != "" && variablePrefix+meant != name {
@@ -62,7 +64,8 @@ func meantVariable(name string, known []string) string {
 	if !hasPrefix {
 		return ""
 	}
-	// A missing or surplus section comes before a larger distance: CLUSTER_SECRET means SECRET, not CLUSTER_SECRET_FILE.
+	// Prefer a name that differs only by a missing or extra section to one with a larger edit distance.
+	// For example, CLUSTER_SECRET means SECRET, not CLUSTER_SECRET_FILE.
 	for _, word := range known {
 		if strings.HasSuffix(word, "_"+rest) || strings.HasSuffix(rest, "_"+word) {
 			return word

@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// Limits of a URL, in bytes: of one that a node record has room for, and of one to join through.
+// The maximum lengths of URLs, in bytes. An announced URL must fit into a node record. A URL in
+// cluster.join may be longer.
 const maxAnnouncedURL, maxJoinURL = 56, 255
 
 // WebSocket is the key websocket of the section "mesh".

@@ -16,14 +16,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
-// text is a scalar as the file has it, with its line. So vid: 0658 stays a text, and is no
-// number.
+// text is a YAML scalar exactly as written, with its line number. For example, vid: 0658 stays a string
+// and is not read as a number.
 type text struct {
 	value string
 	line  int
 }
 
-// UnmarshalYAML takes any scalar.
+// UnmarshalYAML accepts a scalar of any type.
 func (t *text) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind != yaml.ScalarNode {
 		return &yaml.TypeError{Errors: []string{"line " + strconv.Itoa(n.Line) + ": expected a single value"}}
@@ -35,7 +35,7 @@ func (t *text) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// file is the schema of a file. The package comment explains it.
+// file is the schema of a profile file, which docs/reference/profiles.md describes.
 type file struct {
 	source   string
 	Profiles []entry                `yaml:"profiles"`
@@ -90,13 +90,13 @@ type stepEntry struct {
 // yamlLine matches the errors of the YAML library that name a line.
 var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): (.*)$`)
 
-// reader turns texts into values and collects what is wrong.
+// reader converts the scalars of a file into typed values, and collects the problems that it finds.
 type reader struct {
 	source   string
 	problems []error
 }
 
-// report adds each line of text as a problem of its own.
+// report adds a separate problem for each line of text.
 func (r *reader) report(line int, text string) {
 	for part := range strings.Lines(text) {
 		if len(r.problems) < maxProblems {
@@ -124,7 +124,7 @@ func (r *reader) duration(t text) time.Duration {
 	return d
 }
 
-// age reads a duration, or off for zero.
+// age parses a duration. It returns zero for "off".
 func (r *reader) age(t text) time.Duration {
 	if spelling.OnOff(t.value) == "off" {
 		return 0
@@ -159,7 +159,7 @@ func (r *reader) texts(all []text) []string {
 	return out
 }
 
-// usesExternalRecipes reports whether a profile uses a recipe that is not in the file.
+// usesExternalRecipes reports whether a profile uses a recipe that is not defined in this file.
 func (f file) usesExternalRecipes() bool {
 	for _, e := range f.Profiles {
 		for _, reference := range e.Recipes {
@@ -191,7 +191,8 @@ func (f file) recipes() (map[string]profile.Recipe, error) {
 	return all, errors.Join(r.problems...)
 }
 
-// line returns the first line of the entry that it finds, 0 if there is none.
+// line returns a line number inside the recipe, for error messages: that of its first source, or else of
+// its first step. It returns 0 if the recipe has neither.
 func (e recipeEntry) line() int {
 	if len(e.Sources) > 0 {
 		return e.Sources[0].line

@@ -1,10 +1,10 @@
-// Package profiles has the built-in profiles, as YAML files. It reads these files and
-// those of the user into the values of bridge/profile.
+// Package profiles contains the built-in profiles as YAML files. It parses these files, and the user's
+// own, into the types of bridge/profile.
 // This package is part of the agent, and is not designed for use in other programs.
 //
-// docs/reference/profiles.md has the format of a file. Built-in profiles and recipes also need sources.
-// An unknown key is an error that names file and line. TABLE.md lists all built-in
-// profiles; its test writes it with -args -update.
+// docs/reference/profiles.md describes the file format. Built-in profiles and recipes must also list their
+// sources. An unknown key is an error that names the file and line. TABLE.md lists all built-in profiles.
+// To regenerate it, run its test with -args -update.
 //
 // The package opens no device and starts no goroutine.
 package profiles
@@ -21,15 +21,15 @@ import (
 //go:embed *.yaml
 var files embed.FS
 
-// maxFile is the greatest size of a file, in bytes.
+// maxFile is the maximum size of a file, in bytes.
 const maxFile = 256 << 10
 
-// Problem is one mistake in a file. Parse returns all of them at once, joined
-// by errors.Join; errors.As finds the first.
+// Problem is one mistake in a file. Parse returns all problems together, joined by errors.Join. errors.As
+// finds the first.
 type Problem struct {
-	Source string // the file
-	Line   int    // from 1; 0: the file as a whole
-	Text   string // what is wrong and what to write instead
+	Source string // the name of the file
+	Line   int    // the line number, from 1; 0 if the problem concerns the whole file
+	Text   string // the cause, and how to fix it
 }
 
 // Error returns one line: source:line: text.
@@ -58,8 +58,8 @@ func Embedded() ([]profile.Profile, error) {
 	return out, profile.CheckSet(out)
 }
 
-// Parse reads the content of a user's file, which errors call name. Its profiles may use
-// built-in recipes. profile.Overlay combines them with the built-in profiles.
+// Parse parses the content of a user's profile file. name is the file name to use in errors. The profiles
+// may use built-in recipes. profile.Overlay combines them with the built-in profiles.
 func Parse(name string, data []byte) ([]profile.Profile, error) {
 	f, err := decode(name, data)
 	if err != nil {

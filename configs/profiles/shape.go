@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// maxKeys bounds a mapping, since the library compares each key with all others.
+	// maxKeys limits the keys of a mapping, since the YAML library compares each key with all others.
 	maxKeys = 1000
-	// maxProblems is after how many mistakes the reading of a file stops.
+	// maxProblems is the number of mistakes after which the reader stops checking a file.
 	maxProblems = 100
 )
 
@@ -36,7 +36,7 @@ func decode(source string, data []byte) (file, error) {
 	return f, errors.Join(r.problems...)
 }
 
-// reportError adds the problems in an error of yamlfile or of the library.
+// reportError adds the problems in an error from yamlfile or from the YAML library.
 func (r *reader) reportError(err error) {
 	if one, ok := errors.AsType[*yamlfile.Error](err); ok {
 		r.report(one.Line, one.Text)
@@ -54,8 +54,8 @@ func (r *reader) reportError(err error) {
 	}
 }
 
-// shape returns a copy of n in the form that the library decodes into a t. It puts a single item
-// into a list, reads a string that holds a mapping, and respells booleans. It reports unknown keys.
+// shape returns a copy of n that the YAML library can decode into type t. It wraps a single item in a
+// list, parses a string that contains a mapping, and normalizes booleans. It reports unknown keys.
 func (r *reader) shape(n *yaml.Node, t reflect.Type) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -84,7 +84,7 @@ func (r *reader) shape(n *yaml.Node, t reflect.Type) *yaml.Node {
 	return r.shapeMapping(n, t)
 }
 
-// shapeMapping is shape for a struct or a map.
+// shapeMapping implements shape for struct and map types.
 func (r *reader) shapeMapping(written *yaml.Node, t reflect.Type) *yaml.Node {
 	n, err := yamlfile.Mapping(written)
 	switch {

@@ -14,13 +14,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// listener is a place at which clients connect: a TCP address, or a UNIX socket.
+// listener is an endpoint that clients connect to: a TCP address or a UNIX socket.
 type listener struct {
 	address    netip.AddrPort
-	only6      bool           // ser2net took no IPv4 clients at [::], and an attachment does
-	from       []netip.Prefix // empty: all
+	only6      bool           // ser2net accepted only IPv6 clients at [::], but an attachment accepts IPv4 too
+	from       []netip.Prefix // the clients that may connect; empty allows all
 	socket     string
-	accessKeys string // further keys of the socket
+	accessKeys string // the socket's mode, owner and group, as YAML keys
 }
 
 func (l listener) String() string {
@@ -126,7 +126,8 @@ func (p *port) readAddresses(text, family string) error {
 	return nil
 }
 
-// addListener appends l. It joins the wildcard addresses of both families, which one socket serves.
+// addListener adds l unless it is a duplicate. It merges the IPv4 and IPv6 wildcard addresses of a port
+// into one listener, because one socket serves both.
 func (p *port) addListener(l listener) {
 	for i, other := range p.listeners {
 		switch a, b := l.address, other.address; {
@@ -140,7 +141,8 @@ func (p *port) addListener(l listener) {
 	p.listeners = append(p.listeners, l)
 }
 
-// addresses returns the IP addresses of the host. It looks up no name: the answer may change.
+// addresses returns the IP addresses for e.host. It does not resolve host names, because the result could
+// change later.
 func (p *port) addresses(e endpoint) ([]netip.Addr, error) {
 	switch {
 	case e.host == "" && e.family == "ipv4":
@@ -209,7 +211,8 @@ func (p *port) readSocket(l layer, name string) error {
 // maxSources is the number of addresses that remaddr may have for one connection.
 const maxSources = 256
 
-// addSources reads a value of remaddr: lists of HOST,PORT, with semicolons between them.
+// addSources parses a remaddr value, and adds it to p.sources. The value consists of lists of HOST,PORT,
+// separated by semicolons.
 func (p *port) addSources(text string) error {
 	before := len(p.sources)
 	for item := range strings.SplitSeq(text, ";") {
@@ -255,7 +258,8 @@ func (p *port) prefixes(e endpoint) (prefixes []netip.Prefix, err error) {
 	}
 	for _, ip := range ips {
 		prefix := netip.PrefixFrom(ip, ip.BitLen())
-		if hasLength { // for gensio, /0 is the one address
+		// /0 is rejected, because gensio reads it as a single address.
+		if hasLength {
 			if prefix, err = netip.ParsePrefix(host + "/" + length); err != nil || prefix.Bits() == 0 || prefix.Addr() != ip {
 				return nil, fmt.Errorf("%.80q is not a valid prefix (expected the form 192.168.1.0/24)", whole)
 			}
@@ -265,7 +269,7 @@ func (p *port) prefixes(e endpoint) (prefixes []netip.Prefix, err error) {
 	return prefixes, nil
 }
 
-// limitListeners gives each listener the clients that may connect to it.
+// limitListeners sets the client addresses that may connect to each listener.
 func (p *port) limitListeners() error {
 	for i := range p.listeners {
 		l := &p.listeners[i]

@@ -10,24 +10,25 @@ import (
 	"strings"
 )
 
-// conf reads ser2net.conf. It takes the words of both ser2net 3 and 4, and makes connections of ser2net 4.
+// conf parses ser2net.conf. It accepts the keywords of both ser2net 3 and 4, and produces connections in
+// the format of ser2net 4.
 type conf struct {
 	*reader
-	named map[string]namedText // banners, devices and the like
+	named map[string]namedText // named definitions, such as banners and devices
 	rs485 map[string]string
-	frame map[string]string // the defaults databits, parity and stopbits, as words of a connector
+	frame map[string]string // the default databits, parity and stopbits, in connector syntax
 }
 
 type namedText struct{ kind, text string }
 
-// portLine is PORT:STATE:TIMEOUT:DEVICE:OPTIONS. PORT may have the colons of an IPv6 address.
+// portLine matches PORT:STATE:TIMEOUT:DEVICE:OPTIONS. PORT may contain the colons of an IPv6 address.
 var portLine = regexp.MustCompile(`^(.*?):(raw|rawlp|telnet|on|off):([^:]*):([^:]+)(?::(.*))?$`)
 
 func (r *reader) readConf(text string) error {
 	c := conf{reader: r, named: map[string]namedText{}, rs485: map[string]string{}, frame: map[string]string{}}
 	var joined strings.Builder
 	number := 0
-	for line := range strings.Lines(text + "\n\n") { // the empty line ends a continued one
+	for line := range strings.Lines(text + "\n\n") { // the extra empty line ends a final line continuation
 		number++
 		if joined.Len() == 0 && strings.HasPrefix(strings.TrimSpace(line), "#") {
 			continue
@@ -78,7 +79,7 @@ func (c conf) readLine(line string) bool {
 	return true
 }
 
-// renamed has the names of ser2net 3 that are others in ser2net 4.
+// renamed maps option names of ser2net 3 to their new names in ser2net 4.
 var renamed = map[string]string{
 	"hangup_when_done": "hangup-when-done", "telnet_brk_on_sync": "telnet-brk-on-sync",
 	"dev-to-tcp-bufsize": "dev-to-net-bufsize", "tcp-to-dev-bufsize": "net-to-dev-bufsize",
@@ -86,13 +87,13 @@ var renamed = map[string]string{
 	"tr":                              "trace-read", "tw": "trace-write", "tb": "trace-both",
 }
 
-// className matches the class of a default, or none.
+// className matches the class of a default, which may be empty.
 var className = regexp.MustCompile(`^([a-z][a-z0-9]*)?$`)
 
-// setDefault reads VALUE[:CLASS].
+// setDefault handles the statement DEFAULT:NAME:VALUE[:CLASS]. text is the part after NAME.
 func (c conf) setDefault(name, text string) {
 	value, class, _ := strings.Cut(text, ":")
-	if name == "remaddr" && strings.Contains(class, ",") { // the colon is one of an IPv6 address
+	if name == "remaddr" && strings.Contains(class, ",") { // the colon is part of an IPv6 address
 		value = text
 		class = ""
 	}
@@ -115,11 +116,11 @@ func (c conf) setDefault(name, text string) {
 	c.notes = append(c.notes, fmt.Sprintf("DEFAULT:%s: applied as in ser2net 3; ser2net 4 ignores it", name))
 }
 
-// deviceWords are the options of a line that belong to the connector. A word that begins with a digit does too.
+// deviceWords are the options of a port line that go into the connector. So do options that begin with a digit.
 var deviceWords = strings.Fields(`NONE EVEN ODD MARK SPACE XONXOFF -XONXOFF RTSCTS -RTSCTS LOCAL -LOCAL
 	HANGUP_WHEN_DONE -HANGUP_WHEN_DONE NOBREAK -NOBREAK`)
 
-// traceFormat matches the words for the format of a trace file.
+// traceFormat matches the options that set the format of a trace file.
 var traceFormat = regexp.MustCompile(`^-?(t[rwb]-)?(hexdump|timestamp)$`)
 
 func (c conf) readPort(port, state, timeout, device, options string) {
@@ -175,13 +176,14 @@ func (c conf) readPort(port, state, timeout, device, options string) {
 	c.add(conn)
 }
 
-// splitAtCommas splits words such as "9600,NONE". In a value, as of remaddr, a comma is no separator.
+// splitAtCommas splits words such as "9600,NONE". It does not split the value in NAME=VALUE, because
+// values such as that of remaddr contain commas.
 func splitAtCommas(words []string) (split []string) {
 	for _, word := range words {
 		if name, _, hasValue := strings.Cut(word, "="); hasValue && !strings.Contains(name, ",") {
 			split = append(split, word)
 		} else if startsWithDigit(word) && hasValue {
-			split = append(split, word) // all of it belongs to the connector
+			split = append(split, word) // the whole word goes into the connector
 		} else {
 			split = append(split, strings.FieldsFunc(word, func(c rune) bool { return c == ',' })...)
 		}
@@ -191,10 +193,10 @@ func splitAtCommas(words []string) (split []string) {
 
 func startsWithDigit(word string) bool { return word != "" && word[0] >= '0' && word[0] <= '9' }
 
-// rs485Numbers is BEFORE:AFTER:RTS_ON_SEND:RX_DURING_TX of ser2net 3.
+// rs485Numbers matches the RS-485 format of ser2net 3: BEFORE:AFTER:RTS_ON_SEND:RX_DURING_TX.
 var rs485Numbers = regexp.MustCompile(`^(\d+:\d+):([01]):([01])$`)
 
-// rs485Words returns the text of a RS485CONF as gensio writes it.
+// rs485Words converts the value of an RS485CONF statement to gensio's syntax.
 func rs485Words(text string) string {
 	m := rs485Numbers.FindStringSubmatch(text)
 	if m == nil {

@@ -15,15 +15,16 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// device is what a connector leads to.
+// device is the tty or gateway that a connector opens.
 type device struct {
-	path      string // of a tty, or the address of a gateway
+	path      string // the path of a tty, or the address of a gateway
 	isGateway bool
 	settings  line.Settings // zero for a gateway
 	wiring    wiring
 }
 
-// wiring has the settings that only a rule can make, as its values.
+// wiring holds the settings that can be set only in a rule, not in an attachment. Each is the YAML value
+// of the rule's key.
 type wiring struct{ dtr, rts, rs485 string }
 
 // readConnector sets p.device.
@@ -35,7 +36,7 @@ func (p *port) readConnector() error {
 	end, scheme := layers[len(layers)-1], "tcp://"
 	for _, l := range layers[:len(layers)-1] {
 		switch {
-		case l.kind == "keepopen": // the agent always opens a device again
+		case l.kind == "keepopen": // needs no translation, because the agent always reopens a device
 			err = l.check("retry-time discard-badwrites")
 		case l.kind == "telnet" && end.kind == "tcp" && scheme == "tcp://":
 			var has bool
@@ -84,7 +85,8 @@ func isPlainPath(path string) bool {
 	return strings.HasPrefix(path, "/") && utf8.ValidString(path) && !strings.ContainsFunc(path, func(c rune) bool { return c == ' ' || !unicode.IsPrint(c) })
 }
 
-// tty has the settings of a serialdev while its words are read. A later word overrides an earlier one.
+// tty accumulates the settings of a serialdev connector while its options are parsed. A later option
+// overrides an earlier one.
 type tty struct {
 	line.Settings
 	wiring
@@ -92,7 +94,7 @@ type tty struct {
 	rs485Off bool
 }
 
-// readTTY reads PATH,WORDS.
+// readTTY parses the PATH,OPTIONS of a serialdev connector, and sets p.device.
 func (p *port) readTTY(text string) error {
 	path, rest, _ := strings.Cut(text, ",")
 	if !isPlainPath(path) {
@@ -118,7 +120,7 @@ func (p *port) readTTY(text string) error {
 		}
 	}
 	if t.DataBits == 5 && t.StopBits == line.StopTwo {
-		t.StopBits = line.StopOneAndHalf // what a UART makes of CSTOPB
+		t.StopBits = line.StopOneAndHalf // with 5 data bits, a UART sends 1.5 stop bits for CSTOPB
 	}
 	switch {
 	case t.flags["rtscts"]:
@@ -148,7 +150,7 @@ var (
 	parityWords  = map[string]line.Parity{"NONE": line.ParityNone, "ODD": line.ParityOdd, "EVEN": line.ParityEven, "MARK": line.ParityMark, "SPACE": line.ParitySpace}
 )
 
-// set applies a word of a serialdev.
+// set applies one option of a serialdev connector.
 func (t *tty) set(s setting) error {
 	word := strings.ToLower(s.word)
 	if parity, ok := parityWords[s.word]; ok {
@@ -193,10 +195,10 @@ func (t *tty) set(s setting) error {
 	return err
 }
 
-// minBaud is the least number that gensio takes for a baud rate.
+// minBaud is the smallest number that gensio accepts as a baud rate.
 const minBaud = 10
 
-// setSpeed reads "9600n81". What is missing at its end stays as it is.
+// setSpeed parses a setting such as "9600n81". Parts that are omitted at the end keep their current values.
 func (t *tty) setSpeed(word string) error {
 	m := speedWord.FindStringSubmatch(word)
 	if m == nil {

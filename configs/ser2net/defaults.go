@@ -8,16 +8,17 @@ import (
 	"strings"
 )
 
-// defaults are the statements "default" so far. One with a class goes before one without.
+// defaults holds the "default" statements that have been read so far. A default with a class takes
+// precedence over one without.
 type defaults struct {
 	values map[defaultKey]string
-	merged map[string]string // the result of inForce; nil after a change
-	err    error             // a default that is not understood, and may concern all later connections
+	merged map[string]string // the cached result of inForce; nil after a change
+	err    error             // the first invalid default; all later connections are left out, since it may affect them
 }
 
 type defaultKey struct{ class, name string }
 
-// defaultClasses has the defaults that the translation reads, with the class that ser2net looks at.
+// defaultClasses maps each default that the translation uses to the class in which ser2net looks it up.
 var defaultClasses = func() map[string]string {
 	classes := map[string]string{}
 	for class, names := range map[string]string{
@@ -34,14 +35,15 @@ var defaultClasses = func() map[string]string {
 	return classes
 }()
 
-// isTranslated reports whether the value of a default changes the translation, beyond a note.
+// isTranslated reports whether the value of a default affects the generated configuration, and does not
+// just add a note.
 func isTranslated(name string) bool { return defaultClasses[name] != "" && unsupported[name] == "" }
 
-// boolDefaults take true, false or a number.
+// boolDefaults are the defaults whose value is true, false or a number.
 var boolDefaults = strings.Fields("xonxoff rtscts local hangup-when-done rfc2217 kickolduser chardelay telnet-brk-on-sync mdns")
 
-// ignoredDefaults change nothing for a connection that can be imported: they tune buffers and
-// timers, or belong to gensios that are left out.
+// ignoredDefaults have no effect on a connection that can be imported. They tune buffers and timers, or
+// belong to gensios that are not imported.
 var ignoredDefaults = strings.Fields(`nodelay reuseaddr drain_timeout custspeed uucplock flock drain_time char_drain_wait nobreak winsize delsock
 	dev-to-net-bufsize net-to-dev-bufsize accepter-retry-time connector-retry-time timeout-on-os-queue
 	mdns-sysattrs mdns-type mdns-domain mdns-host mdns-interface authdir authdir-admin pamauth pamauth-admin allowed-users
@@ -71,7 +73,7 @@ func (d *defaults) set(class, name, value string) {
 		d.refuse(fmt.Errorf("the default %.40q is unknown; correct or remove it", name))
 	case len(value) > maxText:
 		d.refuse(fmt.Errorf("the default %s is longer than %d bytes", name, maxText))
-	case name == "tcpd" && class == "": // ser2net has set it for the class
+	case name == "tcpd" && class == "": // ignored, because ser2net's own default for the class takes precedence
 	default:
 		d.values[defaultKey{class, name}] = value
 		d.merged = nil

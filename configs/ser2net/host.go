@@ -14,11 +14,12 @@ import (
 	"strings"
 )
 
-// host is the machine that ser2net runs on.
+// host describes the system that ser2net runs on.
 type host struct {
 	cancelled  func() error
-	localhost6 bool // localhost is ::1 too
-	// wrappers says how TCP wrappers keep clients from ser2net, by port number. 0 is every port.
+	localhost6 bool // localhost also resolves to ::1
+	// wrappers holds the ports to which TCP wrappers restrict access. The key 0 means every port. Each
+	// value is the start of an error message, and names the file with the restriction.
 	wrappers map[uint16]string
 }
 
@@ -26,14 +27,14 @@ var (
 	localhost6Line = regexp.MustCompile(`(?m)^\s*::1([ \t][^#\n]*)?[ \t]localhost(\s|$)`)
 	// wrapperLine matches a rule of hosts_access(5). Its groups are the daemons, and the clients with the options.
 	wrapperLine = regexp.MustCompile(`(?m)^([^#:\n]*):(.*)$`)
-	// refusing matches the options of hosts_options(5) by which a rule in hosts.allow can refuse a client.
+	// refusing matches the options in hosts_options(5) with which a rule in hosts.allow can refuse a client.
 	refusing = regexp.MustCompile(`deny|twist|aclexec`)
 )
 
-// inspect reads the files in etc that change what a configuration means.
+// inspect reads the files in the directory etc that affect the meaning of a ser2net configuration.
 func inspect(ctx context.Context, etc string) *host {
 	h := &host{cancelled: ctx.Err, wrappers: map[uint16]string{}}
-	hosts, _ := readLimited(filepath.Join(etc, "hosts")) // a missing file names nothing
+	hosts, _ := readLimited(filepath.Join(etc, "hosts")) // a missing file is treated as empty
 	addresses, _ := net.InterfaceAddrs()
 	h.localhost6 = localhost6Line.Match(hosts) && slices.ContainsFunc(addresses, func(a net.Addr) bool { return a.String() == "::1/128" })
 	for _, name := range []string{"hosts.allow", "hosts.deny"} {
@@ -52,7 +53,8 @@ func inspect(ctx context.Context, etc string) *host {
 	return h
 }
 
-// addWrapper records a rule that refuses clients. A daemon is a name, a pattern or a port number.
+// addWrapper records a TCP wrappers rule that refuses clients. Each item of daemons is a name, a pattern
+// or a port number.
 func (h *host) addWrapper(file, daemons string) {
 	for word := range strings.FieldsSeq(strings.ReplaceAll(daemons, ",", " ")) {
 		daemon, _, _ := strings.Cut(word, "@")
@@ -74,7 +76,8 @@ func readLimited(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, maxSize+1))
 }
 
-// maxWildcards is the number of names in a pattern that may have wildcards. Each multiplies the search.
+// maxWildcards is the maximum number of path components with wildcards in an include pattern. Each one
+// multiplies the number of directories to search.
 const maxWildcards = 2
 
 // include reads the files that match the patterns, which ser2net expands as a shell does. A file that
@@ -141,8 +144,9 @@ func (r *reader) includeFile(path string) error {
 	return r.readYAML(text)
 }
 
-// glob returns the paths that a shell makes of a pattern. An absolute one may match nothing. A
-// relative one starts at the working directory, and must match: ser2net may have had another.
+// glob expands a pattern as a shell does. An absolute pattern with wildcards may match nothing. A relative
+// pattern starts at the working directory. It must match a file, because ser2net may have used a different
+// working directory.
 func glob(pattern string) ([]string, error) {
 	wild := slices.DeleteFunc(strings.Split(pattern, "/"), func(name string) bool { return !strings.ContainsAny(name, "*?[") })
 	if len(wild) > maxWildcards {
@@ -161,7 +165,7 @@ func glob(pattern string) ([]string, error) {
 	if !filepath.IsAbs(pattern) {
 		return nil, errors.New("no file matches; run import in ser2net's working directory, or use an absolute path")
 	}
-	if _, err := os.ReadDir(filepath.Dir(pattern)); errors.Is(err, os.ErrPermission) { // Glob hides it
+	if _, err := os.ReadDir(filepath.Dir(pattern)); errors.Is(err, os.ErrPermission) { // Glob ignores permission errors
 		return nil, err
 	}
 	if len(wild) == 0 {

@@ -12,34 +12,34 @@ type Import struct {
 	Rules       string // items of devices.rules
 	Attachments string // items of attachments
 	Moves       []Move
-	Notes       []string // about the whole file
-	// Differences says what single connections do otherwise now. Each line begins with the
-	// connection's name. Attachments has the same as comments.
+	Notes       []string // notes that concern the whole file
+	// Differences lists how individual connections behave differently after the import. Each line begins
+	// with the connection's name. Attachments contains the same notes as comments.
 	Differences []string
-	// LeftOut has a line with the reason for each connection, or other part that serves clients,
-	// that is not translated. A disabled connection is not among them.
+	// LeftOut has one line, with the reason, for each connection that was not translated. It also lists
+	// other untranslated parts that serve clients, such as rotators. It does not list disabled
+	// connections.
 	LeftOut []string
 }
 
-// Move says where a connection of ser2net is now.
+// Move describes what a ser2net connection was translated to.
 type Move struct {
-	Was    string // "con0096"
-	Port   string // its network port as ser2net had it
-	Path   string // of its tty
+	Was    string // the connection's name in ser2net, such as "con0096"
+	Port   string // the connection's accepter in ser2net
+	Path   string // the path of the connection's tty, or the address of its gateway
 	Device string
-	Now    string // to which clients connect now; empty: it was not translated, and a comment says why
+	Now    string // where clients connect now; empty if the connection was not translated (a comment says why)
 }
 
-// Read translates a configuration of ser2net for the machine called node. match returns the
-// match of a rule for a tty. It can name the stick there, so that the rule still fits when
-// the stick gets another tty. Read opens no file, and names the included ones in a note.
+// Read translates a ser2net configuration for the host whose name is node. match returns the value of a
+// rule's "match" key for a tty. It may identify the stick at that path, so that the rule still matches
+// when the stick gets a different tty. Read opens no files. It only reports the files that data includes.
 func Read(data []byte, node string, match func(path string) string) (Import, error) {
 	return (&reader{}).translate(data, node, match)
 }
 
-// ReadFile is Read for a file of the ser2net on this machine. It also reads the included files, and
-// the files in /etc that say what localhost is and whom TCP wrappers refuse. It looks at ctx
-// between files.
+// ReadFile is like Read, for the file of a ser2net on this host. It also reads the included files, and the
+// files in /etc that define localhost and the rules of TCP wrappers. It checks ctx between files.
 func ReadFile(ctx context.Context, file, node string, match func(path string) string) (Import, error) {
 	data, err := readLimited(file)
 	if err != nil {
@@ -82,10 +82,11 @@ func (r *reader) translate(data []byte, node string, match func(path string) str
 	return w.out, nil
 }
 
-// maxPublished is the number of devices that the registry takes from one node.
+// maxPublished is the maximum number of devices that the registry accepts from one host.
 const maxPublished = 256
 
-// commonNotes returns the differences that no word of the configuration causes.
+// commonNotes returns the differences from ser2net that are reported once for the whole file, not for each
+// connection.
 func commonNotes(ports []port) (notes []string) {
 	if slices.ContainsFunc(ports, func(p port) bool { return p.err == nil }) {
 		notes = append(notes, `all devices: every member of the cluster can attach them by name; "allow" in a rule limits that`,
@@ -98,7 +99,7 @@ func commonNotes(ports []port) (notes []string) {
 	return notes
 }
 
-// Document returns the whole as a file's text.
+// Document returns the notes, rules and attachments as the text of a configuration file.
 func (i Import) Document() string {
 	var b strings.Builder
 	for _, note := range i.Notes {

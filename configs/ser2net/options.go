@@ -14,28 +14,29 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// port is a connection that is understood.
+// port is a connection with its accepter, connector and options parsed.
 type port struct {
 	connection
 	device     device
-	kind       string // of its attachments
+	kind       string // the kind of the port's attachments: tcp, rfc2217 or unix
 	listeners  []listener
 	sources    []netip.Prefix
 	kick       bool
 	readOnly   bool
 	maxClients int
 	gather     time.Duration
-	localhost6 bool // localhost is ::1 too
+	localhost6 bool // localhost also resolves to ::1
 }
 
-// note records a difference of meaning.
+// note records a way in which the imported port behaves differently from ser2net.
 func (p *port) note(format string, args ...any) {
 	if text := oneLine(fmt.Sprintf(format, args...)); !slices.Contains(p.notes, text) {
 		p.notes = append(p.notes, text)
 	}
 }
 
-// translate reads the texts of the connection. An error leaves it out.
+// translate parses the connection's connector, accepter and options. If it fails, the connection is left
+// out of the import.
 func (p *port) translate(h *host) error {
 	switch {
 	case p.err != nil:
@@ -64,7 +65,7 @@ const (
 	noEquivalent = "has no equivalent"
 )
 
-// unsupported has the notes for options that take a text, and are not carried out.
+// unsupported maps each string option that SerialSpan does not support to the note that explains this.
 var unsupported = map[string]string{
 	"banner": onlyBytes, "signature": noEquivalent, "openstr": onlyClients, "closestr": onlyClients,
 	"closeon": "has no equivalent; the client stays connected", "sendon": "has no equivalent; \"gather\" waits for a pause instead",
@@ -73,11 +74,12 @@ var unsupported = map[string]string{
 	"authdir": noLogin, "pamauth": noLogin, "allowed-users": noLogin,
 }
 
-// ignoredOption matches the options that tune ser2net itself, or an option that has a note.
+// ignoredOption matches the options that the import ignores. They tune ser2net itself, or refine another
+// option that already gets a note.
 var ignoredOption = regexp.MustCompile(`^((dev-to-net|net-to-dev)-bufsize|(accepter|connector)-retry-time|timeout-on-os-queue|connback-timeout|` +
 	`trace-((read|write|both)-)?(hexdump|timestamp)|mdns-(sysattrs|port|interface|nettype|name|type|domain|host|txt))$`)
 
-// options are the values of a connection's options, by name. The last one counts.
+// options holds the values of a connection's options, by name. If an option is repeated, the last value applies.
 type options struct {
 	flags   map[string]bool
 	numbers map[string]int
@@ -143,7 +145,7 @@ func (p *port) setOption(o options, s setting) (err error) {
 	return err
 }
 
-// maxClientsLimit is the limit of the key max_clients.
+// maxClientsLimit is the largest value that the key max_clients accepts.
 const maxClientsLimit = 256
 
 func (p *port) noteOptions(o options) {
@@ -170,8 +172,9 @@ func (p *port) noteOptions(o options) {
 	}
 }
 
-// setGather translates chardelay if the configuration names it. ser2net waits for a pause of
-// chardelay-scale tenths of a character, at least chardelay-min, and in all at most chardelay-max.
+// setGather translates chardelay if the configuration sets any chardelay option. ser2net sends the
+// received bytes after a pause of chardelay-scale tenths of a character time, but at least chardelay-min.
+// It delays them by at most chardelay-max in total.
 func (p *port) setGather(o options) {
 	on, named := o.flags["chardelay"]
 	if named && !on {

@@ -11,46 +11,47 @@ import (
 
 // Limits of a configuration, with all its included files. docs/migrating-from-ser2net.md states them.
 const (
-	maxSize        = 1 << 20 // bytes of the files
+	maxSize        = 1 << 20 // total bytes of the files
 	maxExpanded    = 4 << 20 // bytes of all values, with references and defaults filled in
 	maxNodes       = 150_000 // keys and values of YAML, or words of ser2net.conf
-	maxConnections = 5000    // with rotators and other parts that get a note
+	maxConnections = 5000    // connections, plus rotators and other parts that get a note
 	maxIncludes    = 5000    // files
-	maxDepth       = 16      // of includes
+	maxDepth       = 16      // nesting depth of includes
 	maxText        = 4096    // bytes of one value that is translated
 )
 
 // errNoConnections means that there is nothing to import.
 var errNoConnections = errors.New("it contains no ser2net connections")
 
-// connection is a connection of ser2net, with its texts as the file has them.
+// connection is a ser2net connection whose values have not been parsed yet.
 type connection struct {
 	name      string   // empty in ser2net.conf
-	accepter  string   // "telnet(rfc2217),tcp,localhost,2000"
-	connector string   // "serialdev,/dev/ttyS0,9600n81,local"
-	options   []string // "kickolduser", "max-connections=3"
+	accepter  string   // such as "telnet(rfc2217),tcp,localhost,2000"
+	connector string   // such as "serialdev,/dev/ttyS0,9600n81,local"
+	options   []string // such as "kickolduser" or "max-connections=3"
 	timeout   string
 	disabled  bool
-	defaults  map[string]string // those in force, by name
+	defaults  map[string]string // the defaults that apply to this connection, by name
 	notes     []string
-	err       error // why it is left out
+	err       error // why the connection is left out of the import, or nil
 }
 
-// refuse keeps the first reason for leaving the connection out.
+// refuse leaves the connection out of the import because of err, unless err is nil. Only the first reason is kept.
 func (c *connection) refuse(err error) {
 	c.err = cmp.Or(c.err, err)
 }
 
 // reader collects the parts of a configuration, in the order of its files.
 type reader struct {
-	host        *host // nil: it opens no file
+	host        *host // if nil, the reader opens no files
 	connections []connection
 	notes       []string
-	leftOut     []string // parts other than connections
+	leftOut     []string // messages about parts other than connections that are not imported
 	defaults    defaults
 	defines     map[string]define
-	marker      byte // begins a reference: '*' in YAML of version 1, '=' in version 2
-	// ser2net stops reading a file at its first include, although its manual says that it goes on.
+	marker      byte // the character that begins a reference: '*' in ser2net's YAML version 1, '=' in version 2
+	// These record whether an include, or a default after an include, has been read. ser2net stops reading
+	// a file at its first include, although its manual says that it continues.
 	isAfterInclude, hasLateDefault bool
 
 	size, expanded, nodes, includes, depth int
@@ -61,7 +62,7 @@ var (
 	confLine = regexp.MustCompile(`(?m)^[^#\n]*:(raw|rawlp|telnet|on|off):`)
 )
 
-// read reads the main file, in either form.
+// read parses the main file, which is either YAML or in the format of ser2net.conf.
 func (r *reader) read(data []byte) error {
 	r.defines = map[string]define{}
 	r.defaults.values = map[defaultKey]string{}
@@ -83,7 +84,7 @@ func (r *reader) read(data []byte) error {
 	return errNoConnections
 }
 
-// decode counts a file, and returns it as UTF-8.
+// decode adds the size of a file to the total, checks the limit, and returns the file's text as UTF-8.
 func (r *reader) decode(data []byte) (string, error) {
 	r.size += len(data)
 	if r.size > maxSize {

@@ -9,21 +9,24 @@ import (
 	"unicode"
 )
 
-// layer is a gensio in a stack of them: its type, and the words in its parentheses.
+// layer is one gensio in a stack, such as "telnet(rfc2217)". kind is its type, and args are the options in
+// its parentheses.
 type layer struct {
 	kind   string
 	args   []string
-	family string // of all its addresses; see leadingFamily
+	family string // the address family of all the layer's addresses; see leadingFamily
 }
 
-// transports are the gensios that end a stack. An address follows them.
+// transports are the gensios that come last in a stack. An address follows them.
 var transports = strings.Fields("tcp udp sctp unix unixdgram unixseq stdio pty serialdev sdev dev file ipmisol echo dummy conacc mdns sound cm108gpio")
 
-// filters are the gensios that need another one below them.
+// filters are the gensios that run on top of another gensio.
 var filters = strings.Fields("telnet ssl certauth mux msgdelim relpkt ratelimit chardelay trace perf xlt keepopen script kiss ax25 afskmdm")
 
-// split takes a stack apart: "telnet(rfc2217),tcp(nodelay),localhost,2000" has the layers telnet and
-// tcp, and the rest "localhost,2000". Without an end, a path is a serialdev, and all else is TCP.
+// split splits a gensio stack into its layers and its address. For example,
+// "telnet(rfc2217),tcp(nodelay),localhost,2000" has the layers telnet and tcp, and the rest
+// "localhost,2000". If the stack names no transport, a path implies serialdev, and anything else implies
+// tcp.
 func split(text string) (layers []layer, rest string, err error) {
 	for {
 		text = strings.TrimLeftFunc(text, unicode.IsSpace)
@@ -56,8 +59,8 @@ func split(text string) (layers []layer, rest string, err error) {
 	}
 }
 
-// leadingFamily returns the family that begins a list of addresses. It holds for the whole
-// list, unless the list follows "tcp,".
+// leadingFamily returns the address family at the start of an address list, or "". That family applies to
+// the whole list, unless the list follows "tcp,".
 func leadingFamily(text string) string {
 	if family, _, _ := strings.Cut(text, ","); family == "ipv4" || family == "ipv6" {
 		return family
@@ -90,10 +93,10 @@ func fields(text, separators string) (words []string, err error) {
 	return words, nil
 }
 
-// setting is a word NAME or NAME=VALUE.
+// setting is an option of the form NAME or NAME=VALUE.
 type setting struct {
 	word        string
-	name, value string // the name in lower case
+	name, value string // name is converted to lower case
 	hasValue    bool
 }
 
@@ -122,8 +125,8 @@ func (s setting) number() (int, error) {
 	return int(n), nil
 }
 
-// check returns an error for the first argument that is not one of the names. It does not print
-// values, which may be passwords.
+// check returns an error for the first argument whose name is not in the space-separated list names. The
+// error does not quote the value, which may be a password.
 func (l layer) check(names string) error {
 	for _, arg := range l.args {
 		if name := settingOf(arg).name; !slices.Contains(strings.Fields(names), name) {
@@ -133,7 +136,7 @@ func (l layer) check(names string) error {
 	return nil
 }
 
-// arg returns the last argument of that name.
+// arg returns the layer's last argument with the given name.
 func (l layer) arg(name string) (s setting, found bool) {
 	for _, arg := range slices.Backward(l.args) {
 		s = settingOf(arg)
@@ -144,7 +147,7 @@ func (l layer) arg(name string) (s setting, found bool) {
 	return setting{}, false
 }
 
-// hasRFC2217 reports whether a layer telnet speaks RFC 2217.
+// hasRFC2217 reports whether a telnet layer has RFC 2217 enabled.
 func (l layer) hasRFC2217(defaults map[string]string) (bool, error) {
 	if err := l.check("rfc2217 winsize readbuf writebuf"); err != nil {
 		return false, err
@@ -158,7 +161,7 @@ func (l layer) hasRFC2217(defaults map[string]string) (bool, error) {
 // endpoint is an item of a list of addresses: [FAMILY,][HOST,]PORT.
 type endpoint struct{ family, host, port string }
 
-// endpoints reads such a list. Only its last item can be without a host.
+// endpoints parses a list of endpoints. Only the last item can omit the host.
 func endpoints(text string) (all []endpoint) {
 	words := strings.FieldsFunc(text, func(c rune) bool { return c == ',' })
 	for len(words) > 0 {

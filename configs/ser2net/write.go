@@ -18,7 +18,7 @@ import (
 // maxAttachments is the number of attachments that a configuration of SerialSpan may have.
 const maxAttachments = 10_000
 
-// maxListenersPerPort is the number of listeners that may have one port number.
+// maxListenersPerPort is the maximum number of listeners with the same port number.
 const maxListenersPerPort = 1024
 
 type writer struct {
@@ -27,20 +27,20 @@ type writer struct {
 	match     func(path string) string
 	rules     map[string]*rule // by rule.target
 	order     []*rule
-	names     map[string]int            // of devices, with the last number that was appended to each
-	known     map[string]bool           // names of connections
+	names     map[string]int            // the device names in use, each with the last number that was appended to it
+	known     map[string]bool           // the connection names seen so far
 	listeners map[string][]usedListener // by listener.key
 
 	attachments, sources int
 }
 
-// usedListener is a listener that a connection has.
+// usedListener is a listener that an imported connection already uses. owner is the label of that connection.
 type usedListener struct {
 	listener
 	owner string
 }
 
-// key is the same for listeners that may overlap.
+// key returns the socket path or the port number. Only listeners with the same key can overlap.
 func (l listener) key() string { return cmp.Or(l.socket, strconv.Itoa(int(l.address.Port()))) }
 
 // rule is the rule for a device, which may have several connections.
@@ -49,8 +49,8 @@ type rule struct {
 	name      string
 	ports     []*port
 	settings  line.Settings
-	hasReader bool // a connection is read-only, and so depends on settings
-	isMixed   bool // its connections have different line settings
+	hasReader bool // a connection is read-only, so it relies on the rule's line settings
+	isMixed   bool // the connections have different line settings
 }
 
 var errDisabled = errors.New("was disabled in ser2net")
@@ -58,7 +58,7 @@ var errDisabled = errors.New("was disabled in ser2net")
 // secret matches the value of an option that holds a password.
 var secret = regexp.MustCompile(`(?i)((?:password|2fa)=).*`)
 
-// shown returns the accepter as it may be printed.
+// shown returns the accepter for printing, shortened and with passwords removed.
 func (c connection) shown() string {
 	return oneLine(secret.ReplaceAllString(fmt.Sprintf("%.200s", oneLine(c.accepter)), "$1…"))
 }
@@ -68,7 +68,7 @@ func (c connection) label() string {
 	return cmp.Or(oneLine(fmt.Sprintf("%.80s", c.name)), c.shown(), "a connection without a name")
 }
 
-// admit translates a connection, and returns its rule if it fits to the connections before it.
+// admit translates a connection and returns its rule. It fails if the connection conflicts with an earlier one.
 func (w *writer) admit(p *port, h *host) (*rule, error) {
 	name := cmp.Or(p.name, p.accepter)
 	isTwice := w.known[name]
@@ -104,7 +104,7 @@ func (w *writer) admit(p *port, h *host) (*rule, error) {
 	return r, nil
 }
 
-// join adds the port to the rule of its device. It makes the rule for the device's first port.
+// join adds the port to the rule for its device. It creates the rule if this is the device's first port.
 func (w *writer) join(p *port) (*rule, error) {
 	d := p.device
 	target := "connect: " + strconv.Quote(d.path)
@@ -123,7 +123,7 @@ func (w *writer) join(p *port) (*rule, error) {
 		return nil, fmt.Errorf("another read-only port of the device uses %v, and read-only ports share their line settings; use the same settings", r.settings)
 	}
 	r.isMixed = r.isMixed || d.settings != r.settings
-	if p.readOnly { // a read-only attachment cannot set the line
+	if p.readOnly { // a read-only attachment cannot change the line settings
 		r.settings = d.settings
 		r.hasReader = true
 	}
@@ -134,10 +134,10 @@ func (w *writer) join(p *port) (*rule, error) {
 	return r, nil
 }
 
-// numbered matches names of connections that say nothing about the device, such as con0096.
+// numbered matches connection names that say nothing about the device, such as con0096.
 var numbered = regexp.MustCompile(`^(con|conn|connection|port)?[-_]?[0-9]*$`)
 
-// invalidNameChars matches characters that a device's name can't have.
+// invalidNameChars matches characters that are not allowed in a device name.
 var invalidNameChars = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
 
 // newName returns a device name that no other rule has.
@@ -184,7 +184,7 @@ func (r *rule) write(b *strings.Builder) {
 	}
 }
 
-// writePort writes the comments and the attachments of a connection. r is nil if it is left out.
+// writePort writes the comments and the attachments of a connection. r is nil if the connection is left out.
 func (w *writer) writePort(b *strings.Builder, p *port, r *rule) {
 	move := Move{Was: oneLine(fmt.Sprintf("%.80s", p.name)), Port: p.shown(), Path: p.device.path}
 	defer func() { w.out.Moves = append(w.out.Moves, move) }()
@@ -262,7 +262,8 @@ func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {
 	fmt.Fprintf(b, "- {device: %s, %s: %s}\n", yamlWord(r.name), p.kind, keys)
 }
 
-// yamlWord returns a device name as a value of YAML. Without a hyphen it may be null or a number.
+// yamlWord formats a device name as a YAML value. It quotes names that YAML might read as null or as a
+// number. A name that begins with a letter and contains a hyphen needs no quotes.
 func yamlWord(name string) string {
 	if strings.Contains(name, "-") && unicode.IsLetter(rune(name[0])) {
 		return name
@@ -270,7 +271,7 @@ func yamlWord(name string) string {
 	return strconv.Quote(name)
 }
 
-// oneLine makes text fit for a comment.
+// oneLine converts text to a single line of printable characters, for use in a YAML comment.
 func oneLine(text string) string {
 	text = strings.Map(func(c rune) rune {
 		if !unicode.IsPrint(c) {

@@ -12,17 +12,18 @@ import (
 	"github.com/serialspan/serialspan/configs/internal/yamlfile"
 )
 
-// define is a named text, or the reason why it is not known.
+// define is the value of a ser2net "define" statement, or the error that prevented reading it.
 type define struct {
 	text string
 	err  error
 }
 
-// errExternal is the error of a text that ser2net takes from another file. Such files hold passwords,
-// and the translation is printed.
+// errExternal is the error for a value that ser2net reads from another file. The import does not read such
+// files, because they hold passwords and the translation is printed.
 var errExternal = errors.New("a value comes from another file, which import does not read; put the value directly in the configuration")
 
-// documentNodes is what a document counts towards maxNodes, for the parser that it needs.
+// documentNodes is the number of nodes that each document adds towards maxNodes, to account for the cost
+// of its parser.
 const documentNodes = 10
 
 var (
@@ -52,13 +53,15 @@ func (r *reader) readYAML(text string) error {
 	return r.readDocument(document.String(), first)
 }
 
-// readDocument reads a document whose lines are indented by one space. It begins in line first.
+// readDocument reads a document whose lines are indented by one space. first is the number of its first
+// line in the file.
 func (r *reader) readDocument(text string, first int) error {
 	if strings.TrimSpace(text) == "" {
 		return nil
 	}
-	// For ser2net an alias may name an anchor of another document or file. So the document becomes
-	// the second item of a list, whose first item has an anchor for each alias.
+	// In ser2net, an alias may refer to an anchor in a different document or file, which the YAML parser
+	// would reject. So the document is parsed as the second item of a list. The first item defines a
+	// placeholder anchor for each alias.
 	var anchors strings.Builder
 	seen := map[string]bool{}
 	for _, alias := range aliasName.FindAllString(text, maxNodes) {
@@ -102,8 +105,7 @@ func count(n *yaml.Node) int {
 	return total
 }
 
-// pairs yields the keys and values of a mapping. The same key may come many times, as "connection"
-// does in version 1.
+// pairs yields the keys and values of a mapping. A key may be repeated, as "connection" is in version 1.
 func pairs(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
 	return func(yield func(key, value *yaml.Node) bool) {
 		for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
@@ -114,8 +116,8 @@ func pairs(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
 	}
 }
 
-// readStatement reads a key of the top level. Version 1 has one item in each, named by its anchor.
-// Version 2 has the plural, with a mapping of items.
+// readStatement reads a top-level key. In version 1, each key holds one item, which is named by its
+// anchor. In version 2, the key is plural, such as "connections", and holds a mapping from names to items.
 func (r *reader) readStatement(key string, value *yaml.Node) error {
 	kind, isPlural := strings.CutSuffix(key, "s")
 	switch kind {
@@ -242,7 +244,7 @@ func (r *reader) readOptions(c *connection, n *yaml.Node) {
 	for key, value := range pairs(n) {
 		text, err := r.scalar(value)
 		if errors.Is(err, errExternal) && unsupported[strings.ToLower(key.Value)] != "" {
-			text, err = "the file's content", nil // the note does not depend on it
+			text, err = "the file's content", nil // a placeholder, because the note does not depend on the value
 		}
 		if err != nil {
 			c.refuse(fmt.Errorf("%.40s: %w", key.Value, err))
@@ -277,7 +279,8 @@ func (r *reader) lookUp(name string) (string, error) {
 	return d.text, d.err
 }
 
-// fill replaces *(NAME) by the defined text, ** by *, *(* by *( and *{* by *{. Version 2 has = for *.
+// fill expands the references in text. It replaces *(NAME) with the defined text, and the escapes ** with
+// *, *(* with *( and *{* with *{. Version 2 uses = instead of *.
 func (r *reader) fill(text string) (string, error) {
 	marker := "="
 	if r.marker == '*' {

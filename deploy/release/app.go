@@ -10,8 +10,8 @@ import (
 	"regexp"
 )
 
-// localDockerfile builds the app from the programs beside it, without any registry. They are in
-// archives because a copy by Samba loses the mode of a file.
+// localDockerfile builds the app from the binaries next to it, without a registry. The binaries are in tar
+// archives because copying them with Samba would lose their file mode.
 const localDockerfile = `FROM scratch
 ARG BUILD_ARCH
 ADD ${BUILD_ARCH}.tar /
@@ -25,7 +25,7 @@ var appArch = map[string]string{"amd64": "amd64", "arm64": "aarch64"}
 
 var appVersion = regexp.MustCompile(`(?m)^version: .*$`)
 
-// app packs the app of Home Assistant as a folder that installs as a local app.
+// app packs the Home Assistant app as a directory that can be installed as a local app.
 func (r *release) app(programs []program) error {
 	config, err1 := r.deployed("home-assistant/serialspan/config.yaml")
 	page, err2 := r.deployed("home-assistant/serialspan/DOCS.md")

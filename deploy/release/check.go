@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// check tests the full release in out. Each kind of file must be there for each architecture,
-// and making the release again must give the same bytes. The gate tests one architecture only.
+// check tests the full release in o.out. Each kind of file must exist for each architecture, and a second
+// build must produce the same bytes. The gate tests only one architecture.
 func check(o options) error {
 	out := o.out
 	sums, err := os.ReadFile(filepath.Join(out, "SHA256SUMS"))

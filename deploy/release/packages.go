@@ -16,7 +16,7 @@ import (
 	"github.com/goreleaser/nfpm/v2/rpm"
 )
 
-// file is a file of a package or tarball.
+// file describes a file to include in a package or tarball.
 type file struct {
 	from, to string
 	mode     os.FileMode
@@ -52,7 +52,7 @@ func (r *release) files() ([]file, error) {
 	return all, nil
 }
 
-// packages makes the packages of Debian, Alpine and Fedora.
+// packages builds the packages for Debian, Alpine and Fedora.
 func (r *release) packages(p program) error {
 	for format, packager := range map[string]nfpm.Packager{"deb": deb.Default, "apk": apk.Default, "rpm": rpm.DefaultRPM} {
 		if format == "rpm" && p.arm != "" {
@@ -69,7 +69,8 @@ func (r *release) packages(p program) error {
 	if p.arm == "" {
 		return nil
 	}
-	// Alpine has two kinds of 32-bit ARM, and apk refuses the package of the other one. The program runs on both.
+	// Alpine has two 32-bit ARM architectures, armhf and armv7, and apk refuses a package for the wrong
+	// one. The same binary runs on both, so it is packaged a second time.
 	info, err := r.description(p, "apk")
 	if err != nil {
 		return err
@@ -116,8 +117,8 @@ func (r *release) description(p program, format string) (*nfpm.Info, error) {
 		info.RPM.BuildHost = "serialspan" // the default is this host's name
 	case "apk":
 		info.Release = "0"
-		info.Description, _, _ = strings.Cut(info.Description, "\n") // apk takes one line
-		// nfpm takes the time of these scripts from their files.
+		info.Description, _, _ = strings.Cut(info.Description, "\n") // apk allows only one line
+		// nfpm uses the modification times of the script files, so copy them and set the release date.
 		for name, script := range map[string]*string{
 			"pre-install": &info.Scripts.PreInstall, "post-install": &info.Scripts.PostInstall,
 			"post-upgrade": &info.APK.Scripts.PostUpgrade, "pre-deinstall": &info.Scripts.PreRemove,

@@ -13,16 +13,16 @@ import (
 	"path/filepath"
 )
 
-// previewTargets are the other systems than Linux. Each gets an archive with the program.
+// previewTargets are the systems other than Linux. Each is released as an archive with the program.
 var previewTargets = []target{
 	{system: "windows", arch: "amd64"}, {system: "windows", arch: "arm64"},
 	{system: "darwin", arch: "amd64"}, {system: "darwin", arch: "arm64"},
 }
 
-// name returns system and architecture of a preview, such as windows_amd64.
+// name returns the system and architecture of a preview, such as windows_amd64.
 func (t target) name() string { return t.system + "_" + t.arch }
 
-// archive returns the end of the name of a preview's file.
+// archive returns the suffix of the file name of a preview, such as windows_amd64.zip.
 func (t target) archive() string {
 	if t.system == "windows" {
 		return t.name() + ".zip"
@@ -48,7 +48,8 @@ func (r *release) previews() (programs []program, err error) {
 	return programs, nil
 }
 
-// packPreview writes the archive of a preview: a folder with the program, the licenses and the keys of the configuration.
+// packPreview writes the archive of a preview. It contains a directory with the program, the licenses and
+// the configuration reference.
 func (r *release) packPreview(p program) error {
 	var out bytes.Buffer
 	name := "serialspan"

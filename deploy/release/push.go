@@ -29,15 +29,15 @@ const (
 	chartContent types.MediaType = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
 )
 
-// pushing is one run of "make push".
+// pushing holds the state of one run of "make push".
 type pushing struct {
 	*release
 	remote  []remote.Option
-	digests strings.Builder // of all that is pushed, in the format of sha256sum
+	digests strings.Builder // the digests of everything pushed so far, in the format of sha256sum
 }
 
-// push puts the images and the chart of the finished release into the registry. The chart there
-// names the image there. The file DIGESTS lists what was pushed, for attestations.
+// push uploads the images and the chart of the finished release to the registry. The uploaded chart refers
+// to the image in that registry. push lists what it uploaded in the file DIGESTS, for attestations.
 func (r *release) push(ctx context.Context) error {
 	p := &pushing{release: r, remote: []remote.Option{remote.WithContext(ctx), credentials()}}
 	images, err := filepath.Glob(r.path("*.tar"))
@@ -55,7 +55,8 @@ func (r *release) push(ctx context.Context) error {
 	return os.WriteFile(filepath.Join(r.out, "DIGESTS"), []byte(p.digests.String()), 0o644)
 }
 
-// credentials takes REGISTRY_USER and REGISTRY_PASSWORD, else what "docker login" or "podman login" has stored.
+// credentials uses REGISTRY_USER and REGISTRY_PASSWORD if they are set. Otherwise it uses the credentials
+// that "docker login" or "podman login" has stored.
 func credentials() remote.Option {
 	if user := os.Getenv("REGISTRY_USER"); user != "" {
 		return remote.WithAuth(&authn.Basic{Username: user, Password: os.Getenv("REGISTRY_PASSWORD")})
@@ -98,7 +99,8 @@ func refused(err error) error {
 	return fmt.Errorf("%w; for plain HTTP use REGISTRY=http://HOST, for a login set REGISTRY_USER and REGISTRY_PASSWORD", err)
 }
 
-// image pushes an archive with an OCI layout. The image keeps the last part of its name.
+// image pushes the images in an OCI layout archive. The last component of each image's name becomes its
+// repository in the registry.
 func (p *pushing) image(archive string) error {
 	dir := filepath.Join(p.work, filepath.Base(archive))
 	if err := unpack(archive, dir); err != nil {

@@ -9,8 +9,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// extensionFor makes the system extension of Talos for one architecture: an image with a manifest,
-// and with the files that Talos adds to its root.
+// extensionFor builds the Talos system extension for one architecture. It is an image with a manifest and
+// the files that Talos adds to its root file system.
 func (r *release) extensionFor(p program) (v1.Image, error) {
 	manifest, err1 := r.deployed("talos/manifest.yaml")
 	service, err2 := r.deployed("talos/service.yaml")

@@ -13,13 +13,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/kubespan"
 )
 
-// KubeSpan is a simulated KubeSpan. Nodes that are started with Options.KubeSpan are in it.
-// Each has an address there besides its own. As in Talos, datagrams from one of these nodes
-// to the own address of another go through the KubeSpan too, even if it is dead, unless the
-// sender marks them.
+// KubeSpan is a simulated KubeSpan network. Nodes that are started with Options.KubeSpan join it. Each
+// gets a KubeSpan address in addition to its primary address. As in Talos, datagrams from one of these
+// nodes to the primary address of another also go through KubeSpan, even if it is down, unless the sender
+// marks them.
 type KubeSpan struct {
-	// Unprivileged: the agents of its nodes may neither read its peers nor mark
-	// datagrams. Set it before nodes are started.
+	// Unprivileged prevents the nodes' agents from reading KubeSpan's peers and from marking datagrams.
+	// Set it before starting nodes.
 	Unprivileged bool
 
 	net           *Network
@@ -28,16 +28,16 @@ type KubeSpan struct {
 	assignedAddrs uint64
 }
 
-// KubeSpan makes a KubeSpan without nodes.
+// KubeSpan creates a KubeSpan without nodes.
 func (n *Network) KubeSpan() *KubeSpan {
 	return &KubeSpan{net: n, prefix: netip.MustParsePrefix("fd7f:175a:b97c:5602::/64")}
 }
 
-// Kill takes down all links of the KubeSpan: datagrams in it are lost, and no node gets a
-// report of that. Revive brings the links up.
+// Kill takes down all links of the KubeSpan. Datagrams in it are lost, and the nodes are not notified.
+// Revive restores the links.
 func (k *KubeSpan) Kill() { k.net.hub.Cut(k.addrs(), k.addrs()) }
 
-// Revive brings up what Kill took down.
+// Revive restores the links that Kill took down.
 func (k *KubeSpan) Revive() { k.net.hub.Heal(k.addrs(), k.addrs()) }
 
 // Leave removes the KubeSpan's interface from a node.
@@ -47,8 +47,7 @@ func (k *KubeSpan) Leave(n *Node) {
 	k.notify()
 }
 
-// Enter gives a node a new address in the KubeSpan, in place of the old one if there is
-// one.
+// Enter gives a node a new address in the KubeSpan. It replaces any previous address.
 func (k *KubeSpan) Enter(n *Node) {
 	k.assignedAddrs++
 	b := k.prefix.Addr().As16()
@@ -58,7 +57,7 @@ func (k *KubeSpan) Enter(n *Node) {
 	k.notify()
 }
 
-// add takes a node in that is started, or started again.
+// add adds a node that is starting. A restarted node keeps its KubeSpan address.
 func (k *KubeSpan) add(n *Node) *spanNode {
 	old := slices.IndexFunc(k.nodes, func(s *spanNode) bool { return s.node.Addr == n.Addr })
 	n.span = &spanNode{node: n, changes: make(chan struct{}, 1)}
@@ -77,7 +76,7 @@ func (k *KubeSpan) add(n *Node) *spanNode {
 	return n.span
 }
 
-// notify gives all nodes the present state of the KubeSpan.
+// notify sends the current state of the KubeSpan to all its nodes.
 func (k *KubeSpan) notify() {
 	for _, s := range k.nodes {
 		state := kubespan.State{Why: "no link named kubespan"}
@@ -106,7 +105,7 @@ func (k *KubeSpan) addrs() (all []net.Addr) {
 	return all
 }
 
-// spanNode is what a node sees of its KubeSpan: a mesh.KubeSpan.
+// spanNode is one node's view of its KubeSpan. It implements mesh.KubeSpan.
 type spanNode struct {
 	node    *Node
 	addr    netip.Addr // only the goroutine of the test uses it
@@ -123,14 +122,14 @@ func (s *spanNode) set(state kubespan.State) {
 	chans.Signal(s.changes)
 }
 
-// State returns the state that tell has set last.
+// State returns the state that notify last set.
 func (s *spanNode) State() kubespan.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state
 }
 
-// Changes has a value after State has changed.
+// Changes returns a channel that receives a value after State has changed.
 func (s *spanNode) Changes() <-chan struct{} { return s.changes }
 
 // Run returns nil when ctx ends.

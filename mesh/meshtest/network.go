@@ -2,9 +2,8 @@
 // the tests of all packages. The test chooses delay, loss, cuts, stalls and crashes.
 // Everything above the UDP socket is the real code.
 //
-// It works only in a testing/synctest bubble. So hours in a mesh take milliseconds, and
-// nothing depends on how busy the machine is. Make the Network inside the bubble; its
-// cleanup then ends all nodes:
+// It works only in a testing/synctest bubble. So hours in a mesh take milliseconds, and nothing depends on
+// how busy the host is. Create the Network inside the bubble; its cleanup then stops all nodes:
 //
 //	synctest.Test(t, func(t *testing.T) {
 //		net := meshtest.New(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -26,10 +25,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 )
 
-// Link is what happens to datagrams between two nodes, each way.
+// Link describes how datagrams travel between two nodes, in each direction.
 type Link struct {
-	Delay  time.Duration // one way
-	Jitter time.Duration // added, uniform in [0, Jitter): datagrams overtake each other
+	Delay  time.Duration // one-way delay
+	Jitter time.Duration // random extra delay, uniform in [0, Jitter); may reorder datagrams
 	Loss   float64       // probability that a datagram is lost
 	Twice  float64       // probability that a datagram arrives twice
 	MTU    int           // datagrams with more bytes than this are lost; 0: no limit
@@ -43,23 +42,23 @@ type Network struct {
 	nodes  int
 }
 
-// New makes a network whose links are all like link.
+// New creates a network that uses link between all nodes.
 func New(t testing.TB, link Link) *Network {
 	t.Helper()
 	return NewSeeded(t, link, 0)
 }
 
-// NewSeeded is New with a seed for losses, jitter, duplicates and stalls. Two runs with one
-// seed can still differ, because the order of goroutines does. To repeat keys and NodeIDs too, call
-// cryptotest.SetGlobalRandom first. NewSeeded leaves that to the test, because a parallel test must not.
+// NewSeeded is New with a seed for losses, jitter, duplicates and stalls. Two runs with the same seed can
+// still differ, because goroutines may run in a different order. To get the same keys and NodeIDs too,
+// call cryptotest.SetGlobalRandom first. NewSeeded does not call it, because a parallel test must not.
 func NewSeeded(t testing.TB, link Link, seed uint64) *Network {
 	t.Helper()
 	secret, err := identity.NewSecret()
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The nodes' last pings end by a time-out within a minute. Virtual time stands
-	// still when the test is over, so the minute must pass here.
+	// The nodes' last pings time out within a minute. Virtual time stops when the test ends, so the minute
+	// must pass here.
 	t.Cleanup(func() { time.Sleep(time.Minute) })
 	return &Network{t: t, secret: secret, hub: memnet.New(memnet.Config{Link: hubLink(link), Seed: seed})}
 }
@@ -104,16 +103,16 @@ func (n *Network) CutAddrs(a, b netip.AddrPort) {
 	n.hub.Cut([]net.Addr{memnet.UDPAddr(a)}, []net.Addr{memnet.UDPAddr(b)})
 }
 
-// Heal brings up what Cut took down.
+// Heal restores the links that Cut took down.
 func (n *Network) Heal(one, other []*Node) { n.hub.Heal(addrs(one), addrs(other)) }
 
-// Stall holds the packets of the host at an address, as if the host had lost its processors. It returns
-// at once, with the time until the stall ends. The network's seed chooses that time, from 0.1 to 3 s.
-// If the host is stalled already, the later end counts. No host stalls without a call.
+// Stall holds back the packets of the host at addr, as if the host got no CPU time. It returns
+// immediately, with the time until the stall ends. The network's seed determines that time, from 0.1 to
+// 3 s. If the host is already stalled, the later end applies. Hosts stall only when a test calls Stall.
 //
-// The stall holds the datagrams from and to the host, and the bytes of Line.TCP on the host's line. At
-// its end they go on in order, and the stall loses none. Links and lines then treat them like any
-// other burst. The host's goroutines and timers keep running.
+// The stall affects the datagrams from and to the host, and the bytes of Line.TCP on the host's line. When
+// it ends, they are released in order, and the stall itself loses none. Links and lines then treat them
+// like any other burst. The host's goroutines and timers keep running.
 func (n *Network) Stall(addr netip.AddrPort) time.Duration { return n.hub.Stall(memnet.UDPAddr(addr)) }
 
 // Inject sends datagrams to a node from an address that no node has. It returns how many
@@ -127,7 +126,7 @@ func (n *Network) Inject(from netip.AddrPort, to *Node, datagrams [][]byte, wait
 			n.t.Fatal(err)
 		}
 		if len(datagrams) > 1 {
-			time.Sleep(100 * time.Microsecond) // virtual: the receiver's queue is bounded
+			time.Sleep(100 * time.Microsecond) // virtual time; it keeps the receiver's queue from overflowing
 		}
 	}
 	stranger.SetReadDeadline(time.Now().Add(wait))

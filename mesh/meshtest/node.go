@@ -20,7 +20,7 @@ import (
 type Options struct {
 	Join        []*Node                                             // nodes to join through
 	JoinAddress []string                                            // more addresses to join through
-	Protocols   []string                                            // for Accept
+	Protocols   []string                                            // the protocols that Accept serves
 	Relay       mesh.RelayMode                                      // default: auto
 	Hub         bool                                                // see mesh.Config
 	Ephemeral   bool                                                // see mesh.Config
@@ -39,9 +39,9 @@ type Options struct {
 	StateDir    string                                              // default: a new one
 	OtherBoard  bool                                                // see mesh.Config
 	Addr        netip.AddrPort                                      // default: a new one
-	NAT         NAT                                                 // the router in front of it; default: none
-	Wall        func() time.Time                                    // its wall clock; default: the bubble's
-	KubeSpan    *KubeSpan                                           // the KubeSpan in which it is; default: none
+	NAT         NAT                                                 // the router in front of the node; default: none
+	Wall        func() time.Time                                    // the node's wall clock; default: the clock of the synctest bubble
+	KubeSpan    *KubeSpan                                           // the KubeSpan that the node joins; default: none
 	WebSocket   mesh.WebSocket                                      // see mesh.Config
 	PassThrough bool                                                // use package memwg in place of wireguard-go
 	// Prepare is called before the node runs; default: nothing.
@@ -52,8 +52,8 @@ type Options struct {
 // NAT describes the router in front of a node.
 type NAT struct {
 	Kind    NATKind
-	Timeout time.Duration // how long an unused mapping stays; default 30 s
-	LAN     string        // nodes with the same name here reach each other at their own addresses; default none
+	Timeout time.Duration // how long the router keeps an unused mapping; default 30 s
+	LAN     string        // nodes with the same LAN reach each other at their private addresses; default none
 }
 
 // NATKind says how a router translates addresses. Both kinds let in datagrams only from
@@ -150,21 +150,21 @@ func (n *Node) Traffic() (datagrams, bytes uint64) {
 	return datagrams, bytes + 28*datagrams
 }
 
-// socket makes a node's socket, behind its router if it has one. The outside address
-// follows from the inner one, so a node that restarts keeps it.
+// socket creates a node's socket, behind its router if it has one. The router's outside address is derived
+// from the node's private address, so it stays the same when the node restarts.
 func (n *Network) socket(o Options) *memnet.UDP {
 	if o.NAT.Kind == NoNAT {
 		return n.hub.UDP(o.Addr)
 	}
 	outside := o.Addr.Addr().As4()
-	outside[0], outside[1] = 198, 18 // RFC 2544: for tests
+	outside[0], outside[1] = 198, 18 // 198.18.0.0/15 is reserved for tests (RFC 2544)
 	return n.hub.UDPBehind(o.Addr, memnet.NAT{
 		Public: netip.AddrFrom4(outside), Symmetric: o.NAT.Kind == Symmetric, Timeout: o.NAT.Timeout, LAN: o.NAT.LAN,
 	})
 }
 
-// Sent returns what the node has sent since it started, by the first byte of the datagrams:
-// WireGuard's types 1 to 4, and the types of packages join and probe.
+// Sent returns the traffic that the node has sent since it started, grouped by the first byte of each
+// datagram. That byte is a WireGuard message type from 1 to 4, or a type of package join or probe.
 func (n *Node) Sent() map[byte]Traffic {
 	sent := make(map[byte]Traffic)
 	for kind, t := range n.socket.SentByType() {
@@ -173,12 +173,11 @@ func (n *Node) Sent() map[byte]Traffic {
 	return sent
 }
 
-// Silence returns the longest time so far without a datagram from this node to
-// another's address.
+// Silence returns the longest interval so far in which this node sent nothing to the address of the given node.
 func (n *Node) Silence(to *Node) time.Duration { return n.socket.Silence(to.Addr) }
 
-// ForgetFlows makes the router in front of the node forget its flows, except those to
-// some nodes: as if the node had sent only to these for a long time.
+// ForgetFlows makes the node's router forget all flows except those to the given nodes, as if the other
+// flows had timed out.
 func (n *Node) ForgetFlows(except ...*Node) {
 	var kept []netip.AddrPort
 	for _, other := range except {
@@ -187,10 +186,10 @@ func (n *Node) ForgetFlows(except ...*Node) {
 	n.net.hub.Forget(n.socket, kept...)
 }
 
-// Traffic is datagrams and the bytes in them, without IP and UDP headers.
+// Traffic counts datagrams and their bytes, without IP and UDP headers.
 type Traffic struct{ Datagrams, Bytes uint64 }
 
-// Stop stops the node properly: it tells the others.
+// Stop shuts the node down cleanly, which notifies the other members.
 func (n *Node) Stop() {
 	if n.stopped {
 		return
@@ -202,7 +201,7 @@ func (n *Node) Stop() {
 	}
 }
 
-// Crash ends the node as a power cut does: the others are not told.
+// Crash stops the node as a power cut would, without notifying the other members.
 func (n *Node) Crash() {
 	n.crashed = true
 	n.socket.Close()
@@ -218,7 +217,7 @@ func (n *Node) Restart() *Node {
 	return n.net.Start(n.Name, o)
 }
 
-// Member returns what this node knows of another; ok is false if it does not know it.
+// Member returns the entry for other in this node's member list. ok is false if there is no such entry.
 func (n *Node) Member(other *Node) (member mesh.Member, ok bool) {
 	for _, m := range n.Members() {
 		if m.ID == other.Self() {
@@ -228,7 +227,7 @@ func (n *Node) Member(other *Node) (member mesh.Member, ok bool) {
 	return mesh.Member{}, false
 }
 
-// State returns what this node thinks of another's liveness.
+// State returns the state of other in this node's member list.
 func (n *Node) State(other *Node) mesh.State {
 	m, _ := n.Member(other)
 	return m.State

@@ -1,8 +1,8 @@
-// Package problem is the value with which each part of an agent reports a lasting fault, and the
-// table of all codes.
+// Package problem defines the type with which each component of an agent reports an ongoing fault. It also
+// lists all problem codes.
 //
-// A part returns its present problems whenever it is asked. The agent orders them, notes since when
-// each lasts, and hides those that another one explains.
+// Each component returns its current problems on request. The agent sorts them, records when each began,
+// and hides the problems that are caused by another problem.
 package problem
 
 import (
@@ -14,66 +14,70 @@ import (
 	"time"
 )
 
-// Problem is one lasting fault, or a note. The zero value means that there is none.
+// Problem is an ongoing fault, or an informational note. The zero value means that there is no problem.
 type Problem struct {
 	Code Code
-	// Object is what has the fault: "device lock", "attachment 127.0.0.1:6638", "FILE:LINE: KEY". It
-	// stays the same while the problem lasts.
+	// Object names the faulty thing, such as "device lock", "attachment 127.0.0.1:6638" or "FILE:LINE:
+	// KEY". It stays the same while the problem lasts.
 	Object string
 	Cause  string
-	Next   string // what a person should do
-	// Actions has the remedies in Next that this host's control API can carry out.
+	Next   string // what the user should do
+	// Actions lists the remedies in Next that this host's control API can perform.
 	Actions []Action
 	// Device is the name or query of the device concerned, if Object does not name exactly one.
 	Device string
-	// Location replaces Object when a ConfigInvalid is sent to another host. It quotes nothing from the file.
+	// Location replaces Object when a ConfigInvalid problem is sent to another host. It quotes nothing
+	// from the configuration file.
 	Location string
-	// Since is when it began, with a monotonic reading. Zero: when the agent first saw it.
+	// Since is when the problem began, with a monotonic clock reading. If it is zero, the agent uses the
+	// time at which it first saw the problem.
 	Since time.Time
 
-	// Subject is the thing that is broken. Of several problems with one Subject, the first in the
-	// order of codes hides the others. Empty: it hides nothing.
+	// Subject identifies the thing that is broken. If several problems have the same Subject, the first in
+	// the order of codes hides the others. A problem without a Subject hides nothing.
 	Subject Subject
-	// DependsOn has the subjects whose problems explain this one, and so hide it.
+	// DependsOn lists the subjects that may be the cause of this problem. A problem with one of these
+	// subjects hides this problem.
 	DependsOn []Subject
-	// Affects is the attachment or program that suffers, for the text of a problem that hides this one.
+	// Affects names the attachment or program that this problem affects. If another problem hides this
+	// one, that problem's text mentions the name.
 	Affects string
-	// Hides has the problems that this one explains. The agent fills it in.
+	// Hides lists the problems that are hidden because this problem causes them. The agent fills it in.
 	Hides []Problem
 }
 
-// Action is a remedy as a call of the control API. A person must confirm it, since it may apply only
-// under a condition that Problem.Next states.
+// Action is a remedy that a call to the control API can perform. The user must confirm it, since it may be
+// appropriate only under a condition that Problem.Next states.
 type Action struct {
 	Kind string `json:"kind"`           // "accept", "accept-board" or "remove-node"; ignore unknown kinds
 	Name string `json:"name,omitempty"` // for "accept": NAME@NODEID or LABELS@NODEID
 	Node string `json:"node,omitempty"` // for "remove-node": the full NodeID
 }
 
-// Subject names a thing that can be broken. People never see it.
+// Subject identifies a thing that can be broken. It is never shown to users.
 type Subject string
 
 // OfNode is the subject of a member that cannot be reached. id is its NodeID.
 func OfNode(id fmt.Stringer) Subject { return Subject("node " + id.String()) }
 
-// OfDevice is the subject of a device that cannot be used. name is NAME for a device of this node,
-// and NAME@NODEID for any other.
+// OfDevice is the subject of a device that cannot be used. name is NAME for a device of this host, and
+// NAME@NODEID for any other.
 func OfDevice(name string) Subject { return Subject("device " + name) }
 
-// OfRule is the subject of a rule that misses its stick. index is its place in devices.rules.
+// OfRule is the subject of a rule whose stick is missing. index is the rule's index in devices.rules.
 func OfRule(index int) Subject { return Subject("rule " + strconv.Itoa(index)) }
 
 // OfName is the subject of a name that several devices have.
 func OfName(name string) Subject { return Subject("name " + name) }
 
-// Membership is the subject of this node's right to be in the cluster.
+// Membership is the subject of problems with this host's membership in the cluster.
 const Membership Subject = "membership"
 
-// separatorOrQuoted matches "; ", and a text in the quotes of %q or of a shell.
+// separatorOrQuoted matches "; ", or a string that is quoted by %q or for a shell.
 var separatorOrQuoted = regexp.MustCompile(`; |\B"(\\.|[^"\\])*"|\B'([^']|'\\'')*'\B`)
 
-// New makes a problem from a text of the form "cause; next step", which errors have too. The last
-// "; " outside of quotes separates the two. For an empty text New returns the zero Problem.
+// New creates a problem from a text of the form "cause; next step", which is also the form of our errors.
+// The last "; " outside quotes separates the two parts. If text is empty, New returns the zero Problem.
 func New(code Code, object, text string) Problem {
 	if text == "" {
 		return Problem{}
@@ -87,13 +91,13 @@ func New(code Code, object, text string) Problem {
 	return p
 }
 
-// Newf is New with the text of fmt.Sprintf.
+// Newf is like New, but formats the text with fmt.Sprintf.
 func Newf(code Code, object, format string, args ...any) Problem {
 	return New(code, object, fmt.Sprintf(format, args...))
 }
 
-// Parse is New for a line that begins with its object: "object: cause; next step". The object may
-// be "FILE:LINE: KEY", or missing.
+// Parse is like New, for a line that begins with its object: "object: cause; next step". The object may be
+// missing, or may have the form "FILE:LINE: KEY".
 func Parse(code Code, line string) Problem {
 	object, text, ok := strings.Cut(line, ": ")
 	if !ok || text == "" {
@@ -103,7 +107,7 @@ func Parse(code Code, line string) Problem {
 		_, lineErr := strconv.Atoi(object[i+1:])
 		key, rest, found := strings.Cut(text, ": ")
 		hasKey := found && rest != "" && !strings.Contains(key, " ")
-		if lineErr == nil && hasKey { // else it is a port
+		if lineErr == nil && hasKey { // otherwise the object is an address with a port
 			object = object + ": " + key
 			text = rest
 		}
@@ -111,10 +115,10 @@ func Parse(code Code, line string) Problem {
 	return New(code, object, text)
 }
 
-// IsZero reports whether p is no problem.
+// IsZero reports whether p represents the absence of a problem.
 func (p Problem) IsZero() bool { return p.Code == "" && p.Cause == "" }
 
-// OrNext returns p with a next step, if it has none.
+// OrNext returns p with Next set to next, unless p already has a next step or is zero.
 func (p Problem) OrNext(next string) Problem {
 	if p.Next == "" && !p.IsZero() {
 		p.Next = next
@@ -122,19 +126,20 @@ func (p Problem) OrNext(next string) Problem {
 	return p
 }
 
-// About returns p with a Subject.
+// About returns p with Subject set to subject.
 func (p Problem) About(subject Subject) Problem {
 	p.Subject = subject
 	return p
 }
 
-// HiddenBy returns p with more subjects in DependsOn.
+// HiddenBy returns p with subjects appended to DependsOn.
 func (p Problem) HiddenBy(subjects ...Subject) Problem {
 	p.DependsOn = slices.Concat(p.DependsOn, subjects)
 	return p
 }
 
-// Affected returns the attachments and programs of the problems that p hides, each once.
+// Affected returns the attachments and programs that are affected by the problems that p hides. It omits
+// duplicates and p.Affects.
 func (p Problem) Affected() (all []string) {
 	for _, hidden := range p.Hides {
 		if name := hidden.Affects; name != "" && name != p.Affects && !slices.Contains(all, name) {
@@ -144,10 +149,10 @@ func (p Problem) Affected() (all []string) {
 	return all
 }
 
-// maxAffected is how many attachments and programs a summary names.
+// maxAffected is the maximum number of attachments and programs that Summary lists.
 const maxAffected = 8
 
-// Summary returns "object: cause", and in parentheses what the problem affects.
+// Summary returns "object: cause", followed by the result of Affected in parentheses if it is not empty.
 func (p Problem) Summary() string {
 	text := p.Cause
 	if p.Object != "" {
@@ -174,7 +179,7 @@ func (p Problem) String() string {
 	return p.Summary() + "; " + p.Next
 }
 
-// Texts returns the line of each problem. It leaves out notes and zero values.
+// Texts returns the String of each problem. It leaves out notes and zero values.
 func Texts(all []Problem) (lines []string) {
 	for _, p := range all {
 		if !p.IsZero() && !p.Code.IsNote() {

@@ -1,8 +1,8 @@
 // Package secrets finds the secrets in the text of a configuration, and hides them in other texts.
 //
-// A secret is the value of a key whose name says so, also if the name has a typo and whatever the
-// value looks like. The text need not be valid YAML. Values with the shape of a cluster secret, an
-// invitation or an ESPHome key count under any name.
+// A secret is the value of a key with a name such as "password" or "token". The name may have a typo, and
+// the value may have any form. The text need not be valid YAML. A value that looks like a cluster secret,
+// an invitation or an ESPHome key is a secret under any name.
 package secrets
 
 import (
@@ -11,17 +11,19 @@ import (
 	"strings"
 )
 
-// Hidden stands for a secret.
+// Hidden is the text that replaces a secret.
 const Hidden = "(secret)"
 
 const (
-	// pieceLength is how many bytes of a secret give it away. A message may quote only a part of a value.
+	// pieceLength is the length in bytes of the substrings of a secret that Hide searches for. It searches
+	// for substrings because a message may quote only part of a value.
 	pieceLength = 8
-	// minLength is the length of the shortest value that is looked for in other texts.
+	// minLength is the length of the shortest secret that Hide searches for.
 	minLength = 5
-	// minBareLength is how long a value must be if only a space is between it and the name. Else it is prose.
+	// minBareLength is the minimum length of a value that follows its name after only a space, as in
+	// "token VALUE". A shorter word is treated as prose.
 	minBareLength = 16
-	// maxPieces bounds the memory of a Set. It has room for a thousand keys.
+	// maxPieces limits the memory of a Set. It is enough for a thousand ESPHome keys.
 	maxPieces = 40_000
 )
 
@@ -32,33 +34,36 @@ var (
 	key = regexp.MustCompile(`[A-Za-z0-9+/]{43}=`)
 	// password matches the password in a URL, which may have any character.
 	password = regexp.MustCompile(`://[^\s:/@]*:(\S+)@`)
-	// nextKey matches the end of a value inside { }.
+	// nextKey matches a comma followed by the next key, which ends a value inside { }.
 	nextKey = regexp.MustCompile(`^,\s*["']?[\w.-]{1,40}["']?:\s`)
-	// keyLine matches a line that begins with a key or an item.
+	// keyLine matches a line that begins with a key, a list item, a comment or a closing bracket.
 	keyLine = regexp.MustCompile(`^\s*(- |[#}\]]|["']?[\w.-]+["']?:(\s|$))`)
 )
 
-// IsCode reports whether text has a cluster secret or an invitation.
+// IsCode reports whether text contains a cluster secret or an invitation.
 func IsCode(text string) bool { return len(text) > 60 && code.MatchString(text) }
 
 // IsKey reports whether text has the shape of an ESPHome key.
 func IsKey(text string) bool { return len(text) == 44 && key.MatchString(text) }
 
-// Set is the secrets of some texts. The zero value has none.
+// Set holds the secrets that Learn has found. The zero value is an empty set.
 type Set struct {
-	pieces map[string]bool // each piece of each secret; a shorter secret is there whole
+	// pieces holds every substring of pieceLength bytes of every secret. Shorter secrets are stored whole.
+	pieces map[string]bool
 }
 
-// Learn adds the secrets of a configuration, or of a line KEY=VALUE. It returns the text without them.
+// Learn adds the secrets in text to the set, and returns text with the secrets hidden. text is a
+// configuration or a line of the form KEY=VALUE.
 func (s *Set) Learn(text string) string {
 	for _, found := range password.FindAllStringSubmatch(text, maxPieces) {
-		s.add(found[1] + " " + strings.NewReplacer("/", " ", "?", " ", "#", " ").Replace(found[1])) // a parser of URLs cuts it there
+		// A URL parser may cut the password at / ? or #, and quote the parts in its error.
+		s.add(found[1] + " " + strings.NewReplacer("/", " ", "?", " ", "#", " ").Replace(found[1]))
 	}
 	for _, found := range slices.Concat(code.FindAllString(text, maxPieces), key.FindAllString(text, maxPieces)) {
 		s.add(found)
 	}
 	var out strings.Builder
-	keyColumn := -1 // the indentation of a secret's key, while its value may go on
+	keyColumn := -1 // the column of a secret's key while its value may continue, or -1
 	for line := range strings.Lines(text) {
 		content := strings.TrimSpace(line)
 		switch {
@@ -85,8 +90,8 @@ func continuesValue(line string, keyColumn int) bool {
 	return indent > keyColumn || !keyLine.MatchString(line)
 }
 
-// learnLine is Learn for one line. If a value may go on in the next line, it returns the column of its
-// key; else -1.
+// learnLine is Learn for one line, and writes the result to out. If a secret may continue on the next
+// line, learnLine returns the column of its key. Otherwise it returns -1.
 func (s *Set) learnLine(out *strings.Builder, line string) (column int) {
 	column = -1
 	done := 0
@@ -127,7 +132,8 @@ func (s *Set) learnLine(out *strings.Builder, line string) (column int) {
 	return column
 }
 
-// valueAfter finds the value of the name that ends at line[at]. ok is false if the name is no key.
+// valueAfter returns the bounds of the value that follows the name ending at line[at]. ok is false if the
+// name is not used as a key. isFlow is true inside { }.
 func valueAfter(line string, at int, isFlow bool) (from, to int, ok bool) {
 	line = strings.TrimRight(line, " \t\r\n")
 	from = len(line) - len(strings.TrimLeft(line[at:], "\"' \t"))
@@ -158,7 +164,7 @@ func endsFlowValue(rest string) bool {
 	return rest[0] == '}' || (rest[0] == ',' && nextKey.MatchString(rest[:min(len(rest), 64)]))
 }
 
-// isHarmless reports whether a value is known to be no secret.
+// isHarmless reports whether a value is certainly not a secret.
 func isHarmless(value string) bool {
 	word, _, _ := strings.Cut(strings.ToLower(value), " #")
 	word = strings.Trim(word, "\"' \t")
@@ -171,17 +177,19 @@ func isNameByte(c byte) bool {
 	return isLetter || isDigit || c == '_' || c == '-'
 }
 
-// secretNames are how the names of secret keys end.
+// secretNames are the suffixes of key names that hold a secret.
 var secretNames = []string{"key", "secret", "token", "password", "passwd", "passphrase", "psk"}
 
-// isSecretName reports whether a key's name ends in one of names, or its last word is one with a typo.
+// isSecretName reports whether a key's name ends in one of secretNames, or whether its last word is a
+// misspelling of one of them.
 func isSecretName(name string) bool {
 	name = strings.ToLower(name)
 	last := name[strings.LastIndexAny(name, "_-")+1:]
 	return slices.ContainsFunc(secretNames, func(known string) bool { return strings.HasSuffix(name, known) || isTypoOf(last, known) })
 }
 
-// isTypoOf reports whether one added, missing or wrong letter, or two swapped ones, make known into word.
+// isTypoOf reports whether word differs from known by at most one typo: an added, missing or wrong letter,
+// or two swapped letters.
 func isTypoOf(word, known string) bool {
 	for word != "" && known != "" && word[0] == known[0] {
 		word, known = word[1:], known[1:]
@@ -195,7 +203,7 @@ func isTypoOf(word, known string) bool {
 	return len(word) <= 1 && len(known) <= 1
 }
 
-// add adds a value, and each of its words: a message may quote one alone.
+// add adds each word of a value to the set separately, because a message may quote a single word.
 func (s *Set) add(value string) {
 	value, _, _ = strings.Cut(value, " # ")
 	if s.pieces == nil {
@@ -211,7 +219,8 @@ func (s *Set) add(value string) {
 	}
 }
 
-// Hide returns text without the secrets and their parts, and without all that has the shape of a secret.
+// Hide replaces the learned secrets and their substrings in text with Hidden. It also replaces anything
+// that looks like a cluster secret, an invitation or an ESPHome key.
 func (s *Set) Hide(text string) string {
 	text = key.ReplaceAllString(code.ReplaceAllString(text, Hidden), Hidden)
 	if len(s.pieces) == 0 {

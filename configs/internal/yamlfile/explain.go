@@ -10,7 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// checkCharacters finds the characters that YAML forbids. The library names no line for them.
+// checkCharacters returns an error for the first character that YAML forbids. The YAML library reports
+// such characters without a line number.
 func checkCharacters(data []byte) error {
 	line := 1
 	for len(data) > 0 {
@@ -28,10 +29,10 @@ func checkCharacters(data []byte) error {
 	return nil
 }
 
-// lineReader returns at most one line for each Read, and so learns how far the library has come.
+// lineReader returns at most one line per Read, so that it can count how many lines the YAML library has read.
 type lineReader struct {
 	rest    []byte
-	lines   int // that are read, also in part
+	lines   int // the number of lines read so far, including a partly read line
 	midLine bool
 }
 
@@ -53,14 +54,16 @@ func (r *lineReader) Read(p []byte) (int, error) {
 	return copy(p, piece), nil
 }
 
-// libraryError matches an error of the library. Its line is often where the enclosing block begins.
+// libraryError matches an error of the YAML library. The line number in such an error is often the start
+// of the enclosing block, not the line with the mistake.
 var libraryError = regexp.MustCompile(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)$`)
 
-// searchBytes is how much text explain may parse again to find a line.
+// searchBytes limits how many bytes explain parses in total while it searches for the line with the mistake.
 const searchBytes = 1 << 20
 
-// explain turns an error of the library into an Error. The library had read so many lines. The line
-// of the mistake is the first one after which the text gives the same error.
+// explain converts an error of the YAML library into an Error. read is the number of lines that the
+// library had read when it failed. To find the line with the mistake, explain searches for the shortest
+// prefix of the text that gives the same error.
 func explain(data []byte, read int, err error) error {
 	m := libraryError.FindStringSubmatch(err.Error())
 	named, _ := strconv.Atoi(m[1])
@@ -102,8 +105,8 @@ var (
 	emptyList    = regexp.MustCompile(`^\s*(\w+: *\[ *\])`)
 )
 
-// cause returns the likely cause of an error in line, and what to do. before is the text before
-// the line, and problem is what the library says.
+// cause returns the likely cause of an error in line, and how to fix it. before is the text before the
+// line, and problem is the YAML library's message.
 func cause(before []byte, line, problem string) string {
 	content := strings.TrimLeft(line, " \t")
 	if strings.Contains(line[:len(line)-len(content)], "\t") {
@@ -154,8 +157,8 @@ func lastContent(data []byte) (number int, last []byte) {
 	return number, last
 }
 
-// LineAdvice says what to write instead of a key that other programs have for a part of the line
-// settings, such as baud. For any other key it returns "".
+// LineAdvice returns advice for a key that other programs use for one of the line settings, such as
+// "baud". For any other key it returns "".
 func LineAdvice(key, value string) string {
 	rate := "9600"
 	switch strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(key)) {

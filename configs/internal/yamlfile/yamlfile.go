@@ -1,5 +1,5 @@
-// Package yamlfile parses YAML that people wrote, in bounded time and memory. An error names the
-// line of the mistake and its likely cause.
+// Package yamlfile parses hand-written YAML in bounded time and memory. An error names the line of the
+// mistake and its likely cause.
 //
 // A tree that Parse returns has no cycle, and at most MaxNodes nodes if each alias counts as a copy.
 // So callers may follow aliases freely. The package opens no file.
@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	// MaxSize is the greatest size of a file, in bytes.
+	// MaxSize is the maximum size of a file, in bytes.
 	MaxSize = 2 << 20
-	// MaxNodes is the greatest number of keys, values, lists and mappings. The library needs about
-	// 200 bytes for each.
+	// MaxNodes is the maximum number of keys, values, lists and mappings. The YAML library needs about 200
+	// bytes for each.
 	MaxNodes = 300_000
 	// nodeBytes is how many bytes of a long value count as one more node.
 	nodeBytes = 64
@@ -30,7 +30,7 @@ const (
 
 // Error is a mistake in a file.
 type Error struct {
-	Line int    // from 1; 0: the file as a whole
+	Line int    // the line number, from 1; 0 if the error concerns the whole file
 	Text string // the cause, and what to do
 }
 
@@ -41,8 +41,8 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("line %d: %s", e.Line, e.Text)
 }
 
-// Parse returns the root of the one document in data, nil if there is none. data may be as
-// spelling.Text reads it. The error is an *Error.
+// Parse returns the root of the only document in data, or nil if there is no document. data may be in any
+// encoding that spelling.Text accepts. The error is an *Error.
 func Parse(data []byte) (*yaml.Node, error) {
 	if len(data) > MaxSize {
 		return nil, &Error{Text: fmt.Sprintf("longer than %d bytes; make it shorter", MaxSize)}
@@ -68,10 +68,12 @@ func Parse(data []byte) (*yaml.Node, error) {
 	return root, nil
 }
 
-// pastedIndent matches the indentation and the space after a key, where web pages have no-break spaces.
+// pastedIndent matches a line's indentation and the space after its key. Text that was copied from a web
+// page may have no-break spaces there.
 var pastedIndent = regexp.MustCompile(`(?m)^[ \x{a0}-]*(?:\w+:\x{a0}[ \x{a0}]*)?`)
 
-// Clean returns the text to which the lines and columns of Parse refer.
+// Clean converts data to UTF-8, and replaces no-break spaces in indentation and after keys. The line and
+// column numbers that Parse returns refer to this cleaned text.
 func Clean(data []byte) []byte {
 	data = spelling.Text(data)
 	if !bytes.Contains(data, []byte("\u00a0")) {
@@ -80,7 +82,7 @@ func Clean(data []byte) []byte {
 	return pastedIndent.ReplaceAllFunc(data, func(indent []byte) []byte { return bytes.ReplaceAll(indent, []byte("\u00a0"), []byte(" ")) })
 }
 
-// decode returns the first document. Only an empty one may follow it.
+// decode returns the first document. Any further documents must be empty.
 func decode(in io.Reader) (*yaml.Node, error) {
 	decoder := yaml.NewDecoder(in)
 	var root *yaml.Node
@@ -102,8 +104,8 @@ func decode(in io.Reader) (*yaml.Node, error) {
 // IsNull reports whether n is an empty value, ~ or null.
 func IsNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-// Mapping returns the mapping that a string holds in flow form, such as "{serial: A1B2}". Its nodes
-// have the line of the string. For any other node it returns n. The error is an *Error.
+// Mapping parses a string node that contains a flow mapping, such as "{serial: A1B2}". The new nodes get
+// the line number of the string. Any other node is returned unchanged. The error is an *Error.
 func Mapping(n *yaml.Node) (*yaml.Node, error) {
 	if !holdsMapping(n) {
 		return n, nil
@@ -119,7 +121,8 @@ func holdsMapping(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode && strings.HasPrefix(strings.TrimSpace(n.Value), "{")
 }
 
-// moveTo gives all nodes one line. It returns false if there is an alias, which Parse has not counted.
+// moveTo sets the line number of n and all its descendants. It returns false if it finds an alias, because
+// Parse has not counted that alias towards MaxNodes.
 func moveTo(n *yaml.Node, line int) bool {
 	n.Line = line
 	for _, child := range n.Content {
@@ -134,14 +137,14 @@ func tooMany(line int) error {
 	return &Error{Line: line, Text: fmt.Sprintf("more than %d keys and values, counting each alias as a copy; make the file smaller", MaxNodes)}
 }
 
-// estimate returns about how many nodes a text has, from its punctuation. The library has no limit
-// of its own, and builds the whole tree before it can be counted.
+// estimate estimates the number of nodes in data from its punctuation. This is needed because the YAML
+// library has no limit of its own, and builds the whole tree before we can count its nodes.
 func estimate(data []byte) (nodes int) {
 	for line := range bytes.Lines(data) {
 		if bytes.HasPrefix(bytes.TrimLeft(line, " \t"), []byte("#")) {
 			continue
 		}
-		keyed := false // the item since the last comma is counted
+		keyed := false // the item after the last comma has been counted
 		for i, c := range line {
 			isAlone := i+1 == len(line) || line[i+1] <= ' '
 			switch {
@@ -160,7 +163,8 @@ func estimate(data []byte) (nodes int) {
 	return nodes
 }
 
-// counter has the number of nodes of each anchor that is counted to its end.
+// counter maps each anchored node to its number of nodes. A node is added only once it has been counted
+// completely, so an alias to a missing entry is a cycle.
 type counter map[*yaml.Node]int
 
 // count returns the number of nodes of n with all aliases expanded.

@@ -19,7 +19,7 @@ import (
 type Conn struct {
 	hub    *Hub
 	addr   net.Addr
-	wake   chan struct{} // capacity 1: the queue has changed
+	wake   chan struct{} // signals that the queue has changed; capacity 1
 	closed chan struct{}
 	once   sync.Once // closes closed
 
@@ -27,7 +27,7 @@ type Conn struct {
 
 	mu       sync.Mutex
 	queue    []datagram // sorted with byArrival
-	held     int        // how many datagrams in queue have isHeld
+	held     int        // the number of datagrams in queue with isHeld set
 	deadline time.Time
 	reset    chan struct{} // closed and replaced when the deadline changes
 }
@@ -40,7 +40,7 @@ type datagram struct {
 	from, to net.Addr
 	link     int // index of the receiver's interface
 	data     []byte
-	isHeld   bool // by a stall; it does not count against the limit of the queue
+	isHeld   bool // a stall delayed the datagram, so it does not count towards the queue's limit
 }
 
 // enqueue reports false if the queue is full or the endpoint is closed.
@@ -62,9 +62,8 @@ func (c *Conn) enqueue(d datagram, limit int) bool {
 	return true
 }
 
-// ReadFrom returns the next datagram that is due, cut to len(p) bytes, and the
-// address of its sender. A passed read deadline gives os.ErrDeadlineExceeded,
-// Close gives net.ErrClosed.
+// ReadFrom returns the next datagram that is due, truncated to len(p) bytes, and the address of its
+// sender. It returns os.ErrDeadlineExceeded after the read deadline, and net.ErrClosed after Close.
 func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 	d, err := c.receive()
 	return copy(p, d.data), d.from, err
@@ -109,7 +108,8 @@ func (c *Conn) receive() (datagram, error) {
 	}
 }
 
-// wait blocks until something may have changed for a reader.
+// wait blocks until the reader should check the queue again: the next datagram is due, the deadline has
+// passed or changed, the queue has changed, or c is closed.
 func (c *Conn) wait(now, next, deadline time.Time, reset <-chan struct{}) {
 	until := next
 	if until.IsZero() || (!deadline.IsZero() && deadline.Before(until)) {
@@ -129,7 +129,7 @@ func (c *Conn) wait(now, next, deadline time.Time, reset <-chan struct{}) {
 	}
 }
 
-// WriteTo sends p to addr. If the datagram is lost, that is no error.
+// WriteTo sends p to addr. A lost datagram is not an error.
 func (c *Conn) WriteTo(p []byte, addr net.Addr) (int, error) {
 	if err := c.count(p); err != nil {
 		return 0, err
@@ -138,7 +138,7 @@ func (c *Conn) WriteTo(p []byte, addr net.Addr) (int, error) {
 	return len(p), nil
 }
 
-// count counts a datagram that is sent, unless the endpoint is closed.
+// count adds a sent datagram to the counters. It fails if the endpoint is closed.
 func (c *Conn) count(p []byte) error {
 	if chans.IsClosed(c.closed) {
 		return c.opError("write", net.ErrClosed)
@@ -175,7 +175,7 @@ func (c *Conn) LocalAddr() net.Addr { return c.addr }
 // SetDeadline sets the read deadline; writes never block.
 func (c *Conn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
-// SetReadDeadline applies to blocked and future reads; the zero time is none.
+// SetReadDeadline applies to blocked and future reads. The zero time means no deadline.
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	c.deadline = t
@@ -192,7 +192,7 @@ func (c *Conn) opError(op string, err error) error {
 	return &net.OpError{Op: op, Net: "mem", Source: c.addr, Err: err}
 }
 
-// NodeAddr is an address that is a NodeID, as those of package plane. It is comparable.
+// NodeAddr is a net.Addr that holds a NodeID, like the addresses of package plane. It is comparable.
 type NodeAddr struct{ ID identity.NodeID }
 
 // Network returns "serialspan".
@@ -204,7 +204,7 @@ func (a NodeAddr) String() string { return a.ID.String() }
 // AddrOf returns the NodeAddr of a member.
 func AddrOf(id identity.NodeID) net.Addr { return NodeAddr{id} }
 
-// NodeOf returns the member of a NodeAddr.
+// NodeOf returns the NodeID in a, and whether a is a NodeAddr.
 func NodeOf(a net.Addr) (identity.NodeID, bool) {
 	n, ok := a.(NodeAddr)
 	return n.ID, ok

@@ -11,33 +11,33 @@ import (
 	"time"
 )
 
-// Link is how datagrams travel in one direction between two endpoints. The
-// zero value delivers everything at once.
+// Link describes how datagrams travel in one direction between two endpoints. The zero value delivers
+// everything immediately.
 type Link struct {
-	Delay  time.Duration // one way
-	Jitter time.Duration // added to Delay, uniform in [0, Jitter); reorders
+	Delay  time.Duration // one-way delay
+	Jitter time.Duration // random extra delay, uniform in [0, Jitter); may reorder datagrams
 	Loss   float64       // probability in [0, 1] that a datagram is lost
-	Twice  float64       // probability in [0, 1] that it arrives twice
+	Twice  float64       // probability in [0, 1] that a datagram arrives twice
 	Down   bool          // nothing gets through
-	MTU    int           // larger datagrams are lost; 0: only the hub's Config.MTU counts
+	MTU    int           // larger datagrams are lost; if 0, only the hub's Config.MTU applies
 }
 
-// Config sets up a Hub. The zero value works: ideal links.
+// Config configures a Hub. The zero value gives links without delay or loss.
 type Config struct {
-	Link  Link   // default of every direction
-	Seed  uint64 // of random losses, jitter, duplicates and stalls; default 0
-	Queue int    // datagrams that wait at one endpoint; default 1024
+	Link  Link   // the default link for every direction
+	Seed  uint64 // the seed for random losses, jitter, duplicates and stalls; default 0
+	Queue int    // the maximum number of datagrams queued at one endpoint; default 1024
 	MTU   int    // larger datagrams are dropped and counted; default 1500 bytes
 }
 
-// Stats counts datagrams since the hub was made.
+// Stats counts datagrams since the hub was created.
 type Stats struct {
 	Sent       uint64 // handed to WriteTo
 	Delivered  uint64 // put into a receive queue
-	Lost       uint64 // by Loss, Down or the MTU of a link, or on a Line
-	NoReceiver uint64 // no endpoint has that address
-	Overflow   uint64 // receive queue full
-	Oversize   uint64 // larger than the MTU
+	Lost       uint64 // dropped because of a link's Loss, Down or MTU, or by a Line
+	NoReceiver uint64 // dropped because no endpoint has the destination address
+	Overflow   uint64 // dropped because the receive queue was full
+	Oversize   uint64 // dropped because they exceed Config.MTU
 	Largest    int    // size of the largest datagram handed to WriteTo, bytes
 }
 
@@ -47,22 +47,22 @@ type Hub struct {
 
 	mu      sync.Mutex
 	rand    *rand.Rand
-	conns   map[any]*Conn            // by key
+	conns   map[any]*Conn            // by the key of the endpoint's address
 	routers map[netip.Addr]*router   // by outside address
-	overlay map[*Conn]netip.AddrPort // second addresses
+	overlay map[*Conn]netip.AddrPort // the overlay address of each endpoint that has one
 	links   map[direction]Link
-	lines   map[any]*Line // by the key of the endpoint behind each
+	lines   map[any]*Line // by the key of the endpoint that is behind the line
 	stats   Stats
 	seq     uint64
 
 	stalls    map[any]*stall // by the key of the stalled endpoint
-	stallRand *rand.Rand     // apart from rand, so that traffic does not change the stalls
+	stallRand *rand.Rand     // separate from rand, so that traffic does not change the length of stalls
 }
 
-// direction is from one endpoint to another; both by the key of their address.
+// direction identifies one direction between two endpoints. from and to are the keys of their addresses.
 type direction struct{ from, to any }
 
-// New makes a hub without endpoints.
+// New creates a hub without endpoints.
 func New(cfg Config) *Hub {
 	endFinalizers()
 	cfg.Queue = cmp.Or(cfg.Queue, 1024)
@@ -81,19 +81,19 @@ func New(cfg Config) *Hub {
 	}
 }
 
-// key returns a map key for an address. Equal addresses have equal keys, also if they are
-// pointers such as *net.UDPAddr.
+// key returns a map key for an address. Equal addresses have equal keys, even if they are pointers such as
+// *net.UDPAddr.
 func key(a net.Addr) any {
 	switch a.(type) {
 	case UDPAddr, NodeAddr:
-		return a // values themselves
+		return a // these types are comparable values
 	}
 	return a.Network() + " " + a.String()
 }
 
-// Conn makes the endpoint with the given address. Receivers of its datagrams get this very
-// value as the sender. If there is an endpoint with an equal address, Conn closes and
-// replaces it, as when a process restarts.
+// Conn creates an endpoint with the given address. Receivers of its datagrams get exactly this value as
+// the sender. If an endpoint with an equal address exists, Conn closes and replaces it, as when a process
+// restarts.
 func (h *Hub) Conn(addr net.Addr) *Conn {
 	c := &Conn{hub: h, addr: addr, wake: make(chan struct{}, 1), closed: make(chan struct{}), reset: make(chan struct{})}
 	h.mu.Lock()
@@ -107,7 +107,7 @@ func (h *Hub) Conn(addr net.Addr) *Conn {
 	return c
 }
 
-// SetLink sets both directions between a and b, in place of the default.
+// SetLink replaces the default link in both directions between a and b.
 func (h *Hub) SetLink(a, b net.Addr, l Link) {
 	h.SetDirection(a, b, l)
 	h.SetDirection(b, a, l)
@@ -120,8 +120,7 @@ func (h *Hub) SetDirection(from, to net.Addr, l Link) {
 	h.links[direction{key(from), key(to)}] = l
 }
 
-// Cut takes down every link between the two groups. Datagrams that are under way still
-// arrive.
+// Cut takes down every link between the two groups. Datagrams in flight still arrive.
 func (h *Hub) Cut(one, other []net.Addr) { h.setDown(one, other, true) }
 
 // Heal brings up every link between the two groups.
@@ -156,7 +155,7 @@ func (h *Hub) link(d direction) Link {
 	return h.cfg.Link
 }
 
-// send copies a datagram and queues it at its receiver, holds it, or loses it.
+// send transmits a copy of a datagram, or holds it back if its sender is stalled.
 func (h *Hub) send(o outgoing) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -165,7 +164,7 @@ func (h *Hub) send(o outgoing) {
 	}
 }
 
-// depart puts a datagram on its way; mu is held.
+// depart routes and transmits a datagram; mu is held.
 func (h *Hub) depart(o outgoing) {
 	w := h.deliveryOf(o)
 	w.isHeld = o.isHeld
@@ -186,16 +185,16 @@ func (h *Hub) deliveryOf(o outgoing) delivery {
 	return delivery{receiver: h.conns[key(o.to)], source: o.from.addr, direction: direction{key(o.from.addr), key(o.to)}}
 }
 
-// delivery says how a datagram travels.
+// delivery describes the route of a datagram.
 type delivery struct {
-	receiver  *Conn     // nil: nobody gets it
+	receiver  *Conn     // nil if no endpoint receives the datagram
 	source    net.Addr  // the sender as the receiver sees it
-	direction direction // whose link it takes
+	direction direction // selects the Link that applies
 	in        int       // index of the receiver's interface
-	isHeld    bool      // a stall of the sender has held it
+	isHeld    bool      // a stall of the sender delayed the datagram
 }
 
-// transmit loses a datagram or delivers it, as its link says; mu is held.
+// transmit drops, delivers or duplicates a datagram, according to its link; mu is held.
 func (h *Hub) transmit(w delivery, to net.Addr, p []byte) {
 	h.stats.Sent++
 	h.stats.Largest = max(h.stats.Largest, len(p))
@@ -238,7 +237,7 @@ func (h *Hub) deliver(w delivery, to net.Addr, l Link, p []byte) {
 	}
 }
 
-// remove forgets a closed endpoint unless another has taken its address.
+// remove removes a closed endpoint from the hub, unless a new endpoint has replaced it.
 func (h *Hub) remove(c *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -248,14 +247,14 @@ func (h *Hub) remove(c *Conn) {
 	delete(h.overlay, c)
 }
 
-// endFinalizers makes sure that no finalizer runs in this process any more. The runtime runs
-// them outside every bubble of testing/synctest, where they may not touch a channel that was
-// made inside one. Those of wireguard-go's peers do, and the runtime then ends the process.
+// endFinalizers prevents any further finalizer from running in this process. The runtime runs finalizers
+// outside every testing/synctest bubble, so they must not use a channel that was created inside a bubble.
+// The finalizers of wireguard-go's peers do that, and the runtime then aborts the process.
 //
-// One goroutine runs all finalizers of a program (runtime.SetFinalizer), and the one here
-// ends it.
+// A single goroutine runs all finalizers of a program (see runtime.SetFinalizer). The finalizer below
+// terminates that goroutine.
 var endFinalizers = sync.OnceFunc(func() {
-	var ended atomic.Bool // no channel, for the same reason
+	var ended atomic.Bool // not a channel, because a finalizer must not use a bubble's channel
 	runtime.SetFinalizer(&[64]byte{}, func(*[64]byte) {
 		ended.Store(true)
 		runtime.Goexit()

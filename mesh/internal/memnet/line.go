@@ -10,17 +10,18 @@ import (
 // udpHeaders is what IPv4 and UDP add to a datagram, bytes.
 const udpHeaders = 28
 
-// Shape is how a Line behaves in each direction. The zero value carries everything at once.
+// Shape describes how a Line behaves in each direction. The zero value delivers everything immediately.
 type Shape struct {
 	Rate  int           // bit/s, with IP headers; 0: no limit
 	Queue time.Duration // a packet that would wait longer is dropped
-	Delay time.Duration // one way
+	Delay time.Duration // one-way delay
 	Loss  float64       // probability that a packet is lost after the queue
-	// IsPoliced: no packet waits. Queue is then how much of the rate can be saved up for a burst.
+	// IsPoliced makes the line police its rate instead of queueing packets. Queue is then the burst size,
+	// expressed as a time at the full rate.
 	IsPoliced bool
 }
 
-// Line is the access line of one host, which all its packets share. It is safe for concurrent use.
+// Line is the access link of one host. All packets of that host share it. It is safe for concurrent use.
 type Line struct {
 	hub  *Hub
 	host net.Addr
@@ -29,7 +30,7 @@ type Line struct {
 	rand  *rand.Rand
 	shape Shape
 	ways  [2]struct {
-		free  time.Time // when the queue is empty
+		free  time.Time // when the queue will be empty
 		bytes uint64
 	}
 }
@@ -46,21 +47,22 @@ func (h *Hub) Line(addr net.Addr) *Line {
 	return l
 }
 
-// Set changes the line. Packets that are under way are not affected.
+// Set changes the line's shape. Packets in flight are not affected.
 func (l *Line) Set(s Shape) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.shape = s
 }
 
-// Bytes returns how much the line has carried from the host and to it, with IP headers.
+// Bytes returns the number of bytes that the line has carried from and to the host, including IP headers.
 func (l *Line) Bytes() (sent, received uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ways[up].bytes, l.ways[down].bytes
 }
 
-// carry returns how long a packet takes, and whether it arrives.
+// carry queues a packet in one direction of the line. It returns the packet's delay, and whether the
+// packet arrives.
 func (l *Line) carry(way, size int) (delay time.Duration, arrives bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,7 +82,8 @@ func (l *Line) carry(way, size int) (delay time.Duration, arrives bool) {
 	return delay + l.shape.Delay, l.rand.Float64() >= l.shape.Loss
 }
 
-// throughLines is Line.carry for the lines of both ends of a direction; mu is held.
+// throughLines passes a datagram through the lines of its sender and its receiver, if they have any. It
+// returns the total delay, and whether the datagram arrives; mu is held.
 func (h *Hub) throughLines(d direction, size int) (delay time.Duration, arrives bool) {
 	for way, end := range []any{up: d.from, down: d.to} {
 		if l := h.lines[end]; l != nil {

@@ -8,14 +8,13 @@ import (
 	"time"
 )
 
-// NAT is a router in front of one endpoint. It lets in datagrams only from addresses
-// and ports to which the endpoint has sent not long ago (address- and port-dependent
-// filtering, RFC 4787 section 5). It drops all others in silence. nftables' masquerade
-// with connection tracking does the same.
+// NAT is a router in front of one endpoint. It accepts datagrams only from addresses and ports to which
+// the endpoint has recently sent (address- and port-dependent filtering, RFC 4787 section 5). It silently
+// drops all others. nftables' masquerade with connection tracking does the same.
 type NAT struct {
 	Public netip.Addr // the outside address
-	// Symmetric: each destination sees another port (address- and port-dependent
-	// mapping, RFC 4787 section 4.1). Otherwise all see the same port.
+	// Symmetric makes each destination see a different source port (address- and port-dependent mapping,
+	// RFC 4787 section 4.1). Otherwise all destinations see the same port.
 	Symmetric bool
 	// Timeout is how long the router remembers a mapping that is not used; default 30 s.
 	Timeout time.Duration
@@ -26,27 +25,27 @@ type NAT struct {
 // firstPort is the first outside port that a router assigns.
 const firstPort = 40000
 
-// defaultTimeout is that of Linux for a UDP flow without an answer.
+// defaultTimeout is Linux's timeout for a UDP flow that has had no response.
 const defaultTimeout = 30 * time.Second
 
 // router is a NAT in front of one endpoint; the hub's mutex guards it.
 type router struct {
 	NAT
 	inside *UDP
-	flows  map[flow]time.Time // when something last passed
+	flows  map[flow]time.Time // when each flow last carried a datagram
 	ports  map[netip.AddrPort]uint16
 	next   uint16
 }
 
-// flow is an outside port and a remote address with which the endpoint speaks by that port.
+// flow is a pair of an outside port and a remote address that the endpoint has sent to from that port.
 type flow struct {
 	port   uint16
 	remote netip.AddrPort
 }
 
-// UDPBehind makes the endpoint with the given private address behind a router of its
-// own. Only its LAN can send to the private address. SetLink and SetDirection still take it
-// for this endpoint.
+// UDPBehind creates an endpoint with the given private address, behind its own router. Only endpoints on
+// the same LAN can send to the private address. SetLink and SetDirection still identify the endpoint by
+// its private address.
 func (h *Hub) UDPBehind(addr netip.AddrPort, nat NAT) *UDP {
 	nat.Timeout = cmp.Or(nat.Timeout, defaultTimeout)
 	u := h.UDP(addr)
@@ -58,8 +57,8 @@ func (h *Hub) UDPBehind(addr netip.AddrPort, nat NAT) *UDP {
 	return u
 }
 
-// Forget makes the router of an endpoint forget all flows except those to some
-// addresses, as if only those had been used for the timeout.
+// Forget makes the router of an endpoint forget all flows except those to the given addresses, as if the
+// other flows had timed out.
 func (h *Hub) Forget(u *UDP, except ...netip.AddrPort) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -70,8 +69,8 @@ func (h *Hub) Forget(u *UDP, except ...netip.AddrPort) {
 	}
 }
 
-// translate returns the source of an endpoint's datagram as the receiver sees it, and
-// notes the flow; mu is held.
+// translate returns the source address of an endpoint's datagram as the receiver sees it, and records the
+// flow; mu is held.
 func (h *Hub) translate(from *Conn, to netip.AddrPort, now time.Time) netip.AddrPort {
 	for _, r := range h.routers {
 		if r.inside.Conn == from {
@@ -143,7 +142,7 @@ func (h *Hub) route(from *Conn, to UDPAddr, now time.Time) delivery {
 		case outside == netip.AddrPort(to).Addr():
 			w.receiver = r.in(seen, netip.AddrPort(to), now)
 		case r.inside.addr == netip.AddrPort(to):
-			w.receiver = nil // a private address
+			w.receiver = nil // a private address is unreachable from outside its LAN
 		}
 	}
 	if w.receiver != nil {

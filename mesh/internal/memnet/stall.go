@@ -9,7 +9,7 @@ import (
 // The bounds of a stall's length.
 const shortestStall, longestStall = 100 * time.Millisecond, 3 * time.Second
 
-// stall is a time in which the packets of one host are held.
+// stall is a period during which the packets of one host are held back.
 type stall struct {
 	end  time.Time
 	held []outgoing // in the order of sending
@@ -18,15 +18,16 @@ type stall struct {
 // outgoing is a datagram before it leaves its host.
 type outgoing struct {
 	from   *Conn
-	udp    *UDP // from as a UDP endpoint, which may be in an overlay; else nil
+	udp    *UDP // the sender, if it is a UDP endpoint and so may be in an overlay; otherwise nil
 	to     net.Addr
 	data   []byte
-	isHeld bool // a stall has held it
+	isHeld bool // a stall delayed the datagram
 }
 
-// Stall holds the packets of the host at an address from now on, and returns for how long: 0.1 to 3 s,
-// by Config.Seed. It holds the datagrams from and to the endpoint, and the TCP segments on its Line. If
-// the host is stalled already, the later end counts.
+// Stall starts to hold back the packets of the host at addr, and returns how long the stall will last. The
+// length is random, from 0.1 to 3 s, and depends on Config.Seed. The stall affects the datagrams from and
+// to the endpoint, and the TCP segments on its Line. If the host is already stalled, the later end
+// applies.
 func (h *Hub) Stall(addr net.Addr) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -80,7 +81,7 @@ func (h *Hub) stallEnd(addr net.Addr) time.Time {
 	return time.Time{}
 }
 
-// sleepWhileStalled returns when the line's host is not stalled.
+// sleepWhileStalled blocks while the line's host is stalled.
 func (l *Line) sleepWhileStalled() {
 	for end := l.hub.stallEnd(l.host); time.Now().Before(end); end = l.hub.stallEnd(l.host) {
 		time.Sleep(time.Until(end))

@@ -10,16 +10,16 @@ const (
 	// tcpHeaders is what IPv4 and TCP with timestamps add to a segment, and tlsRecord what TLS adds.
 	tcpHeaders, tlsRecord = 52, 22
 	maxSegment            = 1400
-	// minRetransmitTimeout is the shortest time after which Linux sends a segment again.
+	// minRetransmitTimeout is Linux's minimum delay before it retransmits a segment.
 	minRetransmitTimeout = 200 * time.Millisecond
-	// maxSegments bounds the segments that are under way.
+	// maxSegments limits the number of segments in flight.
 	maxSegments = 4096
 )
 
-// TCP returns both ends of a connection with TLS across the line; near is that of the line's host. It is
-// a rough model. Each segment costs its headers and an acknowledgement. A lost one is repeated a round trip
-// later, and holds up those behind it. A writer waits while the queue is full. There is no congestion
-// window, so random loss does not lower the rate.
+// TCP returns both ends of a simulated TLS connection across the line. near is the end at the line's host.
+// The model is rough. Each segment costs its headers and an acknowledgement. A lost segment is
+// retransmitted a round trip later, and delays the segments behind it. A writer waits while the queue is
+// full. There is no congestion window, so random loss does not lower the rate.
 func (l *Line) TCP() (near, far net.Conn) {
 	near, nearInside := net.Pipe()
 	far, farInside := net.Pipe()
@@ -53,7 +53,8 @@ type segment struct {
 	data []byte
 }
 
-// sendSegments reads from until it is closed.
+// sendSegments reads data until the connection is closed, and sends it to the channel as segments with
+// their arrival times.
 func (l *Line) sendSegments(way int, from net.Conn, to chan<- segment, closed <-chan struct{}) {
 	defer close(to)
 	buf := make([]byte, maxSegment)
@@ -85,7 +86,7 @@ func (l *Line) sendSegments(way int, from net.Conn, to chan<- segment, closed <-
 	}
 }
 
-// room returns how long it takes until the queue has room, and the round trip of the empty line.
+// room returns the time until the queue has room, and the round-trip time of the idle line.
 func (l *Line) room(way int) (wait, roundTrip time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

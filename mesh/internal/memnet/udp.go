@@ -19,13 +19,13 @@ type UDP struct {
 	marked, unprivileged atomic.Bool
 
 	mu       sync.Mutex
-	traffic  map[byte]Traffic // sent, by first byte
+	traffic  map[byte]Traffic // the sent datagrams, by their first byte
 	lastSent map[netip.AddrPort]time.Time
 	silence  map[netip.AddrPort]time.Duration
 }
 
-// Silence returns the longest time so far without a datagram to an address, since the first
-// one.
+// Silence returns the longest interval in which the endpoint sent nothing to an address. It counts from
+// the first datagram to that address until now.
 func (u *UDP) Silence(to netip.AddrPort) time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -50,11 +50,10 @@ func (u *UDP) record(b []byte, to netip.AddrPort) {
 	u.lastSent[to] = now
 }
 
-// Traffic is datagrams and the bytes in them, without IP and UDP headers.
+// Traffic counts datagrams and their bytes, without IP and UDP headers.
 type Traffic struct{ Datagrams, Bytes uint64 }
 
-// SentByType returns what was sent since the endpoint was made, by the first byte of
-// the datagrams.
+// SentByType returns the traffic that the endpoint has sent, grouped by the first byte of each datagram.
 func (u *UDP) SentByType() map[byte]Traffic {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -70,7 +69,7 @@ func (UDPAddr) Network() string { return "udp" }
 // String implements net.Addr.
 func (a UDPAddr) String() string { return netip.AddrPort(a).String() }
 
-// UDP makes the endpoint with the given address, as Conn does.
+// UDP creates a UDP endpoint with the given address. Like Conn, it replaces an existing one.
 func (h *Hub) UDP(addr netip.AddrPort) *UDP {
 	return &UDP{
 		Conn: h.Conn(UDPAddr(addr)), addr: addr, traffic: make(map[byte]Traffic),
@@ -81,23 +80,23 @@ func (h *Hub) UDP(addr netip.AddrPort) *UDP {
 // LocalAddr returns the endpoint's address.
 func (u *UDP) LocalAddr() netip.AddrPort { return u.addr }
 
-// ReadFrom returns the next datagram, its source, the one of our addresses to which it
-// came, and the interface: OverlayLink, or 0.
+// ReadFrom reads the next datagram. It returns its length, its source, the local address that received it,
+// and the interface index, which is OverlayLink or 0.
 func (u *UDP) ReadFrom(b []byte) (int, netip.AddrPort, netip.Addr, int, error) {
 	d, err := u.Conn.receive()
 	if err != nil {
 		return 0, netip.AddrPort{}, netip.Addr{}, 0, err
 	}
-	local := u.addr.Addr() // also if it came through a router to the outside address
+	local := u.addr.Addr() // even if the datagram was sent to the router's outside address
 	if d.link == OverlayLink {
 		local = netip.AddrPort(d.to.(UDPAddr)).Addr()
 	}
 	return copy(b, d.data), netip.AddrPort(d.from.(UDPAddr)), local, d.link, nil
 }
 
-// SetMark keeps datagrams to the first addresses of others out of the overlay; with 0
-// they go through it again. Datagrams to overlay addresses always do. It fails after
-// Unprivileged.
+// SetMark sets the socket's mark. With a non-zero mark, datagrams to the primary addresses of other
+// endpoints bypass the overlay. Datagrams to overlay addresses always go through the overlay. SetMark
+// fails after a call to Unprivileged.
 func (u *UDP) SetMark(mark uint32) error {
 	if u.unprivileged.Load() {
 		return os.ErrPermission
@@ -106,11 +105,11 @@ func (u *UDP) SetMark(mark uint32) error {
 	return nil
 }
 
-// Unprivileged takes away the right to SetMark.
+// Unprivileged makes later calls to SetMark fail with a permission error.
 func (u *UDP) Unprivileged() { u.unprivileged.Store(true) }
 
-// WriteTo sends a datagram. It ignores the local address: the destination decides which
-// one is used.
+// WriteTo sends a datagram. It ignores the local address argument, because the destination determines the
+// source address.
 func (u *UDP) WriteTo(b []byte, to netip.AddrPort, _ netip.Addr) error {
 	if err := u.count(b); err != nil {
 		return err
@@ -131,13 +130,13 @@ func (u *UDP) WriteFrom(b []byte, to netip.AddrPort, local netip.Addr) error {
 // OverlayLink is the index of each endpoint's interface in an overlay.
 const OverlayLink = 2
 
-// SetOverlay gives the endpoint a second address, with the same port, in an overlay
-// network such as KubeSpan; the zero Addr removes it. All addresses of one /64 are one
-// overlay. SetLink, Cut and so on take the overlay addresses too: datagrams between
-// them have links of their own.
+// SetOverlay gives the endpoint a second address, with the same port, in an overlay network such as
+// KubeSpan. The zero Addr removes it. All addresses in the same /64 form one overlay. SetLink, Cut and
+// similar methods also accept overlay addresses, because datagrams between those addresses use separate
+// links.
 //
-// As in Talos, a datagram to the first address of an endpoint in the same overlay goes
-// through the overlay too, even if the overlay is dead. SetMark prevents that.
+// As in Talos, a datagram to the primary address of an endpoint in the same overlay also goes through the
+// overlay, even if the overlay is down. SetMark prevents that.
 func (u *UDP) SetOverlay(addr netip.Addr) {
 	h := u.hub
 	h.mu.Lock()

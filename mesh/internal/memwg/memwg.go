@@ -1,6 +1,6 @@
-// Package memwg replaces wireguard-go in simulations of more members than one process can
-// encrypt for. Its Device encrypts nothing and proves nothing. Everything around it is the
-// real code, package tunnel included.
+// Package memwg replaces wireguard-go in simulations that have too many members for one process to encrypt
+// their traffic. Its Device neither encrypts nor authenticates. Everything around it is the real code,
+// including package tunnel.
 //
 // From outside it behaves as wireguard-go does (white paper, section 6.1):
 //
@@ -10,8 +10,8 @@
 //   - A session older than 120 s gets a new handshake. One older than 180 s is not used.
 //   - A keepalive follows 10 s after data that nothing has answered.
 //
-// One thing differs: data has no session number. So data of an old session is accepted for
-// ever, and counts as the confirmation of a new one.
+// There is one difference: data messages have no session index. So data from an old session is accepted
+// forever, and counts as the confirmation of a new session.
 //
 // Messages are as long as WireGuard's. The sender is the first 12 bytes of its public key:
 //
@@ -36,7 +36,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
 )
 
-// WireGuard's times, and its limit of packets that wait for a handshake.
+// WireGuard's timer values, and its limit on the packets that wait for a handshake.
 const (
 	rekeyAfter     = 120 * time.Second
 	rejectAfter    = 180 * time.Second
@@ -61,7 +61,7 @@ const (
 	tunnelHeaders = tunnel.MTU - tunnel.MaxPayload
 )
 
-// sender is the beginning of a public key.
+// sender is the first 12 bytes of a public key, which identify a peer in messages.
 type sender [12]byte
 
 // Device is a tunnel.Device.
@@ -70,9 +70,9 @@ type Device struct {
 	outside conn.Bind
 	running sync.WaitGroup
 
-	mu    sync.Mutex // guards what follows; held while outside sends, which never blocks
+	mu    sync.Mutex // guards the fields below; held during outside.Send, which never blocks
 	self  sender
-	index uint32 // of the last initiation
+	index uint32 // the index of our last initiation
 	peers map[sender]*peer
 	addrs map[netip.Addr]*peer // by the address inside the tunnel
 }
@@ -82,12 +82,12 @@ type peer struct {
 	at             conn.Endpoint
 	addr           netip.Addr
 	pendingIndex   uint32    // index of our initiation that has no response yet; 0: none
-	lastInitiation time.Time // when we made our last initiation
-	responded      bool      // we have answered an initiation, and no data has come since
-	sessionStart   time.Time // of the last handshake; zero: none
-	isInitiator    bool      // we initiated it
+	lastInitiation time.Time // when we last sent an initiation
+	responded      bool      // we have responded to an initiation, and have received no data since
+	sessionStart   time.Time // when the last handshake completed; zero if there was none
+	isInitiator    bool      // we initiated the current session
 	waiting        [][]byte  // data that waits for a handshake
-	needsKeepalive bool      // data came, and nothing has left since
+	needsKeepalive bool      // we have received data, and have sent none since
 	retry          *time.Timer
 	keepalive      *time.Timer
 }
@@ -103,7 +103,7 @@ func (d *Device) SetKey(private identity.WireGuardPrivate) error {
 	defer d.mu.Unlock()
 	key := private.Public()
 	d.self = sender(key[:])
-	d.index = binary.LittleEndian.Uint32(key[:]) // others begin elsewhere
+	d.index = binary.LittleEndian.Uint32(key[:]) // derived from the key, so that devices start at different indices
 	for _, p := range d.peers {
 		p.sessionStart = time.Time{}
 		p.lastInitiation = time.Time{}
@@ -202,7 +202,7 @@ func (d *Device) Close() {
 	d.running.Wait()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	clear(d.peers) // their timers do nothing any more
+	clear(d.peers) // this disables the peers' timers
 }
 
 // carry sends a packet to its peer, or keeps it until there is a session.
@@ -237,7 +237,7 @@ func (d *Device) initiate(p *peer) {
 	d.handshake(p, typeInitiation, initiationLen, 4, d.index)
 }
 
-// handshake sends a message of a handshake, with an index at an offset.
+// handshake sends an initiation or a response. It writes index into the message at the offset given by at.
 func (d *Device) handshake(p *peer, kind byte, size, at int, index uint32) {
 	m := make([]byte, size)
 	m[0] = kind
@@ -250,7 +250,7 @@ func (d *Device) handshake(p *peer, kind byte, size, at int, index uint32) {
 	_ = d.outside.Send([][]byte{m}, p.at)
 }
 
-// data returns a message with a packet, but without the sender.
+// data builds a data message that contains packet. send fills in the sender.
 func data(packet []byte) []byte {
 	size := dataHeader + tagLen
 	if len(packet) > 0 {
@@ -263,7 +263,7 @@ func data(packet []byte) []byte {
 	return m
 }
 
-// send sends data.
+// send fills in the sender of a data message, and sends it to the peer.
 func (d *Device) send(p *peer, m []byte) {
 	copy(m[4:], d.self[:])
 	p.needsKeepalive = false
@@ -271,7 +271,7 @@ func (d *Device) send(p *peer, m []byte) {
 	_ = d.outside.Send([][]byte{m}, p.at)
 }
 
-// receive takes a message, whose form package tunnel has checked.
+// receive handles an incoming message. Package tunnel has already checked its format.
 func (d *Device) receive(m []byte) {
 	if packet := d.open(m); len(packet) > 0 {
 		_, _ = d.inside.Write([][]byte{packet}, 0)
@@ -316,9 +316,9 @@ func (d *Device) open(m []byte) []byte {
 	return nil
 }
 
-// establish begins a session and sends what waited for it. For the initiator that is when
-// the response comes. For the other side it is when the first data comes, which confirms
-// that the response arrived (white paper, section 5.1).
+// establish starts a session and sends the data that was waiting for it. The initiator calls it when the
+// response arrives. The responder calls it when the first data arrives, which confirms that the initiator
+// received the response (white paper, section 5.1).
 func (d *Device) establish(p *peer, isInitiator bool) {
 	p.sessionStart = time.Now()
 	p.isInitiator = isInitiator
@@ -327,7 +327,7 @@ func (d *Device) establish(p *peer, isInitiator bool) {
 	waiting := p.waiting
 	p.waiting = nil
 	if isInitiator && len(waiting) == 0 {
-		waiting = [][]byte{data(nil)} // it confirms the session
+		waiting = [][]byte{data(nil)} // a keepalive confirms the session
 	}
 	for _, m := range waiting {
 		d.send(p, m)

@@ -16,39 +16,41 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// unplugTime is how long a stick is unplugged before its pod ends. A stick that resets itself is gone
-// from USB for a shorter time.
+// unplugTime is how long a stick must stay unplugged before its pod is evicted. A stick that resets itself
+// disappears from USB for a shorter time.
 const unplugTime = 5 * time.Second
 
-// quietTime is how long the agent has had nothing more to say when an unplug ends a pod. After a slow write to the
-// API server its news are waiting, and the last of them may be that the stick is back.
+// quietTime is how long the agent must have sent no update before an unplug evicts a pod. After a slow
+// write to the API server, updates from the agent are queued, and the last of them may report that the
+// stick is back.
 const quietTime = 100 * time.Millisecond
 
-// absence is the time in which a device with Spec.Evict is unplugged, or in which its host is away.
+// absence is a period during which a device with Spec.Evict is unplugged, or its host is unavailable.
 type absence struct {
-	isUnplugged bool   // its host says so
-	host        string // NodeID
+	isUnplugged bool   // the device's host reports the device as unplugged
+	host        string // the NodeID of the device's host
 	since       time.Time
-	limit       time.Duration // after this time the pod ends
-	isConfirmed bool          // the limit has passed, and the agent's news are fresh: the pod ends
-	isTold      bool          // the event is written
+	limit       time.Duration // how long the absence may last before the pod is evicted
+	isConfirmed bool          // the limit has passed and the agent's data is current, so the pod is evicted
+	isTold      bool          // decide has returned the cause, for the Evict event
 }
 
-// evictions decides when a pod ends because of Spec.Evict. It has the absences by the name of their
-// SerialDevice. All times are measured by this process. Only the loop of Run uses it.
+// evictions decides when a pod is evicted because of Spec.Evict. It maps the name of a SerialDevice to its
+// current absence. All times are measured by this process. Only the loop in Run uses it.
 type evictions map[string]*absence
 
-// note records the state of a SerialDevice, which has its new status. named are all devices with its name.
+// note starts, continues or ends the absence of d. The status of d must be up to date. named holds all
+// devices that have the name of d.
 func (all evictions) note(d serialdevice.SerialDevice, named []client.Device) {
 	ready := meta.FindStatusCondition(d.Status.Conditions, serialdevice.Ready)
-	if !d.Spec.Evict || ready.Reason == reasonPlugged || ready.Reason == reasonFault { // with a fault the stick is there
+	if !d.Spec.Evict || ready.Reason == reasonPlugged || ready.Reason == reasonFault { // a faulty stick is still plugged in
 		delete(all, d.Name)
 		return
 	}
 	now := absence{host: d.Status.NodeID, since: time.Now(), limit: session.ClaimHold}
 	if stick, ok := d.Choose(named); ok {
 		now.host, now.limit = cmp.Or(now.host, stick.NodeID.String()), max(now.limit, time.Duration(stick.LongHold)*time.Second)
-		// A host that had the stick earlier says "unplugged" too, so only the last one counts.
+		// Hosts that had the stick earlier also report "unplugged", so only the report of its last host counts.
 		if isUnplugged(stick) && now.host == stick.NodeID.String() {
 			now.isUnplugged, now.limit = true, unplugTime
 		}
@@ -60,20 +62,21 @@ func (all evictions) note(d serialdevice.SerialDevice, named []client.Device) {
 	all[d.Name] = &now
 }
 
-// isUnplugged reports whether the last word of a device's host is that it is unplugged. The state is
-// "away" in all outages too. The hosts of all versions begin the detail with this word.
+// isUnplugged reports whether the device's host last reported the device as unplugged. The state alone is
+// not enough, because it is also "away" during any outage. Hosts of all versions begin Detail with
+// "unplugged".
 func isUnplugged(d client.Device) bool {
 	return d.State == client.DeviceAway && strings.HasPrefix(d.Detail, registry.DetailUnplugged) // an empty Detail is no proof
 }
 
-// keep forgets the absences of all other SerialDevices.
+// keep deletes the absences of SerialDevices that are not in devices.
 func (all evictions) keep(devices []serialdevice.SerialDevice) {
 	maps.DeleteFunc(all, func(name string, _ *absence) bool {
 		return !slices.ContainsFunc(devices, func(d serialdevice.SerialDevice) bool { return d.Name == name })
 	})
 }
 
-// awaitsHost reports whether there is an absence for confirm.
+// awaitsHost reports whether a host is unavailable and confirm has not yet confirmed its absence.
 func (all evictions) awaitsHost() bool {
 	for _, a := range all {
 		if !a.isUnplugged && !a.isConfirmed {
@@ -83,9 +86,10 @@ func (all evictions) awaitsHost() bool {
 	return false
 }
 
-// confirm takes the members as the agent sees them now; none if the agent does not answer. A host's time
-// starts again if the fault may be ours: the agent hears nobody, or another member hears the host. confirm
-// reports whether a pod has to end.
+// confirm confirms the absences of hosts that have been unavailable for their limit, and reports whether a
+// pod must now be evicted. members is the agent's current member list, which is empty if the agent does
+// not respond. A host's timer restarts if the fault may be on our side: the agent reaches no other member,
+// or another member still hears from the host.
 func (all evictions) confirm(members []client.Node) (changed bool) {
 	isCutOff := !slices.ContainsFunc(members, func(n client.Node) bool { return !n.Self && n.State == client.NodeAlive })
 	for _, a := range all {
@@ -100,8 +104,8 @@ func (all evictions) confirm(members []client.Node) (changed bool) {
 	return changed
 }
 
-// restart starts the time of each absence again, unless its pod has ended. It is for an agent that does not
-// answer: the stick may be back.
+// restart restarts the timer of each absence whose pod has not been evicted yet. Run calls it when the
+// agent does not respond, because the stick may be back.
 func (all evictions) restart() {
 	for _, a := range all {
 		if !a.isTold {
@@ -110,7 +114,8 @@ func (all evictions) restart() {
 	}
 }
 
-// next returns a channel that fires when it is time for confirmUnplugs; nil: no stick waits for that.
+// next returns a channel that fires when confirmUnplugs should be called. It returns nil if no unplug is
+// waiting for confirmation.
 func (all evictions) next() <-chan time.Time {
 	var waits []time.Duration
 	for _, a := range all {
@@ -124,7 +129,8 @@ func (all evictions) next() <-chan time.Time {
 	return time.After(slices.Min(waits))
 }
 
-// confirmUnplugs ends the pods whose sticks have been unplugged for long enough.
+// confirmUnplugs confirms the absences of sticks that have been unplugged for their limit. Their pods are
+// then evicted.
 func (all evictions) confirmUnplugs() {
 	for _, a := range all {
 		if a.isUnplugged && time.Since(a.since) >= a.limit {
@@ -133,8 +139,9 @@ func (all evictions) confirmUnplugs() {
 	}
 }
 
-// evictNote is the text of the event Evict. The controller only taints the device. It cannot know whether the
-// pod ends, since that depends on the version of the kube-controller-manager (kubernetes/kubernetes#141290).
+// evictNote returns the text of the Evict event. The controller only taints the device. It cannot know
+// whether the pod is evicted, since that depends on the version of the kube-controller-manager
+// (kubernetes/kubernetes#141290).
 func evictNote(device, why string, isByLimit bool) string {
 	note := fmt.Sprintf("serial device %s has spec.evict, and %s, so this pod is marked for eviction", device, why)
 	if isByLimit {
@@ -143,7 +150,8 @@ func evictNote(device, why string, isByLimit bool) string {
 	return note
 }
 
-// decide reports whether the pod of a device has to end. The first time that it does, why has the cause.
+// decide reports whether the pod that uses a device must be evicted. why is the cause. It is set only the
+// first time that decide returns true for an absence.
 func (all evictions) decide(device string) (ends bool, why string) {
 	a := all[device]
 	if a == nil || !a.isConfirmed {

@@ -14,15 +14,15 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
 )
 
-// The faults of the controller, as reasons of events and of the condition ControllerHealthy.
+// The faults of the controller. They are used as the reason in events and in the ControllerHealthy condition.
 const (
 	faultAgent  = "NoAgent"
 	faultSecret = "SecretNotRenewed"
 	faultWrite  = "WriteFailed"
-	faultSlices = "SlicesNotWritten" // only an event: the writer of slices reports no success
+	faultSlices = "SlicesNotWritten" // reported only as an event, because the ResourceSlice writer does not report successes
 )
 
-// faultTexts say what a fault means and what to do.
+// faultTexts explains each fault, and says how to fix it.
 var faultTexts = map[string]string{
 	faultAgent:  "the controller cannot reach the agent on its node, so device status is out of date; check that agent",
 	faultSecret: "new nodes are not getting the latest cluster secret; check the Secret, and the controller's permission to update it",
@@ -30,17 +30,18 @@ var faultTexts = map[string]string{
 	faultSlices: "the scheduler is not receiving device updates; check the controller's permissions and the cluster's admission policies",
 }
 
-// faultTime is how long a fault lasts before the operator sees it. A restart of the agent takes less.
+// faultTime is how long a fault must last before it is reported in an event. A restart of the agent takes
+// less time.
 const faultTime = 20 * time.Second
 
-// fault is a failure that goes on.
+// fault is an ongoing failure.
 type fault struct {
 	began time.Time
-	told  time.Time // of the last event; zero: none
-	text  string    // of that event
+	told  time.Time // when the last event was written; zero if there was none
+	text  string    // the text of the last event
 }
 
-// faults are the present faults, by reason. Only the loop of Run uses them.
+// faults holds the current faults, by reason. Only the loop in Run uses it.
 type faults map[string]*fault
 
 // noteFault records the result of an attempt; err is nil after a success. A fault that lasts gets an event, and
@@ -63,7 +64,7 @@ func (c *Controller) noteFault(ctx context.Context, reason string, err error) bo
 	return true
 }
 
-// tellFault writes the event of a fault, for the pod of this program, and returns its text.
+// tellFault writes the event for a fault, and returns its text. The event refers to the controller's own pod.
 func (c *Controller) tellFault(ctx context.Context, reason string, err error) string {
 	c.Log.Warn(faultTexts[reason], "err", err)
 	text := shorten(faultTexts[reason] + ": " + err.Error())
@@ -72,7 +73,7 @@ func (c *Controller) tellFault(ctx context.Context, reason string, err error) st
 	return text
 }
 
-// condition returns the condition ControllerHealthy. It is empty if no fault has lasted.
+// condition returns the ControllerHealthy condition, or nil if no fault has lasted for faultTime.
 func (all faults) condition() []metav1.Condition {
 	c := metav1.Condition{Type: serialdevice.ControllerHealthy, Status: metav1.ConditionFalse}
 	var texts []string

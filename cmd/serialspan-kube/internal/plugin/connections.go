@@ -5,16 +5,18 @@ import (
 	"time"
 )
 
-// connectEvery is how often the plugin asks the agent again. A connection ends with an outage, and with a restart of
-// either agent.
+// connectEvery is how often the plugin repeats its connect requests to the agent. They must be repeated
+// because an outage, or a restart of either agent, ends a connection.
 const connectEvery = time.Minute
 
-// keepConnections has the agent connect to the hosts of the claimed devices, until ctx is done. So a pod's open needs no
-// handshake. The SerialDevices name these hosts; a question for the agent's devices would ping metered members.
+// keepConnections asks the agent to connect to the hosts of the claimed devices, until ctx is done. A pod
+// can then open its device without waiting for a handshake. The hosts are read from the SerialDevices,
+// because asking the agent for its device list would ping metered members.
 func (p *Plugin) keepConnections(ctx context.Context) {
 	for {
 		for _, s := range p.attacher.Statuses() {
-			// Errors are ignored: an older agent refuses the request, and the pod's open reports all others.
+			// Errors are ignored. An older agent refuses the request, and any other error is reported when
+			// the pod opens the device.
 			if d, _, _ := p.known.Get(s.Device); d.Status.NodeID != "" {
 				_ = p.agent.Connect(ctx, d.Status.NodeID)
 			}

@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// memoryPath is the file with the line settings of the devices' rules. A new terminal shows them
-// while the agent does not know its device yet, as after a restart of the machine.
+// memoryPath returns the path of the file that stores the line settings from the devices' rules. A new PTY
+// reports these settings until the agent knows its device, for example after the host has restarted.
 func (p *Plugin) memoryPath() string { return filepath.Join(p.folder(), "terminals.json") }
 
 func (p *Plugin) readMemory() (m attach.Memory) {

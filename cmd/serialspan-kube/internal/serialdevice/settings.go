@@ -11,7 +11,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// Attachment returns what a pod's PTY and the Service's port have in common. The result has no place yet.
+// Attachment returns the settings that a pod's PTY and the Service's port have in common. The caller must
+// add the endpoint, such as a PTY or a TCP address.
 func (d SerialDevice) Attachment() (client.AttachmentSpec, error) {
 	a := client.AttachmentSpec{Device: d.Name, Assist: client.Assist(d.Spec.Assist)}
 	if err := a.AnswerWithin.UnmarshalText([]byte(d.Spec.AnswerWithin)); err != nil {
@@ -20,8 +21,8 @@ func (d SerialDevice) Attachment() (client.AttachmentSpec, error) {
 	return a, nil
 }
 
-// Listeners returns the attachments behind the Service: one for raw bytes, and for a bus one for Modbus TCP.
-// It fails if the keys of Spec contradict each other.
+// Listeners returns the attachments behind the Service: one for raw bytes and, if the device is a Modbus
+// bus, one for Modbus TCP. It fails if the keys of Spec contradict each other.
 func (d SerialDevice) Listeners() ([]client.AttachmentSpec, error) {
 	raw, err := d.Attachment()
 	if err != nil {
@@ -40,10 +41,11 @@ func (d SerialDevice) Listeners() ([]client.AttachmentSpec, error) {
 
 func listenAddress(port int32) string { return fmt.Sprintf("[::]:%d", port) }
 
-// Fetch asks the API server for a SerialDevice. A Store may lag behind, by a minute after an outage of the
-// API server. If there is no such object, the result has only the name.
+// Fetch reads a SerialDevice directly from the API server. A Store, in contrast, may be out of date, by as
+// much as a minute after an outage of the API server. If the object does not exist, only the name is set
+// in the result.
 func Fetch(ctx context.Context, api dynamic.Interface, name string) (SerialDevice, error) {
-	found, err := api.Resource(Resource).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + name}) // the plugin may list, but not get
+	found, err := api.Resource(Resource).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + name}) // the plugin has permission to list, but not to get
 	if err != nil {
 		return SerialDevice{}, fmt.Errorf("read SerialDevice %s: %w; check the API server and the ClusterRole serialspan-plugin", name, err)
 	}

@@ -17,8 +17,8 @@ func StandbyOf(d client.Device) string {
 	return trustsOf(d, d.NodeID.String())
 }
 
-// trustsOf returns the hosts that a node trusts to take the gateway d over, as in Status.Standby. It returns "" if the
-// agent knows no such rule of that node.
+// trustsOf returns the hosts that the given node trusts to take over the gateway d, in the format of
+// Status.Standby. It returns "" if the agent knows no standby rule of that node for d.
 func trustsOf(d client.Device, node string) string {
 	at := slices.IndexFunc(d.Standby, func(h registry.StandbyHost) bool { return h.Node.String() == node })
 	if at < 0 {
@@ -34,8 +34,9 @@ func trustsOf(d client.Device, node string) string {
 	return strings.Join(ids, ",")
 }
 
-// hasTakenOver reports whether e is the gateway of Spec.Hardware, at its last node or at a host that this node has named
-// to stand by. If the agent has no word of that node, as after a power cut, the status has it.
+// hasTakenOver reports whether e is the gateway in Spec.Hardware, published either by its last node or by
+// a host that the last node trusts as a standby. If the agent does not know the last node's rule, for
+// example after a power cut, the trusted hosts come from Status.Standby.
 func (d SerialDevice) hasTakenOver(e client.Device) bool {
 	if len(e.Standby) == 0 || !strings.HasPrefix(d.Spec.Hardware, placeOf(e)) {
 		return false
@@ -49,8 +50,9 @@ func (d SerialDevice) hasTakenOver(e client.Device) bool {
 	return last == e.NodeID.String() || trusts == anyMember || slices.Contains(strings.Split(trusts, ","), e.NodeID.String())
 }
 
-// firstNode returns the NodeID of the host that Spec.Hardware names, for a status that has none. It returns "" unless
-// exactly one host of the gateway e fits.
+// firstNode returns the NodeID of the host that Spec.Hardware names. It is needed when the status has no
+// NodeID. If Spec.Hardware has only a host name, exactly one host of the gateway e must have that name.
+// Otherwise firstNode returns "".
 func (d SerialDevice) firstNode(e client.Device) (node string) {
 	if given, ok := nodeIDIn(d.Spec.Hardware); ok {
 		return given.String()

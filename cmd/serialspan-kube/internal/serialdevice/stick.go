@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// NameOf returns the name of the SerialDevice for a device of the mesh. Kubernetes allows only small letters,
-// digits and '-' there, so wyse1.home.arpa-serial becomes wyse1-home-arpa-serial.
+// NameOf returns the name of the SerialDevice for a device of the mesh. Kubernetes allows only lower-case
+// letters, digits and '-' there, so wyse1.home.arpa-serial becomes wyse1-home-arpa-serial.
 func NameOf(device string) string {
 	return strings.TrimRight(strings.NewReplacer(".", "-", "_", "-").Replace(strings.ToLower(device)), "-")
 }
@@ -29,8 +29,8 @@ func HardwareOf(d client.Device) string {
 	return placeOf(d) + d.Node
 }
 
-// HardwareAtNodeID returns a Spec.Hardware that only this port of this node has. A reinstalled node has the
-// same name and another NodeID.
+// HardwareAtNodeID returns a Spec.Hardware that matches only this port on this node. It includes the
+// NodeID, because a reinstalled node has the same name but a different NodeID.
 func HardwareAtNodeID(d client.Device) string {
 	return placeOf(d) + d.Node + " (" + d.NodeID.String() + ")"
 }
@@ -44,7 +44,7 @@ func serialOf(d client.Device) string {
 	return text
 }
 
-// placeOf returns the text before the node's name.
+// placeOf returns the part of Spec.Hardware that comes before the node's name, such as "/dev/ttyS1 at ".
 func placeOf(d client.Device) string {
 	if d.Hardware.VID == "" {
 		return d.Hardware.Path + " at "
@@ -52,8 +52,8 @@ func placeOf(d client.Device) string {
 	return serialOf(d) + " port " + d.Hardware.Port + " at "
 }
 
-// LastNode returns the name and the NodeID of the node that had the stick last. Each is "" if it is not known.
-// Both are unknown after a person has changed Spec.Hardware. Version 0.1.0 records only the name.
+// LastNode returns the name and the NodeID of the node that last had the stick. Each is "" if it is
+// unknown. Both are unknown after a user has changed Spec.Hardware. Version 0.1.0 records only the name.
 func (d SerialDevice) LastNode() (name, id string) {
 	if d.Status.Hardware != "" && d.Status.Hardware != d.Spec.Hardware {
 		return "", ""
@@ -61,8 +61,9 @@ func (d SerialDevice) LastNode() (name, id string) {
 	return d.Status.Node, d.Status.NodeID
 }
 
-// fits reports whether e can be the stick of Spec.Hardware. Only a stick with a unique serial number may
-// change its node, and a gateway with standby. hadTwin says that the last node knows a twin of the stick.
+// fits reports whether e can be the stick that Spec.Hardware describes. Only a stick with a unique serial
+// number, or a gateway with standby, may move to a different node. hadTwin is true if the last node knew
+// of a twin, which is a second stick with the same serial number.
 func (d SerialDevice) fits(e client.Device, hadTwin bool) bool {
 	if d.hasTakenOver(e) {
 		return true
@@ -72,7 +73,7 @@ func (d SerialDevice) fits(e client.Device, hadTwin bool) bool {
 	if given, ok := nodeIDIn(want); ok {
 		return e.NodeID == given && strings.HasPrefix(want, placeOf(e))
 	}
-	// A stick may report any serial number, also "port 1-1 at garage".
+	// A stick can report any text as its serial number, even "port 1-1 at garage".
 	bySerial := want == serialOf(e) && !strings.Contains(want, " at ")
 	switch {
 	case bySerial && e.HasUniqueSerial() && !hadTwin:
@@ -89,7 +90,7 @@ func (d SerialDevice) fits(e client.Device, hadTwin bool) bool {
 // number may match too, so use Choose to give a stick to a pod.
 func (d SerialDevice) CanBe(e client.Device) bool { return d.fits(e, false) }
 
-// nodeIDIn returns the NodeID in a text of HardwareAtNodeID.
+// nodeIDIn extracts the NodeID from a result of HardwareAtNodeID.
 func nodeIDIn(hardware string) (identity.NodeID, bool) {
 	last := hardware[strings.LastIndexByte(hardware, ' ')+1:]
 	id, err := identity.ParseNodeID(strings.Trim(last, "()"))
@@ -104,12 +105,12 @@ func Plugged(all []client.Device) []client.Device {
 // Choose returns the stick of this SerialDevice among the devices with its name. The controller and the nodes
 // both use it, so pods get the stick that the status describes.
 //
-// Several devices may fit, since the entry of a dead node stays for days. One that is plugged in goes first,
-// and then the one at the last node. Choose fails if none fits, or if these rules leave several that are
-// plugged in.
+// Several devices may fit, since the registry keeps the entry of an offline node for days. Choose prefers
+// a device that is plugged in, and then the device at the last node. It fails if no device fits, or if
+// these rules leave several devices that are plugged in.
 func (d SerialDevice) Choose(named []client.Device) (client.Device, bool) {
 	node, id := d.LastNode()
-	// The twin's own node forgets this when the last node dies. The entry of the dead node still says it.
+	// When the last node goes offline, the twin's own node clears HasTwin. The offline node's entry still has it.
 	hadTwin := slices.ContainsFunc(named, func(e client.Device) bool { return e.HasTwin && e.NodeID.String() == id })
 	fit := slices.DeleteFunc(slices.Clone(named), func(e client.Device) bool { return !d.fits(e, hadTwin) })
 	if plugged := Plugged(fit); len(plugged) > 0 {
@@ -126,11 +127,11 @@ func (d SerialDevice) Choose(named []client.Device) (client.Device, bool) {
 	return fit[0], true
 }
 
-// Query returns the attach.Config.Query for pods. It asks the agent for NAME@NODEID. So the SerialDevice decides
-// which stick a name means, and no node needs "serialspan accept".
+// Query returns the attach.Config.Query for pods. It resolves a name to NAME@NODEID. So the SerialDevice
+// decides which stick a name means, and no node needs "serialspan accept".
 //
 // If the store lacks the SerialDevice, the agent decides, as it does for other programs. This keeps pods
-// working after a restart of this program while the API server is away.
+// working if this program restarts while the API server is unavailable.
 func (s Store) Query(agent *client.Client) func(ctx context.Context, name string) (string, error) {
 	return func(ctx context.Context, name string) (string, error) {
 		answer, err := agent.DevicesAnswer(ctx)

@@ -1,5 +1,6 @@
-// Command registry is a container registry in memory, for tests. It speaks plain HTTP on the address
-// that it is given, and prints the address on which it listens. With LOGIN=USER:PASSWORD it wants that login.
+// Command registry is an in-memory container registry for tests. It serves plain HTTP on the given
+// address, and prints the address on which it listens. If LOGIN=USER:PASSWORD is set, it requires that
+// login.
 package main
 
 import (
