@@ -52,7 +52,7 @@ func (a *app) acceptBoard(ctx context.Context, asJSON bool) error {
 	answer, err := agent.AcceptBoard(ctx)
 	var now client.Status
 	if err == nil && !answer.StoodIn.IsZero() {
-		now, err = restartAsAnother(ctx, agent, answer.StoodIn)
+		now, err = restartWithNewIdentity(ctx, agent, answer.StoodIn)
 	}
 	switch {
 	case err != nil:

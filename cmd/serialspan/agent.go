@@ -70,12 +70,12 @@ func (a *app) agentCommand() *cobra.Command {
 		if managerErr != nil {
 			logger.Warn("cannot use the service manager", "err", managerErr)
 		}
-		if err := otherAgent(c.Context(), config.Control.Socket); err != nil {
+		if err := checkNoOtherAgent(c.Context(), config.Control.Socket); err != nil {
 			return err
 		}
 		setup.AnnounceAdminToken(config.HTTP, a.err)
 		file := config.File
-		made, err := a.newAgent(agent.Options{
+		instance, err := a.newAgent(agent.Options{
 			Config: config, Logger: logger, Level: level, LogQueue: a.logQueue, Version: version(), Manager: manager, ManagerErr: managerErr,
 			Reload:  func() (configs.Config, error) { return configs.Load(file, settings...) },
 			Hangups: hangups(a.in),
@@ -89,7 +89,7 @@ func (a *app) agentCommand() *cobra.Command {
 			return err
 		}
 		a.mustCleanUp.Store(true)
-		return govern(c.Context(), made.Run)
+		return runWithGovernor(c.Context(), instance.Run)
 	}
 	a.adaptAgent(c)
 	return c
@@ -102,13 +102,13 @@ func hangups(in io.Reader) <-chan os.Signal {
 		return nil
 	}
 	signal.Ignore(syscall.SIGHUP) // otherwise it would end the agent, because of Main
-	asked := make(chan os.Signal, 1)
-	signal.Notify(asked, syscall.SIGHUP)
-	return asked
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGHUP)
+	return signals
 }
 
-// otherAgent returns an error if another agent answers at the socket.
-func otherAgent(ctx context.Context, socket string) error {
+// checkNoOtherAgent returns an error if another agent answers at the socket.
+func checkNoOtherAgent(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	other, err := client.New(client.Config{Socket: socket}).Status(ctx)
@@ -119,8 +119,8 @@ func otherAgent(ctx context.Context, socket string) error {
 		"start agent: an agent named %s is already running on this host (uptime %s)", other.Node, output.Since(time.Duration(other.Uptime)))
 }
 
-// govern runs the agent together with the governor, which limits its threads.
-func govern(ctx context.Context, run func(context.Context) error) error {
+// runWithGovernor runs the agent together with the governor, which limits its threads.
+func runWithGovernor(ctx context.Context, run func(context.Context) error) error {
 	governed, stop := context.WithCancel(ctx)
 	var done sync.WaitGroup
 	done.Go(func() { governor.Run(governed, nil) })
@@ -168,8 +168,8 @@ func newAgent(options agent.Options) (runner, error) {
 // restartable is an agent whose process restarts when the agent asks for it.
 type restartable struct {
 	runner
-	asked    <-chan struct{}
-	logQueue *logqueue.Queue
+	restartRequests <-chan struct{}
+	logQueue        *logqueue.Queue
 }
 
 // Run runs the agent. For a restart it stops the agent and calls startAgain.
@@ -181,7 +181,7 @@ func (r restartable) Run(ctx context.Context) error {
 	select {
 	case err := <-ended:
 		return err
-	case <-r.asked:
+	case <-r.restartRequests:
 	}
 	stop()
 	if err := <-ended; err != nil || ctx.Err() != nil {

@@ -56,32 +56,32 @@ func (a *app) attachCommand() *cobra.Command {
 		if spec.From = client.Sources(strings.Join(*from, ",")); spec.From == "" && flags.Changed("from") {
 			return wrongUsage("attach %q: --from is empty; list the addresses that may connect, or omit the flag; to allow all addresses again, detach first", args[0])
 		}
-		usual := !spec.HasPlace() // then the agent chooses the place
+		isDefaultPlace := !spec.HasPlace() // then the agent chooses the place
 		if err := applyFileFlags(&spec, file); err != nil {
 			return err
 		}
-		if err := spec.Err(); err != nil && !usual {
+		if err := spec.Err(); err != nil && !isDefaultPlace {
 			return err
 		}
-		attachment, err := attachAsSaid(c, a.client(), spec)
+		attachment, err := attachWithResets(c, a.client(), spec)
 		if err != nil {
 			return err
 		}
 		if spec.Ephemeral && (attachment.Origin == client.OriginCommand || attachment.Origin == client.OriginFile) {
 			defer a.note("--ephemeral has no effect because this attachment already exists and is persistent; to remove it: serialspan detach %s", naming.ShellWord(attachment.Where))
 		}
-		found, missing := a.client().Resolve(c.Context(), args[0])
-		if text := attachments.ModbusProblem(spec, found.Device.Device, found.Device.Node); missing == nil && text != "" {
+		found, resolveErr := a.client().Resolve(c.Context(), args[0])
+		if text := attachments.ModbusProblem(spec, found.Device.Device, found.Device.Node); resolveErr == nil && text != "" {
 			defer a.note("%s", text) // after the answer, also in JSON
 		}
 		if *asJSON {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
-		a.printAttached(attachment, usual, missing)
+		a.printAttached(attachment, isDefaultPlace, resolveErr)
 		if attachment.Error != "" {
 			a.note("%s", attachment.Error)
-		} else if missing != nil {
-			a.note("%v; the attachment will wait for it. To remove the attachment: serialspan detach %s", missing, naming.ShellWord(attachment.Where))
+		} else if resolveErr != nil {
+			a.note("%v; the attachment will wait for it. To remove the attachment: serialspan detach %s", resolveErr, naming.ShellWord(attachment.Where))
 		}
 		return nil
 	}
@@ -107,9 +107,9 @@ func applyFileFlags(spec *client.AttachmentSpec, file client.File) error {
 	return nil
 }
 
-// attachAsSaid makes or changes an attachment. A spec can't tell a flag of c with an empty value from a
+// attachWithResets makes or changes an attachment. A spec can't tell a flag of c with an empty value from a
 // missing one, so the keys of such flags go into its Reset.
-func attachAsSaid(c *cobra.Command, agent *client.Client, spec client.AttachmentSpec) (client.Attachment, error) {
+func attachWithResets(c *cobra.Command, agent *client.Client, spec client.AttachmentSpec) (client.Attachment, error) {
 	isEmpty := func(f *pflag.Flag) bool { return f.Changed && f.Value.String() == f.DefValue }
 	keys := slices.DeleteFunc(client.ResettableKeys(), func(key string) bool { return !isEmpty(c.Flags().Lookup(strings.ReplaceAll(key, "_", "-"))) })
 	if len(keys) > 0 {
@@ -132,14 +132,14 @@ func attachAsSaid(c *cobra.Command, agent *client.Client, spec client.Attachment
 
 // printAttached says where applications find the device. usual: the agent has chosen the place. missing is
 // why the device cannot be found.
-func (a *app) printAttached(at client.Attachment, usual bool, missing error) {
-	if usual && at.Kind == client.KindRFC2217 {
+func (a *app) printAttached(at client.Attachment, isDefaultPlace bool, resolveErr error) {
+	if isDefaultPlace && at.Kind == client.KindRFC2217 {
 		fmt.Fprintf(a.out, "attached %s at rfc2217://%s\n", naming.Printable(at.Device), naming.Printable(at.Where))
 		a.note("use this URL as the serial port in your program. Any user on this host can connect to it")
 		return
 	}
 	fmt.Fprintf(a.out, "attached %s at %s\n", naming.Printable(at.Device), naming.Printable(at.Where))
-	if usual && missing == nil {
+	if isDefaultPlace && resolveErr == nil {
 		a.note("for an application in a container, mount %s and /dev/pts into the container", filepath.Dir(at.Where))
 	}
 }

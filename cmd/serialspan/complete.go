@@ -40,8 +40,8 @@ func (a *app) complete(c *cobra.Command, words completer) *cobra.Command {
 }
 
 // suggest returns a suggestion. word and its description come from other machines.
-func suggest(word, what string) cobra.Completion {
-	return cobra.CompletionWithDesc(naming.Printable(word), naming.Printable(what))
+func suggest(word, description string) cobra.Completion {
+	return cobra.CompletionWithDesc(naming.Printable(word), naming.Printable(description))
 }
 
 // deviceNames suggests NAME. It suggests NAME@NODE if the user has typed an @, or if several

@@ -24,17 +24,17 @@ func (a *app) doctorCommand() *cobra.Command {
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		answer := doctor.Examine(c.Context(), a.doctorConfig())
-		wrong := 0
+		problemCount := 0
 		for _, f := range answer.Findings {
 			if !f.Hint {
-				wrong++
+				problemCount++
 			}
 		}
 		err := printAnswer(a, *asJSON, answer, func(p *output.Page, answer doctor.Answer) { doctor.Print(p, answer.Findings) })
-		if wrong == 0 || err != nil {
+		if problemCount == 0 || err != nil {
 			return err
 		}
-		return fmt.Errorf("doctor: problems found: %d", wrong)
+		return fmt.Errorf("doctor: problems found: %d", problemCount)
 	}
 	return c
 }

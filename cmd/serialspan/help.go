@@ -110,9 +110,9 @@ func addFlags(p *output.Page, title, usages string) {
 	}
 }
 
-// withMeantCommand adds the next step to cobra's error for an unknown command: the command for that task, or
+// withCommandSuggestion adds the next step to cobra's error for an unknown command: the command for that task, or
 // else those with similar names. It returns other errors as they are.
-func withMeantCommand(err error) error {
+func withCommandSuggestion(err error) error {
 	const (
 		events  = `"serialspan events NAME" shows what happened to a device, and "serialspan bugreport" collects the service log`
 		repairs = `see "Repairs" in the manual for how to leave a cluster or uninstall SerialSpan`
@@ -139,8 +139,8 @@ func addExamples(c *cobra.Command) {
 	for _, line := range examplesOf(strings.TrimPrefix(c.CommandPath(), "serialspan ")) {
 		c.Example = strings.TrimPrefix(c.Example+"\n  "+c.CommandPath()+" "+line, "\n")
 	}
-	for _, below := range c.Commands() {
-		addExamples(below)
+	for _, subcommand := range c.Commands() {
+		addExamples(subcommand)
 	}
 }
 

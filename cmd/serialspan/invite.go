@@ -22,27 +22,27 @@ func (a *app) inviteCommand() *cobra.Command {
 	}
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		made, err := a.client().Invite(c.Context())
+		invitation, err := a.client().Invite(c.Context())
 		if err != nil {
 			return err
 		}
 		if *asJSON {
-			return a.printJSON(client.InvitationAnswer{API: client.Version, Invitation: made})
+			return a.printJSON(client.InvitationAnswer{API: client.Version, Invitation: invitation})
 		}
 		p := output.NewPage(a.out)
-		p.Say("run this as root on the other host within %d minutes:", int(time.Duration(made.Lifetime).Minutes()))
-		if made.Via == "" {
-			fmt.Fprintf(&p.Out, "\n  serialspan join %s\n\n", naming.ShellWord(made.Code))
+		p.Say("run this as root on the other host within %d minutes:", int(time.Duration(invitation.Lifetime).Minutes()))
+		if invitation.Via == "" {
+			fmt.Fprintf(&p.Out, "\n  serialspan join %s\n\n", naming.ShellWord(invitation.Code))
 		} else {
-			fmt.Fprintf(&p.Out, "\n  serialspan join %s --via %s\n\n", naming.ShellWord(made.Code), naming.ShellWord(made.Via))
+			fmt.Fprintf(&p.Out, "\n  serialspan join %s --via %s\n\n", naming.ShellWord(invitation.Code), naming.ShellWord(invitation.Via))
 		}
-		if !made.Public {
+		if !invitation.Public {
 			p.Say("This host has no known public IPv4 address. If the other host is on a different network, add this host's cloud, port forward or VPN address:")
 			// The token is printed only once, because scripts search the output for it.
 			fmt.Fprint(&p.Out, "\n  serialspan join TOKEN --via HOST[:PORT]\n\n")
 			p.Say("Or run \"serialspan invite\" on a member with a public address.")
 		}
-		for _, note := range made.Notes {
+		for _, note := range invitation.Notes {
 			p.Say("%s", note)
 		}
 		return p.Write(a.out, a.err)

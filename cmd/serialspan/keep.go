@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
 )
 
-// keepTime is how long applications wait for the next agent of a container.
-const keepTime = time.Minute
+// keepTimeout is how long applications wait for the next agent of a container.
+const keepTimeout = time.Minute
 
 func (a *app) keepCommand() *cobra.Command {
 	return &cobra.Command{
@@ -29,7 +29,7 @@ func (a *app) keepCommand() *cobra.Command {
 			queueLog(a)
 			logger := slog.New(slog.NewTextHandler(a.err, nil))
 			a.logQueue.ReportTo(logger)
-			return servicemanager.Keep(c.Context(), socket, keepTime, logger)
+			return servicemanager.Keep(c.Context(), socket, keepTimeout, logger)
 		},
 	}
 }

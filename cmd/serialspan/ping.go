@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	pingPause   = time.Second // between two pings
-	pingTimeout = 5 * time.Second
+	pingInterval = time.Second // between two pings
+	pingTimeout  = 5 * time.Second
 	// pingRoundTrips are those of the handshakes of WireGuard and QUIC, and of the ping.
 	pingRoundTrips = 3
 )
@@ -34,7 +34,7 @@ func (a *app) pingCommand() *cobra.Command {
 			return wrongUsage("ping %q: --count %d is negative; use 0 or more", args[0], *count)
 		}
 		agent := a.client()
-		pause := time.Tick(pingPause)
+		pause := time.Tick(pingInterval)
 		for n := 1; ; n++ {
 			pong, err := ping(c.Context(), agent, args[0])
 			if c.Context().Err() != nil {
@@ -72,9 +72,9 @@ func ping(ctx context.Context, agent *client.Client, node string) (client.Pong, 
 func awaitPingTimeout(ctx context.Context, agent *client.Client, node string) error {
 	began, limit := time.Now(), pingTimeout
 	chans.Sleep(ctx, limit/2)
-	asking, cancel := context.WithDeadline(ctx, began.Add(limit))
+	queryCtx, cancel := context.WithDeadline(ctx, began.Add(limit))
 	defer cancel()
-	nodes, _ := agent.Nodes(asking) // without them the limit stays
+	nodes, _ := agent.Nodes(queryCtx) // without them the limit stays
 	for _, n := range nodes {
 		if n.ID.Matches(node, n.Name) {
 			limit = max(limit, pingTimeout+time.Duration(pingRoundTrips*n.RTT*float64(time.Millisecond)).Truncate(time.Second))
@@ -92,16 +92,16 @@ func (a *app) printPong(p client.Pong, asJSON bool) error {
 		}
 		return err
 	}
-	way := p.Path
+	path := p.Path
 	if p.Endpoint != "" {
-		way += " " + p.Endpoint
+		path += " " + p.Endpoint
 	}
 	loss := ""
 	if p.Lost != (client.Loss{}) {
 		loss = fmt.Sprintf("  lost: %d%% to it, %d%% from it", p.Lost.To, p.Lost.From)
 	}
 	page := output.NewPage(a.out)
-	page.Entry(0, p.Node, "", fmt.Sprintf("%.2f ms  %s  %s%s", p.RTT, way, skewText(time.Duration(p.Skew)), loss))
+	page.Entry(0, p.Node, "", fmt.Sprintf("%.2f ms  %s  %s%s", p.RTT, path, skewText(time.Duration(p.Skew)), loss))
 	return page.Write(a.out, a.err)
 }
 

@@ -128,7 +128,7 @@ func (a *app) publishCommand() *cobra.Command {
 			}
 		}
 		if request.History > 0 {
-			a.warnOfHistories(c.Context())
+			a.warnAboutHistoryMemory(c.Context())
 		}
 		return nil
 	}
@@ -155,8 +155,8 @@ func noteChanges(a *app, port client.SerialPort) {
 	}
 }
 
-// warnOfHistories warns if the histories of all published ports need more memory than the service has.
-func (a *app) warnOfHistories(ctx context.Context) {
+// warnAboutHistoryMemory warns if the histories of all published ports need more memory than the service has.
+func (a *app) warnAboutHistoryMemory(ctx context.Context) {
 	ports, _ := a.client().Ports(ctx) // none after an error, and the port is published all the same
 	var total int64
 	for _, port := range ports {

@@ -36,7 +36,7 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 		agent, node := a.client(), args[0]
 		var err error
 		if *yes {
-			node, err = checkRemoval(c.Context(), agent, node)
+			node, err = resolveRemoval(c.Context(), agent, node)
 		} else {
 			node, err = a.confirmRemoval(c.Context(), agent, node)
 		}
@@ -62,9 +62,9 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 	return a.complete(c, nodeNames)
 }
 
-// checkRemoval returns the word for the agent, when nobody is asked. An agent of 0.3.0 takes no short ID, and
+// resolveRemoval returns the word for the agent, when nobody is asked. An agent of 0.3.0 takes no short ID, and
 // chooses between two members of one name. Any other word goes to the agent as it is, since it may be an alias.
-func checkRemoval(ctx context.Context, agent *client.Client, word string) (string, error) {
+func resolveRemoval(ctx context.Context, agent *client.Client, word string) (string, error) {
 	if _, err := identity.ParseNodeID(word); err == nil {
 		return word, nil
 	}
@@ -82,17 +82,17 @@ func checkRemoval(ctx context.Context, agent *client.Client, word string) (strin
 // confirmRemoval asks whether to remove a node. It returns the NodeID of the node that it has shown, or ""
 // if the answer is no.
 func (a *app) confirmRemoval(ctx context.Context, agent *client.Client, word string) (string, error) {
-	seen, err := agent.StatusAnswer(ctx)
+	status, err := agent.StatusAnswer(ctx)
 	if err != nil {
 		return "", err
 	}
 	config, _ := configs.Load(a.configPath) // without it there are no aliases
-	found, err := cluster.Finder{Nodes: seen.Nodes, Aliases: config.Cluster.Nodes}.Exactly(word)
+	found, err := cluster.Finder{Nodes: status.Nodes, Aliases: config.Cluster.Nodes}.Exactly(word)
 	if err != nil || found.Self { // the agent refuses to remove itself, and says what to do
 		return found.ID.String(), err
 	}
 	var devices []string
-	for _, d := range seen.Devices {
+	for _, d := range status.Devices {
 		if d.NodeID == found.ID {
 			devices = append(devices, d.Name)
 		}

@@ -33,9 +33,9 @@ type app struct {
 	newAgent  func(agent.Options) (runner, error)
 	openStick func() (master io.ReadWriteCloser, slave string, err error)
 
-	configPath string // --config
-	socket     string // --socket
-	ran        bool   // arguments and flags were right
+	configPath   string // --config
+	socket       string // --socket
+	isUsageValid bool   // arguments and flags were right
 
 	// mustCleanUp is set while the command has something to undo or another program to wait for. Then
 	// it takes its time after a signal.
@@ -69,13 +69,13 @@ func (a *app) run(ctx context.Context, args []string) int {
 		}
 		return exit.Code
 	}
-	if !a.ran {
-		err = withMeantCommand(err)
+	if !a.isUsageValid {
+		err = withCommandSuggestion(err)
 	}
 	for _, line := range output.ErrorLines(err) {
 		a.note("%s", plainPaths(strings.TrimSpace(line)))
 	}
-	if !a.ran {
+	if !a.isUsageValid {
 		fmt.Fprintf(a.err, "serialspan: run %q for usage\n", command.CommandPath()+" --help")
 		return exitUsage
 	}
@@ -138,7 +138,7 @@ func (a *app) root() *cobra.Command {
 
 // begin runs before each command whose arguments and flags are right.
 func (a *app) begin(c *cobra.Command, _ []string) {
-	a.ran = true
+	a.isUsageValid = true
 	switch c.Name() {
 	case "run", "keep", "demo", "init", "join":
 		a.mustCleanUp.Store(true)
@@ -182,27 +182,27 @@ func (a *app) note(format string, args ...any) { a.streams().Note(format, args..
 func acceptSpellings(c *cobra.Command) {
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if kind := f.Value.Type(); kind == "bool" || kind == "duration" {
-			f.Value = spelled{f.Value}
+			f.Value = spellingFlag{f.Value}
 			f.DefValue = f.Value.String()
 		}
 	})
-	for _, below := range c.Commands() {
-		acceptSpellings(below)
+	for _, subcommand := range c.Commands() {
+		acceptSpellings(subcommand)
 	}
 }
 
-// spelled wraps a boolean or duration flag, and converts its text to the form that the flag parses.
-type spelled struct{ pflag.Value }
+// spellingFlag wraps a boolean or duration flag, and converts its text to the form that the flag parses.
+type spellingFlag struct{ pflag.Value }
 
 // Set implements pflag.Value.
-func (s spelled) Set(text string) error {
+func (s spellingFlag) Set(text string) error {
 	if s.Type() == "duration" {
-		_, takesTimes := s.Value.(*view.SinceFlag)
-		if takesTimes {
+		_, acceptsTimes := s.Value.(*view.SinceFlag)
+		if acceptsTimes {
 			text = strings.TrimSuffix(text, " ago")
 		}
 		d, ok := spelling.Duration(text)
-		if takesTimes && !ok && strings.Trim(text, "0123456789. ") != "" {
+		if acceptsTimes && !ok && strings.Trim(text, "0123456789. ") != "" {
 			return s.Value.Set(text) // a bare number gets the advice about its unit
 		}
 		if !ok {
@@ -219,7 +219,7 @@ func (s spelled) Set(text string) error {
 }
 
 // String implements pflag.Value. The help leaves out a default of "0".
-func (s spelled) String() string {
+func (s spellingFlag) String() string {
 	if s.Value.String() == "0s" {
 		return "0"
 	}

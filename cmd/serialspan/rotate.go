@@ -74,7 +74,7 @@ func noteAfterRotation(a *app, status client.Status) {
 // status at that time, which has Key.Rotation.
 func (a *app) followRotation(ctx context.Context, agent *client.Client, number uint32, quiet bool) (client.Status, error) {
 	poll := time.Tick(rotatePoll)
-	said := map[string]bool{}
+	printed := map[string]bool{}
 	for {
 		status, err := agent.Status(ctx)
 		if err != nil {
@@ -85,10 +85,10 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 		}
 		r := status.Key.Rotation
 		for _, node := range r.Has {
-			if !said[node] && !quiet {
+			if !printed[node] && !quiet {
 				fmt.Fprintf(a.out, "%s has it\n", naming.Printable(node))
 			}
-			said[node] = true
+			printed[node] = true
 		}
 		if r.Phase == "done" || r.Phase == "overtaken" {
 			return status, nil

@@ -36,7 +36,7 @@ func (a *app) separateCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		now, err := restartAsAnother(c.Context(), agent, before.ID)
+		now, err := restartWithNewIdentity(c.Context(), agent, before.ID)
 		if err != nil {
 			return err
 		}
@@ -52,8 +52,8 @@ func (a *app) separateCommand() *cobra.Command {
 	return c
 }
 
-// restartAsAnother restarts an agent that has changed its identity, and returns its status afterwards.
-func restartAsAnother(ctx context.Context, agent *client.Client, before identity.NodeID) (now client.Status, err error) {
+// restartWithNewIdentity restarts an agent that has changed its identity, and returns its status afterwards.
+func restartWithNewIdentity(ctx context.Context, agent *client.Client, before identity.NodeID) (now client.Status, err error) {
 	if err := setup.RestartAgent(ctx, agent); err != nil {
 		return now, err
 	}

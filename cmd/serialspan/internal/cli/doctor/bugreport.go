@@ -43,7 +43,7 @@ func report(ctx context.Context, c Config) []part {
 	ctx, cancel := context.WithTimeout(ctx, 3*doctorTimeout)
 	defer cancel()
 	agent := c.Agent
-	answer := func(value any, err error) []byte {
+	asJSON := func(value any, err error) []byte {
 		if err != nil {
 			return []byte(err.Error() + "\n")
 		}
@@ -71,12 +71,12 @@ func report(ctx context.Context, c Config) []part {
 	all := []part{
 		{"system.txt", about},
 		{"configuration.yaml", []byte(configuration)},
-		{"status.json", answer(agent.StatusAnswer(ctx))},
-		{"ports.json", answer(agent.Ports(ctx))},
-		{"attachments.json", answer(agent.Attachments(ctx))},
-		{"sessions.json", answer(agent.Sessions(ctx))},
-		{"events.json", answer(agent.Events(ctx, ""))},
-		{"doctor.json", answer(Answer{API: client.Version, Findings: diagnose(examine(ctx, c))}, nil)},
+		{"status.json", asJSON(agent.StatusAnswer(ctx))},
+		{"ports.json", asJSON(agent.Ports(ctx))},
+		{"attachments.json", asJSON(agent.Attachments(ctx))},
+		{"sessions.json", asJSON(agent.Sessions(ctx))},
+		{"events.json", asJSON(agent.Events(ctx, ""))},
+		{"doctor.json", asJSON(Answer{API: client.Version, Findings: diagnose(gatherFacts(ctx, c))}, nil)},
 	}
 	log, err := serviceLog(ctx, agent.Socket())
 	if err != nil {

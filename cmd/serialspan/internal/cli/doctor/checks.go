@@ -29,7 +29,7 @@ type Finding struct {
 
 // facts are all that doctor has found out. A field is zero if it could not.
 type facts struct {
-	machine   machine
+	host      hostFacts
 	configErr error
 	agentErr  error // why the agent does not answer
 
@@ -48,8 +48,8 @@ type facts struct {
 	paths        []client.PathSize // of the living members that have one
 }
 
-// machine is what doctor finds out without the agent.
-type machine struct {
+// hostFacts is what doctor finds out without the agent.
+type hostFacts struct {
 	early    time.Duration // how far the wall clock is before the date of this program; 0: not at all
 	isMac    bool
 	kubeSpan bool        // there is an interface called kubespan
@@ -70,8 +70,8 @@ type udpSocket struct {
 const (
 	// kubeSpanPort is the UDP port of Talos's WireGuard.
 	kubeSpanPort = 51820
-	// oddSkew is the least difference of two clocks that is reported.
-	oddSkew = time.Minute
+	// minReportedSkew is the least difference of two clocks that is reported.
+	minReportedSkew = time.Minute
 )
 
 // diagnose returns the findings, hints last. It is a pure function.
@@ -156,9 +156,9 @@ func checkKey(p facts) []Finding {
 	return all
 }
 
-// namesakeAdvice says what to do about an offline member whose name another one has. A host that may run on
+// duplicateNameAdvice says what to do about an offline member whose name another one has. A host that may run on
 // that member's backup does not advise a removal, because a removed identity can't be taken back.
-func namesakeAdvice(p facts, old client.Node) string {
+func duplicateNameAdvice(p facts, old client.Node) string {
 	const restore = "if you restored its backup, run there: serialspan accept --board"
 	if old.Name == p.status.Node && slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool { return one.Code == problem.IdentityReplaced }) {
 		return restore
@@ -182,7 +182,7 @@ func checkNodes(p facts) []Finding {
 		case (n.State == client.NodeDead || n.State == client.NodeSilent) && slices.ContainsFunc(p.nodes, func(o client.Node) bool { return o.Name == n.Name && o.State == client.NodeAlive }):
 			all = append(all, Finding{
 				What: what + " (" + n.ID.Short() + ")", Evidence: fmt.Sprintf("%s, %s; another member with the same name is online", n.State, heard),
-				Do: namesakeAdvice(p, n),
+				Do: duplicateNameAdvice(p, n),
 			})
 		case n.State == client.NodeDead || n.State == client.NodeSilent:
 			all = append(all, Finding{What: what, Evidence: fmt.Sprintf("%s, %s", n.State, heard), Do: "check that the host is on, its agent is running and its network is up", Hint: isUnused})
@@ -202,7 +202,7 @@ func checkNodes(p facts) []Finding {
 				Do: "nothing; for a direct path, allow UDP between the two hosts, or forward a port and add it to mesh.advertise", Hint: true,
 			})
 		}
-		if n.Skew != nil && time.Duration(*n.Skew).Abs() >= oddSkew {
+		if n.Skew != nil && time.Duration(*n.Skew).Abs() >= minReportedSkew {
 			all = append(all, Finding{
 				What: "clock of " + cmp.Or(n.Name, n.ID.Short()), Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan is unaffected, but other programs need the correct time for TLS and logs",
 				Do: "correct whichever clock is wrong", Hint: true,
@@ -214,17 +214,17 @@ func checkNodes(p facts) []Finding {
 
 // checkPort reports if no member reaches this node directly.
 func checkPort(p facts) []Finding {
-	others, straight := 0, 0
+	others, direct := 0, 0
 	for _, n := range p.nodes {
 		if n.Self || n.State != client.NodeAlive {
 			continue
 		}
 		others++
 		if n.Path != "" && client.RelayOf(n.Path) == "" {
-			straight++
+			direct++
 		}
 	}
-	if others == 0 || straight > 0 {
+	if others == 0 || direct > 0 {
 		return nil
 	}
 	return []Finding{{
@@ -272,7 +272,7 @@ func checkDevices(p facts) []Finding {
 // checkDrops finds datagrams that got lost inside this machine.
 func checkDrops(p facts) []Finding {
 	var all []Finding
-	for _, s := range p.machine.sockets {
+	for _, s := range p.host.sockets {
 		if s.drops > 0 && fmt.Sprint(s.port) == portOf(p.status.Listen) {
 			all = append(all, Finding{What: fmt.Sprintf("UDP port %d", s.port), Evidence: fmt.Sprintf("the kernel dropped %d datagrams since the agent opened it: its buffer was full", s.drops), Do: "enlarge the buffer: sysctl net.core.rmem_max=2500000, then restart the agent; if the CPU is always busy, reduce its load"})
 		}
@@ -301,11 +301,11 @@ func checkSessions(p facts) []Finding {
 }
 
 func checkClock(p facts) []Finding {
-	if p.machine.early <= 0 {
+	if p.host.early <= 0 {
 		return nil
 	}
 	return []Finding{{
-		What: "clock of this host", Evidence: "it is " + output.Since(p.machine.early) + " before this program's build date, so it is wrong; SerialSpan still works, but TLS fails in other programs",
+		What: "clock of this host", Evidence: "it is " + output.Since(p.host.early) + " before this program's build date, so it is wrong; SerialSpan still works, but TLS fails in other programs",
 		Do: "set it, or use NTP; if it is wrong again after a restart, replace the clock's battery",
 	}}
 }
@@ -316,7 +316,7 @@ func checkProblems(p facts) (all []Finding) {
 	for _, one := range p.status.Details() {
 		f := findingOf(one)
 		for _, measured := range checkPaths(p) {
-			if isOfPath(measured, one) {
+			if isSamePathFault(measured, one) {
 				f = measured
 				f.Code = one.Code
 			}
@@ -338,12 +338,12 @@ func findingOf(one client.Problem) Finding {
 // checkMeasuredPaths returns the findings of checkPaths that checkProblems does not report already.
 func checkMeasuredPaths(p facts) []Finding {
 	return slices.DeleteFunc(checkPaths(p), func(measured Finding) bool {
-		return slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool { return isOfPath(measured, one) })
+		return slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool { return isSamePathFault(measured, one) })
 	})
 }
 
-// isOfPath reports whether a measurement shows the fault that a problem names.
-func isOfPath(measured Finding, one client.Problem) bool {
+// isSamePathFault reports whether a measurement shows the fault that a problem names.
+func isSamePathFault(measured Finding, one client.Problem) bool {
 	return !measured.Hint && strings.Replace(measured.What, "path from ", "path to ", 1) == one.Object
 }
 
@@ -362,7 +362,7 @@ func checkLocalNetwork(p facts) []Finding {
 	cannotConnect := slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool {
 		return one.Code == problem.GatewayAway || one.Code == problem.JoinWebSocket
 	})
-	if !p.machine.isMac || !cannotConnect && p.status.Counters["send_errors"] == 0 {
+	if !p.host.isMac || !cannotConnect && p.status.Counters["send_errors"] == 0 {
 		return nil
 	}
 	return []Finding{{

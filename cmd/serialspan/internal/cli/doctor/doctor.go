@@ -42,7 +42,7 @@ func Examine(ctx context.Context, c Config) Answer {
 	awaitStart(ctx, c.Agent)
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
-	return Answer{API: client.Version, Findings: diagnose(examine(ctx, c))}
+	return Answer{API: client.Version, Findings: diagnose(gatherFacts(ctx, c))}
 }
 
 // awaitStart waits while the agent has not heard its members: until then they seem unreachable.
@@ -79,9 +79,9 @@ func Print(p *output.Page, findings []Finding) {
 	}
 }
 
-// examine gathers the facts for diagnose, as far as possible.
-func examine(ctx context.Context, c Config) facts {
-	p := facts{machine: look(c.Built)}
+// gatherFacts gathers the facts for diagnose, as far as possible.
+func gatherFacts(ctx context.Context, c Config) facts {
+	p := facts{host: inspectHost(c.Built)}
 	config, err := configs.Load(c.File)
 	p.configErr = err
 	if err == nil && isOnTmpfs(config.Node.StateDir) {
@@ -91,14 +91,14 @@ func examine(ctx context.Context, c Config) facts {
 		p.configErr = nil // the socket is enough to find the agent
 	}
 	agent := c.Agent
-	seen, err := agent.StatusAnswer(ctx)
+	status, err := agent.StatusAnswer(ctx)
 	if err != nil {
 		p.agentErr = err
 		p.ports, _ = publish.LocalPorts()
 		// A running agent uses its port and its files itself, so these checks would fail.
 		if errors.Is(err, client.ErrNoAgent) && p.configErr == nil && config.Mesh.Listen != "" {
 			if p.listenErr = tryListen(config.Mesh.Listen); p.listenErr != nil {
-				p.listenHolder = p.machine.holder(portOf(config.Mesh.Listen))
+				p.listenHolder = p.host.holder(portOf(config.Mesh.Listen))
 			}
 			p.stateErr = tryState(config.Node.StateDir)
 			var secret identity.Secret
@@ -107,7 +107,7 @@ func examine(ctx context.Context, c Config) facts {
 		}
 		return p
 	}
-	p.status, p.nodes, p.devices, p.ports = seen.Status, seen.Nodes, seen.Devices, seen.Ports
+	p.status, p.nodes, p.devices, p.ports = status.Status, status.Nodes, status.Devices, status.Ports
 	var sessionsErr, pathsErr error
 	p.sessions, sessionsErr = agent.Sessions(ctx)
 	p.paths, pathsErr = agent.PathSizes(ctx)

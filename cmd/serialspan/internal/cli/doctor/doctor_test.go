@@ -32,7 +32,7 @@ func healthy() facts {
 			Data: 1296, Full: 1408, There: 1408, Back: 1408, Headers: 28, MTU: 1492,
 		}},
 		devices: []client.Device{{Device: registry.Device{Name: "garage-zwave"}, Node: "garage", NodeID: controltest.ID(2)}},
-		machine: machine{sockets: []udpSocket{{port: 51821}, {port: 68, drops: 3}}},
+		host:    hostFacts{sockets: []udpSocket{{port: 51821}, {port: 68, drops: 3}}},
 	}
 }
 
@@ -40,7 +40,7 @@ func TestStandInAdvisesNoRemoval(t *testing.T) {
 	var p facts
 	p.status.Node, p.status.ProblemDetails = "shed", []client.Problem{{Code: problem.IdentityReplaced}}
 	for name, want := range map[string]bool{"shed": false, "garage": true} {
-		if advice := namesakeAdvice(p, client.Node{Name: name}); strings.Contains(advice, "nodes remove") != want {
+		if advice := duplicateNameAdvice(p, client.Node{Name: name}); strings.Contains(advice, "nodes remove") != want {
 			t.Errorf("for %s: %s", name, advice)
 		}
 	}
@@ -122,7 +122,7 @@ func TestDiagnose(t *testing.T) {
 			p.nodes = append(p.nodes, client.Node{Name: "shed", State: client.NodeAlive, Path: "via garage"})
 		}, []string{"?host shed | reached via garage | direct path"}},
 		{"another clock", func(p *facts) { p.nodes[0].Skew = new(client.Seconds(-10 * 365 * 24 * time.Hour)) }, []string{"?clock of garage | off by -10y | correct whichever clock"}},
-		{"own clock", func(p *facts) { p.machine.early = 30 * time.Hour }, []string{"clock of this host | 1d06h before | battery"}},
+		{"own clock", func(p *facts) { p.host.early = 30 * time.Hour }, []string{"clock of this host | 1d06h before | battery"}},
 		{"a device in fault", func(p *facts) {
 			p.devices[0].State, p.devices[0].Detail = client.DeviceFault, "open /dev/ttyUSB0: permission denied"
 		}, []string{"device garage-zwave | permission denied, on garage | whether another program"}},
@@ -158,7 +158,7 @@ func TestDiagnose(t *testing.T) {
 			}
 		}, []string{"?packet size | packets of up to 1436 bytes to garage, b, c, d, e and 1 more are sent in two fragments because the path MTU is 1420 | nothing"}},
 		{"drops", func(p *facts) {
-			p.machine.sockets[0].drops = 12
+			p.host.sockets[0].drops = 12
 			p.status.Counters = map[string]uint64{"datagrams_dropped": 1, "control_dropped": 2, "send_errors": 3}
 		}, []string{
 			"UDP port 51821 | dropped 12 datagrams | rmem_max", "?counter datagrams_dropped | 1 datagrams | load",
@@ -167,10 +167,10 @@ func TestDiagnose(t *testing.T) {
 		{"gaps", func(p *facts) {
 			p.sessions = []client.Session{{Device: "garage-zwave", Peer: "garage", Gaps: 2, Lost: 1500}}
 		}, []string{"?session of garage-zwave | 2 gaps, at most 1.5 kB lost, with garage | log"}},
-		{"KubeSpan", func(p *facts) { p.machine.kubeSpan = true }, []string{"?KubeSpan | agent is not using | 51821"}},
-		{"its port", func(p *facts) { p.machine.sockets = append(p.machine.sockets, udpSocket{port: 51820}) }, []string{"?UDP port 51820 | WireGuard | never uses"}},
+		{"KubeSpan", func(p *facts) { p.host.kubeSpan = true }, []string{"?KubeSpan | agent is not using | 51821"}},
+		{"its port", func(p *facts) { p.host.sockets = append(p.host.sockets, udpSocket{port: 51820}) }, []string{"?UDP port 51820 | WireGuard | never uses"}},
 		{"its port, by whom", func(p *facts) {
-			p.machine.sockets = append(p.machine.sockets, udpSocket{port: 51820, holder: "taken by process 7, wg"})
+			p.host.sockets = append(p.host.sockets, udpSocket{port: 51820, holder: "taken by process 7, wg"})
 		}, []string{"?UDP port 51820 | taken by process 7, wg | never uses"}},
 		{"a firewall of Talos", func(p *facts) {
 			p.status.KubeSpan = &client.KubeSpan{Present: true, Rights: "NET_ADMIN", Bypass: "mark", Rule: true, Forced: true}
@@ -183,14 +183,14 @@ func TestDiagnose(t *testing.T) {
 		{"a symmetric one", func(p *facts) { p.paths = seenAt("a", "198.51.100.7:4711", "b", "198.51.100.7:4712") }, []string{
 			"?router of this host | different mapping for each member (symmetric): a sees it at 198.51.100.7:4711, b sees it at 198.51.100.7:4712 | UDP port 51821",
 		}},
-		{"no hardware clock", func(p *facts) { p.machine.clock = hardwareClock{known: true} }, []string{"?hardware clock | has none | DHCP option 42"}},
-		{"none in a virtual machine", func(p *facts) { p.machine.clock = hardwareClock{known: true, virtual: true} }, nil},
-		{"an unreadable one", func(p *facts) { p.machine.clock = hardwareClock{known: true, present: true} }, []string{"?hardware clock | cannot be read | battery"}},
+		{"no hardware clock", func(p *facts) { p.host.clock = hardwareClock{known: true} }, []string{"?hardware clock | has none | DHCP option 42"}},
+		{"none in a virtual machine", func(p *facts) { p.host.clock = hardwareClock{known: true, virtual: true} }, nil},
+		{"an unreadable one", func(p *facts) { p.host.clock = hardwareClock{known: true, present: true} }, []string{"?hardware clock | cannot be read | battery"}},
 		{"an early one", func(p *facts) {
-			p.machine.clock = hardwareClock{known: true, present: true, shows: time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC), early: time.Hour}
+			p.host.clock = hardwareClock{known: true, present: true, reading: time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC), early: time.Hour}
 		}, []string{"?hardware clock | it shows 2016-01-01 | battery"}},
 		{"a container", func(p *facts) {
-			p.machine.userNamespace = true
+			p.host.userNamespace = true
 			p.ports = []client.SerialPort{
 				{Candidate: profile.Candidate{Path: "/dev/ttyUSB0", Skip: publish.SkipNotInDev}, Why: "it is not given to this container", Next: "give it"},
 				{Candidate: profile.Candidate{Path: "/dev/ttyS0", Skip: "console"}, Why: "the kernel writes there", Next: "no console"},
@@ -247,13 +247,13 @@ func TestReadSockets(t *testing.T) {
 
 func TestTooEarly(t *testing.T) {
 	now := time.Now()
-	if have := tooEarly(now, ""); have != 0 {
+	if have := timeBeforeBuild(now, ""); have != 0 {
 		t.Errorf("now: %v", have)
 	}
-	if have := tooEarly(now.AddDate(-10, 0, 0), ""); have < 9*365*24*time.Hour {
+	if have := timeBeforeBuild(now.AddDate(-10, 0, 0), ""); have < 9*365*24*time.Hour {
 		t.Errorf("ten years ago: %v", have)
 	}
-	if have := tooEarly(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), "2030-01-01T01:00:00Z"); have != time.Hour {
+	if have := timeBeforeBuild(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), "2030-01-01T01:00:00Z"); have != time.Hour {
 		t.Errorf("an hour before the date of the build: %v", have)
 	}
 }

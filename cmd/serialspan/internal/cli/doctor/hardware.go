@@ -18,12 +18,12 @@ type hardwareClock struct {
 	known   bool          // sysfs could be read
 	present bool          // the machine has one
 	virtual bool          // it is a virtual machine, which gets its time from the host
-	shows   time.Time     // zero: the clock could not be read
+	reading time.Time     // zero: the clock could not be read
 	early   time.Duration // how far shows is before the date of this program; 0: not at all
 }
 
-// lookAtHardwareClock reads the clocks in /sys/class/rtc.
-func lookAtHardwareClock(sys, proc, built string) (c hardwareClock) {
+// readHardwareClock reads the clocks in /sys/class/rtc.
+func readHardwareClock(sys, proc, built string) (c hardwareClock) {
 	if _, err := os.Stat(filepath.Join(sys, "class")); err != nil {
 		return c
 	}
@@ -38,8 +38,8 @@ func lookAtHardwareClock(sys, proc, built string) (c hardwareClock) {
 			continue // the clock has no time at all, since its battery is empty
 		}
 		if seconds, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
-			c.shows = time.Unix(seconds, 0).UTC()
-			c.early = tooEarly(c.shows, built)
+			c.reading = time.Unix(seconds, 0).UTC()
+			c.early = timeBeforeBuild(c.reading, built)
 			break
 		}
 	}
@@ -48,17 +48,17 @@ func lookAtHardwareClock(sys, proc, built string) (c hardwareClock) {
 
 func checkHardwareClock(p facts) []Finding {
 	const after = "after a power failure, the clock is wrong until NTP sets it; SerialSpan still works, but TLS fails in other programs"
-	c := p.machine.clock
+	c := p.host.clock
 	f := Finding{What: "hardware clock", Hint: true}
 	switch {
 	case !c.known, !c.present && c.virtual:
 		return nil
 	case !c.present:
 		f.Evidence, f.Do = "this host has none: "+after, "use an NTP server that needs neither TLS nor DNS, such as one from DHCP option 42; or add a clock module"
-	case c.shows.IsZero():
+	case c.reading.IsZero():
 		f.Evidence, f.Do = "it cannot be read: "+after, "set it (hwclock --systohc); replace its battery if it loses the time again"
 	case c.early > 0:
-		f.Evidence, f.Do = fmt.Sprintf("it shows %s: %s", c.shows.Format(time.DateOnly), after), "set it (hwclock --systohc); replace its battery if it loses the time again"
+		f.Evidence, f.Do = fmt.Sprintf("it shows %s: %s", c.reading.Format(time.DateOnly), after), "set it (hwclock --systohc); replace its battery if it loses the time again"
 	default:
 		return nil
 	}
@@ -67,7 +67,7 @@ func checkHardwareClock(p facts) []Finding {
 
 // checkContainer reports what doesn't work for an agent in a container.
 func checkContainer(p facts) []Finding {
-	if !p.machine.userNamespace {
+	if !p.host.userNamespace {
 		return nil
 	}
 	return []Finding{{
@@ -83,10 +83,10 @@ func inUserNamespace(text string) bool {
 }
 
 // PortHolder returns who uses the UDP port of an address, "" if that is not known.
-func PortHolder(address string) string { return look("").holder(portOf(address)) }
+func PortHolder(address string) string { return inspectHost("").holder(portOf(address)) }
 
 // holder returns who uses a UDP port, "" if that is not known.
-func (m machine) holder(port string) string {
+func (m hostFacts) holder(port string) string {
 	for _, s := range m.sockets {
 		if strconv.Itoa(int(s.port)) == port {
 			return holderOf("/proc", "/sys", s.inode)
@@ -103,12 +103,12 @@ func holderOf(proc, sys string, inode uint64) string {
 	if inode == 0 {
 		return ""
 	}
-	target, all := fmt.Sprintf("socket:[%d]", inode), true
+	target, sawAllProcesses := fmt.Sprintf("socket:[%d]", inode), true
 	processes, _ := filepath.Glob(filepath.Join(proc, "[0-9]*"))
 	for _, process := range processes {
 		descriptors, err := os.ReadDir(filepath.Join(process, "fd"))
 		if err != nil {
-			all = all && errors.Is(err, fs.ErrNotExist) // the process has just ended
+			sawAllProcesses = sawAllProcesses && errors.Is(err, fs.ErrNotExist) // the process has just ended
 			continue
 		}
 		for _, d := range descriptors {
@@ -118,7 +118,7 @@ func holderOf(proc, sys string, inode uint64) string {
 			}
 		}
 	}
-	if !all || len(processes) == 0 {
+	if !sawAllProcesses || len(processes) == 0 {
 		return ""
 	}
 	if links := wireGuardLinks(sys); len(links) > 0 {

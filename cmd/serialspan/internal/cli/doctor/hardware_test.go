@@ -39,12 +39,12 @@ func TestHardwareClock(t *testing.T) {
 		{"none", proc, map[string]string{"class/tty/x": ""}, hardwareClock{known: true}},
 		{"none in a virtual machine", virtual, map[string]string{"class/tty/x": ""}, hardwareClock{known: true, virtual: true}},
 		{"unreadable", proc, map[string]string{"class/rtc/rtc0/name": "cmos"}, hardwareClock{known: true, present: true}},
-		{"in 2016", proc, map[string]string{"class/rtc/rtc0/since_epoch": year2016}, hardwareClock{known: true, present: true, shows: shows}},
-		{"the second", proc, map[string]string{"class/rtc/rtc0/name": "", "class/rtc/rtc1/since_epoch": year2016}, hardwareClock{known: true, present: true, shows: shows}},
+		{"in 2016", proc, map[string]string{"class/rtc/rtc0/since_epoch": year2016}, hardwareClock{known: true, present: true, reading: shows}},
+		{"the second", proc, map[string]string{"class/rtc/rtc0/name": "", "class/rtc/rtc1/since_epoch": year2016}, hardwareClock{known: true, present: true, reading: shows}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			have := lookAtHardwareClock(tree(t, test.sys), test.proc, "")
-			if early := have.early > 0; early != !have.shows.IsZero() {
+			have := readHardwareClock(tree(t, test.sys), test.proc, "")
+			if early := have.early > 0; early != !have.reading.IsZero() {
 				t.Errorf("early by %v", have.early)
 			}
 			if have.early = 0; have != test.want {

@@ -22,14 +22,14 @@ func checkKubeSpan(p facts) []Finding {
 		}}
 	case k != nil:
 		return slices.Concat(checkKubeSpanRights(k), checkKubeSpanRoutes(k), checkKubeSpanPeers(k), checkKubeSpanMembers(p, k))
-	case p.machine.kubeSpan:
+	case p.host.kubeSpan:
 		return []Finding{{What: "KubeSpan", Evidence: "this host has a \"kubespan\" interface, which the agent is not using; UDP port 51820 belongs to that interface", Do: "start the agent with mesh.kubespan: auto; keep it on a different port (51821)", Hint: true}}
 	}
-	i := slices.IndexFunc(p.machine.sockets, func(s udpSocket) bool { return s.port == kubeSpanPort })
+	i := slices.IndexFunc(p.host.sockets, func(s udpSocket) bool { return s.port == kubeSpanPort })
 	if i < 0 {
 		return nil
 	}
-	who := cmp.Or(p.machine.sockets[i].holder, "another program is using it, probably a WireGuard tunnel; run doctor as root to see which")
+	who := cmp.Or(p.host.sockets[i].holder, "another program is using it, probably a WireGuard tunnel; run doctor as root to see which")
 	return []Finding{{What: "UDP port 51820", Evidence: who, Do: "nothing; SerialSpan never uses this port, but KubeSpan would be unable to start on this host", Hint: true}}
 }
 

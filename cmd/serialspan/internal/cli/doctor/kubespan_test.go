@@ -44,7 +44,7 @@ func TestDiagnoseKubeSpan(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, k := healthy(), wellSpan()
-			p.status.KubeSpan, p.machine.kubeSpan = k, true
+			p.status.KubeSpan, p.host.kubeSpan = k, true
 			test.sick(&p, k)
 			wantFindings(t, diagnose(p), test.want)
 		})

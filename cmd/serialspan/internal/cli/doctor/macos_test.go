@@ -12,12 +12,12 @@ func TestLocalNetworkOfAMac(t *testing.T) {
 		"datagrams": {Counters: map[string]uint64{"send_errors": 1}},
 		"gateway":   {ProblemDetails: []client.Problem{{Code: problem.GatewayAway}}},
 	} {
-		onMac, onLinux := checkLocalNetwork(facts{machine: machine{isMac: true}, status: status}), checkLocalNetwork(facts{status: status})
+		onMac, onLinux := checkLocalNetwork(facts{host: hostFacts{isMac: true}, status: status}), checkLocalNetwork(facts{status: status})
 		if len(onMac) != 1 || len(onLinux) != 0 {
 			t.Errorf("%s: a Mac has %v, and Linux %v; want a hint only on the Mac", name, onMac, onLinux)
 		}
 	}
-	if have := checkLocalNetwork(facts{machine: machine{isMac: true}}); have != nil {
+	if have := checkLocalNetwork(facts{host: hostFacts{isMac: true}}); have != nil {
 		t.Errorf("a sound Mac has %v", have)
 	}
 }

@@ -18,44 +18,44 @@ func checkPaths(p facts) []Finding {
 		switch {
 		case s.There == 0: // no answer at all; checkNodes and ping report that
 		case s.There < s.Full:
-			all = append(all, narrow(s, "to", s.There, "get there"))
+			all = append(all, sizeLimitFinding(s, "to", s.There, "get there"))
 		case s.Back > 0 && s.Back < s.Full:
-			all = append(all, narrow(s, "from", s.Back, "come back"))
+			all = append(all, sizeLimitFinding(s, "from", s.Back, "come back"))
 		}
 	}
 	return append(all, checkFragments(p)...)
 }
 
-// narrow returns the finding for a path that loses datagrams of more than most bytes in one
+// sizeLimitFinding returns the finding for a path that loses datagrams of more than most bytes in one
 // direction.
-func narrow(s client.PathSize, way string, most int, arrive string) Finding {
-	f := narrowNetwork(s, way, most, arrive)
+func sizeLimitFinding(s client.PathSize, direction string, maxSize int, arrive string) Finding {
+	f := networkSizeLimitFinding(s, direction, maxSize, arrive)
 	if s.TooOld && s.Path != "kubespan" {
 		f.Do = "update SerialSpan on " + s.Node + ", which then needs an MTU of only 1280; or " + f.Do
 	}
 	return f
 }
 
-// narrowNetwork is narrow with advice about the network alone.
-func narrowNetwork(s client.PathSize, way string, most int, arrive string) Finding {
-	f := Finding{What: "path " + way + " " + s.Node, Hint: most >= s.Data}
-	lost, whose := s.Data, "the largest that SerialSpan sends"
+// networkSizeLimitFinding is narrow with advice about the network alone.
+func networkSizeLimitFinding(s client.PathSize, direction string, maxSize int, arrive string) Finding {
+	f := Finding{What: "path " + direction + " " + s.Node, Hint: maxSize >= s.Data}
+	lost, lostMeaning := s.Data, "the largest that SerialSpan sends"
 	if f.Hint {
-		lost, whose = s.Full, "the largest that a relay sends"
+		lost, lostMeaning = s.Full, "the largest that a relay sends"
 	}
-	f.Evidence = fmt.Sprintf("%s: datagrams of up to %d bytes %s, but not those of %d bytes, %s", wayOf(s), most, arrive, lost, whose)
+	f.Evidence = fmt.Sprintf("%s: datagrams of up to %d bytes %s, but not those of %d bytes, %s", describePath(s), maxSize, arrive, lost, lostMeaning)
 	if s.Headers == 0 {
 		f.Do = fmt.Sprintf("run \"serialspan doctor\" on %s and on %s to see which side of the relay drops large packets", cmp.Or(client.RelayOf(s.Path), s.Path), s.Node)
 		return f
 	}
-	packet := most + s.Headers
+	packet := maxSize + s.Headers
 	f.Evidence += fmt.Sprintf("; IP packets of more than %d bytes are silently dropped along the path", packet)
 	sender := "here"
-	if way == "from" {
+	if direction == "from" {
 		sender = "on " + s.Node
 	}
 	f.Do = fmt.Sprintf("allow ICMP in the firewalls along the path (\"fragmentation needed\", \"packet too big\"), or make packets smaller: %s set the MTU of the interface or route to the other host to %d", sender, packet)
-	if way == "to" && s.MTU > 0 && s.MTU <= packet { // the kernel sends fragments already
+	if direction == "to" && s.MTU > 0 && s.MTU <= packet { // the kernel sends fragments already
 		f.Do = fmt.Sprintf("allow IP fragments in the firewalls along the path, or use a link with an MTU of at least %d", lost+s.Headers)
 	}
 	if s.Path == "kubespan" {
@@ -64,8 +64,8 @@ func narrowNetwork(s client.PathSize, way string, most int, arrive string) Findi
 	return f
 }
 
-// wayOf describes a path: its kind and its endpoint.
-func wayOf(s client.PathSize) string {
+// describePath describes a path: its kind and its endpoint.
+func describePath(s client.PathSize) string {
 	if s.Endpoint == "" {
 		return s.Path
 	}

@@ -23,8 +23,8 @@ import (
 // configFile is the configuration of the service.
 const configFile = "/etc/serialspan/serialspan.yaml"
 
-// removed is the report of Uninstall. Its argument is the state directory.
-const removed = `removed the service; the configuration and state, including secrets, were kept
+// removedMessage is the report of Uninstall. Its argument is the state directory.
+const removedMessage = `removed the service; the configuration and state, including secrets, were kept
 To retire this host, run "serialspan nodes remove" for it on the other members, then run here:
 
   sudo rm -r /etc/serialspan %s
@@ -37,8 +37,8 @@ func notInstalled(next string) error {
 
 // host is the system into which a service is installed. Tests give it a folder and a function of their own.
 type host struct {
-	root  string // before each path
-	admin int    // the ID of root
+	root    string // before each path
+	rootUID int    // the ID of root
 	// run runs a program of the system. Its error has the program's output.
 	run func(ctx context.Context, command ...string) error
 }
@@ -46,20 +46,20 @@ type host struct {
 // Install makes the service and starts it. If the service is there, Install replaces it.
 func Install(ctx context.Context, o Options) error {
 	if runtime.GOOS == "darwin" {
-		return do(ctx, "install", o, host.installDaemon)
+		return runAsRoot(ctx, "install", o, host.installDaemon)
 	}
-	return do(ctx, "install", o, host.installUnit)
+	return runAsRoot(ctx, "install", o, host.installUnit)
 }
 
 // Uninstall stops the service and removes it. Configuration and state stay.
 func Uninstall(ctx context.Context, o Options) error {
 	if runtime.GOOS == "darwin" {
-		return do(ctx, "uninstall", o, host.removeDaemon)
+		return runAsRoot(ctx, "uninstall", o, host.removeDaemon)
 	}
-	return do(ctx, "uninstall", o, host.removeUnit)
+	return runAsRoot(ctx, "uninstall", o, host.removeUnit)
 }
 
-func do(ctx context.Context, verb string, o Options, work func(host, context.Context, Options) error) error {
+func runAsRoot(ctx context.Context, verb string, o Options, work func(host, context.Context, Options) error) error {
 	if o.Config != "" && o.Config != configFile {
 		return client.Errorf(client.Invalid, "move the configuration there and omit --config", "%s service: it reads only %s", verb, configFile)
 	}
@@ -95,16 +95,16 @@ func (h host) copyProgram(program, path string) error {
 	if err != nil {
 		return err
 	}
-	return h.put(path, data, 0o755)
+	return h.writeFile(path, data, 0o755)
 }
 
-// put replaces the file at path in one step. A program that runs keeps its old file.
-func (h host) put(path string, data []byte, mode fs.FileMode) error {
+// writeFile replaces the file at path in one step. A program that runs keeps its old file.
+func (h host) writeFile(path string, data []byte, mode fs.FileMode) error {
 	dir := h.root + filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	if err := h.checkFolders(dir); err != nil {
+	if err := h.checkOnlyRootCanWrite(dir); err != nil {
 		return err
 	}
 	f, err := os.CreateTemp(dir, ".serialspan-")
@@ -119,9 +119,9 @@ func (h host) put(path string, data []byte, mode fs.FileMode) error {
 	return os.Rename(f.Name(), h.root+path)
 }
 
-// checkFolders fails if another user than root may change dir or a folder above it. That user could
+// checkOnlyRootCanWrite fails if another user than root may change dir or a folder above it. That user could
 // replace the program, and would then be root.
-func (h host) checkFolders(dir string) error {
+func (h host) checkOnlyRootCanWrite(dir string) error {
 	target, err := filepath.EvalSymlinks(dir)
 	if err != nil {
 		return err
@@ -132,7 +132,7 @@ func (h host) checkFolders(dir string) error {
 			if err := unix.Stat(at, &info); err != nil {
 				return &fs.PathError{Op: "stat", Path: at, Err: err}
 			}
-			if int(info.Uid) != h.admin || info.Mode&0o022 != 0 {
+			if int(info.Uid) != h.rootUID || info.Mode&0o022 != 0 {
 				return fmt.Errorf("the directory %s is writable by users other than root; run: chown root %[2]s && chmod go-w %[2]s", at, naming.ShellWord(at))
 			}
 			if at == "/" {

@@ -59,7 +59,7 @@ func (h host) installDaemon(ctx context.Context, o Options) error {
 	if err := h.copyProgram(o.Program, daemonProgram); err != nil {
 		return err
 	}
-	if err := h.put(daemonFile, []byte(daemonText), 0o644); err != nil {
+	if err := h.writeFile(daemonFile, []byte(daemonText), 0o644); err != nil {
 		return err
 	}
 	if err := h.unload(ctx); err != nil {
@@ -85,7 +85,7 @@ func (h host) removeDaemon(ctx context.Context, o Options) error {
 	if err := h.remove(daemonFile, daemonProgram); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(o.Out, removed, "/var/db/serialspan")
+	_, err := fmt.Fprintf(o.Out, removedMessage, "/var/db/serialspan")
 	return err
 }
 

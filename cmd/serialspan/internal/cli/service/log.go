@@ -13,16 +13,16 @@ import (
 // Log is a private log file of bounded size. When it is full, its content moves to a file with the ending
 // ".1". The file itself stays, since Windows renames none that is open. It is safe for concurrent use.
 type Log struct {
-	most int64
+	maxSize int64
 
 	mu   sync.Mutex
 	file *os.File
 }
 
 // NewLog opens or makes the file at path, which shall have most bytes at most.
-func NewLog(path string, most int64) (*Log, error) {
-	if made, err := system.CreatePrivate(path); err == nil {
-		_ = made.Close()
+func NewLog(path string, maxSize int64) (*Log, error) {
+	if created, err := system.CreatePrivate(path); err == nil {
+		_ = created.Close()
 	} else if !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
@@ -30,22 +30,22 @@ func NewLog(path string, most int64) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Log{most: most, file: file}, nil
+	return &Log{maxSize: maxSize, file: file}, nil
 }
 
 // Write appends to the file.
 func (l *Log) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if info, err := l.file.Stat(); err == nil && info.Size()+int64(len(p)) > l.most {
-		_ = l.keep() // on a full disk the new lines matter more
+	if info, err := l.file.Stat(); err == nil && info.Size()+int64(len(p)) > l.maxSize {
+		_ = l.copyToBackup() // on a full disk the new lines matter more
 		_ = os.Truncate(l.file.Name(), 0)
 	}
 	return l.file.Write(p)
 }
 
-// keep copies the content to the older file.
-func (l *Log) keep() error {
+// copyToBackup copies the content to the older file.
+func (l *Log) copyToBackup() error {
 	path := l.file.Name()
 	_ = os.Remove(path + ".1") // there may be none
 	from, err := os.Open(path)

@@ -21,8 +21,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// changeTime is how long the service may take to start or stop.
-const changeTime = 30 * time.Second
+// startStopTimeout is how long the service may take to start or stop.
+const startStopTimeout = 30 * time.Second
 
 // Install copies the program, makes or updates the service and the firewall's rules, and starts the service
 // if the host has a configuration. The service runs as SYSTEM.
@@ -145,7 +145,7 @@ func register(manager *mgr.Mgr, configFile string) (*mgr.Service, error) {
 		}, forgetAfter)
 	}
 	if err == nil && system.Installer() == "" {
-		err = noteInstaller()
+		err = recordInstaller()
 	}
 	if err != nil && s != nil {
 		_ = s.Close()
@@ -153,7 +153,7 @@ func register(manager *mgr.Mgr, configFile string) (*mgr.Service, error) {
 	return s, err
 }
 
-func noteInstaller() error {
+func recordInstaller() error {
 	key, err := registry.OpenKey(registry.LOCAL_MACHINE, system.ServiceKey, registry.SET_VALUE)
 	if err != nil {
 		return err
@@ -176,7 +176,7 @@ func start(ctx context.Context, s *mgr.Service) error {
 			if state == svc.Stopped {
 				return false, errors.New("it exited")
 			}
-			return system.PipeExists(listensAt()), nil
+			return system.PipeExists(controlPipe()), nil
 		})
 	}
 	if err != nil {
@@ -185,8 +185,8 @@ func start(ctx context.Context, s *mgr.Service) error {
 	return nil
 }
 
-// listensAt returns the control pipe of the service.
-func listensAt() string {
+// controlPipe returns the control pipe of the service.
+func controlPipe() string {
 	if socket := configs.SocketIn(filepath.Join(system.ConfigDir(), configs.FileName)); socket != "" {
 		return socket
 	}
@@ -219,7 +219,7 @@ func stop(ctx context.Context, s *mgr.Service) error {
 
 // await asks isDone about the state of the service, for changeTime at most.
 func await(ctx context.Context, s *mgr.Service, isDone func(svc.State) (bool, error)) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, changeTime, fmt.Errorf("timed out after %v", changeTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, startStopTimeout, fmt.Errorf("timed out after %v", startStopTimeout))
 	defer cancel()
 	for {
 		status, err := s.Query()

@@ -43,7 +43,7 @@ func (h host) installUnit(ctx context.Context, o Options) error {
 		return err
 	}
 	unit := unitMark + strings.Replace(packagedUnit, "\nExecStart=serialspan ", "\nExecStart="+unitProgram+" ", 1)
-	if err := h.put(unitFile, []byte(unit), 0o644); err != nil {
+	if err := h.writeFile(unitFile, []byte(unit), 0o644); err != nil {
 		return err
 	}
 	// During a restart, applications keep their PTYs. Without a configuration systemd skips the start.
@@ -81,7 +81,7 @@ func (h host) removeUnit(ctx context.Context, o Options) error {
 	if err := h.run(ctx, "systemctl", "daemon-reload"); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(o.Out, removed, "/var/lib/serialspan")
+	_, err := fmt.Fprintf(o.Out, removedMessage, "/var/lib/serialspan")
 	return err
 }
 

@@ -27,9 +27,9 @@ type mac struct {
 }
 
 func newMac(t *testing.T) *mac {
-	m := &mac{host: host{root: t.TempDir(), admin: os.Geteuid()}, options: Options{Program: filepath.Join(t.TempDir(), "program"), Out: io.Discard}}
+	m := &mac{host: host{root: t.TempDir(), rootUID: os.Geteuid()}, options: Options{Program: filepath.Join(t.TempDir(), "program"), Out: io.Discard}}
 	must(t, os.Chmod(m.root, 0o755))
-	must(t, m.put(configFile, nil, 0o644))
+	must(t, m.writeFile(configFile, nil, 0o644))
 	must(t, os.WriteFile(m.options.Program, []byte("first"), 0o777))
 	m.run = func(_ context.Context, command ...string) error {
 		switch strings.Join(command[1:], " ") {
@@ -107,7 +107,7 @@ func TestDaemonThatDoesNotStop(t *testing.T) {
 func TestDaemonIsRefused(t *testing.T) {
 	for name, spoil := range map[string]func(*mac) error{
 		"no configuration":       func(m *mac) error { return m.remove(configFile) },
-		"another user's folders": func(m *mac) error { m.admin++; return nil },
+		"another user's folders": func(m *mac) error { m.rootUID++; return nil },
 		"a group may write": func(m *mac) error {
 			return errors.Join(os.Mkdir(m.root+"/Library", 0o755), os.Chmod(m.root+"/Library", 0o775))
 		},
@@ -137,7 +137,7 @@ func TestOtherUnitsStay(t *testing.T) {
 	} {
 		m := newMac(t) // its launchd takes no command of systemd
 		for _, path := range row.files {
-			must(t, m.put(path, []byte("[Unit]\n"), 0o644))
+			must(t, m.writeFile(path, []byte("[Unit]\n"), 0o644))
 		}
 		if err := m.installUnit(t.Context(), m.options); !errors.Is(err, row.want) || m.has(unitProgram) {
 			t.Errorf("%s: install gives %v, want %v and no copy", name, err, row.want)

@@ -31,7 +31,7 @@ func RefuseEmptied(ctx context.Context, command string, config configs.Config) e
 // isRejectedByAgent reports whether a running agent is locked, or has kept its last valid configuration. That agent may
 // use a state directory which only its own environment or the lost file specifies.
 func isRejectedByAgent(ctx context.Context, config configs.Config) bool {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	status, err := client.New(client.Config{Socket: config.Control.Socket}).StatusAnswer(ctx)
 	return err == nil && slices.ContainsFunc(status.ProblemDetails, func(p client.Problem) bool {

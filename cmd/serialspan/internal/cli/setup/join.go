@@ -31,8 +31,8 @@ import (
 const (
 	// SecretVariable holds the text of the secret for "join".
 	SecretVariable = configs.SecretVariable
-	// askTimeout is how long join waits for the member that made the invitation.
-	askTimeout = 8 * time.Second
+	// requestTimeout is how long join waits for the member that made the invitation.
+	requestTimeout = 8 * time.Second
 )
 
 // JoinConfig says how this host joins.
@@ -47,17 +47,17 @@ type JoinConfig struct {
 // joining is one run of "join".
 type joining struct {
 	*setup
-	secretFrom string // --secret-file
-	viaURL     string // --via, if it is a URL
-	viaHost    string // --via as HOST:PORT, if it is not
-	leave      bool   // --leave
-	named      bool   // --name was given
+	secretFrom  string // --secret-file
+	viaURL      string // --via, if it is a URL
+	viaHost     string // --via as HOST:PORT, if it is not
+	leave       bool   // --leave
+	hasNameFlag bool   // --name was given
 }
 
 // Join adds this host to a cluster. to is an invitation token or the address of a member. If it is
 // empty, Join asks for a token.
 func Join(ctx context.Context, to string, config JoinConfig) error {
-	j := joining{setup: &setup{config.Config}, secretFrom: config.SecretFrom, leave: config.Leave, named: config.Named}
+	j := joining{setup: &setup{config.Config}, secretFrom: config.SecretFrom, leave: config.Leave, hasNameFlag: config.Named}
 	if err := j.check("join"); err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 			return err
 		}
 	}
-	secret, address, err := j.admission(ctx, to)
+	secret, address, err := j.secretAndAddress(ctx, to)
 	if err != nil {
 		return err
 	}
@@ -90,12 +90,12 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 		j.Note("the agent needs HTTPS_PROXY too; if it runs as a service, set the variable there")
 	}
 	if _, err := os.Lstat(j.configFile()); err == nil {
-		return j.change(ctx, secret, address)
+		return j.joinWithExistingConfig(ctx, secret, address)
 	}
 	if err := j.write(secret, []string{address}); err != nil {
 		return err
 	}
-	j.dropExchanged()
+	j.removeResponseFile()
 	fmt.Fprintf(j.Out, `this host joined the cluster as %q
   configuration  %s
   secret         %s (%s)
@@ -120,9 +120,9 @@ func (j *joining) setVia(via string) error {
 	return nil
 }
 
-// admission returns the cluster secret and the address of a member. The secret is zero if
+// secretAndAddress returns the cluster secret and the address of a member. The secret is zero if
 // this machine has it already and only gets another address.
-func (j *joining) admission(ctx context.Context, to string) (secret identity.Secret, address string, err error) {
+func (j *joining) secretAndAddress(ctx context.Context, to string) (secret identity.Secret, address string, err error) {
 	i, err := identity.ParseInvitation(to)
 	if whole, cutErr := identity.ParseInvitation("ssi1" + to); cutErr == nil {
 		i, err, to = whole, nil, "ssi1"+to // somebody copied the invitation without its beginning
@@ -149,7 +149,7 @@ func (j *joining) admission(ctx context.Context, to string) (secret identity.Sec
 		return secret, "", wrongUsage("%v", err)
 	}
 	host, _, _ := mesh.SplitAddress(address)
-	if ip, err := netip.ParseAddr(host); err == nil && isElsewhere(ip, hostnet.Addresses()) {
+	if ip, err := netip.ParseAddr(host); err == nil && isInOtherPrivateNetwork(ip, hostnet.Addresses()) {
 		j.Note("%s is on a different private network. If this host can't reach it, use that host's cloud, port forward or VPN address", ip)
 	}
 	if _, err := os.Lstat(j.configFile()); err == nil && j.secretFrom == "" && os.Getenv(SecretVariable) == "" {
@@ -190,9 +190,9 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 		return fail(err)
 	}
 	defer socket.Close()
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	secret, address, err := j.ask(ctx, socket, i)
+	secret, address, err := j.requestSecret(ctx, socket, i)
 	if _, statErr := os.Lstat(j.configFile()); errors.Is(err, mesh.ErrInvitationUsed) && statErr == nil {
 		return fail(client.Errorf(client.Refused, "if it is the wrong cluster, create a new invitation",
 			"join: the invitation has already been used, and this host is in a cluster: see \"serialspan status\""))
@@ -200,8 +200,8 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 	return secret, address, err
 }
 
-// ask shows the invitation by UDP, and with --via URL through a WebSocket too.
-func (j *joining) ask(ctx context.Context, socket mesh.Socket, i identity.Invitation) (secret identity.Secret, address string, err error) {
+// requestSecret shows the invitation by UDP, and with --via URL through a WebSocket too.
+func (j *joining) requestSecret(ctx context.Context, socket mesh.Socket, i identity.Invitation) (secret identity.Secret, address string, err error) {
 	if j.viaURL == "" {
 		secret, from, err := mesh.AskSecret(ctx, socket, i, j.Name)
 		if err != nil && !mesh.IsRefusal(err) {
@@ -222,7 +222,7 @@ func resolve(ctx context.Context, address string) (all []netip.AddrPort, err err
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	ips, err := hostnet.Resolve(ctx, host)
 	for _, ip := range ips {
@@ -251,8 +251,8 @@ func (j *joining) unreachable(addrs []netip.AddrPort, cause error) error {
 		"A token expires after 15 minutes, or when its agent restarts", tried, via)
 }
 
-// isHere reports whether the agent of this machine listens on address.
-func (j *joining) isHere(ctx context.Context, address string) bool {
+// isLocalAgent reports whether the agent of this machine listens on address.
+func (j *joining) isLocalAgent(ctx context.Context, address string) bool {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil || !slices.ContainsFunc(hostnet.Addresses(), func(own netip.Prefix) bool { return own.Addr() == to.Addr() }) {
 		return false
@@ -295,30 +295,30 @@ func (j *joining) readSecret(ctx context.Context) (identity.Secret, error) {
 	return identity.ParseSecret(text)
 }
 
-// exchanged is the answer that this host got for an invitation token. A member answers an invitation only once.
+// invitationResponse is the answer that this host got for an invitation token. A member answers an invitation only once.
 // So join stores the answer in a file of mode 0600 until it has succeeded. The user can then repeat
 // the command after a refusal or an error.
-type exchanged struct {
+type invitationResponse struct {
 	Version    int    `json:"version"`    // 1
 	Invitation string `json:"invitation"` // SHA-256 of its text, in hex
 	Secret     string `json:"secret"`
 	Address    string `json:"address"`
 }
 
-func (j *joining) exchangedFile() string { return filepath.Join(j.Dir, "invitation.json") }
+func (j *joining) responseFile() string { return filepath.Join(j.Dir, "invitation.json") }
 
 // exchangeOnce returns the stored answer to the invitation. If there is none, it calls exchange and
 // stores the answer.
 func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secret identity.Secret, address string, err error) {
 	sum := fmt.Sprintf("%x", sha256.Sum256([]byte(i.Text())))
-	var kept exchanged
-	if data, err := os.ReadFile(j.exchangedFile()); err == nil && json.Unmarshal(data, &kept) == nil && kept.Version == 1 && kept.Invitation == sum {
-		if secret, err := identity.ParseSecret(kept.Secret); err == nil {
-			return secret, cmp.Or(j.viaHost, kept.Address), nil
+	var stored invitationResponse
+	if data, err := os.ReadFile(j.responseFile()); err == nil && json.Unmarshal(data, &stored) == nil && stored.Version == 1 && stored.Invitation == sum {
+		if secret, err := identity.ParseSecret(stored.Secret); err == nil {
+			return secret, cmp.Or(j.viaHost, stored.Address), nil
 		}
 	}
 	// Make the file first: without the right to write here, join must not use up the invitation.
-	_, missing := os.Lstat(j.Dir)
+	_, dirErr := os.Lstat(j.Dir)
 	var file *os.File
 	if err = system.MakeSharedDir(j.Dir); err == nil {
 		file, err = system.CreatePrivateIn(j.Dir, ".invitation-")
@@ -329,14 +329,14 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 	if secret, address, err = j.exchange(ctx, i); err != nil {
 		file.Close()
 		os.Remove(file.Name())
-		if missing != nil {
+		if dirErr != nil {
 			os.Remove(j.Dir)
 		}
 		return secret, "", err
 	}
-	err = errors.Join(json.NewEncoder(file).Encode(exchanged{1, sum, secret.Text(), address}), file.Close())
+	err = errors.Join(json.NewEncoder(file).Encode(invitationResponse{1, sum, secret.Text(), address}), file.Close())
 	if err == nil {
-		err = system.Rename(file.Name(), j.exchangedFile())
+		err = system.Rename(file.Name(), j.responseFile())
 	}
 	if err != nil {
 		os.Remove(file.Name())
@@ -345,8 +345,8 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 	return secret, address, nil
 }
 
-// dropExchanged removes the stored answer, which contains the cluster secret.
-func (j *joining) dropExchanged() { os.Remove(j.exchangedFile()) }
+// removeResponseFile removes the stored answer, which contains the cluster secret.
+func (j *joining) removeResponseFile() { os.Remove(j.responseFile()) }
 
 // These files of the state directory list the members of a cluster, and its forgotten and removed members.
 const (
@@ -357,14 +357,14 @@ const (
 	removedFile   = "removed"
 )
 
-// change carries out "join" on a host that already has a configuration. The host moves to another
+// joinWithExistingConfig carries out "join" on a host that already has a configuration. The host moves to another
 // cluster, or it gets one more address to join through.
-func (j *joining) change(ctx context.Context, secret identity.Secret, address string) error {
+func (j *joining) joinWithExistingConfig(ctx context.Context, secret identity.Secret, address string) error {
 	config, err := configs.Load(j.configFile())
 	if err != nil {
 		return err
 	}
-	have, err := identity.ReadSecretFile(config.Cluster.SecretFile)
+	current, err := identity.ReadSecretFile(config.Cluster.SecretFile)
 	if err != nil {
 		return err
 	}
@@ -372,39 +372,39 @@ func (j *joining) change(ctx context.Context, secret identity.Secret, address st
 	status, err := agent.StatusAnswer(ctx)
 	// The socket may be the default, and belong to the agent of another configuration.
 	previous := previousSecret(config)
-	runs := err == nil && (status.Cluster == have.Fingerprint() || status.Cluster == previous.Fingerprint())
-	behind := runs && status.Cluster == previous.Fingerprint() && previous.Cluster != have.Cluster // an earlier join did not restart it
-	moves := secret != (identity.Secret{}) && secret.Cluster != have.Cluster
-	alone := len(config.Cluster.Join) == 0 && knownMembers(config, have) == 0 && (!runs || len(status.Nodes) == 1)
-	if moves && !alone && !j.leave {
-		if err := j.askToLeave(ctx, have); err != nil {
+	isRunning := err == nil && (status.Cluster == current.Fingerprint() || status.Cluster == previous.Fingerprint())
+	usesPreviousSecret := isRunning && status.Cluster == previous.Fingerprint() && previous.Cluster != current.Cluster // an earlier join did not restart it
+	changesCluster := secret != (identity.Secret{}) && secret.Cluster != current.Cluster
+	isAlone := len(config.Cluster.Join) == 0 && knownMembers(config, current) == 0 && (!isRunning || len(status.Nodes) == 1)
+	if changesCluster && !isAlone && !j.leave {
+		if err := j.askToLeave(ctx, current); err != nil {
 			return err
 		}
 	}
-	if !moves && j.isHere(ctx, address) {
-		j.dropExchanged()
+	if !changesCluster && j.isLocalAgent(ctx, address) {
+		j.removeResponseFile()
 		return client.Errorf(client.Refused, "run \"serialspan invite\" again, then run the printed command on the other host",
 			"join: %s is this host itself, which is already in the cluster", address)
 	}
 	if !slices.Contains(config.Cluster.Join, address) {
 		if err := configs.Insert(j.configFile(), configs.Items{Key: "cluster.join", Text: "- " + strconv.Quote(address)}); err != nil {
-			if !moves {
+			if !changesCluster {
 				return err
 			}
 			return fmt.Errorf("%w; add %q to cluster.join, then run the same command again", err, address)
 		}
 	}
-	if moves {
+	if changesCluster {
 		if err := identity.ReplaceSecretFile(config.Cluster.SecretFile, secret); err != nil {
 			return err
 		}
-		have = secret
+		current = secret
 	}
-	j.dropExchanged()
-	if j.named && j.Name != config.Node.Name {
+	j.removeResponseFile()
+	if j.hasNameFlag && j.Name != config.Node.Name {
 		j.Note("this host keeps its name %q; to change that, edit node.name in %s and restart the agent", config.Node.Name, j.configFile())
 	}
-	if !moves && !behind {
+	if !changesCluster && !usesPreviousSecret {
 		fmt.Fprintf(j.Out, "this host now joins through %s too; a running agent will try it immediately\n", naming.Printable(address))
 		return nil
 	}
@@ -412,22 +412,22 @@ func (j *joining) change(ctx context.Context, secret identity.Secret, address st
 	if old := slices.DeleteFunc(config.Cluster.Join, func(a string) bool { return a == address }); len(old) > 0 {
 		j.Note("%s: remove the previous cluster's addresses: %s", config.Place("cluster.join"), strings.Join(old, ", "))
 	}
-	if !runs {
+	if !isRunning {
 		return j.run(ctx, othersSeen())
 	}
 	if err := RestartAgent(ctx, agent); err != nil {
 		return err
 	}
 	seen := othersSeen()
-	return j.show(ctx, agent, func(s client.StatusAnswer) bool { return s.Cluster == have.Fingerprint() && seen(s) })
+	return j.show(ctx, agent, func(s client.StatusAnswer) bool { return s.Cluster == current.Fingerprint() && seen(s) })
 }
 
 // askToLeave returns nil if the user wants this host to leave its cluster.
-func (j *joining) askToLeave(ctx context.Context, have identity.Secret) error {
+func (j *joining) askToLeave(ctx context.Context, current identity.Secret) error {
 	if !terminal.Is(j.In) {
-		return client.Errorf(client.Exists, "add --leave to leave it; the same invitation or secret still works here", "join: this host is in a different cluster, %s", have.Fingerprint())
+		return client.Errorf(client.Exists, "add --leave to leave it; the same invitation or secret still works here", "join: this host is in a different cluster, %s", current.Fingerprint())
 	}
-	if yes, err := j.Confirm(ctx, "this host is in a different cluster, "+have.Fingerprint()+". Leave it? [y/N] ", false); err != nil || !yes {
+	if yes, err := j.Confirm(ctx, "this host is in a different cluster, "+current.Fingerprint()+". Leave it? [y/N] ", false); err != nil || !yes {
 		return cmp.Or(err, error(client.Errorf(client.Exists, "the same invitation or secret still works here", "join: nothing was changed")))
 	}
 	return nil

@@ -73,14 +73,14 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 		return fmt.Errorf("create configuration: %w", err)
 	}
 	err := identity.WriteSecretFile(s.secretFile(), secret)
-	made := err == nil
+	created := err == nil
 	if errors.Is(err, fs.ErrExist) {
-		kept, readErr := identity.ReadSecretFile(s.secretFile())
+		stored, readErr := identity.ReadSecretFile(s.secretFile())
 		switch {
 		case readErr != nil:
 			return readErr
-		case kept != secret:
-			return client.Errorf(client.Exists, "to move this host to a different cluster, remove that file", "create configuration: %s contains a different secret, %s", s.secretFile(), kept.Fingerprint())
+		case stored != secret:
+			return client.Errorf(client.Exists, "to move this host to a different cluster, remove that file", "create configuration: %s contains a different secret, %s", s.secretFile(), stored.Fingerprint())
 		}
 		err = nil
 	}
@@ -92,7 +92,7 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 		starter.StateDir = "state" // so that everything is in dir
 	}
 	if err := writeNew(s.configFile(), starter.File()); err != nil {
-		if made {
+		if created {
 			os.Remove(s.secretFile())
 		}
 		return fmt.Errorf("create configuration: %w", err)
@@ -118,7 +118,7 @@ const StartTimeout = 10 * time.Second
 
 // run asks the user, starts the service, and shows the status as soon as seen
 // returns true. If there is no service, it says how to start the agent.
-func (s *setup) run(ctx context.Context, seen func(client.StatusAnswer) bool) (err error) {
+func (s *setup) run(ctx context.Context, isReady func(client.StatusAnswer) bool) (err error) {
 	service, installed := serviceToOffer()
 	if s.Dir != configs.DefaultDir() || !installed {
 		fmt.Fprintf(s.Out, "\nstart the agent and leave it running; use another terminal for the next steps:\n\n  serialspan agent%s\n", s.flags())
@@ -141,11 +141,11 @@ func (s *setup) run(ctx context.Context, seen func(client.StatusAnswer) bool) (e
 	if err := s.enable(ctx, service); err != nil {
 		return err
 	}
-	return s.show(ctx, client.New(client.Config{Socket: client.DefaultSocket()}), seen)
+	return s.show(ctx, client.New(client.Config{Socket: client.DefaultSocket()}), isReady)
 }
 
 // show waits for the agent that was just started, and prints its status.
-func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client.StatusAnswer) bool) error {
+func (s *setup) show(ctx context.Context, agent *client.Client, isReady func(client.StatusAnswer) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
 	defer cancel()
 	var status client.StatusAnswer
@@ -154,7 +154,7 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 		if err == nil {
 			status = now
 		}
-		return err == nil && seen(now)
+		return err == nil && isReady(now)
 	})
 	if err != nil && status.API == "" {
 		if service, ok := client.FindService(agent.Socket()); ok {
@@ -180,9 +180,9 @@ func hasPublicAddress(own []netip.Prefix) bool {
 	return slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Addr().Is4() && mesh.IsPublic(p.Addr()) })
 }
 
-// isElsewhere reports whether an address is in a private network to which this machine
+// isInOtherPrivateNetwork reports whether an address is in a private network to which this machine
 // doesn't belong.
-func isElsewhere(to netip.Addr, own []netip.Prefix) bool {
+func isInOtherPrivateNetwork(to netip.Addr, own []netip.Prefix) bool {
 	if !to.IsValid() || mesh.IsPublic(to) || to.IsLoopback() {
 		return false
 	}

@@ -154,8 +154,8 @@ func environmentSecret(config configs.Config) (secret identity.Secret, file stri
 		return secret, "", fmt.Errorf("read $%s: invalid value; use true or false", leaveVariable)
 	}
 	const next = "to use that secret, set " + leaveVariable + "=true or remove the file; with the Helm chart, name the Secret in agent.secretName"
-	kept, err := identity.ReadSecretFile(file)
-	isDamaged, isOther := errors.Is(err, identity.ErrSecret), err == nil && kept.Cluster != secret.Cluster
+	stored, err := identity.ReadSecretFile(file)
+	isDamaged, isOther := errors.Is(err, identity.ErrSecret), err == nil && stored.Cluster != secret.Cluster
 	switch {
 	case errors.Is(err, fs.ErrNotExist), mayLeave && (isDamaged || isOther):
 		return secret, file, nil

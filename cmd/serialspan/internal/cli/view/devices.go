@@ -42,20 +42,20 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 			p.Note("%s@%s is silent: %s", d.Name, d.Node, d.Silent)
 		}
 	}
-	var left, chosen []string
+	var unpublished, byCommand []string
 	for _, one := range answer.Ports {
 		switch {
 		case one.By == client.ByCommand && one.Device != "":
-			chosen = append(chosen, one.Device)
+			byCommand = append(byCommand, one.Device)
 		case one.IsUndecided():
-			left = append(left, one.Path)
+			unpublished = append(unpublished, one.Path)
 		}
 	}
-	if len(left) > 0 {
-		p.Note("not published on this host: %s; see \"serialspan ports\" for details", output.Few(left))
+	if len(unpublished) > 0 {
+		p.Note("not published on this host: %s; see \"serialspan ports\" for details", output.Few(unpublished))
 	}
-	if len(chosen) > 0 {
-		p.Note("published from the command line on this host: %s; \"serialspan ports\" shows their rules", output.Few(chosen))
+	if len(byCommand) > 0 {
+		p.Note("published from the command line on this host: %s; \"serialspan ports\" shows their rules", output.Few(byCommand))
 	}
 	if conflict {
 		p.Note("a device listed as NAME@NODE has the same name as another stick; open it as NAME@NODE, or rename it on its host: serialspan publish NAME --name OTHER")
@@ -69,7 +69,7 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 	if len(byNumber) > 0 {
 		p.Note("identified only by COM number (no unique serial number): %s; Windows may assign that number to a different stick in the same USB port", output.Few(byNumber))
 	}
-	for _, names := range twins(answer.Devices) {
+	for _, names := range indistinguishableSticks(answer.Devices) {
 		p.Note("%s have no serial numbers, so only their USB ports tell them apart: if you swap the ports, you swap the names", strings.Join(names, " and "))
 	}
 }
@@ -83,22 +83,22 @@ func AtNode(d client.Device, all []client.Device) string {
 	return d.Name + "@" + d.Node
 }
 
-// twins returns groups of sticks of one model without serial numbers, by name. Only their USB
+// indistinguishableSticks returns groups of sticks of one model without serial numbers, by name. Only their USB
 // ports tell them apart.
-func twins(devices []client.Device) (groups [][]string) {
+func indistinguishableSticks(devices []client.Device) (groups [][]string) {
 	names := map[string][]string{}
-	var makes []string
+	var models []string
 	for _, d := range devices {
 		if !isKnownByPort(d) || isKnownByCOMNumber(d) {
 			continue
 		}
 		model := d.NodeID.String() + d.Hardware.VID + d.Hardware.PID + d.Hardware.Interface
 		if names[model] == nil {
-			makes = append(makes, model)
+			models = append(models, model)
 		}
 		names[model] = append(names[model], d.Name)
 	}
-	for _, model := range makes {
+	for _, model := range models {
 		if len(names[model]) > 1 {
 			groups = append(groups, names[model])
 		}

@@ -73,61 +73,61 @@ type TextLine struct {
 //
 // References: ECMA-48, sections 5.4 to 5.6 and 8.3; console_codes(4).
 type TextDecoder struct {
-	state   decoderState
-	length  int    // of the present sequence, in bytes
-	numbers [2]int // its first parameters
-	number  int    // index of the parameter that is being read
-	partial []byte // the first bytes of an incomplete UTF-8 character
+	state          decoderState
+	sequenceLength int    // of the present sequence, in bytes
+	params         [2]int // its first parameters
+	paramIndex     int    // index of the parameter that is being read
+	partial        []byte // the first bytes of an incomplete UTF-8 character
 
-	cells  []rune
-	column int
-	next   int           // column after the last character that was written
-	began  time.Duration // see TextLine.At
-	now    time.Duration
-	ended  []TextLine
+	cells     []rune
+	column    int
+	next      int           // column after the last character that was written
+	began     time.Duration // see TextLine.At
+	now       time.Duration
+	completed []TextLine
 
 	savedColumn int
 	isSavedHere bool // the saved cursor is in the line of cells
-	isAway      bool // the cursor has left that line, and may come back
+	hasLeftLine bool // the cursor has left that line, and may come back
 
-	feeds       bool       // the device ends its lines with a line feed
-	hasReturned bool       // a carriage return has ended the last line, and no text has followed
-	overwritten []TextLine // the texts of this line that a carriage return has followed
-	written     int        // column after the last character since the carriage return; 0: there is none
+	usesLineFeeds bool       // the device ends its lines with a line feed
+	endedByReturn bool       // a carriage return has ended the last line, and no text has followed
+	overwritten   []TextLine // the texts of this line that a carriage return has followed
+	written       int        // column after the last character since the carriage return; 0: there is none
 }
 
 // Decode takes the bytes p, which arrived at the time at, and returns the lines that they complete.
 func (d *TextDecoder) Decode(at time.Duration, p []byte) []TextLine {
-	d.now, d.ended = at, nil
+	d.now, d.completed = at, nil
 	for _, b := range p {
-		d.take(b)
+		d.decodeByte(b)
 	}
-	return d.ended
+	return d.completed
 }
 
 // Flush returns the unfinished line, if there is one, and forgets an incomplete sequence.
 // Call it after the last byte, and where bytes are missing.
 func (d *TextDecoder) Flush() []TextLine {
-	d.ended, d.state = nil, inText
+	d.completed, d.state = nil, inText
 	d.dropPartial()
 	d.holdBack()
 	if len(d.overwritten) > 1 {
 		d.release()
 	}
 	d.leaveLine()
-	return d.ended
+	return d.completed
 }
 
-func (d *TextDecoder) take(b byte) {
-	if d.length++; d.length > maxSequence || b == '\n' || b == cancel || b == substitute {
-		d.state, d.length = inText, 0
+func (d *TextDecoder) decodeByte(b byte) {
+	if d.sequenceLength++; d.sequenceLength > maxSequence || b == '\n' || b == cancel || b == substitute {
+		d.state, d.sequenceLength = inText, 0
 	}
 	if b < utf8.RuneSelf {
 		d.dropPartial()
 	}
 	switch {
 	case b == escape:
-		d.state, d.length, d.numbers, d.number = inEscape, 0, [2]int{}, 0
+		d.state, d.sequenceLength, d.params, d.paramIndex = inEscape, 0, [2]int{}, 0
 	case d.state == inString:
 		if b == bell {
 			d.state = inText
@@ -147,14 +147,14 @@ func (d *TextDecoder) take(b byte) {
 		d.state = inString
 	default:
 		if d.state == inEscape {
-			d.obeyEscape(b)
+			d.applyEscape(b)
 		}
 		d.state = inText
 	}
 }
 
-// obeyEscape carries out ESC with this final byte.
-func (d *TextDecoder) obeyEscape(final byte) {
+// applyEscape carries out ESC with this final byte.
+func (d *TextDecoder) applyEscape(final byte) {
 	switch final {
 	case 'D', 'E', 'M', 'c': // index, next line, reverse index, reset
 		d.leaveLine()
@@ -166,24 +166,24 @@ func (d *TextDecoder) obeyEscape(final byte) {
 }
 
 func (d *TextDecoder) saveCursor() {
-	d.stay()
+	d.commitLineChange()
 	d.savedColumn, d.isSavedHere = d.column, true
 }
 
 func (d *TextDecoder) restoreCursor() {
-	d.isAway = !d.isSavedHere
-	d.stay()
+	d.hasLeftLine = !d.isSavedHere
+	d.commitLineChange()
 	d.moveTo(d.savedColumn)
 }
 
 func (d *TextDecoder) control(b byte) {
-	d.stay()
+	d.commitLineChange()
 	switch b {
 	case '\n':
-		if !d.hasReturned {
+		if !d.endedByReturn {
 			d.endLine()
 		}
-		d.feeds, d.hasReturned, d.column = true, false, 0
+		d.usesLineFeeds, d.endedByReturn, d.column = true, false, 0
 	case '\v', '\f':
 		d.leaveLine()
 	case '\r':
@@ -201,10 +201,10 @@ func (d *TextDecoder) carriageReturn() {
 	switch {
 	case len(d.overwritten) > maxOverwritten:
 		d.release()
-		d.feeds, d.hasReturned = false, true
-	case !d.feeds && len(d.cells) > 0:
+		d.usesLineFeeds, d.endedByReturn = false, true
+	case !d.usesLineFeeds && len(d.cells) > 0:
 		d.endLine()
-		d.hasReturned = true
+		d.endedByReturn = true
 	}
 }
 
@@ -219,7 +219,7 @@ func (d *TextDecoder) holdBack() {
 
 // release ends a line for each text that was held back.
 func (d *TextDecoder) release() {
-	d.ended, d.overwritten, d.cells = append(d.ended, d.overwritten...), nil, d.cells[:0]
+	d.completed, d.overwritten, d.cells = append(d.completed, d.overwritten...), nil, d.cells[:0]
 }
 
 // text takes a byte of a character.
@@ -244,7 +244,7 @@ func (d *TextDecoder) dropPartial() {
 
 // put writes a character at the cursor.
 func (d *TextDecoder) put(r rune) {
-	d.stay()
+	d.commitLineChange()
 	if d.column >= MaxTextLine {
 		d.endLine()
 	}
@@ -258,25 +258,25 @@ func (d *TextDecoder) put(r rune) {
 	d.cells[d.column] = r
 	d.column++
 	d.next = d.column
-	d.written, d.hasReturned = max(d.written, d.column), false
+	d.written, d.endedByReturn = max(d.written, d.column), false
 }
 
 // sequence takes a byte after ESC [.
 func (d *TextDecoder) sequence(b byte) {
 	switch {
-	case b >= '0' && b <= '9' && d.number < len(d.numbers):
-		d.numbers[d.number] = min(d.numbers[d.number]*10+int(b-'0'), MaxTextLine)
+	case b >= '0' && b <= '9' && d.paramIndex < len(d.params):
+		d.params[d.paramIndex] = min(d.params[d.paramIndex]*10+int(b-'0'), MaxTextLine)
 	case b == ';':
-		d.number++
+		d.paramIndex++
 	case b >= '@' && b <= '~':
 		d.state = inText
-		d.obey(b)
+		d.applySequence(b)
 	}
 }
 
-// obey carries out the sequence with this final byte.
-func (d *TextDecoder) obey(final byte) {
-	switch n := max(d.numbers[0], 1); final {
+// applySequence carries out the sequence with this final byte.
+func (d *TextDecoder) applySequence(final byte) {
+	switch n := max(d.params[0], 1); final {
 	case 'C':
 		d.moveTo(d.column + n)
 	case 'D':
@@ -284,21 +284,21 @@ func (d *TextDecoder) obey(final byte) {
 	case 'G', '`':
 		d.moveTo(n - 1)
 	case 'A', 'B', 'd':
-		d.moveAway(d.column)
+		d.moveToOtherLine(d.column)
 	case 'E', 'F':
-		d.moveAway(0)
+		d.moveToOtherLine(0)
 	case 'H', 'f':
-		d.moveAway(d.numbers[1] - 1)
+		d.moveToOtherLine(d.params[1] - 1)
 	case 's':
-		if d.length == len("[s") { // with parameters it sets margins or saves modes
+		if d.sequenceLength == len("[s") { // with parameters it sets margins or saves modes
 			d.saveCursor()
 		}
 	case 'u':
-		if d.length == len("[u") { // with parameters it is about the keyboard
+		if d.sequenceLength == len("[u") { // with parameters it is about the keyboard
 			d.restoreCursor()
 		}
 	case 'J', 'K', 'X', 'P', '@':
-		d.stay()
+		d.commitLineChange()
 		d.edit(final, n)
 	}
 }
@@ -309,7 +309,7 @@ func (d *TextDecoder) edit(final byte, n int) {
 	end := min(at+n, len(d.cells))
 	switch final {
 	case 'J':
-		if d.numbers[0] == 0 {
+		if d.params[0] == 0 {
 			d.cells = d.cells[:at]
 		} else { // the text was on the screen until it was cleared
 			d.leaveLine()
@@ -329,7 +329,7 @@ func (d *TextDecoder) edit(final byte, n int) {
 }
 
 func (d *TextDecoder) eraseInLine(at int) {
-	switch d.numbers[0] {
+	switch d.params[0] {
 	case 0:
 		d.cells = d.cells[:at]
 	case 1:
@@ -347,18 +347,18 @@ func blank(cells []rune) {
 
 func (d *TextDecoder) moveTo(column int) { d.column = max(0, min(column, max(len(d.cells), maxMove))) }
 
-// moveAway moves the cursor to a column of another line. If the cursor may be restored, the line does not end yet.
-func (d *TextDecoder) moveAway(column int) {
-	d.isAway = true
+// moveToOtherLine moves the cursor to a column of another line. If the cursor may be restored, the line does not end yet.
+func (d *TextDecoder) moveToOtherLine(column int) {
+	d.hasLeftLine = true
 	d.moveTo(column)
 	if !d.isSavedHere {
-		d.stay()
+		d.commitLineChange()
 	}
 }
 
-// stay ends the line that the cursor has left, if there is one.
-func (d *TextDecoder) stay() {
-	if d.isAway {
+// commitLineChange ends the line that the cursor has left, if there is one.
+func (d *TextDecoder) commitLineChange() {
+	if d.hasLeftLine {
 		column := d.column
 		d.leaveLine()
 		d.moveTo(column)
@@ -371,7 +371,7 @@ func (d *TextDecoder) leaveLine() {
 		d.endLine()
 	}
 	d.column, d.overwritten, d.written = 0, nil, 0
-	d.isSavedHere, d.isAway = false, false
+	d.isSavedHere, d.hasLeftLine = false, false
 }
 
 func (d *TextDecoder) endLine() {
@@ -379,6 +379,6 @@ func (d *TextDecoder) endLine() {
 	if len(d.cells) == 0 {
 		line.At = d.now
 	}
-	d.ended, d.cells, d.column = append(d.ended, line), d.cells[:0], 0
+	d.completed, d.cells, d.column = append(d.completed, line), d.cells[:0], 0
 	d.overwritten, d.written, d.isSavedHere = nil, 0, false
 }

@@ -18,7 +18,7 @@ func Reason(device string, err error) error {
 	if missing, ok := errors.AsType[*client.NoAgentError](err); ok {
 		return missing
 	}
-	told := client.AsError(err)
+	clientErr := client.AsError(err)
 	if target, ok := errors.AsType[*use.TargetError](err); ok {
 		return client.AsError(target.Err) // the agent's text names the device
 	}
@@ -30,18 +30,18 @@ func Reason(device string, err error) error {
 	case ok && closed.Code == session.CodeGone:
 		return awayError(device, closed.Text)
 	case ok && closed.Code == session.CodeKicked && strings.HasPrefix(closed.Text, session.TakenBy):
-		return client.Errorf(told.Code, told.Next, "device %q was %s", device, closed.Text)
+		return client.Errorf(clientErr.Code, clientErr.Next, "device %q was %s", device, closed.Text)
 	case ok:
 		cause := strings.TrimSuffix(closed.Code.Error()+": "+closed.Text, ": ")
 		if rest, ok := strings.CutPrefix(cause, "device "); ok && !errors.Is(err, session.CodeNotFound) {
-			return client.Errorf(told.Code, told.Next, "device %q %s", device, rest)
+			return client.Errorf(clientErr.Code, clientErr.Next, "device %q %s", device, rest)
 		}
-		return client.Errorf(told.Code, told.Next, "device %q: %s", device, cause)
+		return client.Errorf(clientErr.Code, clientErr.Next, "device %q: %s", device, cause)
 	case errors.Is(err, use.ErrNoAnswer):
-		return client.Errorf(told.Code, told.Next, "device %q is away: its host is not responding", device)
+		return client.Errorf(clientErr.Code, clientErr.Next, "device %q is away: its host is not responding", device)
 	}
-	if cause := innermost(err); cause != nil && cause != told {
-		return client.Errorf(told.Code, told.Next, "device %q: %s", device, cause.Text)
+	if cause := innermost(err); cause != nil && cause != clientErr {
+		return client.Errorf(clientErr.Code, clientErr.Next, "device %q: %s", device, cause.Text)
 	}
 	return err
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// meetTime is how long a new agent may need to meet the other members.
-const meetTime = 10 * time.Second
+// discoveryTime is how long a new agent may need to meet the other members.
+const discoveryTime = 10 * time.Second
 
 // startingNote is for a list from an agent that has not heard its members yet.
 const startingNote = "the agent has just started and has not heard from all members yet, so this may be incomplete; try again in a few seconds"
@@ -32,8 +32,8 @@ func Status(p *output.Page, s client.StatusAnswer) {
 		devices[d.NodeID.String()] = append(devices[d.NodeID.String()], d)
 		width = max(width, len(d.Name)+len("  "))
 	}
-	missed := slices.DeleteFunc(slices.Clone(s.Ports), func(p client.SerialPort) bool { return !p.IsUndecided() })
-	for _, one := range missed {
+	unpublished := slices.DeleteFunc(slices.Clone(s.Ports), func(p client.SerialPort) bool { return !p.IsUndecided() })
+	for _, one := range unpublished {
 		width = max(width, len(one.ShortPath())+len("  "))
 	}
 	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n client.Node) bool { return n.State == client.NodeRemoved })
@@ -61,7 +61,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 				p.Entry(width, "", "", text)
 			}
 		}
-		for _, one := range missed {
+		for _, one := range unpublished {
 			if n.Self {
 				p.Entry(width, "  "+one.ShortPath(), "", "not published; see \"serialspan ports\" for details")
 			}
@@ -83,10 +83,10 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	} else if len(s.Devices) == 0 {
 		p.Note("no serial devices are published; run \"serialspan ports\" on a host that has one")
 	}
-	isCopy := slices.ContainsFunc(s.ProblemDetails, func(f client.Problem) bool {
+	isCloneOrRemoved := slices.ContainsFunc(s.ProblemDetails, func(f client.Problem) bool {
 		return f.Code == problem.IdentityIsCopy || f.Code == problem.IdentityRemoved
 	})
-	if len(nodes) == 1 && !isCopy && time.Duration(s.Uptime) > meetTime {
+	if len(nodes) == 1 && !isCloneOrRemoved && time.Duration(s.Uptime) > discoveryTime {
 		p.Note("no other hosts yet; add one with \"serialspan invite\"")
 	}
 }
@@ -159,14 +159,14 @@ func meteredText(n client.Node) string {
 }
 
 // deviceText says who uses a device, or why nobody can use it.
-func deviceText(d client.Device, on client.Node, here string) string {
+func deviceText(d client.Device, owner client.Node, here string) string {
 	note := ""
 	if profile.IsGateway(d.Hardware.Path) && d.Detail != "" { // such as line settings that it does not get
 		note = "; " + d.Detail
 	}
 	if why := d.Silent; why != "" && d.State != client.DeviceAway {
 		d.Silent = ""
-		return deviceText(d, on, here) + ", but silent: " + why
+		return deviceText(d, owner, here) + ", but silent: " + why
 	}
 	switch {
 	case d.State == client.DeviceInUse && d.User == here:
@@ -176,9 +176,9 @@ func deviceText(d client.Device, on client.Node, here string) string {
 	case d.State == client.DeviceInUse:
 		_, program, _ := strings.Cut(d.Detail, registry.DetailInUseBy)
 		return "used by " + cmp.Or(program, "another program") + " there"
-	case d.State == client.DeviceAway && on.HeardBy != "":
+	case d.State == client.DeviceAway && owner.HeardBy != "":
 		return "unreachable"
-	case d.State == client.DeviceAway && on.State != client.NodeAlive:
+	case d.State == client.DeviceAway && owner.State != client.NodeAlive:
 		return "its host is offline"
 	}
 	return cmp.Or(d.Detail, d.State.String())

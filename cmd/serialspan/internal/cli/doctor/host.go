@@ -16,13 +16,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// written is when this line was written. It is used if the build has no date.
-const written = "2026-11-01T00:00:00Z"
+// fallbackBuildDate is when this line was written. It is used if the build has no date.
+const fallbackBuildDate = "2026-11-01T00:00:00Z"
 
-// look finds out what it can about this machine without the agent. It leaves out what it
+// inspectHost finds out what it can about this machine without the agent. It leaves out what it
 // can't read.
-func look(built string) machine {
-	m := machine{early: tooEarly(time.Now(), built), isMac: runtime.GOOS == "darwin"}
+func inspectHost(built string) hostFacts {
+	m := hostFacts{early: timeBeforeBuild(time.Now(), built), isMac: runtime.GOOS == "darwin"}
 	_, err := net.InterfaceByName("kubespan")
 	m.kubeSpan = err == nil
 	for _, path := range []string{"/proc/self/net/udp", "/proc/self/net/udp6"} {
@@ -36,16 +36,16 @@ func look(built string) machine {
 			m.sockets[i].holder = holderOf("/proc", "/sys", s.inode)
 		}
 	}
-	m.clock = lookAtHardwareClock("/sys", "/proc", built)
+	m.clock = readHardwareClock("/sys", "/proc", built)
 	if text, err := os.ReadFile("/proc/self/uid_map"); err == nil {
 		m.userNamespace = inUserNamespace(string(text))
 	}
 	return m
 }
 
-// tooEarly returns how far now is before the date of this program, 0 if it is later. An
+// timeBeforeBuild returns how far now is before the date of this program, 0 if it is later. An
 // earlier clock must be wrong.
-func tooEarly(now time.Time, built string) time.Duration {
+func timeBeforeBuild(now time.Time, built string) time.Duration {
 	date := built
 	if info, ok := debug.ReadBuildInfo(); ok && date == "" {
 		for _, setting := range info.Settings {
@@ -54,11 +54,11 @@ func tooEarly(now time.Time, built string) time.Duration {
 			}
 		}
 	}
-	made, err := time.Parse(time.RFC3339, date)
+	buildDate, err := time.Parse(time.RFC3339, date)
 	if err != nil {
-		made, _ = time.Parse(time.RFC3339, written) // a valid constant
+		buildDate, _ = time.Parse(time.RFC3339, fallbackBuildDate) // a valid constant
 	}
-	return max(0, made.Sub(now))
+	return max(0, buildDate.Sub(now))
 }
 
 // inodeField is the index of the inode number in a row of /proc/net/udp.
