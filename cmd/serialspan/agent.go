@@ -157,7 +157,8 @@ func newAgent(options agent.Options) (runner, error) {
 		setup.ForgetLeftCluster(options.Config)
 		restart = make(chan struct{}, 1)
 	}
-	options.Restart, options.IsApp = restart, setup.IsHomeAssistantApp()
+	options.Restart = restart
+	options.IsApp = setup.IsHomeAssistantApp()
 	a, err := agent.New(options)
 	if err != nil {
 		return nil, err

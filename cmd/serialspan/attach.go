@@ -33,7 +33,8 @@ func (a *app) attachCommand() *cobra.Command {
 		flags.StringVar(kind.Where(&spec), name, "", kind.Usage)
 		value := " " + strings.Split(kind.Usage, "`")[1]
 		if kind.Kind == client.KindUSB {
-			flags.Lookup(name).NoOptDefVal, value = client.UsualLink, "[=PATH]"
+			flags.Lookup(name).NoOptDefVal = client.UsualLink
+			value = "[=PATH]"
 		}
 		places = append(places, "--"+name+value)
 	}
@@ -52,8 +53,10 @@ func (a *app) attachCommand() *cobra.Command {
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		spec = spec.Canonical()
-		spec.Device, spec.Take = args[0], takeOf(*take)
-		if spec.From = client.Sources(strings.Join(*from, ",")); spec.From == "" && flags.Changed("from") {
+		spec.Device = args[0]
+		spec.Take = takeOf(*take)
+		spec.From = client.Sources(strings.Join(*from, ","))
+		if spec.From == "" && flags.Changed("from") {
 			return wrongUsage("attach %q: --from is empty; list the addresses that may connect, or omit the flag; to allow all addresses again, detach first", args[0])
 		}
 		isDefaultPlace := !spec.HasPlace() // then the agent chooses the place
@@ -94,13 +97,16 @@ func applyFileFlags(spec *client.AttachmentSpec, file client.File) error {
 	case !spec.HasPlace():
 		spec.PTY = file
 	case f != nil && spec.USB.Link == client.UsualLink:
-		f.Mode, f.Group = file.Mode, file.Group
+		f.Mode = file.Mode
+		f.Group = file.Group
 	case f != nil:
 		link, err := filepath.Abs(f.Link)
 		if err != nil {
 			return fmt.Errorf("attach %q: %w", spec.Device, err)
 		}
-		f.Link, f.Mode, f.Group = link, file.Mode, file.Group
+		f.Link = link
+		f.Mode = file.Mode
+		f.Group = file.Group
 	case file != (client.File{}):
 		return wrongUsage("attach %q: --mode and --group need --pty, --usb or --unix", spec.Device)
 	}

@@ -52,7 +52,8 @@ func (a *app) eventsCommand() *cobra.Command {
 				return fmt.Errorf("read agent response: %w", err)
 			}
 			if ago > 0 { // only the first answer has old events
-				answer.Events, ago = eventsSince(answer.Events, ago), 0
+				answer.Events = eventsSince(answer.Events, ago)
+				ago = 0
 				line, _ = json.Marshal(answer) // it was JSON before
 			}
 			if !*asJSON {

@@ -101,7 +101,8 @@ func addFlags(p *output.Page, title, usages string) {
 		const shorthand = len("  -s, ")
 		name, text, _ := strings.Cut(line[shorthand:], "   ")
 		name = line[:shorthand] + optionalValue.ReplaceAllString(strings.TrimSuffix(name, "[=true|false]"), "[=$1]")
-		names, texts = append(names, name), append(texts, strings.TrimSpace(text))
+		names = append(names, name)
+		texts = append(texts, strings.TrimSpace(text))
 		width = max(width, len(name))
 	}
 	fmt.Fprintln(&p.Out, "\n"+title)

@@ -99,7 +99,8 @@ func portAt(ports []client.SerialPort, path string) profile.Candidate {
 func matcher(ports []client.SerialPort) func(path string) string {
 	known := map[string]string{}
 	return func(path string) string {
-		c, match := portAt(ports, path), profile.Match{Path: path}
+		c := portAt(ports, path)
+		match := profile.Match{Path: path}
 		for _, byPort := range []bool{true, !c.Hardware.HasOwnSerial()} { // the serial number wins
 			m := profile.MatchOf(c, byPort)
 			if m.VID != "" && !slices.ContainsFunc(ports, func(p client.SerialPort) bool { return p.Path != c.Path && m.Matches(p.Candidate) }) {
@@ -145,7 +146,8 @@ func readSer2net(ctx context.Context, path string, config configs.Config) (ser2n
 // configuration: the first rule counts, so the old one's name and "allow" would be lost. It adds a
 // difference where it cannot tell.
 func checkOldRules(config configs.Config, ports []client.SerialPort, imported *ser2net.Import) error {
-	rules, names := config.Devices.Rules, map[string]int{}
+	rules := config.Devices.Rules
+	names := map[string]int{}
 	for i, r := range rules {
 		if name, err := (profile.Rule{Name: r.Name}).Expand(config.Node.Name, r.Kind); err == nil && r.Name+r.Kind != "" {
 			names[name] = i
@@ -159,7 +161,8 @@ func checkOldRules(config configs.Config, ports []client.SerialPort, imported *s
 		c := portAt(ports, m.Path)
 		_, err := os.Stat(m.Path)
 		isAbsent := err != nil && !profile.IsGateway(m.Path)
-		if i := slices.IndexFunc(rules, func(r configs.Rule) bool { return r.Match.Path == m.Path || !isAbsent && r.Match.Matches(c) }); i >= 0 {
+		matchesTTY := func(r configs.Rule) bool { return r.Match.Path == m.Path || (!isAbsent && r.Match.Matches(c)) }
+		if i := slices.IndexFunc(rules, matchesTTY); i >= 0 {
 			return fmt.Errorf("import: devices.rules[%d] already matches %q, so nothing was changed; remove that rule, or merge the output of import by hand", i, m.Path)
 		}
 		if i, ok := names[m.Device]; ok {

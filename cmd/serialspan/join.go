@@ -28,7 +28,8 @@ func (a *app) joinCommand() *cobra.Command {
 	c.Flags().StringVar(&join.Via, "via", "", "`address` of the inviting host: HOST[:PORT] or its WebSocket URL")
 	c.Flags().BoolVar(&join.Leave, "leave", false, "leave the current cluster without asking")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		join.Config, join.Named = *config, c.Flags().Changed("name")
+		join.Config = *config
+		join.Named = c.Flags().Changed("name")
 		return setup.Join(c.Context(), strings.Join(args, " "), join)
 	}
 	return c

@@ -70,7 +70,8 @@ func ping(ctx context.Context, agent *client.Client, node string) (client.Pong, 
 // awaitPingTimeout blocks until a ping has taken too long, or ctx ends. After half of pingTimeout it asks
 // for the node's round trip, and adds pingRoundTrips of it.
 func awaitPingTimeout(ctx context.Context, agent *client.Client, node string) error {
-	began, limit := time.Now(), pingTimeout
+	began := time.Now()
+	limit := pingTimeout
 	chans.Sleep(ctx, limit/2)
 	queryCtx, cancel := context.WithDeadline(ctx, began.Add(limit))
 	defer cancel()

@@ -34,7 +34,8 @@ func (a *app) portsCommand() *cobra.Command {
 				answer.Ports, err = localPorts(configOrDefault(a))
 			} else if err == nil {
 				var failure error
-				if answer.Gateways, failure = c.Gateways(ctx); failure != nil {
+				answer.Gateways, failure = c.Gateways(ctx)
+				if failure != nil {
 					a.note("cannot list gateways on the network: %v", failure)
 				}
 			}
@@ -95,7 +96,8 @@ func (a *app) publishCommand() *cobra.Command {
 			return err
 		}
 		request.Port = args[0]
-		request.Protocol, request.Busy = profile.Protocol(spelling.Word(string(request.Protocol))), profile.Busy(spelling.Word(string(request.Busy)))
+		request.Protocol = profile.Protocol(spelling.Word(string(request.Protocol)))
+		request.Busy = profile.Busy(spelling.Word(string(request.Busy)))
 		port, err := a.client().Publish(c.Context(), request)
 		if err != nil {
 			return err

@@ -33,14 +33,16 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 		if !*yes && !terminal.Is(a.in) {
 			return wrongUsage("remove %q: you cannot undo this; add --yes if you are sure", args[0])
 		}
-		agent, node := a.client(), args[0]
+		agent := a.client()
+		node := args[0]
 		var err error
 		if *yes {
 			node, err = resolveRemoval(c.Context(), agent, node)
 		} else {
 			node, err = a.confirmRemoval(c.Context(), agent, node)
 		}
-		if err != nil || node == "" && !*yes {
+		wasDeclined := node == "" && !*yes
+		if err != nil || wasDeclined {
 			return err
 		}
 		removal, err := agent.RemoveNode(c.Context(), node)
@@ -73,7 +75,8 @@ func resolveRemoval(ctx context.Context, agent *client.Client, word string) (str
 		return "", err
 	}
 	found, err := cluster.Finder{Nodes: nodes}.Exactly(word)
-	if errors.Is(err, client.NotFound) || err == nil && found.Name == word && found.State != client.NodeRemoved {
+	isMemberName := err == nil && found.Name == word && found.State != client.NodeRemoved
+	if errors.Is(err, client.NotFound) || isMemberName {
 		return word, nil
 	}
 	return found.ID.String(), err

@@ -43,7 +43,8 @@ func (a *app) runCommand() *cobra.Command {
 			return err
 		}
 		for i := range command.Devices {
-			command.Devices[i].AnswerWithin, command.Devices[i].Wait = *within, *waits
+			command.Devices[i].AnswerWithin = *within
+			command.Devices[i].Wait = *waits
 		}
 		governing, stop := context.WithCancel(context.Background())
 		defer stop()

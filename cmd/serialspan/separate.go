@@ -40,7 +40,8 @@ func (a *app) separateCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if done.Node = now.Node; *asJSON {
+		done.Node = now.Node
+		if *asJSON {
 			return a.printJSON(done)
 		}
 		fmt.Fprintf(a.out, "this host is now a separate member: %s (%s)\n", naming.Printable(now.Node), now.ID)

@@ -103,7 +103,8 @@ func checkConfig(p facts) []Finding {
 		}
 		if errors.Is(p.configErr, configs.ErrNoConfig) {
 			split := problem.New("", "", f.Evidence)
-			f.Evidence, f.Do = split.Cause, split.Next
+			f.Evidence = split.Cause
+			f.Do = split.Next
 		}
 		all = append(all, f)
 	}
@@ -117,7 +118,8 @@ func checkAgent(p facts) []Finding {
 		if errors.Is(p.agentErr, client.ErrNoAgent) {
 			f.Evidence, f.Do, _ = strings.Cut(p.agentErr.Error(), ": ")
 		} else if known := client.AsError(p.agentErr); known.Next != "" {
-			f.Evidence, f.Do = known.Text, known.Next
+			f.Evidence = known.Text
+			f.Do = known.Next
 		}
 		all = append(all, f)
 	}
@@ -362,7 +364,8 @@ func checkLocalNetwork(p facts) []Finding {
 	cannotConnect := slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool {
 		return one.Code == problem.GatewayAway || one.Code == problem.JoinWebSocket
 	})
-	if !p.host.isMac || !cannotConnect && p.status.Counters["send_errors"] == 0 {
+	hasSymptom := cannotConnect || p.status.Counters["send_errors"] != 0
+	if !p.host.isMac || !hasSymptom {
 		return nil
 	}
 	return []Finding{{

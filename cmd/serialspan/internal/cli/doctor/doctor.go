@@ -97,7 +97,8 @@ func gatherFacts(ctx context.Context, c Config) facts {
 		p.ports, _ = publish.LocalPorts()
 		// A running agent uses its port and its files itself, so these checks would fail.
 		if errors.Is(err, client.ErrNoAgent) && p.configErr == nil && config.Mesh.Listen != "" {
-			if p.listenErr = tryListen(config.Mesh.Listen); p.listenErr != nil {
+			p.listenErr = tryListen(config.Mesh.Listen)
+			if p.listenErr != nil {
 				p.listenHolder = p.host.holder(portOf(config.Mesh.Listen))
 			}
 			p.stateErr = tryState(config.Node.StateDir)
@@ -107,7 +108,10 @@ func gatherFacts(ctx context.Context, c Config) facts {
 		}
 		return p
 	}
-	p.status, p.nodes, p.devices, p.ports = status.Status, status.Nodes, status.Devices, status.Ports
+	p.status = status.Status
+	p.nodes = status.Nodes
+	p.devices = status.Devices
+	p.ports = status.Ports
 	var sessionsErr, pathsErr error
 	p.sessions, sessionsErr = agent.Sessions(ctx)
 	p.paths, pathsErr = agent.PathSizes(ctx)

@@ -54,11 +54,14 @@ func checkHardwareClock(p facts) []Finding {
 	case !c.known, !c.present && c.virtual:
 		return nil
 	case !c.present:
-		f.Evidence, f.Do = "this host has none: "+after, "use an NTP server that needs neither TLS nor DNS, such as one from DHCP option 42; or add a clock module"
+		f.Evidence = "this host has none: " + after
+		f.Do = "use an NTP server that needs neither TLS nor DNS, such as one from DHCP option 42; or add a clock module"
 	case c.reading.IsZero():
-		f.Evidence, f.Do = "it cannot be read: "+after, "set it (hwclock --systohc); replace its battery if it loses the time again"
+		f.Evidence = "it cannot be read: " + after
+		f.Do = "set it (hwclock --systohc); replace its battery if it loses the time again"
 	case c.early > 0:
-		f.Evidence, f.Do = fmt.Sprintf("it shows %s: %s", c.reading.Format(time.DateOnly), after), "set it (hwclock --systohc); replace its battery if it loses the time again"
+		f.Evidence = fmt.Sprintf("it shows %s: %s", c.reading.Format(time.DateOnly), after)
+		f.Do = "set it (hwclock --systohc); replace its battery if it loses the time again"
 	default:
 		return nil
 	}
@@ -103,7 +106,8 @@ func holderOf(proc, sys string, inode uint64) string {
 	if inode == 0 {
 		return ""
 	}
-	target, sawAllProcesses := fmt.Sprintf("socket:[%d]", inode), true
+	target := fmt.Sprintf("socket:[%d]", inode)
+	sawAllProcesses := true
 	processes, _ := filepath.Glob(filepath.Join(proc, "[0-9]*"))
 	for _, process := range processes {
 		descriptors, err := os.ReadDir(filepath.Join(process, "fd"))

@@ -99,7 +99,10 @@ func checkKubeSpanPeers(k *client.KubeSpan) []Finding {
 func checkKubeSpanMembers(p facts, k *client.KubeSpan) []Finding {
 	var all []Finding
 	for _, n := range p.nodes {
-		if n.Self || n.State != client.NodeAlive || n.Path == "kubespan" || !n.KubeSpan.IsValid() || !sameKubeSpan(k.Address, n.KubeSpan) {
+		if n.Self || n.State != client.NodeAlive || n.Path == "kubespan" {
+			continue
+		}
+		if !n.KubeSpan.IsValid() || !sameKubeSpan(k.Address, n.KubeSpan) {
 			continue
 		}
 		all = append(all, Finding{

@@ -109,7 +109,8 @@ func checkNAT(p facts) []Finding {
 	evidence := strings.Join(seen[:min(len(seen), most)], ", ")
 	kinds := slices.Clone(addrs)
 	slices.SortFunc(kinds, netip.AddrPort.Compare)
-	switch kinds = slices.Compact(kinds); {
+	kinds = slices.Compact(kinds)
+	switch {
 	case len(addrs) == 0:
 		return nil
 	case len(addrs) == 1:

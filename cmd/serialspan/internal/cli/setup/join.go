@@ -71,7 +71,8 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 		}
 	}
 	if token, via, pasted := strings.Cut(to, " --via "); pasted { // the whole command, at the prompt
-		to, config.Via = token, strings.Trim(via, " '\"")
+		to = token
+		config.Via = strings.Trim(via, " '\"")
 	}
 	if err := j.setVia(config.Via); err != nil {
 		return err
@@ -125,7 +126,9 @@ func (j *joining) setVia(via string) error {
 func (j *joining) secretAndAddress(ctx context.Context, to string) (secret identity.Secret, address string, err error) {
 	i, err := identity.ParseInvitation(to)
 	if whole, cutErr := identity.ParseInvitation("ssi1" + to); cutErr == nil {
-		i, err, to = whole, nil, "ssi1"+to // somebody copied the invitation without its beginning
+		// somebody copied the invitation without its beginning
+		i, err = whole, nil
+		to = "ssi1" + to
 	}
 	switch {
 	case err == nil && hasExtraLetter(to):
@@ -312,7 +315,9 @@ func (j *joining) responseFile() string { return filepath.Join(j.Dir, "invitatio
 func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secret identity.Secret, address string, err error) {
 	sum := fmt.Sprintf("%x", sha256.Sum256([]byte(i.Text())))
 	var stored invitationResponse
-	if data, err := os.ReadFile(j.responseFile()); err == nil && json.Unmarshal(data, &stored) == nil && stored.Version == 1 && stored.Invitation == sum {
+	data, readErr := os.ReadFile(j.responseFile())
+	isReadable := readErr == nil && json.Unmarshal(data, &stored) == nil
+	if isReadable && stored.Version == 1 && stored.Invitation == sum {
 		if secret, err := identity.ParseSecret(stored.Secret); err == nil {
 			return secret, cmp.Or(j.viaHost, stored.Address), nil
 		}
@@ -375,7 +380,8 @@ func (j *joining) joinWithExistingConfig(ctx context.Context, secret identity.Se
 	isRunning := err == nil && (status.Cluster == current.Fingerprint() || status.Cluster == previous.Fingerprint())
 	usesPreviousSecret := isRunning && status.Cluster == previous.Fingerprint() && previous.Cluster != current.Cluster // an earlier join did not restart it
 	changesCluster := secret != (identity.Secret{}) && secret.Cluster != current.Cluster
-	isAlone := len(config.Cluster.Join) == 0 && knownMembers(config, current) == 0 && (!isRunning || len(status.Nodes) == 1)
+	agentSeesNoOthers := !isRunning || len(status.Nodes) == 1
+	isAlone := len(config.Cluster.Join) == 0 && knownMembers(config, current) == 0 && agentSeesNoOthers
 	if changesCluster && !isAlone && !j.leave {
 		if err := j.askToLeave(ctx, current); err != nil {
 			return err

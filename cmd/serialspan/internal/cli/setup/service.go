@@ -41,7 +41,8 @@ const installCommand = "serialspan service install"
 
 // serviceToOffer returns the service that this user can start, or install and start.
 func serviceToOffer() (service client.Service, ok bool) {
-	if service, ok = client.FindService(client.DefaultSocket()); ok {
+	service, ok = client.FindService(client.DefaultSocket())
+	if ok {
 		return service, true
 	}
 	canInstall := system.IsAdmin() && (runtime.GOOS == "windows" || runtime.GOOS == "darwin")

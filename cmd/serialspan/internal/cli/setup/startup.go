@@ -155,7 +155,8 @@ func environmentSecret(config configs.Config) (secret identity.Secret, file stri
 	}
 	const next = "to use that secret, set " + leaveVariable + "=true or remove the file; with the Helm chart, name the Secret in agent.secretName"
 	stored, err := identity.ReadSecretFile(file)
-	isDamaged, isOther := errors.Is(err, identity.ErrSecret), err == nil && stored.Cluster != secret.Cluster
+	isDamaged := errors.Is(err, identity.ErrSecret)
+	isOther := err == nil && stored.Cluster != secret.Cluster
 	switch {
 	case errors.Is(err, fs.ErrNotExist), mayLeave && (isDamaged || isOther):
 		return secret, file, nil

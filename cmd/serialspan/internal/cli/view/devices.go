@@ -26,13 +26,15 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 	for _, d := range answer.Devices {
 		name := d.Name
 		if d.Conflict {
-			name, conflict = AtNode(d, answer.Devices), true
+			name = AtNode(d, answer.Devices)
+			conflict = true
 		}
 		t.Add(name, d.Node, output.Dash(d.Kind), output.Dash(d.Profile), d.State.String(), output.Dash(d.User), output.Dash(d.Product))
 	}
 	t.Write(p)
 	for _, d := range answer.Devices {
-		if (d.State == client.DeviceFault || d.State == client.DeviceInUse && d.User == "") && d.Detail != "" {
+		isUsedByOtherProgram := d.State == client.DeviceInUse && d.User == ""
+		if (d.State == client.DeviceFault || isUsedByOtherProgram) && d.Detail != "" {
 			p.Note("%s@%s: %s", d.Name, d.Node, d.Detail)
 		}
 		if text := standbyText(d); text != "" {
@@ -185,7 +187,7 @@ func standbyText(d client.Device) string {
 			offline = append(offline, name)
 		case h.Role.Dials():
 			dial = append(dial, name)
-		case h.Role == registry.RoleBarred || h.Node != d.NodeID && !d.Standby[0].Trusts.Has(h.Node):
+		case h.Role == registry.RoleBarred || (h.Node != d.NodeID && !d.Standby[0].Trusts.Has(h.Node)):
 			barred = append(barred, name)
 		default:
 			standBy = append(standBy, name)

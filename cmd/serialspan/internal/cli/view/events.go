@@ -22,13 +22,17 @@ func Events(p *output.Page, answer client.EventsAnswer, now time.Time) {
 	}
 	for _, e := range answer.Events {
 		at := now.Add(-time.Duration(e.Ago))
-		head, text, state := stamp(at, now), e.Text, ""
+		head := stamp(at, now)
+		text := e.Text
+		state := ""
 		switch {
 		case e.Undated:
-			head, text = "?", "before "+head+": "+text
+			text = "before " + head + ": " + text
+			head = "?"
 		case e.Within >= client.Seconds(time.Second):
 			earliest := at.Add(-time.Duration(e.Within))
-			head, text = "?", "between "+stamp(earliest, now)+" and "+stampBeside(at, earliest, now)+": "+text
+			head = "?"
+			text = "between " + stamp(earliest, now) + " and " + stampBeside(at, earliest, now) + ": " + text
 		}
 		switch {
 		case e.Times > 1 && e.Over > 0 && head != "?":

@@ -98,7 +98,8 @@ type TextDecoder struct {
 
 // Decode takes the bytes p, which arrived at the time at, and returns the lines that they complete.
 func (d *TextDecoder) Decode(at time.Duration, p []byte) []TextLine {
-	d.now, d.completed = at, nil
+	d.now = at
+	d.completed = nil
 	for _, b := range p {
 		d.decodeByte(b)
 	}
@@ -108,7 +109,8 @@ func (d *TextDecoder) Decode(at time.Duration, p []byte) []TextLine {
 // Flush returns the unfinished line, if there is one, and forgets an incomplete sequence.
 // Call it after the last byte, and where bytes are missing.
 func (d *TextDecoder) Flush() []TextLine {
-	d.completed, d.state = nil, inText
+	d.completed = nil
+	d.state = inText
 	d.dropPartial()
 	d.holdBack()
 	if len(d.overwritten) > 1 {
@@ -119,15 +121,21 @@ func (d *TextDecoder) Flush() []TextLine {
 }
 
 func (d *TextDecoder) decodeByte(b byte) {
-	if d.sequenceLength++; d.sequenceLength > maxSequence || b == '\n' || b == cancel || b == substitute {
-		d.state, d.sequenceLength = inText, 0
+	d.sequenceLength++
+	abortsSequence := b == '\n' || b == cancel || b == substitute
+	if d.sequenceLength > maxSequence || abortsSequence {
+		d.state = inText
+		d.sequenceLength = 0
 	}
 	if b < utf8.RuneSelf {
 		d.dropPartial()
 	}
 	switch {
 	case b == escape:
-		d.state, d.sequenceLength, d.params, d.paramIndex = inEscape, 0, [2]int{}, 0
+		d.state = inEscape
+		d.sequenceLength = 0
+		d.params = [2]int{}
+		d.paramIndex = 0
 	case d.state == inString:
 		if b == bell {
 			d.state = inText
@@ -167,7 +175,8 @@ func (d *TextDecoder) applyEscape(final byte) {
 
 func (d *TextDecoder) saveCursor() {
 	d.commitLineChange()
-	d.savedColumn, d.isSavedHere = d.column, true
+	d.savedColumn = d.column
+	d.isSavedHere = true
 }
 
 func (d *TextDecoder) restoreCursor() {
@@ -183,7 +192,9 @@ func (d *TextDecoder) control(b byte) {
 		if !d.endedByReturn {
 			d.endLine()
 		}
-		d.usesLineFeeds, d.endedByReturn, d.column = true, false, 0
+		d.usesLineFeeds = true
+		d.endedByReturn = false
+		d.column = 0
 	case '\v', '\f':
 		d.leaveLine()
 	case '\r':
@@ -201,7 +212,8 @@ func (d *TextDecoder) carriageReturn() {
 	switch {
 	case len(d.overwritten) > maxOverwritten:
 		d.release()
-		d.usesLineFeeds, d.endedByReturn = false, true
+		d.usesLineFeeds = false
+		d.endedByReturn = true
 	case !d.usesLineFeeds && len(d.cells) > 0:
 		d.endLine()
 		d.endedByReturn = true
@@ -219,7 +231,9 @@ func (d *TextDecoder) holdBack() {
 
 // release ends a line for each text that was held back.
 func (d *TextDecoder) release() {
-	d.completed, d.overwritten, d.cells = append(d.completed, d.overwritten...), nil, d.cells[:0]
+	d.completed = append(d.completed, d.overwritten...)
+	d.overwritten = nil
+	d.cells = d.cells[:0]
 }
 
 // text takes a byte of a character.
@@ -258,7 +272,8 @@ func (d *TextDecoder) put(r rune) {
 	d.cells[d.column] = r
 	d.column++
 	d.next = d.column
-	d.written, d.endedByReturn = max(d.written, d.column), false
+	d.written = max(d.written, d.column)
+	d.endedByReturn = false
 }
 
 // sequence takes a byte after ESC [.
@@ -370,8 +385,11 @@ func (d *TextDecoder) leaveLine() {
 	if len(d.cells) > 0 {
 		d.endLine()
 	}
-	d.column, d.overwritten, d.written = 0, nil, 0
-	d.isSavedHere, d.hasLeftLine = false, false
+	d.column = 0
+	d.overwritten = nil
+	d.written = 0
+	d.isSavedHere = false
+	d.hasLeftLine = false
 }
 
 func (d *TextDecoder) endLine() {
@@ -379,6 +397,10 @@ func (d *TextDecoder) endLine() {
 	if len(d.cells) == 0 {
 		line.At = d.now
 	}
-	d.completed, d.cells, d.column = append(d.completed, line), d.cells[:0], 0
-	d.overwritten, d.written, d.isSavedHere = nil, 0, false
+	d.completed = append(d.completed, line)
+	d.cells = d.cells[:0]
+	d.column = 0
+	d.overwritten = nil
+	d.written = 0
+	d.isSavedHere = false
 }

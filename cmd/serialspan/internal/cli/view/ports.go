@@ -16,12 +16,13 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 	var rules, empty []string
 	unseen := ""
 	for _, one := range answer.Ports {
-		if one.Skip != "" && one.Next+one.Device == "" {
+		if isPlaceholder(one) {
 			empty = append(empty, one.Path) // a machine may have 32 placeholders
 			continue
 		}
 		if one.Unseen != "" {
-			unseen, one.User = one.Unseen, "unknown"
+			unseen = one.Unseen
+			one.User = "unknown"
 		}
 		t.Add(one.Path, output.Dash(one.Device), output.Dash(one.User), output.Dash(ProductOf(one)))
 		if one.Rule != "" {
@@ -40,7 +41,7 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 	}
 	for _, one := range answer.Ports {
 		switch {
-		case one.Why == "" || one.Skip != "" && one.Next+one.Device == "":
+		case one.Why == "" || isPlaceholder(one):
 		case one.Device == "" && answer.Unasked == "":
 			p.Note("%s is not published: %s", one.ShortPath(), WhyAndNext(one))
 		default:
@@ -56,6 +57,11 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 	if answer.Unasked != "" {
 		p.Note("cannot tell whether they are published: %s", answer.Unasked)
 	}
+}
+
+// isPlaceholder reports whether a port is a tty without hardware: it is skipped, and has no device and no next step.
+func isPlaceholder(port client.SerialPort) bool {
+	return port.Skip != "" && port.Next == "" && port.Device == ""
 }
 
 // portSettings adds the settings of the published ports, in one line for each place that they come from.

@@ -50,7 +50,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 		return 0
 	})
 	for _, n := range nodes {
-		if s.Starting && !n.Self && n.Heard == nil && (n.State == client.NodeKnown || n.State == client.NodeAlive && n.Path == "") {
+		if s.Starting && isNotSeenYet(n) {
 			p.Entry(width, n.Name, string(n.State), "not seen yet")
 			continue
 		}
@@ -67,7 +67,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 			}
 		}
 	}
-	if k := s.Key; k != nil && (k.Next > 0 || len(k.Behind) > 0 || k.Rotation != nil && len(k.Rotation.Missing) > 0) {
+	if k := s.Key; k != nil && isRotationIncomplete(*k) {
 		fmt.Fprintln(&p.Out)
 		p.Entry(width, "cluster secret", "", "key "+keyText(*k))
 	}
@@ -89,6 +89,20 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	if len(nodes) == 1 && !isCloneOrRemoved && time.Duration(s.Uptime) > discoveryTime {
 		p.Note("no other hosts yet; add one with \"serialspan invite\"")
 	}
+}
+
+// isNotSeenYet reports whether n is another member that this agent knows of, but has not heard from.
+func isNotSeenYet(n client.Node) bool {
+	if n.Self || n.Heard != nil {
+		return false
+	}
+	return n.State == client.NodeKnown || (n.State == client.NodeAlive && n.Path == "")
+}
+
+// isRotationIncomplete reports whether a new key is being distributed, or some members lack the newest key.
+func isRotationIncomplete(k client.Key) bool {
+	hasMissingMembers := k.Rotation != nil && len(k.Rotation.Missing) > 0
+	return k.Next > 0 || len(k.Behind) > 0 || hasMissingMembers
 }
 
 // printNoProblem is for a host without problems. A silent device is a problem only on its owner and on the
