@@ -45,7 +45,8 @@ func (a *app) agentCommand() *cobra.Command {
 		if err := setup.ReadAppOptions(); err != nil {
 			return err
 		}
-		// The status has these notes too, but the typo may keep the agent from starting or from joining.
+		// The status shows these notes too. Print them here, because a misspelled variable may prevent the
+		// agent from starting or joining.
 		for _, note := range configs.VariableNotes() {
 			a.note("%s", note)
 		}
@@ -95,19 +96,20 @@ func (a *app) agentCommand() *cobra.Command {
 	return c
 }
 
-// hangups returns the signals SIGHUP, with which a service is told to read its configuration
-// again. An agent that runs in a terminal ends with it, so hangups returns nil there.
+// hangups returns a channel that receives SIGHUP, which asks a service to reload its configuration. It returns
+// nil if the agent runs in a terminal, where SIGHUP must still stop the agent.
 func hangups(in io.Reader) <-chan os.Signal {
 	if terminal.Is(in) {
 		return nil
 	}
-	signal.Ignore(syscall.SIGHUP) // otherwise it would end the agent, because of Main
+	// Undo Main's registration for SIGHUP, which would stop the agent.
+	signal.Ignore(syscall.SIGHUP)
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP)
 	return signals
 }
 
-// checkNoOtherAgent returns an error if another agent answers at the socket.
+// checkNoOtherAgent returns an error if another agent responds on the control socket.
 func checkNoOtherAgent(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -119,7 +121,7 @@ func checkNoOtherAgent(ctx context.Context, socket string) error {
 		"start agent: an agent named %s is already running on this host (uptime %s)", other.Node, output.Since(time.Duration(other.Uptime)))
 }
 
-// runWithGovernor runs the agent together with the governor, which limits its threads.
+// runWithGovernor calls run while the governor, which limits the agent's threads, runs in the background.
 func runWithGovernor(ctx context.Context, run func(context.Context) error) error {
 	governed, stop := context.WithCancel(ctx)
 	var done sync.WaitGroup
@@ -129,7 +131,7 @@ func runWithGovernor(ctx context.Context, run func(context.Context) error) error
 	return run(ctx)
 }
 
-// settings returns the keys of the configuration that flags set.
+// settings converts the values of --set and --socket to configuration settings.
 func (a *app) settings(set []string) ([]configs.Setting, error) {
 	var all []configs.Setting
 	for _, text := range set {
@@ -150,10 +152,10 @@ func (a *app) settings(set []string) ([]configs.Setting, error) {
 	return all, nil
 }
 
-// newAgent makes the agent of this host.
+// newAgent creates the agent for this host.
 func newAgent(options agent.Options) (runner, error) {
 	var restart chan struct{}
-	if options.Reload != nil { // nil in the demo, which runs several agents in one process
+	if options.Reload != nil { // Reload is nil in the demo, which runs several agents in one process
 		setup.ForgetLeftCluster(options.Config)
 		restart = make(chan struct{}, 1)
 	}
@@ -173,7 +175,7 @@ type restartable struct {
 	logQueue        *logqueue.Queue
 }
 
-// Run runs the agent. For a restart it stops the agent and calls startAgain.
+// Run runs the agent. If the agent requests a restart, Run stops it and calls startAgain.
 func (r restartable) Run(ctx context.Context) error {
 	running, stop := context.WithCancel(ctx)
 	defer stop()

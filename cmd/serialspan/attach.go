@@ -59,7 +59,7 @@ func (a *app) attachCommand() *cobra.Command {
 		if spec.From == "" && flags.Changed("from") {
 			return wrongUsage("attach %q: --from is empty; list the addresses that may connect, or omit the flag; to allow all addresses again, detach first", args[0])
 		}
-		isDefaultPlace := !spec.HasPlace() // then the agent chooses the place
+		isDefaultPlace := !spec.HasPlace() // without a path or address, the agent chooses one
 		if err := applyFileFlags(&spec, file); err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ func (a *app) attachCommand() *cobra.Command {
 		}
 		found, resolveErr := a.client().Resolve(c.Context(), args[0])
 		if text := attachments.ModbusProblem(spec, found.Device.Device, found.Device.Node); resolveErr == nil && text != "" {
-			defer a.note("%s", text) // after the answer, also in JSON
+			defer a.note("%s", text) // deferred, so that the note follows the text or JSON output
 		}
 		if *asJSON {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
@@ -91,7 +91,8 @@ func (a *app) attachCommand() *cobra.Command {
 	return a.complete(c, deviceNames)
 }
 
-// applyFileFlags gives the path of an attachment the values of --mode and --group, and makes it absolute.
+// applyFileFlags copies the values of --mode and --group from file into spec. It also makes the attachment's
+// path absolute.
 func applyFileFlags(spec *client.AttachmentSpec, file client.File) error {
 	switch f := spec.File(); {
 	case !spec.HasPlace():
@@ -113,8 +114,8 @@ func applyFileFlags(spec *client.AttachmentSpec, file client.File) error {
 	return nil
 }
 
-// attachWithResets makes or changes an attachment. A spec can't tell a flag of c with an empty value from a
-// missing one, so the keys of such flags go into its Reset.
+// attachWithResets creates or updates an attachment. In a spec, a flag that was given an empty value looks the
+// same as an omitted flag. So the keys of such flags are listed in spec.Reset.
 func attachWithResets(c *cobra.Command, agent *client.Client, spec client.AttachmentSpec) (client.Attachment, error) {
 	isEmpty := func(f *pflag.Flag) bool { return f.Changed && f.Value.String() == f.DefValue }
 	keys := slices.DeleteFunc(client.ResettableKeys(), func(key string) bool { return !isEmpty(c.Flags().Lookup(strings.ReplaceAll(key, "_", "-"))) })
@@ -123,7 +124,8 @@ func attachWithResets(c *cobra.Command, agent *client.Client, spec client.Attach
 		if err != nil {
 			return client.Attachment{}, err
 		}
-		// A new attachment needs no Reset, which an older agent would refuse. Nor does a hangup that is not set.
+		// An older agent would reject Reset, so send it only if it is needed. A new attachment has nothing to
+		// reset, and neither has a hangup option that is at its default.
 		isOther := func(at client.Attachment) bool { return at.Device != spec.Device && at.Where != spec.Where() }
 		existing := slices.DeleteFunc(all, isOther)
 		if !slices.ContainsFunc(existing, func(at client.Attachment) bool { return !at.Hangup.IsDefault() }) {
@@ -136,8 +138,8 @@ func attachWithResets(c *cobra.Command, agent *client.Client, spec client.Attach
 	return agent.Attach(c.Context(), spec)
 }
 
-// printAttached says where applications find the device. usual: the agent has chosen the place. missing is
-// why the device cannot be found.
+// printAttached prints where programs can open the device. isDefaultPlace is true if the agent chose the path
+// or address. resolveErr is the error from looking up the device, if any.
 func (a *app) printAttached(at client.Attachment, isDefaultPlace bool, resolveErr error) {
 	if isDefaultPlace && at.Kind == client.KindRFC2217 {
 		fmt.Fprintf(a.out, "attached %s at rfc2217://%s\n", naming.Printable(at.Device), naming.Printable(at.Where))

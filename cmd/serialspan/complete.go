@@ -14,14 +14,14 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// completeTimeout is how long the user may have to wait after pressing tab.
+// completeTimeout limits how long the user waits for suggestions after pressing Tab.
 const completeTimeout = time.Second
 
-// completer suggests words for an argument, each with an explanation.
+// completer returns the shell completions for an argument, each with a description.
 type completer func(ctx context.Context, c *client.Client, typed string) ([]cobra.Completion, error)
 
-// complete makes the shell suggest words for the first argument of c. They come from the
-// running agent; without an agent there are none.
+// complete sets up shell completion for the first argument of c. The suggestions come from the running agent,
+// so there are none without an agent.
 func (a *app) complete(c *cobra.Command, words completer) *cobra.Command {
 	c.ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) > 0 {
@@ -39,7 +39,7 @@ func (a *app) complete(c *cobra.Command, words completer) *cobra.Command {
 	return c
 }
 
-// suggest returns a suggestion. word and its description come from other machines.
+// suggest returns a completion. It escapes word and description, because both can come from other hosts.
 func suggest(word, description string) cobra.Completion {
 	return cobra.CompletionWithDesc(naming.Printable(word), naming.Printable(description))
 }
@@ -59,7 +59,7 @@ func deviceNames(ctx context.Context, c *client.Client, typed string) ([]cobra.C
 	return all, err
 }
 
-// serialPorts suggests the ports of this machine, and the names of its devices.
+// serialPorts suggests this host's serial ports and the names of its devices.
 func serialPorts(ctx context.Context, c *client.Client, _ string) ([]cobra.Completion, error) {
 	ports, err := c.Ports(ctx)
 	var all []cobra.Completion
@@ -74,7 +74,8 @@ func serialPorts(ctx context.Context, c *client.Client, _ string) ([]cobra.Compl
 	return all, err
 }
 
-// nodeNames suggests members. It suggests the ID of one whose name means another one too.
+// nodeNames suggests the names of the members. If a name does not identify its member, it suggests the short
+// NodeID instead.
 func nodeNames(ctx context.Context, c *client.Client, _ string) ([]cobra.Completion, error) {
 	nodes, err := c.Nodes(ctx)
 	var all []cobra.Completion

@@ -47,7 +47,8 @@ func (a *app) configCheckCommand() *cobra.Command {
 			err = setup.CheckAgentConfig(config)
 		}
 		if err != nil {
-			var lines []error // without a client.Code, which would choose another exit code
+			// Keep only the texts: a client.Code in the error would change the exit code.
+			var lines []error
 			for _, text := range output.ErrorLines(err) {
 				lines = append(lines, errors.New(text))
 			}

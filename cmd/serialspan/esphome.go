@@ -36,7 +36,7 @@ func (a *app) esphomeCommand() *cobra.Command {
 	return c
 }
 
-// yamlWord returns a name or NAME@NODE as it is, and any other text in YAML's quotes.
+// yamlWord formats text as a YAML value. It quotes the text unless it is a valid NAME or NAME@NODE.
 func yamlWord(text string) string {
 	if naming.Valid(strings.Replace(text, "@", "-", 1)) && !strings.HasPrefix(text, "@") {
 		return text

@@ -51,10 +51,10 @@ func (a *app) eventsCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("read agent response: %w", err)
 			}
-			if ago > 0 { // only the first answer has old events
+			if ago > 0 { // only the first response contains old events
 				answer.Events = eventsSince(answer.Events, ago)
 				ago = 0
-				line, _ = json.Marshal(answer) // it was JSON before
+				line, _ = json.Marshal(answer) // cannot fail: the value was just decoded from JSON
 			}
 			if !*asJSON {
 				return a.printEvents(answer)
@@ -66,7 +66,8 @@ func (a *app) eventsCommand() *cobra.Command {
 	return a.complete(c, deviceNames)
 }
 
-// eventsSince drops the events that are older than ago for sure.
+// eventsSince removes the events that are older than ago. If the exact age of an event is unknown, its minimum
+// age is used. An ago of 0 keeps all events.
 func eventsSince(events []client.Event, ago view.SinceFlag) []client.Event {
 	return slices.DeleteFunc(events, func(e client.Event) bool { return ago > 0 && e.Ago > client.Seconds(ago) })
 }

@@ -13,13 +13,13 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 )
 
-// group is a group of commands in the help, in the order in which people need them.
+// group is a titled section of commands in the help. The commands are in the order in which users need them.
 type group struct {
 	title    string
 	commands []*cobra.Command
 }
 
-// printHelp shows what a command does and how to use it, at any width of the terminal.
+// printHelp prints the help for c, wrapped to the terminal's width.
 func (a *app) printHelp(c *cobra.Command, groups []group) {
 	p := output.NewPage(a.out)
 	p.Columns = min(cmp.Or(p.Columns, output.TextColumns), output.TextColumns)
@@ -56,8 +56,8 @@ func (a *app) printHelp(c *cobra.Command, groups []group) {
 	_ = p.Write(a.out, a.err)
 }
 
-// addParagraph adds a paragraph. It breaks the lines anew if one is too long. Shorter lines,
-// as in a table of keys, stay as they are.
+// addParagraph adds a paragraph to the page, and rewraps it if any line is too long. Otherwise it keeps the
+// line breaks, which tables need.
 func addParagraph(p *output.Page, text string) {
 	for line := range strings.SplitSeq(text, "\n") {
 		if utf8.RuneCountInString(line) > output.TextColumns {
@@ -90,7 +90,9 @@ func addCommands(p *output.Page, g group) {
 // Such a value must follow a "=".
 var optionalValue = regexp.MustCompile(` (\S+)\[=.*\]$`)
 
-// addFlags adds the flags. usages is the text of pflag, with lines "-s, --name value   usage".
+// addFlags adds a section that lists flags. usages is pflag's usage text, in which each line has the form
+//
+//	"-s, --name value   usage"
 func addFlags(p *output.Page, title, usages string) {
 	if usages == "" {
 		return
@@ -111,8 +113,9 @@ func addFlags(p *output.Page, title, usages string) {
 	}
 }
 
-// withCommandSuggestion adds the next step to cobra's error for an unknown command: the command for that task, or
-// else those with similar names. It returns other errors as they are.
+// withCommandSuggestion adds advice to cobra's "unknown command" error. For a common guess such as "logs", it
+// says how to do that task. Otherwise it lists the commands with similar names. It returns other errors
+// unchanged.
 func withCommandSuggestion(err error) error {
 	const (
 		events  = `"serialspan events NAME" shows what happened to a device, and "serialspan bugreport" collects the service log`

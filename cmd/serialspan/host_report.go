@@ -13,7 +13,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// withHost gives a listing the optional argument HOST, which shows that member's report instead.
+// withHost adds the optional argument HOST to a listing command. With HOST, the command shows that member's
+// report instead of this host's state.
 func withHost(a *app, c *cobra.Command, show func(*output.Page, client.HostReport)) *cobra.Command {
 	c.Use += " [HOST]"
 	c.Long += "\n\nWith HOST, a member's name, alias or NodeID, it asks that member instead. HOST must list this host in its " +
@@ -30,7 +31,8 @@ func withHost(a *app, c *cobra.Command, show func(*output.Page, client.HostRepor
 			}
 		}
 		report, err := a.client().HostReport(c.Context(), args[0])
-		mayBeDevice := errors.Is(err, client.NotFound) || errors.Is(err, client.Refused) // the agent checks the user before the name
+		// The agent checks the user's permission before the name, so Refused can also hide an unknown name.
+		mayBeDevice := errors.Is(err, client.NotFound) || errors.Is(err, client.Refused)
 		if mayBeDevice && namesOnlyDevice(c.Context(), a.client(), args[0]) {
 			return wrongUsage("%s %q: that is a device, not a host; to see what happened to it: serialspan events %s", c.Name(), args[0], naming.ShellWord(args[0]))
 		}
@@ -45,7 +47,7 @@ func withHost(a *app, c *cobra.Command, show func(*output.Page, client.HostRepor
 
 // namesOnlyDevice reports whether word, as NAME or NAME@NODE, names a device but no member.
 func namesOnlyDevice(ctx context.Context, agent *client.Client, word string) bool {
-	status, _ := agent.StatusAnswer(ctx) // no devices after an error
+	status, _ := agent.StatusAnswer(ctx) // on error, the status lists no devices
 	name, _, _ := strings.Cut(word, "@")
 	return slices.ContainsFunc(status.Devices, func(d client.Device) bool { return d.Name == name }) &&
 		!slices.ContainsFunc(status.Nodes, func(n client.Node) bool { return n.Name == word })

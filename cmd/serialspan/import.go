@@ -21,7 +21,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// ser2netFiles are the paths of ser2net's configuration, newest release first.
+// ser2netFiles are the default paths of ser2net's configuration. The path of the newest ser2net release comes
+// first.
 var ser2netFiles = []string{"/etc/ser2net/ser2net.yaml", "/etc/ser2net.yaml", "/etc/ser2net.conf"}
 
 func (a *app) importCommand() *cobra.Command {
@@ -67,7 +68,7 @@ func (a *app) importCommand() *cobra.Command {
 		case !imported.HasAttachments():
 			a.note("the file has no connections that can be imported")
 		case *write:
-			ports, _ := localPorts(config) // after an error the list has the ports found before it
+			ports, _ := localPorts(config) // on error, use the ports that were found so far
 			if err = checkOldRules(config, ports, &imported); err == nil {
 				err = a.writeImport(imported)
 			}
@@ -83,7 +84,8 @@ func (a *app) importCommand() *cobra.Command {
 	return c
 }
 
-// portAt returns the port that a path leads to. If discovery does not list it, it has only a Path.
+// portAt returns the discovered port at path, following symbolic links. If there is none, only the Path of the
+// result is set.
 func portAt(ports []client.SerialPort, path string) profile.Candidate {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
@@ -94,14 +96,15 @@ func portAt(ports []client.SerialPort, path string) profile.Candidate {
 	return profile.Candidate{Path: path}
 }
 
-// matcher returns a function that gives the match of a rule for the tty at a path. The match names
-// the USB hardware if that selects no other port, else the path. All paths of one tty get one match.
+// matcher returns a function that builds a rule's "match" section, in YAML, for the tty at path. It matches by
+// USB hardware if that selects no other port, and otherwise by path. Different paths to the same tty get the
+// same result.
 func matcher(ports []client.SerialPort) func(path string) string {
 	known := map[string]string{}
 	return func(path string) string {
 		c := portAt(ports, path)
 		match := profile.Match{Path: path}
-		for _, byPort := range []bool{true, !c.Hardware.HasOwnSerial()} { // the serial number wins
+		for _, byPort := range []bool{true, !c.Hardware.HasOwnSerial()} { // prefer the serial number to the USB port
 			m := profile.MatchOf(c, byPort)
 			if m.VID != "" && !slices.ContainsFunc(ports, func(p client.SerialPort) bool { return p.Path != c.Path && m.Matches(p.Candidate) }) {
 				match = m
@@ -124,12 +127,13 @@ func findSer2net(args []string) (string, error) {
 	return "", client.Errorf(client.NotFound, "specify the path to its configuration file", "import: no ser2net configuration found at %s", ser2netFiles[1])
 }
 
-// readSer2net returns when ctx ends, also while the file is a pipe or a terminal that blocks.
+// readSer2net reads and converts a ser2net configuration. It returns as soon as ctx ends, even if the read is
+// blocked on a pipe or a terminal.
 func readSer2net(ctx context.Context, path string, config configs.Config) (ser2net.Import, error) {
 	var imported ser2net.Import
 	done := make(chan error, 1)
 	go func() {
-		ports, _ := localPorts(config) // after an error the list has the ports found before it
+		ports, _ := localPorts(config) // on error, use the ports that were found so far
 		var err error
 		imported, err = ser2net.ReadFile(ctx, path, config.Node.Name, matcher(ports))
 		done <- err
@@ -142,9 +146,9 @@ func readSer2net(ctx context.Context, path string, config configs.Config) (ser2n
 	}
 }
 
-// checkOldRules returns an error if an imported rule would take the tty or the name of a rule of the
-// configuration: the first rule counts, so the old one's name and "allow" would be lost. It adds a
-// difference where it cannot tell.
+// checkOldRules returns an error if an imported rule has the same tty or name as an existing rule. Only the
+// first matching rule applies, so the existing rule's name and "allow" would be lost. If a tty is absent and
+// so cannot be checked, checkOldRules may add a warning to imported.Differences.
 func checkOldRules(config configs.Config, ports []client.SerialPort, imported *ser2net.Import) error {
 	rules := config.Devices.Rules
 	names := map[string]int{}
@@ -175,7 +179,8 @@ func checkOldRules(config configs.Config, ports []client.SerialPort, imported *s
 	return nil
 }
 
-// writeImport changes the configuration. It shows the old and the new names side by side, and each difference.
+// writeImport adds the imported rules and attachments to the configuration file. It then prints a table of the
+// old and new names, and the differences from ser2net.
 func (a *app) writeImport(imported ser2net.Import) error {
 	file, err := configs.Find(a.configPath)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
 )
 
-// keepTimeout is how long applications wait for the next agent of a container.
+// keepTimeout is how long the keeper holds the PTYs open while it waits for the next agent.
 const keepTimeout = time.Minute
 
 func (a *app) keepCommand() *cobra.Command {

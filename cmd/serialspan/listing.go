@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 )
 
-// listing is a command that shows a part of the agent's state, once or after every change.
-// A is the type of the answer. --json prints it.
+// listing is a command that shows part of the agent's state, either once or after every change. A is the type
+// of the response, which --json prints.
 type listing[A any] struct {
 	use, short string
 	aliases    []string
@@ -39,7 +39,7 @@ func (l listing[A]) command(a *app) *cobra.Command {
 	return c
 }
 
-// printAnswer prints answer as JSON, or as the page that show makes of it.
+// printAnswer prints answer as JSON if asJSON is set. Otherwise it formats answer with show.
 func printAnswer[A any](a *app, asJSON bool, answer A, show func(*output.Page, A)) error {
 	if asJSON {
 		return a.printJSON(answer)
@@ -49,7 +49,8 @@ func printAnswer[A any](a *app, asJSON bool, answer A, show func(*output.Page, A
 	return page.Write(a.out, a.err)
 }
 
-// watch shows each answer. On a terminal it replaces the one before, elsewhere it follows it.
+// watch prints the listing after every change. On a terminal, each listing replaces the previous one.
+// Otherwise it is appended to the output.
 func (l listing[A]) watch(ctx context.Context, a *app, asJSON bool) error {
 	first := true
 	err := a.client().Watch(ctx, l.list, func(line []byte) error {
@@ -78,7 +79,7 @@ func (l listing[A]) watch(ctx context.Context, a *app, asJSON bool) error {
 	return err
 }
 
-// printJSON writes an answer of the control API for programs.
+// printJSON prints value as indented JSON.
 func (a *app) printJSON(value any) error {
 	data, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {

@@ -1,9 +1,8 @@
-// Command serialspan is the agent and all commands of the user, with one file per
-// command. A file has the command's help text and flags; longer work is in a package below
-// internal. internal/agent connects mesh, registry and bridge.
+// Command serialspan contains the agent and all user commands. Each command has its own file, with its help
+// text and flags. Longer implementations are in packages under internal. The package internal/agent connects
+// mesh, registry and bridge.
 //
-// Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 busy or refused,
-// 5 no agent.
+// Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 busy or refused, 5 no agent.
 package main
 
 import (
@@ -18,8 +17,8 @@ import (
 
 func main() { os.Exit(Main()) }
 
-// interruptGrace is how long a command may go on after a signal. It may be in a call that no
-// context ends, such as the open of a named pipe or a write to a pipe that nobody reads.
+// interruptGrace is how long a command may keep running after a signal. The command may be blocked in a call
+// that a context cannot cancel, such as opening a named pipe or writing to a pipe that nobody reads.
 const interruptGrace = 3 * time.Second
 
 // Main runs the command line and returns the exit code. On SIGINT, SIGTERM and SIGHUP the

@@ -19,8 +19,8 @@ func startAgain() error {
 	return fmt.Errorf("restart the agent: %w; start it again", err)
 }
 
-// adaptAgent has nothing to add to the command "agent".
+// adaptAgent does nothing on Unix. On Windows it extends the "agent" command.
 func (a *app) adaptAgent(*cobra.Command) {}
 
-// plainPaths returns the line of an error as it is.
+// plainPaths returns line unchanged. Only Windows paths need rewriting.
 func plainPaths(line string) string { return line }

@@ -14,10 +14,11 @@ import (
 
 var errStartAgain = errors.New("the agent is restarting")
 
-// startAgain asks for a new agent in this process: Windows cannot replace the program of a process.
+// startAgain returns errStartAgain, which makes adaptAgent start a new agent in this process. Windows has no
+// equivalent of exec.
 func startAgain() error { return errStartAgain }
 
-// adaptAgent makes the command "agent" repeat itself for each restart, and lets Windows run it as a service.
+// adaptAgent wraps the "agent" command in a loop that handles restarts, and lets Windows run it as a service.
 func (a *app) adaptAgent(c *cobra.Command) {
 	isService := c.Flags().Bool(service.Flag, false, "")
 	_ = c.Flags().MarkHidden(service.Flag) // the flag exists
@@ -38,22 +39,23 @@ func (a *app) adaptAgent(c *cobra.Command) {
 			if err != nil {
 				return err
 			}
-			a.err = log // also for the error with which the command ends
+			a.err = log // the command's final error goes to the log too
 			queueLog(a)
 			defer a.logQueue.Flush() // Windows may end the process once the service has stopped
 			if err = run(ctx); errors.Is(err, configs.ErrNoConfig) {
 				a.note("%v", err)
-				return nil // another start would not help
+				return nil // report success, because a restart by Windows would not help
 			}
 			return err
 		})
 	}
 }
 
-// quotedPath matches a path with a drive, or that of a pipe or port, as %q writes it.
+// quotedPath matches a Windows path as formatted by %q. The path starts with a drive letter, or with \\.\ for
+// a pipe or port.
 var quotedPath = regexp.MustCompile(`"([A-Za-z]:|\\\\\\\\\.)\\\\[^"]*"`)
 
-// plainPaths takes the doubled backslashes out of the paths in the line of an error.
+// plainPaths replaces the doubled backslashes in the quoted paths of an error message with single ones.
 func plainPaths(line string) string {
 	return quotedPath.ReplaceAllStringFunc(line, func(path string) string { return strings.ReplaceAll(path, `\\`, `\`) })
 }

@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	pingInterval = time.Second // between two pings
+	pingInterval = time.Second // time between two pings
 	pingTimeout  = 5 * time.Second
-	// pingRoundTrips are those of the handshakes of WireGuard and QUIC, and of the ping.
+	// pingRoundTrips is the number of round trips that a ping may need: the WireGuard handshake, the QUIC
+	// handshake and the ping itself.
 	pingRoundTrips = 3
 )
 
@@ -67,15 +68,16 @@ func ping(ctx context.Context, agent *client.Client, node string) (client.Pong, 
 	return pong, err
 }
 
-// awaitPingTimeout blocks until a ping has taken too long, or ctx ends. After half of pingTimeout it asks
-// for the node's round trip, and adds pingRoundTrips of it.
+// awaitPingTimeout blocks until the ping times out or ctx ends, and returns the timeout error. To allow for
+// slow links, it asks the agent for the member's round-trip time after half of pingTimeout. It then extends
+// the timeout by pingRoundTrips round trips.
 func awaitPingTimeout(ctx context.Context, agent *client.Client, node string) error {
 	began := time.Now()
 	limit := pingTimeout
 	chans.Sleep(ctx, limit/2)
 	queryCtx, cancel := context.WithDeadline(ctx, began.Add(limit))
 	defer cancel()
-	nodes, _ := agent.Nodes(queryCtx) // without them the limit stays
+	nodes, _ := agent.Nodes(queryCtx) // on error, the timeout is not extended
 	for _, n := range nodes {
 		if n.ID.Matches(node, n.Name) {
 			limit = max(limit, pingTimeout+time.Duration(pingRoundTrips*n.RTT*float64(time.Millisecond)).Truncate(time.Second))
@@ -106,7 +108,7 @@ func (a *app) printPong(p client.Pong, asJSON bool) error {
 	return page.Write(a.out, a.err)
 }
 
-// skewText says how far the wall clock of another node is off.
+// skewText describes the offset between another member's wall clock and this host's.
 func skewText(skew time.Duration) string {
 	switch {
 	case skew.Abs() < time.Second:

@@ -52,9 +52,10 @@ func (a *app) portsCommand() *cobra.Command {
 	return withHost(a, c, view.HostPorts)
 }
 
-// configOrDefault returns the default configuration if this user cannot load the host's.
+// configOrDefault returns this host's configuration, or the default one if this user cannot load it.
 func configOrDefault(a *app) configs.Config {
-	defer a.mustCleanUp.Store(a.mustCleanUp.Swap(false)) // the file may be a named pipe
+	// The file may be a named pipe that blocks, so let a signal end the process during the read.
+	defer a.mustCleanUp.Store(a.mustCleanUp.Swap(false))
 	config, err := configs.Load(a.configPath)
 	if err != nil {
 		return configs.Default()
@@ -62,7 +63,8 @@ func configOrDefault(a *app) configs.Config {
 	return config
 }
 
-// localPorts lists the ports without asking the agent, but with its bus numbers, which rules must use.
+// localPorts lists the serial ports without asking the agent. It uses the USB bus numbers that the agent has
+// stored, because rules must use those numbers.
 func localPorts(config configs.Config) ([]client.SerialPort, error) {
 	known, err := profiles.Embedded()
 	if err != nil {
@@ -106,7 +108,7 @@ func (a *app) publishCommand() *cobra.Command {
 			a.note("--kind modbus is only a label and does not enable Modbus; to share the bus between programs, run: serialspan publish %s --protocol modbus", naming.ShellWord(port.Device))
 		}
 		if request.Kind != "" {
-			status, _ := a.client().Status(c.Context()) // no notes after an error; the port is published anyway
+			status, _ := a.client().Status(c.Context()) // ignore the error: the port is already published
 			for _, note := range status.Notes {
 				if note.Code == problem.NoteKindSpelling && note.Object == "device "+port.Device {
 					a.note("%s; %s", note.Summary, note.Next)
@@ -137,7 +139,7 @@ func (a *app) publishCommand() *cobra.Command {
 	return a.complete(c, serialPorts)
 }
 
-// noteChanges says what else publish or unpublish has changed.
+// noteChanges prints the side effects of publish or unpublish, such as closed sessions.
 func noteChanges(a *app, port client.SerialPort) {
 	changes := port.Changes
 	if changes.OldName != "" && port.Device != "" {
@@ -159,7 +161,7 @@ func noteChanges(a *app, port client.SerialPort) {
 
 // warnAboutHistoryMemory warns if the histories of all published ports need more memory than the service has.
 func (a *app) warnAboutHistoryMemory(ctx context.Context) {
-	ports, _ := a.client().Ports(ctx) // none after an error, and the port is published all the same
+	ports, _ := a.client().Ports(ctx) // ignore the error: the port is already published
 	var total int64
 	for _, port := range ports {
 		bytes, _ := spelling.Size(port.Settings.History.Value)
@@ -191,7 +193,8 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	}
 }
 
-// refuseEmptyOptions refuses a flag such as --keep-history=false. It would leave the setting as it is.
+// refuseEmptyOptions rejects a flag that is set to its empty value, such as --keep-history=false. Such a flag
+// would not turn the setting off.
 func refuseEmptyOptions(c *cobra.Command, port string) error {
 	for _, name := range []string{"profile", "protocol", "busy", "hold", "keep-history", "expect", "standby"} {
 		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == f.DefValue {

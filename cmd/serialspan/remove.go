@@ -64,8 +64,10 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 	return a.complete(c, nodeNames)
 }
 
-// resolveRemoval returns the word for the agent, when nobody is asked. An agent of 0.3.0 takes no short ID, and
-// chooses between two members of one name. Any other word goes to the agent as it is, since it may be an alias.
+// resolveRemoval returns the name or NodeID to send to the agent when --yes is given. An agent of version
+// 0.3.0 does not accept a short ID, and picks one of two members with the same name. So resolveRemoval expands
+// a short ID, and rejects an ambiguous name. It returns an unknown word unchanged, because the word may be an
+// alias.
 func resolveRemoval(ctx context.Context, agent *client.Client, word string) (string, error) {
 	if _, err := identity.ParseNodeID(word); err == nil {
 		return word, nil
@@ -82,14 +84,14 @@ func resolveRemoval(ctx context.Context, agent *client.Client, word string) (str
 	return found.ID.String(), err
 }
 
-// confirmRemoval asks whether to remove a node. It returns the NodeID of the node that it has shown, or ""
-// if the answer is no.
+// confirmRemoval asks the user whether to remove a member. It returns the NodeID of the member named in the
+// prompt, or "" if the user declines.
 func (a *app) confirmRemoval(ctx context.Context, agent *client.Client, word string) (string, error) {
 	status, err := agent.StatusAnswer(ctx)
 	if err != nil {
 		return "", err
 	}
-	config, _ := configs.Load(a.configPath) // without it there are no aliases
+	config, _ := configs.Load(a.configPath) // on error, no aliases are known
 	found, err := cluster.Finder{Nodes: status.Nodes, Aliases: config.Cluster.Nodes}.Exactly(word)
 	if err != nil || found.Self { // the agent refuses to remove itself, and says what to do
 		return found.ID.String(), err

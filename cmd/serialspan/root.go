@@ -24,28 +24,28 @@ import (
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
-// app is one run of the program. Tests exchange its streams and functions.
+// app holds the state of one run of the program. Tests replace its streams and functions.
 type app struct {
 	in       io.Reader
 	out, err io.Writer
-	logQueue *logqueue.Queue // the same as err after queueLog, otherwise nil
+	logQueue *logqueue.Queue // set by queueLog, which also stores it in err
 
 	newAgent  func(agent.Options) (runner, error)
 	openStick func() (master io.ReadWriteCloser, slave string, err error)
 
 	configPath   string // --config
 	socket       string // --socket
-	isUsageValid bool   // arguments and flags were right
+	isUsageValid bool   // cobra has accepted the arguments and flags
 
-	// mustCleanUp is set while the command has something to undo or another program to wait for. Then
-	// it takes its time after a signal.
+	// mustCleanUp is set while the command has something to undo, or must wait for another program. While it
+	// is set, exitIfStuck does not end the process after a signal.
 	mustCleanUp atomic.Bool
 }
 
 // runner is an agent that runs until its context ends.
 type runner = demo.Agent
 
-// The exit codes besides those of client.Code.
+// Exit codes, in addition to those that client.Code defines.
 const (
 	exitDone    = 0
 	exitFailed  = 1
@@ -82,7 +82,8 @@ func (a *app) run(ctx context.Context, args []string) int {
 	return exitCode(err)
 }
 
-// queueLog makes a daemon independent of the reader of its standard error. The final error is queued too.
+// queueLog sends standard error through a queue, so that a slow reader cannot block a daemon. The command's
+// final error also goes through the queue.
 func queueLog(a *app) {
 	if a.logQueue == nil { // on Windows, the agent restarts within its process
 		a.logQueue = logqueue.New(a.err)
@@ -136,7 +137,7 @@ func (a *app) root() *cobra.Command {
 	return root
 }
 
-// begin runs before each command whose arguments and flags are right.
+// begin runs before each command, after cobra has accepted its arguments and flags.
 func (a *app) begin(c *cobra.Command, _ []string) {
 	a.isUsageValid = true
 	switch c.Name() {
@@ -147,18 +148,20 @@ func (a *app) begin(c *cobra.Command, _ []string) {
 	}
 }
 
-// client returns a client of the agent that --socket, the environment or the
-// configuration names.
+// client returns a client for the agent. The path of the socket comes from --socket, the environment or the
+// configuration.
 func (a *app) client() *client.Client {
 	socket := a.socket
 	if socket == "" {
-		defer a.mustCleanUp.Store(a.mustCleanUp.Swap(false)) // the file may be a named pipe
+		// The configuration may be a named pipe that blocks, so let a signal end the process during the read.
+		defer a.mustCleanUp.Store(a.mustCleanUp.Swap(false))
 		socket = configs.SocketIn(a.configPath)
 	}
 	return client.New(client.Config{Socket: socket})
 }
 
-// oneArg accepts exactly one argument. The error says what to write there.
+// oneArg returns a validator that requires exactly one argument. Its error message describes the argument with
+// the text what.
 func oneArg(what string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		switch len(args) {
@@ -203,7 +206,9 @@ func (s spellingFlag) Set(text string) error {
 		}
 		d, ok := spelling.Duration(text)
 		if acceptsTimes && !ok && strings.Trim(text, "0123456789. ") != "" {
-			return s.Value.Set(text) // a bare number gets the advice about its unit
+			// SinceFlag parses times of day and dates itself. A bare number does not get here, so that its
+			// error asks for a unit.
+			return s.Value.Set(text)
 		}
 		if !ok {
 			return errors.New(spelling.DurationAdvice(text, "10m or 500ms"))
@@ -218,7 +223,7 @@ func (s spellingFlag) Set(text string) error {
 	return nil
 }
 
-// String implements pflag.Value. The help leaves out a default of "0".
+// String implements pflag.Value. It returns "0" instead of "0s", because the help omits a default of "0".
 func (s spellingFlag) String() string {
 	if s.Value.String() == "0s" {
 		return "0"

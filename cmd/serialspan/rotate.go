@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// rotatePoll is how often the agent is asked for the progress.
+// rotatePoll is the interval at which the command polls the agent for the rotation's progress.
 const rotatePoll = 200 * time.Millisecond
 
 func (a *app) secretRotateCommand() *cobra.Command {
@@ -70,8 +70,8 @@ func noteAfterRotation(a *app, status client.Status) {
 	a.note("renew your backups of the state directory and the secret file, especially a hub's; an older backup trusts the old secret")
 }
 
-// followRotation prints which members got the new secret, until the rotation has ended. It returns the
-// status at that time, which has Key.Rotation.
+// followRotation waits for the rotation to end, and prints each member that receives the new secret unless
+// quiet is set. It returns the final status, in which Key.Rotation is not nil.
 func (a *app) followRotation(ctx context.Context, agent *client.Client, number uint32, quiet bool) (client.Status, error) {
 	poll := time.Tick(rotatePoll)
 	printed := map[string]bool{}

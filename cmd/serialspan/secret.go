@@ -79,7 +79,8 @@ func (a *app) secretShowCommand() *cobra.Command {
 	}
 }
 
-// warnIfOutdated warns if the secret file has missed a rotation. shown is the newest secret on disk.
+// warnIfOutdated warns if the secret file is older than the latest rotation. shown is the newest secret on
+// disk, which the command prints.
 func warnIfOutdated(ctx context.Context, a *app, file string, shown identity.Secret) {
 	if key := quickStatus(ctx, a.client()).Key; key != nil && key.Number > shown.KeyNumber {
 		a.note("%s is outdated: this is key %d, but the agent uses key %d; run \"serialspan secret show\" on another member", file, shown.KeyNumber, key.Number)

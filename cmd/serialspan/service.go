@@ -40,7 +40,7 @@ func (a *app) serviceCommand() *cobra.Command {
 	return c
 }
 
-// withService returns the body of a command that calls do.
+// withService returns a RunE function that builds the service options and passes them to do.
 func (a *app) withService(do func(context.Context, service.Options) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, _ []string) (err error) {
 		if a.socket != "" {

@@ -12,8 +12,8 @@ import (
 // release is set by the linker: -X main.release=1.2.3.
 var release string
 
-// version returns the release, or else the commit from which the program was built. "go install" of
-// a version has no checkout, and records the module's version.
+// version returns the release number, or else the commit from which the program was built. A build by "go
+// install MODULE@VERSION" records no commit, so version returns the module's version then.
 func version() string {
 	if release != "" {
 		return release
@@ -31,7 +31,7 @@ func version() string {
 	return "dev"
 }
 
-// versionText returns the version, the version of Go, and the system and processor.
+// versionText returns the program's version, the Go version, the operating system and the architecture.
 func versionText() string {
 	return fmt.Sprintf("%s %s %s/%s", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
 }

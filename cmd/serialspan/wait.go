@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// waitPoll is the pause between two checks. They cause no network traffic.
+	// waitPoll is the pause between two checks. The checks cause no network traffic.
 	waitPoll = 200 * time.Millisecond
 	// checkTimeout is how long the agent may take to respond to one check.
 	checkTimeout = 2 * time.Second
@@ -44,7 +44,8 @@ func waitCommand(a *app) *cobra.Command {
 			return wrongUsage("wait: a device name is empty; specify NAME or NAME@NODE")
 		}
 		for began := time.Now(); ; {
-			agent := a.client() // the default socket depends on which one exists
+			// Create the client each time: the default socket path depends on which socket exists.
+			agent := a.client()
 			err := checkPresent(c.Context(), agent, names)
 			switch {
 			case err == nil || errors.Is(err, client.Invalid):
@@ -59,7 +60,7 @@ func waitCommand(a *app) *cobra.Command {
 	return a.complete(c, deviceNames)
 }
 
-// checkPresent returns why the agent or any of the devices is not ready.
+// checkPresent returns an error if the agent is not running or any of the named devices is not ready.
 func checkPresent(ctx context.Context, agent *client.Client, names []string) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -81,7 +82,8 @@ func checkPresent(ctx context.Context, agent *client.Client, names []string) err
 	return errors.Join(missing...)
 }
 
-// withClusterFault adds a line to the error for a missing device if this host is cut off from its cluster.
+// withClusterFault adds a possible cause to the error for a missing device, if this host is cut off from its
+// cluster. It returns other errors unchanged.
 func withClusterFault(ctx context.Context, agent *client.Client, err error) error {
 	if !errors.Is(err, client.NotFound) && !errors.Is(err, client.Away) {
 		return err

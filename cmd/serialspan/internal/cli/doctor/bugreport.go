@@ -25,20 +25,21 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// logLines is how many lines of the log are in a report.
+// logLines is the number of log lines to include in a bug report.
 const logLines = "5000"
 
 // BugReport returns a .tar.gz with the state of the agent, the findings, the configuration and the
 // log, without secrets and public addresses.
 func BugReport(ctx context.Context, c Config) ([]byte, error) { return archive(report(ctx, c)) }
 
-// part is a file of the report.
+// part is one file in the bug report.
 type part struct {
 	name string
 	data []byte
 }
 
-// report gathers the parts. If one can't be had, the error is in its place.
+// report collects the files of the bug report. If it cannot get the content of a file, the file contains the
+// error instead.
 func report(ctx context.Context, c Config) []part {
 	ctx, cancel := context.WithTimeout(ctx, 3*doctorTimeout)
 	defer cancel()
@@ -61,7 +62,7 @@ func report(ctx context.Context, c Config) []part {
 		if err != nil {
 			return []byte(err.Error() + "\n")
 		}
-		return spelling.Text(data) // in UTF-16 no secret would be found
+		return spelling.Text(data) // convert UTF-16, or the redaction would miss secrets
 	}
 	about := []byte("serialspan " + c.Version + "\n")
 	if runtime.GOOS == "linux" {
@@ -91,7 +92,7 @@ func report(ctx context.Context, c Config) []part {
 
 // serviceLog returns the end of the service's log.
 func serviceLog(ctx context.Context, socket string) ([]byte, error) {
-	if runtime.GOOS == "windows" { // the service bounds that file
+	if runtime.GOOS == "windows" { // the service limits the size of this file
 		return os.ReadFile(filepath.Join(system.ConfigDir(), "serialspan.log"))
 	}
 	command := []string{"journalctl", "--unit=serialspan", "--lines=" + logLines, "--no-pager", "--output=short-iso-precise"}
@@ -101,7 +102,7 @@ func serviceLog(ctx context.Context, socket string) ([]byte, error) {
 	return exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput()
 }
 
-// archive packs the parts, without secrets and public addresses.
+// archive removes secrets and public addresses from the parts, and packs them into a .tar.gz.
 func archive(parts []part) ([]byte, error) {
 	var out bytes.Buffer
 	packed := gzip.NewWriter(&out)
@@ -122,20 +123,20 @@ func archive(parts []part) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// escape writes the characters that a terminal or an editor obeys as \uXXXX, such as U+202E in the name of a
-// stick. Tabs and line ends stay.
+// escape replaces the characters that a terminal or an editor would interpret with \uXXXX. An example is
+// U+202E (right-to-left override) in the name of a stick. Tabs and line ends are kept.
 func escape(data []byte) []byte {
 	pieces := bytes.Split(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n")), []byte("\t"))
 	for i, piece := range pieces {
 		var escaped bytes.Buffer
-		_, _ = output.Escaping(&escaped).Write(piece) // a buffer takes everything
+		_, _ = output.Escaping(&escaped).Write(piece) // a write to a bytes.Buffer cannot fail
 		pieces[i] = escaped.Bytes()
 	}
 	return bytes.Join(pieces, []byte("\t"))
 }
 
 var (
-	// codes matches secrets and invitations, also parts of them.
+	// codes matches cluster secrets and invitation tokens, even truncated ones.
 	codes = regexp.MustCompile(`(?i)ss[pi]1[a-z0-9][a-z0-9-]*`)
 	// passwords matches values of keys with names like password, in YAML, JSON and logs. It
 	// doesn't match secret_file, which is a path.
@@ -144,8 +145,8 @@ var (
 	addresses = regexp.MustCompile(`[0-9]{1,3}(?:\.[0-9]{1,3}){3}|[0-9a-fA-F]*:[0-9a-fA-F:]*:[0-9a-fA-F:.]*`)
 )
 
-// redactor removes what strangers must not read. It replaces a public address by the same
-// text everywhere.
+// redactor removes secrets, passwords and public IP addresses from text. It replaces each public address with
+// the same placeholder wherever it occurs.
 type redactor struct{ addresses map[netip.Addr]string }
 
 func (r redactor) redact(data []byte) []byte {

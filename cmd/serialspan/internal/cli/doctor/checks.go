@@ -22,55 +22,57 @@ type Finding struct {
 	What     string `json:"what"`
 	Evidence string `json:"evidence"`
 	Do       string `json:"do,omitempty"`
-	Hint     bool   `json:"hint,omitempty"` // good to know, but nothing is wrong
-	// Code is that of the problem or note in the status; empty: only doctor finds this.
+	Hint     bool   `json:"hint,omitempty"` // the finding is for information only
+	// Code is the code of the matching problem or note in the agent's status. It is empty if only doctor
+	// reports this finding.
 	Code problem.Code `json:"code,omitempty"`
 }
 
-// facts are all that doctor has found out. A field is zero if it could not.
+// facts holds the information that doctor has collected. A field is zero if its information was not available.
 type facts struct {
 	host      hostFacts
 	configErr error
-	agentErr  error // why the agent does not answer
+	agentErr  error // error from querying the agent
 
 	volatileDir string // the state directory, if it is on tmpfs
 
-	// These are only checked while no agent runs, since a running one uses all three.
-	listenErr    error  // why its UDP port cannot be opened
-	listenHolder string // who uses that port, if known
-	stateErr     error  // why its state directory cannot be used
-	secretErr    error  // why the cluster secret cannot be read
+	// The UDP port, state directory and secret are checked only if no agent is running, because a running
+	// agent uses all three.
+	listenErr    error  // error from opening the agent's UDP port
+	listenHolder string // description of the port's current user, if known
+	stateErr     error  // error from writing to the state directory
+	secretErr    error  // error from reading the cluster secret
 	status       client.Status
 	nodes        []client.Node
 	devices      []client.Device
 	ports        []client.SerialPort
 	sessions     []client.Session
-	paths        []client.PathSize // of the living members that have one
+	paths        []client.PathSize // measurements for each online member that has a path
 }
 
-// hostFacts is what doctor finds out without the agent.
+// hostFacts holds the information that doctor collects without the agent.
 type hostFacts struct {
-	early    time.Duration // how far the wall clock is before the date of this program; 0: not at all
+	early    time.Duration // how far the wall clock is behind the build date; 0 if it is not
 	isMac    bool
-	kubeSpan bool        // there is an interface called kubespan
-	sockets  []udpSocket // all open ones
+	kubeSpan bool        // the host has a network interface named kubespan
+	sockets  []udpSocket // all open UDP sockets
 	clock    hardwareClock
-	// userNamespace: root in this container is another user outside of it.
+	// userNamespace is true in a user namespace, where root is not the host's root.
 	userNamespace bool
 }
 
 // udpSocket is a row of /proc/net/udp.
 type udpSocket struct {
 	port   uint16
-	drops  uint64 // datagrams that came faster than they were read
+	drops  uint64 // number of datagrams dropped because they were not read in time
 	inode  uint64
-	holder string // who uses it; only for kubeSpanPort
+	holder string // description of the socket's user; set only for kubeSpanPort
 }
 
 const (
 	// kubeSpanPort is the UDP port of Talos's WireGuard.
 	kubeSpanPort = 51820
-	// minReportedSkew is the least difference of two clocks that is reported.
+	// minReportedSkew is the smallest offset between two hosts' clocks that doctor reports.
 	minReportedSkew = time.Minute
 )
 
@@ -99,7 +101,7 @@ func checkConfig(p facts) []Finding {
 	for line := range strings.Lines(p.configErr.Error()) {
 		f := Finding{What: "configuration", Evidence: strings.TrimSpace(line), Do: "correct it; configs/REFERENCE.md lists all keys"}
 		if slices.ContainsFunc(p.status.Problems, func(text string) bool { return strings.HasPrefix(text, f.Evidence) }) {
-			continue // the agent has read the same file
+			continue // the agent's status already reports this error
 		}
 		if errors.Is(p.configErr, configs.ErrNoConfig) {
 			split := problem.New("", "", f.Evidence)
@@ -158,8 +160,9 @@ func checkKey(p facts) []Finding {
 	return all
 }
 
-// duplicateNameAdvice says what to do about an offline member whose name another one has. A host that may run on
-// that member's backup does not advise a removal, because a removed identity can't be taken back.
+// duplicateNameAdvice returns the advice for an offline member that has the same name as an online member. If
+// this host may have been restored from the offline member's backup, it does not suggest removing that member,
+// because a removed identity can never be used again.
 func duplicateNameAdvice(p facts, old client.Node) string {
 	const restore = "if you restored its backup, run there: serialspan accept --board"
 	if old.Name == p.status.Node && slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool { return one.Code == problem.IdentityReplaced }) {
@@ -178,7 +181,7 @@ func checkNodes(p facts) []Finding {
 		what := "host " + cmp.Or(n.Name, n.ID.Short())
 		isUnused := !slices.ContainsFunc(p.devices, func(d client.Device) bool { return d.NodeID == n.ID })
 		switch {
-		case n.Self, n.Distant && n.State == client.NodeAlive: // its path is found on demand
+		case n.Self, n.Distant && n.State == client.NodeAlive: // a distant member gets a path only when one is needed
 			continue
 		case n.Path == "" && isReported(p, what), n.State == client.NodeSilent && isReported(p, what):
 		case (n.State == client.NodeDead || n.State == client.NodeSilent) && slices.ContainsFunc(p.nodes, func(o client.Node) bool { return o.Name == n.Name && o.State == client.NodeAlive }):
@@ -214,7 +217,7 @@ func checkNodes(p facts) []Finding {
 	return all
 }
 
-// checkPort reports if no member reaches this node directly.
+// checkPort returns a finding if other members are online, but none reaches this host directly.
 func checkPort(p facts) []Finding {
 	others, direct := 0, 0
 	for _, n := range p.nodes {
@@ -235,7 +238,7 @@ func checkPort(p facts) []Finding {
 	}}
 }
 
-// talosFirewall says how to open a port on Talos.
+// talosFirewall returns advice on opening a port on Talos, or "" if the agent does not use KubeSpan.
 func talosFirewall(p facts) string {
 	if p.status.KubeSpan == nil {
 		return ""
@@ -271,7 +274,7 @@ func checkDevices(p facts) []Finding {
 	return all
 }
 
-// checkDrops finds datagrams that got lost inside this machine.
+// checkDrops reports datagrams that this host's kernel or agent has dropped.
 func checkDrops(p facts) []Finding {
 	var all []Finding
 	for _, s := range p.host.sockets {
@@ -344,7 +347,7 @@ func checkMeasuredPaths(p facts) []Finding {
 	})
 }
 
-// isSamePathFault reports whether a measurement shows the fault that a problem names.
+// isSamePathFault reports whether a measured finding and a problem in the status describe the same fault.
 func isSamePathFault(measured Finding, one client.Problem) bool {
 	return !measured.Hint && strings.Replace(measured.What, "path from ", "path to ", 1) == one.Object
 }
@@ -358,7 +361,7 @@ func isReported(p facts, object string) bool {
 	})
 }
 
-// checkLocalNetwork explains "no route to host" on a Mac. macOS 15 gives that error to a program that may not use
+// checkLocalNetwork explains "no route to host" on a Mac. macOS 15 returns that error if a program may not use
 // the local network (Apple's TN3179).
 func checkLocalNetwork(p facts) []Finding {
 	cannotConnect := slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool {

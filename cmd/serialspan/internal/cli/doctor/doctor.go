@@ -1,5 +1,5 @@
-// Package doctor finds out what is wrong on this host, and packs bug reports. It first gathers
-// facts from the host and its agent; pure functions then turn the facts into findings.
+// Package doctor diagnoses problems on this host, and creates bug reports. It first gathers facts from the
+// host and its agent. Pure functions then turn the facts into findings.
 package doctor
 
 import (
@@ -19,7 +19,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// doctorTimeout is how long the questions to the agent may take.
+// doctorTimeout limits the total time of the requests to the agent.
 const doctorTimeout = 10 * time.Second
 
 // Answer is what doctor --json prints.
@@ -30,14 +30,15 @@ type Answer struct {
 
 // Config says which agent and which configuration to check.
 type Config struct {
-	Agent     *client.Client // required; the agent need not run
-	File      string         // of the configuration; empty: the usual places
-	HasSocket bool           // the user has named the agent's socket, so a configuration may be missing
-	Version   string         // of this program, for a bug report
-	Built     string         // date of this program in RFC 3339; empty: that of the build information
+	Agent     *client.Client // required, but the agent does not have to be running
+	File      string         // path of the configuration file; if empty, the default paths are searched
+	HasSocket bool           // the user specified the agent's socket, so a missing configuration is not an error
+	Version   string         // this program's version, for the bug report
+	Built     string         // build date in RFC 3339; if empty, it comes from Go's build information
 }
 
-// Examine runs all checks. It waits at most 10 s for the agent, and before that for the end of its start.
+// Examine runs all checks. It first waits up to 10 s for the agent to finish starting, and then up to 10 s for
+// the agent's responses.
 func Examine(ctx context.Context, c Config) Answer {
 	awaitStart(ctx, c.Agent)
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
@@ -45,11 +46,13 @@ func Examine(ctx context.Context, c Config) Answer {
 	return Answer{API: client.Version, Findings: diagnose(gatherFacts(ctx, c))}
 }
 
-// awaitStart waits while the agent has not heard its members: until then they seem unreachable.
+// awaitStart waits until an agent that has just started has heard from the other members. Before that, the
+// members would appear unreachable.
 func awaitStart(ctx context.Context, agent *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
-	_ = poll.Until(ctx, "the agent has heard from the other members", func() bool { // examine reports an agent that fails
+	// Ignore errors here: gatherFacts reports them.
+	_ = poll.Until(ctx, "the agent has heard from the other members", func() bool {
 		status, err := agent.StatusAnswer(ctx)
 		return err != nil || !status.Starting
 	})
@@ -79,7 +82,7 @@ func Print(p *output.Page, findings []Finding) {
 	}
 }
 
-// gatherFacts gathers the facts for diagnose, as far as possible.
+// gatherFacts collects the facts for diagnose. It skips those that are not available.
 func gatherFacts(ctx context.Context, c Config) facts {
 	p := facts{host: inspectHost(c.Built)}
 	config, err := configs.Load(c.File)

@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// hardwareClock is the state of the clock that runs while the machine is off.
+// hardwareClock is the state of the real-time clock (RTC), which runs while the host is off.
 type hardwareClock struct {
 	known   bool          // sysfs could be read
-	present bool          // the machine has one
-	virtual bool          // it is a virtual machine, which gets its time from the host
-	reading time.Time     // zero: the clock could not be read
-	early   time.Duration // how far shows is before the date of this program; 0: not at all
+	present bool          // the host has an RTC
+	virtual bool          // the host is a virtual machine, and gets its time from the hypervisor
+	reading time.Time     // the RTC's time; zero if it could not be read
+	early   time.Duration // how far reading is behind the build date; 0 if it is not
 }
 
 // readHardwareClock reads the clocks in /sys/class/rtc.
@@ -35,7 +35,7 @@ func readHardwareClock(sys, proc, built string) (c hardwareClock) {
 	for _, clock := range clocks {
 		text, err := os.ReadFile(filepath.Join(clock, "since_epoch"))
 		if err != nil {
-			continue // the clock has no time at all, since its battery is empty
+			continue // the read fails if the clock lost its time because of an empty battery
 		}
 		if seconds, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
 			c.reading = time.Unix(seconds, 0).UTC()
@@ -79,16 +79,17 @@ func checkContainer(p facts) []Finding {
 	}}
 }
 
-// inUserNamespace takes the text of /proc/self/uid_map, user_namespaces(7). Outside of a user
-// namespace it is a single row that maps all numbers to themselves.
+// inUserNamespace reports whether text, the content of /proc/self/uid_map, belongs to a process in a user
+// namespace. Outside a user namespace, the file has a single row that maps every ID to itself. See
+// user_namespaces(7).
 func inUserNamespace(text string) bool {
 	return !slices.Equal(strings.Fields(text), []string{"0", "0", "4294967295"})
 }
 
-// PortHolder returns who uses the UDP port of an address, "" if that is not known.
+// PortHolder describes the process that is using the UDP port of address. It returns "" if that is not known.
 func PortHolder(address string) string { return inspectHost("").holder(portOf(address)) }
 
-// holder returns who uses a UDP port, "" if that is not known.
+// holder describes the process that is using a UDP port. It returns "" if that is not known.
 func (m hostFacts) holder(port string) string {
 	for _, s := range m.sockets {
 		if strconv.Itoa(int(s.port)) == port {
@@ -98,9 +99,9 @@ func (m hostFacts) holder(port string) string {
 	return ""
 }
 
-// holderOf returns who uses the socket with this inode number, "" if that is not known. A
-// process has the socket among its descriptors. A socket without a process belongs to the
-// kernel: to a WireGuard interface. Only root can see the descriptors of other users'
+// holderOf describes the user of the socket with the given inode number. It searches the file descriptors of
+// all processes. If no process has the socket, it probably belongs to the kernel, usually to a WireGuard
+// interface. holderOf returns "" if it cannot tell, because only root can see the descriptors of other users'
 // processes.
 func holderOf(proc, sys string, inode uint64) string {
 	if inode == 0 {
@@ -112,7 +113,7 @@ func holderOf(proc, sys string, inode uint64) string {
 	for _, process := range processes {
 		descriptors, err := os.ReadDir(filepath.Join(process, "fd"))
 		if err != nil {
-			sawAllProcesses = sawAllProcesses && errors.Is(err, fs.ErrNotExist) // the process has just ended
+			sawAllProcesses = sawAllProcesses && errors.Is(err, fs.ErrNotExist) // ErrNotExist only means that the process has exited
 			continue
 		}
 		for _, d := range descriptors {

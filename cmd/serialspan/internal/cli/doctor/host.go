@@ -16,11 +16,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// fallbackBuildDate is when this line was written. It is used if the build has no date.
+// fallbackBuildDate is used if the build has no date. It is the date on which this line was written.
 const fallbackBuildDate = "2026-11-01T00:00:00Z"
 
-// inspectHost finds out what it can about this machine without the agent. It leaves out what it
-// can't read.
+// inspectHost collects facts about this host without the agent. It skips anything that it cannot read.
 func inspectHost(built string) hostFacts {
 	m := hostFacts{early: timeBeforeBuild(time.Now(), built), isMac: runtime.GOOS == "darwin"}
 	_, err := net.InterfaceByName("kubespan")
@@ -43,8 +42,8 @@ func inspectHost(built string) hostFacts {
 	return m
 }
 
-// timeBeforeBuild returns how far now is before the date of this program, 0 if it is later. An
-// earlier clock must be wrong.
+// timeBeforeBuild returns how far now is before this program's build date, or 0 if now is later. A clock that
+// shows a time before the build date must be wrong.
 func timeBeforeBuild(now time.Time, built string) time.Duration {
 	date := built
 	if info, ok := debug.ReadBuildInfo(); ok && date == "" {
@@ -56,7 +55,7 @@ func timeBeforeBuild(now time.Time, built string) time.Duration {
 	}
 	buildDate, err := time.Parse(time.RFC3339, date)
 	if err != nil {
-		buildDate, _ = time.Parse(time.RFC3339, fallbackBuildDate) // a valid constant
+		buildDate, _ = time.Parse(time.RFC3339, fallbackBuildDate) // cannot fail: the constant is valid
 	}
 	return max(0, buildDate.Sub(now))
 }
@@ -112,13 +111,13 @@ func tryListen(address string) error {
 	return socket.Close()
 }
 
-// tryState makes a file in the state directory and removes it. A missing directory is no error, since
-// the agent makes it.
+// tryState checks that the state directory is writable, by creating and removing a file. A missing directory
+// is not an error, because the agent creates it.
 func tryState(dir string) error {
 	if _, err := os.Stat(dir); os.IsNotExist(err) {
 		return nil
 	}
-	if err := system.MakePrivateDir(dir); err != nil { // on Windows it checks who else has access
+	if err := system.MakePrivateDir(dir); err != nil { // on Windows, this also checks the directory's permissions
 		return err
 	}
 	f, err := os.CreateTemp(dir, ".doctor.*")

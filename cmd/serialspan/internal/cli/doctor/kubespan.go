@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
 
-// checkKubeSpan looks at the KubeSpan of this machine.
+// checkKubeSpan checks this host's KubeSpan, which is the WireGuard mesh of Talos.
 func checkKubeSpan(p facts) []Finding {
 	k := p.status.KubeSpan
 	switch {
@@ -33,7 +33,7 @@ func checkKubeSpan(p facts) []Finding {
 	return []Finding{{What: "UDP port 51820", Evidence: who, Do: "nothing; SerialSpan never uses this port, but KubeSpan would be unable to start on this host", Hint: true}}
 }
 
-// checkKubeSpanRights reports which rights the agent lacks.
+// checkKubeSpanRights reports the permissions that the agent lacks for KubeSpan.
 func checkKubeSpanRights(k *client.KubeSpan) []Finding {
 	var all []Finding
 	if k.Rights == view.AddressOnly {
@@ -51,7 +51,7 @@ func checkKubeSpanRights(k *client.KubeSpan) []Finding {
 	return all
 }
 
-// checkKubeSpanRoutes checks the rule and the route that Talos makes for the link.
+// checkKubeSpanRoutes checks the routing rule and the route that Talos creates for the kubespan interface.
 func checkKubeSpanRoutes(k *client.KubeSpan) []Finding {
 	const do = "nothing for SerialSpan, which uses KubeSpan's own addresses. Other programs' traffic to node addresses bypasses KubeSpan: \"talosctl get routingrules\" and \"talosctl get routes\" show why"
 	switch {

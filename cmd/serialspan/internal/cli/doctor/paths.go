@@ -16,7 +16,7 @@ func checkPaths(p facts) []Finding {
 	var all []Finding
 	for _, s := range p.paths {
 		switch {
-		case s.There == 0: // no answer at all; checkNodes and ping report that
+		case s.There == 0: // no response at all; checkNodes and ping report that
 		case s.There < s.Full:
 			all = append(all, sizeLimitFinding(s, "to", s.There, "get there"))
 		case s.Back > 0 && s.Back < s.Full:
@@ -26,7 +26,7 @@ func checkPaths(p facts) []Finding {
 	return append(all, checkFragments(p)...)
 }
 
-// sizeLimitFinding returns the finding for a path that loses datagrams of more than most bytes in one
+// sizeLimitFinding returns the finding for a path that drops datagrams larger than maxSize bytes in one
 // direction.
 func sizeLimitFinding(s client.PathSize, direction string, maxSize int, arrive string) Finding {
 	f := networkSizeLimitFinding(s, direction, maxSize, arrive)
@@ -36,7 +36,8 @@ func sizeLimitFinding(s client.PathSize, direction string, maxSize int, arrive s
 	return f
 }
 
-// networkSizeLimitFinding is narrow with advice about the network alone.
+// networkSizeLimitFinding is like sizeLimitFinding, but its advice covers only the network, not upgrading the
+// other member.
 func networkSizeLimitFinding(s client.PathSize, direction string, maxSize int, arrive string) Finding {
 	f := Finding{What: "path " + direction + " " + s.Node, Hint: maxSize >= s.Data}
 	lost, lostMeaning := s.Data, "the largest that SerialSpan sends"
@@ -55,7 +56,7 @@ func networkSizeLimitFinding(s client.PathSize, direction string, maxSize int, a
 		sender = "on " + s.Node
 	}
 	f.Do = fmt.Sprintf("allow ICMP in the firewalls along the path (\"fragmentation needed\", \"packet too big\"), or make packets smaller: %s set the MTU of the interface or route to the other host to %d", sender, packet)
-	if direction == "to" && s.MTU > 0 && s.MTU <= packet { // the kernel sends fragments already
+	if direction == "to" && s.MTU > 0 && s.MTU <= packet { // the kernel already fragments these packets
 		f.Do = fmt.Sprintf("allow IP fragments in the firewalls along the path, or use a link with an MTU of at least %d", lost+s.Headers)
 	}
 	if s.Path == "kubespan" {
@@ -64,7 +65,7 @@ func networkSizeLimitFinding(s client.PathSize, direction string, maxSize int, a
 	return f
 }
 
-// describePath describes a path: its kind and its endpoint.
+// describePath returns the kind of a path, followed by its endpoint if it has one.
 func describePath(s client.PathSize) string {
 	if s.Endpoint == "" {
 		return s.Path
@@ -94,8 +95,8 @@ func checkFragments(p facts) []Finding {
 	return all
 }
 
-// checkNAT says what kind of router this machine is behind. It compares the addresses at
-// which members behind other routers see this machine (RFC 4787, section 4.1).
+// checkNAT reports the type of NAT that this host is behind. It compares the addresses at which members behind
+// other routers see this host (RFC 4787, section 4.1).
 func checkNAT(p facts) []Finding {
 	var seen []string
 	var addrs []netip.AddrPort

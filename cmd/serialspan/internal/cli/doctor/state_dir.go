@@ -1,6 +1,6 @@
 package doctor
 
-// checkStateDir hints at a state directory that does not survive a reboot.
+// checkStateDir returns a hint if the state directory does not survive a reboot.
 func checkStateDir(p facts) []Finding {
 	if p.volatileDir == "" {
 		return nil

@@ -2,5 +2,5 @@
 
 package doctor
 
-// isOnTmpfs can tell only on Linux.
+// isOnTmpfs always returns false, because tmpfs is detected only on Linux.
 func isOnTmpfs(string) bool { return false }

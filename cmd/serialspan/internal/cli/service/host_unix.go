@@ -20,30 +20,31 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// configFile is the configuration of the service.
+// configFile is the path of the service's configuration file.
 const configFile = "/etc/serialspan/serialspan.yaml"
 
-// removedMessage is the report of Uninstall. Its argument is the state directory.
+// removedMessage is the format of the message that Uninstall prints. Its argument is the state directory.
 const removedMessage = `removed the service; the configuration and state, including secrets, were kept
 To retire this host, run "serialspan nodes remove" for it on the other members, then run here:
 
   sudo rm -r /etc/serialspan %s
 `
 
-// notInstalled returns the error of Uninstall for a service that Install has not made. next may be empty.
+// notInstalled returns the error for uninstalling a service that Install did not create. next is the advice
+// for the user, and may be empty.
 func notInstalled(next string) error {
 	return client.Errorf(client.NotFound, next, "it was not installed by \"serialspan service install\"")
 }
 
-// host is the system into which a service is installed. Tests give it a folder and a function of their own.
+// host is the system on which the service is installed. Tests set their own root directory and run function.
 type host struct {
-	root    string // before each path
-	rootUID int    // the ID of root
-	// run runs a program of the system. Its error has the program's output.
+	root    string // prefix for all paths; empty except in tests
+	rootUID int    // user ID of root; 0 except in tests
+	// run runs a system command. Its error includes the command's output.
 	run func(ctx context.Context, command ...string) error
 }
 
-// Install makes the service and starts it. If the service is there, Install replaces it.
+// Install creates the service and starts it. If the service already exists, Install replaces it.
 func Install(ctx context.Context, o Options) error {
 	if runtime.GOOS == "darwin" {
 		return runAsRoot(ctx, "install", o, host.installDaemon)
@@ -51,7 +52,7 @@ func Install(ctx context.Context, o Options) error {
 	return runAsRoot(ctx, "install", o, host.installUnit)
 }
 
-// Uninstall stops the service and removes it. Configuration and state stay.
+// Uninstall stops the service and removes it. The configuration and state are kept.
 func Uninstall(ctx context.Context, o Options) error {
 	if runtime.GOOS == "darwin" {
 		return runAsRoot(ctx, "uninstall", o, host.removeDaemon)
@@ -98,7 +99,7 @@ func (h host) copyProgram(program, path string) error {
 	return h.writeFile(path, data, 0o755)
 }
 
-// writeFile replaces the file at path in one step. A program that runs keeps its old file.
+// writeFile replaces the file at path atomically. A running program keeps using the old file.
 func (h host) writeFile(path string, data []byte, mode fs.FileMode) error {
 	dir := h.root + filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -119,8 +120,8 @@ func (h host) writeFile(path string, data []byte, mode fs.FileMode) error {
 	return os.Rename(f.Name(), h.root+path)
 }
 
-// checkOnlyRootCanWrite fails if another user than root may change dir or a folder above it. That user could
-// replace the program, and would then be root.
+// checkOnlyRootCanWrite returns an error if a user other than root can modify dir or any of its parents. Such
+// a user could replace the program, and so become root.
 func (h host) checkOnlyRootCanWrite(dir string) error {
 	target, err := filepath.EvalSymlinks(dir)
 	if err != nil {
@@ -143,7 +144,7 @@ func (h host) checkOnlyRootCanWrite(dir string) error {
 	return nil
 }
 
-// remove removes files. It is no error if one is missing.
+// remove deletes files, and ignores those that do not exist.
 func (h host) remove(paths ...string) error {
 	for _, path := range paths {
 		if err := os.Remove(h.root + path); err != nil && !errors.Is(err, fs.ErrNotExist) {

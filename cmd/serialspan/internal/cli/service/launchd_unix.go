@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// The service of macOS is a LaunchDaemon. macOS keeps a LaunchAgent out of the local network until
-// a person allows it, and starts it only after a login.
+// On macOS, the service is a LaunchDaemon. A LaunchAgent would start only after a login, and would have no
+// access to the local network until the user allows it.
 const (
 	label         = "io.github.serialspan"
 	daemonTarget  = "system/" + label
@@ -20,8 +20,8 @@ const (
 	launchctl     = "/bin/launchctl"
 )
 
-// daemonText is the job, as launchd.plist(5) describes it. Members of its group may use the control
-// socket. Without ProcessType, macOS would delay the agent's timers and I/O.
+// daemonText is the launchd job definition; see launchd.plist(5). Members of the job's group may use the
+// control socket. Without ProcessType, macOS would delay the agent's timers and I/O.
 const daemonText = `<?xml version="1.0" encoding="UTF-8"?>
 <!DOCTYPE plist PUBLIC "-//Apple//DTD PLIST 1.0//EN" "http://www.apple.com/DTDs/PropertyList-1.0.dtd">
 <plist version="1.0">
@@ -55,7 +55,7 @@ func (h host) installDaemon(ctx context.Context, o Options) error {
 	if !h.isConfigured() { // launchd would start the agent every 10 s, only to see it fail
 		return errors.New("there is no " + configFile + `; run "sudo serialspan init" or "sudo serialspan join" first`)
 	}
-	// The files come first: if they can't be written, the old agent goes on.
+	// Write the files before stopping the old agent, so that it keeps running if a write fails.
 	if err := h.copyProgram(o.Program, daemonProgram); err != nil {
 		return err
 	}
@@ -89,14 +89,14 @@ func (h host) removeDaemon(ctx context.Context, o Options) error {
 	return err
 }
 
-// unload stops the job if launchd has it. launchctl returns before the job is gone, and would then
-// refuse to load it again.
+// unload stops the job if it is loaded, and waits until it is gone. "launchctl bootout" returns earlier, and
+// launchd would refuse to load the job again at that point.
 func (h host) unload(ctx context.Context) error {
 	isLoaded := func() bool { return h.run(ctx, launchctl, "print", daemonTarget) == nil }
 	if !isLoaded() {
 		return ctx.Err()
 	}
-	failed := h.run(ctx, launchctl, "bootout", daemonTarget) // it also fails while the agent still stops
+	failed := h.run(ctx, launchctl, "bootout", daemonTarget) // this can fail just because the agent is still stopping
 	for timeout := time.After(stopTimeout); isLoaded(); {
 		select {
 		case <-time.After(stopPoll):

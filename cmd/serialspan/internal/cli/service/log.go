@@ -10,8 +10,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// Log is a private log file of bounded size. When it is full, its content moves to a file with the ending
-// ".1". The file itself stays, since Windows renames none that is open. It is safe for concurrent use.
+// Log is a private log file with a size limit. When the file is full, its content is copied to a file with the
+// suffix ".1", and the file is truncated. It is not renamed, because Windows cannot rename an open file. Log
+// is safe for concurrent use.
 type Log struct {
 	maxSize int64
 
@@ -19,7 +20,7 @@ type Log struct {
 	file *os.File
 }
 
-// NewLog opens or makes the file at path, which shall have most bytes at most.
+// NewLog opens or creates the log file at path, with a size limit of maxSize bytes.
 func NewLog(path string, maxSize int64) (*Log, error) {
 	if created, err := system.CreatePrivate(path); err == nil {
 		_ = created.Close()
@@ -38,16 +39,16 @@ func (l *Log) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if info, err := l.file.Stat(); err == nil && info.Size()+int64(len(p)) > l.maxSize {
-		_ = l.copyToBackup() // on a full disk the new lines matter more
+		_ = l.copyToBackup() // if the disk is full, new lines matter more than the backup
 		_ = os.Truncate(l.file.Name(), 0)
 	}
 	return l.file.Write(p)
 }
 
-// copyToBackup copies the content to the older file.
+// copyToBackup copies the log's content to the file with the suffix ".1".
 func (l *Log) copyToBackup() error {
 	path := l.file.Name()
-	_ = os.Remove(path + ".1") // there may be none
+	_ = os.Remove(path + ".1") // the file may not exist
 	from, err := os.Open(path)
 	if err != nil {
 		return err

@@ -19,15 +19,16 @@ import (
 const (
 	// ruleName is the name of our rules in the firewall.
 	ruleName = "SerialSpan"
-	// oldSuffix ends the name of the program before an update. Windows can rename a program that runs, but
-	// not replace it.
+	// oldSuffix is appended to the name of the previous program file during an update. Windows can rename a
+	// running program, but cannot overwrite it.
 	oldSuffix = ".old"
 )
 
-// programPath returns the path of the copy that the service runs.
+// programPath returns the path of the program copy that the service runs.
 func programPath() string { return filepath.Join(system.ProgramDir(), "serialspan.exe") }
 
-// copyProgram makes that copy. It gets the access list of its folder, and nothing of the original's.
+// copyProgram copies original to programPath. The copy inherits the access control list of its directory, not
+// that of the original.
 func copyProgram(original string) error {
 	target := programPath()
 	if strings.EqualFold(original, target) {
@@ -38,7 +39,7 @@ func copyProgram(original string) error {
 		return err
 	}
 	defer from.Close()
-	_ = os.Remove(target + ".new") // left by a failure
+	_ = os.Remove(target + ".new") // a failed install may have left this file
 	to, err := os.OpenFile(target+".new", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o755)
 	if err != nil {
 		return err
@@ -54,10 +55,11 @@ func copyProgram(original string) error {
 	return system.Rename(to.Name(), target)
 }
 
-// allowInFirewall lets connections reach the program: a service gets no prompt that would do so. The UDP port
-// answers no stranger, and Windows calls the networks of Hyper-V and WSL public, so that rule is for all networks.
+// allowInFirewall adds firewall rules for incoming connections, because Windows shows no firewall prompt for a
+// service. The UDP rule applies to all networks, since Windows classifies the Hyper-V and WSL networks as
+// public. That is safe because the UDP port does not respond to hosts outside the cluster.
 func allowInFirewall(ctx context.Context) error {
-	_ = removeFromFirewall(ctx) // fails if there are none
+	_ = removeFromFirewall(ctx) // fails if the rules do not exist yet
 	add := func(protocol, networks string) error {
 		return netsh(ctx, "add", "dir=in", "action=allow", "program="+programPath(), "protocol="+protocol, "profile="+networks)
 	}
@@ -66,7 +68,7 @@ func allowInFirewall(ctx context.Context) error {
 
 func removeFromFirewall(ctx context.Context) error { return netsh(ctx, "delete") }
 
-// netsh adds or deletes a rule of ours.
+// netsh adds or deletes firewall rules named ruleName.
 func netsh(ctx context.Context, verb string, args ...string) error {
 	dir, err := windows.GetSystemDirectory()
 	if err != nil {

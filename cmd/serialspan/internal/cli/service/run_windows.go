@@ -10,13 +10,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// Flag is the flag of "agent" with which Windows starts the service.
+// Flag is the flag that Windows passes to the "agent" command when it starts the service.
 const Flag = "windows-service"
 
-// logSize bounds the log file and its older part, in bytes.
+// logSize is the size limit in bytes of the log file, and so also of its backup.
 const logSize = 4 << 20
 
-// OpenLog opens the service's log for the rest of this process. A crash is written there too.
+// OpenLog opens the service's log, which stays open until the process exits. Go's crash output is written
+// there too.
 func OpenLog() (*Log, error) {
 	if err := system.MakeSharedDir(system.ConfigDir()); err != nil {
 		return nil, err
@@ -28,10 +29,11 @@ func OpenLog() (*Log, error) {
 	return log, debug.SetCrashOutput(log.file, debug.CrashOptions{})
 }
 
-// Run calls run as the service, with a context that ends when Windows stops the service or shuts down. If run
-// fails, Run returns without a word to Windows. The process must end then, and Windows starts it again.
+// Run calls run as a Windows service. The context of run ends when Windows stops the service or shuts down. If
+// run fails, Run returns the error without reporting a stop to Windows. The caller must then exit, and Windows
+// restarts the service.
 func Run(ctx context.Context, run func(context.Context) error) error {
-	// No signal ends a service: Go reports the logoff of a user as SIGTERM.
+	// Ignore signals, because Go reports a user's logoff as SIGTERM.
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	h := handler{started: make(chan struct{}), stop: stop, stopped: make(chan struct{})}
@@ -49,11 +51,11 @@ func Run(ctx context.Context, run func(context.Context) error) error {
 	return <-dispatched
 }
 
-// handler answers the service control manager.
+// handler handles the requests of the Windows service control manager.
 type handler struct {
-	started chan struct{} // closed by the handler
+	started chan struct{} // Execute closes it when the service is running
 	stop    func()
-	stopped chan struct{} // closed by Run
+	stopped chan struct{} // Run closes it when the agent has stopped
 }
 
 // Execute implements svc.Handler.

@@ -1,5 +1,5 @@
-// Package service installs the agent as a service of the system, and removes it again. The service
-// runs a copy of the program that only administrators can write.
+// Package service installs and removes the agent as a system service. The service runs a copy of the program
+// that only administrators can modify.
 package service
 
 import "io"
@@ -7,6 +7,6 @@ import "io"
 // Options say what to install.
 type Options struct {
 	Program string    // path of this executable
-	Config  string    // absolute path of the configuration file; empty: the default one
-	Out     io.Writer // gets what was done, for people
+	Config  string    // absolute path of the configuration file, or empty for the default
+	Out     io.Writer // receives progress messages for the user
 }

@@ -24,7 +24,7 @@ import (
 // startStopTimeout is how long the service may take to start or stop.
 const startStopTimeout = 30 * time.Second
 
-// Install copies the program, makes or updates the service and the firewall's rules, and starts the service
+// Install copies the program, and creates or updates the service and its firewall rules. It starts the service
 // if the host has a configuration. The service runs as SYSTEM.
 func Install(ctx context.Context, o Options) error {
 	manager, err := connect("install")
@@ -48,14 +48,14 @@ func install(ctx context.Context, manager *mgr.Mgr, o Options, config string) er
 	}
 	_, err := configs.Load(config)
 	isConfigured := !errors.Is(err, configs.ErrNoConfig)
-	if err != nil && isConfigured { // before a running agent is stopped
+	if err != nil && isConfigured { // fail now, before a running agent is stopped
 		return err
 	}
 	if err := copyProgram(o.Program); err != nil {
 		return err
 	}
 	fmt.Fprintf(o.Out, "copied the program to %s\n", programPath())
-	if err := allowInFirewall(ctx); err != nil { // another maker's firewall may be in its place
+	if err := allowInFirewall(ctx); err != nil { // a third-party firewall may have replaced that of Windows
 		fmt.Fprintf(o.Out, "could not add firewall rules: %v; allow incoming UDP for the program\n", err)
 	} else {
 		fmt.Fprintln(o.Out, "added firewall rules: UDP on all networks, TCP on private and domain networks")
@@ -68,7 +68,7 @@ func install(ctx context.Context, manager *mgr.Mgr, o Options, config string) er
 	if err := stop(ctx, s); err != nil {
 		return err
 	}
-	_ = os.Remove(programPath() + oldSuffix) // there may be none, or a command still runs it
+	_ = os.Remove(programPath() + oldSuffix) // the file may not exist, or may still be running
 	if !isConfigured {
 		fmt.Fprintln(o.Out, `installed the service; it starts after "serialspan init" or "serialspan join"`)
 		return nil
@@ -80,8 +80,8 @@ func install(ctx context.Context, manager *mgr.Mgr, o Options, config string) er
 	return nil
 }
 
-// Uninstall removes the service, the firewall's rules and the copy of the program. Configuration, secret and
-// state stay.
+// Uninstall removes the service, its firewall rules and the copy of the program. The configuration, secret and
+// state are kept.
 func Uninstall(ctx context.Context, o Options) error {
 	manager, err := connect("uninstall")
 	if err != nil {
@@ -105,11 +105,11 @@ func Uninstall(ctx context.Context, o Options) error {
 	if err := removeFromFirewall(ctx); err != nil {
 		fmt.Fprintf(o.Out, "could not remove the firewall rules %q: %v\n", ruleName, err)
 	}
-	_ = os.Remove(programPath() + oldSuffix) // there may be none
+	_ = os.Remove(programPath() + oldSuffix) // the file may not exist
 	if err := os.Remove(programPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		fmt.Fprintf(o.Out, "%s is in use, perhaps by this command; delete it afterwards\n", programPath())
 	}
-	_ = os.Remove(system.ProgramDir()) // if it is empty
+	_ = os.Remove(system.ProgramDir()) // succeeds only if the directory is empty
 	return nil
 }
 
@@ -124,7 +124,7 @@ func connect(verb string) (*mgr.Mgr, error) {
 	return manager, nil
 }
 
-// register makes the service, or updates it. It notes the first user who has installed it.
+// register creates or updates the service. On the first installation, it also records which user installed it.
 func register(manager *mgr.Mgr, configFile string) (*mgr.Service, error) {
 	config := mgr.Config{
 		ServiceType: windows.SERVICE_WIN32_OWN_PROCESS, StartType: mgr.StartAutomatic, ErrorControl: mgr.ErrorNormal,
@@ -166,7 +166,7 @@ func recordInstaller() error {
 func start(ctx context.Context, s *mgr.Service) error {
 	err := await(ctx, s, func(svc.State) (bool, error) {
 		err := s.Start()
-		if errors.Is(err, windows.ERROR_SERVICE_DATABASE_LOCKED) { // while other services start
+		if errors.Is(err, windows.ERROR_SERVICE_DATABASE_LOCKED) { // the database is locked while other services start; retry
 			return false, nil
 		}
 		return true, err
@@ -185,7 +185,7 @@ func start(ctx context.Context, s *mgr.Service) error {
 	return nil
 }
 
-// controlPipe returns the control pipe of the service.
+// controlPipe returns the name of the service's control pipe.
 func controlPipe() string {
 	if socket := configs.SocketIn(filepath.Join(system.ConfigDir(), configs.FileName)); socket != "" {
 		return socket
@@ -193,8 +193,8 @@ func controlPipe() string {
 	return system.HostPipe
 }
 
-// stop stops the service if it runs, and waits until its process has ended. That is a moment after the service
-// has stopped, and until then the program can't be deleted.
+// stop stops the service if it is running, and waits until its process has exited. The process exits shortly
+// after the service reports that it has stopped, and its file cannot be deleted until then.
 func stop(ctx context.Context, s *mgr.Service) error {
 	hasEnded := func() bool { return true }
 	status, _ := s.Query() // await reports the error
@@ -207,7 +207,7 @@ func stop(ctx context.Context, s *mgr.Service) error {
 	}
 	err := await(ctx, s, func(state svc.State) (bool, error) {
 		if state == svc.Running {
-			_, _ = s.Control(svc.Stop) // the state tells whether it has worked
+			_, _ = s.Control(svc.Stop) // the next poll shows whether this worked
 		}
 		return state == svc.Stopped && hasEnded(), nil
 	})
@@ -217,7 +217,8 @@ func stop(ctx context.Context, s *mgr.Service) error {
 	return nil
 }
 
-// await asks isDone about the state of the service, for changeTime at most.
+// await polls the state of the service until isDone returns true or an error. It gives up after
+// startStopTimeout.
 func await(ctx context.Context, s *mgr.Service, isDone func(svc.State) (bool, error)) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, startStopTimeout, fmt.Errorf("timed out after %v", startStopTimeout))
 	defer cancel()

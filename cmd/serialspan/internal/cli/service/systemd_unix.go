@@ -20,9 +20,10 @@ var packagedUnit string
 const (
 	unitFile    = "/etc/systemd/system/serialspan.service"
 	unitProgram = "/usr/local/libexec/serialspan"
-	// packageUnitFile is the unit of the packages for Debian and Fedora.
+	// packageUnitFile is the unit file that the Debian and Fedora packages install.
 	packageUnitFile = "/usr/lib/systemd/system/serialspan.service"
-	// unitMark is the first line of our unit. A unit without it is another's, and stays.
+	// unitMark is the first line of the unit file that Install writes. A unit file without this line is never
+	// overwritten or removed.
 	unitMark = "# Made by \"serialspan service install\", which overwrites it. Use \"systemctl edit\" for changes.\n"
 )
 
@@ -86,6 +87,6 @@ func (h host) removeUnit(ctx context.Context, o Options) error {
 }
 
 func (h host) hasOurUnit() bool {
-	text, _ := os.ReadFile(h.root + unitFile) // empty if there is none
+	text, _ := os.ReadFile(h.root + unitFile) // text is empty if the file does not exist
 	return strings.HasPrefix(string(text), unitMark)
 }

@@ -28,8 +28,9 @@ func RefuseEmptied(ctx context.Context, command string, config configs.Config) e
 		"%s: %s has become empty, and adding to it could lift access restrictions, so nothing was changed", command, config.File)
 }
 
-// isRejectedByAgent reports whether a running agent is locked, or has kept its last valid configuration. That agent may
-// use a state directory which only its own environment or the lost file specifies.
+// isRejectedByAgent reports whether a running agent has rejected the configuration file, and so has locked its
+// devices or kept its last valid configuration. Checking the state directory is not enough: the agent may use
+// a different one, specified only in its own environment or in the file's lost content.
 func isRejectedByAgent(ctx context.Context, config configs.Config) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

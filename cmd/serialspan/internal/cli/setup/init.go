@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Init makes a new cluster with this host as its first member, and offers to start the agent.
+// Init creates a new cluster with this host as its first member, and offers to start the agent.
 func Init(ctx context.Context, config Config) error {
 	s := &setup{config}
 	if err := s.check("init"); err != nil {
@@ -53,7 +53,7 @@ func Init(ctx context.Context, config Config) error {
 	return nil
 }
 
-// flags returns the flags with which other commands find this agent.
+// flags returns the flags that other commands need to find this agent, or "" if they need none.
 func (s *setup) flags() string {
 	if s.Dir == configs.DefaultDir() {
 		return ""

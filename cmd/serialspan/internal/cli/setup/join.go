@@ -29,27 +29,27 @@ import (
 )
 
 const (
-	// SecretVariable holds the text of the secret for "join".
+	// SecretVariable is the name of the environment variable from which "join" reads the cluster secret.
 	SecretVariable = configs.SecretVariable
-	// requestTimeout is how long join waits for the member that made the invitation.
+	// requestTimeout limits a request to the inviting member, a DNS lookup, or a request to the local agent.
 	requestTimeout = 8 * time.Second
 )
 
-// JoinConfig says how this host joins.
+// JoinConfig holds the options for Join.
 type JoinConfig struct {
 	Config
-	SecretFrom string // file with the cluster secret; empty: the environment, or ask
-	Via        string // HOST[:PORT] or WebSocket URL of the inviting member; empty: none
-	Leave      bool   // leave the present cluster without asking
-	Named      bool   // the user has chosen Name
+	SecretFrom string // path of a file with the cluster secret; if empty, Join uses the environment or prompts
+	Via        string // optional HOST[:PORT] or WebSocket URL of the inviting member
+	Leave      bool   // leave the current cluster without asking
+	Named      bool   // the user set Name explicitly
 }
 
-// joining is one run of "join".
+// joining holds the state of one run of "join".
 type joining struct {
 	*setup
 	secretFrom  string // --secret-file
 	viaURL      string // --via, if it is a URL
-	viaHost     string // --via as HOST:PORT, if it is not
+	viaHost     string // --via as HOST:PORT, if it is not a URL
 	leave       bool   // --leave
 	hasNameFlag bool   // --name was given
 }
@@ -70,14 +70,15 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 			return wrongUsage("join: no invitation; run \"serialspan invite\" on a host in the cluster, and paste its output here")
 		}
 	}
-	if token, via, pasted := strings.Cut(to, " --via "); pasted { // the whole command, at the prompt
+	if token, via, pasted := strings.Cut(to, " --via "); pasted { // the user pasted the whole command at the prompt
 		to = token
 		config.Via = strings.Trim(via, " '\"")
 	}
 	if err := j.setVia(config.Via); err != nil {
 		return err
 	}
-	// Refuse before the invitation is spent. If the file is invalid, change reports that.
+	// Check this before the invitation is used up. If the file is invalid, joinWithExistingConfig reports the
+	// error.
 	if existing, err := configs.Load(j.configFile()); err == nil {
 		if err := RefuseEmptied(ctx, "join", existing); err != nil {
 			return err
@@ -104,7 +105,7 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 	return j.run(ctx, othersSeen())
 }
 
-// setVia checks the value of --via.
+// setVia validates the value of --via, and stores it in viaURL or viaHost.
 func (j *joining) setVia(via string) error {
 	if via == "" {
 		return nil
@@ -121,12 +122,12 @@ func (j *joining) setVia(via string) error {
 	return nil
 }
 
-// secretAndAddress returns the cluster secret and the address of a member. The secret is zero if
-// this machine has it already and only gets another address.
+// secretAndAddress returns the cluster secret and the address of a member. to is an invitation token or a
+// member's address. The secret is zero if this host keeps its secret and only adds a join address.
 func (j *joining) secretAndAddress(ctx context.Context, to string) (secret identity.Secret, address string, err error) {
 	i, err := identity.ParseInvitation(to)
 	if whole, cutErr := identity.ParseInvitation("ssi1" + to); cutErr == nil {
-		// somebody copied the invitation without its beginning
+		// The user copied the invitation without its prefix.
 		i, err = whole, nil
 		to = "ssi1" + to
 	}
@@ -176,12 +177,13 @@ func hasExtraLetter(text string) bool {
 	return false
 }
 
-// exchange sends the invitation to the member that made it, and returns the cluster secret
-// that comes back.
+// exchange sends the invitation to the member that created it. It returns the cluster secret and that member's
+// address.
 func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity.Secret, string, error) {
 	fail := func(err error) (identity.Secret, string, error) { return identity.Secret{}, "", err }
 	if j.viaHost != "" {
-		// Without the token's addresses, a response proves that the address to be stored works.
+		// Use only the --via address, not the token's addresses. A response then proves that the address works
+		// before it is stored.
 		addrs, err := resolve(ctx, j.viaHost)
 		if err != nil {
 			return fail(client.Errorf(client.Away, "check the name, or use an IP address; the invitation is still unused", "join: --via: %v", err))
@@ -203,7 +205,7 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 	return secret, address, err
 }
 
-// requestSecret shows the invitation by UDP, and with --via URL through a WebSocket too.
+// requestSecret sends the invitation over UDP. If --via is a URL, it also sends it through a WebSocket.
 func (j *joining) requestSecret(ctx context.Context, socket mesh.Socket, i identity.Invitation) (secret identity.Secret, address string, err error) {
 	if j.viaURL == "" {
 		secret, from, err := mesh.AskSecret(ctx, socket, i, j.Name)
@@ -219,7 +221,7 @@ func (j *joining) requestSecret(ctx context.Context, socket mesh.Socket, i ident
 	return secret, address, err
 }
 
-// resolve returns the endpoints of HOST:PORT.
+// resolve looks up HOST:PORT, and returns its IP addresses with the port.
 func resolve(ctx context.Context, address string) (all []netip.AddrPort, err error) {
 	host, port, err := mesh.SplitAddress(address)
 	if err != nil {
@@ -254,7 +256,7 @@ func (j *joining) unreachable(addrs []netip.AddrPort, cause error) error {
 		"A token expires after 15 minutes, or when its agent restarts", tried, via)
 }
 
-// isLocalAgent reports whether the agent of this machine listens on address.
+// isLocalAgent reports whether this host's own agent listens on address.
 func (j *joining) isLocalAgent(ctx context.Context, address string) bool {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil || !slices.ContainsFunc(hostnet.Addresses(), func(own netip.Prefix) bool { return own.Addr() == to.Addr() }) {
@@ -272,8 +274,8 @@ func (j *joining) isLocalAgent(ctx context.Context, address string) bool {
 // devicesDelay is how long to wait for devices after the first other member was seen.
 const devicesDelay = time.Second
 
-// othersSeen returns a function that reports whether the agent has met another member, and
-// knows its devices or has waited long enough for them.
+// othersSeen returns a function that reports whether the status is worth showing after a join. That is so once
+// the agent has seen another member, and either knows a device or has waited for devicesDelay.
 func othersSeen() func(client.StatusAnswer) bool {
 	var met time.Time
 	return func(s client.StatusAnswer) bool {
@@ -298,20 +300,20 @@ func (j *joining) readSecret(ctx context.Context) (identity.Secret, error) {
 	return identity.ParseSecret(text)
 }
 
-// invitationResponse is the answer that this host got for an invitation token. A member answers an invitation only once.
-// So join stores the answer in a file of mode 0600 until it has succeeded. The user can then repeat
-// the command after a refusal or an error.
+// invitationResponse is the response that this host received for an invitation token. A member responds to an
+// invitation only once, so join keeps the response in a file with mode 0600 until it has succeeded. The user
+// can then repeat the command after a refusal or an error.
 type invitationResponse struct {
-	Version    int    `json:"version"`    // 1
-	Invitation string `json:"invitation"` // SHA-256 of its text, in hex
+	Version    int    `json:"version"`    // format version, always 1
+	Invitation string `json:"invitation"` // SHA-256 of the token's text, in hex
 	Secret     string `json:"secret"`
 	Address    string `json:"address"`
 }
 
 func (j *joining) responseFile() string { return filepath.Join(j.Dir, "invitation.json") }
 
-// exchangeOnce returns the stored answer to the invitation. If there is none, it calls exchange and
-// stores the answer.
+// exchangeOnce returns the stored response to the invitation. If there is none, it calls exchange and stores
+// the response.
 func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secret identity.Secret, address string, err error) {
 	sum := fmt.Sprintf("%x", sha256.Sum256([]byte(i.Text())))
 	var stored invitationResponse
@@ -322,7 +324,7 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 			return secret, cmp.Or(j.viaHost, stored.Address), nil
 		}
 	}
-	// Make the file first: without the right to write here, join must not use up the invitation.
+	// Create the file first, so that join does not use up the invitation if it cannot write to the directory.
 	_, dirErr := os.Lstat(j.Dir)
 	var file *os.File
 	if err = system.MakeSharedDir(j.Dir); err == nil {
@@ -350,7 +352,7 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 	return secret, address, nil
 }
 
-// removeResponseFile removes the stored answer, which contains the cluster secret.
+// removeResponseFile deletes the stored response, which contains the cluster secret.
 func (j *joining) removeResponseFile() { os.Remove(j.responseFile()) }
 
 // These files of the state directory list the members of a cluster, and its forgotten and removed members.
@@ -362,8 +364,8 @@ const (
 	removedFile   = "removed"
 )
 
-// joinWithExistingConfig carries out "join" on a host that already has a configuration. The host moves to another
-// cluster, or it gets one more address to join through.
+// joinWithExistingConfig runs "join" on a host that already has a configuration. The host either moves to a
+// different cluster, or adds a join address for its current cluster.
 func (j *joining) joinWithExistingConfig(ctx context.Context, secret identity.Secret, address string) error {
 	config, err := configs.Load(j.configFile())
 	if err != nil {
@@ -375,10 +377,12 @@ func (j *joining) joinWithExistingConfig(ctx context.Context, secret identity.Se
 	}
 	agent := client.New(client.Config{Socket: config.Control.Socket})
 	status, err := agent.StatusAnswer(ctx)
-	// The socket may be the default, and belong to the agent of another configuration.
+	// The agent on this socket may belong to a different configuration, if the socket is the default one. So
+	// compare the agent's cluster with the current and the previous secret.
 	previous := previousSecret(config)
 	isRunning := err == nil && (status.Cluster == current.Fingerprint() || status.Cluster == previous.Fingerprint())
-	usesPreviousSecret := isRunning && status.Cluster == previous.Fingerprint() && previous.Cluster != current.Cluster // an earlier join did not restart it
+	// An earlier join may have replaced the secret without restarting the agent.
+	usesPreviousSecret := isRunning && status.Cluster == previous.Fingerprint() && previous.Cluster != current.Cluster
 	changesCluster := secret != (identity.Secret{}) && secret.Cluster != current.Cluster
 	agentSeesNoOthers := !isRunning || len(status.Nodes) == 1
 	isAlone := len(config.Cluster.Join) == 0 && knownMembers(config, current) == 0 && agentSeesNoOthers
@@ -428,7 +432,7 @@ func (j *joining) joinWithExistingConfig(ctx context.Context, secret identity.Se
 	return j.show(ctx, agent, func(s client.StatusAnswer) bool { return s.Cluster == current.Fingerprint() && seen(s) })
 }
 
-// askToLeave returns nil if the user wants this host to leave its cluster.
+// askToLeave asks the user whether this host should leave its cluster. It returns nil only if the user agrees.
 func (j *joining) askToLeave(ctx context.Context, current identity.Secret) error {
 	if !terminal.Is(j.In) {
 		return client.Errorf(client.Exists, "add --leave to leave it; the same invitation or secret still works here", "join: this host is in a different cluster, %s", current.Fingerprint())
@@ -461,7 +465,7 @@ func knownMembers(config configs.Config, secret identity.Secret) int {
 	return countRecords(filepath.Join(config.Node.StateDir, forgottenFile), secret)
 }
 
-// countRecords is knownMembers for one file.
+// countRecords is like knownMembers, but reads a single file.
 func countRecords(path string, secret identity.Secret) int {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

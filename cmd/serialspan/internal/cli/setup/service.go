@@ -13,13 +13,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// RestartAgent restarts the agent that runs. It may return before the agent has stopped.
+// RestartAgent restarts the running agent. It may return before the agent has stopped.
 func RestartAgent(ctx context.Context, agent *client.Client) error {
 	err := agent.Restart(ctx)
 	switch {
 	case err == nil:
 		return nil
-	case !errors.Is(err, client.Unsupported) && !errors.Is(err, client.Invalid): // 0.1.0 answers Invalid
+	case !errors.Is(err, client.Unsupported) && !errors.Is(err, client.Invalid): // an agent of version 0.1.0 responds with Invalid
 		return err
 	}
 	if service, ok := client.FindService(agent.Socket()); ok {
@@ -28,7 +28,7 @@ func RestartAgent(ctx context.Context, agent *client.Client) error {
 	return client.Errorf(client.Unsupported, "stop it and start it again", "restart the agent: it cannot restart itself")
 }
 
-// startService runs one of the service's commands that start it.
+// startService runs command, which starts or restarts the service, in a shell.
 func startService(ctx context.Context, service client.Service, command string) error {
 	if out, err := exec.CommandContext(ctx, "sh", "-c", command).CombinedOutput(); err != nil {
 		return fmt.Errorf("start service: %w: %s; see %q for details", err, strings.TrimSpace(string(out)), service.Log)
@@ -39,7 +39,8 @@ func startService(ctx context.Context, service client.Service, command string) e
 // installCommand installs and starts the service on macOS and Windows. On Linux a package installs it.
 const installCommand = "serialspan service install"
 
-// serviceToOffer returns the service that this user can start, or install and start.
+// serviceToOffer returns the installed service. If there is none, it returns a service whose Enable command
+// installs it, and ok reports whether this user can do that.
 func serviceToOffer() (service client.Service, ok bool) {
 	service, ok = client.FindService(client.DefaultSocket())
 	if ok {
@@ -49,12 +50,12 @@ func serviceToOffer() (service client.Service, ok bool) {
 	return client.Service{Enable: installCommand, Log: "serialspan doctor"}, canInstall
 }
 
-// enable starts the service now, and whenever the host starts.
+// enable starts the service now and at every boot.
 func (s *setup) enable(ctx context.Context, service client.Service) error {
 	if service.Enable != installCommand {
 		return startService(ctx, service, service.Enable)
 	}
-	program, err := os.Executable() // it may be in no folder of $PATH
+	program, err := os.Executable() // the program may not be in $PATH
 	if err == nil {
 		install := exec.CommandContext(ctx, program, "service", "install")
 		install.Stdout, install.Stderr = s.Out, s.Err
@@ -66,7 +67,7 @@ func (s *setup) enable(ctx context.Context, service client.Service) error {
 	return nil
 }
 
-// asAdmin says how to run a command with all rights.
+// asAdmin returns instructions for running command as root or as an administrator.
 func asAdmin(command string) string {
 	if runtime.GOOS == "windows" {
 		return fmt.Sprintf("run %q in a terminal opened with \"Run as administrator\"", command)

@@ -1,9 +1,9 @@
-// Package setup makes this host a member of a cluster, for "init" and "join". It writes the
-// configuration and the secret, and starts or restarts the agent.
+// Package setup makes this host a member of a cluster, for "init" and "join". It writes the configuration and
+// the secret, and starts or restarts the agent.
 //
-// It also reads what an agent starts with: the configuration, and the options and the secret that a
-// container gives it in the environment. "serialspan agent" and "serialspan config" share that code
-// (startup.go), so that both see the same. That code starts no goroutine.
+// It also loads the agent's startup settings: the configuration, and the options and secret in a container's
+// environment. "serialspan agent" and "serialspan config" share that code (startup.go), so that both see the
+// same settings. That code starts no goroutines.
 package setup
 
 import (
@@ -31,11 +31,11 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Config is what Init and Join have in common.
+// Config holds the options that Init and Join share.
 type Config struct {
 	output.Streams
-	Dir   string // for the configuration and the secret
-	Name  string // of this node
+	Dir   string // directory for the configuration and the secret
+	Name  string // name of this host
 	Start bool   // start the service without asking
 }
 
@@ -50,9 +50,8 @@ func wrongUsage(format string, args ...any) error {
 func (s *setup) configFile() string { return configs.OrYML(filepath.Join(s.Dir, configs.FileName)) }
 func (s *setup) secretFile() string { return filepath.Join(s.Dir, configs.SecretFileName) }
 
-// check makes the directory absolute, and refuses an invalid name. If the agent is a service
-// that runs as root, it also refuses other users: without sudo they would make a second
-// agent.
+// check rejects an invalid name, and makes s.Dir absolute. If a service is installed and s.Dir is the default
+// directory, check also rejects users other than root. Without sudo, they would set up a second agent.
 func (s *setup) check(command string) (err error) {
 	if !naming.Valid(s.Name) {
 		return wrongUsage("name %q: use 1 to 63 letters, digits, '.', '_' or '-'", s.Name)
@@ -66,7 +65,7 @@ func (s *setup) check(command string) (err error) {
 	return nil
 }
 
-// write makes the configuration and the file with the secret. The latter may exist if it has
+// write creates the configuration file and the secret file. The secret file may already exist if it contains
 // the same secret.
 func (s *setup) write(secret identity.Secret, join []string) error {
 	if err := system.MakeSharedDir(s.Dir); err != nil {
@@ -89,7 +88,7 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 	}
 	starter := configs.Starter{Name: s.Name, Join: join}
 	if s.Dir != configs.DefaultDir() {
-		starter.StateDir = "state" // so that everything is in dir
+		starter.StateDir = "state" // keep the state inside s.Dir too
 	}
 	if err := writeNew(s.configFile(), starter.File()); err != nil {
 		if created {
@@ -112,12 +111,11 @@ func writeNew(path string, data []byte) error {
 	return err
 }
 
-// StartTimeout is how long to wait after the start of the service until the agent answers
-// and has something to show.
+// StartTimeout is how long to wait for a newly started agent to respond with a status that is worth showing.
 const StartTimeout = 10 * time.Second
 
-// run asks the user, starts the service, and shows the status as soon as seen
-// returns true. If there is no service, it says how to start the agent.
+// run offers to start the service. If the user agrees, run starts it, and prints the status once isReady
+// returns true. If there is no service, run prints how to start the agent manually.
 func (s *setup) run(ctx context.Context, isReady func(client.StatusAnswer) bool) (err error) {
 	service, installed := serviceToOffer()
 	if s.Dir != configs.DefaultDir() || !installed {
@@ -174,14 +172,13 @@ func (s *setup) show(ctx context.Context, agent *client.Client, isReady func(cli
 	return p.Write(s.Out, io.Discard)
 }
 
-// hasPublicAddress reports whether machines in other networks can reach this one. IPv6
+// hasPublicAddress reports whether hosts in other networks can reach this host. IPv6
 // addresses don't count, since home routers block connections to them from outside.
 func hasPublicAddress(own []netip.Prefix) bool {
 	return slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Addr().Is4() && mesh.IsPublic(p.Addr()) })
 }
 
-// isInOtherPrivateNetwork reports whether an address is in a private network to which this machine
-// doesn't belong.
+// isInOtherPrivateNetwork reports whether to is a private address outside all of this host's networks.
 func isInOtherPrivateNetwork(to netip.Addr, own []netip.Prefix) bool {
 	if !to.IsValid() || mesh.IsPublic(to) || to.IsLoopback() {
 		return false

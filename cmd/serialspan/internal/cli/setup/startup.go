@@ -69,12 +69,12 @@ func variablesOfOptions(text []byte) (map[string]string, error) {
 	}
 	variables := map[string]string{}
 	for name, value := range options {
-		text := string(value) // a list in JSON is also one in YAML
+		text := string(value) // a JSON list is also a valid YAML list
 		if word := ""; json.Unmarshal(value, &word) == nil {
 			text = word
 		}
 		variables["SERIALSPAN_"+strings.ToUpper(name)] = text
-		variables["SERIALSPAN_"+strings.ToUpper(name)+"_SOURCE"] = "option " + name // for the messages of configs.Load
+		variables["SERIALSPAN_"+strings.ToUpper(name)+"_SOURCE"] = "option " + name // configs.Load names this source in its messages
 	}
 	if string(options["web_admin"]) == "true" {
 		variables["SERIALSPAN_HTTP_ADMIN_TOKEN_FILE"] = appTokenFile()
@@ -82,7 +82,8 @@ func variablesOfOptions(text []byte) (map[string]string, error) {
 	return variables, nil
 }
 
-// sourceOf names what the user has set: the variable itself, or the app's option.
+// sourceOf returns the name by which the user knows a setting: the option of the Home Assistant app if it came
+// from there, and otherwise the environment variable.
 func sourceOf(variable string) string { return cmp.Or(os.Getenv(variable+"_SOURCE"), "$"+variable) }
 
 func appTokenFile() string {
@@ -171,8 +172,8 @@ func environmentSecret(config configs.Config) (secret identity.Secret, file stri
 	return secret, "", err
 }
 
-// refuseEmptySecret is for an environment without a secret. It returns an error if the variable is set all the same,
-// and no secret has been saved in file.
+// refuseEmptySecret returns an error if SecretVariable is set and file does not exist. Call it only if the
+// variable's value is empty.
 func refuseEmptySecret(file string) error {
 	_, isSet := os.LookupEnv(SecretVariable)
 	if _, err := os.Lstat(file); !isSet || !errors.Is(err, fs.ErrNotExist) {

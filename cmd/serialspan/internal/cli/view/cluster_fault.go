@@ -8,7 +8,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// ClusterFault returns why this host is cut off from its cluster or from other sites, or nil if it is not.
+// ClusterFault returns an error that explains why this host is cut off from its cluster or from other sites.
+// It returns nil if the host is not cut off.
 func ClusterFault(s client.StatusAnswer) error {
 	isolating := []problem.Code{
 		problem.IdentityIsCopy, problem.IdentityRemoved, problem.SecretOutdated, problem.SecretRefused,

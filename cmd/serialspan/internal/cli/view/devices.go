@@ -76,8 +76,8 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 	}
 }
 
-// AtNode returns NAME@NODE for one of all devices. NODE is the short NodeID if another node with the
-// same name has such a device, as after a reinstall.
+// AtNode returns NAME@NODE for d. NODE is the host's name, unless all has a device of the same name on a
+// different host of the same name, as after a reinstall. In that case NODE is the short NodeID.
 func AtNode(d client.Device, all []client.Device) string {
 	if slices.ContainsFunc(all, func(o client.Device) bool { return o.NodeID != d.NodeID && o.Node == d.Node && o.Name == d.Name }) {
 		return d.Name + "@" + d.NodeID.Short()
@@ -85,8 +85,8 @@ func AtNode(d client.Device, all []client.Device) string {
 	return d.Name + "@" + d.Node
 }
 
-// indistinguishableSticks returns groups of sticks of one model without serial numbers, by name. Only their USB
-// ports tell them apart.
+// indistinguishableSticks returns groups of device names. The sticks in a group are on the same host, are the
+// same model, and have no unique serial number. Only their USB ports tell them apart.
 func indistinguishableSticks(devices []client.Device) (groups [][]string) {
 	names := map[string][]string{}
 	var models []string
@@ -108,7 +108,7 @@ func indistinguishableSticks(devices []client.Device) (groups [][]string) {
 	return groups
 }
 
-// Device prints the properties of one device, one a line.
+// Device prints the properties of one device, one per line.
 func Device(w io.Writer, d client.Device) {
 	p := output.NewPage(w)
 	hardware := hardwareText(d.Hardware)
@@ -132,7 +132,7 @@ func Device(w io.Writer, d client.Device) {
 	_ = p.Write(w, w)
 }
 
-// StickText describes the stick of a device, and where it is.
+// StickText describes a device's hardware and names its host.
 func StickText(d client.Device) string {
 	if d.Node == "" {
 		return d.Name
@@ -153,12 +153,12 @@ func hardwareText(h registry.Hardware) string {
 	return text
 }
 
-// isKnownByPort reports whether only the USB port tells the stick from others of its model.
+// isKnownByPort reports whether only the USB port distinguishes the stick from others of the same model.
 func isKnownByPort(d client.Device) bool {
 	return d.Hardware.VID != "" && !d.HasUniqueSerial()
 }
 
-// isKnownByCOMNumber reports whether the device is at a Windows host, and only its COM number tells it from others.
+// isKnownByCOMNumber reports whether the device is on a Windows host and is identified only by its COM number.
 func isKnownByCOMNumber(d client.Device) bool {
 	_, isCOM := spelling.COMPort(cmp.Or(d.Hardware.Port, d.Hardware.Path))
 	return isCOM && !d.HasUniqueSerial()
@@ -175,7 +175,8 @@ func resets(d client.Device) string {
 	return strings.Join(names, ", ")
 }
 
-// standbyText says which host dials a gateway with standby, and which stand by. It is "" for other devices.
+// standbyText describes a gateway with failover: which host connects to it, and which hosts stand by. It
+// returns "" for other devices.
 func standbyText(d client.Device) string {
 	if len(d.Standby) == 0 {
 		return ""
@@ -203,8 +204,8 @@ func standbyText(d client.Device) string {
 	return strings.Join(parts, "; ")
 }
 
-// isReplaced reports whether a host still claims the gateway, although the device's node has taken it over.
-// Such a host is offline, but gossip has not noticed that yet.
+// isReplaced reports whether h still claims to be connected to the gateway, although the device's current
+// owner has taken over. Such a host is offline, but gossip has not detected that yet.
 func isReplaced(h registry.StandbyHost, d client.Device) bool {
 	return h.Role == registry.RoleConnected && h.Term < d.Standby[0].Term
 }

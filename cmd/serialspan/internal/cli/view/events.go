@@ -9,10 +9,11 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 )
 
-// maxHost is how many characters of a host's name stand before an event.
+// maxHost is the maximum number of characters of a host's name in an event line.
 const maxHost = 16
 
-// Events adds a line for each event, and the answer's note. now is the time of the answer.
+// Events adds a line for each event, and the response's note. now is the time at which the response was
+// received.
 func Events(p *output.Page, answer client.EventsAnswer, now time.Time) {
 	width := len(time.Stamp)
 	for _, e := range answer.Events {
@@ -53,7 +54,8 @@ func Events(p *output.Page, answer client.EventsAnswer, now time.Time) {
 	}
 }
 
-// stamp writes a time. One that is older than 300 days has its year, and no minutes.
+// stamp formats a time. If the time is more than 300 days old, the format includes the year and omits the
+// minutes.
 func stamp(t, now time.Time) string {
 	if now.Sub(t) > 300*24*time.Hour {
 		return t.Format("2006-01-02 15h")
@@ -61,7 +63,8 @@ func stamp(t, now time.Time) string {
 	return t.Format(time.Stamp)
 }
 
-// stampBeside is stamp without the date, if another time in the same line has the same.
+// stampBeside is like stamp, but omits the date if t is on the same day as other, which is printed in the same
+// line.
 func stampBeside(t, other, now time.Time) string {
 	if t.Format(time.DateOnly) == other.Format(time.DateOnly) {
 		return t.Format(time.TimeOnly)

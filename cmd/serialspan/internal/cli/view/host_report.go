@@ -26,7 +26,7 @@ func HostStatus(p *output.Page, r client.HostReport) {
 func HostPorts(p *output.Page, r client.HostReport) {
 	reportHeading(p, r)
 	Ports(p, client.PortsAnswer{Ports: r.Ports})
-	if len(r.Problems) > 0 { // a rejected or unmatched rule does not show up at any port
+	if len(r.Problems) > 0 { // the list of ports does not show rejected or unmatched rules
 		p.Note("%s has problems; to list them: serialspan status %[1]s", naming.ShellWord(r.Node))
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// ReadAlong hands the events of a monitor to show and closes the monitor in the end. It ends
-// when ctx is done, when the device is gone for good, or when show returns an error. io.EOF
-// from show is no error.
+// ReadAlong calls show for each event of monitor, and closes monitor before it returns. It returns when ctx is
+// done, when the device is gone permanently, or when show returns an error. If show returns io.EOF, ReadAlong
+// returns nil.
 func ReadAlong(ctx context.Context, monitor *client.Monitor, show func(capture.Event) error) error {
 	stop := context.AfterFunc(ctx, func() { monitor.Close() })
 	defer stop()
@@ -37,14 +37,14 @@ func ReadAlong(ctx context.Context, monitor *client.Monitor, show func(capture.E
 	}
 }
 
-// SinceBegin writes the time of an event as seconds since the monitor began.
+// SinceBegin formats the time of an event as seconds since the monitor started.
 func SinceBegin(e capture.Event) string { return fmt.Sprintf("%12.6f", e.At.Seconds()) }
 
-// hexRow is the number of bytes in a row.
+// hexRow is the number of bytes in one row of a hex dump.
 const hexRow = 16
 
-// Records returns a function that prints the events of a monitor for people. timeOf
-// writes the time of an event.
+// Records returns a function that prints a monitor's events in human-readable form. timeOf formats the time of
+// an event.
 func Records(to io.Writer, hex bool, timeOf func(capture.Event) string) func(capture.Event) error {
 	out := bufio.NewWriter(to)
 	return func(e capture.Event) error {
@@ -68,7 +68,7 @@ func Records(to io.Writer, hex bool, timeOf func(capture.Event) string) func(cap
 	}
 }
 
-// dots shows bytes that are no printable ASCII as dots.
+// dots returns b as a string, with a dot in place of each byte that is not printable ASCII.
 func dots(b []byte) string {
 	text := make([]byte, len(b))
 	for i, c := range b {
@@ -80,8 +80,7 @@ func dots(b []byte) string {
 	return string(text)
 }
 
-// eventText describes an event that is no data. It returns "" for a kind that this version
-// doesn't know.
+// eventText describes an event that carries no data. It returns "" for an unknown kind of event.
 func eventText(e capture.Event) string {
 	switch e.Kind {
 	case capture.Line:

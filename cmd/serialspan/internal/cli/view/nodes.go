@@ -13,7 +13,7 @@ import (
 func Nodes(p *output.Page, answer client.NodesAnswer) {
 	t := output.Table{Header: []string{"NAME", "ID", output.StateColumn, "PATH", "ENDPOINT", "RTT", "SKEW", "VERSION", "HEARD"}}
 	t.Optional = []string{"SKEW", "HEARD", "VERSION", "RTT", "ENDPOINT"}
-	// Only with losses: the other columns need the width of 80.
+	// Show the LOST column only if there is packet loss, because the other columns already fill 80 characters.
 	lossy := slices.ContainsFunc(answer.Nodes, func(n client.Node) bool { return n.Lost != client.Loss{} })
 	if lossy {
 		t.Header = append(t.Header, "LOST")
@@ -39,7 +39,7 @@ func Nodes(p *output.Page, answer client.NodesAnswer) {
 	t.Write(p)
 }
 
-// lost writes the worse of both directions.
+// lost formats the packet loss of the worse direction.
 func lost(l client.Loss) string {
 	if percent := max(l.To, l.From); percent > 0 {
 		return fmt.Sprintf("%d%%", percent)

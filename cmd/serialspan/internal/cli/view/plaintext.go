@@ -17,7 +17,8 @@ const (
 	// Programs move the cursor to column 999 to learn the terminal's width.
 	maxMove  = 256
 	tabWidth = 8
-	// maxOverwritten limits the held-back texts. A progress bar needs one for each percent.
+	// maxOverwritten limits the length of TextDecoder.overwritten. A progress bar adds one entry for each
+	// percent.
 	maxOverwritten = 256
 )
 
@@ -41,21 +42,21 @@ const (
 
 // TextLine is a line of text, without the line end. All its characters satisfy unicode.IsGraphic.
 type TextLine struct {
-	// At is the time of its first character, or of its end if it has none. If the device has gone back
-	// and written over the line, it is the time at which the last such text began.
+	// At is the time at which the line's first character arrived. For an empty line, it is the time of the
+	// line end. If the device has overwritten the line, At is the time at which the last overwrite began.
 	At   time.Duration
 	Text string
 }
 
 // TextDecoder turns what a device sent to a terminal into lines of plain text.
 //
-// It keeps one line, as a terminal does, and obeys what edits that line: carriage return, backspace,
+// It keeps one line, as a terminal does, and applies the edits to that line: carriage return, backspace,
 // tab, and the control sequences that move the cursor in the line, or erase, delete or insert
 // characters. A sequence that moves the cursor to another line ends the line. All other control
 // sequences and control characters are dropped. The text is UTF-8; an invalid byte becomes U+FFFD.
 //
 // A device may save the cursor, move it away and restore it, as a shell does to learn the terminal's
-// size. The line then goes on, unless the device has written or erased something elsewhere meanwhile.
+// size. The line then continues, unless the device has written or erased something elsewhere meanwhile.
 //
 //	text ──ESC──▶ escape ──[──────────▶ sequence ──final byte──▶ text
 //	                 │    ──] P X ^ _──▶ string ────BEL, ESC \──▶ text
@@ -74,29 +75,32 @@ type TextLine struct {
 // References: ECMA-48, sections 5.4 to 5.6 and 8.3; console_codes(4).
 type TextDecoder struct {
 	state          decoderState
-	sequenceLength int    // of the present sequence, in bytes
-	params         [2]int // its first parameters
+	sequenceLength int    // length of the current control sequence, in bytes
+	params         [2]int // the first two numeric parameters of that sequence
 	paramIndex     int    // index of the parameter that is being read
 	partial        []byte // the first bytes of an incomplete UTF-8 character
 
-	cells     []rune
-	column    int
+	cells     []rune        // characters of the current line
+	column    int           // position of the cursor in the current line
 	next      int           // column after the last character that was written
-	began     time.Duration // see TextLine.At
-	now       time.Duration
-	completed []TextLine
+	began     time.Duration // TextLine.At of the current line
+	now       time.Duration // arrival time of the bytes that are being decoded
+	completed []TextLine    // lines that the current call of Decode or Flush will return
 
 	savedColumn int
-	isSavedHere bool // the saved cursor is in the line of cells
-	hasLeftLine bool // the cursor has left that line, and may come back
+	isSavedHere bool // the saved cursor is in the current line
+	hasLeftLine bool // the cursor has left the current line, but may still be restored
 
-	usesLineFeeds bool       // the device ends its lines with a line feed
-	endedByReturn bool       // a carriage return has ended the last line, and no text has followed
-	overwritten   []TextLine // the texts of this line that a carriage return has followed
-	written       int        // column after the last character since the carriage return; 0: there is none
+	usesLineFeeds bool // the device ends its lines with a line feed
+	endedByReturn bool // a carriage return has ended the last line, and no text has followed
+	// overwritten holds the earlier texts of the current line. A carriage return followed each of them.
+	overwritten []TextLine
+	// written is the column after the rightmost character written since the last carriage return, or 0 if
+	// there is none.
+	written int
 }
 
-// Decode takes the bytes p, which arrived at the time at, and returns the lines that they complete.
+// Decode processes the bytes in p, which arrived at the given time. It returns the lines that they complete.
 func (d *TextDecoder) Decode(at time.Duration, p []byte) []TextLine {
 	d.now = at
 	d.completed = nil
@@ -106,8 +110,8 @@ func (d *TextDecoder) Decode(at time.Duration, p []byte) []TextLine {
 	return d.completed
 }
 
-// Flush returns the unfinished line, if there is one, and forgets an incomplete sequence.
-// Call it after the last byte, and where bytes are missing.
+// Flush returns the unfinished line, if there is one, and discards an incomplete sequence. Call it after the
+// last byte, and at each gap in the data.
 func (d *TextDecoder) Flush() []TextLine {
 	d.completed = nil
 	d.state = inText
@@ -161,7 +165,7 @@ func (d *TextDecoder) decodeByte(b byte) {
 	}
 }
 
-// applyEscape carries out ESC with this final byte.
+// applyEscape executes the two-byte sequence that consists of ESC and final.
 func (d *TextDecoder) applyEscape(final byte) {
 	switch final {
 	case 'D', 'E', 'M', 'c': // index, next line, reverse index, reset
@@ -220,8 +224,8 @@ func (d *TextDecoder) carriageReturn() {
 	}
 }
 
-// holdBack adds the text written since the last carriage return to overwritten. It leaves out what
-// remains on the line of an earlier, longer text.
+// holdBack appends the text written since the last carriage return to overwritten. It omits any characters
+// that are left over from an earlier, longer text.
 func (d *TextDecoder) holdBack() {
 	if text := strings.TrimRight(string(d.cells[:min(d.written, len(d.cells))]), " "); text != "" {
 		d.overwritten = append(d.overwritten, TextLine{At: d.began, Text: text})
@@ -229,14 +233,14 @@ func (d *TextDecoder) holdBack() {
 	d.written = 0
 }
 
-// release ends a line for each text that was held back.
+// release turns each text in overwritten into a completed line.
 func (d *TextDecoder) release() {
 	d.completed = append(d.completed, d.overwritten...)
 	d.overwritten = nil
 	d.cells = d.cells[:0]
 }
 
-// text takes a byte of a character.
+// text handles one byte of a UTF-8 character.
 func (d *TextDecoder) text(b byte) {
 	d.partial = append(d.partial, b)
 	for len(d.partial) > 0 && utf8.FullRune(d.partial) {
@@ -248,7 +252,7 @@ func (d *TextDecoder) text(b byte) {
 	}
 }
 
-// dropPartial replaces an incomplete UTF-8 character by U+FFFD.
+// dropPartial replaces an incomplete UTF-8 character with U+FFFD.
 func (d *TextDecoder) dropPartial() {
 	if len(d.partial) > 0 {
 		d.partial = d.partial[:0]
@@ -276,7 +280,7 @@ func (d *TextDecoder) put(r rune) {
 	d.endedByReturn = false
 }
 
-// sequence takes a byte after ESC [.
+// sequence handles one byte of a control sequence that began with ESC [.
 func (d *TextDecoder) sequence(b byte) {
 	switch {
 	case b >= '0' && b <= '9' && d.paramIndex < len(d.params):
@@ -289,7 +293,7 @@ func (d *TextDecoder) sequence(b byte) {
 	}
 }
 
-// applySequence carries out the sequence with this final byte.
+// applySequence executes the control sequence that ends with the byte final.
 func (d *TextDecoder) applySequence(final byte) {
 	switch n := max(d.params[0], 1); final {
 	case 'C':
@@ -305,11 +309,11 @@ func (d *TextDecoder) applySequence(final byte) {
 	case 'H', 'f':
 		d.moveToOtherLine(d.params[1] - 1)
 	case 's':
-		if d.sequenceLength == len("[s") { // with parameters it sets margins or saves modes
+		if d.sequenceLength == len("[s") { // with parameters, this sequence sets margins or saves modes
 			d.saveCursor()
 		}
 	case 'u':
-		if d.sequenceLength == len("[u") { // with parameters it is about the keyboard
+		if d.sequenceLength == len("[u") { // with parameters, this sequence configures the keyboard
 			d.restoreCursor()
 		}
 	case 'J', 'K', 'X', 'P', '@':
@@ -326,7 +330,7 @@ func (d *TextDecoder) edit(final byte, n int) {
 	case 'J':
 		if d.params[0] == 0 {
 			d.cells = d.cells[:at]
-		} else { // the text was on the screen until it was cleared
+		} else { // keep the line: it was visible until the screen was cleared
 			d.leaveLine()
 		}
 	case 'K':
@@ -362,7 +366,8 @@ func blank(cells []rune) {
 
 func (d *TextDecoder) moveTo(column int) { d.column = max(0, min(column, max(len(d.cells), maxMove))) }
 
-// moveToOtherLine moves the cursor to a column of another line. If the cursor may be restored, the line does not end yet.
+// moveToOtherLine moves the cursor to the given column of a different line. If the cursor was saved in the
+// current line, that line does not end yet, because the device may restore the cursor.
 func (d *TextDecoder) moveToOtherLine(column int) {
 	d.hasLeftLine = true
 	d.moveTo(column)
@@ -371,7 +376,7 @@ func (d *TextDecoder) moveToOtherLine(column int) {
 	}
 }
 
-// commitLineChange ends the line that the cursor has left, if there is one.
+// commitLineChange ends the current line if the cursor has left it. The cursor keeps its column.
 func (d *TextDecoder) commitLineChange() {
 	if d.hasLeftLine {
 		column := d.column

@@ -10,14 +10,14 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Ports adds the table of the serial ports, and says why one is not published.
+// Ports adds the table of the serial ports, and explains why each unpublished port is not published.
 func Ports(p *output.Page, answer client.PortsAnswer) {
 	t := output.Table{Header: []string{"PORT", "DEVICE", "USED BY", "PRODUCT"}}
 	var rules, empty []string
 	unseen := ""
 	for _, one := range answer.Ports {
 		if isPlaceholder(one) {
-			empty = append(empty, one.Path) // a machine may have 32 placeholders
+			empty = append(empty, one.Path) // a host may have 32 of these, so list them in one note
 			continue
 		}
 		if one.Unseen != "" {
@@ -64,7 +64,8 @@ func isPlaceholder(port client.SerialPort) bool {
 	return port.Skip != "" && port.Next == "" && port.Device == ""
 }
 
-// portSettings adds the settings of the published ports, in one line for each place that they come from.
+// portSettings adds the settings of the published ports. It groups them by source, such as a rule or a
+// profile.
 func portSettings(p *output.Page, ports []client.SerialPort) {
 	for _, one := range ports {
 		var places []string
@@ -129,7 +130,7 @@ func WhyAndNext(p client.SerialPort) string {
 	return p.Why + "; " + p.Next
 }
 
-// ProductOf describes a port, with the names that the device itself has.
+// ProductOf describes a port by the manufacturer, product name and USB IDs that its hardware reports.
 func ProductOf(p client.SerialPort) string {
 	text := p.Product
 	if !strings.HasPrefix(strings.ToLower(text), strings.ToLower(p.Manufacturer)) {

@@ -11,16 +11,16 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Reason explains why a device cannot be used. err is an error of a client.Port or a client.Monitor,
-// whose text names each layer that it has passed. The result has only the device, the cause and the
-// next step, and the code of err. An error of another origin is returned as it is.
+// Reason explains why a device cannot be used. err comes from a client.Port or a client.Monitor, and its text
+// has a prefix for each layer that it passed through. Reason shortens the text to the device, the cause and
+// the next step, and keeps the error code. It returns errors from other sources unchanged.
 func Reason(device string, err error) error {
 	if missing, ok := errors.AsType[*client.NoAgentError](err); ok {
 		return missing
 	}
 	clientErr := client.AsError(err)
 	if target, ok := errors.AsType[*use.TargetError](err); ok {
-		return client.AsError(target.Err) // the agent's text names the device
+		return client.AsError(target.Err) // the agent's message already names the device
 	}
 	if away, ok := errors.AsType[*use.AwayError](err); ok {
 		return awayError(device, away.Text)
@@ -61,7 +61,8 @@ func innermost(err error) (found *client.Error) {
 	return found
 }
 
-// awayError says that the owner has no port for a device. why is the owner's text.
+// awayError returns the error for a device that is unavailable on its owner. why is the reason that the owner
+// gave.
 func awayError(device, why string) error {
 	if registry.IsUnplugged(why) || strings.HasSuffix(why, ": the "+session.CodeGone.Error()) {
 		why = "it is unplugged"

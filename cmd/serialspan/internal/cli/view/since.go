@@ -16,9 +16,9 @@ const maxSinceDays = 36500
 
 var errSinceForm = errors.New(`use a duration such as 10m or 2d, or a time such as 03:00, yesterday or "2026-01-31 03:00"`)
 
-// SinceFlag is the value of the flag --since: how long ago the output begins. 0 shows everything.
-// The user gives a duration, or a time on this host's clock. The value is always a duration, so no other
-// host's clock matters. SinceFlag implements pflag.Value.
+// SinceFlag is the value of the --since flag: the age of the oldest entry to show, or 0 to show everything.
+// The user gives a duration, or a time on this host's clock. Both are stored as a duration, so the clocks of
+// other hosts do not matter. SinceFlag implements pflag.Value.
 type SinceFlag time.Duration
 
 // Set parses the text, as ParseSince does.

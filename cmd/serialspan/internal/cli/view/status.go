@@ -1,6 +1,6 @@
-// Package view shows the answers of the agent to people: the status, the listings, and the
-// events of a monitor. It asks the agent nothing. It also decodes a device's terminal output to plain
-// text (TextDecoder), and parses the flag --since (SinceFlag).
+// Package view formats the agent's responses for people: the status, the listings, and the events of a
+// monitor. It sends no requests to the agent. It also decodes a device's terminal output to plain text
+// (TextDecoder), and parses the --since flag (SinceFlag).
 package view
 
 import (
@@ -18,13 +18,13 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// discoveryTime is how long a new agent may need to meet the other members.
+// discoveryTime is how long a newly started agent may need to find the other members.
 const discoveryTime = 10 * time.Second
 
-// startingNote is for a list from an agent that has not heard its members yet.
+// startingNote is shown with a list if the agent has not heard from all members yet.
 const startingNote = "the agent has just started and has not heard from all members yet, so this may be incomplete; try again in a few seconds"
 
-// Status shows each machine with its devices, this one first, and the problems.
+// Status shows each host with its devices, starting with this host, and then the problems.
 func Status(p *output.Page, s client.StatusAnswer) {
 	devices := map[string][]client.Device{}
 	width := 0
@@ -105,8 +105,8 @@ func isRotationIncomplete(k client.Key) bool {
 	return k.Next > 0 || len(k.Behind) > 0 || hasMissingMembers
 }
 
-// printNoProblem is for a host without problems. A silent device is a problem only on its owner and on the
-// hosts that use it, so the other hosts point there.
+// printNoProblem prints the summary for a host without problems. Only its owner and its consumers report a
+// silent device as a problem. On other hosts, the summary therefore refers the user to the owner.
 func printNoProblem(p *output.Page, devices []client.Device) {
 	i := slices.IndexFunc(devices, func(d client.Device) bool { return d.Silent != "" && d.State != client.DeviceAway })
 	if i < 0 {
@@ -116,7 +116,7 @@ func printNoProblem(p *output.Page, devices []client.Device) {
 	p.Say("this host has no problems, but %s is silent; run \"serialspan status\" on %s", devices[i].Name, devices[i].Node)
 }
 
-// nodeText says whether a machine is online, and if not, for how long.
+// nodeText describes whether a host is online, or how long it has been offline.
 func nodeText(n client.Node, up time.Duration) string {
 	switch {
 	case n.Self:
@@ -158,7 +158,8 @@ func hubText(n client.Node) string {
 	return ""
 }
 
-// meteredText says how old the state of an online machine may be that is pinged rarely.
+// meteredText describes when an online host on a metered link was last seen. Such a host is pinged rarely, so
+// its state may be out of date. meteredText returns "" for other hosts.
 func meteredText(n client.Node) string {
 	if !n.Metered || n.Distant || n.State != client.NodeAlive || n.Path == "" {
 		return ""
@@ -172,10 +173,10 @@ func meteredText(n client.Node) string {
 	return "; metered, seen " + output.Since(time.Duration(*n.Heard).Truncate(time.Minute)) + " ago"
 }
 
-// deviceText says who uses a device, or why nobody can use it.
+// deviceText describes who is using a device, or why it is unavailable. here is the name of this host.
 func deviceText(d client.Device, owner client.Node, here string) string {
 	note := ""
-	if profile.IsGateway(d.Hardware.Path) && d.Detail != "" { // such as line settings that it does not get
+	if profile.IsGateway(d.Hardware.Path) && d.Detail != "" { // for example, that line settings are not passed to the gateway
 		note = "; " + d.Detail
 	}
 	if why := d.Silent; why != "" && d.State != client.DeviceAway {
@@ -251,7 +252,7 @@ func keyText(k client.Key) string {
 	return text
 }
 
-// printKubeSpan prints the state of this machine's KubeSpan, for status.
+// printKubeSpan prints the state of this host's KubeSpan, for status.
 func printKubeSpan(p *output.Page, k *client.KubeSpan) {
 	if !k.Present {
 		p.Line("kubespan", "not used: %s", k.Detail)
@@ -298,7 +299,7 @@ func printProblems(p *output.Page, s client.Status) {
 	}
 }
 
-// printModbus prints a line for each unit on this node's Modbus buses.
+// printModbus prints a line for each unit on this host's Modbus buses.
 func printModbus(p *output.Page, units []client.ModbusUnit) {
 	for _, u := range units {
 		text := fmt.Sprintf("%s unit %d: requests %d, timeouts %d, CRC errors %d, expired %d", u.Device, u.Unit, u.Requests, u.Timeouts, u.CRCErrors, u.Expired)

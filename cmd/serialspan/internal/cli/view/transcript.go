@@ -11,20 +11,20 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Transcript prints what a device sent as a console showed it, with a time before each line. Lines
-// that begin with *** are no text of the device: they say where text may be missing.
+// Transcript prints a device's output as a terminal would have shown it, with a timestamp on each line. Lines
+// that begin with *** do not come from the device. They mark places where text may be missing.
 type Transcript struct {
 	out     *bufio.Writer
 	timeOf  func(at time.Duration) string
 	decoder TextDecoder
 }
 
-// NewTranscript returns a Transcript. timeOf writes the time of an event.
+// NewTranscript returns a Transcript. timeOf formats the time of an event.
 func NewTranscript(to io.Writer, timeOf func(at time.Duration) string) *Transcript {
 	return &Transcript{out: bufio.NewWriter(to), timeOf: timeOf}
 }
 
-// Show prints the lines that an event ends.
+// Show prints the lines that e completes.
 func (t *Transcript) Show(e capture.Event) error {
 	switch {
 	case e.Kind == capture.FromDevice:
@@ -36,7 +36,7 @@ func (t *Transcript) Show(e capture.Event) error {
 	return nil
 }
 
-// Flush prints the line that has not ended, such as a prompt.
+// Flush prints the unfinished last line, such as a prompt.
 func (t *Transcript) Flush() error { return t.print(t.decoder.Flush()) }
 
 func (t *Transcript) print(lines []TextLine) error {
