@@ -26,7 +26,7 @@ var wallReads = []exception{
 	{"cmd/serialspan/internal/cli/view/events.go", []string{"Time.Format"}, "when an event was, for people"},
 	{"cmd/serialspan/internal/cli/console/screen.go", []string{"Time.Format"}, "timestamps of a console, for people"},
 	{"cmd/serialspan/history.go", []string{"Time.Format"}, "when a device said something, for people"},
-	{"cmd/serialspan/internal/cli/doctor/machine.go", []string{"time.Parse"}, "doctor tells a person that the clock stands before the program was made"},
+	{"cmd/serialspan/internal/cli/doctor/host.go", []string{"time.Parse"}, "doctor tells a person that the clock stands before the program was made"},
 	{"cmd/serialspan/internal/cli/doctor/hardware.go", []string{"Time.UTC", "time.Unix", "Time.Format"}, "doctor tells a person the same of the hardware clock"},
 	{"mesh/config.go", []string{"time.Now as a value"}, "the default of Config.Wall, which the uses below share"},
 	{"mesh/internal/paths/core.go", []string{"call of Wall", "Time.UnixNano"}, "skew for people: each answer to a probe tells our clock"},
