@@ -30,23 +30,37 @@ func (c *lineCheck) note(port slot.Port, asked line.Settings) {
 	c.latest.Store(&lineResult{asked: asked, got: withoutRounding(port.Line(), asked)})
 }
 
-// set changes the port's line settings, and stores the result.
-func (c *lineCheck) set(port slot.Port, to line.Settings) error {
+// requestFor returns the request to record when the session by sets the settings to. by may be nil. A frameless
+// session, such as a PTY's, only inherits the port's data bits and parity, so the earlier request for them still
+// stands.
+func (c *lineCheck) requestFor(to line.Settings, by *lease) line.Settings {
+	latest := c.latest.Load()
+	if by == nil || !by.frameless || latest == nil {
+		return to
+	}
+	if to.WithFrameOf(latest.got) != to { // on a shared device, they come from the rule instead
+		return to
+	}
+	return to.WithFrameOf(latest.asked)
+}
+
+// set changes the port's line settings for the session by, and stores the result.
+func (c *lineCheck) set(port slot.Port, to line.Settings, by *lease) error {
 	c.setting.Lock()
 	defer c.setting.Unlock()
 	err := port.SetLine(to)
 	if err == nil {
-		c.note(port, to)
+		c.note(port, c.requestFor(to, by))
 	}
 	return err
 }
 
 // confirm records that the port has the settings asked, unless another program has changed them in the meantime.
-func (c *lineCheck) confirm(port slot.Port, asked line.Settings) {
+func (c *lineCheck) confirm(port slot.Port, asked line.Settings, by *lease) {
 	c.setting.Lock()
 	defer c.setting.Unlock()
 	if withoutRounding(port.Line(), asked) == asked {
-		c.note(port, asked)
+		c.note(port, c.requestFor(asked, by))
 	}
 }
 

@@ -108,3 +108,28 @@ func TestPortLacksSettingsOfRule(t *testing.T) {
 		})
 	}
 }
+
+// A program on a PTY cannot choose parity, so its baud rate must not count as an override of the rule's parity.
+func TestPTYDoesNotHideMissingParity(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		settings, err := line.Parse("9600e81")
+		if err != nil {
+			t.Fatal(err)
+		}
+		rule := profile.Rule{Match: profile.Match{VID: bridgetest.Pinned.Hardware.VID}, Name: "meter", Line: settings}
+		w := bridgetest.NewWorld(t, publish.Config{})
+		defer w.Close()
+		w.Publisher = publish.New(publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}, Ports: drivenPorts(bridgetest.Pinned, miniUART)})
+		w.Running.Go(func() { _ = w.Publisher.Run(w.Ctx) })
+		time.Sleep(time.Second)
+		peer := w.DialOwner(session.Open{Device: "meter", Frameless: true})
+		defer peer.Close()
+		for _, text := range []string{"9600n81", "19200n81"} {
+			peer.Control(session.Control{Kind: session.KindLine, Line: text})
+			time.Sleep(time.Second)
+			if all := w.Publisher.Diagnose(); len(all) != 1 || all[0].Code != problem.DeviceSettings {
+				t.Errorf("after %s, the problems are %q, want the missing parity", text, all)
+			}
+		}
+	})
+}

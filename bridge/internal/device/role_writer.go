@@ -153,7 +153,7 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 	}
 	if err == nil && wanted == w.settings.inForce() {
 		w.settings.keepLine(wanted, w.lease) // the settings then also survive a change of the rule
-		w.settings.noteInForce(wanted)
+		w.settings.noteInForce(wanted, w.lease)
 		return
 	}
 	if err == nil {

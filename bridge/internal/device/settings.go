@@ -55,18 +55,18 @@ func (s *settings) inForce() line.Settings {
 	return withoutRounding(port.Line(), asked)
 }
 
-// apply sets new line settings on the port.
-func (s *settings) apply(port slot.Port, to line.Settings) error {
+// apply sets new line settings on the port. See keepLine for by.
+func (s *settings) apply(port slot.Port, to line.Settings, by *lease) error {
 	if s.spec().isGateway() { // a gateway responds asynchronously, and its port reports a refusal itself
 		return port.SetLine(to)
 	}
-	return s.check.set(port, to)
+	return s.check.set(port, to, by)
 }
 
-// noteInForce records a request for line settings that the port already has.
-func (s *settings) noteInForce(asked line.Settings) {
+// noteInForce records a request for line settings that the port already has. See keepLine for by.
+func (s *settings) noteInForce(asked line.Settings, by *lease) {
 	if port := s.slot.Current(); port != nil && !s.spec().isGateway() {
-		s.check.confirm(port, asked)
+		s.check.confirm(port, asked, by)
 	}
 }
 
@@ -79,7 +79,7 @@ func (s *settings) install(port slot.Port, opened PortSpec, lost func()) {
 	now := s.keptLocked().over(s.spec().port())
 	s.check.note(port, cmp.Or(opened.Line, line.Default()))
 	if settings := cmp.Or(now.Line, line.Default()); settings != cmp.Or(opened.Line, line.Default()) {
-		if err := s.apply(port, settings); err != nil {
+		if err := s.apply(port, settings, nil); err != nil {
 			s.log.Warn("line settings not applied", "line", settings, "err", err)
 		}
 	}
@@ -123,7 +123,7 @@ func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
 			log.Warn("line settings not applied", "line", settings, "err", err)
 		}
 	} else {
-		s.noteInForce(settings)
+		s.noteInForce(settings, nil)
 	}
 	s.keepLine(chosen, nil)
 }
@@ -154,7 +154,7 @@ func (s *settings) setLine(to line.Settings, by *lease) error {
 	}
 	s.keepLine(to, by)
 	if port := s.slot.Current(); port != nil {
-		return s.apply(port, to)
+		return s.apply(port, to, by)
 	}
 	return nil
 }
@@ -437,7 +437,7 @@ func (s *settings) endTrial(l *lease) {
 	}
 	earlier := cmp.Or(s.keptLocked().line, s.spec().ruleLine())
 	if port := s.slot.Current(); port != nil {
-		if err := s.apply(port, earlier); err != nil {
+		if err := s.apply(port, earlier, nil); err != nil {
 			s.log.Warn("line settings not applied", "line", earlier, "err", err)
 			return
 		}
