@@ -6,6 +6,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
+	"github.com/serialspan/serialspan/bridge/line"
 )
 
 const (
@@ -54,6 +55,17 @@ func (m *plainModbus) updateNote() {
 	case mode == modeModbus, dropsInTime:
 		notes.SetPlain(consumer.PlainDevice{})
 	case mode == modePlain && m.matched.Load() == plainWrites:
-		notes.SetPlain(consumer.PlainDevice{Name: u.target.Device, Host: u.target.node(), Line: u.uart.Status().Line})
+		settings := recommendedLine(u.Options, u.uart.Status().Line, u.target.RuleLine)
+		notes.SetPlain(consumer.PlainDevice{Name: u.target.Device, Host: u.target.node(), Line: settings})
 	}
+}
+
+// recommendedLine returns the line settings that the note recommends for the rule. These are the settings in force,
+// except that a program on a PTY cannot choose data bits and parity. If those differ from the rule's, the owner's
+// driver has ignored them, and the note must not remove them from the rule.
+func recommendedLine(o Options, inForce, rule line.Settings) line.Settings {
+	if o.Frameless && !inForce.IsZero() {
+		return inForce.WithFrameOf(rule)
+	}
+	return inForce
 }

@@ -1,10 +1,12 @@
 package ptyport
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
 )
@@ -33,5 +35,16 @@ func TestParityWishThatIsTakenBack(t *testing.T) {
 				t.Errorf("%s: after the close, the wish is %v, want %v", name, have, tt.want)
 			}
 		})
+	}
+}
+
+// If the rule already has the parity, setting it again cannot help.
+func TestParityThatTheDriverIgnores(t *testing.T) {
+	even := line.Settings{Baud: 9600, DataBits: 8, Parity: line.ParityEven}
+	none := line.Settings{Baud: 9600, DataBits: 8}
+	for rule, want := range map[line.Settings]string{even: "run serialspan status there", none: "set line: 9600e81"} {
+		if got := describeParity(client.AttachmentSpec{Device: "meter"}, even, none, rule); !strings.Contains(got, want) {
+			t.Errorf("with the rule %v, the problem is %q, want %q in it", rule, got, want)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -82,12 +83,22 @@ func (p *Port) parityProblem() string {
 	if device.IsZero() || device.Parity == wanted.Parity {
 		return ""
 	}
+	return describeParity(p.attachment.Spec, wanted, device, p.untouchedLine())
+}
+
+// describeParity returns "cause; what to do" for a device whose parity differs from the one that a program wants.
+// configured holds the line settings of the attachment or the rule, or zero.
+func describeParity(spec client.AttachmentSpec, wanted, device, configured line.Settings) string {
 	place := "the device's rule"
-	if !p.attachment.Spec.Line.IsZero() {
+	if !spec.Line.IsZero() {
 		place = "the attachment"
 	}
 	names := [...]string{line.ParityNone: "no", line.ParityOdd: "odd", line.ParityEven: "even", line.ParityMark: "mark", line.ParitySpace: "space"}
+	if !configured.IsZero() && configured.Parity == wanted.Parity {
+		return fmt.Sprintf("its program wants %s parity, but the device has %s parity, although %s sets it; the driver on the device's host may not support it, so run serialspan status there",
+			names[wanted.Parity], names[device.Parity], place)
+	}
 	wanted.DataBits = device.DataBits
 	return fmt.Sprintf("its program wants %s parity, but the device has %s parity, and a PTY cannot change that; set line: %v (or with 7 data bits) in %s, or attach it with --usb, or start the program with: serialspan run %s -- PROGRAM",
-		names[wanted.Parity], names[device.Parity], wanted, place, naming.ShellWord(p.attachment.Spec.Device))
+		names[wanted.Parity], names[device.Parity], wanted, place, naming.ShellWord(spec.Device))
 }
