@@ -25,9 +25,8 @@ import (
 
 const (
 	// linger is how long the session stays open after the last client has disconnected. Many clients
-	// open a new connection for each request, or run again after a pause of 5 s. A session that lasts for
-	// 10 s or more does not count as a poll, so a hub would announce it to every site.
-	linger = 7 * time.Second
+	// open a new connection for each request.
+	linger = 10 * time.Second
 	// retryPause is the minimum time between the starts of two Uses. It limits retries when the owner
 	// refuses them.
 	retryPause = 2 * time.Second
