@@ -21,7 +21,7 @@ func (v *inventory) ruleOf(s *stick) int { return v.ruleFor(s.forRules()) }
 // which another stick may have now. So has a board in its bootloader, whose tty and links may be others.
 func (s *stick) forRules() profile.Candidate {
 	c := s.Candidate
-	if !s.isHere() || s.bootloader.Path != "" {
+	if !s.isPluggedIn() || s.bootloader.Path != "" {
 		c.Path = s.RulePath
 	}
 	return c
@@ -34,12 +34,12 @@ func (v *inventory) updateRestrictions(here []profile.Candidate) {
 		v.assumeRestricted()
 	}
 	v.restrictions.locate(here, v.byPort)
-	v.noteRestricted(func(*stick) bool { return true })
+	v.recordRestricted(func(*stick) bool { return true })
 }
 
-// noteRestricted tells restrictions which rule counts for these sticks. Unplugged ones count too: so the
+// recordRestricted tells restrictions which rule counts for these sticks. Unplugged ones count too: so the
 // saved names say which rule a stick had while no restrictions were saved.
-func (v *inventory) noteRestricted(include func(*stick) bool) {
+func (v *inventory) recordRestricted(include func(*stick) bool) {
 	if len(v.restrictions.all) == 0 {
 		return
 	}
@@ -50,13 +50,13 @@ func (v *inventory) noteRestricted(include func(*stick) bool) {
 			continue
 		}
 		rule := v.restrictions.rule(at)
-		isItsOwn := v.selectsOnly(rule.Match, s.Candidate)
-		if !s.isHere() && rule.Match.Path != s.RulePath && !isItsOwn {
+		isOnlyMatch := v.selectsOnly(rule.Match, s.Candidate)
+		if !s.isPluggedIn() && rule.Match.Path != s.RulePath && !isOnlyMatch {
 			continue // an unplugged stick whose path rule was edited may not get the next rule either
 		}
 		v.restrictions.add(at, s.Candidate)
 		mayAppear := s.unseen && !v.isSettled() // at a tty for which an earlier rule counts
-		if (rule.IsRestricted() || rule.Access == profile.AccessAll) && isItsOwn && !mayAppear {
+		if (rule.IsRestricted() || rule.Access == profile.AccessAll) && isOnlyMatch && !mayAppear {
 			v.restrictions.release(at, s.Candidate)
 		}
 	}
@@ -84,10 +84,10 @@ func (v *inventory) assumeRestricted() {
 		r.HadItem = true
 		rest := r.Match
 		rest.Path, rest.Port = "", ""
-		isItsOwn := func(k string) bool {
+		isOnlyMatch := func(k string) bool {
 			return r.Match.Path != "" && v.ruleOf(v.sticks[k]) == r.rule && v.selectsOnly(r.Match, v.sticks[k].Candidate)
 		}
-		if rest == r.Match || profile.IsGateway(r.Match.Path) || slices.ContainsFunc(sticks, isItsOwn) {
+		if rest == r.Match || profile.IsGateway(r.Match.Path) || slices.ContainsFunc(sticks, isOnlyMatch) {
 			continue
 		}
 		for _, k := range sticks {
@@ -152,7 +152,7 @@ func accessUnder(v *inventory, own int, s *stick) (a access) {
 		}
 	}
 	a.limit.Listed = a.lists
-	for _, at := range v.restrictions.holders(s.Candidate) {
+	for _, at := range v.restrictions.restrictingRules(s.Candidate) {
 		a.lists = a.lists.Within(v.restrictions.rule(at))
 		if at != own {
 			a.by = append(a.by, ruleKey(at)+".allow")
@@ -208,7 +208,7 @@ func (v *inventory) accessProblems() (all []problem.Problem) {
 	}
 	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
 		s := v.sticks[k]
-		if !s.isHere() {
+		if !s.isPluggedIn() {
 			continue
 		}
 		stray := v.strayProblem(s)
@@ -238,26 +238,26 @@ func (v *inventory) devicesOf(rule int) string {
 // the stick.
 func (v *inventory) strayProblem(s *stick) problem.Problem {
 	at := v.ruleOf(s)
-	holders := slices.DeleteFunc(v.restrictions.holders(s.Candidate), func(rule int) bool { return rule == at })
-	if len(holders) == 0 || !s.isPublished && (s.Hardware.VID == "" || v.choiceOf(s.Candidate) >= 0) {
+	restricting := slices.DeleteFunc(v.restrictions.restrictingRules(s.Candidate), func(rule int) bool { return rule == at })
+	if len(restricting) == 0 || !s.isPublished && (s.Hardware.VID == "" || v.choiceOf(s.Candidate) >= 0) {
 		return problem.Problem{}
 	}
-	holder := v.restrictions.rule(holders[0])
+	restrictingRule := v.restrictions.rule(restricting[0])
 	var own profile.Rule
 	cause := "no longer matches it"
 	if at >= 0 {
 		own = v.policy.Rules[at]
 	}
 	inForce := s.access.lists
-	if holder.Match.Matches(s.Candidate) {
+	if restrictingRule.Match.Matches(s.Candidate) {
 		if own.IsRestricted() && inForce.HasSameAccess(own.Within(own)) {
 			return problem.Problem{} // an earlier rule is stricter
 		}
 		cause = "an earlier rule now matches it"
 	}
 	return problem.Problem{
-		Code: problem.RuleLostStick, Object: "port " + s.Path, Subject: problem.OfRule(holders[0]),
-		Cause: ruleKey(holders[0]) + " restricted this stick, but " + cause + ", so the rule's allow list still applies to it",
+		Code: problem.RuleLostStick, Object: "port " + s.Path, Subject: problem.OfRule(restricting[0]),
+		Cause: ruleKey(restricting[0]) + " restricted this stick, but " + cause + ", so the rule's allow list still applies to it",
 		Next:  "update the stick's rule with the following match and an allow list (all lifts the restriction), or put this rule first: " + v.hardwareRule(s, inForce),
 	}
 }
@@ -268,8 +268,8 @@ func (v *inventory) strayProblem(s *stick) problem.Problem {
 func (v *inventory) hardwareRule(s *stick, access profile.Rule) string {
 	list := func(nodes []identity.NodeID) string { return "[" + cmp.Or(nodeList(nodes), "none") + "]" }
 	choice := profile.Choice{Match: profile.MatchOf(s.Candidate, v.byPort(s.Candidate))}
-	if holders := v.restrictions.holders(s.Candidate); len(holders) == 1 && len(v.restrictions.byRule[holders[0]].Sticks) == 1 {
-		choice.Name = v.restrictions.rule(holders[0]).Name
+	if restricting := v.restrictions.restrictingRules(s.Candidate); len(restricting) == 1 && len(v.restrictions.byRule[restricting[0]].Sticks) == 1 {
+		choice.Name = v.restrictions.rule(restricting[0]).Name
 	}
 	text := strings.TrimSuffix(choice.Rule(), "}") + ", allow: " + list(access.Allow)
 	switch {
@@ -313,8 +313,8 @@ func (v *inventory) kindProblem(s *stick) problem.Problem {
 // purposeOf returns the kind of device that a rule is meant for, judging by its protocol, kind, profile or name.
 // If the rule gives no hint, purposeOf returns its argument found.
 func (v *inventory) purposeOf(rule profile.Rule, found string) string {
-	if said := cmp.Or(string(rule.Protocol), rule.Kind); said != "" {
-		return said
+	if declared := cmp.Or(string(rule.Protocol), rule.Kind); declared != "" {
+		return declared
 	}
 	if at := slices.IndexFunc(v.policy.Profiles, func(p profile.Profile) bool { return p.Name == rule.Profile }); at >= 0 {
 		return v.policy.Profiles[at].Kind

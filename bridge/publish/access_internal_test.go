@@ -258,7 +258,7 @@ func TestLostRestrictions(t *testing.T) {
 
 func TestBenchForgetsOldBoards(t *testing.T) {
 	m := newRestrictions(nil)
-	m.follow([]profile.Rule{allowing(profile.Match{VID: "0403"}, "", 1), allowing(byTTY(0), "", 1)})
+	m.updateRules([]profile.Rule{allowing(profile.Match{VID: "0403"}, "", 1), allowing(byTTY(0), "", 1)})
 	for n := range 3 * maxSticks {
 		m.add(0, stickAt(fmt.Sprint("BOARD", n), 0, "1-1"))
 		m.add(1, stickAt(fmt.Sprint("BOARD", n), 0, "1-1"))

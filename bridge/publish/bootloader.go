@@ -39,9 +39,9 @@ func boardOf(v *inventory, c profile.Candidate) *stick {
 	for _, s := range v.sticks {
 		switch {
 		case s.Hardware.Port != c.Hardware.Port || s.Hardware.Interface != c.Hardware.Interface || key(s.Candidate) == key(c):
-		case last == nil || s.isHere() || !last.isHere() && s.left.After(last.left):
+		case last == nil || s.isPluggedIn() || !last.isPluggedIn() && s.unpluggedAt.After(last.unpluggedAt):
 			last, isTie = s, false
-		case s.left.Equal(last.left):
+		case s.unpluggedAt.Equal(last.unpluggedAt):
 			isTie = true
 		}
 	}

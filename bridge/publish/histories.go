@@ -48,8 +48,8 @@ func newHistoryOwners(files HistoryFiles, v *inventory) *historyOwners {
 	return o
 }
 
-// follow returns the argument for HistoryFiles.Retain with which each wanted device loads only its own file.
-func (o *historyOwners) follow(wanted map[string]device.Spec, v *inventory) map[string]string {
+// update returns the argument for HistoryFiles.Retain with which each wanted device loads only its own file.
+func (o *historyOwners) update(wanted map[string]device.Spec, v *inventory) map[string]string {
 	if o.files == nil {
 		return nil
 	}

@@ -29,15 +29,15 @@ type rival struct {
 // start records that another node's agent has started. Its entries may arrive a moment before gossip reports it
 // alive. During that moment its devices seem to be away, but no stick here may take their names.
 type start struct {
-	epoch uint64
-	heard time.Time // when its first entry arrived; zero: the node has been alive since
+	epoch        uint64
+	firstEntryAt time.Time // when its first entry arrived; zero: the node has been alive since
 }
 
-// left returns for how long the node may still turn out to be alive.
-func (s start) left() time.Duration { return max(time.Until(s.heard.Add(twinTime)), 0) }
+// remaining returns for how long the node may still turn out to be alive.
+func (s start) remaining() time.Duration { return max(time.Until(s.firstEntryAt.Add(twinTime)), 0) }
 
-// noteStarts updates starts from others. It reports whether there is a new one that is not alive.
-func (v *inventory) noteStarts() (isNew bool) {
+// updateStarts updates starts from others. It reports whether there is a new one that is not alive.
+func (v *inventory) updateStarts() (isNew bool) {
 	now := map[identity.NodeID]start{}
 	for _, o := range v.others {
 		s, ok := now[o.Owner]
@@ -48,7 +48,7 @@ func (v *inventory) noteStarts() (isNew bool) {
 			s, isNew = start{o.Version.Epoch, time.Now()}, isNew || !o.OwnerAlive
 		}
 		if o.OwnerAlive {
-			s.heard = time.Time{}
+			s.firstEntryAt = time.Time{}
 		}
 		now[o.Owner] = s
 	}
@@ -56,15 +56,15 @@ func (v *inventory) noteStarts() (isNew bool) {
 	return isNew
 }
 
-// noteRivals updates the rivals of all sticks. A twin at another node counts while that node is
+// updateRivals updates the rivals of all sticks. A twin at another node counts while that node is
 // alive and publishes it, also if either stick is unplugged. It is not saved: the other node may
 // have lost its power while its stick came here, or may lie.
 //
 // changed reports whether a rival has come, gone or become a twin. again says when one may become
 // a twin, or when a start is over; 0: never.
-func (v *inventory) noteRivals() (changed bool, again time.Duration) {
+func (v *inventory) updateRivals() (changed bool, again time.Duration) {
 	for _, s := range v.starts {
-		again = sooner(again, s.left())
+		again = sooner(again, s.remaining())
 	}
 	for _, s := range v.sticks {
 		now := map[identity.NodeID]rival{}
@@ -77,8 +77,8 @@ func (v *inventory) noteRivals() (changed bool, again time.Duration) {
 			case r.isTwin:
 				// The node itself says that the twin is unplugged. Its name must not come here
 				// later, when either node has forgotten the twin.
-				s.Opened = s.Opened || !isThere(o) && !s.isAutomatic
-			case !s.isHere() || !isThere(o):
+				s.Opened = s.Opened || !isPluggedInThere(o) && !s.isAutomatic
+			case !s.isPluggedIn() || !isPluggedInThere(o):
 				continue
 			case !known:
 				r.since = time.Now()
@@ -211,15 +211,15 @@ func (v *inventory) updateOthers(devices []registry.Status) (moved map[int]ident
 	v.others = slices.DeleteFunc(slices.Clone(devices), func(s registry.Status) bool {
 		return !s.Device.Hardware.HasOwnSerial() && !s.Device.Hardware.HasListedSerial()
 	})
-	isNew := v.noteStarts()
-	renames, _ = v.noteRivals()
+	isNew := v.updateStarts()
+	renames, _ = v.updateRivals()
 	renames = renames || isNew
 	for _, s := range v.sticks {
 		switch {
 		case s.elsewhere:
-		case !s.isHere():
+		case !s.isPluggedIn():
 			at := slices.IndexFunc(v.others, func(o registry.Status) bool {
-				return isThere(o) && o.Device.Name == s.Name && (v.isSameStick(s, o.Device) || v.leftBeforeListing(s, o.Device))
+				return isPluggedInThere(o) && o.Device.Name == s.Name && (v.isSameStick(s, o.Device) || v.leftBeforeListing(s, o.Device))
 			})
 			if at >= 0 {
 				moved[s.id] = v.others[at].Owner
@@ -232,14 +232,14 @@ func (v *inventory) updateOthers(devices []registry.Status) (moved map[int]ident
 	return moved, renames
 }
 
-// isThere reports whether a device of another node is plugged in at that node.
-func isThere(other registry.Status) bool { return other.Device.State != registry.StateAway }
+// isPluggedInThere reports whether a device of another node is plugged in at that node.
+func isPluggedInThere(other registry.Status) bool { return other.Device.State != registry.StateAway }
 
 // markElsewhere marks a stick as plugged in at another node. It is not published until it is back,
 // and keeps its name.
 func (v *inventory) markElsewhere(stick int) {
 	for _, s := range v.sticks {
-		if s.id == stick && !s.isHere() {
+		if s.id == stick && !s.isPluggedIn() {
 			s.elsewhere = true
 		}
 	}
@@ -252,7 +252,7 @@ func (v *inventory) nameFromOtherNode(s *stick) (name string) {
 		if !o.Device.Hardware.IsSameStick(s.Hardware) {
 			continue
 		}
-		if isThere(o) || v.starts[o.Owner].left() > 0 || !v.isSameStick(s, o.Device) || name != "" && name != o.Device.Name {
+		if isPluggedInThere(o) || v.starts[o.Owner].remaining() > 0 || !v.isSameStick(s, o.Device) || name != "" && name != o.Device.Name {
 			return "" // there are two sticks with this serial number, or two names for it
 		}
 		name = o.Device.Name
@@ -380,8 +380,8 @@ func (v *inventory) savedChoices() []profile.Choice {
 	return append(all, v.policy.Choices...)
 }
 
-// takeFences moves the fences from the saved choices to their sticks.
-func (v *inventory) takeFences() {
+// loadFences moves the fences from the saved choices to their sticks.
+func (v *inventory) loadFences() {
 	v.policy.Choices = slices.DeleteFunc(v.policy.Choices, func(o profile.Choice) bool {
 		var main uint8
 		var ttys int

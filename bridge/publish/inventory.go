@@ -32,7 +32,7 @@ type inventory struct {
 	policy profile.Policy
 	began  time.Time
 	sticks map[string]*stick // by key
-	last   int               // the newest stick.id
+	lastID int               // the newest stick.id
 	twins  map[string]bool   // keys that several sticks have: two were here at the same time, or the serial number is listed
 	paths  []string          // paths of rules that existed at the last check
 	// notInDev are ports that the kernel has and that are missing in /dev.
@@ -45,15 +45,15 @@ type inventory struct {
 	ttyGuard     *ttyGuard
 	linkWaits    linkWaits
 
-	here    []profile.Candidate // the last result of followHardware
-	listErr error               // why the ports cannot be listed now; meanwhile the hardware counts as unchanged
+	pluggedIn []profile.Candidate // the last result of followHardware
+	listErr   error               // why the ports cannot be listed now; meanwhile the hardware counts as unchanged
 }
 
 // stick is a serial port that is or was plugged in here. A USB stick with two ports is two of them.
 type stick struct {
 	Named                    // Name may be empty; ByPort is not used here, see inventory.twins
 	id             int       // each stick has its own while the process lives
-	left           time.Time // when it was unplugged; zero: it is here
+	unpluggedAt    time.Time // when it was unplugged; zero: it is here
 	unseen         bool      // it has not been here since the process began
 	hasLiteralName bool      // its rule gives a literal name
 	isNew          bool      // this machine has so far neither named it, nor left it unpublished
@@ -72,12 +72,12 @@ type stick struct {
 	access access
 }
 
-func (s *stick) isHere() bool { return s.left.IsZero() }
+func (s *stick) isPluggedIn() bool { return s.unpluggedAt.IsZero() }
 
 // isAliasOf reports whether s was known only by a path that now leads to one of the ports that are
 // plugged in. One tty is one device.
 func (s *stick) isAliasOf(here []profile.Candidate) bool {
-	return !s.isHere() && key(s.Candidate) == "path:"+s.Path && slices.ContainsFunc(here, profile.Match{Path: s.Path}.Matches)
+	return !s.isPluggedIn() && key(s.Candidate) == "path:"+s.Path && slices.ContainsFunc(here, profile.Match{Path: s.Path}.Matches)
 }
 
 // Named is a stick that has a name on this machine, as it is saved for the next start.
@@ -109,10 +109,10 @@ func newInventory(config Config) *inventory {
 			v.twins[key(n.Candidate)] = true
 		}
 		s := v.newStick()
-		s.Named, s.left, s.unseen = n, v.began, true
+		s.Named, s.unpluggedAt, s.unseen = n, v.began, true
 		v.sticks[v.keyOf(n.Candidate)] = s
 	}
-	v.takeFences()
+	v.loadFences()
 	v.restrictions = newRestrictions(config.Restrictions)
 	v.ttyGuard = newTTYGuard(config.TTYRules)
 	v.ttyGuard.adoptNames(v)
@@ -120,8 +120,8 @@ func newInventory(config Config) *inventory {
 }
 
 func (v *inventory) newStick() *stick {
-	v.last++
-	return &stick{id: v.last}
+	v.lastID++
+	return &stick{id: v.lastID}
 }
 
 // names returns the sticks that have a name, sorted by name. It also returns twins without a name,
@@ -142,9 +142,9 @@ func (v *inventory) names() []Named {
 	return all
 }
 
-// noteOpened notes that somebody has opened a device. From then on other nodes can't change its
+// markOpened notes that somebody has opened a device. From then on other nodes can't change its
 // name.
-func (v *inventory) noteOpened(name string) {
+func (v *inventory) markOpened(name string) {
 	for _, s := range v.sticks {
 		s.Opened = s.Opened || s.Name == name
 	}
@@ -154,16 +154,16 @@ func (v *inventory) noteOpened(name string) {
 // to run. If a stick must wait for its name or link, or may have a twin, again says when to call wanted
 // again; otherwise it is 0.
 func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
-	before := estates(v)
-	if wanted, again = applyPolicy(v, candidates); passByRules(v, before) {
+	before := inheritances(v)
+	if wanted, again = applyPolicy(v, candidates); inheritByRules(v, before) {
 		return applyPolicy(v, candidates) // no device runs without what it has inherited
 	}
 	return wanted, again
 }
 
-// followHardware updates the sticks from a list of the ports. It returns the ports that are plugged in, with
+// updateHardware updates the sticks from a list of the ports. It returns the ports that are plugged in, with
 // those that only the path of a rule shows.
-func followHardware(v *inventory, candidates []profile.Candidate) []profile.Candidate {
+func updateHardware(v *inventory, candidates []profile.Candidate) []profile.Candidate {
 	v.notInDev = nil
 	candidates = slices.Clone(candidates)
 	bootloaders := standInForBoards(v, candidates)
@@ -191,8 +191,8 @@ func followHardware(v *inventory, candidates []profile.Candidate) []profile.Cand
 	}
 	// This comes after the paths: a link that appears just now must not become a port of its own.
 	candidates = v.linkWaits.holdBack(v, candidates, bootloaders)
-	v.restrictions.follow(v.policy.Rules)
-	v.noteRestricted(func(s *stick) bool { return !s.isHere() })
+	v.restrictions.updateRules(v.policy.Rules)
+	v.recordRestricted(func(s *stick) bool { return !s.isPluggedIn() })
 	v.update(candidates, multiports, bootloaders)
 	return candidates
 }
@@ -202,14 +202,14 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 	v.dropConfigured()
 	v.unnamed = nil
 	if v.listErr == nil {
-		v.here = followHardware(v, candidates)
+		v.pluggedIn = updateHardware(v, candidates)
 	} else {
-		v.restrictions.follow(v.policy.Rules)
+		v.restrictions.updateRules(v.policy.Rules)
 	}
-	v.updateRestrictions(v.here)
+	v.updateRestrictions(v.pluggedIn)
 	v.ttyGuard.update(v)
 	v.pinChoices()
-	_, again = v.noteRivals()
+	_, again = v.updateRivals()
 	if len(v.linkWaits) > 0 && v.listErr == nil {
 		again = sooner(again, linkPoll)
 	}
@@ -220,12 +220,12 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 		w, by := v.choose(s.forRules())
 		s.access = v.accessOf(s)
 		w.Limit = s.access.limit
-		w.Rule, s.isAutomatic = s.access.over(w.Rule), v.config.OnlyAsked && !isNamedBy(by)
-		if s.isPublished = by != "" && !s.isAliasOf(v.here); s.isPublished && !v.withholds(s) {
+		w.Rule, s.isAutomatic = s.access.over(w.Rule), v.config.OnlyAsked && !isByRuleOrCommand(by)
+		if s.isPublished = by != "" && !s.isAliasOf(v.pluggedIn); s.isPublished && !v.withholds(s) {
 			chosen[k] = w
 		}
 		s.isNew = s.isNew && s.isPublished
-		if s.isHere() {
+		if s.isPluggedIn() {
 			s.RulePath = w.Rule.Match.Path
 		}
 	}
@@ -250,7 +250,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 		if s.elsewhere || v.isUnasked(s) {
 			continue
 		}
-		w.Name, w.Stick, w.Candidate, w.Present, w.Bootloader = s.Name, s.id, s.Candidate, s.isHere(), s.bootloader
+		w.Name, w.Stick, w.Candidate, w.Present, w.Bootloader = s.Name, s.id, s.Candidate, s.isPluggedIn(), s.bootloader
 		wanted[s.Name] = w
 	}
 	if waits {
@@ -278,8 +278,8 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 	}
 	now := time.Now()
 	for k, s := range v.sticks {
-		if s.isHere() && !here[k] {
-			s.left = now
+		if s.isPluggedIn() && !here[k] {
+			s.unpluggedAt = now
 		}
 	}
 	for _, c := range candidates {
@@ -296,7 +296,7 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 			delete(v.sticks, from)
 			v.sticks[k] = s
 		}
-		s.Candidate, s.left, s.unseen, s.elsewhere = c, time.Time{}, false, false
+		s.Candidate, s.unpluggedAt, s.unseen, s.elsewhere = c, time.Time{}, false, false
 		s.TTY, s.TTYs, s.bootloader = c.PortNumber, multiports[c.Hardware].ttys, bootloaders[c.Path]
 	}
 	for _, s := range v.sticks {
@@ -312,7 +312,7 @@ func (v *inventory) dropOldest() {
 	if len(v.sticks) <= maxSticks || !v.isSettled() {
 		return
 	}
-	away := slices.DeleteFunc(slices.Sorted(maps.Keys(v.sticks)), func(k string) bool { return v.sticks[k].isHere() })
+	away := slices.DeleteFunc(slices.Sorted(maps.Keys(v.sticks)), func(k string) bool { return v.sticks[k].isPluggedIn() })
 	slices.SortStableFunc(away, func(a, b string) int {
 		one, two := v.sticks[a], v.sticks[b]
 		if one.Opened != two.Opened {
@@ -321,7 +321,7 @@ func (v *inventory) dropOldest() {
 			}
 			return 1
 		}
-		return one.left.Compare(two.left)
+		return one.unpluggedAt.Compare(two.unpluggedAt)
 	})
 	for _, k := range away[:min(len(away), len(v.sticks)-maxSticks)] {
 		v.config.Logger.Info("too many unplugged devices, forgetting the name of one", "device", v.sticks[k].Name)
@@ -358,7 +358,7 @@ func (v *inventory) movedFrom(c profile.Candidate, candidates []profile.Candidat
 		}
 	}
 	for k, s := range v.sticks {
-		if modelOf(s.Candidate) != modelOf(c) || s.isHere() || s.unseen || time.Since(s.left) > v.config.Hold {
+		if modelOf(s.Candidate) != modelOf(c) || s.isPluggedIn() || s.unseen || time.Since(s.unpluggedAt) > v.config.Hold {
 			continue
 		}
 		if from != "" {
@@ -525,7 +525,7 @@ func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 			s.isReplacement = true
 			delete(v.sticks, v.keyOf(old.Candidate))
 		}
-	} else if holder := v.holder(base); holder != "" && holder != k && !v.sticks[holder].isHere() && !areOneMultiport(v.sticks[holder].Candidate, s.Candidate) {
+	} else if holder := v.holder(base); holder != "" && holder != k && !v.sticks[holder].isPluggedIn() && !areOneMultiport(v.sticks[holder].Candidate, s.Candidate) {
 		if v.sticks[holder].unseen && !v.isSettled() {
 			return false, nil
 		}

@@ -24,8 +24,8 @@ func TestOthersTakeNoNames(t *testing.T) {
 		m.start()
 		m.has("the first", list(one), "garage-serial 1-1")
 		m.has("both", list(one, two), "garage-serial 1-1", "garage-serial-2 1-2")
-		m.found.noteOpened("garage-serial")
-		m.found.noteOpened("garage-serial-2")
+		m.found.markOpened("garage-serial")
+		m.found.markOpened("garage-serial-2")
 		claim := func(here bool, names ...string) {
 			all := []registry.Status{elsewhere(names[0], one.Hardware, here), elsewhere(names[1], two.Hardware, here)}
 			moved, _ := m.found.updateOthers(all)
@@ -99,7 +99,7 @@ func TestManySticks(t *testing.T) {
 		m.start()
 		lock := adapter("B77Q2M", "1-2")
 		m.has("the lock", list(lock), "garage-serial 1-2")
-		m.found.noteOpened("garage-serial")
+		m.found.markOpened("garage-serial")
 		var wanted map[string]device.Spec
 		for i := range 300 {
 			time.Sleep(time.Minute)

@@ -11,9 +11,9 @@ import (
 // Only polling notices its return there: no path changes, and an unprivileged container gets no uevents.
 func hasLeftoverNode(v *inventory) bool {
 	for _, s := range v.sticks {
-		isAwaited := s.isPublished && !s.isHere() && s.Hardware.VID != ""
+		isAwaited := s.isPublished && !s.isPluggedIn() && s.Hardware.VID != ""
 		hasItsPath := func(c profile.Candidate) bool { return c.Path == s.Path }
-		if isAwaited && !slices.ContainsFunc(v.here, hasItsPath) && port.Exists(s.Path) {
+		if isAwaited && !slices.ContainsFunc(v.pluggedIn, hasItsPath) && port.Exists(s.Path) {
 			return true
 		}
 	}

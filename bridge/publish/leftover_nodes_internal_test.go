@@ -39,11 +39,11 @@ func TestStickReturnsWithoutUevent(t *testing.T) {
 		chans.Signal(h.p.rescan)
 		wantAway(3*time.Second, 1)
 		h.must(os.Rename(aside, class))
-		wantAway(pollBlind, 0)
+		wantAway(pollUnwatched, 0)
 
 		h.must(os.Rename(class, aside), os.Remove(node))
 		wantAway(pollWatched, 1)
-		if !h.p.nameDue().IsZero() {
+		if !h.p.checkDue().IsZero() {
 			t.Error("an unplugged stick without a node is polled for")
 		}
 	})

@@ -206,7 +206,7 @@ func TestBroughtName(t *testing.T) {
 				}
 				m.has("before others are heard", list(stick), before)
 				if row.opened {
-					m.found.noteOpened("garage-serial")
+					m.found.markOpened("garage-serial")
 				}
 				_, renames := m.found.updateOthers(row.foreign)
 				m.has("after", list(stick), row.want)

@@ -12,7 +12,7 @@ func TestPaceKeepsNoDebt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p pace
 		for n := 1; n <= 10*paceBurst; n++ {
-			p.count()
+			p.record()
 			if wait := p.wait(); wait > paceGap || (wait > 0) != (n >= paceBurst) {
 				t.Fatalf("after %d reports the next waits %v", n, wait)
 			}

@@ -65,7 +65,7 @@ func (p *Publisher) inspect(one *client.SerialPort, d *device.Device) {
 		one.User = p.config.NameOf(seen.User)
 	case seen.Detail == DetailConsole:
 		one.Why = seen.Detail
-		_, one.Next = whyNever(one.Candidate)
+		_, one.Next = whyUnusable(one.Candidate)
 	case seen.State == registry.StateFault, seen.State == registry.StateAway:
 		one.Why = seen.Detail
 	case profile.IsGateway(one.Path):
@@ -92,7 +92,7 @@ func LocalPortsWith(config Config) ([]client.SerialPort, error) {
 	all := system.withoutTTY()
 	for _, c := range found {
 		one := client.SerialPort{Candidate: c}
-		if one.Why, one.Next = whyNever(c); one.Why == "" {
+		if one.Why, one.Next = whyUnusable(c); one.Why == "" {
 			if inspectPort(&one, port.Look); one.User == "" {
 				one.Unseen = port.WhyUsersUnseen()
 			}
@@ -247,7 +247,7 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 		if at := v.choiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
 			one.Rule = v.policy.Choices[at].Rule()
 		}
-		if s.isHere() {
+		if s.isPluggedIn() {
 			here = append(here, one)
 		} else {
 			away = append(away, one)
@@ -255,16 +255,16 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 	}
 	for _, c := range v.notInDev {
 		one := client.SerialPort{Candidate: c}
-		one.Why, one.Next = whyNever(c)
+		one.Why, one.Next = whyUnusable(c)
 		here = append(here, one)
 	}
 	sortPorts(here)
 	return here, away
 }
 
-// whyNever returns why no agent can use a port, and what to do about it. why is empty if an
+// whyUnusable returns why no agent can use a port, and what to do about it. why is empty if an
 // agent can.
-func whyNever(c profile.Candidate) (why, next string) {
+func whyUnusable(c profile.Candidate) (why, next string) {
 	switch c.Skip {
 	case string(port.SkipConsole):
 		return "it is the kernel console", consoleAdvice(c, "/sys/firmware/devicetree/base/model")
@@ -290,7 +290,7 @@ func consoleAdvice(c profile.Candidate, modelFile string) string {
 
 // whyNot returns why a port is not published, and what to do about it. by is SerialPort.By.
 func (v *inventory) whyNot(c profile.Candidate) (by, why, next string) {
-	if why, next = whyNever(c); why != "" {
+	if why, next = whyUnusable(c); why != "" {
 		return "", why, next
 	}
 	next = "serialspan publish " + naming.ShellWord(c.ShortPath())
@@ -326,13 +326,13 @@ func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidat
 		return c, v.unpublish(c, choice.Match, others)
 	}
 	name := choice.Name
-	if old := v.sticks[v.holder(name)]; old != nil && old != v.sticks[v.keyOf(c)] && !old.isHere() {
+	if old := v.sticks[v.holder(name)]; old != nil && old != v.sticks[v.keyOf(c)] && !old.isPluggedIn() {
 		if err := refuseReplacement(v, old, c); err != nil {
 			return c, err
 		}
-		choice = choice.Or(givenTo(v, old.Candidate))
+		choice = choice.Or(chosenSettings(v, old.Candidate))
 	}
-	choice = choice.Or(givenTo(v, c))
+	choice = choice.Or(chosenSettings(v, c))
 	if err := v.refuseChoice(c, choice); err != nil {
 		return c, err
 	}
@@ -363,7 +363,7 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 		path, _ = spelling.COMPort(what)
 	}
 	for _, s := range v.sticks {
-		if s.isHere() && (profile.Match{Path: path}).Matches(s.Candidate) {
+		if s.isPluggedIn() && (profile.Match{Path: path}).Matches(s.Candidate) {
 			c = s.Candidate
 			break
 		}
@@ -372,7 +372,7 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 		}
 	}
 	if c.Path == "" && !v.config.Ports.Exists(path) {
-		c = portWithShortPath(v.here, what)
+		c = portWithShortPath(v.pluggedIn, what)
 	}
 	for _, absent := range v.notInDev {
 		if path == absent.Path {
@@ -392,7 +392,7 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 	if c.Path == "" {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists them", "%s %q: this host has no such serial port", verb, what)
 	}
-	if why, next := whyNever(c); why != "" {
+	if why, next := whyUnusable(c); why != "" {
 		return c, client.Errorf(client.Refused, next, "%s %s: %s", verb, c.Path, why)
 	}
 	return c, nil
@@ -413,8 +413,8 @@ func portWithShortPath(ports []profile.Candidate, name string) profile.Candidate
 // choices, and fails if there are none. But it forgets an unplugged stick, which the rule
 // publishes again if it comes back.
 func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others []profile.Choice) error {
-	said := v.policy.Choices
-	if at := v.choiceOf(c); at >= 0 && said[at].Unpublished {
+	previous := v.policy.Choices
+	if at := v.choiceOf(c); at >= 0 && previous[at].Unpublished {
 		return nil // without that choice a newer rule would publish the port
 	}
 	v.policy.Choices = others
@@ -423,9 +423,9 @@ func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others [
 	case by == "" && c == profile.Candidate{Path: c.Path}: // a path without hardware: without its choice the port is forgotten
 	case by == "", by == client.ByProfile, by == client.ByPublish:
 		v.policy.Choices = append(others, profile.Choice{Match: match, Unpublished: true})
-	case s != nil && !s.isHere():
+	case s != nil && !s.isPluggedIn():
 		delete(v.sticks, v.keyOf(c))
-	case len(said) == len(others):
+	case len(previous) == len(others):
 		err := client.Errorf(client.Refused, "remove that rule", "unpublish %s: %s publishes it", c.Path, by)
 		err.Key = by
 		return err
@@ -439,10 +439,10 @@ func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others [
 func (v *inventory) freeName(name string, c profile.Candidate, choices []profile.Choice) ([]profile.Choice, error) {
 	me, holder := v.keyOf(c), v.holder(name)
 	if old := v.sticks[holder]; old != nil && holder != me {
-		if old.isHere() && profile.IsGateway(old.Path) {
+		if old.isPluggedIn() && profile.IsGateway(old.Path) {
 			return nil, client.Errorf(client.Exists, "choose a different name, or first run: serialspan unpublish "+naming.ShellWord(name), "publish %s as %q: %s already has this name", c.Path, name, old.Path)
 		}
-		if old.isHere() {
+		if old.isPluggedIn() {
 			return nil, client.Errorf(client.Exists, "choose a different name, or rename that device first (to replace it and keep its settings, unplug it first)", "publish %s as %q: %s already has this name", c.Path, name, old.Path)
 		}
 		v.config.Logger.Info("device name moved to a different stick on request", "device", name, "path", c.Path)
@@ -478,11 +478,11 @@ func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, 
 		return profile.Candidate{}, client.Errorf(client.Invalid, "", "%v", err)
 	}
 	c := profile.Candidate{Path: g.String()}
-	if s := v.sticks[key(c)]; !publish && (s == nil || !s.isHere() && !s.isPublished) {
+	if s := v.sticks[key(c)]; !publish && (s == nil || !s.isPluggedIn() && !s.isPublished) {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists the published gateways", "unpublish %s: this host does not publish that gateway", c.Path)
 	}
 	for _, s := range v.sticks {
-		if other, err := profile.ParseGateway(s.Path); publish && err == nil && other != g && other.Address == g.Address && s.isHere() && s.isPublished {
+		if other, err := profile.ParseGateway(s.Path); publish && err == nil && other != g && other.Address == g.Address && s.isPluggedIn() && s.isPublished {
 			return c, client.Errorf(client.Exists, "to change its scheme, first run: serialspan unpublish "+naming.ShellWord(s.Path), "publish %s: this gateway is already published as %s", c.Path, s.Path)
 		}
 	}

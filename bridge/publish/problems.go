@@ -26,8 +26,8 @@ type absence struct {
 	detail string
 }
 
-// noteAbsent notes which devices are away. mu is held.
-func (p *Publisher) noteAbsent(devices []registry.Device) {
+// updateAbsent notes which devices are away. mu is held.
+func (p *Publisher) updateAbsent(devices []registry.Device) {
 	absent := map[string]absence{}
 	for _, d := range devices {
 		if d.State == registry.StateAway {
@@ -88,7 +88,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 func (v *inventory) notInDevProblems() (all []problem.Problem) {
 	for _, c := range v.notInDev {
 		c.Skip = ""
-		if w, by := v.choose(c); isNamedBy(by) && w.Rule.Match.Path == "" {
+		if w, by := v.choose(c); isByRuleOrCommand(by) && w.Rule.Match.Path == "" {
 			why, next := whyNotInDev(c.Path)
 			all = append(all, problem.Newf(problem.PortNotInDev, "port "+filepath.Base(c.Path), "not published: %s; %s", why, next))
 		}
@@ -105,7 +105,7 @@ func (v *inventory) consoleProblems() (all []problem.Problem) {
 		if s.Name == "" || !s.isPublished || s.Skip != string(port.SkipConsole) {
 			continue
 		}
-		why, next := whyNever(s.Candidate)
+		why, next := whyUnusable(s.Candidate)
 		p := problem.Newf(problem.DeviceUnusable, "device "+s.Name, "%s is not opened, because %s; %s", s.Path, why, next)
 		all = append(all, p.About(problem.OfDevice(s.Name)))
 	}
@@ -113,22 +113,24 @@ func (v *inventory) consoleProblems() (all []problem.Problem) {
 	return all
 }
 
-// isNamedBy reports whether by, as in client.SerialPort.By, is a rule or a command.
-func isNamedBy(by string) bool { return by != "" && by != client.ByProfile && by != client.ByPublish }
+// isByRuleOrCommand reports whether by, as in client.SerialPort.By, is a rule or a command.
+func isByRuleOrCommand(by string) bool {
+	return by != "" && by != client.ByProfile && by != client.ByPublish
+}
 
 // whyAway returns the problem of a device that is away. It has none if nobody misses
 // the device: a stick that was never used, or one of many on a bench with "publish: all".
 func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Problem {
 	for _, s := range v.sticks {
-		if s.Name != name || s.isHere() && profile.IsGateway(s.Path) { // gatewayProblemsLocked has it
+		if s.Name != name || s.isPluggedIn() && profile.IsGateway(s.Path) { // gatewayProblemsLocked has it
 			continue
 		}
-		if s.isHere() {
+		if s.isPluggedIn() {
 			return problem.Newf(problem.DeviceUnusable, "device "+name, "plugged in, but not usable for %v: %s; unplug it, plug it back in and check the kernel log", lasts, strings.TrimSuffix(detail, registry.DetailHeld))
 		}
 		c := s.Candidate
 		c.Path = s.RulePath
-		if _, by := v.choose(c); isNamedBy(by) || by == client.ByProfile && s.Opened {
+		if _, by := v.choose(c); isByRuleOrCommand(by) || by == client.ByProfile && s.Opened {
 			return problem.Newf(problem.DeviceUnplugged, "device "+name, "unplugged for %v; plug it in, or give its name and settings to a new stick (serialspan publish PORT --name %s), or if it is gone for good: serialspan unpublish %[2]s", lasts, naming.ShellWord(name))
 		}
 	}

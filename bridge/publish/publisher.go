@@ -42,7 +42,7 @@ type Publisher struct {
 	inventory *inventory
 	histories *historyOwners
 	waiting   []chan struct{}           // closed when the next reconcile is done
-	nextName  time.Time                 // when a stick that waits for its name can have it; zero: none waits
+	nextCheck time.Time                 // when a stick that waits for its name can have it; zero: none waits
 	devices   map[string]*device.Device // by name; only Run changes it
 
 	absent        map[string]absence // devices that are away, by name
@@ -116,8 +116,8 @@ func (p *Publisher) Update(policy profile.Policy) {
 
 // How often the hardware is checked.
 const (
-	pollWatched = 30 * time.Second // while changes are reported, since reports may be lost
-	pollBlind   = time.Second      // while they are not
+	pollWatched   = 30 * time.Second // while changes are reported, since reports may be lost
+	pollUnwatched = time.Second      // while they are not
 )
 
 // maxListings bounds how often one reconcile lists the ports.
@@ -132,16 +132,16 @@ func (p *Publisher) Run(ctx context.Context) error {
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	hardware := &watching{rescan: p.rescan, broken: "no hot-plug events, polling for ports every second", log: p.log}
+	hardware := &watching{rescan: p.rescan, failureMessage: "no hot-plug events, polling for ports every second", log: p.log}
 	running.Go(func() { hardware.run(ctx, p.config.Ports.Watch) })
 	paths := &pathWatching{watch: p.config.Ports.WatchPaths, rescan: p.rescan, log: p.log}
-	var told []registry.Device
-	tell := func(first bool) {
+	var reported []registry.Device
+	report := func(first bool) {
 		now := p.view()
 		p.save()
-		if first || !reflect.DeepEqual(now, told) {
-			told = now
-			p.pace.count()
+		if first || !reflect.DeepEqual(now, reported) {
+			reported = now
+			p.pace.record()
 			p.config.OnDevices(slices.Clone(now))
 		}
 	}
@@ -153,12 +153,12 @@ func (p *Publisher) Run(ctx context.Context) error {
 		}
 		lastFailure = failure
 		p.config.OnStandby()
-		tell(first)
+		report(first)
 		for _, done := range waiting {
 			close(done)
 		}
-		paths.follow(ctx, &running, p.rulePaths())
-		eventful = p.untilDue(ctx, hardware, paths, func() { tell(false) })
+		paths.setPaths(ctx, &running, p.rulePaths())
+		eventful = p.untilDue(ctx, hardware, paths, func() { report(false) })
 	}
 	p.save() // a report may still have been due
 	return nil
@@ -167,20 +167,20 @@ func (p *Publisher) Run(ctx context.Context) error {
 // untilDue waits until the next reconcile is due. While the paths of rules are not watched, it
 // checks them every second, because that costs less than a reconcile. Meanwhile it reports
 // changes of the devices by tell. eventful is true if a change of rules or hardware was signalled.
-func (p *Publisher) untilDue(ctx context.Context, hardware *watching, paths *pathWatching, tell func()) (eventful bool) {
+func (p *Publisher) untilDue(ctx context.Context, hardware *watching, paths *pathWatching, report func()) (eventful bool) {
 	reconciled := time.Now()
 	pathsChecked := reconciled
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	viewsChanged := p.viewsChanged
-	var tellLater <-chan time.Time // replaces viewsChanged while pace makes tell wait
+	var reportLater <-chan time.Time // replaces viewsChanged while pace makes tell wait
 	for {
 		due := reconciled.Add(p.interval(hardware.active()))
-		if nameDue := p.nameDue(); !nameDue.IsZero() && nameDue.Before(due) {
-			due = nameDue
+		if checkDue := p.checkDue(); !checkDue.IsZero() && checkDue.Before(due) {
+			due = checkDue
 		}
 		wake := due
-		if check := pathsChecked.Add(pollBlind); !paths.active() && check.Before(due) {
+		if check := pathsChecked.Add(pollUnwatched); !paths.active() && check.Before(due) {
 			wake = check
 		}
 		timer.Reset(time.Until(wake))
@@ -196,13 +196,13 @@ func (p *Publisher) untilDue(ctx context.Context, hardware *watching, paths *pat
 			return true
 		case <-viewsChanged:
 			if wait := p.pace.wait(); wait > 0 {
-				viewsChanged, tellLater = nil, time.After(wait)
+				viewsChanged, reportLater = nil, time.After(wait)
 				continue
 			}
-			tell()
-		case <-tellLater:
-			viewsChanged, tellLater = p.viewsChanged, nil
-			tell()
+			report()
+		case <-reportLater:
+			viewsChanged, reportLater = p.viewsChanged, nil
+			report()
 		}
 	}
 }
@@ -215,7 +215,7 @@ func (p *Publisher) interval(watched bool) time.Duration {
 	case watched:
 		return pollWatched
 	}
-	return pollBlind
+	return pollUnwatched
 }
 
 // reconcile starts, updates and withdraws devices, until they are as the policy wants them.
@@ -241,12 +241,12 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	}
 	wanted, again := p.inventory.wanted(candidates)
 	if p.system != nil && hasLeftoverNode(p.inventory) {
-		again = sooner(again, pollBlind)
+		again = sooner(again, pollUnwatched)
 	}
-	if p.nextName = (time.Time{}); again > 0 {
-		p.nextName = time.Now().Add(again)
+	if p.nextCheck = (time.Time{}); again > 0 {
+		p.nextCheck = time.Now().Add(again)
 	}
-	change := deviceChange{config: p.deviceConfig, wanted: wanted, histories: p.histories.follow(wanted, p.inventory), isEventful: eventful}
+	change := deviceChange{config: p.deviceConfig, wanted: wanted, histories: p.histories.update(wanted, p.inventory), isEventful: eventful}
 	devices := maps.Clone(p.devices)
 	p.mu.Unlock() // history files can wait for the disk, and every open needs mu
 	added, hasWithdrawn := change.apply(ctx, devices)
@@ -269,11 +269,11 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	return waiting, failure
 }
 
-// nameDue returns when to check again on a stick that waits for its name, link or return; zero: none waits.
-func (p *Publisher) nameDue() time.Time {
+// checkDue returns when to check again on a stick that waits for its name, link or return; zero: none waits.
+func (p *Publisher) checkDue() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.nextName
+	return p.nextCheck
 }
 
 func (p *Publisher) currentPolicy() profile.Policy {
@@ -308,7 +308,7 @@ func (p *Publisher) view() []registry.Device {
 		seen.HasTwin = twins[name]
 		devices = append(devices, seen)
 	}
-	p.noteAbsent(devices)
+	p.updateAbsent(devices)
 	return devices
 }
 
@@ -318,7 +318,7 @@ func (p *Publisher) save() {
 	p.mu.Lock()
 	for name, d := range p.devices {
 		if d.HadWriter() {
-			p.inventory.noteOpened(name)
+			p.inventory.markOpened(name)
 		}
 	}
 	now, chosen, restricted := p.inventory.names(), p.inventory.savedChoices(), p.inventory.restrictions.saved()
@@ -476,15 +476,15 @@ const (
 
 // pace limits how often something is reported. The zero value allows a whole burst.
 type pace struct {
-	full time.Time // when a whole burst is allowed again; may be in the past
+	refilledAt time.Time // when a whole burst is allowed again; may be in the past
 }
 
-// count counts a report. Changes of the hardware are reported without waiting. However many
+// record counts a report. Changes of the hardware are reported without waiting. However many
 // they are, they use up one burst at most.
-func (p *pace) count() {
+func (p *pace) record() {
 	now := time.Now()
-	p.full = now.Add(min(max(p.full.Sub(now), 0)+paceGap, paceBurst*paceGap))
+	p.refilledAt = now.Add(min(max(p.refilledAt.Sub(now), 0)+paceGap, paceBurst*paceGap))
 }
 
 // wait returns how long the next report has to wait, paceGap at most; 0 or less: not at all.
-func (p *pace) wait() time.Duration { return time.Until(p.full) - (paceBurst-1)*paceGap }
+func (p *pace) wait() time.Duration { return time.Until(p.refilledAt) - (paceBurst-1)*paceGap }

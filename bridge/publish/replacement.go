@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// givenTo returns the settings that people have given to a port by Publish.
-func givenTo(v *inventory, c profile.Candidate) profile.Choice {
+// chosenSettings returns the settings that people have given to a port by Publish.
+func chosenSettings(v *inventory, c profile.Candidate) profile.Choice {
 	if at := v.choiceOf(c); at >= 0 {
 		return profile.Choice{}.Or(v.policy.Choices[at])
 	}
@@ -21,7 +21,7 @@ func givenTo(v *inventory, c profile.Candidate) profile.Choice {
 // refuseReplacement returns an error if the port c would lack the name or a setting that the stick old has from its
 // rule. Only a person can change the rule. Access is no reason, since restrictions are copied.
 func refuseReplacement(v *inventory, old *stick, c profile.Candidate) error {
-	given := givenTo(v, old.Candidate)
+	given := chosenSettings(v, old.Candidate)
 	settingsUnder := func(at int) profile.Rule {
 		var r profile.Rule
 		if at >= 0 {
@@ -57,8 +57,8 @@ func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *st
 	at := v.ruleOf(s)
 	var old []*stick
 	for _, other := range v.sticks {
-		isNewAdapter := other.isHere() && isInSamePlace(other, s)
-		isForgettable := !other.isHere() && other.Name == ""
+		isNewAdapter := other.isPluggedIn() && isInSamePlace(other, s)
+		isForgettable := !other.isPluggedIn() && other.Name == ""
 		if v.ruleOf(other) == at && !isNewAdapter && !isForgettable {
 			old = append(old, other)
 		}
@@ -91,30 +91,30 @@ func isInSamePlace(a, b *stick) bool {
 	return a.Hardware.VID == b.Hardware.VID && a.Hardware.PID == b.Hardware.PID && a.Hardware.Port == b.Hardware.Port
 }
 
-// estate is what a stick leaves to another one that gets its name.
-type estate struct {
+// inheritance is what a stick leaves to another one that gets its name.
+type inheritance struct {
 	name string
 	// restrictions are those from before the name passes. The same edit may put the stick under a further rule.
 	restrictions []*restriction
 }
 
-// estates returns the estates of the sticks that have a name.
-func estates(v *inventory) map[*stick]estate {
-	all := map[*stick]estate{}
+// inheritances returns the estates of the sticks that have a name.
+func inheritances(v *inventory) map[*stick]inheritance {
+	all := map[*stick]inheritance{}
 	for _, s := range v.sticks {
 		if s.Name != "" {
-			all[s] = estate{s.Name, v.restrictions.of(s.Candidate)}
+			all[s] = inheritance{s.Name, v.restrictions.of(s.Candidate)}
 		}
 	}
 	return all
 }
 
-// passByRules finds the names that rules have moved from an unplugged stick to another one since before. It copies
+// inheritByRules finds the names that rules have moved from an unplugged stick to another one since before. It copies
 // the restrictions and the choice of the old stick, and reports whether there was such a name. The old stick keeps
 // both, because the rule may have caught the new one by accident.
-func passByRules(v *inventory, before map[*stick]estate) (passed bool) {
+func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 	for old, had := range before {
-		if old.isHere() || old.Name == had.name && v.sticks[v.keyOf(old.Candidate)] == old {
+		if old.isPluggedIn() || old.Name == had.name && v.sticks[v.keyOf(old.Candidate)] == old {
 			continue
 		}
 		s := v.sticks[v.holder(had.name)]
@@ -126,7 +126,7 @@ func passByRules(v *inventory, before map[*stick]estate) (passed bool) {
 		}
 		passed = true
 		extend(had.restrictions, s.Candidate)
-		given := givenTo(v, old.Candidate)
+		given := chosenSettings(v, old.Candidate)
 		given.Name = ""
 		// A known stick at the tty of a rule is no replacement: the ttys have other numbers.
 		w, _ := v.choose(s.forRules())
@@ -135,7 +135,7 @@ func passByRules(v *inventory, before map[*stick]estate) (passed bool) {
 		if given == (profile.Choice{}) || isRenumbered {
 			continue
 		}
-		choice := givenTo(v, s.Candidate).Or(given)
+		choice := chosenSettings(v, s.Candidate).Or(given)
 		choice.Match = profile.MatchOf(s.Candidate, v.byPort(s.Candidate))
 		others := slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(s.Candidate) })
 		v.policy.Choices = append(others, choice)

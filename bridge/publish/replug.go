@@ -44,7 +44,7 @@ func (p *Publisher) Replug(name string) (switched bool, err error) {
 	if stick.VID == "" || stick.Port == "" {
 		return false, fmt.Errorf("replug device %q: %w", name, errNoPlace)
 	}
-	if err := p.othersOn(d, wholeInterface(stick), seen.USB.Port); err != nil {
+	if err := p.checkOtherPorts(d, wholeInterface(stick), seen.USB.Port); err != nil {
 		return false, fmt.Errorf("replug device %q: %w", name, err)
 	}
 	switched, err = p.config.Ports.Replug(stick.Port, stick.VID+":"+stick.PID)
@@ -56,9 +56,9 @@ func (p *Publisher) Replug(name string) (switched bool, err error) {
 	return switched, nil
 }
 
-// othersOn returns ErrStickInUse if the stick has another port than that of d, and somebody
+// checkOtherPorts returns ErrStickInUse if the stick has another port than that of d, and somebody
 // uses it. tty is the port number of d.
-func (p *Publisher) othersOn(d *device.Device, stick registry.Hardware, tty uint8) error {
+func (p *Publisher) checkOtherPorts(d *device.Device, stick registry.Hardware, tty uint8) error {
 	p.mu.Lock()
 	all := slices.Collect(maps.Values(p.devices))
 	p.mu.Unlock()

@@ -85,9 +85,9 @@ func (m *restrictions) saved() (all []Restriction) {
 	return all
 }
 
-// successors say whether a rule is what has become of a remembered one. The surest test is first. In
+// successorTests say whether a rule is what has become of a remembered one. The surest test is first. In
 // doubt a rule counts as edited, not as replaced: that keeps its sticks restricted.
-var successors = []func(was *restriction, now profile.Rule) bool{
+var successorTests = []func(was *restriction, now profile.Rule) bool{
 	func(was *restriction, now profile.Rule) bool { return was.Match == now.Match && was.Name == now.Name },
 	func(was *restriction, now profile.Rule) bool {
 		return now.HasAllow() && was.Name == now.Name && now.Name != ""
@@ -99,8 +99,8 @@ var successors = []func(was *restriction, now profile.Rule) bool{
 	},
 }
 
-// follow finds the remembered rules among the present ones, and begins to remember the new ones.
-func (m *restrictions) follow(rules []profile.Rule) {
+// updateRules finds the remembered rules among the present ones, and begins to remember the new ones.
+func (m *restrictions) updateRules(rules []profile.Rule) {
 	m.rules, m.byRule = rules, map[int]*restriction{}
 	byMatch := map[profile.Match]int{}
 	for i, now := range slices.Backward(rules) {
@@ -108,12 +108,12 @@ func (m *restrictions) follow(rules []profile.Rule) {
 	}
 	for _, r := range m.all { // unchanged rules need no search
 		r.rule = -1
-		if i, ok := byMatch[r.Match]; ok && m.byRule[i] == nil && successors[0](r, rules[i]) {
+		if i, ok := byMatch[r.Match]; ok && m.byRule[i] == nil && successorTests[0](r, rules[i]) {
 			r.rule, m.byRule[i] = i, r
 		}
 	}
 	withItem := slices.DeleteFunc(slices.Clone(m.all), func(r *restriction) bool { return !r.HadItem })
-	for _, isSuccessor := range successors {
+	for _, isSuccessor := range successorTests {
 		for _, r := range slices.Concat(withItem, m.all) { // of two that fit, the stricter one gets the rule
 			for i := 0; i < len(rules) && r.rule < 0 && !r.Removed; i++ {
 				if m.byRule[i] == nil && isSuccessor(r, rules[i]) {
@@ -221,8 +221,8 @@ func (m *restrictions) locate(here []profile.Candidate, byPort func(profile.Cand
 	}
 }
 
-// holders returns the present rules that restrict c because they have matched it, in their order.
-func (m *restrictions) holders(c profile.Candidate) (rules []int) {
+// restrictingRules returns the present rules that restrict c because they have matched it, in their order.
+func (m *restrictions) restrictingRules(c profile.Candidate) (rules []int) {
 	s := restrictedStickOf(c)
 	for _, r := range m.all {
 		if r.rule >= 0 && slices.ContainsFunc(r.Sticks, s.is) && m.rule(r.rule).IsRestricted() {

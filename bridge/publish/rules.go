@@ -145,7 +145,7 @@ func (v *inventory) unaskedNote(s *stick) problem.Problem {
 
 // logUnasked logs that note once for each stick. The log is all that the app's page shows.
 func (v *inventory) logUnasked(s *stick) {
-	if note := v.unaskedNote(s); !note.IsZero() && s.isHere() && !s.isLogged {
+	if note := v.unaskedNote(s); !note.IsZero() && s.isPluggedIn() && !s.isLogged {
 		s.isLogged = true
 		v.config.Logger.Info("stick not published because no option refers to it", "path", s.Path, "err", note.Cause+"; "+note.Next)
 	}
@@ -254,7 +254,7 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 		switch {
 		case at < 0:
 		case v.policy.Choices[at].Unpublished:
-			if rule >= 0 && s.isHere() {
+			if rule >= 0 && s.isPluggedIn() {
 				all = append(all, problem.Newf(problem.RuleOverridden, "port "+s.Path,
 					"\"serialspan unpublish\" overrides %s, so the port is not published; change the rule, or to use it run: serialspan publish %s", ruleKey(rule), naming.ShellWord(s.Path)))
 			}

@@ -59,8 +59,8 @@ func (g *ttyGuard) saved() (all TTYRules) {
 	return all
 }
 
-// follow finds the remembered rules among the present ones. A rule stays the same one until its path is edited.
-func (g *ttyGuard) follow(rules []profile.Rule) {
+// updateRules finds the remembered rules among the present ones. A rule stays the same one until its path is edited.
+func (g *ttyGuard) updateRules(rules []profile.Rule) {
 	isUnchanged := func(was ttyRule, now profile.Rule) bool { return was.Match == now.Match && was.Name == now.Name }
 	isEdited := func(was ttyRule, now profile.Rule) bool {
 		if was.Removed || was.Match.Path != now.Match.Path {
@@ -90,7 +90,7 @@ func (g *ttyGuard) follow(rules []profile.Rule) {
 // adoptNames fills in from the saved names what TTYRules lacks, as after an upgrade from 0.4.0. That
 // must happen before the first listing, because the upgrade may come with a reboot.
 func (g *ttyGuard) adoptNames(v *inventory) {
-	g.follow(v.policy.Rules)
+	g.updateRules(v.policy.Rules)
 	for _, s := range usbSticks(v) {
 		if id := idOf(v, s); g.find(id) == nil {
 			g.sticks = append(g.sticks, knownStick{ID: id})
@@ -133,8 +133,8 @@ func asFirst(v *inventory, rule profile.Match, s *stick) profile.Match {
 
 // update records the sticks that are plugged in, and their rules.
 func (g *ttyGuard) update(v *inventory) {
-	g.follow(v.policy.Rules)
-	sticks := slices.DeleteFunc(usbSticks(v), func(s *stick) bool { return !s.isHere() })
+	g.updateRules(v.policy.Rules)
+	sticks := slices.DeleteFunc(usbSticks(v), func(s *stick) bool { return !s.isPluggedIn() })
 	here := map[profile.Match]bool{}
 	for _, s := range sticks {
 		here[idOf(v, s)] = true
@@ -188,7 +188,7 @@ func (g *ttyGuard) mayBeMovedFirst(v *inventory, rule ttyRule, s *stick, here ma
 		return other != id && other == moved
 	}
 	isTwin := func(k knownStick) bool { return differsOnlyInPort(k.ID) && (here[k.ID] || !rule.isMeantFor(k)) }
-	takesTTY := func(o *stick) bool { return o != s && o.isHere() && o.Path == rule.Match.Path }
+	takesTTY := func(o *stick) bool { return o != s && o.isPluggedIn() && o.Path == rule.Match.Path }
 	isOwnRule := func(r profile.Rule) bool {
 		// A rule for a different number may have been written for s while the agent was stopped.
 		isOtherNumber := strings.TrimRight(r.Match.Path, digits) == strings.TrimRight(rule.Match.Path, digits)

@@ -20,27 +20,27 @@ const watchAgain = time.Minute
 
 // watching runs a watch, and starts it again if it fails.
 type watching struct {
-	rescan chan struct{} // signalled at each change
-	broken string        // logged when the watch fails
-	log    *slog.Logger
-	works  atomic.Bool // the watch works
+	rescan         chan struct{} // signalled at each change
+	failureMessage string        // logged when the watch fails
+	log            *slog.Logger
+	isActive       atomic.Bool // the watch works
 }
 
 // active reports whether changes are being reported.
-func (w *watching) active() bool { return w.works.Load() }
+func (w *watching) active() bool { return w.isActive.Load() }
 
 func (w *watching) run(ctx context.Context, watch func(context.Context, func()) error) {
 	for ctx.Err() == nil {
 		err := watch(ctx, func() {
-			w.works.Store(true)
+			w.isActive.Store(true)
 			chans.Signal(w.rescan)
 		})
-		w.works.Store(false)
+		w.isActive.Store(false)
 		if ctx.Err() != nil || errors.Is(err, errNoWatch) {
 			return
 		}
 		chans.Signal(w.rescan) // changes may have been missed
-		w.log.Warn(w.broken, "err", err)
+		w.log.Warn(w.failureMessage, "err", err)
 		chans.Sleep(ctx, watchAgain)
 	}
 }
@@ -58,8 +58,8 @@ type pathWatching struct {
 // active reports whether changes of all paths are being reported.
 func (w *pathWatching) active() bool { return len(w.paths) == 0 || w.current.active() }
 
-// follow watches these paths instead of the earlier ones, until ctx is done.
-func (w *pathWatching) follow(ctx context.Context, running *sync.WaitGroup, paths []string) {
+// setPaths watches these paths instead of the earlier ones, until ctx is done.
+func (w *pathWatching) setPaths(ctx context.Context, running *sync.WaitGroup, paths []string) {
 	if slices.Equal(paths, w.paths) {
 		return
 	}
@@ -70,7 +70,7 @@ func (w *pathWatching) follow(ctx context.Context, running *sync.WaitGroup, path
 		return
 	}
 	ctx, w.stop = context.WithCancel(ctx)
-	current := &watching{rescan: w.rescan, broken: "cannot watch the paths in rules, polling them every second", log: w.log}
+	current := &watching{rescan: w.rescan, failureMessage: "cannot watch the paths in rules, polling them every second", log: w.log}
 	w.current = current
 	running.Go(func() {
 		current.run(ctx, func(ctx context.Context, changed func()) error { return w.watch(ctx, paths, changed) })

@@ -28,14 +28,14 @@ var armInterrupt = sync.OnceValue(func() error {
 	// machines except MIPS.
 	const flags, size, setSize = 1, 8, 8
 	var action [size]uintptr
-	get := func(set, old unsafe.Pointer) error {
+	sigaction := func(set, old unsafe.Pointer) error {
 		_, _, errno := unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(interruptSignal), uintptr(set), uintptr(old), setSize, 0, 0)
 		if errno != 0 {
 			return errno
 		}
 		return nil
 	}
-	if err := get(nil, unsafe.Pointer(&action)); err != nil {
+	if err := sigaction(nil, unsafe.Pointer(&action)); err != nil {
 		return err
 	}
 	const saRestart = 0x10000000
@@ -43,7 +43,7 @@ var armInterrupt = sync.OnceValue(func() error {
 		return errNoInterrupt
 	}
 	action[flags] &^= saRestart
-	return get(unsafe.Pointer(&action), nil)
+	return sigaction(unsafe.Pointer(&action), nil)
 })
 
 // interruptible runs a blocking system call on a thread of its own, and can end it.

@@ -115,7 +115,7 @@ func (p *Port) reportModem(on *line.ModemLines, changed func(on line.ModemLines)
 	return err
 }
 
-func (p *Port) pollModem(ctx context.Context, look func() error) error {
+func (p *Port) pollModem(ctx context.Context, report func() error) error {
 	ticker := time.NewTicker(modemPoll)
 	defer ticker.Stop()
 	for {
@@ -126,7 +126,7 @@ func (p *Port) pollModem(ctx context.Context, look func() error) error {
 		case <-p.closing:
 			return nil
 		}
-		if err := look(); err != nil {
+		if err := report(); err != nil {
 			return ignoreClosed(err)
 		}
 	}

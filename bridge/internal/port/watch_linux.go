@@ -35,7 +35,7 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 		return ignoreClosed(err)
 	}
 	changed(on)
-	look := func() error { return p.reportModem(&on, changed) }
+	report := func() error { return p.reportModem(&on, changed) }
 	edges := make(chan struct{}, 1)
 	waiter, err := startInterruptible(func() error {
 		err := p.control(func(fd int) error {
@@ -47,7 +47,7 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 		return err
 	})
 	if err != nil {
-		return p.pollModem(ctx, look)
+		return p.pollModem(ctx, report)
 	}
 	defer waiter.stop()
 	check := time.NewTimer(modemCheck)
@@ -64,7 +64,7 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 		case <-check.C:
 			if missed {
 				waiter.stop()
-				return p.pollModem(ctx, look)
+				return p.pollModem(ctx, report)
 			}
 			missed, slow = slow, true
 			check.Reset(modemSlow)
@@ -76,9 +76,9 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 			if isGone(waiter.err) || errors.Is(waiter.err, ErrClosed) {
 				return ignoreClosed(p.failed("watch", waiter.err))
 			}
-			return p.pollModem(ctx, look) // ENOTTY, EINVAL: the driver has no such wait
+			return p.pollModem(ctx, report) // ENOTTY, EINVAL: the driver has no such wait
 		}
-		if err := look(); err != nil {
+		if err := report(); err != nil {
 			return ignoreClosed(err)
 		}
 		if missed = missed && (before^on)&^line.ModemOutputs != 0; missed {

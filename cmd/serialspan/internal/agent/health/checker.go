@@ -138,18 +138,18 @@ func (h *Checker) deviceProblems() []problem.Problem {
 
 // AskNodes implements control.Health.
 func (h *Checker) AskNodes(ctx context.Context) {
-	h.config.Monitor.Silence.Ask(ctx, h.config.Monitor.CheckNarrow, h.askDead)
+	h.config.Monitor.Silence.Ask(ctx, h.config.Monitor.CheckNarrow, h.pingDeadMembers)
 }
 
 // FollowNodes implements control.Health.
 func (h *Checker) FollowNodes(ctx context.Context) {
-	h.config.Monitor.Silence.Follow(ctx, h.config.Monitor.CheckNarrow, h.askDead)
+	h.config.Monitor.Silence.Follow(ctx, h.config.Monitor.CheckNarrow, h.pingDeadMembers)
 }
 
-// askDead asks the dead members that a problem names: seeds, and owners of devices.
+// pingDeadMembers asks the dead members that a problem names: seeds, and owners of devices.
 // Otherwise the mesh tries them only twice a minute, and the problem would outlast its cause.
 // askDead returns when those that answer count as alive, when ctx is done, or after reachability.ResponseTimeout.
-func (h *Checker) askDead(ctx context.Context) {
+func (h *Checker) pingDeadMembers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reachability.ResponseTimeout)
 	defer cancel()
 	named := map[identity.NodeID]bool{}

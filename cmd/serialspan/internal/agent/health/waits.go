@@ -21,8 +21,8 @@ const (
 	waitPoll = 500 * time.Millisecond
 	// suspectAfter is how long a consumer waits for its node until the path to it is measured.
 	suspectAfter = 5 * time.Second
-	// checksAtOnce bounds the idle waits that are checked at the same time.
-	checksAtOnce = 16
+	// maxParallelChecks bounds the idle waits that are checked at the same time.
+	maxParallelChecks = 16
 )
 
 // followWaits keeps the causes of waits up to date, until ctx is done.
@@ -31,7 +31,7 @@ func (h *Checker) followWaits(ctx context.Context) {
 		all, before := h.config.Consumer.Waits.Waits(), problems
 		problems = 0
 		var checks errgroup.Group
-		checks.SetLimit(checksAtOnce)
+		checks.SetLimit(maxParallelChecks)
 		for _, w := range all {
 			if w.IsProblem {
 				problems++
@@ -44,7 +44,7 @@ func (h *Checker) followWaits(ctx context.Context) {
 			}
 			if queued := h.queuedBehind(w); queued != nil {
 				checks.Go(func() error {
-					if h.answersWait(ctx, w.Owner, w) {
+					if h.ownerResponds(ctx, w.Owner, w) {
 						h.config.Consumer.Waits.Checked(w, queued)
 					}
 					return nil
@@ -76,8 +76,8 @@ func isSilence(cause error) bool {
 	return !isClose && (errors.Is(cause, use.ErrNoAnswer) || errors.Is(cause, waits.ErrBroken))
 }
 
-// isTaken reports whether a cause says that others have the device.
-func isTaken(cause error) bool {
+// isHeldByOthers reports whether a cause says that others have the device.
+func isHeldByOthers(cause error) bool {
 	return errors.Is(cause, session.CodeBusy) || errors.Is(cause, session.CodeKicked) || errors.Is(cause, session.CodeFull)
 }
 
@@ -111,7 +111,7 @@ func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
 		return &session.CloseError{Code: session.CodeGone, Text: device.Detail}
 	case inUse && device.User.IsZero():
 		return &session.CloseError{Code: session.CodeOccupied, Text: device.Detail}
-	case inUse && isTaken(w.Cause), errors.Is(w.Cause, session.ErrProtocol), errors.Is(w.Cause, session.CodeProtocol):
+	case inUse && isHeldByOthers(w.Cause), errors.Is(w.Cause, session.ErrProtocol), errors.Is(w.Cause, session.CodeProtocol):
 		return w.Cause
 	case errors.Is(w.Cause, session.CodeRefused):
 		if !h.config.Monitor.MayCheck(target.Owner) || !h.config.Consumer.MayOpen(ctx, target) {
@@ -119,23 +119,23 @@ func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
 		}
 	case isSilence(w.Cause) && h.config.Monitor.IsNarrow(ctx, target.Owner): // a ping is small
 		return w.Cause
-	case !h.answersWait(ctx, target.Owner, w):
+	case !h.ownerResponds(ctx, target.Owner, w):
 		return use.ErrNoAnswer
 	}
 	return nil
 }
 
-// meteredHeard is how long a metered member counts as answering without a ping. Gossip pings it
+// meteredSilenceLimit is how long a metered member counts as answering without a ping. Gossip pings it
 // after a minute of silence.
-const meteredHeard = 2 * time.Minute
+const meteredSilenceLimit = 2 * time.Minute
 
-// answersWait reports whether the owner of a wait answers a ping. If the allowance of a metered owner is used up,
+// ownerResponds reports whether the owner of a wait answers a ping. If the allowance of a metered owner is used up,
 // it sends no ping. Then the owner must have been heard after the wait began, and within meteredHeard.
-func (h *Checker) answersWait(ctx context.Context, owner identity.NodeID, w waits.Wait) bool {
+func (h *Checker) ownerResponds(ctx context.Context, owner identity.NodeID, w waits.Wait) bool {
 	if h.config.Monitor.MayCheck(owner) {
 		return h.config.Cluster.Answers(ctx, owner)
 	}
 	return slices.ContainsFunc(h.mesh.Members(), func(m mesh.Member) bool {
-		return m.ID == owner && m.Path != "" && m.Heard >= 0 && m.Heard < min(w.For, meteredHeard)
+		return m.ID == owner && m.Path != "" && m.Heard >= 0 && m.Heard < min(w.For, meteredSilenceLimit)
 	})
 }

@@ -44,9 +44,9 @@ func (o *Owner) serveAccess(_ context.Context, request AccessRequest, from ident
 	return AccessAnswer{Allowed: o.Publisher.Allows(request.Device, from)}
 }
 
-// noteRefusal remembers a metered member whose session this node has refused. That member repeats the
+// recordRefusal remembers a metered member whose session this node has refused. That member repeats the
 // refusal by itself, so it must be told when the rules change.
-func (o *Owner) noteRefusal(member identity.NodeID, err error) {
+func (o *Owner) recordRefusal(member identity.NodeID, err error) {
 	if closed, ok := errors.AsType[*session.CloseError](err); ok && o.cluster.IsMetered(member) {
 		o.refused.Add(member, closed.Code)
 	}
@@ -55,16 +55,16 @@ func (o *Owner) noteRefusal(member identity.NodeID, err error) {
 // rulesSettle is how long the publisher gets to apply new rules, before refused members hear of them.
 const rulesSettle = time.Second
 
-// tellRefused runs until ctx is done. After each change of the rules, it notifies the metered members that this
+// notifyRefused runs until ctx is done. After each change of the rules, it notifies the metered members that this
 // node has refused.
-func (o *Owner) tellRefused(ctx context.Context) {
+func (o *Owner) notifyRefused(ctx context.Context) {
 	for chans.Wait(ctx, o.newRules) {
 		if !chans.Sleep(ctx, rulesSettle) {
 			return
 		}
-		var telling sync.WaitGroup
+		var notifying sync.WaitGroup
 		for _, member := range o.refused.Take() {
-			telling.Go(func() {
+			notifying.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, time.Minute)
 				defer cancel()
 				if err := o.cluster.Ask(ctx, member, AccessProtocol, AccessRequest{RulesChanged: true}, new(AccessAnswer)); err != nil {
@@ -72,7 +72,7 @@ func (o *Owner) tellRefused(ctx context.Context) {
 				}
 			})
 		}
-		telling.Wait()
+		notifying.Wait()
 	}
 }
 
@@ -99,9 +99,9 @@ func HadRestrictingRule(dir string) bool {
 	return isDamaged || saved.hasRestrictingRule()
 }
 
-// keepRestrictions writes at once: if a power cut lost the file, a restricted device could become open to all
+// saveRestrictions writes at once: if a power cut lost the file, a restricted device could become open to all
 // members. The status reports a failed write.
-func (o *Owner) keepRestrictions(all []publish.Restriction) {
+func (o *Owner) saveRestrictions(all []publish.Restriction) {
 	o.usbBuses.Flush() // first, because the sticks' port paths use these numbers
 	_ = o.restrictions.Put(savedRestrictions{Version: 1, Rules: all})
 }
@@ -112,8 +112,8 @@ const (
 	ttyRulesLoss = "the agent cannot tell which stick a rule with a tty number refers to"
 )
 
-// keepTTYRules writes at once, for the same reason as keepRestrictions.
-func (o *Owner) keepTTYRules(all publish.TTYRules) {
+// saveTTYRules writes at once, for the same reason as keepRestrictions.
+func (o *Owner) saveTTYRules(all publish.TTYRules) {
 	o.usbBuses.Flush()
 	_ = o.ttyRules.Put(all)
 }

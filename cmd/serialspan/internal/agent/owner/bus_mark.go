@@ -29,8 +29,8 @@ func openBusMark(dir string) (m *busMark, mayHaveCrashed bool) {
 	return m, m.isSet || !system.MayWrite(dir)
 }
 
-// follow makes the file if one of the devices is a Modbus bus. After a failure the next call tries again.
-func (m *busMark) follow(devices []registry.Device) {
+// update makes the file if one of the devices is a Modbus bus. After a failure the next call tries again.
+func (m *busMark) update(devices []registry.Device) {
 	if !m.isSet && slices.ContainsFunc(devices, func(d registry.Device) bool { return slices.Contains(d.Capabilities, session.CapabilityModbus) }) {
 		m.writing.Lock()
 		defer m.writing.Unlock()
@@ -40,8 +40,8 @@ func (m *busMark) follow(devices []registry.Device) {
 
 // stop deletes the mark at a clean stop, unless answers may still come. If that fails, the next agent waits for late
 // answers as it does after a crash.
-func (m *busMark) stop(leavesAnswers bool) {
-	if m.isSet && !leavesAnswers {
+func (m *busMark) stop(awaitsResponses bool) {
+	if m.isSet && !awaitsResponses {
 		_ = os.Remove(m.path)
 	}
 }

@@ -17,12 +17,12 @@ func TestOnlyACrashWithABusCostsAWait(t *testing.T) {
 		if crashed != run.findsCrash {
 			t.Errorf("start %d finds a crash: %v", i, crashed)
 		}
-		if mark.follow([]registry.Device{run.device}); run.stops {
+		if mark.update([]registry.Device{run.device}); run.stops {
 			mark.stop(false)
 		}
 	}
 	mark, _ := openBusMark(dir)
-	mark.follow([]registry.Device{bus})
+	mark.update([]registry.Device{bus})
 	mark.stop(true)
 	if _, crashed := openBusMark(dir); !crashed {
 		t.Error("a stop that leaves answers owed has removed the mark")

@@ -35,9 +35,9 @@ type HistoryDir struct {
 	isListed bool                    // the files of the last process are known
 	stale    map[string]error        // files to delete, by their names, with the last error
 
-	mu         sync.Mutex // guards the copies for readers, as of the last completed write
-	shownFiles map[string]*historyFile
-	shownStale map[string]error
+	mu            sync.Mutex // guards the copies for readers, as of the last completed write
+	filesSnapshot map[string]*historyFile
+	staleSnapshot map[string]error
 }
 
 // historyFile is the file of a device.
@@ -132,8 +132,8 @@ func (d *HistoryDir) Retain(devices map[string]string) {
 	}
 }
 
-// takeMoved reports whether Retain has renamed or deleted a file since the last call.
-func (d *HistoryDir) takeMoved() bool { return d.hasMoved.Swap(false) }
+// consumeMoved reports whether Retain has renamed or deleted a file since the last call.
+func (d *HistoryDir) consumeMoved() bool { return d.hasMoved.Swap(false) }
 
 func (d *HistoryDir) deleteLocked() {
 	for name := range d.stale {
@@ -150,14 +150,14 @@ func (d *HistoryDir) endWrite() {
 	defer d.writing.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.shownFiles, d.shownStale = maps.Clone(d.files), maps.Clone(d.stale)
+	d.filesSnapshot, d.staleSnapshot = maps.Clone(d.files), maps.Clone(d.stale)
 }
 
 // open returns the open files, by device.
 func (d *HistoryDir) open() map[string]*historyFile {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	files := maps.Clone(d.shownFiles)
+	files := maps.Clone(d.filesSnapshot)
 	maps.DeleteFunc(files, func(_ string, f *historyFile) bool { return f.AppendFile == nil })
 	return files
 }
@@ -194,8 +194,8 @@ func (d *HistoryDir) Problems() (all []problem.Problem) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(d.shownStale)) {
-		all = append(all, problem.Newf(problem.StateNotWritten, "state file "+historyDirName+"/"+name, "it is no longer needed, but it cannot be deleted: %v; repair the disk, or delete it by hand", d.shownStale[name]))
+	for _, name := range slices.Sorted(maps.Keys(d.staleSnapshot)) {
+		all = append(all, problem.Newf(problem.StateNotWritten, "state file "+historyDirName+"/"+name, "it is no longer needed, but it cannot be deleted: %v; repair the disk, or delete it by hand", d.staleSnapshot[name]))
 	}
 	return all
 }

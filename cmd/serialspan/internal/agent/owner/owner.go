@@ -113,11 +113,11 @@ func Open(config Config) *Owner {
 		WhyNoDial:    o.whyNoDial,
 		Names:        o.names.Get(),
 		OnlyKnown:    c.Board.IsOther(),
-		OnNames:      o.keepOwnNames,
+		OnNames:      o.saveOwnNames,
 		USBBuses:     o.usbBuses.Get(),
-		OnUSBBuses:   o.keepUSBBuses,
+		OnUSBBuses:   o.saveUSBBuses,
 		OnChoices:    o.choices.put,
-		Handovers:    o.zigbee.take(),
+		Handovers:    o.zigbee.consume(),
 		AfterCrash:   mayHaveCrashed,
 		OnHandovers:  o.zigbee.put,
 		Histories:    o.histories,
@@ -130,10 +130,10 @@ func Open(config Config) *Owner {
 		OnlyAsked:        config.IsApp,
 		Restrictions:     o.restrictions.Get().Rules,
 		RestrictionsLost: o.restrictions.WasLost(),
-		OnRestrictions:   o.keepRestrictions,
+		OnRestrictions:   o.saveRestrictions,
 		TTYRules:         o.ttyRules.Get(),
 		TTYRulesLost:     o.ttyRules.WasLost(),
-		OnTTYRules:       o.keepTTYRules,
+		OnTTYRules:       o.saveTTYRules,
 	})
 	return o
 }
@@ -157,7 +157,7 @@ func (o *Owner) Run(ctx context.Context) error {
 	})
 	running.Go(func() error { o.Standby.Run(ctx); return nil })
 	running.Go(func() error { o.leaveGateways(ctx); return nil })
-	running.Go(func() error { o.tellRefused(ctx); return nil })
+	running.Go(func() error { o.notifyRefused(ctx); return nil })
 	return running.Wait()
 }
 
@@ -169,7 +169,7 @@ func (o *Owner) SetPolicy(policy profile.Policy) {
 
 // publishDevices gets this node's devices from the publisher's goroutine, after each change.
 func (o *Owner) publishDevices(devices []registry.Device) {
-	o.busMark.follow(devices)
+	o.busMark.update(devices)
 	o.Standby.Update()
 	sessions := map[string][]cluster.Session{}
 	for _, s := range o.Publisher.Sessions() {
@@ -200,7 +200,7 @@ func (o *Owner) serveSessions(ctx context.Context) error {
 					o.mesh.Expect(from) // the stream broke, and the consumer's program may be waiting for a new path
 				}
 				o.log.Debug("session ended", "node", from.Short(), "err", err)
-				o.noteRefusal(from, err)
+				o.recordRefusal(from, err)
 				if errors.Is(err, session.CodeBusy) || errors.Is(err, session.CodeFull) {
 					o.cluster.RevealPolls()
 				}
@@ -209,11 +209,11 @@ func (o *Owner) serveSessions(ctx context.Context) error {
 	}
 }
 
-// keepOwnNames waits for the disk only if a stored history has changed its name or its stick. With the old names, the
+// saveOwnNames waits for the disk only if a stored history has changed its name or its stick. With the old names, the
 // next start would delete that history, or give it to a different stick.
-func (o *Owner) keepOwnNames(names []publish.Named) {
+func (o *Owner) saveOwnNames(names []publish.Named) {
 	o.names.Set(func([]publish.Named) ([]publish.Named, bool) { return names, true })
-	if o.histories.takeMoved() {
+	if o.histories.consumeMoved() {
 		o.flushNames()
 	}
 }

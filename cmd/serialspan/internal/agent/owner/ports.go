@@ -17,12 +17,12 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 )
 
-// portsTime is how long after the start a list of ports waits for the first listing.
-const portsTime = time.Second
+// firstListingTimeout is how long after the start a list of ports waits for the first listing.
+const firstListingTimeout = time.Second
 
 // Ports implements control.Owner.
 func (o *Owner) Ports() []client.SerialPort {
-	ctx, cancel := context.WithTimeout(context.Background(), portsTime-o.cluster.Uptime())
+	ctx, cancel := context.WithTimeout(context.Background(), firstListingTimeout-o.cluster.Uptime())
 	defer cancel()
 	o.cluster.AwaitPorts(ctx)
 	all := o.Publisher.Ports()
@@ -32,7 +32,7 @@ func (o *Owner) Ports() []client.SerialPort {
 			port.Why += ", and no port matches " + unmatched
 			port.Next = "if a rule is meant for this port, correct its match; otherwise: " + port.Next
 		}
-		all[i] = o.withPlace(port)
+		all[i] = o.withLocations(port)
 	}
 	return all
 }
@@ -50,9 +50,9 @@ func (o *Owner) unmatchedRules(ports []client.SerialPort) string {
 	return strings.Join(all, " or ")
 }
 
-// withPlace adds file and line of the rule that publishes a port, or sets something for it. It
+// withLocations adds file and line of the rule that publishes a port, or sets something for it. It
 // also replaces the NodeIDs in its lists by their names in cluster.nodes.
-func (o *Owner) withPlace(port client.SerialPort) client.SerialPort {
+func (o *Owner) withLocations(port client.SerialPort) client.SerialPort {
 	if strings.HasPrefix(port.By, "devices.") {
 		port.By = o.settings.Current().Place(port.By)
 	}
@@ -89,7 +89,7 @@ func (o *Owner) Publish(ctx context.Context, request client.PublishRequest) (cli
 		return client.SerialPort{}, err
 	}
 	port, err := o.Publisher.Publish(ctx, request.Port, request.Choice())
-	return o.decided(ctx, request.Port, port, err)
+	return o.completeCommand(ctx, request.Port, port, err)
 }
 
 // Unpublish implements control.Owner.
@@ -98,7 +98,7 @@ func (o *Owner) Unpublish(ctx context.Context, what string) (client.SerialPort, 
 		return client.SerialPort{}, err
 	}
 	port, err := o.Publisher.Unpublish(ctx, what)
-	return o.decided(ctx, what, port, err)
+	return o.completeCommand(ctx, what, port, err)
 }
 
 // checkPermanent refuses a command about a port if this host is ephemeral.
@@ -120,16 +120,16 @@ func (o *Owner) otherOwners(query string) (hosts []string) {
 	return hosts
 }
 
-// decided completes the publisher's answer to a command, whose argument was what.
-func (o *Owner) decided(ctx context.Context, what string, port client.SerialPort, err error) (client.SerialPort, error) {
+// completeCommand completes the publisher's answer to a command, whose argument was what.
+func (o *Owner) completeCommand(ctx context.Context, what string, port client.SerialPort, err error) (client.SerialPort, error) {
 	o.cluster.Changes.Notify()
-	if wrong, ok := errors.AsType[*client.Error](err); ok && wrong.Code == client.NotFound {
+	if apiErr, ok := errors.AsType[*client.Error](err); ok && apiErr.Code == client.NotFound {
 		if hosts := o.otherOwners(what); len(hosts) > 0 {
-			wrong.Next = "the device is on host " + strings.Join(hosts, " and on ") + ", so run the command there"
+			apiErr.Next = "the device is on host " + strings.Join(hosts, " and on ") + ", so run the command there"
 		}
 	}
-	if wrong, ok := errors.AsType[*client.Error](err); ok && wrong.Key != "" {
-		wrong.Text = strings.Replace(wrong.Text, wrong.Key, o.settings.Current().Place(wrong.Key), 1)
+	if apiErr, ok := errors.AsType[*client.Error](err); ok && apiErr.Key != "" {
+		apiErr.Text = strings.Replace(apiErr.Text, apiErr.Key, o.settings.Current().Place(apiErr.Key), 1)
 	}
 	if err != nil {
 		return port, control.APIError(err)
@@ -139,7 +139,7 @@ func (o *Owner) decided(ctx context.Context, what string, port client.SerialPort
 			"the change to %s is in effect, but a restart could undo it, because the disk has not finished saving it", what)
 	}
 	port.Why = cmp.Or(o.choices.plain.Problem(), o.choices.options.Problem(), o.names.Problem(), port.Why)
-	return o.withPlace(port), nil
+	return o.withLocations(port), nil
 }
 
 // saveTimeout is how long a command waits until the names are saved.

@@ -28,14 +28,14 @@ const SignalMargin = 10 * time.Second
 
 // serveSignal carries out the request of another member, or of a command on this node.
 func (o *Owner) serveSignal(ctx context.Context, request SignalRequest, from identity.NodeID) any {
-	answer := client.ErrorAnswer{API: client.Version}
+	response := client.ErrorAnswer{API: client.Version}
 	var err error
-	if answer.Note, err = o.signalHere(ctx, request, from); err != nil {
-		answer.Error = client.AsError(control.APIError(err))
+	if response.Note, err = o.signalHere(ctx, request, from); err != nil {
+		response.Error = client.AsError(control.APIError(err))
 	} else {
 		o.log.Info("device signalled", "device", request.Device, "node", from.Short())
 	}
-	return answer
+	return response
 }
 
 // signalHere carries out a request of a member on a device of this node.

@@ -25,7 +25,7 @@ func (o *Owner) openStandby() {
 			// Don't ping over a metered line. There, gossip or a waiting program notices a dead host.
 			return c.IsMetered(node) || len(c.Mesh.Ask(ctx, []identity.NodeID{node})) == 0
 		},
-		IsRemoved: c.Mesh.IsRemoved, IsOut: func() bool { return o.isCopy() || o.isRemoved() },
+		IsRemoved: c.Mesh.IsRemoved, IsOut: func() bool { return o.isClone() || o.isRemoved() },
 	})
 }
 
@@ -35,12 +35,12 @@ func (o *Owner) isRemoved() bool {
 	return slices.ContainsFunc(o.mesh.Keys().Diagnosis, func(p problem.Problem) bool { return p.Code == problem.IdentityRemoved })
 }
 
-func (o *Owner) askStandby(ctx context.Context, host identity.NodeID, request standby.Request) (answer standby.Response, err error) {
+func (o *Owner) askStandby(ctx context.Context, host identity.NodeID, request standby.Request) (response standby.Response, err error) {
 	o.mesh.KeepNear(host)
-	if err = o.cluster.Ask(ctx, host, standby.Protocol, request, &answer); errors.Is(err, mesh.ErrUnknownProtocol) {
+	if err = o.cluster.Ask(ctx, host, standby.Protocol, request, &response); errors.Is(err, mesh.ErrUnknownProtocol) {
 		return standby.Response{}, nil // the host is alive, but too old for this protocol
 	}
-	return answer, err
+	return response, err
 }
 
 func (o *Owner) serveStandby(_ context.Context, request standby.Request, _ identity.NodeID) any {

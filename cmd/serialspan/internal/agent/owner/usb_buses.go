@@ -11,7 +11,7 @@ import (
 // usbBusesFile has the bus number of each USB root hub that this host has had.
 const usbBusesFile = "usb-buses.json"
 
-func (o *Owner) keepUSBBuses(buses []publish.USBBus) {
+func (o *Owner) saveUSBBuses(buses []publish.USBBus) {
 	o.usbBuses.Set(func([]publish.USBBus) ([]publish.USBBus, bool) { return buses, true })
 }
 

@@ -55,9 +55,9 @@ func (z zigbeeState) now() moment {
 	return moment{boot, uptime, z.store.Epoch()}
 }
 
-// take removes the states from the file, and returns those that are still valid. If they stayed there, the
+// consume removes the states from the file, and returns those that are still valid. If they stayed there, the
 // start after a crash would go on with outdated frame numbers.
-func (z zigbeeState) take() map[string][]byte {
+func (z zigbeeState) consume() map[string][]byte {
 	saved := z.file.Get()
 	if len(saved.Sticks) == 0 || z.file.Put(savedZigbee{}) != nil || !z.now().follows(saved.Stop) {
 		return nil

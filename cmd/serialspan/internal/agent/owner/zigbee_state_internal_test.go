@@ -47,7 +47,7 @@ func TestHandoverIsOnlyForTheNextStart(t *testing.T) {
 			}
 		}
 		store.SetEpoch(store.Epoch() + uint64(test.starts))
-		if sticks := openZigbeeState(store, test.next, log).take(); len(sticks) != test.sticks {
+		if sticks := openZigbeeState(store, test.next, log).consume(); len(sticks) != test.sticks {
 			t.Errorf("%s: %q", test.name, sticks)
 		}
 		_ = store.Close()

@@ -55,11 +55,11 @@ func profilesSum(dir string) (sum [sha256.Size]byte) {
 
 // isProfileFile reports whether a file in dir is read as profiles.
 func isProfileFile(dir, name string) bool {
-	return !strings.HasPrefix(name, ".") && (strings.HasSuffix(name, ".yaml") || strings.HasSuffix(name, ".yml") && !hasTwin(dir, name))
+	return !strings.HasPrefix(name, ".") && (strings.HasSuffix(name, ".yaml") || strings.HasSuffix(name, ".yml") && !isShadowed(dir, name))
 }
 
-// hasTwin reports whether name is NAME.yml and dir has NAME.yaml too. Then only that one is read.
-func hasTwin(dir, name string) bool {
+// isShadowed reports whether name is NAME.yml and dir has NAME.yaml too. Then only that one is read.
+func isShadowed(dir, name string) bool {
 	base, ok := strings.CutSuffix(name, ".yml")
 	if !ok || strings.HasPrefix(name, ".") {
 		return false
@@ -78,7 +78,7 @@ func unreadProfiles(config configs.Config) []problem.Problem {
 	var all []problem.Problem
 	entries, _ := os.ReadDir(config.Devices.ProfilesDir) // loadProfiles reports an error
 	for _, entry := range entries {
-		if name := entry.Name(); hasTwin(config.Devices.ProfilesDir, name) {
+		if name := entry.Name(); isShadowed(config.Devices.ProfilesDir, name) {
 			all = append(all, problem.Newf(problem.ConfigProfileUnread, config.Place("devices.profiles_dir"), "%q is ignored, because a .yaml file with the same name exists; remove or rename one of them", name))
 		}
 	}

@@ -75,7 +75,7 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 		return nil, fmt.Errorf("%s: read profiles: %w", config.Place("devices.profiles_dir"), err)
 	}
 	var own []profile.Profile
-	var wrong []error
+	var errs []error
 	for _, entry := range entries {
 		if !isProfileFile(config.Devices.ProfilesDir, entry.Name()) {
 			continue
@@ -96,9 +96,9 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 		if err == nil {
 			some, err = profiles.Parse(file, data)
 		}
-		own, wrong = append(own, some...), append(wrong, err)
+		own, errs = append(own, some...), append(errs, err)
 	}
-	if err := errors.Join(wrong...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
 	if err := profile.CheckSet(own); err != nil {

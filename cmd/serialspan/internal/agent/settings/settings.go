@@ -31,8 +31,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// lookPause is how often the file is read if it cannot be watched.
-const lookPause = 3 * time.Second
+// pollInterval is how often the file is read if it cannot be watched.
+const pollInterval = 3 * time.Second
 
 // errEmptied is why Reload rejects a file that has become empty.
 var errEmptied = errors.New("the file is empty")
@@ -64,12 +64,12 @@ type Settings struct {
 
 	reloading sync.Mutex // held by Reload, also while it waits for the disk; taken before mu
 
-	mu       sync.Mutex
-	config   configs.Config    // in use
-	policy   profile.Policy    // from config and devices.profiles_dir
-	wrong    error             // why the present file is not in use; nil: it is
-	restart  []string          // changed keys that need a restart
-	profiles [sha256.Size]byte // profilesSum at the last look
+	mu          sync.Mutex
+	config      configs.Config    // in use
+	policy      profile.Policy    // from config and devices.profiles_dir
+	fileErr     error             // why the present file is not in use; nil: it is
+	restartKeys []string          // changed keys that need a restart
+	profiles    [sha256.Size]byte // profilesSum at the last look
 
 	access   *state.File[savedAccess] // set by OpenState
 	mark     *state.File[savedMark]   // set by OpenState
@@ -123,10 +123,10 @@ func (s *Settings) fileProblems() []problem.Problem {
 	if s.isLocked {
 		all = append(all, lockProblem(s.config, s.mark.Get()))
 	}
-	if s.wrong != nil {
-		all = append(all, invalidProblems(s.wrong, s.config.File)...)
+	if s.fileErr != nil {
+		all = append(all, invalidProblems(s.fileErr, s.config.File)...)
 	}
-	for _, key := range s.restart {
+	for _, key := range s.restartKeys {
 		all = append(all, problem.New(problem.ConfigRestart, s.config.Place(key), "changed; restart the agent to apply it"))
 	}
 	return all
@@ -166,10 +166,10 @@ func invalidProblems(err error, file string) (all []problem.Problem) {
 // WatchFile signals when the configuration file may have changed, until ctx is done. If the
 // file cannot be watched, it signals every lookPause.
 func (s *Settings) WatchFile(ctx context.Context, changed chan<- struct{}) {
-	tell := func() { chans.Signal(changed) }
+	notify := func() { chans.Signal(changed) }
 	file, logged := s.options.Start.File, ""
 	for {
-		err := pathwatch.Watch(ctx, pathwatch.Contents, tell, file)
+		err := pathwatch.Watch(ctx, pathwatch.Contents, notify, file)
 		if err == nil {
 			return
 		}
@@ -177,8 +177,8 @@ func (s *Settings) WatchFile(ctx context.Context, changed chan<- struct{}) {
 			logged = err.Error()
 			s.log.Warn("configuration file cannot be watched, polling it instead", "path", file, "err", err)
 		}
-		tell()
-		if !chans.Sleep(ctx, lookPause) {
+		notify()
+		if !chans.Sleep(ctx, pollInterval) {
 			return
 		}
 	}
@@ -202,10 +202,10 @@ func (s *Settings) Reload() {
 		err = s.admission.set(config.Cluster)
 	}
 	if err != nil {
-		if s.wrong == nil || s.wrong.Error() != err.Error() {
+		if s.fileErr == nil || s.fileErr.Error() != err.Error() {
 			s.log.Error("configuration is invalid, the last valid one stays in use", "err", err)
 		}
-		s.wrong = err
+		s.fileErr = err
 		return
 	}
 	wasLocked := s.isLocked
@@ -220,8 +220,8 @@ func (s *Settings) Reload() {
 	if s.isLocked {
 		policy = locked(policy)
 	}
-	wasWrong := s.wrong != nil
-	s.wrong = nil
+	wasInvalid := s.fileErr != nil
+	s.fileErr = nil
 	changes := s.config.Differences(config)
 	s.config = config
 	s.options.OnConfig(&config) // even without changes: the line numbers may be others
@@ -232,7 +232,7 @@ func (s *Settings) Reload() {
 		s.options.OnPolicy(policy)
 	}
 	if len(changes) == 0 {
-		if wasWrong {
+		if wasInvalid {
 			s.log.Info("configuration is valid again", "path", config.File)
 		}
 		return
@@ -243,18 +243,18 @@ func (s *Settings) Reload() {
 	if slices.Contains(changes, "cluster.join") {
 		s.options.OnJoin(config.Cluster.Join)
 	}
-	s.restart = nil
+	s.restartKeys = nil
 	for _, key := range s.options.Start.Differences(config) {
 		live := slices.Contains(liveKeys, key) || key == "log.level" && s.options.Level != nil ||
 			key == "cluster.admission" && config.Cluster.Admission == "secret" ||
 			key == "cluster.allow" && containsAll(config.Cluster.Allow, s.options.Start.Cluster.Allow)
 		if !live {
-			s.restart = append(s.restart, key)
+			s.restartKeys = append(s.restartKeys, key)
 		}
 	}
 	s.log.Info("configuration changed", "path", config.File)
-	if len(s.restart) > 0 {
-		s.log.Warn("configuration changed, restart the agent to apply "+strings.Join(s.restart, ", "), "path", config.File)
+	if len(s.restartKeys) > 0 {
+		s.log.Warn("configuration changed, restart the agent to apply "+strings.Join(s.restartKeys, ", "), "path", config.File)
 	}
 }
 

@@ -66,7 +66,7 @@ func New(config Config) *List { return &List{config: config} }
 
 // Look returns the present problems, the worst first, and the notes. Each has Since and Hides.
 func (l *List) Look() (shown, notes []problem.Problem) {
-	for _, e := range l.look() {
+	for _, e := range l.refresh() {
 		switch {
 		case e.isHidden:
 		case e.Code.IsNote():
@@ -78,7 +78,7 @@ func (l *List) Look() (shown, notes []problem.Problem) {
 	return shown, notes
 }
 
-func (l *List) look() (all []entry) {
+func (l *List) refresh() (all []entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	found := slices.DeleteFunc(slices.Clone(l.config.Find()), problem.Problem.IsZero)
@@ -133,9 +133,9 @@ func (l *List) Run(ctx context.Context) {
 	tick := time.Tick(poll)
 	var begun []entry
 	for chans.Wait(ctx, tick) {
-		all := l.look()
+		all := l.refresh()
 		if l.config.Confirm != nil && l.config.Confirm(ctx) {
-			all = l.look()
+			all = l.refresh()
 		}
 		if ctx.Err() == nil { // parts that stop have no problems to tell
 			begun = l.report(begun, all)

@@ -13,21 +13,21 @@ import (
 // A cloned disk has the original's rules, and reaches the same gateways. Many gateways drop their client for a
 // new one, so a copy dials none.
 
-// copyPatience is how long after the start a dial waits to learn whether this host is a copy. A rival has 1.5 s
+// cloneCheckTimeout is how long after the start a dial waits to learn whether this host is a copy. A rival has 1.5 s
 // to answer.
-const copyPatience = 2 * time.Second
+const cloneCheckTimeout = 2 * time.Second
 
-func (o *Owner) isCopy() bool {
+func (o *Owner) isClone() bool {
 	_, yielded := o.mesh.YieldedTo()
 	return yielded
 }
 
 // whyNoDial is publish.Config.WhyNoDial.
 func (o *Owner) whyNoDial(ctx context.Context) problem.Problem {
-	ctx, cancel := context.WithDeadline(ctx, o.began.Add(copyPatience))
+	ctx, cancel := context.WithDeadline(ctx, o.began.Add(cloneCheckTimeout))
 	defer cancel()
-	o.cluster.Start.Await(ctx, func() bool { return o.isCopy() || !o.awaitsMember() })
-	if !o.isCopy() {
+	o.cluster.Start.Await(ctx, func() bool { return o.isClone() || !o.awaitsMember() })
+	if !o.isClone() {
 		return problem.Problem{}
 	}
 	return problem.Problem{Cause: "this host is treated as a copy of another host, so it does not connect to gateways", Next: "fix the identity problem first"}
@@ -45,7 +45,7 @@ func (o *Owner) leaveGateways(ctx context.Context) {
 	changes, stop := o.mesh.Watch()
 	defer stop()
 	for chans.Wait(ctx, changes) {
-		if o.isCopy() {
+		if o.isClone() {
 			o.Publisher.RedialGateways()
 		}
 	}
