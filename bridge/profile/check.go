@@ -98,7 +98,8 @@ func (r Rule) CheckStandby() error { return firstError(r, (*findings).checkStand
 
 func firstError(r Rule, check func(*findings, Rule)) error {
 	var f findings
-	if check(&f, r); len(f.all) == 0 {
+	check(&f, r)
+	if len(f.all) == 0 {
 		return nil
 	}
 	return cmp.Or(f.err, errors.New("check rule: "+f.all[0].String()))

@@ -22,7 +22,9 @@ type Choice struct {
 
 // Over returns the rule with the settings of the choice.
 func (o Choice) Over(r Rule) Rule {
-	r.Name, r.Kind, r.Line = cmp.Or(o.Name, r.Name), cmp.Or(o.Kind, r.Kind), cmp.Or(o.Line, r.Line)
+	r.Name = cmp.Or(o.Name, r.Name)
+	r.Kind = cmp.Or(o.Kind, r.Kind)
+	r.Line = cmp.Or(o.Line, r.Line)
 	if o.Match.Path != "" {
 		r.Match = o.Match
 	}
@@ -31,7 +33,9 @@ func (o Choice) Over(r Rule) Rule {
 
 // Or returns o, with the settings of other where o has none.
 func (o Choice) Or(other Choice) Choice {
-	o.Name, o.Kind, o.Line = cmp.Or(o.Name, other.Name), cmp.Or(o.Kind, other.Kind), cmp.Or(o.Line, other.Line)
+	o.Name = cmp.Or(o.Name, other.Name)
+	o.Kind = cmp.Or(o.Kind, other.Kind)
+	o.Line = cmp.Or(o.Line, other.Line)
 	o.Options = o.Options.Or(other.Options)
 	return o
 }

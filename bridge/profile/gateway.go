@@ -47,7 +47,9 @@ func ParseGateway(text string) (Gateway, error) {
 	address, hasSlashes := strings.CutPrefix(rest, "//")
 	g := Gateway{Network: "tcp"}
 	var err error
-	switch scheme = strings.ToLower(scheme); {
+	scheme = strings.ToLower(scheme)
+	isByteStream := scheme == "tcp" || scheme == "socket" || scheme == "rfc2217"
+	switch {
 	case strings.ContainsFunc(rest, func(c rune) bool { return !strconv.IsPrint(c) || c == '\uFFFD' }):
 		err = errors.New("remove the unprintable character")
 	case scheme == "unix":
@@ -55,11 +57,12 @@ func ParseGateway(text string) (Gateway, error) {
 		if !path.IsAbs(address) || len(g.Address) > maxSocketPath {
 			err = fmt.Errorf("use an absolute path of at most %d bytes, such as unix:/run/vm/console.sock", maxSocketPath)
 		}
-	case hasSlashes && (scheme == "tcp" || scheme == "socket" || scheme == "rfc2217"):
+	case hasSlashes && isByteStream:
 		g.RFC2217 = scheme == "rfc2217"
 		g.Address, err = hostAndPort(strings.TrimSuffix(address, "/"))
 	case hasSlashes && scheme == "modbus":
-		if address = strings.TrimSuffix(address, "/"); !strings.Contains(address, ":") || strings.HasSuffix(address, "]") {
+		address = strings.TrimSuffix(address, "/")
+		if !strings.Contains(address, ":") || strings.HasSuffix(address, "]") {
 			address += ":" + modbusPort
 		}
 		g.Modbus = true
@@ -91,8 +94,11 @@ func hostAndPort(text string) (string, error) {
 	}
 	if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() && !ip.IsMulticast() {
 		host = ip.Unmap().String()
-	} else if host = strings.ToLower(host); !hostName.MatchString(host) || strings.Trim(host, "0123456789.") == "" {
-		return "", errors.New("use the gateway's host name or IP address")
+	} else {
+		host = strings.ToLower(host)
+		if !hostName.MatchString(host) || strings.Trim(host, "0123456789.") == "" {
+			return "", errors.New("use the gateway's host name or IP address")
+		}
 	}
 	return net.JoinHostPort(host, strconv.FormatUint(number, 10)), nil
 }
@@ -128,5 +134,7 @@ func (g Gateway) IsLocal() bool {
 	host, _, _ := net.SplitHostPort(g.Address)
 	host = strings.TrimSuffix(host, ".")
 	ip, err := netip.ParseAddr(host)
-	return g.Network == "unix" || err == nil && ip.IsLoopback() || host == "localhost" || strings.HasSuffix(host, ".localhost")
+	isLoopbackIP := err == nil && ip.IsLoopback()
+	isLoopbackName := host == "localhost" || strings.HasSuffix(host, ".localhost")
+	return g.Network == "unix" || isLoopbackIP || isLoopbackName
 }

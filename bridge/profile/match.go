@@ -157,7 +157,8 @@ func Find(profiles []Profile, c Candidate) (Profile, bool) {
 		}
 		for _, m := range p.Matches {
 			if m.Matches(c) && m.compare(bestMatch) > 0 {
-				best, bestMatch = p, m
+				best = p
+				bestMatch = m
 			}
 		}
 	}

@@ -41,9 +41,13 @@ func (o Options) Or(other Options) Options {
 
 // over returns the rule with these options.
 func (o Options) over(r Rule) Rule {
-	r.Profile, r.Protocol, r.Busy = cmp.Or(o.Profile, r.Profile), cmp.Or(o.Protocol, r.Protocol), cmp.Or(o.Busy, r.Busy)
-	r.Hold, r.Expect = cmp.Or(o.Hold, r.Hold), cmp.Or(o.Expect, r.Expect)
-	r.History, r.KeepHistory = cmp.Or(o.History, r.History), o.KeepHistory || r.KeepHistory
+	r.Profile = cmp.Or(o.Profile, r.Profile)
+	r.Protocol = cmp.Or(o.Protocol, r.Protocol)
+	r.Busy = cmp.Or(o.Busy, r.Busy)
+	r.Hold = cmp.Or(o.Hold, r.Hold)
+	r.Expect = cmp.Or(o.Expect, r.Expect)
+	r.History = cmp.Or(o.History, r.History)
+	r.KeepHistory = o.KeepHistory || r.KeepHistory
 	r.Standby = o.Standby || r.Standby
 	return r
 }

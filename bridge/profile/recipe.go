@@ -41,6 +41,14 @@ type Step struct {
 	Wait time.Duration
 }
 
+// setsOutput reports whether the step sets the output with this name, which is "dtr" or "rts".
+func (s Step) setsOutput(name string) bool {
+	if name == "dtr" {
+		return s.DTR != line.DriveUnchanged
+	}
+	return s.RTS != line.DriveUnchanged
+}
+
 // Recipe is a sequence of steps that resets a device. The owner runs it, beside the device,
 // because a network would change the timing. "On" is the asserted state; at a USB chip that
 // is the low level of the wire.
@@ -82,7 +90,7 @@ func (r Recipe) Check() error {
 			return wrong("step %d does nothing", i+1)
 		case s.DTR > line.DriveOff || s.RTS > line.DriveOff || s.Break > line.DriveOff:
 			return wrong("step %d: dtr, rts and break must be on, off or unchanged", i+1)
-		case s.Wait != 0 && s.Wait < minWait || s.Wait > MaxRun:
+		case (s.Wait != 0 && s.Wait < minWait) || s.Wait > MaxRun:
 			return wrong("step %d: the wait must be from %v to %v", i+1, minWait, MaxRun)
 		}
 		if s.Break != line.DriveUnchanged {
@@ -131,7 +139,7 @@ func ParseSignal(words []string) (steps []Step, recipe string, err error) {
 				return wrong(word, "expected on or off")
 			}
 			last := len(steps) - 1
-			if fresh || name == "dtr" && steps[last].DTR != line.DriveUnchanged || name == "rts" && steps[last].RTS != line.DriveUnchanged {
+			if fresh || steps[last].setsOutput(name) {
 				steps = append(steps, Step{})
 				last++
 			}

@@ -87,10 +87,12 @@ func (r Rule) Expand(node, kind string) (string, error) {
 // Over returns the rule completed from the profile. hold is used if neither has a hold time.
 func (r Rule) Over(p Profile, hold time.Duration) Rule {
 	r.Line = cmp.Or(r.Line, p.Line)
-	r.DTR, r.RTS = cmp.Or(r.DTR, p.DTR), cmp.Or(r.RTS, p.RTS)
+	r.DTR = cmp.Or(r.DTR, p.DTR)
+	r.RTS = cmp.Or(r.RTS, p.RTS)
 	r.Busy = cmp.Or(r.Busy, p.Busy, BusyKick)
 	if IsModbusTCP(r.Match.Path) {
-		r.Protocol, r.Line = ProtocolModbus, line.Settings{}
+		r.Protocol = ProtocolModbus
+		r.Line = line.Settings{}
 	}
 	if r.Protocol == ProtocolModbus {
 		r.Busy = BusyShare
@@ -103,7 +105,8 @@ func (r Rule) Over(p Profile, hold time.Duration) Rule {
 	case r.MaxStale < 0:
 		r.MaxStale = 0
 	case r.MaxStale == 0:
-		r.MaxStale, r.MaxStaleToDevice = p.MaxStale, cmp.Or(r.MaxStaleToDevice, p.MaxStaleToDevice)
+		r.MaxStale = p.MaxStale
+		r.MaxStaleToDevice = cmp.Or(r.MaxStaleToDevice, p.MaxStaleToDevice)
 	}
 	return r
 }
@@ -128,7 +131,7 @@ func (r Rule) HasAllow() bool { return r.Access != AccessByList || len(r.Allow) 
 
 // IsRestricted reports whether the rule lets only listed nodes open the device.
 func (r Rule) IsRestricted() bool {
-	return r.Access == AccessOnly || r.Access != AccessAll && len(r.Allow) > 0
+	return r.Access == AccessOnly || (r.Access != AccessAll && len(r.Allow) > 0)
 }
 
 // Allows reports whether the peer may open the device.
@@ -154,7 +157,9 @@ func (r Rule) Within(limit Rule) Rule {
 	}
 	mayRead := func(by Rule, node identity.NodeID) bool { return by.Allows(node) || by.AllowsRead(node) }
 	both := r
-	both.Access, both.Allow, both.AllowRead = AccessOnly, nil, nil
+	both.Access = AccessOnly
+	both.Allow = nil
+	both.AllowRead = nil
 	both.AllMayRead = limit.AllMayRead && (r.AllMayRead || !r.IsRestricted())
 	listed := slices.Concat(r.Allow, r.AllowRead, limit.Allow, limit.AllowRead)
 	slices.SortFunc(listed, identity.NodeID.Compare)
@@ -193,7 +198,11 @@ type Policy struct {
 
 // Clone returns a copy that shares no slice or map with p.
 func (p Policy) Clone() Policy {
-	p.Choices, p.Rules, p.Profiles = slices.Clone(p.Choices), slices.Clone(p.Rules), slices.Clone(p.Profiles)
-	p.Labels, p.Asked, p.DefaultAllow = maps.Clone(p.Labels), slices.Clone(p.Asked), slices.Clone(p.DefaultAllow)
+	p.Choices = slices.Clone(p.Choices)
+	p.Rules = slices.Clone(p.Rules)
+	p.Profiles = slices.Clone(p.Profiles)
+	p.Labels = maps.Clone(p.Labels)
+	p.Asked = slices.Clone(p.Asked)
+	p.DefaultAllow = slices.Clone(p.DefaultAllow)
 	return p
 }

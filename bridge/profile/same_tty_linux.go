@@ -8,9 +8,11 @@ const firstPTYMajor, lastPTYMajor = 136, 143
 // isSameNode reports whether two paths lead to the same character device, also by nodes of their
 // own, as a container has them.
 func isSameNode(a, b string) bool {
+	isCharDevice := func(path string, stat *unix.Stat_t) bool {
+		return unix.Stat(path, stat) == nil && stat.Mode&unix.S_IFMT == unix.S_IFCHR
+	}
 	var one, two unix.Stat_t
-	if unix.Stat(a, &one) != nil || one.Mode&unix.S_IFMT != unix.S_IFCHR ||
-		unix.Stat(b, &two) != nil || two.Mode&unix.S_IFMT != unix.S_IFCHR || one.Rdev != two.Rdev {
+	if !isCharDevice(a, &one) || !isCharDevice(b, &two) || one.Rdev != two.Rdev {
 		return false
 	}
 	major := unix.Major(uint64(one.Rdev)) // 32 bits on some machines

@@ -56,7 +56,8 @@ func (v *inventory) recordRestricted(include func(*stick) bool) {
 		}
 		v.restrictions.add(at, s.Candidate)
 		mayAppear := s.unseen && !v.isSettled() // at a tty for which an earlier rule counts
-		if (rule.IsRestricted() || rule.Access == profile.AccessAll) && isOnlyMatch && !mayAppear {
+		decidesAccess := rule.IsRestricted() || rule.Access == profile.AccessAll
+		if decidesAccess && isOnlyMatch && !mayAppear {
 			v.restrictions.release(at, s.Candidate)
 		}
 	}
@@ -83,7 +84,8 @@ func (v *inventory) assumeRestricted() {
 	for _, r := range v.restrictions.all {
 		r.HadItem = true
 		rest := r.Match
-		rest.Path, rest.Port = "", ""
+		rest.Path = ""
+		rest.Port = ""
 		isOnlyMatch := func(k string) bool {
 			return r.Match.Path != "" && v.ruleOf(v.sticks[k]) == r.rule && v.selectsOnly(r.Match, v.sticks[k].Candidate)
 		}
@@ -129,7 +131,8 @@ func (v *inventory) accessOf(s *stick) access {
 	limit := accessUnder(v, next, s)
 	capped, sorted := a.lists.Within(limit.lists), a.lists.Within(a.lists)
 	if limit.lists.IsRestricted() && !capped.HasSameAccess(sorted) {
-		a.lists, a.isCapped = capped, true
+		a.lists = capped
+		a.isCapped = true
 		a.limit.Cause = "its rule matches a tty number and may be meant for a different stick"
 		a.by = append(a.by, slices.DeleteFunc(limit.by, func(key string) bool { return slices.Contains(a.by, key) })...)
 	}
@@ -139,14 +142,17 @@ func (v *inventory) accessOf(s *stick) access {
 // accessUnder returns the allow of the rule own, or else the default, within all the rules that have restricted the
 // stick. Those only narrow it: a rule that has caught a stick by accident must not open it beyond the default.
 func accessUnder(v *inventory, own int, s *stick) (a access) {
-	if a.rule = own; own >= 0 {
+	a.rule = own
+	if own >= 0 {
 		a.lists = v.restrictions.rule(own)
 	}
 	switch {
 	case a.lists.IsRestricted() || a.lists.Access == profile.AccessAll:
 		a.by = []string{ruleKey(own) + ".allow"}
 	case hasDefaultAllow(v.policy):
-		a.lists.Allow, a.lists.Access, a.by = v.policy.DefaultAllow, v.policy.DefaultAccess, []string{defaultAllowKey}
+		a.lists.Allow = v.policy.DefaultAllow
+		a.lists.Access = v.policy.DefaultAccess
+		a.by = []string{defaultAllowKey}
 		if a.lists.Access == profile.AccessEmpty {
 			a.lists.Access = profile.AccessOnly
 		}
@@ -167,7 +173,10 @@ func accessUnder(v *inventory, own int, s *stick) (a access) {
 
 // over returns the rule with this access.
 func (a access) over(r profile.Rule) profile.Rule {
-	r.Allow, r.Access, r.AllowRead, r.AllMayRead = a.lists.Allow, a.lists.Access, a.lists.AllowRead, a.lists.AllMayRead
+	r.Allow = a.lists.Allow
+	r.Access = a.lists.Access
+	r.AllowRead = a.lists.AllowRead
+	r.AllMayRead = a.lists.AllMayRead
 	return r
 }
 
@@ -228,7 +237,8 @@ func (v *inventory) devicesOf(rule int) string {
 			names = append(names, strconv.Quote(s.Name))
 		}
 	}
-	if slices.Sort(names); len(names) == 0 || len(names) > 3 {
+	slices.Sort(names)
+	if len(names) == 0 || len(names) > 3 {
 		return "the rule's devices"
 	}
 	return strings.Join(names, " and ")
@@ -239,7 +249,10 @@ func (v *inventory) devicesOf(rule int) string {
 func (v *inventory) strayProblem(s *stick) problem.Problem {
 	at := v.ruleOf(s)
 	restricting := slices.DeleteFunc(v.restrictions.restrictingRules(s.Candidate), func(rule int) bool { return rule == at })
-	if len(restricting) == 0 || !s.isPublished && (s.Hardware.VID == "" || v.choiceOf(s.Candidate) >= 0) {
+	if len(restricting) == 0 {
+		return problem.Problem{}
+	}
+	if !s.isPublished && (s.Hardware.VID == "" || v.choiceOf(s.Candidate) >= 0) {
 		return problem.Problem{}
 	}
 	restrictingRule := v.restrictions.rule(restricting[0])

@@ -18,7 +18,8 @@ func standInForBoards(v *inventory, candidates []profile.Candidate) map[string]p
 		}
 		bootloaders[c.Path] = c
 		candidates[i] = board.Candidate
-		candidates[i].Path, candidates[i].Skip = c.Path, c.Skip
+		candidates[i].Path = c.Path
+		candidates[i].Skip = c.Skip
 	}
 	return bootloaders
 }
@@ -39,8 +40,9 @@ func boardOf(v *inventory, c profile.Candidate) *stick {
 	for _, s := range v.sticks {
 		switch {
 		case s.Hardware.Port != c.Hardware.Port || s.Hardware.Interface != c.Hardware.Interface || key(s.Candidate) == key(c):
-		case last == nil || s.isPluggedIn() || !last.isPluggedIn() && s.unpluggedAt.After(last.unpluggedAt):
-			last, isTie = s, false
+		case last == nil, s.isPluggedIn(), !last.isPluggedIn() && s.unpluggedAt.After(last.unpluggedAt):
+			last = s
+			isTie = false
 		case s.unpluggedAt.Equal(last.unpluggedAt):
 			isTie = true
 		}

@@ -43,7 +43,8 @@ func (b *busNumbers) current() (toStable, toKernel busMap) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	present := b.present()
-	toStable, toKernel = busMap{}, busMap{}
+	toStable = busMap{}
+	toKernel = busMap{}
 	var known []USBBus
 	for _, old := range b.known {
 		at := slices.IndexFunc(present, func(hub USBBus) bool {
@@ -53,7 +54,8 @@ func (b *busNumbers) current() (toStable, toKernel busMap) {
 			if old.Number <= 0 || toKernel[old.Number] != 0 {
 				continue // it gets a number below, as a new hub
 			}
-			toStable[present[at].Number], toKernel[old.Number] = old.Number, present[at].Number
+			toStable[present[at].Number] = old.Number
+			toKernel[old.Number] = present[at].Number
 		}
 		known = append(known, old)
 	}
@@ -65,7 +67,8 @@ func (b *busNumbers) current() (toStable, toKernel busMap) {
 		if toKernel[kernel] != 0 {
 			hub.Number = unusedBusNumber(slices.Concat(known, present))
 		}
-		toStable[kernel], toKernel[hub.Number] = hub.Number, kernel
+		toStable[kernel] = hub.Number
+		toKernel[hub.Number] = kernel
 		known = append(known, hub)
 	}
 	if !slices.Equal(known, b.known) {

@@ -102,7 +102,9 @@ func (d *discovery) asCandidates(found ...port.Candidate) []profile.Candidate {
 			release, _ := strconv.ParseUint(f.Release, 16, 16) // 0 if the text is empty
 			class, _ := strconv.ParseUint(f.Class, 16, 8)
 			number, _ := strconv.ParseUint(f.PortNumber, 10, 8)
-			c.Release, c.Class, c.PortNumber = uint16(release), uint8(class), uint8(number)
+			c.Release = uint16(release)
+			c.Class = uint8(class)
+			c.PortNumber = uint8(number)
 		}
 		candidates = append(candidates, c)
 	}

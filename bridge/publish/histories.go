@@ -74,7 +74,9 @@ func (o *historyOwners) update(wanted map[string]device.Spec, v *inventory) map[
 		w, isWanted := wanted[rule.Name]
 		owner, isKnown := o.owners[rule.Name]
 		// A stick without a serial number is a new one in each USB port.
-		if !isWanted || w.Rule.KeepHistory && (!isKnown || sticks[owner.stick] == nil && owner.model == modelOf(w.Candidate)) {
+		mayBeSameStick := sticks[owner.stick] == nil && owner.model == modelOf(w.Candidate)
+		mayLoadFile := w.Rule.KeepHistory && (!isKnown || mayBeSameStick)
+		if !isWanted || mayLoadFile {
 			kept[rule.Name] = rule.Name
 		}
 	}

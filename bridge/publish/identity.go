@@ -45,7 +45,8 @@ func (v *inventory) updateStarts() (isNew bool) {
 			s = v.starts[o.Owner]
 		}
 		if o.Version.Epoch > s.epoch {
-			s, isNew = start{o.Version.Epoch, time.Now()}, isNew || !o.OwnerAlive
+			s = start{o.Version.Epoch, time.Now()}
+			isNew = isNew || !o.OwnerAlive
 		}
 		if o.OwnerAlive {
 			s.firstEntryAt = time.Time{}
@@ -77,7 +78,7 @@ func (v *inventory) updateRivals() (changed bool, again time.Duration) {
 			case r.isTwin:
 				// The node itself says that the twin is unplugged. Its name must not come here
 				// later, when either node has forgotten the twin.
-				s.Opened = s.Opened || !isPluggedInThere(o) && !s.isAutomatic
+				s.Opened = s.Opened || (!isPluggedInThere(o) && !s.isAutomatic)
 			case !s.isPluggedIn() || !isPluggedInThere(o):
 				continue
 			case !known:
@@ -219,14 +220,17 @@ func (v *inventory) updateOthers(devices []registry.Status) (moved map[int]ident
 		case s.elsewhere:
 		case !s.isPluggedIn():
 			at := slices.IndexFunc(v.others, func(o registry.Status) bool {
-				return isPluggedInThere(o) && o.Device.Name == s.Name && (v.isSameStick(s, o.Device) || v.leftBeforeListing(s, o.Device))
+				if !isPluggedInThere(o) || o.Device.Name != s.Name {
+					return false
+				}
+				return v.isSameStick(s, o.Device) || v.leftBeforeListing(s, o.Device)
 			})
 			if at >= 0 {
 				moved[s.id] = v.others[at].Owner
 			}
 		case s.Name != "" && !s.Opened && !s.hasLiteralName:
 			name := v.nameFromOtherNode(s)
-			renames = renames || name != "" && name != s.Name
+			renames = renames || (name != "" && name != s.Name)
 		}
 	}
 	return moved, renames
@@ -252,7 +256,9 @@ func (v *inventory) nameFromOtherNode(s *stick) (name string) {
 		if !o.Device.Hardware.IsSameStick(s.Hardware) {
 			continue
 		}
-		if isPluggedInThere(o) || v.starts[o.Owner].remaining() > 0 || !v.isSameStick(s, o.Device) || name != "" && name != o.Device.Name {
+		mayStillBeThere := isPluggedInThere(o) || v.starts[o.Owner].remaining() > 0
+		hasTwoNames := name != "" && name != o.Device.Name
+		if mayStillBeThere || !v.isSameStick(s, o.Device) || hasTwoNames {
 			return "" // there are two sticks with this serial number, or two names for it
 		}
 		name = o.Device.Name
@@ -348,10 +354,11 @@ func multiportOf(ttys []profile.Candidate, saved Named) multiport {
 	}
 	last := slices.MaxFunc(ttys, func(a, b profile.Candidate) int { return strings.Compare(a.Path, b.Path) })
 	m := multiport{ttys: count, main: last.PortNumber, isWhole: isWhole, last: last.PortNumber}
+	isSavedWithoutCount := saved.TTYs == 0 && saved.Path != ""
 	switch {
 	case saved.TTYs == count:
 		m.main = saved.TTY
-	case saved.TTYs == 0 && saved.Path != "" && saved.Path != last.Path && !strings.HasSuffix(saved.Path, "9"):
+	case isSavedWithoutCount && saved.Path != last.Path && !strings.HasSuffix(saved.Path, "9"):
 		// The paths have changed since 0.2.0 saved this one. It sorted last and does not end in 9,
 		// so it had the highest number.
 		m.main = slices.MaxFunc(ttys, byNumber).PortNumber
@@ -392,7 +399,11 @@ func (v *inventory) loadFences() {
 		o.Match.Path = ""
 		for _, s := range v.sticks {
 			if o.Match.Matches(s.Candidate) {
-				s.wasWhole, s.isFenced, s.PortNumber, s.TTY, s.TTYs = true, isFenced, main, main, ttys
+				s.wasWhole = true
+				s.isFenced = isFenced
+				s.PortNumber = main
+				s.TTY = main
+				s.TTYs = ttys
 			}
 		}
 		return true

@@ -74,6 +74,11 @@ type stick struct {
 
 func (s *stick) isPluggedIn() bool { return s.unpluggedAt.IsZero() }
 
+// mayYieldNameTo reports whether a rule may move the name of s to other.
+func (s *stick) mayYieldNameTo(other *stick) bool {
+	return !s.isPluggedIn() && !areOneMultiport(s.Candidate, other.Candidate)
+}
+
 // isAliasOf reports whether s was known only by a path that now leads to one of the ports that are
 // plugged in. One tty is one device.
 func (s *stick) isAliasOf(here []profile.Candidate) bool {
@@ -102,14 +107,17 @@ func newInventory(config Config) *inventory {
 	for _, n := range config.Names {
 		n.PortNumber = cmp.Or(n.PortNumber, ttyOf(n.Hardware))
 		if given[n.Name] || !naming.Valid(n.Name) { // somebody has edited the file
-			n.Name, n.Base = "", ""
+			n.Name = ""
+			n.Base = ""
 		}
 		given[n.Name] = true
 		if n.ByPort {
 			v.twins[key(n.Candidate)] = true
 		}
 		s := v.newStick()
-		s.Named, s.unpluggedAt, s.unseen = n, v.began, true
+		s.Named = n
+		s.unpluggedAt = v.began
+		s.unseen = true
 		v.sticks[v.keyOf(n.Candidate)] = s
 	}
 	v.loadFences()
@@ -130,7 +138,8 @@ func (v *inventory) newStick() *stick {
 func (v *inventory) names() []Named {
 	all := make([]Named, 0, len(v.sticks))
 	for _, s := range v.sticks {
-		if s.Name != "" || v.hasLocalTwin(s) || s.TTYs > 0 && s.wasWhole {
+		isMainTTY := s.TTYs > 0 && s.wasWhole
+		if s.Name != "" || v.hasLocalTwin(s) || isMainTTY {
 			n := s.Named
 			n.ByPort = v.twins[key(s.Candidate)]
 			all = append(all, n)
@@ -155,7 +164,8 @@ func (v *inventory) markOpened(name string) {
 // again; otherwise it is 0.
 func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
 	before := inheritances(v)
-	if wanted, again = applyPolicy(v, candidates); inheritByRules(v, before) {
+	wanted, again = applyPolicy(v, candidates)
+	if inheritByRules(v, before) {
 		return applyPolicy(v, candidates) // no device runs without what it has inherited
 	}
 	return wanted, again
@@ -220,8 +230,10 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 		w, by := v.choose(s.forRules())
 		s.access = v.accessOf(s)
 		w.Limit = s.access.limit
-		w.Rule, s.isAutomatic = s.access.over(w.Rule), v.config.OnlyAsked && !isByRuleOrCommand(by)
-		if s.isPublished = by != "" && !s.isAliasOf(v.pluggedIn); s.isPublished && !v.withholds(s) {
+		w.Rule = s.access.over(w.Rule)
+		s.isAutomatic = v.config.OnlyAsked && !isByRuleOrCommand(by)
+		s.isPublished = by != "" && !s.isAliasOf(v.pluggedIn)
+		if s.isPublished && !v.withholds(s) {
 			chosen[k] = w
 		}
 		s.isNew = s.isNew && s.isPublished
@@ -250,7 +262,11 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 		if s.elsewhere || v.isUnasked(s) {
 			continue
 		}
-		w.Name, w.Stick, w.Candidate, w.Present, w.Bootloader = s.Name, s.id, s.Candidate, s.isPluggedIn(), s.bootloader
+		w.Name = s.Name
+		w.Stick = s.id
+		w.Candidate = s.Candidate
+		w.Present = s.isPluggedIn()
+		w.Bootloader = s.bootloader
 		wanted[s.Name] = w
 	}
 	if waits {
@@ -264,7 +280,10 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 	keys := map[string]int{}
 	for _, c := range candidates {
 		k := key(c)
-		if keys[k]++; (keys[k] == 2 || c.Hardware.HasListedSerial() || c.Hardware.HasOwnSerial() && !multiports[c.Hardware].isUsual()) && !v.twins[k] {
+		keys[k]++
+		hasUnusualMainTTY := c.Hardware.HasOwnSerial() && !multiports[c.Hardware].isUsual()
+		isAmbiguous := keys[k] == 2 || c.Hardware.HasListedSerial() || hasUnusualMainTTY
+		if isAmbiguous && !v.twins[k] {
 			v.twins[k] = true
 			if s := v.sticks[k]; s != nil { // the first keeps its name, and is recognised by its port now
 				delete(v.sticks, k)
@@ -287,7 +306,8 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 		s := v.sticks[k]
 		if s == nil {
 			from := v.movedFrom(c, candidates)
-			if s = v.sticks[from]; s != nil {
+			s = v.sticks[from]
+			if s != nil {
 				v.moveChoices(s.Candidate, c)
 			} else {
 				s = v.newStick()
@@ -296,12 +316,18 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 			delete(v.sticks, from)
 			v.sticks[k] = s
 		}
-		s.Candidate, s.unpluggedAt, s.unseen, s.elsewhere = c, time.Time{}, false, false
-		s.TTY, s.TTYs, s.bootloader = c.PortNumber, multiports[c.Hardware].ttys, bootloaders[c.Path]
+		s.Candidate = c
+		s.unpluggedAt = time.Time{}
+		s.unseen = false
+		s.elsewhere = false
+		s.TTY = c.PortNumber
+		s.TTYs = multiports[c.Hardware].ttys
+		s.bootloader = bootloaders[c.Path]
 	}
 	for _, s := range v.sticks {
 		if m := multiports[s.Hardware]; m.isWhole {
-			s.wasWhole, s.isFenced = true, m.last != m.main
+			s.wasWhole = true
+			s.isFenced = m.last != m.main
 		}
 	}
 }
@@ -358,7 +384,8 @@ func (v *inventory) movedFrom(c profile.Candidate, candidates []profile.Candidat
 		}
 	}
 	for k, s := range v.sticks {
-		if modelOf(s.Candidate) != modelOf(c) || s.isPluggedIn() || s.unseen || time.Since(s.unpluggedAt) > v.config.Hold {
+		vanishedRecently := !s.isPluggedIn() && !s.unseen && time.Since(s.unpluggedAt) <= v.config.Hold
+		if modelOf(s.Candidate) != modelOf(c) || !vanishedRecently {
 			continue
 		}
 		if from != "" {
@@ -460,7 +487,8 @@ func (v *inventory) inOrder(chosen map[string]device.Spec) []string {
 	for _, k := range keys {
 		s := v.sticks[k]
 		if base, err := v.baseOf(chosen[k]); err == nil && s.Base != base && !v.isOfOtherProfile(s.Base, chosen[k]) {
-			s.Base, s.Name = "", ""
+			s.Base = ""
+			s.Name = ""
 		}
 	}
 	return keys
@@ -506,7 +534,8 @@ func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 	s.hasLiteralName = w.Rule.Name != "" && !strings.Contains(w.Rule.Name, "{{")
 	if s.Name != "" {
 		if name := v.nameFromOtherNode(s); name != "" && !s.hasLiteralName && !s.Opened {
-			s.Name, s.Opened = name, true
+			s.Name = name
+			s.Opened = true
 		}
 		return true, nil
 	}
@@ -515,17 +544,19 @@ func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 	name := base
 	if !s.hasLiteralName {
 		if brought := v.nameFromOtherNode(s); brought != "" {
-			name, s.Opened = brought, true
+			name = brought
+			s.Opened = true
 		} else if old := replacedAdapter(v, s, w.Rule, base); old != nil {
 			if old.unseen && !v.isSettled() {
 				return false, nil
 			}
 			v.config.Logger.Info("device name moved to a different stick by its rule", "device", old.Name, "path", s.Path)
-			name, s.Opened = old.Name, old.Opened
+			name = old.Name
+			s.Opened = old.Opened
 			s.isReplacement = true
 			delete(v.sticks, v.keyOf(old.Candidate))
 		}
-	} else if holder := v.holder(base); holder != "" && holder != k && !v.sticks[holder].isPluggedIn() && !areOneMultiport(v.sticks[holder].Candidate, s.Candidate) {
+	} else if holder := v.holder(base); holder != "" && holder != k && v.sticks[holder].mayYieldNameTo(s) {
 		if v.sticks[holder].unseen && !v.isSettled() {
 			return false, nil
 		}
@@ -535,7 +566,8 @@ func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 	for n := 2; v.holder(name) != "" && v.holder(name) != k; n++ {
 		name = fmt.Sprintf("%s-%d", base, n)
 	}
-	s.Base, s.Name = base, name
+	s.Base = base
+	s.Name = name
 	return true, nil
 }
 
@@ -548,7 +580,8 @@ func (v *inventory) holder(name string) string {
 		case s.isPublished:
 			return k
 		default:
-			s.Name, s.Base = "", ""
+			s.Name = ""
+			s.Base = ""
 		}
 	}
 	return ""

@@ -92,8 +92,10 @@ func LocalPortsWith(config Config) ([]client.SerialPort, error) {
 	all := system.withoutTTY()
 	for _, c := range found {
 		one := client.SerialPort{Candidate: c}
-		if one.Why, one.Next = whyUnusable(c); one.Why == "" {
-			if inspectPort(&one, port.Look); one.User == "" {
+		one.Why, one.Next = whyUnusable(c)
+		if one.Why == "" {
+			inspectPort(&one, port.Look)
+			if one.User == "" {
 				one.Unseen = port.WhyUsersUnseen()
 			}
 		}
@@ -185,9 +187,11 @@ func (p *Publisher) changes(before []client.SerialPort, now client.SerialPort, s
 			hosts = append(hosts, p.config.NameOf(s.Peer))
 		}
 		slices.Sort(hosts)
-		changes.OldName, changes.Sessions = was.Device, strings.Join(slices.Compact(hosts), ", ")
+		changes.OldName = was.Device
+		changes.Sessions = strings.Join(slices.Compact(hosts), ", ")
 		if at := slices.IndexFunc(before, func(one client.SerialPort) bool { return one.Device == now.Device }); at >= 0 && now.Device != "" {
-			changes.Replaced, changes.HistoryDeleted = true, before[at].Settings.History.Value != ""
+			changes.Replaced = true
+			changes.HistoryDeleted = before[at].Settings.History.Value != ""
 		}
 	}
 	p.mu.Lock()
@@ -242,7 +246,9 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 		case s.Name == "":
 			one.Why = "waiting a few seconds in case the stick that owns this name appears"
 		default:
-			one.Device, one.Settings, one.Access = s.Name, v.originsOf(s).settings(), s.access.shown()
+			one.Device = s.Name
+			one.Settings = v.originsOf(s).settings()
+			one.Access = s.access.shown()
 		}
 		if at := v.choiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
 			one.Rule = v.policy.Choices[at].Rule()
@@ -290,7 +296,8 @@ func consoleAdvice(c profile.Candidate, modelFile string) string {
 
 // whyNot returns why a port is not published, and what to do about it. by is SerialPort.By.
 func (v *inventory) whyNot(c profile.Candidate) (by, why, next string) {
-	if why, next = whyUnusable(c); why != "" {
+	why, next = whyUnusable(c)
+	if why != "" {
 		return "", why, next
 	}
 	next = "serialspan publish " + naming.ShellWord(c.ShortPath())
@@ -454,7 +461,8 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 		delete(v.sticks, holder)
 	}
 	if s := v.sticks[me]; s != nil && s.Name != name {
-		s.Base, s.Name = "", ""
+		s.Base = ""
+		s.Name = ""
 	}
 	return choices, nil
 }
@@ -478,11 +486,16 @@ func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, 
 		return profile.Candidate{}, client.Errorf(client.Invalid, "", "%v", err)
 	}
 	c := profile.Candidate{Path: g.String()}
-	if s := v.sticks[key(c)]; !publish && (s == nil || !s.isPluggedIn() && !s.isPublished) {
+	known := v.sticks[key(c)]
+	isListed := known != nil && (known.isPluggedIn() || known.isPublished)
+	if !publish && !isListed {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists the published gateways", "unpublish %s: this host does not publish that gateway", c.Path)
 	}
 	for _, s := range v.sticks {
-		if other, err := profile.ParseGateway(s.Path); publish && err == nil && other != g && other.Address == g.Address && s.isPluggedIn() && s.isPublished {
+		other, err := profile.ParseGateway(s.Path)
+		hasOtherScheme := err == nil && other != g && other.Address == g.Address
+		isInService := s.isPluggedIn() && s.isPublished
+		if publish && hasOtherScheme && isInService {
 			return c, client.Errorf(client.Exists, "to change its scheme, first run: serialspan unpublish "+naming.ShellWord(s.Path), "publish %s: this gateway is already published as %s", c.Path, s.Path)
 		}
 	}

@@ -122,7 +122,7 @@ func isByRuleOrCommand(by string) bool {
 // the device: a stick that was never used, or one of many on a bench with "publish: all".
 func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Problem {
 	for _, s := range v.sticks {
-		if s.Name != name || s.isPluggedIn() && profile.IsGateway(s.Path) { // gatewayProblemsLocked has it
+		if s.Name != name || (s.isPluggedIn() && profile.IsGateway(s.Path)) { // gatewayProblemsLocked has it
 			continue
 		}
 		if s.isPluggedIn() {
@@ -130,7 +130,7 @@ func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Pr
 		}
 		c := s.Candidate
 		c.Path = s.RulePath
-		if _, by := v.choose(c); isByRuleOrCommand(by) || by == client.ByProfile && s.Opened {
+		if _, by := v.choose(c); isByRuleOrCommand(by) || (by == client.ByProfile && s.Opened) {
 			return problem.Newf(problem.DeviceUnplugged, "device "+name, "unplugged for %v; plug it in, or give its name and settings to a new stick (serialspan publish PORT --name %s), or if it is gone for good: serialspan unpublish %[2]s", lasts, naming.ShellWord(name))
 		}
 	}

@@ -196,12 +196,14 @@ func (p *Publisher) untilDue(ctx context.Context, hardware *watching, paths *pat
 			return true
 		case <-viewsChanged:
 			if wait := p.pace.wait(); wait > 0 {
-				viewsChanged, reportLater = nil, time.After(wait)
+				viewsChanged = nil
+				reportLater = time.After(wait)
 				continue
 			}
 			report()
 		case <-reportLater:
-			viewsChanged, reportLater = p.viewsChanged, nil
+			viewsChanged = p.viewsChanged
+			reportLater = nil
 			report()
 		}
 	}
@@ -234,16 +236,22 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.inventory.listErr = err; err == nil {
-		waiting, p.waiting = p.waiting, nil
-	} else if failure = err.Error(); len(p.devices) == 0 {
-		return nil, failure // there may never have been a list
+	p.inventory.listErr = err
+	if err == nil {
+		waiting = p.waiting
+		p.waiting = nil
+	} else {
+		failure = err.Error()
+		if len(p.devices) == 0 {
+			return nil, failure // there may never have been a list
+		}
 	}
 	wanted, again := p.inventory.wanted(candidates)
 	if p.system != nil && hasLeftoverNode(p.inventory) {
 		again = sooner(again, pollUnwatched)
 	}
-	if p.nextCheck = (time.Time{}); again > 0 {
+	p.nextCheck = time.Time{}
+	if again > 0 {
 		p.nextCheck = time.Now().Add(again)
 	}
 	change := deviceChange{config: p.deviceConfig, wanted: wanted, histories: p.histories.update(wanted, p.inventory), isEventful: eventful}
@@ -259,10 +267,12 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		d := devices[name]
 		p.takeOverLocked(name, d)
 		running.Go(func() {
-			if d.Run(deviceCtx); d.AwaitsResponses() {
+			d.Run(deviceCtx)
+			if d.AwaitsResponses() {
 				p.mu.Lock()
 				defer p.mu.Unlock()
-				p.deviceConfig.CrashedAt, p.leavesAnswers = time.Now(), ctx.Err() != nil
+				p.deviceConfig.CrashedAt = time.Now()
+				p.leavesAnswers = ctx.Err() != nil
 			}
 		})
 	}
@@ -321,7 +331,9 @@ func (p *Publisher) save() {
 			p.inventory.markOpened(name)
 		}
 	}
-	now, chosen, restricted := p.inventory.names(), p.inventory.savedChoices(), p.inventory.restrictions.saved()
+	now := p.inventory.names()
+	chosen := p.inventory.savedChoices()
+	restricted := p.inventory.restrictions.saved()
 	ttyRules := p.inventory.ttyGuard.saved()
 	p.mu.Unlock()
 	if !reflect.DeepEqual(ttyRules, p.savedTTYRules) { // before the restrictions and names, from which it can be derived

@@ -114,7 +114,7 @@ func inheritances(v *inventory) map[*stick]inheritance {
 // both, because the rule may have caught the new one by accident.
 func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 	for old, had := range before {
-		if old.isPluggedIn() || old.Name == had.name && v.sticks[v.keyOf(old.Candidate)] == old {
+		if old.isPluggedIn() || (old.Name == had.name && v.sticks[v.keyOf(old.Candidate)] == old) {
 			continue
 		}
 		s := v.sticks[v.holder(had.name)]
@@ -131,7 +131,8 @@ func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 		// A known stick at the tty of a rule is no replacement: the ttys have other numbers.
 		w, _ := v.choose(s.forRules())
 		path := w.Rule.Match.Path
-		isRenumbered := before[s].name != "" && s.Hardware.VID != "" && path != "" && !strings.HasPrefix(path, byIDFolder)
+		matchesByTTY := path != "" && !strings.HasPrefix(path, byIDFolder)
+		isRenumbered := before[s].name != "" && s.Hardware.VID != "" && matchesByTTY
 		if given == (profile.Choice{}) || isRenumbered {
 			continue
 		}

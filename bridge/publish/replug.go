@@ -69,7 +69,7 @@ func (p *Publisher) checkOtherPorts(d *device.Device, stick registry.Hardware, t
 	}
 	ports, err := p.config.Ports.Discover()
 	for _, c := range ports { // also those that are not published
-		if c.Hardware.Port != stick.Port || c.Hardware == stick && c.PortNumber == tty {
+		if c.Hardware.Port != stick.Port || (c.Hardware == stick && c.PortNumber == tty) {
 			continue
 		}
 		if err := p.config.Ports.Look(c.Path); errors.Is(err, port.ErrBusy) {

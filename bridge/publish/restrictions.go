@@ -95,13 +95,17 @@ var successorTests = []func(was *restriction, now profile.Rule) bool{
 	func(was *restriction, now profile.Rule) bool { return was.Match == now.Match },
 	func(was *restriction, now profile.Rule) bool { return now.HasAllow() && was.Name == now.Name },
 	func(was *restriction, now profile.Rule) bool {
-		return now.HasAllow() && (len(now.Allow) == 0 || slices.ContainsFunc(was.Allow, now.Allows)) && now.Access != profile.AccessAll
+		if !now.HasAllow() || now.Access == profile.AccessAll {
+			return false
+		}
+		return len(now.Allow) == 0 || slices.ContainsFunc(was.Allow, now.Allows)
 	},
 }
 
 // updateRules finds the remembered rules among the present ones, and begins to remember the new ones.
 func (m *restrictions) updateRules(rules []profile.Rule) {
-	m.rules, m.byRule = rules, map[int]*restriction{}
+	m.rules = rules
+	m.byRule = map[int]*restriction{}
 	byMatch := map[profile.Match]int{}
 	for i, now := range slices.Backward(rules) {
 		byMatch[now.Match] = i
@@ -109,7 +113,8 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 	for _, r := range m.all { // unchanged rules need no search
 		r.rule = -1
 		if i, ok := byMatch[r.Match]; ok && m.byRule[i] == nil && successorTests[0](r, rules[i]) {
-			r.rule, m.byRule[i] = i, r
+			r.rule = i
+			m.byRule[i] = r
 		}
 	}
 	withItem := slices.DeleteFunc(slices.Clone(m.all), func(r *restriction) bool { return !r.HadItem })
@@ -117,7 +122,8 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 		for _, r := range slices.Concat(withItem, m.all) { // of two that fit, the stricter one gets the rule
 			for i := 0; i < len(rules) && r.rule < 0 && !r.Removed; i++ {
 				if m.byRule[i] == nil && isSuccessor(r, rules[i]) {
-					r.rule, m.byRule[i] = i, r
+					r.rule = i
+					m.byRule[i] = r
 				}
 			}
 		}
@@ -133,9 +139,13 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 			continue
 		}
 		r := cmp.Or(m.byRule[i], &restriction{rule: i})
-		r.Match, r.Name, r.Allow, r.Removed = now.Match, now.Name, append([]identity.NodeID(nil), now.Allow...), false
+		r.Match = now.Match
+		r.Name = now.Name
+		r.Allow = append([]identity.NodeID(nil), now.Allow...)
+		r.Removed = false
 		r.HadItem = r.HadItem || now.Access != profile.AccessEmpty || len(now.AllowRead) > 0 || now.AllMayRead
-		m.all, m.byRule[i] = append(m.all, r), r
+		m.all = append(m.all, r)
+		m.byRule[i] = r
 	}
 	m.all = append(m.all, removed[:min(len(removed), maxRemoved)]...) // those removed last are first
 }
@@ -180,7 +190,8 @@ func extend(all []*restriction, c profile.Candidate) {
 func (m *restrictions) release(rule int, c profile.Candidate) {
 	for _, r := range m.all {
 		if r.rule != rule {
-			if r.Sticks = slices.DeleteFunc(r.Sticks, restrictedStickOf(c).is); len(r.Sticks) == 0 {
+			r.Sticks = slices.DeleteFunc(r.Sticks, restrictedStickOf(c).is)
+			if len(r.Sticks) == 0 {
 				r.Sticks = nil // as after a restart
 			}
 		}

@@ -25,13 +25,15 @@ func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 	}
 	var chosen profile.Rule
 	if at := v.ruleFor(c); at >= 0 {
-		chosen, by = v.policy.Rules[at], ruleKey(at)
+		chosen = v.policy.Rules[at]
+		by = ruleKey(at)
 	}
 	if at := slices.IndexFunc(v.policy.Choices, func(o profile.Choice) bool { return mayMatch(o.Match, c) }); at >= 0 {
 		if v.policy.Choices[at].Unpublished {
 			return device.Spec{}, ""
 		}
-		chosen, by = v.policy.Choices[at].Over(chosen), client.ByCommand
+		chosen = v.policy.Choices[at].Over(chosen)
+		by = client.ByCommand
 		// A later rule may contradict the choice, which choiceProblems reports. The port must not be opened and closed in a loop.
 		chosen.CloseUnused = chosen.CloseUnused && chosen.History == 0 && !chosen.Standby
 		chosen.KeepHistory = chosen.KeepHistory && chosen.History > 0
@@ -57,7 +59,8 @@ func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 
 // mayMatch reports whether m selects c. Only a path selects a port that is to be left alone.
 func mayMatch(m profile.Match, c profile.Candidate) bool {
-	return m.Matches(c) && (c.Skip == "" || m.Path != "") && c.Skip != string(port.SkipVirtual)
+	isSelectable := c.Skip == "" || m.Path != ""
+	return m.Matches(c) && isSelectable && c.Skip != string(port.SkipVirtual)
 }
 
 // ruleFor returns the index of the first rule that matches c; -1: there is none.
@@ -98,7 +101,10 @@ func (v *inventory) profileFor(chosen profile.Rule, c profile.Candidate) (profil
 // withWiringOf returns p with the settings that depend on the detected hardware and not on its protocol.
 func withWiringOf(detected, p profile.Profile) profile.Profile {
 	p.Line = cmp.Or(detected.Line, p.Line)
-	p.DTR, p.RTS, p.Pulse, p.Recipes = detected.DTR, detected.RTS, detected.Pulse, detected.Recipes
+	p.DTR = detected.DTR
+	p.RTS = detected.RTS
+	p.Pulse = detected.Pulse
+	p.Recipes = detected.Recipes
 	return p
 }
 
@@ -120,7 +126,10 @@ func (p *Publisher) AcceptAll() {
 // its name if it has one, and gets none otherwise. A twin at another node does not count: a member
 // may lie.
 func (v *inventory) withholds(s *stick) bool {
-	return v.config.OnlyKnown && (s.Name == "" || !s.Hardware.HasOwnSerial() || v.hasLocalTwin(s))
+	if !v.config.OnlyKnown {
+		return false
+	}
+	return s.Name == "" || !s.Hardware.HasOwnSerial() || v.hasLocalTwin(s)
 }
 
 // Why a port is not published while Config.OnlyAsked holds.
@@ -190,7 +199,9 @@ func (v *inventory) originsOf(s *stick) origins {
 	}
 	p := w.Profile
 	o.profile = valuesOf(profile.Rule{Kind: p.Kind, Profile: p.Name, Line: p.Line, Busy: p.Busy, Hold: p.Hold})
-	w.Rule.Name, w.Rule.Kind, w.Rule.Profile = s.Name, w.Kind, cmp.Or(w.Rule.Profile, p.Name)
+	w.Rule.Name = s.Name
+	w.Rule.Kind = w.Kind
+	w.Rule.Profile = cmp.Or(w.Rule.Profile, p.Name)
 	if g, err := profile.ParseGateway(s.Path); err != nil || g.RFC2217 {
 		w.Rule.Line = cmp.Or(w.Rule.Line, line.Default())
 	} else if w.Rule.Protocol == "" {
@@ -203,7 +214,8 @@ func (v *inventory) originsOf(s *stick) origins {
 // settings returns the settings in force, each with its layer.
 func (o origins) settings() (all client.PortSettings) {
 	for key, s := range all.All() {
-		switch s.Value = o.inForce[key]; {
+		s.Value = o.inForce[key]
+		switch {
 		case s.Value == "":
 		case o.command[key] != "":
 			s.By = client.ByCommand
@@ -226,7 +238,7 @@ func (o origins) overrideProblem(port string) problem.Problem {
 	var differences, flags []string
 	isOnlyInCommand, all := false, o.settings()
 	for key, s := range all.All() {
-		isOnlyInCommand = isOnlyInCommand || s.By == client.ByCommand && o.rule[key] == ""
+		isOnlyInCommand = isOnlyInCommand || (s.By == client.ByCommand && o.rule[key] == "")
 		if s.Overrides != "" {
 			differences = append(differences, key+" is "+s.Value+", not "+s.Overrides)
 			flags = append(flags, "--"+key+" "+naming.ShellWord(s.Overrides))

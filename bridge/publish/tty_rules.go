@@ -148,7 +148,8 @@ func (g *ttyGuard) update(v *inventory) {
 		rule := g.rules[at] // zero for any other kind of rule
 		// Without a unique serial number, a new stick may be a missing one that was moved to a different USB port.
 		mayHaveMoved := func(k knownStick) bool {
-			isSameModel := k.ID.VID == id.VID && k.ID.PID == id.PID && (k.ID.Serial == "" || k.ID.Serial == s.Hardware.Serial)
+			serialFits := k.ID.Serial == "" || k.ID.Serial == s.Hardware.Serial
+			isSameModel := k.ID.VID == id.VID && k.ID.PID == id.PID && serialFits
 			return isSameModel && !here[k.ID] && !rule.isMeantFor(k)
 		}
 		switch known := g.find(id); {
@@ -233,7 +234,7 @@ func (g *ttyGuard) hasCaught(v *inventory, at int, s *stick) bool {
 		return false
 	}
 	known := g.find(idOf(v, s))
-	return known == nil || !rule.isMeantFor(*known) && known.MovedAt != rule.Match.Path
+	return known == nil || (!rule.isMeantFor(*known) && known.MovedAt != rule.Match.Path)
 }
 
 // caughtProblem returns the problem of a stick whose rule has caught it and would have opened it to more hosts.

@@ -66,7 +66,8 @@ func (w *pathWatching) setPaths(ctx context.Context, running *sync.WaitGroup, pa
 	if w.stop != nil {
 		w.stop()
 	}
-	if w.paths = paths; len(paths) == 0 {
+	w.paths = paths
+	if len(paths) == 0 {
 		return
 	}
 	ctx, w.stop = context.WithCancel(ctx)

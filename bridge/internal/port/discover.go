@@ -121,9 +121,11 @@ func candidate(dir, name string) (Candidate, bool) {
 			c.Driver = driver(up)
 		}
 		if c.Interface == "" {
-			c.Interface, c.Class = attribute(up, "bInterfaceNumber"), attribute(up, "bInterfaceClass")
+			c.Interface = attribute(up, "bInterfaceNumber")
+			c.Class = attribute(up, "bInterfaceClass")
 		}
-		if c.VID = attribute(up, "idVendor"); c.VID == "" {
+		c.VID = attribute(up, "idVendor")
+		if c.VID == "" {
 			continue
 		}
 		attribute(up, "bConfigurationValue") // the kernel holds this read back while a driver probes the device
@@ -190,7 +192,9 @@ func attribute(dir, name string) string {
 	}
 	text := strings.ToValidUTF8(string(buf[:n]), "")
 	return strings.TrimSpace(strings.Map(func(r rune) rune {
-		if r == '\n' && name == "uevent" || r >= ' ' && (r < 0x7f || r > 0x9f) {
+		isUeventLineEnd := r == '\n' && name == "uevent"
+		isPrintable := r >= ' ' && (r < 0x7f || r > 0x9f)
+		if isUeventLineEnd || isPrintable {
 			return r
 		}
 		return -1

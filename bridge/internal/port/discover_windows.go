@@ -63,7 +63,8 @@ func comPorts(above map[string]wincom.Node) (map[string]wincom.Node, error) {
 			case windows.CM_Get_DevNode_Status(new(uint32), new(uint32), d.data.DevInst, 0) == nil:
 				ports[name] = d.node()
 				parent := d.other(ports[name].Parent)
-				above[strings.ToUpper(parent.ID)], above[strings.ToUpper(parent.Parent)] = parent, d.other(parent.Parent)
+				above[strings.ToUpper(parent.ID)] = parent
+				above[strings.ToUpper(parent.Parent)] = d.other(parent.Parent)
 			default:
 				isUnplugged[name] = true
 			}

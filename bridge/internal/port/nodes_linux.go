@@ -36,9 +36,11 @@ func (h Host) List(extraPaths []string) ([]Candidate, error) {
 			continue // unusable anyway, and it must not hide the port that has its name
 		case c.Skip != SkipNone, !isMissing && !isTaken:
 		case nodes()[c.Number] != "":
-			c.Path, c.IsRenamed = nodes()[c.Number], true
+			c.Path = nodes()[c.Number]
+			c.IsRenamed = true
 		case isTaken:
-			c.Path, c.Skip = filepath.Join(h.Sysfs, "class", "tty", c.Name), SkipNoNode
+			c.Path = filepath.Join(h.Sysfs, "class", "tty", c.Name)
+			c.Skip = SkipNoNode
 		default:
 			c.Skip = SkipNoNode
 		}

@@ -125,7 +125,9 @@ func openTTY(path string) (int, error) {
 	} else {
 		// Raw mode is set here already, not only by the library: until then the tty
 		// echoes, and a device would receive its own bytes.
-		t.Iflag, t.Oflag, t.Lflag = 0, 0, 0
+		t.Iflag = 0
+		t.Oflag = 0
+		t.Lflag = 0
 		err = setModes(fd, t)
 	}
 	if err != nil {
@@ -174,9 +176,11 @@ func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 		return 0, nil
 	}
 	for {
-		p.readBytes, p.readTaking = b, taking
+		p.readBytes = b
+		p.readTaking = taking
 		err := p.file.Read(p.readPark)
-		p.readBytes, p.readTaking = nil, nil
+		p.readBytes = nil
+		p.readTaking = nil
 		switch {
 		case err != nil:
 			return 0, p.failed("read", err)
@@ -237,7 +241,9 @@ func (p *Port) Write(b []byte) (int, error) {
 func (p *Port) TryWrite(b []byte) (int, error) {
 	p.tryMu.Lock()
 	defer p.tryMu.Unlock()
-	p.tryBytes, p.tryN, p.tryErr = b, 0, nil
+	p.tryBytes = b
+	p.tryN = 0
+	p.tryErr = nil
 	err := p.file.Control(p.tryOnce)
 	p.tryBytes = nil
 	p.written.Store(true)

@@ -184,7 +184,8 @@ func (c *call) await(within time.Duration) bool {
 func (c *call) end(h windows.Handle) (int, error) {
 	var n uint32
 	err := windows.GetOverlappedResult(h, &c.overlapped, &n, true)
-	if c.isRunning = false; err == windows.ERROR_OPERATION_ABORTED {
+	c.isRunning = false
+	if err == windows.ERROR_OPERATION_ABORTED {
 		err = nil
 	}
 	return int(n), err

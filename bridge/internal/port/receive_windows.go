@@ -67,7 +67,9 @@ func (r *receiver) take(p *Port, b []byte, taking func()) (n int, isWaiting bool
 	}
 	for { // the handle is open until stop has returned
 		copied := copy(b[n:], r.arrived)
-		if n, r.arrived = n+copied, r.arrived[copied:]; n == len(b) {
+		n += copied
+		r.arrived = r.arrived[copied:]
+		if n == len(b) {
 			return n, false, nil
 		}
 		if !r.call.isRunning || !r.call.await(0) {
@@ -86,7 +88,8 @@ func (r *receiver) take(p *Port, b []byte, taking func()) (n int, isWaiting bool
 		if err != nil {
 			return n, false, fmt.Errorf("%w (%v)", ErrGone, err)
 		}
-		if r.arrived = r.call.buffer[:size]; size == 0 {
+		r.arrived = r.call.buffer[:size]
+		if size == 0 {
 			return n, false, nil
 		}
 	}
@@ -94,7 +97,8 @@ func (r *receiver) take(p *Port, b []byte, taking func()) (n int, isWaiting bool
 
 // dropLocked ends the read that runs, and drops what it has got. That wakes Read.
 func (r *receiver) dropLocked(h windows.Handle) {
-	if r.call.cancel(h); r.call.isRunning {
+	r.call.cancel(h)
+	if r.call.isRunning {
 		_, _ = r.call.end(h) // the next read fails too if the device is gone
 	}
 	r.arrived = nil

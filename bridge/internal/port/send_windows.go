@@ -103,7 +103,8 @@ func (p *Port) add(b []byte) (n int, changed <-chan struct{}, deadline time.Time
 	if s.err != nil {
 		return 0, nil, deadline, p.failed("write", s.err)
 	}
-	if n = s.queue.Add(b); n > 0 {
+	n = s.queue.Add(b)
+	if n > 0 {
 		s.wakeLocked()
 	}
 	return n, s.changed, s.deadline, nil
@@ -114,7 +115,8 @@ func (p *Port) add(b []byte) (n int, changed <-chan struct{}, deadline time.Time
 func (p *Port) Write(b []byte) (total int, err error) {
 	for {
 		n, changed, deadline, err := p.add(b[total:])
-		if total += n; err != nil || total == len(b) {
+		total += n
+		if err != nil || total == len(b) {
 			return total, err
 		}
 		var late <-chan time.Time

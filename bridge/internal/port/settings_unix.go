@@ -107,7 +107,9 @@ func (p *Port) setRest(s line.Settings) error {
 // one byte. DTR stays on at close. INPCK is off, since it would replace bytes with a parity
 // error by 0.
 func setRaw(t *unix.Termios, flow line.Flow) {
-	t.Iflag, t.Oflag, t.Lflag = 0, 0, 0
+	t.Iflag = 0
+	t.Oflag = 0
+	t.Lflag = 0
 	t.Cflag &^= unix.HUPCL | unix.CRTSCTS
 	t.Cflag |= unix.CLOCAL | unix.CREAD
 	switch flow {
@@ -115,10 +117,12 @@ func setRaw(t *unix.Termios, flow line.Flow) {
 		t.Cflag |= unix.CRTSCTS
 	case line.FlowXONXOFF:
 		t.Iflag |= unix.IXON | unix.IXOFF
-		t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0x11, 0x13
+		t.Cc[unix.VSTART] = 0x11
+		t.Cc[unix.VSTOP] = 0x13
 	case line.FlowNone:
 	}
-	t.Cc[unix.VMIN], t.Cc[unix.VTIME] = 1, 0
+	t.Cc[unix.VMIN] = 1
+	t.Cc[unix.VTIME] = 0
 }
 
 // SettingsOf returns the line settings that a tty has with these modes.
@@ -168,7 +172,8 @@ func (p *Port) repairRead() bool {
 		if err != nil || t.Cc[unix.VMIN] == 1 {
 			return err
 		}
-		t.Cc[unix.VMIN], t.Cc[unix.VTIME] = 1, 0
+		t.Cc[unix.VMIN] = 1
+		t.Cc[unix.VTIME] = 0
 		err = setModes(fd, t)
 		repaired = err == nil
 		return err

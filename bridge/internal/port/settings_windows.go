@@ -33,7 +33,8 @@ func (p *Port) SetLine(s line.Settings) error {
 			// The last program may have left flags that change or drop bytes.
 			_ = setState(h, wincom.StateOf(lineOf(h), p.outputs))
 		}
-		if p.line = lineOf(h); p.line.IsZero() && refused == nil { // the driver takes settings, but tells none
+		p.line = lineOf(h)
+		if p.line.IsZero() && refused == nil { // the driver takes settings, but tells none
 			p.line = s
 		}
 		return nil

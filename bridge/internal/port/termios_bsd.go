@@ -44,7 +44,8 @@ func leaveUnusualSpeed(fd int) error {
 }
 
 func setAtUsualSpeed(fd int, t unix.Termios) error {
-	t.Ispeed, t.Ospeed = unix.B9600, unix.B9600
+	t.Ispeed = unix.B9600
+	t.Ospeed = unix.B9600
 	return unix.IoctlSetTermios(fd, unix.TIOCSETA, &t)
 }
 

@@ -59,14 +59,16 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 		before := on
 		select {
 		case <-edges:
-			slow, missed = false, false
+			slow = false
+			missed = false
 			check.Reset(modemCheck)
 		case <-check.C:
 			if missed {
 				waiter.stop()
 				return p.pollModem(ctx, report)
 			}
-			missed, slow = slow, true
+			missed = slow
+			slow = true
 			check.Reset(modemSlow)
 		case <-ctx.Done():
 			return nil
@@ -81,7 +83,8 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 		if err := report(); err != nil {
 			return ignoreClosed(err)
 		}
-		if missed = missed && (before^on)&^line.ModemOutputs != 0; missed {
+		missed = missed && (before^on)&^line.ModemOutputs != 0
+		if missed {
 			check.Reset(modemCheck)
 		}
 	}

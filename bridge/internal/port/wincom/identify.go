@@ -66,10 +66,14 @@ func identify(name string, node Node, usb map[string]Node) Port {
 	if id == nil {
 		return p
 	}
-	p.VID, p.PID, p.Interface = strings.ToLower(id[1]), strings.ToLower(id[2]), "00"
+	p.VID = strings.ToLower(id[1])
+	p.PID = strings.ToLower(id[2])
+	p.Interface = "00"
 	if id[3] != "" {
-		p.Interface, node = strings.ToLower(id[3]), usb[strings.ToUpper(node.Parent)]
-		if id = usbID.FindStringSubmatch(node.ID); id == nil || id[3] != "" {
+		p.Interface = strings.ToLower(id[3])
+		node = usb[strings.ToUpper(node.Parent)]
+		id = usbID.FindStringSubmatch(node.ID)
+		if id == nil || id[3] != "" {
 			return p
 		}
 	}

@@ -38,7 +38,8 @@ func (q *Queue) Len() int { return len(q.waiting) + q.batch }
 // Begin moves the bytes for the next write to the start of buffer, which holds QueueSize, and returns them.
 // They take about 0.1 s of the line, so that Len shows progress.
 func (q *Queue) Begin(buffer []byte, s line.Settings, now time.Time) []byte {
-	q.batch, q.began = copy(buffer[:min(max(s.Baud/100, leastBatch), QueueSize)], q.waiting), now
+	q.batch = copy(buffer[:min(max(s.Baud/100, leastBatch), QueueSize)], q.waiting)
+	q.began = now
 	q.waiting = append(q.waiting[:0], q.waiting[q.batch:]...)
 	return buffer[:q.batch]
 }
@@ -57,7 +58,8 @@ func (q *Queue) End(rest []byte, s line.Settings, now time.Time) {
 	if latest := now.Add(chipSize * character); q.sentBy.After(latest) { // a native USB device ignores the baud rate
 		q.sentBy = latest
 	}
-	if q.batch = 0; len(rest) > 0 {
+	q.batch = 0
+	if len(rest) > 0 {
 		q.waiting = slices.Concat(rest, q.waiting)
 	}
 }

@@ -14,7 +14,8 @@ var appButtons = []struct{ kind, label string }{{"accept-board", "Accept this bo
 func withAppAdvice(p problem.Problem) problem.Problem {
 	for _, key := range []string{"cluster.join", "cluster.admins", "cluster.nodes", "node.name", "devices.default_allow", "esphome.devices"} {
 		option := strings.NewReplacer(key, key+" (app option "+strings.Replace(key, ".", "_", 1)+")")
-		p.Cause, p.Next = option.Replace(p.Cause), option.Replace(p.Next)
+		p.Cause = option.Replace(p.Cause)
+		p.Next = option.Replace(p.Next)
 	}
 	var buttons []string
 	for _, button := range appButtons {

@@ -126,10 +126,12 @@ func (h *Checker) deviceProblems() []problem.Problem {
 			if d.NodeID == self {
 				continue // the owner's problem names the port's option
 			}
-			p.Cause, p.Next = causeConsole, nextConsole
+			p.Cause = causeConsole
+			p.Next = nextConsole
 		}
 		if d.NodeID != self {
-			p.Cause, p.Next = "host "+d.Node+" cannot use it: "+p.Cause, "on "+d.Node+": "+p.Next
+			p.Cause = "host " + d.Node + " cannot use it: " + p.Cause
+			p.Next = "on " + d.Node + ": " + p.Next
 		}
 		all = append(all, p.About(resolver.Subject(d.NodeID, d.Name, self)).HiddenBy(problem.OfNode(d.NodeID)))
 	}
@@ -168,7 +170,8 @@ func (h *Checker) pingDeadMembers(ctx context.Context) {
 	var dead []identity.NodeID
 	for _, m := range h.mesh.Members() {
 		isSpared := m.Distant || m.Dormant || h.config.Monitor.Silence.IsSkipped(m.ID)
-		if named[m.ID] && m.State == mesh.Dead && !isSpared && len(dead) < reachability.MaxProbed {
+		needsPing := named[m.ID] && m.State == mesh.Dead && !isSpared
+		if needsPing && len(dead) < reachability.MaxProbed {
 			dead = append(dead, m.ID)
 		}
 	}

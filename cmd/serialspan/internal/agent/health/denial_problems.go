@@ -12,7 +12,10 @@ import (
 func (h *Checker) denialProblems() (all []problem.Problem) {
 	for key, denial := range h.config.Consumer.Denials() {
 		p := h.explain(waits.Wait{Key: key, Owner: denial.Owner, Cause: denial.Cause})
-		p.Object, p.Device, p.Affects, p.Since = key.Consumer, key.Device, key.Consumer, denial.Since
+		p.Object = key.Consumer
+		p.Device = key.Device
+		p.Affects = key.Consumer
+		p.Since = denial.Since
 		all = append(all, p)
 	}
 	slices.SortFunc(all, func(a, b problem.Problem) int { return strings.Compare(a.Object, b.Object) })

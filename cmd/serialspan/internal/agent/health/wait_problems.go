@@ -28,17 +28,21 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 		if !w.IsProblem {
 			continue
 		}
-		object, who, affects := "program", programName(w), programName(w)
+		object := "program"
+		who := programName(w)
+		affects := programName(w)
 		if where, isAttachment := strings.CutPrefix(w.Consumer, waits.AttachmentConsumer); isAttachment {
 			if missing == nil {
 				attachments = h.config.Consumer.AttachmentSet.Places()
 				missing, _ = h.config.Consumer.AttachmentSet.CheckMissing()
 			}
 			isWanted := slices.ContainsFunc(attachments, func(x client.Attachment) bool { return x.Where == where && x.Device == w.Device })
-			if !isWanted || missing[w.Device] != nil && !resolver.IsEarly(missing[w.Device]) {
+			isMissing := missing[w.Device] != nil && !resolver.IsEarly(missing[w.Device])
+			if !isWanted || isMissing {
 				continue // AttachmentSet.Problems reports a missing device
 			}
-			object, who = w.Consumer, "its program"
+			object = w.Consumer
+			who = "its program"
 		}
 		var p problem.Problem
 		if _, ok := errors.AsType[*waits.LineError](w.Cause); ok {
@@ -47,7 +51,10 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 			p = h.explain(w)
 			p.Cause = fmt.Sprintf("%s has waited %v for %q: %s", who, w.For.Round(time.Second), w.Device, p.Cause)
 		}
-		p.Object, p.Device, p.Affects, p.Since = object, w.Device, affects, time.Now().Add(-w.For)
+		p.Object = object
+		p.Device = w.Device
+		p.Affects = affects
+		p.Since = time.Now().Add(-w.For)
 		all = append(all, p)
 	}
 	return all

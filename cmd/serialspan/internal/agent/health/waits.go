@@ -57,9 +57,11 @@ func (h *Checker) followWaits(ctx context.Context) {
 			h.config.Cluster.Changes.Notify()
 		}
 		_ = checks.Wait() // none fails
-		began, again := h.config.Consumer.Waits.Began(), (<-chan time.Time)(nil)
+		began := h.config.Consumer.Waits.Began()
+		var again <-chan time.Time
 		if len(all) > 0 {
-			began, again = nil, time.After(waitPoll)
+			began = nil
+			again = time.After(waitPoll)
 		}
 		select {
 		case <-began:
@@ -88,7 +90,11 @@ func (h *Checker) queuedBehind(w waits.Wait) error {
 		return nil
 	}
 	found, err := h.config.Consumer.Resolver.Resolve(w.Device)
-	if err != nil || found.Owner != w.Owner || found.Device.State != registry.StateInUse || found.Device.User.IsZero() || h.config.Monitor.Narrow.Cause(w.Owner) != "" {
+	if err != nil || found.Owner != w.Owner {
+		return nil
+	}
+	isUsedByMember := found.Device.State == registry.StateInUse && !found.Device.User.IsZero()
+	if !isUsedByMember || h.config.Monitor.Narrow.Cause(w.Owner) != "" {
 		return nil
 	}
 	if _, isHere := h.config.Consumer.Waits.Holder(waits.Device{Owner: found.Owner, Name: found.Device.Name}, w.Key); !isHere && found.Device.User == h.mesh.Self() {
@@ -136,6 +142,7 @@ func (h *Checker) ownerResponds(ctx context.Context, owner identity.NodeID, w wa
 		return h.config.Cluster.Answers(ctx, owner)
 	}
 	return slices.ContainsFunc(h.mesh.Members(), func(m mesh.Member) bool {
-		return m.ID == owner && m.Path != "" && m.Heard >= 0 && m.Heard < min(w.For, meteredSilenceLimit)
+		wasHeardRecently := m.Heard >= 0 && m.Heard < min(w.For, meteredSilenceLimit)
+		return m.ID == owner && m.Path != "" && wasHeardRecently
 	})
 }

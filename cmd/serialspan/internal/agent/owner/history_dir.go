@@ -64,7 +64,8 @@ func (d *HistoryDir) Open(device string, source publish.HistorySource, each func
 		each = func([]byte) {} // it has the bytes of another stick; the first write after its deletion makes it anew
 	}
 	f := &historyFile{}
-	if f.AppendFile, f.readErr = state.OpenAppendFile(config, each); f.readErr != nil {
+	f.AppendFile, f.readErr = state.OpenAppendFile(config, each)
+	if f.readErr != nil {
 		f.Changed() // replaces it, so that the next start finds no damage
 	}
 	d.files[device] = f
@@ -150,7 +151,8 @@ func (d *HistoryDir) endWrite() {
 	defer d.writing.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.filesSnapshot, d.staleSnapshot = maps.Clone(d.files), maps.Clone(d.stale)
+	d.filesSnapshot = maps.Clone(d.files)
+	d.staleSnapshot = maps.Clone(d.stale)
 }
 
 // open returns the open files, by device.

@@ -85,7 +85,9 @@ type Owner struct {
 
 // Open reads the state files of this host's devices, and makes the publisher.
 func Open(config Config) *Owner {
-	c, dir, log := config.Cluster, config.Cluster.Store.Dir(), config.Logger
+	c := config.Cluster
+	dir := config.Cluster.Store.Dir()
+	log := config.Logger
 	o := &Owner{
 		settings: config.Settings, cluster: c, mesh: c.Mesh, registry: c.Registry, log: log, ports: config.Ports,
 		onPeerRulesChanged: config.OnPeerRulesChanged, began: time.Now(), newRules: make(chan struct{}, 1),

@@ -69,7 +69,8 @@ func (o *Owner) withLocations(port client.SerialPort) client.SerialPort {
 		access.By = strings.Join(keys, ", ")
 		for _, name := range slices.Sorted(maps.Keys(config.Cluster.Nodes)) {
 			id := config.Cluster.Nodes[name]
-			access.Allow, access.AllowRead = strings.ReplaceAll(access.Allow, id, name), strings.ReplaceAll(access.AllowRead, id, name)
+			access.Allow = strings.ReplaceAll(access.Allow, id, name)
+			access.AllowRead = strings.ReplaceAll(access.AllowRead, id, name)
 		}
 	}
 	return port
@@ -198,7 +199,8 @@ func (f choiceFiles) get() []profile.Choice {
 		if at < 0 { // 0.2.0 has followed the stick to another USB port
 			at = slices.IndexFunc(saved, func(s profile.Choice) bool {
 				hasLeft := !slices.ContainsFunc(all, func(other profile.Choice) bool { return other.Match == s.Match })
-				s.Match.Port, s.Options = c.Match.Port, c.Options
+				s.Match.Port = c.Match.Port
+				s.Options = c.Options
 				return hasLeft && s == c
 			})
 		}

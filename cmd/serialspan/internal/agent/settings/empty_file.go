@@ -149,12 +149,15 @@ func lockProblem(config configs.Config, mark savedMark) problem.Problem {
 func locked(policy profile.Policy) profile.Policy {
 	policy = policy.Clone()
 	policy.RulesLost = true
-	policy.DefaultAllow, policy.DefaultAccess = nil, profile.AccessOnly
+	policy.DefaultAllow = nil
+	policy.DefaultAccess = profile.AccessOnly
 	for i := range policy.Rules {
 		r := &policy.Rules[i]
-		r.AllowRead, r.AllMayRead = nil, false
+		r.AllowRead = nil
+		r.AllMayRead = false
 		if r.IsRestricted() || r.Access == profile.AccessAll { // the others use the default
-			r.Allow, r.Access = nil, profile.AccessOnly
+			r.Allow = nil
+			r.Access = profile.AccessOnly
 		}
 	}
 	return policy

@@ -55,7 +55,10 @@ func profilesSum(dir string) (sum [sha256.Size]byte) {
 
 // isProfileFile reports whether a file in dir is read as profiles.
 func isProfileFile(dir, name string) bool {
-	return !strings.HasPrefix(name, ".") && (strings.HasSuffix(name, ".yaml") || strings.HasSuffix(name, ".yml") && !isShadowed(dir, name))
+	if strings.HasPrefix(name, ".") {
+		return false
+	}
+	return strings.HasSuffix(name, ".yaml") || (strings.HasSuffix(name, ".yml") && !isShadowed(dir, name))
 }
 
 // isShadowed reports whether name is NAME.yml and dir has NAME.yaml too. Then only that one is read.

@@ -96,7 +96,8 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 		if err == nil {
 			some, err = profiles.Parse(file, data)
 		}
-		own, errs = append(own, some...), append(errs, err)
+		own = append(own, some...)
+		errs = append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err

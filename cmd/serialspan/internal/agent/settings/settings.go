@@ -152,7 +152,8 @@ func invalidProblems(err error, file string) (all []problem.Problem) {
 	default: // an unreadable file, or an error in a profile
 		where := configs.Problem{Source: file}
 		if inProfile, ok := err.(*profiles.Problem); ok {
-			where.Source, where.Line = inProfile.Source, inProfile.Line
+			where.Source = inProfile.Source
+			where.Line = inProfile.Line
 		}
 		for line := range strings.SplitSeq(err.Error(), "\n") {
 			p := problem.Parse(problem.ConfigInvalid, line+kept)
@@ -226,7 +227,8 @@ func (s *Settings) Reload() {
 	s.config = config
 	s.options.OnConfig(&config) // even without changes: the line numbers may be others
 	if !reflect.DeepEqual(s.policy, policy) {
-		if s.policy = policy; len(changes) == 0 && !wasLocked {
+		s.policy = policy
+		if len(changes) == 0 && !wasLocked {
 			s.log.Info("profiles changed", "path", config.Devices.ProfilesDir)
 		}
 		s.options.OnPolicy(policy)
@@ -245,10 +247,7 @@ func (s *Settings) Reload() {
 	}
 	s.restartKeys = nil
 	for _, key := range s.options.Start.Differences(config) {
-		live := slices.Contains(liveKeys, key) || key == "log.level" && s.options.Level != nil ||
-			key == "cluster.admission" && config.Cluster.Admission == "secret" ||
-			key == "cluster.allow" && containsAll(config.Cluster.Allow, s.options.Start.Cluster.Allow)
-		if !live {
+		if !s.isLive(key, config) {
 			s.restartKeys = append(s.restartKeys, key)
 		}
 	}
@@ -256,6 +255,22 @@ func (s *Settings) Reload() {
 	if len(s.restartKeys) > 0 {
 		s.log.Warn("configuration changed, restart the agent to apply "+strings.Join(s.restartKeys, ", "), "path", config.File)
 	}
+}
+
+// isLive reports whether the value of key in config takes effect without a restart.
+func (s *Settings) isLive(key string, config configs.Config) bool {
+	if slices.Contains(liveKeys, key) {
+		return true
+	}
+	switch key {
+	case "log.level":
+		return s.options.Level != nil
+	case "cluster.admission":
+		return config.Cluster.Admission == "secret"
+	case "cluster.allow":
+		return containsAll(config.Cluster.Allow, s.options.Start.Cluster.Allow)
+	}
+	return false
 }
 
 // containsAll reports whether list has all words. An allow list that only grew needs no

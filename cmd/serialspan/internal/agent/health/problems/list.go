@@ -83,7 +83,9 @@ func (l *List) refresh() (all []entry) {
 	defer l.mu.Unlock()
 	found := slices.DeleteFunc(slices.Clone(l.config.Find()), problem.Problem.IsZero)
 	slices.SortStableFunc(found, func(a, b problem.Problem) int { return cmp.Compare(a.Code.Rank(), b.Code.Rank()) })
-	now, since, repeats := time.Now(), map[key]time.Time{}, map[key]int{}
+	now := time.Now()
+	since := map[key]time.Time{}
+	repeats := map[key]int{}
 	for _, p := range found {
 		first := key{code: p.Code, object: p.Object, affects: p.Affects, subject: p.Subject}
 		k := first
@@ -158,7 +160,9 @@ func (l *List) report(begun, all []entry) (lasting []entry) {
 		}
 	}
 	for _, e := range all {
-		if _, isNew := others[e.key]; !isNew || e.isHidden || e.Code.IsNote() || time.Since(e.Since) < settle {
+		_, isNew := others[e.key]
+		isReportable := !e.isHidden && !e.Code.IsNote()
+		if !isNew || !isReportable || time.Since(e.Since) < settle {
 			continue
 		}
 		lasting = append(lasting, e)
