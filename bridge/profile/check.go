@@ -16,7 +16,7 @@ import (
 
 const (
 	maxRS485Delay = 100 * time.Millisecond // the kernel's limit, RS485_MAX_RTS_DELAY
-	maxModbusWait = time.Minute            // for the timeout and the pauses, which block all programs on the bus
+	maxModbusWait = time.Minute            // limits the timeout and the pauses, which block all programs on the bus
 
 	invalid  = problem.ConfigInvalid
 	conflict = problem.RuleContradicted
@@ -43,7 +43,8 @@ func (r Rule) Problems(node string) []problem.Problem {
 	return f.all
 }
 
-// ProfileProblem reports a Profile that is not among known, in the form of Problems. Otherwise it is zero.
+// ProfileProblem returns a problem if the rule names a profile that is not in known, and zero otherwise.
+// The problem has the same form as those of Problems.
 func (r Rule) ProfileProblem(known []Profile) problem.Problem {
 	names := []string{ProfileNone}
 	for _, p := range known {
@@ -59,8 +60,8 @@ func (r Rule) ProfileProblem(known []Profile) problem.Problem {
 	}
 }
 
-// Problems validates each value of a choice on its own, in the form of Rule.Problems. Conflicts depend
-// on the port's rule, so look for them in the result of Over.
+// Problems validates each value of a choice separately. The result has the same form as that of
+// Rule.Problems. Conflicts depend on the port's rule, so check the result of Over for them.
 func (o Choice) Problems() []problem.Problem {
 	var f findings
 	r := o.Over(Rule{})
@@ -90,10 +91,12 @@ func (o Choice) Problems() []problem.Problem {
 // Check returns the first problem that makes the rule unusable. Problems is stricter.
 func (r Rule) Check() error { return firstError(r, (*findings).checkUsable) }
 
-// CheckGateway refuses the settings that the rule's gateway cannot carry out. Check includes it.
+// CheckGateway returns an error if the rule has a setting that its gateway cannot apply. Check includes
+// this check.
 func (r Rule) CheckGateway() error { return firstError(r, (*findings).checkGateway) }
 
-// CheckStandby refuses Standby if several hosts could not serve the device. Check includes it.
+// CheckStandby returns an error if the rule has Standby, but its other settings prevent several hosts
+// from serving the device. Check includes this check.
 func (r Rule) CheckStandby() error { return firstError(r, (*findings).checkStandby) }
 
 func firstError(r Rule, check func(*findings, Rule)) error {
@@ -108,14 +111,15 @@ func firstError(r Rule, check func(*findings, Rule)) error {
 // findings collects the problems of one rule.
 type findings struct {
 	all []problem.Problem
-	err error // the parser's error behind all[0], if any, which callers of Check may test for
+	err error // the parser's error that caused all[0], if any; callers of Check may test for it
 }
 
 func (f *findings) add(code problem.Code, key, advice, format string, args ...any) {
 	f.all = append(f.all, problem.Problem{Code: code, Object: key, Cause: fmt.Sprintf(format, args...), Next: advice})
 }
 
-// addError adds a parser's error, and reports whether there is one. advice is for an error that has none.
+// addError adds a parser's error, and reports whether err is not nil. advice is used if the error
+// contains no next step.
 func (f *findings) addError(key, advice string, err error) bool {
 	if err == nil {
 		return false
@@ -139,7 +143,8 @@ func (f *findings) checkLine(s line.Settings) {
 	}
 }
 
-// checkUsable is Rule.Check. Programs rely on what that accepts, so new checks of old keys go elsewhere.
+// checkUsable implements Rule.Check. Programs rely on what Check accepts, so add new checks of existing
+// keys elsewhere.
 func (f *findings) checkUsable(r Rule) {
 	if r.Match == (Match{}) {
 		f.add(invalid, "match", "set at least one of vid, pid, product, manufacturer, interface, driver, serial, port, path", "matches nothing")
@@ -182,7 +187,7 @@ func (f *findings) checkGateway(r Rule) {
 			f.add(conflict, key, advice+", or use rfc2217:// if the gateway supports it", "%s carries only bytes and cannot set %s", g, what)
 		}
 	}
-	isForTiming := r.Protocol != "" && !g.Modbus // a protocol takes its timing from the line
+	isForTiming := r.Protocol != "" && !g.Modbus // a protocol derives its timing from the line settings
 	needsRFC2217(!r.Line.IsZero() && !isForTiming, "line", "the baud rate", onGateway)
 	needsRFC2217(r.DTR != line.DriveUnchanged, "dtr", "DTR", "remove dtr")
 	needsRFC2217(r.RTS != line.DriveUnchanged, "rts", "RTS", "remove rts")

@@ -8,9 +8,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Choice is what a person has decided for one serial port, by "serialspan publish" or
-// "serialspan unpublish". It overrides the rules. Everything that a Choice can't set still
-// comes from the rules, for example who may open the device.
+// Choice is what the user has decided for one serial port with "serialspan publish" or "serialspan
+// unpublish". It overrides the rules. Everything that a Choice cannot set still comes from the rules,
+// for example who may open the device.
 type Choice struct {
 	Match       Match         `json:"match"`
 	Name        string        `json:"name,omitempty"`
@@ -20,7 +20,7 @@ type Choice struct {
 	Options     Options       `json:"options,omitzero"`
 }
 
-// Over returns the rule with the settings of the choice.
+// Over returns r with the settings of the choice applied to it.
 func (o Choice) Over(r Rule) Rule {
 	r.Name = cmp.Or(o.Name, r.Name)
 	r.Kind = cmp.Or(o.Kind, r.Kind)
@@ -31,7 +31,7 @@ func (o Choice) Over(r Rule) Rule {
 	return o.Options.over(r)
 }
 
-// Or returns o, with the settings of other where o has none.
+// Or returns o, with its unset settings filled in from other.
 func (o Choice) Or(other Choice) Choice {
 	o.Name = cmp.Or(o.Name, other.Name)
 	o.Kind = cmp.Or(o.Kind, other.Kind)
@@ -49,7 +49,7 @@ func (o Choice) Rule() string {
 	for _, s := range o.Over(Rule{}).Settings() {
 		switch {
 		case s.Value == "":
-		case s.Key == "name" || s.Key == "kind" || s.Key == "profile": // YAML could take such a word for a number
+		case s.Key == "name" || s.Key == "kind" || s.Key == "profile": // YAML could parse such a value as a number
 			fields = append(fields, s.Key+": "+strconv.Quote(s.Value))
 		default:
 			fields = append(fields, s.Key+": "+s.Value)
@@ -58,8 +58,8 @@ func (o Choice) Rule() string {
 	return "- {" + strings.Join(fields, ", ") + "}"
 }
 
-// MatchOf returns the Match that finds this hardware again, also when its tty has another number.
-// byPort says that only its port distinguishes it from others of its model.
+// MatchOf returns a Match that finds this hardware again, even when its tty has a different number.
+// byPort says that only the USB port distinguishes it from other sticks of its model.
 func MatchOf(c Candidate, byPort bool) Match {
 	h := c.Hardware
 	switch {

@@ -12,17 +12,17 @@ import (
 	"time"
 )
 
-// Gateway is the address of a device that is behind a socket. Its String stands where a tty has
-// its path: in Match.Path and Candidate.Path.
+// Gateway is the address of a device that is reached through a socket. Its String is used instead of a
+// tty's path in Match.Path and Candidate.Path.
 type Gateway struct {
 	Network string // "tcp" or "unix"
 	Address string // HOST:PORT, or an absolute path
 	RFC2217 bool   // the gateway speaks RFC 2217; otherwise it passes raw bytes
-	Modbus  bool   // it is a Modbus TCP server, and passes no bytes
+	Modbus  bool   // the gateway is a Modbus TCP server, and does not pass raw bytes
 }
 
 const (
-	maxGateway    = 128 // bytes of the path in a registry entry
+	maxGateway    = 128 // maximum length of the path in a registry entry, in bytes
 	maxSocketPath = 107 // bytes of sun_path without its NUL, unix(7)
 	modbusPort    = "502"
 )
@@ -40,8 +40,8 @@ func IsGateway(text string) bool {
 // IsModbusTCP reports whether text is the address of a Modbus TCP server, as Gateway.String writes it.
 func IsModbusTCP(text string) bool { return strings.HasPrefix(text, "modbus://") }
 
-// ParseGateway reads tcp://HOST:PORT, rfc2217://HOST:PORT, modbus://HOST:PORT or unix:PATH. It takes
-// pyserial's socket:// for tcp://. The port of modbus:// is 502 if it is left out.
+// ParseGateway parses tcp://HOST:PORT, rfc2217://HOST:PORT, modbus://HOST:PORT or unix:PATH. It accepts
+// pyserial's socket:// as an alias of tcp://. The default port of modbus:// is 502.
 func ParseGateway(text string) (Gateway, error) {
 	scheme, rest, _ := strings.Cut(strings.TrimSpace(text), ":")
 	address, hasSlashes := strings.CutPrefix(rest, "//")
@@ -79,7 +79,7 @@ func ParseGateway(text string) (Gateway, error) {
 	return g, nil
 }
 
-// hostAndPort returns HOST:PORT in the one spelling by which equal addresses are equal texts.
+// hostAndPort returns HOST:PORT in a canonical form, so that equal addresses are equal strings.
 func hostAndPort(text string) (string, error) {
 	if strings.ContainsAny(text, "@?#/") {
 		return "", errors.New("use only HOST:PORT after the scheme, without user, path or options")
@@ -116,8 +116,8 @@ func (g Gateway) String() string {
 	return "tcp://" + g.Address
 }
 
-// ShortPath returns the shortest text by which "serialspan publish" knows the port: "ttyUSB0" for
-// /dev/ttyUSB0, and the whole address of a gateway.
+// ShortPath returns the shortest name that "serialspan publish" accepts for the port: "ttyUSB0" for
+// /dev/ttyUSB0, and the whole address for a gateway.
 func (c Candidate) ShortPath() string {
 	if IsGateway(c.Path) {
 		return c.Path
@@ -128,8 +128,8 @@ func (c Candidate) ShortPath() string {
 // StandbyHold is the shortest hold time of a rule with Standby. A takeover may need 40 s.
 const StandbyHold = time.Minute
 
-// IsLocal reports whether the address means another gateway on each host: it is a UNIX socket, or
-// on loopback. It looks no name up.
+// IsLocal reports whether the address refers to a different gateway on each host, because it is a UNIX
+// socket or a loopback address. It does not resolve names.
 func (g Gateway) IsLocal() bool {
 	host, _, _ := net.SplitHostPort(g.Address)
 	host = strings.TrimSuffix(host, ".")

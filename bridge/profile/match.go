@@ -120,7 +120,7 @@ func (m Match) compare(o Match) int {
 	return cmp.Or(weight(m)-weight(o), len(m.Product)-len(o.Product), len(m.Manufacturer)-len(o.Manufacturer))
 }
 
-// OfKind returns the profile whose name and kind are both kind, and false if there is none. The
+// OfKind returns the profile whose Name and Kind both equal kind, and false if there is none. The
 // package comment says when it is used.
 func OfKind(profiles []Profile, kind string) (Profile, bool) {
 	at := slices.IndexFunc(profiles, func(p Profile) bool { return p.Name == kind && p.Kind == kind && !p.Disabled })
@@ -130,8 +130,8 @@ func OfKind(profiles []Profile, kind string) (Profile, bool) {
 	return profiles[at], true
 }
 
-// MeantKind returns the kind of a profile from which kind differs only in its spelling, as "Z-Wave" does
-// from "zwave". It returns "" if there is none, or if a profile has exactly this kind.
+// MeantKind returns the profile kind of which kind is probably a misspelling, such as "zwave" for
+// "Z-Wave". It returns "" if there is none, or if a profile has exactly this kind.
 func MeantKind(profiles []Profile, kind string) (meant string) {
 	plain := strings.NewReplacer("-", "", "_", "", ".", "")
 	for _, p := range profiles {
@@ -165,24 +165,24 @@ func Find(profiles []Profile, c Candidate) (Profile, bool) {
 	return best, bestMatch != Match{}
 }
 
-// Candidate is a tty that could be published, with what is known of it without opening it.
+// Candidate is a tty that could be published. It holds the facts that are available without opening the tty.
 type Candidate struct {
 	Path     string            `json:"path"` // "/dev/ttyUSB0"
 	Hardware registry.Hardware `json:"hardware,omitzero"`
-	Product  string            `json:"product,omitempty"` // for people and profiles
-	// Manufacturer and Driver ("cp210x") are for profiles.
+	Product  string            `json:"product,omitempty"` // shown to users, and matched by profiles
+	// Manufacturer and Driver (such as "cp210x") are matched by profiles.
 	Manufacturer string `json:"maker,omitempty"`
 	Driver       string `json:"driver,omitempty"`
-	// Release, Class and PortNumber are those of registry.USB. They are not saved.
+	// Release, Class and PortNumber have the same meaning as in registry.USB. They are not saved.
 	Release    uint16 `json:"-"`
 	Class      uint8  `json:"-"`
 	PortNumber uint8  `json:"-"`
-	// Skip says why the tty shall not be published, for example "console"; empty: it may be.
+	// Skip is the reason not to publish the tty, such as "console". It is empty if the tty may be published.
 	Skip string `json:"skip,omitempty"`
 }
 
-// TTYInterface returns the USB interface with the port number, as in "00.2". It tells several ttys on
-// one interface apart. It is empty if c has no interface.
+// TTYInterface returns the USB interface with the port number, as in "00.2". It distinguishes several
+// ttys on one interface. It is empty if c has no interface.
 func (c Candidate) TTYInterface() string {
 	number, _, _ := strings.Cut(c.Hardware.Interface, ".")
 	if number == "" {

@@ -9,16 +9,17 @@ import (
 
 // The limits of Rule.History and Rule.Expect.
 const (
-	// MinHistory is in bytes. Less could not keep one line of text.
+	// MinHistory is the smallest history, in bytes. A smaller one might not hold a line of text.
 	MinHistory = 4_000
-	// MaxHistory is in bytes. More would be too much memory for a small host.
+	// MaxHistory is the largest history, in bytes. A larger one would need too much memory on a small host.
 	MaxHistory = 64_000_000
-	// MinExpect is not shorter, since each change between silent and not goes to all members.
+	// MinExpect is the shortest Expect. It is limited because all members are notified each time a
+	// device becomes silent or active.
 	MinExpect = time.Second
 )
 
-// Options are the settings of a Choice besides name, kind and line. Each is as in Rule, and a zero
-// value leaves the setting to the rule. Version 0.2.0 has none of them.
+// Options holds the settings of a Choice other than name, kind and line. Each field has the same meaning
+// as in Rule. A zero value leaves the setting to the rule. Version 0.2.0 has none of these settings.
 type Options struct {
 	Profile     string        `json:"profile,omitempty"`
 	Protocol    Protocol      `json:"protocol,omitempty"`
@@ -27,10 +28,10 @@ type Options struct {
 	History     int           `json:"history,omitempty"`
 	KeepHistory bool          `json:"keep_history,omitempty"`
 	Expect      time.Duration `json:"expect_ns,omitempty"`
-	Standby     bool          `json:"standby,omitempty"` // a rule's StandbyNodes still count
+	Standby     bool          `json:"standby,omitempty"` // the rule's StandbyNodes still apply
 }
 
-// Or returns o, with the values of other where o has none.
+// Or returns o, with its unset values filled in from other.
 func (o Options) Or(other Options) Options {
 	return Options{
 		Profile: cmp.Or(o.Profile, other.Profile), Protocol: cmp.Or(o.Protocol, other.Protocol), Busy: cmp.Or(o.Busy, other.Busy),
@@ -52,11 +53,12 @@ func (o Options) over(r Rule) Rule {
 	return r
 }
 
-// Setting is a key of a rule and its value, as the configuration has them. An empty Value means that the
-// key is not set.
+// Setting is a key of a rule and its value, as written in the configuration. An empty Value means that
+// the key is not set.
 type Setting struct{ Key, Value string }
 
-// Settings returns those keys of the rule that a Choice can set, always all of them in the same order.
+// Settings returns the keys of the rule that a Choice can set. It always returns all of them, in the
+// same order.
 func (r Rule) Settings() []Setting {
 	ifSet := func(isSet bool, text string) string {
 		if !isSet {

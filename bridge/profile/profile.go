@@ -13,14 +13,14 @@ import (
 // ErrProfile is wrapped by every error of this package.
 var ErrProfile = errors.New("not valid")
 
-// KindSerial is the kind of a device of which nothing is known but that it is a serial port.
+// KindSerial is the kind of a device that is only known to be a serial port.
 const KindSerial = "serial"
 
-// Busy says what happens when a consumer opens a device that another has. The zero value means
-// that the rule, the profile or the default decides, in this order.
+// Busy says what happens when a consumer opens a device that another consumer is using. The zero value
+// means that the rule, the profile or the default decides, in this order.
 type Busy string
 
-// The busy policies; their texts are those of the configuration.
+// The busy policies. Their values are the words used in the configuration.
 const (
 	BusyKick   Busy = "kick"   // the newest consumer wins
 	BusyRefuse Busy = "refuse" // the holder keeps the device
@@ -48,16 +48,15 @@ const (
 type Profile struct {
 	// Name is unique: lower-case letters, digits and '-'.
 	Name string
-	// Title is the name of the product, for people. It may be empty.
+	// Title is the product name that is shown to users. It may be empty.
 	Title string
-	// Disabled profiles are not used. With one in a file of their own, users can switch off a
-	// wrong profile of the same name.
+	// Disabled profiles are not used. To switch off a wrong built-in profile, a user can define a
+	// disabled profile with the same name.
 	Disabled bool
-	// Matches select the devices. Only a disabled profile, and one whose name is its kind, may
-	// have none.
+	// Matches select the devices. The list may be empty only if the profile is disabled, or if its name
+	// equals its kind.
 	Matches []Match
-	// Bootloaders select the USB devices as which such a device appears while its bootloader runs. Each
-	// has a PID.
+	// Bootloaders match the device while its bootloader is running. Each Match must have a PID.
 	Bootloaders []Match
 	// Kind is "zwave", "zigbee", "thread", "board", "modem", "serial".
 	Kind string
@@ -67,28 +66,29 @@ type Profile struct {
 	Generic bool
 	// Radio is the protocol of a Zigbee coordinator, one of Radios; empty: unknown.
 	Radio string
-	// Line are the line settings; zero: unknown.
+	// Line holds the line settings, or zero if they are unknown.
 	Line line.Settings
 	// DTR and RTS are set after the open, both at the same moment.
 	DTR, RTS line.Drive
-	// Pulse says, for people, what the device does when Linux raises DTR and RTS at an open,
-	// which can't be avoided; empty: nothing.
+	// Pulse describes for users what the device does when the port is opened. Linux always raises DTR
+	// and RTS at that moment. Pulse is empty if the device does not react.
 	Pulse string
 	// MaxStale is how old bytes may be when they are sent after an outage; older ones are
 	// dropped. 0: any age.
 	MaxStale time.Duration
-	// MaxStaleToDevice replaces MaxStale for the bytes to the device. 0: as MaxStale.
+	// MaxStaleToDevice replaces MaxStale for the bytes sent to the device. If it is 0, MaxStale applies.
 	MaxStaleToDevice time.Duration
 	Busy             Busy
 	// Hold is how long a session outlives its stream; 0: the default.
 	Hold time.Duration
-	// AlwaysAnswers: the device answers each command, so that silence after several is a fault.
+	// AlwaysAnswers says that the device responds to every command, so that silence after several
+	// commands is a fault.
 	AlwaysAnswers bool
 	// Recipes are the ways to reset the device.
 	Recipes []Recipe
 	// Sources say where the facts come from: addresses or titles. Each built-in profile has one.
 	Sources []string
-	// Notes are for people.
+	// Notes is free text for users.
 	Notes string
 }
 
@@ -175,8 +175,8 @@ func validName(name string, limit int) bool {
 		strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 }
 
-// CheckSet checks each of the profiles. It also reports two with the same name or the same match:
-// then only their order would decide.
+// CheckSet checks each of the profiles. It also reports two profiles with the same name or the same
+// match, because only their order would decide between them.
 func CheckSet(profiles []Profile) error {
 	var all []error
 	names := map[string]bool{}
@@ -212,18 +212,19 @@ func Overlay(base, over []Profile) []Profile {
 // none: bytes pass unchanged.
 type Protocol string
 
-// ProtocolModbus is Modbus RTU. The owner queues the requests of all consumers, and each consumer
-// gets only its own answers. It implies BusyShare. The address of a Modbus TCP server implies it.
+// ProtocolModbus is Modbus RTU. The owner queues the requests of all consumers, and each consumer gets
+// only its own responses. ProtocolModbus implies BusyShare. The address of a Modbus TCP server implies
+// ProtocolModbus.
 const ProtocolModbus Protocol = "modbus"
 
 // Modbus are the settings of a Modbus RTU bus. The zero value is the default.
 type Modbus struct {
-	Timeout time.Duration // from the end of a request to the begin of its answer; 0: 1 s, or 10 s by Modbus TCP
-	Pause   time.Duration // silence before a request; the standard's 3.5 characters are the least
+	Timeout time.Duration // from the end of a request to the start of its response; 0: 1 s, or 10 s for Modbus TCP
+	Pause   time.Duration // silence before a request; never less than the standard's 3.5 characters
 	Echo    bool          // the adapter receives what it sends
-	// UnitZero is UnitZeroAnswers if unit 0 is an ordinary unit. Otherwise it is the broadcast.
+	// UnitZero is UnitZeroAnswers if unit 0 is an ordinary unit. Otherwise unit 0 is the broadcast address.
 	UnitZero string
-	// ConnectPause is the time from a connect to a Modbus TCP server to the first request.
+	// ConnectPause is the delay between connecting to a Modbus TCP server and sending the first request.
 	ConnectPause time.Duration
 }
 

@@ -16,7 +16,7 @@ const (
 	MaxSteps = 32
 	// MaxRun is the longest sum of all waits of a recipe.
 	MaxRun = 10 * time.Second
-	// minWait is the shortest wait. Timers of small machines are not more exact.
+	// minWait is the shortest wait. Timers on small hosts are not more precise than this.
 	minWait = time.Millisecond
 )
 
@@ -49,9 +49,8 @@ func (s Step) setsOutput(name string) bool {
 	return s.RTS != line.DriveUnchanged
 }
 
-// Recipe is a sequence of steps that resets a device. The owner runs it, beside the device,
-// because a network would change the timing. "On" is the asserted state; at a USB chip that
-// is the low level of the wire.
+// Recipe is a sequence of steps that resets a device. The owner runs it locally, because a network would
+// change the timing. "On" is the asserted state, which on a USB chip is the low level of the wire.
 type Recipe struct {
 	// Name is "run", "bootloader", ...
 	Name  string
@@ -106,10 +105,10 @@ func (r Recipe) Check() error {
 	return nil
 }
 
-// ParseSignal parses the arguments of "serialspan signal": words such as "dtr=off",
-// "rts=on" and "break=250ms", in the order in which they shall take effect, or the single
-// word "reset=RECIPE". It returns the steps or the name of the recipe. DTR and RTS that
-// follow each other change at the same moment. Errors wrap ErrProfile.
+// ParseSignal parses the arguments of "serialspan signal": words such as "dtr=off", "rts=on" and
+// "break=250ms", in the order in which they should take effect, or the single word "reset=RECIPE". It
+// returns the steps or the name of the recipe. DTR and RTS that follow each other change at the same
+// moment. Errors wrap ErrProfile.
 func ParseSignal(words []string) (steps []Step, recipe string, err error) {
 	wrong := func(word, why string) ([]Step, string, error) {
 		return nil, "", fmt.Errorf("parse signal %.70q: %w: %s", word, ErrProfile, why)

@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Publish says which devices are published; its texts are those of the configuration.
+// Publish says which devices are published. Its values are the words used in the configuration.
 type Publish string
 
 // The publish policies. The zero value is PublishKnown.
@@ -21,70 +21,72 @@ const (
 	PublishListed Publish = "listed" // devices that a rule matches
 )
 
-// Rule says how the devices that it matches are published. If several rules match a device, the
-// first counts.
+// Rule says how the devices that it matches are published. If several rules match a device, the first
+// one applies.
 type Rule struct {
-	// Match with the address of a Gateway as its Path publishes that gateway.
+	// Match selects the devices. If its Path is the address of a Gateway, the rule publishes that gateway.
 	Match Match
-	// Name is a template over .Node and .Kind; empty: "{{.Node}}-{{.Kind}}".
+	// Name is a template that can use .Node and .Kind. Default: "{{.Node}}-{{.Kind}}".
 	Name string
-	// Kind is "zwave", "zigbee", ...; empty: from the profile, else "serial".
+	// Kind is "zwave", "zigbee" and so on. Default: the profile's kind, or else "serial".
 	Kind string
-	// Profile names the profile that fills in the settings that the rule leaves out. Empty: the
-	// profile that matches the device. "none": no profile.
+	// Profile names the profile that fills in the settings that the rule leaves out. If it is empty, the
+	// profile that matches the device is used. "none" disables profiles.
 	Profile  string
-	Line     line.Settings // zero: from the profile, else 115200n81
-	DTR, RTS line.Drive    // unchanged: from the profile
-	RS485    line.RS485    // zero: off
-	Busy     Busy          // empty: from the profile, else BusyKick
-	Hold     time.Duration // 0: from the profile, else 15 s
-	Protocol Protocol      // empty: none
+	Line     line.Settings // default: from the profile, or else 115200n81
+	DTR, RTS line.Drive    // default: from the profile
+	RS485    line.RS485    // default: off
+	Busy     Busy          // default: from the profile, or else BusyKick
+	Hold     time.Duration // default: from the profile, or else 15 s
+	Protocol Protocol      // default: none
 	Modbus   Modbus        // for ProtocolModbus
-	// MaxStale is how old bytes may be when they are sent after an outage; older ones are
-	// dropped. 0: from the profile, else any age. Negative: any age.
+	// MaxStale is how old bytes may be when they are sent after an outage; older ones are dropped. If it
+	// is 0, the profile's limit applies, if there is one. A negative value means no limit.
 	MaxStale time.Duration
-	// MaxStaleToDevice replaces MaxStale for the bytes to the device. 0: from the profile if
-	// MaxStale is 0 too, else as MaxStale.
+	// MaxStaleToDevice replaces MaxStale for the bytes sent to the device. If it is 0, MaxStale applies.
+	// If both are 0, the profile's limits apply.
 	MaxStaleToDevice time.Duration
-	// Expect is the longest time for which the device sends nothing while it works; 0: no limit.
+	// Expect is the longest silence of a working device. 0 means no limit.
 	Expect time.Duration
-	// WhenSilent is Replug for a device that is replugged after Expect; empty: nothing is done.
+	// WhenSilent is Replug if the device is to be replugged after a silence of Expect. If it is empty,
+	// nothing is done.
 	WhenSilent string
 	// History is how many bytes of the history are kept in memory; 0: there is no history.
 	History int
-	// KeepHistory stores what the device sent, within History, for the next process.
+	// KeepHistory stores up to History bytes of the device's output on disk, so that they survive a restart.
 	KeepHistory bool
 	// CloseUnused closes the port when its last consumer leaves. Default: it stays open.
 	CloseUnused bool
-	// Allow lists the nodes that may open the device. Access says what it means if it is empty.
+	// Allow lists the hosts that may open the device. Access determines the meaning of an empty list.
 	Allow []identity.NodeID
-	// AllowRead lists more nodes, which may only read.
+	// AllowRead lists additional hosts that may only read.
 	AllowRead []identity.NodeID
-	// HUPCL says whether a program's last close of a PTY switches DTR and RTS off. Unchanged: on
-	// for the kind "board" only. DriveOn also holds for the close of an RFC 2217 client. DriveOff also
-	// overrides the flag HUPCL of a program's terminal.
+	// HUPCL says whether a program's last close of a PTY switches DTR and RTS off. By default, this
+	// happens only for the kind "board". DriveOn also applies when an RFC 2217 client disconnects.
+	// DriveOff also overrides the HUPCL flag of a program's terminal.
 	HUPCL line.Drive
-	// Access is the form of Allow. Zero: an empty Allow means all members.
+	// Access says in which form Allow was written. With the zero value, an empty Allow admits all members.
 	Access Access
-	// AllMayRead stands for an AllowRead with all members.
+	// AllMayRead lets every member read, as if AllowRead listed them all.
 	AllMayRead bool
-	// Standby makes one device of a gateway with the other hosts that have the same name and address for it.
-	// One of them dials, and the others stand by.
+	// Standby lets several hosts serve a gateway as a single device. They must all use the same name and
+	// address for it. One host connects to the gateway, and the others stand by.
 	Standby bool
-	// StandbyNodes are the hosts that Standby trusts; empty: every member.
+	// StandbyNodes lists the hosts that are trusted for Standby. If it is empty, every member is trusted.
 	StandbyNodes []identity.NodeID
 }
 
 // ProfileNone is the Rule.Profile that turns profiles off.
 const ProfileNone = "none"
 
-// Expand returns the logical name for a device of this kind on this node.
+// Expand returns the logical name for a device of this kind on this host.
 func (r Rule) Expand(node, kind string) (string, error) {
 	text := cmp.Or(r.Name, "{{.Node}}-{{.Kind}}")
 	return naming.Expand(text, node, kind)
 }
 
-// Over returns the rule completed from the profile. hold is used if neither has a hold time.
+// Over returns the rule with its unset settings filled in from the profile. hold is used if neither has
+// a hold time.
 func (r Rule) Over(p Profile, hold time.Duration) Rule {
 	r.Line = cmp.Or(r.Line, p.Line)
 	r.DTR = cmp.Or(r.DTR, p.DTR)
@@ -111,8 +113,8 @@ func (r Rule) Over(p Profile, hold time.Duration) Rule {
 	return r
 }
 
-// StaleLimitToDevice returns how old the bytes for the device may be under a rule that Over has
-// completed. 0: any age.
+// StaleLimitToDevice returns the maximum age of bytes sent to the device, or 0 for no limit. Call it on
+// the result of Over.
 func (r Rule) StaleLimitToDevice() time.Duration { return cmp.Or(r.MaxStaleToDevice, r.MaxStale) }
 
 // Access says how a rule's Allow is written. An empty Allow has several meanings.
@@ -120,16 +122,16 @@ type Access uint8
 
 // The forms of Allow.
 const (
-	AccessByList Access = iota // the nodes of Allow; without any, the rule has no such key, and all members may
+	AccessByList Access = iota // the hosts in Allow; if Allow is empty, the rule has no allow key and admits all members
 	AccessEmpty                // an empty list: all members, unless the list has had an item; see package publish
 	AccessAll                  // the word "all"
-	AccessOnly                 // only the nodes of Allow, even if there is none, as with the word "none"
+	AccessOnly                 // only the hosts in Allow, even if it is empty, as with the word "none"
 )
 
 // HasAllow reports whether the rule has the key allow, in any form.
 func (r Rule) HasAllow() bool { return r.Access != AccessByList || len(r.Allow) > 0 }
 
-// IsRestricted reports whether the rule lets only listed nodes open the device.
+// IsRestricted reports whether the rule lets only listed hosts open the device.
 func (r Rule) IsRestricted() bool {
 	return r.Access == AccessOnly || (r.Access != AccessAll && len(r.Allow) > 0)
 }
@@ -139,7 +141,8 @@ func (r Rule) Allows(peer identity.NodeID) bool {
 	return !r.IsRestricted() || slices.Contains(r.Allow, peer)
 }
 
-// AllowsRead reports whether AllowRead or AllMayRead covers the peer. It ignores Allow, whose nodes may read too.
+// AllowsRead reports whether AllowRead or AllMayRead covers the peer. It ignores Allow, whose hosts may
+// read too.
 func (r Rule) AllowsRead(peer identity.NodeID) bool {
 	return r.AllMayRead || slices.Contains(r.AllowRead, peer)
 }
@@ -149,8 +152,8 @@ func (r Rule) HasSameAccess(o Rule) bool {
 	return r.Access == o.Access && r.AllMayRead == o.AllMayRead && slices.Equal(r.Allow, o.Allow) && slices.Equal(r.AllowRead, o.AllowRead)
 }
 
-// Within returns r, restricted to the nodes that limit also admits. A node may open the device if both rules allow
-// that. It may read the device if both rules allow at least reading.
+// Within returns r, restricted to the hosts that limit also admits. A host may open the device if both
+// rules allow that. It may read the device if both rules allow at least reading.
 func (r Rule) Within(limit Rule) Rule {
 	if !limit.IsRestricted() {
 		return r
@@ -175,20 +178,21 @@ func (r Rule) Within(limit Rule) Rule {
 }
 
 // MayReplugUnasked reports whether Rule.WhenSilent may act on a device of this kind. A board may be
-// silent by design or in its bootloader, and a printer would lose its job.
+// silent by design or because it is in its bootloader, and a printer would lose its job.
 func MayReplugUnasked(kind string) bool { return kind != "board" && kind != "printer" }
 
 // Policy says which devices are published, and how. It may change while devices are in use.
 type Policy struct {
 	Choices  []Choice // they override the rules
-	Rules    []Rule   // the first that matches counts
+	Rules    []Rule   // the first matching rule applies
 	Publish  Publish
 	Profiles []Profile
-	Labels   map[string]string // of the node; all its devices have them
-	Asked    []string          // names of the node's own devices that its configuration uses; see publish.Config.OnlyAsked
+	Labels   map[string]string // the host's labels, which all its devices get
+	Asked    []string          // local device names that the configuration refers to; see publish.Config.OnlyAsked
 
-	// DefaultAllow and DefaultAccess replace Allow and Access for each device whose rule has no list, "all" or
-	// "none". An empty list, AccessEmpty, allows nobody. The zero values allow all members.
+	// DefaultAllow and DefaultAccess replace Allow and Access for each device whose rule sets neither a
+	// list, nor "all", nor "none". Here an empty list (AccessEmpty) allows nobody. The zero values allow
+	// all members.
 	DefaultAllow  []identity.NodeID
 	DefaultAccess Access
 

@@ -2,5 +2,5 @@
 
 package profile
 
-// isSameNode returns false: only the containers of Linux have nodes of their own for a device.
+// isSameNode returns false, because only Linux containers have separate nodes for the same device.
 func isSameNode(string, string) bool { return false }

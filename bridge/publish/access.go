@@ -14,11 +14,12 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// ruleOf returns the index of the rule that counts for a stick; -1: there is none.
+// ruleOf returns the index of the rule that applies to a stick, or -1 if there is none.
 func (v *inventory) ruleOf(s *stick) int { return v.ruleFor(s.forRules()) }
 
-// forRules returns s as the rules see it. An unplugged stick has the path of its last rule, not its tty,
-// which another stick may have now. So has a board in its bootloader, whose tty and links may be others.
+// forRules returns the candidate against which the rules are matched. For an unplugged stick, the path
+// is that of its last rule, because another stick may have its tty now. The same applies to a board in
+// its bootloader, which may have a different tty and different links.
 func (s *stick) forRules() profile.Candidate {
 	c := s.Candidate
 	if !s.isPluggedIn() || s.bootloader.Path != "" {
@@ -27,7 +28,7 @@ func (s *stick) forRules() profile.Candidate {
 	return c
 }
 
-// updateRestrictions remembers the restrictions of the ports that are plugged in.
+// updateRestrictions records which rules restrict which sticks. here lists the ports that are plugged in.
 func (v *inventory) updateRestrictions(here []profile.Candidate) {
 	if v.config.RestrictionsLost {
 		v.config.RestrictionsLost = false
@@ -37,8 +38,9 @@ func (v *inventory) updateRestrictions(here []profile.Candidate) {
 	v.recordRestricted(func(*stick) bool { return true })
 }
 
-// recordRestricted tells restrictions which rule counts for these sticks. Unplugged ones count too: so the
-// saved names say which rule a stick had while no restrictions were saved.
+// recordRestricted records in v.restrictions which rule applies to each stick that include selects. It
+// covers unplugged sticks too. This way, the saved names show which rule a stick had at a time when no
+// restrictions were saved.
 func (v *inventory) recordRestricted(include func(*stick) bool) {
 	if len(v.restrictions.all) == 0 {
 		return
@@ -52,10 +54,10 @@ func (v *inventory) recordRestricted(include func(*stick) bool) {
 		rule := v.restrictions.rule(at)
 		isOnlyMatch := v.selectsOnly(rule.Match, s.Candidate)
 		if !s.isPluggedIn() && rule.Match.Path != s.RulePath && !isOnlyMatch {
-			continue // an unplugged stick whose path rule was edited may not get the next rule either
+			continue // its path rule was edited, and the stick may not match the next rule when it returns
 		}
 		v.restrictions.add(at, s.Candidate)
-		mayAppear := s.unseen && !v.isSettled() // at a tty for which an earlier rule counts
+		mayAppear := s.unseen && !v.isSettled() // the stick may still appear at a tty that an earlier rule matches
 		decidesAccess := rule.IsRestricted() || rule.Access == profile.AccessAll
 		if decidesAccess && isOnlyMatch && !mayAppear {
 			v.restrictions.release(at, s.Candidate)
@@ -63,7 +65,7 @@ func (v *inventory) recordRestricted(include func(*stick) bool) {
 	}
 }
 
-// selectsOnly reports whether m, which matches c, can match no other stick by accident.
+// selectsOnly reports whether m is so specific that it cannot match another stick by accident. m must match c.
 func (v *inventory) selectsOnly(m profile.Match, c profile.Candidate) bool {
 	switch {
 	case c.Hardware.VID == "":
@@ -74,11 +76,12 @@ func (v *inventory) selectsOnly(m profile.Match, c profile.Candidate) bool {
 	return m.Serial != "" || strings.HasPrefix(m.Path, byIDFolder)
 }
 
-// byIDFolder has udev's links that are named after the hardware.
+// byIDFolder is the directory of the udev links that are named after the hardware.
 const byIDFolder = "/dev/serial/by-id/"
 
-// assumeRestricted replaces lost restrictions by the worst case. Each empty list may have had an item. Each
-// rule with a path or a port may have matched any USB stick that fits the rest of the rule.
+// assumeRestricted replaces lost restrictions with the worst case. It assumes that each empty allow list
+// once had an item. It also assumes that each rule with a path or a port has matched every USB stick
+// that fits the rest of the rule.
 func (v *inventory) assumeRestricted() {
 	sticks := slices.Sorted(maps.Keys(v.sticks))
 	for _, r := range v.restrictions.all {
@@ -105,22 +108,24 @@ const defaultAllowKey = "devices.default_allow"
 
 // access says who may use a stick. The zero value allows all members.
 type access struct {
-	lists profile.Rule // only its fields for access count
-	by    []string     // the keys of the configuration that decide it
-	rule  int          // index of the stick's rule in restrictions.rules; -1: it has none
+	lists profile.Rule // only the access fields of this rule are used
+	by    []string     // the configuration keys that determine the access
+	rule  int          // index of the stick's rule in restrictions.rules, or -1 if it has none
 
-	isCapped bool // the rule admits more hosts than lists, but has caught the stick by a tty number
+	// isCapped is true if lists admits fewer hosts than the rule does, because the rule has caught the
+	// stick by its tty number.
+	isCapped bool
 
-	limit device.Limit // explains a refusal that the stick's own rule does not
+	limit device.Limit // explains a refusal that does not follow from the stick's own rule
 }
 
-// hasDefaultAllow reports whether the policy says who may open the devices that have no allow.
+// hasDefaultAllow reports whether the policy has a default for devices without an allow list.
 func hasDefaultAllow(p profile.Policy) bool {
 	return profile.Rule{Allow: p.DefaultAllow, Access: p.DefaultAccess}.HasAllow()
 }
 
-// accessOf returns who may use a stick. If its rule has caught it by a tty number, that is at most the access that
-// the stick has at any other tty.
+// accessOf returns who may use a stick. If its rule matches it only because tty numbers have changed,
+// the result is limited to the access that the stick would have at any other tty.
 func (v *inventory) accessOf(s *stick) access {
 	a := accessUnder(v, v.ruleOf(s), s)
 	if !v.ttyGuard.hasCaught(v, a.rule, s) {
@@ -139,8 +144,10 @@ func (v *inventory) accessOf(s *stick) access {
 	return a
 }
 
-// accessUnder returns the allow of the rule own, or else the default, within all the rules that have restricted the
-// stick. Those only narrow it: a rule that has caught a stick by accident must not open it beyond the default.
+// accessUnder returns the access that s has under the rule with index own. It starts with that rule's
+// allow list, or with the default if there is none. Every rule that has restricted the stick then
+// narrows the access. Those rules never widen it, because a rule that matched a stick by accident must
+// not open it beyond the default.
 func accessUnder(v *inventory, own int, s *stick) (a access) {
 	a.rule = own
 	if own >= 0 {
@@ -171,7 +178,7 @@ func accessUnder(v *inventory, own int, s *stick) (a access) {
 	return a
 }
 
-// over returns the rule with this access.
+// over returns r with its access fields replaced by those of a.
 func (a access) over(r profile.Rule) profile.Rule {
 	r.Allow = a.lists.Allow
 	r.Access = a.lists.Access
@@ -180,7 +187,7 @@ func (a access) over(r profile.Rule) profile.Rule {
 	return r
 }
 
-// shown returns the access as the list of ports has it.
+// shown returns the access in the form that the list of ports uses.
 func (a access) shown() client.PortAccess {
 	switch by := strings.Join(a.by, ", "); {
 	case by == "":
@@ -203,7 +210,8 @@ func nodeList(nodes []identity.NodeID) string {
 	return strings.Join(words, ", ")
 }
 
-// accessProblems lists the empty lists, and the sticks that a rule has lost or caught by accident.
+// accessProblems lists the empty allow lists, and the sticks that a rule has stopped matching or matches
+// by accident.
 func (v *inventory) accessProblems() (all []problem.Problem) {
 	for at, rule := range v.restrictions.rules {
 		switch key := ruleKey(at) + ".allow"; {
@@ -222,14 +230,14 @@ func (v *inventory) accessProblems() (all []problem.Problem) {
 		}
 		stray := v.strayProblem(s)
 		if slices.ContainsFunc(all, func(p problem.Problem) bool { return p.Subject == stray.Subject }) {
-			stray.Subject = "" // each stick needs its own rule, so none may hide another
+			stray.Subject = "" // each stick needs its own rule, so one such problem must not hide another
 		}
 		all = append(all, v.ttyGuard.caughtProblem(v, s), stray, v.kindProblem(s), v.unaskedNote(s))
 	}
 	return slices.DeleteFunc(all, problem.Problem.IsZero)
 }
 
-// devicesOf names the devices of a rule, for people.
+// devicesOf names the devices of a rule, for use in a message.
 func (v *inventory) devicesOf(rule int) string {
 	var names []string
 	for _, s := range v.sticks {
@@ -297,7 +305,8 @@ func (v *inventory) hardwareRule(s *stick, access profile.Rule) string {
 // radioKinds are the kinds of radio sticks.
 var radioKinds = []string{"zwave", "zigbee", "thread"}
 
-// kindProblem returns the problem of a known radio that a rule for something else has caught by its path.
+// kindProblem returns a problem if s is a known radio stick, and a rule for a different kind of device
+// matches its path.
 func (v *inventory) kindProblem(s *stick) problem.Problem {
 	at := v.ruleOf(s)
 	if at < 0 || !s.isPublished {

@@ -6,15 +6,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// standInForBoards gives each bootloader among the candidates the identity of its board, in place. So names,
-// rules, choices, restrictions and other nodes all see the board. It returns the bootloaders as they
-// were discovered, by path.
+// standInForBoards gives each bootloader among the candidates the identity of its board. It modifies
+// candidates in place. Names, rules, choices, restrictions and other hosts then all see the board. The
+// result holds the bootloaders as they were discovered, by path.
 func standInForBoards(v *inventory, candidates []profile.Candidate) map[string]profile.Candidate {
 	bootloaders := map[string]profile.Candidate{}
 	for i, c := range candidates {
 		board := boardOf(v, c)
 		if board == nil || slices.ContainsFunc(candidates, func(o profile.Candidate) bool { return v.sticks[v.keyOf(o)] == board }) {
-			continue // the board itself may be in another USB port
+			continue // c is not a bootloader, or the board itself is listed, perhaps in another USB port
 		}
 		bootloaders[c.Path] = c
 		candidates[i] = board.Candidate
@@ -24,13 +24,14 @@ func standInForBoards(v *inventory, candidates []profile.Candidate) map[string]p
 	return bootloaders
 }
 
-// boardOf returns the stick whose bootloader c is; nil: there is none. That is the last stick that was in the USB
-// port of c, if its profile lists c. A restart forgets which of several was the last.
+// boardOf returns the stick whose bootloader is c, or nil. This is the stick that was last in the USB
+// port of c, provided that its profile lists c as a bootloader. If several sticks have used that port, a
+// restart loses their order, and the result is nil.
 func boardOf(v *inventory, c profile.Candidate) *stick {
 	lists := func(p profile.Profile) bool {
 		return slices.ContainsFunc(p.Bootloaders, func(m profile.Match) bool { return m.Matches(c) })
 	}
-	// A rule with the bootloader's own product ID makes it a device of its own.
+	// If a rule matches the bootloader's own product ID, the bootloader is a separate device.
 	isOwnRule := func(r profile.Rule) bool { return r.Match.PID != "" && r.Match.Matches(c) }
 	if c.Hardware.Port == "" || !slices.ContainsFunc(v.policy.Profiles, lists) || slices.ContainsFunc(v.policy.Rules, isOwnRule) {
 		return nil

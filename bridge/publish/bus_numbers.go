@@ -15,11 +15,11 @@ type USBBus = port.Bus
 // busNumbers keeps port paths stable across boots. Linux numbers USB buses in probe order, which can
 // change, so each root hub keeps the number that it had first. It is safe for concurrent use.
 type busNumbers struct {
-	present func() []USBBus // with the kernel's numbers
+	present func() []USBBus // lists the present hubs, with the kernel's numbers
 	save    func([]USBBus)
 
 	mu    sync.Mutex
-	known []USBBus // oldest first
+	known []USBBus // all hubs seen so far, with their stable numbers, oldest first
 }
 
 // busMap translates bus numbers.
@@ -37,8 +37,9 @@ func (m busMap) translate(portPath string) (string, bool) {
 
 // current returns the translations between the kernel's numbers and the stable ones, for the present hubs.
 //
-// A new hub keeps the kernel's number unless a present hub holds it. So names survive if a controller
-// gets a new address. If two hubs with one number are present later, the older one keeps it.
+// A new hub keeps the kernel's number, unless a present hub already has that stable number. This lets
+// names survive when a controller gets a new address. If two hubs with the same stable number are later
+// present together, the older hub keeps the number.
 func (b *busNumbers) current() (toStable, toKernel busMap) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -52,7 +53,7 @@ func (b *busNumbers) current() (toStable, toKernel busMap) {
 		})
 		if at >= 0 {
 			if old.Number <= 0 || toKernel[old.Number] != 0 {
-				continue // it gets a number below, as a new hub
+				continue // the next loop treats it as a new hub and assigns a number
 			}
 			toStable[present[at].Number] = old.Number
 			toKernel[old.Number] = present[at].Number

@@ -17,47 +17,51 @@ import (
 
 // Config configures a Publisher.
 type Config struct {
-	// NodeName is what {{.Node}} in names stands for. Default "node".
+	// NodeName is the value of {{.Node}} in name templates. Default "node".
 	NodeName string
 	// Policy says which devices are published, and how. Update changes it.
 	Policy profile.Policy
-	// Ports are this machine's ttys.
+	// Ports gives access to this host's ttys.
 	Ports Ports
-	// OwnAddresses returns where this node listens, each as [IP]:PORT or as a path. These are
-	// refused as gateways. Default: none.
+	// OwnAddresses returns the addresses on which this agent listens, each as [IP]:PORT or as a path.
+	// The Publisher refuses them as gateways. Default: none.
 	OwnAddresses func() []string
-	// WhyNoDial is called before each dial of a gateway, and may wait. If its result has a Cause, the gateway is
-	// away for that reason. Default: each dial is made.
+	// WhyNoDial is called before each attempt to connect to a gateway, and may block. If its result has
+	// a Cause, the attempt is not made, and the gateway is unavailable for that reason. Default: every
+	// attempt is made.
 	WhyNoDial func(context.Context) problem.Problem
 	// PollInterval is how often Discover is called even if Watch reports nothing.
 	// Default: 30 s, or 1 s while Watch does not work.
 	PollInterval time.Duration
-	// Names are the sticks that have names on this machine, as the last process saved them by
-	// OnNames.
+	// Names lists the sticks that have names on this host, as the previous process saved them with OnNames.
 	Names []Named
-	// OnlyKnown limits the devices to the sticks of Names that have a unique serial number, until
-	// AcceptAll. On another board, a port or a path leads to another stick. Default: no limit.
+	// OnlyKnown limits the devices to those sticks in Names that have a unique serial number, until
+	// AcceptAll is called. It is for a disk that was moved to different hardware, where a USB port or a
+	// path leads to a different stick. Default: no limit.
 	OnlyKnown bool
-	// OnlyAsked is for the Home Assistant app. While Ports.WhyUsersUnseen has a reason, a stick is published
-	// only by a rule or a choice, if Policy.Asked has its name, or if it was opened before. Default: no limit.
+	// OnlyAsked is for the Home Assistant app. It applies only if Ports.WhyUsersUnseen returns a reason.
+	// A stick is then published only if a rule or a choice selects it, if Policy.Asked contains its
+	// name, or if it was opened before. Default: no limit.
 	OnlyAsked bool
-	// Restrictions are those that the last process saved by OnRestrictions.
+	// Restrictions is the list that the previous process saved with OnRestrictions.
 	Restrictions []Restriction
-	// RestrictionsLost says that the saved ones cannot be read. Then all counts as restricted that may have been.
+	// RestrictionsLost says that the saved restrictions cannot be read. Every stick that may have been
+	// restricted is then treated as restricted.
 	RestrictionsLost bool
 	// OnRestrictions is called with all restrictions when one has changed, to save them. Default: a
 	// restart forgets them.
 	OnRestrictions func([]Restriction)
 	// TTYRules is what the last process saved with OnTTYRules. Default: it is derived from Names and Restrictions.
 	TTYRules TTYRules
-	// TTYRulesLost says that the saved value cannot be read. Then no stick of Names counts as a rule's first.
+	// TTYRulesLost says that the saved TTYRules cannot be read. No stick in Names is then assumed to be
+	// the first stick that a rule matched.
 	TTYRulesLost bool
-	// OnTTYRules is called when the value has changed, to save it. Default: a restart forgets it.
+	// OnTTYRules is called when the TTYRules have changed, to save them. Default: a restart forgets them.
 	OnTTYRules func(TTYRules)
 	// OnNames is called with all named sticks when one has changed, to save them. Default: a
 	// restart forgets them.
 	OnNames func([]Named)
-	// USBBuses are those that the last process saved with OnUSBBuses.
+	// USBBuses is the list that the previous process saved with OnUSBBuses.
 	USBBuses []USBBus
 	// OnUSBBuses is called with all known buses when they have changed, to save them. Default: after a
 	// restart, port paths have the kernel's bus numbers.
@@ -65,36 +69,38 @@ type Config struct {
 	// OnChoices is called with Policy.Choices when they have changed, to save them. Default: a
 	// restart forgets them.
 	OnChoices func([]profile.Choice)
-	// Handovers are those that the last process saved by OnHandovers. No two processes may get the same.
+	// Handovers holds the states that the previous process saved with OnHandovers. Each state may be
+	// given to one process only.
 	Handovers map[string][]byte
-	// OnHandovers is called at the end of Run if Zigbee sticks had the assist, with its state for each
-	// device. Default: after a restart their programs have to reset them.
+	// OnHandovers is called at the end of Run if any Zigbee stick used the assist. It receives the state
+	// of the assist for each device. Default: the programs have to reset these sticks after a restart.
 	OnHandovers func(map[string][]byte)
-	// OnDevices is called with all devices of this node, sorted by name: at the start
-	// of Run, and after each change. Calls do not overlap. Default: nothing.
+	// OnDevices is called with all devices of this host, sorted by name: at the start of Run, and after
+	// each change. Calls do not overlap. Default: nothing.
 	OnDevices func([]registry.Device)
 	// OnStandby is called when the result of Publisher.Standby may have changed. It must not block. Default: nothing.
 	OnStandby func()
 	// Report is called with each takeover, gap and replug of a device. It must not block. Default: nothing.
 	Report func(incident.Incident)
-	// Histories stores what devices with profile.Rule.KeepHistory have sent. It needs Names and OnNames.
-	// Default: a restart forgets it.
+	// Histories stores the data received from devices that have profile.Rule.KeepHistory. Names and
+	// OnNames must be set too. Default: the data is lost at a restart.
 	Histories HistoryFiles
-	// NameOf returns a member's name, for texts that people read. Default: the short NodeID.
+	// NameOf returns a member's name, for use in messages. Default: the short NodeID.
 	NameOf func(identity.NodeID) string
-	// Hold is how long a session is kept without a stream, if neither rule nor profile says it.
-	// Default 15 s.
+	// Hold is how long a session is kept without a stream, if neither the rule nor the profile sets a
+	// hold time. Default 15 s.
 	Hold time.Duration
-	// Window is how many bytes each direction of a session keeps. Default
-	// session.DefaultWindow.
+	// Window is how many bytes a session buffers in each direction. Default session.DefaultWindow.
 	Window int
-	// AfterCrash says that the last process has ended without a clean stop, or with Publisher.LeavesAnswers. Modbus
-	// buses and servers then wait for the answers that it may have left behind.
+	// AfterCrash says that the previous process did not stop cleanly, or that Publisher.LeavesAnswers
+	// was true when it stopped. Modbus buses and servers then first wait for late responses to its
+	// requests.
 	AfterCrash bool
-	// Slept returns how long this host has been suspended so far, which Go's monotonic clock does not count.
-	// Waiting commands age by it. Default: measured on Linux, and 0 on other systems.
+	// Slept returns the total time for which this host has been suspended, which Go's monotonic clock
+	// does not count. This time is added to the age of waiting commands. Default: measured on Linux, and
+	// 0 on other systems.
 	Slept func() time.Duration
-	// Logger. Default: discard.
+	// Logger receives the log. Default: discard.
 	Logger *slog.Logger
 }
 

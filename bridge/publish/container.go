@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// SkipNotInDev is the Candidate.Skip of a port that the kernel has, but that is missing in
-// /dev. This is normal in a container: there sysfs shows the ports of the whole machine.
+// SkipNotInDev is the Candidate.Skip of a port that the kernel has, but that is missing in /dev. This is
+// normal in a container: there sysfs shows the ports of the whole host.
 const SkipNotInDev = "no node"
 
-// whyNotInDev returns why a port is missing in /dev, and how to get it there.
+// whyNotInDev returns why a port is missing from /dev, and how to fix that.
 func whyNotInDev(path string) (why, next string) {
 	if name, isTaken := strings.CutPrefix(path, "/sys/class/tty/"); isTaken {
 		return "the host's " + name + " has no device node here, and /dev/" + name + " is a different device", "to use both, pass this one to the container under a different name in /dev"
@@ -30,8 +30,8 @@ func whyNotInDev(path string) (why, next string) {
 	return "it is not passed through to this container", "mount the host's /dev into the container"
 }
 
-// container returns in which kind of container this process runs, with the names that
-// systemd uses; "" if it is not in one.
+// container returns the kind of container in which this process runs, using systemd's names. It returns
+// "" outside a container.
 func container() string {
 	if kind, err := os.ReadFile("/run/systemd/container"); err == nil {
 		return strings.TrimSpace(string(kind))

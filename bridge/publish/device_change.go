@@ -11,12 +11,13 @@ import (
 // deletes history files.
 type deviceChange struct {
 	config     device.Config
-	wanted     map[string]device.Spec // by name
+	wanted     map[string]device.Spec // the devices that should run, by name
 	histories  map[string]string      // for HistoryFiles.Retain
 	isEventful bool                   // see device.Device.Update
 }
 
-// apply withdraws, updates and adds devices. The caller must run each added device with the context under its name.
+// apply withdraws, updates and adds devices. It returns a context for each added device, by name. The
+// caller must run each of these devices with its context.
 func (c deviceChange) apply(ctx context.Context, devices map[string]*device.Device) (added map[string]context.Context, hasWithdrawn bool) {
 	var withdrawn []*device.Device
 	for name, d := range devices {

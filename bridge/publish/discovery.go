@@ -15,8 +15,8 @@ import (
 type discovery struct {
 	host   port.Host
 	buses  *busNumbers
-	stored []Named               // as at the start
-	policy func() profile.Policy // the current one; only list and withoutTTY call it
+	stored []Named               // the saved names, as they were at startup
+	policy func() profile.Policy // returns the current policy; only list and withoutTTY call it
 }
 
 func newDiscovery(host port.Host, config Config) *discovery {
@@ -46,10 +46,12 @@ func (d *discovery) list() ([]profile.Candidate, error) {
 	return candidates, nil
 }
 
-// identifyingPath returns the path by which the port c, whose node is renamed, is already known; "" if
-// it is known by its hardware or new. Releases up to 0.4.0 store such a port by path. USB IDs would change
-// its key, and a profile its name and line settings. So it stays a plain path until the user replaces its
-// rule with one that matches the hardware.
+// identifyingPath returns the path by which the port c is already known. c has a renamed device node.
+// The result is "" if the port is new, or is known by its hardware.
+//
+// Releases up to 0.4.0 store such a port by its path. Adding its USB IDs would change its key, and a
+// profile would then change its name and line settings. So it remains a plain path until the user
+// replaces its rule with one that matches the hardware.
 func (d *discovery) identifyingPath(c profile.Candidate, policy profile.Policy) string {
 	for _, choice := range policy.Choices {
 		if choice.Match.OnlyPath() && choice.Match.Matches(c) {
@@ -65,7 +67,7 @@ func (d *discovery) identifyingPath(c profile.Candidate, policy profile.Policy) 
 		return matches[at].Path
 	}
 	if len(matches) == 0 && d.isStoredByPath(c.Path) {
-		return c.Path // losing its rule must not publish it by its profile, without its restrictions
+		return c.Path // after its rule is removed, a profile must not publish the port without its restrictions
 	}
 	return ""
 }
@@ -74,8 +76,8 @@ func (d *discovery) isStoredByPath(path string) bool {
 	return slices.ContainsFunc(d.stored, func(n Named) bool { return n.Path == path && n.Hardware.VID == "" })
 }
 
-// exists implements Ports.Exists. The node of an unplugged stick does not count: as a port of its own,
-// it would take the stick's name.
+// exists implements Ports.Exists. It ignores the leftover device node of an unplugged stick. Otherwise
+// that node would become a separate port, and would get the stick's name.
 func (d *discovery) exists(path string) bool {
 	return port.Exists(path) && (d.isStoredByPath(path) || !d.host.IsStale(path))
 }

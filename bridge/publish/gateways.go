@@ -26,7 +26,7 @@ func (p *Publisher) refuseLoop(ctx context.Context, port string) error {
 	return nil
 }
 
-// dial is Ports.Dial, unless Config.WhyNoDial has a reason.
+// dial calls Ports.Dial, unless Config.WhyNoDial returns a reason not to connect.
 func (p *Publisher) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if why := p.config.WhyNoDial(ctx); why.Cause != "" {
 		return nil, &gateway.AwayError{Cause: why.Cause, Next: why.Next}
@@ -34,7 +34,8 @@ func (p *Publisher) dial(ctx context.Context, network, address string) (net.Conn
 	return p.config.Ports.Dial(ctx, network, address)
 }
 
-// RedialGateways ends the connection to each gateway, so that Config.WhyNoDial decides again. It does not block.
+// RedialGateways closes the connection to each gateway, so that Config.WhyNoDial is consulted again. It
+// does not block.
 func (p *Publisher) RedialGateways() {
 	done, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -43,13 +44,13 @@ func (p *Publisher) RedialGateways() {
 	p.mu.Unlock()
 	for _, d := range all {
 		if d.IsGateway() {
-			_ = d.Redial(done) // nobody waits for the dial
+			_ = d.Redial(done) // the context is already cancelled, so Redial does not wait for the result
 		}
 	}
 }
 
-// awaitDial waits for the first dial of a gateway that a person has just published, so that the
-// answer says whether it works.
+// awaitDial waits for the first attempt to connect to a gateway that the user has just published. The
+// response to the command can then say whether the gateway works.
 func (p *Publisher) awaitDial(ctx context.Context, c profile.Candidate) {
 	p.mu.Lock()
 	var name string
@@ -62,7 +63,8 @@ func (p *Publisher) awaitDial(ctx context.Context, c profile.Candidate) {
 	}
 }
 
-// gatewayProblemsLocked lists the gateways that are away, or do not carry out settings. mu is held.
+// gatewayProblemsLocked lists the gateways that are unavailable or do not apply their settings. The
+// caller holds mu.
 func (p *Publisher) gatewayProblemsLocked() (all []problem.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		if code, text := p.devices[name].GatewayProblem(); text != "" {
@@ -76,7 +78,7 @@ func (p *Publisher) gatewayProblemsLocked() (all []problem.Problem) {
 	return all
 }
 
-// gatewayText returns "cause; next step" of the problem of a gateway, "" if it has none.
+// gatewayText returns the problem of a gateway as "cause; next step", or "" if it has none.
 func gatewayText(d *device.Device) string {
 	_, text := d.GatewayProblem()
 	return text
@@ -85,11 +87,11 @@ func gatewayText(d *device.Device) string {
 // Standby is the state of a gateway whose rule has Standby.
 type Standby = device.Standby
 
-// Order says what to do about such a gateway.
+// Order tells the Publisher what to do with a gateway whose rule has Standby.
 type Order = device.Order
 
-// Standby returns the gateways whose rules have Standby, sorted by name. The Publisher dials them, and
-// gives them to Config.OnDevices, only as Obey says.
+// Standby returns the gateways whose rules have Standby, sorted by name. The orders passed to Obey
+// control whether the Publisher connects to them, and whether it reports them to Config.OnDevices.
 func (p *Publisher) Standby() (all []Standby) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,17 +110,17 @@ func (p *Publisher) Obey(name string, o Order) {
 	}
 }
 
-// gatewayKinds has the kind of device for each type of service by which gateways announce themselves.
+// gatewayKinds maps the mDNS service types that gateways announce to device kinds.
 var gatewayKinds = map[string]string{
 	"_zigbee-coordinator._tcp": "zigbee", "_slzb-06._tcp": "zigbee", "_uzg-01._tcp": "zigbee", "_tubeszb._tcp": "zigbee",
 	"_zwave._tcp":    "zwave",
 	"_iostream._tcp": "", // ser2net
 }
 
-// ownHosts begins the host names in the announcements of agents. Their devices are published already.
+// ownHosts is the prefix of the host names that agents announce. Their devices are already published.
 const ownHosts = "serialspan-"
 
-// Gateways asks the networks of this machine for gateways. It connects to none and publishes none.
+// Gateways searches this host's networks for gateways with mDNS. It does not connect to them or publish them.
 func (p *Publisher) Gateways(ctx context.Context) ([]client.Gateway, error) {
 	services, err := mdns.Browse(ctx, slices.Collect(maps.Keys(gatewayKinds))...)
 	published := map[string]string{}
@@ -130,8 +132,8 @@ func (p *Publisher) Gateways(ctx context.Context) ([]client.Gateway, error) {
 	return gatewaysOf(services, published), err
 }
 
-// gatewaysOf returns the services that can be published, each port once. published has the names of
-// devices by HOST:PORT.
+// gatewaysOf returns the services that can be published, without duplicates. published maps HOST:PORT to
+// the name of the device that is already published there.
 func gatewaysOf(services []mdns.Service, published map[string]string) (all []client.Gateway) {
 	seen := map[string]bool{}
 	for _, s := range services {
@@ -153,7 +155,7 @@ func gatewaysOf(services []mdns.Service, published map[string]string) (all []cli
 	return all
 }
 
-// schemeOf returns "tcp://" or "rfc2217://", or "" for a service that speaks something else.
+// schemeOf returns "tcp://" or "rfc2217://", or "" for a service that uses a different protocol.
 func schemeOf(s mdns.Service) string {
 	switch stack := textOf(s, "gensiostack"); {
 	case textOf(s, "protocol") == "esphome":

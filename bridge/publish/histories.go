@@ -7,27 +7,27 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/history"
 )
 
-// HistoryFiles stores what devices with profile.Rule.KeepHistory have sent; see Config.Histories.
+// HistoryFiles stores the data received from devices that have profile.Rule.KeepHistory; see Config.Histories.
 type HistoryFiles = history.Files
 
 // HistoryFile is the open file of one device.
 type HistoryFile = history.File
 
-// HistorySource has the content of a HistoryFile.
+// HistorySource supplies the content of a HistoryFile.
 type HistorySource = history.Source
 
-// historyOwners knows which stick each stored history is of. A file has the name of its device, and
-// follows its stick to another name. When its name goes to another stick, whose rule may allow other
-// members, the file must go.
+// historyOwners tracks which stick each stored history belongs to. A file is named after its device, and
+// is renamed when its stick gets a different name. When the name passes to another stick, the file must
+// be deleted, because that stick's rule may allow different members.
 type historyOwners struct {
-	files  HistoryFiles            // nil: there are none
-	owners map[string]historyOwner // by name
+	files  HistoryFiles            // nil if histories are not stored
+	owners map[string]historyOwner // by device name
 }
 
 // historyOwner is the stick that a name was last given to.
 type historyOwner struct {
 	stick int    // see device.Spec.Stick
-	model string // see modelOf; empty: it is no USB device
+	model string // see modelOf; empty if the stick is not a USB device
 }
 
 func ownerOf(s *stick) historyOwner {
@@ -37,7 +37,7 @@ func ownerOf(s *stick) historyOwner {
 	return historyOwner{stick: s.id, model: modelOf(s.Candidate)}
 }
 
-// newHistoryOwners takes the sticks that the last process has named.
+// newHistoryOwners starts with the sticks in v that the previous process has named.
 func newHistoryOwners(files HistoryFiles, v *inventory) *historyOwners {
 	o := &historyOwners{files: files, owners: map[string]historyOwner{}}
 	for _, s := range v.sticks {
@@ -48,12 +48,13 @@ func newHistoryOwners(files HistoryFiles, v *inventory) *historyOwners {
 	return o
 }
 
-// update returns the argument for HistoryFiles.Retain with which each wanted device loads only its own file.
+// update records the current names, and returns the argument for HistoryFiles.Retain. That argument
+// ensures that each wanted device loads only its own file.
 func (o *historyOwners) update(wanted map[string]device.Spec, v *inventory) map[string]string {
 	if o.files == nil {
 		return nil
 	}
-	sticks, keeping := map[int]*stick{}, map[int]string{} // keeping: the names of sticks that have keep_history
+	sticks, keeping := map[int]*stick{}, map[int]string{} // keeping holds the names of sticks that have keep_history
 	for _, s := range v.sticks {
 		sticks[s.id] = s
 		if s.Name != "" && (v.keepsHistory(s) || v.policy.RulesLost) {
@@ -66,14 +67,15 @@ func (o *historyOwners) update(wanted map[string]device.Spec, v *inventory) map[
 			kept[name] = now
 		}
 	}
-	// A rule that gives a name keeps that file while it matches nothing, as with a typo.
+	// A rule with a literal name keeps that name's file even while it matches nothing, for example
+	// because of a typo.
 	for _, rule := range v.policy.Rules {
 		if _, isKept := kept[rule.Name]; isKept || !rule.KeepHistory {
 			continue
 		}
 		w, isWanted := wanted[rule.Name]
 		owner, isKnown := o.owners[rule.Name]
-		// A stick without a serial number is a new one in each USB port.
+		// A stick without a serial number counts as a new stick in each USB port, so compare the models.
 		mayBeSameStick := sticks[owner.stick] == nil && owner.model == modelOf(w.Candidate)
 		mayLoadFile := w.Rule.KeepHistory && (!isKnown || mayBeSameStick)
 		if !isWanted || mayLoadFile {

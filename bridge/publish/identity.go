@@ -15,28 +15,30 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// twinTime is how long a serial number must be plugged in here and at another node to count as
-// two sticks. One stick may seem to be at both for a moment: a node that starts again is alive
-// before its new entries arrive.
+// twinTime is how long a serial number must be plugged in both here and on another host to count as two
+// sticks. A single stick may briefly appear to be on both, because a restarted host is reported alive
+// before its new registry entries arrive.
 const twinTime = 3 * time.Second
 
-// rival is another node that has a stick with the serial number of a stick of this node.
+// rival describes another host that has a stick with the same serial number as a local stick.
 type rival struct {
-	since  time.Time // since when both are plugged in
-	isTwin bool      // both were plugged in for twinTime
+	since  time.Time // when both sticks were first seen plugged in together
+	isTwin bool      // both sticks have been plugged in together for twinTime
 }
 
-// start records that another node's agent has started. Its entries may arrive a moment before gossip reports it
-// alive. During that moment its devices seem to be away, but no stick here may take their names.
+// start records that the agent of another host has started. Its registry entries may arrive shortly
+// before gossip reports it alive. Its devices then appear to be unavailable, but no local stick may
+// adopt their names yet.
 type start struct {
 	epoch        uint64
-	firstEntryAt time.Time // when its first entry arrived; zero: the node has been alive since
+	firstEntryAt time.Time // when the first entry of this epoch arrived; zero once the host was seen alive
 }
 
-// remaining returns for how long the node may still turn out to be alive.
+// remaining returns how much longer to wait for gossip to report the host alive.
 func (s start) remaining() time.Duration { return max(time.Until(s.firstEntryAt.Add(twinTime)), 0) }
 
-// updateStarts updates starts from others. It reports whether there is a new one that is not alive.
+// updateStarts updates v.starts from v.others. It reports whether a host has newly started and is not
+// yet reported alive.
 func (v *inventory) updateStarts() (isNew bool) {
 	now := map[identity.NodeID]start{}
 	for _, o := range v.others {
@@ -57,12 +59,13 @@ func (v *inventory) updateStarts() (isNew bool) {
 	return isNew
 }
 
-// updateRivals updates the rivals of all sticks. A twin at another node counts while that node is
-// alive and publishes it, also if either stick is unplugged. It is not saved: the other node may
-// have lost its power while its stick came here, or may lie.
+// updateRivals updates the rivals of all sticks. A twin on another host counts as long as that host is
+// alive and publishes it, even if either stick is unplugged. Such a twin is not saved, because the other
+// host's data may be false. For example, that host may have lost power while its stick was moved here.
 //
-// changed reports whether a rival has come, gone or become a twin. again says when one may become
-// a twin, or when a start is over; 0: never.
+// changed reports whether a rival has appeared, disappeared or become a twin. again is the time until a
+// rival may become a twin, or until the wait for a starting host ends. It is 0 if there is nothing to
+// wait for.
 func (v *inventory) updateRivals() (changed bool, again time.Duration) {
 	for _, s := range v.starts {
 		again = sooner(again, s.remaining())
@@ -76,8 +79,9 @@ func (v *inventory) updateRivals() (changed bool, again time.Duration) {
 			r, known := s.rivals[o.Owner]
 			switch {
 			case r.isTwin:
-				// The node itself says that the twin is unplugged. Its name must not come here
-				// later, when either node has forgotten the twin.
+				// If the other host itself reports the twin as unplugged, mark this stick as opened.
+				// Otherwise it could adopt the twin's name later, when either host has forgotten the
+				// twin.
 				s.Opened = s.Opened || (!isPluggedInThere(o) && !s.isAutomatic)
 			case !s.isPluggedIn() || !isPluggedInThere(o):
 				continue
@@ -97,7 +101,7 @@ func (v *inventory) updateRivals() (changed bool, again time.Duration) {
 	return changed, again
 }
 
-// sooner returns the shorter of two waits. 0 means for ever.
+// sooner returns the shorter of two waits, where 0 means an infinite wait.
 func sooner(a, b time.Duration) time.Duration {
 	if a == 0 || b == 0 {
 		return max(a, b)
@@ -105,8 +109,8 @@ func sooner(a, b time.Duration) time.Duration {
 	return min(a, b)
 }
 
-// hasLocalTwin reports whether the serial number of s looks unique, but this machine had two sticks
-// with it.
+// hasLocalTwin reports whether the serial number of s looks unique, but this host has seen two sticks
+// with that number.
 func (v *inventory) hasLocalTwin(s *stick) bool {
 	return s.Hardware.HasOwnSerial() && v.twins[key(s.Candidate)]
 }
@@ -132,21 +136,22 @@ func (v *inventory) namesOfTwins() map[string]bool {
 	return names
 }
 
-// isSameStick reports whether a device of another node is the stick s.
+// isSameStick reports whether a device of another host is the stick s.
 func (v *inventory) isSameStick(s *stick, other registry.Device) bool {
 	return other.IsSameStick(registry.Device{Hardware: s.Hardware, HasTwin: v.hasTwin(s)})
 }
 
-// leftBeforeListing reports whether s may have moved to another node while its serial number still
-// counted as unique: no stick with that number has been here since it is listed. Such a stick
-// stays withdrawn, because its name would otherwise be ambiguous after an update.
+// leftBeforeListing reports whether s may have moved to another host at a time when its serial number
+// still counted as unique. That is the case if the number is now listed as not unique, and no stick with
+// that number has been plugged in here since. Such a stick stays withdrawn, because its name would
+// otherwise be ambiguous after an update.
 func (v *inventory) leftBeforeListing(s *stick, other registry.Device) bool {
 	return s.Hardware.HasListedSerial() && !v.twins[key(s.Candidate)] && key(profile.Candidate{Hardware: other.Hardware}) == key(s.Candidate)
 }
 
-// pinChoices adds the port to choices that select a twin only by its serial number. A person has
-// chosen one stick, so its twin must not get the name. Each twin that has a name already gets a
-// copy of the choice. "Unpublished" stays as it is, and holds for all twins.
+// pinChoices adds the USB port to each choice that selects a twin only by its serial number. The user
+// has chosen one stick, so its twin must not get the name. Each twin that already has a name gets a copy
+// of the choice. A choice with Unpublished is not changed, and applies to all twins.
 func (v *inventory) pinChoices() {
 	var choices []profile.Choice
 	for _, o := range v.policy.Choices {
@@ -168,18 +173,19 @@ func (v *inventory) pinChoices() {
 	v.policy.Choices = choices
 }
 
-// UpdateOthers gives the Publisher the devices of all other nodes. Call it after each change.
-// By it the Publisher notices sticks that were moved from one node to another. It can
-// recognise only sticks with a unique serial number.
+// UpdateOthers gives the Publisher the devices of all other hosts. Call it after each change. The
+// Publisher uses the list to detect sticks that were moved from one host to another. It can recognise
+// only sticks with a unique serial number.
 //
-// A stick that was here may now be plugged in at another node, under the same name. Then
-// its sessions here get what the stick had sent (for 2 s at most) and end with
-// session.CodeMoved, and this node stops publishing it. The stick keeps its name here for
-// the case that it comes back: other nodes may be wrong, or lie.
+// A stick that was here may now be plugged in on another host, under the same name. Its local sessions
+// then receive the remaining data from the stick, for 2 s at most, and end with session.CodeMoved. This
+// host stops publishing the stick. It still reserves the name in case the stick comes back, because the
+// data of other hosts may be outdated or false.
 //
-// A stick that came here from another node brings its name along.
+// A stick that has come from another host keeps the name that it had there.
 //
-// A stick that is plugged in here and at another node is two sticks: they are twins.
+// If the same serial number is plugged in both here and on another host, there are two sticks, which are
+// called twins.
 func (p *Publisher) UpdateOthers(devices []registry.Status) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -196,7 +202,7 @@ func (p *Publisher) UpdateOthers(devices []registry.Status) {
 	}
 }
 
-// markElsewhere stops publishing a stick that another node has.
+// markElsewhere stops publishing a stick that is now plugged in on another host.
 func (p *Publisher) markElsewhere(stick int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -204,9 +210,9 @@ func (p *Publisher) markElsewhere(stick int) {
 	chans.Signal(p.rescan)
 }
 
-// updateOthers stores the list of the other nodes' devices. It returns the sticks that were here and are at
-// another node now, with their new owners. renames reports whether the caller must call inventory.wanted, because
-// a stick will get another name, or a twin has come or gone.
+// updateOthers stores the list of the other hosts' devices. moved maps each stick that has gone to
+// another host to its new owner. renames reports whether the caller must call inventory.wanted, because
+// a stick will get a different name, or a twin has appeared or disappeared.
 func (v *inventory) updateOthers(devices []registry.Status) (moved map[int]identity.NodeID, renames bool) {
 	moved = map[int]identity.NodeID{}
 	v.others = slices.DeleteFunc(slices.Clone(devices), func(s registry.Status) bool {
@@ -236,11 +242,11 @@ func (v *inventory) updateOthers(devices []registry.Status) (moved map[int]ident
 	return moved, renames
 }
 
-// isPluggedInThere reports whether a device of another node is plugged in at that node.
+// isPluggedInThere reports whether a device of another host is currently plugged in on that host.
 func isPluggedInThere(other registry.Status) bool { return other.Device.State != registry.StateAway }
 
-// markElsewhere marks a stick as plugged in at another node. It is not published until it is back,
-// and keeps its name.
+// markElsewhere marks a stick as plugged in on another host. It is not published until it is back, and
+// keeps its name.
 func (v *inventory) markElsewhere(stick int) {
 	for _, s := range v.sticks {
 		if s.id == stick && !s.isPluggedIn() {
@@ -249,8 +255,8 @@ func (v *inventory) markElsewhere(stick int) {
 	}
 }
 
-// nameFromOtherNode returns the name that a stick had at the node from which it came. It returns
-// "" if the stick did not come from another node, or if the name is taken here.
+// nameFromOtherNode returns the name that a stick had at the host from which it came. It returns "" if
+// the stick did not come from another host, or if the name is taken here.
 func (v *inventory) nameFromOtherNode(s *stick) (name string) {
 	for _, o := range v.others {
 		if !o.Device.Hardware.IsSameStick(s.Hardware) {
@@ -264,7 +270,7 @@ func (v *inventory) nameFromOtherNode(s *stick) (name string) {
 		name = o.Device.Name
 	}
 	if s.isAutomatic && !slices.Contains(v.policy.Asked, name) {
-		return "" // the name would make it count as opened
+		return "" // adopting the name would mark the stick as opened, and so publish it
 	}
 	if holder := v.holder(name); holder != "" && v.sticks[holder] != s {
 		return ""
@@ -273,23 +279,24 @@ func (v *inventory) nameFromOtherNode(s *stick) (name string) {
 }
 
 // Some adapters have several ttys on one USB interface, so the kernel gives them all the same
-// registry.Hardware. The inventory tells them apart by adding the tty's port number to the
-// interface: "00.2". Members of every release compare the interface, so none takes one of these
-// ttys for another.
+// registry.Hardware. The inventory distinguishes them by adding the tty's port number to the interface:
+// "00.2". Members of every release compare the interface, so no member confuses these ttys.
 //
-// One tty of each adapter, its main tty, keeps the plain interface. Release 0.2.0 serves only that
-// one, and all that it has stored about the adapter means that one: on this node, on other members,
-// in Kubernetes and in Home Assistant. It takes the tty whose path sorts last as text, which is
-// ttyUSB9 among ttyUSB8 to ttyUSB11. The choice is saved, since the paths may change.
+// One tty of each adapter, its main tty, keeps the plain interface. Release 0.2.0 serves only the main
+// tty. Everything that it has stored about the adapter refers to that tty: on this host, on other
+// members, in Kubernetes and in Home Assistant. Release 0.2.0 uses the tty whose path sorts last as
+// text, which is ttyUSB9 among ttyUSB8 to ttyUSB11. The inventory saves which tty is the main one, since
+// the paths may change.
 //
-// After such a change, 0.2.0 would take another tty than the main one, and give it the name, the rule
-// and the Hardware of the main one. So the saved choices then begin with a fence: a choice that
-// unpublishes the plain interface. Only 0.2.0 follows it. Its name has the main tty's number: the saved
-// names keep the keys of 0.2.0, which would drop any other.
+// After the paths have changed, 0.2.0 would pick a different tty, and give it the name, the rule and the
+// Hardware of the main tty. To prevent that, the saved choices then begin with a fence: a choice that
+// unpublishes the plain interface. Only 0.2.0 obeys the fence. The name of the fence contains the main
+// tty's number. The number cannot be stored with the saved names, because 0.2.0 would drop a key that it
+// does not know.
 //
-// The paths may also change with the rollback, at a reboot. So any other main tty has a fence for
-// riskyPath alone, which is the one that 0.2.0 takes in place of the highest number. A main tty that
-// has this path itself saves its number in a fence for noPath.
+// The paths may also change at the reboot that comes with a rollback. So every other main tty has a
+// fence for riskyPath only, which is the path that 0.2.0 would pick instead of the highest number. If
+// the main tty itself has that path, its number is saved in a fence for noPath.
 const (
 	fenceName = "main-tty-%d-of-%d"
 	riskyPath = "/dev/ttyUSB9"
@@ -298,14 +305,15 @@ const (
 
 // multiport describes one USB interface with several ttys.
 type multiport struct {
-	ttys    int   // how many it has
+	ttys    int   // number of ttys on the interface
 	main    uint8 // port number of its main tty
-	isWhole bool  // all of them are listed
-	last    uint8 // port number of the tty that 0.2.0 would take, if isWhole
+	isWhole bool  // the current listing contains all its ttys
+	last    uint8 // port number of the tty that 0.2.0 would pick; valid if isWhole
 }
 
-// isUsual reports whether the main tty is the last one. If it is not, another node or an earlier
-// release may mean another tty by the same Hardware, so the name must not follow the serial number.
+// isUsual reports whether the main tty has the highest port number. If it does not, another host or an
+// earlier release may use the same Hardware for a different tty. The name must then not follow the
+// serial number.
 func (m multiport) isUsual() bool { return m.ttys == 0 || int(m.main) == m.ttys-1 }
 
 // separateTTYs gives each tty of a multiport its own Hardware. It changes candidates in place, and
@@ -340,12 +348,12 @@ func (v *inventory) separateTTYs(candidates []profile.Candidate) map[registry.Ha
 	return found
 }
 
-// multiportOf chooses the main tty among those of one interface. saved is the stick that has the
-// plain interface so far; zero: there is none.
+// multiportOf chooses the main tty among the ttys of one interface. saved is the stick that has had the
+// plain interface so far, or zero if there is none.
 func multiportOf(ttys []profile.Candidate, saved Named) multiport {
 	byNumber := func(a, b profile.Candidate) int { return cmp.Compare(a.PortNumber, b.PortNumber) }
 	count := int(slices.MaxFunc(ttys, byNumber).PortNumber) + 1
-	if saved.TTYs > count { // some are missing while the adapter is pulled out
+	if saved.TTYs > count { // some ttys are already gone while the adapter is being unplugged
 		return multiport{ttys: saved.TTYs, main: saved.TTY}
 	}
 	isWhole := len(ttys) == count
@@ -359,14 +367,14 @@ func multiportOf(ttys []profile.Candidate, saved Named) multiport {
 	case saved.TTYs == count:
 		m.main = saved.TTY
 	case isSavedWithoutCount && saved.Path != last.Path && !strings.HasSuffix(saved.Path, "9"):
-		// The paths have changed since 0.2.0 saved this one. It sorted last and does not end in 9,
-		// so it had the highest number.
+		// The paths have changed since 0.2.0 saved this stick. Its saved path sorted last and does not
+		// end in 9, so it was the tty with the highest number.
 		m.main = slices.MaxFunc(ttys, byNumber).PortNumber
 	}
 	return m
 }
 
-// savedChoices returns the choices as they are saved: first the fences, then those of people.
+// savedChoices returns the choices in their stored form: first the fences, then the user's choices.
 func (v *inventory) savedChoices() []profile.Choice {
 	var all []profile.Choice
 	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
@@ -387,7 +395,7 @@ func (v *inventory) savedChoices() []profile.Choice {
 	return append(all, v.policy.Choices...)
 }
 
-// loadFences moves the fences from the saved choices to their sticks.
+// loadFences removes the fences from the saved choices, and stores their information in the matching sticks.
 func (v *inventory) loadFences() {
 	v.policy.Choices = slices.DeleteFunc(v.policy.Choices, func(o profile.Choice) bool {
 		var main uint8

@@ -16,57 +16,60 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// settleTime is how long after the start sticks may still appear. Some hubs have many sticks, and
-// some sticks switch their mode first.
+// settleTime is how long after the start sticks may still appear. Some hubs have many sticks to
+// enumerate, and some sticks switch their USB mode first.
 const settleTime = 10 * time.Second
 
-// maxSticks is how many sticks are remembered. Where boards are tested, a new one comes every few
-// minutes. A node can publish 256 devices.
+// maxSticks is how many sticks are remembered. A limit is needed because a test bench sees a new board
+// every few minutes. A host can publish 256 devices.
 const maxSticks = 200
 
-// inventory decides what a node publishes. It recognises the hardware of this machine after
-// replugs and restarts, applies the policy, and gives lasting names; see the package comment. It
-// is not safe for concurrent use.
+// inventory decides what a host publishes. It recognises the host's hardware after replugs and restarts,
+// applies the policy, and assigns stable names; see the package comment. It is not safe for concurrent
+// use.
 type inventory struct {
 	config Config
 	policy profile.Policy
 	began  time.Time
-	sticks map[string]*stick // by key
-	lastID int               // the newest stick.id
-	twins  map[string]bool   // keys that several sticks have: two were here at the same time, or the serial number is listed
-	paths  []string          // paths of rules that existed at the last check
-	// notInDev are ports that the kernel has and that are missing in /dev.
+	sticks map[string]*stick // by keyOf
+	lastID int               // the most recently assigned stick.id
+	// twins holds the keys that do not identify a single stick, for example because two such sticks were
+	// plugged in together, or because the serial number is listed as not unique.
+	twins map[string]bool
+	paths []string // the paths in rules that existed at the last check
+	// notInDev lists the ports that the kernel knows, but that are missing from /dev.
 	notInDev []profile.Candidate
-	unnamed  []problem.Problem         // problems of sticks for which their rule gives no name
-	others   []registry.Status         // devices of other nodes whose serial number looks unique
-	starts   map[identity.NodeID]start // of the owners of others
+	unnamed  []problem.Problem         // problems of sticks whose rule does not yield a name
+	others   []registry.Status         // devices of other hosts whose serial number looks unique
+	starts   map[identity.NodeID]start // the latest start of each host that owns a device in others
 
 	restrictions *restrictions
 	ttyGuard     *ttyGuard
 	linkWaits    linkWaits
 
-	pluggedIn []profile.Candidate // the last result of followHardware
-	listErr   error               // why the ports cannot be listed now; meanwhile the hardware counts as unchanged
+	pluggedIn []profile.Candidate // the last result of updateHardware
+	listErr   error               // why the last listing failed; while it is set, the hardware is assumed unchanged
 }
 
-// stick is a serial port that is or was plugged in here. A USB stick with two ports is two of them.
+// stick is a serial port that is or was plugged in on this host. A USB stick with two ports counts as
+// two sticks.
 type stick struct {
 	Named                    // Name may be empty; ByPort is not used here, see inventory.twins
-	id             int       // each stick has its own while the process lives
-	unpluggedAt    time.Time // when it was unplugged; zero: it is here
-	unseen         bool      // it has not been here since the process began
-	hasLiteralName bool      // its rule gives a literal name
-	isNew          bool      // this machine has so far neither named it, nor left it unpublished
-	isReplacement  bool      // it has its name from replacedAdapter
+	id             int       // unique within this process
+	unpluggedAt    time.Time // zero while the stick is plugged in
+	unseen         bool      // the stick has not been plugged in since the process started
+	hasLiteralName bool      // its rule gives a literal name, not a template
+	isNew          bool      // this host has not yet named it, or decided not to publish it
+	isReplacement  bool      // it inherited its name from the stick that replacedAdapter returned
 	isPublished    bool      // the policy publishes it
-	isAutomatic    bool      // Config.OnlyAsked holds, and neither a rule nor a choice publishes it
+	isAutomatic    bool      // Config.OnlyAsked is set, and neither a rule nor a choice publishes it
 	isLogged       bool      // logUnasked has logged it
-	elsewhere      bool      // another node has it, so it is not published until it is back
+	elsewhere      bool      // it is on another host, so it is not published until it is back
 	wasWhole       bool      // it is a main tty, and all ttys of its interface were once listed together
-	isFenced       bool      // it is a main tty, and 0.2.0 would take another in its place; see identity.go
-	// rivals are the nodes that have a stick with the same serial number; see identity.go.
+	isFenced       bool      // it is a main tty, and 0.2.0 would pick a different one; see identity.go
+	// rivals are the hosts that have a stick with the same serial number; see identity.go.
 	rivals map[identity.NodeID]rival
-	// bootloader is the tty that stands in for the stick, as it was discovered; zero: there is none.
+	// bootloader is the tty of the stick's running bootloader, as it was discovered, or zero.
 	bootloader profile.Candidate
 	// access says who may use the stick, as of the last inventory.wanted.
 	access access
@@ -79,22 +82,23 @@ func (s *stick) mayYieldNameTo(other *stick) bool {
 	return !s.isPluggedIn() && !areOneMultiport(s.Candidate, other.Candidate)
 }
 
-// isAliasOf reports whether s was known only by a path that now leads to one of the ports that are
-// plugged in. One tty is one device.
+// isAliasOf reports whether s was known only by a path, and that path now leads to one of the plugged-in
+// ports in here. A tty must not be published as two devices.
 func (s *stick) isAliasOf(here []profile.Candidate) bool {
 	return !s.isPluggedIn() && key(s.Candidate) == "path:"+s.Path && slices.ContainsFunc(here, profile.Match{Path: s.Path}.Matches)
 }
 
-// Named is a stick that has a name on this machine, as it is saved for the next start.
+// Named is a stick that has a name on this host, as it is saved for the next start.
 type Named struct {
 	Name              string `json:"name"`
-	Base              string `json:"rule_name"`           // the name from its rule, without "-2"
-	Opened            bool   `json:"opened,omitempty"`    // somebody has opened the stick under this name, or it brought the name along
+	Base              string `json:"rule_name"`           // the name that its rule gives, without a suffix such as "-2"
+	Opened            bool   `json:"opened,omitempty"`    // it was opened under this name, or the name came from another host
 	ByPort            bool   `json:"by_port,omitempty"`   // another stick has the same serial number
-	RulePath          string `json:"rule_path,omitempty"` // by which a rule chose it when it was last here; may be a link of udev
+	RulePath          string `json:"rule_path,omitempty"` // the path in its rule when it was last plugged in; may be a udev link
 	profile.Candidate        // as last discovered
-	// TTY is Candidate.PortNumber. TTYs is how many ttys the USB interface has, if it has several and
-	// this is the main one among them; else 0. The saved choices have both; see identity.go.
+	// TTY is Candidate.PortNumber. If this stick is the main tty of a USB interface with several ttys,
+	// TTYs is the number of those ttys. Otherwise TTYs is 0. Both are stored with the saved choices; see
+	// identity.go.
 	TTY  uint8 `json:"-"`
 	TTYs int   `json:"-"`
 }
@@ -106,7 +110,7 @@ func newInventory(config Config) *inventory {
 	given := map[string]bool{}
 	for _, n := range config.Names {
 		n.PortNumber = cmp.Or(n.PortNumber, ttyOf(n.Hardware))
-		if given[n.Name] || !naming.Valid(n.Name) { // somebody has edited the file
+		if given[n.Name] || !naming.Valid(n.Name) { // the file was edited by hand
 			n.Name = ""
 			n.Base = ""
 		}
@@ -151,28 +155,27 @@ func (v *inventory) names() []Named {
 	return all
 }
 
-// markOpened notes that somebody has opened a device. From then on other nodes can't change its
-// name.
+// markOpened records that a device has been opened. From then on, other hosts cannot change its name.
 func (v *inventory) markOpened(name string) {
 	for _, s := range v.sticks {
 		s.Opened = s.Opened || s.Name == name
 	}
 }
 
-// wanted applies the policy to all sticks, also to those that are unplugged. It returns the devices
-// to run. If a stick must wait for its name or link, or may have a twin, again says when to call wanted
-// again; otherwise it is 0.
+// wanted applies the policy to all sticks, including unplugged ones. It returns the devices to run. If a
+// stick must wait for its name or its udev link, or may have a twin, again is the time until the next
+// call is due. Otherwise again is 0.
 func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
 	before := inheritances(v)
 	wanted, again = applyPolicy(v, candidates)
 	if inheritByRules(v, before) {
-		return applyPolicy(v, candidates) // no device runs without what it has inherited
+		return applyPolicy(v, candidates) // no device may run without the restrictions and settings that it has inherited
 	}
 	return wanted, again
 }
 
-// updateHardware updates the sticks from a list of the ports. It returns the ports that are plugged in, with
-// those that only the path of a rule shows.
+// updateHardware updates the sticks from a listing of the ports. It returns the ports that are plugged
+// in, including those that are known only from the path in a rule.
 func updateHardware(v *inventory, candidates []profile.Candidate) []profile.Candidate {
 	v.notInDev = nil
 	candidates = slices.Clone(candidates)
@@ -199,7 +202,8 @@ func updateHardware(v *inventory, candidates []profile.Candidate) []profile.Cand
 			candidates = append(candidates, profile.Candidate{Path: path})
 		}
 	}
-	// This comes after the paths: a link that appears just now must not become a port of its own.
+	// Do this after checking the paths, so that a link that appears at this moment does not become a
+	// separate port.
 	candidates = v.linkWaits.holdBack(v, candidates, bootloaders)
 	v.restrictions.updateRules(v.policy.Rules)
 	v.recordRestricted(func(s *stick) bool { return !s.isPluggedIn() })
@@ -207,7 +211,8 @@ func updateHardware(v *inventory, candidates []profile.Candidate) []profile.Cand
 	return candidates
 }
 
-// applyPolicy is inventory.wanted, except that a name passes to another stick alone.
+// applyPolicy is inventory.wanted without inheritance: a name may move to another stick, but the
+// restrictions and the choice do not move with it.
 func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
 	v.dropConfigured()
 	v.unnamed = nil
@@ -285,7 +290,7 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 		isAmbiguous := keys[k] == 2 || c.Hardware.HasListedSerial() || hasUnusualMainTTY
 		if isAmbiguous && !v.twins[k] {
 			v.twins[k] = true
-			if s := v.sticks[k]; s != nil { // the first keeps its name, and is recognised by its port now
+			if s := v.sticks[k]; s != nil { // the first twin keeps its name, and is now recognised by its port
 				delete(v.sticks, k)
 				v.sticks[v.keyOf(s.Candidate)] = s
 			}
@@ -332,8 +337,8 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 	}
 }
 
-// dropOldest drops sticks that are away until at most maxSticks are left. Those that nobody has
-// opened go first, then those that have been away longest.
+// dropOldest forgets unplugged sticks until at most maxSticks are left. It drops the sticks that were
+// never opened first. Within each group, it starts with the stick that has been unplugged longest.
 func (v *inventory) dropOldest() {
 	if len(v.sticks) <= maxSticks || !v.isSettled() {
 		return
@@ -355,7 +360,7 @@ func (v *inventory) dropOldest() {
 	}
 }
 
-// keyOf returns the key of c in sticks: key, and for twins also the port.
+// keyOf returns the index of c in v.sticks. This is key(c), followed by the USB port for twins.
 func (v *inventory) keyOf(c profile.Candidate) string {
 	k := key(c)
 	if v.twins[k] {
@@ -369,10 +374,10 @@ func (v *inventory) byPort(c profile.Candidate) bool {
 	return c.Hardware.VID != "" && (!c.Hardware.HasOwnSerial() || v.twins[key(c)])
 }
 
-// movedFrom is for a stick that can be recognised only by its port, and is new there. It
-// returns the key of the stick that was moved to this port; empty: c is a new stick. It
-// counts as moved only if exactly one stick of this model has vanished within the hold
-// time, and exactly one has appeared.
+// movedFrom handles a stick c that can be recognised only by its USB port, and that is new in this port.
+// It returns the key of the known stick that was moved there, or "" if c is a new stick. A stick counts
+// as moved only if exactly one stick of this model has vanished within the hold time, and exactly one
+// has appeared.
 func (v *inventory) movedFrom(c profile.Candidate, candidates []profile.Candidate) (from string) {
 	if !v.byPort(c) {
 		return ""
@@ -389,7 +394,7 @@ func (v *inventory) movedFrom(c profile.Candidate, candidates []profile.Candidat
 			continue
 		}
 		if from != "" {
-			return "" // it may be one or the other
+			return "" // two sticks have vanished, and c could be either
 		}
 		from = k
 	}
@@ -402,15 +407,16 @@ func (v *inventory) movedFrom(c profile.Candidate, candidates []profile.Candidat
 // isSettled reports whether settleTime is over.
 func (v *inventory) isSettled() bool { return time.Since(v.began) >= settleTime }
 
-// modelOf returns what all sticks of one model have in common. Each port of a stick with several
-// ports has its own.
+// modelOf returns a string that is the same for all sticks of one model. Each port of a stick with
+// several ports counts as a separate model.
 func modelOf(c profile.Candidate) string {
 	h := c.Hardware
 	return strings.Join([]string{h.VID, h.PID, h.Serial, h.Interface}, ":")
 }
 
-// key identifies hardware over replugs: by serial number if it has one, else by the USB
-// port, else by path. Sticks with a listed serial number have the same key, as all twins do.
+// key identifies hardware across replugs. It uses the serial number if there is one, otherwise the USB
+// port, and otherwise the path. Sticks that share a serial number have the same key, whether the number
+// is listed as not unique or they are twins.
 func key(c profile.Candidate) string {
 	h := c.Hardware
 	switch {
@@ -438,8 +444,7 @@ func (v *inventory) rulePaths() []string {
 	return paths
 }
 
-// dropConfigured drops choices that are also in the configuration now, as a rule with the same
-// content.
+// dropConfigured drops each choice for which the configuration now has a rule with the same content.
 func (v *inventory) dropConfigured() {
 	v.policy.Choices = slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool {
 		return !o.Unpublished && slices.ContainsFunc(v.policy.Rules, func(r profile.Rule) bool {
@@ -448,15 +453,15 @@ func (v *inventory) dropConfigured() {
 	})
 }
 
-// pathsChanged reports whether one of rulePaths has appeared or vanished since the last wanted.
+// pathsChanged reports whether one of rulePaths has appeared or vanished since the last call of wanted.
 func (v *inventory) pathsChanged() bool {
 	return slices.ContainsFunc(v.rulePaths(), func(path string) bool {
 		return v.exists(path) != slices.Contains(v.paths, path)
 	})
 }
 
-// exists reports whether the path of a rule leads to a port. A gateway always counts as plugged
-// in: its device finds out by dialling whether it is there.
+// exists reports whether the path of a rule leads to a port. A gateway always counts as plugged in,
+// because its device finds out whether it is reachable when it connects.
 func (v *inventory) exists(path string) bool {
 	return profile.IsGateway(path) || v.config.Ports.Exists(path)
 }
@@ -472,10 +477,11 @@ func (v *inventory) keepsHistory(s *stick) bool {
 	return w.Rule.KeepHistory
 }
 
-// inOrder returns the keys of chosen in the order in which the sticks get their names. They
-// keep their present order, so that "zwave" comes before "zwave-2" if all of them get new
-// names. Before that, each stick whose rule gives another name now loses its old one. So
-// two sticks can swap their names.
+// inOrder returns the keys of chosen in the order in which the sticks get their names. The sticks keep
+// their current order, so that "zwave" comes before "zwave-2" if all of them are renamed.
+//
+// inOrder also clears the name of each stick whose rule now gives a different name. This lets two sticks
+// swap their names.
 func (v *inventory) inOrder(chosen map[string]device.Spec) []string {
 	keys := slices.SortedFunc(maps.Keys(chosen), func(a, b string) int {
 		one, two := v.sticks[a].Name, v.sticks[b].Name
@@ -494,8 +500,8 @@ func (v *inventory) inOrder(chosen map[string]device.Spec) []string {
 	return keys
 }
 
-// rank puts the extra ttys of multiports last. So a node without saved names gives the main tty the
-// name that 0.2.0 gives it.
+// rank sorts the extra ttys of multiports last. A host without saved names then gives the main tty the
+// same name as 0.2.0 does.
 func (v *inventory) rank(k string) int {
 	if isExtraTTY(v.sticks[k].Candidate) {
 		return 1
@@ -509,9 +515,9 @@ func (v *inventory) baseOf(w device.Spec) (string, error) {
 	return tidyName(base), err
 }
 
-// isOfOtherProfile reports whether the rule gave the name base while the stick had another profile,
-// or none. The stick keeps such a name, since an update may bring new profiles: "shed-serial" does
-// not become "shed-zwave". It does if a person says the kind or the profile.
+// isOfOtherProfile reports whether the rule gave the name base while the stick had a different profile,
+// or none. The stick keeps such a name, since an update may bring new profiles: "shed-serial" does not
+// become "shed-zwave". The name does change if the user sets the kind or the profile.
 func (v *inventory) isOfOtherProfile(base string, w device.Spec) bool {
 	if w.Rule.Kind != "" || w.Rule.Profile != "" {
 		return false
@@ -524,8 +530,8 @@ func (v *inventory) isOfOtherProfile(base string, w device.Spec) bool {
 	return gave(profile.KindSerial) || slices.ContainsFunc(v.policy.Profiles, func(p profile.Profile) bool { return gave(p.Kind) })
 }
 
-// giveName gives the stick with key k its name, if it has none. It returns false if the
-// stick has to wait: another stick has the name, and may still appear after the start.
+// giveName assigns a name to the stick with key k, if it has none. It returns false if the stick has to
+// wait, because the name belongs to another stick that may still appear after the start.
 func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err error) {
 	base, err := v.baseOf(w)
 	if err != nil {
@@ -571,8 +577,8 @@ func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 	return true, nil
 }
 
-// holder returns the key of the stick that has the name; empty: it is free. A stick that is
-// no longer published loses its name here.
+// holder returns the key of the stick that has the name, or "" if the name is free. As a side effect, it
+// removes the name from a stick that is no longer published.
 func (v *inventory) holder(name string) string {
 	for k, s := range v.sticks {
 		switch {

@@ -11,18 +11,20 @@ import (
 const (
 	// linkTimeout is how long a stick waits for udev to create the link that its rule matches.
 	linkTimeout = 5 * time.Second
-	// linkPoll is how often the link is checked meanwhile. It is not watched if the rule matches more than the path.
+	// linkPoll is how often the link is checked during the wait. Polling is needed because the link is
+	// not watched if the rule matches on more than the path.
 	linkPoll = 200 * time.Millisecond
 )
 
-// linkWaits has the deadline of each stick that waits for its link.
+// linkWaits holds the deadline of each stick that is waiting for its udev link.
 //
 // The kernel announces a tty before udev has created its links, such as those in /dev/serial/by-id. Until then
 // the stick's rule does not match, and its device would lose its name, sessions and history.
 type linkWaits map[*stick]time.Time
 
-// holdBack returns the candidates that need not wait. The others count as unplugged. bootloaders is the result of
-// standInForBoards: a bootloader never gets its board's link.
+// holdBack returns the candidates that do not have to wait for a link. The others count as unplugged.
+// bootloaders is the result of standInForBoards. A bootloader never waits, because it never gets its
+// board's link.
 func (w *linkWaits) holdBack(v *inventory, candidates []profile.Candidate, bootloaders map[string]profile.Candidate) []profile.Candidate {
 	before, now := *w, time.Now()
 	*w = linkWaits{}
@@ -43,8 +45,8 @@ func (w *linkWaits) holdBack(v *inventory, candidates []profile.Candidate, bootl
 	})
 }
 
-// isLinkMissing reports whether a rule has matched s, now listed as c, by a link that does not exist. s may still
-// count as plugged in, because a quick replug can fall between two listings.
+// isLinkMissing reports whether a rule has matched s by a link that does not exist now. c is the current
+// listing of s. s may still count as plugged in, because a quick replug can fall between two listings.
 func isLinkMissing(v *inventory, s *stick, c profile.Candidate) bool {
 	isLink := s.RulePath != "" && s.RulePath != s.Path
 	needsLink := func(r profile.Rule) bool { return r.Match.Path == s.RulePath && !r.Match.Matches(c) }

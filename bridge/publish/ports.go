@@ -26,8 +26,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Ports lists the serial ports of this machine, published or not. Those on USB come first. It opens
-// none of them.
+// Ports lists the serial ports of this host, published or not. Those on USB come first. It opens none of them.
 func (p *Publisher) Ports() []client.SerialPort {
 	here, _ := p.ports()
 	if p.system != nil {
@@ -51,8 +50,8 @@ func (p *Publisher) ports() (here, away []client.SerialPort) {
 	return here, away
 }
 
-// inspect fills in who uses a port, and why it can't be used. d is its device; nil: it is
-// not published.
+// inspect fills in who uses a port, and why the port cannot be used. d is the port's device, or nil if
+// the port is not published.
 func (p *Publisher) inspect(one *client.SerialPort, d *device.Device) {
 	var seen registry.Device
 	if d != nil {
@@ -74,18 +73,18 @@ func (p *Publisher) inspect(one *client.SerialPort, d *device.Device) {
 			inspectPort(one, p.config.Ports.Look)
 		}
 		if one.User == "" && seen.State == registry.StateInUse {
-			one.User = unnamedProgram // only an open has shown it
+			one.User = unnamedProgram // a failed open showed that the port is in use, but not by which program
 		} else if one.User == "" {
 			one.Unseen = p.config.Ports.WhyUsersUnseen()
 		}
 	}
 }
 
-// LocalPorts lists the serial ports of this machine if no agent runs here. It opens none of them.
+// LocalPorts lists the serial ports of this host, for use when no agent is running. It opens none of them.
 func LocalPorts() ([]client.SerialPort, error) { return LocalPortsWith(Config{}) }
 
-// LocalPortsWith is LocalPorts with the bus numbers of config.USBBuses. It also lists the sticks
-// without a tty that config.Policy knows.
+// LocalPortsWith is like LocalPorts, but uses the bus numbers in config.USBBuses. It also lists the
+// sticks that have no tty, if config.Policy matches them.
 func LocalPortsWith(config Config) ([]client.SerialPort, error) {
 	system := newDiscovery(port.ThisHost(), config)
 	found, err := system.list()
@@ -105,10 +104,10 @@ func LocalPortsWith(config Config) ([]client.SerialPort, error) {
 	return all, err
 }
 
-// PortExists reports whether a path is a serial port of this machine now. It does not open it.
+// PortExists reports whether a path is a serial port of this host now. It does not open it.
 func PortExists(path string) bool { return port.Exists(path) }
 
-// unnamedProgram is the user of a port whose name cannot be seen.
+// unnamedProgram is shown as the user of a port if the program's name is not visible.
 const unnamedProgram = "another program"
 
 // inspectPort fills in why a port can't be opened, or who uses it.
@@ -128,9 +127,9 @@ func sortPorts(all []client.SerialPort) {
 	})
 }
 
-// Publish publishes a port with the settings of the choice, whose Match is ignored. port is
-// its path, the name of its tty, the name of its device, or the address of a gateway. Publish
-// returns when the port is published, and a gateway has been dialled.
+// Publish publishes a port with the settings of the choice, whose Match is ignored. port is a path, the
+// name of a tty, the name of a device, or the address of a gateway. Publish returns when the port is
+// published. For a gateway, it also waits for the first attempt to connect.
 func (p *Publisher) Publish(ctx context.Context, port string, choice profile.Choice) (client.SerialPort, error) {
 	if err := p.refuseLoop(ctx, port); err != nil {
 		return client.SerialPort{}, err
@@ -138,14 +137,14 @@ func (p *Publisher) Publish(ctx context.Context, port string, choice profile.Cho
 	return p.decide(ctx, port, choice)
 }
 
-// Unpublish stops publishing a port, until Publish. It fails if a rule publishes the port:
-// then a person has to change the rule.
+// Unpublish stops publishing a port until Publish is called for it. It fails if a rule publishes the
+// port. The user then has to change the rule.
 func (p *Publisher) Unpublish(ctx context.Context, port string) (client.SerialPort, error) {
 	return p.decide(ctx, port, profile.Choice{Unpublished: true})
 }
 
 func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choice) (client.SerialPort, error) {
-	if err := p.rescanAndWait(ctx); err != nil { // it may just have been plugged in
+	if err := p.rescanAndWait(ctx); err != nil { // the port may just have been plugged in
 		return client.SerialPort{}, fmt.Errorf("look for port %s: nothing was changed: %w", port, err)
 	}
 	p.mu.Lock()
@@ -168,8 +167,8 @@ func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choi
 	return now, nil
 }
 
-// portOf returns the port c among all. A forgotten stick is not among them, and neither is a path without
-// hardware that only a choice contained.
+// portOf returns the entry for c in all, or a new entry if there is none. There is none for a forgotten
+// stick, or for a path without hardware that was known only from a choice.
 func portOf(all []client.SerialPort, c profile.Candidate) client.SerialPort {
 	if at := slices.IndexFunc(all, func(one client.SerialPort) bool { return one.Candidate == c }); at >= 0 {
 		return all[at]
@@ -177,8 +176,8 @@ func portOf(all []client.SerialPort, c profile.Candidate) client.SerialPort {
 	return client.SerialPort{Candidate: c}
 }
 
-// changes says what else a command has changed, whose port is now. before has all ports before the command,
-// and sessions are those that its device had then.
+// changes describes the side effects of a command. now is the command's port after the change. before
+// lists all ports before the command, and sessions lists the sessions that the port's device had then.
 func (p *Publisher) changes(before []client.SerialPort, now client.SerialPort, sessions []device.SessionStatus) (changes client.PortChanges) {
 	was := portOf(before, now.Candidate)
 	if was.Device != now.Device {
@@ -268,8 +267,8 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 	return here, away
 }
 
-// whyUnusable returns why no agent can use a port, and what to do about it. why is empty if an
-// agent can.
+// whyUnusable returns why no agent can use a port, and what to do about it. why is empty if the port is
+// usable.
 func whyUnusable(c profile.Candidate) (why, next string) {
 	switch c.Skip {
 	case string(port.SkipConsole):
@@ -284,7 +283,8 @@ func whyUnusable(c profile.Candidate) (why, next string) {
 	return "", ""
 }
 
-// consoleAdvice says how to take the kernel's console off a port. modelFile has the name of the board.
+// consoleAdvice says how to remove the kernel console from a port. modelFile is the file that contains
+// the name of the board.
 func consoleAdvice(c profile.Candidate, modelFile string) string {
 	option := "console=" + filepath.Base(c.Path)
 	model, _ := os.ReadFile(modelFile)
@@ -311,14 +311,14 @@ func (v *inventory) whyNot(c profile.Candidate) (by, why, next string) {
 	return "", "it cannot be identified from its IDs", next + ", adding --kind zwave or --kind zigbee for a radio stick"
 }
 
-// choiceOf returns the index of the choice for c; -1: there is none.
+// choiceOf returns the index of the choice for c, or -1 if there is none.
 func (v *inventory) choiceOf(c profile.Candidate) int {
 	return slices.IndexFunc(v.policy.Choices, func(o profile.Choice) bool { return o.Match.Matches(c) })
 }
 
-// decide adds a choice for a port, and returns the port. what is as for portNamed. Settings
-// that the new choice leaves out come from the choice for the stick that it replaces, and then from the
-// earlier choice for this port.
+// decide adds a choice for a port, and returns the port. The argument what has the same meaning as for
+// portNamed. Settings that the new choice leaves out are filled in from the choice of the stick that it
+// replaces, and then from the earlier choice for this port.
 func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidate, error) {
 	if v.config.OnlyKnown && !choice.Unpublished {
 		return profile.Candidate{}, client.Errorf(client.Refused, nextWithheld, "publish %q: %s", what, whyWithheld)
@@ -352,8 +352,8 @@ func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidat
 	return c, nil
 }
 
-// portNamed returns the port that a person means. The argument what is a path, the name of a tty, or the name of a
-// device. With publish, it may also be a tty that discovery does not list.
+// portNamed returns the port that the user means. The argument what is a path, the name of a tty, or the
+// name of a device. If publish is true, it may also be a tty that discovery does not list.
 func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, err error) {
 	if profile.IsGateway(what) {
 		return v.gatewayNamed(what, publish)
@@ -405,8 +405,8 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 	return c, nil
 }
 
-// portWithShortPath returns the only port that messages call name, such as a container's node in
-// /dev/serial/by-id. The result is zero if there are none or several.
+// portWithShortPath returns the port whose ShortPath is name, such as a container's device node in
+// /dev/serial/by-id. The result is zero if there is no such port, or more than one.
 func portWithShortPath(ports []profile.Candidate, name string) profile.Candidate {
 	ports = slices.DeleteFunc(slices.Clone(ports), func(c profile.Candidate) bool { return c.ShortPath() != name })
 	if len(ports) != 1 {
@@ -415,14 +415,16 @@ func portWithShortPath(ports []profile.Candidate, name string) profile.Candidate
 	return ports[0]
 }
 
-// unpublish replaces the choices for a port by one that says "unpublished"; others are the
-// choices for all other ports. If a rule publishes the port, unpublish only removes the
-// choices, and fails if there are none. But it forgets an unplugged stick, which the rule
-// publishes again if it comes back.
+// unpublish replaces the choices for a port with one that has Unpublished set. others holds the choices
+// for all other ports.
+//
+// If a rule publishes the port, unpublish only removes the port's choices, and fails if there are none.
+// If that stick is unplugged, unpublish forgets it instead of failing. The rule publishes it again if it
+// comes back.
 func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others []profile.Choice) error {
 	previous := v.policy.Choices
 	if at := v.choiceOf(c); at >= 0 && previous[at].Unpublished {
-		return nil // without that choice a newer rule would publish the port
+		return nil // keep the existing choice, or a rule that was added later would publish the port
 	}
 	v.policy.Choices = others
 	s := v.sticks[v.keyOf(c)]
@@ -440,9 +442,10 @@ func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others [
 	return nil
 }
 
-// freeName frees a name for the port c. It fails if a plugged-in stick has the name. An unplugged stick loses the
-// name, c gets its restrictions too, and the returned choices lack those for that stick. c loses its old name, so
-// that the next call of inventory.wanted gives it the new one.
+// freeName makes a name available for the port c. It fails if a plugged-in stick has the name. If an
+// unplugged stick has it, that stick is forgotten, c inherits its restrictions, and its choices are
+// removed from the returned list. c loses its old name, so that the next call of inventory.wanted gives
+// it the new one.
 func (v *inventory) freeName(name string, c profile.Candidate, choices []profile.Choice) ([]profile.Choice, error) {
 	me, holder := v.keyOf(c), v.holder(name)
 	if old := v.sticks[holder]; old != nil && holder != me {
@@ -454,7 +457,7 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 		}
 		v.config.Logger.Info("device name moved to a different stick on request", "device", name, "path", c.Path)
 		choices = slices.DeleteFunc(choices, func(o profile.Choice) bool { return o.Match.Matches(old.Candidate) })
-		if old.access.rule >= 0 { // noteRestricted does not note each rule of an unplugged stick
+		if old.access.rule >= 0 { // recordRestricted may have skipped the rule of an unplugged stick
 			v.restrictions.add(old.access.rule, old.Candidate)
 		}
 		extend(v.restrictions.of(old.Candidate), c)
@@ -479,7 +482,7 @@ func (v *inventory) moveChoices(from, to profile.Candidate) {
 	v.policy.Choices = choices
 }
 
-// gatewayNamed returns the port for the address of a gateway that a person has given.
+// gatewayNamed returns the port for a gateway address that the user has entered.
 func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, error) {
 	g, err := profile.ParseGateway(what)
 	if err != nil {
@@ -502,8 +505,8 @@ func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, 
 	return c, nil
 }
 
-// checkChoice returns the first conflict that a choice adds to the rule for the port c, or else zero.
-// The problem's Object is the key.
+// checkChoice returns the first conflict that a choice adds to the rule for the port c, or zero if there
+// is none. The problem's Object is the configuration key.
 func (v *inventory) checkChoice(c profile.Candidate, choice profile.Choice) problem.Problem {
 	var rule profile.Rule
 	if at := v.ruleFor(c); at >= 0 {

@@ -17,16 +17,16 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// awayLimit is how long a device may be away until that is a problem.
+// awayLimit is how long a device may be unavailable before that is reported as a problem.
 const awayLimit = 20 * time.Second
 
-// absence says since when a device is away, and why.
+// absence records since when a device has been unavailable, and why.
 type absence struct {
 	since  time.Time
 	detail string
 }
 
-// updateAbsent notes which devices are away. mu is held.
+// updateAbsent records which devices are unavailable. The caller holds mu.
 func (p *Publisher) updateAbsent(devices []registry.Device) {
 	absent := map[string]absence{}
 	for _, d := range devices {
@@ -37,15 +37,15 @@ func (p *Publisher) updateAbsent(devices []registry.Device) {
 	p.absent = absent
 }
 
-// Problems returns those of Diagnose, each as "object: cause; what to do".
+// Problems returns the result of Diagnose as texts of the form "object: cause; what to do".
 func (p *Publisher) Problems() []string { return problem.Texts(p.Diagnose()) }
 
 // nextNotListed is the next step for a user if the ports cannot be listed.
 const nextNotListed = "check that /sys is mounted, and that the agent can read it"
 
-// Diagnose says why devices that the policy wants are not there, or silent. Devices in
-// registry.StateFault are left out, since OnDevices reports their cause. The kernel's console is an
-// exception, because its remedy depends on this host.
+// Diagnose says why devices that the policy publishes are missing or silent. Devices in
+// registry.StateFault are left out, since OnDevices reports their cause. The kernel console is an
+// exception, because the remedy depends on this host.
 func (p *Publisher) Diagnose() []problem.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,8 +83,8 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	return append(all, p.silentProblemsLocked()...)
 }
 
-// notInDevProblems lists the ports that a rule or a command publishes, and that are missing in
-// /dev. A container sees all sticks of its machine in sysfs, so a profile is not enough.
+// notInDevProblems lists the ports that a rule or a command publishes, but that are missing from /dev. A
+// matching profile alone is not reported, because a container sees all sticks of its host in sysfs.
 func (v *inventory) notInDevProblems() (all []problem.Problem) {
 	for _, c := range v.notInDev {
 		c.Skip = ""
@@ -118,11 +118,11 @@ func isByRuleOrCommand(by string) bool {
 	return by != "" && by != client.ByProfile && by != client.ByPublish
 }
 
-// whyAway returns the problem of a device that is away. It has none if nobody misses
-// the device: a stick that was never used, or one of many on a bench with "publish: all".
+// whyAway returns the problem of an unavailable device. It returns zero if the device is probably not
+// needed: a stick that was never used, or one of many on a test bench with "publish: all".
 func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Problem {
 	for _, s := range v.sticks {
-		if s.Name != name || (s.isPluggedIn() && profile.IsGateway(s.Path)) { // gatewayProblemsLocked has it
+		if s.Name != name || (s.isPluggedIn() && profile.IsGateway(s.Path)) { // gatewayProblemsLocked reports gateways
 			continue
 		}
 		if s.isPluggedIn() {
@@ -137,8 +137,9 @@ func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Pr
 	return problem.Problem{}
 }
 
-// SilenceAdvice returns the next step for a silent device. name is what a command on this host calls it.
-// Only a radio is offered its reset recipe: those of a generic adapter fit only some of the devices behind it.
+// SilenceAdvice returns the next step for a silent device. name is the device's name as a command on
+// this host needs it. The advice includes the reset recipe only for a radio, because the recipes of a
+// generic adapter fit only some of the devices behind it.
 func SilenceAdvice(d registry.Device, name string) string {
 	const check = "check its power, cable and line settings, or try"
 	if slices.Contains(radioKinds, d.Kind) && slices.Contains(d.Capabilities, session.CapabilityReset+"run") {
@@ -147,7 +148,8 @@ func SilenceAdvice(d registry.Device, name string) string {
 	return check + ": serialspan replug " + naming.ShellWord(name)
 }
 
-// silentProblemsLocked lists the silent devices, and the rules whose WhenSilent cannot act. mu is held.
+// silentProblemsLocked lists the silent devices, and the rules whose WhenSilent cannot act. The caller
+// holds mu.
 func (p *Publisher) silentProblemsLocked() (all []problem.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		d := p.devices[name]

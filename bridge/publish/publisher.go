@@ -21,18 +21,18 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Publisher publishes this node's devices. The package comment says how it chooses and names
-// them. All methods are safe for concurrent use.
+// Publisher publishes this host's devices. The package comment says how it chooses and names them. All
+// methods are safe for concurrent use.
 type Publisher struct {
 	config            Config
 	log               *slog.Logger
 	deviceConfig      device.Config    // the configuration of all devices; mu guards its CrashedAt
 	viewsChanged      chan struct{}    // signals that the devices' Views may have changed
 	rescan            chan struct{}    // signals that rules or hardware may have changed
-	savedNames        []Named          // as OnNames last got them; only Run uses it
-	savedChoices      []profile.Choice // as OnChoices last got them; only Run uses it
-	savedRestrictions []Restriction    // as OnRestrictions last got them; only Run uses it
-	savedTTYRules     TTYRules         // as OnTTYRules last got them; only Run uses it
+	savedNames        []Named          // last value passed to OnNames; only Run uses it
+	savedChoices      []profile.Choice // last value passed to OnChoices; only Run uses it
+	savedRestrictions []Restriction    // last value passed to OnRestrictions; only Run uses it
+	savedTTYRules     TTYRules         // last value passed to OnTTYRules; only Run uses it
 
 	system       *discovery // nil if Config.Ports has its own Discover
 	pendingOpens pendingOpens
@@ -41,11 +41,11 @@ type Publisher struct {
 	mu        sync.Mutex
 	inventory *inventory
 	histories *historyOwners
-	waiting   []chan struct{}           // closed when the next reconcile is done
-	nextCheck time.Time                 // when a stick that waits for its name can have it; zero: none waits
+	waiting   []chan struct{}           // channels to close when the next reconcile is done
+	nextCheck time.Time                 // when to check again on a waiting stick; zero if none is waiting
 	devices   map[string]*device.Device // by name; only Run changes it
 
-	absent        map[string]absence // devices that are away, by name
+	absent        map[string]absence // the unavailable devices, by name
 	leavesAnswers bool               // see LeavesAnswers
 }
 
@@ -93,18 +93,18 @@ func newOnHost(host port.Host, config Config) *Publisher {
 	return p
 }
 
-// LeavesAnswers reports whether Run has ended while Modbus answers could still come. The next Publisher then needs
-// Config.AfterCrash.
+// LeavesAnswers reports whether Run ended while Modbus responses were still outstanding. The next
+// Publisher then needs Config.AfterCrash.
 func (p *Publisher) LeavesAnswers() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.leavesAnswers
 }
 
-// Update replaces the policy, except its Choices, which only Publish and Unpublish change.
-// Devices that the new policy does not publish are withdrawn, and their sessions end. All others
-// go on. If a port needs other line settings, DTR, RTS or RS-485 mode, it is opened again, and
-// its sessions are held meanwhile.
+// Update replaces the policy, except its Choices, which only Publish and Unpublish change. Devices that
+// the new policy does not publish are withdrawn, and their sessions end. All other devices keep running.
+// If a port needs different line settings, DTR, RTS or RS-485 mode, it is opened again, and its sessions
+// are held meanwhile.
 func (p *Publisher) Update(policy profile.Policy) {
 	policy = policy.Clone()
 	p.mu.Lock()
@@ -116,14 +116,14 @@ func (p *Publisher) Update(policy profile.Policy) {
 
 // How often the hardware is checked.
 const (
-	pollWatched   = 30 * time.Second // while changes are reported, since reports may be lost
-	pollUnwatched = time.Second      // while they are not
+	pollWatched   = 30 * time.Second // while changes are watched, in case an event is lost
+	pollUnwatched = time.Second      // while changes are not watched
 )
 
 // maxListings bounds how often one reconcile lists the ports.
 const maxListings = 3
 
-// Run publishes until ctx is done, and then returns nil. Then sessions end with
+// Run publishes devices until ctx is done, and then returns nil. At that point, sessions end with
 // session.CodeShuttingDown. If a device is withdrawn earlier, its sessions end with
 // session.CodeWithdrawn.
 func (p *Publisher) Run(ctx context.Context) error {
@@ -160,20 +160,20 @@ func (p *Publisher) Run(ctx context.Context) error {
 		paths.setPaths(ctx, &running, p.rulePaths())
 		eventful = p.untilDue(ctx, hardware, paths, func() { report(false) })
 	}
-	p.save() // a report may still have been due
+	p.save() // the pace limit may have delayed the last report, and with it the last save
 	return nil
 }
 
-// untilDue waits until the next reconcile is due. While the paths of rules are not watched, it
-// checks them every second, because that costs less than a reconcile. Meanwhile it reports
-// changes of the devices by tell. eventful is true if a change of rules or hardware was signalled.
+// untilDue waits until the next reconcile is due. While the paths of rules are not watched, it polls
+// them every second, which costs less than a reconcile. During the wait, it calls report when a device
+// has changed. eventful is true if a change of rules or hardware was signalled.
 func (p *Publisher) untilDue(ctx context.Context, hardware *watching, paths *pathWatching, report func()) (eventful bool) {
 	reconciled := time.Now()
 	pathsChecked := reconciled
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	viewsChanged := p.viewsChanged
-	var reportLater <-chan time.Time // replaces viewsChanged while pace makes tell wait
+	var reportLater <-chan time.Time // replaces viewsChanged while the pace limit delays a report
 	for {
 		due := reconciled.Add(p.interval(hardware.active()))
 		if checkDue := p.checkDue(); !checkDue.IsZero() && checkDue.Before(due) {
@@ -220,15 +220,17 @@ func (p *Publisher) interval(watched bool) time.Duration {
 	return pollUnwatched
 }
 
-// reconcile starts, updates and withdraws devices, until they are as the policy wants them.
-// eventful says that something was signalled, so that ports which could not be opened are tried
-// again at once. It returns the channels of callers that wait for it. If discovery fails, it
-// returns the reason, and callers wait on. The policy then applies to the ports of the last list, so
-// that an edit which takes access away still counts.
+// reconcile starts, updates and withdraws devices to match the policy. eventful says that a change was
+// signalled, so ports that could not be opened are retried immediately. waiting holds the channels of
+// the callers that are waiting for this reconcile.
+//
+// If discovery fails, reconcile returns the reason, and those callers keep waiting. It then applies the
+// policy to the ports of the last listing, so that an edit that revokes access still takes effect.
 func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, eventful bool) (waiting []chan struct{}, failure string) {
 	candidates, err := p.config.Ports.Discover()
-	// A list is out of date if something changed while it was made. It may lack a stick that is
-	// back and open again. A stick that comes and goes without pause must not hold up the others.
+	// A listing is outdated if something changed while it was made. For example, it may lack a stick
+	// that is back and open again. The retries are limited, so that a stick that keeps reconnecting does
+	// not delay the others.
 	for tries := 1; tries < maxListings && len(p.rescan) > 0; tries++ {
 		<-p.rescan
 		eventful = true
@@ -243,7 +245,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	} else {
 		failure = err.Error()
 		if len(p.devices) == 0 {
-			return nil, failure // there may never have been a list
+			return nil, failure // there may never have been a successful listing
 		}
 	}
 	wanted, again := p.inventory.wanted(candidates)
@@ -256,7 +258,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	}
 	change := deviceChange{config: p.deviceConfig, wanted: wanted, histories: p.histories.update(wanted, p.inventory), isEventful: eventful}
 	devices := maps.Clone(p.devices)
-	p.mu.Unlock() // history files can wait for the disk, and every open needs mu
+	p.mu.Unlock() // operations on history files can block on the disk, and every open needs mu
 	added, hasWithdrawn := change.apply(ctx, devices)
 	p.mu.Lock()
 	p.devices = devices
@@ -279,7 +281,8 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	return waiting, failure
 }
 
-// checkDue returns when to check again on a stick that waits for its name, link or return; zero: none waits.
+// checkDue returns when to check again on a stick that is waiting for its name or its udev link, or that
+// may be plugged in again. It returns zero if there is no such stick.
 func (p *Publisher) checkDue() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -304,7 +307,7 @@ func (p *Publisher) pathsChanged() bool {
 	return p.inventory.pathsChanged()
 }
 
-// view returns all devices as the registry shall show them, sorted by name.
+// view returns all devices as the registry should show them, sorted by name.
 func (p *Publisher) view() []registry.Device {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -322,8 +325,8 @@ func (p *Publisher) view() []registry.Device {
 	return devices
 }
 
-// save calls OnTTYRules, OnRestrictions, OnChoices and OnNames for what has changed. First it notes in the
-// inventory which devices were opened.
+// save calls OnTTYRules, OnRestrictions, OnChoices and OnNames, each only if its value has changed.
+// Before that, it records in the inventory which devices were opened.
 func (p *Publisher) save() {
 	p.mu.Lock()
 	for name, d := range p.devices {
@@ -336,11 +339,15 @@ func (p *Publisher) save() {
 	restricted := p.inventory.restrictions.saved()
 	ttyRules := p.inventory.ttyGuard.saved()
 	p.mu.Unlock()
-	if !reflect.DeepEqual(ttyRules, p.savedTTYRules) { // before the restrictions and names, from which it can be derived
+	// Save the tty rules first. If they were missing, the next start would derive them from the
+	// restrictions and the names.
+	if !reflect.DeepEqual(ttyRules, p.savedTTYRules) {
 		p.savedTTYRules = ttyRules
 		p.config.OnTTYRules(ttyRules)
 	}
-	if !reflect.DeepEqual(restricted, p.savedRestrictions) { // before the names, which could replace them
+	// Save the restrictions before the names. If they were missing, the next start would rely on the
+	// names instead.
+	if !reflect.DeepEqual(restricted, p.savedRestrictions) {
 		p.savedRestrictions = restricted
 		p.config.OnRestrictions(restricted)
 	}
@@ -354,7 +361,7 @@ func (p *Publisher) save() {
 	}
 }
 
-// Sessions returns the sessions on this node's devices, sorted by device name.
+// Sessions returns the sessions on this host's devices, sorted by device name.
 func (p *Publisher) Sessions() []device.SessionStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -365,7 +372,7 @@ func (p *Publisher) Sessions() []device.SessionStatus {
 	return all
 }
 
-// Totals returns how many bytes this node's devices have carried and lost, by name.
+// Totals returns how many bytes this host's devices have carried and lost, by name.
 func (p *Publisher) Totals() map[string]device.Totals {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -382,12 +389,12 @@ func (p *Publisher) device(name string) *device.Device {
 	return p.devices[name]
 }
 
-// Signal changes the outputs of one of this node's devices step by step, whether or not
-// somebody uses the device. It blocks for the waits between the steps, because only here
-// their timing is exact. If ctx is done, it ends early, and also ends a break. The last
-// state of DTR and RTS also holds after a replug, and at the begin of later sessions.
+// Signal changes the outputs of one of this host's devices step by step, whether or not the device is in
+// use. It blocks during the waits between the steps, because their timing is exact only on the owner. If
+// ctx is done, Signal returns early, and ends a running break. The last state of DTR and RTS is also
+// applied after a replug, and at the start of later sessions.
 //
-// Signal does not check who asks; see Allows. Errors wrap session.CodeNotFound, session.CodeGone,
+// Signal does not check access; see Allows. Errors wrap session.CodeNotFound, session.CodeGone,
 // session.CodeOccupied, line.ErrNoSignals or profile.ErrProfile.
 func (p *Publisher) Signal(ctx context.Context, device string, steps []profile.Step) error {
 	d := p.device(device)
@@ -413,21 +420,21 @@ func (p *Publisher) Reset(ctx context.Context, device, recipe string) error {
 	return nil
 }
 
-// Allows reports whether a member may open one of this node's devices. Then it may also
-// signal and reset it. It returns false if there is no such device.
+// Allows reports whether a member may open one of this host's devices. Then it may also signal and reset
+// it. It returns false if there is no such device.
 func (p *Publisher) Allows(device string, peer identity.NodeID) bool {
 	d := p.device(device)
 	return d != nil && d.Allows(peer)
 }
 
-// Shows reports whether a member may open or read one of this node's devices. Then it may also know which
-// programs use it, and what has happened to them.
+// Shows reports whether a member may open or read one of this host's devices. Such a member may also see
+// which programs use the device, and what has happened to them.
 func (p *Publisher) Shows(device string, peer identity.NodeID) bool {
 	d := p.device(device)
 	return d != nil && d.Shows(peer)
 }
 
-// ModbusUnits returns the counts of all units on this node's Modbus buses, by device and unit.
+// ModbusUnits returns the counts of all units on this host's Modbus buses, by device and unit.
 func (p *Publisher) ModbusUnits() (all []client.ModbusUnit) {
 	p.mu.Lock()
 	devices := maps.Clone(p.devices)
@@ -444,7 +451,8 @@ func (p *Publisher) ModbusUnits() (all []client.ModbusUnit) {
 	return all
 }
 
-// modbusProblems lists the faults of the buses, and the consumers that are too old to drop late answers. mu is held.
+// modbusProblems lists the faults of the buses, and the consumers whose release is too old to drop late
+// responses. The caller holds mu.
 func (p *Publisher) modbusProblems() (all []problem.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		all = append(all, p.devices[name].ModbusProblems()...)
@@ -455,7 +463,7 @@ func (p *Publisher) modbusProblems() (all []problem.Problem) {
 	return all
 }
 
-// takeOverLocked gives a new device its part of Config.Handovers, once. mu is held.
+// takeOverLocked gives a new device its part of Config.Handovers, once. The caller holds mu.
 func (p *Publisher) takeOverLocked(name string, d *device.Device) {
 	if state, ok := p.config.Handovers[name]; ok {
 		delete(p.config.Handovers, name)
@@ -478,25 +486,25 @@ func (p *Publisher) handOver() {
 	}
 }
 
-// Each change of a device is sent to the whole cluster, and an application may open and
-// close a device a thousand times a second. So the first 20 changes are reported at once,
-// and then one a second.
+// Each change of a device is sent to the whole cluster, and a program may open and close a device a
+// thousand times a second. So the first 20 changes are reported immediately, and then one each second.
 const (
 	paceBurst = 20
 	paceGap   = time.Second
 )
 
-// pace limits how often something is reported. The zero value allows a whole burst.
+// pace is a rate limiter for reports. The zero value allows a full burst.
 type pace struct {
-	refilledAt time.Time // when a whole burst is allowed again; may be in the past
+	refilledAt time.Time // when a full burst is allowed again; may be in the past
 }
 
-// record counts a report. Changes of the hardware are reported without waiting. However many
-// they are, they use up one burst at most.
+// record counts one report. Hardware changes are reported without waiting, so they can exceed the limit.
+// They still use up at most one burst.
 func (p *pace) record() {
 	now := time.Now()
 	p.refilledAt = now.Add(min(max(p.refilledAt.Sub(now), 0)+paceGap, paceBurst*paceGap))
 }
 
-// wait returns how long the next report has to wait, paceGap at most; 0 or less: not at all.
+// wait returns how long the next report has to wait, which is at most paceGap. A result of 0 or less
+// means no wait.
 func (p *pace) wait() time.Duration { return time.Until(p.refilledAt) - (paceBurst-1)*paceGap }

@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// chosenSettings returns the settings that people have given to a port by Publish.
+// chosenSettings returns the settings that the user has given to a port with Publish.
 func chosenSettings(v *inventory, c profile.Candidate) profile.Choice {
 	if at := v.choiceOf(c); at >= 0 {
 		return profile.Choice{}.Or(v.policy.Choices[at])
@@ -18,8 +18,9 @@ func chosenSettings(v *inventory, c profile.Candidate) profile.Choice {
 	return profile.Choice{}
 }
 
-// refuseReplacement returns an error if the port c would lack the name or a setting that the stick old has from its
-// rule. Only a person can change the rule. Access is no reason, since restrictions are copied.
+// refuseReplacement returns an error if the port c would lack the name or a setting that the stick old
+// gets from its rule. Only the user can change the rule. Access settings are not compared, since c
+// inherits the restrictions.
 func refuseReplacement(v *inventory, old *stick, c profile.Candidate) error {
 	given := chosenSettings(v, old.Candidate)
 	settingsUnder := func(at int) profile.Rule {
@@ -44,12 +45,12 @@ func refuseReplacement(v *inventory, old *stick, c profile.Candidate) error {
 	return err
 }
 
-// replacedAdapter returns the unplugged stick whose name s inherits under a rule with a name template; nil: there is
-// none. base is the name that the rule gives.
+// replacedAdapter returns the unplugged stick whose name s inherits under a rule with a name template,
+// or nil. base is the name that the rule gives.
 //
-// A template may name many sticks, so a swap must be unmistakable: s is new here, and has taken the USB port of the
-// rule's only adapter, which had the same USB IDs. An adapter with several ttys is several sticks, each of which
-// replaces its counterpart.
+// A template may name many sticks, so the replacement must be unambiguous. s must be new on this host,
+// and must be in the USB port of the rule's only adapter, which had the same USB IDs. An adapter with
+// several ttys counts as several sticks, each of which replaces its counterpart.
 func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *stick {
 	if !s.isNew || s.Hardware.Port == "" || !namesOnePurpose(rule) {
 		return nil
@@ -66,20 +67,21 @@ func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *st
 	var counterpart *stick
 	for _, other := range old {
 		if !isInSamePlace(other, s) || other.Hardware.Serial != old[0].Hardware.Serial {
-			return nil // the rule has a further adapter
+			return nil // the rule matches more than one adapter
 		}
 		if other.Hardware.Interface == s.Hardware.Interface {
 			counterpart = other
 		}
 	}
-	// A stick takes its name along to another node. A name from a command is not the rule's to give.
+	// A stick that has moved to another host keeps its name there. A rule must not pass on a name that a
+	// command assigned.
 	if counterpart == nil || counterpart.elsewhere || counterpart.Base != base {
 		return nil
 	}
 	return counterpart
 }
 
-// namesOnePurpose reports whether a rule has a name of its own that does not depend on the stick's kind.
+// namesOnePurpose reports whether the name that a rule gives is independent of the stick's kind.
 func namesOnePurpose(rule profile.Rule) bool {
 	one, _ := rule.Expand("node", "one") // the caller has expanded it without an error
 	other, _ := rule.Expand("node", "other")
@@ -91,14 +93,15 @@ func isInSamePlace(a, b *stick) bool {
 	return a.Hardware.VID == b.Hardware.VID && a.Hardware.PID == b.Hardware.PID && a.Hardware.Port == b.Hardware.Port
 }
 
-// inheritance is what a stick leaves to another one that gets its name.
+// inheritance is what a stick passes on to another stick that gets its name.
 type inheritance struct {
 	name string
-	// restrictions are those from before the name passes. The same edit may put the stick under a further rule.
+	// restrictions holds the stick's restrictions from before the name moved. They are captured early,
+	// because the edit that moves the name may also make a further rule match the stick.
 	restrictions []*restriction
 }
 
-// inheritances returns the estates of the sticks that have a name.
+// inheritances returns the inheritance of each stick that has a name.
 func inheritances(v *inventory) map[*stick]inheritance {
 	all := map[*stick]inheritance{}
 	for _, s := range v.sticks {
@@ -109,9 +112,10 @@ func inheritances(v *inventory) map[*stick]inheritance {
 	return all
 }
 
-// inheritByRules finds the names that rules have moved from an unplugged stick to another one since before. It copies
-// the restrictions and the choice of the old stick, and reports whether there was such a name. The old stick keeps
-// both, because the rule may have caught the new one by accident.
+// inheritByRules finds the names that rules have moved from an unplugged stick to another stick. before
+// is the result of inheritances from before the move. inheritByRules copies the restrictions and the
+// choice of the old stick to the new one, and reports whether any name has moved. The old stick keeps
+// both, because the rule may have matched the new stick by accident.
 func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 	for old, had := range before {
 		if old.isPluggedIn() || (old.Name == had.name && v.sticks[v.keyOf(old.Candidate)] == old) {
@@ -128,7 +132,8 @@ func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 		extend(had.restrictions, s.Candidate)
 		given := chosenSettings(v, old.Candidate)
 		given.Name = ""
-		// A known stick at the tty of a rule is no replacement: the ttys have other numbers.
+		// If a known stick appears at the tty of a rule, it is not a replacement. The ttys have only
+		// been renumbered.
 		w, _ := v.choose(s.forRules())
 		path := w.Rule.Match.Path
 		matchesByTTY := path != "" && !strings.HasPrefix(path, byIDFolder)
@@ -140,7 +145,7 @@ func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 		choice.Match = profile.MatchOf(s.Candidate, v.byPort(s.Candidate))
 		others := slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(s.Candidate) })
 		v.policy.Choices = append(others, choice)
-		if !old.hasLiteralName { // its choice alone would keep it as an unplugged device
+		if !old.hasLiteralName { // otherwise its choice would keep it listed as an unplugged device
 			delete(v.sticks, v.keyOf(old.Candidate))
 		}
 	}

@@ -20,11 +20,10 @@ var (
 	ErrStickInUse = errors.New("another port on the same stick is in use")
 )
 
-// Replug has the effect of pulling out one of this node's devices and plugging it in again.
-// switched reports whether its power was switched off. Sessions on it are held meanwhile.
-// A gateway is dialled again instead, which counts as switched.
-// Replug blocks for some seconds. Errors may wrap session.CodeNotFound, session.CodeGone,
-// ErrNotUSB or ErrStickInUse.
+// Replug has the effect of pulling out one of this host's devices and plugging it in again. switched
+// reports whether its power was switched off. Sessions on it are held meanwhile. A gateway is dialled
+// again instead, which counts as switched. Replug blocks for some seconds. Errors may wrap
+// session.CodeNotFound, session.CodeGone, ErrNotUSB or ErrStickInUse.
 func (p *Publisher) Replug(name string) (switched bool, err error) {
 	d := p.device(name)
 	if d == nil {

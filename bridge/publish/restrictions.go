@@ -11,22 +11,24 @@ import (
 // maxRemoved is how many rules are remembered after they have left the policy.
 const maxRemoved = 50
 
-// Restriction is what a machine remembers of a rule that has the key allow. It is saved for the next
-// start. The package comment says what it is for.
+// Restriction is what a host remembers about a rule that has the key allow. It is saved for the next
+// start. The package comment explains its purpose.
 type Restriction struct {
-	// Match, Name and Allow are those of the rule. They find it again after an edit.
+	// Match, Name and Allow are copied from the rule. They are used to recognise the rule after an edit.
 	Match profile.Match     `json:"match"`
 	Name  string            `json:"name,omitempty"`
 	Allow []identity.NodeID `json:"allow,omitempty"`
-	// HadItem says that allow or allow_read has had an item. So an empty allow means nobody.
+	// HadItem says that allow or allow_read has had an item at some time. An empty allow list then
+	// admits nobody.
 	HadItem bool `json:"had_item,omitempty"`
-	// Removed says that the policy lacks the rule. The restriction counts again if the rule comes back.
+	// Removed says that the rule is no longer in the policy. The restriction applies again if the rule
+	// comes back.
 	Removed bool `json:"removed,omitempty"`
-	// Sticks are those that the rule has restricted.
+	// Sticks lists the sticks that the rule has restricted.
 	Sticks []RestrictedStick `json:"sticks,omitempty"`
 }
 
-// RestrictedStick is a stick of a Restriction.
+// RestrictedStick identifies a stick in a Restriction.
 type RestrictedStick struct {
 	// Model is "VID:PID:SERIAL:INTERFACE.TTY", or the path of a port that is not on USB.
 	Model string `json:"model"`
@@ -36,8 +38,8 @@ type RestrictedStick struct {
 	Others []string `json:"others,omitempty"`
 }
 
-// restrictedStickOf returns c as a Restriction has it. The Model does not depend on which tty of a
-// multiport is the main one.
+// restrictedStickOf returns c in the form that a Restriction stores. The Model does not depend on which
+// tty of a multiport is the main one.
 func restrictedStickOf(c profile.Candidate) RestrictedStick {
 	h := c.Hardware
 	if h.VID == "" {
@@ -48,7 +50,7 @@ func restrictedStickOf(c profile.Candidate) RestrictedStick {
 
 func (s RestrictedStick) is(o RestrictedStick) bool { return s.Model == o.Model && s.Port == o.Port }
 
-// restriction is a Restriction with the place of its rule.
+// restriction is a Restriction together with the index of its rule.
 type restriction struct {
 	Restriction
 	rule int // index in the policy's rules; -1 if Removed
@@ -57,7 +59,7 @@ type restriction struct {
 // restrictions remembers which rules have restricted which sticks. It is not safe for concurrent use.
 type restrictions struct {
 	all    []*restriction
-	rules  []profile.Rule       // as follow last got them
+	rules  []profile.Rule       // the last argument of updateRules
 	byRule map[int]*restriction // by the index in rules
 }
 
@@ -77,7 +79,7 @@ func (r Restriction) clone() Restriction {
 	return r
 }
 
-// saved returns a copy of all that is remembered.
+// saved returns a copy of all restrictions.
 func (m *restrictions) saved() (all []Restriction) {
 	for _, r := range m.all {
 		all = append(all, r.clone())
@@ -85,8 +87,9 @@ func (m *restrictions) saved() (all []Restriction) {
 	return all
 }
 
-// successorTests say whether a rule is what has become of a remembered one. The surest test is first. In
-// doubt a rule counts as edited, not as replaced: that keeps its sticks restricted.
+// successorTests report whether the rule now is the current version of a remembered rule. The most
+// reliable test comes first. An unclear case counts as an edit and not as a new rule, because that keeps
+// the sticks restricted.
 var successorTests = []func(was *restriction, now profile.Rule) bool{
 	func(was *restriction, now profile.Rule) bool { return was.Match == now.Match && was.Name == now.Name },
 	func(was *restriction, now profile.Rule) bool {
@@ -102,7 +105,7 @@ var successorTests = []func(was *restriction, now profile.Rule) bool{
 	},
 }
 
-// updateRules finds the remembered rules among the present ones, and begins to remember the new ones.
+// updateRules matches the remembered rules to the current ones, and starts to remember new rules.
 func (m *restrictions) updateRules(rules []profile.Rule) {
 	m.rules = rules
 	m.byRule = map[int]*restriction{}
@@ -119,7 +122,7 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 	}
 	withItem := slices.DeleteFunc(slices.Clone(m.all), func(r *restriction) bool { return !r.HadItem })
 	for _, isSuccessor := range successorTests {
-		for _, r := range slices.Concat(withItem, m.all) { // of two that fit, the stricter one gets the rule
+		for _, r := range slices.Concat(withItem, m.all) { // if two restrictions fit a rule, the stricter one gets it
 			for i := 0; i < len(rules) && r.rule < 0 && !r.Removed; i++ {
 				if m.byRule[i] == nil && isSuccessor(r, rules[i]) {
 					r.rule = i
@@ -147,15 +150,15 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 		m.all = append(m.all, r)
 		m.byRule[i] = r
 	}
-	m.all = append(m.all, removed[:min(len(removed), maxRemoved)]...) // those removed last are first
+	m.all = append(m.all, removed[:min(len(removed), maxRemoved)]...) // the most recently removed rules come first
 }
 
-// isEmptied reports whether a rule's list is empty, and was not always.
+// isEmptied reports whether a rule's allow list is empty now, but once had an item.
 func (m *restrictions) isEmptied(rule int) bool {
 	return m.rules[rule].Access == profile.AccessEmpty && m.byRule[rule].HadItem
 }
 
-// rule returns a rule with the meaning that its list has.
+// rule returns the rule with index i. If its allow list has been emptied, the returned rule admits nobody.
 func (m *restrictions) rule(i int) profile.Rule {
 	r := m.rules[i]
 	if m.isEmptied(i) {
@@ -164,20 +167,20 @@ func (m *restrictions) rule(i int) profile.Rule {
 	return r
 }
 
-// add remembers that a rule has matched c, if the rule is restricted.
+// add records that a rule has matched c. It does nothing if the rule does not restrict access.
 func (m *restrictions) add(rule int, c profile.Candidate) {
 	if r, s := m.byRule[rule], restrictedStickOf(c); m.rule(rule).IsRestricted() && !slices.ContainsFunc(r.Sticks, s.is) {
 		r.Sticks = append(r.Sticks, s)
 	}
 }
 
-// of returns the restrictions that have c, also those of removed rules.
+// of returns the restrictions that include c, even those of removed rules.
 func (m *restrictions) of(c profile.Candidate) []*restriction {
 	s := restrictedStickOf(c)
 	return slices.DeleteFunc(slices.Clone(m.all), func(r *restriction) bool { return !slices.ContainsFunc(r.Sticks, s.is) })
 }
 
-// extend makes these restrictions hold for c too.
+// extend adds c to each of the restrictions.
 func extend(all []*restriction, c profile.Candidate) {
 	for _, r := range all {
 		if s := restrictedStickOf(c); !slices.ContainsFunc(r.Sticks, s.is) {
@@ -186,21 +189,21 @@ func extend(all []*restriction, c profile.Candidate) {
 	}
 }
 
-// release forgets that rules other than this one have restricted c.
+// release removes c from the restrictions of all rules except the given one.
 func (m *restrictions) release(rule int, c profile.Candidate) {
 	for _, r := range m.all {
 		if r.rule != rule {
 			r.Sticks = slices.DeleteFunc(r.Sticks, restrictedStickOf(c).is)
 			if len(r.Sticks) == 0 {
-				r.Sticks = nil // as after a restart
+				r.Sticks = nil // the same value as after loading the saved state
 			}
 		}
 	}
 }
 
-// locate follows the sticks to their USB ports. While a restricted stick is missing at its port, a stick of
-// its model may be the same one, and is restricted too. Only one that was seen beside it is not. byPort
-// is inventory.byPort.
+// locate updates the USB ports of the restricted sticks. If a restricted stick is missing from its port,
+// another stick of its model may be the same stick, and so is restricted too. The exception is a stick
+// that was once plugged in at the same time as the restricted one. byPort is inventory.byPort.
 func (m *restrictions) locate(here []profile.Candidate, byPort func(profile.Candidate) bool) {
 	byModel := map[string][]profile.Candidate{}
 	for _, c := range here {
@@ -224,15 +227,16 @@ func (m *restrictions) locate(here []profile.Candidate, byPort func(profile.Cand
 				}
 			}
 		}
-		// On a bench a new board comes every few minutes. A rule without a path or a port matches
-		// each of them again, so it can forget the oldest.
+		// A test bench sees a new board every few minutes. A rule without a path or a port would match
+		// each of them again, so it is safe to forget the oldest.
 		if r.Match.Path == "" && r.Match.Port == "" {
 			r.Sticks = r.Sticks[max(0, len(r.Sticks)-2*maxSticks):]
 		}
 	}
 }
 
-// restrictingRules returns the present rules that restrict c because they have matched it, in their order.
+// restrictingRules returns the indexes of the current rules that restrict c because they have matched
+// it, in ascending order.
 func (m *restrictions) restrictingRules(c profile.Candidate) (rules []int) {
 	s := restrictedStickOf(c)
 	for _, r := range m.all {

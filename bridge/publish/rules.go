@@ -17,11 +17,11 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// choose returns how c is published, and what publishes it, as in client.SerialPort.By. by
-// is empty if c is not published.
+// choose returns the settings with which c is published. by says what publishes it, as in
+// client.SerialPort.By, and is empty if c is not published.
 func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 	if c.Skip == string(port.SkipVirtual) {
-		return device.Spec{}, "" // not even by its path: a real stick may have had that
+		return device.Spec{}, "" // not even if a rule has its path, which may have belonged to a real stick
 	}
 	var chosen profile.Rule
 	if at := v.ruleFor(c); at >= 0 {
@@ -34,7 +34,8 @@ func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 		}
 		chosen = v.policy.Choices[at].Over(chosen)
 		by = client.ByCommand
-		// A later rule may contradict the choice, which choiceProblems reports. The port must not be opened and closed in a loop.
+		// A rule that was added later may contradict the choice, which choiceProblems reports. Resolve
+		// the conflict here, so that the port is not opened and closed in a loop.
 		chosen.CloseUnused = chosen.CloseUnused && chosen.History == 0 && !chosen.Standby
 		chosen.KeepHistory = chosen.KeepHistory && chosen.History > 0
 	}
@@ -57,13 +58,14 @@ func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 	return device.Spec{Kind: kind, Rule: chosen.Over(known, v.config.Hold), Profile: known, Labels: v.policy.Labels}, by
 }
 
-// mayMatch reports whether m selects c. Only a path selects a port that is to be left alone.
+// mayMatch reports whether m selects c. A port that discovery has marked with Skip is selected only by
+// its path. A virtual stick is never selected.
 func mayMatch(m profile.Match, c profile.Candidate) bool {
 	isSelectable := c.Skip == "" || m.Path != ""
 	return m.Matches(c) && isSelectable && c.Skip != string(port.SkipVirtual)
 }
 
-// ruleFor returns the index of the first rule that matches c; -1: there is none.
+// ruleFor returns the index of the first rule that matches c, or -1 if there is none.
 func (v *inventory) ruleFor(c profile.Candidate) int {
 	return slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool { return mayMatch(r.Match, c) })
 }
@@ -122,9 +124,9 @@ func (p *Publisher) AcceptAll() {
 	chans.Signal(p.rescan)
 }
 
-// withholds reports whether Config.OnlyKnown keeps a stick from being published. Such a stick keeps
-// its name if it has one, and gets none otherwise. A twin at another node does not count: a member
-// may lie.
+// withholds reports whether Config.OnlyKnown keeps a stick from being published. Such a stick keeps its
+// name if it has one, but is not given a new one. A twin on another host is ignored here, because a
+// member may send false data.
 func (v *inventory) withholds(s *stick) bool {
 	if !v.config.OnlyKnown {
 		return false
@@ -135,13 +137,14 @@ func (v *inventory) withholds(s *stick) bool {
 // Why a port is not published while Config.OnlyAsked holds.
 const whyUnasked = "this app cannot tell whether a program on the host is using it"
 
-// isUnasked reports whether Config.OnlyAsked keeps a stick from being published. Such a stick has a name,
-// by which the configuration can ask for it.
+// isUnasked reports whether Config.OnlyAsked keeps a stick from being published. Such a stick still has
+// a name, so that the configuration can refer to it.
 func (v *inventory) isUnasked(s *stick) bool {
 	return s.isAutomatic && !s.Opened && !slices.Contains(v.policy.Asked, s.Name)
 }
 
-// unaskedNote says how to publish a stick for which isUnasked holds. For any other it is zero.
+// unaskedNote returns a note that says how to publish a stick for which isUnasked is true. It returns
+// zero for other sticks.
 func (v *inventory) unaskedNote(s *stick) problem.Problem {
 	if !s.isPublished || !v.isUnasked(s) {
 		return problem.Problem{}
@@ -152,7 +155,8 @@ func (v *inventory) unaskedNote(s *stick) problem.Problem {
 	}
 }
 
-// logUnasked logs that note once for each stick. The log is all that the app's page shows.
+// logUnasked logs the result of unaskedNote once for each stick. The page of the Home Assistant app
+// shows only the log.
 func (v *inventory) logUnasked(s *stick) {
 	if note := v.unaskedNote(s); !note.IsZero() && s.isPluggedIn() && !s.isLogged {
 		s.isLogged = true
@@ -160,12 +164,12 @@ func (v *inventory) logUnasked(s *stick) {
 	}
 }
 
-// appRule returns a rule as the options of the Home Assistant app take it, with its match in quotes.
+// appRule returns a rule in the format of the Home Assistant app's options, with its match in quotes.
 func appRule(m profile.Match) string {
 	return "- {match: '" + strings.ReplaceAll(m.YAML(), "'", "''") + "'}"
 }
 
-// settingValues has the values of profile.Rule.Settings by key.
+// settingValues holds the values of profile.Rule.Settings by key.
 type settingValues map[string]string
 
 func valuesOf(r profile.Rule) settingValues {
@@ -176,11 +180,12 @@ func valuesOf(r profile.Rule) settingValues {
 	return values
 }
 
-// origins are the layers from which a port gets its settings. Each layer overrides those below it.
+// origins holds the layers from which a port gets its settings. The command overrides the rule, and the
+// rule overrides the profile.
 type origins struct {
 	inForce                settingValues
 	command, rule, profile settingValues
-	ruleAt                 int // -1: no rule matches
+	ruleAt                 int // index of the rule, or -1 if no rule matches
 }
 
 // originsOf returns the layers of a published stick.
@@ -205,7 +210,7 @@ func (v *inventory) originsOf(s *stick) origins {
 	if g, err := profile.ParseGateway(s.Path); err != nil || g.RFC2217 {
 		w.Rule.Line = cmp.Or(w.Rule.Line, line.Default())
 	} else if w.Rule.Protocol == "" {
-		w.Rule.Line = line.Settings{} // only the gateway itself sets its line
+		w.Rule.Line = line.Settings{} // the line settings of this gateway can be changed only on the gateway
 	}
 	o.inForce = valuesOf(w.Rule)
 	return o

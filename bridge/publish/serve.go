@@ -13,11 +13,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Serve runs one session stream of an authenticated peer: it reads the OPEN, gives or
-// refuses the device, and carries bytes until the stream ends or ctx is done. Then it
-// closes conn. The session outlives the stream by the hold time, unless the consumer closed
-// it. Serve returns nil if the consumer closed the session, else why the session or the
-// stream ended.
+// Serve runs one session stream of an authenticated peer. It reads the OPEN frame, grants or refuses the
+// device, and carries bytes until the stream ends or ctx is done. Then it closes conn. The session
+// outlives the stream by the hold time, unless the consumer closed it. Serve returns nil if the consumer
+// closed the session. Otherwise it returns why the session or the stream ended.
 func (p *Publisher) Serve(ctx context.Context, conn net.Conn, peer identity.NodeID) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	defer func() { _ = conn.Close() }()
@@ -52,31 +51,31 @@ func readOpen(frames *link.FrameReader) (session.Open, error) {
 	return session.ParseOpen(f.Payload)
 }
 
-// Limits on the session streams of one node whose OPEN is not answered yet.
+// These limits apply to each host's session streams that have not yet had a response to their OPEN.
 const (
-	// maxOpening is how many are handled at a time. Further streams of that node wait. So a node's
-	// silent or slow streams delay only its own.
+	// maxOpening is how many such streams are handled at a time. Further streams of the same host wait.
+	// A host's silent or slow streams therefore delay only that host.
 	maxOpening = 16
-	// maxQueued is how many more may wait for a busy device. It is half of the streams that the mesh
-	// allows a node, so that the node can still open other devices.
+	// maxQueued is how many additional streams may wait for a busy device. It is half of the mesh's
+	// stream limit for a host, so that the host can still open other devices.
 	maxQueued = 128
 )
 
-// pendingOpens counts the session streams of each node whose OPEN is not answered yet. The zero
-// value is ready for use.
+// pendingOpens counts, for each host, the session streams that have not yet had a response to their
+// OPEN. The zero value is ready for use.
 type pendingOpens struct {
 	mu    sync.Mutex
 	nodes map[identity.NodeID]*nodeStreams
 }
 
-// nodeStreams has the streams of one node.
+// nodeStreams counts the pending streams of one host.
 type nodeStreams struct {
-	opening chan struct{} // has a value for each stream that is being handled
-	queued  chan struct{} // has a value for each stream that waits for a busy device
-	streams int           // all of them, and those that wait to be handled; guarded by pendingOpens.mu
+	opening chan struct{} // holds one token for each stream that is being handled
+	queued  chan struct{} // holds one token for each stream that waits for a busy device
+	streams int           // all pending streams, including those blocked in enter; guarded by pendingOpens.mu
 }
 
-// enter waits until another stream of the node may be handled. The caller must call Done on the result.
+// enter waits until another stream of the host may be handled. The caller must call Done on the result.
 func (o *pendingOpens) enter(ctx context.Context, node identity.NodeID) (*pendingOpen, error) {
 	o.mu.Lock()
 	from := o.nodes[node]
@@ -98,7 +97,7 @@ func (o *pendingOpens) enter(ctx context.Context, node identity.NodeID) (*pendin
 	}
 }
 
-// leave forgets a stream of the node.
+// leave forgets a stream of the host.
 func (o *pendingOpens) leave(node identity.NodeID, from *nodeStreams) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -108,7 +107,7 @@ func (o *pendingOpens) leave(node identity.NodeID, from *nodeStreams) {
 	}
 }
 
-// pendingOpen is one stream whose OPEN is not answered yet. Only the stream's goroutine uses it.
+// pendingOpen is a stream that has not yet had a response to its OPEN. Only the stream's goroutine uses it.
 type pendingOpen struct {
 	all       *pendingOpens
 	node      identity.NodeID
@@ -141,9 +140,9 @@ func (p *pendingOpen) Done() {
 	p.all.leave(p.node, p.from)
 }
 
-// EndPeer ends all sessions of a consumer, monitors included, and tells it why. Bytes that
-// the devices have not taken yet are lost and counted. After it returns, nothing from these
-// sessions reaches a device.
+// EndPeer ends all sessions of a consumer, including monitors, and sends it the reason. Bytes that the
+// devices have not accepted yet are dropped, and counted as lost. After EndPeer returns, no data from
+// these sessions reaches a device.
 func (p *Publisher) EndPeer(peer identity.NodeID, why session.CloseError) {
 	p.mu.Lock()
 	devices := maps.Clone(p.devices)

@@ -11,10 +11,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 )
 
-// OpenSimulatedPTY makes a raw PTY for a simulated device. The device reads and writes
-// master. A rule with the path slavePath publishes it like any tty. The slave is kept open,
-// so the device does not notice when a Publisher opens and closes it. Closing master closes
-// both, and unblocks Read.
+// OpenSimulatedPTY creates a raw PTY for a simulated device. The device reads and writes master. A rule
+// with the path slavePath publishes it like any tty. The slave is kept open, so the device does not
+// notice when a Publisher opens and closes it. Closing master closes both, and unblocks Read.
 func OpenSimulatedPTY() (master io.ReadWriteCloser, slavePath string, err error) {
 	tty, err := pty.Open(pty.Config{})
 	if err != nil {
@@ -25,7 +24,7 @@ func OpenSimulatedPTY() (master io.ReadWriteCloser, slavePath string, err error)
 		return nil, "", errors.Join(fmt.Errorf("keep slave open: %w", err), tty.Close())
 	}
 	m := &simulatedPTY{tty: tty, slave: slave}
-	// Read the event that the slave was opened: before that Write fails with pty.ErrNotOpen.
+	// Read the event for the open of the slave. Until it is read, Write fails with pty.ErrNotOpen.
 	if _, _, err := tty.Read(make([]byte, pty.MinRead)); err != nil {
 		return nil, "", errors.Join(err, m.Close())
 	}

@@ -21,7 +21,7 @@ func watchPaths(ctx context.Context, paths []string, changed func()) error {
 	return pathwatch.Watch(ctx, pathwatch.Existence, changed, paths...)
 }
 
-// errNoPlace is why a port without a known place on USB cannot be replugged.
+// errNoPlace is the error for replugging a port whose USB port is not known.
 var errNoPlace = ErrNotUSB
 
 func replugUSB(host port.Host, place, ids string) (switched bool, err error) {

@@ -14,14 +14,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/pathwatch"
 )
 
-// listInterval is the time between two lists of the ports.
+// listInterval is how often the ports are listed.
 const listInterval = time.Second
 
 // watchPorts calls changed when the list of ports differs from the one before, until ctx is done.
 func watchPorts(ctx context.Context, _ *slog.Logger, changed func()) error {
 	ticker := time.NewTicker(listInterval)
 	defer ticker.Stop()
-	listed, _ := port.List() // the Publisher reports the error of its own list
+	listed, _ := port.List() // the Publisher reports this error when it lists the ports itself
 	changed()
 	for chans.Wait(ctx, ticker.C) {
 		before := listed
@@ -34,7 +34,7 @@ func watchPorts(ctx context.Context, _ *slog.Logger, changed func()) error {
 }
 
 // watchPaths calls changed for ttys that are not in the list: PTYs and links. It leaves out the COM
-// ports of Windows, because a look at one opens it.
+// ports of Windows, because checking the path of a COM port opens it.
 func watchPaths(ctx context.Context, paths []string, changed func()) error {
 	files := slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return !strings.HasPrefix(path, "/") })
 	return pathwatch.Watch(ctx, pathwatch.Existence, changed, files...)
@@ -43,7 +43,7 @@ func watchPaths(ctx context.Context, paths []string, changed func()) error {
 // errNoPlace is why a port cannot be replugged.
 var errNoPlace error = needsLinux{}
 
-// needsLinux counts as ErrNotUSB, because the way out is the same.
+// needsLinux wraps ErrNotUSB, because the remedy is the same.
 type needsLinux struct{}
 
 func (needsLinux) Error() string { return "only a Linux host can replug a stick" }

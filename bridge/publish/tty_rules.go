@@ -9,37 +9,40 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// TTYRules is what a host remembers about its rules that match a USB stick by tty number, such as /dev/ttyUSB0.
-// After a reboot, such a rule can catch a different stick that the host already knows. It may then only narrow that
-// stick's access. Callers store the value as JSON. Each stick is identified by its profile.MatchOf.
+// TTYRules is what a host remembers about its rules that match a USB stick by tty number, such as
+// /dev/ttyUSB0. After a reboot, such a rule can match a different stick that the host already knows. The
+// rule has then caught that stick, and may only narrow its access. Callers store the value as JSON. Each
+// stick is identified by its profile.MatchOf.
 type TTYRules struct {
 	Rules  []ttyRule    `json:"rules,omitempty"`
-	Sticks []knownStick `json:"sticks,omitempty"` // also those without a name; oldest first
+	Sticks []knownStick `json:"sticks,omitempty"` // includes sticks without a name; oldest first
 }
 
 // ttyRule is a rule that has matched a USB stick by its tty number.
 type ttyRule struct {
 	Match   profile.Match `json:"match"`
 	Name    string        `json:"name,omitempty"`
-	First   profile.Match `json:"first,omitzero"`    // its first stick; zero: unknown
-	Removed bool          `json:"removed,omitempty"` // the policy lacks the rule, but it may come back
+	First   profile.Match `json:"first,omitzero"`    // the first stick that the rule matched; zero if unknown
+	Removed bool          `json:"removed,omitempty"` // the rule is no longer in the policy, but may come back
 }
 
 // knownStick is a USB stick that this host has seen.
 type knownStick struct {
 	ID profile.Match `json:"id"`
-	// OnlyAt is the path of its rule, if the stick has never been seen without that. It may be a replacement
-	// for the rule's first stick, so it does not count as caught there.
+	// OnlyAt is the path in the stick's rule, if the stick has only ever been seen under that rule. The
+	// stick may be a replacement for the rule's first stick, so it does not count as caught by that
+	// rule.
 	OnlyAt string `json:"only_at,omitempty"`
-	// MovedAt is the path of the rule under which the stick first appeared, for as long as mayBeMovedFirst holds.
-	// Unlike OnlyAt, it survives a USB glitch that gives the stick a different tty. It is never set again.
+	// MovedAt is the path in the rule under which the stick first appeared. It stays set as long as
+	// mayBeMovedFirst is true. Unlike OnlyAt, it survives a USB glitch that gives the stick a different
+	// tty. Once cleared, it is never set again.
 	MovedAt string `json:"moved_at,omitempty"`
 }
 
 // ttyGuard maintains TTYRules. It is not safe for concurrent use.
 type ttyGuard struct {
 	rules   map[int]ttyRule // by index in the policy
-	removed []ttyRule       // newest first; before the first follow, all saved rules
+	removed []ttyRule       // newest first; holds all saved rules until the first updateRules
 	sticks  []knownStick
 }
 
@@ -47,7 +50,7 @@ func newTTYGuard(saved TTYRules) *ttyGuard {
 	return &ttyGuard{removed: slices.Clone(saved.Rules), sticks: slices.Clone(saved.Sticks)}
 }
 
-// saved returns a copy of what is remembered. A host without such rules stores nothing.
+// saved returns a copy of the state to store. It is empty on a host without rules that match a tty number.
 func (g *ttyGuard) saved() (all TTYRules) {
 	for _, at := range slices.Sorted(maps.Keys(g.rules)) {
 		all.Rules = append(all.Rules, g.rules[at])
@@ -59,7 +62,8 @@ func (g *ttyGuard) saved() (all TTYRules) {
 	return all
 }
 
-// updateRules finds the remembered rules among the present ones. A rule stays the same one until its path is edited.
+// updateRules matches the remembered rules to the current ones. A rule keeps its identity until its path
+// is edited.
 func (g *ttyGuard) updateRules(rules []profile.Rule) {
 	isUnchanged := func(was ttyRule, now profile.Rule) bool { return was.Match == now.Match && was.Name == now.Name }
 	isEdited := func(was ttyRule, now profile.Rule) bool {
@@ -87,8 +91,8 @@ func (g *ttyGuard) updateRules(rules []profile.Rule) {
 	g.removed = left[:min(len(left), maxRemoved)]
 }
 
-// adoptNames fills in from the saved names what TTYRules lacks, as after an upgrade from 0.4.0. That
-// must happen before the first listing, because the upgrade may come with a reboot.
+// adoptNames uses the saved names to fill in what TTYRules lacks, for example after an upgrade from
+// 0.4.0. This must happen before the first listing, because the upgrade may come with a reboot.
 func (g *ttyGuard) adoptNames(v *inventory) {
 	g.updateRules(v.policy.Rules)
 	for _, s := range usbSticks(v) {
@@ -102,8 +106,8 @@ func (g *ttyGuard) adoptNames(v *inventory) {
 	}
 }
 
-// savedFirst returns the first stick of a rule, judging by the saved names and restrictions. It returns zero if
-// the rule may have caught a wrong stick already.
+// savedFirst returns the first stick that a rule matched, judging by the saved names and restrictions.
+// It returns zero if the rule may already have caught a wrong stick.
 func savedFirst(v *inventory, rule profile.Match) profile.Match {
 	matched := slices.DeleteFunc(usbSticks(v), func(s *stick) bool { return !rule.Matches(s.forRules()) })
 	if len(matched) != 1 || v.config.TTYRulesLost {
@@ -170,7 +174,7 @@ func (g *ttyGuard) update(v *inventory) {
 	}
 	for _, rule := range g.rules {
 		for i, k := range g.sticks {
-			if k.MovedAt == rule.Match.Path && here[rule.First] { // so the unplugged stick may be a different one
+			if k.MovedAt == rule.Match.Path && here[rule.First] { // the first stick is plugged in, so k may be a separate stick
 				g.sticks[i].MovedAt = ""
 			}
 		}
@@ -178,8 +182,8 @@ func (g *ttyGuard) update(v *inventory) {
 	g.dropOldest(v)
 }
 
-// mayBeMovedFirst reports whether s looks like the rule's first stick in a different USB port, with no sign that it
-// is a separate device. here has the IDs of the sticks that are plugged in.
+// mayBeMovedFirst reports whether s looks like the rule's first stick in a different USB port, with no
+// sign that it is a separate device. here holds the IDs of the sticks that are plugged in.
 func (g *ttyGuard) mayBeMovedFirst(v *inventory, rule ttyRule, s *stick, here map[profile.Match]bool) bool {
 	const digits = "0123456789"
 	id := idOf(v, s)
@@ -200,7 +204,8 @@ func (g *ttyGuard) mayBeMovedFirst(v *inventory, rule ttyRule, s *stick, here ma
 	return differsOnlyInPort(rule.First) && !hasRival && !hasOwnSettings
 }
 
-// dropOldest bounds the known sticks, for benches that test many boards. It keeps those that the inventory has.
+// dropOldest limits the number of known sticks, for benches that test many boards. It keeps the sticks
+// that are still in the inventory.
 func (g *ttyGuard) dropOldest(v *inventory) {
 	excess := len(g.sticks) - 2*maxSticks
 	g.sticks = slices.DeleteFunc(g.sticks, func(k knownStick) bool {
@@ -212,7 +217,8 @@ func (g *ttyGuard) dropOldest(v *inventory) {
 	})
 }
 
-// isNewRule reports whether the rule of s, with index at, matches a tty number and is not recorded yet.
+// isNewRule reports whether the rule with index at, which applies to s, matches a tty number and is not
+// recorded yet.
 func (g *ttyGuard) isNewRule(v *inventory, at int, s *stick) bool {
 	_, isRecorded := g.rules[at]
 	return at >= 0 && !isRecorded && v.policy.Rules[at].Match.Path == s.Path
@@ -227,7 +233,7 @@ func (g *ttyGuard) find(id profile.Match) *knownStick {
 
 func (r ttyRule) isMeantFor(k knownStick) bool { return k.ID == r.First || k.OnlyAt == r.Match.Path }
 
-// hasCaught reports whether the rule of s, with index at, matches it only because tty numbers have changed.
+// hasCaught reports whether the rule with index at matches s only because tty numbers have changed.
 func (g *ttyGuard) hasCaught(v *inventory, at int, s *stick) bool {
 	rule, ok := g.rules[at]
 	if !ok || v.selectsOnly(rule.Match, s.Candidate) {
@@ -254,7 +260,7 @@ func (g *ttyGuard) caughtProblem(v *inventory, s *stick) problem.Problem {
 	}
 }
 
-// usbSticks returns the USB sticks of the inventory in the order of their keys, also unplugged ones.
+// usbSticks returns the USB sticks of the inventory, including unplugged ones, in the order of their keys.
 func usbSticks(v *inventory) (all []*stick) {
 	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
 		if s := v.sticks[k]; s.Hardware.VID != "" {

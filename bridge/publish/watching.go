@@ -23,7 +23,7 @@ type watching struct {
 	rescan         chan struct{} // signalled at each change
 	failureMessage string        // logged when the watch fails
 	log            *slog.Logger
-	isActive       atomic.Bool // the watch works
+	isActive       atomic.Bool // the watch is running and reports changes
 }
 
 // active reports whether changes are being reported.
@@ -58,7 +58,7 @@ type pathWatching struct {
 // active reports whether changes of all paths are being reported.
 func (w *pathWatching) active() bool { return len(w.paths) == 0 || w.current.active() }
 
-// setPaths watches these paths instead of the earlier ones, until ctx is done.
+// setPaths replaces the set of watched paths. The new watch runs until ctx is done.
 func (w *pathWatching) setPaths(ctx context.Context, running *sync.WaitGroup, paths []string) {
 	if slices.Equal(paths, w.paths) {
 		return

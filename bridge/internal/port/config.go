@@ -11,16 +11,18 @@ import (
 
 // Config says which tty to open, and with which settings.
 type Config struct {
-	Path      string        // of any tty; required
-	Line      line.Settings // zero: line.Default
-	DTR, RTS  line.Drive    // zero: as Linux leaves them at open, on
-	RS485     line.RS485    // zero: unchanged
-	SysfsRoot string        // where lowLatency finds the timer of an FTDI chip; empty: "/sys"
-	CloseWait time.Duration // how long Close waits for the driver to send its bytes; 0: one second, negative: not at all
-	Logger    *slog.Logger  // nil: discard
+	Path      string        // path of the tty; required
+	Line      line.Settings // default: line.Default
+	DTR, RTS  line.Drive    // default: on, which is how Linux leaves them after an open
+	RS485     line.RS485    // default: leave the mode unchanged
+	SysfsRoot string        // where lowLatency finds the timer of an FTDI chip; default: "/sys"
+	// CloseWait is how long Close waits for the driver to send its bytes. The default is one second.
+	// With a negative value, Close does not wait.
+	CloseWait time.Duration
+	Logger    *slog.Logger // default: discard
 }
 
-// complete returns c with its defaults. It fails for settings that this system can't carry out.
+// complete returns c with its defaults filled in. It fails for settings that this system cannot apply.
 func (c Config) complete() (Config, error) {
 	if c.RS485.On && !hasRS485 {
 		return c, fmt.Errorf("%w on this system; remove rs485, and use an adapter that switches direction automatically", ErrNoRS485)
@@ -35,7 +37,7 @@ func (c Config) complete() (Config, error) {
 	return c, nil
 }
 
-// outputsToSet returns which outputs to set after an open, and which of them on.
+// outputsToSet returns which outputs to set after an open, and which of those to switch on.
 func outputsToSet(dtr, rts line.Drive) (mask, on line.ModemLines) {
 	for _, output := range [...]struct {
 		drive line.Drive

@@ -19,13 +19,13 @@ const (
 	SkipNone       Skip = ""
 	SkipConsole    Skip = "console"     // the kernel writes its messages there
 	SkipNoHardware Skip = "no hardware" // a placeholder of the 8250 driver without a chip
-	SkipVirtual    Skip = "virtual"     // an agent plays it, for "attach --usb"
+	SkipVirtual    Skip = "virtual"     // an agent emulates it for "attach --usb"
 	SkipNoNode     Skip = "no node"     // it has no device node; Path is in sysfs if a different device has its name in /dev
 	SkipNoTTY      Skip = "no tty"      // see Unbound
 )
 
-// Candidate is a serial port that the kernel knows. Control characters are removed from
-// texts of the device. Texts that it does not have are empty.
+// Candidate is a serial port that the kernel knows. Control characters are removed from the strings that
+// the device reports. A string that the device does not report is empty.
 type Candidate struct {
 	Path         string // "/dev/ttyUSB0"
 	Name         string // "ttyUSB0", the kernel's name
@@ -39,20 +39,20 @@ type Candidate struct {
 	Class        string // bInterfaceClass, two hexadecimal digits
 	Release      string // bcdDevice, four hexadecimal digits
 	PortPath     string // where it is plugged in: bus and ports, "1-1.2"
-	PortNumber   string // number among the ports of one USB interface, mostly "0"; empty: the driver is not of usb-serial
+	PortNumber   string // index among the ports of one USB interface, usually "0"; empty unless the driver is a usb-serial driver
 	Driver       string // "ftdi_sio", "cdc_acm", "serial8250"
 	Skip         Skip
 }
 
-// Discover lists the serial ports of the machine, sorted by name: ttyUSB2 comes before
-// ttyUSB10. It reads sysfs below the given root, normally "/sys", and opens no tty. Ports
-// that vanish meanwhile are left out, and so are terminals without hardware: virtual
-// consoles and PTYs.
+// Discover lists the serial ports of the host, sorted by name: ttyUSB2 comes before ttyUSB10. It reads
+// sysfs below the given root, normally "/sys", and opens no tty. Ports that vanish meanwhile are left
+// out, and so are terminals without hardware: virtual consoles and PTYs.
 func Discover(sysfsRoot string) ([]Candidate, error) {
 	class := filepath.Join(sysfsRoot, "class", "tty")
 	names, err := namesIn(class)
 	for listings := 1; err == nil; listings++ {
-		// A driver adds the ttys of an adapter one by one. candidate waits until it has added all.
+		// A driver adds the ttys of an adapter one by one, and candidate blocks until it has added them
+		// all. So list the names again afterwards.
 		found, before := candidates(class, names), names
 		names, err = namesIn(class)
 		if listings == maxListings || slices.Equal(before, names) {
@@ -62,7 +62,7 @@ func Discover(sysfsRoot string) ([]Candidate, error) {
 	return nil, fmt.Errorf("list serial ports: %w", err)
 }
 
-// maxListings bounds how often Discover begins again because ttys have come or gone meanwhile.
+// maxListings limits how often Discover lists the ttys if they keep changing during the listing.
 const maxListings = 3
 
 func namesIn(dir string) ([]string, error) {
@@ -92,7 +92,7 @@ func candidates(class string, names []string) []Candidate {
 }
 
 func candidate(dir, name string) (Candidate, bool) {
-	// Most ttys are virtual consoles, and this runs again and again.
+	// Reject virtual consoles cheaply. Most ttys are virtual, and this function runs often.
 	if _, err := os.Readlink(filepath.Join(dir, "device")); err != nil {
 		return Candidate{}, false
 	}
@@ -128,15 +128,16 @@ func candidate(dir, name string) (Candidate, bool) {
 		if c.VID == "" {
 			continue
 		}
-		attribute(up, "bConfigurationValue") // the kernel holds this read back while a driver probes the device
+		attribute(up, "bConfigurationValue") // this read blocks while a driver is probing the device
 		c.readUSB(up)
 	}
-	// The controller does not tell: real sticks of other machines are on vhci-hcd too.
+	// The controller does not identify a virtual stick, because real sticks imported from other hosts
+	// are on vhci-hcd too.
 	if ftdi.IsVirtual(c.VID, c.PID, c.Manufacturer, c.Serial) {
 		c.Skip = SkipVirtual
 	}
-	// While a stick is pulled out, the kernel removes the interface's attributes before
-	// the tty. Without them the stick would look like another one, so it is left out.
+	// When a stick is unplugged, the kernel removes the interface's attributes before the tty. Without
+	// them the stick would look like a different one, so it is left out.
 	return c, c.VID == "" || c.Interface != ""
 }
 
@@ -163,8 +164,8 @@ func subsystem(dir string) string {
 	return filepath.Base(target)
 }
 
-// driver returns the name of a device's driver. Drivers of the serial core's own bus do
-// not count: since Linux 6.5 they stand between a tty and its chip.
+// driver returns the name of a device's driver. It ignores the drivers of the serial core's own bus,
+// which since Linux 6.5 sit between a tty and its chip.
 func driver(device string) string {
 	target, err := os.Readlink(filepath.Join(device, "driver"))
 	if err != nil {

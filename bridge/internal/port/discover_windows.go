@@ -18,7 +18,8 @@ import (
 var (
 	setupDiOpenDeviceInfo = windows.NewLazySystemDLL("setupapi.dll").NewProc("SetupDiOpenDeviceInfoW")
 
-	// portClasses are the setup classes Ports and Modem (devguid.h). Some sticks have a driver of the latter.
+	// portClasses holds the setup classes Ports and Modem (devguid.h). Some sticks have a driver of the
+	// class Modem.
 	portClasses = [...]windows.GUID{
 		{Data1: 0x4d36e978, Data2: 0xe325, Data3: 0x11ce, Data4: [8]byte{0xbf, 0xc1, 0x08, 0x00, 0x2b, 0xe1, 0x03, 0x18}},
 		{Data1: 0x4d36e96d, Data2: 0xe325, Data3: 0x11ce, Data4: [8]byte{0xbf, 0xc1, 0x08, 0x00, 0x2b, 0xe1, 0x03, 0x18}},
@@ -28,8 +29,9 @@ var (
 	productKey = windows.DEVPROPKEY{FmtID: windows.DEVPROPGUID{Data1: 0x540b947e, Data2: 0x8b40, Data3: 0x45bc, Data4: [8]byte{0xa8, 0xa2, 0x6a, 0x0b, 0x89, 0x4c, 0xbd, 0xa2}}, PID: 4}
 )
 
-// List lists the COM ports of the host, sorted by name. It opens none, and asks no device: Windows has
-// all facts since the device was plugged in. A port's name is also its path, and its place on USB.
+// List lists the COM ports of the host, sorted by name. It does not open ports or query devices, because
+// Windows recorded all the facts when each device was plugged in. A port's name also serves as its path
+// and as its USB port path.
 func List() ([]Candidate, error) {
 	above := map[string]wincom.Node{}
 	ports, err := comPorts(above)
@@ -48,8 +50,8 @@ func List() ([]Candidate, error) {
 	return found, nil
 }
 
-// comPorts returns the ports by name. A port that is no device of Plug and Play has the zero Node. It adds
-// the parents and grandparents of the ports to above.
+// comPorts returns the ports by name. A port that is not a Plug and Play device has the zero Node.
+// comPorts adds the parents and grandparents of the ports to the map above.
 func comPorts(above map[string]wincom.Node) (map[string]wincom.Node, error) {
 	names, err := comNames()
 	if err != nil || len(names) == 0 {
@@ -71,7 +73,8 @@ func comPorts(above map[string]wincom.Node) (map[string]wincom.Node, error) {
 		}))
 	}
 	for _, name := range names {
-		// The name of an unplugged stick stays while its port is open. It must not look like another port.
+		// The name of an unplugged stick stays registered while its port is open. It must not be listed
+		// as a different port.
 		if _, ok := ports[name]; !ok && !isUnplugged[name] {
 			ports[name] = wincom.Node{}
 		}
@@ -82,7 +85,7 @@ func comPorts(above map[string]wincom.Node) (map[string]wincom.Node, error) {
 // comNames returns the names that the drivers of serial ports have entered in the registry.
 func comNames() ([]string, error) {
 	key, err := registry.OpenKey(registry.LOCAL_MACHINE, `HARDWARE\DEVICEMAP\SERIALCOMM`, registry.QUERY_VALUE)
-	if errors.Is(err, fs.ErrNotExist) { // the first port makes the key
+	if errors.Is(err, fs.ErrNotExist) { // Windows creates the key with the first port
 		return nil, nil
 	} else if err != nil {
 		return nil, err
@@ -91,7 +94,7 @@ func comNames() ([]string, error) {
 	devices, err := key.ReadValueNames(0)
 	var names []string
 	for _, device := range devices {
-		text, _, _ := key.GetStringValue(device) // empty if it has just gone
+		text, _, _ := key.GetStringValue(device) // empty if the port has just been removed
 		if name, ok := spelling.COMPort(text); ok {
 			names = append(names, name)
 		}
@@ -99,13 +102,13 @@ func comNames() ([]string, error) {
 	return names, err
 }
 
-// device is an element of a list of SetupAPI.
+// device is an element of a SetupAPI device list.
 type device struct {
 	list windows.DevInfo
 	data *windows.DevInfoData
 }
 
-// eachDevice visits the devices of a class, also unplugged ones.
+// eachDevice visits the devices of a class, including unplugged ones.
 func eachDevice(class *windows.GUID, visit func(device)) error {
 	list, err := windows.SetupDiGetClassDevsEx(class, "", 0, 0, 0, "")
 	if err != nil {
@@ -123,7 +126,7 @@ func eachDevice(class *windows.GUID, visit func(device)) error {
 	}
 }
 
-// node leaves out what the device does not have.
+// node returns the properties of the device. Missing properties are empty.
 func (d device) node() wincom.Node {
 	text := func(value any, _ error) string {
 		s, _ := value.(string)
@@ -137,25 +140,25 @@ func (d device) node() wincom.Node {
 	}
 }
 
-// other returns the device with an instance ID; the zero Node if there is none.
+// other returns the device with the given instance ID, or the zero Node if there is none.
 func (d device) other(id string) wincom.Node {
 	name, err := windows.UTF16PtrFromString(id)
 	if err != nil || id == "" {
 		return wincom.Node{}
 	}
-	list, err := windows.SetupDiCreateDeviceInfoListEx(nil, 0, "") // that of d takes only its own class
+	list, err := windows.SetupDiCreateDeviceInfoListEx(nil, 0, "") // d.list accepts only devices of its own class
 	if err != nil {
 		return wincom.Node{}
 	}
 	defer list.Close()
-	data := *d.data // for its size, which the call checks
+	data := *d.data // copied for its size field, which the call checks
 	if ok, _, _ := setupDiOpenDeviceInfo.Call(uintptr(list), uintptr(unsafe.Pointer(name)), 0, 0, uintptr(unsafe.Pointer(&data))); ok == 0 {
 		return wincom.Node{}
 	}
 	return device{list, &data}.node()
 }
 
-// portName returns "" if the device has no port.
+// portName returns the name of the device's COM port, or "" if it has none.
 func (d device) portName() string {
 	h, err := d.list.OpenDevRegKey(d.data, windows.DICS_FLAG_GLOBAL, 0, windows.DIREG_DEV, windows.KEY_QUERY_VALUE)
 	if err != nil {
@@ -172,7 +175,7 @@ func Exists(path string) bool {
 	return slices.Contains(names, path)
 }
 
-// Look checks what can be known without opening a port: only that it is there.
+// Look checks that a port exists. Nothing more can be checked without opening it.
 func Look(path string) error {
 	if !Exists(path) {
 		return fmt.Errorf("open port %q: %w", path, fs.ErrNotExist)

@@ -1,5 +1,4 @@
-// Package port finds and opens the serial ports of this machine: the owner's
-// side of a device.
+// Package port finds and opens the serial ports of this host: the owner's side of a device.
 //
 // It knows nothing of sessions: it only reads and writes bytes. It is the only package
 // that imports go.bug.st/serial.
@@ -12,57 +11,57 @@
 //
 // # Two descriptors
 //
-// A Port has the tty open twice. Our own descriptor is non-blocking, so that
-// reads and writes wait in the runtime's poller and Close unblocks them; all
-// bytes and our ioctls go through it. The other is go.bug.st/serial's, which
-// sets baud rate, data bits, parity and stop bits. Its order in Open matters:
+// A Port has the tty open twice. Our own descriptor is non-blocking, so that reads and writes wait in
+// the runtime's poller and Close unblocks them. All bytes and our ioctls go through it. The second
+// descriptor belongs to go.bug.st/serial, which sets baud rate, data bits, parity and stop bits. The
+// order of the steps in Open matters:
 //
 //  1. Make sure that no other program has the tty. First /proc is searched, since an
 //     open would raise DTR and RTS. Then comes our open, which fails with EBUSY if
 //     another program has set TIOCEXCL. Then flock, and TIOCGEXCL, since an open by
 //     root ignores TIOCEXCL.
-//  2. the library's open; it sets raw mode and TIOCEXCL
-//  3. by TCSETS2, what the library cannot do: HUPCL off, flow control, 1.5 stop bits,
-//     INPCK off, VMIN and VTIME
-//  4. DTR and RTS, only now, because Linux raises both at every open
-//  5. RS-485 mode, if wanted
-//  6. low latency: ASYNC_LOW_LATENCY, else the FTDI driver's timer in sysfs
+//  2. Open the tty with the library, which sets raw mode and TIOCEXCL.
+//  3. Use TCSETS2 for what the library cannot set: HUPCL off, flow control, 1.5 stop bits,
+//     INPCK off, VMIN and VTIME.
+//  4. Set DTR and RTS. This must come after both opens, because Linux raises them at every open.
+//  5. Set RS-485 mode, if it is configured.
+//  6. Enable low latency with ASYNC_LOW_LATENCY, or else with the FTDI driver's timer in sysfs.
 //
-// DTR and RTS change together, by one TIOCMSET, which the USB drivers send as one
-// control transfer. Some boards derive reset and boot mode from the difference of the
-// two lines (ESP boards, Sonoff's Dongle-P): they run while both are alike. After an
-// open both are on. To switch both off one after the other would pass through a state
-// that resets the board, in either order. A board that needs an order has a reset
-// recipe.
+// DTR and RTS change together, with a single TIOCMSET, which the USB drivers send as one control
+// transfer. Some boards derive reset and boot mode from the difference of the two lines (ESP boards,
+// Sonoff's Dongle-P). They run while both lines have the same state. After an open, both are on.
+// Switching them off one after the other, in either order, would pass through a state that resets the
+// board. A board that needs a particular order has a reset recipe.
 //
-// The library clears O_NONBLOCK of its own descriptor, and ends readers in an unsafe
-// way. Neither matters, because nothing reads from that descriptor. Its Break can't be
-// interrupted by a close; ours can.
+// The library clears O_NONBLOCK on its own descriptor, and stops readers in an unsafe way. Neither
+// matters, because nothing reads from that descriptor. A close cannot interrupt the library's Break, but
+// it can interrupt ours.
 //
 // After a short read, the reader reads again before it waits. Otherwise bytes would stay in the tty
 // once another program has run "stty min 100" or "stty icanon".
 //
 // # Pseudoterminals
 //
-// Any tty can be a port, also a PTY slave. A PTY has no modem lines, framing or low
-// latency: those ioctls return ENOTTY or do nothing, and Open goes on. On a PTY only
-// flock excludes others. TIOCEXCL is removed there, because it lasts as long as the
-// master: after an agent was killed, the next could never open the PTY.
+// Any tty can be a port, including a PTY slave. A PTY has no modem lines, framing or low latency. Those
+// ioctls return ENOTTY or do nothing, and Open continues. On a PTY, only flock keeps other programs out.
+// Open clears TIOCEXCL there, because the flag lasts as long as the master. After an agent was killed,
+// the next agent could otherwise never open the PTY.
 //
 // # Goroutines
 //
-// One goroutine may Read and others write; Close ends them. WatchModem starts one more
-// while it runs. That one has a thread of its own, which waits in TIOCMIWAIT. Only a
-// signal can end this wait while the tty is open. A close can't: it waits for the call to
-// return. Go's signals can't either: Go installs its handlers so that the kernel restarts
-// interrupted calls. So interrupt_linux.go changes that for one real-time signal, and
-// sends it to the thread when the watch ends. Where that fails, the lines are read every
-// 100 ms instead. Drain waits for the chip on such a thread too.
+// One goroutine may Read while others write. Close unblocks them all.
+//
+// WatchModem runs one more goroutine, which waits in TIOCMIWAIT on its own thread. Only a signal can end
+// this wait while the tty is open. A close cannot, because it waits for the call to return. Signals
+// normally cannot either, because Go installs its handlers so that the kernel restarts interrupted
+// calls. So interrupt_linux.go changes that for one real-time signal, and sends this signal to the
+// thread when the watch ends. Where that fails, the lines are polled every 100 ms instead. Drain uses
+// such a thread too, to wait for the chip.
 //
 // # Other systems
 //
-// macOS and FreeBSD have the same Port, without steps 5 and 6 and without the search of /proc. They
-// poll the modem lines, and know a port only by its path. Windows has a Port of its own.
+// macOS and FreeBSD use the same Port, without steps 5 and 6 and without the search of /proc. They poll
+// the modem lines, and identify a port only by its path. Windows has a separate implementation.
 //
 // References: ioctl_tty(2), termios(3), Documentation/ABI/testing/sysfs-tty,
 // drivers/tty/tty_port.c (tty_port_block_til_ready raises DTR and RTS).

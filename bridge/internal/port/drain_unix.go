@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Drain waits until Queued is 0, and then until the chip has sent its own buffer, as tcdrain(3)
-// does. Some drivers, such as ch341 and cdc_acm, can't ask their chip.
+// Drain waits until Queued is 0, and then until the chip has sent its own buffer, as tcdrain(3) does.
+// Some drivers, such as ch341 and cdc_acm, cannot query the chip's buffer.
 func (p *Port) Drain(ctx context.Context) error {
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()

@@ -29,8 +29,8 @@ var (
 // BusyError says that another program has the tty at Path open. It unwraps to ErrBusy.
 type BusyError struct {
 	Path string
-	By   string // "zigbee2mqtt (pid 812)"; empty: the program is not visible from here
-	// MovedLines: only an open of the tty showed it, and that has moved DTR and RTS.
+	By   string // such as "zigbee2mqtt (pid 812)"; empty if this process cannot see the program
+	// MovedLines is true if the conflict was found only by opening the tty, which has changed DTR and RTS.
 	MovedLines bool
 }
 
@@ -46,8 +46,8 @@ func (e *BusyError) Unwrap() error { return ErrBusy }
 // themselves and need no setting.
 var ErrNoRS485 = errors.New("the driver has no RS-485 mode")
 
-// openError adds the path to an error of an open, and what to do about it. A *BusyError
-// stays as it is, since it names the port itself; nil stays nil.
+// openError adds the path and a remedy to the error of an open. It returns nil and a *BusyError
+// unchanged, since a BusyError already names the port.
 func openError(path string, err error) error {
 	if _, busy := errors.AsType[*BusyError](err); busy || err == nil {
 		return err

@@ -17,15 +17,15 @@ import (
 // neither the C libraries (32 to 34) nor Go use. Go's handler for it does nothing.
 const interruptSignal = unix.Signal(43)
 
-// errNoInterrupt: the handler of interruptSignal is not Go's, so it is left alone.
+// errNoInterrupt means that the handler of interruptSignal is not Go's, so it must not be changed.
 var errNoInterrupt = errors.New("system calls cannot be interrupted")
 
 // armInterrupt makes interruptSignal end system calls. Go installs every handler with
 // SA_RESTART, and then the kernel restarts an interrupted TIOCMIWAIT. So armInterrupt
 // removes that flag from the action of our signal, and changes nothing else.
 var armInterrupt = sync.OnceValue(func() error {
-	// The kernel's struct sigaction has handler, flags, restorer and mask (8 bytes), on all
-	// machines except MIPS.
+	// The kernel's struct sigaction consists of handler, flags, restorer and mask (8 bytes), on all
+	// architectures except MIPS.
 	const flags, size, setSize = 1, 8, 8
 	var action [size]uintptr
 	sigaction := func(set, old unsafe.Pointer) error {
@@ -39,28 +39,28 @@ var armInterrupt = sync.OnceValue(func() error {
 		return err
 	}
 	const saRestart = 0x10000000
-	if action[0] <= 1 || action[flags]&saRestart == 0 { // default, ignored, or not Go's
+	if action[0] <= 1 || action[flags]&saRestart == 0 { // the handler is SIG_DFL or SIG_IGN, or is not Go's
 		return errNoInterrupt
 	}
 	action[flags] &^= saRestart
 	return sigaction(unsafe.Pointer(&action), nil)
 })
 
-// interruptible runs a blocking system call on a thread of its own, and can end it.
+// interruptible runs a blocking system call on its own thread, and can interrupt it.
 type interruptible struct {
 	mu      sync.Mutex
-	thread  int // 0: not in the call
+	thread  int // ID of the thread that is in the call, or 0
 	stopped bool
 	ended   chan struct{}
-	err     error // of call; valid when ended is closed
+	err     error // the error of the call; valid once ended is closed
 }
 
-// interruptEvery is how often stop repeats the signal: one that arrives right before the
-// system call begins does not end it.
+// interruptEvery is how often stop repeats the signal. A signal that arrives just before the system call
+// begins does not interrupt it.
 const interruptEvery = time.Millisecond
 
-// startInterruptible runs call again and again, on a thread of its own, until call fails
-// or stop is called. When interrupted, call must return EINTR.
+// startInterruptible runs call repeatedly on its own thread, until call fails or stop is called. When
+// interrupted, call must return EINTR.
 func startInterruptible(call func() error) (*interruptible, error) {
 	if err := armInterrupt(); err != nil {
 		return nil, err

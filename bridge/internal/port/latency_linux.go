@@ -14,10 +14,10 @@ import (
 // errNotKept: the driver accepted the flag, but has not set it.
 var errNotKept = errors.New("the driver did not keep the flag")
 
-// lowLatency makes the driver pass on received bytes at once. Otherwise an FTDI chip keeps
-// a short reply for 16 ms; most other chips have no such delay. A replug resets it. The
-// flag ASYNC_LOW_LATENCY needs no privileges. Some drivers have only a timer in sysfs,
-// which only root may set.
+// lowLatency makes the driver pass on received bytes immediately. Otherwise an FTDI chip delays a short
+// response by 16 ms. Most other chips have no such delay. A replug resets the setting. Setting the flag
+// ASYNC_LOW_LATENCY needs no privileges. Some drivers have only a timer in sysfs, which only root may
+// set.
 func (p *Port) lowLatency(sysfsRoot string) error {
 	err := p.control(setLowLatency)
 	if err == nil || p.pty {

@@ -12,11 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// portName matches the names in /dev of macOS, FreeBSD and Linux. macOS and FreeBSD have a second
-// name for each port, which is for incoming calls: its open waits for a carrier.
+// portName matches the names of ports in /dev on macOS, FreeBSD and Linux. It leaves out the second name
+// that macOS and FreeBSD have for each port. That name is for incoming calls, and opening it waits for a
+// carrier.
 var portName = regexp.MustCompile(`^(cu\..+|cua[uU][0-9]+(\.[0-9]+)?|tty(USB|ACM)[0-9]+)$`)
 
-// builtIn are the ports that a Mac has for itself.
+// builtIn lists the internal ports of a Mac, with the reason to skip each.
 var builtIn = map[string]Skip{
 	"cu.Bluetooth-Incoming-Port": SkipNoHardware, "cu.BLTH": SkipNoHardware,
 	"cu.debug-console": SkipConsole, "cu.wlan-debug": SkipConsole,

@@ -28,8 +28,8 @@ func (p *Port) SetModem(mask, on line.ModemLines) error {
 	})
 }
 
-// setOutputs changes the outputs in the mask by one call of set. The other bits that get
-// returns (OUT1, OUT2, LOOP) stay as they are.
+// setOutputs changes the outputs in the mask with a single call of set. It preserves the other bits that
+// get returns (OUT1, OUT2, LOOP).
 func setOutputs(get func() (int, error), set func(bits int) error, mask, on line.ModemLines) error {
 	bits, err := get()
 	if err != nil {
@@ -104,7 +104,8 @@ func (p *Port) modem(f func(fd int) error) error {
 // modemPoll is how often the lines are read if the driver has no working TIOCMIWAIT.
 const modemPoll = 100 * time.Millisecond
 
-// reportModem reads the lines into on. It calls changed if they differ, or if Modem was called meanwhile.
+// reportModem reads the modem lines into on. It calls changed if they differ from the previous value, or
+// if Modem was called since the previous read.
 func (p *Port) reportModem(on *line.ModemLines, changed func(on line.ModemLines)) error {
 	wasRead := p.modemRead.Swap(false)
 	now, err := p.readModem()

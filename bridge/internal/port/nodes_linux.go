@@ -33,7 +33,7 @@ func (h Host) List(extraPaths []string) ([]Candidate, error) {
 		isTaken := statErr == nil && c.Number != "" && deviceNumber(info) != c.Number
 		switch {
 		case c.Skip != SkipNone && isTaken:
-			continue // unusable anyway, and it must not hide the port that has its name
+			continue // the port is unusable anyway, and must not hide the port whose node has this name
 		case c.Skip != SkipNone, !isMissing && !isTaken:
 		case nodes()[c.Number] != "":
 			c.Path = nodes()[c.Number]
@@ -117,6 +117,6 @@ func deviceNumber(info fs.FileInfo) string {
 	if info == nil || info.Mode()&fs.ModeCharDevice == 0 {
 		return ""
 	}
-	number := uint64(info.Sys().(*syscall.Stat_t).Rdev) // 32 bits on some machines
+	number := uint64(info.Sys().(*syscall.Stat_t).Rdev) // 32 bits on some architectures
 	return fmt.Sprintf("%d:%d", unix.Major(number), unix.Minor(number))
 }

@@ -31,35 +31,35 @@ type Port struct {
 	closing   chan struct{}
 	closeOnce sync.Once
 	closeErr  error
-	written   atomic.Bool // the chip may have bytes: there was a write since the last Drain
+	written   atomic.Bool // the chip may hold unsent bytes, because there was a write since the last Drain
 	modemRead atomic.Bool // Modem was called since WatchModem has last read the lines
 
 	setMu   sync.Mutex  // held during each change of settings or modem lines
 	library serial.Port // a second descriptor, for the settings; nil after Close
 	line    line.Settings
 
-	// For TryWrite: arguments and results of tryOnce. The closure is made only once, so
-	// that a write allocates nothing.
+	// These fields hold the arguments and results of tryOnce, for TryWrite. The closure is created only
+	// once, so that a write does not allocate.
 	tryMu    sync.Mutex
 	tryBytes []byte
 	tryN     int
 	tryErr   error
 	tryOnce  func(fd uintptr)
 
-	// The same for Read; only the goroutine that calls Read uses them.
+	// These fields do the same for Read. Only the goroutine that calls Read uses them.
 	readBytes  []byte
 	readTaking func()
 	readN      int
 	readErr    error
 	readPark   func(fd uintptr) bool
 
-	takeMu sync.Mutex // held from a call of readTaking to the end of its system call
+	takeMu sync.Mutex // held from a call of readTaking until the following read system call returns
 }
 
-// Open opens a tty exclusively, in raw mode, with the wanted settings. It does not wait for
-// a carrier. Input that arrived before is purged. DTR and RTS are on for some milliseconds
-// even if they shall be off, because Linux raises them at every open. Errors: *BusyError,
-// ErrNotTTY, ErrGone, line.ErrSettings, fs.ErrNotExist, fs.ErrPermission.
+// Open opens a tty exclusively, in raw mode, with the given settings. It does not wait for a carrier. It
+// discards input that arrived earlier. DTR and RTS are on for some milliseconds even if c turns them
+// off, because Linux raises them at every open. Errors: *BusyError, ErrNotTTY, ErrGone,
+// line.ErrSettings, fs.ErrNotExist, fs.ErrPermission.
 func Open(c Config) (*Port, error) {
 	p, err := open(c)
 	return p, openError(c.Path, err)
@@ -114,7 +114,7 @@ func openTTY(path string) (int, error) {
 		err = ErrNotTTY
 	} else if flockErr := unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB); flockErr != nil {
 		busy := &BusyError{Path: path}
-		errors.As(lockedByOther(path), &busy) // with the program's name, if it is visible
+		errors.As(lockedByOther(path), &busy) // adds the program's name, if it is visible
 		busy.MovedLines = !isPTY(fd)
 		err = busy
 		if !errors.Is(flockErr, unix.EWOULDBLOCK) {
@@ -123,8 +123,8 @@ func openTTY(path string) (int, error) {
 	} else if isExclusive(fd) {
 		err = &BusyError{Path: path, MovedLines: !isPTY(fd)}
 	} else {
-		// Raw mode is set here already, not only by the library: until then the tty
-		// echoes, and a device would receive its own bytes.
+		// Set raw mode now, without waiting for the library. Until raw mode is set, the tty echoes, and
+		// a device would receive its own bytes.
 		t.Iflag = 0
 		t.Oflag = 0
 		t.Lflag = 0
@@ -139,7 +139,7 @@ func openTTY(path string) (int, error) {
 
 // prepare does the steps 2 to 6 of the package comment.
 func (p *Port) prepare(c Config) error {
-	_ = p.control(leaveUnusualSpeed) // if this fails, the library says why
+	_ = p.control(leaveUnusualSpeed) // if this fails, the library's next call reports the error
 	library, err := serial.Open(c.Path, libraryMode(c.Line))
 	if err != nil {
 		return libraryError(err)
@@ -167,10 +167,10 @@ func (p *Port) prepare(c Config) error {
 // ErrGone when the device is gone. It never returns io.EOF.
 func (p *Port) Read(b []byte) (int, error) { return p.ReadTaking(b, nil) }
 
-// ReadTaking is Read, but calls taking right before each system call that may take bytes
-// from the driver. So the caller knows a moment that was surely before the bytes were
-// taken: Read alone can't tell whether that was before or after, say, a PurgeInput. taking
-// must not block or wait for a lock, because Close waits for it. It may be nil.
+// ReadTaking is like Read, but calls taking right before each system call that may read bytes from the
+// driver. This gives the caller a moment that is certainly before the bytes were read. With Read alone,
+// it cannot tell whether they were read before or after an event such as PurgeInput. taking must not
+// block or wait for a lock, because Close waits for it. It may be nil.
 func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
@@ -194,8 +194,8 @@ func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 	}
 }
 
-// AwaitTake returns when the system call after the last call of taking has ended. So bytes that
-// arrive from now on are taken after a further call. It does not wait for bytes.
+// AwaitTake waits until the system call that follows the last call of taking has returned. Bytes that
+// arrive after that are read only after another call of taking. AwaitTake does not wait for bytes.
 func (p *Port) AwaitTake() {
 	p.takeMu.Lock()
 	defer p.takeMu.Unlock()
@@ -234,10 +234,9 @@ func (p *Port) Write(b []byte) (int, error) {
 	return total, nil
 }
 
-// TryWrite gives bytes to the driver by one system call that does not block, and returns how
-// many the driver took. Fewer than len(b) without an error means that the driver's queue is
-// full. TryWrite does not wait for a Write that runs, so use only one of them at a time.
-// Errors: ErrGone, ErrClosed.
+// TryWrite passes bytes to the driver with one non-blocking system call, and returns how many the driver
+// accepted. Fewer than len(b) without an error means that the driver's queue is full. TryWrite does not
+// wait for a running Write, so use only one of them at a time. Errors: ErrGone, ErrClosed.
 func (p *Port) TryWrite(b []byte) (int, error) {
 	p.tryMu.Lock()
 	defer p.tryMu.Unlock()
@@ -266,8 +265,8 @@ func (p *Port) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// Queued returns how many bytes the driver has not sent yet. Bytes in the buffer of the chip
-// do not count, nor those that a PTY's master has not read. Errors: ErrGone, ErrClosed.
+// Queued returns how many bytes the driver has not sent yet. It does not count bytes in the chip's
+// buffer, or bytes that a PTY's master has not read. Errors: ErrGone, ErrClosed.
 func (p *Port) Queued() (int, error) {
 	var queued int
 	err := p.control(func(fd int) error {
@@ -281,14 +280,14 @@ func (p *Port) Queued() (int, error) {
 	return queued, nil
 }
 
-// Close closes the port. Blocked calls of Read, Write, Drain and Break return ErrClosed.
-// Bytes that the driver has not sent after Config.CloseWait are dropped: a device that stops
-// us by flow control would otherwise block Close for half a minute. DTR and RTS stay as they
-// are. Later calls do nothing.
+// Close closes the port. Blocked calls of Read, Write, Drain and Break return ErrClosed. Bytes that the
+// driver has not sent after Config.CloseWait are dropped. Otherwise a device that pauses our output with
+// flow control would block Close for half a minute. DTR and RTS stay as they are. Later calls do
+// nothing.
 func (p *Port) Close() error {
 	p.closeOnce.Do(func() {
 		close(p.closing)
-		// Readers and writers stop before the close.
+		// Unblock readers and writers before closing the descriptor.
 		_ = p.file.SetReadDeadline(time.Unix(1, 0))
 		_ = p.file.SetWriteDeadline(time.Unix(1, 0))
 		p.waitSent()
@@ -326,7 +325,7 @@ func (p *Port) waitSent() {
 	}
 }
 
-// failed adds verb and path to an error, and makes it one that callers can test for.
+// failed adds the verb and the path to an error, and maps it to an error that callers can test for.
 func (p *Port) failed(verb string, err error) error {
 	select {
 	case <-p.closing:

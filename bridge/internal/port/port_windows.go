@@ -14,15 +14,15 @@ import (
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
-// driverBuffer is the size that the driver's buffer for input is asked to have, in bytes. It holds 0.7 s at
+// driverBuffer is the size requested for the driver's buffers, in bytes. It holds 0.7 s of input at
 // 921600 baud.
 const driverBuffer = 64 << 10
 
-// Port is an open COM port. Only one goroutine at a time may Read; the other methods are safe for concurrent
-// use. One goroutine of its own writes, from Open until Close.
+// Port is an open COM port. Only one goroutine at a time may Read; the other methods are safe for
+// concurrent use. A background goroutine performs the writes, from Open until Close.
 //
-// go.bug.st/serial is of no use here: Windows opens a port only once, and the library hides its handle and
-// switches flow control off.
+// go.bug.st/serial cannot be used here. Windows allows only one open of a port, and the library hides
+// its handle and switches flow control off.
 type Port struct {
 	path      string
 	closeWait time.Duration
@@ -39,7 +39,7 @@ type Port struct {
 
 	setMu   sync.Mutex // held during each change of settings or outputs
 	line    line.Settings
-	outputs line.ModemLines // Windows does not tell them
+	outputs line.ModemLines // the current DTR and RTS, which Windows does not report
 }
 
 // Open opens a COM port with the wanted settings. Input that arrived before is purged. Errors: *BusyError,
@@ -82,8 +82,9 @@ func (p *Port) prepare(settings line.Settings) error {
 	if err := errors.Join(p.in.call.prepare(), p.out.call.prepare()); err != nil {
 		return err
 	}
-	_ = windows.SetupComm(p.handle, driverBuffer, driverBuffer) // only a wish
-	// No timeouts: drivers differ in how they read them. The last program's would stay otherwise.
+	_ = windows.SetupComm(p.handle, driverBuffer, driverBuffer) // only a recommendation to the driver
+	// Clear the timeouts, because drivers interpret them differently. The previous program's timeouts
+	// would stay in force otherwise.
 	if err := windows.SetCommTimeouts(p.handle, new(windows.CommTimeouts)); err != nil {
 		return fmt.Errorf("%w (%v)", ErrNotTTY, err)
 	}
@@ -104,8 +105,8 @@ func (p *Port) control(f func(h windows.Handle) error) error {
 	return f(p.handle)
 }
 
-// status returns the sizes of the driver's queues. It fails if the device is gone, or if the handle has not
-// outlived the host's sleep. Drivers use all kinds of errors for that.
+// status returns the sizes of the driver's queues. It fails if the device is gone, or if the handle
+// became invalid while the host was suspended. Drivers report these cases with many different errors.
 func (p *Port) status() (status windows.ComStat, err error) {
 	err = p.control(func(h windows.Handle) error { return windows.ClearCommError(h, new(uint32), &status) })
 	if err != nil {
@@ -114,7 +115,7 @@ func (p *Port) status() (status windows.ComStat, err error) {
 	return status, nil
 }
 
-// failed adds verb and path to an error, and makes it one that callers can test for.
+// failed adds the verb and the path to an error, and maps it to an error that callers can test for.
 func (p *Port) failed(verb string, err error) error {
 	if err == nil {
 		return nil
@@ -147,13 +148,14 @@ func (p *Port) Close() (err error) {
 	return err
 }
 
-// call is one overlapped read or write at a time. Windows writes to it after the system call has returned, so
-// it lives in the Port, whose Close waits for its end.
+// call holds the state of one overlapped read or write at a time. Windows writes to this memory after
+// the system call has returned. So it is part of the Port, and Close waits until the operation has
+// ended.
 type call struct {
 	event      windows.Handle // set when the call ends
 	overlapped windows.Overlapped
 	buffer     [4096]byte
-	isRunning  bool // it was begun, and end has not returned its result
+	isRunning  bool // begin has started an operation, and end has not yet returned its result
 }
 
 func (c *call) prepare() (err error) {
@@ -173,14 +175,14 @@ func (c *call) begin(h windows.Handle, transfer func(windows.Handle, []byte, *ui
 	return nil
 }
 
-// await reports whether the call has ended within the time. It needs no lock.
+// await waits up to the given time, and reports whether the call has ended. It needs no lock.
 func (c *call) await(within time.Duration) bool {
 	state, _ := windows.WaitForSingleObject(c.event, uint32(within.Milliseconds()))
 	return state != uint32(windows.WAIT_TIMEOUT)
 }
 
-// end waits for the call, and returns how many bytes it has moved. A cancelled call is no error: a purge
-// cancels it, and so do some drivers before the host sleeps.
+// end waits for the call, and returns how many bytes it has transferred. Cancellation is not an error,
+// because a purge cancels the call, and some drivers do so before the host is suspended.
 func (c *call) end(h windows.Handle) (int, error) {
 	var n uint32
 	err := windows.GetOverlappedResult(h, &c.overlapped, &n, true)
@@ -194,6 +196,6 @@ func (c *call) end(h windows.Handle) (int, error) {
 // cancel asks the driver to end the call.
 func (c *call) cancel(h windows.Handle) {
 	if c.isRunning {
-		_ = windows.CancelIoEx(h, &c.overlapped) // fails if it has ended
+		_ = windows.CancelIoEx(h, &c.overlapped) // fails if the call has already ended
 	}
 }

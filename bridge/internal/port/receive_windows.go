@@ -8,18 +8,18 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// aliveCheck is how often a Read that waits asks whether the device is still there. Not every driver ends a
-// read when its stick is pulled out, or the host has slept.
+// aliveCheck is how often a blocked Read checks that the device is still present. Not every driver ends
+// a read when its stick is unplugged, or after the host was suspended.
 const aliveCheck = time.Second
 
-// receiver reads as many bytes as the driver has, or else waits for one. That byte counts as a part of the
-// driver's buffer until Read takes it: a purge drops it too.
+// receiver reads all the bytes that the driver has. If there are none, it waits for a single byte. Until
+// Read returns that byte, it counts as part of the driver's buffer, so a purge drops it too.
 type receiver struct {
 	reading sync.Mutex // held during Read
 
-	mu        sync.Mutex // guards what follows; not held during a wait
+	mu        sync.Mutex // guards the following fields; not held while waiting
 	call      call
-	arrived   []byte // in the buffer of call
+	arrived   []byte // the bytes in call.buffer that Read has not returned yet
 	isStopped bool
 }
 
@@ -27,8 +27,8 @@ type receiver struct {
 // is gone. It never returns io.EOF.
 func (p *Port) Read(b []byte) (int, error) { return p.ReadTaking(b, nil) }
 
-// ReadTaking is Read, but calls taking right before it may take bytes. taking must not block or wait for a
-// lock. It may be nil.
+// ReadTaking is like Read, but calls taking right before it may read bytes. taking must not block or
+// wait for a lock. It may be nil.
 func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 	p.in.reading.Lock()
 	defer p.in.reading.Unlock()
@@ -41,21 +41,21 @@ func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 			return 0, p.failed("read", err)
 		case isWaiting:
 			p.in.call.await(aliveCheck)
-		default: // the driver has ended a read without bytes, and may do so again and again
+		default: // the driver completed a read with no bytes, and may keep doing so
 			time.Sleep(5 * time.Millisecond)
 		}
 	}
 	return 0, nil
 }
 
-// AwaitTake returns when the bytes after the last call of taking have been taken. So bytes that
-// arrive from now on are taken after a further call. It does not wait for bytes.
+// AwaitTake waits until the read that follows the last call of taking has returned. Bytes that arrive
+// after that are read only after another call of taking. AwaitTake does not wait for bytes.
 func (p *Port) AwaitTake() {
 	p.in.mu.Lock()
 	defer p.in.mu.Unlock()
 }
 
-// take moves the bytes that have arrived to b. It reports whether a read waits for more.
+// take moves the bytes that have arrived to b. It reports whether an overlapped read is waiting for more.
 func (r *receiver) take(p *Port, b []byte, taking func()) (n int, isWaiting bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -95,7 +95,7 @@ func (r *receiver) take(p *Port, b []byte, taking func()) (n int, isWaiting bool
 	}
 }
 
-// dropLocked ends the read that runs, and drops what it has got. That wakes Read.
+// dropLocked cancels the running read, and drops the bytes that it has received. This wakes Read.
 func (r *receiver) dropLocked(h windows.Handle) {
 	r.call.cancel(h)
 	if r.call.isRunning {
@@ -104,7 +104,7 @@ func (r *receiver) dropLocked(h windows.Handle) {
 	r.arrived = nil
 }
 
-// stop ends Read for good.
+// stop makes the current Read and all later ones fail.
 func (r *receiver) stop(p *Port) {
 	r.mu.Lock()
 	r.isStopped = true
@@ -115,7 +115,7 @@ func (r *receiver) stop(p *Port) {
 	r.call.close()
 }
 
-// PurgeInput drops what the device has sent and nobody has read.
+// PurgeInput drops the bytes that were received but not read yet.
 func (p *Port) PurgeInput() error {
 	p.in.mu.Lock()
 	defer p.in.mu.Unlock()

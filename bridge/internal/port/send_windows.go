@@ -12,15 +12,16 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port/wincom"
 )
 
-// sender has the queue that a tty of Unix has in the kernel. Port.send hands its bytes to the driver.
+// sender provides the output queue that the kernel provides for a Unix tty. Port.send passes the queued
+// bytes to the driver.
 type sender struct {
 	running sync.WaitGroup
 
-	mu       sync.Mutex // guards what follows; not held during a wait
+	mu       sync.Mutex // guards the following fields; not held while waiting
 	queue    wincom.Queue
 	call     call
 	deadline time.Time
-	err      error         // why nothing is sent any more
+	err      error         // the error that stopped the sender, or nil
 	changed  chan struct{} // closed and replaced when one of the above changes
 }
 
@@ -59,7 +60,7 @@ func (p *Port) send() {
 			s.err = fmt.Errorf("%w (%v)", ErrGone, err)
 		}
 		s.wakeLocked()
-		if n == 0 { // the driver may do so again and again
+		if n == 0 { // avoid a busy loop if the driver keeps accepting nothing
 			unlocked(func() { time.Sleep(5 * time.Millisecond) })
 		}
 	}
@@ -95,7 +96,7 @@ func (p *Port) TryWrite(b []byte) (int, error) {
 	return n, err
 }
 
-// add is TryWrite. It also returns what Write waits for.
+// add implements TryWrite. It also returns the channel and the deadline on which Write waits.
 func (p *Port) add(b []byte) (n int, changed <-chan struct{}, deadline time.Time, err error) {
 	s := &p.out
 	s.mu.Lock()
@@ -142,7 +143,7 @@ func (p *Port) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// unsent returns Queued, and whether the chip has sent its bytes too.
+// unsent returns the result of Queued, and whether the chip has sent its bytes too.
 func (p *Port) unsent() (queued int, isSent bool, err error) {
 	status, err := p.status()
 	p.out.mu.Lock()
@@ -150,7 +151,7 @@ func (p *Port) unsent() (queued int, isSent bool, err error) {
 	if err == nil {
 		err = p.out.err
 	}
-	// Drivers count the write that runs, or bytes of earlier ones, or nothing.
+	// Depending on the driver, CBOutQue counts the running write, or bytes of earlier writes, or nothing.
 	queued = max(p.out.queue.Len(), int(status.CBOutQue))
 	return queued, queued == 0 && p.out.queue.IsSent(time.Now()), err
 }
@@ -177,7 +178,7 @@ func (p *Port) Drain(ctx context.Context) error {
 	}
 }
 
-// PurgeOutput drops what was written and the driver has not sent.
+// PurgeOutput drops the bytes that were written but not sent yet.
 func (p *Port) PurgeOutput() error {
 	s := &p.out
 	s.mu.Lock()

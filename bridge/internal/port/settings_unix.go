@@ -12,9 +12,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// SetLine changes the line settings at once. Queued bytes are not lost, but may be sent with
-// the new settings; call Drain before to prevent that. The driver may not support all
-// settings: Line returns those in force.
+// SetLine changes the line settings immediately. Queued bytes are not lost, but may be sent with the new
+// settings. Call Drain first to prevent that. The driver may not support all settings, so use Line to
+// get those in force.
 func (p *Port) SetLine(s line.Settings) error {
 	if err := s.Check(); err != nil {
 		return fmt.Errorf("configure port %q: %w", p.path, err)
@@ -24,7 +24,7 @@ func (p *Port) SetLine(s line.Settings) error {
 	if p.library == nil {
 		return ErrClosed
 	}
-	_ = p.control(leaveUnusualSpeed) // if this fails, the library says why
+	_ = p.control(leaveUnusualSpeed) // if this fails, the library's next call reports the error
 	if err := p.library.SetMode(libraryMode(s)); err != nil {
 		return p.failed("set", libraryError(err))
 	}
@@ -199,10 +199,10 @@ func (p *Port) SetBreak(to line.Drive) error {
 	return nil
 }
 
-// PurgeInput drops what the device has sent and nobody has read.
+// PurgeInput drops the bytes that were received but not read yet.
 func (p *Port) PurgeInput() error { return p.purge(unix.TCIFLUSH) }
 
-// PurgeOutput drops what was written and the driver has not sent.
+// PurgeOutput drops the bytes that were written but not sent yet.
 func (p *Port) PurgeOutput() error { return p.purge(unix.TCOFLUSH) }
 
 func (p *Port) purge(queue int) error {

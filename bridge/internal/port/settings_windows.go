@@ -15,8 +15,9 @@ import (
 // inputsPoll is how often WatchModem reads the inputs.
 const inputsPoll = 100 * time.Millisecond
 
-// SetLine changes the line settings at once. Queued bytes are not lost, but may be sent with the new settings;
-// call Drain before to prevent that. The driver may refuse settings, some refuse all: Line returns those in force.
+// SetLine changes the line settings immediately. Queued bytes are not lost, but may be sent with the new
+// settings. Call Drain first to prevent that. The driver may refuse some or all settings, so use Line to
+// get those in force.
 func (p *Port) SetLine(s line.Settings) error {
 	if err := s.Check(); err != nil {
 		return fmt.Errorf("configure port %q: %w", p.path, err)
@@ -34,7 +35,7 @@ func (p *Port) SetLine(s line.Settings) error {
 			_ = setState(h, wincom.StateOf(lineOf(h), p.outputs))
 		}
 		p.line = lineOf(h)
-		if p.line.IsZero() && refused == nil { // the driver takes settings, but tells none
+		if p.line.IsZero() && refused == nil { // the driver accepts settings, but does not report them
 			p.line = s
 		}
 		return nil
@@ -64,8 +65,9 @@ func (p *Port) Line() line.Settings {
 	return p.line
 }
 
-// SetModem sets the outputs in the mask (DTR, RTS) to their state in on. They change one after the other, in
-// the order of wincom.Steps. With RTS/CTS the driver keeps RTS. Errors: ErrNoModemLines, ErrGone, ErrClosed.
+// SetModem sets the outputs in the mask (DTR, RTS) to their state in on. They change one after the
+// other, in the order of wincom.Steps. With RTS/CTS flow control, the driver controls RTS. Errors:
+// ErrNoModemLines, ErrGone, ErrClosed.
 func (p *Port) SetModem(mask, on line.ModemLines) error {
 	functions := map[line.ModemLines][2]uint32{line.DTR: {windows.CLRDTR, windows.SETDTR}, line.RTS: {windows.CLRRTS, windows.SETRTS}}
 	p.setMu.Lock()
@@ -73,7 +75,7 @@ func (p *Port) SetModem(mask, on line.ModemLines) error {
 	mask &= line.ModemOutputs
 	wanted := p.outputs&^mask | on&mask
 	return p.modem(func(h windows.Handle) error {
-		for _, output := range wincom.Steps(wanted^mask, wanted) { // sets all of the mask, whatever we believe of them
+		for _, output := range wincom.Steps(wanted^mask, wanted) { // set every output in the mask, regardless of p.outputs
 			function := functions[output][0]
 			if wanted.Has(output) {
 				function = functions[output][1]
@@ -112,9 +114,10 @@ func (p *Port) modem(f func(h windows.Handle) error) error {
 	return nil
 }
 
-// WatchModem calls changed with the modem lines that are on: at once, and then after each change that it sees
-// when it reads them, every 100 ms. It blocks until ctx is done or the port is closed, and then returns nil.
-// After a call of Modem, the next read is reported in any case. Errors: ErrNoModemLines, ErrGone.
+// WatchModem calls changed with the modem lines that are on, first immediately and then after each
+// change. It polls the lines every 100 ms. It blocks until ctx is done or the port is closed, and then
+// returns nil. After a call of Modem, the next poll is reported even without a change. Errors:
+// ErrNoModemLines, ErrGone.
 func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines)) error {
 	ticker := time.NewTicker(inputsPoll)
 	defer ticker.Stop()

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// fixedParity is no flag: there is no mark or space parity.
+	// fixedParity is 0, because these systems have no mark or space parity.
 	fixedParity = 0
 	// setSpeed is IOSSIOSPEED of macOS, IOKit/serial/ioss.h.
 	setSpeed = 0x80045402
@@ -20,8 +20,8 @@ func getModes(fd int) (*unix.Termios, error) { return unix.IoctlGetTermios(fd, u
 func flush(fd, queue int) error              { return unix.IoctlSetPointerInt(fd, unix.TIOCFLUSH, queue) }
 func drain(fd int) error                     { return unix.IoctlSetInt(fd, unix.TIOCDRAIN, 0) }
 
-// setModes sets the modes. A driver of macOS refuses modes with an unusual speed, such as 460800,
-// and takes that speed by a call of its own.
+// setModes sets the termios modes. A macOS driver refuses modes with an unusual speed, such as 460800.
+// That speed must be set with a separate ioctl.
 func setModes(fd int, t *unix.Termios) error {
 	err := unix.IoctlSetTermios(fd, unix.TIOCSETA, t)
 	if runtime.GOOS != "darwin" || !errors.Is(err, unix.EINVAL) {
@@ -33,8 +33,8 @@ func setModes(fd int, t *unix.Termios) error {
 	return unix.IoctlSetPointerInt(fd, setSpeed, int(t.Ospeed))
 }
 
-// leaveUnusualSpeed sets a usual speed if the driver refuses the present modes. The library writes
-// them back before it sets a new speed.
+// leaveUnusualSpeed sets a usual speed if the driver refuses the current modes. This is needed because
+// the library writes the current modes back before it sets a new speed.
 func leaveUnusualSpeed(fd int) error {
 	t, err := getModes(fd)
 	if err != nil || unix.IoctlSetTermios(fd, unix.TIOCSETA, t) == nil {
@@ -52,5 +52,6 @@ func setAtUsualSpeed(fd int, t unix.Termios) error {
 // isExclusive returns false: the system does not say whether a program has set TIOCEXCL.
 func isExclusive(int) bool { return false }
 
-// isPTY returns false. A PTY needs no care here: its TIOCEXCL ends with the last close.
+// isPTY returns false. A PTY needs no special handling on these systems, because its TIOCEXCL ends with
+// the last close.
 func isPTY(int) bool { return false }

@@ -12,7 +12,7 @@ func flush(fd, queue int) error              { return unix.IoctlSetInt(fd, unix.
 // drain waits until the chip has sent its bytes. With an argument other than 0, TCSBRK sends no break.
 func drain(fd int) error { return unix.IoctlSetInt(fd, unix.TCSBRK, 1) }
 
-// leaveUnusualSpeed does nothing: Linux takes new modes at any speed.
+// leaveUnusualSpeed does nothing, because Linux accepts new modes at any speed.
 func leaveUnusualSpeed(int) error { return nil }
 
 // isExclusive reports whether a program has set TIOCEXCL.
@@ -27,6 +27,6 @@ func isPTY(fd int) bool {
 	if unix.Fstat(fd, &stat) != nil {
 		return false
 	}
-	major := unix.Major(uint64(stat.Rdev)) // 32 bits on some machines
+	major := unix.Major(uint64(stat.Rdev)) // 32 bits on some architectures
 	return major >= 136 && major <= 143
 }

@@ -31,9 +31,9 @@ func (p *Port) tune(c Config) error {
 // errDrained ends the thread that waits for the chip.
 var errDrained = errors.New("the chip has sent its bytes")
 
-// drainChip waits in the kernel until the chip has sent its buffer, which holds seconds of a slow
-// line. Asking a USB chip takes a millisecond or more. So it does nothing if nothing was written,
-// which keeps the timing of a reset by DTR and RTS.
+// drainChip waits in the kernel until the chip has sent its buffer, which can take seconds at a low baud
+// rate. Querying a USB chip takes a millisecond or more. So drainChip does nothing if nothing was
+// written, which preserves the timing of a reset with DTR and RTS.
 func (p *Port) drainChip(ctx context.Context) error {
 	if !p.written.Swap(false) {
 		return nil
@@ -45,7 +45,7 @@ func (p *Port) drainChip(ctx context.Context) error {
 		return errDrained
 	})
 	if err != nil {
-		return nil // flow control could keep a wait for ever that can't be interrupted
+		return nil // don't start a wait that cannot be interrupted, since flow control could block it forever
 	}
 	defer waiter.stop()
 	select {

@@ -23,7 +23,7 @@ type file struct {
 	drains atomic.Int32 // calls of drain that have not returned
 }
 
-// newFile takes a descriptor in non-blocking mode. If it fails, it closes the descriptor.
+// newFile wraps a non-blocking descriptor. If it fails, it closes the descriptor.
 func newFile(fd int, name string) (*file, error) {
 	f := &file{os: os.NewFile(uintptr(fd), name)}
 	err := f.os.SetDeadline(time.Time{}) // fails if the poller has refused the descriptor
@@ -40,7 +40,8 @@ func newFile(fd int, name string) (*file, error) {
 func (f *file) SetReadDeadline(t time.Time) error  { return f.os.SetReadDeadline(t) }
 func (f *file) SetWriteDeadline(t time.Time) error { return f.os.SetWriteDeadline(t) }
 
-// Close waits for running system calls. A drain that flow control holds up ends when its bytes are dropped.
+// Close waits for running system calls. It first drops unsent bytes if a drain is running, because flow
+// control could block that drain.
 func (f *file) Close() error {
 	if f.drains.Load() > 0 {
 		_ = f.Control(func(fd uintptr) { _ = flush(int(fd), unix.TCOFLUSH) })
@@ -62,8 +63,8 @@ func transfer(call func(int, []byte) (int, error), fd uintptr, b []byte) (int, e
 // tune does nothing: only Linux has an RS-485 mode and a flag for low latency.
 func (p *Port) tune(Config) error { return nil }
 
-// drainChip waits until the chip has sent its buffer, unless nothing was written. Nothing interrupts
-// the system call. So it runs on a goroutine, which ends with Close at the latest.
+// drainChip waits until the chip has sent its buffer, unless nothing was written. The system call cannot
+// be interrupted. So it runs on a separate goroutine, which ends with Close at the latest.
 func (p *Port) drainChip(ctx context.Context) error {
 	if !p.written.Swap(false) {
 		return nil
@@ -92,9 +93,9 @@ func (p *Port) drainChip(ctx context.Context) error {
 	}
 }
 
-// WatchModem calls changed with the modem lines that are on: at once, and then after each change.
-// It reads them every 100 ms. It blocks until ctx is done or the port is closed, and then returns nil.
-// Errors: ErrNoModemLines, ErrGone.
+// WatchModem calls changed with the modem lines that are on, first immediately and then after each
+// change. It polls the lines every 100 ms. It blocks until ctx is done or the port is closed, and then
+// returns nil. Errors: ErrNoModemLines, ErrGone.
 func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines)) error {
 	on, err := p.readModem()
 	if err != nil {

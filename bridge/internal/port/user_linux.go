@@ -31,7 +31,7 @@ func Look(path string) error {
 // user_namespaces(7).
 const nobodyGroup = 65534
 
-// permissionHint tells a person how to give this process the right to use a tty.
+// permissionHint tells the user how to give this process permission to use a tty.
 func permissionHint(path string) string {
 	var info unix.Stat_t
 	switch {
@@ -55,18 +55,18 @@ func permissionHint(path string) string {
 // usedByOther returns a *BusyError with the program's name if another process has locked the
 // tty, or has it open. It returns ErrNotTTY if the path is not a tty.
 //
-// It searches /proc and opens nothing. An open would find out too, but Linux raises DTR and
-// RTS before it refuses an open: that could reset the board of the other program.
+// It searches /proc and opens nothing. An open would detect the conflict too, but Linux raises DTR and
+// RTS before it refuses an open. That could reset the board that the other program is using.
 //
-// Only root sees which process has a tty open; other users see locks only. Processes of
-// other PID namespaces are not visible at all. For these cases openTTY uses flock and
-// TIOCEXCL. A PTY is not checked: it has no such lines, and is often open on purpose.
+// Only root sees which process has a tty open; other users see locks only. Processes of other PID
+// namespaces are not visible at all. For these cases openTTY uses flock and TIOCEXCL. A PTY is not
+// checked, because it has no modem lines, and is often kept open on purpose.
 func usedByOther(path string) error {
 	var tty unix.Stat_t
 	if unix.Stat(path, &tty) != nil || tty.Mode&unix.S_IFMT != unix.S_IFCHR {
 		return nil
 	}
-	number := uint64(tty.Rdev) // 32 bits on some machines
+	number := uint64(tty.Rdev) // 32 bits on some architectures
 	device := fmt.Sprintf("/sys/dev/char/%d:%d", unix.Major(number), unix.Minor(number))
 	in, err := os.Readlink(device)
 	if err != nil {
@@ -97,8 +97,8 @@ func usedByOther(path string) error {
 	return nil
 }
 
-// lockedByOther returns a *BusyError with the program's name if another process has locked the
-// tty. It takes some 10 ms: before the kernel lists its locks, it waits for all processors.
+// lockedByOther returns a *BusyError with the program's name if another process has locked the tty. It
+// takes about 10 ms, because the kernel waits for all processors before it lists its locks.
 func lockedByOther(path string) error {
 	var tty unix.Stat_t
 	if unix.Stat(path, &tty) != nil {
@@ -119,7 +119,7 @@ func lockedBy(file *unix.Stat_t) int {
 	if err != nil {
 		return 0
 	}
-	system := uint64(file.Dev) // 32 bits on some machines
+	system := uint64(file.Dev) // 32 bits on some architectures
 	place := fmt.Sprintf("%02x:%02x:%d", unix.Major(system), unix.Minor(system), file.Ino)
 	for row := range strings.Lines(string(locks)) {
 		if f := strings.Fields(row); len(f) == 8 && f[1] == "FLOCK" && f[5] == place {
@@ -130,7 +130,7 @@ func lockedBy(file *unix.Stat_t) int {
 	return 0
 }
 
-// busyBy returns the error for a port that this process uses.
+// busyBy returns the error for a port that the process with the given ID is using.
 func busyBy(path string, pid int) *BusyError {
 	return &BusyError{Path: path, By: fmt.Sprintf("%s (pid %d)", programOf(fmt.Sprintf("/proc/%d", pid)), pid)}
 }

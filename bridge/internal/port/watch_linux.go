@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	// modemCheck is how long after a change the lines are read once more. The kernel does not
-	// report a change that comes between a read and the next wait.
+	// modemCheck is how long after a change the lines are read once more. The kernel does not report a
+	// change that happens between a read and the next wait.
 	modemCheck = 50 * time.Millisecond
-	// modemSlow is how often the lines are read while no change is reported. Some drivers have
-	// the wait, but never end it (cp210x without its event mode). When a driver has missed a
-	// change so, its lines are read every modemPoll from then on.
+	// modemSlow is how often the lines are read while no change is reported. Some drivers accept
+	// TIOCMIWAIT, but never return from it (cp210x without its event mode). Once a driver has missed a
+	// change in this way, its lines are read every modemPoll.
 	modemSlow = time.Second
 )
 
-// WatchModem calls changed with the modem lines that are on: at once, and then after each
-// change of CTS, DSR, DCD or RI. It blocks until ctx is done or the port is closed, and then
-// returns nil. changed runs on the caller's goroutine. Meanwhile another thread waits in the
-// kernel (TIOCMIWAIT). If that does not work with the driver, the lines are read every 100 ms.
-// After a call of Modem, the next read is reported in any case: that call may have seen a short pulse.
-// Errors: ErrNoModemLines, ErrGone.
+// WatchModem calls changed with the modem lines that are on, first immediately and then after each
+// change of CTS, DSR, DCD or RI. It blocks until ctx is done or the port is closed, and then returns
+// nil. changed runs on the caller's goroutine, while another thread waits in the kernel (TIOCMIWAIT). If
+// the driver does not support that, the lines are polled every 100 ms. After a call of Modem, the next
+// read is reported even without a change, because that call may have seen a short pulse. Errors:
+// ErrNoModemLines, ErrGone.
 func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines)) error {
 	on, err := p.readModem()
 	if err != nil {
@@ -52,8 +52,9 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 	defer waiter.stop()
 	check := time.NewTimer(modemCheck)
 	defer check.Stop()
-	// slow: the timer check runs for modemSlow. missed: it found a change that the kernel had
-	// not reported. If no report follows within modemCheck, the driver's wait does not work.
+	// slow is true while the timer check is set to modemSlow. missed is true if such a check found a
+	// change that the kernel had not reported. If no report follows within modemCheck, the driver's
+	// TIOCMIWAIT does not work.
 	slow, missed := false, false
 	for {
 		before := on

@@ -1,6 +1,6 @@
-// Package wincom has the parts of a COM port of Windows that need no Windows, so that their tests run
-// everywhere: which stick a port belongs to, its settings as a DCB, the order in which DTR and RTS change,
-// and the queue of bytes to send. Package port makes the calls.
+// Package wincom contains the logic for Windows COM ports that makes no system calls, so that its tests
+// run on every system. It identifies the stick of a port, converts settings to a DCB, orders the changes
+// of DTR and RTS, and queues the bytes to send. Package port makes the system calls.
 package wincom
 
 import (
@@ -9,21 +9,21 @@ import (
 	"unicode"
 )
 
-// Node is a device in the tree of Plug and Play.
+// Node is a device in the Plug and Play device tree.
 type Node struct {
 	ID      string // instance ID, such as USB\VID_10C4&PID_EA60\0001
-	Parent  string // its instance ID
-	Product string // as the device has reported it; not the name from the driver's INF file
-	Driver  string // the name of its service, such as usbser
+	Parent  string // instance ID of the parent device
+	Product string // the name that the device reports, not the one in the driver's INF file
+	Driver  string // name of the driver's service, such as usbser
 }
 
-// Port is a COM port and what is known of its stick. Without a VID it is not on USB.
+// Port describes a COM port and its stick. VID is empty if the port is not on USB.
 type Port struct {
-	Name      string // COM5
-	Driver    string // as Linux names it, if it is a usual one
+	Name      string // such as COM5
+	Driver    string // name of the driver; common drivers have their Linux name
 	VID, PID  string // four lower-case hexadecimal digits
-	Interface string // two of them
-	Serial    string // empty: only Name tells this port from others of its model
+	Interface string // two lower-case hexadecimal digits
+	Serial    string // if empty, only Name distinguishes this port from others of its model
 	Product   string
 }
 
@@ -31,8 +31,9 @@ type Port struct {
 // device's ID is its serial number. If it has none, Windows makes up a text with "&".
 var usbID = regexp.MustCompile(`(?i)^USB\\VID_([0-9A-F]{4})&PID_([0-9A-F]{4})(?:&MI_([0-9A-F]{2}))?\\([^\\]+)$`)
 
-// Identify describes ports, which are given by name. usb has their parents and grandparents, by their
-// instance IDs in upper case. A port gets a serial number only if that and the interface mean this one port.
+// Identify describes the ports, which are keyed by name. usb holds their parents and grandparents, keyed
+// by upper-case instance ID. A port gets a serial number only if the number and the interface together
+// identify this port uniquely.
 func Identify(ports map[string]Node, usb map[string]Node) map[string]Port {
 	all, count := map[string]Port{}, map[[4]string]int{}
 	key := func(p Port) [4]string { return [4]string{p.VID, p.PID, p.Serial, p.Interface} }
@@ -51,13 +52,14 @@ func Identify(ports map[string]Node, usb map[string]Node) map[string]Port {
 
 func identify(name string, node Node, usb map[string]Node) Port {
 	p := Port{Name: name, Driver: driverName(node.Driver)}
-	// The port is the USB device or interface itself, or a child that a driver has made. FTDI's makes one
-	// child. Others may make several, and tell nothing that keeps them apart.
+	// The port is the USB device or interface itself, or a child that a driver has created. FTDI's
+	// driver creates one child. Other drivers may create several, and report nothing that distinguishes
+	// them.
 	bus, _, _ := strings.Cut(strings.ToUpper(node.ID), `\`)
 	isAlone := bus == "FTDIBUS"
 	if usbID.MatchString(node.ID) {
 		isAlone = true
-	} else if strings.HasPrefix(bus, "BTH") { // the port of a remote device, not of the dongle with the radio
+	} else if strings.HasPrefix(bus, "BTH") { // a Bluetooth port belongs to a remote device, not to the USB dongle
 		return p
 	} else {
 		node = usb[strings.ToUpper(node.Parent)]
@@ -84,7 +86,8 @@ func identify(name string, node Node, usb map[string]Node) Port {
 	return p
 }
 
-// driverName returns Linux's name for the service of a usual driver, since rules and profiles match by that.
+// driverName returns the Linux name of a common driver, because rules and profiles match that name. For
+// other drivers it returns the service name in lower case.
 func driverName(service string) string {
 	service = strings.ToLower(service)
 	for prefix, name := range map[string]string{"usbser": "cdc_acm", "ftser2k": "ftdi_sio", "silabser": "cp210x", "ch341ser": "ch341", "ser2pl": "pl2303"} {
@@ -95,7 +98,7 @@ func driverName(service string) string {
 	return service
 }
 
-// printable removes control characters from a text of a device.
+// printable removes control characters from a string that a device has reported.
 func printable(text string) string {
 	return strings.TrimSpace(strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {

@@ -2,26 +2,27 @@ package wincom
 
 import "github.com/serialspan/serialspan/bridge/line"
 
-// State has the fields of a DCB (winbase.h) that follow from line settings and outputs.
+// State holds the fields of a DCB (winbase.h) that depend on the line settings and the outputs.
 type State struct {
 	Baud, Flags                uint32
-	DataBits, Parity, StopBits uint8 // the last two count as in package line
+	DataBits, Parity, StopBits uint8 // Parity and StopBits have the same values as in package line
 }
 
-// Bits of State.Flags. All others stay off: no byte is replaced or dropped, DSR stops nothing, and an error
-// of the line ends no read.
+// Bits of State.Flags. All other bits stay off, so no byte is replaced or dropped, DSR does not control
+// the flow, and a line error does not abort a read.
 const (
 	binary       = 0x0001
 	outputByCTS  = 0x0004
 	dtrOn        = 0x0010
-	sendAfterOff = 0x0080 // go on sending after our own XOFF, as Unix does
+	sendAfterOff = 0x0080 // keep sending after we have sent XOFF, as Unix does
 	outputByXON  = 0x0100
 	inputByXON   = 0x0200
 	rtsOn        = 0x1000
 	rtsHandshake = 0x2000
 )
 
-// StateOf returns the state for settings. It has the outputs too, since SetCommState sets them anew.
+// StateOf returns the State for the given settings. It includes the outputs, since SetCommState sets
+// them again.
 func StateOf(s line.Settings, outputs line.ModemLines) State {
 	state := State{Baud: s.Baud, Flags: binary | sendAfterOff, DataBits: s.DataBits, Parity: uint8(s.Parity), StopBits: uint8(s.StopBits)}
 	if outputs.Has(line.DTR) {
@@ -38,7 +39,7 @@ func StateOf(s line.Settings, outputs line.ModemLines) State {
 	return state
 }
 
-// Line returns the settings of a state; the zero value if a driver reports impossible ones.
+// Line returns the line settings of a state, or the zero value if the driver has reported invalid settings.
 func (state State) Line() line.Settings {
 	s := line.Settings{Baud: state.Baud, DataBits: state.DataBits, Parity: line.Parity(state.Parity), StopBits: line.StopBits(state.StopBits)}
 	switch {
@@ -53,7 +54,7 @@ func (state State) Line() line.Settings {
 	return s
 }
 
-// Steps returns the outputs to set one after the other, so that they go from one state to another.
+// Steps returns the order in which to set the outputs, to change them from one state to another.
 //
 // ESP boards are reset while only RTS is on, so no step passes through that state. DTR is always set last,
 // because usbser.sys sends a change of RTS only with the next setting of DTR.

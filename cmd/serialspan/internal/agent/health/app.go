@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// appButtons has the web UI's button for each kind of problem.Action. Removal is permanent, so it is last.
+// appButtons lists the web UI's button for each kind of problem.Action. Removal is permanent, so it is last.
 var appButtons = []struct{ kind, label string }{{"accept-board", "Accept this board"}, {"accept", "Use this stick"}, {"remove-node", "Remove host"}}
 
 // withAppAdvice adds options and buttons to a problem's advice, because the Home Assistant app has no shell.
@@ -26,7 +26,7 @@ func withAppAdvice(p problem.Problem) problem.Problem {
 	if p.Code == problem.DeviceSilent || p.Code == problem.DeviceStuck || p.Code == problem.ESPHomeNoZWave {
 		buttons = append(buttons, `"Replug", unless the stick is plugged into this host`)
 	}
-	if len(buttons) > 0 { // first, because the log truncates long advice
+	if len(buttons) > 0 { // put the buttons first, because the log truncates long advice
 		p.Next = "(with the app option web_admin, the web UI offers " + strings.Join(buttons, " and ") + ") " + p.Next
 	}
 	return p

@@ -1,8 +1,8 @@
-// Package health makes the list of problems in the status, and finds out why a program waits.
+// Package health builds the list of problems in the status, and finds out why a program is waiting.
 //
 // Each part of the agent returns its own problems. findProblems collects them, and package problems
-// decides which hides which. waits.go keeps the cause of each wait up to date, and wait_problems.go turns
-// a cause into a problem.
+// hides those that another problem explains. waits.go keeps the cause of each wait up to date, and
+// wait_problems.go turns a cause into a problem.
 //
 // Checker.Run owns all goroutines.
 package health
@@ -32,15 +32,15 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Config has the arguments of New.
+// Config holds the arguments of New.
 type Config struct {
 	Settings *settings.Settings    // the configuration in use
-	Cluster  *cluster.Cluster      // this member
-	Events   *events.Log           // the journal
-	Monitor  *reachability.Monitor // knows which members answer
-	Owner    *owner.Owner          // has this host's devices
-	Consumer *consumer.Consumer    // has this host's use of devices
-	IsApp    bool                  // this is the Home Assistant app
+	Cluster  *cluster.Cluster      // this host's membership in the cluster
+	Events   *events.Log           // the event journal
+	Monitor  *reachability.Monitor // tracks which members respond
+	Owner    *owner.Owner          // manages the devices that this host publishes
+	Consumer *consumer.Consumer    // manages the devices that this host uses
+	IsApp    bool                  // the agent runs as the Home Assistant app
 	// AgentProblems returns the problems of the state files, the web UI and the service manager.
 	AgentProblems func() []problem.Problem
 }
@@ -60,7 +60,7 @@ func New(c Config) *Checker {
 	return h
 }
 
-// Run follows waits and problems until ctx is done.
+// Run monitors waits and problems until ctx is done.
 func (h *Checker) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -68,7 +68,7 @@ func (h *Checker) Run(ctx context.Context) {
 	h.List.Run(ctx)
 }
 
-// findProblems asks all parts for their problems and notes. Package problems orders them.
+// findProblems collects the problems and notes of all parts of the agent. Package problems sorts them.
 func (h *Checker) findProblems() []problem.Problem {
 	s := h.mesh.Status()
 	all := slices.Concat(
@@ -90,11 +90,11 @@ func (h *Checker) findProblems() []problem.Problem {
 		h.config.AgentProblems(),
 	)
 	for i, p := range all {
-		if p.Code == problem.DeviceNotFound { // a node that is not in the cluster knows only its own devices
+		if p.Code == problem.DeviceNotFound { // a host that is not in the cluster knows only its own devices
 			all[i] = p.HiddenBy(problem.Membership).HiddenBy(h.config.Monitor.Unmet()...)
 		}
 	}
-	// The problem of a node comes before those that only show its effects, so that it hides them.
+	// Put a host's own problem before the problems that are only its effects, so that it hides them.
 	effects := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code != problem.NodeOffline })
 	causes := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code == problem.NodeOffline })
 	all = h.config.Cluster.SpareFormer(slices.Concat(causes, h.config.Monitor.Silence.Problems(all), effects))
@@ -112,7 +112,7 @@ const (
 	nextConsole  = "remove the port's console= option from the kernel command line, as `serialspan status` there explains"
 )
 
-// deviceProblems returns the devices that are silent or in fault, and the names that several devices have.
+// deviceProblems reports the devices that are silent or faulty, and the names that several devices share.
 func (h *Checker) deviceProblems() []problem.Problem {
 	self := h.mesh.Self()
 	devices := h.config.Consumer.Devices()
@@ -124,7 +124,7 @@ func (h *Checker) deviceProblems() []problem.Problem {
 		p := problem.New(problem.DeviceUnusable, "device "+d.Name, cmp.Or(naming.Printable(d.Detail), "the device has failed")).OrNext("check the device and its cable, and read the kernel log")
 		if d.Detail == publish.DetailConsole {
 			if d.NodeID == self {
-				continue // the owner's problem names the port's option
+				continue // the publisher reports this itself, with the exact console= option
 			}
 			p.Cause = causeConsole
 			p.Next = nextConsole
@@ -148,9 +148,9 @@ func (h *Checker) FollowNodes(ctx context.Context) {
 	h.config.Monitor.Silence.Follow(ctx, h.config.Monitor.CheckNarrow, h.pingDeadMembers)
 }
 
-// pingDeadMembers asks the dead members that a problem names: seeds, and owners of devices.
-// Otherwise the mesh tries them only twice a minute, and the problem would outlast its cause.
-// askDead returns when those that answer count as alive, when ctx is done, or after reachability.ResponseTimeout.
+// pingDeadMembers pings the dead members that appear in problems, which are seeds and owners of devices.
+// The mesh itself tries them only twice a minute, so a problem would outlast its cause. pingDeadMembers
+// returns when all these members are alive, when ctx is done, or after reachability.ResponseTimeout.
 func (h *Checker) pingDeadMembers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reachability.ResponseTimeout)
 	defer cancel()

@@ -60,7 +60,7 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 	return all
 }
 
-// programName names a consumer for people.
+// programName names a consumer, for use in a message.
 func programName(w waits.Wait) string {
 	switch {
 	case !strings.HasPrefix(w.Consumer, waits.UserConsumer):
@@ -100,10 +100,10 @@ func (h *Checker) explain(w waits.Wait) problem.Problem {
 func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem {
 	node := cmp.Or(h.config.Cluster.NameOf(w.Owner), "of the device")
 	if away, ok := errors.AsType[*use.AwayError](w.Cause); ok {
-		if device.State == registry.StateInUse && device.User.IsZero() { // a program there took the port while the session was held
+		if device.State == registry.StateInUse && device.User.IsZero() { // a program on the owner opened the port while the session was held
 			return closeProblem(node, &session.CloseError{Code: session.CodeOccupied, Text: device.Detail})
 		}
-		return goneProblem(node, cmp.Or(h.config.Cluster.Entry(w.Owner, away.Device).Device.Detail, away.Text)) // the session has only the first reason
+		return goneProblem(node, cmp.Or(h.config.Cluster.Entry(w.Owner, away.Device).Device.Detail, away.Text)) // prefer the registry, because the session knows only the first reason
 	}
 	if closed, ok := errors.AsType[*session.CloseError](w.Cause); ok {
 		if closed.Code == session.CodeBusy || closed.Code == session.CodeKicked {
@@ -126,7 +126,8 @@ func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem 
 	return problem.Newf(problem.NodeOffline, "", "host %s is not responding; check that it is on, that its agent is running, and that UDP traffic can reach it", node)
 }
 
-// busyProblem says who has a device, and how both programs can have it. state is the owner's text.
+// busyProblem says which program is using a device, and how both programs can use it. state is the text
+// that the owner sent.
 func (h *Checker) busyProblem(w waits.Wait, device registry.Device, state string) problem.Problem {
 	p := problem.Problem{Code: problem.DeviceBusy, Cause: "another program is using the device: it is " + state, Next: "stop that program"}
 	if holder, ok := h.config.Consumer.Waits.Holder(waits.Device{Owner: w.Owner, Name: device.Name}, w.Key); ok {
@@ -141,7 +142,8 @@ func (h *Checker) busyProblem(w waits.Wait, device registry.Device, state string
 	return p
 }
 
-// radios are the kinds of devices whose protocols have one host, so that programs cannot share them.
+// radios lists the kinds of devices whose protocols allow only one controlling program, so that programs
+// cannot share them.
 var radios = []string{"zwave", "zigbee", "thread"}
 
 // closeProblem explains why the owner has ended or refused a session.
@@ -163,7 +165,8 @@ func closeProblem(node string, closed *session.CloseError) problem.Problem {
 	return problem.Newf(problem.DeviceSessionFails, "", "host %s ended the session: %s; run `serialspan status` there", node, strings.TrimSuffix(closed.Code.Error()+": "+closed.Text, ": "))
 }
 
-// goneProblem explains why the owner has no port for a device. why is the owner's text.
+// goneProblem explains why the owner has no port for a device. The parameter why is the text that the
+// owner sent.
 func goneProblem(node, why string) problem.Problem {
 	if resolver.AwayCode(why) == problem.DeviceUnplugged {
 		return problem.Newf(problem.DeviceUnplugged, "", "it is unplugged from host %s; plug it in there, or into any other host", node)

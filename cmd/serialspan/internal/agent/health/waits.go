@@ -17,9 +17,10 @@ import (
 )
 
 const (
-	// waitPoll is how often waits are looked at, while there are any.
+	// waitPoll is how often waits are checked, while there are any.
 	waitPoll = 500 * time.Millisecond
-	// suspectAfter is how long a consumer waits for its node until the path to it is measured.
+	// suspectAfter is how long a consumer must have waited for the owner before the path to the owner is
+	// measured.
 	suspectAfter = 5 * time.Second
 	// maxParallelChecks bounds the idle waits that are checked at the same time.
 	maxParallelChecks = 16
@@ -56,7 +57,7 @@ func (h *Checker) followWaits(ctx context.Context) {
 		if problems != before {
 			h.config.Cluster.Changes.Notify()
 		}
-		_ = checks.Wait() // none fails
+		_ = checks.Wait() // the checks never return an error
 		began := h.config.Consumer.Waits.Began()
 		var again <-chan time.Time
 		if len(all) > 0 {
@@ -72,19 +73,20 @@ func (h *Checker) followWaits(ctx context.Context) {
 	}
 }
 
-// isSilence reports whether a cause says only that the owner is not heard.
+// isSilence reports whether a cause says only that the owner is not responding.
 func isSilence(cause error) bool {
 	_, isClose := errors.AsType[*session.CloseError](cause)
 	return !isClose && (errors.Is(cause, use.ErrNoAnswer) || errors.Is(cause, waits.ErrBroken))
 }
 
-// isHeldByOthers reports whether a cause says that others have the device.
+// isHeldByOthers reports whether a cause says that other consumers are using the device.
 func isHeldByOthers(cause error) bool {
 	return errors.Is(cause, session.CodeBusy) || errors.Is(cause, session.CodeKicked) || errors.Is(cause, session.CodeFull)
 }
 
-// queuedBehind returns a refusal for a consumer that has got no answer while another one has its device,
-// and otherwise nil. With busy "wait" an owner answers late, and the program may give up before that.
+// queuedBehind returns a busy error if a consumer has had no response while another consumer is using
+// its device. Otherwise it returns nil. With busy "wait", the owner delays its response, and the program
+// may give up before it arrives.
 func (h *Checker) queuedBehind(w waits.Wait) error {
 	if !errors.Is(w.Cause, use.ErrNoAnswer) || w.For < time.Second {
 		return nil
@@ -103,8 +105,9 @@ func (h *Checker) queuedBehind(w waits.Wait) error {
 	return &session.CloseError{Code: session.CodeBusy, Text: "held by " + h.config.Cluster.NameOf(found.Device.User)}
 }
 
-// causeNow returns why the consumer would wait if it tried now, nil if it would get its device. It
-// does not open the device: that would take it from others, and move DTR and RTS.
+// causeNow returns why the consumer would have to wait if it tried now, or nil if it would get its
+// device. It does not open the device, because that would preempt other consumers, and change DTR and
+// RTS.
 func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
 	target, err := h.config.Consumer.Resolver.Target(ctx, w.Device)
 	if err != nil {
@@ -123,7 +126,7 @@ func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
 		if !h.config.Monitor.MayCheck(target.Owner) || !h.config.Consumer.MayOpen(ctx, target) {
 			return w.Cause
 		}
-	case isSilence(w.Cause) && h.config.Monitor.IsNarrow(ctx, target.Owner): // a ping is small
+	case isSilence(w.Cause) && h.config.Monitor.IsNarrow(ctx, target.Owner): // a ping would prove nothing, because it is small enough for a narrow path
 		return w.Cause
 	case !h.ownerResponds(ctx, target.Owner, w):
 		return use.ErrNoAnswer
@@ -131,12 +134,13 @@ func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
 	return nil
 }
 
-// meteredSilenceLimit is how long a metered member counts as answering without a ping. Gossip pings it
+// meteredSilenceLimit is how long a metered member counts as responding without a ping. Gossip pings it
 // after a minute of silence.
 const meteredSilenceLimit = 2 * time.Minute
 
-// ownerResponds reports whether the owner of a wait answers a ping. If the allowance of a metered owner is used up,
-// it sends no ping. Then the owner must have been heard after the wait began, and within meteredHeard.
+// ownerResponds reports whether the owner for which w waits responds to a ping. If the allowance for
+// checking a metered owner is used up, ownerResponds sends no ping. It then reports whether the owner
+// was heard after the wait began, and within meteredSilenceLimit.
 func (h *Checker) ownerResponds(ctx context.Context, owner identity.NodeID, w waits.Wait) bool {
 	if h.config.Monitor.MayCheck(owner) {
 		return h.config.Cluster.Answers(ctx, owner)

@@ -15,21 +15,21 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// AccessProtocol asks a node whether the asking node may open one of its devices. The request is
-// an AccessRequest, the answer an AccessAnswer (see cluster.Cluster.Ask).
+// AccessProtocol asks a host whether the sender may open one of its devices. The request is an
+// AccessRequest, and the response is an AccessAnswer (see cluster.Cluster.Ask).
 const AccessProtocol = "access/1"
 
 // AccessRequest is the request of AccessProtocol.
 type AccessRequest struct {
-	Device string `json:"device"` // the name under which the node publishes it
+	Device string `json:"device"` // the name under which the owner publishes the device
 	// ReadOnly asks only for read access. Releases up to 0.5.0 ignore it.
 	ReadOnly bool `json:"read_only,omitempty"`
-	// RulesChanged makes the request a notice: the sender has refused the receiver, and has other rules now.
-	// Releases up to 0.2.0 neither send nor read it.
+	// RulesChanged turns the request into a notification: the sender refused the receiver earlier, and
+	// its rules have changed since. Releases up to 0.2.0 neither send nor read it.
 	RulesChanged bool `json:"rules_changed,omitempty"`
 }
 
-// AccessAnswer is the answer of AccessProtocol.
+// AccessAnswer is the response of AccessProtocol.
 type AccessAnswer struct {
 	Allowed bool `json:"allowed"`
 }
@@ -44,19 +44,19 @@ func (o *Owner) serveAccess(_ context.Context, request AccessRequest, from ident
 	return AccessAnswer{Allowed: o.Publisher.Allows(request.Device, from)}
 }
 
-// recordRefusal remembers a metered member whose session this node has refused. That member repeats the
-// refusal by itself, so it must be told when the rules change.
+// recordRefusal remembers a metered member whose session this host has refused. That member caches the
+// refusal, so this host must notify it when the rules change.
 func (o *Owner) recordRefusal(member identity.NodeID, err error) {
 	if closed, ok := errors.AsType[*session.CloseError](err); ok && o.cluster.IsMetered(member) {
 		o.refused.Add(member, closed.Code)
 	}
 }
 
-// rulesSettle is how long the publisher gets to apply new rules, before refused members hear of them.
+// rulesSettle is how long the publisher has to apply new rules before refused members are notified.
 const rulesSettle = time.Second
 
-// notifyRefused runs until ctx is done. After each change of the rules, it notifies the metered members that this
-// node has refused.
+// notifyRefused runs until ctx is done. After each change of the rules, it notifies the metered members
+// that this host has refused.
 func (o *Owner) notifyRefused(ctx context.Context) {
 	for chans.Wait(ctx, o.newRules) {
 		if !chans.Sleep(ctx, rulesSettle) {
@@ -76,7 +76,7 @@ func (o *Owner) notifyRefused(ctx context.Context) {
 	}
 }
 
-// restrictionsFile has the rules with allow, and the sticks that they have matched.
+// restrictionsFile stores the rules with allow, and the sticks that they have matched.
 const (
 	restrictionsFile = "restrictions.json"
 	restrictionsLoss = "the agent cannot tell which sticks were matched by rules with allow"
@@ -88,7 +88,8 @@ type savedRestrictions struct {
 	Rules   []publish.Restriction `json:"rules"`
 }
 
-// hasRestrictingRule reports whether a rule of the last run listed hosts, or had restricted a stick.
+// hasRestrictingRule reports whether any rule of the previous run listed hosts in allow, or had
+// restricted a stick.
 func (s savedRestrictions) hasRestrictingRule() bool {
 	return slices.ContainsFunc(s.Rules, func(r publish.Restriction) bool { return !r.Removed && len(r.Allow)+len(r.Sticks) > 0 })
 }
@@ -99,20 +100,20 @@ func HadRestrictingRule(dir string) bool {
 	return isDamaged || saved.hasRestrictingRule()
 }
 
-// saveRestrictions writes at once: if a power cut lost the file, a restricted device could become open to all
-// members. The status reports a failed write.
+// saveRestrictions writes the file immediately. If a power cut lost the change, a restricted device
+// could become open to all members. The status reports a failed write.
 func (o *Owner) saveRestrictions(all []publish.Restriction) {
 	o.usbBuses.Flush() // first, because the sticks' port paths use these numbers
 	_ = o.restrictions.Put(savedRestrictions{Version: 1, Rules: all})
 }
 
-// ttyRulesFile has the rules that match a tty number, and the sticks that this host knows.
+// ttyRulesFile stores the rules that match a tty number, and the sticks that this host knows.
 const (
 	ttyRulesFile = "tty-rules.json"
 	ttyRulesLoss = "the agent cannot tell which stick a rule with a tty number refers to"
 )
 
-// saveTTYRules writes at once, for the same reason as keepRestrictions.
+// saveTTYRules writes the file immediately, for the same reason as saveRestrictions.
 func (o *Owner) saveTTYRules(all publish.TTYRules) {
 	o.usbBuses.Flush()
 	_ = o.ttyRules.Put(all)

@@ -11,17 +11,18 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// busMark is an empty file that exists from the first Modbus bus of an agent until a clean stop that leaves no
-// answer owed. If the next agent finds it, answers to requests of the last one may still come. It needs no sync: after
-// a loss of power they have come long ago. Only the publisher's goroutine changes it.
+// busMark is an empty marker file. The agent creates it when it publishes its first Modbus bus, and
+// deletes it at a clean stop with no outstanding responses. If the next agent finds the file, responses
+// to earlier requests may still arrive. The file needs no fsync, because after a power cut all responses
+// have long since arrived. Only the publisher's goroutine changes it.
 type busMark struct {
 	path    string
 	isSet   bool
-	writing mesh.WriteLock // tells the status of a stuck write
+	writing mesh.WriteLock // lets the status report a write that is stuck
 }
 
-// openBusMark also reports whether the last agent may have crashed. That is always so on a read-only disk, where
-// that agent could not write the mark.
+// openBusMark checks for the file, and reports whether the previous agent may have crashed. On a
+// read-only disk it always reports true, because that agent could not have written the file.
 func openBusMark(dir string) (m *busMark, mayHaveCrashed bool) {
 	m = &busMark{path: filepath.Join(dir, "modbus.running")}
 	_, err := os.Stat(m.path)
@@ -29,7 +30,7 @@ func openBusMark(dir string) (m *busMark, mayHaveCrashed bool) {
 	return m, m.isSet || !system.MayWrite(dir)
 }
 
-// update makes the file if one of the devices is a Modbus bus. After a failure the next call tries again.
+// update creates the file if one of the devices is a Modbus bus. After a failure, the next call tries again.
 func (m *busMark) update(devices []registry.Device) {
 	if !m.isSet && slices.ContainsFunc(devices, func(d registry.Device) bool { return slices.Contains(d.Capabilities, session.CapabilityModbus) }) {
 		m.writing.Lock()
@@ -38,8 +39,8 @@ func (m *busMark) update(devices []registry.Device) {
 	}
 }
 
-// stop deletes the mark at a clean stop, unless answers may still come. If that fails, the next agent waits for late
-// answers as it does after a crash.
+// stop deletes the file at a clean stop, unless responses may still arrive. If the deletion fails, the
+// next agent waits for late responses, as it does after a crash.
 func (m *busMark) stop(awaitsResponses bool) {
 	if m.isSet && !awaitsResponses {
 		_ = os.Remove(m.path)

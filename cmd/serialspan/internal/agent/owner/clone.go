@@ -10,11 +10,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// A cloned disk has the original's rules, and reaches the same gateways. Many gateways drop their client for a
-// new one, so a copy dials none.
+// A cloned disk has the original's rules, and reaches the same gateways. Many gateways drop their
+// current client when a new one connects, so a clone must not connect to any gateway.
 
-// cloneCheckTimeout is how long after the start a dial waits to learn whether this host is a copy. A rival has 1.5 s
-// to answer.
+// cloneCheckTimeout is how long after the start a connection to a gateway waits to learn whether this
+// host is a clone. The other host with the same identity has 1.5 s to respond.
 const cloneCheckTimeout = 2 * time.Second
 
 func (o *Owner) isClone() bool {
@@ -22,7 +22,7 @@ func (o *Owner) isClone() bool {
 	return yielded
 }
 
-// whyNoDial is publish.Config.WhyNoDial.
+// whyNoDial implements publish.Config.WhyNoDial.
 func (o *Owner) whyNoDial(ctx context.Context) problem.Problem {
 	ctx, cancel := context.WithDeadline(ctx, o.began.Add(cloneCheckTimeout))
 	defer cancel()
@@ -33,14 +33,16 @@ func (o *Owner) whyNoDial(ctx context.Context) problem.Problem {
 	return problem.Problem{Cause: "this host is treated as a copy of another host, so it does not connect to gateways", Next: "fix the identity problem first"}
 }
 
-// awaitsMember reports whether this node knows of other members, and has met none. A copy meets none.
+// awaitsMember reports whether this host knows of other members, but none of them is alive yet. A clone
+// never gets further than that.
 func (o *Owner) awaitsMember() bool {
 	others := slices.DeleteFunc(o.mesh.Members(), func(m mesh.Member) bool { return m.Self })
 	hasMet := slices.ContainsFunc(others, func(m mesh.Member) bool { return m.State == mesh.Alive })
 	return !hasMet && len(others)+len(o.settings.Current().Cluster.Join) > 0
 }
 
-// leaveGateways runs until ctx is done. It ends the connections of a host that turns out to be a copy.
+// leaveGateways closes the connections to gateways if this host turns out to be a clone. It runs until
+// ctx is done.
 func (o *Owner) leaveGateways(ctx context.Context) {
 	changes, stop := o.mesh.Watch()
 	defer stop()

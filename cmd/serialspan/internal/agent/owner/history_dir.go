@@ -23,30 +23,31 @@ const (
 	historySuffix  = ".history"
 )
 
-// HistoryDir has the files of devices with keep_history: history/NAME.history in the state directory.
-// The publisher decides what is in them, and state.AppendFile when they are written.
-// It implements publish.HistoryFiles and state.AnyFile, and is safe for concurrent use.
+// HistoryDir manages the files of devices with keep_history: history/NAME.history in the state
+// directory. The publisher decides what the files contain, and state.AppendFile decides when they are
+// written. HistoryDir implements publish.HistoryFiles and state.AnyFile, and is safe for concurrent use.
 type HistoryDir struct {
 	path     string
-	hasMoved atomic.Bool // see takeMoved
+	hasMoved atomic.Bool // see consumeMoved
 
-	writing  mesh.WriteLock          // guards the next three fields; taken before mu
+	writing  mesh.WriteLock          // guards the next three fields; locked before mu
 	files    map[string]*historyFile // by device
-	isListed bool                    // the files of the last process are known
-	stale    map[string]error        // files to delete, by their names, with the last error
+	isListed bool                    // Retain has listed the files that the previous process left
+	stale    map[string]error        // files to delete, by file name, with the error of the last attempt
 
-	mu            sync.Mutex // guards the copies for readers, as of the last completed write
+	mu            sync.Mutex // guards the snapshots, which show readers the state after the last completed write
 	filesSnapshot map[string]*historyFile
 	staleSnapshot map[string]error
 }
 
 // historyFile is the file of a device.
 type historyFile struct {
-	*state.AppendFile       // nil: it is not open yet
-	readErr           error // why its content is not complete
+	*state.AppendFile       // nil until the file is opened
+	readErr           error // the error that prevented reading the whole file, or nil
 }
 
-// NewHistoryDir returns the histories of a state directory. It makes their directory with the first of them.
+// NewHistoryDir returns the histories of a state directory. Their subdirectory is created when the first
+// history is opened.
 func NewHistoryDir(stateDir string) *HistoryDir {
 	return &HistoryDir{path: filepath.Join(stateDir, historyDirName), files: map[string]*historyFile{}, stale: map[string]error{}}
 }
@@ -58,21 +59,22 @@ func (d *HistoryDir) Open(device string, source publish.HistorySource, each func
 	if old := d.files[device]; old != nil && old.AppendFile != nil {
 		old.Close()
 	}
-	_ = os.Mkdir(d.path, 0o700) // if it is missing, the first write fails
+	_ = os.Mkdir(d.path, 0o700) // if this fails, the first write reports the error
 	config := state.AppendConfig{Path: filepath.Join(d.path, device+historySuffix), MaxSize: source.MaxSize, New: source.New, All: source.All}
 	if _, isStale := d.stale[device+historySuffix]; isStale {
-		each = func([]byte) {} // it has the bytes of another stick; the first write after its deletion makes it anew
+		each = func([]byte) {} // the file holds another stick's data; the first write after its deletion creates it again
 	}
 	f := &historyFile{}
 	f.AppendFile, f.readErr = state.OpenAppendFile(config, each)
 	if f.readErr != nil {
-		f.Changed() // replaces it, so that the next start finds no damage
+		f.Changed() // rewrite the file, so that the next start finds no damage
 	}
 	d.files[device] = f
 	return f.AppendFile
 }
 
-// Retain implements publish.HistoryFiles. It touches the disk only when a file has to go or move.
+// Retain implements publish.HistoryFiles. After the first listing, it accesses the disk only when a file
+// has to be deleted or renamed.
 func (d *HistoryDir) Retain(devices map[string]string) {
 	d.writing.Lock()
 	defer d.endWrite()
@@ -110,7 +112,8 @@ func (d *HistoryDir) Retain(devices map[string]string) {
 		delete(d.files, device)
 		d.stale[device+historySuffix] = nil
 	}
-	// Each file steps aside first, because two devices may swap their names. One that cannot is deleted.
+	// Rename each file to a temporary name first, because two devices may swap their names. A file that
+	// cannot be renamed is deleted.
 	for device, name := range moves {
 		if replaced := d.files[name]; replaced != nil && replaced.AppendFile != nil {
 			replaced.Close()
@@ -146,7 +149,7 @@ func (d *HistoryDir) deleteLocked() {
 	}
 }
 
-// endWrite shows the changes to readers, and unlocks writing.
+// endWrite updates the snapshots for readers, and unlocks d.writing.
 func (d *HistoryDir) endWrite() {
 	defer d.writing.Unlock()
 	d.mu.Lock()

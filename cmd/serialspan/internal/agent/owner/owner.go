@@ -1,12 +1,12 @@
-// Package owner has the devices of this host. It runs the publisher, stores what the publisher must
-// remember, and answers the members that want to use a device.
+// Package owner manages the devices of this host. It runs the publisher, stores the publisher's state,
+// and responds to the members that want to use a device.
 //
 //	owner.go           the publisher and its sessions
 //	ports.go           publish and unpublish, and their state files
 //	access.go          who may open a device
 //	signal.go          modem lines and resets on request
 //	standby.go         connects package standby, for gateways that several hosts can dial
-//	copy.go            keeps a cloned disk away from gateways
+//	clone.go           keeps a cloned disk away from gateways
 //	problems.go        devices that should be published and are not
 //	zigbee_state.go, history_dir.go, bus_mark.go, usb_buses.go    other files in the state directory
 //
@@ -38,21 +38,21 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// namesFile has the names of this machine's own sticks.
+// namesFile stores the names of this host's own sticks.
 const namesFile = "names.json"
 
-// Config has the arguments of Open.
+// Config holds the arguments of Open.
 type Config struct {
 	Settings *settings.Settings // the configuration in use
-	Cluster  *cluster.Cluster   // this member
-	Events   *events.Log        // the journal
-	Ports    publish.Ports      // default: this machine's
-	IsApp    bool               // this is the Home Assistant app
-	Clock    events.Clock       // default: this machine's
+	Cluster  *cluster.Cluster   // this host's membership in the cluster
+	Events   *events.Log        // the event journal
+	Ports    publish.Ports      // default: this host's real ports
+	IsApp    bool               // the agent runs as the Home Assistant app
+	Clock    events.Clock       // default: this host's clock
 	Logger   *slog.Logger       // required
 
-	OwnAddresses       func() []string       // where this agent listens; see publish.Config
-	OnPeerRulesChanged func(identity.NodeID) // a member that has refused this node has other rules now
+	OwnAddresses       func() []string       // returns the addresses on which this agent listens; see publish.Config
+	OnPeerRulesChanged func(identity.NodeID) // called when a member that has refused this host changes its rules
 }
 
 // Owner implements control.Owner. It is safe for concurrent use.
@@ -73,17 +73,17 @@ type Owner struct {
 	usbBuses     *state.File[[]publish.USBBus]
 	choices      choiceFiles
 	restrictions *state.File[savedRestrictions]
-	access       []state.AnyFile // whether the configuration restricts access
+	access       []state.AnyFile // the files that record whether the configuration restricts access
 	ttyRules     *state.File[publish.TTYRules]
 	histories    *HistoryDir
 	zigbee       zigbeeState
 	busMark      *busMark
 
-	refused  metered.Refused // the members to tell of new rules
-	newRules chan struct{}   // capacity 1
+	refused  metered.Refused // the members to notify when the rules change
+	newRules chan struct{}   // signals a change of the rules; capacity 1
 }
 
-// Open reads the state files of this host's devices, and makes the publisher.
+// Open reads the state files of this host's devices, and creates the publisher.
 func Open(config Config) *Owner {
 	c := config.Cluster
 	dir := config.Cluster.Store.Dir()
@@ -169,7 +169,8 @@ func (o *Owner) SetPolicy(policy profile.Policy) {
 	chans.Signal(o.newRules)
 }
 
-// publishDevices gets this node's devices from the publisher's goroutine, after each change.
+// publishDevices passes this host's devices to the cluster. The publisher calls it on its own goroutine
+// after each change.
 func (o *Owner) publishDevices(devices []registry.Device) {
 	o.busMark.update(devices)
 	o.Standby.Update()
@@ -180,7 +181,7 @@ func (o *Owner) publishDevices(devices []registry.Device) {
 	o.cluster.PublishDevices(devices, sessions)
 }
 
-// SeeOthers tells the publisher the devices of other nodes, since a stick may have moved there.
+// SeeOthers passes the devices of other hosts to the publisher, since a stick may have moved to one of them.
 func (o *Owner) SeeOthers() {
 	self := o.mesh.Self()
 	o.Publisher.UpdateOthers(slices.DeleteFunc(o.registry.Devices(), func(s registry.Status) bool { return s.Owner == self }))
@@ -190,7 +191,7 @@ func (o *Owner) SeeOthers() {
 func (o *Owner) serveSessions(ctx context.Context) error {
 	var sessions sync.WaitGroup
 	defer sessions.Wait()
-	o.cluster.AwaitPorts(ctx) // until then the publisher would answer that it has no such device
+	o.cluster.AwaitPorts(ctx) // before the first listing, the publisher would respond that it has no such device
 	for {
 		conn, from, err := o.mesh.Accept(ctx, cluster.SessionProtocol)
 		if err != nil {
@@ -211,8 +212,8 @@ func (o *Owner) serveSessions(ctx context.Context) error {
 	}
 }
 
-// saveOwnNames waits for the disk only if a stored history has changed its name or its stick. With the old names, the
-// next start would delete that history, or give it to a different stick.
+// saveOwnNames saves the names. It waits for the disk only if a stored history was renamed or deleted.
+// With the old names, the next start would delete that history, or give it to a different stick.
 func (o *Owner) saveOwnNames(names []publish.Named) {
 	o.names.Set(func([]publish.Named) ([]publish.Named, bool) { return names, true })
 	if o.histories.consumeMoved() {
@@ -240,7 +241,7 @@ func (o *Owner) AcceptBoard() (changed bool, err error) {
 	return true, nil
 }
 
-// Files returns the state files of this part.
+// Files returns the state files that the Owner uses.
 func (o *Owner) Files() []state.AnyFile {
 	own := []state.AnyFile{o.names, o.usbBuses, o.choices.plain, o.choices.options, o.restrictions, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
 	return append(own, o.access...)

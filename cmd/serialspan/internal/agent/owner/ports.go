@@ -17,7 +17,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 )
 
-// firstListingTimeout is how long after the start a list of ports waits for the first listing.
+// firstListingTimeout is how long after the start Ports waits for the publisher's first listing.
 const firstListingTimeout = time.Second
 
 // Ports implements control.Owner.
@@ -50,8 +50,9 @@ func (o *Owner) unmatchedRules(ports []client.SerialPort) string {
 	return strings.Join(all, " or ")
 }
 
-// withLocations adds file and line of the rule that publishes a port, or sets something for it. It
-// also replaces the NodeIDs in its lists by their names in cluster.nodes.
+// withLocations adds the file and line to each configuration key that publishes the port or sets
+// something for it. It also replaces the NodeIDs in the port's access lists with their names in
+// cluster.nodes.
 func (o *Owner) withLocations(port client.SerialPort) client.SerialPort {
 	if strings.HasPrefix(port.By, "devices.") {
 		port.By = o.settings.Current().Place(port.By)
@@ -110,7 +111,7 @@ func (o *Owner) checkPermanent(port string) error {
 	return client.Errorf(client.Refused, "remove that key and restart the agent", "port %q: a host with node.ephemeral does not publish devices", port)
 }
 
-// otherOwners returns the other hosts that have the device NAME or NAME@NODE, for people.
+// otherOwners returns the names of the other hosts that publish the device. query is NAME or NAME@NODE.
 func (o *Owner) otherOwners(query string) (hosts []string) {
 	name, _, _ := strings.Cut(query, "@")
 	for _, d := range o.registry.Devices() {
@@ -121,7 +122,8 @@ func (o *Owner) otherOwners(query string) (hosts []string) {
 	return hosts
 }
 
-// completeCommand completes the publisher's answer to a command, whose argument was what.
+// completeCommand turns the publisher's result into the response to a publish or unpublish command. On
+// success it waits until the names are saved. The parameter what is the command's argument.
 func (o *Owner) completeCommand(ctx context.Context, what string, port client.SerialPort, err error) (client.SerialPort, error) {
 	o.cluster.Changes.Notify()
 	if apiErr, ok := errors.AsType[*client.Error](err); ok && apiErr.Code == client.NotFound {
@@ -146,7 +148,8 @@ func (o *Owner) completeCommand(ctx context.Context, what string, port client.Se
 // saveTimeout is how long a command waits until the names are saved.
 const saveTimeout = 5 * time.Second
 
-// awaitNames reports whether flushNames has ended in time. Otherwise the write goes on, and closing the file waits for it.
+// awaitNames runs flushNames, and reports whether it finished within saveTimeout. If not, the write
+// continues in the background, and closing the file waits for it.
 func (o *Owner) awaitNames(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
 	defer cancel()
@@ -164,10 +167,11 @@ func (o *Owner) awaitNames(ctx context.Context) bool {
 }
 
 const (
-	// choicesFile has the ports that were published and unpublished by command, without their profile.Options.
+	// choicesFile stores the ports that were published and unpublished by command, without their
+	// profile.Options.
 	choicesFile = "published.json"
-	// optionsFile has the same choices with their profile.Options, once there are any. Version 0.2.0 would drop
-	// the options from choicesFile when it writes that.
+	// optionsFile stores the same choices with their profile.Options, once there are any. The file is
+	// separate because version 0.2.0 would drop the options when it writes choicesFile.
 	optionsFile = "published-options.json"
 )
 
@@ -177,8 +181,8 @@ type savedOptions struct {
 	Choices []profile.Choice `json:"choices"`
 }
 
-// choiceFiles keep what "serialspan publish" and "serialspan unpublish" have decided. choicesFile alone says which
-// choices there are, since 0.2.0 may have changed it.
+// choiceFiles stores the results of "serialspan publish" and "serialspan unpublish". Only choicesFile
+// determines which choices exist, since version 0.2.0 may have changed it without updating optionsFile.
 type choiceFiles struct {
 	plain   *state.File[[]profile.Choice]
 	options *state.File[savedOptions]
@@ -196,7 +200,7 @@ func (f choiceFiles) get() []profile.Choice {
 	all, saved := slices.Clone(f.plain.Get()), f.options.Get().Choices
 	for i, c := range all {
 		at := slices.IndexFunc(saved, func(s profile.Choice) bool { return s.Match == c.Match })
-		if at < 0 { // 0.2.0 has followed the stick to another USB port
+		if at < 0 { // 0.2.0 may have updated the choice when the stick moved to another USB port
 			at = slices.IndexFunc(saved, func(s profile.Choice) bool {
 				hasLeft := !slices.ContainsFunc(all, func(other profile.Choice) bool { return other.Match == s.Match })
 				s.Match.Port = c.Match.Port
@@ -211,7 +215,7 @@ func (f choiceFiles) get() []profile.Choice {
 	return all
 }
 
-// put writes the choices at once. The status reports an error.
+// put writes the choices immediately. The status reports an error.
 func (f choiceFiles) put(all []profile.Choice) {
 	plain := slices.Clone(all)
 	for i := range plain {

@@ -17,28 +17,28 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// Problems returns the devices that this node should publish and does not, and the rules that have no effect.
+// Problems returns the devices that this host should publish and does not, and the rules that have no effect.
 func (o *Owner) Problems() []problem.Problem {
 	return slices.Concat(o.unpublishedProblems(), o.missingPathProblems(), o.busMark.writing.Diagnose())
 }
 
-// unpublishedProblems lists the devices that this node should publish and does not.
+// unpublishedProblems lists the devices that this host should publish and does not.
 func (o *Owner) unpublishedProblems() []problem.Problem {
 	all := o.Publisher.Diagnose()
 	if refused := o.cluster.PublishErr(); refused != nil {
 		for line := range strings.SplitSeq(refused.Error(), "\n") {
 			all = append(all, problem.Parse(problem.RegistryRefused, line).OrNext("shorten or correct the value in the device's rule or in node.labels, or publish fewer devices"))
 		}
-		return all // ruleProblems would name the same devices
+		return all // ruleProblems would report the same devices again
 	}
 	return append(all, o.ruleProblems()...)
 }
 
-// ruleGrace is how long after the start a rule may lack its device before that is a problem.
+// ruleGrace is how long after the start the agent waits before it reports a rule whose device is missing.
 const ruleGrace = 20 * time.Second
 
-// ruleProblems lists the rules with a literal name that no device has. The device may be at any
-// node, since several nodes may share one configuration.
+// ruleProblems lists the rules whose literal name belongs to no device. The device may be on any host,
+// since several hosts may share one configuration.
 func (o *Owner) ruleProblems() []problem.Problem {
 	config := o.settings.Current()
 	if len(config.Devices.Rules) == 0 || o.cluster.Uptime() < ruleGrace {
@@ -51,7 +51,7 @@ func (o *Owner) ruleProblems() []problem.Problem {
 	var all []problem.Problem
 	var ports []client.SerialPort
 	for i, rule := range config.Devices.Rules {
-		isPathMissing := rule.Match.Path != "" && !o.portExists(rule.Match.Path) // missingPathProblems has it
+		isPathMissing := rule.Match.Path != "" && !o.portExists(rule.Match.Path) // missingPathProblems reports this case
 		if !hasLiteralName(rule) || names[rule.Name] || isPathMissing || rule.Connect != "" {
 			continue
 		}
@@ -74,7 +74,7 @@ func (o *Owner) ruleProblems() []problem.Problem {
 
 func hasLiteralName(r configs.Rule) bool { return r.Name != "" && !strings.Contains(r.Name, "{{") }
 
-// missingPathProblems lists the rules whose match.path is no tty.
+// missingPathProblems lists the rules whose match.path is not a tty.
 func (o *Owner) missingPathProblems() (all []problem.Problem) {
 	config := o.settings.Current()
 	for i, rule := range config.Devices.Rules {
@@ -93,7 +93,8 @@ func ruleSubject(rule configs.Rule) problem.Subject {
 	return problem.OfDevice(rule.Name)
 }
 
-// portExists reports whether the path of a rule is a tty. It agrees with the publisher.
+// portExists reports whether the path of a rule is a tty. It uses the publisher's Ports.Exists, if that
+// is set.
 func (o *Owner) portExists(path string) bool {
 	if o.ports.Exists != nil {
 		return o.ports.Exists(path)
@@ -102,7 +103,7 @@ func (o *Owner) portExists(path string) bool {
 }
 
 func pathProblem(path string) string {
-	if runtime.GOOS == "windows" { // where os.Stat would open the port
+	if runtime.GOOS == "windows" { // on Windows, os.Stat would open the port
 		return path + ` does not exist; plug the device in, or use a port listed by "serialspan ports"`
 	}
 	info, err := os.Stat(path)

@@ -12,21 +12,21 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// SignalProtocol asks the owner of a device to set its modem lines. The owner runs the whole
-// sequence, so that the timing does not depend on the network. The request is a SignalRequest,
-// the answer a client.ErrorAnswer (see cluster.Cluster.Ask).
+// SignalProtocol asks the owner of a device to set its modem lines. The owner runs the whole sequence,
+// so that the timing does not depend on the network. The request is a SignalRequest, and the response is
+// a client.ErrorAnswer (see cluster.Cluster.Ask).
 const SignalProtocol = "signal/1"
 
 // SignalRequest is the request of SignalProtocol.
 type SignalRequest struct {
-	Device string   `json:"device"` // the name under which the owner publishes it
-	Words  []string `json:"words"`  // for profile.ParseSignal
+	Device string   `json:"device"` // the name under which the owner publishes the device
+	Words  []string `json:"words"`  // the argument for profile.ParseSignal
 }
 
 // SignalMargin is how long a request may take in addition to its own waits.
 const SignalMargin = 10 * time.Second
 
-// serveSignal carries out the request of another member, or of a command on this node.
+// serveSignal carries out the request of another member, or of a command on this host.
 func (o *Owner) serveSignal(ctx context.Context, request SignalRequest, from identity.NodeID) any {
 	response := client.ErrorAnswer{API: client.Version}
 	var err error
@@ -38,7 +38,7 @@ func (o *Owner) serveSignal(ctx context.Context, request SignalRequest, from ide
 	return response
 }
 
-// signalHere carries out a request of a member on a device of this node.
+// signalHere carries out a request of a member on a device of this host.
 func (o *Owner) signalHere(ctx context.Context, request SignalRequest, from identity.NodeID) (note string, err error) {
 	steps, recipe, err := profile.ParseSignal(request.Words)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// openStandby makes the part for gateways with standby. The publisher is made later, since it needs that part.
+// openStandby creates o.Standby, which handles gateways with standby. The publisher needs o.Standby, so
+// it does not exist yet when this runs.
 func (o *Owner) openStandby() {
 	c := o.cluster
 	o.Standby = standby.Open(standby.Config{
@@ -22,15 +23,15 @@ func (o *Owner) openStandby() {
 		Publish:  c.Sync.SetStandby, Merge: c.Sync.OnBroadcast, Ask: o.askStandby,
 		Ping: func(ctx context.Context, node identity.NodeID) bool {
 			c.Mesh.KeepNear(node)
-			// Don't ping over a metered line. There, gossip or a waiting program notices a dead host.
+			// Don't ping over a metered link. On such a link, gossip or a waiting program detects a dead host.
 			return c.IsMetered(node) || len(c.Mesh.Ask(ctx, []identity.NodeID{node})) == 0
 		},
 		IsRemoved: c.Mesh.IsRemoved, IsOut: func() bool { return o.isClone() || o.isRemoved() },
 	})
 }
 
-// isRemoved reports whether the status says that this node was removed. A host that was off at its removal has
-// no record of that, and learns it from a refusal.
+// isRemoved reports whether the status says that this host was removed from the cluster. A host that was
+// switched off at the time has no record of its removal, and learns of it when a member refuses it.
 func (o *Owner) isRemoved() bool {
 	return slices.ContainsFunc(o.mesh.Keys().Diagnosis, func(p problem.Problem) bool { return p.Code == problem.IdentityRemoved })
 }

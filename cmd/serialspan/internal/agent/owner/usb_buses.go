@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 )
 
-// usbBusesFile has the bus number of each USB root hub that this host has had.
+// usbBusesFile stores the bus number of each USB root hub that this host has had.
 const usbBusesFile = "usb-buses.json"
 
 func (o *Owner) saveUSBBuses(buses []publish.USBBus) {

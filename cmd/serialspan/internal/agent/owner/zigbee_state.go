@@ -10,12 +10,13 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 )
 
-// zigbeeFile has the state of the Zigbee assist for each stick, from a clean stop to the next start.
-// It is a secret: an undelivered answer of a stick may have the network's key.
+// zigbeeFile stores the state of the Zigbee assist for each stick, from a clean stop to the next start.
+// The file is secret, because an undelivered response from a stick may contain the network key.
 const zigbeeFile = "zigbee.json"
 
-// longestRestart is how long the state stays valid. Nobody sees a replug while no agent runs. After a longer
-// stop, a program without the assist is hung up for that reason, and one with it has to reset its stick.
+// longestRestart is how long the state stays valid. The limit exists because a replug goes unnoticed
+// while no agent is running. After a longer stop, a program without the assist is hung up, and a program
+// with the assist has to reset its stick.
 const longestRestart = 10 * time.Second
 
 // savedZigbee is the content of zigbeeFile.
@@ -40,11 +41,11 @@ func (m moment) follows(stop moment) bool {
 // zigbeeState carries the state of the Zigbee assist over a restart of the agent.
 type zigbeeState struct {
 	file  *state.File[savedZigbee]
-	store *mesh.Store // has the epoch
+	store *mesh.Store // provides the epoch
 	clock events.Clock
 }
 
-// openZigbeeState reads the file. A nil clock is this host's.
+// openZigbeeState reads the file. If clock is nil, it uses this host's clock.
 func openZigbeeState(store *mesh.Store, clock events.Clock, log *slog.Logger) zigbeeState {
 	file := state.Open[savedZigbee](store.Dir(), zigbeeFile, "Zigbee programs with assist reset their sticks", log)
 	return zigbeeState{file, store, cmp.Or[events.Clock](clock, events.HostClock{})}
@@ -55,8 +56,8 @@ func (z zigbeeState) now() moment {
 	return moment{boot, uptime, z.store.Epoch()}
 }
 
-// consume removes the states from the file, and returns those that are still valid. If they stayed there, the
-// start after a crash would go on with outdated frame numbers.
+// consume removes the states from the file, and returns them if they are still valid. If they stayed in
+// the file, a start after a crash would continue with outdated frame numbers.
 func (z zigbeeState) consume() map[string][]byte {
 	saved := z.file.Get()
 	if len(saved.Sticks) == 0 || z.file.Put(savedZigbee{}) != nil || !z.now().follows(saved.Stop) {

@@ -8,17 +8,16 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// admission says who may be a member, as the configuration does. A node that is added there
-// may join without a restart of this agent. A node that is taken out there stays a member
-// until it or this agent restarts. The zero value admits everybody.
+// admission holds the configuration of who may be a member. A host that is added to the configuration
+// may join without a restart of this agent. A host that is removed from it stays a member until that
+// host or this agent restarts. The zero value admits everybody.
 type admission struct {
-	allowed atomic.Pointer[[]identity.NodeID] // nil: everybody
-	admins  atomic.Pointer[[]identity.NodeID] // nil: nobody
-	aliases atomic.Pointer[map[string]string] // cluster.nodes; nil: none
+	allowed atomic.Pointer[[]identity.NodeID] // the hosts that may join; nil admits everybody
+	admins  atomic.Pointer[[]identity.NodeID] // cluster.admins; nil means nobody
+	aliases atomic.Pointer[map[string]string] // cluster.nodes; nil means no aliases
 }
 
-// set takes over cluster.admission, cluster.allow, cluster.admins and
-// cluster.nodes.
+// set applies cluster.admission, cluster.allow, cluster.admins and cluster.nodes.
 func (a *admission) set(c configs.Cluster) error {
 	a.aliases.Store(&c.Nodes)
 	admins, err := c.Members(c.Admins)
@@ -46,7 +45,7 @@ func (s *Settings) NodeID(alias string) (id string, ok bool) {
 	return id, ok
 }
 
-// Admins is mesh.Config.Admins.
+// Admins implements mesh.Config.Admins.
 func (s *Settings) Admins() []identity.NodeID {
 	if admins := s.admission.admins.Load(); admins != nil {
 		return *admins
@@ -54,7 +53,7 @@ func (s *Settings) Admins() []identity.NodeID {
 	return nil
 }
 
-// Admits is mesh.Config.Admit.
+// Admits implements mesh.Config.Admit.
 func (s *Settings) Admits(id identity.NodeID) bool {
 	allowed := s.admission.allowed.Load()
 	return allowed == nil || slices.Contains(*allowed, id)

@@ -10,10 +10,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// An empty configuration file is valid, and opens all devices to every member. But a file also becomes empty by
-// accident: during "render | tee FILE", or when it is saved on a full disk. So a running agent rejects a file that
-// has become empty. An agent that starts with one is locked if the last valid file restricted access.
-// The same holds for an agent that finds no file at all, and starts because the environment has the secret.
+// An empty configuration file is valid, and opens all devices to every member. But a file can also
+// become empty by accident: during "render | tee FILE", or when it is saved on a full disk. So a running
+// agent rejects a file that has become empty. An agent that starts with an empty file locks its devices
+// if the last valid file restricted access. So does an agent that finds no file at all, and can start
+// because the secret is in the environment.
 
 const (
 	accessFile = "access.json"
@@ -28,19 +29,21 @@ const (
 
 // savedAccess is the content of accessFile. A host that has never restricted access has no such file.
 type savedAccess struct {
-	Version    int  `json:"version"`    // 1; 0: there is no file
-	Restricted bool `json:"restricted"` // by the last valid configuration file that was not empty
+	Version    int  `json:"version"`    // always 1 in the file, so 0 means that there is no file
+	Restricted bool `json:"restricted"` // the last valid, non-empty configuration file restricted access
 }
 
-// savedMark is the content of markFile. savedAccess.Restricted alone does not lock an agent that finds no file,
-// because up to 0.6.0 it stayed set on a host that had moved from a file to variables. Those releases ignore markFile.
+// savedMark is the content of markFile. An agent that finds no configuration file needs this mark to
+// lock its devices. savedAccess.Restricted is not enough, because releases up to 0.6.0 left it set on a
+// host that had moved from a file to environment variables. Those releases ignore markFile.
 type savedMark struct {
-	Version int    `json:"version"` // 1; 0: there is no file
-	Path    string `json:"path"`    // of the last valid configuration file, if it restricted access
+	Version int    `json:"version"` // always 1 in the file, so 0 means that there is no file
+	Path    string `json:"path"`    // path of the last valid configuration file, if it restricted access
 }
 
-// OpenState opens accessFile and markFile, and locks the devices if necessary. Call it before Policy and Reload.
-// hadRestrictingRule says that the last run had a rule that restricted access. State from 0.4.0 shows only that.
+// OpenState opens accessFile and markFile, and locks the devices if necessary. Call it before Policy and
+// Reload. hadRestrictingRule says that the previous run had a rule that restricted access. In the state
+// of 0.4.0, that is the only sign of a restriction.
 func (s *Settings) OpenState(dir string, hadRestrictingRule bool) []state.AnyFile {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,21 +60,21 @@ func (s *Settings) OpenState(dir string, hadRestrictingRule bool) []state.AnyFil
 	return []state.AnyFile{s.access, s.mark}
 }
 
-// startWithoutFile locks the devices if the host has lost a file that restricted access. mu is held.
+// startWithoutFile locks the devices if the host has lost a file that restricted access. The caller holds mu.
 func (s *Settings) startWithoutFile() {
 	path := s.mark.Get().Path
 	if s.mark.WasLost() {
 		path = configs.FileName
 	}
-	isRestricted := s.access.Get().Restricted || s.access.WasLost() // 0.6.0 may have lifted the restriction since the mark
+	isRestricted := s.access.Get().Restricted || s.access.WasLost() // 0.6.0 may have lifted the restriction after the mark was written
 	if path == "" || !isRestricted {
 		return
 	}
-	if len(s.config.Devices.DefaultAllow) > 0 { // an empty variable may be a script's mistake
+	if len(s.config.Devices.DefaultAllow) > 0 { // the user has set a default; an empty variable does not count, as it may be a script's mistake
 		s.clearMark()
 		return
 	}
-	s.recordRestriction(path) // the next start cannot see that a file was damaged
+	s.recordRestriction(path) // the next start would not know that a state file was damaged
 	s.isLocked = true
 	s.policy = locked(s.policy)
 	s.log.Error("configuration file is missing, nobody may open this host's devices", "path", path)
@@ -83,19 +86,21 @@ func (s *Settings) recordRestriction(path string) {
 	_ = s.mark.Put(savedMark{Version: 1, Path: path})
 }
 
-// clearMark lets the agent start without a file. The status reports a failed write.
+// clearMark lets the agent start without a configuration file and without locking. The status reports a
+// failed write.
 func (s *Settings) clearMark() {
 	if s.mark.Get().Path != "" || s.mark.WasLost() {
 		_ = s.mark.Put(savedMark{Version: 1})
 	}
 }
 
-// startWithEmptyFile locks the devices if the last valid file restricted access. mu is held.
+// startWithEmptyFile locks the devices if the last valid file restricted access. The caller holds mu.
 func (s *Settings) startWithEmptyFile(hadRestrictingRule bool) {
-	hasLostRules := hadRestrictingRule && len(s.policy.Rules) == 0 // otherwise they come from the environment
+	hasLostRules := hadRestrictingRule && len(s.policy.Rules) == 0 // if there are rules, they come from the environment
 	isOldState := hasLostRules && s.access.Get().Version == 0
 	if isOldState || s.access.WasLost() || s.access.Get().Restricted {
-		// The next start cannot see the first two reasons, and may find no file at all.
+		// Record the restriction now. The next start cannot detect the first two conditions, and may
+		// find no configuration file at all.
 		s.recordRestriction(s.config.File)
 	}
 	s.isLocked = s.access.Get().Restricted || isRestrictedBeside(s.config.File)
@@ -105,8 +110,9 @@ func (s *Settings) startWithEmptyFile(hadRestrictingRule bool) {
 	}
 }
 
-// isRestrictedBeside reads accessFile in the state directory that "init --dir" puts beside the configuration file.
-// An empty file has lost node.state_dir too, so the agent is running in a different directory.
+// isRestrictedBeside reads accessFile in the state directory that "init --dir" creates beside the
+// configuration file. An empty file has lost node.state_dir too, so the agent is using a different state
+// directory.
 func isRestrictedBeside(configFile string) bool {
 	saved, isDamaged := state.Peek[savedAccess](filepath.Join(filepath.Dir(configFile), "state", accessFile))
 	return isDamaged || saved.Restricted
@@ -145,7 +151,7 @@ func lockProblem(config configs.Config, mark savedMark) problem.Problem {
 		"hosts outside the allowlist could join while the file was empty, so nobody may open this host's devices; restart the agent")
 }
 
-// locked returns the policy with access for nobody.
+// locked returns a copy of the policy that gives access to nobody.
 func locked(policy profile.Policy) profile.Policy {
 	policy = policy.Clone()
 	policy.RulesLost = true
@@ -155,7 +161,7 @@ func locked(policy profile.Policy) profile.Policy {
 		r := &policy.Rules[i]
 		r.AllowRead = nil
 		r.AllMayRead = false
-		if r.IsRestricted() || r.Access == profile.AccessAll { // the others use the default
+		if r.IsRestricted() || r.Access == profile.AccessAll { // the other rules use the default, which now admits nobody
 			r.Allow = nil
 			r.Access = profile.AccessOnly
 		}

@@ -13,15 +13,16 @@ import (
 )
 
 const (
-	// agentMemory is what an agent needs without histories, in bytes.
+	// agentMemory is the memory that an agent needs without histories, in bytes.
 	agentMemory = 32e6
 	// historyPercent is the memory for a full history, in percent of its size. Its buffer grows in steps, and
 	// the garbage collector needs room: two histories of 64 MB were measured at 222 MB in all.
 	historyPercent = 150
 )
 
-// HistoryWarning says that histories of this many bytes in all need more memory than the service has. It is "" if
-// they fit, or if no limit is known. It may run systemctl, for some seconds at most.
+// HistoryWarning returns a warning if histories with this total size need more memory than the service
+// has. It returns "" if they fit, or if no limit is known. It may run systemctl, for some seconds at
+// most.
 func HistoryWarning(ctx context.Context, bytes int64) string {
 	if bytes == 0 {
 		return ""
@@ -29,7 +30,7 @@ func HistoryWarning(ctx context.Context, bytes int64) string {
 	return historyWarning(bytes, memoryLimits(os.DirFS("/"), unitLimit(ctx)))
 }
 
-// memoryLimit is one bound of the agent's memory.
+// memoryLimit is one limit on the agent's memory.
 type memoryLimit struct {
 	bytes      int64
 	what, next string
@@ -50,7 +51,7 @@ func historyWarning(bytes int64, limits []memoryLimit) string {
 		needed/1e6, least.what, least.bytes/1e6, least.next)
 }
 
-// memoryLimits returns the limits that are known. unit is the answer of unitLimit.
+// memoryLimits returns the limits that are known. unit is the result of unitLimit.
 func memoryLimits(root fs.FS, unit string) (all []memoryLimit) {
 	add := func(text string, factor int64, what, next string) {
 		if n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64); err == nil && n > 0 { // not "max" or "infinity"
@@ -62,7 +63,8 @@ func memoryLimits(root fs.FS, unit string) (all []memoryLimit) {
 		return string(text)
 	}
 	add(unit, 1, "the service is limited to", `, or raise MemoryMax with "systemctl edit serialspan"`)
-	// In a container the top of the tree is its own control group. A privileged one sees the host's tree.
+	// In a container, the root of the cgroup tree is the container's own group. A privileged container
+	// sees the host's tree instead.
 	groups := []string{"memory.max", "memory/memory.limit_in_bytes"}
 	for line := range strings.Lines(read("proc/self/cgroup")) {
 		if own, ok := strings.CutPrefix(strings.TrimSpace(line), "0::"); ok {
@@ -79,7 +81,8 @@ func memoryLimits(root fs.FS, unit string) (all []memoryLimit) {
 	return all
 }
 
-// unitLimit returns MemoryMax of the systemd service, also while that is stopped. It is no number if there is none.
+// unitLimit returns MemoryMax of the systemd service, even while the service is stopped. The result is
+// not a number if there is no limit.
 func unitLimit(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

@@ -42,7 +42,7 @@ func profilesSum(dir string) (sum [sha256.Size]byte) {
 		path := filepath.Join(dir, entry.Name())
 		fmt.Fprintln(hash, path)
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-			continue // to open a FIFO would block
+			continue // opening a FIFO would block
 		}
 		if file, err := os.Open(path); err == nil {
 			_, _ = io.Copy(hash, io.LimitReader(file, maxProfileFile+1))
@@ -61,7 +61,8 @@ func isProfileFile(dir, name string) bool {
 	return strings.HasSuffix(name, ".yaml") || (strings.HasSuffix(name, ".yml") && !isShadowed(dir, name))
 }
 
-// isShadowed reports whether name is NAME.yml and dir has NAME.yaml too. Then only that one is read.
+// isShadowed reports whether name is NAME.yml and dir also contains NAME.yaml. In that case only
+// NAME.yaml is read.
 func isShadowed(dir, name string) bool {
 	base, ok := strings.CutSuffix(name, ".yml")
 	if !ok || strings.HasPrefix(name, ".") {
@@ -88,7 +89,7 @@ func unreadProfiles(config configs.Config) []problem.Problem {
 	return all
 }
 
-// Check returns the mistakes of a configuration that only its profiles show. It reads them.
+// Check reads the profiles of a configuration, and returns the errors that can be found only with them.
 func Check(config configs.Config) error {
 	_, err := bridgePolicy(config)
 	for _, unread := range unreadProfiles(config) {

@@ -39,7 +39,7 @@ func bridgePolicy(config configs.Config) (profile.Policy, error) {
 		return profile.Policy{}, fmt.Errorf("%s: %w", config.Place("devices.default_allow"), err)
 	}
 	if config.Node.Ephemeral {
-		config.Devices.Publish = "listed" // and it has no rules
+		config.Devices.Publish = "listed" // an ephemeral host has no rules either, so it publishes nothing
 	}
 	return profile.Policy{
 		DefaultAllow: allowed, DefaultAccess: access,
@@ -48,7 +48,7 @@ func bridgePolicy(config configs.Config) (profile.Policy, error) {
 	}, nil
 }
 
-// askedNames returns the names in esphome.devices and in attachments that may be devices of this node.
+// askedNames returns the names in esphome.devices and in attachments that may be devices of this host.
 func askedNames(config configs.Config) (names []string) {
 	queries := slices.Clone(config.ESPHome.Devices)
 	for _, a := range config.Attachments {
@@ -63,8 +63,8 @@ func askedNames(config configs.Config) (names []string) {
 // maxProfileFile is the greatest size of a file in devices.profiles_dir, in bytes.
 const maxProfileFile = 256 << 10
 
-// loadProfiles returns the built-in profiles and those of devices.profiles_dir, which count
-// first. The error names every mistake with file and line.
+// loadProfiles returns the built-in profiles and those in devices.profiles_dir, which take precedence.
+// The error lists every mistake with its file and line.
 func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 	all, err := profiles.Embedded()
 	if err != nil || config.Devices.ProfilesDir == "" {
@@ -85,7 +85,7 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 		if err == nil && info.Size() > maxProfileFile {
 			err = fmt.Errorf("%s: longer than %d bytes", file, maxProfileFile)
 		}
-		if err == nil && info.Mode()&fs.ModeNamedPipe != 0 { // to open it would block
+		if err == nil && info.Mode()&fs.ModeNamedPipe != 0 { // opening it would block
 			err = fmt.Errorf("%s: it is a named pipe; remove it, or replace it with a regular file", file)
 		}
 		var data []byte

@@ -1,9 +1,10 @@
-// Package settings has the configuration that a running agent uses. It reads the file again after a
-// change, applies what needs no restart, and reports the rest. A wrong file changes nothing.
+// Package settings holds the configuration that a running agent uses. It reads the file again after a
+// change, applies the changes that need no restart, and reports the others. An invalid file changes
+// nothing.
 //
-// rules.go translates the section devices into a profile.Policy, profiles_dir.go notices changed
-// profiles, and admission.go answers who may be a member. empty_file.go keeps an empty or missing file from
-// lifting restrictions. next_start.go checks the secret file. Package configs has the schema.
+// rules.go translates the section devices into a profile.Policy, profiles_dir.go detects changed
+// profiles, and admission.go decides who may be a member. empty_file.go keeps an empty or missing file
+// from lifting restrictions. next_start.go checks the secret file. Package configs has the schema.
 //
 // It starts no goroutine. The agent runs WatchFile, and calls Reload and FollowProfiles.
 package settings
@@ -41,35 +42,34 @@ var errEmptied = errors.New("the file is empty")
 var liveKeys = []string{"node.labels", "cluster.nodes", "cluster.admins", "cluster.join", "mesh.metered_budget", "devices.publish", "devices.profiles_dir", "devices.rules", "attachments",
 	"devices.default_allow", "esphome.devices", "esphome.listen", "esphome.key", "esphome.assist", "esphome.mdns"}
 
-// Config has the arguments of New. Reload calls the three On functions with the lock of Settings
-// held, so they must not call its methods, other than Admits, Admins and NodeID.
+// Config holds the arguments of New. Reload calls the three On functions with the lock of Settings held,
+// so they must not call its methods, other than Admits, Admins and NodeID.
 type Config struct {
 	Start  configs.Config                 // the configuration with which the agent starts
-	Reload func() (configs.Config, error) // reads the file again; nil: it is not watched
-	Level  *slog.LevelVar                 // gets log.level; nil: a change needs a restart
+	Reload func() (configs.Config, error) // reads the file again; if nil, the file is not watched
+	Level  *slog.LevelVar                 // set to log.level when that changes; if nil, a change needs a restart
 	Logger *slog.Logger                   // required
 
-	OnConfig func(*configs.Config) // gets each valid configuration, also an unchanged one
-	OnPolicy func(profile.Policy)  // gets the policy when it has changed
-	OnJoin   func([]string)        // gets cluster.join when it has changed
+	OnConfig func(*configs.Config) // called with each valid configuration, even an unchanged one
+	OnPolicy func(profile.Policy)  // called when the policy has changed
+	OnJoin   func([]string)        // called when cluster.join has changed
 }
 
-// Settings are the configuration in use, and the problems of its file. They are safe for
-// concurrent use.
+// Settings holds the configuration in use, and the problems of its file. It is safe for concurrent use.
 type Settings struct {
 	options       Config
 	log           *slog.Logger
-	variableNotes []problem.Problem // the environment does not change
-	admission     admission         // without mu, since the mesh asks it while Reload calls the mesh
+	variableNotes []problem.Problem // notes about environment variables; computed once, since these do not change
+	admission     admission         // not guarded by mu, since the mesh reads it while Reload is calling the mesh
 
-	reloading sync.Mutex // held by Reload, also while it waits for the disk; taken before mu
+	reloading sync.Mutex // held by Reload, even while it waits for the disk; locked before mu
 
 	mu          sync.Mutex
-	config      configs.Config    // in use
-	policy      profile.Policy    // from config and devices.profiles_dir
-	fileErr     error             // why the present file is not in use; nil: it is
+	config      configs.Config    // the configuration in use
+	policy      profile.Policy    // built from config and devices.profiles_dir
+	fileErr     error             // why the current file was rejected; nil if it is in use
 	restartKeys []string          // changed keys that need a restart
-	profiles    [sha256.Size]byte // profilesSum at the last look
+	profiles    [sha256.Size]byte // the result of profilesSum at the last check
 
 	access   *state.File[savedAccess] // set by OpenState
 	mark     *state.File[savedMark]   // set by OpenState
@@ -135,7 +135,7 @@ func (s *Settings) fileProblems() []problem.Problem {
 // invalidProblems returns one problem for each error that err joins. file is the configuration file.
 func invalidProblems(err error, file string) (all []problem.Problem) {
 	kept := " (the last valid configuration stays in use, but the agent cannot start again)"
-	if errors.Is(err, errEmptied) || errors.Is(err, configs.ErrNoConfig) { // it may start, but without its rules
+	if errors.Is(err, errEmptied) || errors.Is(err, configs.ErrNoConfig) { // the agent could start, but without its rules
 		kept = " (the last valid configuration stays in use only until the agent restarts)"
 	}
 	switch err := err.(type) {
@@ -165,7 +165,7 @@ func invalidProblems(err error, file string) (all []problem.Problem) {
 }
 
 // WatchFile signals when the configuration file may have changed, until ctx is done. If the
-// file cannot be watched, it signals every lookPause.
+// file cannot be watched, it signals every pollInterval.
 func (s *Settings) WatchFile(ctx context.Context, changed chan<- struct{}) {
 	notify := func() { chans.Signal(changed) }
 	file, logged := s.options.Start.File, ""
@@ -225,7 +225,7 @@ func (s *Settings) Reload() {
 	s.fileErr = nil
 	changes := s.config.Differences(config)
 	s.config = config
-	s.options.OnConfig(&config) // even without changes: the line numbers may be others
+	s.options.OnConfig(&config) // call it even without changes, because the line numbers may differ
 	if !reflect.DeepEqual(s.policy, policy) {
 		s.policy = policy
 		if len(changes) == 0 && !wasLocked {
@@ -279,8 +279,8 @@ func containsAll(list, words []string) bool {
 	return !slices.ContainsFunc(words, func(word string) bool { return !slices.Contains(list, word) })
 }
 
-// Notes returns what "config check" says about a valid configuration. Only a running agent knows
-// whether an empty list was always empty.
+// Notes returns the notes that "config check" prints for a valid configuration. For an empty allow list
+// it gives both meanings, because only a running agent knows whether the list was always empty.
 func Notes(config configs.Config) []problem.Problem {
 	known, _ := loadProfiles(config) // the configuration is valid
 	all := append(fileNotes(config, known), configs.VariableNotes()...)
@@ -298,8 +298,8 @@ func Notes(config configs.Config) []problem.Problem {
 	return all
 }
 
-// fileNotes warns of secrets in wrong keys, of a kind that is misspelt or meant as a protocol, and of the names in
-// cluster.nodes that are also words of a rule's allow.
+// fileNotes warns about secrets under the wrong key, about a kind that is misspelt or meant as a
+// protocol, and about names in cluster.nodes that are also keywords of a rule's allow.
 func fileNotes(config configs.Config, known []profile.Profile) (all []problem.Problem) {
 	for _, misplaced := range config.MisplacedSecrets {
 		all = append(all, problem.Problem{Code: problem.NoteMisplacedSecret, Object: config.Place(misplaced.Key), Cause: misplaced.Cause, Next: misplaced.Next})

@@ -25,7 +25,7 @@ func WouldLock(config configs.Config, hadRestrictingRule bool) bool {
 	return saved.Restricted || hasLostRules || isRestrictedBeside(config.File)
 }
 
-// IsStateUnreadable reports whether this user lacks the permission to see if access was restricted.
+// IsStateUnreadable reports whether this user lacks the permission to read accessFile.
 func IsStateUnreadable(config configs.Config) bool {
 	f, err := os.Open(filepath.Join(config.Node.StateDir, accessFile))
 	if err == nil {

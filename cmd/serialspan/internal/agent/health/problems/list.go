@@ -1,5 +1,5 @@
-// Package problems makes one list of the problems that the parts of an agent report. It orders them,
-// hides those that another one explains, and knows since when each lasts.
+// Package problems merges the problems that the parts of an agent report into one list. It sorts them,
+// hides those that another problem explains, and tracks when each began.
 //
 // The agent calls Run, which starts no goroutine.
 package problems
@@ -17,41 +17,40 @@ import (
 )
 
 const (
-	// poll is how often Run looks.
+	// poll is how often Run refreshes the list.
 	poll = 10 * time.Second
-	// settle is how long a problem must have lasted until Run reports it.
+	// settle is how long a problem must have lasted before Run reports it.
 	settle = 5 * time.Second
 )
 
-// Config has the arguments of New.
+// Config holds the arguments of New.
 type Config struct {
 	// Find returns the present problems and notes of all parts; required. Zero values are ignored.
 	Find func() []problem.Problem
-	// Confirm is called by Run between two looks. It may check on the network what Find has returned, and
-	// reports whether it did. Default: nothing is checked.
+	// Confirm is called by Run after each refresh. It may use the network to verify the problems that
+	// Find returned. If it returns true, Run refreshes the list again. Default: nothing is verified.
 	Confirm func(context.Context) bool
-	// OnBegin is called by Run for a problem that has lasted some seconds, and that no other hides.
-	// Default: nothing is called.
+	// OnBegin is called by Run for each problem that has lasted some seconds and is not hidden. It may be nil.
 	OnBegin func(problem.Problem)
-	// OnEnd is called by Run when a problem that OnBegin got is gone, with its last text. Default:
-	// nothing is called.
+	// OnEnd is called by Run when a problem that was passed to OnBegin has ended. It receives the last
+	// text of the problem. It may be nil.
 	OnEnd func(p problem.Problem, lasted time.Duration)
 }
 
-// List is the problems of one agent. It is safe for concurrent use.
+// List holds the problems of one agent. It is safe for concurrent use.
 type List struct {
 	config Config
 
-	mu    sync.Mutex // held during Find, so that an older look never replaces a newer one
+	mu    sync.Mutex // held during Find, so that an older result never replaces a newer one
 	since map[key]time.Time
 }
 
-// key identifies a problem while its text changes.
+// key identifies a problem, even if its text changes.
 type key struct {
 	code            problem.Code
 	object, affects string
 	subject         problem.Subject
-	repeat          int // counts earlier problems that are equal in the rest
+	repeat          int // number of earlier problems whose other key fields are the same
 }
 
 // entry is a problem as it was found.
@@ -64,7 +63,7 @@ type entry struct {
 // New returns a List that has seen no problem.
 func New(config Config) *List { return &List{config: config} }
 
-// Look returns the present problems, the worst first, and the notes. Each has Since and Hides.
+// Look returns the current problems, worst first, and the notes. It sets Since and Hides in each.
 func (l *List) Look() (shown, notes []problem.Problem) {
 	for _, e := range l.refresh() {
 		switch {
@@ -100,8 +99,8 @@ func (l *List) refresh() (all []entry) {
 	return all
 }
 
-// hide puts each problem that another explains into the Hides of the one at the start of that chain.
-// Problems that explain each other in a circle all stay shown.
+// hide marks each problem that another problem explains, and adds it to the Hides of its root cause.
+// Problems that explain each other in a cycle all remain visible.
 func hide(all []entry) {
 	first := map[problem.Subject]int{}
 	for i, e := range slices.Backward(all) {
@@ -129,8 +128,8 @@ func hide(all []entry) {
 	}
 }
 
-// Run looks every ten seconds until ctx is done, and calls OnBegin and OnEnd. So Since is right to
-// ten seconds, although nobody asks.
+// Run refreshes the list every ten seconds until ctx is done, and calls OnBegin and OnEnd. This keeps
+// Since accurate to ten seconds, even if Look is never called.
 func (l *List) Run(ctx context.Context) {
 	tick := time.Tick(poll)
 	var begun []entry
@@ -139,7 +138,7 @@ func (l *List) Run(ctx context.Context) {
 		if l.config.Confirm != nil && l.config.Confirm(ctx) {
 			all = l.refresh()
 		}
-		if ctx.Err() == nil { // parts that stop have no problems to tell
+		if ctx.Err() == nil { // results from an agent that is shutting down are not meaningful
 			begun = l.report(begun, all)
 		}
 	}
@@ -173,7 +172,7 @@ func (l *List) report(begun, all []entry) (lasting []entry) {
 	return lasting
 }
 
-// Details returns problems as the control API has them.
+// Details converts problems to the type of the control API.
 func Details(all []problem.Problem) (details []client.Problem) {
 	for _, p := range all {
 		d := client.Problem{Code: p.Code, Object: p.Object, Cause: p.Cause, Next: p.Next, Actions: p.Actions, Device: p.Device, Summary: p.Summary(), Affects: p.Affected(), Hides: Details(p.Hides)}
