@@ -10,7 +10,7 @@ import (
 func (a *Agent) Status() client.Status {
 	isStarting := a.cluster.IsStarting() // read first, so that the other fields are complete if it is false
 	s := a.cluster.Mesh.Status()
-	shown, notes := a.health.List.Look()
+	shown, notes := a.health.List.Current()
 	return client.Status{
 		Version: a.options.Version, Node: s.Name, ID: s.ID, MeshAddress: s.Address,
 		Cluster: a.cluster.Mesh.Secret().Fingerprint(), Key: a.cluster.Key(), Epoch: s.Epoch, Uptime: client.Seconds(a.cluster.Uptime()),

@@ -152,7 +152,7 @@ func (c *Consumer) MayOpen(ctx context.Context, target use.Target) bool {
 func (c *Consumer) askAccess(ctx context.Context, node identity.NodeID, request owner.AccessRequest) bool {
 	ctx, cancel := c.cluster.WithTimeoutFor(ctx, node, cluster.PingTimeout)
 	defer cancel()
-	var answer owner.AccessAnswer
+	var answer owner.AccessResponse
 	return c.cluster.Ask(ctx, node, owner.AccessProtocol, request, &answer) == nil && answer.Allowed
 }
 

@@ -53,7 +53,7 @@ func (in *Inspector) serve(_ context.Context, _ struct{}, from identity.NodeID) 
 	if !in.rate.Take(from) {
 		return response{Error: client.Busy}
 	}
-	shown, notes := in.problems.Look()
+	shown, notes := in.problems.Current()
 	r := response{Starting: in.cluster.IsStarting(), Problems: findings(shown), Notes: findings(notes), Ports: in.owner.Ports()}
 	r.redact()
 	r.truncate()

@@ -16,7 +16,7 @@ import (
 )
 
 // AccessProtocol asks a host whether the sender may open one of its devices. The request is an
-// AccessRequest, and the response is an AccessAnswer (see cluster.Cluster.Ask).
+// AccessRequest, and the response is an AccessResponse (see cluster.Cluster.Ask).
 const AccessProtocol = "access/1"
 
 // AccessRequest is the request of AccessProtocol.
@@ -29,8 +29,8 @@ type AccessRequest struct {
 	RulesChanged bool `json:"rules_changed,omitempty"`
 }
 
-// AccessAnswer is the response of AccessProtocol.
-type AccessAnswer struct {
+// AccessResponse is the response of AccessProtocol.
+type AccessResponse struct {
 	Allowed bool `json:"allowed"`
 }
 
@@ -39,9 +39,9 @@ func (o *Owner) serveAccess(_ context.Context, request AccessRequest, from ident
 		o.onPeerRulesChanged(from)
 	}
 	if request.ReadOnly {
-		return AccessAnswer{Allowed: o.Publisher.Shows(request.Device, from)}
+		return AccessResponse{Allowed: o.Publisher.Shows(request.Device, from)}
 	}
-	return AccessAnswer{Allowed: o.Publisher.Allows(request.Device, from)}
+	return AccessResponse{Allowed: o.Publisher.Allows(request.Device, from)}
 }
 
 // recordRefusal remembers a metered member whose session this host has refused. That member caches the
@@ -67,7 +67,7 @@ func (o *Owner) notifyRefused(ctx context.Context) {
 			notifying.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, time.Minute)
 				defer cancel()
-				if err := o.cluster.Ask(ctx, member, AccessProtocol, AccessRequest{RulesChanged: true}, new(AccessAnswer)); err != nil {
+				if err := o.cluster.Ask(ctx, member, AccessProtocol, AccessRequest{RulesChanged: true}, new(AccessResponse)); err != nil {
 					o.log.Debug("refused host was not told of new rules", "node", member.Short(), "err", err)
 				}
 			})

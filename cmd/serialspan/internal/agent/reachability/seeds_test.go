@@ -111,7 +111,7 @@ func TestFailingWayHidesNothingOfAMemberThatAnswers(t *testing.T) {
 		}
 		shown, _ := problems.New(problems.Config{Find: func() []problem.Problem {
 			return append(reachability.JoinProblems(c.joins, []mesh.Member{c.member}, alive), c.fault)
-		}}).Look()
+		}}).Current()
 		if !slices.EqualFunc(shown, c.want, func(p problem.Problem, code problem.Code) bool { return p.Code == code }) {
 			t.Errorf("%s: %q, want %q", name, problem.Texts(shown), c.want)
 		}

@@ -63,8 +63,8 @@ type entry struct {
 // New returns a List that has seen no problem.
 func New(config Config) *List { return &List{config: config} }
 
-// Look returns the current problems, worst first, and the notes. It sets Since and Hides in each.
-func (l *List) Look() (shown, notes []problem.Problem) {
+// Current returns the current problems, worst first, and the notes. It sets Since and Hides in each.
+func (l *List) Current() (shown, notes []problem.Problem) {
 	for _, e := range l.refresh() {
 		switch {
 		case e.isHidden:
@@ -129,7 +129,7 @@ func hide(all []entry) {
 }
 
 // Run refreshes the list every ten seconds until ctx is done, and calls OnBegin and OnEnd. This keeps
-// Since accurate to ten seconds, even if Look is never called.
+// Since accurate to ten seconds, even if Current is never called.
 func (l *List) Run(ctx context.Context) {
 	tick := time.Tick(poll)
 	var begun []entry

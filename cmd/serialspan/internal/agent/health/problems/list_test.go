@@ -46,7 +46,7 @@ func TestOrderAndHiding(t *testing.T) {
 			[]string{"b: bad"},
 		},
 	} {
-		shown, _ := problems.New(problems.Config{Find: func() []problem.Problem { return c.found }}).Look()
+		shown, _ := problems.New(problems.Config{Find: func() []problem.Problem { return c.found }}).Current()
 		if have := problem.Texts(shown); !slices.Equal(have, c.want) {
 			t.Errorf("%s: %q, want %q", name, have, c.want)
 		}
@@ -81,7 +81,7 @@ func TestSinceBeginAndEnd(t *testing.T) {
 		var running sync.WaitGroup
 		running.Go(func() { list.Run(ctx) })
 		time.Sleep(45 * time.Second)
-		shown, notes := list.Look()
+		shown, notes := list.Current()
 		if d := problems.Details(shown); len(d) != 1 || time.Duration(d[0].Since) != 25*time.Second || len(d[0].Hides) != 1 || len(notes) != 1 {
 			t.Errorf("after 45 s: %+v, notes %+v", d, notes)
 		}
