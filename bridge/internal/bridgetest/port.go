@@ -55,7 +55,7 @@ func (p *Port) Drain(ctx context.Context) error {
 	p.mu.Lock()
 	waits, chipEmpty := p.waits, p.chipEmpty
 	p.mu.Unlock()
-	for waits && p.ToDevice.Len() > 0 || time.Now().Before(chipEmpty) {
+	for (waits && p.ToDevice.Len() > 0) || time.Now().Before(chipEmpty) {
 		if !chans.Sleep(ctx, 10*time.Millisecond) {
 			return ctx.Err()
 		}

@@ -142,13 +142,13 @@ func (m *Model) losesOrder(order string) bool {
 	case "wsw", "sws":
 		return m.differs("write-set-write")
 	case "sw", "ws", "fsw", "fws":
-		return m.locked && !m.isRoot && m.differs("lock-order") || m.isUnheld && m.differs("close-order")
+		return (m.locked && !m.isRoot && m.differs("lock-order")) || (m.isUnheld && m.differs("close-order"))
 	}
 	return false
 }
 
 func (m *Model) call(s Step) string {
-	isTTYCall := s.Verb == "lock" || s.Verb == "clocal" || s == Step{"speed", "0"} || s.Verb == "open" && m.opens > 0
+	isTTYCall := s.Verb == "lock" || s.Verb == "clocal" || s == Step{"speed", "0"} || (s.Verb == "open" && m.opens > 0)
 	switch {
 	case s.Verb == "close":
 		m.close(m.opens - 1)

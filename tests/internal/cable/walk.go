@@ -24,7 +24,7 @@ func (m *Model) Walk(h History, play func(Burst)) {
 		if m.opens == 0 && needsPort(b) {
 			step("open; write Y")
 		}
-		if first := b[0].Verb; first == "exit" && !m.running || (first == "read" || first == "poll") && len(m.input) == 0 {
+		if first := b[0].Verb; (first == "exit" && !m.running) || ((first == "read" || first == "poll") && len(m.input) == 0) {
 			continue
 		}
 		if step(b.String()); m.hungUp {
@@ -38,5 +38,5 @@ func (m *Model) Walk(h History, play func(Burst)) {
 
 func needsPort(b Burst) bool {
 	first := b[0].Verb
-	return first == "say" || first == "blackout" || first != "open" && first != "exit" && len(b.Calls()) > 0
+	return first == "say" || first == "blackout" || (first != "open" && first != "exit" && len(b.Calls()) > 0)
 }

@@ -69,7 +69,7 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 	runs, slowest := make([]int, len(tests)), make([]time.Duration, len(tests))
 	for round := range unitRepeats {
 		for i, t := range tests {
-			isDone := t.dir == "tests" && round >= wholeRepeats || round > 0 && time.Until(end) < slowest[i]+length/10
+			isDone := (t.dir == "tests" && round >= wholeRepeats) || (round > 0 && time.Until(end) < slowest[i]+length/10)
 			if isDone || ctx.Err() != nil || g.report.failed > 0 || len(g.report.skipped) > 0 {
 				continue
 			}

@@ -61,7 +61,7 @@ func Parse(name, text string) Page {
 			p.Blocks[len(p.Blocks)-1].Text += strings.TrimPrefix(line, indent) + "\n"
 		default:
 			isIndented := strings.HasPrefix(line, "    ") || strings.HasPrefix(line, "\t")
-			if isIndented && (last == "" || last[0] == '#') || strings.Contains(line, "<pre") {
+			if (isIndented && (last == "" || last[0] == '#')) || strings.Contains(line, "<pre") {
 				p.Indented = append(p.Indented, i+1)
 			}
 			p.Prose += line + "\n"

@@ -69,7 +69,7 @@ func (d *Device) Serve(stream io.ReadWriter) error {
 		if _, err := binary.Decode(raw[:], binary.BigEndian, &h); err != nil {
 			return err
 		}
-		if h.Command != submit && h.Command != unlink || h.Length > maxTransfer {
+		if (h.Command != submit && h.Command != unlink) || h.Length > maxTransfer {
 			return fmt.Errorf("%w: command %d with %d bytes", ErrProtocol, h.Command, h.Length)
 		}
 		r := request{sequence: h.Sequence, length: int(h.Length)}
