@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// ErrProfile is wrapped by every error of this package.
+// ErrProfile is wrapped by the errors that report an invalid profile, recipe or signal.
 var ErrProfile = errors.New("not valid")
 
 // KindSerial is the kind of a device that is only known to be a serial port.
