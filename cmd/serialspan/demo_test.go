@@ -2,16 +2,21 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestDemoOnce runs the whole program: three agents, UDP on loopback, PTYs.
@@ -71,6 +76,66 @@ func (m lossyMeter) Write(p []byte) (int, error) {
 	return m.ReadWriteCloser.Write(p)
 }
 
+// TestDemoCountsUntilItStops: the reader still counts while the web UI is served. If the reader fails, the demo
+// reports that and continues.
+func TestDemoCountsUntilItStops(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var out, errOut buffer
+	masters, agents := make(chan io.Writer, 2), make(chan runner, 3)
+	a := &app{
+		in: strings.NewReader(""), out: &out, err: &errOut,
+		newAgent: func(o agent.Options) (runner, error) {
+			created, err := newAgent(o)
+			agents <- created
+			return created, err
+		},
+		openStick: func() (io.ReadWriteCloser, string, error) {
+			master, slave, err := publish.OpenSimulatedPTY()
+			masters <- master
+			return mutedDevice{master}, slave, err
+		},
+	}
+	ended := make(chan int, 1)
+	go func() { ended <- a.run(ctx, []string{"demo"}) }()
+	waitForText := func(b *buffer, text string) {
+		t.Helper()
+		wait.For(t, text, func() error {
+			if !strings.Contains(b.String(), text) {
+				return errors.New("the output is:\n" + out.String() + errOut.String())
+			}
+			return nil
+		})
+	}
+	waitForText(&out, "Press Ctrl-C")
+	_, meter := <-masters, <-masters
+	_, _, consumer := <-agents, <-agents, <-agents
+	wait.For(t, "the reader's session", func() error {
+		isConnected := func(a client.Attachment) bool {
+			return a.Device == "demo-meter" && a.State == client.AttachmentConnected
+		}
+		if all := consumer.Attachments(); !slices.ContainsFunc(all, isConnected) {
+			return fmt.Errorf("the attachments are %+v", all)
+		}
+		return nil
+	})
+	if _, err := io.WriteString(meter, "\r\nreading 1: 400 W\r\nreading 4: 400 W\r\nreading 4: 400 W\r\nreading 5: 400 W\r\nnoise\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	waitForText(&errOut, "noise")
+	cancel()
+	const want = "In total: 3 readings received, 2 lost, 1 duplicated\n"
+	if code := <-ended; code != 0 || !strings.HasSuffix(out.String(), want) {
+		t.Errorf("exit %d, want 0 and %q\n%s%s", code, want, out.String(), errOut.String())
+	}
+}
+
+// mutedDevice discards what a simulated device sends, so that the test can send data in its place.
+type mutedDevice struct{ io.ReadWriteCloser }
+
+func (mutedDevice) Write(p []byte) (int, error) { return len(p), nil }
+
 // TestDemoNamesItsWebUI: the printed address has the web UI of the demo's consumer, and the token works.
 func TestDemoNamesItsWebUI(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
@@ -106,6 +171,7 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 	expect(t, answer.Body, `"node":"consumer"`)
 	answer.Body.Close()
 	cancel()
+	_, _ = io.Copy(io.Discard, shown) // the totals
 	if code := <-ended; code != 0 {
 		t.Errorf("exit %d: %s", code, errOut.String())
 	}

@@ -66,11 +66,12 @@ type Agent interface {
 type demo struct {
 	Config
 	dir   string          // for all files, removed at the end
-	group *errgroup.Group // the agents
+	group *errgroup.Group // the agents and the reader
 	// The devices end after the agents. When one ends, the kernel may give the number of its PTY to
 	// another program, and a running agent would open that.
 	devices  errgroup.Group
 	meter    meter
+	reader   reader   // reads the meter on the consumer
 	firewall firewall // the edge's socket, only with Outage
 
 	cloud, edge, consumer Agent
@@ -82,40 +83,47 @@ func Run(ctx context.Context, config Config) error {
 	if err != nil {
 		return fmt.Errorf("run demo: %w", err)
 	}
+	d := &demo{Config: config, dir: dir}
+	// The totals are printed after the files are removed. If the output is a pipe, Ctrl-C also ends the
+	// program at its other end, and the next write then kills this process with SIGPIPE.
+	defer d.printTotals()
 	defer func() {
 		if err := os.RemoveAll(dir); err != nil { // not a failure of the demo; it always happens under Wine 8
 			config.Note("could not remove the demo's files: %v; delete %s yourself", err, dir)
 		}
 	}()
 	running, stop := context.WithCancel(ctx)
-	group, running := errgroup.WithContext(running)
-	d := &demo{Config: config, dir: dir, group: group}
+	d.group, running = errgroup.WithContext(running)
 	start := time.Now()
 	plugged, unplug := context.WithCancel(context.WithoutCancel(ctx))
 	defer unplug()
 	err = d.start(running, plugged)
 	if err == nil {
 		d.printHosts(time.Since(start))
-		if d.Outage {
-			err = d.showOutages(running)
-		}
-	}
-	if err == nil {
-		d.printStick()
-		if d.Once {
-			err = d.prove(running)
-		} else {
-			err = d.serveWeb(running)
-		}
+		err = d.show(running)
 	}
 	stop()
-	ended := group.Wait()
+	ended := d.group.Wait()
 	unplug()
 	ended = errors.Join(ended, d.devices.Wait())
 	if ctx.Err() != nil {
 		return nil // the user pressed Ctrl-C
 	}
 	return cmp.Or(ended, err) // ended is the cause; err only says that something waited for the agent
+}
+
+// show runs the steps that follow the start of the cluster. Without Once, it returns when ctx is done.
+func (d *demo) show(ctx context.Context) error {
+	if d.Outage || !d.Once {
+		if err := d.showMeter(ctx); err != nil {
+			return err
+		}
+	}
+	d.printStick()
+	if d.Once {
+		return d.prove(ctx)
+	}
+	return d.serveWeb(ctx)
 }
 
 // start starts everything and waits until the consumer can open the devices. They exist

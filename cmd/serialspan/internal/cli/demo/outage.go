@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -23,37 +20,25 @@ const (
 
 var errReadings = errors.New("readings were lost or duplicated; run \"serialspan demo --outage --verbose\" to see why")
 
-// showOutages reads the meter on one connection during two network faults, and prints what it measures.
+// showOutages causes two network faults while the reader runs, and prints what the reader measures.
 func (d *demo) showOutages(ctx context.Context) error {
-	port, err := new(net.Dialer).DialContext(ctx, "tcp", d.where(demoMeter, client.KindTCP))
-	if err != nil {
-		return err
-	}
-	ctx, fail := context.WithCancelCause(ctx)
-	var program reader
-	var reading sync.WaitGroup
-	reading.Go(func() { fail(program.read(port)) })
-	defer reading.Wait()
-	defer port.Close()
-
-	fmt.Fprint(d.Out, "\nA program on \"consumer\" is reading a simulated meter on \"edge\".\n")
-	if err := d.measure(ctx, &program, "direct"); err != nil {
+	if err := d.measure(ctx, "direct"); err != nil {
 		return err
 	}
 	fmt.Fprint(d.Out, "Blocking the direct path between them...\n")
 	d.firewall.block(d.consumer.Status().Listen)
-	if err := d.measure(ctx, &program, "via cloud"); err != nil {
+	if err := d.measure(ctx, "via cloud"); err != nil {
 		return err
 	}
 	fmt.Fprintf(d.Out, "Cutting \"edge\" off for %.0f s, then unblocking all paths...\n", cutTime.Seconds())
 	d.firewall.block(d.consumer.Status().Listen, d.cloud.Status().Listen)
 	chans.Sleep(ctx, cutTime) // if ctx ends, measure reports the cause
 	d.firewall.block()
-	return d.measure(ctx, &program, "direct")
+	return d.measure(ctx, "direct")
 }
 
 // measure waits until the meter's session uses path and delivers new readings. It prints the tally since the previous call.
-func (d *demo) measure(ctx context.Context, program *reader, path string) error {
+func (d *demo) measure(ctx context.Context, path string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, demoTimeout, errTimeout)
 	defer cancel()
 	err := poll.Until(ctx, "the path is "+path, func() bool {
@@ -66,7 +51,7 @@ func (d *demo) measure(ctx context.Context, program *reader, path string) error 
 	var t tally
 	last := d.meter.sent.Load() + freshReadings
 	err = poll.Until(ctx, "new readings arrive", func() (ok bool) {
-		t, ok = program.takeAt(last)
+		t, ok = d.reader.takeAt(last)
 		return ok
 	})
 	if err != nil {

@@ -43,6 +43,23 @@ func TestReaderCounts(t *testing.T) {
 	}
 }
 
+// TestReaderTotal: the total includes the periods that takeAt has ended, and a loss between two periods.
+func TestReaderTotal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r reader
+		for _, period := range [][]int64{{1, 2, 2}, {4, 5}} {
+			for _, number := range period {
+				r.count(number)
+			}
+			r.takeAt(0)
+		}
+		r.count(8)
+		if have, want := r.total(), (tally{received: 5, lost: 3, duplicated: 1}); have != want {
+			t.Errorf("have %+v, want %+v", have, want)
+		}
+	})
+}
+
 func TestReaderRejectsDamage(t *testing.T) {
 	for _, line := range []string{"reading 1: 4", "ding 1: 400 W", "reading 1: 400 Wreading 2: 400 W"} {
 		if err := new(reader).read(strings.NewReader("\r\n" + line + "\r\n")); errors.Is(err, io.ErrUnexpectedEOF) {

@@ -15,12 +15,23 @@ type tally struct {
 	pause                      time.Duration // the longest time between two readings
 }
 
+// plus returns the tally of both periods together.
+func (t tally) plus(other tally) tally {
+	return tally{
+		received:   t.received + other.received,
+		lost:       t.lost + other.lost,
+		duplicated: t.duplicated + other.duplicated,
+		pause:      max(t.pause, other.pause),
+	}
+}
+
 // reader plays the program that reads the meter, and checks the numbers. It is safe for concurrent use.
 type reader struct {
 	mu      sync.Mutex
 	highest int64     // 0 before the first reading
 	arrived time.Time // of the latest reading
 	tally   tally
+	earlier tally // the sum of the tallies that takeAt has returned
 }
 
 // read counts readings until port fails, ends or delivers a damaged line. It always returns an error.
@@ -60,5 +71,13 @@ func (r *reader) takeAt(number int64) (t tally, ok bool) {
 		return tally{}, false
 	}
 	t, r.tally = r.tally, tally{}
+	r.earlier = r.earlier.plus(t)
 	return t, true
+}
+
+// total returns the tally of all readings so far.
+func (r *reader) total() tally {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.earlier.plus(r.tally)
 }
