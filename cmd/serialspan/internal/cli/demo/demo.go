@@ -103,13 +103,13 @@ func Run(ctx context.Context, config Config) error {
 		err = d.show(running)
 	}
 	stop()
-	ended := d.group.Wait()
+	runErr := d.group.Wait()
 	unplug()
-	ended = errors.Join(ended, d.devices.Wait())
+	runErr = errors.Join(runErr, d.devices.Wait())
 	if ctx.Err() != nil {
 		return nil // the user pressed Ctrl-C
 	}
-	return cmp.Or(ended, err) // ended is the cause; err only says that something waited for the agent
+	return cmp.Or(runErr, err) // ended is the cause; err only says that something waited for the agent
 }
 
 // show runs the steps that follow the start of the cluster. Without Once, it returns when ctx is done.
@@ -121,7 +121,7 @@ func (d *demo) show(ctx context.Context) error {
 	}
 	d.printStick()
 	if d.Once {
-		return d.prove(ctx)
+		return d.checkRoundTrips(ctx)
 	}
 	return d.serveWeb(ctx)
 }
@@ -145,21 +145,21 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	if err != nil {
 		return fmt.Errorf("create simulated meter: %w", err)
 	}
-	cloud := d.config("cloud", "")
-	if d.cloud, err = d.run(ctx, cloud, nil); err != nil {
+	cloud := d.hostConfig("cloud", "")
+	if d.cloud, err = d.startAgent(ctx, cloud, nil); err != nil {
 		return err
 	}
-	wait, cancel := context.WithTimeoutCause(ctx, demoTimeout, errTimeout)
+	startup, cancel := context.WithTimeoutCause(ctx, demoTimeout, errTimeout)
 	defer cancel()
-	var through string
-	err = poll.Until(wait, "the cloud host listens", func() bool {
-		through = d.cloud.Status().Listen
-		return through != ""
+	var joinAddress string
+	err = poll.Until(startup, "the cloud host listens", func() bool {
+		joinAddress = d.cloud.Status().Listen
+		return joinAddress != ""
 	})
 	if err != nil {
 		return err
 	}
-	edge := d.config("edge", through)
+	edge := d.hostConfig("edge", joinAddress)
 	edge.Devices.Rules = []configs.Rule{stickRule, meterRule}
 	var socket mesh.Socket
 	if d.Outage {
@@ -168,23 +168,23 @@ func (d *demo) start(ctx, plugged context.Context) error {
 		}
 		socket = &d.firewall
 	}
-	if d.edge, err = d.run(ctx, edge, socket); err != nil {
+	if d.edge, err = d.startAgent(ctx, edge, socket); err != nil {
 		return err
 	}
-	consumer := d.config("consumer", through)
+	consumer := d.hostConfig("consumer", joinAddress)
 	if attach.HasPTYs {
 		consumer.Attachments = []client.AttachmentSpec{{Device: demoDevice, PTY: client.File{Link: filepath.Join(d.dir, "consumer", demoDevice)}}}
 	}
 	consumer.Attachments = append(consumer.Attachments,
 		client.AttachmentSpec{Device: demoDevice, TCP: "127.0.0.1:0"}, client.AttachmentSpec{Device: demoMeter, TCP: "127.0.0.1:0"})
-	if d.consumer, err = d.run(ctx, consumer, nil); err != nil {
+	if d.consumer, err = d.startAgent(ctx, consumer, nil); err != nil {
 		return err
 	}
-	return d.settle(wait)
+	return d.waitUntilReady(startup)
 }
 
-// settle waits until the nodes have met and the consumer has its attachments.
-func (d *demo) settle(ctx context.Context) error {
+// waitUntilReady waits until the nodes have met and the consumer has its attachments.
+func (d *demo) waitUntilReady(ctx context.Context) error {
 	err := poll.Until(ctx, "three hosts join", func() bool { return d.consumer.Status().Members == 3 && d.edge.Status().Members == 3 })
 	if err != nil {
 		return err
@@ -192,14 +192,14 @@ func (d *demo) settle(ctx context.Context) error {
 	for _, name := range []string{demoDevice, demoMeter} {
 		err = poll.Until(ctx, "the consumer has attached "+name, func() bool {
 			resolution, err := d.consumer.Resolve(name)
-			return err == nil && resolution.Device.State == client.DeviceAvailable && d.where(name, client.KindTCP) != ""
+			return err == nil && resolution.Device.State == client.DeviceAvailable && d.attachmentAddress(name, client.KindTCP) != ""
 		})
 		if err != nil {
 			return err
 		}
 	}
 	return poll.Until(ctx, "the consumer has created the PTY", func() bool {
-		_, err := os.Stat(d.where(demoDevice, client.KindPTY))
+		_, err := os.Stat(d.attachmentAddress(demoDevice, client.KindPTY))
 		return err == nil || !attach.HasPTYs
 	})
 }
@@ -209,7 +209,7 @@ func (d *demo) settle(ctx context.Context) error {
 func (d *demo) serveWeb(ctx context.Context) error {
 	token := rand.Text()
 	return web.Run(ctx, web.Config{
-		Agent: d.consumer, Listen: "127.0.0.1:0", Logger: d.Logger, AdminToken: token, ControlSocket: d.socket("consumer"),
+		Agent: d.consumer, Listen: "127.0.0.1:0", Logger: d.Logger, AdminToken: token, ControlSocket: d.controlSocket("consumer"),
 		OnListening: func(address net.Addr) {
 			fmt.Fprintf(d.Out, "Or use the serial monitor in your browser. Sign in, then click %s:\n\n", demoDevice)
 			fmt.Fprintf(d.Out, "  web UI       http://%v\n  admin token  %s\n\n", address, naming.Printable(token))
@@ -219,11 +219,11 @@ func (d *demo) serveWeb(ctx context.Context) error {
 	})
 }
 
-// socket returns the path of a node's control socket.
-func (d *demo) socket(name string) string { return filepath.Join(d.dir, name, "agent.sock") }
+// controlSocket returns the path of a node's control socket.
+func (d *demo) controlSocket(name string) string { return filepath.Join(d.dir, name, "agent.sock") }
 
-// config returns the configuration of a node.
-func (d *demo) config(name, through string) configs.Config {
+// hostConfig returns the configuration of a node.
+func (d *demo) hostConfig(name, joinAddress string) configs.Config {
 	dir := filepath.Join(d.dir, name)
 	config := configs.Default()
 	config.Node.Name = name
@@ -233,16 +233,16 @@ func (d *demo) config(name, through string) configs.Config {
 	config.Mesh.LAN, config.Mesh.KubeSpan = false, "off"
 	config.HTTP.Listen = "off" // see serveWeb
 	config.Devices.Publish = "listed"
-	config.Control.Socket = d.socket(name)
+	config.Control.Socket = d.controlSocket(name)
 	config.Control.LinkDirs = nil
-	if through != "" {
-		config.Cluster.Join = []string{through}
+	if joinAddress != "" {
+		config.Cluster.Join = []string{joinAddress}
 	}
 	return config
 }
 
-// run makes an agent and runs it in the group.
-func (d *demo) run(ctx context.Context, config configs.Config, socket mesh.Socket) (Agent, error) {
+// startAgent makes an agent and runs it in the group.
+func (d *demo) startAgent(ctx context.Context, config configs.Config, socket mesh.Socket) (Agent, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
@@ -259,8 +259,8 @@ func (d *demo) run(ctx context.Context, config configs.Config, socket mesh.Socke
 	return agent, nil
 }
 
-// where returns the path or address of the consumer's attachment, "" if there is none yet.
-func (d *demo) where(name string, kind client.Kind) string {
+// attachmentAddress returns the path or address of the consumer's attachment, "" if there is none yet.
+func (d *demo) attachmentAddress(name string, kind client.Kind) string {
 	for _, attachment := range d.consumer.Attachments() {
 		if attachment.Device == name && attachment.Kind == kind {
 			return attachment.Where
@@ -286,9 +286,9 @@ func (d *demo) printStick() {
 	w := d.Out
 	fmt.Fprintf(w, "\nThe host \"edge\" has a simulated stick, %s. On the host \"consumer\" it is available at:\n\n", demoDevice)
 	if attach.HasPTYs {
-		fmt.Fprintf(w, "  PTY  %s\n", naming.Printable(d.where(demoDevice, client.KindPTY)))
+		fmt.Fprintf(w, "  PTY  %s\n", naming.Printable(d.attachmentAddress(demoDevice, client.KindPTY)))
 	}
-	fmt.Fprintf(w, "  TCP  %s\n\n", naming.Printable(d.where(demoDevice, client.KindTCP)))
+	fmt.Fprintf(w, "  TCP  %s\n\n", naming.Printable(d.attachmentAddress(demoDevice, client.KindTCP)))
 	program, err := os.Executable() // an installed serialspan may be a different version
 	if err != nil {
 		program = "serialspan"
@@ -297,7 +297,7 @@ func (d *demo) printStick() {
 	if runtime.GOOS == "windows" { // PowerShell runs a quoted path only after "&"
 		fmt.Fprint(w, "  &")
 	} else if attach.HasPTYs {
-		fmt.Fprintf(w, "  picocom -c %s\n  # or:\n", naming.ShellWord(d.where(demoDevice, client.KindPTY)))
+		fmt.Fprintf(w, "  picocom -c %s\n  # or:\n", naming.ShellWord(d.attachmentAddress(demoDevice, client.KindPTY)))
 	}
-	fmt.Fprintf(w, "  %s console --echo --socket %s %s\n\n", naming.ShellWord(program), naming.ShellWord(d.socket("consumer")), demoDevice)
+	fmt.Fprintf(w, "  %s console --echo --socket %s %s\n\n", naming.ShellWord(program), naming.ShellWord(d.controlSocket("consumer")), demoDevice)
 }

@@ -126,7 +126,7 @@ func TestRoundTrips(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- ServeStick(t.Context(), stick) }()
 	times, err := roundTrips(host, time.Now())
-	if err != nil || len(times) != proofRounds {
+	if err != nil || len(times) != roundTripCount {
 		t.Errorf("%d round trips, %v", len(times), err)
 	}
 	host.Close()

@@ -51,14 +51,14 @@ func (d *demo) measure(ctx context.Context, path string) error {
 	var t tally
 	last := d.meter.sent.Load() + freshReadings
 	err = poll.Until(ctx, "new readings arrive", func() (ok bool) {
-		t, ok = d.reader.takeAt(last)
+		t, ok = d.reader.endPeriod(last)
 		return ok
 	})
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(d.Out, "  path %-9s  longest pause %.1f s  %d readings received, %d lost, %d duplicated\n",
-		naming.Printable(path), t.pause.Seconds(), t.received, t.lost, t.duplicated)
+		naming.Printable(path), t.longestPause.Seconds(), t.received, t.lost, t.duplicated)
 	if d.Once && t.lost+t.duplicated > 0 {
 		return errReadings
 	}

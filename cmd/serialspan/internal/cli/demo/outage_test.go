@@ -33,10 +33,10 @@ func TestReaderCounts(t *testing.T) {
 			if err := r.read(strings.NewReader(text)); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Errorf("%s: read ended with %v", name, err)
 			}
-			if _, ok := r.takeAt(10); ok {
+			if _, ok := r.endPeriod(10); ok {
 				t.Errorf("%s: reading 10 counts as received", name)
 			}
-			if have, _ := r.takeAt(9); have != test.want {
+			if have, _ := r.endPeriod(9); have != test.want {
 				t.Errorf("%s: have %+v, want %+v", name, have, test.want)
 			}
 		})
@@ -51,7 +51,7 @@ func TestReaderTotal(t *testing.T) {
 			for _, number := range period {
 				r.count(number)
 			}
-			r.takeAt(0)
+			r.endPeriod(0)
 		}
 		r.count(8)
 		if have, want := r.total(), (tally{received: 5, lost: 3, duplicated: 1}); have != want {
@@ -81,8 +81,8 @@ func TestMeter(t *testing.T) {
 		}
 		var r reader
 		ended := r.read(host)
-		have, _ := r.takeAt(10)
-		if err := <-served; err != nil || have != (tally{received: 9, pause: 100 * time.Millisecond}) {
+		have, _ := r.endPeriod(10)
+		if err := <-served; err != nil || have != (tally{received: 9, longestPause: 100 * time.Millisecond}) {
 			t.Errorf("have %+v; meter: %v; reader: %v", have, err, ended)
 		}
 	})

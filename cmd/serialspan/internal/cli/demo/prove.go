@@ -14,38 +14,38 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// proofRounds is the number of round trips.
-const proofRounds = 50
+// roundTripCount is the number of round trips.
+const roundTripCount = 50
 
-// prove makes round trips through the PTY and then through the TCP port.
-func (d *demo) prove(ctx context.Context) error {
-	pty, tcp := d.where(demoDevice, client.KindPTY), d.where(demoDevice, client.KindTCP)
-	for _, way := range []struct {
+// checkRoundTrips makes round trips through the PTY and then through the TCP port.
+func (d *demo) checkRoundTrips(ctx context.Context) error {
+	pty, tcp := d.attachmentAddress(demoDevice, client.KindPTY), d.attachmentAddress(demoDevice, client.KindTCP)
+	for _, attachment := range []struct {
 		name, where string
 		open        func() (lineConn, error)
 	}{
 		{"PTY", pty, func() (lineConn, error) { return os.OpenFile(pty, os.O_RDWR|syscall.O_NOCTTY|syscall.O_NONBLOCK, 0) }},
 		{"TCP port", tcp, func() (lineConn, error) { return new(net.Dialer).DialContext(ctx, "tcp", tcp) }},
 	} {
-		if way.where == "" {
+		if attachment.where == "" {
 			continue // this system has no PTYs
 		}
 		start := time.Now()
-		conn, err := way.open()
+		conn, err := attachment.open()
 		if err != nil {
-			return fmt.Errorf("test round trip: open %s: %w", way.name, err)
+			return fmt.Errorf("test round trip: open %s: %w", attachment.name, err)
 		}
 		stop := context.AfterFunc(ctx, func() { conn.Close() })
 		times, err := roundTrips(conn, start)
 		stop()
 		conn.Close()
 		if err != nil {
-			return fmt.Errorf("test round trip: %s: %w", way.name, err)
+			return fmt.Errorf("test round trip: %s: %w", attachment.name, err)
 		}
 		first := times[0]
 		slices.Sort(times)
 		fmt.Fprintf(d.Out, "round trip through the %s: PING answered %d times; first %s (including the open); median %s\n",
-			way.name, len(times), milliseconds(first), milliseconds(times[len(times)/2]))
+			attachment.name, len(times), milliseconds(first), milliseconds(times[len(times)/2]))
 	}
 	return nil
 }
@@ -58,7 +58,7 @@ func roundTrips(conn lineConn, start time.Time) ([]time.Duration, error) {
 	}
 	lines := bufio.NewScanner(conn)
 	var times []time.Duration
-	for i := range proofRounds {
+	for i := range roundTripCount {
 		if i > 0 {
 			start = time.Now()
 		}

@@ -12,26 +12,26 @@ import (
 // tally is what a reader has measured over a period.
 type tally struct {
 	received, lost, duplicated int64
-	pause                      time.Duration // the longest time between two readings
+	longestPause               time.Duration // the longest time between two readings
 }
 
 // plus returns the tally of both periods together.
 func (t tally) plus(other tally) tally {
 	return tally{
-		received:   t.received + other.received,
-		lost:       t.lost + other.lost,
-		duplicated: t.duplicated + other.duplicated,
-		pause:      max(t.pause, other.pause),
+		received:     t.received + other.received,
+		lost:         t.lost + other.lost,
+		duplicated:   t.duplicated + other.duplicated,
+		longestPause: max(t.longestPause, other.longestPause),
 	}
 }
 
 // reader plays the program that reads the meter, and checks the numbers. It is safe for concurrent use.
 type reader struct {
-	mu      sync.Mutex
-	highest int64     // 0 before the first reading
-	arrived time.Time // of the latest reading
-	tally   tally
-	earlier tally // the sum of the tallies that takeAt has returned
+	mu          sync.Mutex
+	highest     int64     // 0 before the first reading
+	lastArrival time.Time // of the latest reading
+	current     tally
+	earlier     tally // the sum of the tallies that takeAt has returned
 }
 
 // read counts readings until port fails, ends or delivers a damaged line. It always returns an error.
@@ -52,25 +52,25 @@ func (r *reader) count(number int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if number <= r.highest {
-		r.tally.duplicated++
+		r.current.duplicated++
 		return
 	}
 	if r.highest > 0 {
-		r.tally.lost += number - r.highest - 1
-		r.tally.pause = max(r.tally.pause, time.Since(r.arrived))
+		r.current.lost += number - r.highest - 1
+		r.current.longestPause = max(r.current.longestPause, time.Since(r.lastArrival))
 	}
-	r.tally.received++
-	r.highest, r.arrived = number, time.Now()
+	r.current.received++
+	r.highest, r.lastArrival = number, time.Now()
 }
 
-// takeAt returns the tally and starts a new one, if the reading with that number or a later one has arrived.
-func (r *reader) takeAt(number int64) (t tally, ok bool) {
+// endPeriod returns the tally and starts a new one, if the reading with that number or a later one has arrived.
+func (r *reader) endPeriod(number int64) (t tally, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.highest < number {
 		return tally{}, false
 	}
-	t, r.tally = r.tally, tally{}
+	t, r.current = r.current, tally{}
 	r.earlier = r.earlier.plus(t)
 	return t, true
 }
@@ -79,5 +79,5 @@ func (r *reader) takeAt(number int64) (t tally, ok bool) {
 func (r *reader) total() tally {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.earlier.plus(r.tally)
+	return r.earlier.plus(r.current)
 }

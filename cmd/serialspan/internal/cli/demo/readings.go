@@ -37,7 +37,7 @@ func (d *demo) showMeter(ctx context.Context) error {
 // startReader connects the reader to the meter's TCP port, and runs it until ctx is done. The returned
 // context also ends if the reader fails. Its cause is then the reader's error.
 func (d *demo) startReader(ctx context.Context) (context.Context, error) {
-	port, err := new(net.Dialer).DialContext(ctx, "tcp", d.where(demoMeter, client.KindTCP))
+	port, err := new(net.Dialer).DialContext(ctx, "tcp", d.attachmentAddress(demoMeter, client.KindTCP))
 	if err != nil {
 		return nil, err
 	}

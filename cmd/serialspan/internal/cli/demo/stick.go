@@ -41,8 +41,8 @@ func ServeStick(ctx context.Context, rw io.ReadWriter) error {
 	buf := make([]byte, 4096)
 	for {
 		n, err := rw.Read(buf)
-		if reply := s.feed(buf[:n]); len(reply) > 0 && err == nil {
-			_, err = rw.Write(reply)
+		if response := s.feed(buf[:n]); len(response) > 0 && err == nil {
+			_, err = rw.Write(response)
 		}
 		switch {
 		case ctx.Err() != nil, errors.Is(err, io.EOF):
@@ -66,7 +66,7 @@ func (s *simulatedStick) feed(p []byte) []byte {
 	for _, b := range p {
 		switch {
 		case b == '\r' || b == '\n':
-			out = append(out, s.end()...)
+			out = append(out, s.respond()...)
 			s.line, s.tooLong = s.line[:0], false
 		case len(s.line) == maxStickCommand:
 			s.tooLong = true
@@ -77,8 +77,8 @@ func (s *simulatedStick) feed(p []byte) []byte {
 	return out
 }
 
-// end returns the answer to a complete line.
-func (s *simulatedStick) end() string {
+// respond returns the answer to a complete line.
+func (s *simulatedStick) respond() string {
 	if s.tooLong {
 		return "ERR line too long\r\n"
 	}
