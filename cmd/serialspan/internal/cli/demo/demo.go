@@ -146,7 +146,8 @@ func (d *demo) start(ctx, plugged context.Context) error {
 		return fmt.Errorf("create simulated meter: %w", err)
 	}
 	cloud := d.hostConfig("cloud", "")
-	if d.cloud, err = d.startAgent(ctx, cloud, nil); err != nil {
+	d.cloud, err = d.startAgent(ctx, cloud, nil)
+	if err != nil {
 		return err
 	}
 	startup, cancel := context.WithTimeoutCause(ctx, demoTimeout, errTimeout)
@@ -163,12 +164,14 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	edge.Devices.Rules = []configs.Rule{stickRule, meterRule}
 	var socket mesh.Socket
 	if d.Outage {
-		if d.firewall.Socket, err = mesh.ListenUDP(edge.Mesh.Listen); err != nil {
+		d.firewall.Socket, err = mesh.ListenUDP(edge.Mesh.Listen)
+		if err != nil {
 			return err
 		}
 		socket = &d.firewall
 	}
-	if d.edge, err = d.startAgent(ctx, edge, socket); err != nil {
+	d.edge, err = d.startAgent(ctx, edge, socket)
+	if err != nil {
 		return err
 	}
 	consumer := d.hostConfig("consumer", joinAddress)
@@ -177,7 +180,8 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	}
 	consumer.Attachments = append(consumer.Attachments,
 		client.AttachmentSpec{Device: demoDevice, TCP: "127.0.0.1:0"}, client.AttachmentSpec{Device: demoMeter, TCP: "127.0.0.1:0"})
-	if d.consumer, err = d.startAgent(ctx, consumer, nil); err != nil {
+	d.consumer, err = d.startAgent(ctx, consumer, nil)
+	if err != nil {
 		return err
 	}
 	return d.waitUntilReady(startup)
@@ -230,7 +234,8 @@ func (d *demo) hostConfig(name, joinAddress string) configs.Config {
 	config.Node.StateDir = filepath.Join(dir, "state")
 	config.Cluster.SecretFile = filepath.Join(d.dir, configs.SecretFileName)
 	config.Mesh.Listen = "127.0.0.1:0"
-	config.Mesh.LAN, config.Mesh.KubeSpan = false, "off"
+	config.Mesh.LAN = false
+	config.Mesh.KubeSpan = "off"
 	config.HTTP.Listen = "off" // see serveWeb
 	config.Devices.Publish = "listed"
 	config.Control.Socket = d.controlSocket(name)

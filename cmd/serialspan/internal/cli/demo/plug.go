@@ -30,7 +30,8 @@ func (d *demo) plug(ctx context.Context, rule configs.Rule, serve device) (confi
 	if err != nil {
 		return rule, err
 	}
-	rule.Match.Path, rule.Line = slave, "115200n81"
+	rule.Match.Path = slave
+	rule.Line = "115200n81"
 	d.devices.Go(func() error {
 		defer master.Close()
 		return serve(ctx, master)

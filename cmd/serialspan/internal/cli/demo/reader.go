@@ -60,7 +60,8 @@ func (r *reader) count(number int64) {
 		r.current.longestPause = max(r.current.longestPause, time.Since(r.lastArrival))
 	}
 	r.current.received++
-	r.highest, r.lastArrival = number, time.Now()
+	r.highest = number
+	r.lastArrival = time.Now()
 }
 
 // endPeriod returns the tally and starts a new one, if the reading with that number or a later one has arrived.
@@ -70,7 +71,8 @@ func (r *reader) endPeriod(number int64) (t tally, ok bool) {
 	if r.highest < number {
 		return tally{}, false
 	}
-	t, r.current = r.current, tally{}
+	t = r.current
+	r.current = tally{}
 	r.earlier = r.earlier.plus(t)
 	return t, true
 }

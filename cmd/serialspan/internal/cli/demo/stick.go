@@ -41,7 +41,8 @@ func ServeStick(ctx context.Context, rw io.ReadWriter) error {
 	buf := make([]byte, 4096)
 	for {
 		n, err := rw.Read(buf)
-		if response := s.feed(buf[:n]); len(response) > 0 && err == nil {
+		response := s.feed(buf[:n])
+		if len(response) > 0 && err == nil {
 			_, err = rw.Write(response)
 		}
 		switch {
@@ -67,7 +68,8 @@ func (s *simulatedStick) feed(p []byte) []byte {
 		switch {
 		case b == '\r' || b == '\n':
 			out = append(out, s.respond()...)
-			s.line, s.tooLong = s.line[:0], false
+			s.line = s.line[:0]
+			s.tooLong = false
 		case len(s.line) == maxStickCommand:
 			s.tooLong = true
 		default:
