@@ -1,5 +1,5 @@
 // Package demo runs three agents with a simulated stick and meter in one process, on loopback. Run starts
-// and joins all goroutines.
+// all goroutines, and waits for them before it returns.
 package demo
 
 import (
@@ -31,7 +31,7 @@ import (
 )
 
 const (
-	// demoTimeout is how long each step may take. It allows for a very slow machine.
+	// demoTimeout is how long each step may take. It allows for a very slow host.
 	demoTimeout = 2 * time.Minute
 	// demoDevice is the name of the simulated stick.
 	demoDevice = "demo-stick"
@@ -41,16 +41,20 @@ const (
 
 var errTimeout = errors.New("timed out; run the demo with --verbose to see why")
 
-// Config has all that a demo needs. No field is optional but Once and Outage.
+// Config configures a demo. All fields except Once and Outage are required.
 type Config struct {
 	output.Streams
-	Logger *slog.Logger // for the agents
-	Once   bool         // prove a round trip through the PTY and the TCP port, and end
-	Outage bool         // first read the meter during two network faults
+	// Logger receives the logs of the agents and the web UI.
+	Logger *slog.Logger
+	// Once makes the demo check round trips through the PTY and the TCP port and then return, instead of
+	// serving the web UI.
+	Once bool
+	// Outage makes the demo begin with two network faults, during which it reads the meter.
+	Outage bool
 
-	// NewAgent makes an agent, and does not start it. If the socket is nil, the agent opens its own.
+	// NewAgent creates an agent without starting it. If the socket is nil, the agent opens its own.
 	NewAgent func(configs.Config, *slog.Logger, mesh.Socket) (Agent, error)
-	// OpenStick makes the PTY of a simulated device. slave is the path that an agent opens.
+	// OpenStick creates the PTY of a simulated device. slave is the path that an agent opens.
 	// It is not called on systems without PTYs.
 	OpenStick func() (master io.ReadWriteCloser, slave string, err error)
 }
@@ -62,22 +66,23 @@ type Agent interface {
 	Run(ctx context.Context) error
 }
 
-// demo is three agents and two simulated devices, which run in group and devices.
+// demo is the state of one run, with its three agents and two simulated devices.
 type demo struct {
 	Config
-	dir   string          // for all files, removed at the end
-	group *errgroup.Group // the agents and the reader
-	// The devices end after the agents. When one ends, the kernel may give the number of its PTY to
-	// another program, and a running agent would open that.
+	dir   string          // holds all files of the demo; Run removes it at the end
+	group *errgroup.Group // runs the agents and the reader
+	// devices runs the simulated devices. They must stop after the agents. When a device stops, the kernel
+	// may give its PTY's number to a different program, and a running agent would then open that program's PTY.
 	devices  errgroup.Group
 	meter    meter
 	reader   reader   // reads the meter on the consumer
-	firewall firewall // the edge's socket, only with Outage
+	firewall firewall // wraps the edge's UDP socket; it is used only with Outage
 
 	cloud, edge, consumer Agent
 }
 
-// Run runs the demo until ctx is done, or with Once until the proof is made. It removes its files.
+// Run runs the demo until ctx is done, or with Once until the round trips have been checked. It removes
+// the demo's files before it returns.
 func Run(ctx context.Context, config Config) error {
 	dir, err := os.MkdirTemp("", "serialspan-demo-")
 	if err != nil {
@@ -88,7 +93,8 @@ func Run(ctx context.Context, config Config) error {
 	// program at its other end, and the next write then kills this process with SIGPIPE.
 	defer d.printTotals()
 	defer func() {
-		if err := os.RemoveAll(dir); err != nil { // not a failure of the demo; it always happens under Wine 8
+		// An error here does not fail the demo. Under Wine 8, the removal always fails.
+		if err := os.RemoveAll(dir); err != nil {
 			config.Note("could not remove the demo's files: %v; delete %s yourself", err, dir)
 		}
 	}()
@@ -109,7 +115,8 @@ func Run(ctx context.Context, config Config) error {
 	if ctx.Err() != nil {
 		return nil // the user pressed Ctrl-C
 	}
-	return cmp.Or(runErr, err) // ended is the cause; err only says that something waited for the agent
+	// If an agent or a device has failed, runErr is the cause. err then only says which step was waiting.
+	return cmp.Or(runErr, err)
 }
 
 // show runs the steps that follow the start of the cluster. Without Once, it returns when ctx is done.
@@ -126,8 +133,8 @@ func (d *demo) show(ctx context.Context) error {
 	return d.serveWeb(ctx)
 }
 
-// start starts everything and waits until the consumer can open the devices. They exist
-// until plugged is done.
+// start starts the devices and the agents, and waits until the consumer can open the devices. The agents run
+// until ctx is done, and the devices until plugged is done.
 func (d *demo) start(ctx, plugged context.Context) error {
 	secret, err := identity.NewSecret()
 	if err != nil {
@@ -187,7 +194,7 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	return d.waitUntilReady(startup)
 }
 
-// waitUntilReady waits until the nodes have met and the consumer has its attachments.
+// waitUntilReady waits until all three hosts have joined, and the consumer has created its attachments.
 func (d *demo) waitUntilReady(ctx context.Context) error {
 	err := poll.Until(ctx, "three hosts join", func() bool { return d.consumer.Status().Members == 3 && d.edge.Status().Members == 3 })
 	if err != nil {
@@ -208,8 +215,8 @@ func (d *demo) waitUntilReady(ctx context.Context) error {
 	})
 }
 
-// serveWeb serves the consumer's web UI until ctx is done. It takes a free port, since the usual one
-// may belong to a real agent of this host.
+// serveWeb serves the consumer's web UI until ctx is done. It listens on a free port, because a real
+// agent on this host may be using the default port.
 func (d *demo) serveWeb(ctx context.Context) error {
 	token := rand.Text()
 	return web.Run(ctx, web.Config{
@@ -223,10 +230,10 @@ func (d *demo) serveWeb(ctx context.Context) error {
 	})
 }
 
-// controlSocket returns the path of a node's control socket.
+// controlSocket returns the path of a host's control socket.
 func (d *demo) controlSocket(name string) string { return filepath.Join(d.dir, name, "agent.sock") }
 
-// hostConfig returns the configuration of a node.
+// hostConfig returns the configuration of a host. joinAddress is empty for the first host.
 func (d *demo) hostConfig(name, joinAddress string) configs.Config {
 	dir := filepath.Join(d.dir, name)
 	config := configs.Default()
@@ -236,7 +243,7 @@ func (d *demo) hostConfig(name, joinAddress string) configs.Config {
 	config.Mesh.Listen = "127.0.0.1:0"
 	config.Mesh.LAN = false
 	config.Mesh.KubeSpan = "off"
-	config.HTTP.Listen = "off" // see serveWeb
+	config.HTTP.Listen = "off" // serveWeb starts the web UI instead
 	config.Devices.Publish = "listed"
 	config.Control.Socket = d.controlSocket(name)
 	config.Control.LinkDirs = nil
@@ -246,7 +253,7 @@ func (d *demo) hostConfig(name, joinAddress string) configs.Config {
 	return config
 }
 
-// startAgent makes an agent and runs it in the group.
+// startAgent creates an agent, and runs it in d.group until ctx is done.
 func (d *demo) startAgent(ctx context.Context, config configs.Config, socket mesh.Socket) (Agent, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
@@ -264,7 +271,8 @@ func (d *demo) startAgent(ctx context.Context, config configs.Config, socket mes
 	return agent, nil
 }
 
-// attachmentAddress returns the path or address of the consumer's attachment, "" if there is none yet.
+// attachmentAddress returns the path or address of the consumer's attachment of this kind for the named
+// device. It returns "" if there is no such attachment yet.
 func (d *demo) attachmentAddress(name string, kind client.Kind) string {
 	for _, attachment := range d.consumer.Attachments() {
 		if attachment.Device == name && attachment.Kind == kind {

@@ -32,7 +32,7 @@ func (f *firewall) ReadFrom(b []byte) (n int, from netip.AddrPort, local netip.A
 	}
 }
 
-// WriteTo implements mesh.Socket. WriteFrom needs no filter, because only KubeSpan uses it.
+// WriteTo implements mesh.Socket. WriteFrom needs no filter, because it is used only with KubeSpan.
 func (f *firewall) WriteTo(b []byte, to netip.AddrPort, local netip.Addr) error {
 	if f.isBlocked(to) {
 		return nil

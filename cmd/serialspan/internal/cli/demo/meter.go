@@ -13,13 +13,14 @@ import (
 
 const (
 	readingInterval = 100 * time.Millisecond
-	// readingFormat has the number of the reading, starting at 1, and a made-up power.
+	// readingFormat is the format of a reading. Its arguments are the reading's number, which starts at 1,
+	// and an arbitrary power in watts.
 	readingFormat = "reading %d: %d W"
 )
 
 // meter is a simulated meter that sends numbered readings.
 type meter struct {
-	sent atomic.Int64 // number of the latest reading
+	sent atomic.Int64 // the number of the latest reading
 }
 
 // serve writes readings to port and discards its input, until ctx is done or a write fails. It closes port.

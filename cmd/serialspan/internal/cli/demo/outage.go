@@ -37,7 +37,8 @@ func (d *demo) showOutages(ctx context.Context) error {
 	return d.measure(ctx, "direct")
 }
 
-// measure waits until the meter's session uses path and delivers new readings. It prints the tally since the previous call.
+// measure waits until the meter's session uses path and delivers new readings. It then prints the
+// reader's tally since the previous call.
 func (d *demo) measure(ctx context.Context, path string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, demoTimeout, errTimeout)
 	defer cancel()

@@ -43,7 +43,7 @@ func TestReaderCounts(t *testing.T) {
 	}
 }
 
-// TestReaderTotal: the total includes the periods that takeAt has ended, and a loss between two periods.
+// TestReaderTotal: the total includes the periods that endPeriod has ended, and a loss between two periods.
 func TestReaderTotal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r reader

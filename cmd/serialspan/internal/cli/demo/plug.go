@@ -13,8 +13,8 @@ import (
 // device runs a simulated device on port, until ctx is done or I/O fails.
 type device func(ctx context.Context, port io.ReadWriteCloser) error
 
-// plug runs a simulated device until ctx is done, and completes the rule that publishes it. On a
-// system without PTYs, the device is a TCP gateway on loopback.
+// plug runs a simulated device until ctx is done, and returns rule with the settings that publish the
+// device. On a system without PTYs, the device is a TCP gateway on loopback.
 func (d *demo) plug(ctx context.Context, rule configs.Rule, serve device) (configs.Rule, error) {
 	rule.Hold = configs.DefaultHold
 	if !attach.HasPTYs {

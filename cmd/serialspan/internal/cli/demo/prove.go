@@ -14,10 +14,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// roundTripCount is the number of round trips.
+// roundTripCount is the number of round trips that checkRoundTrips makes through each attachment.
 const roundTripCount = 50
 
-// checkRoundTrips makes round trips through the PTY and then through the TCP port.
+// checkRoundTrips makes round trips to the stick through the PTY and then through the TCP port, and prints
+// their times.
 func (d *demo) checkRoundTrips(ctx context.Context) error {
 	pty, tcp := d.attachmentAddress(demoDevice, client.KindPTY), d.attachmentAddress(demoDevice, client.KindTCP)
 	for _, attachment := range []struct {
@@ -50,8 +51,8 @@ func (d *demo) checkRoundTrips(ctx context.Context) error {
 	return nil
 }
 
-// roundTrips sends PING with a number, waits for PONG with the same number, and so on. It
-// returns the times. The first one is measured from start.
+// roundTrips sends PING with a number, waits for PONG with the same number, and repeats this
+// roundTripCount times. It returns the duration of each round trip. The first duration is measured from start.
 func roundTrips(conn lineConn, start time.Time) ([]time.Duration, error) {
 	if err := conn.SetDeadline(start.Add(demoTimeout)); err != nil {
 		return nil, err

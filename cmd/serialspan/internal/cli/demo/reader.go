@@ -25,13 +25,14 @@ func (t tally) plus(other tally) tally {
 	}
 }
 
-// reader plays the program that reads the meter, and checks the numbers. It is safe for concurrent use.
+// reader simulates a program that reads the meter. It uses the readings' numbers to detect lost and duplicated
+// readings. It is safe for concurrent use.
 type reader struct {
 	mu          sync.Mutex
-	highest     int64     // 0 before the first reading
-	lastArrival time.Time // of the latest reading
-	current     tally
-	earlier     tally // the sum of the tallies that takeAt has returned
+	highest     int64     // the highest number received, or 0 before the first reading
+	lastArrival time.Time // when the reading with that number arrived
+	current     tally     // the tally since the last period ended
+	earlier     tally     // the sum of the tallies that endPeriod has returned
 }
 
 // read counts readings until port fails, ends or delivers a damaged line. It always returns an error.
@@ -64,7 +65,8 @@ func (r *reader) count(number int64) {
 	r.lastArrival = time.Now()
 }
 
-// endPeriod returns the tally and starts a new one, if the reading with that number or a later one has arrived.
+// endPeriod returns the current tally and starts a new one. If neither the reading with this number nor a later
+// one has arrived yet, it changes nothing and returns false.
 func (r *reader) endPeriod(number int64) (t tally, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// maxStickCommand is the longest command in bytes, without the line end.
+// maxStickCommand is the maximum length of a command in bytes, without the line end.
 const maxStickCommand = 1024
 
-// ServeStick runs a simulated serial stick. It answers simple text commands, which people can
+// ServeStick runs a simulated serial stick. It responds to simple text commands, which people can
 // type and programs can use in tests. The demo connects it to a PTY or a TCP port.
 //
 // A command is a line that ends in LF, CR or CR LF. Its first word is case-insensitive.
-// The stick answers each command with one line that ends in CR LF. It doesn't echo, and sends
+// The stick responds to each command with one line that ends in CR LF. It doesn't echo, and sends
 // nothing else.
 //
 //	PING [text]   PONG [text]
@@ -25,10 +25,10 @@ const maxStickCommand = 1024
 //	HELP          one line that names the commands
 //	anything else ERR unknown command …
 //
-// For a line of more than 1024 bytes the answer is "ERR line too long". An empty line gets no answer,
+// For a line of more than 1024 bytes the response is "ERR line too long". An empty line gets no response,
 // so that CR LF counts as one line end.
 //
-// ServeStick answers the commands that it reads from rw, until ctx ends or I/O fails. If rw is an
+// ServeStick responds to the commands that it reads from rw, until ctx ends or I/O fails. If rw is an
 // io.Closer, ServeStick closes it when ctx ends, to unblock the read. It returns nil if ctx has
 // ended or rw has returned io.EOF.
 // ServeStick opens nothing, and leaves no goroutine behind.
@@ -61,7 +61,7 @@ type simulatedStick struct {
 	readings int
 }
 
-// feed takes received bytes and returns the stick's answers.
+// feed processes received bytes, and returns the responses to the commands that they complete.
 func (s *simulatedStick) feed(p []byte) []byte {
 	var out []byte
 	for _, b := range p {
@@ -79,7 +79,7 @@ func (s *simulatedStick) feed(p []byte) []byte {
 	return out
 }
 
-// respond returns the answer to a complete line.
+// respond returns the response to the command in s.line.
 func (s *simulatedStick) respond() string {
 	if s.tooLong {
 		return "ERR line too long\r\n"
