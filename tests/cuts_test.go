@@ -22,7 +22,7 @@ const (
 	cutLongest  = 5 * time.Second
 	// cutBytes go each way while the cuts happen: 100 MB together.
 	cutBytes = 50_000_000
-	// resumeBudget bounds the median of the resumes (docs/performance.md).
+	// resumeBudget bounds the median of the resumes (bench/README.md).
 	resumeBudget = 200 * time.Millisecond
 )
 

@@ -41,6 +41,7 @@ func TestRecipes(t *testing.T) {
 	}
 	sections := recipeSections(t)
 	delete(sections, stoppedRecipe)
+	delete(sections, guestRecipe)
 	if have, want := slices.Sorted(maps.Keys(sections)), slices.Sorted(maps.Keys(players)); !slices.Equal(have, want) {
 		t.Fatalf("the page has the recipes %q, and the test plays %q", have, want)
 	}

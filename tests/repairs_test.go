@@ -24,7 +24,7 @@ import (
 )
 
 // TestRepairs types each section of docs/repairs.md on fresh hosts, and checks what the page promises.
-// It does the same for the sections of docs/cluster.md that have a transcript.
+// It does the same for the sections of docs/cluster.md that have a transcript, and for guestRecipe.
 func TestRepairs(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -34,11 +34,11 @@ func TestRepairs(t *testing.T) {
 		"Renaming a device in use":        playRename,
 		"A dead SD card with a backup":    playRestore,
 		"A dead SD card without a backup": playReinstall,
-		"One console for a guest":         playGuest,
-		"Why a meter stopped an hour ago": playStoppedMeter,
+		guestRecipe:                       playGuest,
 		"Remove a host":                   playTakeOut,
 	}
 	sections := pageSections(t, manual.RepairsPage)
+	sections[guestRecipe] = recipeSections(t)[guestRecipe]
 	for title, section := range pageSections(t, manual.ClusterPage) {
 		if strings.Contains(section, "```console") {
 			sections[title] = section
@@ -54,6 +54,9 @@ func TestRepairs(t *testing.T) {
 		})
 	}
 }
+
+// guestRecipe is a section of docs/recipes.md. TestRepairs plays it, because it needs a third host.
+const guestRecipe = "One console for a guest"
 
 // repair is one section of docs/repairs.md.
 type repair struct{ *recipe }
@@ -237,13 +240,6 @@ func (r repair) publishMeter() (shed, server *recipeHost, meter *lab.TTY) {
 	server.WaitDevice("meter")
 	shed.awaitOutput("server is online", "events")
 	return shed, server, meter
-}
-
-func playStoppedMeter(_ *testing.T, r repair) {
-	shed, _, _ := r.publishMeter()
-	shed.unplug("ttyUSB0")
-	shed.MustRun("publish", "meter", "--expect", "1h") // makes the agent list its ports
-	r.await("events")
 }
 
 // playGuest: the guest gets nothing at first, then only the console, and then loses that in the midst of a session.

@@ -30,7 +30,7 @@ func (s standbyScene) String() string {
 }
 
 // TestStandby has Z-Wave JS use a stick behind a real ser2net, for which three agents have a rule with standby. The one
-// that dials fails, and returns. A soak plays every scene for the figures in docs/gateways.md.
+// that dials fails, and returns. A soak plays every scene for the figures in docs/reference/limits.md.
 //
 //	zwave_driver.cjs ─ PTY ─ agent c ═══ agent a, b or c ─ TCP ─ ser2net ─ PTY ─ zwave_stick.cjs
 func TestStandby(t *testing.T) {

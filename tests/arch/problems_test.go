@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
-// TestArchProblemCodes: each code has a known area, is in use, and has one row on the troubleshooting
+// TestArchProblemCodes: each code has a known area, is in use, and has one row in the reference
 // page, with a meaning and a next step. That page has no other codes.
 func TestArchProblemCodes(t *testing.T) {
 	codes, used := map[string]string{}, map[string]bool{} // both by the name of the constant
@@ -36,7 +36,7 @@ func TestArchProblemCodes(t *testing.T) {
 			})
 		})
 	}
-	page, err := os.ReadFile("../../docs/troubleshooting.md")
+	page, err := os.ReadFile("../../docs/reference/problem-codes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestArchProblemCodes(t *testing.T) {
 		code, meaning, next := row[1], strings.TrimSpace(row[2]), strings.TrimSpace(row[3])
 		rows[code]++
 		if meaning == "" || next == "" {
-			t.Errorf("docs/troubleshooting.md has an empty cell for %s; give its meaning and a next step", code)
+			t.Errorf("docs/reference/problem-codes.md has an empty cell for %s; give its meaning and a next step", code)
 		}
 	}
 	if len(codes) == 0 {
@@ -59,11 +59,11 @@ func TestArchProblemCodes(t *testing.T) {
 			t.Errorf("nothing reports problem.%s", name)
 		}
 		if rows[code] != 1 {
-			t.Errorf("docs/troubleshooting.md has %d rows for %s, want one; or two constants have that code", rows[code], code)
+			t.Errorf("docs/reference/problem-codes.md has %d rows for %s, want one; or two constants have that code", rows[code], code)
 		}
 		delete(rows, code)
 	}
 	for code := range rows {
-		t.Errorf("docs/troubleshooting.md has a row for %s, which is no code", code)
+		t.Errorf("docs/reference/problem-codes.md has a row for %s, which is no code", code)
 	}
 }

@@ -122,9 +122,9 @@ type target struct {
 }
 
 // programMB is the budget for the size of the stripped program.
-const programMB = 27
+const programMB = 28
 
-// targets are the budgets that docs/performance.md lists.
+// targets are budgets that README.md lists.
 var targets = []target{
 	{what: "16 B median, own tunnel × ser2net with TLS", chain: chainTunnel, to: chainTLS, measure: "rt16_p50", bound: 1.5},
 	{what: "16 B median, run × an attachment's PTY", chain: chainRun, to: chainTunnel, measure: "rt16_p50", bound: 1.3},

@@ -26,17 +26,19 @@ func Ways() []Way { return []Way{PTY, USB, Run, RFC2217, Go, ESPHome} }
 // Table has the names of the rows of each way.
 type Table map[Way][]string
 
-// NewTable reads the table of differences from the text of docs/reference/cable.md. Its rows begin with a name in
-// backquotes, and go on with the ways, the difference and the reason.
+// NewTable reads the table of differences from the text of docs/reference/cable.md. A row has the ways, the
+// difference and the reason. It counts only if it ends with its name in an HTML comment, which readers do not see.
 func NewTable(page string) (Table, error) {
 	table := Table{}
 	for text := range strings.Lines(page) {
-		if !strings.HasPrefix(text, "| `") {
+		row, comment, isNamed := strings.Cut(text, "<!--")
+		if !isNamed || !strings.HasPrefix(row, "| ") {
 			continue
 		}
-		cells := strings.Split(strings.Trim(strings.ReplaceAll(text, "`", ""), "| \n"), " | ")
+		label, _, _ := strings.Cut(comment, "-->")
+		cells := append([]string{label}, strings.Split(strings.Trim(strings.ReplaceAll(row, "`", ""), "| "), " | ")...)
 		if len(cells) != 4 || slices.Contains(cells, "") {
-			return nil, fmt.Errorf("row %q: want a name, ways, a difference and a reason", text)
+			return nil, fmt.Errorf("row %q: want ways, a difference, a reason and a name", text)
 		}
 		ways := Ways()
 		if cells[1] != "all" {
