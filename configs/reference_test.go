@@ -125,7 +125,7 @@ func (r *reference) page() {
 <!-- Made from the schema by "go test ./configs -run TestReference -update"; do not edit. -->
 
 **Which file.** The agent reads the file that ` + "`--config` or `$SERIALSPAN_CONFIG`" + ` names. Without them it reads the first existing file among
-` + "`./serialspan.yaml`, `~/.config/serialspan/serialspan.yaml` and `/etc/serialspan/serialspan.yaml`" + `. An unknown key is an error that names its line.
+` + "`./serialspan.yaml`, `~/.config/serialspan/serialspan.yaml` and `/etc/serialspan/serialspan.yaml`" + `. Root skips the second. An unknown key is an error that names its line.
 The paths on this page are for Linux. [Windows](../docs/windows.md#install) and [macOS](../docs/macos.md#install) use different paths, and reject some keys.
 
 **Environment.** A variable overrides its key in the file, and ` + "`serialspan agent --set KEY=VALUE`" + ` overrides both. In a variable, separate the items

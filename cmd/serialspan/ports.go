@@ -176,7 +176,7 @@ func (a *app) warnAboutHistoryMemory(ctx context.Context) {
 func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	flags := c.Flags()
 	flags.StringVar(&request.Name, "name", "", "device `name` (default: from the configuration, otherwise NODE-KIND)")
-	flags.StringVar(&request.Kind, "kind", "", "`kind` of device: zwave, zigbee, thread, board, modem or serial")
+	flags.StringVar(&request.Kind, "kind", "", "`kind` of device, such as zwave, zigbee, thread, board, meter, modem or serial")
 	flags.TextVar(&request.Line, "line", line.Settings{}, "baud rate and line `settings`, such as 9600e71 (9600 baud, even parity, 7 data bits, 1 stop bit)")
 	flags.StringVar(&request.Profile, "profile", "", "`name` of the profile that supplies the other settings, such as printer, or none (default: the device's own profile)")
 	flags.StringVar((*string)(&request.Protocol), "protocol", "", "set to `modbus` to share the device between programs as a Modbus RTU bus")
@@ -187,7 +187,7 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	flags.TextVar(&request.Expect, "expect", client.Duration(0), "report the device in \"serialspan status\" if it sends nothing for this `time`, such as 30s")
 	flags.BoolVar(&request.Standby, "standby", false, "enable failover for a gateway that several hosts publish with the same --name: one connects and the others stand by")
 	for name, words := range map[string][]cobra.Completion{
-		"kind": {"zwave", "zigbee", "thread", "board", "modem", "serial"}, "protocol": {"modbus"}, "busy": {"kick", "refuse", "wait", "share"},
+		"kind": {"zwave", "zigbee", "thread", "board", "meter", "modem", "serial"}, "protocol": {"modbus"}, "busy": {"kick", "refuse", "wait", "share"},
 	} {
 		_ = c.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
 	}
