@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
-// Limits of a configuration, with all its included files. docs/migrating-from-ser2net.md states them.
+// Limits of a configuration, with all its included files. docs/reference/limits.md states them.
 const (
 	maxSize        = 1 << 20 // total bytes of the files
 	maxExpanded    = 4 << 20 // bytes of all values, with references and defaults filled in

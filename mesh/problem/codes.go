@@ -24,7 +24,7 @@ func (c Code) Rank() int {
 // IsNote reports whether the code is for an informational note and not for a fault.
 func (c Code) IsNote() bool { return strings.HasPrefix(string(c), "note-") }
 
-// The codes. docs/troubleshooting.md explains each.
+// The codes. docs/reference/problem-codes.md explains each.
 const (
 	IdentitySeparated  Code = "identity-separated"
 	IdentityIsCopy     Code = "identity-is-copy"

@@ -67,6 +67,20 @@
 // timeouts ends the ambiguity only if it began on an earlier connection, because a gateway may buffer the
 // response. See overdueMatches.
 //
+// The wire reconnects at most once for each unanswered request, and never during a write. After a single
+// unanswered read, it reconnects only if the gateway proves to be behind (checkMisfit). A write that fetches a
+// buffered response is executed, but gets no confirmation.
+//
+// To let a gateway catch up, the wire pauses reads for twice the server's response time, and at least 100 ms. A
+// client whose timeout is less than four response times can then miss one read. If the values never show whether
+// the gateway is behind, as when a program polls only the same registers, the ambiguity lasts. A restart of the
+// agent then causes a waiting period, unless polling has since paused for three timeouts.
+//
+// A read that the server keeps ignoring is skipped (ignoredReads). Each new attempt can cost the other reads one
+// timeout, or three if the server does not echo transaction numbers. An attempt that follows an unanswered one can
+// cost the rest of a poll, and causes a reconnect. If the server then refuses connections for a while, the next
+// poll or a write can fail too. A direct connection usually loses only the ignored read.
+//
 // The first response with an unknown transaction number may be meant for another client, or for the previous
 // process. It is dropped, and the read is sent again. If the second response has the same number, the server
 // counts as unnumbered until it echoes a number. Its unanswered requests are then remembered as on a serial bus,

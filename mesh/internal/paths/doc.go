@@ -29,6 +29,27 @@
 // behind a NAT, the record also lists its home relays. This package determines both
 // (Self.Own), and package mesh signs the record.
 //
+// If a router changes the host's address, a member learns the new one from the host's
+// next packet. Its data for the host waits until then.
+//
+// # Hubs
+//
+// A follower stays in contact with its hubs, with local members and with partners
+// (hubs.go). A member is local if it is reached at a private address, in one of our
+// subnets or through KubeSpan. A partner has a session, an attachment or a standby
+// gateway in common with this host. All other members are distant. This has some costs:
+//
+//   - The first connection to a distant member takes a few more round trips.
+//   - A site that fails while the hub is down can stay listed as online for about two
+//     minutes after the hub returns.
+//   - A host that cannot reach the other sites at all keeps suspecting them, and their
+//     responses add traffic at every site.
+//   - A site whose allowlist is shorter than the hub's receives the refused records
+//     again every few minutes.
+//
+// A host that removes its hub ends the hub's sessions at once. It keeps using the hub as
+// a relay for up to 20 s, to tell the other members itself.
+//
 // # Parts
 //
 // Each part is a field of Paths, has its own file, and uses only the parts above it:

@@ -25,7 +25,7 @@ const (
 	fewCuts     = 20 // in make test
 	shortestCut = 10 * time.Millisecond
 	longestCut  = 5 * time.Second
-	// resumeTarget is the budget for a resume after a broken path is back (docs/performance.md).
+	// resumeTarget is the budget for a resume after a broken path is back (tests/bench/README.md).
 	resumeTarget = 200 * time.Millisecond
 )
 

@@ -54,6 +54,15 @@
 //	            esphome.json               key and ports of devices in Home Assistant
 //	            esphome-identities.json    the identity of each of those devices in Home Assistant
 //
+// Opens, resumes and status never wait for a write to these files. These operations do wait for the disk:
+//
+//   - Starting and stopping, removing a member, and rotating or accepting a cluster secret.
+//   - Commands that store something. A crash before a rename has returned can lose the device's stored history.
+//   - A change of rules or hardware that affects access restrictions, a stored history or the host's first Modbus
+//     bus. Later changes wait behind it, including replugged sticks, so other hosts may show stale states. If the
+//     write fails, a restriction still applies.
+//   - Reading from that disk, or creating a PTY link on it.
+//
 // New opens the state directory and the UDP socket. Run starts everything and owns all goroutines. When Run
 // returns, the goroutines have ended, and everything that New opened is closed.
 package agent

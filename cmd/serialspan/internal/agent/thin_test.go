@@ -26,7 +26,7 @@ func mobile(path thinPath, rate int) thinScene {
 }
 
 // Behind a policer nothing queues, so only loss shows that the line is full. The path is direct, because a
-// relayed stream sometimes falls behind; see docs/performance.md.
+// relayed stream sometimes falls behind; see tests/bench/README.md.
 func TestPolicedLineCarriesADevice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lasts = 8 * time.Minute // several times as long as the gauge remembers a policer
@@ -334,7 +334,7 @@ func (s thinScene) lossLeavesRoom() bool {
 	return 2*s.payload()*roundTrip*math.Sqrt(2*s.loss) <= 1.22*packetBits
 }
 
-// isPromised reports whether docs/performance.md promises that the session stays and its delay is level.
+// isPromised reports whether tests/bench/README.md promises that the session stays and its delay is level.
 func (s thinScene) isPromised() bool {
 	const packetBits = 1500 * 8
 	isLossyWebSocket := s.path == thinWebSocket && s.loss > 0
