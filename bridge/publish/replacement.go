@@ -136,8 +136,8 @@ func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 		// been renumbered.
 		w, _ := v.choose(s.forRules())
 		path := w.Rule.Match.Path
-		matchesByTTY := path != "" && !strings.HasPrefix(path, byIDFolder)
-		isRenumbered := before[s].name != "" && s.Hardware.VID != "" && matchesByTTY
+		pathMayBeReused := path != "" && !strings.HasPrefix(path, byIDFolder)
+		isRenumbered := before[s].name != "" && s.Hardware.VID != "" && pathMayBeReused
 		if given == (profile.Choice{}) || isRenumbered {
 			continue
 		}
