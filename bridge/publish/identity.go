@@ -288,13 +288,13 @@ func (v *inventory) nameFromOtherNode(s *stick) (name string) {
 // text, which is ttyUSB9 among ttyUSB8 to ttyUSB11. The inventory saves which tty is the main one, since
 // the paths may change.
 //
-// After the paths have changed, 0.2.0 would pick a different tty, and give it the name, the rule and the
+// If a different tty sorts last after the paths have changed, 0.2.0 would pick it, and give it the name, the rule and the
 // Hardware of the main tty. To prevent that, the saved choices then begin with a fence: a choice that
 // unpublishes the plain interface. Only 0.2.0 obeys the fence. The name of the fence contains the main
 // tty's number. The number cannot be stored with the saved names, because 0.2.0 would drop a key that it
 // does not know.
 //
-// The paths may also change at the reboot that comes with a rollback. So every other main tty has a
+// The paths may also change at the reboot that comes with a rollback. So a main tty without that fence has a
 // fence for riskyPath only, which is the path that 0.2.0 would pick instead of the highest number. If
 // the main tty itself has that path, its number is saved in a fence for noPath.
 const (

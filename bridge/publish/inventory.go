@@ -77,7 +77,8 @@ type stick struct {
 
 func (s *stick) isPluggedIn() bool { return s.unpluggedAt.IsZero() }
 
-// mayYieldNameTo reports whether a rule may move the name of s to other.
+// mayYieldNameTo reports whether a rule with a literal name may move that name from s to other. s must be
+// unplugged, and the two must not be ttys of the same multiport.
 func (s *stick) mayYieldNameTo(other *stick) bool {
 	return !s.isPluggedIn() && !areOneMultiport(s.Candidate, other.Candidate)
 }

@@ -104,7 +104,7 @@ func (all evictions) confirm(members []client.Node) (changed bool) {
 	return changed
 }
 
-// restart restarts the timer of each absence whose pod has not been evicted yet. Run calls it when the
+// restart restarts the timer of each absence whose pod is not yet marked for eviction. Run calls it when the
 // agent does not respond, because the stick may be back.
 func (all evictions) restart() {
 	for _, a := range all {
