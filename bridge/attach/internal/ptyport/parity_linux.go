@@ -95,7 +95,8 @@ func describeParity(spec client.AttachmentSpec, wanted, device, configured line.
 	}
 	names := [...]string{line.ParityNone: "no", line.ParityOdd: "odd", line.ParityEven: "even", line.ParityMark: "mark", line.ParitySpace: "space"}
 	if !configured.IsZero() && configured.Parity == wanted.Parity {
-		return fmt.Sprintf("its program wants %s parity, but the device has %s parity, although %s sets it; the driver on the device's host may not support it, so run serialspan status there",
+		return fmt.Sprintf("its program wants %s parity, but the device has %s parity, although %s sets it; "+
+			"unless another program or a Modbus rule has chosen that, the port's driver lacks the parity, so use a different adapter or UART (on a Raspberry Pi, the full UART)",
 			names[wanted.Parity], names[device.Parity], place)
 	}
 	wanted.DataBits = device.DataBits
