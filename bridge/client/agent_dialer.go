@@ -92,7 +92,8 @@ type agentDialer struct {
 	changes chan struct{} // signals that another attempt may succeed now
 	// resolved is the request that resolve started and that dial will continue.
 	resolved *pendingRequest
-	// refused is the connection of the last refused request. The agent closes it when another attempt may succeed.
+	// refused is the connection of the last refused request. It stays open, and the agent closes it to signal
+	// that another attempt may succeed now.
 	refused net.Conn
 	readers sync.WaitGroup // goroutines that wait for the agent to close refused
 

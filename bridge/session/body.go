@@ -88,8 +88,9 @@ type Open struct {
 	// Replaces lists earlier sessions of the same consumer, at most MaxReplaces. The owner
 	// ends them, and refuses an OPEN for one of them that arrives later.
 	Replaces []ID `cbor:"11,keyasint,omitempty"`
-	// Attempt numbers the consumer's OPENs for a session. The owner ignores an OPEN that
-	// arrives after one with a higher number. 0: not numbered.
+	// Attempt numbers the consumer's OPENs for a session. While the owner has the session, it refuses an
+	// OPEN with CodeKicked unless the number is higher than that of the last OPEN that it accepted. 0 means
+	// that the OPEN is not numbered, and turns this check off.
 	Attempt uint64 `cbor:"12,keyasint,omitempty"`
 	// User is the name of the user who opened the device on the consumer's host, as reported by that
 	// host's agent. It is only for display. It is empty if the agent itself opened the device.
@@ -152,8 +153,8 @@ const AssistHold = 2 * time.Minute
 // consumer, including the download of a container image.
 const ClaimHold = 5 * time.Minute
 
-// HistoryHold is the minimum hold time of a session with SinceMillis. For a consumer that reads the
-// history, waiting for the connection is better than losing the session.
+// HistoryHold is the minimum hold time of a session that reads a device's history (Open.SinceMillis). It
+// is long because such a consumer would rather wait for the connection to return than lose its session.
 const HistoryHold = 10 * time.Minute
 
 // MaxSince is the longest period that Open.SinceMillis may request.

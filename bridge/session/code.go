@@ -17,7 +17,7 @@ const (
 	CodeRefused      Code = 6  // this consumer may not open the device
 	CodeProtocol     Code = 7  // the receiver of this CLOSE has violated the protocol
 	CodeShuttingDown Code = 8  // the other side's agent is stopping
-	CodeCannotResume Code = 9  // the session is unknown, or cannot continue from these offsets
+	CodeCannotResume Code = 9  // the session cannot continue: it has expired, its rule has changed, or an offset is invalid
 	CodeMoved        Code = 10 // the device is now plugged into another host; the text says which
 	CodeRemoved      Code = 11 // one of the two hosts was removed from the cluster
 	CodeWithdrawn    Code = 12 // the owner's configuration does not publish the device any more

@@ -96,8 +96,9 @@
 // bytes, and the device never gets the old command.
 //
 // The resume fails if the owner no longer has the session, because the hold time expired or the owner
-// restarted. The owner then either refuses (CodeCannotResume), or begins a new session with the same ID.
-// In that case Accept.Resumed is false, and offsets start from 0. The consumer cannot know which of its
+// restarted. The owner then treats the OPEN as a request for a new session with the same ID. It may refuse
+// that request, for example with CodeBusy, or with CodeKicked if another consumer took the device. If it
+// accepts, Accept.Resumed is false, and offsets start from 0. The consumer cannot know which of its
 // unacknowledged bytes reached the device. It drops them and counts them as a gap, so the device never
 // gets a byte twice.
 //
@@ -105,14 +106,20 @@
 // old session. The owner recognises this case: it has received no frame of the new session, and the OPEN
 // has the same Next as before. It begins a new session once more.
 //
+// The resume also fails if the peer's Next is outside a sender's buffer. That side then ends the session
+// with CodeCannotResume.
+//
+// Unlike an owner, a consumer can keep a session across its own restart, with End.Save and Restore. It
+// then asks the owner to resend the bytes that it had received but not delivered (save.go).
+//
 // # Stale bytes
 //
 // With max_stale, a sender drops old bytes at the start of each stream. It drops only bytes that the
-// receiver does not have yet. Their age counts from End.Write, on the sender's monotonic clock. The
-// sender drops whole bursts (bytes written without a pause), so that no frame of the device's protocol
-// is cut. With End.SetFraming, it also moves the end of each burst to the end of such a frame. It sends
-// a SKIP in place of the bytes, so later offsets do not change, and the receiver counts a gap. Controls
-// are never dropped. Bytes written with End.WriteWithin have their own age limit.
+// receiver does not have yet. The sender drops whole bursts (bytes written without a pause), so that no
+// frame of the device's protocol is cut. The age of a burst counts from its last End.Write, on the
+// sender's monotonic clock. With End.SetFraming, the sender also moves the end of each burst to the end
+// of a frame. It sends a SKIP in place of the bytes, so later offsets do not change, and the receiver
+// counts a gap. Controls are never dropped. Bytes written with End.WriteWithin have their own age limit.
 //
 // Accept.StaleMillis is the consumer's limit. The owner's limit may differ. For example, the owner drops
 // nothing that a Zigbee stick has sent.

@@ -114,7 +114,9 @@ func (s *sender) alignBursts(offset uint64) {
 	for _, b := range s.bursts {
 		from := max(b.From, offset)
 		if from >= b.Until {
-			aligned = append(aligned, b) // keep it: a receiver that restarts may request it again
+			// The receiver has this burst, but has not acknowledged all of it. Keep it, because a consumer that
+			// restarts with Save and Restore requests its undelivered bytes again.
+			aligned = append(aligned, b)
 			continue
 		}
 		if rest, found := s.framing.Rest(p, len(s.lastAcked)+int(from-s.base)); found {

@@ -44,9 +44,9 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 	// A restarted owner queues a resume if the device is busy. A use with OnBusy must wait for the refusal that
 	// follows, so it does not get the shorter timeout.
 	if u.HasSession() && u.OnBusy == nil {
-		// The owner responds to a resume immediately. A silent stream must not use up the hold time, so it is given
-		// up as early as a silent stream during a session. It carries no command yet, so there is time to wait for a
-		// lost packet.
+		// The owner responds to a resume immediately, and a silent stream must not use up the hold time. So the
+		// timeout is UnackedDeadAfter, as during a session, but with LostRoundTrips round trips added instead of one.
+		// The stream carries no command yet, so it is safe to wait for the retransmission of a lost packet.
 		ctx, cancel = context.WithTimeoutCause(ctx, session.UnackedDeadAfter+link.LostRoundTrips*roundTrip, session.ErrSilent)
 		defer cancel()
 	}

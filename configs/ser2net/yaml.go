@@ -186,7 +186,9 @@ func (r *reader) readDefault(kind, name string, n *yaml.Node) {
 	}
 	name = fields["name"]
 	switch {
-	case errors.Is(problem, errExternal) && name != "" && defaultClasses[name] == "": // such as password
+	case errors.Is(problem, errExternal) && name != "" && defaultClasses[name] == "":
+		// The value is in another file, but the translation does not use this default. An example is the
+		// default "password".
 		r.defaults.set(fields["class"], name, "")
 	case problem != nil:
 		r.defaults.refuse(fmt.Errorf("the default %.40q: %w", name, problem))

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Admin is the name of user 0 in messages.
+// Admin is the term that messages use for the user who has all rights.
 const Admin = "root"
 
 // These are network errors for use with errors.Is. They are defined here because Windows does not use

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/windows/registry"
 )
 
-// Admin is the name of user 0 in messages.
+// Admin is the term that messages use for the user who has all rights.
 const Admin = "an elevated administrator"
 
 // These are network errors for use with errors.Is. Winsock does not use the numbers in package syscall.

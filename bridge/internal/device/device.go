@@ -46,7 +46,8 @@ type Config struct {
 	// Changed is called when the results of View or Sessions may have changed. It must
 	// not block.
 	Changed func()
-	// Lost is called when a port was lost, because the hardware may now be at a different port. It must not block.
+	// Lost is called when an open port was lost. The hardware may now be at a different port, so the callback should
+	// start a new scan. It must not block.
 	Lost func()
 	// Replug disconnects and reconnects the named device, or redials its gateway. It blocks until that is done.
 	Replug func(name string) error

@@ -40,8 +40,8 @@ type Config struct {
 	Interruptible bool
 }
 
-// Listener receives the calls of the processes that were started by Do. One goroutine at a time may
-// Receive.
+// Listener receives the intercepted ioctl system calls of each process that was started inside Do. Only one
+// goroutine at a time may call Receive.
 type Listener struct {
 	file     *rawio.File
 	killable bool

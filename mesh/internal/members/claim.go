@@ -58,8 +58,8 @@ type claim struct {
 	hasMetMember bool          // this process has completed a handshake with a member
 	ageStart     time.Duration // the time from which roster.Claim.Age is measured
 	rivals       []*rival      // the known rivals, the most recently named first
-	// heldRecord is the newest record of a rival that a member is known to hold. Members accept our record
-	// only if it is newer.
+	// heldRecord is the newest record of a rival that a member is known to store for our identity. Members
+	// accept our record only if it is newer.
 	heldRecord   roster.Record
 	heldHasEnded bool // the process that signed heldRecord has ended
 
@@ -89,9 +89,9 @@ func (r *rival) hasOpenChallenge() bool { return r.isChallenged && !r.isSettled 
 // sighting is a rival's record, together with what its source says about the rival.
 type sighting struct {
 	record          roster.Record
-	isHeld          bool // a member holds this record as the newest one of our identity
+	isHeld          bool // a member stores this record as the newest one of our identity
 	hasEnded        bool // the rival has most likely ended
-	isForwarded     bool // the member that holds the record forwards challenges
+	isForwarded     bool // the member that stores the record forwards challenges
 	isFromHandshake bool // the rival itself has just sent the record in a handshake
 }
 
@@ -160,6 +160,8 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 		c.heldHasEnded = false
 		c.nameRival(other)
 		r.sign = true
+		// A waiting rival has yielded already, so the response is not urgent. Gossip brings the new record to
+		// the members, and the rival gets it in the handshake of its next challenge.
 		r.send = !s.record.Claim.Waiting
 	case other.isSettled || isPending:
 		// This rival is dealt with, or is being challenged already.
@@ -189,10 +191,16 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 	return c.supersedeHeld(own, r)
 }
 
-// mustChallenge reports whether this process has to check that the signer of held has ended. If not, this
-// process stays active, and a rival that is still running will object.
+// mustChallenge reports whether this process has to challenge the rival that signed held, a record that a
+// member stores. Without a challenge this process stays active, and a rival that is still running will object.
 func (c *claim) mustChallenge(now time.Duration, own, held roster.Record) bool {
 	if c.otherBoard != held.Claim.OtherBoard {
+		// Only one of the two processes is on the original hardware, and it has the better claim. There are
+		// three cases:
+		//   - This process is on the original hardware. It would win, so it needs no challenge.
+		//   - The rival is on the original hardware, and held is not older than own. This process always
+		//     challenges, because supersedeHeld would otherwise displace the rival with the better claim.
+		//   - The rival is on the original hardware, and held is older than own. The usual limits below apply.
 		if !c.otherBoard || compareRecords(held, own) >= 0 {
 			return c.otherBoard
 		}

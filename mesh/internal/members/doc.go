@@ -13,11 +13,21 @@
 //
 // # Clone detection
 //
-// A cloned disk gives two hosts the same identity. To the other members the clone looks like a restart of the
-// original, so the two processes have to decide between themselves which one stays in the cluster.
+// A cloned disk gives two hosts the same identity. If their machine IDs differ, identity.Load notices the copy
+// at startup and creates a new identity. This package handles a clone whose machine ID was copied too, or is
+// missing. To the other members such a clone looks like a restart of the original, so the two processes have
+// to decide between themselves which one stays in the cluster.
 //
-// Each process puts a random number, roster.Start, into its records. A process with the same identity and a
-// different Start is a rival. A record names a rival by listing the first bytes of its Start (roster.Claim).
+// Each process puts a random number, roster.Start, into its records. The comments use these terms:
+//
+//   - A rival is any other process with the same identity, and so with a different Start. It may be an earlier
+//     run of this host's agent. HandleDuplicate calls it a duplicate.
+//   - A clone is a second host that runs with the same identity. [Copy] and the log call it a copy.
+//   - A record names a rival by listing the first bytes of the rival's Start (roster.Claim).
+//   - A challenge is a record that names a rival, to ask whether that rival is running. The log and the name
+//     of the broadcast call it a question, and join.HeldAsked refers to it too.
+//   - A member holds a record if it stores that record as the newest one of the identity. "Held" in a name
+//     has this meaning.
 //
 // For example, host A is running, and B boots from a copy of A's disk. M is any other member.
 //
@@ -37,30 +47,42 @@
 // A response proves that the rival is running: only a holder of the identity key can sign it, and only after
 // learning the challenger's random Start. So a member cannot silence a host by replaying an old record.
 //
-// The first of these rules that tells two processes apart decides which claim is better (claim.yieldsTo):
+// The first of these rules that tells two processes apart decides which claim is better:
 //
 //   - The process runs on the hardware on which the state directory was created.
 //   - The process is not waiting already.
 //   - The process has completed a handshake with a member.
-//   - The process completed its first handshake earlier.
+//   - The process is older. Its age counts from its first handshake with a member. Before that handshake, it
+//     counts from the start of the process, or from the end of its last wait.
+//   - The process has the larger Start. This rule applies only if the ages are close, and neither process has
+//     yielded after two responses (initialTieMargin).
+//
+// claim.yieldsTo applies these rules while a process is active or challenging. A waiting process needs only
+// the first two, and applies them in claim.observeWhileWaiting.
 //
 // An ordinary restart also finds the record of an earlier process at step 1. The new process skips the
 // challenge if the earlier one has left, had the same address, or is dead according to M, so the restart is
-// not delayed. Otherwise the challenge times out after 1.5 s.
+// not delayed. It also skips the challenge if only the earlier process ran on different hardware. It starts
+// no more challenges 5 s after its first handshake, or after three timeouts; claim.mustChallenge has one
+// exception to these limits. If the rival has ended, a challenge times out after 1.5 s.
 //
-// claim.go has the state machine, and rivals.go carries out its decisions:
+// claim.go has the state machine, and rivals.go carries out its decisions. A process starts as active:
 //
-//	          a member holds the record                the rival responds,
-//	          of a rival that may be running           and has the better claim
-//	active ─────────────────────────────▶ challenging ─────────────────────────▶ waiting
-//	 ▲   ▲   no response, or a worse claim     │                                    │
-//	 │   └─────────────────────────────────────┘        no response for 20 s        │
-//	 └──────────────────────────────────────────────────────────────────────────────┘
+//	from         to           when
+//	active       challenging  a member holds the record of a rival that may be running
+//	active       waiting      a rival with a better claim challenges this process, or responds late
+//	challenging  active       each challenged rival has a worse claim or has ended, or the challenge times out
+//	challenging  waiting      a rival responds, and has the better claim
+//	challenging  waiting      the challenge times out, but the rival has responded to a handshake (version 0.1.0)
+//	waiting      active       there is no sign of the winner for 20 s
+//	waiting      active       a rival on different hardware responds, and this process is on the original hardware
 //
-// Only an active process completes handshakes, gossips its record and serves streams. It also yields if a rival
-// with a better claim challenges it. If members hold a rival's record that is not older than its own, it moves
-// to a later epoch, so that they accept its records again. The same happens after a disk is restored from a
-// backup.
+// The timeout of 20 s doubles, up to 10 minutes, each time a process rejoins the cluster and has to yield again
+// within a minute.
+//
+// Only an active process completes handshakes, gossips its record and serves streams. If members hold a rival's
+// record that is not older than its own, it moves to a later epoch, so that they accept its records again. The
+// same happens after a disk is restored from a backup.
 //
 // The broadcast of a challenge has this layout:
 //

@@ -161,7 +161,7 @@ func (m *Members) AcceptBoard() {
 }
 
 // HeldState returns what a handshake reports about the process whose record this host holds for a member:
-// either that it is dead, or that this host forwards challenges to it.
+// either that it is dead (HeldDead), or that this host forwards challenges to it (HeldAsked).
 func (m *Members) HeldState(id identity.NodeID) join.HeldState {
 	state := join.HeldAsked
 	m.withLock(func() {

@@ -20,7 +20,8 @@ const (
 	maxPollInterval = 20 * time.Millisecond
 	// habitCount is how many times a program must do something before the Handover relies on it.
 	habitCount = 2
-	// cautiousResponses is the number of responses that are treated as slow after a program has left bytes unread.
+	// cautiousResponses is how many responses the Handover delivers cautiously after a program has left bytes unread.
+	// It writes only the first byte of such a response until the program reads it, as it does for a slow response.
 	cautiousResponses = 8
 )
 

@@ -9,7 +9,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// ESPHome adds the table of the offered devices, and what to enter in Home Assistant.
+// ESPHome writes a table of the devices that are offered to Home Assistant to p. Instructions for adding them
+// in Home Assistant follow the table.
 func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 	if len(answer.Devices) == 0 {
 		p.Note("no devices are offered to Home Assistant; add them to the configuration: esphome: {devices: [NAME]}; \"serialspan devices\" lists the names")

@@ -87,7 +87,7 @@ type Wait struct {
 	// IsProblem is true if the wait has lasted for Limit, and consists of more than a single attempt.
 	IsProblem bool
 	// Idle is true if the consumer is currently making no attempts. The caller should then check
-	// whether the cause still exists, and call Checked.
+	// whether the error in Cause still applies, and pass the result to Tracker.Checked.
 	Idle bool
 
 	lastAttempt time.Time
