@@ -7,7 +7,7 @@
 # "sudo serialspan secret show" prints the secret on a host of your cluster.
 services:
   serialspan:
-    image: ghcr.io/serialspan/serialspan:0.6.0
+    image: ghcr.io/serialspan/serialspan:0.7.0
     restart: unless-stopped
     network_mode: host # UDP port 51821
     read_only: true
@@ -30,7 +30,7 @@ services:
   # Keeps the terminals open while the container above is restarted or upgraded. Leave
   # its version as it is when you upgrade the other.
   terminals:
-    image: ghcr.io/serialspan/serialspan:0.6.0
+    image: ghcr.io/serialspan/serialspan:0.7.0
     command: [keep]
     restart: unless-stopped
     network_mode: none

@@ -227,7 +227,7 @@ spec:
         - operator: Exists
       containers:
       - name: agent
-        image: ghcr.io/serialspan/serialspan:0.6.0
+        image: ghcr.io/serialspan/serialspan:0.7.0
         imagePullPolicy: IfNotPresent
         env:
         - {name: SERIALSPAN_CONFIG, value: /etc/serialspan/serialspan.yaml}
@@ -278,7 +278,7 @@ spec:
         - operator: Exists
       containers:
       - name: plugin
-        image: ghcr.io/serialspan/serialspan:0.6.0
+        image: ghcr.io/serialspan/serialspan:0.7.0
         imagePullPolicy: IfNotPresent
         command: [/serialspan-kube, plugin, --kubelet=/var/lib/kubelet, --cdi=/run/cdi]
         env: [{name: SERIALSPAN_CONTROL_SOCKET, value: /host/run/serialspan/agent.sock}]
@@ -328,7 +328,7 @@ spec:
       - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
       containers:
       - name: controller
-        image: ghcr.io/serialspan/serialspan:0.6.0
+        image: ghcr.io/serialspan/serialspan:0.7.0
         imagePullPolicy: IfNotPresent
         command:
         - /serialspan-kube
