@@ -95,17 +95,17 @@ func (f *measuredFleet) measureOffline() time.Duration {
 	return time.Since(began)
 }
 
-// measurePolling replaces the server's idle sessions with one poll a minute of each ordinary site. It returns
-// the bytes per second of a polled site, and the bytes per day of the metered site, which is not polled.
+// measurePolling replaces the server's idle sessions with one poll a minute of each site. It returns the bytes
+// per second of an ordinary site, and the bytes per day of the metered site.
 func (f *measuredFleet) measurePolling() (polled, metered float64) {
 	f.server.closeDevices()
 	for range 2 { // the first poll of each device is published
-		f.server.pollForAMinute(f.ordinary)
+		f.server.pollForAMinute(f.sites)
 	}
 	metered = meanTraffic([]*fleetHost{f.metered}, func() {
 		polled = meanTraffic(f.ordinary, func() {
 			for range fleetWatchTime / time.Minute {
-				f.server.pollForAMinute(f.ordinary)
+				f.server.pollForAMinute(f.sites)
 			}
 		})
 	})
