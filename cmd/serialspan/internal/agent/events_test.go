@@ -17,9 +17,9 @@ func TestEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		s := newStick()
+		s.plug("garage") // before the start, or it would be the event of a new device
 		garage := h.start(s.node("garage", nil))
 		server := h.start(&node{name: "server", join: []string{garage.addr.String()}})
-		s.plug("garage")
 		h.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
 		time.Sleep(time.Minute)
 		s.plug("")
