@@ -363,10 +363,18 @@ func (s *server) send(c *serverConn, frame []byte) {
 func (s *server) otherClient() {
 	if s.newest != nil {
 		number := oneOf(s.random, 7, uint16(len(s.frames)))
+		// No client can tell a foreign response with its own transaction number from the right one. The agent's
+		// first number is random and does not follow the seed, so such a collision would fail an occasional run.
+		for isNear(number, s.latest) || isNear(bits.ReverseBytes16(number), s.latest) {
+			number += 0x1111
+		}
 		s.send(s.newest, s.frame(number, s.units[0].answerOf(1, readOf(1, byte(240+s.random.IntN(8)), 1))))
 	}
 	s.after(50*ms+s.upTo(time.Second), s.otherClient)
 }
+
+// isNear reports whether two transaction numbers are at most 64 apart.
+func isNear(a, b uint16) bool { return min(a-b, b-a) <= 64 }
 
 // direct returns the exchange of a client that is connected to the server itself, and suits it: it ignores the
 // header's length and the unit, and the number unless the server repeats it. It connects again after a close or
