@@ -4,17 +4,16 @@ import (
 	"maps"
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
-	"github.com/serialspan/serialspan/bridge/internal/history"
 )
 
 // HistoryFiles stores the data received from devices that have profile.Rule.KeepHistory; see Config.Histories.
-type HistoryFiles = history.Files
+type HistoryFiles = device.HistoryFiles
 
 // HistoryFile is the open file of one device.
-type HistoryFile = history.File
+type HistoryFile = device.HistoryFile
 
 // HistorySource supplies the content of a HistoryFile.
-type HistorySource = history.Source
+type HistorySource = device.HistorySource
 
 // historyOwners tracks which stick each stored history belongs to. A file is named after its device, and
 // is renamed when its stick gets a different name. When the name passes to another stick, the file must

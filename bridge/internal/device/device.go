@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/capture"
-	"github.com/serialspan/serialspan/bridge/internal/history"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
@@ -54,7 +53,7 @@ type Config struct {
 	// Report is called with each incident of a device. It must not block. It may be nil.
 	Report func(incident.Incident)
 	// Histories stores the history of each device whose rule has KeepHistory. It may be nil.
-	Histories history.Files
+	Histories HistoryFiles
 	Logger    *slog.Logger // required
 }
 
@@ -85,7 +84,7 @@ type parts struct {
 // that Run gets.
 func New(config Config, spec Spec, cancel context.CancelCauseFunc) *Device {
 	c := newCore(config, spec)
-	c.historyStore.Open(&c.history, config.Histories, spec.Name, spec.storedHistorySize())
+	c.historyStore.Open(&c.history, adaptHistoryFiles(config.Histories), spec.Name, spec.storedHistorySize())
 	return newDevice(c, cancel)
 }
 

@@ -4,6 +4,6 @@
 // keep_history, a Store copies the bytes that the device sent to a file, and loads them when the agent
 // starts again. A run is the time from one such start to the next stop.
 //
-// The package encodes the content of the file, but does not access the disk: the agent implements Files.
+// The package encodes the content of the file, but does not access the disk: the caller provides Files.
 // It starts no goroutines.
 package history

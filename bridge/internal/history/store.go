@@ -18,10 +18,6 @@ type Files interface {
 	// Open calls each for every stored batch of a device, oldest first, and returns the device's file. If that
 	// device already has an open file, Open closes it.
 	Open(device string, source Source, each func(batch []byte)) File
-	// Retain deletes the files of all devices that are not in the map, whether the files are open or not. devices
-	// maps each device's current name to its future name. A file that is renamed is closed, and replaces any file
-	// with the new name.
-	Retain(devices map[string]string)
 }
 
 // Source provides the batches for a file. Calls to its functions must not overlap.
