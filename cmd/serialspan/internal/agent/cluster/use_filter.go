@@ -23,8 +23,8 @@ const (
 //     device's first response would queue behind them.
 //   - The cluster has a hub, and the session is probably a poll; see pollTracker.
 //
-// A session that ends during the delay is never published. That a device is free again, unplugged or faulty is
-// published immediately. This host's own registry always shows the present state.
+// A session that ends during the delay is never published. If a device becomes free, is unplugged or fails, the
+// filter publishes that immediately. This host's own registry always shows the present state.
 //
 // A useFilter is safe for concurrent use. Its only goroutine is that of its timer.
 type useFilter struct {
@@ -73,7 +73,9 @@ func (u *useFilter) update(hidesPolls bool) {
 		devices[present.Name] = d
 		d.polls.update(now, u.sessions[present.Name])
 		until := u.delayOpen(now, d, present)
-		if pollEnd := d.polls.hiddenUntil(); hidesPolls && pollEnd.After(until) && differsOnlyInUse(d.published, present) {
+		pollEnd := d.polls.hiddenUntil()
+		pollWaitsLonger := hidesPolls && pollEnd.After(until)
+		if pollWaitsLonger && differsOnlyInUse(d.published, present) {
 			until = pollEnd
 		}
 		if now.Before(until) {
@@ -137,8 +139,11 @@ func (u *useFilter) publishDue() {
 func (u *useFilter) revealPolls() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if u.isClosed {
+		return
+	}
 	for _, d := range u.devices {
-		if !u.isClosed && !d.polls.hiddenUntil().IsZero() {
+		if !d.polls.hiddenUntil().IsZero() {
 			u.update(false)
 			return
 		}
