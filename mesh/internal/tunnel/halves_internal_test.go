@@ -67,7 +67,7 @@ func FuzzJoin(f *testing.F) {
 		var j reassembler
 		for half := range bytes.SplitSeq(data, []byte{0xff}) {
 			whole, ok := j.join(0, half, nil)
-			if len(whole) > 1+MaxPayload || whole != nil && (!ok || len(whole) < 2) || len(j.waiting) > maxHalves {
+			if len(whole) > 1+MaxPayload || (whole != nil && (!ok || len(whole) < 2)) || len(j.waiting) > maxHalves {
 				t.Fatalf("%x gives %d bytes, %v; %d halves wait", half, len(whole), ok, len(j.waiting))
 			}
 		}
@@ -113,7 +113,7 @@ func FuzzParseAsk(f *testing.F) {
 	f.Add(halfOf(requestFlag, 7, ""))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		part, number, ok := parseHalfRequest(data)
-		if ok && (part != firstHalf && part != secondHalf || !bytes.Equal(halfOf(requestFlag|part, number, ""), data)) {
+		if ok && ((part != firstHalf && part != secondHalf) || !bytes.Equal(halfOf(requestFlag|part, number, ""), data)) {
 			t.Fatalf("%x gives part %d of datagram %d", data, part, number)
 		}
 	})

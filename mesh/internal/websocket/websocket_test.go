@@ -405,7 +405,7 @@ func FuzzHeader(f *testing.F) {
 	f.Add(strings.Repeat("0", 200))
 	f.Fuzz(func(t *testing.T, header string) {
 		hasTag := bytes.Contains(bytes.ToLower([]byte(header)), []byte(goldenHeader[2*nonceLen:]))
-		if fits := headerMatches(header, [][32]byte{key}); fits && !hasTag || !fits && header == goldenHeader {
+		if fits := headerMatches(header, [][32]byte{key}); (fits && !hasTag) || (!fits && header == goldenHeader) {
 			t.Errorf("%q fits: %v", header, fits)
 		}
 	})

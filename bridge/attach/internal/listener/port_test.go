@@ -99,7 +99,7 @@ func TestAwaitAfterAStall(t *testing.T) {
 		}
 		c := listener.NewConn(conn)
 		wait.Until(t, "the close is seen", c.HasClosed)
-		if err := c.Await(-time.Second); (err == nil) != isAdmitted || isAdmitted && !c.HasSentData() {
+		if err := c.Await(-time.Second); (err == nil) != isAdmitted || (isAdmitted && !c.HasSentData()) {
 			t.Errorf("after %q and a close: Await = %v, has spoken: %v", sent, err, c.HasSentData())
 		}
 		_ = c.Close()
