@@ -126,6 +126,7 @@
 //	metered_per_day  virtual: a metered site, extrapolated from the four minutes after three others lose power
 //	flapping         virtual: four minutes, in which three other sites lose their links for every second minute
 //	offline          from a site's power cut until the server lists it as dead
+//	polling…         virtual: a 3 s poll of each device a minute, for four minutes; longer with fewer than 29 sites
 //	restart          the server stops for 20 s; from the stop until restart_back, but at least 80 s
 //	restart_back     from the server's start until all devices respond
 //	slow_restart…    the same with the server's link at 500 kbit/s each way, and a queue of 0.2 s

@@ -95,6 +95,16 @@ func (f *measuredFleet) measureOffline() time.Duration {
 	return time.Since(began)
 }
 
+// minutesOfPolling returns for how many minutes measurePolling counts the traffic.
+//
+// About every 15 minutes, each host compares its secrets with a random member. That costs both hosts about
+// 14 kB, which is a quarter of a polled site's traffic. The mean is steady only if the sample contains many
+// comparisons, so a small fleet is watched for longer.
+func (f *measuredFleet) minutesOfPolling() int {
+	const siteMinutes = 120 // the size of the sample, summed over the ordinary sites
+	return max(int(fleetWatchTime/time.Minute), siteMinutes/len(f.ordinary))
+}
+
 // measurePolling replaces the server's idle sessions with one poll a minute of each site. It returns the bytes
 // per second of an ordinary site, and the bytes per day of the metered site.
 func (f *measuredFleet) measurePolling() (polled, metered float64) {
@@ -102,15 +112,17 @@ func (f *measuredFleet) measurePolling() (polled, metered float64) {
 	for range 2 { // the first poll of each device is published
 		f.server.pollForAMinute(f.sites)
 	}
+	minutes := f.minutesOfPolling()
 	metered = meanTraffic([]*fleetHost{f.metered}, func() {
 		polled = meanTraffic(f.ordinary, func() {
-			for range fleetWatchTime / time.Minute {
+			for range minutes {
 				f.server.pollForAMinute(f.sites)
 			}
 		})
 	})
 	f.server.openDevices(f.sites...)
-	return polled / fleetWatchTime.Seconds(), metered * 24 / fleetWatchTime.Hours()
+	watched := time.Duration(minutes) * time.Minute
+	return polled / watched.Seconds(), metered * 24 / watched.Hours()
 }
 
 // measureRestart restarts the server, after stop has stopped it. It returns the time from the start until all
