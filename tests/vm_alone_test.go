@@ -56,7 +56,8 @@ func TestWhichPort(t *testing.T) {
 	waitTTY(t, c.v, "ttyACM0")
 	rules := []lab.Settings{
 		{"match": lab.Settings{"vid": "0403"}, "name": "twin"},
-		{"match": lab.Settings{"serial": "BOARD"}, "name": "board"},
+		// A busy emulated machine can take longer than the default hold to enumerate the stick again.
+		{"match": lab.Settings{"serial": "BOARD"}, "name": "board", "hold": "5m"},
 		{"match": lab.Settings{"path": "/dev/ttyS0"}, "name": "console"},
 		{"match": lab.Settings{"path": "/dev/ttyS1"}, "name": "phantom"},
 	}
