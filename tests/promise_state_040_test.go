@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -63,6 +64,7 @@ func makeState040(t *testing.T, maker release) *state040 {
 	wait.For(t, "modbus.running", func() error { _, err := os.Stat(s.path("home/modbus.running")); return err })
 	home.MustRun("publish", spare.Path, "--name", "lock")
 	home.MustRun("publish", s.router.Path, "--name", "switch", "--history", "64kB", "--keep-history")
+	s.waitForStoredName("switch")
 	home.Kill() // the next agent waits for late Modbus responses
 
 	home = s.start(maker)
@@ -74,6 +76,19 @@ func makeState040(t *testing.T, maker release) *state040 {
 	s.wantKept(maker, home)
 	home.Stop()
 	return s
+}
+
+// waitForStoredName waits until names.json contains a name. Up to 0.6.0, publish returns before that. The next
+// agent needs the stored name to report a rename that it receives just after its start.
+func (s *state040) waitForStoredName(name string) {
+	s.t.Helper()
+	wait.For(s.t, name+" in names.json", func() error {
+		names, err := os.ReadFile(s.path("home/names.json"))
+		if err == nil && !strings.Contains(string(names), strconv.Quote(name)) {
+			err = fmt.Errorf("it contains %s", names)
+		}
+		return err
+	})
 }
 
 func (s *state040) modbusServer() string { return s.network.Host("gateway").Addr.String() + ":502" }
@@ -126,14 +141,18 @@ func (s *state040) wantKept(r release, home *lab.Agent) {
 	if id := s.idOf(home); id != s.standIn {
 		s.t.Fatalf("%s on the state of %s runs as %s, want %s", r.name, s.maker.name, id, s.standIn)
 	}
+	// This note expires, so it has its own wait. Otherwise its absence would hide the cause of any other failure.
+	wait.For(s.t, fmt.Sprintf("%s to wait for the late Modbus responses of %s", r.name, s.maker.name), func() error {
+		status, err := home.Run("status", "--json")
+		if err == nil && !strings.Contains(status, `"note-modbus-waits"`) {
+			err = fmt.Errorf("the status is %s", status)
+		}
+		return err
+	})
 	wait.For(s.t, fmt.Sprintf("%s to show the state of %s", r.name, s.maker.name), func() error {
 		var listed struct{ Ports []client.SerialPort }
-		status, err := home.Run("status", "--json")
-		if err := errors.Join(err, askJSON(home, &listed, "ports")); err != nil {
+		if err := askJSON(home, &listed, "ports"); err != nil {
 			return err
-		}
-		if !strings.Contains(status, `"note-modbus-waits"`) {
-			return fmt.Errorf("the Modbus server has no wait: %s", status)
 		}
 		ports := map[string]client.SerialPort{}
 		for _, p := range listed.Ports {
