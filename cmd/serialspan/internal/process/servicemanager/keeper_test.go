@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -43,7 +44,14 @@ func startKeeper(t *testing.T, patience time.Duration) (variable string, stop fu
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- servicemanager.Keep(ctx, path, patience, slog.New(slog.DiscardHandler)) }()
-	wait.For(t, "the keeper's socket", func() error { _, err := os.Stat(path); return err })
+	// The socket's file exists before the keeper listens, so only a connection shows that it is ready.
+	wait.For(t, "the keeper to listen", func() error {
+		conn, err := net.Dial("unixpacket", path)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
 	return servicemanager.KeeperVariable + "=" + path, func() {
 		cancel()
 		if err := <-ended; err != nil {
