@@ -55,8 +55,8 @@ func TestWhichPort(t *testing.T) {
 	c.unplug = c.v.PlugUSB(c.board)
 	waitTTY(t, c.v, "ttyACM0")
 	rules := []lab.Settings{
-		{"match": lab.Settings{"vid": "0403"}, "name": "twin"},
-		// A busy emulated machine can take longer than the default hold to enumerate the stick again.
+		// A busy emulated machine can take longer than the default hold to enumerate these sticks again.
+		{"match": lab.Settings{"vid": "0403"}, "name": "twin", "hold": "5m"},
 		{"match": lab.Settings{"serial": "BOARD"}, "name": "board", "hold": "5m"},
 		{"match": lab.Settings{"path": "/dev/ttyS0"}, "name": "console"},
 		{"match": lab.Settings{"path": "/dev/ttyS1"}, "name": "phantom"},
