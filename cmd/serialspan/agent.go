@@ -67,7 +67,7 @@ func (a *app) agentCommand() *cobra.Command {
 			return err
 		}
 		a.logQueue.ReportTo(logger)
-		manager, managerErr := servicemanager.FromEnvironment()
+		manager, managerErr := servicemanager.FromEnvironment(c.Context())
 		if managerErr != nil {
 			logger.Warn("cannot use the service manager", "err", managerErr)
 		}

@@ -1,8 +1,11 @@
 package agent
 
 import (
+	"errors"
+
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health/problems"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
@@ -65,7 +68,16 @@ func (a *Agent) problems() (all []problem.Problem) {
 		all = append(all, *p)
 	}
 	if err := a.options.ManagerErr; err != nil {
-		all = append(all, problem.Newf(problem.AgentServiceManager, "service manager", "the agent cannot communicate with it, so restarting the agent will disconnect programs: %v; check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment", err))
+		all = append(all, serviceManagerProblem(err))
 	}
 	return all
+}
+
+// serviceManagerProblem describes why the agent can use neither a service manager nor a keeper.
+func serviceManagerProblem(err error) problem.Problem {
+	advice := "check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment"
+	if _, isKeeper := errors.AsType[*servicemanager.KeeperError](err); isKeeper {
+		advice = `check that "serialspan keep" is running and shares the socket in SERIALSPAN_KEEPER, and then restart the agent`
+	}
+	return problem.Newf(problem.AgentServiceManager, "service manager", "the agent cannot communicate with it, so restarting the agent will disconnect programs: %v; %s", err, advice)
 }

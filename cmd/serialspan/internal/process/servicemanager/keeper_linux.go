@@ -30,6 +30,11 @@ const (
 	// readySuffix is appended to the socket's path to name the ready file. That file exists from when the
 	// agent reports that it is ready until the agent disconnects.
 	readySuffix = ".ready"
+	// keeperStartTime is how long an agent waits for the keeper to listen. The two may start in any order:
+	// after a reboot, for example, Docker ignores depends_on.
+	keeperStartTime = 10 * time.Second
+	// redialInterval is the pause between two attempts to connect to a keeper that does not listen yet.
+	redialInterval = 100 * time.Millisecond
 )
 
 // keptFile is an open file and its name.
@@ -149,8 +154,8 @@ func receive(conn *net.UnixConn) (text string, files []*os.File, err error) {
 
 // connectKeeper connects to the keeper at path and receives the files that it has kept. The connection
 // stays open until the process ends.
-func (m *Manager) connectKeeper(path string) error {
-	conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: path, Net: "unixpacket"})
+func (m *Manager) connectKeeper(ctx context.Context, path string) error {
+	conn, err := dialKeeper(ctx, path)
 	if err != nil {
 		return fmt.Errorf("find keeper: %w", err)
 	}
@@ -166,6 +171,26 @@ func (m *Manager) connectKeeper(path string) error {
 			return nil
 		}
 		m.inherited[name] = append(m.inherited[name], files...)
+	}
+}
+
+// dialKeeper connects to the socket at path. If no keeper listens there, it tries again until keeperStartTime
+// has passed or ctx is done, and then returns the error of the last attempt.
+func dialKeeper(ctx context.Context, path string) (*net.UnixConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, keeperStartTime)
+	defer cancel()
+	for {
+		conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: path, Net: "unixpacket"})
+		// A socket refuses connections if its keeper was killed, or has created it but does not listen yet.
+		keeperMayBeStarting := errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED)
+		if !keeperMayBeStarting {
+			return conn, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, err
+		case <-time.After(redialInterval):
+		}
 	}
 }
 

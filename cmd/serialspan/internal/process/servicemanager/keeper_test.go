@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -44,14 +43,6 @@ func startKeeper(t *testing.T, patience time.Duration) (variable string, stop fu
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- servicemanager.Keep(ctx, path, patience, slog.New(slog.DiscardHandler)) }()
-	// The socket's file exists before the keeper listens, so only a connection shows that it is ready.
-	wait.For(t, "the keeper to listen", func() error {
-		conn, err := net.Dial("unixpacket", path)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
 	return servicemanager.KeeperVariable + "=" + path, func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -66,6 +57,7 @@ const emptyHanded = "listens true\nerr <nil>\n"
 func TestKeeper(t *testing.T) {
 	t.Parallel()
 	variable, stop := startKeeper(t, time.Minute)
+	defer stop()
 	if said := start(t, nil, variable, keepVariable+"=one,two,three,-two"); said != emptyHanded {
 		t.Errorf("the first agent says %s", said)
 	}
@@ -81,10 +73,6 @@ func TestKeeper(t *testing.T) {
 		if said := start(t, nil, variable); said != want {
 			t.Errorf("the next agent says %s, want %s", said, want)
 		}
-	}
-	stop()
-	if said := start(t, nil, variable); !strings.Contains(said, "find keeper") {
-		t.Errorf("without a keeper the agent says %s", said)
 	}
 }
 

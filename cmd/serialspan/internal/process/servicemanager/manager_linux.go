@@ -1,6 +1,7 @@
 package servicemanager
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -45,14 +46,20 @@ type Manager struct {
 // kept. Call it only once, because it removes the manager's variables from the environment so that no
 // child process uses them. If no manager started this process, the returned Manager does nothing. If the
 // environment is invalid, FromEnvironment returns an error, but the Manager is still usable.
-func FromEnvironment() (*Manager, error) {
+//
+// If the environment names a keeper, FromEnvironment waits a few seconds for it to start, unless ctx is done.
+// If the keeper does not respond, the error is a *KeeperError.
+func FromEnvironment(ctx context.Context) (*Manager, error) {
 	m := &Manager{socket: os.Getenv("NOTIFY_SOCKET"), inherited: map[string][]*os.File{}}
 	pid, count, names := os.Getenv("LISTEN_PID"), os.Getenv("LISTEN_FDS"), os.Getenv("LISTEN_FDNAMES")
 	for _, key := range []string{"NOTIFY_SOCKET", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"} {
 		_ = os.Unsetenv(key) // fails for malformed names only
 	}
 	if keeper := os.Getenv(KeeperVariable); keeper != "" {
-		return m, m.connectKeeper(keeper)
+		if err := m.connectKeeper(ctx, keeper); err != nil {
+			return m, &KeeperError{Err: err}
+		}
+		return m, nil
 	}
 	var err error
 	if m.socket != "" && m.socket[0] != '/' && m.socket[0] != '@' {

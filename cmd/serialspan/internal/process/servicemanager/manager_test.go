@@ -1,6 +1,7 @@
 package servicemanager_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) {
 		goleak.VerifyTestMain(m)
 		return
 	}
-	manager, err := servicemanager.FromEnvironment()
+	manager, err := servicemanager.FromEnvironment(context.Background())
 	fmt.Printf("listens %v\nerr %v\n", manager.Listens(), err)
 	for _, name := range manager.Names() {
 		files := manager.Take(name)
@@ -163,7 +164,7 @@ func TestMessages(t *testing.T) {
 		}
 		defer func() { _ = socket.Close() }()
 		t.Setenv("NOTIFY_SOCKET", path)
-		manager, err := servicemanager.FromEnvironment()
+		manager, err := servicemanager.FromEnvironment(t.Context())
 		if err != nil || !manager.Listens() {
 			t.Fatal(manager, err)
 		}
@@ -187,7 +188,7 @@ func TestMessages(t *testing.T) {
 
 func TestErrors(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", filepath.Join(t.TempDir(), "nobody"))
-	manager, err := servicemanager.FromEnvironment()
+	manager, err := servicemanager.FromEnvironment(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,7 +209,7 @@ func TestErrors(t *testing.T) {
 		t.Errorf("Ready without a socket = %v", err)
 	}
 	t.Setenv("NOTIFY_SOCKET", "")
-	if manager, err = servicemanager.FromEnvironment(); err != nil || manager.Listens() {
+	if manager, err = servicemanager.FromEnvironment(t.Context()); err != nil || manager.Listens() {
 		t.Fatal(manager, err)
 	}
 	if err := errors.Join(manager.Ready(), manager.Keep("a", holding(t, "x")), manager.Drop("a"), manager.Stopping()); err != nil {
