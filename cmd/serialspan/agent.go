@@ -67,8 +67,12 @@ func (a *app) agentCommand() *cobra.Command {
 			return err
 		}
 		a.logQueue.ReportTo(logger)
-		manager, managerErr := servicemanager.FromEnvironment(c.Context())
+		reloadRequests := hangups(a.in) // before the wait for a keeper, so that SIGHUP does not stop the agent there
+		manager, managerErr := servicemanager.FromEnvironment(c.Context(), logger)
 		if managerErr != nil {
+			if c.Context().Err() != nil {
+				return nil // the agent was stopped while it waited for a keeper
+			}
 			logger.Warn("cannot use the service manager", "err", managerErr)
 		}
 		if err := checkNoOtherAgent(c.Context(), config.Control.Socket); err != nil {
@@ -79,7 +83,7 @@ func (a *app) agentCommand() *cobra.Command {
 		instance, err := a.newAgent(agent.Options{
 			Config: config, Logger: logger, Level: level, LogQueue: a.logQueue, Version: version(), Manager: manager, ManagerErr: managerErr,
 			Reload:  func() (configs.Config, error) { return configs.Load(file, settings...) },
-			Hangups: hangups(a.in),
+			Hangups: reloadRequests,
 		})
 		if errors.Is(err, system.AddressInUse) {
 			if holder := doctor.PortHolder(config.Mesh.Listen); holder != "" {

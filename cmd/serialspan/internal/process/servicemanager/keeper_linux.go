@@ -154,8 +154,8 @@ func receive(conn *net.UnixConn) (text string, files []*os.File, err error) {
 
 // connectKeeper connects to the keeper at path and receives the files that it has kept. The connection
 // stays open until the process ends.
-func (m *Manager) connectKeeper(ctx context.Context, path string) error {
-	conn, err := dialKeeper(ctx, path)
+func (m *Manager) connectKeeper(ctx context.Context, path string, log *slog.Logger) error {
+	conn, err := dialKeeper(ctx, path, log)
 	if err != nil {
 		return fmt.Errorf("find keeper: %w", err)
 	}
@@ -176,15 +176,18 @@ func (m *Manager) connectKeeper(ctx context.Context, path string) error {
 
 // dialKeeper connects to the socket at path. If no keeper listens there, it tries again until keeperStartTime
 // has passed or ctx is done, and then returns the error of the last attempt.
-func dialKeeper(ctx context.Context, path string) (*net.UnixConn, error) {
+func dialKeeper(ctx context.Context, path string, log *slog.Logger) (*net.UnixConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, keeperStartTime)
 	defer cancel()
-	for {
+	for attempt := 1; ; attempt++ {
 		conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: path, Net: "unixpacket"})
 		// A socket refuses connections if its keeper was killed, or has created it but does not listen yet.
 		keeperMayBeStarting := errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED)
 		if !keeperMayBeStarting {
 			return conn, err
+		}
+		if attempt == 1 {
+			log.Info("waiting for the keeper to start", "path", path)
 		}
 		select {
 		case <-ctx.Done():

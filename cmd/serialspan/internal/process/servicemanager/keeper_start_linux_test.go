@@ -3,9 +3,11 @@ package servicemanager
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,9 +43,10 @@ func TestLateKeeper(t *testing.T) {
 				leaveSocket(t, path)
 			}
 			synctest.Test(t, func(t *testing.T) {
+				var log strings.Builder
 				dialed := make(chan error, 1)
 				go func() {
-					conn, err := dialKeeper(t.Context(), path)
+					conn, err := dialKeeper(t.Context(), path, slog.New(slog.NewTextHandler(&log, nil)))
 					if err == nil {
 						err = conn.Close()
 					}
@@ -54,6 +57,9 @@ func TestLateKeeper(t *testing.T) {
 				listening := time.Now()
 				if err, took := <-dialed, time.Since(listening); err != nil || took > redialInterval {
 					t.Errorf("%v after the keeper started, the result is %v", took, err)
+				}
+				if strings.Count(log.String(), "waiting for the keeper") != 1 {
+					t.Errorf("the log is %q, want one line about the wait", log.String())
 				}
 			})
 		})
@@ -80,7 +86,7 @@ func TestNoKeeper(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), tt.stopAfter)
 				defer cancel()
 				began := time.Now()
-				manager, err := FromEnvironment(ctx)
+				manager, err := FromEnvironment(ctx, slog.New(slog.DiscardHandler))
 				if _, ok := errors.AsType[*KeeperError](err); !ok || !errors.Is(err, tt.want) {
 					t.Errorf("the error is %#v, want a KeeperError with %v", err, tt.want)
 				}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -42,7 +41,7 @@ func startKeeper(t *testing.T, patience time.Duration) (variable string, stop fu
 	path := filepath.Join(t.TempDir(), "keeper")
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
-	go func() { ended <- servicemanager.Keep(ctx, path, patience, slog.New(slog.DiscardHandler)) }()
+	go func() { ended <- servicemanager.Keep(ctx, path, patience, noLog) }()
 	return servicemanager.KeeperVariable + "=" + path, func() {
 		cancel()
 		if err := <-ended; err != nil {

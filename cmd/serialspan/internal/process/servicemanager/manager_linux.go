@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"os"
@@ -49,14 +50,14 @@ type Manager struct {
 //
 // If the environment names a keeper, FromEnvironment waits a few seconds for it to start, unless ctx is done.
 // If the keeper does not respond, the error is a *KeeperError.
-func FromEnvironment(ctx context.Context) (*Manager, error) {
+func FromEnvironment(ctx context.Context, log *slog.Logger) (*Manager, error) {
 	m := &Manager{socket: os.Getenv("NOTIFY_SOCKET"), inherited: map[string][]*os.File{}}
 	pid, count, names := os.Getenv("LISTEN_PID"), os.Getenv("LISTEN_FDS"), os.Getenv("LISTEN_FDNAMES")
 	for _, key := range []string{"NOTIFY_SOCKET", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"} {
 		_ = os.Unsetenv(key) // fails for malformed names only
 	}
 	if keeper := os.Getenv(KeeperVariable); keeper != "" {
-		if err := m.connectKeeper(ctx, keeper); err != nil {
+		if err := m.connectKeeper(ctx, keeper, log); err != nil {
 			return m, &KeeperError{Err: err}
 		}
 		return m, nil

@@ -15,7 +15,7 @@ import (
 type Manager struct{}
 
 // FromEnvironment returns a Manager that does nothing.
-func FromEnvironment(context.Context) (*Manager, error) { return &Manager{}, nil }
+func FromEnvironment(context.Context, *slog.Logger) (*Manager, error) { return &Manager{}, nil }
 
 // Listens returns false.
 func (*Manager) Listens() bool { return false }

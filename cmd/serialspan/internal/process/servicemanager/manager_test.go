@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"os/exec"
@@ -25,12 +26,14 @@ import (
 // handed.
 const childVariable = "SERVICEMANAGER_TEST_CHILD"
 
+var noLog = slog.New(slog.DiscardHandler)
+
 func TestMain(m *testing.M) {
 	if os.Getenv(childVariable) == "" {
 		goleak.VerifyTestMain(m)
 		return
 	}
-	manager, err := servicemanager.FromEnvironment(context.Background())
+	manager, err := servicemanager.FromEnvironment(context.Background(), noLog)
 	fmt.Printf("listens %v\nerr %v\n", manager.Listens(), err)
 	for _, name := range manager.Names() {
 		files := manager.Take(name)
@@ -164,7 +167,7 @@ func TestMessages(t *testing.T) {
 		}
 		defer func() { _ = socket.Close() }()
 		t.Setenv("NOTIFY_SOCKET", path)
-		manager, err := servicemanager.FromEnvironment(t.Context())
+		manager, err := servicemanager.FromEnvironment(t.Context(), noLog)
 		if err != nil || !manager.Listens() {
 			t.Fatal(manager, err)
 		}
@@ -188,7 +191,7 @@ func TestMessages(t *testing.T) {
 
 func TestErrors(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", filepath.Join(t.TempDir(), "nobody"))
-	manager, err := servicemanager.FromEnvironment(t.Context())
+	manager, err := servicemanager.FromEnvironment(t.Context(), noLog)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -209,7 +212,7 @@ func TestErrors(t *testing.T) {
 		t.Errorf("Ready without a socket = %v", err)
 	}
 	t.Setenv("NOTIFY_SOCKET", "")
-	if manager, err = servicemanager.FromEnvironment(t.Context()); err != nil || manager.Listens() {
+	if manager, err = servicemanager.FromEnvironment(t.Context(), noLog); err != nil || manager.Listens() {
 		t.Fatal(manager, err)
 	}
 	if err := errors.Join(manager.Ready(), manager.Keep("a", holding(t, "x")), manager.Drop("a"), manager.Stopping()); err != nil {
