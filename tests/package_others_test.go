@@ -126,6 +126,13 @@ func TestAlpinePackage(t *testing.T) {
 	if out, err := m.Run("serialspan", "status"); err == nil || !strings.Contains(out, `"rc-service serialspan start"`) || !strings.Contains(out, `"tail /var/log/serialspan.log"`) {
 		t.Errorf("after a stop status says %s, %v", out, err)
 	}
+	// Each stop ends the keeper, and its supervisor must respawn it every time.
+	for start := 1; start <= 12; start++ {
+		status := m.MustRun("sh", "-ec", "rc-service serialspan start; serialspan status --json; rc-service serialspan stop")
+		if strings.Contains(status, "agent-service-manager") {
+			t.Fatalf("after start %d, the agent has no keeper: %s", start, status)
+		}
+	}
 
 	m.PowerOff()
 	m.PowerOn()
