@@ -98,8 +98,8 @@ func (f *measuredFleet) measureOffline() time.Duration {
 // minutesOfPolling returns for how many minutes measurePolling counts the traffic.
 //
 // About every 15 minutes, each host compares its secrets with a random member. That costs each of the two hosts
-// about 14 kB, and adds up to a quarter of a polled site's traffic. The mean is steady only if the sample contains
-// many comparisons, so a small fleet is watched for longer.
+// about 14 kB. These comparisons are a quarter of a polled site's traffic. The mean is steady only if the sample
+// contains many of them, so a small fleet is watched for longer.
 func (f *measuredFleet) minutesOfPolling() int {
 	const siteMinutes = 120 // the size of the sample, summed over the ordinary sites
 	return max(int(fleetWatchTime/time.Minute), siteMinutes/len(f.ordinary))

@@ -48,7 +48,7 @@ type Manager struct {
 // child process uses them. If no manager started this process, the returned Manager does nothing. If the
 // environment is invalid, FromEnvironment returns an error, but the Manager is still usable.
 //
-// If the environment names a keeper, FromEnvironment waits a few seconds for it to start, unless ctx is done.
+// If the environment names a keeper, FromEnvironment waits up to 10 s for it to start, or until ctx is done.
 // If the keeper does not respond, the error is a *KeeperError.
 func FromEnvironment(ctx context.Context, log *slog.Logger) (*Manager, error) {
 	m := &Manager{socket: os.Getenv("NOTIFY_SOCKET"), inherited: map[string][]*os.File{}}
