@@ -273,8 +273,11 @@ func TestConsumerStandsStill(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		s.Set(func() { s.Down = false })
 		time.Sleep(3 * time.Second)
-		if status := u.Status(); status.State != use.Connected || status.Lost != 4 || status.Sent != 0 {
+		if status := u.Status(); status.State != use.Connected || status.Lost != 4 {
 			t.Errorf("status %+v", status)
+		}
+		if n := s.Port(bridgetest.Zwave.Path).ToDevice.Len(); n != 0 {
+			t.Errorf("the stick got %d bytes, want none", n)
 		}
 		wantTold(t, s, "the host of {program} was suspended", "hung up")
 		wantTold(t, s, "continued with a new session: its own host was paused", "garage")

@@ -37,3 +37,27 @@ func RecordedBaud(memory *os.File) uint32 {
 	r, _ := record.Read(memory)
 	return r.Wanted.Baud
 }
+
+// RemoveNewerFields turns the record of a clean shutdown into what version 0.7.0 reads and writes.
+func RemoveNewerFields(memory *os.File) error {
+	r, err := record.Read(memory)
+	if err != nil {
+		return err
+	}
+
+	r.Left.StoppedAt = nil
+	r.Left.Backlog = nil
+	r.Left.Use.StaleLimit = nil
+	return r.Write(memory)
+}
+
+// HasQueuedControl reports whether the session of a PTY holds anything besides bytes, such as a program's close.
+func (a *Attacher) HasQueuedControl(id string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	l := a.attachments[id].side.(*ptyport.Port).Terminal.Use().Link()
+	queued, _ := l.Offsets()
+	stats, _ := l.View()
+	return queued > stats.Sent
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/rawio"
@@ -147,9 +148,11 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-func newRestartBench(t *testing.T) *restartBench {
+func newRestartBench(t *testing.T) *restartBench { return newRestartBenchOf(t, profile.Rule{}) }
+
+func newRestartBenchOf(t *testing.T, rule profile.Rule) *restartBench {
 	r := &restartBench{
-		bench: newBench(t, 0), t: t, files: &memFiles{t: t, kept: map[string][]*os.File{}}, log: &lockedBuffer{}, hold: longHold,
+		bench: newBenchOf(t, 0, rule), t: t, files: &memFiles{t: t, kept: map[string][]*os.File{}}, log: &lockedBuffer{}, hold: longHold,
 		spec: client.AttachmentSpec{Device: "lab", PTY: client.File{Link: filepath.Join(t.TempDir(), "tty")}},
 	}
 	var over context.CancelFunc

@@ -215,12 +215,21 @@ func (p *Port) Read(b []byte) (int, error) {
 // Write sends b to the device. It blocks while the device accepts no data. When it returns, the bytes may
 // still be in flight; Drain waits until they have arrived. On an error, Write returns the number of bytes
 // that it accepted.
-func (p *Port) Write(b []byte) (int, error) {
+//
+// The age of the bytes, for the device's max_stale, counts from the start of the call.
+func (p *Port) Write(b []byte) (int, error) { return p.WriteAged(b, 0) }
+
+// WriteAged is like Write, for bytes that have already waited in a queue of the caller. Any outage of the port during
+// that time counts towards the device's max_stale, even if it only delayed the open.
+func (p *Port) WriteAged(b []byte, waited time.Duration) (int, error) {
 	if p.readOnly {
 		return 0, portError(p.readOnlyError("write to"))
 	}
+
+	written := p.use.Stamp(max(waited, 0))
 	p.writing.Lock()
 	defer p.writing.Unlock()
+
 	for done := 0; ; {
 		if done > 0 && done == len(b) {
 			return done, nil // succeed even if the port was closed after the last byte
@@ -229,7 +238,7 @@ func (p *Port) Write(b []byte) (int, error) {
 			return done, err
 		}
 		piece := b[done:min(done+session.MaxData, len(b))]
-		if p.use.Send(piece) == nil {
+		if _, err := p.use.SendStamped(piece, written); err == nil {
 			done += len(piece)
 		} else {
 			p.use.Wait() // the Use is ending; after Wait, ended returns the reason

@@ -17,6 +17,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/esphome"
 	"github.com/serialspan/serialspan/bridge/internal/accept"
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/mdns"
@@ -63,6 +64,7 @@ type device struct {
 	isZWave              bool
 	inUse                chan struct{} // a semaphore, held by the turn that is using the device
 	right                *use.Right
+	clock                *age.Clock // measures the age of the clients' bytes
 	accepting            accept.Loop
 	workers              sync.WaitGroup  // the goroutines that run waits for
 	announcementsChanged chan<- struct{} // shared with the Server
@@ -109,6 +111,7 @@ func newDevice(config *Config, o Offer, announcementsChanged chan<- struct{}) *d
 		config: config, offer: o, announcementsChanged: announcementsChanged, log: config.Logger.With("device", o.Device), isZWave: o.Stick.Kind == "zwave",
 		inUse: make(chan struct{}, 1), right: use.NewRight(session.TakePolite), clients: map[*clientConn]struct{}{},
 	}
+	d.clock = age.NewClock(config.Use.Slept)
 	d.changed = sync.NewCond(&d.mu)
 	d.hidden = d.isZWave // a Z-Wave stick is hidden until the ID of its network is known
 	settings, _ := line.Parse(o.Stick.Line)
@@ -146,6 +149,7 @@ func (d *device) entities() []esphome.Entity {
 
 // run offers the device until ctx is done.
 func (d *device) run(ctx context.Context) {
+	defer d.clock.Start(ctx)()
 	defer d.workers.Wait()
 	d.workers.Go(func() { d.watch(ctx) })
 	d.listen(ctx)
@@ -333,7 +337,7 @@ func (d *device) askHomeID(ctx context.Context) {
 func (d *device) resetZWave(ctx context.Context) error {
 	d.mu.Lock()
 	if d.turn != nil {
-		d.turn.addLocked(esphome.Request{Kind: esphome.KindData, Data: zwave.SoftReset()})
+		d.turn.addLocked(request{esphome.Request{Kind: esphome.KindData, Data: zwave.SoftReset()}, d.clock.Now()})
 		d.changed.Broadcast()
 		d.mu.Unlock()
 		return nil

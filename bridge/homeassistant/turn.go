@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/esphome"
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -46,18 +47,24 @@ type turn struct {
 	cancel         func(error) // ends use; nil until use is started
 	useErr         error       // why use has ended; nil while it is running
 	opening        bool        // the client is still waiting for the response to its open
-	queue          []esphome.Request
+	queue          []request
 	queuedBytes    int  // bytes of data in queue
 	over           bool // the client has closed the device
 	deadlinePassed bool // the write deadline has passed
 	lastAck        byte // the last ACK, NAK or CAN from a Z-Wave stick; 0 if there was none
 }
 
+// request is a client's request, with the earliest time at which the client can have sent it.
+type request struct {
+	esphome.Request
+	written age.Stamp
+}
+
 func (d *device) beginTurnLocked(ctx context.Context, v *clientConn, open esphome.Request) {
 	t := &turn{device: d, client: v, line: open.Line, opening: true}
 	if open.Mask != 0 { // the client set outputs before its open
 		t.preset = true
-		t.queue = []esphome.Request{{Kind: esphome.KindOutputs, Mask: open.Mask, Outputs: open.Outputs}}
+		t.queue = []request{{Request: esphome.Request{Kind: esphome.KindOutputs, Mask: open.Mask, Outputs: open.Outputs}}}
 	}
 	d.turn = t
 	d.workers.Go(func() { t.run(ctx) })
@@ -78,7 +85,7 @@ func (d *device) endTurnLocked() {
 }
 
 // addLocked queues a request of the client that holds the device.
-func (t *turn) addLocked(r esphome.Request) {
+func (t *turn) addLocked(r request) {
 	t.queue = append(t.queue, r)
 	t.queuedBytes += len(r.Data)
 }
@@ -199,6 +206,7 @@ func (t *turn) StatusChanged() {
 func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 	d := t.device
 	o := use.Options{Device: d.offer.Device, Kind: string(client.KindESPHome), OnEvent: t.noteEvent, Driven: before.Driven, On: before.On, Previous: t.use}
+	o.Clock = d.clock
 	switch {
 	case !d.isZWave:
 		o.Line = t.line.String()
@@ -242,7 +250,7 @@ func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 
 // next waits for a request. The error is errTurnOver if the turn is over, and otherwise says why the
 // use has ended.
-func (t *turn) next() (esphome.Request, error) {
+func (t *turn) next() (request, error) {
 	d := t.device
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -251,9 +259,9 @@ func (t *turn) next() (esphome.Request, error) {
 	}
 	switch {
 	case t.useErr != nil && !t.over:
-		return esphome.Request{}, t.useErr
+		return request{}, t.useErr
 	case len(t.queue) == 0 || t.useErr != nil:
-		return esphome.Request{}, errTurnOver
+		return request{}, errTurnOver
 	}
 	r := t.queue[0]
 	t.queue = t.queue[1:]
@@ -263,14 +271,14 @@ func (t *turn) next() (esphome.Request, error) {
 }
 
 // execute executes a request. It blocks while the device accepts no bytes.
-func (t *turn) execute(ctx context.Context, u *use.Use, r esphome.Request) {
+func (t *turn) execute(ctx context.Context, u *use.Use, r request) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var err error
 	status := esphome.StatusDone
 	switch r.Kind {
 	case esphome.KindData:
-		_ = u.Send(r.Data) // if the use is over, next returns the error
+		_, _ = u.SendStamped(r.Data, r.written) // if the use is over, next returns the error
 		return
 	case esphome.KindLine:
 		err = u.Do(ctx, uart.SetLine(r.Line))

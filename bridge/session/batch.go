@@ -99,14 +99,14 @@ func (e *End) StopGathering() (waited bool) {
 }
 
 // write buffers p, and decides when the unsent bytes are sent. It returns how many bytes it accepted.
-func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration) int {
+func (e *End) write(now time.Duration, p []byte, ageLimit, waited time.Duration) int {
 	b, s := &e.batch, &e.out
 	isIdle := s.buffered() == 0
 	isFirst := s.next == s.end // no earlier bytes are waiting to be sent
 	if isIdle && now-e.meter.sampledAt >= sampleInterval {
 		e.restartSample(now) // an idle period says nothing about the link's capacity
 	}
-	n := s.append(now, p, ageLimit)
+	n := s.append(now, p, ageLimit, waited)
 	if n == 0 {
 		return 0
 	}
@@ -118,10 +118,10 @@ func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration) int {
 	if changesDirection || isAfterPause {
 		b.streamSince = now
 	}
-	if now-b.lastWrite > burstPause {
+	if now-b.lastWrite > BurstPause {
 		b.burstSince = now
 	}
-	continuesBurst := now-b.lastWrite <= burstPause && now-b.burstSince <= maxBurst
+	continuesBurst := now-b.lastWrite <= BurstPause && now-b.burstSince <= MaxBurst
 	// Once the start of a command has been sent, its rest is never dropped as stale. So send the rest
 	// immediately. If it waited and the stream broke, it would arrive late after the resume.
 	continuesCommand := s.maxStale > 0 && isFirst && continuesBurst

@@ -217,12 +217,16 @@ type Accept struct {
 	// more. A consumer that only reads cannot measure this itself. Releases up to 0.6.0 neither send nor
 	// read it.
 	OutageMillis uint64 `cbor:"41,keyasint,omitempty"`
+	// QueuedMillis is how long the OPEN waited for its turn under "busy: wait". It lets the consumer tell that
+	// wait from an outage. Releases up to 0.7.0 neither send nor read it.
+	QueuedMillis uint64 `cbor:"42,keyasint,omitempty"`
 }
 
 type closeBody struct {
 	Code       Code   `cbor:"1,keyasint"`
 	Text       string `cbor:"2,keyasint,omitempty"`
 	KeepsPlace bool   `cbor:"3,keyasint,omitempty"`
+	IsQueued   bool   `cbor:"4,keyasint,omitempty"`
 }
 
 // encoding is the deterministic CBOR encoding of RFC 8949 section 4.2.1, so equal bodies encode to equal
@@ -255,7 +259,7 @@ func AppendClose(dst []byte, e CloseError) []byte {
 	for len(text) > MaxText || !validText(text) {
 		text = text[:min(len(text)-1, MaxText)]
 	}
-	out, err := appendBody(dst, TypeClose, closeBody{Code: e.Code, Text: text, KeepsPlace: e.KeepsPlace})
+	out, err := appendBody(dst, TypeClose, closeBody{Code: e.Code, Text: text, KeepsPlace: e.KeepsPlace, IsQueued: e.IsQueued})
 	if err != nil {
 		panic(err) // encoding a number and a short, valid text cannot fail
 	}
@@ -299,7 +303,7 @@ func ParseClose(payload []byte) (*CloseError, error) {
 	if body.Code == 0 || len(body.Text) > MaxText {
 		return nil, fmt.Errorf("decode CLOSE: %w: code %d, text of %d bytes", ErrProtocol, body.Code, len(body.Text))
 	}
-	return &CloseError{Code: body.Code, Text: printable(body.Text), Remote: true, KeepsPlace: body.KeepsPlace}, nil
+	return &CloseError{Code: body.Code, Text: printable(body.Text), Remote: true, KeepsPlace: body.KeepsPlace, IsQueued: body.IsQueued}, nil
 }
 
 // ParseControl reads the payload of a CONTROL frame: its offset and its body.

@@ -62,6 +62,9 @@ type CloseError struct {
 	// for PlaceKept, even if the consumer does not retry. When the device becomes free, the consumer
 	// must send an OPEN within a few seconds.
 	KeepsPlace bool
+	// IsQueued applies to CodeBusy. It means that the consumer waits for its turn under "busy: wait". Releases up
+	// to 0.7.0 neither send nor read it.
+	IsQueued bool
 	// Device is the device name that the consumer requested. It is set only if the owner refused the
 	// OPEN, and is not on the wire.
 	Device string

@@ -20,7 +20,7 @@
 //	DATA     3   offset (8) | 1..16384 bytes
 //	ACK      4   offset (8)                  everything before the offset was delivered
 //	CONTROL  5   offset (8) | CBOR Control   ordered with the data
-//	CLOSE    6   CBOR {1: code, 2: text}     last frame of the session; key 3 is CloseError.KeepsPlace
+//	CLOSE    6   CBOR {1: code, 2: text}     last frame of the session; see CloseError for keys 3 and 4
 //	PING     7   token (8)
 //	PONG     8   token (8)                   the response to the PING with this token
 //	SKIP     9   offset (8) | count (4)      the sender dropped these bytes as too old (max_stale)
@@ -120,6 +120,8 @@
 // sender's monotonic clock. With End.SetFraming, the sender also moves the end of each burst to the end
 // of a frame. It sends a SKIP in place of the bytes, so later offsets do not change, and the receiver
 // counts a gap. Controls are never dropped. Bytes written with End.WriteWithin have their own age limit.
+//
+// Bytes that have waited before they reach the session bring their age along; see End.WriteAged.
 //
 // Accept.StaleMillis is the consumer's limit. The owner's limit may differ. For example, the owner drops
 // nothing that a Zigbee stick has sent.

@@ -10,12 +10,12 @@ import (
 // A burst approximates one frame of the device's protocol. A program usually writes such a frame in one
 // call, and the driver returns it in a few reads that follow each other closely.
 const (
-	// burstPause is the pause between writes that ends a burst. It is longer than the 16 ms latency
+	// BurstPause is the pause between writes that ends a burst. It is longer than the 16 ms latency
 	// timer of an FTDI chip.
-	burstPause = 20 * time.Millisecond
-	// maxBurst is the longest duration of a burst. It matters for a writer that never pauses.
-	maxBurst = 250 * time.Millisecond
-	// maxBursts is the maximum number of buffered bursts. Further writes extend the last burst.
+	BurstPause = 20 * time.Millisecond
+	// MaxBurst is the longest duration of a burst. It matters for a writer that never pauses.
+	MaxBurst = 250 * time.Millisecond
+	// maxBursts is the maximum number of buffered bursts. See noteBurst for further writes.
 	maxBursts = 1024
 )
 
@@ -27,6 +27,8 @@ type burst struct {
 	// Patience is this burst's own age limit, from End.WriteWithin. If it is 0, the sender's maxStale
 	// applies.
 	Patience time.Duration `cbor:"5,keyasint,omitempty"`
+	// Waited is the age that the burst already had at the time Last. Releases up to 0.7.0 ignore it.
+	Waited time.Duration `cbor:"6,keyasint,omitempty"`
 }
 
 // offsetRange contains the offsets From ≤ offset < Until.
@@ -36,25 +38,65 @@ type offsetRange struct {
 }
 
 // noteBurst adds the n bytes that were just written to the last burst, or starts a new burst with them.
-// Bytes with their own age limit get a separate burst, unless the list is full.
-func (s *sender) noteBurst(now time.Duration, n int, ageLimit time.Duration) {
-	if i := len(s.bursts) - 1; i >= 0 {
-		b := &s.bursts[i]
-		hasOwnLimit := ageLimit != 0 || b.Patience != 0
-		continuesBurst := now-b.Last <= burstPause && now-b.First <= maxBurst
-		if (!hasOwnLimit && continuesBurst) || len(s.bursts) >= maxBursts {
-			b.Until = s.end
-			b.Last = now
-			return
+// If the list is full and has no stale bursts to merge, the bytes join the last burst and share its age.
+func (s *sender) noteBurst(now time.Duration, n int, ageLimit, waited time.Duration) {
+	next := burst{offsetRange{s.end - uint64(n), s.end}, now, now, ageLimit, waited}
+	if len(s.bursts) == 0 {
+		s.bursts = append(s.bursts, next)
+		return
+	}
+
+	last := &s.bursts[len(s.bursts)-1]
+	switch {
+	case last.isContinuedBy(next) && !s.hasSkipAfter(*last):
+		last.Waited = max(last.Waited, waited)
+	case len(s.bursts) < maxBursts || s.mergeStale(now):
+		s.bursts = append(s.bursts, next)
+		return
+	default:
+		last.Waited = max(last.age(now), waited)
+	}
+	last.Until = s.end
+	last.Last = now
+}
+
+// isContinuedBy reports whether the write next belongs to b. Bytes with their own age limit never do.
+func (b burst) isContinuedBy(next burst) bool {
+	hasOwnLimit := b.Patience != 0 || next.Patience != 0
+	followsClosely := next.First-b.Last <= BurstPause && next.First-b.First <= MaxBurst
+	hasSameAge := (next.Waited - b.Waited).Abs() <= BurstPause
+	return !hasOwnLimit && followsClosely && hasSameAge
+}
+
+func (b burst) age(now time.Duration) time.Duration { return now - b.Last + b.Waited }
+
+// hasSkipAfter reports whether any bytes after b have been dropped.
+func (s *sender) hasSkipAfter(b burst) bool {
+	return len(s.skips) > 0 && s.skips[len(s.skips)-1].Until > b.Until
+}
+
+// mergeStale makes room in the list by merging the newest two unsent neighbours that are both stale. It reports
+// whether there were any.
+func (s *sender) mergeStale(now time.Duration) bool {
+	for i := len(s.bursts) - 2; i >= 0; i-- {
+		first, second := &s.bursts[i], s.bursts[i+1]
+		if first.From < s.next || s.hasSkipAfter(*first) {
+			return false
+		}
+		if s.isStale(*first, now) && s.isStale(second, now) {
+			second.From = first.From
+			second.First = first.First
+			s.bursts = slices.Replace(s.bursts, i, i+2, second)
+			return true
 		}
 	}
-	s.bursts = append(s.bursts, burst{offsetRange{s.end - uint64(n), s.end}, now, now, ageLimit})
+	return false
 }
 
 // isStale reports whether b is too old to be sent.
 func (s *sender) isStale(b burst, now time.Duration) bool {
 	limit := cmp.Or(b.Patience, s.maxStale)
-	return limit > 0 && now-b.Last > limit
+	return limit > 0 && b.age(now) > limit
 }
 
 // hasStale reports whether any completely unsent burst is too old.

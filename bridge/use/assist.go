@@ -1,6 +1,7 @@
 package use
 
 import (
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/session"
 )
@@ -29,7 +30,7 @@ const maxFinish = session.DefaultHold
 // through it. Use.mu is held during describe, but not during the other methods.
 type assist interface {
 	// send handles the bytes that the program has passed to Use.Send.
-	send(p []byte) error
+	send(p []byte, written age.Stamp) error
 	// write handles bytes from the owner, and writes the result to the Sink.
 	write(to link.Sink, p []byte) (int, error)
 	// apply handles a control from the owner, in order with the surrounding bytes.

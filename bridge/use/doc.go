@@ -25,6 +25,12 @@
 // Package bridge/internal/lifecycle decides whether a use tries again or ends. run.go reports each
 // attempt to it, and carries out its decisions.
 //
+// # Stale bytes
+//
+// Bytes enter a use together with the earliest time at which the program can have written them; see SendStamped and
+// package bridge/internal/age. The link keeps them with their age, and drops the stale ones once an ACCEPT has given
+// the limit. Only bytes for an assist are checked earlier.
+//
 // # The UART
 //
 // A use remembers the UART settings that its program has requested: line settings, DTR, RTS and a break. It
@@ -53,7 +59,7 @@
 //
 // # Goroutines
 //
-// Start runs a use on one goroutine, which also reads the stream. A second goroutine detects pauses of
+// Start runs a use on one goroutine, which also reads the stream. One or two more detect pauses of
 // the host. Each closed link has short-lived goroutines of its own, and a resumed use has one until it has
 // found its device. Wait returns when all of them have ended.
 package use

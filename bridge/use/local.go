@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/internal/link"
@@ -76,65 +77,54 @@ func (u *Use) sendPendingControlsLocked() {
 	}
 }
 
-// Send sends the program's bytes to the device. It blocks until there is room for all of p, and returns
-// link.ErrClosed if the use has ended. If a session is lost, its undelivered bytes are not sent again.
-func (u *Use) Send(p []byte) error { return u.program.Send(p) }
-
-// sendBytes implements Send for a device that is not a Modbus bus.
-func (u *Use) sendBytes(p []byte) error {
-	if u.ReadOnly || dropAfterPause(u, len(p)) {
-		return nil
-	}
-	if u.assist != nil {
-		return u.assist.send(p)
-	}
-	u.plain.inspect(p)
-	return u.send(p, 0)
+// SendStamped sends the program's bytes to the device, unless they are stale. written is the earliest time at which
+// the program can have written them, on Options.Clock. SendStamped blocks until there is room for all of p. If a
+// session is lost, its undelivered bytes are not sent again.
+//
+// It returns link.ErrClosed if the use has ended. unsent is then the number of bytes that the use has neither sent
+// nor counted as lost.
+func (u *Use) SendStamped(p []byte, written age.Stamp) (unsent int, err error) {
+	return u.program.SendStamped(p, written)
 }
 
-// backlogReadTime is how long this process needs, after a pause, to read the bytes that the program wrote during it.
-const backlogReadTime = 100 * time.Millisecond
+// sendBytes implements SendStamped for a device that is not a Modbus bus.
+func (u *Use) sendBytes(p []byte, written age.Stamp) (unsent int, err error) {
+	if u.ReadOnly {
+		return 0, nil
+	}
+	if u.assist == nil {
+		u.plain.inspect(p)
+		return u.send(p, 0, written)
+	}
 
-// dropAfterPause reports whether n bytes from the program may be stale because this process was paused. If so, it
-// counts them as lost. The program can keep writing during such a pause, and there is no way to tell when it wrote.
-func dropAfterPause(u *Use, n int) bool {
-	pause := u.reporter.pauses.Last()
-	if pause.Ended.IsZero() || time.Since(pause.Ended) > backlogReadTime {
-		return false
+	isDropped, err := u.dropBeforeAssist(len(p), written)
+	if err == nil && !isDropped {
+		err = u.assist.send(p, written)
 	}
-	u.mu.Lock()
-	isStale := u.staleLimit > 0 && pause.Lasted() > u.staleLimit
-	if isStale {
-		u.counters.countLoss(uint64(n))
+	if err != nil {
+		return len(p), err
 	}
-	u.mu.Unlock()
-	if isStale {
-		reportStale(u, uint64(n), incident.TooOld)
-	}
-	return isStale
-}
-
-// reportStale notifies the LossObserver and reports an incident, after n bytes for the device were dropped as stale.
-func reportStale(u *Use, n uint64, why string) {
-	u.observers.bytesLost(n)
-	u.Report(incident.Lost(incident.ToDevice, n, why))
+	return 0, nil
 }
 
 // send sends p without passing it through the assist. After maxAge the bytes are useless, because the program no
 // longer waits for their effect. 0 means that this time is unknown.
-func (u *Use) send(p []byte, maxAge time.Duration) error {
+func (u *Use) send(p []byte, maxAge time.Duration, written age.Stamp) (unsent int, err error) {
 	for l := (*link.Link)(nil); len(p) > 0; {
-		var err error
 		if l, err = u.linkAfter(l); err != nil {
-			return err
+			return len(p), err
 		}
 		if u.discard(len(p)) {
-			return nil
+			return 0, nil
 		}
-		n, _ := l.SendWithin(p, maxAge) // bytes that a closed link did not accept go to the next link
+
+		n, stale, _ := l.SendStamped(p, maxAge, written) // bytes that a closed link did not accept go to the next link
+		if stale > 0 {
+			reportStale(u, stale, incident.TooOld)
+		}
 		p = p[n:]
 	}
-	return nil
+	return 0, nil
 }
 
 // PurgeHeld makes Purge drop only the data that the use is holding back from the program: the bytes buffered for
@@ -258,6 +248,10 @@ func (u *Use) noteControl(c session.Control) {
 	if u.uart.IsDue() {
 		u.sendPendingControlsLocked()
 	}
+	if c.Kind == session.KindPort {
+		u.outages.deviceReported(c.Bits == session.PortAway)
+	}
+
 	switch {
 	case c.Kind == session.KindGap:
 		u.counters.countGap(c.Lost)

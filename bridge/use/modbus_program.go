@@ -4,15 +4,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
-)
-
-// After a period in which the agent did not read from a program, the program's buffered bytes start to arrive within
-// backlogBegin. All of them then arrive within backlogTime.
-const (
-	backlogBegin = time.Second
-	backlogTime  = 50 * time.Millisecond
 )
 
 // Program represents one program that sends through a use. If the device is a Modbus bus, the program appears to
@@ -36,10 +30,13 @@ type Program struct {
 	hasMissedResponse bool // the program has sent a request without having received the previous response
 	sentTCP           bool // the program's last write looked like Modbus TCP
 	// lastWrite is when the program's latest bytes were read. It is zero if the program has closed the port since.
-	// Unlike request.writtenAt, it is not adjusted by backlogAge, because the close may have been delayed just as
+	// Unlike request.writtenAt, it is not adjusted by waited, because the close may have been delayed just as
 	// long.
 	lastWrite time.Time
-	// Requests that are read before backlogEnd may have been waiting in a buffer for as long as backlogAge.
+	// waited is how much of a request's deadline had passed when the program's latest bytes were read.
+	waited time.Duration
+	bursts burstStamps
+	// According to NoteUnread, the bytes that Send gets before backlogEnd have waited for backlogAge.
 	backlogAge, backlogEnd time.Duration
 }
 
@@ -73,19 +70,33 @@ func (u *Use) newOwnProgram() *Program {
 	return p
 }
 
-// Send is like Use.Send, for this program.
-func (p *Program) Send(b []byte) error {
+// SendStamped is like Use.SendStamped, for this program.
+func (p *Program) SendStamped(b []byte, written age.Stamp) (unsent int, err error) {
 	// Until an owner has said whether the device is a Modbus bus, the bytes are sent both as requests and as plain
 	// data. The owner of a bus ignores the plain data.
 	mode := p.use.requests.mode.Load()
 	if mode != modePlain && len(b) > 0 {
-		p.split(b)
+		p.split(b, p.requestAge(written))
 	}
 	if mode == modeModbus {
 		_, err := p.use.linkAfter(nil)
-		return err
+		return 0, err
 	}
-	return p.use.sendBytes(b)
+
+	p.mu.Lock()
+	written = p.bursts.stampOf(written)
+	p.mu.Unlock()
+	return p.use.sendBytes(b, written)
+}
+
+// requestAge returns how much of a Modbus request's deadline has passed. A listener's client may have to wait for
+// its turn, so only outages count for it.
+func (p *Program) requestAge(written age.Stamp) time.Duration {
+	switch p.use.Kind {
+	case "tcp", "rfc2217", "unix":
+		return written.Age()
+	}
+	return written.Elapsed()
 }
 
 // Flush records that the program has flushed its input, and so no longer waits for a response.
@@ -134,21 +145,11 @@ func (p *Program) noteClosed() {
 	p.lastWrite = time.Time{}
 }
 
-// NoteUnread records that the program's output has not been read for the last d. Modbus requests that were buffered
-// during that time are treated as being d old. Call it before Send.
-func (u *Use) NoteUnread(d time.Duration) {
-	p := u.program
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.backlogAge = max(p.backlogAge, d)
-	p.backlogEnd = time.Since(p.began) + backlogBegin
-}
-
 // split passes b to the splitter, and sends the requests that are complete. b is empty when the timer calls it.
-func (p *Program) split(b []byte) {
+func (p *Program) split(b []byte, waited time.Duration) {
 	p.process(func(now time.Duration) ([][]byte, int) {
 		if len(b) > 0 {
-			p.backlogEnd = min(p.backlogEnd, now+backlogTime)
+			p.waited = waited
 			p.lastWrite = time.Now()
 			p.noteWriteLocked(now, b)
 		}
@@ -215,11 +216,8 @@ func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped
 }
 
 func (p *Program) submitLocked(now time.Duration, frame []byte) {
-	r := &request{frame: frame, client: p.client, writtenAt: p.began.Add(now)}
+	r := &request{frame: frame, client: p.client, writtenAt: p.began.Add(now - p.waited)}
 	r.isKept = p.lastWrite.IsZero() // the program closed while the splitter was still holding this request
-	if now < p.backlogEnd {
-		r.writtenAt = r.writtenAt.Add(-p.backlogAge)
-	}
 	if p.handover != nil {
 		r.way = consumer.PTY
 		p.handover.NoteRequest(r.writtenAt.Sub(p.began))
@@ -252,7 +250,7 @@ func (p *Program) stepLocked(now time.Duration) {
 	}
 	switch {
 	case wake != modbus.Never && p.timer == nil:
-		p.timer = time.AfterFunc(wake-now, func() { p.split(nil) })
+		p.timer = time.AfterFunc(wake-now, func() { p.split(nil, 0) })
 	case wake != modbus.Never:
 		p.timer.Reset(wake - now)
 	case p.timer != nil:

@@ -31,6 +31,10 @@ func (u *Use) run(ctx context.Context) error {
 	changes, unwatch := u.config.Watch()
 	defer unwatch()
 	defer u.reporter.watchHost(ctx)()
+	if u.ownsClock {
+		defer u.Clock.Start(ctx)()
+	}
+	defer u.Clock.EndOutage() // if it continues, the next use notices
 	defer u.closedLinks.Wait()
 	defer u.stopGathering()
 	if u.assist != nil {
@@ -108,8 +112,10 @@ func (l *loop) step(ctx context.Context) error {
 // could be opened. dialCtx limits the attempt to connect, and ctx limits the stream.
 func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted time.Duration, err error) {
 	dialed := time.Now()
+	u.outages.attemptBegins()
 	conn, frames, l, err := u.connect(dialCtx, isPolite)
 	if err != nil {
+		u.outages.attemptFailed(err)
 		if ctx.Err() == nil {
 			u.reporter.noteFailure(err, time.Since(dialed))
 		}
@@ -131,6 +137,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 	}()
 	err = l.Serve(conn, frames)
 	stalled := l.Stalled()
+	u.outages.streamEnded(stalled, ctx.Err() == nil)
 	u.lastStream = lastStream{began: began, slept: slept, lastFrameAt: time.Now().Add(-l.Silence()), wasStalled: stalled > 0, deviceAway: u.UART().Away != ""}
 	if ctx.Err() == nil || stalled > 0 {
 		u.reporter.noteFailure(err, stalled)

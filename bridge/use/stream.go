@@ -220,9 +220,11 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 		u.hold = hold
 	}
 	u.staleLimit = staleLimit(accept, target)
+	u.knowsStaleLimit = true
 	direction := directionOf(u.counters.mayHaveUnreportedLoss)
 	u.counters.mayHaveUnreportedLoss = false
 	isAway := u.uart.Away() != ""
+	u.outages.accepted(accept, isAway)
 	u.changed.Broadcast()
 	u.mu.Unlock()
 	u.notePower(lifecycle.Accepted{

@@ -53,6 +53,9 @@ type Saved struct {
 	// Past holds the facts that a lookup cannot provide. It is nil if the use never had a session, and in a record
 	// from version 0.3.0.
 	Past *SavedPast `cbor:"Past,omitempty"`
+	// StaleLimit is the device's max_stale, which may be 0. It is nil if no owner has sent it, and in a record from
+	// version 0.7.0.
+	StaleLimit *time.Duration `cbor:"StaleLimit,omitempty"`
 }
 
 // SavedPast is what a suspended use remembers about its last owner, and about an outage in progress.
@@ -78,6 +81,7 @@ func (u *Use) closeOrSuspend(ctx context.Context) {
 	}
 	u.mu.Lock()
 	u.suspended = true
+	u.changed.Broadcast()
 	l := u.link
 	u.mu.Unlock()
 	l.Suspend()
@@ -112,6 +116,9 @@ func (u *Use) Save() *Saved {
 		r.Past = u.reporter.save(state.Owner, u.link.Age(), u.hasSession)
 		r.Past.IsUnsettled = u.counters.mayHaveUnreportedLoss
 		r.Past.WasOff = state.MayHaveLostPower
+	}
+	if u.knowsStaleLimit {
+		r.StaleLimit = new(u.staleLimit)
 	}
 	r.End, r.Born = u.link.Save()
 	return r
@@ -148,6 +155,10 @@ func (u *Use) Resume(from *Saved) error {
 	}
 	if from.Hold > 0 {
 		u.hold = from.Hold
+	}
+	if from.StaleLimit != nil {
+		u.staleLimit = *from.StaleLimit
+		u.knowsStaleLimit = true
 	}
 	u.restoreAssist(from)
 	u.NoteUnread(unknownPause)

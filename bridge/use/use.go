@@ -10,7 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
@@ -133,6 +135,9 @@ type Options struct {
 	// Previous is a use that has ended while the program stayed connected; it may be nil. A Zigbee stick may
 	// have lost power since, so this use can end with ErrStickRestarted when the stick returns.
 	Previous *Use
+	// Clock measures the age of the bytes for SendStamped. The use records its outages there. Successive uses of an
+	// attachment share one Clock, which the caller runs. If it is nil, New creates one, and the use runs it.
+	Clock *age.Clock
 }
 
 // Use is one program's use of a device; see the package comment. Two goroutines drive it. One executes run, which
@@ -148,6 +153,8 @@ type Use struct {
 	assist      assist    // if nil, all bytes pass unchanged
 	gather      *gatherer // if nil, bytes are passed on immediately
 	decider     *decider
+	outages     outageRecorder
+	ownsClock   bool // New has created Options.Clock
 	locator     locator
 	slept       func() time.Duration // Config.Slept or its default
 
@@ -163,25 +170,26 @@ type Use struct {
 	cancel      context.CancelCauseFunc
 	done        chan struct{}
 
-	mu          sync.Mutex
-	changed     *sync.Cond // signals changes to link, hasSession, isAccepting and isOver
-	link        *link.Link // link of the current session, or of the next one
-	uart        *uart.State
-	counters    counters
-	longWait    longWait
-	advice      hangupAdvice
-	hasSession  bool          // the owner has accepted link
-	isAccepting bool          // a session has just begun, but the observers and the stream are not set up yet
-	target      Target        // the session's device; valid only if hasSession
-	hold        time.Duration // hold time from the owner's ACCEPT, or from Config before that
-	staleLimit  time.Duration // age at which bytes are dropped, from the owner's ACCEPT; 0 means never
-	attempts    uint64        // number of OPENs sent
-	hadSession  bool          // the use has had at least one session
-	isOver      bool
-	isAbandoned bool   // the closed program's bytes were dropped; see YieldTo
-	suspended   bool   // the use is suspended for a restart; see Save
-	failure     error  // why there is no stream now
-	users       string // other users of the device, as reported by the owner
+	mu              sync.Mutex
+	changed         *sync.Cond // signals changes to link, hasSession, isAccepting and isOver
+	link            *link.Link // link of the current session, or of the next one
+	uart            *uart.State
+	counters        counters
+	longWait        longWait
+	advice          hangupAdvice
+	hasSession      bool          // the owner has accepted link
+	isAccepting     bool          // a session has just begun, but the observers and the stream are not set up yet
+	target          Target        // the session's device; valid only if hasSession
+	hold            time.Duration // hold time from the owner's ACCEPT, or from Config before that
+	staleLimit      time.Duration // age at which bytes are dropped, from the owner's ACCEPT; 0 means never
+	knowsStaleLimit bool          // staleLimit is valid
+	attempts        uint64        // number of OPENs sent
+	hadSession      bool          // the use has had at least one session
+	isOver          bool
+	isAbandoned     bool   // the closed program's bytes were dropped; see YieldTo
+	suspended       bool   // the use is suspended for a restart; see Save
+	failure         error  // why there is no stream now
+	users           string // other users of the device, as reported by the owner
 }
 
 // New returns a use that does nothing until Start is called. Received bytes are written to the Sink to, which may
@@ -202,6 +210,12 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	if u.slept == nil {
 		u.slept = standstill.SleepClock()
 	}
+	if o.Clock == nil {
+		u.Clock = age.NewClock(u.slept)
+		u.ownsClock = true
+	}
+	u.outages.use = u
+
 	u.changed = sync.NewCond(&u.mu)
 	u.reporter = newReporter(config, o)
 	settings, _ := line.Parse(o.Line) // zero if it is empty
@@ -309,7 +323,7 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	u.mu.Lock()
 	u.users = ""
 	u.uart.NewSession()
-	if !u.countsBytesLocked() {
+	if !u.countsLossLocked() {
 		lost = 0
 	}
 	u.counters.countLoss(uint64(lost))
@@ -344,9 +358,23 @@ func (u *Use) whyLostLocked() string {
 	return "the session ended before they were acknowledged"
 }
 
-// countsBytesLocked reports whether the program's bytes are counted as sent or lost. With FailFast they are normally
+// countsBytesLocked reports whether the program's bytes are counted as sent. With FailFast they are normally
 // not counted before the first session, because the program gets an error if there is none. mu is held.
 func (u *Use) countsBytesLocked() bool { return u.hadSession || !u.FailFast || u.isAbandoned }
+
+// CountsLoss reports whether the program's undelivered bytes count as a gap. They do, unless a program with FailFast
+// was refused before its first session.
+func (u *Use) CountsLoss() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.countsLossLocked()
+}
+
+func (u *Use) countsLossLocked() bool {
+	cause, _ := causeOf(u.failure)
+	wasRefused := cause == lifecycle.Closed || cause == lifecycle.NotFound
+	return u.countsBytesLocked() || !wasRefused
+}
 
 // shutDown ends the use, and wakes any caller that is blocked in Send. A suspended use is left as it is.
 func (u *Use) shutDown() {

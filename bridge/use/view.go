@@ -202,11 +202,9 @@ func (g *counters) extendLoss(n uint64) {
 	g.pendingGap.Lost += n
 }
 
-// sendGap reports pendingGap to the owner. The link l is normally new and still empty, so it has room for the
-// control.
+// sendGap reports pendingGap to the owner. It does not block. If l has no room, the next call tries again.
 func (g *counters) sendGap(l *link.Link) {
-	if g.pendingGap.Kind != 0 {
-		_ = l.Control(g.pendingGap)
+	if g.pendingGap.Kind != 0 && l.OfferControl(g.pendingGap) {
 		g.pendingGap = session.Control{}
 	}
 }

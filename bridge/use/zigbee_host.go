@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
@@ -137,13 +138,14 @@ func (h *zigbeeHost) count(refusals int, reset bool) {
 	}
 }
 
-func (h *zigbeeHost) send(p []byte) error {
+func (h *zigbeeHost) send(p []byte, written age.Stamp) error {
 	passes := false
 	if err := h.step(func(now time.Duration) { passes = h.near.FromHost(now, p) }); err != nil {
 		return err
 	}
 	if passes {
-		return h.use.send(p, 0)
+		_, err := h.use.send(p, 0, written)
+		return err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/zwave"
@@ -175,7 +176,7 @@ func (h *zwaveHost) reach() zwave.Reach {
 	return zwave.Near
 }
 
-func (h *zwaveHost) send(p []byte) error {
+func (h *zwaveHost) send(p []byte, written age.Stamp) error {
 	u := h.use
 	l, err := u.linkAfter(nil)
 	if err != nil {
@@ -188,7 +189,7 @@ func (h *zwaveHost) send(p []byte) error {
 		l.GiveUp()
 	}
 	for i, part := range forward {
-		if err := u.send(part, patience[i]); err != nil {
+		if _, err := u.send(part, patience[i], written); err != nil {
 			return err
 		}
 	}

@@ -39,7 +39,8 @@ type arbiter struct {
 func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID, pending PendingOpen) (*lease, session.Accept, error) {
 	timeout := time.NewTimer(openWaitTimeout)
 	defer timeout.Stop()
-	for {
+	arrived := time.Now()
+	for isQueued := false; ; isQueued = true {
 		select {
 		case a.leases.gate <- struct{}{}:
 		case <-ctx.Done():
@@ -50,6 +51,9 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 		if err == nil {
 			a.queue.leave(open.ID)
 			accept := a.accept(l, conn, open, resumed)
+			if isQueued {
+				accept.QueuedMillis = uint64(time.Since(arrived).Milliseconds())
+			}
 			<-a.leases.gate
 			return l, accept, nil
 		}
@@ -64,6 +68,7 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 			return nil, session.Accept{}, err
 		}
 		if busy, ok := errors.AsType[*session.CloseError](err); ok {
+			busy.IsQueued = true
 			busy.KeepsPlace = isMetered(conn)
 		}
 		if !pending.Queue() {

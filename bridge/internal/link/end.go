@@ -161,7 +161,8 @@ func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeW
 		}
 		left := timeout - time.Since(since)
 		if l.conn != nil {
-			left = min(timeout, session.DefaultHold) - time.Since(since)
+			stuckFor := min(time.Since(since), l.now()-l.connectedAt) // an outage says nothing about the device
+			left = min(left, session.DefaultHold-stuckFor)
 		}
 		if left <= 0 {
 			return false

@@ -68,6 +68,8 @@ type PTY struct {
 	isReading atomic.Bool
 	// isFlushed is like isReading, but only for the report of an input flush.
 	isFlushed atomic.Bool
+	// hasHeldBytes is true while reader.held is not empty.
+	hasHeldBytes atomic.Bool
 	// opens is the number of open files of the slave according to inotify, including the package's own.
 	// Only handleWatchEvent changes it.
 	opens   atomic.Int32

@@ -281,6 +281,7 @@ func (r *reader) readHeld(b []byte) (int, Event) {
 	if first.bytes > 0 {
 		n := copy(b, r.held[:first.bytes])
 		r.held = r.held[n:]
+		r.pty.hasHeldBytes.Store(len(r.held) > 0)
 		first.bytes -= n
 		return n, Event{}
 	}
@@ -371,6 +372,7 @@ func (r *reader) readQueued(fd int) (purged What, err error) {
 		case scratch[0] == unix.TIOCPKT_DATA:
 			r.noBytesYet = false
 			r.held = append(r.held, scratch[1:n]...)
+			r.pty.hasHeldBytes.Store(len(r.held) > 0)
 			r.heldEvents[len(r.heldEvents)-1].bytes += n - 1
 		default:
 			purged |= purges(scratch[0])

@@ -16,6 +16,34 @@ func (p *PTY) Unread() (n int, isBusy, isKnown bool) {
 	return n, isBusy || p.isReading.Load(), isKnown
 }
 
+// IsDrained reports whether Read has returned all bytes that programs have written. It may be false while only an
+// event is pending.
+func (p *PTY) IsDrained() bool {
+	hasQueued := false
+	_ = p.control(func(master int) error { // fails only after Close
+		hasQueued = pollNow(master)&unix.POLLIN != 0
+		return nil
+	})
+	return !hasQueued && !p.hasHeldBytes.Load()
+}
+
+// DiscardWritten drops the bytes that programs have written and that are still in the kernel, and returns their
+// number. It also drops pending events, so call it only just before Close.
+func (p *PTY) DiscardWritten() (total int) {
+	_ = p.control(func(master int) error { // fails only after Close
+		var scratch [4096]byte
+		for range 2 * maxReadQueued {
+			n, err := unix.Read(master, scratch[:])
+			if err != nil || n == 0 {
+				break
+			}
+			total += n - 1 // each read begins with a control byte
+		}
+		return nil
+	})
+	return total
+}
+
 // TakeBack removes the bytes that the program has not read yet, and returns their number. It reads them
 // from the slave, because Read would mistake a flush for the program's own.
 func (p *PTY) TakeBack() (n int) {
@@ -39,6 +67,13 @@ func (b *Bare) Unread() (n int, isBusy, isKnown bool) {
 	_ = b.Slave.Control(func(slave uintptr) { n, isKnown = unreadOf(int(slave)) })
 	_ = b.Master.Control(func(master uintptr) { isBusy = pollNow(int(master))&unix.POLLIN != 0 })
 	return n, isBusy, isKnown
+}
+
+// IsDrained reports whether Master has no bytes to read.
+func (b *Bare) IsDrained() bool {
+	hasQueued := false
+	_ = b.Master.Control(func(master uintptr) { hasQueued = pollNow(int(master))&unix.POLLIN != 0 })
+	return !hasQueued
 }
 
 // TakeBack is like PTY.TakeBack.

@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
-	"github.com/serialspan/serialspan/bridge/session"
 )
 
 // keepAlive helps to notice within 30 s that a client's host has died. On an idle connection the kernel
@@ -28,7 +28,8 @@ type streamConn interface {
 // Conn is the connection of a client to a listener. It refuses browsers.
 type Conn struct {
 	socket
-	first     []byte // bytes that Await has read, and that Read has yet to return
+	source    *age.Source
+	queue     readQueue // what Await and ReadAhead have read, and Read has yet to return
 	browser   browserCheck
 	isBrowser bool // Read has found that the client is a browser
 
@@ -39,7 +40,14 @@ type Conn struct {
 }
 
 // NewConn returns a Conn that does not belong to a Port. conn must be a TCP connection or a UNIX socket.
-func NewConn(conn net.Conn) *Conn { return &Conn{socket: socket{streamConn: conn.(streamConn)}} }
+func NewConn(conn net.Conn) *Conn { return newConn(conn, age.NewClock(nil).Now()) }
+
+// newConn returns a Conn. connected is the earliest time at which the client can have connected.
+func newConn(conn net.Conn, connected age.Stamp) *Conn {
+	c := &Conn{socket: socket{streamConn: conn.(streamConn)}}
+	c.source = age.NewSource(connected, func() bool { return !c.hasUnread() })
+	return c
+}
 
 // HasSentData reports whether Await or Read has seen any bytes from the client.
 func (c *Conn) HasSentData() bool { return c.sentData.Load() }
@@ -52,73 +60,6 @@ func (c *Conn) LimitSendBuffer(bytes int) {
 	if conn, ok := c.streamConn.(interface{ SetWriteBuffer(int) error }); ok {
 		_ = conn.SetWriteBuffer(bytes) // fails if the client is gone
 	}
-}
-
-// Await waits for the client's first bytes. It returns nil when they arrive, or when the duration silent
-// has passed. It fails if the client closes the connection or is a browser. The bytes are kept for Read.
-func (c *Conn) Await(silent time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.Background(), silent)
-	defer cancel()
-	return c.AwaitUntil(ctx)
-}
-
-// AwaitUntil is like Await, but waits until ctx is done instead of for a fixed time.
-func (c *Conn) AwaitUntil(ctx context.Context) error {
-	if len(c.first) > 0 {
-		return nil
-	}
-	interrupted := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		_ = c.SetReadDeadline(time.Unix(1, 0)) // a deadline in the past interrupts peek
-		close(interrupted)
-	})
-	err := c.peek()
-	if !stop() {
-		<-interrupted
-		_ = c.SetReadDeadline(time.Time{})
-	}
-	// A timeout does not prove that the client was silent. On a busy host, the timeout can be reported
-	// even though bytes or a close have arrived.
-	if err != nil && !c.isReadable() {
-		return nil
-	}
-	first := make([]byte, session.MaxData)
-	n, err := c.Read(first)
-	c.first = first[:n]
-	if n > 0 {
-		return nil
-	}
-	return err
-}
-
-// Read returns errBrowser and no bytes as soon as the client is certainly a browser.
-func (c *Conn) Read(p []byte) (int, error) {
-	if len(c.first) > 0 {
-		n := copy(p, c.first)
-		c.first = c.first[n:]
-		return n, nil
-	}
-	if !c.sentData.Load() {
-		if err := c.peek(); err != nil {
-			return 0, err
-		}
-	}
-	n, err := c.socket.Read(p)
-	_, isTCP := c.LocalAddr().(*net.TCPAddr) // web pages cannot reach UNIX sockets
-	if isTCP && c.browser.detect(p[:n]) {
-		c.isBrowser = true
-		return 0, errBrowser
-	}
-	return n, err
-}
-
-// peek waits until the connection is readable, and sets sentData if bytes are available.
-func (c *Conn) peek() error {
-	hasBytes, err := c.awaitReadable()
-	if hasBytes {
-		c.sentData.Store(true)
-	}
-	return err
 }
 
 // hasAnyData reports whether the client has sent any bytes, including bytes that have not been read yet.

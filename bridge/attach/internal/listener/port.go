@@ -2,7 +2,8 @@
 // limits their number and keeps them in order. It disconnects browsers, and clients whose host has died.
 // A refused client gets no error message, because a raw stream may carry only the device's bytes.
 //
-// Each client has two goroutines. They run in the WaitGroup that the caller passes to Port.Run.
+// Each client has two goroutines. They run in the WaitGroup that the caller passes to Port.Run. A third
+// reads ahead while the client waits for the device.
 package listener
 
 import (
@@ -20,6 +21,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/accept"
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/readable"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
 )
@@ -93,8 +96,11 @@ func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(cont
 		}
 		a.SetUp(from.Addr().String())
 		a.Log.Info("attachment is listening", "address", from.Addr().String())
-		return p.loop.Run(ctx, from, func(conn net.Conn) {
-			switch c := NewConn(conn); {
+
+		// A client can already send while it waits in the kernel's queue of connections.
+		pending := age.NewSource(a.Clock.Now(), func() bool { return !readable.Now(from) })
+		return p.loop.Run(ctx, stampingListener{from, pending}, func(conn net.Conn) {
+			switch c := newConn(conn, pending.Unread()); {
 			case !p.allows(conn):
 				p.refuse(conn, errSource)
 			case !p.clients.enter(ctx, c):
@@ -104,6 +110,18 @@ func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(cont
 			}
 		})
 	})
+}
+
+// stampingListener treats each Accept as a read of an age.Source.
+type stampingListener struct {
+	net.Listener
+	source *age.Source
+}
+
+func (l stampingListener) Accept() (net.Conn, error) {
+	l.source.BeginRead()
+	defer l.source.EndRead()
+	return l.Listener.Accept()
 }
 
 // Clients returns the number of connected clients.

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/readable"
 )
 
 const (
@@ -58,7 +60,7 @@ func (s *socket) lock() {
 func (s *socket) readAhead() {
 	buf := make([]byte, readSize)
 	for isOpen := true; isOpen; {
-		err := s.raw.Read(canRead)
+		err := s.raw.Read(readable.Descriptor)
 		// This read does not block. mu is held during it, so that check finds each byte either in ahead
 		// or still in the kernel.
 		s.mu.Lock()
@@ -98,7 +100,7 @@ func (s *socket) isBehind() bool {
 		return false
 	}
 	hasArrived := false
-	closed := s.raw.Control(func(fd uintptr) { hasArrived = canRead(fd) })
+	closed := s.raw.Control(func(fd uintptr) { hasArrived = readable.Descriptor(fd) })
 	return hasArrived || closed != nil
 }
 

@@ -3,8 +3,7 @@
 // on the operating system.
 //
 // A Use (see package use) connects a program to its device for as long as the program has the attachment
-// open. The goroutine of a Use is the only one that this package starts, and it runs in the caller's
-// WaitGroup.
+// open. The goroutine of a Use runs in the caller's WaitGroup. Repeat runs that of the attachment's Clock.
 package local
 
 import (
@@ -18,8 +17,10 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -48,6 +49,8 @@ type Attachment struct {
 	Devices *Devices
 	Right   *use.Right
 	Modbus  use.ModbusRecord
+	// Clock measures the age of the bytes that programs write. It runs during Repeat.
+	Clock *age.Clock
 
 	claim string
 	ready chan struct{} // closed after the first attempt to set up the local side
@@ -88,15 +91,23 @@ func New(id string, s client.AttachmentSpec, claim string, devices *Devices, log
 		// would disconnect the device's current consumer.
 		take = session.TakePolite
 	}
+
+	var slept func() time.Duration
+	if devices != nil {
+		slept = devices.Use.Slept
+	}
+
 	return &Attachment{
 		ID: id, Spec: s, Log: log.With("attachment", id, "device", s.Device), Devices: devices, Right: use.NewRight(take),
-		claim: claim, ready: make(chan struct{}), where: s.Where(), stateSince: time.Now(),
+		Clock: age.NewClock(slept), claim: claim, ready: make(chan struct{}), where: s.Where(), stateSince: time.Now(),
 	}
 }
 
 // Repeat calls serve in a loop until ctx is done. serve must set up the local side, call SetUp, and then
 // serve programs. If it fails, the status shows its error, and the next call follows after a pause.
 func (a *Attachment) Repeat(ctx context.Context, serve func(context.Context) error) {
+	defer a.Clock.Start(ctx)()
+
 	pause := backoff.Backoff{First: FirstSetupPause, Max: MaxSetupPause}
 	for ctx.Err() == nil {
 		err := serve(ctx)
@@ -146,9 +157,8 @@ type UseSpec struct {
 	Sink link.Sink
 	// Options holds the options that depend on the kind. StartUse adds the options from the attachment's spec.
 	Options use.Options
-	// UnreadSince is the earliest time at which the program may have written bytes that the attachment
-	// has not read yet. It is zero if the program has only just opened its port.
-	UnreadSince time.Time
+	// Queued is how long the program has waited behind earlier programs of the attachment.
+	Queued time.Duration
 	// Prepare is called before the Use starts. It may be nil.
 	Prepare func(*use.Use)
 	// Ended is called with the reason when the Use ends.
@@ -163,6 +173,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 	o.Claim = a.claim
 	o.Program = a.program()
 	o.ModbusRecord = &a.Modbus
+	o.Clock = a.Clock
 	o.IsUnhurried = true
 	o.ReadOnly = a.Spec.ReadOnly
 	o.Gather = time.Duration(a.Spec.Gather)
@@ -178,7 +189,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 		o.Hangup = use.HangupReplug
 	case client.HangupNever:
 		o.Hangup = use.HangupNever
-		o.Waited = a.timeAlreadyWaited(spec.UnreadSince)
+		o.Waited = a.timeAlreadyWaited(spec.Queued)
 	}
 	config, leave := a.Devices.useConfig(a.Spec.Device)
 	if opened := config.Opened; o.Frameless { // such a terminal displays the line settings of the device's rule
@@ -226,13 +237,10 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 // timeAlreadyWaited returns how long a program has been queued behind other programs that never got the
 // device. That time counts towards its hold time. Otherwise each program in a queue would have its
 // commands delivered later than the one before.
-func (a *Attachment) timeAlreadyWaited(unreadSince time.Time) time.Duration {
-	if unreadSince.IsZero() {
-		return 0
-	}
+func (a *Attachment) timeAlreadyWaited(queued time.Duration) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return min(time.Since(unreadSince), time.Since(a.servedUntil))
+	return min(queued, time.Since(a.servedUntil))
 }
 
 // program returns the description of the attachment's program that is used in incidents.
@@ -278,6 +286,15 @@ func (a *Attachment) Count(more use.Totals) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.totals.Add(more)
+}
+
+// CountUnsent counts and reports n bytes that a program wrote, but that no Use has accepted. n may be 0.
+func (a *Attachment) CountUnsent(n int) {
+	if n == 0 || a.Spec.ReadOnly {
+		return
+	}
+	a.Count(use.Totals{Gaps: 1, Lost: uint64(n)})
+	a.Report(incident.Lost(incident.ToDevice, uint64(n), "its port was closed while they waited for a session"))
 }
 
 // MayWait reports whether a new client of a listener may wait for the device. It may if the last session

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
 	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
@@ -16,20 +17,23 @@ import (
 )
 
 // open takes over the PTY of the previous process. If there is none, it creates a new PTY and puts it
-// into the store.
-func (p *Port) open(c pty.Config) (*pty.PTY, error) {
+// into the store. It returns the reader of the PTY.
+func (p *Port) open(c pty.Config) (*reader, error) {
 	if files := p.Terminal.TakeStoredFiles(); len(files) > 0 {
-		master, err := p.adopt(c, files)
+		r, err := p.adopt(c, files)
 		if err == nil {
-			return master, nil
+			return r, nil
 		}
 		p.Terminal.Abandon(err)
 	}
+
+	created := p.attachment.Clock.Now()
 	master, err := pty.Open(c)
-	if err == nil {
-		p.Terminal.Keep(master, master.Last().Line)
+	if err != nil {
+		return nil, err
 	}
-	return master, err
+	p.Terminal.Keep(master, master.Last().Line)
+	return newReader(p, master, created), nil
 }
 
 // masterAndMemory identifies which of the files is the terminal's master, and which is the memfd with
@@ -57,7 +61,7 @@ func masterAndMemory(files []*os.File) (master, memory *os.File, err error) {
 }
 
 // adopt takes over the terminal of the previous process. It closes the files if it fails.
-func (p *Port) adopt(c pty.Config, files []*os.File) (*pty.PTY, error) {
+func (p *Port) adopt(c pty.Config, files []*os.File) (*reader, error) {
 	master, memory, err := masterAndMemory(files)
 	if err != nil {
 		return nil, err
@@ -69,7 +73,9 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*pty.PTY, error) {
 	known := cmp.Or(r.Wanted, r.Initial) // the terminal's settings, as last recorded by the previous process
 	c.Line = cmp.Or(known, c.Line).WithFrameOf(p.attachment.Spec.Line)
 	var state *pty.State
+	var backlog []record.Input
 	if r.Left != nil {
+		backlog, _ = r.Left.TakeBacklog() // on failure, the record counts the bytes as lost
 		state = &r.Left.Terminal
 	}
 	r.InUse = r.InUse || readErr != nil // if the record is unreadable, assume that the terminal was in use
@@ -94,7 +100,10 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*pty.PTY, error) {
 	// A long wait ends when its program closes the PTY. A later program gets a new hold time.
 	r.IsInLongWait = r.IsInLongWait && (r.Left != nil || isOpen(adopted))
 	p.Terminal.Adopt(tty.Adopted{Memory: memory, Record: r, ReadErr: readErr, IsContinued: r.InUse && !missed && isOpen(adopted)})
-	return adopted, nil
+
+	reader := newReader(p, adopted, p.Terminal.UnreadStamp(r))
+	reader.backlog.restore(backlog, p.attachment.Clock)
+	return reader, nil
 }
 
 // resume continues the Use that the previous process suspended, if there is one.
@@ -107,9 +116,10 @@ func (r *reader) resume(ctx context.Context) {
 	if r.linesOff && from.Use.UART == nil { // the record was written by 0.2.0
 		from.Use.UART = &uart.Saved{Driven: line.ModemOutputs}
 	}
-	r.begin(ctx)
+	r.begin(ctx, 0)
 	if from.Closing {
-		r.close(ctx)
+		r.closing = true
+		r.startFinishing(ctx)
 	}
 }
 
@@ -121,6 +131,7 @@ func (r *reader) suspendOrClose(ctx context.Context) {
 	if !t.IsKept() || !errors.Is(context.Cause(ctx), use.ErrShutdown) {
 		t.Drop()
 		_ = r.master.Close()
+		t.Attachment.CountUnsent(int(r.unsent.Load()) + r.backlog.size)
 		if s := r.master.LastAtClose().Line; s != r.eventLine { // the program changed the settings after the reader's last event
 			t.SetWanted(s)
 		}
@@ -131,7 +142,10 @@ func (r *reader) suspendOrClose(ctx context.Context) {
 		t.Drop()
 		return
 	}
-	final := record.Final{Terminal: state}
+
+	stoppedAt := record.MomentOf(r.source.Unread()) - record.Moment(time.Since(r.stoppedAt))
+	final := record.Final{Terminal: state, StoppedAt: &stoppedAt}
+	final.SetBacklog(r.backlog.save())
 	if r.use != nil {
 		final.LinesOff = r.linesOff
 		final.Closing = r.closing

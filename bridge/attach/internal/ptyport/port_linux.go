@@ -14,13 +14,13 @@
 // # Goroutines
 //
 // Port.Run reads the PTY. A second goroutine tracks changes to the device's rule. A third watches for
-// the next program while the bytes of the previous one are being delivered.
+// the next program while the bytes of the previous one are being delivered. A fourth may wait for that delivery,
+// so that Port.Run can keep reading into a backlog.
 package ptyport
 
 import (
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
@@ -78,10 +78,12 @@ func (p *Port) serve(ctx context.Context) error {
 		return err
 	}
 	c := pty.Config{Link: t.Link(), Mode: a.Spec.PTY.Mode.Perm(), UID: uid, GID: gid, Line: t.FirstLine(ctx)}
-	master, err := p.open(c)
+	r, err := p.open(c)
 	if err != nil {
 		return err
 	}
+
+	master := r.master
 	p.master.Store(master)
 	defer context.AfterFunc(ctx, master.Interrupt)()
 	if c.Link.Devpts == "" { // a stale link into a private devpts cannot point to another program's PTY
@@ -89,19 +91,19 @@ func (p *Port) serve(ctx context.Context) error {
 	}
 	a.SetUp(master.Path())
 	a.Log.Info("attachment is ready", "path", master.Path())
-	var workers sync.WaitGroup
+
 	following, stop := context.WithCancel(ctx)
 	if !t.Wanted().IsZero() {
 		master.MarkTouched()
 	}
 	master.Show(p.untouchedLine())
 	if p.followsRule() {
-		workers.Go(func() { p.followRule(following, master) })
+		r.workers.Go(func() { p.followRule(following, master) })
 	}
-	r := reader{port: p, master: master, workers: &workers, eventLine: master.Last().Line}
+
 	r.run(ctx)
 	stop()
-	workers.Wait()
+	r.workers.Wait()
 	r.suspendOrClose(ctx)
 	return nil
 }

@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
-	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -19,35 +20,61 @@ import (
 type reader struct {
 	port      *Port
 	master    *pty.PTY
+	source    *age.Source
+	backlog   *backlog
 	workers   *sync.WaitGroup
+	finishing sync.WaitGroup // the goroutine of finishAndCatchUp
+	isHungUp  atomic.Bool
+	unsent    atomic.Int64 // the number of bytes that a hang-up has kept from reaching a Use
+	stoppedAt time.Time    // when run stopped reading
+
+	// These fields belong to finishAndCatchUp while the backlog is active, and otherwise to run.
 	use       *use.Use      // the current Use; nil while no program has the PTY open
 	sink      *sink         // the Sink of use
 	eventLine line.Settings // the line settings in the last event
 	linesOff  bool          // the program has set B0
-	closing   bool          // the program has closed the PTY, and the next process must deliver its last bytes
-	pause     tty.ReadPause // the time for which the last close kept the reader from reading
+	closing   bool          // the program has closed the PTY, and its last bytes are not delivered yet
+	closeTook time.Duration // how long the next program may have waited for that delivery
+}
+
+// newReader returns a reader for a PTY whose unread bytes have the stamp unread.
+func newReader(p *Port, master *pty.PTY, unread age.Stamp) *reader {
+	return &reader{
+		port: p, master: master, source: age.NewSource(unread, master.IsDrained), backlog: newBacklog(),
+		workers: new(sync.WaitGroup), eventLine: master.Last().Line,
+	}
 }
 
 func (r *reader) run(ctx context.Context) {
-	defer func() {
-		if r.use == nil {
-			return
-		}
-		if !errors.Is(context.Cause(ctx), use.ErrShutdown) { // a shutdown already ends the Use
-			r.use.Cancel(use.ErrLocalClosed)
-		}
-		r.use.Wait()
-	}()
 	r.resume(ctx)
 	r.master.Dedicate()
+	r.read(ctx)
+	r.stoppedAt = time.Now()
+	r.finishing.Wait()
+
+	if r.use == nil {
+		return
+	}
+	if !errors.Is(context.Cause(ctx), use.ErrShutdown) { // a shutdown already ends the Use
+		r.use.Cancel(use.ErrLocalClosed)
+	}
+	r.use.Wait()
+}
+
+// read forwards or queues all inputs, until reading fails.
+func (r *reader) read(ctx context.Context) {
 	buf := make([]byte, 4096) // pty.Read never returns more than this
 	for {
+		r.source.BeginRead()
 		n, event, err := r.master.Read(buf)
-		if n > 0 && r.use != nil {
-			_ = r.use.Send(buf[:n]) // fails if the Use has ended, and the terminal is then hung up
-		}
-		if event.What != 0 {
-			r.handle(ctx, event)
+		in := input{data: buf[:n], event: event, written: r.source.EndRead()}
+
+		hasInput := n > 0 || event.What != 0
+		if hasInput && !r.backlog.add(in) {
+			r.forward(ctx, in)
+			if r.closing {
+				r.startFinishing(ctx)
+			}
 		}
 		if err != nil {
 			return
@@ -55,14 +82,58 @@ func (r *reader) run(ctx context.Context) {
 	}
 }
 
-func (r *reader) handle(ctx context.Context, e pty.Event) {
+// startFinishing ends the Use of a program that has closed the PTY. If the next program's bytes can become stale, it
+// does so in the background, and the caller keeps reading. Otherwise they are better left in the kernel, where they
+// survive a crash.
+func (r *reader) startFinishing(ctx context.Context) {
+	r.sink.close()
+	r.backlog.activate()
+
+	if r.use.HasNoStaleLimit() || r.use.IsModbus() {
+		r.finishAndCatchUp(ctx)
+		return
+	}
+	r.finishing.Go(func() { r.finishAndCatchUp(ctx) })
+}
+
+// finishAndCatchUp ends the Use of a closed program, and then forwards the backlog. If the Use is suspended or the
+// PTY is hung up, the backlog stays active.
+func (r *reader) finishAndCatchUp(ctx context.Context) {
+	for {
+		if r.closing {
+			r.close(ctx)
+		}
+		if r.closing || r.isHungUp.Load() {
+			r.backlog.stop()
+			return
+		}
+
+		in, ok := r.backlog.next()
+		if !ok {
+			return
+		}
+		r.forward(ctx, in)
+	}
+}
+
+func (r *reader) forward(ctx context.Context, in input) {
+	if len(in.data) > 0 && r.use != nil {
+		unsent, _ := r.use.SendStamped(in.data, in.written) // fails if the Use has ended, and the terminal is then hung up
+		r.unsent.Add(int64(unsent))
+	}
+	if in.event.What.Has(pty.Opened) && r.use == nil {
+		r.begin(ctx, min(r.closeTook, in.written.Elapsed()))
+	}
+	if in.event.What != 0 {
+		r.handle(in.event)
+	}
+}
+
+func (r *reader) handle(e pty.Event) {
 	if e.What.Has(pty.LineShown) {
 		r.eventLine = e.Line
 		r.port.Terminal.SetInitial(e.Line)
 		return
-	}
-	if e.What.Has(pty.Opened) && r.use == nil {
-		r.begin(ctx)
 	}
 	// If a program configures the PTY immediately after opening it, the event may lack LineChanged.
 	changed := e.What&(pty.LineChanged|pty.LineRepeated) != 0 || e.Line != r.eventLine
@@ -86,45 +157,56 @@ func (r *reader) handle(ctx context.Context, e pty.Event) {
 			r.use.LowerOutputs()
 		}
 		r.linesOff = false
-		r.close(ctx)
-		r.master.Show(r.port.untouchedLine()) // the session may have revealed the rule's line settings
+		r.closing = true
 	}
 }
 
-// begin starts a Use for a program that has opened the PTY.
-func (r *reader) begin(ctx context.Context) {
+// begin starts a Use for a program that has opened the PTY. See local.UseSpec for queued.
+func (r *reader) begin(ctx context.Context, queued time.Duration) {
 	r.sink = &sink{PTY: r.master}
 	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.UseSpec{
-		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()}, UnreadSince: r.pause.UnreadSince(),
+		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()}, Queued: queued,
 		Ended: func(err error) {
 			if err != use.ErrLocalClosed && !errors.Is(err, use.ErrShutdown) {
-				r.port.Terminal.Drop()
-				_ = r.master.Close() // hangs up the program; the Port then creates a new PTY
+				r.hangUp()
 			}
 		},
 	})
-	r.pause.ReportTo(r.use)
 }
 
-// close ends the Use of a program that has closed the PTY, after its bytes are delivered.
+// hangUp closes the PTY. The Port then creates a new one.
+func (r *reader) hangUp() {
+	r.isHungUp.Store(true)
+	r.port.Terminal.Drop()
+	r.unsent.Add(int64(r.master.DiscardWritten()))
+	_ = r.master.Close()
+}
+
+// close ends the Use of a program that has closed the PTY, after its bytes are delivered. If the Use is suspended
+// instead, closing stays set.
 func (r *reader) close(ctx context.Context) {
-	defer r.pause.EndsNow(time.Now())
+	began := time.Now()
+	r.sink.close()
 	next, stopPolling := r.awaitNext()
 	defer stopPolling()
+
 	defer r.use.YieldTo(next)()
 	r.use.LowerOutputsAtClose(ctx)
 	r.use.Finish(r.use.HoldTime(), next)
+
+	r.closeTook = time.Since(began)
 	r.closing = r.use.IsSuspended()
 	if !r.closing {
 		r.use = nil
 	}
+	r.master.Show(r.port.untouchedLine()) // the session may have revealed the rule's line settings
 }
 
 // nextPoll is the interval at which awaitNext checks whether the next program has opened the PTY.
 const nextPoll = 50 * time.Millisecond
 
-// awaitNext returns a channel that is closed when the next program opens the terminal. The reader cannot
-// notice that itself: it does not read while the last bytes are delivered.
+// awaitNext returns a channel that is closed when the next program opens the terminal. It polls, because
+// the reader does not always read while the last bytes are delivered.
 func (r *reader) awaitNext() (next <-chan struct{}, stop func()) {
 	opened, stopped := make(chan struct{}), make(chan struct{})
 	r.workers.Go(func() {

@@ -2,7 +2,9 @@ package ptyport
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
@@ -17,12 +19,21 @@ type sink struct {
 	// Link calls TryWrite only when it has no bytes queued, so such a write shows that the backlog is
 	// gone.
 	isBackedUp atomic.Bool
+
+	isClosed atomic.Bool  // the program has closed the PTY
+	writing  sync.RWMutex // each write holds a read lock, so that close can wait for it
 }
 
 var _ consumer.Terminal = (*sink)(nil)
 
 // TryWrite implements link.Sink.
 func (s *sink) TryWrite(p []byte) (int, error) {
+	s.writing.RLock()
+	defer s.writing.RUnlock()
+	if s.isClosed.Load() {
+		return 0, pty.ErrNotOpen
+	}
+
 	n, err := s.PTY.TryWrite(p)
 	s.isBackedUp.Store(n < len(p))
 	return n, err
@@ -31,6 +42,12 @@ func (s *sink) TryWrite(p []byte) (int, error) {
 // Write implements link.Sink. It tries a non-blocking write first, because a call of Write does not
 // prove that the PTY is full: the bytes may only have been queued behind a control.
 func (s *sink) Write(p []byte) (int, error) {
+	s.writing.RLock()
+	defer s.writing.RUnlock()
+	if s.isClosed.Load() {
+		return 0, pty.ErrNotOpen
+	}
+
 	n, err := s.PTY.TryWrite(p)
 	if err != nil || n == len(p) {
 		return n, err
@@ -38,6 +55,19 @@ func (s *sink) Write(p []byte) (int, error) {
 	s.isBackedUp.Store(true)
 	more, err := s.PTY.Write(p[n:])
 	return n + more, err
+}
+
+// close makes all writes fail, including a blocked one. The next program may open the PTY while this sink's Use is
+// still running, and must not receive the responses for the closed program.
+func (s *sink) close() {
+	if s.isClosed.Swap(true) {
+		return
+	}
+
+	_ = s.SetWriteDeadline(time.Unix(1, 0)) // a deadline in the past interrupts Write
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	_ = s.SetWriteDeadline(time.Time{})
 }
 
 func (*sink) Apply(context.Context, session.Control) {}

@@ -58,6 +58,11 @@ type Final struct {
 	Terminal pty.State
 	Totals   use.Totals // the counters of all of the attachment's sessions
 	Stick    *Stick     `cbor:"Stick,omitempty"` // nil if the terminal is a PTY
+	// StoppedAt is when the process stopped reading the terminal, less the age that the unread bytes had by then.
+	// It is nil in a record from version 0.7.0.
+	StoppedAt *Moment `cbor:"StoppedAt,omitempty"`
+	// Backlog is nil unless the process had read ahead from a PTY.
+	Backlog *Backlog `cbor:"Backlog,omitempty"`
 }
 
 // Stick is the part of a Final that only a virtual USB stick has.

@@ -145,6 +145,8 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 		default:
 		}
 	}
+
+	defer c.StartReadAhead()()
 	poll := time.Tick(listener.LostPoll)
 	for {
 		if a.busy == profile.BusyWait {

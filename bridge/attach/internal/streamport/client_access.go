@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/attach/internal/local"
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -42,11 +44,23 @@ func (p *Port) grantAccess(ctx context.Context, conn *clientConn, to link.Sink, 
 }
 
 // send sends the client's bytes to the device. It fails if the Use has ended.
-func (a clientAccess) send(p []byte) error {
-	if a.member == nil {
-		return a.use.Send(p)
+func (a clientAccess) send(p []byte, written age.Stamp) error {
+	send := a.use.SendStamped
+	if a.member != nil {
+		send = a.program.SendStamped
 	}
-	return a.program.Send(p)
+
+	unsent, err := send(p, written)
+	a.conn.unsent += unsent
+	return err
+}
+
+// countUnsent counts the client's bytes that have not reached the Use. queued is the number that were only read
+// ahead. A client that was refused before it had a session causes no gap.
+func (a clientAccess) countUnsent(attachment *local.Attachment, queued int) {
+	if a.use.CountsLoss() {
+		attachment.CountUnsent(a.conn.unsent + queued)
+	}
 }
 
 // inTurn calls send, which must pass one write or request of the client to the Use. A member of a group
@@ -56,7 +70,7 @@ func (a clientAccess) inTurn(send func() error) error {
 		return send()
 	}
 	for ahead := a.conn.Ahead(); ahead != nil; ahead = a.conn.Ahead() {
-		<-ahead
+		a.conn.waitFor(ahead)
 	}
 	a.member.group.sending.Lock()
 	defer a.member.group.sending.Unlock()

@@ -105,7 +105,7 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 func (p *Port) startUse(ctx context.Context, workers *sync.WaitGroup, first *clientConn, to link.Sink, ended func(error)) *use.Use {
 	a := p.attachment
 	options := use.Options{Line: a.Spec.Line.String(), FailFast: !a.MayWait()}
-	return a.StartUse(ctx, workers, local.UseSpec{Sink: to, Options: options, UnreadSince: first.arrived, Ended: ended})
+	return a.StartUse(ctx, workers, local.UseSpec{Sink: to, Options: options, Queued: time.Since(first.arrived), Ended: ended})
 }
 
 // clientConn is a client's connection, together with the state that controls its access to the device.
@@ -114,11 +114,18 @@ type clientConn struct {
 	end       context.CancelCauseFunc // ends the client's Use
 	sharing   *sharing                // nil unless busy is "share"
 	arrived   time.Time               // when the client connected
+	unsent    int                     // the number of bytes that the Use did not accept, because it had ended
 	hasWaited bool                    // the client has waited behind another client that was still connected
 
 	since    time.Time     // when the client got the device
 	next     chan struct{} // closed when another client waits for the device
 	replaces bool          // the client took the device from another client
+}
+
+// waitFor reads ahead until done is closed.
+func (c *clientConn) waitFor(done <-chan struct{}) {
+	defer c.StartReadAhead()()
+	<-done
 }
 
 // closeGrace is how long an evicted client's last bytes may take to reach the device.

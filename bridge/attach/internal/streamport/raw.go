@@ -6,6 +6,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
@@ -16,11 +17,14 @@ func (p *Port) serveRaw(ctx context.Context, conn *clientConn, workers *sync.Wai
 	var err error
 	for err == nil {
 		var n int
-		if n, err = conn.Read(buf); n > 0 {
-			err = access.inTurn(func() error { return access.send(buf[:n]) }) // fails if the Use has ended
+		var written age.Stamp
+		if n, written, err = conn.ReadStamped(buf); n > 0 {
+			err = access.inTurn(func() error { return access.send(buf[:n], written) }) // fails if the Use has ended
 			access.caughtUp()
 		}
 	}
+
+	access.countUnsent(p.attachment, len(conn.TakeQueued()))
 	access.leave(err)
 	_ = conn.Close()
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/rfc2217"
@@ -37,17 +38,19 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 	c.access = p.grantAccess(ctx, conn, c, workers, c.close)
 	c.use = c.access.use
 	var err error
-	if early, ok := c.await(workers); ok {
+	if c.await(workers) {
 		c.start()
 		workers.Go(c.write)
-		err = c.read(early)
+		err = c.read()
 	}
+	c.access.countUnsent(p.attachment, dataSize(conn.TakeQueued()))
+
 	if err != io.EOF {
 		c.close()
 	}
 	// End the member's break here. The owner would end it only with the session, which the group keeps open.
 	if c.breaking && c.access.member != nil {
-		_ = c.access.inTurn(func() error { return c.forward(rfc2217.Request{Kind: rfc2217.KindBreak}) })
+		_ = c.access.inTurn(func() error { return c.forward(rfc2217.Request{Kind: rfc2217.KindBreak}, age.Stamp{}) })
 	}
 	c.access.hangsUp = err == io.EOF && c.hasNegotiated()
 	c.access.leave(err)
@@ -80,38 +83,42 @@ type rfcClient struct {
 	isClosed       bool
 }
 
-// await blocks until use.Use.Await returns. It returns the bytes that the client sent in the meantime.
-// ok is false if the client has disconnected or the Use has ended.
-func (c *rfcClient) await(workers *sync.WaitGroup) (early []byte, ok bool) {
+// await reads ahead until use.Use.Await returns. It returns false if the client has disconnected or the Use has
+// ended.
+func (c *rfcClient) await(workers *sync.WaitGroup) bool {
+	waiting, stop := context.WithCancel(context.Background())
 	ready := make(chan error, 1)
 	workers.Go(func() {
-		err := c.use.Await()
-		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // a deadline in the past interrupts the Read below
-		ready <- err
+		ready <- c.use.Await()
+		stop()
 	})
-	buf := make([]byte, 4096)
-	n := 0
-	var err error
-	for err == nil && n < len(buf) {
-		var more int
-		more, err = c.conn.Read(buf[n:])
-		n += more
-	}
+
 	var giveUp <-chan time.Time
-	if err == io.EOF && n > 0 { // the client has closed its sending side, but may still want a reply
+	conn := c.access.conn
+	err := conn.ReadAhead(waiting)
+	if err == io.EOF && conn.HasSentData() { // the client has closed its sending side, but may still want a reply
 		giveUp = time.After(replyTime)
-	} else if err != nil && !os.IsTimeout(err) {
-		return nil, false
+	} else if err != nil {
+		return false
 	}
+
 	select {
 	case err = <-ready:
+		return err == nil
 	case <-giveUp:
+		return false
 	}
-	if err != nil {
-		return nil, false
+}
+
+// dataSize returns how many bytes for the device a client's Telnet stream contains.
+func dataSize(stream []byte) (size int) {
+	machine := rfc2217.New(rfc2217.Config{})
+	for len(stream) > 0 {
+		request, n := machine.Next(stream)
+		size += len(request.Data)
+		stream = stream[n:]
 	}
-	_ = c.conn.SetReadDeadline(time.Time{})
-	return buf[:n], true
+	return size
 }
 
 // start creates the RFC 2217 state machine, with the current state of the device.
@@ -193,23 +200,23 @@ func (c *rfcClient) flush() {
 
 // read executes the client's requests until the client disconnects or the Use ends. It returns the error
 // that stopped it.
-func (c *rfcClient) read(early []byte) error {
+func (c *rfcClient) read() error {
 	buf := make([]byte, session.MaxData)
-	n := copy(buf, early)
 	for {
+		n, written, err := c.access.conn.ReadStamped(buf)
+		if n == 0 && err != nil {
+			return err
+		}
+
 		for p := buf[:n]; len(p) > 0; {
 			request, taken, ok := c.next(p)
-			if !ok || c.access.inTurn(func() error { return c.forward(request) }) != nil {
+			if !ok || c.access.inTurn(func() error { return c.forward(request, written) }) != nil {
 				return net.ErrClosed
 			}
 			c.noteForwarded()
 			p = p[taken:]
 		}
 		c.access.caughtUp()
-		var err error
-		if n, err = c.conn.Read(buf); n == 0 && err != nil {
-			return err
-		}
 	}
 }
 
@@ -251,10 +258,10 @@ func (c *rfcClient) noteForwarded() {
 
 // forward sends a request to the owner, in order with the data. It blocks while the device is not
 // accepting data.
-func (c *rfcClient) forward(r rfc2217.Request) error {
+func (c *rfcClient) forward(r rfc2217.Request, written age.Stamp) error {
 	switch r.Kind {
 	case rfc2217.KindData:
-		return c.access.send(r.Data)
+		return c.access.send(r.Data, written)
 	case rfc2217.KindLine:
 		c.use.SetLine(r.State.Line)
 	case rfc2217.KindOutputs:

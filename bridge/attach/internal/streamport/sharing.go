@@ -137,7 +137,7 @@ func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 			close(g.next)
 		}
 		s.mu.Unlock()
-		<-g.done
+		c.waitFor(g.done)
 		s.mu.Lock()
 	}
 	if s.group == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -114,6 +115,25 @@ func (t *Terminal) Adopt(from Adopted) {
 	t.writeLocked(running) // clears Left, so that no later process resumes from it if this one is killed
 }
 
+// UnreadStamp returns the stamp of the bytes that the previous process has left unread, given its record.
+func (t *Terminal) UnreadStamp(r record.Record) age.Stamp {
+	clock := t.Attachment.Clock
+	if r.Left == nil { // it was killed at an unknown time
+		return clock.Inherit(age.Unknown)
+	}
+
+	unread := clock.Now() // version 0.7.0 saves no time, and an upgrade must lose nothing
+	if r.Left.StoppedAt != nil {
+		unread = r.Left.StoppedAt.Stamp(clock)
+	}
+	if r.InUse {
+		// A Modbus request may repeat one that the previous process has sent, so let it expire. This adds nothing
+		// to the age of other bytes, because the clock has no outages from that time.
+		unread = unread.Earlier(session.MaxAnswerWithin)
+	}
+	return unread
+}
+
 // Suspended returns the final state of the previous process, if that process left a suspended Use for
 // the next StartUse to resume. Otherwise it returns nil.
 func (t *Terminal) Suspended() *record.Final {
@@ -170,7 +190,7 @@ func (t *Terminal) Problem() string {
 // Leave writes the last record of this process. u is the suspended Use, or nil. Leave adds the state of
 // u and the attachment's totals to final.
 func (t *Terminal) Leave(final record.Final, u *use.Use) {
-	final.Totals = t.Attachment.Totals()
+	final.Totals.Add(t.Attachment.Totals())
 	if u != nil {
 		final.Totals.Add(u.View().Totals)
 		final.Use = u.Save()

@@ -116,7 +116,7 @@ func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, spec l
 	t.mu.Unlock()
 	var started *use.Use
 	return t.Attachment.StartUse(ctx, workers, local.UseSpec{
-		Sink: spec.Sink, Options: o, UnreadSince: spec.UnreadSince,
+		Sink: spec.Sink, Options: o, Queued: spec.Queued,
 		Prepare: func(u *use.Use) {
 			started = u
 			t.continueUse(u, previous)

@@ -88,7 +88,7 @@ func (p *Port) restoreStick(socket Socket, memory *os.File) (*stick, error) {
 	p.problem = cmp.Or(signals.LineProblem, signals.SignalProblem)
 	p.mu.Unlock()
 	p.terminal.Adopt(tty.Adopted{Memory: memory, Record: r, IsContinued: r.InUse})
-	return newStick(p, socket, r.Left.Stick.Port, chip), nil
+	return newStick(p, socket, r.Left.Stick.Port, chip, p.terminal.UnreadStamp(r)), nil
 }
 
 // leaveStick saves the stick for the next process and returns true, if why is a shutdown and the stick
@@ -108,7 +108,12 @@ func (p *Port) leaveStick(why error, s *stick) (kept bool) {
 		p.kernel.Unplug(s.socket, p.identity.Entry())
 		return false
 	}
-	p.terminal.Leave(record.Final{Stick: saved}, s.use)
+
+	unread := s.source.Unread()
+	if s.chip.HasWrites() || s.stamps.expectsRefill() {
+		unread = s.stamps.oldest
+	}
+	p.terminal.Leave(record.Final{Stick: saved, StoppedAt: new(record.MomentOf(unread))}, s.use)
 	_ = s.socket.Close()
 	return true
 }

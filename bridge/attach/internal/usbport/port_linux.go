@@ -136,7 +136,7 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		s = newStick(p, socket, port, ftdi.New(p.identity))
+		s = newStick(p, socket, port, ftdi.New(p.identity), p.attachment.Clock.Now())
 	}
 	serving, end := context.WithCancelCause(ctx)
 	defer end(nil)

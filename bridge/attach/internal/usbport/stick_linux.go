@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
-	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/readable"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/internal/usb/ftdi"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -28,11 +29,12 @@ type stick struct {
 	number int                     // the controller port that the stick is plugged into
 	began  time.Time               // the zero point of the chip's clock
 	end    context.CancelCauseFunc // stops the read and forward goroutines
-	pause  tty.ReadPause           // the time for which the last close blocked forward; only forward uses it
+	source *age.Source             // stamps the reads of socket
 
 	mu             sync.Mutex
 	changed        *sync.Cond // signals changes of chip and of the fields below
 	chip           *ftdi.Chip
+	stamps         writeStamps
 	timer          *time.Timer   // calls chip.Tick; nil until first needed
 	wake           time.Duration // when timer fires, on the chip's clock
 	use            *use.Use      // the current Use; nil while no program has the tty open; only forward changes it
@@ -42,8 +44,11 @@ type stick struct {
 	isFrozen       bool          // the chip must not change any more
 }
 
-func newStick(p *Port, socket Socket, number int, chip *ftdi.Chip) *stick {
+// newStick returns a stick. unread is the stamp of the bytes that already wait in the chip or the kernel.
+func newStick(p *Port, socket Socket, number int, chip *ftdi.Chip, unread age.Stamp) *stick {
 	s := &stick{port: p, socket: socket, number: number, chip: chip, began: time.Now()}
+	s.source = age.NewSource(unread, func() bool { return !readable.Now(socket) })
+	s.stamps.oldest = unread
 	s.changed = sync.NewCond(&s.mu)
 	return s
 }
@@ -101,10 +106,18 @@ func (s *stick) interrupt() {
 func (s *stick) read(ctx context.Context) {
 	buf := make([]byte, 4096)
 	for s.await(ctx, func() bool { return !s.chip.IsFull() }) {
+		s.source.BeginRead()
 		n, err := s.socket.Read(buf)
-		if n > 0 {
-			s.update(func() { err = s.chip.Input(time.Since(s.began), buf[:n]) })
-		}
+		written := s.source.EndRead()
+
+		s.update(func() {
+			if !s.chip.HasWrites() {
+				s.stamps.noteRead(written)
+			}
+			if n > 0 {
+				err = s.chip.Input(time.Since(s.began), buf[:n])
+			}
+		})
 		if err != nil {
 			s.end(errDisconnected(err)) // has no effect if ctx is already done
 		}
@@ -145,7 +158,7 @@ func (s *stick) forward(ctx context.Context, workers *sync.WaitGroup) {
 func (s *stick) forwardEvent(e ftdi.Event) bool {
 	switch e.Kind {
 	case ftdi.Written:
-		_ = s.use.Send(e.Data) // fails if the Use has ended, and the stick is then unplugged
+		s.send(e.Data)
 	case ftdi.LineSet:
 		s.port.terminal.SetWanted(e.Line)
 		s.use.SetLine(e.Line)
@@ -165,6 +178,20 @@ func (s *stick) forwardEvent(e ftdi.Event) bool {
 	return true
 }
 
+// send passes one write of the driver to the Use.
+func (s *stick) send(p []byte) {
+	s.mu.Lock()
+	written := s.stamps.oldest
+	s.mu.Unlock()
+
+	unsent, _ := s.use.SendStamped(p, written) // fails if the Use has ended, and the stick is then unplugged
+	s.port.attachment.CountUnsent(unsent)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stamps.noteCompleted(len(p))
+}
+
 // begin starts a Use for the program that has opened the tty.
 func (s *stick) begin(ctx context.Context, workers *sync.WaitGroup) {
 	u := s.port.terminal.StartUse(ctx, workers, local.UseSpec{
@@ -175,7 +202,6 @@ func (s *stick) begin(ctx context.Context, workers *sync.WaitGroup) {
 			}
 		},
 	})
-	s.pause.ReportTo(u)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.use = u
@@ -184,7 +210,6 @@ func (s *stick) begin(ctx context.Context, workers *sync.WaitGroup) {
 // finish ends the Use of a program that has closed the tty, after its bytes are delivered. It returns
 // false if the Use is suspended.
 func (s *stick) finish() bool {
-	defer s.pause.EndsNow(time.Now())
 	next := make(chan struct{})
 	s.update(func() { s.reopened = next })
 	s.use.Finish(s.use.HoldTime(), next)

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/internal/seccomp"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
@@ -24,6 +25,7 @@ import (
 type terminal struct {
 	*connection
 	tty     *pty.Bare
+	source  *age.Source // stamps the bytes that programs write to tty
 	file    seccomp.File
 	opens   *opens
 	carrier carrier
@@ -71,6 +73,7 @@ func newTerminal(c *connection, config pty.BareConfig, earlier *terminal) (_ *te
 		_ = t.tty.Close()
 		return nil, fmt.Errorf("watch terminal %q: %w", t.tty.Node, err)
 	}
+	t.source = age.NewSource(c.use.Clock.Now(), t.tty.IsDrained)
 	t.ctx, t.cancel = context.WithCancel(c.ctx)
 	return t, nil
 }
@@ -78,8 +81,8 @@ func newTerminal(c *connection, config pty.BareConfig, earlier *terminal) (_ *te
 // start starts the goroutines that forward bytes, opens and closes.
 func (t *terminal) start() {
 	t.input.setTerminal(t.tty)
-	t.workers.Go(func() { t.follow(t.tty.Master) })
-	t.workers.Go(func() { t.follow(t.opens.file) })
+	t.workers.Go(t.followBytes)
+	t.workers.Go(t.followOpens)
 }
 
 // isTarget reports whether an ioctl targets this terminal. file is the result of c.File.
@@ -114,9 +117,23 @@ func (t *terminal) hangUp() {
 	}
 }
 
-// follow forwards the programs' opens, closes and bytes whenever f becomes readable, until f is closed.
-func (t *terminal) follow(f *rawio.File) {
-	for f.Read(isReadable) == nil { // do the work outside Read, because it may block and Close waits for Read
+// followBytes catches up whenever a program has written, until the terminal is hung up.
+func (t *terminal) followBytes() {
+	for {
+		t.source.BeginRead()
+		err := t.tty.Master.Read(isReadable)
+		t.source.EndRead()
+		if err != nil {
+			return
+		}
+
+		t.inOrder(nil)
+	}
+}
+
+// followOpens catches up whenever a program has opened or closed the terminal, until it is hung up.
+func (t *terminal) followOpens() {
+	for t.opens.file.Read(isReadable) == nil { // do the work outside Read, because it may block and Close waits for Read
 		t.inOrder(nil)
 	}
 }
@@ -175,13 +192,13 @@ func (t *terminal) sendBytes() {
 	t.input.isSending.Store(true)
 	defer t.input.isSending.Store(false)
 	for total := 0; total < maxBatch; {
-		n := 0
+		n, written := 0, t.source.Unread()
 		_ = t.tty.Master.Control(func(fd uintptr) { n, _ = rawio.Read(fd, t.buf[:]) })
 		if n <= 0 {
 			return
 		}
 		total += n
-		_ = t.use.Send(t.buf[:n]) // fails if the Use has ended, and the terminal is then hung up
+		_, _ = t.use.SendStamped(t.buf[:n], written) // fails if the Use has ended, and the terminal is then hung up
 		t.sent.Add(uint64(n))
 	}
 }

@@ -67,6 +67,11 @@ func (c *Chip) Done() {
 	}
 }
 
+// HasWrites reports whether a Written event is queued.
+func (c *Chip) HasWrites() bool {
+	return slices.ContainsFunc(c.state.Events, func(e queued) bool { return e.Kind == Written })
+}
+
 // IsFull reports whether so many events are queued that the caller should stop calling Input.
 func (c *Chip) IsFull() bool { return len(c.state.Events) >= maxEvents }
 

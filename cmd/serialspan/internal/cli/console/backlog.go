@@ -113,7 +113,7 @@ func (b *backlog) writePiece() {
 	piece := b.pacer.firstPiece(b.waiting)
 	b.waiting = b.waiting[len(piece):]
 	b.mu.Unlock()
-	n, err := b.pacer.writePiece(piece)
+	n, err := b.pacer.writePiece(b.pacer.port, piece)
 	b.sent(n)
 	if err != nil {
 		b.lost(len(piece) - n + b.discard())

@@ -277,14 +277,15 @@ var errQuit = errors.New("quit")
 // send copies from the user to the device. It returns nil at the end of the input.
 func (c *console) send(ctx context.Context) error {
 	buf := make([]byte, 4096)
+	in := timedInput{from: c.in, emptyAt: c.opened}
 	for {
-		n, readErr := c.in.Read(buf)
+		n, typedAt, readErr := in.read(buf)
 		for p := buf[:n]; len(p) > 0; {
 			send, action, rest := p, sendOnly, []byte(nil)
 			if c.keys != nil {
 				send, action, rest = c.keys.feed(p)
 			}
-			if err := c.write(ctx, send); err != nil {
+			if err := c.write(ctx, send, typedAt); err != nil {
 				return err
 			}
 			if action == quit {
@@ -302,13 +303,13 @@ func (c *console) send(ctx context.Context) error {
 }
 
 // write sends typed bytes to the device. If there is no backlog, it blocks during the pacer's pauses.
-func (c *console) write(ctx context.Context, typed []byte) error {
+func (c *console) write(ctx context.Context, typed []byte, typedAt time.Time) error {
 	if len(typed) == 0 {
 		return nil
 	}
 	p := c.outputMap.apply(typed)
 	taken := 0
-	err := c.device.withPort(func(*client.Port) (err error) {
+	err := c.device.withPort(func(port *client.Port) (err error) {
 		if c.echo != nil {
 			c.echo.Write(bytes.ReplaceAll(typed, []byte("\r"), []byte("\r\n")))
 		}
@@ -317,7 +318,7 @@ func (c *console) write(ctx context.Context, typed []byte) error {
 			taken = len(p)
 			return nil
 		}
-		taken, err = c.pacer.write(ctx, p)
+		taken, err = c.pacer.writeTo(ctx, agedWriter{port, typedAt}, p)
 		c.count(taken)
 		return err
 	})

@@ -49,15 +49,20 @@ func (p *pacer) pause(before, next byte) time.Duration {
 
 // write writes all of b, with the pauses. It returns an error if ctx ends during a pause.
 func (p *pacer) write(ctx context.Context, b []byte) (done int, err error) {
+	return p.writeTo(ctx, p.port, b)
+}
+
+// writeTo is like write, but reaches the port through the writer to.
+func (p *pacer) writeTo(ctx context.Context, to io.Writer, b []byte) (done int, err error) {
 	if !p.hasDelays() {
-		return p.port.Write(b)
+		return to.Write(b)
 	}
 	for done < len(b) && err == nil {
 		if err := p.await(ctx, b[done]); err != nil {
 			return done, err
 		}
 		var n int
-		n, err = p.writePiece(p.firstPiece(b[done:]))
+		n, err = p.writePiece(to, p.firstPiece(b[done:]))
 		done += n
 	}
 	return done, err
@@ -82,8 +87,8 @@ func (p *pacer) firstPiece(b []byte) []byte {
 }
 
 // writePiece writes a result of firstPiece immediately, and records when the next pause begins.
-func (p *pacer) writePiece(piece []byte) (int, error) {
-	n, err := p.port.Write(piece)
+func (p *pacer) writePiece(to io.Writer, piece []byte) (int, error) {
+	n, err := to.Write(piece)
 	if n > 0 {
 		idle := time.Now().Add(timeOnLine(p.port.Line(), n))
 		p.mu.Lock()

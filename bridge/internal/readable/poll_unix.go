@@ -1,11 +1,11 @@
-//go:build unix && (!linux || portable)
+//go:build unix
 
-package listener
+package readable
 
 import "golang.org/x/sys/unix"
 
-// canRead reports whether a read of the socket would not block.
-func canRead(fd uintptr) bool {
+// Descriptor reports whether a read of the socket would not block.
+func Descriptor(fd uintptr) bool {
 	for {
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
 		if err != unix.EINTR {

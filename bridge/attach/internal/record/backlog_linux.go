@@ -1,0 +1,83 @@
+package record
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/mesh/canonical"
+	"github.com/serialspan/serialspan/mesh/system"
+)
+
+// Moment is a time on the host's monotonic clock, which two processes can compare.
+type Moment time.Duration
+
+// MomentOf returns the time from which the next process must count the age of bytes with this stamp.
+func MomentOf(written age.Stamp) Moment { return Moment(system.SinceBoot() - written.Age()) }
+
+// Stamp is the reverse of MomentOf, in the next process.
+func (m Moment) Stamp(clock *age.Clock) age.Stamp {
+	return clock.Inherit(system.SinceBoot() - time.Duration(m))
+}
+
+// Backlog holds what the next program did while the bytes of a closed program were still being delivered.
+//
+// Version 0.7.0 ignores a Backlog. So the rest of the Final says that the PTY is closed, and counts the bytes as
+// lost. TakeBacklog corrects both.
+type Backlog struct {
+	IsOpened bool   // the true value of Final.Terminal.Opened
+	Inputs   []byte // a []Input, encoded separately because a record may only have short lists
+}
+
+// Input is the result of one read of a PTY: either bytes or an event.
+type Input struct {
+	Data    []byte     `cbor:"1,keyasint,omitempty"`
+	Event   *pty.Event `cbor:"2,keyasint,omitempty"`
+	Written Moment     `cbor:"3,keyasint"`
+}
+
+var inputDecoding = canonical.Decoder(canonical.Limits{Levels: 8, Elements: 2 * age.MaxQueuedReads, Pairs: 64})
+
+// SetBacklog stores the inputs in f, if there are any.
+func (f *Final) SetBacklog(inputs []Input) {
+	if len(inputs) == 0 {
+		return
+	}
+
+	encoded, err := encoding.Marshal(inputs)
+	if err == nil { // otherwise the bytes count as lost
+		f.Backlog = &Backlog{IsOpened: f.Terminal.Opened, Inputs: encoded}
+	}
+
+	f.Terminal.Opened = false
+	if n := sizeOf(inputs); n > 0 {
+		f.Totals.Gaps++
+		f.Totals.Lost += n
+	}
+}
+
+// TakeBacklog undoes SetBacklog, and returns the inputs. If it fails, their bytes still count as lost.
+func (f *Final) TakeBacklog() (inputs []Input, err error) {
+	if f.Backlog == nil {
+		return nil, nil
+	}
+	if err := inputDecoding.Unmarshal(f.Backlog.Inputs, &inputs); err != nil {
+		return nil, fmt.Errorf("decode backlog: %w: %v", errUnknown, err)
+	}
+
+	f.Terminal.Opened = f.Backlog.IsOpened
+	f.Backlog = nil
+	if n := sizeOf(inputs); n > 0 {
+		f.Totals.Gaps--
+		f.Totals.Lost -= n
+	}
+	return inputs, nil
+}
+
+func sizeOf(inputs []Input) (n uint64) {
+	for _, in := range inputs {
+		n += uint64(len(in.Data))
+	}
+	return n
+}

@@ -1,0 +1,57 @@
+package usbport
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// These constants describe Linux's ftdi_sio driver.
+const (
+	// driverWrites is how many writes the driver submits at a time, and driverWriteSize their maximum size.
+	driverWrites    = 2
+	driverWriteSize = 256
+	// driverBuffer is the largest buffer for further bytes. It is one page of memory.
+	driverBuffer = 64 << 10
+	// refillTime is how long the driver may take to submit its next write after one has completed.
+	refillTime = 250 * time.Millisecond
+)
+
+// writeStamps tracks the earliest time at which the program can have written the bytes that reach the chip.
+//
+// While the chip has not completed the driver's writes, further bytes wait in the driver, where the stick cannot see
+// them. So after an outage they all keep the stamp of the first write, until the driver's buffer is empty. That
+// shows in a short write after those that were already submitted, or in a pause.
+type writeStamps struct {
+	oldest      age.Stamp // the stamp of all writes in the chip's queue
+	lateWrites  int       // how many writes with this stamp have completed after an outage
+	lateBytes   int       // the size of those writes
+	refillUntil time.Time // a write that arrives before this time comes from the driver's buffer
+}
+
+// noteRead records the stamp of a read from the kernel, while the chip's queue has no writes.
+func (w *writeStamps) noteRead(written age.Stamp) {
+	if !w.expectsRefill() {
+		*w = writeStamps{oldest: written}
+	}
+}
+
+// expectsRefill reports whether the driver's buffer may still hold bytes with the stamp oldest.
+func (w *writeStamps) expectsRefill() bool { return time.Now().Before(w.refillUntil) }
+
+// noteCompleted records that the chip completes a write of n bytes.
+func (w *writeStamps) noteCompleted(n int) {
+	if w.oldest.Age() <= session.BurstPause {
+		return
+	}
+
+	w.lateWrites++
+	w.lateBytes += n
+	isLastRefill := w.lateWrites > driverWrites && n < driverWriteSize
+	if isLastRefill || w.lateBytes >= driverBuffer+driverWrites*driverWriteSize {
+		w.refillUntil = time.Time{}
+	} else {
+		w.refillUntil = time.Now().Add(refillTime)
+	}
+}

@@ -1,0 +1,152 @@
+package attach_test
+
+import (
+	"io"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// A PTY needs real time. So these tests use a limit that they either clearly exceed, or never reach.
+const (
+	shortLimit = 300 * time.Millisecond
+	longLimit  = time.Hour
+)
+
+// wantCommands checks that the device gets the commands in want, and that the others in written count as lost. Then it
+// checks that the program's next command arrives.
+func (r *restartBench) wantCommands(program io.Writer, written, want string) {
+	r.t.Helper()
+	wantRead(r.t, r.stick, []byte(want))
+	wait.Until(r.t, "the dropped commands are counted", func() bool {
+		s := r.status()
+		return s.State == use.Connected && int(s.Lost) == len(written)-len(want)
+	})
+
+	time.Sleep(session.MaxBurst) // so that the next command is not part of a dropped burst
+	mustWrite(r.t, program, []byte("next"))
+	wantRead(r.t, r.stick, []byte("next"))
+}
+
+// reopenInOutage begins an outage, in which a program writes "first,", reopens its PTY and writes "unlock". It
+// returns when the agent has read both.
+func (r *restartBench) reopenInOutage() *os.File {
+	r.t.Helper()
+	first := r.open()
+	r.becomes(use.Connected)
+	r.reach(false)
+	r.becomes(use.Holding)
+	mustWrite(r.t, first, []byte("first,"))
+	_ = first.Close()
+	wait.Until(r.t, "the agent has seen the close", func() bool { return r.attacher.HasQueuedControl(r.status().ID) })
+
+	second := r.open()
+	mustWrite(r.t, second, []byte("unlock"))
+	master, err := r.files.master().SyscallConn()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	wait.Until(r.t, "the agent has read ahead", func() (isDrained bool) {
+		_ = master.Control(func(fd uintptr) {
+			ready, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+			isDrained = err == nil && ready == 0
+		})
+		return isDrained
+	})
+	return second
+}
+
+// A program reopens its PTY in an outage. Its command keeps its age, also through restarts.
+func TestStaleCommandAfterReopenOfPTY(t *testing.T) {
+	for name, c := range map[string]struct {
+		limit    time.Duration
+		restarts int
+		want     string
+	}{
+		"stale":                {shortLimit, 0, ""},
+		"stale, with restarts": {shortLimit, 2, ""},
+		"fresh":                {longLimit, 0, "first,unlock"},
+		"fresh, with restarts": {longLimit, 2, "first,unlock"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRestartBenchOf(t, profile.Rule{MaxStale: c.limit})
+			program := r.reopenInOutage()
+			time.Sleep(2 * shortLimit)
+			for range c.restarts {
+				r.restart()
+			}
+			r.reach(true)
+
+			r.wantCommands(program, "first,unlock", c.want)
+		})
+	}
+}
+
+// The device sends data for a program that has closed the PTY. The next program must not read it.
+func TestNextProgramOnPTYGetsNoOldResponse(t *testing.T) {
+	r := newRestartBenchOf(t, profile.Rule{MaxStale: longLimit})
+	program := r.reopenInOutage()
+	mustWrite(t, r.stick, []byte("old"))
+	r.reach(true)
+	r.wantCommands(program, "first,unlock", "first,unlock")
+
+	mustWrite(t, r.stick, []byte("new"))
+	wantRead(t, program, []byte("new"))
+}
+
+// Version 0.7.0 ignores the bytes that were read ahead. They must count as lost, and the PTY must keep working.
+func TestBacklogInDowngrade(t *testing.T) {
+	r := newRestartBenchOf(t, profile.Rule{MaxStale: longLimit})
+	program := r.reopenInOutage()
+	r.end()
+	if err := attach.RemoveNewerFields(r.files.memory()); err != nil {
+		t.Fatal(err)
+	}
+	r.reach(true)
+	r.start()
+
+	r.wantCommands(program, "first,unlock", "first,")
+}
+
+// A program writes to its PTY while no agent runs.
+func TestCommandWhileAgentIsDown(t *testing.T) {
+	keepRecord := func(*os.File) error { return nil }
+	loseRecord := func(memory *os.File) error { return memory.Truncate(0) }
+	for name, c := range map[string]struct {
+		limit  time.Duration
+		record func(memory *os.File) error
+		want   string
+	}{
+		"a long restart":            {shortLimit, keepRecord, ""},
+		"a short restart":           {longLimit, keepRecord, "unlock"},
+		"a crash":                   {longLimit, loseRecord, ""},
+		"a crash without a limit":   {0, loseRecord, "unlock"},
+		"a long upgrade from 0.7.0": {2 * time.Second, attach.RemoveNewerFields, "unlock"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRestartBenchOf(t, profile.Rule{MaxStale: c.limit})
+			program := r.open()
+			r.becomes(use.Connected)
+			r.end()
+			if err := c.record(r.files.memory()); err != nil {
+				t.Fatal(err)
+			}
+
+			mustWrite(t, program, []byte("unlock"))
+			if c.limit != longLimit {
+				time.Sleep(c.limit)
+			}
+			r.start()
+
+			r.wantCommands(program, "unlock", c.want)
+		})
+	}
+}

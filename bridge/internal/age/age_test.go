@@ -1,0 +1,113 @@
+package age_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
+)
+
+func wantAge(t *testing.T, what string, stamp age.Stamp, want time.Duration) {
+	t.Helper()
+	if got := stamp.Age(); got != want {
+		t.Errorf("the age of %s is %v, want %v", what, got, want)
+	}
+}
+
+func outage(clock *age.Clock, length time.Duration) {
+	clock.BeginOutage(0)
+	time.Sleep(length)
+	clock.EndOutage()
+}
+
+// An outage counts from its true start, and only once. The time around it does not count.
+func TestOnlyOutagesCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := age.NewClock(nil)
+		before := clock.Now()
+		time.Sleep(time.Hour)
+		wantAge(t, "bytes without an outage", before, 0)
+
+		during := clock.Now()
+		time.Sleep(time.Second)
+		clock.BeginOutage(2 * time.Second)
+		time.Sleep(3 * time.Second)
+		wantAge(t, "bytes in an outage", before, 5*time.Second)
+
+		clock.EndOutage()
+		clock.BeginOutage(time.Second)
+		clock.EndOutage()
+		time.Sleep(time.Hour)
+		wantAge(t, "bytes from before the outage", before, 5*time.Second)
+		wantAge(t, "bytes from before its detection", during, 4*time.Second)
+		wantAge(t, "later bytes", clock.Now(), 0)
+	})
+}
+
+// The Clock merges old outages and suspends to limit its memory, but never forgets their time.
+func TestManyOutagesAndSuspends(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var slept time.Duration
+		clock := age.NewClock(func() time.Duration { return slept })
+		first, last := clock.Now(), clock.Now()
+		for range 1000 {
+			last = clock.Now()
+			time.Sleep(time.Millisecond)
+			slept += time.Minute
+			outage(clock, time.Second)
+		}
+
+		if got, least := first.Age(), 1000*61*time.Second; got < least {
+			t.Errorf("the age of the first bytes is %v, want at least %v", got, least)
+		}
+		wantAge(t, "the last bytes", last, 61*time.Second)
+	})
+}
+
+// Bytes that piled up while the reader was away stay old until it has emptied the buffer.
+func TestSourceDrainsUntilEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := age.NewClock(nil)
+		var isEmpty atomic.Bool
+		source := age.NewSource(clock.Inherit(time.Second), isEmpty.Load)
+		outage(clock, time.Minute)
+
+		for range 3 {
+			source.BeginRead()
+			wantAge(t, "buffered bytes", source.EndRead(), 61*time.Second)
+			time.Sleep(time.Second)
+		}
+
+		isEmpty.Store(true)
+		source.BeginRead()
+		outage(clock, time.Minute)
+		wantAge(t, "bytes for which the reader waited", source.EndRead(), 0)
+	})
+}
+
+// The process is paused during a read, which returns long after the pause. Only the buffer can tell whether the
+// reader was slow to wake up, or the program wrote late.
+func TestSourceAfterPause(t *testing.T) {
+	const pause = 10 * time.Second
+	for name, c := range map[string]struct {
+		isEmptyAfterPause bool
+		want              time.Duration
+	}{
+		"bytes from the pause": {false, pause},
+		"later bytes":          {true, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			clock := age.NewClock(nil)
+			resumes := time.Now().Add(pause)
+			defer clock.Start(standstill.WithHold(t.Context(), func() { time.Sleep(time.Until(resumes)) }))()
+			source := age.NewSource(clock.Now(), func() bool { return c.isEmptyAfterPause })
+
+			source.BeginRead()
+			time.Sleep(pause + 500*time.Millisecond)
+			wantAge(t, name, source.EndRead(), c.want)
+		})
+	}
+}

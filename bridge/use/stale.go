@@ -1,0 +1,136 @@
+package use
+
+import (
+	"errors"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// outageRecorder tells the use's age.Clock when the device cannot be reached. Only the use's goroutine calls its
+// methods.
+type outageRecorder struct {
+	use          *Use
+	attemptBegan time.Time
+}
+
+// normalDelay returns the longest time for which a reachable owner may keep the use waiting.
+func (r *outageRecorder) normalDelay() time.Duration {
+	return session.UnackedPingAfter + dialRoundTrips*r.use.roundTrip
+}
+
+func (r *outageRecorder) attemptBegins() { r.attemptBegan = time.Now() }
+
+// attemptFailed records an attempt to connect that has ended with err.
+func (r *outageRecorder) attemptFailed(err error) {
+	if r.isWaitForTurn(err) {
+		r.use.Clock.EndOutage()
+		return
+	}
+	r.use.Clock.BeginOutage(time.Since(r.attemptBegan))
+}
+
+// isWaitForTurn reports whether err means that another program has the device, and the user has chosen to wait.
+func (r *outageRecorder) isWaitForTurn(err error) bool {
+	closed, ok := errors.AsType[*session.CloseError](err)
+	if !ok {
+		return false
+	}
+
+	isInUse := closed.Code == session.CodeBusy || closed.Code == session.CodeOccupied || closed.Code == session.CodeFull
+	return closed.IsQueued || (isInUse && r.use.OnBusy != nil)
+}
+
+// accepted records a successful attempt. An outage of a few seconds does not make an attempt fail, but only
+// delays it.
+func (r *outageRecorder) accepted(accept session.Accept, isDeviceAway bool) {
+	took := time.Since(r.attemptBegan)
+	queued := time.Duration(min(accept.QueuedMillis, uint64(took.Milliseconds()))) * time.Millisecond
+	if delay := took - queued; delay > r.normalDelay() {
+		r.use.Clock.BeginOutage(delay)
+	}
+
+	r.deviceReported(isDeviceAway)
+}
+
+// deviceReported records whether the owner has the device.
+func (r *outageRecorder) deviceReported(isAway bool) {
+	if isAway {
+		r.use.Clock.BeginOutage(0)
+	} else {
+		r.use.Clock.EndOutage()
+	}
+}
+
+// streamEnded records the end of a stream on which a response was overdue by stalled. hasBroken is false if this
+// side has ended the stream.
+func (r *outageRecorder) streamEnded(stalled time.Duration, hasBroken bool) {
+	if hasBroken || stalled > r.normalDelay() {
+		r.use.Clock.BeginOutage(stalled)
+	}
+}
+
+// burstStamps gives all parts of a burst that has waited the stamp of its first part. The session sees only when
+// the parts reach it. It could otherwise drop the start of a command, and deliver the slightly younger rest.
+type burstStamps struct {
+	first     age.Stamp
+	hasWaited bool
+	lastRead  time.Time
+}
+
+// stampOf returns the stamp with which a program's next bytes enter the session.
+func (b *burstStamps) stampOf(written age.Stamp) age.Stamp {
+	readAt := written.ReadAt()
+	continuesBurst := readAt.Sub(b.lastRead) <= session.BurstPause && readAt.Sub(b.first.ReadAt()) <= session.MaxBurst
+	b.lastRead = readAt
+
+	if !continuesBurst || !b.hasWaited {
+		b.first = written
+		b.hasWaited = written.Age() > session.BurstPause
+	}
+	return b.first
+}
+
+// HasNoStaleLimit reports whether the owner has said that bytes for the device never become stale.
+func (u *Use) HasNoStaleLimit() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.knowsStaleLimit && u.staleLimit == 0
+}
+
+// dropBeforeAssist reports whether n bytes are too old to be passed to the assist, which would acknowledge them
+// and apply its own, longer limit. If so, it counts them as lost. For bytes that have waited, it blocks until the
+// limit is known.
+func (u *Use) dropBeforeAssist(n int, written age.Stamp) (isDropped bool, err error) {
+	if written.Age() <= session.BurstPause {
+		return false, nil
+	}
+
+	u.mu.Lock()
+	for !u.knowsStaleLimit && !u.isOver && !u.suspended {
+		u.changed.Wait()
+	}
+	if u.isOver {
+		u.mu.Unlock()
+		return false, link.ErrClosed
+	}
+	isStale := !u.knowsStaleLimit || (u.staleLimit > 0 && written.Age() > u.staleLimit)
+	if isStale {
+		u.counters.countLoss(uint64(n))
+	}
+	u.mu.Unlock()
+
+	if isStale {
+		reportStale(u, uint64(n), incident.TooOld)
+	}
+	return isStale, nil
+}
+
+// reportStale notifies the LossObserver and reports an incident, after n bytes for the device were dropped as stale.
+func reportStale(u *Use, n uint64, why string) {
+	u.observers.bytesLost(n)
+	u.Report(incident.Lost(incident.ToDevice, n, why))
+}

@@ -1,0 +1,58 @@
+package use
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+)
+
+// This file supplies the stamps for callers of Send, who have no age.Source. Such a caller may be copying from a
+// buffer that the use cannot examine. So the use assumes that a backlog arrives within these times.
+const (
+	// After a pause of this process, the backlog arrives within pauseBacklogTime.
+	pauseBacklogTime = 100 * time.Millisecond
+	// After NoteUnread, the backlog starts to arrive within backlogBegin. All of it then arrives within backlogTime.
+	backlogBegin = time.Second
+	backlogTime  = 50 * time.Millisecond
+)
+
+// Send is like SendStamped, for bytes that the caller has just written.
+func (u *Use) Send(p []byte) error { return u.program.Send(p) }
+
+// Send is like Use.Send, for this program.
+func (p *Program) Send(b []byte) error {
+	_, err := p.SendStamped(b, p.use.Stamp(p.notedWait()))
+	return err
+}
+
+// Stamp returns the stamp of bytes that have waited for the given time, for a caller without an age.Source.
+func (u *Use) Stamp(waited time.Duration) age.Stamp {
+	if pause := u.reporter.pauses.Last(); time.Since(pause.Ended) <= pauseBacklogTime {
+		waited = max(waited, time.Since(pause.Began))
+	}
+	return u.Clock.Now().Earlier(waited)
+}
+
+// NoteUnread records that the program's output has not been read for the last d. Modbus requests that were buffered
+// during that time are treated as being d old. Call it before Send. It has no effect on SendStamped.
+func (u *Use) NoteUnread(d time.Duration) {
+	p := u.program
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.backlogAge = max(p.backlogAge, d)
+	p.backlogEnd = time.Since(p.began) + backlogBegin
+}
+
+// notedWait returns how long the bytes that are sent now have waited according to NoteUnread.
+func (p *Program) notedWait() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	now := time.Since(p.began)
+	if now >= p.backlogEnd {
+		return 0
+	}
+	p.backlogEnd = min(p.backlogEnd, now+backlogTime)
+	return p.backlogAge
+}
