@@ -242,3 +242,24 @@ func TestStaleWriteOfGoPort(t *testing.T) {
 		}
 	})
 }
+
+// A program on a shared port reconnects while the agent has not read all of its first connection.
+func TestOrderAcrossReconnectOnSharedPort(t *testing.T) {
+	spec := anyTCPPort
+	spec.Busy = profile.BusyShare
+	onVirtualBench(t, spec, func(t *testing.T, b *virtualBench) {
+		first := b.connectForLong()
+		b.write(first, "hello", time.Second)
+		b.beginOutage()
+		upload := string(bytes.Repeat([]byte("x"), session.DefaultWindow+50_000))
+		b.write(first, upload, time.Second)
+		_ = first.Close()
+
+		second := b.connectForLong()
+		defer second.Close()
+		b.write(second, "last", time.Second)
+		b.endOutage()
+
+		b.wantDelivery("hello"+upload+"last", 0)
+	})
+}

@@ -35,13 +35,15 @@ func (r *outageRecorder) attemptFailed(err error) {
 
 // isWaitForTurn reports whether err means that another program has the device, and the user has chosen to wait.
 func (r *outageRecorder) isWaitForTurn(err error) bool {
-	closed, ok := errors.AsType[*session.CloseError](err)
-	if !ok {
-		return false
+	if closed, ok := errors.AsType[*session.CloseError](err); ok && closed.IsQueued {
+		return true
 	}
+	return isInUse(err) && r.use.OnBusy != nil
+}
 
-	isInUse := closed.Code == session.CodeBusy || closed.Code == session.CodeOccupied || closed.Code == session.CodeFull
-	return closed.IsQueued || (isInUse && r.use.OnBusy != nil)
+// isInUse reports whether err is a refusal because other programs have the device.
+func isInUse(err error) bool {
+	return errors.Is(err, session.CodeBusy) || errors.Is(err, session.CodeOccupied) || errors.Is(err, session.CodeFull)
 }
 
 // accepted records a successful attempt. An outage of a few seconds does not make an attempt fail, but only

@@ -12,7 +12,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
-	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
@@ -363,7 +362,7 @@ func (u *Use) whyLostLocked() string {
 func (u *Use) countsBytesLocked() bool { return u.hadSession || !u.FailFast || u.isAbandoned }
 
 // CountsLoss reports whether the program's undelivered bytes count as a gap. They do, unless a program with FailFast
-// was refused before its first session.
+// never had a session because the device is in use or access is denied.
 func (u *Use) CountsLoss() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -371,8 +370,7 @@ func (u *Use) CountsLoss() bool {
 }
 
 func (u *Use) countsLossLocked() bool {
-	cause, _ := causeOf(u.failure)
-	wasRefused := cause == lifecycle.Closed || cause == lifecycle.NotFound
+	wasRefused := isInUse(u.failure) || errors.Is(u.failure, session.CodeRefused)
 	return u.countsBytesLocked() || !wasRefused
 }
 

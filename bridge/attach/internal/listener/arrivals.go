@@ -42,6 +42,7 @@ func (a *arrivals) enter(ctx context.Context, c *Conn) bool {
 	defer a.mu.Unlock()
 	c.arrivals = a
 	c.passed = make(chan struct{})
+	c.sentAll = make(chan struct{})
 	a.all = append(a.all, c)
 	return true
 }
@@ -59,7 +60,7 @@ func (a *arrivals) reclaimSlot() bool {
 }
 
 func (a *arrivals) leave(c *Conn) {
-	c.Pass()
+	c.EndSending()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.all = slices.DeleteFunc(a.all, func(other *Conn) bool { return other == c })
@@ -81,6 +82,34 @@ func (c *Conn) Ahead() <-chan struct{} {
 		}
 	}
 	return nil
+}
+
+// AheadInGroup is like Ahead, for clients that share the device. A new client then also waits for the last bytes of
+// an earlier client that has closed its connection, because the two may be the same program.
+func (c *Conn) AheadInGroup() <-chan struct{} {
+	if ahead := c.Ahead(); ahead != nil || c.HasPassed() {
+		return ahead
+	}
+
+	a := c.arrivals
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, earlier := range a.all[:slices.Index(a.all, c)] {
+		isSending := earlier.HasPassed() && !chans.IsClosed(earlier.sentAll)
+		if isSending && earlier.HasClosed() {
+			return earlier.sentAll
+		}
+	}
+	return nil
+}
+
+// EndSending calls Pass, and records that no more of the client's bytes will be sent. Only the client's own goroutine
+// may call it.
+func (c *Conn) EndSending() {
+	c.Pass()
+	if c.arrivals != nil && !chans.IsClosed(c.sentAll) {
+		close(c.sentAll)
+	}
 }
 
 // Pass lets later clients proceed without waiting for c. Only the client's own goroutine may call it.

@@ -3,6 +3,7 @@ package listener
 import (
 	"context"
 	"net"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -33,8 +34,12 @@ type Conn struct {
 	browser   browserCheck
 	isBrowser bool // Read has found that the client is a browser
 
+	closing       sync.Once
+	unreadAtClose int // the number of bytes that Close has dropped
+
 	arrivals   *arrivals
 	passed     chan struct{} // closed by Pass; see arrivals
+	sentAll    chan struct{} // closed by EndSending
 	sentData   atomic.Bool   // the client has sent bytes; set before they are read from the socket
 	slotNeeded atomic.Bool   // a new client is waiting for this client's slot
 }
@@ -45,7 +50,7 @@ func NewConn(conn net.Conn) *Conn { return newConn(conn, age.NewClock(nil).Now()
 // newConn returns a Conn. connected is the earliest time at which the client can have connected.
 func newConn(conn net.Conn, connected age.Stamp) *Conn {
 	c := &Conn{socket: socket{streamConn: conn.(streamConn)}}
-	c.source = age.NewSource(connected, func() bool { return !c.hasUnread() })
+	c.source = age.NewSource(connected, func() bool { return c.unread() == 0 })
 	return c
 }
 
@@ -63,7 +68,7 @@ func (c *Conn) LimitSendBuffer(bytes int) {
 }
 
 // hasAnyData reports whether the client has sent any bytes, including bytes that have not been read yet.
-func (c *Conn) hasAnyData() bool { return c.hasUnread() || c.sentData.Load() }
+func (c *Conn) hasAnyData() bool { return c.unread() > 0 || c.sentData.Load() }
 
 // HasClosed reports whether the client has closed its connection, or its sending side. Its last
 // bytes may still be unread.

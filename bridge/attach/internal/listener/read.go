@@ -85,13 +85,24 @@ func (c *Conn) StartReadAhead() (stop func()) {
 	}
 }
 
-// TakeQueued removes and returns the bytes that were read ahead.
-func (c *Conn) TakeQueued() (all []byte) {
-	for _, r := range c.queue.reads {
-		all = append(all, r.data...)
+// Close implements net.Conn. Read still returns the bytes that were read ahead.
+func (c *Conn) Close() error {
+	c.closing.Do(func() { c.unreadAtClose = c.unread() })
+	return c.socket.Close()
+}
+
+// Discard closes the connection. It returns the bytes that Read has not returned: those that were read ahead, and
+// the number of the others. A browser's bytes do not count.
+func (c *Conn) Discard() (queued []byte, unread int) {
+	_ = c.Close()
+	if c.isBrowser {
+		return nil, 0
 	}
-	c.queue = readQueue{err: c.queue.err}
-	return all
+
+	for _, r := range c.queue.reads {
+		queued = append(queued, r.data...)
+	}
+	return queued, c.unreadAtClose
 }
 
 // interruptAt makes reads time out once ctx is done, until stop is called.

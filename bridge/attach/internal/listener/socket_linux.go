@@ -26,13 +26,14 @@ func (s *socket) awaitReadable() (hasBytes bool, err error) {
 	return hasBytes, err
 }
 
-func (s *socket) hasUnread() bool {
+// unread returns the number of bytes that have arrived and were not read yet.
+func (s *socket) unread() int {
 	var unread int
 	_ = s.control(func(fd int) (err error) {
 		unread, err = unix.IoctlGetInt(fd, unix.SIOCINQ)
 		return err
 	})
-	return unread > 0
+	return unread
 }
 
 func (s *socket) isReadable() bool { return s.polls(unix.POLLIN) }

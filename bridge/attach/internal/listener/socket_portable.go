@@ -104,7 +104,15 @@ func (s *socket) isBehind() bool {
 	return hasArrived || closed != nil
 }
 
-func (s *socket) hasUnread() bool { return s.check(func() bool { return s.ahead.Len() > 0 }) }
+// unread returns the number of bytes that have arrived and were not read yet.
+func (s *socket) unread() (n int) {
+	s.check(func() bool {
+		n = s.ahead.Len()
+		return true
+	})
+	return n
+}
+
 func (s *socket) hasClosed() bool { return s.check(func() bool { return s.ended != nil }) }
 
 func (s *socket) isReadable() bool {

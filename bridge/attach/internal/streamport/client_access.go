@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -55,21 +54,13 @@ func (a clientAccess) send(p []byte, written age.Stamp) error {
 	return err
 }
 
-// countUnsent counts the client's bytes that have not reached the Use. queued is the number that were only read
-// ahead. A client that was refused before it had a session causes no gap.
-func (a clientAccess) countUnsent(attachment *local.Attachment, queued int) {
-	if a.use.CountsLoss() {
-		attachment.CountUnsent(a.conn.unsent + queued)
-	}
-}
-
 // inTurn calls send, which must pass one write or request of the client to the Use. A member of a group
 // first waits for earlier clients, and no other member can send during the call.
 func (a clientAccess) inTurn(send func() error) error {
 	if a.member == nil {
 		return send()
 	}
-	for ahead := a.conn.Ahead(); ahead != nil; ahead = a.conn.Ahead() {
+	for ahead := a.conn.AheadInGroup(); ahead != nil; ahead = a.conn.AheadInGroup() {
 		a.conn.waitFor(ahead)
 	}
 	a.member.group.sending.Lock()
@@ -100,7 +91,9 @@ func (a clientAccess) purge(bits uint64) {
 // leave waits until the client's bytes are delivered and the client has had time to receive the reply.
 // readErr is the error that ended reading from its connection.
 func (a clientAccess) leave(readErr error) {
-	a.conn.Pass()
+	a.conn.EndSending()
+	a.conn.wasRefused = !a.use.CountsLoss()
+
 	listens := readErr == io.EOF && a.conn.HasSentData()
 	if a.hangsUp && a.member == nil {
 		hangUp(a.use)

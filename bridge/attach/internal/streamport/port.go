@@ -97,7 +97,23 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 	default:
 		p.serveRaw(ctx, c, workers)
 	}
+
+	p.countUnsent(c)
 	return nil
+}
+
+// countUnsent closes a client's connection, and counts those of its bytes that have not reached a Use.
+func (p *Port) countUnsent(c *clientConn) {
+	queued, unread := c.Discard()
+	if c.wasRefused {
+		return
+	}
+
+	size := len(queued)
+	if p.attachment.Spec.Kind() == client.KindRFC2217 {
+		size = dataSize(queued)
+	}
+	p.attachment.CountUnsent(c.unsent + size + unread)
 }
 
 // startUse starts the Use for a single client, or for a group. For a group, first is the client that
@@ -111,11 +127,12 @@ func (p *Port) startUse(ctx context.Context, workers *sync.WaitGroup, first *cli
 // clientConn is a client's connection, together with the state that controls its access to the device.
 type clientConn struct {
 	*listener.Conn
-	end       context.CancelCauseFunc // ends the client's Use
-	sharing   *sharing                // nil unless busy is "share"
-	arrived   time.Time               // when the client connected
-	unsent    int                     // the number of bytes that the Use did not accept, because it had ended
-	hasWaited bool                    // the client has waited behind another client that was still connected
+	end        context.CancelCauseFunc // ends the client's Use
+	sharing    *sharing                // nil unless busy is "share"
+	arrived    time.Time               // when the client connected
+	unsent     int                     // the number of bytes that the Use did not accept, because it had ended
+	wasRefused bool                    // the owner has refused the client, so its bytes are not a gap
+	hasWaited  bool                    // the client has waited behind another client that was still connected
 
 	since    time.Time     // when the client got the device
 	next     chan struct{} // closed when another client waits for the device

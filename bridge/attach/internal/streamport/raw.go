@@ -24,7 +24,6 @@ func (p *Port) serveRaw(ctx context.Context, conn *clientConn, workers *sync.Wai
 		}
 	}
 
-	access.countUnsent(p.attachment, len(conn.TakeQueued()))
 	access.leave(err)
 	_ = conn.Close()
 }

@@ -43,7 +43,6 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 		workers.Go(c.write)
 		err = c.read()
 	}
-	c.access.countUnsent(p.attachment, dataSize(conn.TakeQueued()))
 
 	if err != io.EOF {
 		c.close()
