@@ -159,9 +159,10 @@ type recipeHost struct {
 	settings lab.Settings // replace whole sections of those that start writes
 }
 
-// ownDevices runs in the mount namespace that "ip netns exec" makes.
+// ownDevices runs in the mount namespace that "ip netns exec" makes. Its /dev is not sticky, because a
+// shell could then not redirect to a /dev/null that belongs to a different user.
 const ownDevices = `mkdir "$0/dev"
-mount -t tmpfs tmpfs "$0/dev"
+mount -t tmpfs -o mode=755 tmpfs "$0/dev"
 cd "$0/dev"
 cp -a /dev/null /dev/zero /dev/urandom /dev/tty .
 mkdir pts
