@@ -6,7 +6,13 @@ updates:
     schedule: {interval: weekly}
     commit-message: {prefix: deps}
     groups:
-      product: {patterns: ["*"]}
+      # The mesh relies on details of these three (docs/design.md), so each gets its own pull request.
+      memberlist: {patterns: [github.com/hashicorp/memberlist]}
+      quic-go: {patterns: [github.com/quic-go/quic-go]}
+      wireguard-go: {patterns: [golang.zx2c4.com/wireguard]}
+      product:
+        patterns: ["*"]
+        exclude-patterns: [github.com/hashicorp/memberlist, github.com/quic-go/quic-go, golang.zx2c4.com/wireguard]
 
   # The tests' Kubernetes and Talos. Their replace directives have to be updated by hand.
   - package-ecosystem: gomod
