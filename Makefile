@@ -62,7 +62,7 @@ stress: ## repeat the tests RUN=NAME,NAME under CPU load for up to five minutes
 soak: ## repeat the randomised tests with new seeds for the duration SOAK (default 30m)
 	@./tests/with-tools $(GO) run ./tests/internal/gate soak $(SOAK)
 
-lint: ## check the code with gofmt, vet, staticcheck, govulncheck and actionlint, and check that make tidy is not due
+lint: ## check the code with gofmt, vet, staticcheck, govulncheck, actionlint, ShellCheck, Ruff and ESLint, and check that make tidy is not due
 	@./tests/lint
 
 # The root module comes first, because the Kubernetes module depends on it.
