@@ -20,8 +20,8 @@ func playFurnace(t *testing.T, r *recipe) {
 	const tooOld = 6 * time.Second
 	shed, bus := r.newHost("shed"), lab.NewTTY(t)
 	shed.plugNumbered("ttyUSB0", bus.Path, ftdi, "RS-485 adapter", "A1B2C3D4")
-	r.file("yaml config", &shed.settings)
 	shed.start()
+	r.run("publish")
 	server := r.newHost("server").start()
 	server.WaitDevice("furnace")
 	r.run("attach")

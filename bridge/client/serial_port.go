@@ -1,6 +1,8 @@
 package client
 
 import (
+	"iter"
+	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
@@ -21,6 +23,22 @@ type SerialPort struct {
 	Settings PortSettings `json:"settings,omitzero"` // set for a published port
 	Access   PortAccess   `json:"access,omitzero"`   // set for a published port; zero if no configuration key restricts access
 	Changes  PortChanges  `json:"changes,omitzero"`  // set only in the response to Publish and Unpublish
+
+	StaleLimits PortStaleLimits `json:"stale_limits,omitzero"` // set for a published port, except by agents up to version 0.7.0
+}
+
+// AllSettings yields the fields of Settings and then those of StaleLimits, each with its key in a rule or profile.
+func (p *SerialPort) AllSettings() iter.Seq2[string, *PortSetting] {
+	return func(yield func(string, *PortSetting) bool) {
+		for key, setting := range p.Settings.All() {
+			if !yield(key, setting) {
+				return
+			}
+		}
+		if yield("max_stale", &p.StaleLimits.MaxStale) {
+			yield("max_stale_to_device", &p.StaleLimits.MaxStaleToDevice)
+		}
+	}
 }
 
 // PortAccess says who may use a published port. The items of its lists are separated by ", ".
@@ -65,6 +83,9 @@ type PublishRequest struct {
 	KeepHistory bool             `json:"keep_history,omitempty"`
 	Expect      Duration         `json:"expect,omitempty"`
 	Standby     bool             `json:"standby,omitempty"`
+
+	// MaxStale corresponds to the rule key max_stale. Agents up to version 0.7.0 reject it, unless it is zero.
+	MaxStale MaxStale `json:"max_stale,omitempty"`
 }
 
 // Choice converts r to a profile.Choice whose Match is empty.
@@ -72,6 +93,7 @@ func (r PublishRequest) Choice() profile.Choice {
 	return profile.Choice{Name: r.Name, Kind: r.Kind, Line: r.Line, Options: profile.Options{
 		Profile: r.Profile, Protocol: r.Protocol, Busy: r.Busy, Hold: time.Duration(r.Hold),
 		History: r.History, KeepHistory: r.KeepHistory, Expect: time.Duration(r.Expect), Standby: r.Standby,
+		MaxStale: time.Duration(r.MaxStale),
 	}}
 }
 
@@ -81,7 +103,8 @@ func (r PublishRequest) Check() error {
 		return Errorf(Invalid, "\"serialspan ports\" lists them", "publish: no port given")
 	}
 	if all := r.Choice().Problems(); len(all) > 0 {
-		return Errorf(Invalid, all[0].Next, "publish %s: --%s", r.Port, all[0].Summary())
+		flag := strings.ReplaceAll(all[0].Object, "_", "-")
+		return Errorf(Invalid, all[0].Next, "publish %s: --%s: %s", r.Port, flag, all[0].Cause)
 	}
 	return nil
 }

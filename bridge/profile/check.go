@@ -85,6 +85,9 @@ func (o Choice) Problems() []problem.Problem {
 	if r.Hold < 0 {
 		f.add(invalid, "hold", "use a duration such as 2m", "%v is negative", r.Hold)
 	}
+	if r.MaxStale > maxAge {
+		f.add(invalid, "max_stale", "use at most 24h, or off", "%v is too long", r.MaxStale)
+	}
 	return f.all
 }
 

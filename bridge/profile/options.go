@@ -28,7 +28,8 @@ type Options struct {
 	History     int           `json:"history,omitempty"`
 	KeepHistory bool          `json:"keep_history,omitempty"`
 	Expect      time.Duration `json:"expect_ns,omitempty"`
-	Standby     bool          `json:"standby,omitempty"` // the rule's StandbyNodes still apply
+	Standby     bool          `json:"standby,omitempty"`      // the rule's StandbyNodes still apply
+	MaxStale    time.Duration `json:"max_stale_ns,omitempty"` // versions up to 0.7.0 ignore it
 }
 
 // Or returns o, with its unset values filled in from other.
@@ -36,7 +37,7 @@ func (o Options) Or(other Options) Options {
 	return Options{
 		Profile: cmp.Or(o.Profile, other.Profile), Protocol: cmp.Or(o.Protocol, other.Protocol), Busy: cmp.Or(o.Busy, other.Busy),
 		Hold: cmp.Or(o.Hold, other.Hold), History: cmp.Or(o.History, other.History), KeepHistory: o.KeepHistory || other.KeepHistory,
-		Expect: cmp.Or(o.Expect, other.Expect), Standby: o.Standby || other.Standby,
+		Expect: cmp.Or(o.Expect, other.Expect), Standby: o.Standby || other.Standby, MaxStale: cmp.Or(o.MaxStale, other.MaxStale),
 	}
 }
 
@@ -50,6 +51,7 @@ func (o Options) over(r Rule) Rule {
 	r.History = cmp.Or(o.History, r.History)
 	r.KeepHistory = o.KeepHistory || r.KeepHistory
 	r.Standby = o.Standby || r.Standby
+	r.MaxStale = cmp.Or(o.MaxStale, r.MaxStale)
 	return r
 }
 
@@ -66,6 +68,12 @@ func (r Rule) Settings() []Setting {
 		}
 		return text
 	}
+
+	maxStale := ifSet(r.MaxStale > 0, r.MaxStale.String())
+	if r.MaxStale < 0 {
+		maxStale = "off"
+	}
+
 	return []Setting{
 		{"name", r.Name},
 		{"kind", r.Kind},
@@ -78,5 +86,6 @@ func (r Rule) Settings() []Setting {
 		{"keep_history", ifSet(r.KeepHistory, "true")},
 		{"expect", ifSet(r.Expect > 0, r.Expect.String())},
 		{"standby", ifSet(r.Standby, "true")},
+		{"max_stale", maxStale},
 	}
 }

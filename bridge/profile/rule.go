@@ -115,7 +115,13 @@ func (r Rule) Over(p Profile, hold time.Duration) Rule {
 
 // StaleLimitToDevice returns the maximum age of bytes sent to the device, or 0 for no limit. Call it on
 // the result of Over.
-func (r Rule) StaleLimitToDevice() time.Duration { return cmp.Or(r.MaxStaleToDevice, r.MaxStale) }
+func (r Rule) StaleLimitToDevice() time.Duration {
+	limit := cmp.Or(r.MaxStaleToDevice, r.MaxStale)
+	if limit > 0 {
+		return max(limit, time.Millisecond) // the consumer receives whole milliseconds, and 0 would mean no limit
+	}
+	return limit
+}
 
 // Access says how a rule's Allow is written. An empty Allow has several meanings.
 type Access uint8

@@ -68,3 +68,11 @@ func TestRuleCheckWrapsParserErrors(t *testing.T) {
 		}
 	}
 }
+
+// TestShortStaleLimit: a limit below the protocol's unit must not become 0, which means no limit.
+func TestShortStaleLimit(t *testing.T) {
+	rule := profile.Rule{MaxStale: 500 * time.Microsecond}
+	if got := rule.StaleLimitToDevice(); got != time.Millisecond {
+		t.Errorf("the limit for max_stale %v is %v, want 1ms", rule.MaxStale, got)
+	}
+}

@@ -21,7 +21,7 @@ import (
 // allOptions has a value in each field.
 var allOptions = profile.Options{
 	Profile: profile.ProfileNone, Protocol: profile.ProtocolModbus, Busy: profile.BusyShare,
-	Hold: 2 * time.Minute, History: 1e6, KeepHistory: true, Expect: 30 * time.Second, Standby: true,
+	Hold: 2 * time.Minute, History: 1e6, KeepHistory: true, Expect: 30 * time.Second, Standby: true, MaxStale: time.Second,
 }
 
 // TestNoOptionIsForgotten: each option reaches the rule, the rule's text, and the next choice.

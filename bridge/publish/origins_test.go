@@ -23,11 +23,11 @@ func TestSettingsHaveOrigins(t *testing.T) {
 		defer w.Close()
 		port, err := w.Publisher.Publish(t.Context(), "lock", profile.Choice{Options: profile.Options{History: 64e3, KeepHistory: true}})
 		var have, keys []string
-		for key, s := range port.Settings.All() {
+		for key, s := range port.AllSettings() {
 			have, keys = append(have, fmt.Sprint(key, *s)), append(keys, key)
 		}
 		const want = "name{lock devices.rules[0] } kind{zwave profile } profile{stick devices.rules[0] } line{115200n81 default } protocol{  } busy{kick default } " +
-			"hold{1m0s profile } history{64kB command 1MB} keep_history{true command } expect{1h0m0s devices.rules[0] } standby{  }"
+			"hold{1m0s profile } history{64kB command 1MB} keep_history{true command } expect{1h0m0s devices.rules[0] } standby{  } max_stale{off default } max_stale_to_device{  }"
 		if err != nil || strings.Join(have, " ") != want {
 			t.Errorf("%v, %v; want\n%s", have, err, want)
 		}
@@ -91,6 +91,35 @@ func TestCommandAgainstRule(t *testing.T) {
 			say(test.ends)
 			if have := w.Publisher.Problems(); len(have) != 0 || len(w.Published()) != 1 {
 				t.Errorf("%s: after the command: %q, %q", name, have, w.Published())
+			}
+		})
+	}
+}
+
+// TestStaleLimitsHaveOrigins sets limits in a profile, a rule and a command. The port must show the limits
+// in force, each with its source.
+func TestStaleLimitsHaveOrigins(t *testing.T) {
+	const off = -1
+	for name, test := range map[string]struct {
+		profile, toDevice, rule, command time.Duration
+		want                             string
+	}{
+		"a profile with both limits":     {profile: time.Minute, toDevice: time.Second, want: "{{1m0s profile } {1s profile }}"},
+		"a profile limits only commands": {toDevice: time.Second, want: "{{  } {1s profile }}"},
+		"a rule replaces both":           {profile: time.Minute, toDevice: time.Second, rule: 2 * time.Second, want: "{{2s devices.rules[0] } {  }}"},
+		"a command over a rule":          {rule: off, command: time.Second, want: "{{1s command off} {  }}"},
+		"a command removes both":         {profile: time.Minute, toDevice: time.Second, command: off, want: "{{off command } {  }}"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{
+				Rules:    []profile.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock", Profile: "stick", MaxStale: test.rule}},
+				Profiles: []profile.Profile{{Name: "stick", Kind: "zwave", MaxStale: test.profile, MaxStaleToDevice: test.toDevice}},
+			}}, bridgetest.Zwave)
+			defer w.Close()
+
+			port, err := w.Publisher.Publish(t.Context(), "lock", profile.Choice{Options: profile.Options{MaxStale: test.command}})
+			if got := fmt.Sprint(port.StaleLimits); err != nil || got != test.want {
+				t.Errorf("%s: the limits are %s with error %v, want %s", name, got, err, test.want)
 			}
 		})
 	}

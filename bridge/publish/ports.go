@@ -246,7 +246,7 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 			one.Why = "waiting a few seconds in case the stick that owns this name appears"
 		default:
 			one.Device = s.Name
-			one.Settings = v.originsOf(s).settings()
+			v.originsOf(s).fillSettings(&one)
 			one.Access = s.access.shown()
 		}
 		if at := v.choiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {

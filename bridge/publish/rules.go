@@ -203,7 +203,7 @@ func (v *inventory) originsOf(s *stick) origins {
 		o.rule = valuesOf(rule)
 	}
 	p := w.Profile
-	o.profile = valuesOf(profile.Rule{Kind: p.Kind, Profile: p.Name, Line: p.Line, Busy: p.Busy, Hold: p.Hold})
+	o.profile = valuesOf(profile.Rule{Kind: p.Kind, Profile: p.Name, Line: p.Line, Busy: p.Busy, Hold: p.Hold, MaxStale: p.MaxStale})
 	w.Rule.Name = s.Name
 	w.Rule.Kind = w.Kind
 	w.Rule.Profile = cmp.Or(w.Rule.Profile, p.Name)
@@ -213,12 +213,21 @@ func (v *inventory) originsOf(s *stick) origins {
 		w.Rule.Line = line.Settings{} // the line settings of this gateway can be changed only on the gateway
 	}
 	o.inForce = valuesOf(w.Rule)
+
+	// "off" would mislead where a different limit applies, unless the user has set it.
+	hasOtherLimit := w.Rule.MaxStaleToDevice > 0 || w.Rule.Protocol == profile.ProtocolModbus
+	isSetByUser := o.command["max_stale"] != "" || o.rule["max_stale"] != ""
+	if w.Rule.MaxStale == 0 && (isSetByUser || !hasOtherLimit) {
+		o.inForce["max_stale"] = client.MaxStaleOff.String()
+	}
+	o.inForce["max_stale_to_device"] = client.MaxStale(w.Rule.MaxStaleToDevice).String()
+	o.profile["max_stale_to_device"] = client.MaxStale(p.MaxStaleToDevice).String()
 	return o
 }
 
-// settings returns the settings in force, each with its layer.
-func (o origins) settings() (all client.PortSettings) {
-	for key, s := range all.All() {
+// fillSettings gives a port the settings in force, each with its layer.
+func (o origins) fillSettings(one *client.SerialPort) {
+	for key, s := range one.AllSettings() {
 		s.Value = o.inForce[key]
 		switch {
 		case s.Value == "":
@@ -235,18 +244,20 @@ func (o origins) settings() (all client.PortSettings) {
 			s.By = client.ByDefault
 		}
 	}
-	return all
 }
 
 // overrideProblem returns the problem of a port for which a command and its rule set the same key differently.
 func (o origins) overrideProblem(port string) problem.Problem {
+	var one client.SerialPort
+	o.fillSettings(&one)
+
 	var differences, flags []string
-	isOnlyInCommand, all := false, o.settings()
-	for key, s := range all.All() {
+	isOnlyInCommand := false
+	for key, s := range one.AllSettings() {
 		isOnlyInCommand = isOnlyInCommand || (s.By == client.ByCommand && o.rule[key] == "")
 		if s.Overrides != "" {
 			differences = append(differences, key+" is "+s.Value+", not "+s.Overrides)
-			flags = append(flags, "--"+key+" "+naming.ShellWord(s.Overrides))
+			flags = append(flags, "--"+strings.ReplaceAll(key, "_", "-")+" "+naming.ShellWord(s.Overrides))
 		}
 	}
 	if len(differences) == 0 {

@@ -126,10 +126,13 @@ func (a *app) publishCommand() *cobra.Command {
 		if port.Why != "" {
 			a.note("%s", view.WhyAndNext(port))
 		}
-		for key, s := range port.Settings.All() {
+		for key, s := range port.AllSettings() {
 			if s.Overrides != "" {
 				a.note("%s is %s, but the port's rule says %s; \"serialspan status\" reports that until you change one of them", key, s.Value, s.Overrides)
 			}
+		}
+		if request.MaxStale != 0 && port.User != "" {
+			a.note("%s is in use, and an open session keeps its old max_stale; restart the program that uses it", port.Device)
 		}
 		if request.History > 0 {
 			a.warnAboutHistoryMemory(c.Context())
@@ -182,6 +185,7 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	flags.StringVar((*string)(&request.Protocol), "protocol", "", "set to `modbus` to share the device between programs as a Modbus RTU bus")
 	flags.StringVar((*string)(&request.Busy), "busy", "", "`policy` for a second program: kick (replace the first), refuse (return an error), wait (until the first leaves) or share (serve both)")
 	flags.TextVar(&request.Hold, "hold", client.Duration(0), "reserve the device for this `time` after a program loses its connection, such as 2m")
+	flags.TextVar(&request.MaxStale, "max-stale", client.MaxStale(0), "after an outage, drop data older than this `time`, such as 1s, in both directions; off removes the limit (default: from the rule or profile, otherwise off)")
 	flags.TextVar((*configs.Size)(&request.History), "history", configs.Size(0), "buffer `size` for \"serialspan history\", such as 1MB")
 	flags.BoolVar(&request.KeepHistory, "keep-history", false, "save the device's output to disk so that the history survives a restart")
 	flags.TextVar(&request.Expect, "expect", client.Duration(0), "report the device in \"serialspan status\" if it sends nothing for this `time`, such as 30s")
@@ -196,7 +200,7 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 // refuseEmptyOptions rejects a flag that is set to its empty value, such as --keep-history=false. Such a flag
 // would not turn the setting off.
 func refuseEmptyOptions(c *cobra.Command, port string) error {
-	for _, name := range []string{"profile", "protocol", "busy", "hold", "keep-history", "expect", "standby"} {
+	for _, name := range []string{"profile", "protocol", "busy", "hold", "max-stale", "keep-history", "expect", "standby"} {
 		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == f.DefValue {
 			return wrongUsage("publish %q: --%s cannot turn the setting off; omit the flag, and to clear earlier options, first run: serialspan unpublish %s", port, name, naming.ShellWord(port))
 		}

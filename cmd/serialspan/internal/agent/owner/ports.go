@@ -57,7 +57,7 @@ func (o *Owner) withLocations(port client.SerialPort) client.SerialPort {
 	if strings.HasPrefix(port.By, "devices.") {
 		port.By = o.settings.Current().Place(port.By)
 	}
-	for _, s := range port.Settings.All() {
+	for _, s := range port.AllSettings() {
 		if strings.HasPrefix(s.By, "devices.") {
 			s.By = o.settings.Current().Place(s.By)
 		}

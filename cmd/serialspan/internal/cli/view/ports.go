@@ -30,6 +30,7 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 		}
 	}
 	t.Write(p)
+	serialNumbers(p, answer.Ports)
 	gateways(p, answer.Gateways)
 	portSettings(p, answer.Ports)
 	if len(rules) > 0 {
@@ -64,13 +65,27 @@ func isPlaceholder(port client.SerialPort) bool {
 	return port.Skip != "" && port.Next == "" && port.Device == ""
 }
 
+// serialNumbers adds the serial number of each port that has one. They are not a column of the table,
+// where a narrow terminal would cut them off.
+func serialNumbers(p *output.Page, ports []client.SerialPort) {
+	var lines []string
+	for _, one := range ports {
+		if one.Hardware.Serial != "" {
+			lines = append(lines, naming.Printable("  "+one.ShortPath()+": "+one.Hardware.Serial))
+		}
+	}
+	if len(lines) > 0 {
+		fmt.Fprintf(&p.Out, "\nserial numbers\n%s\n", strings.Join(lines, "\n"))
+	}
+}
+
 // portSettings adds the settings of the published ports. It groups them by source, such as a rule or a
 // profile.
 func portSettings(p *output.Page, ports []client.SerialPort) {
 	for _, one := range ports {
 		var places []string
 		settings := map[string][]string{}
-		for key, s := range one.Settings.All() {
+		for key, s := range one.AllSettings() {
 			if s.Value == "" {
 				continue
 			}

@@ -1,0 +1,25 @@
+package view_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// TestPortsShowSerialNumber lists an unpublished adapter on a narrow terminal. Its whole serial number must appear.
+func TestPortsShowSerialNumber(t *testing.T) {
+	const serial = "9e0b1c7a54d3ec11a2f86b5f25bfaa52"
+	adapter := profile.Candidate{Path: "/dev/ttyUSB0", Hardware: registry.Hardware{VID: "10c4", PID: "ea60", Serial: serial}}
+	page := &output.Page{}
+	page.Columns = 40
+
+	view.Ports(page, client.PortsAnswer{Ports: []client.SerialPort{{Candidate: adapter}}})
+	if got, want := page.Out.String(), "ttyUSB0: "+serial; !strings.Contains(got, want) {
+		t.Errorf("ports shows\n%s\nwant %q in it", got, want)
+	}
+}
