@@ -88,6 +88,9 @@ type Device struct {
 	// pod's session is always held. It is 0 if the hold is not that long, if the owner runs version
 	// 0.2.0 or older, or if the entry has no room for it.
 	LongHold uint32 `json:"long_hold_s,omitempty" cbor:"23,keyasint,omitempty"`
+	// Predecessor is set while the name may lead to the wrong adapter. It is zero if the owner runs version
+	// 0.7.0 or older, or if the entry has no room for it.
+	Predecessor Predecessor `json:"predecessor,omitzero" cbor:"24,keyasint,omitzero"`
 	// Capabilities say what the device can do besides reading and writing: "modem"
 	// (DTR, RTS and break), "reset:RECIPE", "history". At most 16, each at most 32
 	// bytes.
@@ -95,6 +98,15 @@ type Device struct {
 	// User is the consumer that has the device open, or zero if there is none. The control API reports
 	// the consumer's name instead.
 	User identity.NodeID `json:"-" cbor:"12,keyasint,omitzero"`
+}
+
+// Predecessor is an adapter that had a device's name until a rule moved the name, and that is plugged into
+// the owner again. Its texts are truncated to 64 bytes.
+type Predecessor struct {
+	Serial string `json:"serial" cbor:"1,keyasint,omitempty"`
+	// Port selects the adapter in "serialspan publish": its current name, or its tty. It is empty if only a
+	// change of the rule can move the name back.
+	Port string `json:"port,omitempty" cbor:"2,keyasint,omitempty"`
 }
 
 // The limits of Device's fields. A device that reaches all of them would be larger than maxEntry, so
@@ -110,6 +122,7 @@ const (
 	maxDetail       = 200
 	maxProduct      = 48
 	maxSilent       = 64
+	maxPredecessor  = 64
 	maxMaker        = 63 // the same limit as in udev's names
 )
 
@@ -127,6 +140,8 @@ func (d Device) sanitize() Device {
 	d.Product = sanitizeText(d.Product, maxProduct)
 	d.USB.Maker = sanitizeText(d.USB.Maker, maxMaker)
 	d.Silent = sanitizeText(d.Silent, maxSilent)
+	d.Predecessor.Serial = sanitizeText(d.Predecessor.Serial, maxPredecessor)
+	d.Predecessor.Port = sanitizeText(d.Predecessor.Port, maxPredecessor)
 	d.Hardware.VID = strings.ToLower(d.Hardware.VID)
 	d.Hardware.PID = strings.ToLower(d.Hardware.PID)
 	return d
@@ -143,6 +158,7 @@ func (d Device) check() error {
 	}{
 		{"kind", d.Kind, maxKind}, {"profile", d.Profile, maxProfile}, {"line settings", d.Line, maxLine}, {"line settings of the rule", d.RuleLine, maxLine},
 		{"detail", d.Detail, maxDetail}, {"product", d.Product, maxProduct}, {"maker", d.USB.Maker, maxMaker}, {"silence", d.Silent, maxSilent},
+		{"predecessor serial", d.Predecessor.Serial, maxPredecessor}, {"predecessor port", d.Predecessor.Port, maxPredecessor},
 		{"hardware vid", d.Hardware.VID, maxHardware}, {"hardware pid", d.Hardware.PID, maxHardware},
 		{"hardware serial", d.Hardware.Serial, maxHardware}, {"hardware interface", d.Hardware.Interface, maxHardware},
 		{"hardware port", d.Hardware.Port, maxHardware}, {"hardware path", d.Hardware.Path, maxHardware},

@@ -25,7 +25,7 @@
 //	        6 kind  7 profile  8 capabilities  9 line settings  10 labels
 //	        11 state  12 user (NodeID)  13 detail  14 product  15 has a twin
 //	        16 line settings of the rule  17 USB {1 maker 2 release 3 class 4 port}
-//	        18 why it is silent  23 long hold, in seconds
+//	        18 why it is silent  23 long hold, in seconds  24 predecessor {1 serial 2 port}
 //	list    4 [[name, epoch, sequence], ...] sorted by name
 //	        5 [standby {1 name 2 address 3 role 4 term 5 turn 6 trusts 7 allow 8 allow to read}, ...]
 //

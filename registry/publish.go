@@ -70,6 +70,10 @@ func (r *Registry) Publish(devices []Device) ([]Message, error) {
 				d.LongHold = 0
 				err = r.checkSize(d)
 			}
+			if err != nil {
+				d.Predecessor = Predecessor{} // the owner still reports it
+				err = r.checkSize(d)
+			}
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("publish device %q: %w", d.Name, err))

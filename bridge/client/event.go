@@ -15,6 +15,7 @@ const (
 	EventPublished EventKind = "published" // a new device was published
 	EventWithdrawn EventKind = "withdrawn" // a device is no longer published
 	EventRenamed   EventKind = "renamed"   // a device got a new name on the same host
+	EventReplaced  EventKind = "replaced"  // a name passed to another adapter on the same host
 	EventUnplugged EventKind = "unplugged" // a device was unplugged
 	EventFault     EventKind = "fault"     // a device cannot be opened
 	EventSilent    EventKind = "silent"    // a device sends nothing, although its port is open

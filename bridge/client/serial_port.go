@@ -54,6 +54,8 @@ type PortChanges struct {
 	Sessions       string `json:"sessions,omitempty"`        // hosts that had a session under OldName, separated by ", "
 	Replaced       bool   `json:"replaced,omitempty"`        // the port took over the name of an unplugged stick, with its options and restrictions
 	HistoryDeleted bool   `json:"history_deleted,omitempty"` // the history of the device, or of the replaced stick, was deleted
+	// OtherRenamed is the new name of the plugged-in adapter from which the port has taken its name back.
+	OtherRenamed string `json:"other_renamed,omitempty"`
 }
 
 // The values of SerialPort.By, other than the location of a rule.

@@ -42,6 +42,9 @@
 // the rule's only adapter. The new stick also inherits the choice and the restrictions of the old one
 // (replacement.go).
 //
+// The host remembers from which sticks a rule has moved a name (succession.go). If one of them is plugged in
+// beside the new stick, that is a problem until the user gives the name to either (predecessor.go).
+//
 // A stick with a unique serial number keeps its name when it comes from another host. This happens only
 // once. It does not happen if a rule gives the stick a literal name, or if a program has opened the
 // stick on this host. A member may send false data, so no other host must be able to rename a stick that

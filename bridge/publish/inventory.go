@@ -46,6 +46,7 @@ type inventory struct {
 	restrictions *restrictions
 	ttyGuard     *ttyGuard
 	linkWaits    linkWaits
+	succession   *succession
 
 	pluggedIn []profile.Candidate // the last result of updateHardware
 	listErr   error               // why the last listing failed; while it is set, the hardware is assumed unchanged
@@ -102,6 +103,11 @@ type Named struct {
 	// identity.go.
 	TTY  uint8 `json:"-"`
 	TTYs int   `json:"-"`
+	// Replaced lists the sticks from which a rule has passed the name to this one, until the user confirms
+	// the name. Each line holds one stick's USB IDs and serial number; it is a string so that Named is
+	// comparable. It is saved with the name, so that a power cut cannot separate the two. Releases up to
+	// 0.7.0 ignore it.
+	Replaced string `json:"replaced,omitempty"`
 }
 
 // newInventory returns an inventory with the sticks of config.Names, none of which is plugged in
@@ -129,6 +135,7 @@ func newInventory(config Config) *inventory {
 	v.restrictions = newRestrictions(config.Restrictions)
 	v.ttyGuard = newTTYGuard(config.TTYRules)
 	v.ttyGuard.adoptNames(v)
+	v.succession = newSuccession(v)
 	return v
 }
 
@@ -170,8 +177,9 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 	before := inheritances(v)
 	wanted, again = applyPolicy(v, candidates)
 	if inheritByRules(v, before) {
-		return applyPolicy(v, candidates) // no device may run without the restrictions and settings that it has inherited
+		wanted, again = applyPolicy(v, candidates) // no device may run without the restrictions and settings that it has inherited
 	}
+	v.succession.update(v)
 	return wanted, again
 }
 

@@ -107,7 +107,7 @@ func TestLeftAlone(t *testing.T) {
 				Name: client.PortSetting{Value: "con", By: "devices.rules[0]"}, Kind: client.PortSetting{Value: "serial", By: client.ByDefault},
 				Line: client.PortSetting{Value: "115200n81", By: client.ByDefault}, Busy: client.PortSetting{Value: "kick", By: client.ByDefault},
 				Hold: client.PortSetting{Value: "15s", By: client.ByDefault},
-			}},
+			}, StaleLimits: client.PortStaleLimits{MaxStale: client.PortSetting{Value: "off", By: client.ByDefault}}},
 			{Candidate: empty, Why: "there is no hardware behind it"},
 		}
 		if have := w.Publisher.Ports(); !reflect.DeepEqual(have, want) {

@@ -189,8 +189,10 @@ func (p *Publisher) changes(before []client.SerialPort, now client.SerialPort, s
 		changes.OldName = was.Device
 		changes.Sessions = strings.Join(slices.Compact(hosts), ", ")
 		if at := slices.IndexFunc(before, func(one client.SerialPort) bool { return one.Device == now.Device }); at >= 0 && now.Device != "" {
-			changes.Replaced = true
-			changes.HistoryDeleted = before[at].Settings.History.Value != ""
+			here, _ := p.ports()
+			changes.OtherRenamed = portOf(here, before[at].Candidate).Device
+			changes.Replaced = changes.OtherRenamed == ""
+			changes.HistoryDeleted = changes.Replaced && before[at].Settings.History.Value != ""
 		}
 	}
 	p.mu.Lock()
@@ -332,7 +334,12 @@ func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidat
 	if choice.Unpublished {
 		return c, v.unpublish(c, choice.Match, others)
 	}
+
 	name := choice.Name
+	if decision, ok := asAdapterDecision(v, c, name); ok {
+		return c, decision.apply(v, choice, others)
+	}
+
 	if old := v.sticks[v.holder(name)]; old != nil && old != v.sticks[v.keyOf(c)] && !old.isPluggedIn() {
 		if err := refuseReplacement(v, old, c); err != nil {
 			return c, err
@@ -433,6 +440,7 @@ func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others [
 	case by == "", by == client.ByProfile, by == client.ByPublish:
 		v.policy.Choices = append(others, profile.Choice{Match: match, Unpublished: true})
 	case s != nil && !s.isPluggedIn():
+		v.succession.release(s.Name)
 		delete(v.sticks, v.keyOf(c))
 	case len(previous) == len(others):
 		err := client.Errorf(client.Refused, "remove that rule", "unpublish %s: %s publishes it", c.Path, by)
@@ -463,9 +471,15 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 		extend(v.restrictions.of(old.Candidate), c)
 		delete(v.sticks, holder)
 	}
-	if s := v.sticks[me]; s != nil && s.Name != name {
-		s.Base = ""
-		s.Name = ""
+
+	v.succession.release(name)
+	if s := v.sticks[me]; s != nil {
+		v.succession.release(s.Name)
+		s.Replaced = ""
+		if s.Name != name {
+			s.Base = ""
+			s.Name = ""
+		}
 	}
 	return choices, nil
 }

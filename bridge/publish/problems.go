@@ -59,6 +59,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	all = append(all, p.inventory.unnamed...)
 	all = append(all, p.inventory.notInDevProblems()...)
 	all = append(all, p.inventory.consoleProblems()...)
+	all = append(all, p.predecessorProblemsLocked()...)
 	all = append(all, p.gatewayProblemsLocked()...)
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		if text := p.devices[name].HUPCLProblem(); text != "" {

@@ -313,12 +313,14 @@ func (p *Publisher) view() []registry.Device {
 	defer p.mu.Unlock()
 	devices := make([]registry.Device, 0, len(p.devices))
 	twins := p.inventory.namesOfTwins()
+	predecessors := predecessorsByName(p.inventory)
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		if !p.devices[name].IsPublished() {
 			continue
 		}
 		seen := p.devices[name].View()
 		seen.HasTwin = twins[name]
+		seen.Predecessor = predecessors[name]
 		devices = append(devices, seen)
 	}
 	p.updateAbsent(devices)

@@ -132,7 +132,7 @@ func (a *app) publishCommand() *cobra.Command {
 			}
 		}
 		if request.MaxStale != 0 && port.User != "" {
-			a.note("%s is in use, and an open session keeps its old max_stale; restart the program that uses it", port.Device)
+			a.note("%s is in use, and an open session may keep its old max_stale; restart the program that uses it", port.Device)
 		}
 		if request.History > 0 {
 			a.warnAboutHistoryMemory(c.Context())
@@ -145,7 +145,11 @@ func (a *app) publishCommand() *cobra.Command {
 // noteChanges prints the side effects of publish or unpublish, such as closed sessions.
 func noteChanges(a *app, port client.SerialPort) {
 	changes := port.Changes
-	if changes.OldName != "" && port.Device != "" {
+	if changes.OtherRenamed != "" {
+		a.note("the adapter that was %s is now %s; its sessions were closed, and attachments follow the names", port.Device, changes.OtherRenamed)
+	}
+	isRenamed := changes.OldName != "" && port.Device != ""
+	if isRenamed && changes.OldName != changes.OtherRenamed {
 		a.note("renamed %s to %s; attachments of %[1]s on any host wait until you attach %[2]s there", changes.OldName, port.Device)
 	}
 	if changes.Sessions != "" {

@@ -119,6 +119,7 @@ const (
 	DeviceNotFound     Code = "device-not-found"
 	DeviceNameTwice    Code = "device-name-twice"
 	DeviceUncertain    Code = "device-uncertain"
+	DeviceReplaced     Code = "device-replaced"
 
 	AttachmentFailed     Code = "attachment-failed"
 	AttachmentDropped    Code = "attachment-dropped"

@@ -117,6 +117,7 @@ func (h *Checker) deviceProblems() []problem.Problem {
 	self := h.mesh.Self()
 	devices := h.config.Consumer.Devices()
 	all := h.config.Consumer.AttachmentSet.SilentProblems(devices, self, h.config.Consumer.Waits.Used())
+	all = append(all, predecessorProblems(devices, self)...)
 	for _, d := range devices {
 		if d.State != client.DeviceFault {
 			continue

@@ -31,13 +31,13 @@ func findings(all []problem.Problem) (found []finding) {
 		}
 		found = append(found, finding{
 			Code: p.Code, Object: p.Object, Cause: p.Cause, Next: p.Next, Summary: p.Summary(), Since: client.Seconds(time.Since(p.Since)),
-			IsRemoteDevice: isRemoteDevice(p.Subject),
+			IsRemoteDevice: isRemoteDevice(p.Subject) || isRemoteDevice(problem.Subject(p.Object)),
 		})
 	}
 	return found
 }
 
-// isRemoteDevice reports whether a subject is problem.OfDevice of NAME@NODEID.
+// isRemoteDevice reports whether a subject is problem.OfDevice of NAME@NODE.
 func isRemoteDevice(subject problem.Subject) bool {
 	name, isDevice := strings.CutPrefix(string(subject), string(problem.OfDevice("")))
 	return isDevice && strings.Contains(name, "@")

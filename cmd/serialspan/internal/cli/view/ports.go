@@ -71,11 +71,15 @@ func serialNumbers(p *output.Page, ports []client.SerialPort) {
 	var lines []string
 	for _, one := range ports {
 		if one.Hardware.Serial != "" {
-			lines = append(lines, naming.Printable("  "+one.ShortPath()+": "+one.Hardware.Serial))
+			lines = append(lines, one.Path+": "+one.Hardware.Serial)
 		}
 	}
+
 	if len(lines) > 0 {
-		fmt.Fprintf(&p.Out, "\nserial numbers\n%s\n", strings.Join(lines, "\n"))
+		fmt.Fprintln(&p.Out, "\nserial numbers")
+	}
+	for _, text := range lines {
+		fmt.Fprintf(&p.Out, "  %s\n", naming.Printable(text))
 	}
 }
 

@@ -72,13 +72,14 @@ type Journal struct {
 	days     days
 	hours    map[string]*hour // for this host's devices, by name
 	holders  nameHolders
+	adapters adapters
 	previous snapshot
 }
 
 // New returns an empty journal whose current run begins at the given time. Call Restore for the stored
 // records, and then Start.
 func New(host Host, at time.Time) *Journal {
-	return &Journal{host: host, began: at, hours: map[string]*hour{}, holders: nameHolders{}, previous: snapshot{self: host.Name, selfID: host.ID}}
+	return &Journal{host: host, began: at, hours: map[string]*hour{}, holders: nameHolders{}, adapters: adapters{}, previous: snapshot{self: host.Name, selfID: host.ID}}
 }
 
 // Start adds the current run, with its start event. If the previous run did not stop cleanly, it first
@@ -130,9 +131,10 @@ func (j *Journal) Update(now View, at time.Time) (added []client.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	renames := j.applyRenames(now)
+	replacements := j.adapters.detectReplacements(now.Devices)
 	j.recordTraffic(now, at)
 	j.markStates(now, at)
-	for _, e := range append(renames, j.previous.compare(now, at)...) {
+	for _, e := range slices.Concat(renames, j.previous.compare(now, at), replacements) {
 		next := entry{Kind: e.Kind, Node: e.Node, Device: e.Device, Former: e.Former, Text: e.Text, Wrong: e.Wrong, Group: membersGroup, IsPublic: true}
 		if e.Node == j.host.Name && e.Device != "" {
 			next.Group = deviceGroup(e.Device)

@@ -158,8 +158,14 @@ func TestSwappedNames(t *testing.T) {
 		h.j.AddIncident(journal.Incident{Incident: use.Incident{Kind: "gap", Device: d.Device.Name, Text: d.Device.Hardware.Serial}, Node: d.OwnerName}, h.now)
 	}
 	h.view.Devices[0].Device.Name, h.view.Devices[1].Device.Name = "lock", "zwave"
-	if have := h.look(time.Second); !slices.Equal(have, []string{renamed("lock", "zwave"), renamed("zwave", "lock")}) {
-		t.Errorf("%q", have)
+	want := []string{
+		"renamed: lock on garage was renamed to zwave",
+		"renamed: zwave on garage was renamed to lock",
+		"replaced: lock on garage now leads to a different adapter: A53X7K (0658:0200) replaced B77QRS (0658:0200)",
+		"replaced: zwave on garage now leads to a different adapter: B77QRS (0658:0200) replaced A53X7K (0658:0200)",
+	}
+	if have := h.look(time.Second); !slices.Equal(have, want) {
+		t.Errorf("the events of a swap are %q, want %q", have, want)
 	}
 	for _, d := range h.view.Devices {
 		all := h.j.Timeline(journal.Subject{Device: d.Device.Name, Node: d.OwnerName, IsShared: true}, h.now)

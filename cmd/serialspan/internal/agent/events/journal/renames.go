@@ -52,13 +52,14 @@ func (h nameHolders) detectRenames(devices []registry.Status) (all []rename) {
 }
 
 // SetFormerNames records which hardware had each name on this host in the previous run. This lets
-// Update detect a rename by a rule that was edited while the agent was stopped. Call it before the
+// Update detect a rename or a replacement that was made while the agent was stopped. Call it before the
 // first Update.
 func (j *Journal) SetFormerNames(names map[string]registry.Hardware) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for name, hardware := range names {
 		j.holders[place{j.host.ID, name}] = hardware
+		j.adapters[place{j.host.ID, name}] = hardware
 	}
 }
 
@@ -74,7 +75,11 @@ func (j *Journal) applyRenames(now View) (events []client.Event) {
 	j.renameHours(renames)
 	j.previous.rename(renames)
 	for _, r := range renames {
-		text := fmt.Sprintf("%s on %s was renamed to %s; programs and attachments need the new name", r.from.name, r.former.Node, r.to.name)
+		text := fmt.Sprintf("%s on %s was renamed to %s", r.from.name, r.former.Node, r.to.name)
+		isSwap := slices.ContainsFunc(renames, func(other rename) bool { return other.to == r.from })
+		if !isSwap { // the purpose of a swap is that programs reach the other stick
+			text += "; programs and attachments need the new name"
+		}
 		events = append(events, client.Event{Kind: client.EventRenamed, Node: r.former.Node, Device: r.to.name, Former: r.from.name, Text: text})
 	}
 	return events
@@ -94,6 +99,11 @@ func newName(renames []rename, device, node string) string {
 // show what the device was called at the time.
 func (j *Journal) renameEntries(renames []rename) {
 	for _, e := range j.entries {
+		isNameReused := slices.ContainsFunc(renames, func(r rename) bool { return r.to.name == e.Device && r.former.Node == e.Node })
+		if e.Kind == client.EventReplaced && isNameReused {
+			continue // it records since when this name has led to the other stick
+		}
+
 		name := newName(renames, e.Device, e.Node)
 		if e.Group == deviceGroup(e.Device) {
 			e.Group = deviceGroup(name)

@@ -104,7 +104,7 @@ func Merge(self string, own []client.Event, owner string, fromOwner []client.Eve
 func isSeenByAll(kind client.EventKind) bool {
 	return slices.Contains([]client.EventKind{
 		client.EventStopped, client.EventBack, client.EventPublished, client.EventWithdrawn, client.EventUnplugged,
-		client.EventFault, client.EventSilent, client.EventMoved, client.EventTaken, client.EventRenamed,
+		client.EventFault, client.EventSilent, client.EventMoved, client.EventTaken, client.EventRenamed, client.EventReplaced,
 	}, kind)
 }
 

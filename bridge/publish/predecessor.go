@@ -1,0 +1,140 @@
+package publish
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// predecessorsOf returns the sticks from which a rule has passed the name to s, and which are now plugged
+// in together with s, oldest first. Such a stick was evidently not broken, so the name may lead to the
+// wrong equipment. Only sticks with unique serial numbers count.
+func predecessorsOf(v *inventory, s *stick) (all []*stick) {
+	isIdentified := func(s *stick) bool {
+		return s != nil && s.isPluggedIn() && s.Hardware.HasOwnSerial() && !v.hasLocalTwin(s)
+	}
+	if !isIdentified(s) || s.Replaced == "" {
+		return nil
+	}
+	if s.Name == "" || !s.isPublished || !hasAmbiguousRule(v, s) {
+		return nil
+	}
+
+	for k := range strings.SplitSeq(s.Replaced, "\n") {
+		if old := v.sticks[k]; isIdentified(old) && old.Hardware.Serial != s.Hardware.Serial {
+			all = append(all, old)
+		}
+	}
+	return all
+}
+
+// predecessorsByName returns registry.Device.Predecessor for the devices that have one.
+func predecessorsByName(v *inventory) map[string]registry.Predecessor {
+	all := map[string]registry.Predecessor{}
+	for _, s := range v.sticks {
+		found := predecessorsOf(v, s)
+		if len(found) == 0 {
+			continue
+		}
+
+		old := found[0]
+		p := registry.Predecessor{Serial: old.Hardware.Serial}
+		switch {
+		case v.ruleOf(old) != v.ruleOf(s): // a command cannot give it the settings of the name's rule
+		case old.isPublished && old.Name != "":
+			p.Port = old.Name // unlike the tty, the name is still right after a reboot
+		default:
+			p.Port = old.ShortPath()
+		}
+		all[s.Name] = p
+	}
+	return all
+}
+
+// predecessorProblemsLocked lists the devices that have a predecessor. The caller holds mu.
+func (p *Publisher) predecessorProblemsLocked() (all []problem.Problem) {
+	predecessors := predecessorsByName(p.inventory)
+	for _, name := range slices.Sorted(maps.Keys(predecessors)) {
+		if d := p.devices[name]; d != nil {
+			seen := d.View()
+			seen.Predecessor = predecessors[name]
+			all = append(all, PredecessorProblem(seen))
+		}
+	}
+	return all
+}
+
+// PredecessorProblem returns the problem of a device whose Predecessor is set. Its advice applies to the
+// device's owner.
+func PredecessorProblem(d registry.Device) problem.Problem {
+	old, now := naming.Printable(d.Predecessor.Serial), naming.Printable(d.Hardware.Serial)
+
+	moveBack := fmt.Sprintf("run `serialspan publish %s --name %s`", naming.ShellWord(d.Predecessor.Port), naming.ShellWord(d.Name))
+	if d.Predecessor.Port == "" {
+		match := profile.Match{Serial: d.Predecessor.Serial, Interface: d.Hardware.Interface}
+		moveBack = "put its rule first, with match: " + match.YAML()
+	}
+
+	return problem.Problem{
+		Code:   problem.DeviceReplaced,
+		Object: "device " + d.Name,
+		Cause:  fmt.Sprintf("its rule moved the name from adapter %s to %s, but both are plugged in, so programs may reach the wrong equipment", old, now),
+		Next:   fmt.Sprintf("to give the name back to %s, %s, or to keep %s, run `serialspan publish %s --name %[4]s`", old, moveBack, now, naming.ShellWord(d.Name)),
+	}
+}
+
+// adapterDecision is a publish command that says which of two adapters has a name: the one that a rule
+// has moved the name to, or its predecessor.
+type adapterDecision struct {
+	holder *stick // has the name now
+	chosen *stick // holder, or one of its predecessors
+}
+
+// asAdapterDecision reports whether publishing the port c under a name is such a decision.
+func asAdapterDecision(v *inventory, c profile.Candidate, name string) (adapterDecision, bool) {
+	d := adapterDecision{holder: v.sticks[v.holder(name)], chosen: v.sticks[v.keyOf(c)]}
+	predecessors := predecessorsOf(v, d.holder)
+	if d.chosen == d.holder {
+		return d, len(predecessors) > 0
+	}
+	return d, slices.Contains(predecessors, d.chosen) && v.ruleOf(d.chosen) == v.ruleOf(d.holder)
+}
+
+// apply carries out the decision. choice is the command, and others holds the choices for all other ports.
+//
+// The name keeps its options and restrictions. It still comes from the rule, so a command without further
+// options adds no choice. A holder that loses the name gets a free one from the next inventory.wanted.
+func (d adapterDecision) apply(v *inventory, choice profile.Choice, others []profile.Choice) error {
+	ofName := chosenSettings(v, d.holder.Candidate)
+	choice = choice.Or(ofName).Or(chosenSettings(v, d.chosen.Candidate))
+	choice.Name = ofName.Name
+	if err := v.refuseChoice(d.chosen.Candidate, choice); err != nil {
+		return err
+	}
+
+	v.policy.Choices = others
+	if choice != (profile.Choice{Match: choice.Match}) {
+		v.policy.Choices = append(others, choice)
+	}
+	d.holder.Replaced = ""
+	if d.chosen == d.holder {
+		return nil
+	}
+
+	v.config.Logger.Info("device name moved to a different stick on request", "device", d.holder.Name, "path", d.chosen.Path)
+	v.succession.release(d.holder.Name)
+	v.succession.release(d.chosen.Name)
+	extend(v.restrictions.of(d.holder.Candidate), d.chosen.Candidate)
+
+	d.chosen.Name, d.holder.Name = d.holder.Name, ""
+	d.chosen.Base, d.holder.Base = d.holder.Base, ""
+	d.chosen.Opened = true // no other host may change the name now
+	d.chosen.Replaced = ""
+	return nil
+}
