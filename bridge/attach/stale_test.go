@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 // lockRule is the rule of a device that must not get late commands.
@@ -94,6 +95,31 @@ func TestStaleCommandsOfScript(t *testing.T) {
 			b.wantDelivery("", commands*len("unlock"))
 		})
 	}
+}
+
+// A script's last command is fresh at the end of an outage. But it waits for seconds, while each earlier connection
+// gets a session over a slow link.
+func TestCommandAgesBehindStaleConnections(t *testing.T) {
+	onVirtualBenchWith(t, lockRule, anyTCPPort, func(t *testing.T, b *virtualBench) {
+		b.world.Set(func() {
+			b.world.Serve = func(conn net.Conn) {
+				time.Sleep(300 * time.Millisecond)
+				_ = b.publisher.Serve(b.world.OwnerCtx, conn, identity.NodeID{1})
+			}
+		})
+
+		const commands = 12
+		b.beginOutage()
+		for range commands {
+			time.Sleep(time.Second)
+			script := b.connect()
+			b.write(script, "unlock", 0)
+			_ = script.Close()
+		}
+		b.endOutage()
+
+		b.wantDelivery("", commands*len("unlock"))
+	})
 }
 
 // A command is written byte by byte, and waits. Wherever the limit falls, it arrives whole or not at all.

@@ -75,6 +75,20 @@ func (r *outageRecorder) streamEnded(stalled time.Duration, hasBroken bool) {
 	}
 }
 
+// useEnded records the end of a use. If an outage continues, the next use notices.
+//
+// After an outage, each connection that was made during it gets a session in turn, only to drop its stale bytes.
+// For the programs behind them, the outage lasts until those sessions have been opened and closed.
+func (r *outageRecorder) useEnded(began time.Time) {
+	seen := r.use.View()
+	hasDroppedAll := seen.Lost > 0 && seen.Lost >= seen.Sent
+	if hasDroppedAll {
+		r.use.Clock.BeginOutage(min(time.Since(began), 2*r.normalDelay()))
+	}
+
+	r.use.Clock.EndOutage()
+}
+
 // burstStamps gives all parts of a burst that has waited the stamp of its first part. The session sees only when
 // the parts reach it. It could otherwise drop the start of a command, and deliver the slightly younger rest.
 type burstStamps struct {

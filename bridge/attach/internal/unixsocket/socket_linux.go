@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -28,6 +29,11 @@ type socket struct {
 	link    pty.Link
 	file    unix.Stat_t // identifies the socket file, so that Close removes no other file
 	removal sync.Once
+}
+
+// SyscallConn implements syscall.Conn. Package listener needs it to tell whether clients are waiting to be accepted.
+func (s *socket) SyscallConn() (syscall.RawConn, error) {
+	return s.Listener.(syscall.Conn).SyscallConn()
 }
 
 // Listen creates a socket at the link's path, using the permissions of the link's user. f specifies the

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/uart"
@@ -22,6 +23,7 @@ type connection struct {
 	note  func(error)
 	use   *use.Use
 	input input
+	sink  sink
 	ctx   context.Context // done when the Use has ended; its cause gives the reason
 
 	reportMu sync.Mutex
@@ -41,7 +43,8 @@ func connect(ctx context.Context, config Config, right *use.Right, workers *sync
 		}
 	}
 	uses, leave := config.Uses()
-	c.use = use.New(&uses, slog.New(slog.DiscardHandler), sink{&c.input, c.note}, right, config.Options)
+	c.sink = sink{&c.input, c.note, new(atomic.Uint64)}
+	c.use = use.New(&uses, slog.New(slog.DiscardHandler), c.sink, right, config.Options)
 	c.input.use = c.use
 	var ended context.CancelCauseFunc
 	c.ctx, ended = context.WithCancelCause(context.WithoutCancel(ctx))

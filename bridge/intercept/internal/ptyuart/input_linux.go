@@ -160,6 +160,8 @@ func isWritable(fd uintptr) bool {
 type sink struct {
 	*input
 	note func(error)
+	// lost counts the lost bytes in both directions.
+	lost *atomic.Uint64
 }
 
 var (
@@ -191,10 +193,15 @@ func (s sink) SessionBegins(afterGap bool) {
 // BytesLost warns that up to n bytes for the device were lost when a session ended.
 func (s sink) BytesLost(n uint64) { s.noteLoss("for", n, false) }
 
+// noteLoss warns of a loss. Identical notes are printed only once, so later losses include the total. On a Modbus bus
+// they do not, because a program may repeat an invalid request for ever.
 func (s sink) noteLoss(direction string, n uint64, unknown bool) {
-	if unknown {
+	switch total := s.lost.Add(n); {
+	case unknown:
 		s.note(fmt.Errorf("bytes %s the device may have been lost", direction))
-	} else {
+	case total == n || s.use.IsModbus():
 		s.note(fmt.Errorf("up to %d bytes %s the device were lost", n, direction))
+	default:
+		s.note(fmt.Errorf("up to %d bytes %s the device were lost (%d in total)", n, direction, total))
 	}
 }

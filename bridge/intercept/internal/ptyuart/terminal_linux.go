@@ -40,6 +40,7 @@ type terminal struct {
 	orderMu   sync.Mutex
 	buf       [4096]byte
 	openFiles int           // how many times programs currently have the PTY open
+	unsent    uint64        // the number of bytes that the Use has refused, because it had ended
 	sent      atomic.Uint64 // the number of bytes passed to the Use
 
 	// actionMu is held by a job that changes the device's state, from sending its control until the
@@ -99,7 +100,7 @@ func (t *terminal) isTarget(c *seccomp.Call, file seccomp.File) bool {
 // goroutines. The link and the slave remain until tty.Close. serve must not be called during or after
 // hangUp.
 func (t *terminal) hangUp() {
-	if !t.isJammed() {
+	if !t.isJammed() || t.use.View().Over {
 		t.inOrder(nil)
 	}
 	modes, _ := t.modes()
@@ -114,6 +115,10 @@ func (t *terminal) hangUp() {
 	if t.openFiles > 0 {
 		t.openFiles = 0
 		t.closed()
+	}
+
+	if t.unsent > 0 {
+		t.sink.BytesLost(t.unsent)
 	}
 }
 
@@ -198,7 +203,8 @@ func (t *terminal) sendBytes() {
 			return
 		}
 		total += n
-		_, _ = t.use.SendStamped(t.buf[:n], written) // fails if the Use has ended, and the terminal is then hung up
+		unsent, _ := t.use.SendStamped(t.buf[:n], written) // fails if the Use has ended, and the terminal is then hung up
+		t.unsent += uint64(unsent)
 		t.sent.Add(uint64(n))
 	}
 }
