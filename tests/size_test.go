@@ -8,7 +8,7 @@ import (
 )
 
 // maxProgramSize bounds the stripped program, in bytes.
-const maxProgramSize = 28e6
+const maxProgramSize = 29e6
 
 // TestProgramSize checks the tests' program at each change. TestPackage checks that of a release, which
 // profile-guided optimization makes a little larger.
