@@ -17,6 +17,9 @@ import (
 // device, and carries bytes until the stream ends or ctx is done. Then it closes conn. The session
 // outlives the stream by the hold time, unless the consumer closed it. Serve returns nil if the consumer
 // closed the session. Otherwise it returns why the session or the stream ended.
+//
+// For a clean stop, cancel only the context of Run. Serve then returns when it has sent the CLOSE. If ctx ends
+// too, the consumer may see only a broken stream, and then drops what its program writes until the next session.
 func (p *Publisher) Serve(ctx context.Context, conn net.Conn, peer identity.NodeID) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	defer func() { _ = conn.Close() }()

@@ -1,7 +1,8 @@
 // Package owner manages the devices of this host. It runs the publisher, stores the publisher's state,
 // and responds to the members that want to use a device.
 //
-//	owner.go           the publisher and its sessions
+//	owner.go           the publisher
+//	sessions.go        the consumers' streams; lingering_stream.go ends them when the agent stops
 //	ports.go           publish and unpublish, and their state files
 //	access.go          who may open a device
 //	signal.go          modem lines and resets on request
@@ -15,17 +16,14 @@ package owner
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/metered"
@@ -143,11 +141,13 @@ func Open(config Config) *Owner {
 // Run publishes the devices, and serves sessions and requests, until ctx is done.
 func (o *Owner) Run(ctx context.Context) error {
 	running, ctx := errgroup.WithContext(ctx)
+	publisherStopped := make(chan struct{})
 	running.Go(func() error {
+		defer close(publisherStopped)
 		defer func() { o.busMark.stop(o.Publisher.LeavesAnswers()) }()
 		return o.Publisher.Run(ctx)
 	})
-	running.Go(func() error { return o.serveSessions(ctx) })
+	running.Go(func() error { return o.serveSessions(ctx, publisherStopped) })
 	running.Go(func() error {
 		return cluster.ServeRequests(ctx, o.cluster, SignalProtocol, profile.MaxRun+SignalMargin, o.serveSignal)
 	})
@@ -185,31 +185,6 @@ func (o *Owner) publishDevices(devices []registry.Device) {
 func (o *Owner) SeeOthers() {
 	self := o.mesh.Self()
 	o.Publisher.UpdateOthers(slices.DeleteFunc(o.registry.Devices(), func(s registry.Status) bool { return s.Owner == self }))
-}
-
-// serveSessions hands the session streams of consumers to the publisher.
-func (o *Owner) serveSessions(ctx context.Context) error {
-	var sessions sync.WaitGroup
-	defer sessions.Wait()
-	o.cluster.AwaitPorts(ctx) // before the first listing, the publisher would respond that it has no such device
-	for {
-		conn, from, err := o.mesh.Accept(ctx, cluster.SessionProtocol)
-		if err != nil {
-			return err
-		}
-		sessions.Go(func() {
-			if err := o.Publisher.Serve(ctx, conn, from); err != nil {
-				if _, isClose := errors.AsType[*session.CloseError](err); !isClose {
-					o.mesh.Expect(from) // the stream broke, and the consumer's program may be waiting for a new path
-				}
-				o.log.Debug("session ended", "node", from.Short(), "err", err)
-				o.recordRefusal(from, err)
-				if errors.Is(err, session.CodeBusy) || errors.Is(err, session.CodeFull) {
-					o.cluster.RevealPolls()
-				}
-			}
-		})
-	}
 }
 
 // saveOwnNames saves the names. It waits for the disk only if a stored history was renamed or deleted.
