@@ -36,17 +36,68 @@ func TestAgentBeforeKeeper(t *testing.T) {
 	if err := unix.Kill(a.PID, unix.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	keeper := exec.Command(a.Program, "keep")
-	if err := keeper.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		a.Stop()
-		_ = keeper.Process.Kill()
-		_ = keeper.Wait()
-	})
+	startKeeper(t, a.Program)
 	a.WaitControl()
 	if status := a.MustRun("status", "--json"); strings.Contains(status, "agent-service-manager") {
 		t.Errorf("the agent has not found its keeper: %s", status)
+	}
+}
+
+// startKeeper runs "serialspan keep" until stop sends it a signal, or the test ends.
+func startKeeper(t *testing.T, program string) (stop func(unix.Signal)) {
+	t.Helper()
+	keeper := exec.Command(program, "keep")
+	if err := keeper.Start(); err != nil {
+		t.Fatal(err)
+	}
+
+	stop = func(signal unix.Signal) {
+		_ = keeper.Process.Signal(signal) // fails if the keeper was stopped before
+		_ = keeper.Wait()
+	}
+	t.Cleanup(func() { stop(unix.SIGKILL) })
+	return stop
+}
+
+// TestKeeperRestartsAlone replaces the keeper and then restarts the agent, while numbered lines pass a PTY.
+// The second replacement is the keeper of the newest release, since an upgrade leaves the old keeper running.
+// The status must report the keeper while it is absent, the PTY must stay open, and no line may be lost.
+func TestKeeperRestartsAlone(t *testing.T) {
+	current, released := lab.Program(t), lab.ProgramOf(t, newestRelease().revision)
+	s := newConsumer(t, nil)
+	restartAgent := func() {
+		s.consumer.Stop()
+		s.consumer.Start()
+		s.consumer.WaitControl()
+	}
+	reportsKeeper := func() bool {
+		out, _ := s.consumer.Run("status", "--json")
+		return strings.Contains(out, "agent-service-manager")
+	}
+
+	t.Setenv("SERIALSPAN_KEEPER", filepath.Join(s.consumer.Dir, "keeper.sock"))
+	stopKeeper := startKeeper(t, current)
+	restartAgent()
+	s.consumer.WaitDevice("stick")
+	s.open()
+	there, back := s.traffic()
+
+	for _, step := range []struct {
+		signal     unix.Signal
+		nextKeeper string
+	}{{unix.SIGTERM, current}, {unix.SIGKILL, released}} {
+		stopKeeper(step.signal)
+		wait.Until(t, "the status to report the absent keeper", reportsKeeper)
+
+		stopKeeper = startKeeper(t, step.nextKeeper)
+		wait.Until(t, "the problem to end", func() bool { return !reportsKeeper() })
+		s.restart(restartAgent)
+	}
+
+	s.finish()
+	for _, f := range []*numbers{there, back} {
+		if f.missing()+f.doubled+f.reordered+f.torn != 0 {
+			t.Errorf("%s: %s, want none", f.way, f)
+		}
 	}
 }

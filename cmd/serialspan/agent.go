@@ -81,7 +81,7 @@ func (a *app) agentCommand() *cobra.Command {
 		setup.AnnounceAdminToken(config.HTTP, a.err)
 		file := config.File
 		instance, err := a.newAgent(agent.Options{
-			Config: config, Logger: logger, Level: level, LogQueue: a.logQueue, Version: version(), Manager: manager, ManagerErr: managerErr,
+			Config: config, Logger: logger, Level: level, LogQueue: a.logQueue, Version: version(), Manager: manager,
 			Reload:  func() (configs.Config, error) { return configs.Load(file, settings...) },
 			Hangups: reloadRequests,
 		})

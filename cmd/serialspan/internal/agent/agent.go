@@ -70,8 +70,6 @@ type Options struct {
 	// Manager is the service manager that started the process. The agent notifies it when it is ready and when
 	// it stops. The manager also keeps PTYs open across a restart. Default: there is none.
 	Manager *servicemanager.Manager
-	// ManagerErr says why there is no Manager, although the environment names one.
-	ManagerErr error
 	// Socket is the UDP socket. Run closes it. Default: a new socket at Config.Mesh.Listen.
 	Socket mesh.Socket
 	// WebSocket holds the listener and the dialler for WebSockets. Default: TCP, as set in Config.Mesh.WebSocket.
@@ -226,6 +224,9 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	users.Go(func() error { a.maintain(usersCtx); return nil })
 	users.Go(func() error { a.followCluster(usersCtx); return nil })
 	users.Go(func() error { a.retryWrites(usersCtx); return nil })
+	if m := a.options.Manager; m != nil {
+		users.Go(func() error { m.Run(usersCtx); return nil })
+	}
 	if path := a.options.Config.Control.Socket; path != "" {
 		users.Go(func() error {
 			select { // commands that attach a device need the attacher

@@ -67,17 +67,21 @@ func (a *Agent) problems() (all []problem.Problem) {
 	if p := a.webProblem.Load(); p != nil {
 		all = append(all, *p)
 	}
-	if err := a.options.ManagerErr; err != nil {
-		all = append(all, serviceManagerProblem(err))
+	if m := a.options.Manager; m != nil {
+		if err := m.Err(); err != nil {
+			all = append(all, serviceManagerProblem(err))
+		}
 	}
 	return all
 }
 
 // serviceManagerProblem describes why the agent can use neither a service manager nor a keeper.
 func serviceManagerProblem(err error) problem.Problem {
+	object := "service manager"
 	advice := "check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment"
 	if _, isKeeper := errors.AsType[*servicemanager.KeeperError](err); isKeeper {
-		advice = `check that "serialspan keep" is running and shares the socket in SERIALSPAN_KEEPER, and then restart the agent`
+		object = "keeper"
+		advice = `check that "serialspan keep" is running and shares the socket in SERIALSPAN_KEEPER, and the agent will connect by itself`
 	}
-	return problem.Newf(problem.AgentServiceManager, "service manager", "the agent cannot communicate with it, so restarting the agent will disconnect programs: %v; %s", err, advice)
+	return problem.Newf(problem.AgentServiceManager, object, "the agent cannot communicate with it, so restarting the agent will disconnect programs: %v; %s", err, advice)
 }

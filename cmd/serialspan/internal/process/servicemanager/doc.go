@@ -24,8 +24,9 @@
 // OpenRC has no such manager either. Its init script waits for the file SOCKET.ready, which the keeper
 // creates when it receives READY=1.
 //
-// An agent that starts before its keeper waits for it. After 10 s it continues without a keeper, and does not
-// look for one again. A keeper that was restarted has no files until the agent restarts too.
+// An agent that starts before its keeper waits for it. After 10 s it continues without a keeper. Whenever it
+// has none, Manager.Run tries to connect. It then replaces the keeper's files with the agent's, and repeats
+// READY=1. Either process can therefore restart while the other holds the files.
 //
 // The package starts no goroutines. References: sd_notify(3), sd_listen_fds(3),
 // systemd.service(5).

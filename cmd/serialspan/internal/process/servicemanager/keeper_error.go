@@ -1,6 +1,6 @@
 package servicemanager
 
-// KeeperError reports that the agent could not connect to the keeper that its environment names.
+// KeeperError reports that the agent is not connected to the keeper that its environment names.
 type KeeperError struct {
 	// Err is the cause.
 	Err error

@@ -30,11 +30,6 @@ const (
 	// readySuffix is appended to the socket's path to name the ready file. That file exists from when the
 	// agent reports that it is ready until the agent disconnects.
 	readySuffix = ".ready"
-	// keeperStartTime is how long an agent waits for the keeper to listen. The two may start in any order:
-	// after a reboot, for example, Docker ignores depends_on.
-	keeperStartTime = 10 * time.Second
-	// redialInterval is the pause between two attempts to connect to a keeper that does not listen yet.
-	redialInterval = 100 * time.Millisecond
 )
 
 // keptFile is an open file and its name.
@@ -54,6 +49,7 @@ func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Log
 	if err != nil {
 		return fmt.Errorf("create keeper socket: %w", err)
 	}
+	listener.SetUnlinkOnClose(false) // by then, the path may belong to the keeper that replaces this one
 	defer listener.Close()
 	_ = os.Remove(path + readySuffix) // a keeper that was killed may have left it behind
 	if err := os.Chmod(path, 0o600); err != nil {
@@ -65,7 +61,7 @@ func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Log
 	for {
 		conn, err := listener.AcceptUnix()
 		switch {
-		case ctx.Err() != nil:
+		case err != nil && ctx.Err() != nil:
 			return nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			log.Warn("no new agent connected, closing the PTYs")
@@ -77,7 +73,7 @@ func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Log
 			return fmt.Errorf("wait for an agent: %w", err)
 		}
 		files, err = serve(ctx, conn, files, path+readySuffix)
-		if err != nil {
+		if err != nil && ctx.Err() == nil {
 			log.Warn("invalid message from agent", "err", err)
 		}
 		_ = listener.SetDeadline(time.Now().Add(timeout))
@@ -150,58 +146,4 @@ func receive(conn *net.UnixConn) (text string, files []*os.File, err error) {
 		files = append(files, os.NewFile(uintptr(fd), "kept"))
 	}
 	return string(data[:n]), files, nil
-}
-
-// connectKeeper connects to the keeper at path and receives the files that it has kept. The connection
-// stays open until the process ends.
-func (m *Manager) connectKeeper(ctx context.Context, path string, log *slog.Logger) error {
-	conn, err := dialKeeper(ctx, path, log)
-	if err != nil {
-		return fmt.Errorf("find keeper: %w", err)
-	}
-	_ = conn.SetReadDeadline(time.Now().Add(sendTimeout)) // the keeper may still be serving the previous agent
-	for {
-		name, files, err := receive(conn)
-		if err != nil {
-			_ = conn.Close()
-			return fmt.Errorf("receive files from keeper: %w", err)
-		}
-		if name == endOfFiles {
-			m.keeper = conn
-			return nil
-		}
-		m.inherited[name] = append(m.inherited[name], files...)
-	}
-}
-
-// dialKeeper connects to the socket at path. If no keeper listens there, it tries again until keeperStartTime
-// has passed or ctx is done, and then returns the error of the last attempt.
-func dialKeeper(ctx context.Context, path string, log *slog.Logger) (*net.UnixConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, keeperStartTime)
-	defer cancel()
-	for attempt := 1; ; attempt++ {
-		conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: path, Net: "unixpacket"})
-		// A socket refuses connections if its keeper was killed, or has created it but does not listen yet.
-		keeperMayBeStarting := errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED)
-		if !keeperMayBeStarting {
-			return conn, err
-		}
-		if attempt == 1 {
-			log.Info("waiting for the keeper to start", "path", path)
-		}
-		select {
-		case <-ctx.Done():
-			return nil, err
-		case <-time.After(redialInterval):
-		}
-	}
-}
-
-// sendToKeeper sends a message with files.
-func (m *Manager) sendToKeeper(text string, rights []byte) error {
-	_ = m.keeper.SetWriteDeadline(time.Now().Add(sendTimeout))
-	if _, _, err := m.keeper.WriteMsgUnix([]byte(text), rights, nil); err != nil {
-		return fmt.Errorf("notify keeper: %w", err)
-	}
-	return nil
 }

@@ -93,7 +93,7 @@ func TestNoKeeper(t *testing.T) {
 				if took := time.Since(began); took != tt.wantAfter {
 					t.Errorf("the agent waited for %v, want %v", took, tt.wantAfter)
 				}
-				if manager.Listens() {
+				if !manager.IsAbsent() {
 					t.Error("the manager claims to have a keeper")
 				}
 			})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"os"
 	"slices"
 	"strconv"
@@ -16,8 +15,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
 const (
@@ -31,13 +28,20 @@ const (
 	maxFDs = 1 << 16
 )
 
+const readyMessage = "READY=1\n"
+
+func keepMessage(name string) string { return "FDSTORE=1\nFDNAME=" + name + "\nFDPOLL=0\n" }
+
+func dropMessage(name string) string { return "FDSTOREREMOVE=1\nFDNAME=" + name + "\n" }
+
 // ErrName is wrapped by errors about an invalid name for kept files.
 var ErrName = errors.New("expected 1 to 255 printable ASCII characters and no colon")
 
 // Manager is a client for the service manager or the keeper. It is safe for concurrent use.
 type Manager struct {
-	socket string        // address of the service manager; empty if there is none
-	keeper *net.UnixConn // connection to the keeper, used instead of socket; nil if there is none
+	socket         string        // address of the service manager; empty if there is none
+	keeper         *keeperClient // used instead of socket; nil if the environment names no keeper
+	environmentErr error         // why the service manager's variables are invalid
 
 	mu        sync.Mutex            // serializes messages, and guards inherited
 	inherited map[string][]*os.File // files from before the restart, by name
@@ -49,30 +53,39 @@ type Manager struct {
 // environment is invalid, FromEnvironment returns an error, but the Manager is still usable.
 //
 // If the environment names a keeper, FromEnvironment waits up to 10 s for it to start, or until ctx is done.
-// If the keeper does not respond, the error is a *KeeperError.
+// If the keeper does not respond, the error is a *KeeperError, and Run keeps trying.
 func FromEnvironment(ctx context.Context, log *slog.Logger) (*Manager, error) {
 	m := &Manager{socket: os.Getenv("NOTIFY_SOCKET"), inherited: map[string][]*os.File{}}
 	pid, count, names := os.Getenv("LISTEN_PID"), os.Getenv("LISTEN_FDS"), os.Getenv("LISTEN_FDNAMES")
 	for _, key := range []string{"NOTIFY_SOCKET", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"} {
 		_ = os.Unsetenv(key) // fails for malformed names only
 	}
-	if keeper := os.Getenv(KeeperVariable); keeper != "" {
-		if err := m.connectKeeper(ctx, keeper, log); err != nil {
-			return m, &KeeperError{Err: err}
+
+	if path := os.Getenv(KeeperVariable); path != "" {
+		m.keeper = &keeperClient{path: path, log: log}
+		for _, k := range m.keeper.start(ctx) {
+			m.inherited[k.name] = append(m.inherited[k.name], k.file)
 		}
-		return m, nil
+	} else {
+		m.environmentErr = m.inherit(pid, count, names)
 	}
+	return m, m.Err()
+}
+
+// inherit checks the service manager's address, and takes over its files. The arguments are the values of
+// LISTEN_PID, LISTEN_FDS and LISTEN_FDNAMES.
+func (m *Manager) inherit(pid, count, names string) error {
 	var err error
 	if m.socket != "" && m.socket[0] != '/' && m.socket[0] != '@' {
 		err = fmt.Errorf("find service manager: NOTIFY_SOCKET=%q is neither a path nor an abstract socket name", m.socket)
 		m.socket = ""
 	}
 	if pid != strconv.Itoa(os.Getpid()) {
-		return m, err // the files are for another process
+		return err // the files are for another process
 	}
 	n, parseErr := strconv.Atoi(count)
 	if parseErr != nil || n < 0 || n > maxFDs {
-		return m, errors.Join(err, fmt.Errorf("take over files: LISTEN_FDS=%q is not a valid count", count))
+		return errors.Join(err, fmt.Errorf("take over files: LISTEN_FDS=%q is not a valid count", count))
 	}
 	labels := strings.Split(names, ":")
 	for i := range n {
@@ -83,20 +96,54 @@ func FromEnvironment(ctx context.Context, log *slog.Logger) (*Manager, error) {
 		unix.CloseOnExec(firstFD + i)
 		m.inherited[name] = append(m.inherited[name], os.NewFile(uintptr(firstFD+i), name))
 	}
-	return m, err
+	return err
 }
 
-// Listens reports whether there is a service manager or a keeper.
+// Run watches the keeper until ctx is done. When a keeper starts late or restarts, Run connects to it and
+// hands it all files. If the environment names no keeper, Run returns immediately. Call it only once.
+func (m *Manager) Run(ctx context.Context) {
+	if m.keeper != nil {
+		m.keeper.run(ctx)
+	}
+}
+
+// Err returns why the service manager or keeper that the environment names cannot be used now, or nil. For a
+// keeper, the error is a *KeeperError. Err does not block.
+func (m *Manager) Err() error {
+	if m.keeper == nil {
+		return m.environmentErr
+	}
+	if failure := m.keeper.failure.Load(); failure != nil {
+		return failure
+	}
+	return nil
+}
+
+// IsAbsent reports whether the keeper is absent, so that the kept files would close with this process.
+func (m *Manager) IsAbsent() bool { return m.keeper != nil && m.Err() != nil }
+
+// Listens reports whether the environment names a service manager or a keeper. The keeper may be absent.
 func (m *Manager) Listens() bool { return m.socket != "" || m.keeper != nil }
 
 // IsSystemd reports whether a service manager started this process. A keeper does not count as a service manager.
 func (m *Manager) IsSystemd() bool { return m.socket != "" }
 
 // Ready tells the manager that the agent is ready.
-func (m *Manager) Ready() error { return m.send("READY=1\n", nil) }
+func (m *Manager) Ready() error {
+	if m.keeper != nil {
+		m.keeper.ready()
+		return nil
+	}
+	return m.send(readyMessage, nil)
+}
 
-// Stopping tells the manager that the agent is stopping.
-func (m *Manager) Stopping() error { return m.send("STOPPING=1\n", nil) }
+// Stopping tells the manager that the agent is stopping. A keeper has no use for that message.
+func (m *Manager) Stopping() error {
+	if m.keeper != nil {
+		return nil
+	}
+	return m.send("STOPPING=1\n", nil)
+}
 
 // Names returns the sorted names of the inherited files that Take has not returned yet.
 func (m *Manager) Names() []string {
@@ -116,21 +163,23 @@ func (m *Manager) Take(name string) []*os.File {
 }
 
 // Keep hands the manager files to keep under a name, in addition to any that it already has. The error
-// wraps ErrName if the name is invalid.
+// wraps ErrName if the name is invalid. An absent keeper is not an error: it gets the files when it returns.
 func (m *Manager) Keep(name string, files ...syscall.Conn) error {
 	if !validName(name) {
 		return fmt.Errorf("keep files as %q: %w", name, ErrName)
 	}
-	var fds []int // duplicates, which stay open even if the files are closed meanwhile
-	for _, f := range files {
-		fd, err := rawio.Duplicate(f)
-		if err != nil {
-			return fmt.Errorf("keep files as %q: %w", name, err)
-		}
-		defer unix.Close(fd)
-		fds = append(fds, fd)
+
+	d, err := duplicate(name, files...)
+	if err != nil {
+		return err
 	}
-	if err := m.send("FDSTORE=1\nFDNAME="+name+"\nFDPOLL=0\n", unix.UnixRights(fds...)); err != nil {
+	if m.keeper != nil {
+		m.keeper.keep(d)
+		return nil
+	}
+
+	defer d.close()
+	if err := m.send(keepMessage(name), unix.UnixRights(d.fds...)); err != nil {
 		return fmt.Errorf("keep files as %q: %w", name, err)
 	}
 	return nil
@@ -145,7 +194,12 @@ func (m *Manager) Drop(name string) error {
 	for _, f := range m.Take(name) {
 		_ = f.Close()
 	}
-	if err := m.send("FDSTOREREMOVE=1\nFDNAME="+name+"\n", nil); err != nil {
+
+	if m.keeper != nil {
+		m.keeper.drop(name)
+		return nil
+	}
+	if err := m.send(dropMessage(name), nil); err != nil {
 		return fmt.Errorf("drop files kept as %q: %w", name, err)
 	}
 	return nil
@@ -158,16 +212,13 @@ func validName(name string) bool {
 	return !strings.ContainsFunc(name, func(c rune) bool { return c < ' ' || c >= 0x7f || c == ':' })
 }
 
-// send sends one datagram. Without a manager it does nothing.
+// send sends one datagram to the service manager. Without one, it does nothing.
 func (m *Manager) send(text string, rights []byte) error {
-	if !m.Listens() {
+	if m.socket == "" {
 		return nil
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.keeper != nil {
-		return m.sendToKeeper(text, rights)
-	}
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("notify service manager: %w", err)

@@ -17,6 +17,12 @@ type Manager struct{}
 // FromEnvironment returns a Manager that does nothing.
 func FromEnvironment(context.Context, *slog.Logger) (*Manager, error) { return &Manager{}, nil }
 
+// Run returns immediately.
+func (*Manager) Run(context.Context) {}
+
+// Err returns nil.
+func (*Manager) Err() error { return nil }
+
 // Listens returns false.
 func (*Manager) Listens() bool { return false }
 
