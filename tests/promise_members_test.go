@@ -44,6 +44,12 @@ func TestPromiseMembers(t *testing.T) {
 			play("as the admin of a site", testMembers060, before, now)
 			play("as a site and a job", testMembers060, now, before)
 		}
+		if r.isAtLeast("0.7.0") {
+			play("as the admin that rotates", testMembers070, before, now)
+			play("as a member without admins", testMembers070, now, before)
+			play("as the reader of a meter", testReaderOutage070, before, now)
+			play("as the owner of a meter", testReaderOutage070, now, before)
+		}
 	})
 }
 

@@ -20,6 +20,7 @@ const (
 	release040   = "40c82635ecc8b20aab48cd223af6154138664f8b"
 	release050   = "903c05b5066098435a675d6376e92fa812f63ea4"
 	release060   = "6d440c9b506dc29e286176b0b288b84b88bb57bd"
+	release070   = "1137b5de79eb6317fb07378cdad7ac7ec87a39bf"
 )
 
 // promisedRelease is a release whose programs, state and members work with this tree.
@@ -41,6 +42,7 @@ var promisedReleases = []promisedRelease{
 	{"0.4.0", release040, []string{"identity.from-another-machine", "modbus.running", "stand-in.json"}},
 	{"0.5.0", release050, []string{"access.json", "join-addresses.json", "tty-rules.json", "usb-buses.json", "web-admin.token"}},
 	{"0.6.0", release060, []string{"distant", "forgotten", "hubs.json"}},
+	{"0.7.0", release070, []string{"dormant", "removal-audit.json", "restricting-file.json"}},
 }
 
 func newestRelease() promisedRelease { return promisedReleases[len(promisedReleases)-1] }

@@ -119,7 +119,7 @@ func shapeOf(name string, data []byte) (shape []string) {
 	switch {
 	case name == "events-v1":
 		return nil
-	case name == "members", name == "distant", name == "forgotten", isSecondCopy(name):
+	case name == "members", name == "distant", name == "forgotten", name == "dormant", isSecondCopy(name):
 		header, _, _ := strings.Cut(string(data), "\n")
 		return []string{regexp.MustCompile(`[0-9a-f]{64}$`).ReplaceAllString(header, "SHA-256")}
 	case json.Unmarshal(data, &value) == nil:

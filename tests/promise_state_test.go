@@ -83,6 +83,8 @@ var laterStates = []laterState{
 	{"0.5.0", "safeguards and admin token", func(t *testing.T, maker release) madeState { return makeState050(t, maker) }},
 	{"0.6.0", "hub and distant members", func(t *testing.T, maker release) madeState { return makeFollowerState(t, maker) }},
 	{"0.6.0", "forgotten members", func(t *testing.T, maker release) madeState { return makeForgottenState(t, maker) }},
+	{"0.7.0", "dormant members", func(t *testing.T, maker release) madeState { return makeDormantState(t, maker) }},
+	{"0.7.0", "audit, old secrets and hangup", func(t *testing.T, maker release) madeState { return makeAdminState(t, maker) }},
 }
 
 // wantShapesKept checks that a release has made all its files, and that this tree's have the same shapes.

@@ -1,0 +1,87 @@
+package tests
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// testMembers070 uses what 0.7.0 has added to the protocols. The laptop ignores the admin's removal of barn, but
+// says that it withholds new secrets, so the admin rotates without --force. The admin's key statements keep more
+// than two old secrets, so cabin can return through the laptop after three rotations. It runs the program near on
+// the admin, and far on the other hosts.
+func testMembers070(t *testing.T, near, far string) {
+	b := &belongingHosts{
+		t: t, network: lab.NewNetwork(t, "third", "barn", "cabin", "laptop"), dir: t.TempDir(),
+		programs: map[string]string{"third": near, "barn": far, "cabin": far, "laptop": far},
+	}
+	secret := lab.NewSecretBy(t, near)
+	admin := startAdminHub(t, b, secret)
+	b.start("barn", secret, nil)
+	cabin := b.start("cabin", secret, nil)
+	b.admins = nil
+	laptop := b.start("laptop", secret, nil)
+	for _, a := range []*lab.Agent{admin, cabin, laptop} {
+		waitMembers(t, a, 4)
+	}
+	cabin.MustRun("ping", "laptop") // only a member that the laptop knows may use an old secret
+	cabin.Stop()
+	waitMembers(t, admin, 3)
+
+	admin.MustRun("nodes", "remove", "barn", "--yes")
+	for number := uint32(2); number <= 4; number++ {
+		admin.MustRun("secret", "rotate")
+		waitKey(t, b, number, "laptop")
+	}
+	waitProblemCode(t, admin, problem.RemovalIncomplete, "laptop")
+
+	admin.Stop()
+	cabin.Start()
+	waitKey(t, b, 4, "cabin")
+	wantKey(t, b.secret("barn"), 1)
+}
+
+// testReaderOutage070 cuts off a program that only reads. Since 0.7.0, the owner tells the consumer how long the
+// device's bytes have waited, and the consumer must record that as an outage. It runs the program near on the
+// consumer, and far on the owner.
+func testReaderOutage070(t *testing.T, near, far string) {
+	const cutLength = 6 * time.Second // long enough to break the stream, but shorter than the pause between pings
+	network, secret, meter := lab.NewNetwork(t, "server", "site"), lab.NewSecretBy(t, near), lab.NewTTY(t)
+	site := lab.StartAgentBy(t, far, network.Host("site"), "site", secret, lab.Settings{
+		"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"path": meter.Path}, "name": "meter", "hold": "2m"}}},
+	})
+	server := lab.StartAgentBy(t, near, network.Host("server"), "server", secret, lab.Settings{
+		"cluster": lab.Settings{"join": []string{site.Host().Addr.String()}},
+	})
+	server.WaitDevice("meter")
+	link := filepath.Join(server.Dir, "meter")
+	server.MustRun("attach", "meter", "--pty", link)
+	app := openAttached(t, server, link)
+
+	mend := network.Cut(t, site.Host(), lab.Drop)
+	if _, err := meter.Write([]byte("reading")); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(cutLength)
+	mend()
+	wantText(t, app, "reading")
+
+	wait.For(t, "the outage in the consumer's events", func() error {
+		var answer client.EventsAnswer
+		if err := askJSON(server, &answer, "events"); err != nil {
+			return err
+		}
+		for _, e := range answer.Events {
+			if e.Kind == client.EventOutage && time.Duration(e.Lasted) >= cutLength/2 {
+				return nil
+			}
+		}
+		return fmt.Errorf("the events are %+v", answer.Events)
+	})
+}
