@@ -96,12 +96,19 @@ func TestHubWithShorterAllowlistOnSite(t *testing.T) {
 		o, admitted := joining(s.hub), ids(s.hub, s.sites[0])
 		o.Admit = func(id identity.NodeID) bool { return slices.Contains(admitted, id) }
 		strict := s.startSite("strict", o)
-		throughout(5*time.Minute, func() { s.want(0, s.sites[1], isUnlisted, strict) })
+		wantRefusedUnlisted := func() { s.want(0, s.sites[1], isUnlisted, strict) }
+		throughout(90*time.Second, wantRefusedUnlisted)
+
+		// The measurement ends before the first random comparison of secrets, which is at least 7.5 minutes after
+		// a host's start. One comparison can add 120 B/s to so short a sample. The sample is higher than later ones,
+		// about 125 B/s instead of 85, because it begins soon after the start.
 		link := s.Line(strict.Addr)
-		throughout(5*time.Minute, func() { s.want(0, strict, isDistant, s.sites...); s.wantFollowers(0, s.hub, s.sites...) })
+		throughout(5*time.Minute, wantRefusedUnlisted)
 		if sent, received := link.Bytes(); sent+received > 150*300 {
 			t.Errorf("the idle site moves %d B/s, want at most 150", (sent+received)/300)
 		}
+
+		throughout(5*time.Minute, func() { s.want(0, strict, isDistant, s.sites...); s.wantFollowers(0, s.hub, s.sites...) })
 		s.wantStream(s.sites[0], strict)
 		if silent, _ := ask(s.sites[1], strict); len(silent) == 0 {
 			t.Error("the site responds to a member that it does not admit")
