@@ -97,9 +97,9 @@ func TestStaleCommandsOfScript(t *testing.T) {
 	}
 }
 
-// A script's last command is fresh at the end of an outage. But it waits for seconds, while each earlier connection
-// gets a session over a slow link.
-func TestCommandAgesBehindStaleConnections(t *testing.T) {
+// A script's last command is fresh at the end of an outage. It must not wait while each earlier connection gets a
+// session over a slow link.
+func TestStaleConnectionsDelayNoCommand(t *testing.T) {
 	onVirtualBenchWith(t, lockRule, anyTCPPort, func(t *testing.T, b *virtualBench) {
 		b.world.Set(func() {
 			b.world.Serve = func(conn net.Conn) {
@@ -118,7 +118,11 @@ func TestCommandAgesBehindStaleConnections(t *testing.T) {
 		}
 		b.endOutage()
 
-		b.wantDelivery("", commands*len("unlock"))
+		time.Sleep(time.Second)
+		if got := b.atDevice(); got != "unlock" {
+			t.Errorf("within a second the device got %q, want the last command", got)
+		}
+		b.wantDelivery("", (commands-1)*len("unlock"))
 	})
 }
 

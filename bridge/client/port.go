@@ -246,6 +246,12 @@ func (p *Port) WriteAged(b []byte, waited time.Duration) (int, error) {
 	}
 }
 
+// IsStale reports whether WriteAged would drop bytes that have waited for this long.
+func (p *Port) IsStale(waited time.Duration) bool {
+	limit, _ := p.use.StaleLimit()
+	return limit > 0 && p.use.Stamp(max(waited, 0)).Age() > limit
+}
+
 // SetReadTimeout sets how long later calls of Read wait for data. With 0 they do not wait. With
 // serial.NoTimeout, the default, they wait indefinitely. Other negative values are an error. A
 // bufio.Reader retries an empty Read 100 times, which multiplies the timeout.

@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/esphome"
 	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -278,7 +279,9 @@ func (t *turn) execute(ctx context.Context, u *use.Use, r request) {
 	status := esphome.StatusDone
 	switch r.Kind {
 	case esphome.KindData:
-		_, _ = u.SendStamped(r.Data, r.written) // if the use is over, next returns the error
+		if unsent, _ := u.SendStamped(r.Data, r.written); unsent > 0 { // the use is over, and next returns the error
+			u.Report(incident.Lost(incident.ToDevice, uint64(unsent), "its session had ended"))
+		}
 		return
 	case esphome.KindLine:
 		err = u.Do(ctx, uart.SetLine(r.Line))

@@ -34,7 +34,7 @@ func (u *Use) run(ctx context.Context) error {
 	if u.ownsClock {
 		defer u.Clock.Start(ctx)()
 	}
-	defer u.outages.useEnded(time.Now())
+	defer u.Clock.EndOutage() // if it continues, the next use notices
 	defer u.closedLinks.Wait()
 	defer u.stopGathering()
 	if u.assist != nil {

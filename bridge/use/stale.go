@@ -75,20 +75,6 @@ func (r *outageRecorder) streamEnded(stalled time.Duration, hasBroken bool) {
 	}
 }
 
-// useEnded records the end of a use. If an outage continues, the next use notices.
-//
-// After an outage, each connection that was made during it gets a session in turn, only to drop its stale bytes.
-// For the programs behind them, the outage lasts until those sessions have been opened and closed.
-func (r *outageRecorder) useEnded(began time.Time) {
-	seen := r.use.View()
-	hasDroppedAll := seen.Lost > 0 && seen.Lost >= seen.Sent
-	if hasDroppedAll {
-		r.use.Clock.BeginOutage(min(time.Since(began), 2*r.normalDelay()))
-	}
-
-	r.use.Clock.EndOutage()
-}
-
 // burstStamps gives all parts of a burst that has waited the stamp of its first part. The session sees only when
 // the parts reach it. It could otherwise drop the start of a command, and deliver the slightly younger rest.
 type burstStamps struct {
@@ -110,11 +96,16 @@ func (b *burstStamps) stampOf(written age.Stamp) age.Stamp {
 	return b.first
 }
 
-// HasNoStaleLimit reports whether the owner has said that bytes for the device never become stale.
-func (u *Use) HasNoStaleLimit() bool {
+// StaleLimit returns the age at which the program's bytes are dropped. It is 0 if they never are, and for a Modbus
+// bus, whose requests have their own deadlines. isKnown is false until an owner has sent the limit.
+func (u *Use) StaleLimit() (limit time.Duration, isKnown bool) {
+	if u.IsModbus() {
+		return 0, true
+	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.knowsStaleLimit && u.staleLimit == 0
+	return u.staleLimit, u.knowsStaleLimit
 }
 
 // dropBeforeAssist reports whether n bytes are too old to be passed to the assist, which would acknowledge them

@@ -27,7 +27,9 @@ func (p *Program) Send(b []byte) error {
 
 // Stamp returns the stamp of bytes that have waited for the given time, for a caller without an age.Source.
 func (u *Use) Stamp(waited time.Duration) age.Stamp {
-	if pause := u.reporter.pauses.Last(); time.Since(pause.Ended) <= pauseBacklogTime {
+	pause := u.reporter.pauses.Last()
+	mayBeFromPause := !pause.Ended.IsZero() && time.Since(pause.Ended)-waited <= pauseBacklogTime
+	if mayBeFromPause {
 		waited = max(waited, time.Since(pause.Began))
 	}
 	return u.Clock.Now().Earlier(waited)

@@ -1,12 +1,14 @@
 package age_test
 
 import (
+	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/readable"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 )
 
@@ -72,7 +74,7 @@ func TestSourceDrainsUntilEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := age.NewClock(nil)
 		var isEmpty atomic.Bool
-		source := age.NewSource(clock.Inherit(time.Second), isEmpty.Load)
+		source := age.NewSource(clock.Inherit(time.Second), age.PTYCapacity, isEmpty.Load)
 		outage(clock, time.Minute)
 
 		for range 3 {
@@ -103,11 +105,67 @@ func TestSourceAfterPause(t *testing.T) {
 			clock := age.NewClock(nil)
 			resumes := time.Now().Add(pause)
 			defer clock.Start(standstill.WithHold(t.Context(), func() { time.Sleep(time.Until(resumes)) }))()
-			source := age.NewSource(clock.Now(), func() bool { return c.isEmptyAfterPause })
+			source := age.NewSource(clock.Now(), age.PTYCapacity, func() bool { return c.isEmptyAfterPause })
 
 			source.BeginRead()
 			time.Sleep(pause + 500*time.Millisecond)
 			wantAge(t, name, source.EndRead(), c.want)
 		})
 	}
+}
+
+// A program keeps its buffer full after an outage. Only as many bytes as the buffer can have held must be old.
+func TestSourceThatIsNeverEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const capacity = 100
+		clock := age.NewClock(nil)
+		source := age.NewSource(clock.Now(), capacity, func() bool { return false })
+		source.Count(30)
+		outage(clock, time.Minute)
+
+		old := 0
+		for range 10 * capacity {
+			source.BeginRead()
+			if source.EndRead().Age() > 0 {
+				old++
+			}
+			source.Count(1)
+		}
+		if old < capacity || old > 2*capacity {
+			t.Errorf("%d bytes count as old, want %d to %d", old, capacity, 2*capacity)
+		}
+	})
+}
+
+// stallingConn is a connection whose reader loses the CPU right after it has taken the bytes.
+type stallingConn struct{ *net.TCPConn }
+
+func (c stallingConn) Read(p []byte) (int, error) {
+	defer time.Sleep(200 * time.Millisecond)
+	return c.TCPConn.Read(p)
+}
+
+// The socket is empty while its reader is stalled with old bytes. They must stay old.
+func TestStalledReader(t *testing.T) {
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	program, err := net.Dial("tcp", listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer program.Close()
+	conn, err := listener.AcceptTCP()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	_, _ = program.Write([]byte("unlock"))
+	readable.Await(conn)
+	source := age.NewSocketSource(age.NewClock(nil).Inherit(time.Minute), conn)
+	_, written, _ := source.ReadSocket(stallingConn{conn}, make([]byte, 100))
+	wantAge(t, "the bytes", written, time.Minute)
 }

@@ -1,33 +1,90 @@
 package age
 
-import "time"
+import (
+	"io"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/readable"
+)
 
 const (
 	// promptReturn is the time within which a reader counts as never having left its buffer. It saves a system
 	// call for each read, and understates an age by at most this much.
 	promptReturn = time.Millisecond
-	// settleTime is how long a read must continue after another goroutine has found the buffer empty. The
-	// buffer is also empty just before a read returns its last bytes.
-	settleTime = 50 * time.Millisecond
+	// checkInterval is how often a buffer is checked while its reader has not returned with the bytes in it.
+	checkInterval = 20 * time.Millisecond
+)
+
+// These capacities are well above what Linux buffers by default. That of a socket includes the sender's buffer.
+const (
+	PTYCapacity    = 256 << 10
+	SocketCapacity = 16 << 20
 )
 
 // Source stamps the bytes of one buffer. Its reader calls BeginRead before each blocking read, and EndRead
 // after it.
 type Source struct {
-	clock   *Clock
-	isEmpty func() bool
+	clock    *Clock
+	capacity int
+	isEmpty  func() bool
 
 	// Clock.mu guards these fields.
-	unread    Stamp       // the stamp of the bytes in the buffer, unless isCurrent
-	isCurrent bool        // the reader waits at an empty buffer, so it sees new bytes immediately
-	timer     *time.Timer // the pending check of a read that is not current, or nil
-	checks    uint64      // counts the cancelled checks, so that one that is already running has no effect
+	unread       Stamp       // the stamp of the bytes in the buffer, unless isCurrent
+	isCurrent    bool        // the reader waits at an empty buffer, so it sees new bytes immediately
+	timer        *time.Timer // the pending check of a read that is not current, or nil
+	checks       uint64      // counts the cancelled checks, so that one that is already running has no effect
+	countedSince time.Time   // when counted was last 0
+	counted      int         // the number of bytes that were read since
 }
 
 // NewSource returns a Source whose buffer may already hold bytes with the stamp unread, which must not be zero.
-// isEmpty reports whether a read would return no bytes. It must not block, and is called on any goroutine.
-func NewSource(unread Stamp, isEmpty func() bool) *Source {
-	return &Source{clock: unread.clock, isEmpty: isEmpty, unread: unread}
+// capacity is the most bytes that the buffer can hold.
+//
+// isEmpty reports whether the buffer has no bytes. It must not block, and is also called by a timer during a read.
+// Bytes that the reader has taken must count as being in the buffer until it has called EndRead. The simplest way
+// to ensure that is to wait for bytes, call EndRead, and only then take them.
+func NewSource(unread Stamp, capacity int, isEmpty func() bool) *Source {
+	return &Source{clock: unread.clock, capacity: capacity, isEmpty: isEmpty, unread: unread}
+}
+
+// NewSocketSource returns a Source for ReadSocket.
+func NewSocketSource(unread Stamp, socket io.Reader) *Source {
+	return NewSource(unread, SocketCapacity, func() bool { return !readable.Now(socket) })
+}
+
+// ReadSocket reads once from the Source's socket, and returns the stamp of the bytes.
+func (s *Source) ReadSocket(socket io.Reader, p []byte) (n int, written Stamp, err error) {
+	s.BeginRead()
+	if readable.Await(socket) {
+		written = s.EndRead()
+		n, err = socket.Read(p)
+	} else {
+		n, err = socket.Read(p)
+		written = s.EndRead()
+	}
+
+	s.Count(n)
+	return n, written, err
+}
+
+// Count records that the reader has taken n bytes, after their EndRead. A program that writes without a pause may
+// never let its buffer become empty. Its bytes must still become fresh again once the old ones are certainly gone.
+func (s *Source) Count(n int) {
+	s.clock.mu.Lock()
+	defer s.clock.mu.Unlock()
+
+	if s.counted == 0 {
+		s.countedSince = s.clock.advanceLocked()
+	}
+	s.counted += n
+	if s.counted < s.capacity {
+		return
+	}
+
+	s.counted = 0
+	if s.countedSince.After(s.unread.earliest) {
+		s.unread = Stamp{clock: s.clock, earliest: s.countedSince}
+	}
 }
 
 // BeginRead records that the reader is about to read, or to wait for bytes.
@@ -42,7 +99,7 @@ func (s *Source) BeginRead() {
 
 	c.reading[s] = struct{}{}
 	if !isEmpty {
-		s.scheduleCheckLocked(settleTime, false)
+		s.scheduleCheckLocked(checkInterval)
 		return
 	}
 	s.noteEmptyLocked(before.readAt)
@@ -93,13 +150,12 @@ func (s *Source) notePauseLocked(began time.Time) {
 		s.unread.earliest = later(s.unread.earliest, began)
 		s.isCurrent = false
 	}
-	s.scheduleCheckLocked(0, false)
+	s.scheduleCheckLocked(0)
 }
 
 // scheduleCheckLocked checks the buffer after a delay, on behalf of a reader that may be waiting at an empty
-// buffer without knowing it. Otherwise the next bytes would count as old, however late they were written. wasEmpty
-// is the result of the previous check.
-func (s *Source) scheduleCheckLocked(delay time.Duration, wasEmpty bool) {
+// buffer without knowing it. Otherwise the next bytes would count as old, however late they were written.
+func (s *Source) scheduleCheckLocked(delay time.Duration) {
 	s.cancelCheckLocked()
 	checks := s.checks
 
@@ -111,10 +167,10 @@ func (s *Source) scheduleCheckLocked(delay time.Duration, wasEmpty bool) {
 		now := s.clock.advanceLocked()
 		switch {
 		case s.checks != checks:
-		case wasEmpty:
+		case isEmpty:
 			s.noteEmptyLocked(now)
 		default:
-			s.scheduleCheckLocked(settleTime, isEmpty)
+			s.scheduleCheckLocked(checkInterval)
 		}
 	})
 }

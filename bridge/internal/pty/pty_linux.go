@@ -68,8 +68,9 @@ type PTY struct {
 	isReading atomic.Bool
 	// isFlushed is like isReading, but only for the report of an input flush.
 	isFlushed atomic.Bool
-	// hasHeldBytes is true while reader.held is not empty.
-	hasHeldBytes atomic.Bool
+	// unconfirmed is the number of bytes that were read from the master and not passed to Confirm. It is one higher
+	// during a read.
+	unconfirmed atomic.Int64
 	// opens is the number of open files of the slave according to inotify, including the package's own.
 	// Only handleWatchEvent changes it.
 	opens   atomic.Int32

@@ -106,7 +106,9 @@ func (r *reader) readOnce(fd uintptr, b []byte) (int, error) {
 	// The read clears POLLPRI before its result is known. Assume a flush until then, so that a
 	// concurrent Write does not miss one.
 	r.pty.isFlushed.Store(true)
+	r.pty.unconfirmed.Add(1)
 	n, err := rawio.Read(fd, b)
+	r.pty.unconfirmed.Add(dataBytes(n) - 1)
 	r.pty.isFlushed.Store(err == nil && n > 0 && purges(b[0]).Has(PurgeInput))
 	switch {
 	case err != nil || n == 0:
@@ -281,7 +283,6 @@ func (r *reader) readHeld(b []byte) (int, Event) {
 	if first.bytes > 0 {
 		n := copy(b, r.held[:first.bytes])
 		r.held = r.held[n:]
-		r.pty.hasHeldBytes.Store(len(r.held) > 0)
 		first.bytes -= n
 		return n, Event{}
 	}
@@ -364,7 +365,9 @@ func (r *reader) checkSettings(isReported bool) (Event, error) {
 func (r *reader) readQueued(fd int) (purged What, err error) {
 	var scratch [4096]byte
 	for range maxReadQueued {
+		r.pty.unconfirmed.Add(1)
 		n, err := unix.Read(fd, scratch[:])
+		r.pty.unconfirmed.Add(dataBytes(n) - 1)
 		switch {
 		case err == unix.EINTR:
 		case err != nil || n <= 0:
@@ -372,7 +375,6 @@ func (r *reader) readQueued(fd int) (purged What, err error) {
 		case scratch[0] == unix.TIOCPKT_DATA:
 			r.noBytesYet = false
 			r.held = append(r.held, scratch[1:n]...)
-			r.pty.hasHeldBytes.Store(len(r.held) > 0)
 			r.heldEvents[len(r.heldEvents)-1].bytes += n - 1
 		default:
 			purged |= purges(scratch[0])
@@ -391,6 +393,9 @@ func (r *reader) readQueued(fd int) (purged What, err error) {
 // The kernel queues about 20 KiB, so 16 reads of up to 4095 bytes cover everything that was already
 // queued.
 const maxReadQueued = 16
+
+// dataBytes returns how many of the n bytes from one read of the master follow the control byte.
+func dataBytes(n int) int64 { return int64(max(n-1, 0)) }
 
 func purges(bits byte) What {
 	var w What

@@ -16,15 +16,18 @@ func (p *PTY) Unread() (n int, isBusy, isKnown bool) {
 	return n, isBusy || p.isReading.Load(), isKnown
 }
 
-// IsDrained reports whether Read has returned all bytes that programs have written. It may be false while only an
-// event is pending.
+// Confirm records, for IsDrained, that the caller has received n bytes from Read.
+func (p *PTY) Confirm(n int) { p.unconfirmed.Add(-int64(n)) }
+
+// IsDrained reports whether all bytes that programs have written were read and passed to Confirm. It may be false
+// while only an event is pending.
 func (p *PTY) IsDrained() bool {
 	hasQueued := false
 	_ = p.control(func(master int) error { // fails only after Close
 		hasQueued = pollNow(master)&unix.POLLIN != 0
 		return nil
 	})
-	return !hasQueued && !p.hasHeldBytes.Load()
+	return !hasQueued && p.unconfirmed.Load() == 0
 }
 
 // DiscardWritten drops the bytes that programs have written and that are still in the kernel, and returns their

@@ -50,7 +50,7 @@ func NewConn(conn net.Conn) *Conn { return newConn(conn, age.NewClock(nil).Now()
 // newConn returns a Conn. connected is the earliest time at which the client can have connected.
 func newConn(conn net.Conn, connected age.Stamp) *Conn {
 	c := &Conn{socket: socket{streamConn: conn.(streamConn)}}
-	c.source = age.NewSource(connected, func() bool { return c.unread() == 0 })
+	c.source = age.NewSource(connected, age.SocketCapacity, func() bool { return c.unread() == 0 })
 	return c
 }
 

@@ -21,8 +21,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/accept"
-	"github.com/serialspan/serialspan/bridge/internal/age"
-	"github.com/serialspan/serialspan/bridge/internal/readable"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
 )
@@ -97,14 +95,14 @@ func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(cont
 		a.SetUp(from.Addr().String())
 		a.Log.Info("attachment is listening", "address", from.Addr().String())
 
-		// A client can already send while it waits in the kernel's queue of connections.
-		pending := age.NewSource(a.Clock.Now(), func() bool { return !readable.Now(from) })
-		return p.loop.Run(ctx, stampingListener{from, pending}, func(conn net.Conn) {
-			switch c := newConn(conn, pending.Unread()); {
+		stamping := newStampingListener(from, a.Clock)
+		return p.loop.Run(ctx, stamping, func(conn net.Conn) {
+			switch c := newConn(conn, stamping.connected); {
 			case !p.allows(conn):
 				p.refuse(conn, errSource)
 			case !p.clients.enter(ctx, c):
-				p.refuse(conn, errTooMany)
+				p.countIfClosed(c)
+				p.refuse(c, errTooMany)
 			default:
 				workers.Go(func() { p.serveClient(ctx, c, workers, serve) })
 			}
@@ -112,16 +110,11 @@ func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(cont
 	})
 }
 
-// stampingListener treats each Accept as a read of an age.Source.
-type stampingListener struct {
-	net.Listener
-	source *age.Source
-}
-
-func (l stampingListener) Accept() (net.Conn, error) {
-	l.source.BeginRead()
-	defer l.source.EndRead()
-	return l.Listener.Accept()
+// countIfClosed counts the bytes of a client that has closed while it waited for a slot. It cannot notice its refusal.
+func (p *Port) countIfClosed(c *Conn) {
+	if c.HasClosed() {
+		p.attachment.CountUnsent(c.unread())
+	}
 }
 
 // Clients returns the number of connected clients.

@@ -85,6 +85,17 @@ func (c *Conn) StartReadAhead() (stop func()) {
 	}
 }
 
+// HasOnlyStaleBytes reports whether the client has closed its connection, and even its last bytes are older than limit.
+func (c *Conn) HasOnlyStaleBytes(limit time.Duration) bool {
+	if !c.HasClosed() {
+		return false
+	}
+
+	hasReadAll := c.ReadAhead(context.Background()) != nil // does not block after a close
+	reads := c.queue.reads
+	return hasReadAll && len(reads) > 0 && reads[len(reads)-1].written.Age() > limit
+}
+
 // Close implements net.Conn. Read still returns the bytes that were read ahead.
 func (c *Conn) Close() error {
 	c.closing.Do(func() { c.unreadAtClose = c.unread() })
@@ -162,13 +173,18 @@ func (c *Conn) ReadStamped(p []byte) (n int, written age.Stamp, err error) {
 
 func (c *Conn) readSocket(p []byte) (n int, written age.Stamp, err error) {
 	c.source.BeginRead()
-	if !c.sentData.Load() {
+	if c.sentData.Load() {
+		err = c.awaitInput()
+	} else {
 		err = c.peek()
 	}
-	if err == nil {
-		n, err = c.socket.Read(p)
-	}
 	written = c.source.EndRead()
+	if err != nil {
+		return 0, written, err
+	}
+
+	n, err = c.socket.Read(p)
+	c.source.Count(n)
 
 	_, isTCP := c.LocalAddr().(*net.TCPAddr) // web pages cannot reach UNIX sockets
 	if isTCP && c.browser.detect(p[:n]) {

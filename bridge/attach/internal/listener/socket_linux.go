@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/internal/readable"
 )
 
 // socket is a client's connection. On Linux, its methods get the connection's state directly from the kernel.
@@ -24,6 +26,15 @@ func (s *socket) awaitReadable() (hasBytes bool, err error) {
 		return err != unix.EAGAIN
 	})
 	return hasBytes, err
+}
+
+// awaitInput waits until a Read would not block. Unlike awaitReadable, it leaves the error of a reset for Read.
+func (s *socket) awaitInput() error {
+	raw, err := s.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return raw.Read(readable.Descriptor)
 }
 
 // unread returns the number of bytes that have arrived and were not read yet.

@@ -138,6 +138,12 @@ func (s *socket) awaitReadable() (hasBytes bool, err error) {
 	return err == nil && s.ahead.Len() > 0, err
 }
 
+// awaitInput waits until a Read would not block.
+func (s *socket) awaitInput() error {
+	_, err := s.awaitReadable()
+	return err
+}
+
 // awaitLocked waits until bytes are available or the stream has ended. It fails at the read deadline.
 // The caller holds mu.
 func (s *socket) awaitLocked() error {

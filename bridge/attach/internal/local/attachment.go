@@ -69,6 +69,8 @@ type Attachment struct {
 	use *use.Use
 	// servedUntil is the end time of the last Use that had a session.
 	servedUntil time.Time
+	// staleLimit is the limit of the last Use that knew one.
+	staleLimit time.Duration
 	// suggested is the value of Status.SuggestedHangup while there is no Use.
 	suggested  use.Hangup
 	totals     use.Totals
@@ -218,6 +220,9 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 			a.waitUntil = time.Now().Add(u.HoldTime())
 			a.servedUntil = time.Now()
 		}
+		if limit, isKnown := u.StaleLimit(); isKnown {
+			a.staleLimit = limit
+		}
 		a.suggested = use.HangupOutage
 		// Keep only HangupNever. The other suggestion applies only while a program still has its port open.
 		if u.Status().SuggestedHangup == use.HangupNever {
@@ -288,13 +293,27 @@ func (a *Attachment) Count(more use.Totals) {
 	a.totals.Add(more)
 }
 
+// StaleLimit returns the latest known result of Use.StaleLimit, from the current Use or an earlier one. It is 0
+// before the first session.
+func (a *Attachment) StaleLimit() time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.use != nil {
+		if limit, isKnown := a.use.StaleLimit(); isKnown {
+			return limit
+		}
+	}
+	return a.staleLimit
+}
+
 // CountUnsent counts and reports n bytes that a program wrote, but that no Use has accepted. n may be 0.
 func (a *Attachment) CountUnsent(n int) {
 	if n == 0 || a.Spec.ReadOnly {
 		return
 	}
 	a.Count(use.Totals{Gaps: 1, Lost: uint64(n)})
-	a.Report(incident.Lost(incident.ToDevice, uint64(n), "its port was closed while they waited for a session"))
+	a.Report(incident.Lost(incident.ToDevice, uint64(n), "they were still waiting for a session after its port was closed"))
 }
 
 // MayWait reports whether a new client of a listener may wait for the device. It may if the last session

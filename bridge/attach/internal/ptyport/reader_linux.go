@@ -40,7 +40,7 @@ type reader struct {
 // newReader returns a reader for a PTY whose unread bytes have the stamp unread.
 func newReader(p *Port, master *pty.PTY, unread age.Stamp) *reader {
 	return &reader{
-		port: p, master: master, source: age.NewSource(unread, master.IsDrained), backlog: newBacklog(),
+		port: p, master: master, source: age.NewSource(unread, age.PTYCapacity, master.IsDrained), backlog: newBacklog(),
 		workers: new(sync.WaitGroup), eventLine: master.Last().Line,
 	}
 }
@@ -68,6 +68,8 @@ func (r *reader) read(ctx context.Context) {
 		r.source.BeginRead()
 		n, event, err := r.master.Read(buf)
 		in := input{data: buf[:n], event: event, written: r.source.EndRead()}
+		r.master.Confirm(n)
+		r.source.Count(n)
 
 		hasInput := n > 0 || event.What != 0
 		if hasInput && !r.backlog.add(in) {
@@ -82,14 +84,14 @@ func (r *reader) read(ctx context.Context) {
 	}
 }
 
-// startFinishing ends the Use of a program that has closed the PTY. If the next program's bytes can become stale, it
+// startFinishing ends the Use of a program that has closed the PTY. If the next program's bytes are known to become stale, it
 // does so in the background, and the caller keeps reading. Otherwise they are better left in the kernel, where they
 // survive a crash.
 func (r *reader) startFinishing(ctx context.Context) {
 	r.sink.close()
 	r.backlog.activate()
 
-	if r.use.HasNoStaleLimit() || r.use.IsModbus() {
+	if r.port.attachment.StaleLimit() == 0 {
 		r.finishAndCatchUp(ctx)
 		return
 	}

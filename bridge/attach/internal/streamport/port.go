@@ -92,6 +92,7 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 	case errors.Is(err, errTaken):
 		return err
 	case err != nil: // the client has disconnected
+	case p.isObsolete(c):
 	case p.attachment.Spec.Kind() == client.KindRFC2217:
 		p.serveRFC2217(ctx, c, workers)
 	default:
@@ -100,6 +101,13 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 
 	p.countUnsent(c)
 	return nil
+}
+
+// isObsolete reports whether a client would need a session of its own only to have its stale bytes dropped. After an
+// outage, many such clients can be waiting, and their sessions would delay the fresh commands behind them.
+func (p *Port) isObsolete(c *clientConn) bool {
+	limit := p.attachment.StaleLimit()
+	return c.sharing == nil && limit > 0 && c.HasOnlyStaleBytes(limit)
 }
 
 // countUnsent closes a client's connection, and counts those of its bytes that have not reached a Use.

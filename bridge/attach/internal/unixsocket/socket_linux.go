@@ -11,7 +11,6 @@ import (
 	"net"
 	"os"
 	"sync"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -25,15 +24,11 @@ const backlog = 32
 
 // socket is a UNIX socket at a path.
 type socket struct {
-	net.Listener
+	*net.UnixListener // package listener also needs its descriptor and its deadline
+
 	link    pty.Link
 	file    unix.Stat_t // identifies the socket file, so that Close removes no other file
 	removal sync.Once
-}
-
-// SyscallConn implements syscall.Conn. Package listener needs it to tell whether clients are waiting to be accepted.
-func (s *socket) SyscallConn() (syscall.RawConn, error) {
-	return s.Listener.(syscall.Conn).SyscallConn()
 }
 
 // Listen creates a socket at the link's path, using the permissions of the link's user. f specifies the
@@ -79,7 +74,7 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 	if me, _ := unix.SetfsuidRetUid(-1); int(info.Uid) != me { // with -1, setfsuid only returns the current ID
 		return fmt.Errorf("another user can replace files in that directory: %w; choose a different directory", fs.ErrPermission)
 	}
-	if s.Listener, err = listenIn(at); err != nil {
+	if s.UnixListener, err = listenIn(at); err != nil {
 		return err
 	}
 	if mode == 0 {
@@ -102,7 +97,7 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 		err = unix.Renameat2(at, socketName, dir, name, renameFlags)
 	}
 	if err != nil {
-		_ = s.Listener.Close()
+		_ = s.UnixListener.Close()
 		_ = unix.Unlinkat(at, socketName, 0)
 	}
 	return err
@@ -112,7 +107,7 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 const socketName = "s"
 
 // listenIn creates a listening socket named socketName in the directory dir.
-func listenIn(dir int) (net.Listener, error) {
+func listenIn(dir int) (*net.UnixListener, error) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -125,7 +120,12 @@ func listenIn(dir int) (net.Listener, error) {
 	if err := unix.Listen(fd, backlog); err != nil {
 		return nil, fmt.Errorf("listen: %w", err)
 	}
-	return net.FileListener(file)
+
+	listener, err := net.FileListener(file)
+	if err != nil {
+		return nil, err
+	}
+	return listener.(*net.UnixListener), nil
 }
 
 // socketIn returns the address of a socket in the directory dir. The address is a path through /proc,
@@ -164,7 +164,7 @@ func (s *socket) Addr() net.Addr { return &net.UnixAddr{Name: s.link.Path, Net: 
 // Close closes the listener and removes the socket, unless another file has replaced it.
 func (s *socket) Close() (err error) {
 	s.removal.Do(func() {
-		err = errors.Join(s.Listener.Close(), s.link.In(func(dir int, name string) error {
+		err = errors.Join(s.UnixListener.Close(), s.link.In(func(dir int, name string) error {
 			var existing unix.Stat_t
 			if unix.Fstatat(dir, name, &existing, unix.AT_SYMLINK_NOFOLLOW) != nil || existing.Ino != s.file.Ino || existing.Dev != s.file.Dev {
 				return nil

@@ -24,15 +24,17 @@ const (
 // them. So after an outage they all keep the stamp of the first write, until the driver's buffer is empty. That
 // shows in a short write after those that were already submitted, or in a pause.
 type writeStamps struct {
-	oldest      age.Stamp // the stamp of all writes in the chip's queue
-	lateWrites  int       // how many writes with this stamp have completed after an outage
-	lateBytes   int       // the size of those writes
-	refillUntil time.Time // a write that arrives before this time comes from the driver's buffer
+	oldest      age.Stamp     // the stamp of all writes in the chip's queue
+	lateWrites  int           // how many writes with this stamp have completed after an outage
+	lateBytes   int           // the size of those since the latest outage
+	waited      time.Duration // the age of oldest at the last of them
+	refillUntil time.Time     // a write that arrives before this time comes from the driver's buffer
 }
 
-// noteRead records the stamp of a read from the kernel, while the chip's queue has no writes.
-func (w *writeStamps) noteRead(written age.Stamp) {
-	if !w.expectsRefill() {
+// noteRead records the stamp of a read from the kernel. hasWrites says whether the chip still has earlier writes.
+func (w *writeStamps) noteRead(written age.Stamp, hasWrites bool) {
+	isEmpty := !hasWrites && !w.expectsRefill()
+	if isEmpty || w.lateBytes > driverBuffer+driverWrites*driverWriteSize {
 		*w = writeStamps{oldest: written}
 	}
 }
@@ -42,14 +44,19 @@ func (w *writeStamps) expectsRefill() bool { return time.Now().Before(w.refillUn
 
 // noteCompleted records that the chip completes a write of n bytes.
 func (w *writeStamps) noteCompleted(n int) {
-	if w.oldest.Age() <= session.BurstPause {
+	waited := w.oldest.Age()
+	if waited <= session.BurstPause {
 		return
+	}
+	if waited > w.waited { // the driver may have filled its buffer in a new outage
+		w.waited = waited
+		w.lateBytes = 0
 	}
 
 	w.lateWrites++
 	w.lateBytes += n
 	isLastRefill := w.lateWrites > driverWrites && n < driverWriteSize
-	if isLastRefill || w.lateBytes >= driverBuffer+driverWrites*driverWriteSize {
+	if isLastRefill {
 		w.refillUntil = time.Time{}
 	} else {
 		w.refillUntil = time.Now().Add(refillTime)

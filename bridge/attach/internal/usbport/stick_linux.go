@@ -10,7 +10,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/internal/age"
-	"github.com/serialspan/serialspan/bridge/internal/readable"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/internal/usb/ftdi"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -47,7 +46,7 @@ type stick struct {
 // newStick returns a stick. unread is the stamp of the bytes that already wait in the chip or the kernel.
 func newStick(p *Port, socket Socket, number int, chip *ftdi.Chip, unread age.Stamp) *stick {
 	s := &stick{port: p, socket: socket, number: number, chip: chip, began: time.Now()}
-	s.source = age.NewSource(unread, func() bool { return !readable.Now(socket) })
+	s.source = age.NewSocketSource(unread, socket)
 	s.stamps.oldest = unread
 	s.changed = sync.NewCond(&s.mu)
 	return s
@@ -106,14 +105,9 @@ func (s *stick) interrupt() {
 func (s *stick) read(ctx context.Context) {
 	buf := make([]byte, 4096)
 	for s.await(ctx, func() bool { return !s.chip.IsFull() }) {
-		s.source.BeginRead()
-		n, err := s.socket.Read(buf)
-		written := s.source.EndRead()
-
+		n, written, err := s.source.ReadSocket(s.socket, buf)
 		s.update(func() {
-			if !s.chip.HasWrites() {
-				s.stamps.noteRead(written)
-			}
+			s.stamps.noteRead(written, s.chip.HasWrites())
 			if n > 0 {
 				err = s.chip.Input(time.Since(s.began), buf[:n])
 			}

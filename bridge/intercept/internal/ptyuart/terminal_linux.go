@@ -74,7 +74,7 @@ func newTerminal(c *connection, config pty.BareConfig, earlier *terminal) (_ *te
 		_ = t.tty.Close()
 		return nil, fmt.Errorf("watch terminal %q: %w", t.tty.Node, err)
 	}
-	t.source = age.NewSource(c.use.Clock.Now(), t.tty.IsDrained)
+	t.source = age.NewSource(c.use.Clock.Now(), age.PTYCapacity, t.tty.IsDrained)
 	t.ctx, t.cancel = context.WithCancel(c.ctx)
 	return t, nil
 }
@@ -203,6 +203,7 @@ func (t *terminal) sendBytes() {
 			return
 		}
 		total += n
+		t.source.Count(n)
 		unsent, _ := t.use.SendStamped(t.buf[:n], written) // fails if the Use has ended, and the terminal is then hung up
 		t.unsent += uint64(unsent)
 		t.sent.Add(uint64(n))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
@@ -26,19 +27,27 @@ type backlog struct {
 
 	mu      sync.Mutex
 	waiting []byte
-	isFull  bool // add discards input until waiting is empty, so that the device gets no text with a gap in it
+	reads   []typedRead // divides waiting into the reads that it came from
+	isFull  bool        // add discards input until waiting is empty, so that the device gets no text with a gap in it
+}
+
+// typedRead describes the bytes from one read of the terminal.
+type typedRead struct {
+	size    int
+	typedAt time.Time
 }
 
 // add queues typed bytes, and does not wait for the device. A Ctrl-C that arrives alone first discards the
 // queued bytes. A Ctrl-C among other bytes is treated as part of a paste.
-func (b *backlog) add(p []byte) {
+func (b *backlog) add(p []byte, typedAt time.Time) {
 	if len(p) == 1 && p[0] == ctrlC {
 		b.stop()
 	}
 	b.mu.Lock()
 	wasFull := b.isFull && len(b.waiting) > 0
 	isFull := wasFull || len(b.waiting)+len(p) > maxBacklog
-	if !isFull {
+	if !isFull && len(p) > 0 {
+		b.reads = append(b.reads, typedRead{len(p), typedAt})
 		b.waiting = append(b.waiting, p...)
 	}
 	b.isFull = isFull
@@ -58,6 +67,7 @@ func (b *backlog) discard() int {
 	defer b.mu.Unlock()
 	n := len(b.waiting)
 	b.waiting = nil
+	b.reads = nil
 	return n
 }
 
@@ -109,13 +119,29 @@ func (b *backlog) run(ctx context.Context) {
 func (b *backlog) writePiece() {
 	b.writing.Lock()
 	defer b.writing.Unlock()
-	b.mu.Lock()
-	piece := b.pacer.firstPiece(b.waiting)
-	b.waiting = b.waiting[len(piece):]
-	b.mu.Unlock()
-	n, err := b.pacer.writePiece(b.pacer.port, piece)
+
+	piece, typedAt := b.takePiece()
+	n, err := b.pacer.writePiece(piece, typedAt)
 	b.sent(n)
 	if err != nil {
 		b.lost(len(piece) - n + b.discard())
 	}
+}
+
+// takePiece removes the bytes up to the next pause. There are none if the backlog has just been discarded.
+func (b *backlog) takePiece() (piece []byte, typedAt time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.reads) == 0 {
+		return nil, time.Now()
+	}
+
+	first := &b.reads[0]
+	piece = b.pacer.firstPiece(b.waiting[:first.size], first.typedAt)
+	b.waiting = b.waiting[len(piece):]
+	first.size -= len(piece)
+	if first.size == 0 {
+		b.reads = b.reads[1:]
+	}
+	return piece, first.typedAt
 }

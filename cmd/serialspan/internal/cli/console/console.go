@@ -309,16 +309,16 @@ func (c *console) write(ctx context.Context, typed []byte, typedAt time.Time) er
 	}
 	p := c.outputMap.apply(typed)
 	taken := 0
-	err := c.device.withPort(func(port *client.Port) (err error) {
+	err := c.device.withPort(func(*client.Port) (err error) {
 		if c.echo != nil {
 			c.echo.Write(bytes.ReplaceAll(typed, []byte("\r"), []byte("\r\n")))
 		}
 		if c.backlog != nil {
-			c.backlog.add(p)
+			c.backlog.add(p, typedAt)
 			taken = len(p)
 			return nil
 		}
-		taken, err = c.pacer.writeTo(ctx, agedWriter{port, typedAt}, p)
+		taken, err = c.pacer.write(ctx, p, typedAt)
 		c.count(taken)
 		return err
 	})

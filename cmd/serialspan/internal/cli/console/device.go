@@ -222,13 +222,19 @@ func (d *device) withPort(do func(*client.Port) error) error {
 	return do(port)
 }
 
-// Write implements io.Writer.
-func (d *device) Write(p []byte) (n int, err error) {
+// WriteAged implements pacedPort.
+func (d *device) WriteAged(p []byte, waited time.Duration) (n int, err error) {
 	err = d.withPort(func(port *client.Port) error {
-		n, err = port.Write(p)
+		n, err = port.WriteAged(p, waited)
 		return err
 	})
 	return n, err
+}
+
+// IsStale implements pacedPort.
+func (d *device) IsStale(waited time.Duration) bool {
+	port, _ := d.current()
+	return port != nil && port.IsStale(waited)
 }
 
 // Drain implements filePort.

@@ -166,7 +166,7 @@ func (f *consoleFile) step(ctx context.Context, file io.Reader, buf []byte, most
 		if n, err = file.Read(buf); n == 0 {
 			continue
 		}
-		wrote, failed := f.pacer.write(ctx, buf[:n])
+		wrote, failed := f.pacer.write(ctx, buf[:n], time.Now())
 		done += wrote
 		f.sent(wrote)
 		if ctx.Err() != nil {

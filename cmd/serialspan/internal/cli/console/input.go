@@ -3,19 +3,25 @@ package console
 import (
 	"io"
 	"time"
-
-	"github.com/serialspan/serialspan/bridge/client"
 )
 
 // blockedRead is the duration above which a read must have waited for its bytes. Not every system can tell in
 // advance whether standard input has any.
 const blockedRead = 100 * time.Millisecond
 
+// inputCapacity is the most that a pipe or a terminal buffers.
+const inputCapacity = 1 << 20
+
 // timedInput reads the user's bytes together with the earliest time at which they can have been typed. The console
 // does not read while it opens the device or waits for a command, and an outage can prolong both.
 type timedInput struct {
 	from    io.Reader
 	emptyAt time.Time // when from last had no unread bytes
+
+	// An endless input is never empty. But once inputCapacity bytes have been read since countedSince, the others
+	// must be newer than that.
+	counted      int
+	countedSince time.Time
 }
 
 func (in *timedInput) read(p []byte) (n int, typedAt time.Time, err error) {
@@ -30,13 +36,14 @@ func (in *timedInput) read(p []byte) (n int, typedAt time.Time, err error) {
 	if n < len(p) {
 		in.emptyAt = ended
 	}
+
+	in.counted += n
+	if in.counted >= inputCapacity {
+		if in.countedSince.After(in.emptyAt) {
+			in.emptyAt = in.countedSince
+		}
+		in.counted = 0
+		in.countedSince = ended
+	}
 	return n, typedAt, err
 }
-
-// agedWriter writes bytes that were typed at typedAt.
-type agedWriter struct {
-	port    *client.Port
-	typedAt time.Time
-}
-
-func (w agedWriter) Write(p []byte) (int, error) { return w.port.WriteAged(p, time.Since(w.typedAt)) }

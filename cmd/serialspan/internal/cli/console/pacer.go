@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"io"
 	"sync"
 	"time"
 
@@ -15,7 +14,8 @@ const pacedPiece = 64
 
 // pacedPort has the methods of a port that a pacer needs.
 type pacedPort interface {
-	io.Writer
+	WriteAged(p []byte, waited time.Duration) (int, error)
+	IsStale(waited time.Duration) bool
 	Line() line.Settings
 }
 
@@ -24,8 +24,8 @@ type pacedPort interface {
 //
 // A pause begins when the serial line has had time to transmit the preceding bytes. Otherwise 80 characters at
 // 9600 baud would use up a pause of 80 ms. The pacer calculates that time instead of asking the device's host,
-// which would add a round trip to each pause. A byte enters the session only after its pause, so the pause does
-// not count towards max_stale.
+// which would add a round trip to each pause. A byte enters the session only after its pause, so the pause counts
+// towards max_stale only during an outage.
 type pacer struct {
 	port                 pacedPort
 	charDelay, lineDelay time.Duration
@@ -48,21 +48,16 @@ func (p *pacer) pause(before, next byte) time.Duration {
 }
 
 // write writes all of b, with the pauses. It returns an error if ctx ends during a pause.
-func (p *pacer) write(ctx context.Context, b []byte) (done int, err error) {
-	return p.writeTo(ctx, p.port, b)
-}
-
-// writeTo is like write, but reaches the port through the writer to.
-func (p *pacer) writeTo(ctx context.Context, to io.Writer, b []byte) (done int, err error) {
+func (p *pacer) write(ctx context.Context, b []byte, typedAt time.Time) (done int, err error) {
 	if !p.hasDelays() {
-		return to.Write(b)
+		return p.port.WriteAged(b, time.Since(typedAt))
 	}
 	for done < len(b) && err == nil {
 		if err := p.await(ctx, b[done]); err != nil {
 			return done, err
 		}
 		var n int
-		n, err = p.writePiece(to, p.firstPiece(b[done:]))
+		n, err = p.writePiece(p.firstPiece(b[done:], typedAt), typedAt)
 		done += n
 	}
 	return done, err
@@ -77,8 +72,13 @@ func (p *pacer) await(ctx context.Context, next byte) error {
 	return ctx.Err()
 }
 
-// firstPiece returns the first bytes of b that have no pause between them.
-func (p *pacer) firstPiece(b []byte) []byte {
+// firstPiece returns the first bytes of b that have no pause between them. Stale bytes need none, because the
+// port drops them.
+func (p *pacer) firstPiece(b []byte, typedAt time.Time) []byte {
+	if p.port.IsStale(time.Since(typedAt)) {
+		return b
+	}
+
 	n := min(len(b), 1)
 	for n < min(len(b), pacedPiece) && p.pause(b[n-1], b[n]) == 0 {
 		n++
@@ -87,9 +87,9 @@ func (p *pacer) firstPiece(b []byte) []byte {
 }
 
 // writePiece writes a result of firstPiece immediately, and records when the next pause begins.
-func (p *pacer) writePiece(to io.Writer, piece []byte) (int, error) {
-	n, err := to.Write(piece)
-	if n > 0 {
+func (p *pacer) writePiece(piece []byte, typedAt time.Time) (int, error) {
+	n, err := p.port.WriteAged(piece, time.Since(typedAt))
+	if n > 0 && !p.port.IsStale(time.Since(typedAt)) {
 		idle := time.Now().Add(timeOnLine(p.port.Line(), n))
 		p.mu.Lock()
 		defer p.mu.Unlock()

@@ -25,7 +25,13 @@ type recorder struct {
 	isAway bool
 }
 
-func (r *recorder) Write(p []byte) (int, error) {
+func (*recorder) IsStale(waited time.Duration) bool { return waited > time.Hour }
+
+func (r *recorder) WriteAged(p []byte, waited time.Duration) (int, error) {
+	if r.IsStale(waited) {
+		return len(p), nil
+	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.isAway {
@@ -77,7 +83,7 @@ func TestPauses(t *testing.T) {
 				port := &recorder{settings: test.settings, began: time.Now()}
 				p := &pacer{port: port, charDelay: test.char, lineDelay: test.line}
 				for _, text := range test.in {
-					if n, err := p.write(t.Context(), []byte(text)); n != len(text) || err != nil {
+					if n, err := p.write(t.Context(), []byte(text), time.Now()); n != len(text) || err != nil {
 						t.Fatal(n, err)
 					}
 				}
@@ -95,6 +101,8 @@ type paste struct {
 	gone chan int // gets the counts of lost bytes
 	end  context.CancelFunc
 }
+
+func (p *paste) add(typed []byte) { p.backlog.add(typed, time.Now()) }
 
 func TestBacklog(t *testing.T) {
 	for name, test := range map[string]struct {
@@ -118,6 +126,10 @@ func TestBacklog(t *testing.T) {
 			}
 			p.port.setAway(false)
 		}, "0s a\r", ""},
+		"stale keys": {func(_ *testing.T, p *paste) {
+			p.backlog.add([]byte("x\ry\r"), time.Now().Add(-2*time.Hour))
+			p.add([]byte("d"))
+		}, "0s a\r, 1s b\r, 2s c\r, 3s d", ""},
 		"too much": {func(_ *testing.T, p *paste) {
 			p.add(make([]byte, maxBacklog))
 			p.add([]byte("its end"))
