@@ -42,12 +42,17 @@ import (
 //   - in each direction the gaps count at least as many bytes as are missing;
 //   - a gap has an unknown size only after an event that hides it from both agents;
 //   - no byte that the device sent before an open is delivered;
+//   - with a stale limit, no word is later than the manual allows, measured from the start of its write;
 //   - no stale word waits for the end of a cut to the gateway, or of a pause of its agent;
 //   - such a cut and such a pause are reported as what they are, and a pause hangs nobody up;
 //   - after a restart the owner still has its name, and a Zigbee stick that returns still hangs up.
 //
 // In a lossless history, where streams and the way to the gateway are only cut for less than hold,
 // no byte is missing and none is reported.
+//
+// In a rough history, long cuts and replugs overlap with the other faults, a restart takes time, and the owner
+// may crash. Programs time out, exit and reopen their ports, with each value of hangup. Afterwards data must flow
+// again, and the status must say so. TestGuarantees in ./tests does the same with real agents, PTYs and sockets.
 func TestHistories(t *testing.T) {
 	all := slices.Collect(seeds.Few(t, 1000))
 	first, n := all[0], len(all)
@@ -141,6 +146,9 @@ type stick struct {
 	port    *stickPort // plugged in and open
 	absent  bool
 
+	wordBegan time.Time            // when the first byte of the current word arrived
+	arrivals  map[wordID]time.Time // the same for each complete word
+
 	sentAtCut uint16    // sent, when the way to the gateway was last cut
 	cutUntil  time.Time // the end of that cut
 }
@@ -224,7 +232,11 @@ func (p *stickPort) take(b []byte) int {
 
 func (s *stick) hear(b []byte) {
 	for _, c := range b {
+		if c>>5 == 0 {
+			s.wordBegan = time.Now()
+		}
 		if who, number, ok := s.words.next(c); ok {
+			s.arrivals[wordID{who, number}] = s.wordBegan
 			s.got[who] = append(s.got[who], number)
 		}
 	}
@@ -293,12 +305,14 @@ type history struct {
 	way       barrier // to the gateway
 	isZigbee  bool
 	restarts  bool // app 0 has a terminal, whose agent may restart
+	roughness
 
 	// What the steps have done, and so what the model allows and demands.
 	hides     bool      // bytes may be lost that no agent can count
 	hasRival  bool      // app 1 has wanted the device
 	wayCuts   []span    // of the way to the gateway
 	pauses    []span    // of the agent of app 0
+	slowTimes []span    // when the device accepted few bytes
 	wantsTold []string  // texts that incidents must have
 	restarted time.Time // when the agent of app 0 last did; guarded by mu
 
@@ -308,6 +322,7 @@ type history struct {
 	ctx     context.Context
 	stop    context.CancelFunc
 	running sync.WaitGroup
+	lasting sync.WaitGroup // faults that outlast their step
 	apps    [2]*app
 
 	mu        sync.Mutex
@@ -318,6 +333,7 @@ type history struct {
 	owner     sync.WaitGroup
 	streams   []*bridgetest.Stream
 	down      bool
+	downUntil time.Time // the end of a cut that outlasts its step
 }
 
 func newHistory(seed uint64) *history {
@@ -328,7 +344,13 @@ func newHistory(seed uint64) *history {
 	h.isGateway, h.restarts = h.rng.IntN(3) == 0, h.rng.IntN(2) == 0
 	h.stale = h.stale || h.isGateway && !h.lossless && h.rng.IntN(2) == 0
 	h.isZigbee = h.restarts && h.rng.IntN(2) == 0
-	h.stick = &stick{budget: 1 << 30}
+	if !h.lossless && seed%2 == 0 {
+		h.roughness = newRoughness(h.rng)
+		h.stale = h.rng.IntN(4) != 0
+		h.hides = h.restarts && h.hangup == use.HangupNever // the port stays open without a session
+	}
+	h.note("stale limit: %v, window: %d, gateway: %v, terminal: %v, %+v", h.stale, h.window, h.isGateway, h.restarts, h.roughness)
+	h.stick = &stick{budget: 1 << 30, arrivals: map[wordID]time.Time{}}
 	h.stick.changed = sync.NewCond(&h.stick.mu)
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	return h
@@ -441,7 +463,7 @@ func (t tally) covers(words int) bool { return t.unknown > 0 || 8*words <= t.byt
 func (h *history) dial(_ context.Context, from identity.NodeID) (net.Conn, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.down || h.publisher == nil {
+	if h.down || time.Now().Before(h.downUntil) || h.publisher == nil {
 		return nil, bridgetest.ErrCut
 	}
 	a, b := bridgetest.NewStreams(4096)
@@ -487,9 +509,10 @@ type app struct {
 	quiet   bool // it writes nothing
 	paused  bool // it does not read
 	number  uint16
-	written []uint16 // words whose Write succeeded
-	times   []span   // of each one's Write
-	port    port     // nil: it has none
+	written []uint16  // words whose Write succeeded
+	times   []span    // of each one's Write
+	port    port      // nil: it has none
+	heard   time.Time // when it last opened its port, or read from it
 	told    gaps
 	stopped time.Time // when its agent last began to stand still
 	lost    uint64    // in the gaps of all its uses
@@ -547,7 +570,7 @@ func (a *app) open(ctx context.Context) (port, error) {
 	if a.who != 0 || !a.h.restarts {
 		return client.New(client.Config{Sessions: &a.config}).OpenPort(ctx, "stick", client.PortOptions{})
 	}
-	t, err := openTerminal(ctx, a.config)
+	t, err := openTerminal(ctx, a.config, a.h.roughness)
 	return terminalPort{t}, err
 }
 
@@ -585,13 +608,13 @@ func (a *app) resolve(context.Context, string) (use.Target, error) {
 }
 
 func (a *app) use(stream port, before uint16) {
-	a.set(func() { a.port = stream })
+	a.set(func() { a.port, a.heard = stream, time.Now() })
 	var reader sync.WaitGroup
 	missing := 0
 	reader.Go(func() { missing = a.read(stream, before) })
-	for {
+	for writes := 0; ; writes++ {
 		a.mu.Lock()
-		on, quiet := a.wanted, a.quiet
+		on, quiet, silence := a.wanted, a.quiet, time.Since(a.heard)
 		a.mu.Unlock()
 		if !on {
 			break
@@ -599,6 +622,12 @@ func (a *app) use(stream port, before uint16) {
 		if quiet {
 			time.Sleep(time.Second)
 			continue
+		}
+		if a.h.closesPort(writes, silence) {
+			break
+		}
+		if t, ok := stream.(terminalPort); ok {
+			t.awaitAgent()
 		}
 		var chunk []byte
 		first, began := a.number, time.Now()
@@ -646,6 +675,7 @@ func (a *app) read(stream io.Reader, before uint16) (missing int) {
 		}
 		a.mu.Unlock()
 		n, err := stream.Read(buf)
+		a.set(func() { a.heard = time.Now() })
 		for _, c := range buf[:n] {
 			_, number, ok := w.next(c)
 			switch {
@@ -710,6 +740,9 @@ func (h *history) step() {
 	if h.isGateway && !h.way.isShut() && h.rng.IntN(3) == 0 {
 		h.cutWay(ms(6000))
 	}
+	if h.isRough {
+		h.beginLastingFault()
+	}
 	kinds := 6
 	if !h.lossless {
 		kinds = 12
@@ -743,7 +776,9 @@ func (h *history) step() {
 		n := h.rng.IntN(200)
 		h.note("the device takes %d bytes only", n)
 		h.stick.set(func() { h.stick.budget = n })
+		began := time.Now()
 		time.Sleep(ms(500))
+		h.slowTimes = append(h.slowTimes, span{began, time.Now()})
 		h.stick.set(func() { h.stick.budget = 1 << 30 })
 	case 5:
 		h.note("an app does not read")
@@ -759,6 +794,10 @@ func (h *history) step() {
 		h.mu.Lock()
 		h.publisher = nil
 		h.mu.Unlock()
+		if h.isRough && h.rng.IntN(2) == 0 {
+			h.note("it has crashed, so it tells nobody")
+			h.each((*bridgetest.Stream).Cut)
+		}
 		h.ownerStop()
 		h.owner.Wait()
 		time.Sleep(ms(1000))
@@ -809,11 +848,16 @@ func (h *history) restartAgent() {
 	if !ok {
 		return
 	}
-	h.note("the agent of app 0 restarts; old record: %v", isOld)
+	var downtime time.Duration
+	if h.isRough {
+		isOld = false
+		downtime = time.Duration(h.rng.IntN(4000)) * time.Millisecond
+	}
+	h.note("the agent of app 0 restarts in %v; old record: %v", downtime, isOld)
 	h.mu.Lock()
-	h.restarted = time.Now()
+	h.restarted = time.Now().Add(downtime)
 	h.mu.Unlock()
-	p.restart(func(s *use.Saved) {
+	p.restart(downtime, func(s *use.Saved) {
 		if isOld && s.Past != nil && !s.Past.WasOff { // 0.3.0 puts no hang-up off
 			s.Past = nil
 		}
@@ -838,7 +882,8 @@ func (h *history) pauseAgent(d time.Duration) {
 	a.mu.Lock()
 	p := a.port
 	a.mu.Unlock()
-	if p != nil && d > standstill.MinPause && a.wanted && p.Status().State == use.Holding {
+	keepsPort := p != nil && a.wanted && h.keepsPortOpen()
+	if keepsPort && d > standstill.MinPause && p.Status().State == use.Holding {
 		h.wantsTold = append(h.wantsTold, "app 0: the host of {program} was suspended")
 	}
 	a.agent.open()
@@ -847,8 +892,14 @@ func (h *history) pauseAgent(d time.Duration) {
 
 // settle heals everything, lets what is on its way arrive, and compares.
 func (h *history) settle() error {
+	h.lasting.Wait()
 	h.heal()
 	h.stick.set(func() { h.stick.absent = false })
+	if h.isRough {
+		if err := h.checkRecovery(); err != nil {
+			h.apps[0].fail("%v", err)
+		}
+	}
 	for _, a := range h.apps {
 		a.set(func() { a.quiet = true })
 	}
@@ -905,6 +956,9 @@ func (a *app) compare(got []uint16, knowsAll bool) error {
 	defer a.mu.Unlock()
 	if a.err != nil {
 		return a.err
+	}
+	if err := a.checkAges(); err != nil {
+		return err
 	}
 	there := map[uint16]bool{}
 	for i, n := range got {

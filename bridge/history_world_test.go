@@ -141,6 +141,7 @@ type terminal struct {
 	program  net.Conn        // the other end
 	ctx      context.Context // of the agents
 	config   use.Config
+	rough    roughness
 	workers  sync.WaitGroup
 	turn     chan struct{} // held while the program's bytes are read, and while there is no agent
 	isBack   atomic.Bool   // the device was away, and has returned
@@ -150,10 +151,14 @@ type terminal struct {
 	before use.Totals // of earlier agents
 }
 
-func openTerminal(ctx context.Context, config use.Config) (*terminal, error) {
-	t := &terminal{ctx: ctx, config: config, turn: make(chan struct{}, 1)}
+// openTerminal waits for the first session, except in a rough history. There the program can write at once, as on a PTY.
+func openTerminal(ctx context.Context, config use.Config, r roughness) (*terminal, error) {
+	t := &terminal{ctx: ctx, config: config, rough: r, turn: make(chan struct{}, 1)}
 	t.Conn, t.program = net.Pipe()
 	t.start(nil)
+	if r.isRough {
+		return t, nil
+	}
 	if err := t.current().Await(); err != nil {
 		t.workers.Wait()
 		return nil, err
@@ -162,7 +167,8 @@ func openTerminal(ctx context.Context, config use.Config) (*terminal, error) {
 }
 
 func (t *terminal) start(from *use.Saved) {
-	u := use.New(&t.config, slog.New(slog.DiscardHandler), t, use.NewRight(session.TakeNormal), use.Options{Device: "stick", SurvivesRestart: true, FailFast: true})
+	options := use.Options{Device: "stick", SurvivesRestart: true, FailFast: !t.rough.isRough, Hangup: t.rough.hangup}
+	u := use.New(&t.config, slog.New(slog.DiscardHandler), t, use.NewRight(session.TakeNormal), options)
 	if from != nil {
 		if err := u.Resume(from); err != nil {
 			panic(err)
@@ -184,8 +190,8 @@ func (t *terminal) current() *use.Use {
 	return t.use
 }
 
-// restart stops the agent in good order, and starts the next. change may alter the record.
-func (t *terminal) restart(change func(*use.Saved)) {
+// restart stops the agent in good order, and starts the next after downtime. change may alter the record.
+func (t *terminal) restart(downtime time.Duration, change func(*use.Saved)) {
 	u := t.current()
 	u.Cancel(use.ErrShutdown)
 	u.Wait()
@@ -199,8 +205,16 @@ func (t *terminal) restart(change func(*use.Saved)) {
 	t.mu.Unlock()
 	saved := u.Save()
 	change(saved)
+	time.Sleep(downtime)
+	saved.Born -= downtime // it refers to the time since boot, which is not virtual
 	_ = t.SetWriteDeadline(time.Time{})
 	t.start(saved)
+}
+
+// awaitAgent waits while the agent restarts. A terminal has no kernel buffer that a program could write to meanwhile.
+func (t *terminal) awaitAgent() {
+	t.turn <- struct{}{}
+	<-t.turn
 }
 
 func (t *terminal) TryWrite([]byte) (int, error) { return 0, nil }

@@ -1,0 +1,155 @@
+package bridge_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/use"
+)
+
+// roughness holds the choices of a rough history, in which faults overlap and programs reopen their ports. The zero
+// value is for all other histories.
+type roughness struct {
+	isRough bool
+	hangup  use.Hangup    // of the terminal
+	timeout time.Duration // a program reopens its port if the device is silent for this long; 0: never
+	writes  int           // a program exits after this many writes, and starts again; 0: never
+}
+
+func newRoughness(rng *rand.Rand) roughness {
+	r := roughness{isRough: true}
+	r.hangup = []use.Hangup{use.HangupOutage, use.HangupReplug, use.HangupNever}[rng.IntN(3)]
+	switch rng.IntN(3) {
+	case 0:
+		r.timeout = time.Duration(500+rng.IntN(3000)) * time.Millisecond
+	case 1:
+		r.writes = 1 + rng.IntN(20)
+	}
+	return r
+}
+
+func (r roughness) keepsPortOpen() bool { return r.timeout == 0 && r.writes == 0 }
+
+// closesPort reports whether a program closes its port after so many writes, and so much silence of the device.
+func (r roughness) closesPort(writes int, silence time.Duration) bool {
+	hasTimedOut := r.timeout > 0 && silence > r.timeout
+	isDone := r.writes > 0 && writes >= r.writes
+	return hasTimedOut || isDone
+}
+
+// beginLastingFault may cut the network or unplug the stick for a time, while the next steps happen.
+func (h *history) beginLastingFault() {
+	length := time.Duration(1+h.rng.IntN(7000)) * time.Millisecond
+	until := time.Now().Add(length)
+
+	switch h.rng.IntN(5) {
+	case 0:
+		h.note("the network is cut for %v", length)
+		h.mu.Lock()
+		h.downUntil = until
+		h.mu.Unlock()
+		h.each((*bridgetest.Stream).Cut)
+		h.lasting.Go(func() {
+			time.Sleep(length)
+			h.heal()
+		})
+	case 1:
+		h.note("the stick is pulled for %v", length)
+		h.hides = true
+		h.stick.pull()
+		h.lasting.Go(func() {
+			time.Sleep(length)
+			h.stick.set(func() { h.stick.absent = false })
+		})
+	}
+}
+
+// checkRecovery checks that new words of app 0 reach the device after the last fault, and that its status agrees.
+func (h *history) checkRecovery() error {
+	h.note("the faults are over")
+	a, rival := h.apps[0], h.apps[1]
+	rival.set(func() { rival.wanted = false })
+	a.set(func() { a.wanted = true })
+
+	const limit = 4 * historyHold
+	began := time.Now()
+	var isFlowing, isConnected bool
+	for time.Since(began) < limit {
+		time.Sleep(100 * time.Millisecond)
+		a.mu.Lock()
+		p, written, times := a.port, a.written, a.times
+		a.mu.Unlock()
+
+		if last := len(written) - 1; last >= 0 && times[last].from.After(began) {
+			h.stick.set(func() { _, isFlowing = h.stick.arrivals[wordID{0, written[last]}] })
+		}
+		isConnected = p != nil && p.Status().State == use.Connected
+		if isFlowing && isConnected {
+			return nil
+		}
+	}
+	return fmt.Errorf("%v after the last fault: words of app 0 arrive: %v, its status is connected: %v; want both", limit, isFlowing, isConnected)
+}
+
+// wordID identifies a word by its writer and its number.
+type wordID struct {
+	who    uint8
+	number uint16
+}
+
+// ageBound returns how old a word may be when it arrives (docs/outages.md, "Limits of max_stale").
+func (h *history) ageBound(wait span) time.Duration {
+	const inFlight = time.Second
+	bound := 2*historyStale + inFlight // the second max_stale is for an unavailable device
+	if h.isGateway {
+		bound += historyStale
+	}
+
+	// Waiting for a slow device does not count.
+	for _, slow := range h.slowTimes {
+		if slow.from.Before(wait.until) && slow.until.After(wait.from) {
+			bound += slow.until.Sub(slow.from)
+		}
+	}
+	return bound
+}
+
+// checkAges checks that no word arrived too long after the app began to write it. The caller holds stick.mu, and the
+// app has stopped.
+func (a *app) checkAges() error {
+	if !a.h.stale {
+		return nil
+	}
+
+	// Once part of a burst has arrived, the rest is delivered however old it is.
+	const burstPause, longestBurst = 20 * time.Millisecond, 250 * time.Millisecond
+	var burstEnd time.Time // the latest end of a burst that has begun to arrive
+
+	for i, number := range a.written {
+		written := a.times[i].from
+		if i > 0 && written.Sub(a.times[i-1].until) > burstPause {
+			burstEnd = time.Time{}
+		}
+		arrived, hasArrived := a.h.stick.arrivals[wordID{a.who, number}]
+		if !hasArrived {
+			// The word may have reached the owner, and been lost there. That does not excuse the rest of a blocked write.
+			wasBlocked := a.times[i].until.After(written)
+			writeContinues := i+1 < len(a.times) && a.times[i+1] == a.times[i]
+			if a.h.hides && (!wasBlocked || !writeContinues) {
+				burstEnd = a.times[i].until.Add(longestBurst)
+			}
+			continue
+		}
+
+		age, bound := arrived.Sub(written), a.h.ageBound(span{written, arrived})
+		if age <= bound {
+			burstEnd = written.Add(longestBurst)
+		} else if written.After(burstEnd) {
+			return fmt.Errorf("word %d of app %d was written from %v to %v and arrived %v late, want at most %v",
+				number, a.who, written.Sub(a.h.began), a.times[i].until.Sub(a.h.began), age, bound)
+		}
+	}
+	return nil
+}
