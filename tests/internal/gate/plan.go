@@ -33,6 +33,10 @@ const (
 // own, so that they end before the soak does.
 var enduring = []string{"TestProgramsOnUSB", "TestModbusThroughCuts", "TestZigbee", "TestStandby"}
 
+// guaranteesTest plays random faults against real agents. It needs little processor time, so a soak runs it beside
+// all other tests.
+const guaranteesTest = "TestGuarantees"
+
 // gate is one run.
 type gate struct {
 	report   *report
@@ -109,22 +113,25 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 	g.env = []string{"RAPID_NOFAILFILE=true", "SERIALSPAN_SOAK=1"}
 	long := []string{fmt.Sprint("SERIALSPAN_SOAK=", soakFactor), fmt.Sprint("RAPID_CHECKS=", 100*soakFactor)}
 	for round := 1; ctx.Err() == nil; round++ {
-		var jobs, lasting []job
+		var jobs, lasting, guarantees []job
 		for _, name := range g.units {
 			many := goTest(name, "long", []string{name}, "-count=1", "-shuffle=on")
 			many.env, many.private = long, true
 			jobs = append(jobs, many, niced(g.raced(name, []string{name})))
 		}
 		for _, t := range tests {
-			if slices.Contains(enduring, t.name) {
+			switch {
+			case t.name == guaranteesTest:
+				guarantees = append(guarantees, g.whole(t.name))
+			case slices.Contains(enduring, t.name):
 				lasting = append(lasting, g.whole(t.name))
-			} else if t.seeded {
+			case t.seeded:
 				jobs = append(jobs, g.whole(t.name))
 			}
 		}
 		rand.Shuffle(len(jobs), func(i, j int) { jobs[i], jobs[j] = jobs[j], jobs[i] })
 		jobs = slices.Insert(jobs, 0, niced(g.withRace(kubeTests())))
-		g.phase(ctx, phase{name: fmt.Sprint("round ", round)}, queue{jobs: jobs, atOnce: 2}, queue{jobs: lasting})
+		g.phase(ctx, phase{name: fmt.Sprint("round ", round)}, queue{jobs: jobs, atOnce: 2}, queue{jobs: lasting}, queue{jobs: guarantees})
 	}
 }
 

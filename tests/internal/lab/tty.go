@@ -54,6 +54,12 @@ func (t *TTY) Write(p []byte) (int, error) { return t.master.Write(p) }
 // SetDeadline bounds Read and Write, as of an os.File.
 func (t *TTY) SetDeadline(when time.Time) error { return t.master.SetDeadline(when) }
 
+// Unplug removes the tty, and hangs up whoever has it open. Another tty may then get its Path.
+func (t *TTY) Unplug() {
+	_ = t.master.Close()
+	_ = t.slave.Close()
+}
+
 // OpenTTY opens the tty at path as an application does, makes it raw without
 // echo and closes it when the test ends, if the test has not. Deadlines work.
 func OpenTTY(tb testing.TB, path string) *os.File {
