@@ -13,6 +13,7 @@ import (
 type zwaveWay struct {
 	kind   client.Kind
 	assist bool
+	hold   string // of the stick's rule; empty: the default
 
 	device string
 	stick  *zwaveStick
@@ -41,19 +42,28 @@ func zwaveWays(assist bool) []*zwaveWay {
 // or none.
 func openZWaveWays(t *testing.T, modules string, ways []*zwaveWay) *lab.Network {
 	t.Helper()
-	network, secret := lab.NewNetwork(t, "edge", "assisted", "plain"), lab.NewSecret(t)
+	return openZWaveWaysBy(t, lab.Program(t), modules, ways)
+}
+
+// openZWaveWaysBy is openZWaveWays with another binary.
+func openZWaveWaysBy(t *testing.T, program, modules string, ways []*zwaveWay) *lab.Network {
+	t.Helper()
+	network, secret := lab.NewNetwork(t, "edge", "assisted", "plain"), lab.NewSecretBy(t, program)
 	var rules []lab.Settings
 	offered := map[bool][]string{}
 	for i, way := range ways {
 		way.device = fmt.Sprint("stick-", i)
 		way.stick = startStick(t, network.Host("edge"), modules, 5555+i)
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": way.stick.Path}, "name": way.device, "line": "115200n81", "profile": "zwave-500"})
+		if way.hold != "" {
+			rules[i]["hold"] = way.hold
+		}
 		if way.kind == client.KindESPHome {
 			offered[way.assist] = append(offered[way.assist], way.device)
 		}
 	}
 	join := lab.Settings{"join": []string{network.Host("edge").Addr.String()}}
-	lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": rules}})
+	lab.StartAgentBy(t, program, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": rules}})
 	agents := map[bool]*lab.Agent{}
 	for i, way := range ways {
 		if agents[way.assist] == nil {
@@ -61,7 +71,7 @@ func openZWaveWays(t *testing.T, modules string, ways []*zwaveWay) *lab.Network 
 			if way.assist {
 				name, offers["assist"] = "assisted", "zwave"
 			}
-			agents[way.assist] = lab.StartAgent(t, network.Host(name), name, secret, withOffers(join, offers))
+			agents[way.assist] = lab.StartAgentBy(t, program, network.Host(name), name, secret, withOffers(join, offers))
 		}
 		way.agent = agents[way.assist]
 		way.agent.WaitDevice(way.device)

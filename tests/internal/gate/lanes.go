@@ -51,14 +51,14 @@ var sleepers = []string{"TestNATForgets", "TestZWaveLate", "TestClocks", "TestSi
 
 // longest are the other parallel tests of ./tests that start first, so that none of them ends the lane alone.
 // None boots a virtual machine, because the sleepers start at the same moment.
-var longest = []string{"TestReadme", "TestZWaveUpdate", "TestZWave"}
+var longest = []string{"TestReadme", "TestZWaveReopen", "TestZWaveUpdate", "TestZWave"}
 
 // light are the tests of ./tests that bound a time and mostly wait. They may run beside each other.
 // The longest come first.
 var light = []string{
-	"TestNATForgetsInTime", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee", "TestCuts", "TestKubeSpan", "TestNATRelay", "TestKubeSpanWithoutRights",
+	"TestNATForgetsInTime", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee", guaranteesTest, "TestCuts", "TestKubeSpan", "TestNATRelay", "TestKubeSpanWithoutRights",
 	"TestKubeSpanBehindFirewall", "TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestSilenceIsSaid", "TestNarrowLinksInTime",
-	"TestDemoOnceInTime",
+	"TestZWaveUpgradeAndDowngrade", "TestDemoOnceInTime",
 }
 
 // simulated are the packages whose tests compute, or run in virtual time. The longest come first.
