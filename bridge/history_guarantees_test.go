@@ -3,6 +3,7 @@ package bridge_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
@@ -147,9 +148,27 @@ func (a *app) checkAges() error {
 		if age <= bound {
 			burstEnd = written.Add(longestBurst)
 		} else if written.After(burstEnd) {
-			return fmt.Errorf("word %d of app %d was written from %v to %v and arrived %v late, want at most %v",
-				number, a.who, written.Sub(a.h.began), a.times[i].until.Sub(a.h.began), age, bound)
+			return fmt.Errorf("word %d of app %d was written from %v to %v and arrived %v late, want at most %v; the writes around it:\n%s",
+				number, a.who, written.Sub(a.h.began), a.times[i].until.Sub(a.h.began), age, bound, a.writesAround(written))
 		}
 	}
 	return nil
+}
+
+// writesAround lists the writes within half a second of a time, each with the fate of its first word.
+func (a *app) writesAround(at time.Time) string {
+	var text strings.Builder
+	for i, write := range a.times {
+		isFirstWord := i == 0 || a.times[i-1] != write
+		if !isFirstWord || write.from.Sub(at).Abs() > 500*time.Millisecond {
+			continue
+		}
+
+		fate := "lost"
+		if arrived, ok := a.h.stick.arrivals[wordID{a.who, a.written[i]}]; ok {
+			fate = fmt.Sprint("arrived at ", arrived.Sub(a.h.began))
+		}
+		fmt.Fprintf(&text, "  %v to %v word %d: %s\n", write.from.Sub(a.h.began), write.until.Sub(a.h.began), a.written[i], fate)
+	}
+	return text.String()
 }

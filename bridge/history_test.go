@@ -909,7 +909,8 @@ func (h *history) settle() error {
 	a := h.apps[0]
 	a.mu.Lock()
 	p, isTerminal := a.port.(terminalPort)
-	wasOpenAllAlong := a.uses == 0
+	// With HangupNever, a port that stays open may still have lost its session.
+	hadOneSession := a.uses == 0 && h.hangup != use.HangupNever
 	a.mu.Unlock()
 	if isTerminal && h.isZigbee && !h.isGateway && p.isBack.Load() && !p.current().View().Over {
 		a.fail("its Zigbee stick has returned, and it is not hung up")
@@ -922,7 +923,7 @@ func (h *history) settle() error {
 	h.stick.mu.Lock()
 	defer h.stick.mu.Unlock()
 	for _, a := range h.apps {
-		if err := a.compare(h.stick.got[a.who], wasOpenAllAlong && !h.hasRival); err != nil {
+		if err := a.compare(h.stick.got[a.who], hadOneSession && !h.hasRival); err != nil {
 			return err
 		}
 	}
