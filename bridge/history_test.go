@@ -102,6 +102,7 @@ func putWord(who uint8, n uint16) (b [8]byte) {
 	raw[0] = who
 	binary.BigEndian.PutUint16(raw[1:], n)
 	v := uint64(who&3)<<38 | uint64(n)<<22 | uint64(crc32.ChecksumIEEE(raw[:])&(1<<22-1))
+	v |= 1 // a last byte of 0xFE could start a TI Zigbee frame, which would join two writes
 	for i := range b {
 		b[i] = byte(i)<<5 | byte(v>>(35-5*i)&31)
 	}
