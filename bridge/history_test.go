@@ -978,8 +978,10 @@ func (a *app) compare(got []uint16, knowsAll bool) error {
 		}
 	}
 	// A gateway's socket may lose the bytes of a program that has left. Then only the owner can count them.
+	// The same applies to an unplugged stick, if the program closes just as its stream breaks.
+	mayMissReport := a.h.isGateway || (a.h.hides && !a.h.keepsPortOpen())
 	toDevice, lost := a.told.toDevice, a.lost
-	if atOwner := a.h.atOwner.toDevice; a.h.isGateway && !knowsAll {
+	if atOwner := a.h.atOwner.toDevice; mayMissReport && !knowsAll {
 		toDevice.bytes, toDevice.counted, lost = toDevice.bytes+atOwner.bytes, toDevice.counted+atOwner.counted, lost+uint64(atOwner.bytes)
 	}
 	switch {
