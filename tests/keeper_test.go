@@ -1,6 +1,7 @@
 package tests
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -62,6 +63,7 @@ func startKeeper(t *testing.T, program string) (stop func(unix.Signal)) {
 // TestKeeperRestartsAlone replaces the keeper and then restarts the agent, while numbered lines pass a PTY.
 // The second replacement is the keeper of the newest release, since an upgrade leaves the old keeper running.
 // The status must report the keeper while it is absent, the PTY must stay open, and no line may be lost.
+// Finally the agent stops without a keeper. The PTY then closes, so its link must go too.
 func TestKeeperRestartsAlone(t *testing.T) {
 	current, released := lab.Program(t), lab.ProgramOf(t, newestRelease().revision)
 	s := newConsumer(t, nil)
@@ -99,5 +101,12 @@ func TestKeeperRestartsAlone(t *testing.T) {
 		if f.missing()+f.doubled+f.reordered+f.torn != 0 {
 			t.Errorf("%s: %s, want none", f.way, f)
 		}
+	}
+
+	stopKeeper(unix.SIGTERM)
+	wait.Until(t, "the status to report the absent keeper", reportsKeeper)
+	s.consumer.Stop()
+	if target, err := os.Readlink(s.link); err == nil {
+		t.Errorf("the link still points to %s, want no link", target)
 	}
 }

@@ -169,8 +169,15 @@ func (t *Terminal) Keep(file syscall.Conn, initial line.Settings) {
 	t.Attachment.Log.Warn("terminal will not survive a restart of the agent", "err", err)
 }
 
-// IsKept reports whether the terminal is in the store.
+// keeperStore is a Store that relies on a separate process, which may be absent.
+type keeperStore interface{ IsAbsent() bool }
+
+// IsKept reports whether the terminal is in the store, and so would stay open if this process exited now.
 func (t *Terminal) IsKept() bool {
+	if keeper, ok := t.Store.(keeperStore); ok && keeper.IsAbsent() {
+		return false
+	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.memory != nil
