@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -123,6 +124,31 @@ func TestStaleConnectionsDelayNoCommand(t *testing.T) {
 			t.Errorf("within a second the device got %q, want the last command", got)
 		}
 		b.wantDelivery("", (commands-1)*len("unlock"))
+	})
+}
+
+// In an outage, one script switches RTS on, and the next one switches it off. max_stale must not drop the second.
+func TestStaleClientStillLowersRTS(t *testing.T) {
+	const (
+		negotiate = "\xff\xfb\x2c"
+		rtsOn     = "\xff\xfa\x2c\x05\x0b\xff\xf0"
+		rtsOff    = "\xff\xfa\x2c\x05\x0c\xff\xf0"
+	)
+	onVirtualBenchWith(t, lockRule, client.AttachmentSpec{Device: "lab", RFC2217: anyTCPPort.TCP}, func(t *testing.T, b *virtualBench) {
+		first := b.connectForLong()
+		b.beginOutage()
+		b.write(first, negotiate+rtsOff+rtsOn, time.Second)
+		_ = first.Close()
+		second := b.connect()
+		b.write(second, negotiate+"unlock"+rtsOff, 0)
+		_ = second.Close()
+		time.Sleep(5 * time.Second)
+		b.endOutage()
+
+		b.wantDelivery("", len("unlock"))
+		if on, _ := (virtualStick{b.world}).port().Modem(); on.Has(line.RTS) {
+			t.Errorf("%v are on, want RTS off", on)
+		}
 	})
 }
 

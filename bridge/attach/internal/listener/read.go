@@ -109,11 +109,15 @@ func (c *Conn) Discard() (queued []byte, unread int) {
 	if c.isBrowser {
 		return nil, 0
 	}
+	return c.Queued(), c.unreadAtClose
+}
 
+// Queued returns a copy of the bytes that were read ahead.
+func (c *Conn) Queued() (all []byte) {
 	for _, r := range c.queue.reads {
-		queued = append(queued, r.data...)
+		all = append(all, r.data...)
 	}
-	return queued, c.unreadAtClose
+	return all
 }
 
 // interruptAt makes reads time out once ctx is done, until stop is called.

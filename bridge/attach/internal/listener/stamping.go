@@ -52,7 +52,7 @@ func (l *stampingListener) isEmpty() bool {
 		return false
 	}
 
-	isInterrupted := l.isAccepting.Load() && l.setDeadline(time.Unix(1, 0)) // a deadline in the past
+	isInterrupted := l.isAccepting.Load() && l.setDeadline(time.Now())
 	return !isInterrupted
 }
 

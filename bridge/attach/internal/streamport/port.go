@@ -93,6 +93,7 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 		return err
 	case err != nil: // the client has disconnected
 	case p.isObsolete(c):
+		p.serveObsolete(ctx, c, workers)
 	case p.attachment.Spec.Kind() == client.KindRFC2217:
 		p.serveRFC2217(ctx, c, workers)
 	default:
@@ -103,11 +104,26 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 	return nil
 }
 
-// isObsolete reports whether a client would need a session of its own only to have its stale bytes dropped. After an
-// outage, many such clients can be waiting, and their sessions would delay the fresh commands behind them.
+// isObsolete reports whether a client that would get a session of its own has closed, and has sent only stale bytes.
 func (p *Port) isObsolete(c *clientConn) bool {
 	limit := p.attachment.StaleLimit()
 	return c.sharing == nil && limit > 0 && c.HasOnlyStaleBytes(limit)
+}
+
+// serveObsolete gives an obsolete client a session only if it has sent Telnet commands, which may switch a transmitter
+// off. After an outage, many obsolete clients can be waiting, and each session delays the commands behind them. For
+// those commands, that time is part of the outage.
+func (p *Port) serveObsolete(ctx context.Context, c *clientConn, workers *sync.WaitGroup) {
+	queued := c.Queued()
+	hasCommands := p.attachment.Spec.Kind() == client.KindRFC2217 && dataSize(queued) < len(queued)
+	if !hasCommands {
+		return
+	}
+
+	began := time.Now()
+	p.serveRFC2217(ctx, c, workers)
+	p.attachment.Clock.BeginOutage(time.Since(began))
+	p.attachment.Clock.EndOutage()
 }
 
 // countUnsent closes a client's connection, and counts those of its bytes that have not reached a Use.
