@@ -81,7 +81,7 @@ func serviceManagerProblem(err error) problem.Problem {
 	advice := "check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment"
 	if _, isKeeper := errors.AsType[*servicemanager.KeeperError](err); isKeeper {
 		object = "keeper"
-		advice = `check that "serialspan keep" is running and shares the socket in SERIALSPAN_KEEPER, and the agent will connect by itself`
+		advice = `check that "serialspan keep" is running and shares the socket in SERIALSPAN_KEEPER with only this agent, or restart it, and the agent will connect by itself`
 	}
 	return problem.Newf(problem.AgentServiceManager, object, "the agent cannot communicate with it, so restarting the agent will disconnect programs: %v; %s", err, advice)
 }
