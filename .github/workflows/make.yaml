@@ -29,4 +29,4 @@ jobs:
       - run: tests/with-tools make ${{ inputs.target }}
       - uses: actions/upload-artifact@v6
         if: failure()
-        with: {name: "${{ inputs.target }}", path: "**/testdata/fuzz/**", if-no-files-found: ignore}
+        with: {name: "${{ inputs.target }}", path: "**/testdata/fuzz/**", if-no-files-found: ignore, overwrite: true}

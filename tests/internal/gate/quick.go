@@ -40,14 +40,14 @@ var quickTests = []string{
 	"TestZWaveLate", "TestZWaveThroughHTTPS", "TestZigbeeCost",
 	"TestChartModes", "TestChartNotesNumericIDs", "TestEmptiedConfigurationIsNotEdited", "TestPromiseExitCodes", "TestRefusalNamesTheLimit",
 	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs", "TestAilingHosts",
-	"TestPromiseWayBackFromHangup",
+	"TestPromiseWayBackFromHangup", "TestKeeperRestartsAlone",
 }
 
 // quickRaced are the packages that run under the race detector for each change, with the packages below them.
 // Their goroutines share ports, PTYs and sockets.
 var quickRaced = []string{
 	"./bridge/attach", "./bridge/use", "./bridge/internal/pty", "./bridge/internal/port", "./bridge/internal/device",
-	"./bridge/internal/history", "./bridge/internal/link", "./mesh/rawio", "./cmd/serialspan/internal/control", "./cmd/serialspan/internal/web",
+	"./bridge/internal/age", "./bridge/internal/history", "./bridge/internal/link", "./mesh/rawio", "./cmd/serialspan/internal/control", "./cmd/serialspan/internal/web",
 }
 
 // quickPart returns those of the tests and packages that run for each change.
