@@ -105,9 +105,9 @@ type Named struct {
 	TTYs int   `json:"-"`
 	// Replaced lists the sticks from which a rule has passed the name to this one, until the user confirms
 	// the name. Each line holds one stick's USB IDs and serial number; it is a string so that Named is
-	// comparable. It is saved with the name, so that a power cut cannot separate the two. Releases up to
-	// 0.7.0 ignore it.
-	Replaced string `json:"replaced,omitempty"`
+	// comparable. It is not part of the JSON form, which older releases rewrite. Save it separately, before
+	// the name.
+	Replaced string `json:"-"`
 }
 
 // newInventory returns an inventory with the sticks of config.Names, none of which is plugged in

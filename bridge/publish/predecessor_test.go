@@ -1,7 +1,6 @@
 package publish_test
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -30,7 +29,7 @@ var meterRule = profile.Rule{Match: profile.Match{VID: "0403"}, Name: "{{.Node}}
 type meterSite struct {
 	*bridgetest.World
 	rule    profile.Rule
-	names   []byte
+	names   []publish.Named
 	choices []profile.Choice
 }
 
@@ -38,7 +37,7 @@ type meterSite struct {
 func atMeterSite(t *testing.T, title string, rule profile.Rule, test func(*meterSite)) {
 	t.Run(title, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			s := &meterSite{rule: rule, names: []byte("[]")}
+			s := &meterSite{rule: rule}
 			s.World = bridgetest.NewWorld(t, s.config())
 			defer s.Close()
 			s.plug(firstSerial)
@@ -48,15 +47,12 @@ func atMeterSite(t *testing.T, title string, rule profile.Rule, test func(*meter
 }
 
 func (s *meterSite) config() publish.Config {
-	config := publish.Config{
+	return publish.Config{
+		Names:     s.names,
 		Policy:    profile.Policy{Rules: []profile.Rule{s.rule}, Choices: s.choices},
-		OnNames:   func(names []publish.Named) { s.names, _ = json.Marshal(names) },
+		OnNames:   func(names []publish.Named) { s.names = names },
 		OnChoices: func(choices []profile.Choice) { s.choices = choices },
 	}
-	if err := json.Unmarshal(s.names, &config.Names); err != nil {
-		s.T.Fatalf("read the saved names: %v", err)
-	}
-	return config
 }
 
 // plug puts adapters into the USB ports 1, 2 and so on, and waits a minute. "" leaves a port empty.

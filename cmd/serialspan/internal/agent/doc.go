@@ -36,6 +36,7 @@
 //	events      events-v1                  events
 //	reachability join-addresses.json       the member at each address of cluster.join
 //	owner       names.json                 the names of this host's own sticks
+//	            replaced.json              the adapters from which a rule has moved those names
 //	            usb-buses.json             the bus number of each USB root hub
 //	            published.json             ports published and unpublished by command
 //	            published-options.json     those of their options that 0.2.0 does not support

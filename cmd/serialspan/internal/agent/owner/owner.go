@@ -68,6 +68,7 @@ type Owner struct {
 	began              time.Time
 
 	names        *state.File[[]publish.Named]
+	replaced     replacedAdapters
 	usbBuses     *state.File[[]publish.USBBus]
 	choices      choiceFiles
 	restrictions *state.File[savedRestrictions]
@@ -92,6 +93,7 @@ func Open(config Config) *Owner {
 	}
 	o.openStandby()
 	o.names = state.Open[[]publish.Named](dir, namesFile, "the names of this host's sticks may change", log)
+	o.replaced = openReplacedAdapters(dir, log)
 	o.usbBuses = state.Open[[]publish.USBBus](dir, usbBusesFile, "sticks without a unique serial number may lose or swap their names", log)
 	o.choices = openChoiceFiles(dir, log)
 	o.restrictions = state.Open[savedRestrictions](dir, restrictionsFile, restrictionsLoss, log)
@@ -111,7 +113,7 @@ func Open(config Config) *Owner {
 		Ports:        config.Ports,
 		OwnAddresses: config.OwnAddresses,
 		WhyNoDial:    o.whyNoDial,
-		Names:        o.names.Get(),
+		Names:        o.replaced.addTo(o.names.Get()),
 		OnlyKnown:    c.Board.IsOther(),
 		OnNames:      o.saveOwnNames,
 		USBBuses:     o.usbBuses.Get(),
@@ -187,12 +189,18 @@ func (o *Owner) SeeOthers() {
 	o.Publisher.UpdateOthers(slices.DeleteFunc(o.registry.Devices(), func(s registry.Status) bool { return s.Owner == self }))
 }
 
-// saveOwnNames saves the names. It waits for the disk only if a stored history was renamed or deleted.
-// With the old names, the next start would delete that history, or give it to a different stick.
+// saveOwnNames saves the names. It waits for the disk only if replacedFile changes, or if a stored history
+// was renamed or deleted. With the old names, the next start would delete that history, or give it to a
+// different stick.
 func (o *Owner) saveOwnNames(names []publish.Named) {
+	hasOutdated := o.replaced.prepare(names)
 	o.names.Set(func([]publish.Named) ([]publish.Named, bool) { return names, true })
-	if o.histories.consumeMoved() {
+	if o.histories.consumeMoved() || hasOutdated {
 		o.flushNames()
+	}
+
+	if hasOutdated && o.names.Problem() == "" {
+		o.replaced.put(replacementsIn(names))
 	}
 }
 
@@ -218,6 +226,6 @@ func (o *Owner) AcceptBoard() (changed bool, err error) {
 
 // Files returns the state files that the Owner uses.
 func (o *Owner) Files() []state.AnyFile {
-	own := []state.AnyFile{o.names, o.usbBuses, o.choices.plain, o.choices.options, o.restrictions, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
+	own := []state.AnyFile{o.replaced.file, o.names, o.usbBuses, o.choices.plain, o.choices.options, o.restrictions, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
 	return append(own, o.access...)
 }

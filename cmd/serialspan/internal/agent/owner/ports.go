@@ -141,7 +141,7 @@ func (o *Owner) completeCommand(ctx context.Context, what string, port client.Se
 		return port, client.Errorf(client.Failed, "check `serialspan status`, and try again if needed",
 			"the change to %s is in effect, but a restart could undo it, because the disk has not finished saving it", what)
 	}
-	port.Why = cmp.Or(o.choices.plain.Problem(), o.choices.options.Problem(), o.names.Problem(), port.Why)
+	port.Why = cmp.Or(o.choices.plain.Problem(), o.choices.options.Problem(), o.names.Problem(), o.replaced.file.Problem(), port.Why)
 	return o.withLocations(port), nil
 }
 
