@@ -17,7 +17,7 @@ type SerialPort struct {
 	User   string `json:"user,omitempty"`   // host or local program that is using the port, if the agent can tell
 	Why    string `json:"why,omitempty"`    // why the port is not published, or cannot be used
 	Next   string `json:"next,omitempty"`   // what to do about Why
-	Rule   string `json:"rule,omitempty"`   // with ByCommand, an entry for devices.rules that has the same effect
+	Rule   string `json:"rule,omitempty"`   // with ByCommand, an entry for devices.rules that has the same effect; empty if a rule already matches
 	Unseen string `json:"unseen,omitempty"` // if User is empty, why the agent might not see a local program that uses the port
 
 	Settings PortSettings `json:"settings,omitzero"` // set for a published port
@@ -25,6 +25,13 @@ type SerialPort struct {
 	Changes  PortChanges  `json:"changes,omitzero"`  // set only in the response to Publish and Unpublish
 
 	StaleLimits PortStaleLimits `json:"stale_limits,omitzero"` // set for a published port, except by agents up to version 0.7.0
+	RuleEdit    RuleEdit        `json:"rule_edit,omitzero"`    // with ByCommand, set if a rule matches the port but lacks the command's settings
+}
+
+// RuleEdit says how to add the settings of a publish command to the rule that matches the port.
+type RuleEdit struct {
+	Rule string `json:"rule"` // location of the rule
+	Keys string `json:"keys"` // "key: value" pairs in YAML, separated by ", "
 }
 
 // AllSettings yields the fields of Settings and then those of StaleLimits, each with its key in a rule or profile.

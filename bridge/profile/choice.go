@@ -46,16 +46,23 @@ func (o Choice) Rule() string {
 	if IsGateway(o.Match.Path) {
 		fields[0] = "connect: " + strconv.Quote(o.Match.Path)
 	}
-	for _, s := range o.Over(Rule{}).Settings() {
+	fields = append(fields, o.KeysMissingFrom(Rule{})...)
+	return "- {" + strings.Join(fields, ", ") + "}"
+}
+
+// KeysMissingFrom returns the settings of the choice that r lacks or sets differently, each as "key: value" in YAML.
+func (o Choice) KeysMissingFrom(r Rule) (fields []string) {
+	ofRule := r.Settings()
+	for i, s := range o.Over(r).Settings() {
 		switch {
-		case s.Value == "":
+		case s == ofRule[i]:
 		case s.Key == "name" || s.Key == "kind" || s.Key == "profile": // YAML could parse such a value as a number
 			fields = append(fields, s.Key+": "+strconv.Quote(s.Value))
 		default:
 			fields = append(fields, s.Key+": "+s.Value)
 		}
 	}
-	return "- {" + strings.Join(fields, ", ") + "}"
+	return fields
 }
 
 // MatchOf returns a Match that finds this hardware again, even when its tty has a different number.

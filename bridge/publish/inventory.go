@@ -223,13 +223,13 @@ func updateHardware(v *inventory, candidates []profile.Candidate) []profile.Cand
 // applyPolicy is inventory.wanted without inheritance: a name may move to another stick, but the
 // restrictions and the choice do not move with it.
 func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
-	v.dropConfigured()
 	v.unnamed = nil
 	if v.listErr == nil {
 		v.pluggedIn = updateHardware(v, candidates)
 	} else {
 		v.restrictions.updateRules(v.policy.Rules)
 	}
+	v.dropConfigured()
 	v.updateRestrictions(v.pluggedIn)
 	v.ttyGuard.update(v)
 	v.pinChoices()
@@ -453,13 +453,20 @@ func (v *inventory) rulePaths() []string {
 	return paths
 }
 
-// dropConfigured drops each choice for which the configuration now has a rule with the same content.
+// dropConfigured drops each choice whose port now gets the same settings from a rule with the same match.
 func (v *inventory) dropConfigured() {
 	v.policy.Choices = slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool {
-		return !o.Unpublished && slices.ContainsFunc(v.policy.Rules, func(r profile.Rule) bool {
+		at := slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool {
 			return r.Match == o.Match && slices.Equal(r.Settings(), o.Over(r).Settings())
 		})
+		return !o.Unpublished && at >= 0 && isRuleInForce(v, at)
 	})
+}
+
+// isRuleInForce reports whether it is certain that no earlier rule takes the port of the rule with index
+// at. An unplugged port may come back at a path or USB port that an earlier rule matches.
+func isRuleInForce(v *inventory, at int) bool {
+	return at == 0 || slices.ContainsFunc(v.pluggedIn, func(c profile.Candidate) bool { return v.ruleFor(c) == at })
 }
 
 // pathsChanged reports whether one of rulePaths has appeared or vanished since the last call of wanted.

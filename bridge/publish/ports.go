@@ -252,7 +252,7 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 			one.Access = s.access.shown()
 		}
 		if at := v.choiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
-			one.Rule = v.policy.Choices[at].Rule()
+			one.Rule, one.RuleEdit = asConfiguration(v, s, v.policy.Choices[at])
 		}
 		if s.isPluggedIn() {
 			here = append(here, one)

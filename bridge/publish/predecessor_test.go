@@ -215,3 +215,40 @@ func TestPredecessorIsNotReported(t *testing.T) {
 		s.want("A50285BI", "")
 	})
 }
+
+func staleAfter(limit time.Duration) profile.Choice {
+	return profile.Choice{Options: profile.Options{MaxStale: limit}}
+}
+
+// wantLimit checks the max_stale of a device, and returns its port.
+func (s *meterSite) wantLimit(name, want string) client.SerialPort {
+	s.T.Helper()
+	time.Sleep(time.Minute)
+	ports := s.Publisher.Ports()
+	at := slices.IndexFunc(ports, func(p client.SerialPort) bool { return p.Device == name })
+	if at < 0 || ports[at].StaleLimits.MaxStale.Value != want {
+		s.T.Fatalf("the ports are %+v, want %s with max_stale %s", ports, name, want)
+	}
+	return ports[at]
+}
+
+// TestOptionMovesIntoRule adds an option to a port that has a rule. The advice must be to edit that rule,
+// and a second, shadowed rule must not end the option.
+func TestOptionMovesIntoRule(t *testing.T) {
+	atMeterSite(t, "max_stale", meterRule, func(s *meterSite) {
+		port := s.publish(meterName, staleAfter(time.Second))
+		if want := (client.RuleEdit{Rule: "devices.rules[0]", Keys: "max_stale: 1s"}); port.Rule != "" || port.RuleEdit != want {
+			s.T.Errorf("the advice is %q and %v, want only %v", port.Rule, port.RuleEdit, want)
+		}
+
+		shadowed := profile.Rule{Match: profile.MatchOf(port.Candidate, false), MaxStale: time.Second}
+		s.Update(profile.Policy{Rules: []profile.Rule{s.rule, shadowed}})
+		s.wantLimit(meterName, "1s")
+
+		s.rule.MaxStale = time.Second
+		s.Update(profile.Policy{Rules: []profile.Rule{s.rule}})
+		if got := s.wantLimit(meterName, "1s").RuleEdit; got != (client.RuleEdit{}) {
+			s.T.Errorf("after the edit the advice is %v, want none", got)
+		}
+	})
+}

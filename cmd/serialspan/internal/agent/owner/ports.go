@@ -57,6 +57,9 @@ func (o *Owner) withLocations(port client.SerialPort) client.SerialPort {
 	if strings.HasPrefix(port.By, "devices.") {
 		port.By = o.settings.Current().Place(port.By)
 	}
+	if edit := &port.RuleEdit; edit.Rule != "" {
+		edit.Rule = o.settings.Current().Place(edit.Rule)
+	}
 	for _, s := range port.AllSettings() {
 		if strings.HasPrefix(s.By, "devices.") {
 			s.By = o.settings.Current().Place(s.By)

@@ -33,6 +33,7 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 	serialNumbers(p, answer.Ports)
 	gateways(p, answer.Gateways)
 	portSettings(p, answer.Ports)
+	ruleEdits(p, answer.Ports)
 	if len(rules) > 0 {
 		fmt.Fprintln(&p.Out)
 		p.Say("published from the command line; to use the configuration file instead, add this under devices.rules:")
@@ -119,6 +120,17 @@ func portSettings(p *output.Page, ports []client.SerialPort) {
 				fmt.Fprintln(&p.Out, naming.Printable(indent+text))
 				indent = "    "
 			}
+		}
+	}
+}
+
+// ruleEdits adds the keys to set in each rule whose port has further settings from a command.
+func ruleEdits(p *output.Page, ports []client.SerialPort) {
+	for _, one := range ports {
+		if edit := one.RuleEdit; edit.Keys != "" {
+			fmt.Fprintln(&p.Out)
+			p.Say("%s has options from the command line; to have them in the configuration file, set these keys in its existing rule (%s):", cmp.Or(one.Device, one.Path), edit.Rule)
+			fmt.Fprintf(&p.Out, "    %s\n", naming.Printable(edit.Keys))
 		}
 	}
 }

@@ -23,3 +23,14 @@ func TestPortsShowSerialNumber(t *testing.T) {
 		t.Errorf("ports shows\n%s\nwant %q in it", got, want)
 	}
 }
+
+// TestPortsShowRuleEdit lists a port that has a rule and a command. The rule and the keys to set must appear.
+func TestPortsShowRuleEdit(t *testing.T) {
+	edit := client.RuleEdit{Rule: "devices.rules[0]", Keys: "max_stale: 1s"}
+	page := &output.Page{}
+
+	view.Ports(page, client.PortsAnswer{Ports: []client.SerialPort{{Device: "lock", RuleEdit: edit}}})
+	if got := page.Out.String(); !strings.Contains(got, edit.Rule) || !strings.Contains(got, edit.Keys) {
+		t.Errorf("ports shows\n%s\nwant %v in it", got, edit)
+	}
+}
