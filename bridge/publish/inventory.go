@@ -179,7 +179,11 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 	if inheritByRules(v, before) {
 		wanted, again = applyPolicy(v, candidates) // no device may run without the restrictions and settings that it has inherited
 	}
-	v.succession.update(v)
+
+	moves := v.succession.update(v)
+	if inheritFromPluggedIn(v, moves, before) {
+		wanted, again = applyPolicy(v, candidates)
+	}
 	return wanted, again
 }
 

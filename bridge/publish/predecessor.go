@@ -108,11 +108,12 @@ func asAdapterDecision(v *inventory, c profile.Candidate, name string) (adapterD
 
 // apply carries out the decision. choice is the command, and others holds the choices for all other ports.
 //
-// The name keeps its options and restrictions. It still comes from the rule, so a command without further
-// options adds no choice. A holder that loses the name gets a free one from the next inventory.wanted.
+// The name still comes from the rule, so a command without further options adds no choice. If the
+// predecessor is chosen, the two sticks swap their names, and each name keeps its options and restrictions.
 func (d adapterDecision) apply(v *inventory, choice profile.Choice, others []profile.Choice) error {
 	ofName := chosenSettings(v, d.holder.Candidate)
-	choice = choice.Or(ofName).Or(chosenSettings(v, d.chosen.Candidate))
+	ofOtherName := chosenSettings(v, d.chosen.Candidate)
+	choice = choice.Or(ofName)
 	choice.Name = ofName.Name
 	if err := v.refuseChoice(d.chosen.Candidate, choice); err != nil {
 		return err
@@ -131,9 +132,16 @@ func (d adapterDecision) apply(v *inventory, choice profile.Choice, others []pro
 	v.succession.release(d.holder.Name)
 	v.succession.release(d.chosen.Name)
 	extend(v.restrictions.of(d.holder.Candidate), d.chosen.Candidate)
+	extend(v.restrictions.of(d.chosen.Candidate), d.holder.Candidate)
 
-	d.chosen.Name, d.holder.Name = d.holder.Name, ""
-	d.chosen.Base, d.holder.Base = d.holder.Base, ""
+	if ofOtherName.Name == d.holder.Name { // left over from when the predecessor had the name
+		ofOtherName.Name = ""
+	}
+	setChosenSettings(v, d.holder.Candidate, ofOtherName)
+
+	d.chosen.Name, d.holder.Name = d.holder.Name, d.chosen.Name
+	d.chosen.Base, d.holder.Base = d.holder.Base, d.chosen.Base
+	d.holder.Opened = d.chosen.Opened
 	d.chosen.Opened = true // no other host may change the name now
 	d.chosen.Replaced = ""
 	return nil

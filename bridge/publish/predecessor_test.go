@@ -252,3 +252,32 @@ func TestOptionMovesIntoRule(t *testing.T) {
 		}
 	})
 }
+
+// TestOptionsStayWithName moves a name between two plugged-in adapters. Each name must keep its own options.
+func TestOptionsStayWithName(t *testing.T) {
+	for _, other := range []string{meterName + "-2", "pump"} {
+		atMeterSite(t, "given back by "+other, meterRule, func(s *meterSite) {
+			s.mixUp()
+			s.publish(meterName+"-2", staleAfter(5*time.Second))
+			if other == "pump" {
+				s.publish(meterName+"-2", profile.Choice{Name: other})
+			}
+
+			s.choose(firstSerial)
+			s.want(firstSerial, "")
+			s.wantLimit(meterName, "off")
+			s.wantLimit(other, "5s")
+		})
+	}
+
+	byPort := profile.Rule{Match: profile.Match{Port: "1-1"}, Name: meterRule.Name}
+	for title, before := range map[string][]string{"at once": {firstSerial}, "the old one first": {"", firstSerial}, "the new one first": {secondSerial}} {
+		atMeterSite(t, "a rule for a USB port, "+title, byPort, func(s *meterSite) {
+			s.publish(meterName, staleAfter(time.Second))
+			s.plug(before...)
+			s.plug(secondSerial, firstSerial)
+			s.want(secondSerial, firstSerial)
+			s.wantLimit(meterName, "1s")
+		})
+	}
+}

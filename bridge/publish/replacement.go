@@ -18,6 +18,15 @@ func chosenSettings(v *inventory, c profile.Candidate) profile.Choice {
 	return profile.Choice{}
 }
 
+// setChosenSettings replaces the choices for a port. Empty settings leave it without a choice.
+func setChosenSettings(v *inventory, c profile.Candidate, settings profile.Choice) {
+	v.policy.Choices = slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(c) })
+	if settings != (profile.Choice{}) {
+		settings.Match = profile.MatchOf(c, v.byPort(c))
+		v.policy.Choices = append(v.policy.Choices, settings)
+	}
+}
+
 // refuseReplacement returns an error if the port c would lack the name or a setting that the stick old
 // gets from its rule. Only the user can change the rule. Access settings are not compared, since c
 // inherits the restrictions.
@@ -141,12 +150,32 @@ func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 		if given == (profile.Choice{}) || isRenumbered {
 			continue
 		}
-		choice := chosenSettings(v, s.Candidate).Or(given)
-		choice.Match = profile.MatchOf(s.Candidate, v.byPort(s.Candidate))
-		others := slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(s.Candidate) })
-		v.policy.Choices = append(others, choice)
+		setChosenSettings(v, s.Candidate, chosenSettings(v, s.Candidate).Or(given))
 		if !old.hasLiteralName { // otherwise its choice would keep it listed as an unplugged device
 			delete(v.sticks, v.keyOf(old.Candidate))
+		}
+	}
+	return passed
+}
+
+// inheritFromPluggedIn is like inheritByRules for an old stick that is still plugged in, but no longer
+// matches the name's rule. moves is the result of succession.update. A stick that already had a name
+// inherits nothing, because two known sticks may only have changed places.
+func inheritFromPluggedIn(v *inventory, moves []nameMove, before map[*stick]inheritance) (passed bool) {
+	for _, m := range moves {
+		hadName := before[m.to].name != ""
+		if !m.from.isPluggedIn() || hadName || !namesOnePurpose(v.policy.Rules[v.ruleOf(m.to)]) {
+			continue
+		}
+
+		passed = true
+		if had := before[m.from]; had.name == m.to.Name {
+			extend(had.restrictions, m.to.Candidate)
+		}
+
+		given := chosenSettings(v, m.from.Candidate)
+		if given != (profile.Choice{}) && given.Name == "" { // otherwise they belong to the name that a command gave
+			setChosenSettings(v, m.to.Candidate, chosenSettings(v, m.to.Candidate).Or(given))
 		}
 	}
 	return passed

@@ -40,8 +40,12 @@ func newSuccession(v *inventory) *succession {
 // release records that a command has assigned or freed a name, so that its next move is not blamed on a rule.
 func (u *succession) release(name string) { delete(u.holders, name) }
 
-// update records the names that have moved since the previous call.
-func (u *succession) update(v *inventory) {
+// nameMove says that a rule has passed a name on because the hardware has changed.
+type nameMove struct{ from, to *stick }
+
+// update records the names that have moved since the previous call, and returns those moves that the
+// user has not asked for.
+func (u *succession) update(v *inventory) (moves []nameMove) {
 	var losers []*stick
 	winners := map[*stick]string{} // the new values of Replaced
 	for _, s := range v.sticks {
@@ -59,6 +63,7 @@ func (u *succession) update(v *inventory) {
 		isByEdit := isOldInPlace && s.id <= u.lastID // the rules have changed, and not the hardware
 		if !isByEdit && hasAmbiguousRule(v, s) {
 			winners[s] = replacedAfter(old.stick, s)
+			moves = append(moves, nameMove{from: old.stick, to: s})
 		}
 	}
 
@@ -76,6 +81,7 @@ func (u *succession) update(v *inventory) {
 			return h.stick.Name != name || v.sticks[v.keyOf(h.stick.Candidate)] != h.stick
 		})
 	}
+	return moves
 }
 
 // hasAmbiguousRule reports whether s has a rule that could also match a different stick.
