@@ -110,13 +110,11 @@ func (p *Port) isObsolete(c *clientConn) bool {
 	return c.sharing == nil && limit > 0 && c.HasOnlyStaleBytes(limit)
 }
 
-// serveObsolete gives an obsolete client a session only if it has sent Telnet commands, which may switch a transmitter
+// serveObsolete gives an obsolete client a session only if it has sent controls, which may switch a transmitter
 // off. After an outage, many obsolete clients can be waiting, and each session delays the commands behind them. For
 // those commands, that time is part of the outage.
 func (p *Port) serveObsolete(ctx context.Context, c *clientConn, workers *sync.WaitGroup) {
-	queued := c.Queued()
-	hasCommands := p.attachment.Spec.Kind() == client.KindRFC2217 && dataSize(queued) < len(queued)
-	if !hasCommands {
+	if p.attachment.Spec.Kind() != client.KindRFC2217 || !hasControls(c.Queued()) {
 		return
 	}
 

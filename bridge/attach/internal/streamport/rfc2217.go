@@ -1,6 +1,7 @@
 package streamport
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"io"
@@ -118,6 +119,13 @@ func dataSize(stream []byte) (size int) {
 		stream = stream[n:]
 	}
 	return size
+}
+
+// hasControls reports whether a client's Telnet stream may change the line settings or the modem lines, or send a
+// break. A client that has only tried to negotiate has no such effect.
+func hasControls(stream []byte) bool {
+	const iac, subnegotiation, sendBreak = 255, 250, 243 // RFC 854
+	return bytes.Contains(stream, []byte{iac, subnegotiation}) || bytes.Contains(stream, []byte{iac, sendBreak})
 }
 
 // start creates the RFC 2217 state machine, with the current state of the device.
