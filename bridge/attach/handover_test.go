@@ -335,3 +335,14 @@ func lockNode(master *os.File) {
 		_ = raw.Control(func(fd uintptr) { _ = unix.IoctlSetPointerInt(int(fd), unix.TIOCSPTLCK, 1) })
 	}
 }
+
+// The keeper disappears while a program uses the PTY. A stop then closes the PTY, so it must free the device.
+func TestStopWithoutKeeperEndsSession(t *testing.T) {
+	r := newRestartBench(t)
+	r.open()
+	r.becomes(use.Connected)
+
+	r.files.isAbsent.Store(true)
+	r.end()
+	wait.Until(t, "the owner has no session", func() bool { return len(r.publisher.Sessions()) == 0 })
+}

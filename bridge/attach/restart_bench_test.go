@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -27,7 +28,8 @@ import (
 
 // memFiles is a FileStore that keeps duplicates of files, as a service manager does.
 type memFiles struct {
-	t *testing.T
+	t        *testing.T
+	isAbsent atomic.Bool // as a keeper can be
 
 	mu        sync.Mutex
 	kept      map[string][]*os.File
@@ -57,6 +59,8 @@ func (m *memFiles) nextProcess() {
 		}
 	}
 }
+
+func (m *memFiles) IsAbsent() bool { return m.isAbsent.Load() }
 
 func (m *memFiles) Names() (names []string) {
 	m.mu.Lock()

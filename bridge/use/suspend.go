@@ -75,7 +75,7 @@ type SavedPast struct {
 // closeOrSuspend closes or suspends the session, depending on why ctx has ended. If the session is suspended, the
 // owner receives no CLOSE and keeps the session for the hold time.
 func (u *Use) closeOrSuspend(ctx context.Context) {
-	if !u.SurvivesRestart || !errors.Is(context.Cause(ctx), ErrShutdown) {
+	if !errors.Is(context.Cause(ctx), ErrShutdown) || !u.canBeResumed() {
 		u.endSession(session.CloseError{Code: session.CodeNormal})
 		return
 	}
@@ -87,6 +87,9 @@ func (u *Use) closeOrSuspend(ctx context.Context) {
 	l.Suspend()
 	u.closedLinks.Go(l.Wait)
 }
+
+// canBeResumed reports whether the next process would continue the use.
+func (u *Use) canBeResumed() bool { return u.SurvivesRestart && (u.IsKept == nil || u.IsKept()) }
 
 // IsSuspended reports whether the use is suspended. A suspended use still accepts the program's writes, so that Save
 // can include them.

@@ -102,6 +102,9 @@ type Options struct {
 	IsUnhurried bool
 	// SurvivesRestart suspends the use when this process exits, so that the next process can resume it.
 	SurvivesRestart bool
+	// IsKept, if set, overrides SurvivesRestart by returning false when this process exits. The program's port then
+	// closes, so the use closes its session.
+	IsKept func() bool
 	// Assist selects the assist that the use requests from the owner. With session.AssistBoth, which is for a Z-Wave
 	// stick, this host acknowledges the program's frames immediately. No frame reaches the stick after the program
 	// has stopped waiting for it. If the owner does not grant its side of the assist, all bytes pass unchanged.

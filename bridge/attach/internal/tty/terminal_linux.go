@@ -106,6 +106,7 @@ func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, spec l
 	o := spec.Options
 	o.Line = t.SessionLine().String()
 	o.OnChange = t.save
+	o.IsKept = t.IsKept
 	t.mu.Lock()
 	previous := t.previous
 	o.SetsLine = !t.continued
