@@ -32,6 +32,7 @@ type world struct {
 	files   map[string]string
 	roster  *roster.Roster
 	answers map[identity.NodeID]bool // the path to a member answers
+	refused identity.NodeID          // the only host that is not admitted
 
 	delay    time.Duration                                      // of SetEpoch
 	exchange func(context.Context, identity.NodeID, bool) error // nil: only the first exchange fails
@@ -121,7 +122,7 @@ func (w *world) start() (m *members.Members, stop func()) {
 	m, err := members.New(members.Config{
 		Identity: identity.FromSeed([32]byte{}), Cluster: w.cluster, Roster: w.roster, Store: w, Paths: w, OwnAddresses: w.Own,
 		Own:         roster.Record{Name: "self", WireGuard: identity.WireGuardKey{1}},
-		Admits:      func(identity.NodeID) bool { return true },
+		Admits:      func(id identity.NodeID) bool { return id != w.refused },
 		ForgetAfter: time.Hour, Logger: slog.New(slog.DiscardHandler),
 		Exchange: func(ctx context.Context, id identity.NodeID, together bool) error {
 			if w.exchange != nil {
