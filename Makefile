@@ -5,13 +5,18 @@ PROGRAM := bin/serialspan
 DEMO     = bin/serialspan-demo$(shell $(GO) env GOEXE)
 VERSION := $(shell git describe --tags --always --dirty --abbrev=7 2>/dev/null | sed 's,^v,,')
 BUILT   := $(shell git log -1 --format=%cI 2>/dev/null)
+PGO     ?= cmd/serialspan/release.pgo
 FUZZ    ?= 30s
 SOAK    ?= 30m
 RELEASE  = $(GO) -C deploy/release run . -repository '$(GITHUB_REPOSITORY)' -registry '$(REGISTRY)' -tag '$(TAG)'
 
 # One set of flags for the program, the tests and the linters, so that they share compiled packages.
+# deploy/release and tests/internal/lab repeat them. Our programs are stripped, so they need no DWARF.
 export CGO_ENABLED := 0
-export GOFLAGS     += -trimpath -buildvcs=false
+export GOFLAGS     += -trimpath -buildvcs=false -gcflags=all=-dwarf=false
+
+# The compiler is quicker if it collects garbage less often. -toolexec keeps the setting away from tests and agents.
+GOFLAGS += '-toolexec=env GOGC=400'
 
 # A Go before 1.21 cannot fetch a newer one, and says nothing that helps.
 OLD := $(shell $(GO) version 2>/dev/null | grep -oE 'go1\.(1?[0-9]|20)(\.[0-9]+)? ')
@@ -24,13 +29,14 @@ endif
 help: ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
+# The profile is not named default.pgo, because go test ./... would then compile every package a second time.
 build: ## build bin/serialspan as a static, stripped and reproducible binary
-	@$(GO) build -ldflags '-s -w -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
+	@$(GO) build -pgo=$(PGO) -ldflags '-s -w -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
 
 # Without PGO the build is quicker, and make test can reuse the compiled packages.
 demo: ## run a demo with three agents, simulated devices and two network faults; Ctrl-C stops it
 	@echo 'Building the demo. The first build takes about two minutes.'
-	@$(GO) build -pgo=off -ldflags '-s -w -X main.release=$(VERSION)' -o $(DEMO) ./cmd/serialspan
+	@$(GO) build -ldflags '-s -w -X main.release=$(VERSION)' -o $(DEMO) ./cmd/serialspan
 	@$(DEMO) demo --outage
 
 release: ## build the packages, images and archives of CHANGELOG.md's newest release into dist/
@@ -48,6 +54,7 @@ gate: ## run lint, test and test-change, as CI does; a skipped test counts as a 
 	@./.ci/run
 
 test: ## run the quick tests, which need only Go
+	@echo 'Compiling the test runner.'
 	@$(GO) run ./tests/internal/gate test
 
 test-change: ## run the part of test-all that CI runs for every commit; also needs root and accepts LANE

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"debug/buildinfo"
 	"errors"
 	"io"
 	"os"
@@ -11,6 +12,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 
@@ -79,6 +82,7 @@ func TestRelease(t *testing.T) {
 }
 
 // TestReleaseLicenses: the image, the Talos extension and the app have our license, and the notices of the modules.
+// Their program is built like that of make build.
 func TestReleaseLicenses(t *testing.T) {
 	t.Parallel()
 	license, err := os.ReadFile("../LICENSE")
@@ -92,6 +96,7 @@ func TestReleaseLicenses(t *testing.T) {
 			t.Fatal(err)
 		}
 		files := filesBesideProgram(archive)
+		checkBuildSettings(t, files["serialspan"])
 		if !bytes.Equal(files["LICENSE"], license) {
 			t.Errorf("%s lacks LICENSE", name)
 		}
@@ -133,7 +138,7 @@ func filesBesideProgram(archive []byte) map[string][]byte {
 func TestBuildIsReproducible(t *testing.T) {
 	t.Parallel()
 	var programs [][]byte
-	for _, env := range [][]string{nil, {"GOCACHE=" + t.TempDir(), "GOGC=400"}} {
+	for _, env := range [][]string{nil, {"GOCACHE=" + t.TempDir()}} {
 		tree := copySource(t)
 		cmd := exec.CommandContext(t.Context(), "make", "-C", tree, "build", "VERSION=1.2.3", "BUILT=2026-01-01T00:00:00Z")
 		cmd.Env = append(os.Environ(), env...)
@@ -145,6 +150,7 @@ func TestBuildIsReproducible(t *testing.T) {
 			t.Fatal(err)
 		}
 		programs = append(programs, program)
+		checkBuildSettings(t, program)
 		// The linker derives LC_UUID from the build ID, and macOS refuses a program without one.
 		if id, err := lab.Go(t, "tool", "buildid", filepath.Join(tree, "bin", "serialspan")).Output(); err != nil || len(bytes.TrimSpace(id)) == 0 {
 			t.Errorf("the program has no build ID: %v", err)
@@ -152,6 +158,27 @@ func TestBuildIsReproducible(t *testing.T) {
 	}
 	if !bytes.Equal(programs[0], programs[1]) {
 		t.Error("two builds of the same source differ")
+	}
+}
+
+// checkBuildSettings checks that a program that ships is static, has profile-guided optimization, and has the
+// flags that let make build and make release share compiled packages.
+func checkBuildSettings(t *testing.T, program []byte) {
+	t.Helper()
+	info, err := buildinfo.Read(bytes.NewReader(program))
+	if err != nil {
+		t.Fatalf("read the program's build settings: %v", err)
+	}
+
+	for _, want := range []debug.BuildSetting{
+		{Key: "CGO_ENABLED", Value: "0"},
+		{Key: "-pgo", Value: "release.pgo"},
+		{Key: "-trimpath", Value: "true"},
+		{Key: "-gcflags", Value: "all=-dwarf=false"},
+	} {
+		if !slices.Contains(info.Settings, want) {
+			t.Errorf("the program's build settings are %v, want %v among them", info.Settings, want)
+		}
 	}
 }
 

@@ -26,13 +26,16 @@ func (p program) all() []string {
 	return []string{p.path, p.kube}
 }
 
+// profileFlag enables profile-guided optimization, as make build does.
+const profileFlag = "-pgo=cmd/serialspan/release.pgo"
+
 // build makes the program, static and stripped.
 func (r *release) build(t target) (program, error) {
 	p := program{target: t, path: filepath.Join(r.work, cmp.Or(t.debian, t.name()), "serialspan")}
 	environment := []string{"GOOS=" + cmp.Or(t.system, "linux"), "GOARCH=" + t.arch, "GOARM=" + t.arm}
 	const strip = "-s -w" // keep the build ID: macOS requires the LC_UUID that is derived from it
 	flags := strip + " -X main.release=" + r.version + " -X main.built=" + r.date.Format(time.RFC3339)
-	err := r.command(environment, "build", "-ldflags", flags, "-o", p.path, "./cmd/serialspan")
+	err := r.command(environment, "build", profileFlag, "-ldflags", flags, "-o", p.path, "./cmd/serialspan")
 	if err != nil || t.arm != "" || t.system != "" {
 		return p, err
 	}
@@ -47,11 +50,11 @@ func (r *release) texts() error {
 		return err
 	}
 	date := []string{fmt.Sprint("SOURCE_DATE_EPOCH=", r.date.Unix())}
-	if err := r.command(date, "test", "-vet=off", "-count=1", "-run=^TestManuals$", "./cmd/serialspan", "-args", "-manuals", pages); err != nil {
+	if err := r.command(date, "test", profileFlag, "-vet=off", "-count=1", "-run=^TestManuals$", "./cmd/serialspan", "-args", "-manuals", pages); err != nil {
 		return err
 	}
 	here := filepath.Join(r.work, "here")
-	if err := r.command(nil, "build", "-o", here, "./cmd/serialspan"); err != nil {
+	if err := r.command(nil, "build", profileFlag, "-o", here, "./cmd/serialspan"); err != nil {
 		return err
 	}
 	for _, shell := range []string{"bash", "zsh", "fish"} {
@@ -68,8 +71,9 @@ func (r *release) texts() error {
 
 // command runs go in the repository, with the build flags of the Makefile.
 func (r *release) command(environment []string, args ...string) error {
+	const flags = "GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'"
 	cmd := exec.Command("go", args...)
-	cmd.Dir, cmd.Env = r.root, slices.Concat(os.Environ(), []string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false"}, environment)
+	cmd.Dir, cmd.Env = r.root, slices.Concat(os.Environ(), []string{"CGO_ENABLED=0", flags}, environment)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, out)
 	}

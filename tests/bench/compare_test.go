@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -64,12 +63,23 @@ func takingFor(tb testing.TB, program, link string) string {
 		return program
 	}
 	variant := program + "-" + link
-	build := exec.Command("go", "build", "-trimpath", "-o", variant, "-ldflags", "-s -w -X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind="+link, "github.com/serialspan/serialspan/cmd/serialspan")
-	build.Dir, build.Env = filepath.Dir(program), append(os.Environ(), "CGO_ENABLED=0")
+	tree := sourceOf(tb, program)
+	flags := "-s -w -X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind=" + link
+	build := lab.Go(tb, "-C", tree, "build", lab.ProfileFlag(tree), "-o", variant, "-ldflags", flags, "./cmd/serialspan")
 	if out, err := build.CombinedOutput(); err != nil {
 		tb.Fatalf("build %s: %v: %s", variant, err, out)
 	}
 	return variant
+}
+
+// sourceOf returns the root of the source tree that contains program.
+func sourceOf(tb testing.TB, program string) string {
+	tb.Helper()
+	goMod, err := exec.Command("go", "-C", filepath.Dir(program), "env", "GOMOD").Output()
+	if err != nil {
+		tb.Fatalf("find the source of %s: %v", program, err)
+	}
+	return filepath.Dir(string(goMod))
 }
 
 // BenchmarkCompare measures the chains of ours in two revisions by turns: this

@@ -93,7 +93,7 @@
 // minutes, until the WireGuard peers of the start are gone.
 //
 // Profile measures nothing. It makes round trips on tunnel and trusted for a minute each, and writes the agents'
-// CPU profile to cmd/serialspan/default.pgo. go build uses that file for profile-guided optimization (PGO). Run
+// CPU profile to cmd/serialspan/release.pgo. make build uses that file for profile-guided optimization (PGO). Run
 // Profile again after a large change to the data path. An outdated profile does no harm, but gains less.
 //
 // Micro runs the Go benchmarks of sessions, ttys, PTYs, tunnel and registry through benchstat. Tests

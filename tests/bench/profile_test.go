@@ -14,7 +14,7 @@ import (
 // profileTime is how long each chain makes round trips for the profile.
 const profileTime = time.Minute
 
-// BenchmarkProfile writes cmd/serialspan/default.pgo, the CPU profile for profile-guided optimization.
+// BenchmarkProfile writes cmd/serialspan/release.pgo, the CPU profile for profile-guided optimization.
 func BenchmarkProfile(b *testing.B) {
 	lab.NeedRoot(b)
 	kinds, err := chooseChains(strings.Join([]string{chainTunnel, chainTrusted}, ","))
@@ -37,7 +37,7 @@ func BenchmarkProfile(b *testing.B) {
 		inside.close()
 	}
 	files, _ := filepath.Glob(filepath.Join(profiles, "*"))
-	merge := lab.Go(tb, append([]string{"tool", "pprof", "-proto", "-output", "cmd/serialspan/default.pgo"}, files...)...)
+	merge := lab.Go(tb, append([]string{"tool", "pprof", "-proto", "-output", "cmd/serialspan/release.pgo"}, files...)...)
 	if out, err := merge.CombinedOutput(); err != nil {
 		b.Fatalf("merge %d profiles: %v: %s", len(files), err, out)
 	}
@@ -58,7 +58,7 @@ func profiledProgram(tb testing.TB, profiles, link string) string {
 	if link != "" {
 		flags += " -X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind=" + link
 	}
-	build := lab.Go(tb, "build", "-pgo=off", "-overlay", overlay, "-ldflags", flags, "-o", program, "./cmd/serialspan")
+	build := lab.Go(tb, "build", "-overlay", overlay, "-ldflags", flags, "-o", program, "./cmd/serialspan")
 	if out, err := build.CombinedOutput(); err != nil {
 		tb.Fatalf("build %s: %v: %s", program, err, out)
 	}

@@ -30,6 +30,12 @@ func isAll() bool { return os.Getenv(AllVariable) == "1" }
 // IsShort reports whether a test should omit its expensive cases. Use it instead of testing.Short.
 func IsShort() bool { return !isAll() || testing.Short() }
 
+// IsPlain reports whether this run is limited to the tests that match Plain, and has no benchmarks.
+func IsPlain() bool {
+	run := flag.Lookup("test.run")
+	return run != nil && run.Value.String() == Plain && !isSet("test.bench")
+}
+
 // IsFullSize reports whether tb is a full-size test, or a subtest of one. It lets a full-size test and its small
 // version share a function.
 func IsFullSize(tb testing.TB) bool { return strings.Contains(tb.Name(), FullSize) }

@@ -23,7 +23,7 @@ func (g *gate) fuzz(ctx context.Context, length string) int {
 		g.report.broken("find the fuzz targets", err.Error())
 	}
 	for _, t := range targets {
-		j := job{dir: t.dir, args: []string{"go", "test", "-vet=off", "-pgo=off", "-run=^$", "-fuzz=^" + t.name + "$", "-fuzztime=" + length, "."}}
+		j := job{dir: t.dir, args: []string{"go", "test", "-vet=off", "-run=^$", "-fuzz=^" + t.name + "$", "-fuzztime=" + length, "."}}
 		out, err := g.command(ctx, j).CombinedOutput() // Go finds the module from the job's directory
 		switch name := t.dir + " " + t.name; {
 		case ctx.Err() != nil:

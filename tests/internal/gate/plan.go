@@ -215,10 +215,9 @@ func (g *gate) phase(ctx context.Context, p phase, queues ...queue) {
 	g.report.phaseEnded(p.name, time.Since(began), jobs)
 }
 
-// goTest tests packages. make lint runs vet, so go test doesn't. PGO is off, because Go would
-// otherwise compile every package once more for the tests of cmd/serialspan.
+// goTest tests packages. make lint runs vet, so go test doesn't.
 func goTest(name, variant string, packages []string, flags ...string) job {
-	return job{name: name, variant: variant, events: true, args: slices.Concat([]string{"go", "test", "-json", "-vet=off", "-pgo=off", "-timeout=" + hangLimit}, flags, packages)}
+	return job{name: name, variant: variant, events: true, args: slices.Concat([]string{"go", "test", "-json", "-vet=off", "-timeout=" + hangLimit}, flags, packages)}
 }
 
 // niced lets tests that wait for real programs get a processor before the job does.
@@ -279,7 +278,7 @@ func kubeTests() job {
 
 // crossBuild compiles the agent for another architecture of a release.
 func crossBuild(arch string) job {
-	return job{name: "build for " + arch, args: []string{"go", "build", "-pgo=off", "-o", os.DevNull, "./cmd/serialspan"}, env: []string{"GOARCH=" + arch, "GOARM=6", "GOGC=400"}}
+	return job{name: "build for " + arch, args: []string{"go", "build", "-o", os.DevNull, "./cmd/serialspan"}, env: []string{"GOARCH=" + arch, "GOARM=6"}}
 }
 
 // whole runs one test of ./tests, in a process of its own.

@@ -52,7 +52,7 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 	for _, t := range tests {
 		if programs[t.dir] == "" {
 			programs[t.dir] = filepath.Join(g.dir, fmt.Sprint(len(programs), ".test"))
-			g.run(ctx, job{dir: t.dir, args: []string{"go", "test", "-vet=off", "-pgo=off", "-c", "-o", programs[t.dir]}})
+			g.run(ctx, job{dir: t.dir, args: []string{"go", "test", "-vet=off", "-c", "-o", programs[t.dir]}})
 		}
 	}
 	var loops sync.WaitGroup

@@ -40,9 +40,9 @@ func (p Listed) Name() string {
 // Ours reports whether the package belongs to this module.
 func (p Listed) Ours() bool { return p.Module != nil && p.Module.Path == Module }
 
-// List runs go list once. With PGO, go would list each dependency of cmd/serialspan a second time.
+// List runs go list once.
 var List = sync.OnceValues(func() (map[string]Listed, error) {
-	cmd := exec.Command("go", "list", "-pgo=off", "-buildvcs=false", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,Standard,Module", Module+"/...")
+	cmd := exec.Command("go", "list", "-buildvcs=false", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,Standard,Module", Module+"/...")
 	out, err := cmd.Output()
 	if err != nil {
 		var exit *exec.ExitError

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/cache"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // Root returns the folder of the repository.
@@ -59,8 +60,7 @@ func Built(tb testing.TB, name string, build func(path string) *exec.Cmd) string
 	return path
 }
 
-// Go returns a go command in the repository's root. It has the Makefile's build flags, also where
-// go test was started by hand. With other flags Go would compile all packages once more.
+// Go returns a go command in the repository's root, with build flags under which Go can reuse compiled packages.
 func Go(tb testing.TB, args ...string) *exec.Cmd {
 	tb.Helper()
 	cmd := exec.Command("go", args...)
@@ -68,8 +68,18 @@ func Go(tb testing.TB, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// makeFlags is the Makefile's GOFLAGS.
+const makeFlags = "-trimpath -buildvcs=false -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'"
+
+// buildEnv returns the environment for a build. A plain run keeps the flags with which Go has just compiled the
+// tests. Other runs need a static program for containers and virtual machines, so they get the Makefile's flags
+// even if go test was started by hand.
 func buildEnv() []string {
-	return append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -buildvcs=false -pgo="+pgo())
+	flags := "GOFLAGS=" + os.Getenv("GOFLAGS")
+	if scope.IsPlain() {
+		return append(os.Environ(), flags+" -buildvcs=false")
+	}
+	return append(os.Environ(), "CGO_ENABLED=0", flags+" "+makeFlags+" -pgo="+pgo())
 }
 
 // pgo returns the value of Go's flag -pgo. Benchmarks measure the program that ships, with profile-guided
@@ -81,8 +91,20 @@ func pgo() string {
 	return "off"
 }
 
+// ProfileFlag returns the flag -pgo for building the program from the source in tree. See pgo.
+func ProfileFlag(tree string) string {
+	profile := filepath.Join(tree, "cmd", "serialspan", "release.pgo")
+	if _, err := os.Stat(profile); err == nil && pgo() != "off" {
+		return "-pgo=" + profile
+	}
+	return "-pgo=" + pgo() // up to 0.7.0 the profile is default.pgo, which Go finds by itself
+}
+
 // makeBuild returns the command make build for the source in dir, with variables of the Makefile.
 func makeBuild(dir string, variables ...string) *exec.Cmd {
+	if pgo() == "off" {
+		variables = append(variables, "PGO=off")
+	}
 	cmd := exec.Command("make", append([]string{"--no-print-directory", "-C", dir, "build"}, variables...)...)
 	cmd.Env = buildEnv()
 	return cmd
@@ -92,7 +114,12 @@ func makeBuild(dir string, variables ...string) *exec.Cmd {
 // it lacks profile-guided optimization.
 func Program(tb testing.TB) string {
 	tb.Helper()
-	return Built(tb, "serialspan", func(string) *exec.Cmd { return makeBuild(Root(tb), "PROGRAM=bin/tests/serialspan") })
+	return Built(tb, "serialspan", func(path string) *exec.Cmd {
+		if scope.IsPlain() {
+			return Go(tb, "build", "-ldflags=-s -w", "-o", path, "./cmd/serialspan")
+		}
+		return makeBuild(Root(tb), "PROGRAM=bin/tests/serialspan")
+	})
 }
 
 // tunProgram returns the path of a program that takes a TUN named kubespan for
@@ -100,6 +127,6 @@ func Program(tb testing.TB) string {
 func tunProgram(tb testing.TB) string {
 	tb.Helper()
 	return Built(tb, "serialspan-tun", func(path string) *exec.Cmd {
-		return Go(tb, "build", "-o", path, "-ldflags", "-X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind=tun", "./cmd/serialspan")
+		return Go(tb, "build", ProfileFlag(Root(tb)), "-o", path, "-ldflags", "-X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind=tun", "./cmd/serialspan")
 	})
 }
