@@ -48,11 +48,18 @@ func VariableNotes() (notes []problem.Problem) {
 	return notes
 }
 
+// beginsLikeOurs reports whether name may begin with a mistyped variablePrefix. It saves comparing the variables of
+// other programs with every known name. A missing or extra letter counts twice here, because it also moves the cut.
+func beginsLikeOurs(name string) bool {
+	start := name[:min(len(name), len(variablePrefix))]
+	return naming.Distance(start, variablePrefix) <= 2*typoDistance
+}
+
 // meantVariable returns the known name that a variable's name resembles most, or "". The known names
 // lack variablePrefix.
 func meantVariable(name string, known []string) string {
 	name = strings.ToUpper(name)
-	if len(name) > naming.MaxLen || generatedVariable.MatchString(name) {
+	if len(name) > naming.MaxLen || generatedVariable.MatchString(name) || !beginsLikeOurs(name) {
 		return ""
 	}
 	distance := func(word string) int { return naming.Distance(name, variablePrefix+word) }
