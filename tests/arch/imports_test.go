@@ -36,7 +36,7 @@ var floors = [][]string{
 	{"bridge/attach/internal/ptyport", "bridge/attach/internal/usbport", "bridge/attach/internal/streamport", "bridge/attach/internal/modbusport"}, // kinds of attachments
 	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"},       // assemblies
 	{"configs"},
-	{"mesh/meshtest", "bridge/internal/bridgetest"},
+	{"mesh/meshtest", "bridge/internal/bridgetest", "bridge/internal/modbus/simulation"},
 	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/hostnet", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/...", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/process/servicemanager"},
 	{"cmd/serialspan/internal/cli/output"},
 	{"cmd/serialspan/internal/cli/view"}, // formatting, shared by the commands and the web UI

@@ -85,7 +85,10 @@ func (w *World) TryOwner(as identity.NodeID, open session.Open) (*Peer, error) {
 }
 
 // Impostor returns a Peer that plays the owner: it accepts the OPEN on conn.
-func (w *World) Impostor(conn net.Conn) (*Peer, error) {
+func (w *World) Impostor(conn net.Conn) (*Peer, error) { return w.ImpostorWith(conn, session.Accept{}) }
+
+// ImpostorWith is like Impostor, but takes the optional fields of its ACCEPT from accept.
+func (w *World) ImpostorWith(conn net.Conn, accept session.Accept) (*Peer, error) {
 	p := &Peer{w: w, conn: conn, Ended: make(chan error, 1), end: session.NewEnd(0), began: time.Now()}
 	f, rest, err := p.frame(nil)
 	if err != nil {
@@ -95,7 +98,8 @@ func (w *World) Impostor(conn net.Conn) (*Peer, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Accept = session.Accept{Protocol: session.Protocol, ID: open.ID, Window: session.DefaultWindow}
+	accept.Protocol, accept.ID, accept.Window = session.Protocol, open.ID, session.DefaultWindow
+	p.Accept = accept
 	frame, err := session.AppendAccept(nil, p.Accept)
 	if err != nil {
 		return nil, err

@@ -65,7 +65,7 @@ var light = []string{
 var simulated = []string{
 	"./mesh", "./cmd/serialspan/internal/agent/cluster/registrysync", "./mesh/internal/gossip", "./mesh/internal/quicnet",
 	"./mesh/internal/join", "./mesh/peering", "./mesh/roster", "./mesh/identity", "./bridge/session",
-	"./bridge", "./bridge/use", "./bridge/internal/device", "./bridge/internal/history", "./bridge/internal/link", "./bridge/internal/modbus", "./bridge/internal/uart",
+	"./bridge", "./bridge/use", "./bridge/internal/device", "./bridge/internal/history", "./bridge/internal/link", "./bridge/internal/modbus/simulation", "./bridge/internal/modbus", "./bridge/internal/uart",
 	"./bridge/esphome", "./bridge/zwave", "./bridge/internal/zigbee/ash", "./bridge/profile", "./configs", "./configs/profiles", "./configs/ser2net", "./cmd/serialspan/internal/agent/owner/standby/takeover",
 }
 

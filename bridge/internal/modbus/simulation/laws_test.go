@@ -1,4 +1,4 @@
-package modbus_test
+package simulation_test
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package modbus_test
+package simulation_test
 
 import (
 	"bytes"
@@ -248,4 +248,9 @@ func (w *wire) judge(t try) (is tally) {
 
 func (t *tally) add(more tally) {
 	t.right, t.failed, t.wrong = t.right+more.right, t.failed+more.failed, t.wrong+more.wrong
+}
+
+// readOf returns a request that reads count holding registers.
+func readOf(unit, address, count byte) []byte {
+	return modbus.Seal([]byte{unit, 3, 0, address, 0, count})
 }

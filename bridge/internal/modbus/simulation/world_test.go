@@ -1,4 +1,4 @@
-package modbus_test
+package simulation_test
 
 import (
 	"context"
@@ -20,6 +20,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
+
+const ms = time.Millisecond
 
 // Faults happen until stormEnd, and programs run until worldEnd.
 const (

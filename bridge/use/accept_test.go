@@ -1,0 +1,82 @@
+package use_test
+
+import (
+	"context"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+)
+
+// startAccepted starts a Use of target, whose owner responds with accept.
+func startAccepted(t *testing.T, target use.Target, options use.Options, accept session.Accept) *use.Use {
+	w := bridgetest.NewWorld(t, publish.Config{})
+	t.Cleanup(w.Close)
+	w.Set(func() {
+		w.Serve = func(conn net.Conn) {
+			if _, err := w.ImpostorWith(conn, accept); err != nil {
+				t.Errorf("accept the session: %v", err)
+			}
+		}
+	})
+
+	target.Owner, target.Device, options.Device = bridgetest.Owner, "lab", "lab"
+	config := w.Uses(1, time.Minute)
+	config.Resolve = func(context.Context, string) (use.Target, error) { return target, nil }
+	u := use.New(&config, w.Logger("consumer"), new(heard), use.NewRight(session.TakeNormal), options)
+	u.Start(w.Ctx, &w.Running, func(error) {})
+	synctest.Wait()
+	return u
+}
+
+// The consumer applies the owner's max_stale. It replaces only an old owner's default for a Silicon Labs stick.
+func TestStaleLimit(t *testing.T) {
+	for _, test := range []struct {
+		name    string
+		accept  session.Accept
+		profile string
+		want    time.Duration
+	}{
+		{"an old default", session.Accept{StaleMillis: 2400}, "skyconnect", 9 * time.Second},
+		{"an old owner's rule", session.Accept{StaleMillis: 2000}, "skyconnect", 2 * time.Second},
+		{"an old owner's rule for a TI stick", session.Accept{StaleMillis: 2400}, "sonoff-dongle-p", 2400 * time.Millisecond},
+		{"an old owner without a limit", session.Accept{}, "skyconnect", 0},
+		{"a current owner's rule", session.Accept{StaleMillis: 2400, FollowsOpen: true}, "skyconnect", 2400 * time.Millisecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			u := startAccepted(t, use.Target{Profile: test.profile}, use.Options{}, test.accept)
+			if got, isKnown := u.StaleLimit(); got != test.want || !isKnown {
+				t.Errorf("%s: the limit is %v (known: %v), want %v", test.name, got, isKnown, test.want)
+			}
+		})
+	}
+}
+
+// The port's driver has ignored the rule's parity. Only a program that can choose parity has overridden the rule.
+func TestRecommendedLineKeepsTheParityOfTheRule(t *testing.T) {
+	target := use.Target{RuleLine: line.Settings{Baud: 9600, DataBits: 8, Parity: line.ParityEven}}
+	for isPTY, want := range map[bool]string{true: "line: 19200e81", false: "line: 19200n81"} {
+		synctest.Test(t, func(t *testing.T) {
+			record := new(use.ModbusRecord)
+			u := startAccepted(t, target, use.Options{Frameless: isPTY, ModbusRecord: record}, session.Accept{Line: "19200n81"})
+
+			for range 3 {
+				if err := u.Send(request(3, 1)); err != nil {
+					t.Fatalf("send a Modbus request: %v", err)
+				}
+			}
+
+			if advice := consumer.NotesOf(record).Current().Next; !strings.Contains(advice, want) {
+				t.Errorf("on a PTY: %v; the advice is %q, want %q in it", isPTY, advice, want)
+			}
+		})
+	}
+}
