@@ -75,6 +75,21 @@ func OmitFullSize() {
 	set("test.skip", FullSize)
 }
 
+// Omit omits one test, unless all tests are enabled or -run selects some. It is for an expensive test in real time,
+// which cannot be a full-size test. Call it from TestMain, after OmitFullSize, whose note on the test cache applies.
+func Omit(name string) {
+	flag.Parse()
+	if isAll() || isSet("test.run") {
+		return
+	}
+
+	pattern := "^" + name + "$"
+	if isSet("test.skip") {
+		pattern += "|" + flag.Lookup("test.skip").Value.String()
+	}
+	set("test.skip", pattern)
+}
+
 func isSet(name string) bool { return flag.Lookup(name).Value.String() != "" }
 
 func set(name, value string) {

@@ -18,7 +18,7 @@ func TestSelection(t *testing.T) {
 		{"1", "./testdata/sample -short", "TestDemo TestNew"},
 		{"", "./testdata/sample -run=TestNew", "TestNew"},
 		{"", "./testdata/sizes -short", "TestFleet TestFleet/small"},
-		{"1", "./testdata/sizes -short", "TestFleet TestFleet/small TestFleetAtFullSize TestFleetAtFullSize/large"},
+		{"1", "./testdata/sizes -short", "TestFleet TestFleet/small TestFleetAtFullSize TestFleetAtFullSize/large TestBusy"},
 		{"", "./testdata/sizes -run=" + scope.FullSize, "TestFleetAtFullSize TestFleetAtFullSize/large"},
 	} {
 		t.Setenv(scope.AllVariable, row.all)

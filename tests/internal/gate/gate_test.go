@@ -12,9 +12,14 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	scope.Omit("TestStress") // it keeps every processor busy
+	goleak.VerifyTestMain(m)
+}
 
 func TestReport(t *testing.T) {
 	const (

@@ -12,7 +12,7 @@
 // ran, or, with SERIALSPAN_TEST_REQUIRE=1, if a test was skipped.
 //
 // lanes.go says what runs when, and quick.go what of that runs for each change. plan.go makes the jobs,
-// and job.go starts their processes. report.go prints the result, and times.go where the time went.
+// and job.go starts their processes. progress.go prints progress, report.go the result, and times.go where the time went.
 package main
 
 import (

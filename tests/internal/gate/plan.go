@@ -78,6 +78,11 @@ func newGate(ctx context.Context) (*gate, error) {
 
 // test is make test.
 func (g *gate) test(ctx context.Context) {
+	p := &progress{report: g.report}
+	stop := p.start()
+	defer stop()
+
+	g.compile(ctx, p)
 	g.phase(ctx, phase{name: "make test"}, queue{jobs: []job{g.plainTests()}})
 }
 

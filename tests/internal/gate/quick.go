@@ -48,6 +48,7 @@ var quickTests = []string{
 var quickRaced = []string{
 	"./bridge/attach", "./bridge/use", "./bridge/internal/pty", "./bridge/internal/port", "./bridge/internal/device",
 	"./bridge/internal/age", "./bridge/internal/history", "./bridge/internal/link", "./mesh/rawio", "./cmd/serialspan/internal/control", "./cmd/serialspan/internal/web",
+	"./tests/internal/gate", // for TestStress, which make test omits
 }
 
 // quickPart returns those of the tests and packages that run for each change.

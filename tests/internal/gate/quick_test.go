@@ -34,6 +34,17 @@ func TestQuickPart(t *testing.T) {
 	}
 }
 
+// If make test omits a single test of a package, make test-change must run that package.
+func TestOmittedTestsAreInTheQuickGate(t *testing.T) {
+	g := repositoryGate(t)
+	_, quick := quickPart(nil, g.units)
+	for _, name := range g.units {
+		if testsMention(name, "\tscope.Omit(") && !slices.Contains(quick, name) {
+			t.Errorf("%s calls scope.Omit, so it must be in quickRaced", name)
+		}
+	}
+}
+
 // TestScriptRunsQuickGate runs .ci/run on a release commit, with a make that prints its arguments and fails for lint.
 func TestScriptRunsQuickGate(t *testing.T) {
 	script, err := os.ReadFile("../../../.ci/run")

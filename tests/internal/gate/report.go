@@ -79,6 +79,13 @@ func (r *report) print(text string) {
 	fmt.Fprint(r.out, text)
 }
 
+// countPassed returns the number of tests that have passed so far.
+func (r *report) countPassed() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.passed
+}
+
 // pass notes a test that go test did not report by events.
 func (r *report) pass(name string) {
 	r.mu.Lock()

@@ -9,6 +9,7 @@ import (
 
 func TestMain(m *testing.M) {
 	scope.OmitFullSize()
+	scope.Omit("TestBusy")
 	m.Run()
 }
 
@@ -27,3 +28,5 @@ func TestFleet(t *testing.T) {
 }
 
 func TestFleetAtFullSize(t *testing.T) { TestFleet(t) }
+
+func TestBusy(t *testing.T) {}
