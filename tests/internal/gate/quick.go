@@ -31,7 +31,7 @@ var quickTests = []string{
 	"TestManifestOfGitOps", "TestManifestOfOlderKubernetes", "TestManifestWebSocket", "TestManualByTools", "TestManyPTYs",
 	"TestModbusPrograms", "TestModbusRealMasters", "TestModbusServerRealMasters",
 	"TestModbusThroughCuts", "TestNATChangesAtRest", "TestNATDirect",
-	"TestNoDescriptors",
+	"TestNoDescriptors", "TestNothingInClear",
 	"TestProgramsOnPTY", "TestProgramsUnderRun", "TestPromiseMembers", "TestPromisePrograms", "TestPromiseStoredData",
 	"TestPublishStandby", "TestReadOnlyDisk", "TestRecipeWhyItStopped", "TestRelayMoves",
 	"TestReplayAndOversize", "TestRestart", "TestRestartAfterKill", "TestRestartWithoutAttachment", "TestRotateAndRemove",

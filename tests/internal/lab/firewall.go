@@ -14,3 +14,9 @@ func (n *Network) PassOnlyHTTPS(tb testing.TB, host *Host) (end func()) {
 		fmt.Sprintf("ip saddr %s drop", host.Addr), fmt.Sprintf("ip daddr %s drop", host.Addr))
 	return end
 }
+
+// BlockUDP makes the router drop all datagrams to a port.
+func (n *Network) BlockUDP(tb testing.TB, port int) {
+	tb.Helper()
+	n.filter(tb, fmt.Sprintf("udp dport %d drop", port))
+}
