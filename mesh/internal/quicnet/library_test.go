@@ -49,6 +49,9 @@ func (r *packetRecorder) popSent() [][]byte {
 
 // TestAcknowledgementsAreSmall sends messages in one direction, so that the receiver sends only
 // acknowledgements. The plane, which sees only a packet's size, must not mistake those for data.
+//
+// The link loses nothing. Each gap in the received packets would add at least two bytes, and an
+// acknowledgement with several gaps does count as data.
 func TestAcknowledgementsAreSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
