@@ -161,6 +161,7 @@ const (
 	AgentHTTP           Code = "agent-http"
 	AgentServiceManager Code = "agent-service-manager"
 	AgentOverBudget     Code = "agent-over-budget"
+	AgentStreamLimit    Code = "agent-stream-limit"
 	AgentStrangeJoins   Code = "agent-strange-joins"
 
 	NoteStickUnasked    Code = "note-stick-unasked"

@@ -100,6 +100,7 @@ type Agent struct {
 	health   *health.Checker
 	reporter *reports.Reporter
 	inspect  *inspect.Inspector
+	programs control.Programs
 
 	ready      atomic.Bool                     // the attachments have been set up
 	webProblem atomic.Pointer[problem.Problem] // why HTTP is not served
@@ -237,6 +238,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 			return control.Run(usersCtx, control.Config{
 				Agent: a, Socket: path, Mode: a.options.Config.Control.Mode.Perm(), Group: a.options.Config.Control.Group,
 				SessionKey: a.cluster.SessionKey(), LinkFor: a.consumer.AttachmentSet.LinkFor, Observe: a.consumer.ObserveProgram, Unplugged: a.consumer.Resolver.Unplugged, Logger: a.log,
+				Programs: &a.programs,
 			})
 		})
 	}

@@ -64,6 +64,7 @@ func (a *Agent) problems() (all []problem.Problem) {
 	if q := a.options.LogQueue; q != nil && q.Dropped() > 0 {
 		all = append(all, problem.Newf(problem.NoteLogDropped, "log", "it cannot be written, so lines are being dropped (%d so far); check the program or disk that receives the agent's standard error, such as Docker's log driver", q.Dropped()))
 	}
+	all = append(all, a.programs.Problems()...)
 	if p := a.webProblem.Load(); p != nil {
 		all = append(all, *p)
 	}

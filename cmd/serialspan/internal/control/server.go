@@ -38,6 +38,8 @@ type Config struct {
 	// Unplugged finds a device that is unplugged while its owner is online. If it is nil, such devices are
 	// not found.
 	Unplugged func(query string) (use.Target, bool)
+	// Programs lets the caller read the problems of programs. If it is nil, the server uses its own.
+	Programs *Programs
 	// OnListening, if set, is called by Run when the socket is ready.
 	OnListening func()
 	// Logger logs each request at debug level. If it is nil, nothing is logged.
@@ -55,14 +57,15 @@ const (
 
 // server serves one control socket.
 type server struct {
-	config            Config
-	logger            *slog.Logger
-	running           sync.WaitGroup // running session streams
-	streams, unopened quota          // per user: all session streams, and those that have not sent an OPEN yet
+	config   Config
+	logger   *slog.Logger
+	running  sync.WaitGroup // running session streams
+	unopened quota          // session streams that have not sent an OPEN yet
 }
 
 func newServer(config Config) *server {
 	config.Socket = cmp.Or(config.Socket, client.DefaultSocket())
+	config.Programs = cmp.Or(config.Programs, new(Programs))
 	logger := cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	return &server{config: config, logger: logger}
 }

@@ -27,9 +27,6 @@ import (
 )
 
 const (
-	// maxStreams is the limit of session streams per user. An open port has one stream, and briefly two
-	// after its connection breaks.
-	maxStreams = 64
 	// maxUnopened is the limit per user of streams that have not sent an OPEN yet. A device's owner
 	// accepts only a few such streams from this host, for all of the host's users together.
 	maxUnopened = 8
@@ -91,11 +88,12 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 		refuse(w, client.Errorf(client.Invalid, "", "open session: expected ?device=NAME and the header Upgrade: %s", client.Upgrade))
 		return
 	}
-	if !s.streams.acquire(p.caller.User, maxStreams) {
-		refuse(w, client.Errorf(client.Busy, "close one of them", "open %q: user %d already has %d session streams", p.query, p.caller.User, maxStreams))
+	if !s.config.Programs.streams.acquire(p.caller) {
+		limit, next := streamLimit(p.caller)
+		refuse(w, client.Errorf(client.Busy, next, "user %d has reached the limit of %d open ports and monitors", p.caller.User, limit))
 		return
 	}
-	defer s.streams.release(p.caller.User)
+	defer s.config.Programs.streams.release(p.caller)
 	if s.config.Observe != nil {
 		p.uses = s.config.Observe(p.caller, p.query, p.uses)
 	}
