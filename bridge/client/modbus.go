@@ -14,6 +14,16 @@ const KindModbus Kind = session.ModbusKind
 // minAnswerWithin is the minimum of AttachmentSpec.AnswerWithin. No bus responds faster.
 const minAnswerWithin = 10 * time.Millisecond
 
+// isValidAnswerWithin reports whether d is in range, or is 0 for the default.
+func isValidAnswerWithin(d time.Duration) bool {
+	return d == 0 || (d >= minAnswerWithin && d <= session.MaxAnswerWithin)
+}
+
+// answerWithinAdvice returns the next step for a value that is out of range.
+func answerWithinAdvice() string {
+	return fmt.Sprintf("use %v to %v, a little less than the program's timeout", minAnswerWithin, session.MaxAnswerWithin)
+}
+
 // ModbusUnit counts the requests for one unit of a Modbus bus, since its owner published the device.
 type ModbusUnit struct {
 	Device    string `json:"device"`
@@ -42,8 +52,8 @@ type ModbusRequests struct {
 
 // checkModbus checks answer_within, and rejects the options that a Modbus TCP port does not support.
 func (s AttachmentSpec) checkModbus(addError func(code Code, key, next, format string, args ...any)) {
-	if within := time.Duration(s.AnswerWithin); within != 0 && (within < minAnswerWithin || within > session.MaxAnswerWithin) {
-		addError(Invalid, "answer_within", fmt.Sprintf("use %v to %v, a little less than the program's timeout", minAnswerWithin, session.MaxAnswerWithin), "%v is not supported", within)
+	if within := time.Duration(s.AnswerWithin); !isValidAnswerWithin(within) {
+		addError(Invalid, "answer_within", answerWithinAdvice(), "%v is not supported", within)
 	}
 	if s.Kind() != KindModbus {
 		return

@@ -46,6 +46,11 @@ type PortOptions struct {
 	// zwave" on an attachment, and session.AssistZigbee the same as "assist: zigbee". By default, all
 	// bytes pass unchanged.
 	Assist session.Assist
+	// AnswerWithin limits the total time for a Modbus request and its response, like "answer_within" on an
+	// attachment. A later response is dropped, so use a little less than the program's own timeout. The
+	// range is 10 ms to 1 minute. Default: 900 ms plus the response's transmission time. If the device lacks
+	// "protocol: modbus", the option has no effect, and a PortNote event says so.
+	AnswerWithin time.Duration
 	// Event is called for everything except data, one event at a time. It must not block or call methods
 	// of the port. It may be nil; Losses counts gaps in either case.
 	Event func(PortEvent)
@@ -128,6 +133,9 @@ func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*P
 	if o.Wait && o.Take == TakeForce {
 		return nil, Errorf(Invalid, "set only one of them", "open port %q: Wait and TakeForce cannot be combined", device)
 	}
+	if !isValidAnswerWithin(o.AnswerWithin) {
+		return nil, Errorf(Invalid, answerWithinAdvice(), "open port %q: an AnswerWithin of %v is not supported", device, o.AnswerWithin)
+	}
 	var settings line.Settings
 	if o.Mode != nil {
 		if o.ReadOnly {
@@ -142,7 +150,7 @@ func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*P
 	if p.event == nil {
 		p.event = func(PortEvent) {}
 	}
-	options := use.Options{Kind: string(cmp.Or(o.Kind, KindPort)), Line: settings.String(), ReadOnly: o.ReadOnly, Assist: o.Assist}
+	options := use.Options{Kind: string(cmp.Or(o.Kind, KindPort)), Line: settings.String(), ReadOnly: o.ReadOnly, Assist: o.Assist, AnswerWithin: o.AnswerWithin}
 	if o.Wait {
 		options.OnBusy = func(reason string) {
 			p.reporting.Lock()
@@ -303,6 +311,8 @@ func (p *Port) state() portState {
 		s.note = seen.Failure.Error()
 	case seen.Failure != nil && !seen.Over:
 		s.note = fmt.Sprintf("the connection to the device is broken: %v", seen.Failure)
+	case seen.Connected && p.use.AnswerWithin != 0 && !p.use.IsModbus():
+		s.note = `AnswerWithin has no effect, since the device is not a Modbus bus; set "protocol: modbus" in its rule`
 	case seen.Users != "":
 		s.note = "also in use by: " + seen.Users
 	}

@@ -62,7 +62,7 @@ type Status struct {
 	// Clients is the number of clients that are connected to an attachment with "busy: share". ClientsDropped is the
 	// number of clients that were disconnected because they fell behind.
 	Clients, ClientsDropped int
-	Modbus                  ModbusCounts // only set for an attachment
+	Modbus                  ModbusCounts
 	// IsStarting says that the attachment has not yet tried to create its symbolic link or its listener.
 	IsStarting bool
 	// SuggestedHangup is a Hangup value that may suit the program better. It is HangupNever if the program was hung
@@ -118,7 +118,7 @@ func (u *Use) Status() Status {
 	s := Status{
 		Device: u.Device, Kind: u.Kind, Err: view.Failure, RoundTrip: view.RoundTrip, Users: view.Users, Line: view.Line,
 		Sent: view.Sent, Received: view.Received, Resumed: view.Resumed, Gaps: view.Gaps, Lost: view.Lost,
-		Refusals: view.Refusals,
+		Refusals: view.Refusals, Modbus: u.requests.record.Counts(),
 	}
 	if u.assist != nil {
 		s.Assist, s.AssistReason = u.assist.status()
