@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach/internal/streamport"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -67,7 +68,7 @@ func New(config Config) *Attacher {
 	a := &Attacher{config: c, memory: recall(c), attachments: map[string]*attachment{}, byPlace: map[string]*attachment{}, lastID: map[string]int{}, started: make(chan struct{})}
 	a.system = newSystem(&a.config, a.memory)
 	a.devices = &local.Devices{
-		Use:   use.Config{Resolve: c.Resolve, Look: c.Resolve, Opened: c.Opened, Watch: c.Watch, Dial: c.Dial, Report: c.Report, Hold: c.Hold, Window: c.Window},
+		Use:   use.Config{Resolve: c.Resolve, Look: c.Resolve, Opened: c.Opened, Watch: c.Watch, Dial: c.Dial, Report: incident.WithoutProblems(c.Report), Hold: c.Hold, Window: c.Window},
 		Agent: c.Agent, Query: c.Query, Observe: c.Observe, RuleLine: a.memory.line, NoteRule: a.memory.noteRule,
 	}
 	return a

@@ -6,7 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 const (
@@ -27,6 +29,12 @@ type incidentPoster struct {
 	isPosting bool
 }
 
+// postedIncident is the body of POST /v1/events.
+type postedIncident struct {
+	use.Incident
+	Problem problem.Code `json:"problem,omitempty"`
+}
+
 // add implements use.Config.Report.
 func (p *incidentPoster) add(i use.Incident) {
 	p.mu.Lock()
@@ -44,7 +52,8 @@ func (p *incidentPoster) post() {
 	for all := p.dequeueAll(); len(all) > 0; all = p.dequeueAll() {
 		ctx, cancel := context.WithTimeout(context.Background(), incidentTimeout)
 		for _, i := range all {
-			_, _ = call[struct{}](ctx, p.client, http.MethodPost, "/v1/events", i) // the program could do nothing about an error
+			body := postedIncident{Incident: i, Problem: incident.ProblemOf(i)}
+			_, _ = call[struct{}](ctx, p.client, http.MethodPost, "/v1/events", body) // the program could do nothing about an error
 		}
 		cancel()
 	}

@@ -210,6 +210,7 @@ func (s consumerSink) Write(p []byte) (int, error) {
 func (s consumerSink) Apply(ctx context.Context, c session.Control) {
 	if c.Kind == session.KindAnswer {
 		s.use.requests.handleResponse(c)
+		s.use.problems.check()
 		return
 	}
 	if c.Kind == session.KindGap {

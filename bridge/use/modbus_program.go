@@ -213,6 +213,7 @@ func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped
 		p.use.requests.record.NoteNoRequest()
 		p.use.noteInvalidBytes(uint64(dropped))
 	}
+	p.use.problems.check()
 }
 
 func (p *Program) submitLocked(now time.Duration, frame []byte) {
@@ -261,6 +262,7 @@ func (p *Program) stepLocked(now time.Duration) {
 // handleResult handles the end of a request, and delivers the response if the program is still waiting for it. It
 // holds mu while it writes, so that no newer request can arrive between the check and the write.
 func (p *Program) handleResult(r *request, ended result) {
+	defer p.use.problems.check()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	q := p.use.requests

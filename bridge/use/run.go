@@ -42,6 +42,7 @@ func (u *Use) run(ctx context.Context) error {
 	}
 	defer u.program.stop()
 	defer u.requests.close()
+	defer u.problems.stop()
 	defer u.shutDown()
 	l := loop{use: u, changes: changes, backoff: backoff.Backoff{First: firstRedialPause, Max: link.MaxRedialPause, Min: minRedialPause}}
 	for {

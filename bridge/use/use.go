@@ -60,7 +60,7 @@ type Config struct {
 	Hold time.Duration
 	// Window is how many bytes a session keeps in each direction.
 	Window int
-	// Report is called for each outage, hang-up and gap. It must not block, and may be nil.
+	// Report is called for each outage, hang-up and gap, and for Modbus problems. It must not block, and may be nil.
 	Report func(Incident)
 	// Slept returns how long this host has been suspended so far, which Go's monotonic clock does not count. That
 	// time is added to the age of waiting commands. By default it is measured on Linux, and is 0 on other systems.
@@ -167,6 +167,7 @@ type Use struct {
 	requests *requests // outstanding requests, if the device is a Modbus bus
 	program  *Program  // the Program that Send uses
 	plain    plainModbus
+	problems *modbusReporter
 
 	closedLinks sync.WaitGroup // goroutines of closed links; joined by run
 	cancel      context.CancelCauseFunc
@@ -225,6 +226,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.requests = newRequests(o, u.slept, func() bool { return u.View().Failure != nil })
 	u.program = u.newOwnProgram()
 	u.plain.use = u
+	u.problems = newModbusReporter(u)
 	u.assist = u.newAssist()
 	u.locator = locator{use: u}
 	u.lastStream = lastStream{began: time.Now(), slept: u.slept(), lastFrameAt: time.Now()}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Kind is the kind of the event, as in `serialspan events --json`.
@@ -60,6 +61,8 @@ type Incident struct {
 	Way string `json:"way,omitempty"`
 	// Consumer is the program's host. It is set when an owner reports an incident about a session.
 	Consumer identity.NodeID `json:"-"`
+
+	problem problem.Code // see FromProblem
 }
 
 // Direction is the direction in which the bytes of a gap were travelling.

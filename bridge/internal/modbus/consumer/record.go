@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -120,6 +121,25 @@ func (r *Record) NoteWrongWay(expected Way) {
 	defer r.mu.Unlock()
 	r.wrongWayAt = time.Now()
 	r.isRTU = expected == Numbered
+}
+
+// LastSymptom returns when r last recorded a sign of a problem, or the zero time. It is not a method, because package
+// use exports Record.
+func LastSymptom(r *Record) time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.MaxFunc([]time.Time{r.lateAt, r.impatientAt, r.wrongWayAt, r.overlaps[1], r.failedAt}, time.Time.Compare)
+}
+
+// IsAboutDeadline reports whether a different answer_within may solve r's current problem, which has this code.
+func IsAboutDeadline(r *Record, code problem.Code) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if code == problem.ModbusNotServed {
+		return !r.isNoRequest
+	}
+	return code == problem.ModbusAnswerLate || code == problem.ModbusImpatient
 }
 
 func isRecent(t time.Time) bool { return !t.IsZero() && time.Since(t) < modbus.FaultMemory }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -60,7 +61,10 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 // addIncident records an incident that a program reports about its session. It ignores unknown keys from
 // later versions, because the incident's text contains all the information.
 func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
-	var i use.Incident
+	var i struct {
+		use.Incident
+		Problem problem.Code `json:"problem"`
+	}
 	if err := json.NewDecoder(r.Body).Decode(&i); err != nil {
 		refuse(w, client.Errorf(client.Invalid, "", "read incident: %v", err))
 		return
@@ -73,6 +77,11 @@ func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
 		refuse(w, client.Errorf(client.Invalid, "", "add incident: device: %v", err))
 		return
 	}
-	s.config.Agent.AddIncident(r.Context(), i)
+
+	if isProgramProblem(i.Problem) {
+		s.config.Programs.reported.add(CallerOf(r.Context()), i.Problem, i.Incident) // a problem gets its own events
+	} else {
+		s.config.Agent.AddIncident(r.Context(), i.Incident)
+	}
 	answer(w, client.SignalAnswer{API: client.Version})
 }

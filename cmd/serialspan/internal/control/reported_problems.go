@@ -1,0 +1,103 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+const (
+	// reportMemory is how long a reported problem lasts, unless its program reports it again.
+	reportMemory = time.Minute
+	// maxReports limits the problems of each user. Further ones are ignored until one has ended.
+	maxReports = 16
+	// maxReportText limits each text of a report, in characters.
+	maxReportText = 400
+)
+
+// isProgramProblem reports whether a program may report a problem with this code.
+func isProgramProblem(code problem.Code) bool {
+	return slices.Contains([]problem.Code{
+		problem.ModbusMixedUp, problem.ModbusTwoPrograms, problem.ModbusImpatient, problem.ModbusAnswerLate, problem.ModbusNotServed,
+	}, code)
+}
+
+// reportedProblems holds the problems that only a program can detect, because it runs its own session. The zero
+// value is ready.
+type reportedProblems struct {
+	mu      sync.Mutex
+	reports []problemReport
+}
+
+// problemReport is the latest problem of one program with one device.
+type problemReport struct {
+	problem.Problem
+	user  int
+	owner identity.NodeID // two hosts may use the same device name
+	at    time.Time
+}
+
+// add records a problem, or replaces the program's previous one. The caller has validated code and i.Device.
+func (r *reportedProblems) add(who Caller, code problem.Code, i use.Incident) {
+	object := fmt.Sprintf("session of %s on %s", reporterName(who, i), i.Device)
+	found := problem.New(code, object, cleanReportText(i.Text)).HiddenBy(problem.OfDevice(i.Device))
+	found.Device = i.Device
+	report := problemReport{Problem: found, user: who.User, owner: i.Owner, at: time.Now()}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.expireLocked()
+
+	ofUser := 0
+	for at, earlier := range r.reports {
+		if earlier.user != who.User {
+			continue
+		}
+		if earlier.Object == object && earlier.owner == i.Owner {
+			r.reports[at] = report
+			return
+		}
+		ofUser++
+	}
+	if ofUser < maxReports {
+		r.reports = append(r.reports, report)
+	}
+}
+
+func (r *reportedProblems) problems() (all []problem.Problem) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.expireLocked()
+
+	for _, report := range r.reports {
+		all = append(all, report.Problem)
+	}
+	return all
+}
+
+func (r *reportedProblems) expireLocked() {
+	r.reports = slices.DeleteFunc(r.reports, func(report problemReport) bool { return time.Since(report.at) >= reportMemory })
+}
+
+// reporterName names the program of an incident. Only a privileged caller may choose the name, such as that of a pod.
+func reporterName(who Caller, i use.Incident) string {
+	switch {
+	case i.Program != "" && who.IsPrivileged():
+		return cleanReportText(i.Program)
+	case i.Way == string(client.KindConsole):
+		return fmt.Sprintf("user %d's console", who.User)
+	}
+	return fmt.Sprintf("user %d", who.User)
+}
+
+// cleanReportText makes a program's text safe for a terminal, and limits its length.
+func cleanReportText(text string) string {
+	return fmt.Sprintf("%.*s", maxReportText, naming.Printable(text))
+}
