@@ -1,5 +1,6 @@
 // Package client gives Go programs access to the cluster's devices through the local agent.
 // [Client.OpenPort] opens a device by name, as a port that implements serial.Port from go.bug.st/serial.
+// [Client.Dial] opens it as a net.Conn.
 // A [Client] can also monitor devices, create and remove attachments, and list members, devices and
 // sessions. The package defines the types of the control API, which the agent and the commands share.
 //

@@ -21,7 +21,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// PortOptions are the options of OpenPort. The zero value works.
+// PortOptions are the options of OpenPort and Dial. The zero value works.
 type PortOptions struct {
 	// Mode holds the initial line settings. If it is nil, the device keeps its current ones. If
 	// InitialStatusBits is set, OpenPort sets DTR and RTS accordingly. Otherwise the device's rule and
@@ -124,29 +124,42 @@ var _ serial.Port = (*Port)(nil)
 // (ErrNoAgent) if no agent is listening, or else an *Error: NotFound, Away, Ambiguous, Busy, Refused, or
 // Failed if the device does not support the Mode.
 func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*Port, error) {
+	p := new(Port)
+	if err := c.openPort(ctx, p, device, o); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// openPort implements OpenPort for a Port that the caller has allocated.
+func (c *Client) openPort(ctx context.Context, p *Port, device string, o PortOptions) error {
 	if o.Owner != "" {
 		if strings.Contains(device, "@") {
-			return nil, Errorf(Invalid, "specify the host only once", "open port %q: PortOptions.Owner also names a host, %q", device, o.Owner)
+			return Errorf(Invalid, "specify the host only once", "open port %q: PortOptions.Owner also names a host, %q", device, o.Owner)
 		}
 		device += "@" + o.Owner
 	}
 	if o.Wait && o.Take == TakeForce {
-		return nil, Errorf(Invalid, "set only one of them", "open port %q: Wait and TakeForce cannot be combined", device)
+		return Errorf(Invalid, "set only one of them", "open port %q: Wait and TakeForce cannot be combined", device)
 	}
 	if !isValidAnswerWithin(o.AnswerWithin) {
-		return nil, Errorf(Invalid, answerWithinAdvice(), "open port %q: an AnswerWithin of %v is not supported", device, o.AnswerWithin)
+		return Errorf(Invalid, answerWithinAdvice(), "open port %q: an AnswerWithin of %v is not supported", device, o.AnswerWithin)
 	}
 	var settings line.Settings
 	if o.Mode != nil {
 		if o.ReadOnly {
-			return nil, Errorf(Invalid, "leave Mode nil", "open port %q: a read-only port cannot set a mode", device)
+			return Errorf(Invalid, "leave Mode nil", "open port %q: a read-only port cannot set a mode", device)
 		}
 		var err error
 		if settings, err = modeSettings(*o.Mode, c.flowOf(ctx, device)); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	p := &Port{stream: stream{device: device}, event: o.Event, readOnly: o.ReadOnly, timeout: serial.NoTimeout}
+
+	p.device = device
+	p.event = o.Event
+	p.readOnly = o.ReadOnly
+	p.timeout = serial.NoTimeout
 	if p.event == nil {
 		p.event = func(PortEvent) {}
 	}
@@ -159,14 +172,14 @@ func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*P
 		}
 	}
 	if err := c.open(ctx, &p.stream, portSink{sink{&p.stream}, p}, o.Take, options, p.setTarget); err != nil {
-		return nil, portError(err)
+		return portError(err)
 	}
 	p.reportState()
 	if err := p.applyMode(o.Mode, settings); err != nil {
 		p.Close()
-		return nil, err
+		return err
 	}
-	return p, nil
+	return nil
 }
 
 // flowOf returns the flow control of a device's rule, because a serial.Mode has none.

@@ -29,6 +29,8 @@ type stream struct {
 	use     *use.Use
 	workers sync.WaitGroup // goroutines of the Use
 	closing sync.Once
+	// onEnd, if set, is called when the Use has ended, while incidents can still be reported.
+	onEnd func()
 
 	mu             sync.Mutex
 	changed        *sync.Cond // signals changes of the fields below
@@ -62,6 +64,9 @@ func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o
 	}
 	s.use = use.New(&config, slog.New(slog.DiscardHandler), to, use.NewRight(take), o)
 	s.use.Start(context.WithoutCancel(ctx), &s.workers, func(err error) {
+		if s.onEnd != nil {
+			s.onEnd()
+		}
 		leave()
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -86,12 +91,15 @@ func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o
 }
 
 // close waits up to closeTimeout until all written bytes are delivered, and then ends the Use.
-func (s *stream) close() {
+func (s *stream) close() { s.closeWithin(closeTimeout) }
+
+// closeWithin is like close, with a different timeout.
+func (s *stream) closeWithin(timeout time.Duration) {
 	s.mu.Lock()
 	s.closed = true
 	s.changed.Broadcast()
 	s.mu.Unlock()
-	s.closing.Do(func() { s.use.Finish(closeTimeout, nil) })
+	s.closing.Do(func() { s.use.Finish(timeout, nil) })
 	s.workers.Wait()
 }
 
@@ -109,10 +117,15 @@ func (s *stream) read(b []byte, timeout time.Duration) (int, error) {
 	if len(s.buf) == 0 || s.closed {
 		return 0, s.endedLocked("read from") // nil after a timeout
 	}
+	return s.consume(b), nil
+}
+
+// consume moves unread bytes to b, and returns their number. The caller holds mu.
+func (s *stream) consume(b []byte) int {
 	n := copy(b, s.buf)
 	s.buf = s.buf[:copy(s.buf, s.buf[n:])]
 	s.changed.Broadcast()
-	return n, nil
+	return n
 }
 
 // expireAfter sets *expired after d, and wakes all goroutines that wait on changed. mu guards *expired.
