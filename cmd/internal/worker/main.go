@@ -16,32 +16,70 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
+const retryPause = 2 * time.Second
+
 func main() {
 	kind := flag.String("kind", "meter", "the kind of device to read")
 	flag.Parse()
-	ctx, agent := context.Background(), client.New(client.Config{})
+	ctx := context.Background()
+	w := &worker{agent: client.New(client.Config{}), kind: *kind, hasReader: map[string]bool{}}
 
-	// Each round finds new devices and retries those that failed. Listing causes no network traffic.
-	var reading sync.Map
-	for ; ; time.Sleep(2 * time.Second) {
-		devices, err := agent.Devices(ctx)
-		if err != nil {
-			log.Print(err)
-		}
-		for _, d := range devices {
-			if d.Kind != *kind || d.State == client.DeviceAway {
-				continue
-			}
-			name := d.Name + "@" + d.NodeID.String() // two sites may use the same names
-			if _, hasReader := reading.LoadOrStore(name, true); hasReader {
-				continue
-			}
-			go func() {
-				defer reading.Delete(name)
-				log.Printf("%s: %v", d.Name, read(ctx, agent, name, d.Name))
-			}()
-		}
+	// A watch ends when the agent stops. Open ports resume by themselves.
+	for {
+		err := w.agent.WatchDevices(ctx, func(devices []client.Device) error {
+			w.update(ctx, devices)
+			return nil
+		})
+		log.Print(err)
+		time.Sleep(retryPause)
 	}
+}
+
+// worker runs one reader for each available device of its kind.
+type worker struct {
+	agent *client.Client
+	kind  string
+
+	mu          sync.Mutex
+	isAvailable map[string]bool
+	hasReader   map[string]bool
+}
+
+// update starts the missing readers. It stops none, because a session survives a short absence of its device.
+func (w *worker) update(ctx context.Context, devices []client.Device) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	w.isAvailable = map[string]bool{}
+	for _, d := range devices {
+		if d.Kind != w.kind || d.State == client.DeviceAway {
+			continue
+		}
+		name := d.Name + "@" + d.NodeID.String() // two sites may use the same names
+		w.isAvailable[name] = true
+		if w.hasReader[name] {
+			continue
+		}
+
+		w.hasReader[name] = true
+		go func() {
+			for w.keepReader(name) {
+				log.Printf("%s: %v", d.Name, read(ctx, w.agent, name, d.Name))
+				time.Sleep(retryPause)
+			}
+		}()
+	}
+}
+
+// keepReader reports whether a device is still available. If it is not, its reader must exit.
+func (w *worker) keepReader(name string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if !w.isAvailable[name] {
+		delete(w.hasReader, name)
+	}
+	return w.isAvailable[name]
 }
 
 // read prints a device's lines until its session ends. A short outage only delays them.
