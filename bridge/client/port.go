@@ -288,6 +288,7 @@ func (p *Port) SetReadTimeout(t time.Duration) error {
 
 // Close closes the port; calling it twice is safe. It waits up to 2 s until all written bytes are
 // delivered. Other calls end with a PortError of serial.PortClosed, which unwraps to net.ErrClosed.
+// Close returns nil even if bytes were lost; Losses counts them.
 func (p *Port) Close() error {
 	p.close()
 	return nil

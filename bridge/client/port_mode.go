@@ -130,7 +130,8 @@ func differingSetting(wanted, now line.Settings) serial.PortErrorCode {
 	return serial.FunctionNotImplemented // only the flow control can differ
 }
 
-// Drain waits until the device's driver has sent all written bytes.
+// Drain waits until the device's driver has sent all written bytes. Like ResetInputBuffer and
+// ResetOutputBuffer, it blocks during an outage, until the session resumes or ends.
 func (p *Port) Drain() error { return p.request("drain", uart.Drain()) }
 
 // ResetInputBuffer discards all unread bytes that the device has sent so far, both here and on its owner.
