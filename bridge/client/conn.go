@@ -37,6 +37,7 @@ var ErrGap = errors.New("bytes were lost")
 func (c *Client) Dial(ctx context.Context, device string, o PortOptions) (net.Conn, error) {
 	conn := &portConn{gapAt: noGap}
 	conn.port.onEnd = conn.stopSending
+	conn.port.onLateGap = conn.noteLateGap
 
 	programEvent := o.Event
 	o.Event = func(e PortEvent) {
@@ -85,6 +86,16 @@ func (c *portConn) noteGap(e PortEvent) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.gapAt = min(c.gapAt, at)
+	p.changed.Broadcast()
+}
+
+// noteLateGap makes the connection fail after the bytes that it has received so far.
+func (c *portConn) noteLateGap() {
+	p := &c.port
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	c.gapAt = min(c.gapAt, p.received)
 	p.changed.Broadcast()
 }
 

@@ -99,6 +99,8 @@ type Port struct {
 	stream
 	event    func(PortEvent)
 	readOnly bool
+	// onLateGap, if set, is called by portSink.LateGap.
+	onLateGap func()
 
 	writing   sync.Mutex // held during Write, so that concurrent writes do not interleave
 	reporting sync.Mutex // serializes calls of event, and guards reported
@@ -408,6 +410,14 @@ func (s portSink) Apply(_ context.Context, c session.Control) {
 func (s portSink) SessionBegins(afterGap bool) {
 	if afterGap {
 		s.port.reportGap(PortEvent{Unknown: true})
+	}
+}
+
+// LateGap is called when the Zigbee assist finds that it has lost messages between two sessions. That is no PortGap,
+// because the assist makes the program reset the stick.
+func (s portSink) LateGap() {
+	if s.port.onLateGap != nil {
+		s.port.onLateGap()
 	}
 }
 

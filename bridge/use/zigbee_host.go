@@ -109,6 +109,9 @@ func (h *zigbeeHost) handlesGap() bool {
 	return h.near.IsAdopting()
 }
 
+// lateGapObserver is a Sink that is notified of a gap from settleGap. LateGap must not block, or call the use.
+type lateGapObserver interface{ LateGap() }
+
 // settleGap reports the gap that handlesGap has suppressed, if the assist switches off before gapUntil. mu is held.
 func (h *zigbeeHost) settleGap(now time.Duration) {
 	switch u := h.use; {
@@ -119,6 +122,9 @@ func (h *zigbeeHost) settleGap(now time.Duration) {
 		u.counters.countGap(0)
 		u.mu.Unlock()
 		u.Report(incident.Lost(incident.FromDevice, 0, "it was temporarily without a session"))
+		if observer, ok := u.programSink.(lateGapObserver); ok {
+			observer.LateGap()
+		}
 	case h.gapUntil == ash.Never && !h.near.IsAdopting():
 		h.gapUntil = now + failsWithin
 	}
