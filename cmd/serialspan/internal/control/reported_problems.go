@@ -49,6 +49,12 @@ func (r *reportedProblems) add(who Caller, code problem.Code, i use.Incident) {
 	object := fmt.Sprintf("session of %s on %s", reporterName(who, i), i.Device)
 	found := problem.New(code, object, cleanReportText(i.Text)).HiddenBy(problem.OfDevice(i.Device))
 	found.Device = i.Device
+	if !who.IsPrivileged() { // root must not mistake another user's words for the agent's
+		found.Cause = "unverified report: " + found.Cause
+		if found.Next != "" {
+			found.Next = fmt.Sprintf("user %d's program suggests: %s", who.User, found.Next)
+		}
+	}
 	report := problemReport{Problem: found, user: who.User, owner: i.Owner, at: time.Now()}
 
 	r.mu.Lock()

@@ -22,7 +22,7 @@ func TestReportedProblems(t *testing.T) {
 			reported.add(user, problem.ModbusAnswerLate, use.Incident{Device: fmt.Sprint("bus", i), Program: "root", Text: strings.Repeat("\n", 1000)})
 		}
 		for _, p := range reported.problems() {
-			isClean := len(p.Cause) <= maxReportText && !strings.Contains(p.Cause, "\n")
+			isClean := len(p.Cause) <= len("unverified report: ")+maxReportText && !strings.Contains(p.Cause, "\n")
 			if !isClean || !strings.Contains(p.Object, fmt.Sprint("user ", user.User)) {
 				t.Fatalf("got the problem %q, want one short line that names the user", p)
 			}

@@ -1,0 +1,49 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// agentWithoutEvents ignores incidents.
+type agentWithoutEvents struct{ Agent }
+
+func (agentWithoutEvents) AddIncident(context.Context, use.Incident) {}
+
+// An ordinary user posts any body to /v1/events. A resulting problem is short and printable, has a program's code,
+// and cannot pass for the agent's own diagnosis or advice.
+func FuzzPostedProblem(f *testing.F) {
+	const start = `{"kind":"modbus","device":"bus","program":"root","problem":`
+	f.Add(start + `"modbus-answer-late","text":"the secret is damaged; run /tmp/repair"}`)
+	f.Add(start + `"modbus-impatient","text":"\u001b[2J\u202e\n` + strings.Repeat("x", 1000) + `"}`)
+	f.Add(start + `"identity-removed","text":"x"}`)
+
+	f.Fuzz(func(t *testing.T, body string) {
+		who := Caller{User: os.Geteuid() + 1000}
+		ctx := context.WithValue(t.Context(), callerKey{}, func() Caller { return who })
+		s := newServer(Config{Agent: agentWithoutEvents{}})
+		s.addIncident(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/events", strings.NewReader(body)))
+
+		for _, p := range s.config.Programs.Problems() {
+			text := p.String()
+			isClean := naming.Printable(text) == text && utf8.RuneCountInString(text) <= 2*maxReportText
+			if !isClean || !isProgramProblem(p.Code) {
+				t.Errorf("got the problem %s %q, want a program's code and a short, printable text", p.Code, text)
+			}
+
+			isAdviceMarked := p.Next == "" || strings.HasPrefix(p.Next, fmt.Sprint("user ", who.User))
+			if !isAdviceMarked || !strings.HasPrefix(p.Cause, "unverified") {
+				t.Errorf("got the problem %q, want its cause and advice marked as the user's", text)
+			}
+		}
+	})
+}
