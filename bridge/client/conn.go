@@ -25,7 +25,8 @@ var ErrGap = errors.New("bytes were lost")
 //
 // After a loss in either direction, Read returns the bytes that arrived earlier, and then fails with ErrGap. Write
 // fails with ErrGap without waiting for those reads. Close the connection, and dial again. An outage that loses no
-// bytes only delays them. A Modbus request or response that misses its deadline is not a gap.
+// bytes only delays them. A Modbus request or response that misses its deadline is not a gap. Bytes that Write has
+// already counted may still reach the device, so check the device's state before you repeat a command.
 //
 // A deadline causes an error that wraps os.ErrDeadlineExceeded, and the connection stays usable. Bytes that Write
 // did not count are never sent. A deadline does not recall the bytes that it did count: their limit is the device's
