@@ -20,9 +20,19 @@ const (
 	agentGroup    = "agent"
 	membersGroup  = "members"
 	problemsGroup = "problems"
+	modbusGroup   = "Modbus problems"
 )
 
 func deviceGroup(name string) string { return "device " + name }
+
+// problemGroup returns the group for a problem code. Any user's program can report Modbus problems, so a flood of
+// those must not evict the others.
+func problemGroup(code string) string {
+	if strings.HasPrefix(code, "modbus-") {
+		return modbusGroup
+	}
+	return problemsGroup
+}
 
 // entry is the stored form of an event. It also counts the event's repeats.
 type entry struct {
@@ -169,7 +179,7 @@ type Problem struct {
 func (j *Journal) AddProblem(p Problem, at time.Time) client.Event {
 	e := entry{
 		Kind: client.EventProblem, Node: p.Node, Device: p.Device, Text: "problem: " + p.Text, Wrong: true,
-		Code: p.Code, Group: problemsGroup, object: p.Object, Shortest: p.Lasted, Longest: p.Lasted,
+		Code: p.Code, Group: problemGroup(p.Code), object: p.Object, Shortest: p.Lasted, Longest: p.Lasted,
 	}
 	if p.Lasted > 0 {
 		e.Kind = client.EventSolved

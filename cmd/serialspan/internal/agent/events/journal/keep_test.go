@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events/journal"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 func hangup(device, text string) journal.Incident {
@@ -35,6 +36,23 @@ func TestFloodLeavesItsCause(t *testing.T) {
 			t.Errorf("%s: %q", when, have)
 		}
 		h.start(0)
+	}
+}
+
+// A program reports more Modbus problems than the journal holds. An earlier problem of the agent must stay.
+func TestReportedProblemsEvictNoOthers(t *testing.T) {
+	h := newHost(t)
+	h.boot(0)
+	h.AddProblem(journal.Problem{Code: string(problem.ConfigEmpty), Device: "lock", Text: "the cause"}, h.now)
+
+	for i := range 600 {
+		h.pass(time.Minute)
+		name := fmt.Sprint("meter-", i)
+		h.AddProblem(journal.Problem{Code: string(problem.ModbusAnswerLate), Object: name, Device: name, Text: "late"}, h.now)
+	}
+
+	if own := h.Own("lock", h.now); len(own) != 1 || own[0].Text != "problem: the cause" {
+		t.Errorf("the events of the lock are %+v, want only its problem", own)
 	}
 }
 
