@@ -18,6 +18,7 @@ import (
 	"unicode"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/hostnet"
 	"github.com/serialspan/serialspan/configs"
@@ -52,6 +53,7 @@ type joining struct {
 	viaHost     string // --via as HOST:PORT, if it is not a URL
 	leave       bool   // --leave
 	hasNameFlag bool   // --name was given
+	isInvited   bool   // the secret came from an invitation
 }
 
 // Join adds this host to a cluster. to is an invitation token or the address of a member. If it is
@@ -135,6 +137,7 @@ func (j *joining) secretAndAddress(ctx context.Context, to string) (secret ident
 	case err == nil && hasExtraLetter(to):
 		return secret, "", wrongUsage("read invitation: %v: it has an extra character; copy the whole invitation again", identity.ErrInvitation)
 	case err == nil:
+		j.isInvited = true
 		return j.exchangeOnce(ctx, i)
 	case strings.Contains(strings.ToLower(to), "ssi1"):
 		return secret, "", wrongUsage("%v; copy the whole invitation again", err)
@@ -365,44 +368,51 @@ const (
 )
 
 // joinWithExistingConfig runs "join" on a host that already has a configuration. The host either moves to a
-// different cluster, or adds a join address for its current cluster.
+// different cluster, or rejoins its current cluster.
 func (j *joining) joinWithExistingConfig(ctx context.Context, secret identity.Secret, address string) error {
 	config, err := configs.Load(j.configFile())
 	if err != nil {
 		return err
 	}
-	current, err := identity.ReadSecretFile(config.Cluster.SecretFile)
+	current, err := cluster.NewestSecret(config.Cluster.SecretFile, config.Node.StateDir)
 	if err != nil {
 		return err
 	}
-	agent := client.New(client.Config{Socket: config.Control.Socket})
-	status, err := agent.StatusAnswer(ctx)
-	// The agent on this socket may belong to a different configuration, if the socket is the default one. So
-	// compare the agent's cluster with the current and the previous secret.
+
 	previous := previousSecret(config)
-	isRunning := err == nil && (status.Cluster == current.Fingerprint() || status.Cluster == previous.Fingerprint())
+	agent := findLocalAgent(ctx, config, current, previous)
+	if err := ctx.Err(); err != nil { // the agent may be running, although it has not responded
+		return err
+	}
+
 	// An earlier join may have replaced the secret without restarting the agent.
-	usesPreviousSecret := isRunning && status.Cluster == previous.Fingerprint() && previous.Cluster != current.Cluster
+	isAgentInPreviousCluster := agent.status.Cluster == previous.Fingerprint() && previous.Cluster != current.Cluster
 	changesCluster := secret != (identity.Secret{}) && secret.Cluster != current.Cluster
-	agentSeesNoOthers := !isRunning || len(status.Nodes) == 1
+	if !changesCluster {
+		if j.isLocalAgent(ctx, address) {
+			j.removeResponseFile()
+			return client.Errorf(client.Refused, "run \"serialspan invite\" again, then run the printed command on the other host",
+				"join: %s is this host itself, which is already in the cluster", address)
+		}
+		r := rejoining{joining: j, config: config, agent: agent, stored: current, offered: secret, address: address}
+		if !isAgentInPreviousCluster {
+			return r.rejoin(ctx)
+		}
+		if r.isOfferNewerThanStored() { // the members that the agent reaches belong to the previous cluster
+			return r.useOfferedSecret(ctx)
+		}
+	}
+
+	agentSeesNoOthers := len(agent.status.Nodes) <= 1
 	isAlone := len(config.Cluster.Join) == 0 && knownMembers(config, current) == 0 && agentSeesNoOthers
 	if changesCluster && !isAlone && !j.leave {
 		if err := j.askToLeave(ctx, current); err != nil {
 			return err
 		}
 	}
-	if !changesCluster && j.isLocalAgent(ctx, address) {
-		j.removeResponseFile()
-		return client.Errorf(client.Refused, "run \"serialspan invite\" again, then run the printed command on the other host",
-			"join: %s is this host itself, which is already in the cluster", address)
-	}
-	if !slices.Contains(config.Cluster.Join, address) {
-		if err := configs.Insert(j.configFile(), configs.Items{Key: "cluster.join", Text: "- " + strconv.Quote(address)}); err != nil {
-			if !changesCluster {
-				return err
-			}
-			return fmt.Errorf("%w; add %q to cluster.join, then run the same command again", err, address)
-		}
+
+	if err := j.addJoinAddress(config, address); err != nil {
+		return fmt.Errorf("%w; add %q to cluster.join, then run the same command again", err, address)
 	}
 	if changesCluster {
 		if err := identity.ReplaceSecretFile(config.Cluster.SecretFile, secret); err != nil {
@@ -411,25 +421,42 @@ func (j *joining) joinWithExistingConfig(ctx context.Context, secret identity.Se
 		current = secret
 	}
 	j.removeResponseFile()
-	if j.hasNameFlag && j.Name != config.Node.Name {
-		j.Note("this host keeps its name %q; to change that, edit node.name in %s and restart the agent", config.Node.Name, j.configFile())
-	}
-	if !changesCluster && !usesPreviousSecret {
-		fmt.Fprintf(j.Out, "this host now joins through %s too; a running agent will try it immediately\n", naming.Printable(address))
-		return nil
-	}
+
+	j.noteKeptName(config)
 	fmt.Fprintf(j.Out, "this host has left its previous cluster and joined the new cluster as %q\n", config.Node.Name)
 	if old := slices.DeleteFunc(config.Cluster.Join, func(a string) bool { return a == address }); len(old) > 0 {
 		j.Note("%s: remove the previous cluster's addresses: %s", config.Place("cluster.join"), strings.Join(old, ", "))
 	}
-	if !isRunning {
-		return j.run(ctx, othersSeen())
+
+	seen := othersSeen()
+	return j.startOrRestart(ctx, agent, func(s client.StatusAnswer) bool { return s.Cluster == current.Fingerprint() && seen(s) })
+}
+
+// addJoinAddress adds an address to cluster.join in the configuration file, unless it is already there.
+func (j *joining) addJoinAddress(config configs.Config, address string) error {
+	if slices.Contains(config.Cluster.Join, address) {
+		return nil
 	}
-	if err := RestartAgent(ctx, agent); err != nil {
+	return configs.Insert(j.configFile(), configs.Items{Key: "cluster.join", Text: "- " + strconv.Quote(address)})
+}
+
+// noteKeptName tells the user if --name has no effect.
+func (j *joining) noteKeptName(config configs.Config) {
+	if j.hasNameFlag && j.Name != config.Node.Name {
+		j.Note("this host keeps its name %q; to change that, edit node.name in %s and restart the agent", config.Node.Name, j.configFile())
+	}
+}
+
+// startOrRestart restarts a running agent, or offers to start the service. If an agent then runs, it prints the
+// status once isReady returns true.
+func (j *joining) startOrRestart(ctx context.Context, agent *localAgent, isReady func(client.StatusAnswer) bool) error {
+	if !agent.isRunning {
+		return j.run(ctx, isReady)
+	}
+	if err := RestartAgent(ctx, agent.client); err != nil {
 		return err
 	}
-	seen := othersSeen()
-	return j.show(ctx, agent, func(s client.StatusAnswer) bool { return s.Cluster == current.Fingerprint() && seen(s) })
+	return j.show(ctx, agent.client, isReady)
 }
 
 // askToLeave asks the user whether this host should leave its cluster. It returns nil only if the user agrees.

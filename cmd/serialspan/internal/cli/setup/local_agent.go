@@ -1,0 +1,99 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// These files of the state directory hold this host's identity, and one that "accept --board" can restore.
+const (
+	identityFile = "identity"
+	setAsideFile = "identity.from-another-machine"
+)
+
+// localAgent is what "join" knows about the agent that belongs to an existing configuration.
+type localAgent struct {
+	agentStatus // zero unless isRunning
+	client      *client.Client
+	isRunning   bool
+}
+
+// findLocalAgent asks the agent for its status. The agent on the default socket may belong to a different
+// configuration, so it counts only if it uses this configuration's identity or one of the given secrets.
+func findLocalAgent(ctx context.Context, config configs.Config, secrets ...identity.Secret) *localAgent {
+	a := &localAgent{client: client.New(client.Config{Socket: config.Control.Socket})}
+	status, err := a.client.StatusAnswer(ctx)
+	if err != nil {
+		return a
+	}
+
+	id, err := storedNodeID(config, identityFile)
+	hasIdentity := err == nil && id == status.ID
+	hasSecret := slices.ContainsFunc(secrets, func(s identity.Secret) bool { return s.Fingerprint() == status.Cluster })
+	if hasIdentity || hasSecret {
+		a.isRunning = true
+		a.status = status
+	}
+	return a
+}
+
+// awaitStart updates the status until an agent that has just started has reached a member, or expects none.
+func (a *localAgent) awaitStart(ctx context.Context) error {
+	if !a.status.Starting {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, cluster.StartLimit+requestTimeout)
+	defer cancel()
+	return poll.Until(ctx, "the agent has started", func() bool {
+		status, err := a.client.StatusAnswer(ctx)
+		if err != nil {
+			return false
+		}
+		a.status = status
+		return !status.Starting || a.reachesMembers()
+	})
+}
+
+// agentStatus interprets the status of an agent. The zero value has no problems, and reaches no members.
+type agentStatus struct{ status client.StatusAnswer }
+
+func (a agentStatus) reports(code problem.Code) bool {
+	return slices.ContainsFunc(a.status.ProblemDetails, func(p client.Problem) bool { return p.Code == code })
+}
+
+func (a agentStatus) reachesMembers() bool {
+	return slices.ContainsFunc(a.status.Nodes, func(n client.Node) bool { return !n.Self && n.State == client.NodeAlive })
+}
+
+// isBehind reports whether the agent uses neither this secret nor one with a higher key number.
+func (a agentStatus) isBehind(secret identity.Secret) bool {
+	isAhead := a.status.Key != nil && a.status.Key.Number > secret.KeyNumber
+	return !isAhead && a.status.Cluster != secret.Fingerprint()
+}
+
+// storedNodeID returns the NodeID of an identity file in the state directory. The error wraps fs.ErrNotExist
+// if there is no such file.
+func storedNodeID(config configs.Config, name string) (identity.NodeID, error) {
+	path := filepath.Join(config.Node.StateDir, name)
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return identity.NodeID{}, err
+	}
+
+	id, _, err := identity.ParseFile(content, "")
+	if err != nil {
+		return identity.NodeID{}, fmt.Errorf("read identity %q: %w", path, err)
+	}
+	return id.ID(), nil
+}
