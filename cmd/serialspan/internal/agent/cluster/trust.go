@@ -165,7 +165,7 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 		}
 		r.Notes = append(r.Notes, note)
 	}
-	r.Notes = append(r.Notes, problem.Texts(configMentions(config, id))...)
+	r.Notes = append(r.Notes, problem.Texts(configMentions(config, id, c.adminEntryAdvice(id)))...)
 	return r, nil
 }
 
@@ -182,14 +182,15 @@ func (c *Cluster) remainingRemovalHosts(node identity.NodeID) string {
 	return c.membersYetToRemove(node)
 }
 
-// configMentions returns a problem for each place where the configuration refers to a removed host.
-func configMentions(config configs.Config, id identity.NodeID) (all []problem.Problem) {
-	report := func(key string) {
-		all = append(all, problem.Newf(problem.ConfigRemovedNode, config.Place(key), "refers to the removed host %s; delete this entry", id.Short()))
+// configMentions returns a problem for each place where the configuration refers to a removed host. adminAdvice
+// is the next step for its aliases and for cluster.admins.
+func configMentions(config configs.Config, id identity.NodeID, adminAdvice string) (all []problem.Problem) {
+	report := func(key, next string) {
+		all = append(all, problem.Problem{Code: problem.ConfigRemovedNode, Object: config.Place(key), Cause: "refers to the removed host " + id.Short(), Next: next})
 	}
 	for _, name := range slices.Sorted(maps.Keys(config.Cluster.Nodes)) {
 		if parsed, err := identity.ParseNodeID(config.Cluster.Nodes[name]); err == nil && parsed == id {
-			report("cluster.nodes." + name)
+			report("cluster.nodes."+name, adminAdvice)
 		}
 	}
 	lists := map[string][]string{"cluster.allow": config.Cluster.Allow, "cluster.admins": config.Cluster.Admins, "devices.default_allow": config.Devices.DefaultAllow}
@@ -199,9 +200,13 @@ func configMentions(config configs.Config, id identity.NodeID) (all []problem.Pr
 		lists[fmt.Sprintf("devices.rules[%d].standby", i)] = rule.Standby
 	}
 	for _, key := range slices.Sorted(maps.Keys(lists)) {
+		next := deleteEntry
+		if key == "cluster.admins" {
+			next = adminAdvice
+		}
 		for i, word := range lists[key] {
 			if member, err := config.Cluster.Member(word); err == nil && member == id {
-				report(fmt.Sprintf("%s[%d]", key, i))
+				report(fmt.Sprintf("%s[%d]", key, i), next)
 			}
 		}
 	}
@@ -252,7 +257,7 @@ func (c *Cluster) TrustProblems() []problem.Problem {
 	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.SecretFile.Problems(c.secret.Cluster), c.audit.problems(), c.outdatedNotes())
 	config := c.settings.Current()
 	for _, n := range c.RemovedNodes() {
-		all = append(all, configMentions(config, n.ID)...)
+		all = append(all, configMentions(config, n.ID, c.adminEntryAdvice(n.ID))...)
 	}
 	// An ignored removal matters only while the removed host is in this host's member list. A host that joined
 	// later has never met the removed host.
