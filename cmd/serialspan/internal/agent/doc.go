@@ -43,6 +43,7 @@
 //	            restrictions.json          rules with allow, and the sticks that they have matched
 //	            access.json                whether the last valid configuration restricted access; settings writes it
 //	            restricting-file.json      the path of that configuration file; settings writes it
+//	            default-allow.json         the variable for devices.default_allow at that time; settings writes it
 //	            tty-rules.json             the first stick of each rule with a tty number
 //	            standby.json               hosts that keep this one from taking a gateway over
 //	            zigbee.json                the state of the Zigbee assist, kept across a restart

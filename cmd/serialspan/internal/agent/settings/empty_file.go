@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"fmt"
 	"path/filepath"
 	"slices"
 
@@ -25,6 +26,9 @@ const (
 	nextEmpty = "restore it, or put {} in it to use the defaults, which let every member open the devices"
 	// nextMissing is the next step for a user whose file is missing.
 	nextMissing = "restore it and restart the agent, or to run without a file, set SERIALSPAN_DEVICES_DEFAULT_ALLOW to all, none or a list of NodeIDs, which clears this lock for good"
+	// nextUnchanged replaces nextMissing if the variable was already set while the file was in use. It takes that value.
+	nextUnchanged = "restore it and restart the agent, or to run without a file, start once with a different value of " + defaultAllowVariable +
+		" than %q (all, none or a list of NodeIDs), which clears this lock for good"
 )
 
 // savedAccess is the content of accessFile. A host that has never restricted access has no such file.
@@ -41,7 +45,7 @@ type savedMark struct {
 	Path    string `json:"path"`    // path of the last valid configuration file, if it restricted access
 }
 
-// OpenState opens accessFile and markFile, and locks the devices if necessary. Call it before Policy and
+// OpenState opens the state files, and locks the devices if necessary. Call it before Policy and
 // Reload. hadRestrictingRule says that the previous run had a rule that restricted access. In the state
 // of 0.4.0, that is the only sign of a restriction.
 func (s *Settings) OpenState(dir string, hadRestrictingRule bool) []state.AnyFile {
@@ -49,6 +53,7 @@ func (s *Settings) OpenState(dir string, hadRestrictingRule bool) []state.AnyFil
 	defer s.mu.Unlock()
 	s.access = state.Open[savedAccess](dir, accessFile, accessLoss, s.log)
 	s.mark = state.Open[savedMark](dir, markFile, markLoss, s.log)
+	s.defaultAllow = openDefaultAllowRecord(dir, defaultAllowValue(s.config, s.policy), s.log)
 	switch {
 	case s.config.File == "":
 		s.startWithoutFile()
@@ -57,7 +62,7 @@ func (s *Settings) OpenState(dir string, hadRestrictingRule bool) []state.AnyFil
 	default:
 		s.recordAccess(s.config, s.policy)
 	}
-	return []state.AnyFile{s.access, s.mark}
+	return []state.AnyFile{s.access, s.mark, s.defaultAllow.file}
 }
 
 // startWithoutFile locks the devices if the host has lost a file that restricted access. The caller holds mu.
@@ -70,7 +75,8 @@ func (s *Settings) startWithoutFile() {
 	if path == "" || !isRestricted {
 		return
 	}
-	if len(s.config.Devices.DefaultAllow) > 0 { // the user has set a default; an empty variable does not count, as it may be a script's mistake
+	value := defaultAllowValue(s.config, s.policy)
+	if value != "" && value != s.defaultAllow.value() { // the user has set a new default; an empty variable does not count, as it may be a script's mistake
 		s.clearMark()
 		return
 	}
@@ -125,8 +131,16 @@ func (s *Settings) recordAccess(config configs.Config, policy profile.Policy) {
 	}
 	// An empty list counts, because it can mean nobody.
 	restricts := func(r profile.Rule) bool { return r.HasAllow() && r.Access != profile.AccessAll }
-	isRestricted := config.Cluster.Admission == "allowlist" || slices.ContainsFunc(policy.Rules, restricts) ||
-		restricts(profile.Rule{Allow: policy.DefaultAllow, Access: policy.DefaultAccess})
+	restrictsBeyondDefault := config.Cluster.Admission == "allowlist" || slices.ContainsFunc(policy.Rules, restricts)
+	isRestricted := restrictsBeyondDefault || restricts(profile.Rule{Allow: policy.DefaultAllow, Access: policy.DefaultAccess})
+
+	// Record the variable first, so that a power cut cannot leave a mark that the unchanged variable clears.
+	if restrictsBeyondDefault {
+		s.defaultAllow.put(defaultAllowValue(config, policy))
+	} else {
+		s.defaultAllow.put("") // the variable overrides the file's default, so losing the file would lift no restriction
+	}
+
 	if isRestricted {
 		s.recordRestriction(config.File)
 		return
@@ -137,11 +151,16 @@ func (s *Settings) recordAccess(config configs.Config, policy profile.Policy) {
 	s.clearMark()
 }
 
-// lockProblem says why the devices are locked, given the configuration in use and the content of markFile.
-func lockProblem(config configs.Config, mark savedMark) problem.Problem {
+// lockProblem says why the devices are locked, given the configuration in use, the content of markFile, and the
+// recorded value of defaultAllowVariable.
+func lockProblem(config configs.Config, mark savedMark, recordedDefault string) problem.Problem {
 	if config.File == "" {
+		next := nextMissing
+		if recordedDefault != "" {
+			next = fmt.Sprintf(nextUnchanged, recordedDefault)
+		}
 		return problem.New(problem.ConfigEmpty, mark.Path,
-			"the agent started without this file, which restricted access, so nobody may open this host's devices; "+nextMissing)
+			"the agent started without this file, which restricted access, so nobody may open this host's devices; "+next)
 	}
 	if config.IsFileEmpty() {
 		return problem.New(problem.ConfigEmpty, config.File,

@@ -71,9 +71,10 @@ type Settings struct {
 	restartKeys []string          // changed keys that need a restart
 	profiles    [sha256.Size]byte // the result of profilesSum at the last check
 
-	access   *state.File[savedAccess] // set by OpenState
-	mark     *state.File[savedMark]   // set by OpenState
-	isLocked bool                     // policy admits nobody, because the file was empty or missing at the start
+	access       *state.File[savedAccess] // set by OpenState
+	mark         *state.File[savedMark]   // set by OpenState
+	defaultAllow defaultAllowRecord       // set by OpenState
+	isLocked     bool                     // policy admits nobody, because the file was empty or missing at the start
 }
 
 // New checks the first configuration, and reads the profiles that it names.
@@ -121,7 +122,7 @@ func (s *Settings) fileProblems() []problem.Problem {
 	defer s.mu.Unlock()
 	all := fileNotes(s.config, s.policy.Profiles)
 	if s.isLocked {
-		all = append(all, lockProblem(s.config, s.mark.Get()))
+		all = append(all, lockProblem(s.config, s.mark.Get(), s.defaultAllow.value()))
 	}
 	if s.fileErr != nil {
 		all = append(all, invalidProblems(s.fileErr, s.config.File)...)
