@@ -33,6 +33,9 @@ func (m *Mesh) RecordOf(id identity.NodeID) roster.Signed {
 	return s
 }
 
+// HasQUICPeer reports whether quicnet holds any state for a member.
+func (m *Mesh) HasQUICPeer(id identity.NodeID) bool { return m.quic.HasPeer(id) }
+
 // RemoveIdlePeers removes the WireGuard peers without a session at once.
 func (m *Mesh) RemoveIdlePeers() { m.paths.RemoveIdle(0) }
 

@@ -138,6 +138,7 @@ func (w *world) start() (m *members.Members, stop func()) {
 		},
 		GossipRecord: func() { w.mu.Lock(); defer w.mu.Unlock(); w.spread++ },
 		Forget:       func(identity.NodeID) {},
+		Release:      func(identity.NodeID) {},
 		Broadcast:    func(string, []byte) {},
 		SendRecord:   func([]netip.AddrPort) {},
 		Rekey:        func() {},

@@ -157,6 +157,9 @@ func (m *Members) Forget(id identity.NodeID) {
 // forget removes a member from the roster, the paths and gossip. If gossip reports the member as alive, its
 // liveness entry stays until gossip has forgotten it too. The caller holds mu.
 func (m *Members) forget(id identity.NodeID) {
+	if record, _ := m.cfg.Roster.Get(id); record.IsEphemeral() {
+		m.afterUnlock(func() { m.cfg.Release(id) })
+	}
 	m.cfg.Roster.Remove(id)
 	m.cfg.Paths.Forget(id)
 	if m.liveness[id].gossipAlive {

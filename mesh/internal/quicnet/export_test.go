@@ -52,3 +52,10 @@ func (n *Net) Connections() []Connection {
 func (n *Net) BeOld() {
 	n.tls.NextProtos, n.quic.MaxIdleTimeout = []string{alpnFirst}, idleTimeout
 }
+
+// SetRound pretends that the last dial to a member had this round.
+func (n *Net) SetRound(node identity.NodeID, round uint64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.peer(node).pair.attempted = round
+}
