@@ -65,6 +65,22 @@ func (a *localAgent) awaitStart(ctx context.Context) error {
 	})
 }
 
+// awaitCurrentSecret updates the status while the agent reports an outdated secret, for at most StartTimeout.
+func (a *localAgent) awaitCurrentSecret(ctx context.Context) {
+	if !a.reports(problem.SecretOutdated) {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
+	defer cancel()
+	_ = poll.Until(ctx, "the secret is current", func() bool { // after a timeout, the status still has the problem
+		if status, err := a.client.StatusAnswer(ctx); err == nil {
+			a.status = status
+		}
+		return !a.reports(problem.SecretOutdated)
+	})
+}
+
 // agentStatus interprets the status of an agent. The zero value has no problems, and reaches no members.
 type agentStatus struct{ status client.StatusAnswer }
 
@@ -74,6 +90,12 @@ func (a agentStatus) reports(code problem.Code) bool {
 
 func (a agentStatus) reachesMembers() bool {
 	return slices.ContainsFunc(a.status.Nodes, func(n client.Node) bool { return !n.Self && n.State == client.NodeAlive })
+}
+
+// isLockedOut reports whether no member will pass a newer secret on to the agent. An agent with an outdated secret
+// can still reach members: those that missed the rotation too, and those that it was connected to before.
+func (a agentStatus) isLockedOut() bool {
+	return a.reports(problem.SecretOutdated) || !a.reachesMembers()
 }
 
 // isBehind reports whether the agent uses neither this secret nor one with a higher key number.

@@ -14,6 +14,9 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
+// nextOutdated is the next step if the host's secret is still outdated after a join.
+const nextOutdated = "join again with an invitation from an up-to-date member, or pass that member's secret with --secret-file"
+
 // rejoining is a run of "join" on a host that stays in its cluster. It adds a join address. If the host is
 // locked out, it also stores a newer secret and restarts the agent.
 //
@@ -39,10 +42,10 @@ func (r *rejoining) rejoin(ctx context.Context) error {
 	}
 
 	// Members pass on a real rotation together with its signature, which the offered secret lacks.
-	if r.isOfferNewer() && !r.agent.reachesMembers() {
+	if r.isOfferNewer() && r.agent.isLockedOut() {
 		return r.useOfferedSecret(ctx)
 	}
-	return r.keepSecret()
+	return r.keepSecret(ctx)
 }
 
 // isOfferNewer reports whether the offered secret is newer than the one that this host uses. It may already be
@@ -59,12 +62,21 @@ func (r *rejoining) isOfferNewerThanStored() bool {
 	return r.offered != identity.Secret{} && r.offered.Compare(r.stored) > 0
 }
 
-// keepSecret only adds the join address. It says why, if that leaves a different secret unused.
-func (r *rejoining) keepSecret() error {
+// keepSecret only adds the join address. It says why, if that leaves a different secret unused. It fails if
+// the members still refuse this host's secret.
+func (r *rejoining) keepSecret(ctx context.Context) error {
 	if err := r.addJoinAddress(r.config, r.address); err != nil {
 		return err
 	}
 	r.removeResponseFile()
+
+	if !slices.Contains(r.config.Cluster.Join, r.address) { // the member at a new address may still accept the secret
+		r.agent.awaitCurrentSecret(ctx)
+	}
+	if r.agent.reports(problem.SecretOutdated) {
+		return client.Errorf(client.Refused, nextOutdated,
+			"join: %s is in cluster.join, but this host's secret is outdated, and join was not given a newer one", naming.Printable(r.address))
+	}
 
 	r.noteKeptName(r.config)
 	fmt.Fprintf(r.Out, "this host now joins through %s too; a running agent will try it immediately\n", naming.Printable(r.address))
@@ -72,7 +84,7 @@ func (r *rejoining) keepSecret() error {
 	switch {
 	case r.isOfferNewer():
 		r.Note("this host still reaches other members, so it keeps its secret instead of using the newer one (key %d). "+
-			"If \"serialspan status\" reports an outdated secret, stop the agent, and join again with a new invitation or --secret-file", r.offered.KeyNumber)
+			"If \"serialspan status\" reports an outdated secret, join again with a new invitation or --secret-file", r.offered.KeyNumber)
 	case r.offered != identity.Secret{} && r.offered.Compare(r.stored) < 0:
 		r.Note("this host keeps its secret (key %d), because the one that join was given is older (key %d)", r.stored.KeyNumber, r.offered.KeyNumber)
 	}
@@ -116,6 +128,9 @@ func (r *rejoining) startWithOfferedSecret(ctx context.Context) error {
 			return false
 		}
 		started = agentStatus{s}
+		if started.reports(problem.SecretOutdated) {
+			return !s.Starting // until then, another member may still accept the secret
+		}
 		return seen(s) || started.reports(problem.IdentityRemoved)
 	}
 	if err := r.startOrRestart(ctx, r.agent, isSettled); err != nil {
@@ -125,9 +140,8 @@ func (r *rejoining) startWithOfferedSecret(ctx context.Context) error {
 	switch {
 	case started.reports(problem.IdentityRemoved):
 		return r.removedError()
-	case started.reports(problem.SecretOutdated) && !started.reachesMembers():
-		return client.Errorf(client.Refused, "join again with an invitation or the secret from an up-to-date member",
-			"join: the newer secret (key %d) is outdated too", r.offered.KeyNumber)
+	case started.reports(problem.SecretOutdated):
+		return client.Errorf(client.Refused, nextOutdated, "join: the newer secret (key %d) is outdated too", r.offered.KeyNumber)
 	}
 	return nil
 }
