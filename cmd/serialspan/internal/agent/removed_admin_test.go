@@ -31,6 +31,9 @@ func TestAdviceKeepsRemovalsOfReplacedAdmin(t *testing.T) {
 		h.restart(spare)
 		site := h.start(&node{name: "site", join: through, change: change})
 		h.net.WaitFor(time.Minute, "all members", func() bool { return site.Status().Members == 3 })
+		if onSpare, onSite := spare.Status().Key.Admin, site.Status().Key.Admin; !onSpare || onSite {
+			t.Errorf("key.admin is %v on the spare and %v on the site, want true and false", onSpare, onSite)
+		}
 
 		remove := func(on *node, id string) {
 			if _, err := on.RemoveNode(t.Context(), id); err != nil {

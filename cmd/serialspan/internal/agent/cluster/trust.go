@@ -113,6 +113,7 @@ func (c *Cluster) membersYetToRemove(node identity.NodeID) string {
 func (c *Cluster) Key() *client.Key {
 	k := c.Mesh.Keys()
 	out := &client.Key{Number: k.Number, Oldest: k.Oldest, Next: k.Next}
+	out.Admin = slices.Contains(c.settings.Admins(), c.Mesh.Self())
 	for _, id := range k.Behind {
 		out.Behind = append(out.Behind, c.NameOf(id))
 	}

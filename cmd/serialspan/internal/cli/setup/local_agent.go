@@ -98,6 +98,9 @@ func (a agentStatus) isLockedOut() bool {
 	return a.reports(problem.SecretOutdated) || !a.reachesMembers()
 }
 
+// isAdmin reports whether the agent is in its own cluster.admins, which may come from its environment or flags.
+func (a agentStatus) isAdmin() bool { return a.status.Key != nil && a.status.Key.Admin }
+
 // isBehind reports whether the agent uses neither this secret nor one with a higher key number.
 func (a agentStatus) isBehind(secret identity.Secret) bool {
 	isAhead := a.status.Key != nil && a.status.Key.Number > secret.KeyNumber

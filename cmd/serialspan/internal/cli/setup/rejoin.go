@@ -151,8 +151,11 @@ func (r *rejoining) startWithOfferedSecret(ctx context.Context) error {
 // into an invitation, and could thereby rotate the secret without being an admin.
 func (r *rejoining) refuseAdmin() error {
 	admins, err := r.config.Cluster.Members(r.config.Cluster.Admins)
-	if err != nil || len(admins) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(admins) == 0 && !r.agent.isAdmin() {
+		return nil
 	}
 
 	next := "repeat here any removals that this host has missed, copy the secret file from a member that you trust, and run: serialspan join " +
@@ -161,7 +164,7 @@ func (r *rejoining) refuseAdmin() error {
 		next += " --dir " + naming.ShellWord(r.Dir)
 	}
 
-	isAdmin := r.agent.isRunning && slices.Contains(admins, r.agent.status.ID)
+	isAdmin := r.agent.isAdmin() || slices.Contains(admins, r.agent.status.ID)
 	for _, name := range []string{identityFile, setAsideFile} {
 		id, err := storedNodeID(r.config, name)
 		if errors.Is(err, fs.ErrNotExist) {

@@ -37,6 +37,7 @@ type agentState struct {
 	key        uint32
 	hasMember  bool
 	isStarting bool
+	isAdmin    bool
 	problem    problem.Code
 }
 
@@ -61,7 +62,7 @@ func (a *scriptedAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	s := client.StatusAnswer{API: client.Version, Status: client.Status{
-		ID: siteIdentity().ID(), Cluster: secretNumber(state.key).Fingerprint(), Key: &client.Key{Number: state.key}, Members: 1, Starting: state.isStarting,
+		ID: siteIdentity().ID(), Cluster: secretNumber(state.key).Fingerprint(), Key: &client.Key{Number: state.key, Admin: state.isAdmin}, Members: 1, Starting: state.isStarting,
 	}}
 	s.Nodes = []client.Node{{ID: s.ID, Self: true, State: client.NodeAlive}, {ID: identity.NodeID{2}, State: client.NodeKnown}}
 	s.Devices = []client.Device{{NodeID: s.ID}}
@@ -201,6 +202,7 @@ func TestJoinOwnCluster(t *testing.T) {
 		"admin, stopped":          {offered: 3, isAdmin: true, wantKey: 2, wantErr: client.Refused, wantText: useFile},
 		"admin, restored":         {offered: 3, isAdmin: true, files: standIn, wantKey: 2, wantErr: client.Refused},
 		"admin, damaged identity": {offered: 3, isAdmin: true, files: map[string]string{"state/identity": "x"}, wantKey: 2, wantErr: client.Refused},
+		"admin by a variable":     {offered: 3, files: knownAddress, agent: []agentState{{key: 2, isAdmin: true}}, wantKey: 2, wantErr: client.Refused, wantText: useFile},
 		"admin, online":           {offered: 3, isAdmin: true, agent: online, wantKey: 2},
 		"admin, from a file":      {offered: 3, isAdmin: true, fromFile: true, agent: lockedOut, restarted: back, wantKey: 3},
 
