@@ -20,6 +20,9 @@ const (
 	lateMemberWait = 2 * time.Second
 	// startPollInterval is the time between two checks in Await.
 	startPollInterval = 20 * time.Millisecond
+	// From manyMembers on, the facts are collected at most once in each startPollInterval. Their cost grows with
+	// the cluster, and so does the number of programs that wait on a hub.
+	manyMembers = 16
 )
 
 // StartFacts is a snapshot of what the agent knows. Start uses it to decide whether the start is over.
@@ -74,9 +77,10 @@ type Start struct {
 	facts func() StartFacts
 	began time.Time
 
-	mu       sync.Mutex // held while facts is called
-	isOver   bool
-	compared time.Time // when HasCompared was first true; zero until then
+	mu        sync.Mutex // held while facts is called
+	isOver    bool
+	compared  time.Time // when HasCompared was first true; zero until then
+	nextCheck time.Time // facts is not called before this time; see manyMembers
 }
 
 // NewStart returns a Start that begins now. It calls facts only until the start is over.
@@ -87,7 +91,19 @@ func NewStart(facts func() StartFacts) *Start { return &Start{facts: facts, bega
 func (s *Start) IsOver() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.isOver = s.isOver || time.Since(s.began) >= StartLimit || s.isEnough(s.facts())
+
+	if s.isOver || time.Since(s.began) >= StartLimit {
+		return true
+	}
+	if time.Now().Before(s.nextCheck) {
+		return false
+	}
+
+	facts := s.facts()
+	if len(facts.Members) >= manyMembers {
+		s.nextCheck = time.Now().Add(startPollInterval)
+	}
+	s.isOver = s.isEnough(facts)
 	return s.isOver
 }
 
