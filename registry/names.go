@@ -1,7 +1,7 @@
 package registry
 
 import (
-	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -31,12 +31,14 @@ func (r *Registry) Devices() []Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := make([]Status, 0, r.entries)
-	for name := range r.names {
-		all = append(all, withoutTakenOver(r.named(name))...)
+	for _, name := range slices.Sorted(maps.Keys(r.names)) { // names are much cheaper to sort than devices
+		named := r.named(name)
+		if len(named) > 1 {
+			named = withoutTakenOver(named)
+			slices.SortFunc(named, func(a, b Status) int { return a.Owner.Compare(b.Owner) })
+		}
+		all = append(all, named...)
 	}
-	slices.SortFunc(all, func(a, b Status) int {
-		return cmp.Or(cmp.Compare(a.Device.Name, b.Device.Name), a.Owner.Compare(b.Owner))
-	})
 	return all
 }
 

@@ -23,7 +23,7 @@ import (
 
 // CopyProblems returns a problem for each host that runs with a cloned, moved or restored disk. This host's
 // problems come first.
-func (c *Cluster) CopyProblems() (all []problem.Problem) {
+func (c *Cluster) CopyProblems(members []mesh.Member) (all []problem.Problem) {
 	const (
 		withheld = "its disk comes from another board, so it publishes only known sticks with unique serial numbers"
 		choose   = "if you moved the disk to a replacement board: serialspan accept --board, or if it is a copy: serialspan separate"
@@ -40,7 +40,7 @@ func (c *Cluster) CopyProblems() (all []problem.Problem) {
 	for _, clone := range c.Mesh.Copies() {
 		all = append(all, problem.Newf(problem.IdentityHasCopy, "host "+c.NameOf(clone.Of), "a copy%s is using its identity %s, and stays out of the cluster while the original is online; switch the copy off, or make it a separate member by running this on it: serialspan separate", atText(clone.Addresses), clone.Of.Short()))
 	}
-	for _, m := range c.Mesh.Members() {
+	for _, m := range members {
 		if m.OtherBoard && m.State == mesh.Alive && !m.Self {
 			all = append(all, problem.Newf(problem.IdentityOtherBoard, "host "+m.Name, "%s; on that host, %s", withheld, choose))
 		}

@@ -22,9 +22,10 @@ import (
 
 // Devices implements control.Consumer.
 func (c *Consumer) Devices() []client.Device {
-	var all []client.Device
+	listed := c.registry.Devices()
+	all := slices.Grow([]client.Device(nil), len(listed))
 	hosts := map[string][]registry.StandbyHost{}
-	for _, s := range c.registry.Devices() {
+	for _, s := range listed {
 		d := c.monitor.Silence.Mark(device(s))
 		if s.Standby != nil {
 			d = c.withStandby(d, hosts)

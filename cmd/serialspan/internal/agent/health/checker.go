@@ -70,15 +70,15 @@ func (h *Checker) Run(ctx context.Context) {
 
 // findProblems collects the problems and notes of all parts of the agent. Package problems sorts them.
 func (h *Checker) findProblems() []problem.Problem {
-	s := h.mesh.Status()
+	s, members := h.mesh.Status(), h.mesh.Members() // the list is expensive in a large cluster, so the parts share it
 	all := slices.Concat(
-		h.config.Cluster.CopyProblems(),
+		h.config.Cluster.CopyProblems(members),
 		h.config.Settings.Problems(),
 		h.config.Settings.ProfilesProblems(),
 		h.config.Cluster.TrustProblems(),
-		h.config.Monitor.NetworkProblems(s),
+		h.config.Monitor.NetworkProblems(s, members),
 		h.config.Consumer.Waits.ThinProblems(h.config.Cluster.NameOf),
-		h.config.Monitor.MemberProblems(s),
+		h.config.Monitor.MemberProblems(s, members),
 		h.config.Monitor.RegistryProblems(),
 		h.config.Owner.Problems(),
 		h.deviceProblems(),
@@ -136,7 +136,10 @@ func (h *Checker) deviceProblems() []problem.Problem {
 		}
 		all = append(all, p.About(resolver.Subject(d.NodeID, d.Name, self)).HiddenBy(problem.OfNode(d.NodeID)))
 	}
-	return append(all, h.config.Consumer.Resolver.Conflicts()...)
+	if slices.ContainsFunc(devices, func(d client.Device) bool { return d.Conflict }) { // saves a second copy of the registry
+		all = append(all, h.config.Consumer.Resolver.Conflicts()...)
+	}
+	return all
 }
 
 // AskNodes implements control.Health.

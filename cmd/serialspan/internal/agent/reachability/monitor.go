@@ -14,6 +14,7 @@
 package reachability
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,8 +80,9 @@ func (mon *Monitor) Run(ctx context.Context) error {
 
 // Nodes implements control.Reachability.
 func (mon *Monitor) Nodes() []client.Node {
-	var all []client.Node
-	for _, m := range mon.mesh.Members() {
+	members := mon.mesh.Members()
+	all := make([]client.Node, 0, len(members))
+	for _, m := range members {
 		m.Heard = mon.Silence.lastSeen.heard(m)
 		n := mon.cluster.NodeOf(m)
 		if n.State == client.NodeAlive && mon.Silence.Of(m.ID) > 0 {
@@ -94,8 +96,22 @@ func (mon *Monitor) Nodes() []client.Node {
 	// A member is listed before a removed host with the same name, because "nodes remove" in 0.3.0 uses the
 	// first match.
 	all = append(all, mon.cluster.RemovedNodes()...)
-	slices.SortStableFunc(all, func(x, y client.Node) int { return strings.Compare(x.Name, y.Name) })
-	return all
+	return sortedByName(all)
+}
+
+// sortedByName returns the nodes in a stable order. It sorts their indexes, because nodes are expensive to move.
+func sortedByName(nodes []client.Node) []client.Node {
+	order := make([]int, len(nodes))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortFunc(order, func(i, j int) int { return cmp.Or(strings.Compare(nodes[i].Name, nodes[j].Name), i-j) })
+
+	sorted := make([]client.Node, len(nodes))
+	for i, from := range order {
+		sorted[i] = nodes[from]
+	}
+	return sorted
 }
 
 // PathSizes implements control.Reachability.
@@ -121,22 +137,22 @@ func (mon *Monitor) IsNarrow(ctx context.Context, owner identity.NodeID) bool {
 }
 
 // NetworkProblems returns the problems with joining, old members, metered links and narrow paths.
-func (mon *Monitor) NetworkProblems(s mesh.Status) []problem.Problem {
+func (mon *Monitor) NetworkProblems(s mesh.Status, members []mesh.Member) []problem.Problem {
 	return slices.Concat(
-		mon.contactProblems(s),
+		mon.contactProblems(s, members),
 		mon.forgottenProblems(),
-		hubNotes(mon.mesh.Members()),
-		mon.Outdated.Problems(),
-		mon.meteredProblems(),
+		hubNotes(members),
+		mon.Outdated.Problems(members),
+		mon.meteredProblems(members),
 		metered.BudgetProblems(s.Traffic, uint64(mon.settings.Current().Mesh.MeteredBudget)),
 		mon.Narrow.Problems(),
 	)
 }
 
 // contactProblems returns the reasons why this host cannot find other members.
-func (mon *Monitor) contactProblems(s mesh.Status) []problem.Problem {
+func (mon *Monitor) contactProblems(s mesh.Status, members []mesh.Member) []problem.Problem {
 	peers := mon.cluster.Peers()
-	all := JoinProblems(mon.Seeds.Update(), mon.mesh.Members(), peers)
+	all := JoinProblems(mon.Seeds.update(members), members, peers)
 	if mon.cluster.IsStarting() { // too early to call a member offline; see SilenceConfig.IsStarting
 		all = slices.DeleteFunc(all, func(p problem.Problem) bool { return p.Code == problem.NodeOffline })
 	}
@@ -163,12 +179,12 @@ func (mon *Monitor) Unmet() []problem.Subject {
 }
 
 // meteredProblems lists the members that are too old to reduce their traffic on this host's metered link.
-func (mon *Monitor) meteredProblems() []problem.Problem {
+func (mon *Monitor) meteredProblems(members []mesh.Member) []problem.Problem {
 	if !mon.settings.AtStart().Mesh.Metered {
 		return nil
 	}
 	var old []string
-	for _, m := range mon.mesh.Members() {
+	for _, m := range members {
 		if m.TooOld && m.State == mesh.Alive {
 			old = append(old, m.Name)
 		}
@@ -185,12 +201,12 @@ func (mon *Monitor) meteredProblems() []problem.Problem {
 }
 
 // MemberProblems returns the problems with the names and versions of hosts.
-func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
+func (mon *Monitor) MemberProblems(s mesh.Status, members []mesh.Member) (all []problem.Problem) {
 	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {
 		all = append(all, problem.Newf(problem.AgentStrangeJoins, "join messages from "+source.Source.String(), "%d could not be decrypted; a host there may have a different secret (compare `serialspan secret id`)", source.Junk))
 	}
-	names := make(map[string]mesh.Member)
-	for _, m := range mon.mesh.Members() {
+	names := make(map[string]*mesh.Member, len(members))
+	for i, m := range members {
 		if m.State != mesh.Alive || mon.Silence.Of(m.ID) > 0 {
 			continue
 		}
@@ -198,7 +214,7 @@ func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
 		if other, taken := names[m.Name]; taken && !(m.Ephemeral && other.Ephemeral) {
 			all = append(all, problem.Newf(problem.NodeNameTwice, fmt.Sprintf("host name %q", m.Name), "both %s and %s use this name; set node.name on one of them, in its serialspan.yaml", other.ID.Short(), m.ID.Short()))
 		}
-		names[m.Name] = m
+		names[m.Name] = &members[i]
 		if m.TooNew {
 			all = append(all, problem.Newf(problem.VersionTooNew, "host "+m.Name, "its SerialSpan %s cannot speak with this host's %s any more; update this host", m.Version, mon.cluster.Version))
 		}

@@ -113,8 +113,8 @@ func (o *OutdatedMembers) Run(ctx context.Context) {
 }
 
 // Problems names the outdated members that are alive.
-func (o *OutdatedMembers) Problems() (all []problem.Problem) {
-	for _, m := range o.cluster.Mesh.Members() {
+func (o *OutdatedMembers) Problems(members []mesh.Member) (all []problem.Problem) {
+	for _, m := range members {
 		if m.State == mesh.Alive && o.Has(m) {
 			all = append(all, problem.Newf(problem.VersionTooOld, "host "+m.Name, "its SerialSpan %s is older than 0.1.0, so the two hosts cannot use each other's devices; update SerialSpan on %s", m.Version, m.Name))
 		}

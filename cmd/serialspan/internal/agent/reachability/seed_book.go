@@ -38,9 +38,10 @@ func openSeedBook(m *mesh.Mesh, dir string, log *slog.Logger) *SeedBook {
 }
 
 // Update returns the current seeds, and stores their members if those have changed.
-func (b *SeedBook) Update() (seeds []Seed) {
+func (b *SeedBook) Update() []Seed { return b.update(b.mesh.Members()) }
+
+func (b *SeedBook) update(members []mesh.Member) (seeds []Seed) {
 	joins := b.mesh.Joins()
-	members := b.mesh.Members()
 	removals := b.mesh.Removals()
 	stored := b.file.Get()
 	current := seedMembers{}

@@ -276,8 +276,8 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 
 // setMissing records the hosts that are missing now. It omits dormant members, because asking witnesses about
 // them would cause traffic at the sites for ever.
-func (s *Silence) setMissing(now map[identity.NodeID]bool) {
-	for _, m := range s.config.Mesh.Members() {
+func (s *Silence) setMissing(now map[identity.NodeID]bool, members []mesh.Member) {
+	for _, m := range members {
 		if m.Dormant {
 			delete(now, m.ID)
 		}

@@ -89,7 +89,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 			Next: "check this host's network first, and then whether the others are on",
 		})
 	}
-	s.setMissing(missing)
+	s.setMissing(missing, members)
 	return all
 }
 
