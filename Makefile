@@ -30,7 +30,7 @@ help: ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
 # The profile is not named default.pgo, because go test ./... would then compile every package a second time.
-build: ## build bin/serialspan as a static, stripped and reproducible binary
+build: ## build bin/serialspan as a static, stripped and reproducible binary; PGO=off compiles faster
 	@$(GO) build -pgo=$(PGO) -ldflags '-s -w -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
 
 # Without PGO the build is quicker, and make test can reuse the compiled packages.
