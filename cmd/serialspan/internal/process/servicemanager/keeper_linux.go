@@ -102,7 +102,7 @@ func serve(ctx context.Context, conn *net.UnixConn, files []keptFile, readyFile 
 	}
 	for {
 		text, received, err := receive(conn)
-		if errors.Is(err, io.EOF) || ctx.Err() != nil {
+		if errors.Is(err, io.EOF) {
 			return files, nil
 		}
 		if err != nil {
