@@ -32,7 +32,6 @@ var unfuzzed = []exception{
 	{"bridge/client", []string{"fuzz"}, "encoding/json reads the local agent's answers"},
 	{"cmd/serialspan", []string{"fuzz"}, "encoding/json reads the local agent's answers"},
 	{"cmd/serialspan/internal/agent/cluster", []string{"fuzz"}, "encoding/json reads requests and answers of members, each with a limit"},
-	{"cmd/serialspan/internal/control", []string{"fuzz"}, "encoding/json reads requests of callers whom the socket's mode lets in"},
 }
 
 // testText returns the text of a package's test files, in it and beside it.

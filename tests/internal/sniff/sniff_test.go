@@ -9,9 +9,14 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.None)
+	goleak.VerifyTestMain(m)
+}
 
 // TestFindEncoded encodes messages that have a value at different offsets. Find must see that value in each
 // encoding, and must not see a similar one.
