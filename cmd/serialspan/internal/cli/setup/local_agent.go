@@ -65,19 +65,19 @@ func (a *localAgent) awaitStart(ctx context.Context) error {
 	})
 }
 
-// awaitCurrentSecret updates the status while the agent reports an outdated secret, for at most StartTimeout.
-func (a *localAgent) awaitCurrentSecret(ctx context.Context) {
-	if !a.reports(problem.SecretOutdated) {
+// awaitAdmission updates the status while the agent is locked out, for at most StartTimeout.
+func (a *localAgent) awaitAdmission(ctx context.Context) {
+	if !a.isLockedOut() {
 		return
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
 	defer cancel()
-	_ = poll.Until(ctx, "the secret is current", func() bool { // after a timeout, the status still has the problem
+	_ = poll.Until(ctx, "a member accepts the secret", func() bool { // after a timeout, the status still has the problem
 		if status, err := a.client.StatusAnswer(ctx); err == nil {
 			a.status = status
 		}
-		return !a.reports(problem.SecretOutdated)
+		return !a.isLockedOut()
 	})
 }
 
@@ -92,10 +92,10 @@ func (a agentStatus) reachesMembers() bool {
 	return slices.ContainsFunc(a.status.Nodes, func(n client.Node) bool { return !n.Self && n.State == client.NodeAlive })
 }
 
-// isLockedOut reports whether no member will pass a newer secret on to the agent. An agent with an outdated secret
-// can still reach members: those that missed the rotation too, and those that it was connected to before.
+// isLockedOut reports whether the agent reaches no member because its secret is outdated. The problem alone proves
+// nothing: a healthy host also reports it if one member has a newer secret, even if that member is not an admin.
 func (a agentStatus) isLockedOut() bool {
-	return a.reports(problem.SecretOutdated) || !a.reachesMembers()
+	return a.reports(problem.SecretOutdated) && !a.reachesMembers()
 }
 
 // isAdmin reports whether the agent is in its own cluster.admins, which may come from its environment or flags.

@@ -32,7 +32,7 @@ type rejoining struct {
 }
 
 func (r *rejoining) rejoin(ctx context.Context) error {
-	if r.isOfferNewer() {
+	if r.isOfferNewer() || r.agent.isLockedOut() {
 		if err := r.agent.awaitStart(ctx); err != nil {
 			return fmt.Errorf("join: %w; check \"serialspan status\", then run the same command again", err)
 		}
@@ -42,7 +42,7 @@ func (r *rejoining) rejoin(ctx context.Context) error {
 	}
 
 	// Members pass on a real rotation together with its signature, which the offered secret lacks.
-	if r.isOfferNewer() && r.agent.isLockedOut() {
+	if r.isOfferNewer() && !r.agent.reachesMembers() {
 		return r.useOfferedSecret(ctx)
 	}
 	return r.keepSecret(ctx)
@@ -71,9 +71,9 @@ func (r *rejoining) keepSecret(ctx context.Context) error {
 	r.removeResponseFile()
 
 	if !slices.Contains(r.config.Cluster.Join, r.address) { // the member at a new address may still accept the secret
-		r.agent.awaitCurrentSecret(ctx)
+		r.agent.awaitAdmission(ctx)
 	}
-	if r.agent.reports(problem.SecretOutdated) {
+	if r.agent.isLockedOut() {
 		return client.Errorf(client.Refused, nextOutdated,
 			"join: %s is in cluster.join, but this host's secret is outdated, and join was not given a newer one", naming.Printable(r.address))
 	}
@@ -84,7 +84,9 @@ func (r *rejoining) keepSecret(ctx context.Context) error {
 	switch {
 	case r.isOfferNewer():
 		r.Note("this host still reaches other members, so it keeps its secret instead of using the newer one (key %d). "+
-			"If \"serialspan status\" reports an outdated secret, join again with a new invitation or --secret-file", r.offered.KeyNumber)
+			"If \"serialspan status\" reports an outdated secret and the rotation was intended, first run \"serialspan nodes remove\" here "+
+			"for each removed host, which could otherwise obtain the new secret. "+
+			"Then stop the agent, join again with a new invitation or --secret-file, and start the agent", r.offered.KeyNumber)
 	case r.offered != identity.Secret{} && r.offered.Compare(r.stored) < 0:
 		r.Note("this host keeps its secret (key %d), because the one that join was given is older (key %d)", r.stored.KeyNumber, r.offered.KeyNumber)
 	}
@@ -128,7 +130,7 @@ func (r *rejoining) startWithOfferedSecret(ctx context.Context) error {
 			return false
 		}
 		started = agentStatus{s}
-		if started.reports(problem.SecretOutdated) {
+		if started.isLockedOut() {
 			return !s.Starting // until then, another member may still accept the secret
 		}
 		return seen(s) || started.reports(problem.IdentityRemoved)
@@ -140,7 +142,7 @@ func (r *rejoining) startWithOfferedSecret(ctx context.Context) error {
 	switch {
 	case started.reports(problem.IdentityRemoved):
 		return r.removedError()
-	case started.reports(problem.SecretOutdated):
+	case started.isLockedOut():
 		return client.Errorf(client.Refused, nextOutdated, "join: the newer secret (key %d) is outdated too", r.offered.KeyNumber)
 	}
 	return nil

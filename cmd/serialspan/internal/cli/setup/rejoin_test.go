@@ -168,12 +168,14 @@ func (c rejoinCase) run(t *testing.T) {
 	}
 }
 
-// Join is given a secret of the host's own cluster. It must store only a newer one, only on a host that is locked
-// out, and on an admin only if it does not come from an invitation.
+// Join is given a secret of the host's own cluster. It must store only a newer one, only on a host that reaches no
+// member, and on an admin only if it does not come from an invitation.
 func TestJoinOwnCluster(t *testing.T) {
 	const useFile = "serialspan join " + memberAddress + " --secret-file FILE"
 	lockedOut := []agentState{{key: 2, problem: problem.SecretOutdated}}
 	online := []agentState{{key: 2, hasMember: true}}
+	refusedByOne := []agentState{{key: 2, hasMember: true, problem: problem.SecretOutdated}}
+	refusedAtFirst := []agentState{{key: 2, isStarting: true, problem: problem.SecretOutdated}, online[0]}
 	back := agentState{key: 3, hasMember: true}
 	knownAddress := map[string]string{"serialspan.yaml": "node: {state_dir: state}\ncontrol: {socket: s}\ncluster: {join: ['" + memberAddress + "']}\n"}
 	standIn := map[string]string{
@@ -185,7 +187,7 @@ func TestJoinOwnCluster(t *testing.T) {
 		"locked out":             {offered: 3, agent: lockedOut, restarted: back, wantKey: 3},
 		"online":                 {offered: 3, agent: online, wantKey: 2, wantText: "still reaches other members"},
 		"online after its start": {offered: 3, agent: []agentState{{key: 2, isStarting: true}, {key: 2, isStarting: true}, online[0]}, wantKey: 2},
-		"online, but outdated":   {offered: 3, agent: []agentState{{key: 2, hasMember: true, problem: problem.SecretOutdated}}, restarted: back, wantKey: 3},
+		"online, but outdated":   {offered: 3, agent: refusedByOne, wantKey: 2, wantText: "stop the agent"},
 		"same secret":            {offered: 2, agent: []agentState{{key: 2}}, wantKey: 2},
 		"older secret":           {offered: 1, agent: online, wantKey: 2, wantText: "is older (key 1)"},
 		"older secret, stopped":  {offered: 1, fromFile: true, wantKey: 2},
@@ -194,7 +196,9 @@ func TestJoinOwnCluster(t *testing.T) {
 		"stored, not restarted":  {offered: 2, agent: []agentState{{key: 1}}, restarted: agentState{key: 2, hasMember: true}, wantKey: 2},
 
 		"outdated too":             {offered: 3, agent: lockedOut, restarted: agentState{key: 3, problem: problem.SecretOutdated}, wantKey: 3, wantErr: client.Refused, wantText: "outdated too"},
-		"outdated too, but online": {offered: 3, agent: lockedOut, restarted: agentState{key: 3, hasMember: true, problem: problem.SecretOutdated}, wantKey: 3, wantErr: client.Refused},
+		"outdated too, but online": {offered: 3, agent: lockedOut, restarted: agentState{key: 3, hasMember: true, problem: problem.SecretOutdated}, wantKey: 3},
+		"refused by one member":    {offered: 2, agent: refusedByOne, files: knownAddress, wantKey: 2},
+		"refused during its start": {offered: 2, agent: refusedAtFirst, files: knownAddress, wantKey: 2},
 		"outdated, same secret":    {offered: 2, agent: lockedOut, files: knownAddress, wantKey: 2, wantErr: client.Refused, wantText: "not given a newer one"},
 		"updated by a new address": {offered: 2, agent: []agentState{lockedOut[0], lockedOut[0], lockedOut[0], back}, wantKey: 2},
 
