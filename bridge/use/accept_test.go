@@ -28,7 +28,10 @@ func startAccepted(t *testing.T, target use.Target, options use.Options, accept 
 		}
 	})
 
-	target.Owner, target.Device, options.Device = bridgetest.Owner, "lab", "lab"
+	target.Owner = bridgetest.Owner
+	target.Device = "lab"
+	options.Device = "lab"
+
 	config := w.Uses(1, time.Minute)
 	config.Resolve = func(context.Context, string) (use.Target, error) { return target, nil }
 	u := use.New(&config, w.Logger("consumer"), new(heard), use.NewRight(session.TakeNormal), options)

@@ -98,7 +98,9 @@ func (w *World) ImpostorWith(conn net.Conn, accept session.Accept) (*Peer, error
 	if err != nil {
 		return nil, err
 	}
-	accept.Protocol, accept.ID, accept.Window = session.Protocol, open.ID, session.DefaultWindow
+	accept.Protocol = session.Protocol
+	accept.ID = open.ID
+	accept.Window = session.DefaultWindow
 	p.Accept = accept
 	frame, err := session.AppendAccept(nil, p.Accept)
 	if err != nil {
