@@ -5,7 +5,6 @@ PROGRAM := bin/serialspan
 DEMO     = bin/serialspan-demo$(shell $(GO) env GOEXE)
 VERSION := $(shell git describe --tags --always --dirty --abbrev=7 2>/dev/null | sed 's,^v,,')
 BUILT   := $(shell git log -1 --format=%cI 2>/dev/null)
-PGO     ?= cmd/serialspan/release.pgo
 FUZZ    ?= 30s
 SOAK    ?= 30m
 RELEASE  = $(GO) -C deploy/release run . -repository '$(GITHUB_REPOSITORY)' -registry '$(REGISTRY)' -tag '$(TAG)'
@@ -13,10 +12,15 @@ RELEASE  = $(GO) -C deploy/release run . -repository '$(GITHUB_REPOSITORY)' -reg
 # One set of flags for the program, the tests and the linters, so that they share compiled packages.
 # deploy/release and tests/internal/lab repeat them. Our programs are stripped, so they need no DWARF.
 export CGO_ENABLED := 0
-export GOFLAGS     += -trimpath -buildvcs=false -gcflags=all=-dwarf=false
+SHARED_FLAGS := -trimpath -buildvcs=false -gcflags=all=-dwarf=false
 
 # The compiler is quicker if it collects garbage less often. -toolexec keeps the setting away from tests and agents.
-GOFLAGS += '-toolexec=env GOGC=400'
+SHARED_FLAGS += '-toolexec=env GOGC=$(or $(GOGC),400)'
+
+# The caller's flags come last, so that they take precedence. -pgo=auto stands for the release's profile.
+export GOFLAGS := $(SHARED_FLAGS) $(GOFLAGS)
+CALLERS_PGO := $(patsubst -pgo=%,%,$(lastword $(filter -pgo=%,$(GOFLAGS))))
+PGO ?= $(or $(filter-out auto,$(CALLERS_PGO)),cmd/serialspan/release.pgo)
 
 # A Go before 1.21 cannot fetch a newer one, and says nothing that helps.
 OLD := $(shell $(GO) version 2>/dev/null | grep -oE 'go1\.(1?[0-9]|20)(\.[0-9]+)? ')

@@ -2,6 +2,7 @@ package arch
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/gosource"
+	"github.com/serialspan/serialspan/tests/need"
 )
 
 // Go compiles every package again for each set of flags. So the lab and the release must repeat the Makefile's.
@@ -18,10 +20,10 @@ func TestArchSharedBuildFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	var parts []string
-	for _, match := range regexp.MustCompile(`GOFLAGS +\+= (.*)`).FindAllSubmatch(makefile, -1) {
+	for _, match := range regexp.MustCompile(`SHARED_FLAGS [:+]= (.*)`).FindAllSubmatch(makefile, -1) {
 		parts = append(parts, string(match[1]))
 	}
-	flags := strings.Join(parts, " ")
+	flags := strings.ReplaceAll(strings.Join(parts, " "), "$(or $(GOGC),400)", "400")
 
 	for file, want := range map[string]string{
 		"tests/internal/lab/program.go": strconv.Quote(flags),
@@ -33,6 +35,32 @@ func TestArchSharedBuildFlags(t *testing.T) {
 		}
 		if !strings.Contains(string(source), want) {
 			t.Errorf("%s lacks the Makefile's flags, %s", file, want)
+		}
+	}
+}
+
+// The caller's GOFLAGS and GOGC must take precedence over the Makefile's. Go uses the last value of a repeated flag.
+func TestArchMakeKeepsCallersFlags(t *testing.T) {
+	need.Programs(t, "make")
+	const profile = "cmd/serialspan/release.pgo"
+
+	for variable, want := range map[string]string{
+		"GOFLAGS=":                "GOGC=400' " + profile,
+		"GOGC=50":                 "GOGC=50' " + profile,
+		"GOFLAGS=-gcflags=all=-N": "-gcflags=all=-N " + profile,
+		"GOFLAGS=-pgo=off":        "-pgo=off off",
+		"GOFLAGS=-pgo=auto":       "-pgo=auto " + profile,
+	} {
+		cmd := exec.Command("make", "-s", "-C", "../..", "-f", "Makefile", "-f", "-", "show")
+		cmd.Stdin = strings.NewReader("show: ; @echo $$GOFLAGS $(PGO)\n")
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GO=true", variable}
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatalf("run make with %s: %v", variable, err)
+		}
+
+		if got := strings.TrimSpace(string(out)); !strings.HasSuffix(got, want) {
+			t.Errorf("with %s, the flags and the profile are %q, want them to end in %q", variable, got, want)
 		}
 	}
 }

@@ -75,11 +75,11 @@ const makeFlags = "-trimpath -buildvcs=false -gcflags=all=-dwarf=false '-toolexe
 // tests. Other runs need a static program for containers and virtual machines, so they get the Makefile's flags
 // even if go test was started by hand.
 func buildEnv() []string {
-	flags := "GOFLAGS=" + os.Getenv("GOFLAGS")
+	callers := os.Getenv("GOFLAGS")
 	if scope.IsPlain() {
-		return append(os.Environ(), flags+" -buildvcs=false")
+		return append(os.Environ(), "GOFLAGS="+callers+" -buildvcs=false")
 	}
-	return append(os.Environ(), "CGO_ENABLED=0", flags+" "+makeFlags+" -pgo="+pgo())
+	return append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+makeFlags+" "+callers+" -pgo="+pgo())
 }
 
 // pgo returns the value of Go's flag -pgo. Benchmarks measure the program that ships, with profile-guided
