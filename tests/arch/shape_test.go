@@ -2,18 +2,19 @@ package arch
 
 import (
 	"go/ast"
+	"go/token"
 	"slices"
 	"testing"
 )
 
-// The limits of size, in lines of code that is no test.
+// Size limits for code other than tests. Blank lines do not count.
 const (
 	fileLines    = 800
 	funcLines    = 80
 	runLoopLines = 120
 )
 
-// shapes are the files and functions that are larger, and why.
+// shapes lists the files and functions that may exceed the limits, with the reason.
 var shapes []exception
 
 func TestArchShape(t *testing.T) {
@@ -33,7 +34,7 @@ func TestArchShape(t *testing.T) {
 func shape(p *typed, file, function, runLoop int) []finding {
 	var found []finding
 	for _, f := range p.Files {
-		if n := p.Fset.Position(f.FileEnd).Line; n > file {
+		if n := countLines(p.Fset, f.FileStart, f.FileEnd); n > file {
 			found = append(found, p.find(f, "file", "file has %d lines, the guide says %d", n, file))
 		}
 		for _, d := range f.Decls {
@@ -45,7 +46,7 @@ func shape(p *typed, file, function, runLoop int) []finding {
 			if slices.Contains([]string{"run", "Run"}, d.Name.Name) {
 				most = runLoop
 			}
-			if n := p.Fset.Position(d.End()).Line - p.Fset.Position(d.Pos()).Line + 1; n > most {
+			if n := countLines(p.Fset, d.Pos(), d.End()); n > most {
 				found = append(found, p.find(d, d.Name.Name, "%s has %d lines, the guide says %d", d.Name.Name, n, most))
 			}
 		}
@@ -53,12 +54,27 @@ func shape(p *typed, file, function, runLoop int) []finding {
 	return found
 }
 
+// countLines returns the number of lines from start to end that are not blank.
+func countLines(files *token.FileSet, start, end token.Pos) int {
+	file := files.File(start)
+
+	count := 1 // the last line, which gofmt never leaves blank
+	for line := file.Line(start); line < file.Line(end); line++ {
+		if length := file.LineStart(line+1) - file.LineStart(line); length > 1 {
+			count++
+		}
+	}
+	return count
+}
+
+// The check must report a function or a file that is one line too long, and must ignore blank lines.
 func TestArchShapeBites(t *testing.T) {
 	source := `package fixture
 
 func small() {}
 
 func large() {
+
 	small()
 }
 
@@ -67,5 +83,6 @@ func run() {
 }
 `
 	wantFindings(t, shape(fixture(t, source), 100, 2, 3), "large")
-	wantFindings(t, shape(fixture(t, source), 9, 3, 3), "file")
+	wantFindings(t, shape(fixture(t, source), 7, 3, 3), "file")
+	wantFindings(t, shape(fixture(t, source), 8, 3, 3))
 }
