@@ -109,6 +109,7 @@
 //	met      the same after each pair of sites has exchanged a ping: 30 and 100
 //	nohub    virtual without mesh.hub: 30; only if selected
 //	real     the program in network namespaces, without added delay: 30 and 100
+//	worker   real with a meter at each site, which the example worker reads: 100; only if selected
 //	base     real with the program of BASE, and with mesh.hub if it has that key: 30
 //	nebula   Debian's Nebula, with the server as lighthouse and relay, and a UDP echo as device: 30
 //

@@ -38,6 +38,7 @@ var fleetKinds = []fleetKind{
 	{"real", "30,100", 1, mostRealSites, func(tb testing.TB, r fleetRun) {
 		newAgentFleet(tb, r, lab.Program(tb), lab.Settings{"lan": true, "hub": true}).measure()
 	}},
+	{"worker", "100", 1, mostRealSites, func(tb testing.TB, r fleetRun) { newWorkerFleet(tb, r).measure() }},
 	{"base", "30", 1, mostRealSites, func(tb testing.TB, r fleetRun) {
 		mesh := lab.Settings{"lan": true}
 		if baseHasKey("hub") {
@@ -71,7 +72,7 @@ func chooseFleets(s *samples) (runs []fleetRun, err error) {
 	for name := range strings.SplitSeq(cmp.Or(*chainsFlag, names), ",") {
 		i := slices.IndexFunc(fleetKinds, func(k fleetKind) bool { return k.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("CHAINS contains %q; for Fleet, use virtual, met, nohub, real, base or nebula", name)
+			return nil, fmt.Errorf("CHAINS contains %q; for Fleet, use virtual, met, nohub, real, worker, base or nebula", name)
 		}
 		if name == "base" && *baseFlag == "" {
 			return nil, errors.New("the fleet base needs a revision; use make bench-compare BASE=REVISION")
