@@ -134,7 +134,7 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestToken: a token is made where there is none, and no short one is taken.
+// Token creates the token file if it is missing, and rejects a token that is too short.
 func TestToken(t *testing.T) {
 	h := configs.HTTP{TokenFile: filepath.Join(t.TempDir(), "http.token")}
 	made, err := h.Token()

@@ -53,7 +53,8 @@ func TestFormsOfAllow(t *testing.T) {
 	}
 }
 
-// TestDefaultAllow: an empty list never turns into no list, which would open every device.
+// An empty default_allow list must never be treated as a missing one, because that would give everyone access to
+// every device.
 func TestDefaultAllow(t *testing.T) {
 	without, _ := load(t, "devices: {publish: known}")
 	for text, want := range map[string]profile.Access{

@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// load writes text to a file of its own and loads that.
+// load writes text to a temporary file and loads it.
 func load(t *testing.T, text string) (configs.Config, error) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "serialspan.yaml")
@@ -26,13 +26,13 @@ func load(t *testing.T, text string) (configs.Config, error) {
 	return configs.Load(file)
 }
 
-// plain returns a configuration without where it came from.
+// plain returns c without its file name and source positions.
 func plain(c configs.Config) configs.Config {
 	c.File, c.At = "", nil
 	return c
 }
 
-// problems returns the lines of err, each without the folder in front.
+// problems returns the lines of err, with the file path stripped from each.
 func problems(err error) []string {
 	if err == nil {
 		return nil
@@ -118,7 +118,7 @@ func TestEmptyFileIsDefault(t *testing.T) {
 	}
 }
 
-// TestListOfOne: one word, or the keys of one entry, do for a list.
+// A single scalar or mapping is accepted in place of a list with one item.
 func TestListOfOne(t *testing.T) {
 	config, err := load(t, "cluster: {join: garage.lan}\nattachments:\n  device: meter\n  pty: /run/serialspan/meter\n")
 	if err != nil {
@@ -129,7 +129,7 @@ func TestListOfOne(t *testing.T) {
 	}
 }
 
-// TestScalarsAsWritten: what YAML takes for numbers and booleans is text here.
+// Scalars that YAML would parse as numbers or booleans are kept exactly as written.
 func TestScalarsAsWritten(t *testing.T) {
 	config, err := load(t, `
 node: {name: 007, labels: {app.kubernetes.io/name: yes}}
@@ -160,7 +160,7 @@ attachments:
 	}
 }
 
-// onePlace is what an attachment without a kind, or with several, is told.
+// onePlace is the error message for an attachment that has no kind or more than one.
 var onePlace = client.AttachmentSpec{Device: "a"}.Check()[0].Error()
 
 func TestRefused(t *testing.T) {
@@ -339,7 +339,7 @@ func TestEnvironment(t *testing.T) {
 		"SERIALSPAN_ATTACHMENTS":       `[{device: garage-zwave, tcp: "127.0.0.1:6639"}]`,
 		"SERIALSPAN_DEVICES_RULES":     "[{match: {path: /dev/a}, hold: 3s}]",
 		"SERIALSPAN_CONTROL_SOCKET":    "sock",
-		"SERIALSPAN_SERVICE_HOST":      "10.96.0.1", // as Kubernetes makes up
+		"SERIALSPAN_SERVICE_HOST":      "10.96.0.1", // set automatically by Kubernetes
 		"SERIALSPAN_LOG_LEVEL":         "debug",
 		"SERIALSPAN_CONTROL_LINK_DIRS": "/a,/b",
 	} {
@@ -384,15 +384,15 @@ func TestEnvironmentRefused(t *testing.T) {
 	}
 }
 
-// TestEveryKeyByEnvironment sets each leaf of the schema alone and wants it to
-// differ from the default, so that a new key cannot be forgotten.
+// Setting any key through its environment variable must change the configuration. The test walks the schema, so a
+// new key cannot be forgotten.
 func TestEveryKeyByEnvironment(t *testing.T) {
 	node := identity.FromSeed([32]byte{1}).ID().String()
 	values := map[string]string{
 		"node.name": "other", "node.labels": "{a: b}", "node.state_dir": "/s", "cluster.secret_file": "/k", "cluster.join": "a",
 		"cluster.admins":    "aaaaaaaaaaaaaaaaaaaaaaaaaa",
-		"cluster.admission": "", "cluster.allow": "", // go together: TestAdmission
-		"mesh.websocket.listen": ":8443", "mesh.websocket.url": "", // needs the other: TestWebSocketByEnvironment
+		"cluster.admission": "", "cluster.allow": "", // must be set together; see TestAdmission
+		"mesh.websocket.listen": ":8443", "mesh.websocket.url": "", // url requires listen; see TestWebSocketByEnvironment
 		"mesh.hub": "true", "node.ephemeral": "true",
 		"mesh.relay": "off", "mesh.metered": "true", "mesh.metered_budget": "10MB", "mesh.kubespan": "off", "mesh.lan": "false", "devices.profiles_dir": "/p", "mesh.listen": ":1", "mesh.advertise": "192.0.2.1:1", "devices.publish": "all",
 		"devices.rules": "[{match: {path: /a}}]", "devices.default_allow": "none", "attachments": "[{device: a, tcp: '127.0.0.1:1'}]",
@@ -549,7 +549,7 @@ func FuzzLoad(f *testing.F) {
 	}
 	f.Add([]byte("node: &a {name: *a}"))
 	f.Add([]byte("mesh: !!binary aGk=\n? [a]\n: b"))
-	file := filepath.Join(f.TempDir(), "serialspan.yaml") // each worker has its own
+	file := filepath.Join(f.TempDir(), "serialspan.yaml") // each fuzz worker has its own file
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if err := os.WriteFile(file, data, 0o600); err != nil {
 			t.Fatal(err)

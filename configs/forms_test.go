@@ -13,14 +13,14 @@ import (
 	"github.com/serialspan/serialspan/configs"
 )
 
-// Places for a value, which stands for %s.
+// Configuration templates. The key and value under test replace %s.
 const (
 	inRule       = "devices:\n  rules:\n    - match: {path: /dev/a}\n      %s\n"
 	inAttachment = "attachments:\n  - device: a\n    %s\n"
 	inPort       = "attachments:\n  - device: a\n    tcp: 127.0.0.1:1\n    %s\n"
 )
 
-// forms has, for a key, the clean value and then others that mean the same.
+// forms lists equivalent spellings for each key, starting with the canonical one.
 var forms = []struct {
 	around, key string
 	values      []string
@@ -71,7 +71,7 @@ var forms = []struct {
 	{"log:\n  %s\n", "level", []string{"warn", "WARN", "Warning"}},
 }
 
-// shown loads a text, and returns it in canonical form.
+// shown loads a configuration and returns it as canonical YAML.
 func shown(t *testing.T, text string) string {
 	t.Helper()
 	config, err := load(t, text)
@@ -79,7 +79,7 @@ func shown(t *testing.T, text string) string {
 		t.Errorf("%q: %v", text, err)
 		return ""
 	}
-	config.Cluster.SecretFile = "/s" // each load has a folder of its own
+	config.Cluster.SecretFile = "/s" // the default depends on the temporary directory
 	out, err := config.ShowYAML()
 	if err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ func TestFormsInEnvironment(t *testing.T) {
 	}
 }
 
-// TestAdvice: an ambiguous form and a mistake in the YAML get their line, their cause and a right example.
+// The error for an ambiguous value or invalid YAML must give the line number, and explain the cause or the fix.
 func TestAdvice(t *testing.T) {
 	for _, test := range []struct{ around, text, line, want string }{
 		{inRule, "hold: 15", "4", "no unit, so use 15s"},
@@ -166,7 +166,8 @@ func inUTF16(text string, high int) string {
 	return string(out)
 }
 
-// TestAsEditorsSave: such a file loads, names its socket, and can be edited by a command.
+// Files with the encodings and line endings that various editors produce must work with Load, SocketIn,
+// SetNodeName and Insert.
 func TestAsEditorsSave(t *testing.T) {
 	const clean = "node:\n  name: a # Küche\ncontrol:\n  socket: /s\nattachments:\n"
 	windows := strings.ReplaceAll(clean, "\n", "\r\n")
@@ -197,7 +198,7 @@ func TestAsEditorsSave(t *testing.T) {
 
 func TestFindYML(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, name := range []string{"serialspan.yml", "serialspan.yaml"} { // the second one wins
+	for _, name := range []string{"serialspan.yml", "serialspan.yaml"} { // .yaml takes precedence once both exist
 		if err := os.WriteFile(name, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -229,7 +230,7 @@ func TestStarterExamples(t *testing.T) {
 	}
 }
 
-// TestShowLoadsAgain: both outputs are files with the same meaning.
+// The output of ShowYAML and ShowJSON must load back as the same configuration.
 func TestShowLoadsAgain(t *testing.T) {
 	texts := []string{"control: {link_dirs: []}\nnode: {name: '007', labels: {a: 'null', b: ''}}", fmt.Sprintf(inPort, "from: [10.0.0.0/8, '::1']"), "mesh: {advertise: '192.0.2.1:1'}"}
 	texts = append(texts, `devices: {rules: [{match: {product: "ä\n\x7f\u0085"}}]}`)

@@ -63,7 +63,7 @@ func TestStandbyForms(t *testing.T) {
 	shed := identity.NodeID{1}
 	for text, want := range map[string]string{
 		"true": "all", "True": "all", "yes": "all", "false": "off", "[shed]": "shed", "shed": "shed", "[" + shed.String() + "]": "shed",
-		"": "is empty", "[]": "is empty", // its items may be commented out, and then the host must not dial by itself
+		"": "is empty", "[]": "is empty", // if all items are commented out, the host must not connect as the sole owner
 	} {
 		file := filepath.Join(t.TempDir(), configs.FileName)
 		rule := "cluster: {nodes: {shed: " + shed.String() + "}}\ndevices:\n  rules:\n  - connect: tcp://esp:23\n    name: zwave\n    standby: " + text + "\n"

@@ -65,7 +65,7 @@ func TestInsert(t *testing.T) {
 	}
 }
 
-// TestInsertRefuses: a file that cannot be changed well stays as it is.
+// If Insert cannot edit a file safely, it returns an error and leaves the file unchanged.
 func TestInsertRefuses(t *testing.T) {
 	for name, c := range map[string]struct{ have, items, want string }{
 		"in one line":   {"cluster: {secret_file: s}\nattachments: [{device: a, pty: /tmp/a}]\n", "- {device: b, pty: /tmp/b}", "by hand"},

@@ -19,8 +19,8 @@ import (
 // object is a JSON Schema.
 type object = map[string]any
 
-// jsonSchema returns serialspan.schema.json. It accepts the structure and the words that Load
-// accepts. It leaves the checks of texts, and those between keys, to Load.
+// jsonSchema generates serialspan.schema.json. The schema accepts the same structure and keywords as Load. It does
+// not validate free-form strings or constraints between keys.
 func jsonSchema(t *testing.T, meanings map[string]meaning) []byte {
 	t.Helper()
 	root := schemaMaker(meanings).mapping(reflect.TypeFor[configs.Config]())
@@ -63,13 +63,13 @@ func (m schemaMaker) mapping(t reflect.Type) object {
 		schema["required"] = []string{"device"}
 	}
 	if on, ok := properties["on"]; ok {
-		schema["patternProperties"] = object{"^true$": on} // as YAML 1.1 reads the key
+		schema["patternProperties"] = object{"^true$": on} // YAML 1.1 parses the key "on" as true
 	}
 	return schema
 }
 
 func (m schemaMaker) value(t reflect.Type, words []string) object {
-	scalar := []string{"string", "number", "boolean", "null"} // Load takes 007 and yes as texts
+	scalar := []string{"string", "number", "boolean", "null"} // Load treats 007 and yes as strings
 	switch t {
 	case reflect.TypeFor[profile.Busy]():
 		words = []string{"kick", "refuse", "wait", "share"}
@@ -101,7 +101,7 @@ func (m schemaMaker) value(t reflect.Type, words []string) object {
 	return object{"type": scalar}
 }
 
-// wordSchema offers the words for completion, and accepts their other spellings.
+// wordSchema returns a schema that suggests words for completion, and also accepts their alternative spellings.
 func wordSchema(words []string) object {
 	all, others := slices.Clone(words), []any{nil}
 	if slices.Contains(words, "on") {
@@ -113,7 +113,7 @@ func wordSchema(words []string) object {
 	if slices.Contains(words, "warn") {
 		all = append(all, "warning")
 	}
-	var pattern strings.Builder // the patterns of JSON Schema have no flag for any case
+	var pattern strings.Builder // JSON Schema patterns have no case-insensitive flag
 	for _, r := range strings.Join(all, "|") {
 		if unicode.IsLetter(r) {
 			pattern.WriteString("[" + string(r) + string(unicode.ToUpper(r)) + "]")

@@ -27,7 +27,7 @@ var update = flag.Bool("update", false, "write REFERENCE.md")
 // TestReference compares REFERENCE.md and serialspan.schema.json with the schema: keys, types and
 // defaults come from the structs, the meaning from the comments of their fields.
 func TestReference(t *testing.T) {
-	t.Setenv("XDG_STATE_HOME", "") // nothing of this machine gets into the page
+	t.Setenv("XDG_STATE_HOME", "") // keep this host's paths out of the page
 	r := reference{meanings: meanings(t)}
 	r.page()
 	for file, want := range map[string][]byte{"REFERENCE.md": r.out.Bytes(), "serialspan.schema.json": jsonSchema(t, r.meanings)} {
@@ -42,7 +42,8 @@ func TestReference(t *testing.T) {
 	}
 }
 
-// formsAndLimits ends the page. TestForms and TestLimits check what it says; ´ stands for a backquote.
+// formsAndLimits is the last part of the page, with ´ in place of backquotes. TestForms and TestLimits verify its
+// claims.
 const formsAndLimits = `
 ## Forms
 
@@ -76,7 +77,7 @@ A configuration beyond a limit is refused as a whole.
 A file cannot include another. A host publishes at most 256 devices, however many its rules match.
 `
 
-// sectionExamples has the example of each section of the page.
+// sectionExamples holds an example for each section of the page.
 var sectionExamples = map[string]string{
 	"node":    "node: {name: garage, labels: {zone: garage}}",
 	"cluster": `cluster: {join: [cloud.example.net, "192.168.1.10:51821"]}`,
@@ -97,7 +98,7 @@ var sectionExamples = map[string]string{
 	"log":     "log: {level: debug, format: json}",
 }
 
-// TestReferenceExamples: each section has an example, and the agent takes it.
+// Every section must have an example that loads without errors.
 func TestReferenceExamples(t *testing.T) {
 	for field := range reflect.TypeFor[configs.Config]().Fields() {
 		key := field.Tag.Get("mapstructure")
@@ -266,14 +267,14 @@ func defaultText(t reflect.Type, v reflect.Value) string {
 	}
 }
 
-// meaning is what the comment of a field says about its key.
+// meaning is the description of a key, taken from its field's comment.
 type meaning struct {
 	text    string
-	initial string // the default, "" where the comment doesn't say it
+	initial string // the default, or "" if the comment gives none
 }
 
-// meanings returns the comments of all fields, by "Type.Field", each in one line. The types
-// are in it too, without a text.
+// meanings returns each field's comment as a single line, keyed by "Type.Field". Each struct type also gets an
+// empty entry.
 func meanings(t *testing.T) map[string]meaning {
 	t.Helper()
 	all := map[string]meaning{}
@@ -303,8 +304,8 @@ func meanings(t *testing.T) map[string]meaning {
 	return all
 }
 
-// TestEveryKeyHasAMeaning: each key has a comment, and that is written for people who
-// know the key: "The node's name", not "Name is the node's name".
+// Every key must have a comment, written for users of the configuration file instead of in Go style: "The node's
+// name", not "Name is the node's name".
 func TestEveryKeyHasAMeaning(t *testing.T) {
 	all := meanings(t)
 	var walk func(v reflect.Type)

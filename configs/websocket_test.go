@@ -36,7 +36,7 @@ func TestWebSocket(t *testing.T) {
 	}
 }
 
-// The chart sets both keys by the environment.
+// The Helm chart sets both keys through environment variables.
 func TestWebSocketByEnvironment(t *testing.T) {
 	want := configs.WebSocket{Listen: ":8443", URL: "wss://hub.example.net/serialspan"}
 	t.Setenv("SERIALSPAN_MESH_WEBSOCKET_LISTEN", want.Listen)

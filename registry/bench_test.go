@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// owners returns the messages of count owners with four devices each, and the owners as members.
+// owners creates count owners with four devices each, and returns their messages and their member views.
 func owners(tb testing.TB, count int) (messages [][]byte, all map[identity.NodeID]registry.MemberView) {
 	tb.Helper()
 	all = make(map[identity.NodeID]registry.MemberView)
@@ -34,9 +34,8 @@ func owners(tb testing.TB, count int) (messages [][]byte, all map[identity.NodeI
 	return messages, all
 }
 
-// BenchmarkMerge merges the messages of ten owners with four devices each into an empty
-// registry. An operation is one message. "known": the registry has all of them already, as
-// is normal with gossip.
+// BenchmarkMerge merges the messages of ten owners with four devices each, one message per operation. In "new" the
+// registry starts empty. In "known" it already has every message, which is the usual case with gossip.
 func BenchmarkMerge(b *testing.B) {
 	messages, all := owners(b, 10)
 	empty := func() *registry.Registry {

@@ -36,7 +36,7 @@ func goldenRegistry(t testing.TB) (*Registry, []Message) {
 	return r, messages
 }
 
-// TestGoldenBytes fails when the wire format changes: other versions need it.
+// The wire format must not change, because other releases depend on it.
 func TestGoldenBytes(t *testing.T) {
 	r, messages := goldenRegistry(t)
 	hint := sign(r.cfg.Identity, r.cfg.Cluster, kindHint, encode(hintBody{r.cfg.Identity.Public(), 7, 3}))
@@ -73,8 +73,8 @@ func TestGoldenBytes(t *testing.T) {
 	}
 }
 
-// TestUnknownKeysPass: a later version may add keys to a device. This version keeps them
-// and passes them on.
+// A newer release may add keys to a device. The registry must keep them, so that it can forward the entry
+// unchanged.
 func TestUnknownKeysPass(t *testing.T) {
 	id := identity.FromSeed([32]byte{1})
 	encoded := encode(map[int]any{1: []byte(id.Public()), 2: 1, 3: 1, 4: "a", 11: 77, 99: map[int]any{1: []string{"x"}}})

@@ -6,7 +6,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Released members send and parse these bytes.
+// Earlier releases send and parse these strings, so they must not change.
 func TestDetailPhrasesAreWireFormat(t *testing.T) {
 	got := [...]string{registry.DetailUnplugged, registry.DetailShared, registry.DetailInUseBy, registry.DetailHeld}
 	if want := [...]string{"unplugged", "shared by ", " is in use by ", ", its session is held"}; got != want {

@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestNames has the cases of what a name means. "opened" is the result at a machine that
-// has opened the stick before, "first" at a machine that opens the name for the first time.
+// TestNames checks how a device name resolves as sticks move and hosts fail. In each row, "again" is the result on
+// a host that has opened the stick before, and "first" on a host that has not.
 func TestNames(t *testing.T) {
 	stick := func(serial, port string, state registry.State) registry.Device {
 		return registry.Device{Name: "zwave", State: state, Hardware: registry.Hardware{VID: "10c4", PID: "ea60", Serial: serial, Interface: "00", Port: port}}
@@ -20,7 +20,7 @@ func TestNames(t *testing.T) {
 	garage, shed := 0, 3
 	known := registry.Opened{Owner: ident(garage).ID(), Name: "zwave", Hardware: stick("A53X7K", "1-1", here).Hardware}
 	plain := registry.Opened{Owner: ident(garage).ID(), Name: "zwave", Hardware: stick("", "1-1", here).Hardware}
-	type devices map[int]registry.Device // by owner; an owner whose device has no name has no device
+	type devices map[int]registry.Device // by owner; a zero Device means that the owner publishes nothing
 	for _, row := range []struct {
 		what          string
 		opened        registry.Opened
@@ -92,7 +92,7 @@ func foundText(places []registry.Status, err error) string {
 	return strings.Join(owners, ", ")
 }
 
-// TestFindSaysWhatToDo: errors say what to do.
+// The errors for an ambiguous name and for a changed stick must tell the user what to do next.
 func TestFindSaysWhatToDo(t *testing.T) {
 	r := node(t, 5)
 	for _, owner := range []int{0, 3} {
@@ -112,8 +112,8 @@ func TestFindSaysWhatToDo(t *testing.T) {
 	}
 }
 
-// TestAwayNamesSubstitute: after a person has replaced a stick, the error says how the new
-// one gets the name.
+// When a stick is unplugged and its host has another of the same model, the error must explain how to give the
+// name to the new one.
 func TestAwayNamesSubstitute(t *testing.T) {
 	r := node(t, 5)
 	stick := registry.Hardware{VID: "10c4", PID: "ea60", Serial: "A53X7K"}
@@ -127,9 +127,8 @@ func TestAwayNamesSubstitute(t *testing.T) {
 	}
 }
 
-// TestLabelsOfOneNode: a machine has opened a stick by its labels, and other devices of the
-// same node have the same labels. The machine continues with this stick, or with a new one
-// that has its name. It never takes one of the others.
+// A host has opened a stick by its labels, and other devices of the same owner have the same labels. The host must
+// keep using that stick, or a replacement with the same name, and never switch to one of the others.
 func TestLabelsOfOneNode(t *testing.T) {
 	device := func(name, serial, port string) registry.Device {
 		return registry.Device{Name: name, Kind: "meter", Hardware: registry.Hardware{VID: "0403", PID: "6001", Serial: serial, Port: port}}
@@ -162,7 +161,7 @@ func TestLabelsOfOneNode(t *testing.T) {
 	}
 }
 
-// TestNodeNamedLikeAnID: the name of a member is the short NodeID of another.
+// If one member's name equals another's short NodeID, a query that uses it is ambiguous.
 func TestNodeNamedLikeAnID(t *testing.T) {
 	r := node(t, 5)
 	for _, owner := range []int{0, 3} {
@@ -176,9 +175,8 @@ func TestNodeNamedLikeAnID(t *testing.T) {
 	}
 }
 
-// TestKnownStickIsThere: the known stick or its node has another name now, so the query
-// does not find it any more. A bad member publishes a copy under the old name. The machine
-// still finds the known stick.
+// A previously opened stick, or its host, is renamed so that the query no longer matches it. A malicious member
+// then publishes a lookalike under the old name. Find must still return the original stick first.
 func TestKnownStickIsThere(t *testing.T) {
 	device := func(name string) registry.Device {
 		return registry.Device{Name: name, Hardware: registry.Hardware{VID: "10c4", PID: "ea60", Serial: "A53X7K"}}
@@ -197,10 +195,11 @@ func TestKnownStickIsThere(t *testing.T) {
 	}
 }
 
-// TestManyOfOneName: a bad member invents thousands of owners that have a device with the
-// same name. To find that name must still be fast, since all other calls wait meanwhile.
+// A malicious member invents 1500 owners that all publish the same device name. Looking up that name must stay
+// fast, because it blocks all other calls.
 //
-// Each comparison of two sticks allocates. So the count of allocations bounds the comparisons, on any host.
+// Every comparison of two sticks allocates, so counting allocations limits the comparisons regardless of the
+// host's speed.
 func TestManyOfOneName(t *testing.T) {
 	const owners = 1500
 	stick := registry.Hardware{VID: "10c4", PID: "ea60", Serial: "A53X7K"}

@@ -11,10 +11,10 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// history has all messages of a few owners, in random order.
+// history holds all messages that a few owners produced in a random sequence of steps.
 type history struct {
 	messages [][]byte
-	owners   []*registry.Registry // in their last state
+	owners   []*registry.Registry // in their final state
 }
 
 func randomDevices(t *rapid.T) []registry.Device {
@@ -70,8 +70,8 @@ func randomHistory(t *rapid.T, tb testing.TB) history {
 	return h
 }
 
-// merged returns a registry with these messages. It may refuse some because of what it has,
-// but must not call them invalid. Messages that it knows must not change it.
+// merged merges messages into a new registry. It checks that none is rejected as invalid, and that the outcome is
+// Unchanged exactly when Knows reports true.
 func merged(t *rapid.T, tb testing.TB, messages [][]byte) *registry.Registry {
 	r := node(tb, 6)
 	for _, m := range messages {
@@ -121,8 +121,7 @@ func TestOrderAndRepetitionDoNotMatter(t *testing.T) {
 		if one.Root() != merged(rt, t, twice).Root() {
 			rt.Error("another order gives another state")
 		}
-		// A registry that got all messages has the same state of each owner as the
-		// owner itself.
+		// A registry that has received every message must agree with each owner about that owner's devices.
 		full := merged(rt, t, rapid.Permutation(h.messages).Draw(rt, "order of all"))
 		for i, owner := range h.owners {
 			if got, want := spokenBy(full, i), spokenBy(owner, i); len(want) > 0 && !slices.Equal(got, want) {
@@ -145,8 +144,7 @@ func spokenBy(r *registry.Registry, n int) []string {
 func TestDigestSyncConverges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var all [][]byte
-		// Two histories of the same owners, as with two machines that have the same
-		// identity.
+		// Two histories for the same owners simulate cloned hosts that share an identity.
 		for range rapid.IntRange(1, 2).Draw(rt, "machines of each identity") {
 			all = append(all, randomHistory(rt, t).messages...)
 		}
@@ -164,8 +162,8 @@ func TestDigestSyncConverges(t *testing.T) {
 	})
 }
 
-// TestNobodySpeaksForAnother: a bad member changes messages that it has seen, and signs
-// others itself. The devices of other owners stay as they are.
+// A malicious member tampers with messages that it has seen, and signs some with its own key. This must not change
+// another owner's devices.
 func TestNobodySpeaksForAnother(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		victim := node(t, 0)

@@ -9,7 +9,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// The node of a stick is dead, and another node has a stick of that name.
+// A stick's owner is offline, and another host has a stick with the same name. The error must give advice that
+// fits the situation.
 func TestAdviceForADeadOwner(t *testing.T) {
 	old, other := ident(0).ID(), ident(3).ID()
 	radio := registry.Device{Name: "lock", Hardware: registry.Hardware{Path: "/dev/ttyAMA0"}}

@@ -13,7 +13,7 @@ import (
 
 var cluster = identity.ClusterID{1, 2, 3}
 
-// ident returns the n-th identity of the tests. They are sorted by NodeID.
+// ident returns the n-th test identity, in NodeID order.
 func ident(n int) *identity.Identity { return idents[n] }
 
 var idents = func() []*identity.Identity {
@@ -30,8 +30,7 @@ func nodeName(n int) string {
 	return []string{"garage", "server", "cloud", "shed", "n4", "n5", "n6", "n7"}[n]
 }
 
-// node returns the registry of the n-th node in its first epoch. For it all nodes are
-// members and alive.
+// node returns a registry for the n-th node at epoch 1, with all nodes as live members.
 func node(t testing.TB, n int, change ...func(*registry.Config)) *registry.Registry {
 	t.Helper()
 	cfg := registry.Config{Identity: ident(n), Cluster: cluster, NodeName: nodeName(n)}
@@ -46,7 +45,7 @@ func node(t testing.TB, n int, change ...func(*registry.Config)) *registry.Regis
 	return r
 }
 
-// members returns all nodes. They are alive, except dead.
+// members returns a view of all nodes, in which those listed in dead are offline.
 func members(dead ...int) map[identity.NodeID]registry.MemberView {
 	m := make(map[identity.NodeID]registry.MemberView)
 	for i, id := range idents {
@@ -91,7 +90,7 @@ func everything(t testing.TB, r *registry.Registry) [][]byte {
 	return messages
 }
 
-// exchange makes one exchange of digests, as package registrysync does.
+// exchange synchronizes a and b by exchanging digests once, as package registrysync does.
 func exchange(t testing.TB, a, b *registry.Registry) {
 	t.Helper()
 	send := func(from, to *registry.Registry, digest []byte) {
@@ -174,7 +173,7 @@ func TestRestartWithdrawsWhatIsGone(t *testing.T) {
 	if _, err := after.SetEpoch(2); err != nil {
 		t.Fatal(err)
 	}
-	// First it gets its own old messages, and ignores them.
+	// The restarted node must ignore its own messages from before the restart.
 	exchange(t, other, after)
 	if d := after.Devices(); len(d) != 0 {
 		t.Errorf("after the restart the node owns %v", d)
@@ -185,8 +184,8 @@ func TestRestartWithdrawsWhatIsGone(t *testing.T) {
 	}
 }
 
-// TestNameStaysBetweenListAndEntry: after a restart of the owner, its list arrives before
-// its entry. In between the device can still be found.
+// After an owner restarts, its device list arrives before the device's new entry. The device must still resolve in
+// between.
 func TestNameStaysBetweenListAndEntry(t *testing.T) {
 	before, after := node(t, 0), registry.New(registry.Config{Identity: ident(0), Cluster: cluster})
 	old := publish(t, before, registry.Device{Name: "stays"}, registry.Device{Name: "goes"})
@@ -225,8 +224,7 @@ func TestNameStaysBetweenListAndEntry(t *testing.T) {
 	}
 }
 
-// TestStandInGoes: a replaced entry is dropped when the next list does not have its name,
-// and when its owner is forgotten.
+// A superseded entry is dropped when the next list omits its name, or when its owner is forgotten.
 func TestStandInGoes(t *testing.T) {
 	before, after := node(t, 0), registry.New(registry.Config{Identity: ident(0), Cluster: cluster})
 	knew := node(t, 1)
@@ -268,9 +266,8 @@ func TestStandInGoes(t *testing.T) {
 	}
 }
 
-// TestStandInStaysOut: two machines have the same identity, and their lists arrive in
-// turns. An entry that was replaced does not become live again by a later list. Otherwise
-// two replicas could differ after an exchange of all messages.
+// Two cloned hosts share an identity, and their lists arrive alternately. A later list must not revive a
+// superseded entry, or two replicas could still differ after exchanging all messages.
 func TestStandInStaysOut(t *testing.T) {
 	machine := func(details ...string) (said []registry.Message) {
 		r := node(t, 0)
@@ -280,8 +277,8 @@ func TestStandInStaysOut(t *testing.T) {
 		publish(t, r, registry.Device{Name: "x", Detail: details[len(details)-1]}, registry.Device{Name: "y"})
 		return append(said, publish(t, r, registry.Device{Name: "x", Detail: details[len(details)-1]})...)
 	}
-	one := machine("1.1")        // x of 1, list of 2, y of 3, list of 4 with x of 1
-	two := machine("2.1", "2.2") // x of 1, list of 2, x of 3, y of 4, list of 5 with x of 3
+	one := machine("1.1")        // sequence: 1 x, 2 list, 3 y, 4 list that refers to 1
+	two := machine("2.1", "2.2") // sequence: 1 x, 2 list, 3 x, 4 y, 5 list that refers to 3
 	a, b := node(t, 1), node(t, 2)
 	deliver(t, []registry.Message{two[2], one[2]}, a)
 	deliver(t, two[3:], b)
@@ -300,8 +297,8 @@ func TestStandInStaysOut(t *testing.T) {
 func TestLargerEpochSignsAgain(t *testing.T) {
 	r, other := node(t, 0), node(t, 1)
 	publish(t, r, registry.Device{Name: "a"})
-	// An earlier start of this node has published. The node's disk was restored since,
-	// so it does not know that.
+	// An earlier run of this node published at epoch 5. The node has no record of that, because its disk was
+	// restored from a backup.
 	ghost := registry.New(registry.Config{Identity: ident(0), Cluster: cluster})
 	if early, err := ghost.SetEpoch(5); err != nil || early != nil {
 		t.Fatalf("SetEpoch before Publish: %v, %v", early, err)

@@ -10,9 +10,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// house returns the registry of the node "me". Other nodes are garage and server, which
-// both have a device "zwave", two nodes that are both named "shed", and cloud, which is
-// dead.
+// house returns a registry that knows five other nodes: garage and server, which both have a device "zwave", two
+// nodes that are both named "shed", and cloud, which is offline.
 func house(t *testing.T) *registry.Registry {
 	me := node(t, 5)
 	garage, server, cloud, shed1, shed2 := node(t, 0), node(t, 1), node(t, 2), node(t, 3), node(t, 4)
@@ -37,7 +36,7 @@ func TestResolve(t *testing.T) {
 		query string
 		owner int // -1: an error is expected
 		is    error
-		text  string // of the error
+		text  string // expected error message
 	}{
 		{"zwave", -1, registry.ErrAmbiguous, `device "zwave" is ambiguous: 2 sticks have that name; open one of zwave@garage, zwave@server`},
 		{" fan ", 3, nil, ""},
@@ -48,7 +47,7 @@ func TestResolve(t *testing.T) {
 		{"zwave@" + ident(1).ID().Short(), 1, nil, ""},
 		{"mine", 5, nil, ""},
 		{"mine@n5", 5, nil, ""},
-		{"fan@shed", 3, nil, ""}, // only one of the two has it
+		{"fan@shed", 3, nil, ""}, // only one of the two sheds has a fan
 		{"pump@" + id(4), 4, nil, ""},
 		{"pump@shed", -1, registry.ErrAmbiguous, `device "pump@shed" is ambiguous: 2 sticks have that name; open one of pump@` + min(id(3), id(4)) + `, pump@` + max(id(3), id(4))},
 		{"zwav", -1, registry.ErrNotFound, "no device named \"zwav\"; nearest: zwave; see `serialspan devices`"},
@@ -104,7 +103,8 @@ func TestResolveErrorsCarryWhatTheySay(t *testing.T) {
 	}
 }
 
-// A member can choose any name, also the NodeID of another.
+// A member can choose any name, including another member's NodeID. A query by NodeID must still find the real
+// owner.
 func TestNodeNameDoesNotShadowNodeID(t *testing.T) {
 	r := node(t, 5)
 	for i := range 2 {
@@ -138,7 +138,7 @@ func TestDevicesAreOrdered(t *testing.T) {
 }
 
 func TestResolveByLabels(t *testing.T) {
-	me, garage, cloud := node(t, 5), node(t, 0), node(t, 2) // cloud is dead
+	me, garage, cloud := node(t, 5), node(t, 0), node(t, 2) // cloud is offline
 	zone := func(name, kind, zone string, state registry.State) registry.Device {
 		return registry.Device{Name: name, Kind: kind, Labels: map[string]string{"zone": zone}, State: state}
 	}
@@ -154,7 +154,7 @@ func TestResolveByLabels(t *testing.T) {
 		text        string
 	}{
 		{"zone=shed,kind=zwave", "c", nil, ""},
-		{"zone=garage,kind=zwave", "", registry.ErrAmbiguous, "a@garage, e@cloud"}, // the other may come back
+		{"zone=garage,kind=zwave", "", registry.ErrAmbiguous, "a@garage, e@cloud"}, // cloud may come back online
 		{" kind=zigbee , zone=garage ", "b", nil, ""},
 		{"kind=zigbee", "b", nil, ""},
 		{"zone=garage", "", registry.ErrAmbiguous, `3 sticks have these labels; open one of a@garage, b@garage, e@cloud`},

@@ -8,8 +8,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestRuleLine: members get the rule's line. A device that fits into an entry only without it is
-// still published.
+// Members receive the line settings from a device's rule. If they would make the entry too large, the device is
+// published without them.
 func TestRuleLine(t *testing.T) {
 	const rule = "460800n81/rtscts"
 	d := registry.Device{Name: "lab", Labels: map[string]string{}}

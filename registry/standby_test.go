@@ -12,7 +12,7 @@ import (
 
 const gatewayAddress = "tcp://esp:23"
 
-// standbyHost is what a node says of the gateway. With the term 0 it has no entry.
+// standbyHost describes what a node publishes about the gateway. If term is 0, it publishes no device entry.
 type standbyHost struct {
 	term    uint64
 	state   registry.State
@@ -38,7 +38,8 @@ func (h standbyHost) messages(t *testing.T, n int) []registry.Message {
 	return publish(t, r, registry.Device{Name: "zwave", State: h.state, Hardware: registry.Hardware{Path: s.Address}})
 }
 
-// TestNamesWithStandby: "again" is the result at a machine that has opened the gateway at the garage.
+// TestNamesWithStandby checks how a gateway's name resolves when several hosts can own it. "again" is the result
+// on a host that has previously opened the gateway through garage.
 func TestNamesWithStandby(t *testing.T) {
 	const garage, server, shed, away = 0, 1, 3, registry.StateAway
 	type hosts = map[int]standbyHost
@@ -89,7 +90,7 @@ func TestNamesWithStandby(t *testing.T) {
 	}
 }
 
-// A list never grows beyond what members take.
+// SetStandby must leave out any gateway that would make the list too large for other members to accept.
 func TestStandbyHasLimits(t *testing.T) {
 	r, other := node(t, 0), node(t, 1)
 	publish(t, r)

@@ -6,13 +6,13 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestTwinsAreNotFollowed: the known stick is unplugged at garage, and shed has one with the same
-// name and serial number. A machine follows only if that number is unique.
+// A previously opened stick is unplugged from garage, and shed has one with the same name and serial number. The
+// consumer must switch to it only if that serial number is unique.
 func TestTwinsAreNotFollowed(t *testing.T) {
 	const garage, shed = 0, 3
 	for _, row := range []struct {
 		what, serial     string
-		atGarage, atShed bool // the node knows a twin
+		atGarage, atShed bool // that host has seen another stick with this serial number
 		again, first     string
 	}{
 		{"unique", "A53X7K", false, false, "shed", "shed"},
@@ -38,8 +38,8 @@ func TestTwinsAreNotFollowed(t *testing.T) {
 	}
 }
 
-// TestOpenedSurvivesAnUpdate: release 0.1.0 took a Zooz stick for unique, and for one of the kind
-// "serial". The queries that found it then still find it, and no other stick.
+// Release 0.1.0 treated a Zooz stick's serial number as unique, and gave it the kind "serial". Queries that
+// matched the stick then must still resolve to it after an upgrade.
 func TestOpenedSurvivesAnUpdate(t *testing.T) {
 	const shed = 3
 	zooz := registry.Hardware{VID: "1a86", PID: "55d4", Serial: "533D004242", Interface: "00", Port: "1-1"}

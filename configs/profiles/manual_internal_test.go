@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestManualHasAllKeys: the reference names each key of a file.
+// The reference page must mention every key of a profile file.
 func TestManualHasAllKeys(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/profiles.md")
 	if err != nil {
@@ -22,7 +22,8 @@ func TestManualHasAllKeys(t *testing.T) {
 	}
 }
 
-// TestBuiltInHaveSources: only a user's own profiles and recipes may lack a source and a title.
+// Built-in profiles must have a title and a source, and built-in recipes a source. Both are optional in a user's
+// own files.
 func TestBuiltInHaveSources(t *testing.T) {
 	all, _, err := embedded()
 	if err != nil {

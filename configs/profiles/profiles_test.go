@@ -30,8 +30,7 @@ func embedded(t testing.TB) []profile.Profile {
 	return all
 }
 
-// TestEmbedded: every file is read, every profile and recipe checks, every
-// source is an address, and no match of two profiles is the same.
+// Every built-in file must parse, every profile and recipe must be valid, and every source must be a URL.
 func TestEmbedded(t *testing.T) {
 	all := embedded(t)
 	if len(all) < 30 {
@@ -54,7 +53,7 @@ func TestEmbedded(t *testing.T) {
 		if p.Kind != profile.KindSerial && p.Generic || p.Kind == profile.KindSerial && !p.Generic {
 			t.Errorf("%s: kind %s, generic %v", p.Name, p.Kind, p.Generic)
 		}
-		// What registry.Device takes.
+		// These are the length limits of registry.Device.
 		if len(p.Kind) > 32 || len(p.Name) > 64 {
 			t.Errorf("%s: name or kind is too long for the registry", p.Name)
 		}
@@ -74,7 +73,7 @@ func TestEmbedded(t *testing.T) {
 	}
 }
 
-// TestFind: which profile real devices get.
+// Find must select the right profile for the USB descriptors of real devices.
 func TestFind(t *testing.T) {
 	all := embedded(t)
 	for _, tt := range []struct {
@@ -86,7 +85,8 @@ func TestFind(t *testing.T) {
 		{"303a", "4001", "ZBT-2", "Nabu Casa", "00", "cdc_acm", "zbt-2"},
 		{"10c4", "8a2a", "HubZ Smart Home Controller", "Silicon Labs", "00", "cp210x", "husbzb1-zwave"},
 		{"10c4", "8a2a", "HubZ Smart Home Controller", "Silicon Labs", "01", "cp210x", "husbzb1-zigbee"},
-		// Six with one bridge chip, told apart by product; then the chip itself.
+		// These sticks use the same bridge chip and differ only in their strings. Unknown products get the chip's
+		// profile.
 		{"10c4", "ea60", "Sonoff Zigbee 3.0 USB Dongle Plus", "Silicon Labs", "00", "cp210x", "sonoff-dongle-p"},
 		{"10c4", "ea60", "Sonoff Zigbee 3.0 USB Dongle Plus V2", "Itead", "00", "cp210x", "sonoff-dongle-e"},
 		{"10c4", "ea60", "SkyConnect v1.0", "Nabu Casa", "00", "cp210x", "skyconnect"},
@@ -134,7 +134,7 @@ func TestFind(t *testing.T) {
 	}
 }
 
-// TestLines: a TCP client can't set the line, so the profile of each radio has the whole of it.
+// A TCP client cannot change line settings, so every radio profile must specify them in full.
 func TestLines(t *testing.T) {
 	want := map[string]string{
 		"zbt-2": "460800n81/rtscts", "skyconnect": "115200n81/rtscts", "slzb-07": "115200n81/rtscts",
@@ -154,7 +154,8 @@ func TestLines(t *testing.T) {
 	}
 }
 
-// TestStaleLimits: a Zigbee profile drops only commands, and a rule's max_stale counts for both directions.
+// By default, a Zigbee profile drops stale data only on its way to the device. A rule's max_stale applies to both
+// directions.
 func TestStaleLimits(t *testing.T) {
 	const s = time.Second
 	for _, p := range embedded(t) {
@@ -182,8 +183,7 @@ func TestStaleLimits(t *testing.T) {
 	}
 }
 
-// TestRecipes: the sequences whose timing and order matter, as their sources
-// have them.
+// The order and timing of the reset sequences must match the sources that they were taken from.
 func TestRecipes(t *testing.T) {
 	const ms = time.Millisecond
 	all := embedded(t)
@@ -335,7 +335,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// TestTable: TABLE.md is what the profiles say.
+// TABLE.md must be up to date with the built-in profiles.
 func TestTable(t *testing.T) {
 	want := table(embedded(t))
 	if *update {
@@ -406,7 +406,7 @@ func table(all []profile.Profile) []byte {
 	return b.Bytes()
 }
 
-// BenchmarkEmbedded is what an agent pays at its start.
+// BenchmarkEmbedded measures loading the built-in profiles, which an agent does at startup.
 func BenchmarkEmbedded(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {

@@ -128,7 +128,7 @@ func TestLeftOut(t *testing.T) {
 	}
 }
 
-// folder writes files, in whose texts DIR stands for the folder.
+// folder writes files to a temporary directory, replacing DIR in their contents with its path.
 func folder(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -195,7 +195,7 @@ func TestHost(t *testing.T) {
 		}
 	}
 	unreadable := t.TempDir()
-	if err := os.Mkdir(filepath.Join(unreadable, "hosts.deny"), 0o700); err != nil { // root can read every file
+	if err := os.Mkdir(filepath.Join(unreadable, "hosts.deny"), 0o700); err != nil { // a directory, because permissions do not stop root
 		t.Fatal(err)
 	}
 	if imported, err := (&reader{host: inspect(t.Context(), unreadable)}).translate([]byte(portWith()), "n", matchPath); err != nil || imported.HasAttachments() {

@@ -19,7 +19,7 @@ var update = flag.Bool("update", false, "write testdata")
 
 func byPath(path string) string { return "{path: " + strconv.Quote(path) + "}" }
 
-// load reads text as a configuration, with the secret that each one needs.
+// load adds the required node name and secret file to text, and loads it as a configuration.
 func load(t testing.TB, text string) (configs.Config, error) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), configs.FileName)
@@ -29,7 +29,7 @@ func load(t testing.TB, text string) (configs.Config, error) {
 	return configs.Load(file)
 }
 
-// TestRead compares whole translations; each is a configuration without a mistake.
+// Each translated file must match its golden file and load as a valid configuration.
 func TestRead(t *testing.T) {
 	for _, name := range []string{"version1.yaml", "version2.yaml", "release3.conf"} {
 		t.Run(name, func(t *testing.T) {
@@ -77,20 +77,20 @@ func TestNothingToRead(t *testing.T) {
 	}
 }
 
-// FuzzRead has the YAML form.
+// FuzzRead fuzzes ser2net's YAML format.
 func FuzzRead(f *testing.F) {
 	f.Add([]byte("connections: {\"a\\nb\": {accepter: \"tcp,1\", connector: \"sdev,/dev/x\\\"y\"}}"))
 	f.Add([]byte("default: {name: speed, value: 300e71}\nconnection: &a {accepter: 'tcp,::,1', connector: 'tcp,h,2', options: {remaddr: '::1,0', chardelay-min: 9}}"))
 	fuzz(f, "testdata/*.yaml")
 }
 
-// FuzzReadConf has the form of ser2net.conf.
+// FuzzReadConf fuzzes the older ser2net.conf format.
 func FuzzReadConf(f *testing.F) {
 	f.Add([]byte("DEFAULT:parity:odd\nDEVICE:d:/dev/x\nRS485CONF:r:0:1:1:0\n1:raw:0:d:300,NONE rs485=r remaddr=10.0.0.0/8,0 max-connections=2\n"))
 	fuzz(f, "testdata/*.conf")
 }
 
-// fuzz checks that the translation of any file is a configuration without a mistake.
+// fuzz checks that every successful translation is a valid configuration.
 func fuzz(f *testing.F, pattern string) {
 	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
@@ -106,7 +106,7 @@ func fuzz(f *testing.F, pattern string) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		imported, err := ser2net.Read(data, "garage", byPath)
 		text := imported.Document()
-		if err != nil || len(text) > 1<<20 { // a configuration has limits of its own
+		if err != nil || len(text) > 1<<20 { // large output may exceed the configuration size limits
 			return
 		}
 		if _, err := load(t, text); err != nil {

@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// foreignCitation matches the name of a document that the repository does not have, or a law by a
-// number, which docs/design.md does not give. The brackets keep this file from matching.
+// foreignCitation matches references to documents that are not in the repository, and to numbered laws, which
+// docs/design.md does not have. The brackets stop the pattern from matching this file.
 var foreignCitation = regexp.MustCompile(`\b(DESIG[N]|STYL[E]|[Ll]aw \d+)\b`)
 
-// TestArchCitations: a reader can open each document that a comment or a page cites.
+// Comments and documentation must cite only documents that are available to the reader.
 func TestArchCitations(t *testing.T) {
 	t.Parallel()
 	texts := []string{"", ".go", ".md", ".yaml", ".txt", ".txtar", ".js", ".mjs", ".py"}

@@ -11,10 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
-// wallReads are the only places where a reading of the wall clock may come out
-// of a time.Time, or go in (docs/design.md, "Laws"). Everything else measures
-// with time.Now and time.Since, which compare monotonic readings as long as
-// nothing strips them.
+// wallReads lists the only places that may convert between a time.Time and a wall clock reading (docs/design.md,
+// "Laws"). All other code must measure time with time.Now and time.Since, which use the monotonic clock.
 var wallReads = []exception{
 	{"mesh/system/host_unix.go", []string{"unix.ClockGettime"}, "CLOCK_MONOTONIC, whose readings two processes can compare: the age of bytes goes on over a restart"},
 	{"bridge/internal/standstill/standstill.go", []string{"Time.Nanosecond"}, "when within a second all watches wake; the monotonic clock measures the pause"},
@@ -41,10 +39,10 @@ var wallReads = []exception{
 	{"mesh/internal/quicnet/tls.go", []string{"time.Unix", "time.Date", "Time.UTC", "struct field NotBefore", "struct field NotAfter"}, "fixed dates of a certificate that nobody checks, and TLS's clock, which stands still"},
 }
 
-// monotonic are the functions of package time that give no wall reading away.
+// monotonic lists the functions of package time that do not expose the wall clock.
 var monotonic = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick", "ParseDuration"}
 
-// monotonicMethods are those of time.Time.
+// monotonicMethods lists the methods of time.Time that do not expose the wall clock.
 var monotonicMethods = []string{"Add", "Sub", "Before", "After", "Compare", "Equal", "IsZero"}
 
 func TestArchClock(t *testing.T) {
@@ -55,10 +53,9 @@ func TestArchClock(t *testing.T) {
 	report(t, unexcused(findings, wallReads))
 }
 
-// wallClock finds what could let the wall clock decide something: a time made
-// from a wall reading (time.Unix, a file's date, a field of a message), a
-// reading taken out of a time (Format, UnixNano, ==), a clock passed as a
-// function, and the system's clock itself.
+// wallClock finds code that could depend on the wall clock: times built from a wall reading (time.Unix, a file's
+// timestamp, a message field), wall readings extracted from a time (Format, UnixNano, ==), clocks passed as
+// functions, and clock system calls.
 func wallClock(p *typed) []finding {
 	var found []finding
 	note := func(at ast.Node, what string) {
@@ -71,7 +68,7 @@ func wallClock(p *typed) []finding {
 			fun := ast.Unparen(n.Fun)
 			called[fun] = true
 			if s, ok := fun.(*ast.SelectorExpr); ok && len(n.Args) == 1 && slices.Contains([]string{"SetDeadline", "SetReadDeadline", "SetWriteDeadline"}, s.Sel.Name) {
-				// A deadline long ago: time.Unix(1, 0).
+				// Allow time.Unix(1, 0), the idiom for a deadline in the past.
 				if when, ok := n.Args[0].(*ast.CallExpr); ok && len(when.Args) == 2 && p.isOne(when.Args[0]) {
 					past[ast.Unparen(when.Fun)] = true
 				}
@@ -105,19 +102,19 @@ func wallClock(p *typed) []finding {
 	return found
 }
 
-// isOne tells whether the expression is the constant 1.
+// isOne reports whether the expression is the constant 1.
 func (p *typed) isOne(e ast.Expr) bool {
 	v := p.Info.Types[e].Value
 	return v != nil && constant.Compare(v, token.EQL, constant.MakeInt64(1))
 }
 
-// isOurs tells whether the object is declared in this module.
+// isOurs reports whether the object is declared in this module.
 func (p *typed) isOurs(o types.Object) bool {
 	return o.Pkg() != nil && gosource.Below(gosource.Module, o.Pkg().Path())
 }
 
-// clockVariable tells whether a called expression is a variable of type
-// func() time.Time: a clock that was handed in.
+// clockVariable reports whether a called expression is an injected clock, that is, a variable of type func()
+// time.Time.
 func (p *typed) clockVariable(fun ast.Expr) (name string, ok bool) {
 	var id *ast.Ident
 	switch fun := fun.(type) {
@@ -136,7 +133,7 @@ func (p *typed) clockVariable(fun ast.Expr) (name string, ok bool) {
 	return id.Name, ok && s.Params().Len() == 0 && s.Results().Len() == 1 && isTime(s.Results().At(0).Type())
 }
 
-// wallSelector names what a selector takes from a wall clock, "" for nothing.
+// wallSelector describes how a selector uses the wall clock. It returns "" if it does not.
 func (p *typed) wallSelector(s *ast.SelectorExpr, called bool) string {
 	switch o := p.Info.Uses[s.Sel].(type) {
 	case *types.Func:
@@ -184,7 +181,7 @@ func isTime(t types.Type) bool {
 	return ok && named.Obj().Name() == "Time" && named.Obj().Pkg() != nil && named.Obj().Pkg().Path() == "time"
 }
 
-// holdsTime tells whether the type is a time or a list or map of times.
+// holdsTime reports whether the type is time.Time, or a slice, array or map that contains it.
 func holdsTime(t types.Type) bool {
 	switch u := t.(type) {
 	case *types.Slice:

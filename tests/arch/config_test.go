@@ -14,14 +14,13 @@ func TestArchConfigs(t *testing.T) {
 	report(t, unexcused(forgotten(program(t)), nil))
 }
 
-// forgotten finds the fields of exported structs named …Config that have no
-// comment, neither of their own nor by name in that of the struct, and those
-// that nothing ever reads: they were forgotten where the settings are used, or
-// in withDefaults, which is no use. What the file's keys mean is in
-// configs/REFERENCE.md, which a test there holds against the structs.
+// forgotten finds fields of exported …Config structs that are undocumented or never read. A mention in the
+// struct's comment counts as documentation, and a read in withDefaults does not count as a read. The comments in
+// package configs are checked by that package's own tests.
 func forgotten(packages []*typed) []finding {
 	var found []finding
-	// By place, since other packages know a field from the build cache.
+	// Use string keys, because an importing package gets a different types.Var for the same field from the build
+	// cache.
 	read := map[string]bool{}
 	for _, p := range packages {
 		p.readFields(func(v *types.Var) { read[fieldKey(v)] = true })
@@ -57,14 +56,12 @@ func forgotten(packages []*typed) []finding {
 	return found
 }
 
-// fieldKey tells a field apart in all packages: its package, name and type are
-// enough for that in structs that are named alike once in a package.
+// fieldKey identifies a field across packages by its package path, name and type.
 func fieldKey(v *types.Var) string {
 	return fmt.Sprint(v.Pkg().Path(), ".", v.Name(), " ", v.Type())
 }
 
-// readFields calls each with every field that is used other than to set it, and
-// not in a function withDefaults.
+// readFields calls each for every read of a struct field outside withDefaults and setDefaults.
 func (p *typed) readFields(each func(*types.Var)) {
 	for _, f := range p.Files {
 		for _, d := range f.Decls {

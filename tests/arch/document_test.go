@@ -11,11 +11,10 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
-// namedFile is a file or folder of the repository as a document names it.
+// namedFile matches a repository path in backquotes.
 var namedFile = regexp.MustCompile("`([a-z]\\w*/[\\w./-]+)`")
 
-// TestArchDocuments: what the documents name is there. A file that moved takes
-// its mention along.
+// Every repository path mentioned in these documents must exist.
 func TestArchDocuments(t *testing.T) {
 	for _, document := range []string{
 		"README.md", "docs/design.md", "docs/go-packages.md", "docs/performance.md", "tests/bench/README.md",
@@ -31,11 +30,11 @@ func TestArchDocuments(t *testing.T) {
 	}
 }
 
-// gone returns the files that a text names and that are not below root.
+// gone returns the paths mentioned in text that do not exist under root.
 func gone(root, text string) (names []string) {
 	for _, m := range namedFile.FindAllStringSubmatch(text, -1) {
 		if gosource.Below("bin", m[1]) || gosource.Below("dist", m[1]) {
-			continue // made by make
+			continue // build output
 		}
 		if _, err := os.Stat(filepath.Join(root, m[1])); err != nil {
 			names = append(names, m[1])
@@ -44,7 +43,7 @@ func gone(root, text string) (names []string) {
 	return names
 }
 
-// TestArchVersions: examples name the newest release.
+// The deployment examples must refer to the newest release in the changelog.
 func TestArchVersions(t *testing.T) {
 	text, err := os.ReadFile("../../CHANGELOG.md")
 	if err != nil {
@@ -75,7 +74,7 @@ func TestArchDocumentsBite(t *testing.T) {
 	}
 }
 
-// TestArchTopLevel: the repository's top level is fixed.
+// Go packages must stay within the existing top-level directories.
 func TestArchTopLevel(t *testing.T) {
 	fixed := strings.Fields("bridge cmd configs deploy docs mesh registry tests bin dist")
 	entries, err := os.ReadDir("../..")

@@ -12,8 +12,8 @@ import (
 	"unicode"
 )
 
-// logKeys are the keys of log attributes, one meaning each, for whoever greps a
-// log or counts in it. A new one goes here first; look whether an old one fits.
+// logKeys lists the allowed log attribute keys. Each has a single meaning, so that logs are easy to search. Check
+// whether an existing key fits before adding one.
 var logKeys = map[string]string{
 	"err":  "the cause, an error",
 	"node": "a member: its NodeID, short or whole; its name where that is what the event is about",
@@ -98,11 +98,11 @@ var firstAttribute = map[string]int{
 	"DebugContext": 2, "InfoContext": 2, "WarnContext": 2, "ErrorContext": 2, "LogAttrs": 3,
 }
 
-// makesAttribute are the functions of slog whose first argument is a key.
+// makesAttribute lists the slog functions whose first argument is a key.
 var makesAttribute = []string{"Any", "Bool", "Duration", "Float64", "Group", "Int", "Int64", "String", "Time", "Uint64"}
 
-// logAttributes returns the keys of all log calls, and what is wrong with them:
-// a key that is in no list or no constant, an event that begins like a sentence.
+// logAttributes returns the keys used in all log calls. It also reports keys that are not constants or not in
+// logKeys, and messages that start with a capital letter.
 func logAttributes(p *typed) (keys []string, found []finding) {
 	key := func(e ast.Expr) {
 		v := p.Info.Types[e].Value
@@ -119,7 +119,7 @@ func logAttributes(p *typed) (keys []string, found []finding) {
 		for i := 0; i < len(args); i++ {
 			if !p.isA(args[i], "log/slog.Attr") {
 				key(args[i])
-				i++ // its value
+				i++ // skip the value
 			}
 		}
 	}
@@ -176,14 +176,14 @@ func (p *typed) slogCall(call *ast.CallExpr) (name string, ok bool) {
 	return f.Name(), true
 }
 
-// isA tells whether the expression has the named type.
+// isA reports whether the expression has the named type.
 func (p *typed) isA(e ast.Expr, name string) bool {
 	t := p.Info.TypeOf(e)
 	return t != nil && t.String() == name
 }
 
-// attributeList returns the elements of a list of attributes: a literal, a local
-// variable that is assigned literals, an append to such.
+// attributeList returns the elements of an attribute slice. It understands literals, local variables that are
+// assigned literals, and appends to either.
 func (p *typed) attributeList(e ast.Expr) (elements []ast.Expr, ok bool) {
 	switch e := ast.Unparen(e).(type) {
 	case *ast.CompositeLit:

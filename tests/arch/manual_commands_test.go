@@ -20,14 +20,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// otherPrograms are those that a page may show besides serialspan and make. The shell parses their
-// command lines, and no test runs them as they stand.
+// otherPrograms lists the programs that the manual may show besides serialspan and make. Their command lines are
+// checked for shell syntax, but not run.
 var otherPrograms = []string{
 	"addgroup", "adduser", "apk", "apt", "cp", "crane", "dnf", "docker", "firewall-cmd", "git", "go", "groupadd", "helm", "install", "kubectl", "mkdir",
 	"systemctl", "talosctl", "tar", "usermod",
 }
 
-// notRun has the commands that the program only has to accept, each with the reason.
+// notRun maps the commands that are parsed but not run to the reason.
 var notRun = map[string]string{
 	"init":    "changes the host; TestReadme runs it",
 	"join":    "changes the host; TestReadme runs it",
@@ -37,7 +37,8 @@ var notRun = map[string]string{
 	"signal":  "needs modem lines",
 }
 
-// serialspanArguments returns those that a command gives to serialspan, also inside a container.
+// serialspanArguments returns the arguments that a command line passes to serialspan, either directly or in a
+// container.
 func serialspanArguments(words []string) (args []string, ok bool) {
 	for i, word := range words {
 		isImage := i > 1 && words[0] == "docker" && words[1] == "run" && strings.Contains(word, "/serialspan:")
@@ -48,8 +49,8 @@ func serialspanArguments(words []string) (args []string, ok bool) {
 	return nil, false
 }
 
-// checkShell: the shell parses the block, and its programs, make targets and files of the
-// repository exist.
+// checkShell checks that a block is valid shell syntax, that it uses only known programs, and that its make
+// targets and repository paths exist.
 func checkShell(_ *testing.T, b manual.Block) error {
 	if out, err := exec.Command("sh", "-n", "-c", b.Text).CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
@@ -75,8 +76,8 @@ func checkShell(_ *testing.T, b manual.Block) error {
 	return nil
 }
 
-// TestArchManualCommands: the program accepts each serialspan command of a page, also one in a
-// sentence. Those of the sh blocks then run, in the page's order, in a cluster of two agents.
+// Every serialspan command in the manual must parse, including those in inline code. The commands in sh blocks are
+// then run in page order against a cluster of two agents.
 func TestArchManualCommands(t *testing.T) {
 	parser := lab.BuildWith(t, lab.Root(t), "cmd/serialspan", "accept/manual_accept.go")
 	accept := func(mode string, args []string) error {
@@ -126,7 +127,8 @@ func TestArchManualCommands(t *testing.T) {
 	}
 }
 
-// manualCluster starts the hosts of the examples on loopback, and returns "server". "shed" has the devices.
+// manualCluster starts the manual's two example hosts on loopback: "shed", which owns the devices, and "server",
+// which it returns.
 func manualCluster(t *testing.T) *lab.Agent {
 	t.Helper()
 	secret, names := lab.NewSecret(t), []string{"shed-zwave", "garage-zwave", "lab-esp32"}
@@ -153,7 +155,8 @@ func manualCluster(t *testing.T) *lab.Agent {
 	return server
 }
 
-// runFromManual runs a command for the agent. Paths move into the agent's directory, and ports are free ones.
+// runFromManual runs a command from the manual against agent. It redirects absolute paths to the agent's
+// directory, and replaces listen addresses with free ports.
 func runFromManual(t *testing.T, agent *lab.Agent, shown []string) {
 	t.Helper()
 	args, config := slices.Clone(shown), filepath.Join(agent.Dir, "serialspan.yaml")
@@ -166,7 +169,7 @@ func runFromManual(t *testing.T, agent *lab.Agent, shown []string) {
 		}
 	}
 	switch {
-	case args[0] == "import": // into a file that no agent reads: it would listen at ser2net's port
+	case args[0] == "import": // use a separate file, or the agent would start listening on ser2net's port
 		config = lab.WriteTemp(t, "control: {socket: none.sock}\n")
 		args = append(args, lab.WriteTemp(t, "connection: &zwave\n  accepter: tcp,3333\n  connector: serialdev,/dev/ttyNONE0,115200n81\n"))
 	case slices.Contains(args, "remove"):
@@ -187,7 +190,7 @@ func runFromManual(t *testing.T, agent *lab.Agent, shown []string) {
 			}
 			return nil
 		})
-		_ = cmd.Process.Signal(os.Interrupt) // if it has ended, Wait says why
+		_ = cmd.Process.Signal(os.Interrupt) // if it has already exited, Wait reports why
 	}
 	// doctor exits with 1 for a finding, and the test's host may have one, such as a wrong clock.
 	if err := cmd.Wait(); err != nil && (args[0] != "doctor" || cmd.ProcessState.ExitCode() != 1) {

@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/manual"
 )
 
-// TestArchManualMatchesHardware: people copy examples, and a rule with the number of a USB tty gets another
-// stick after a reboot.
+// Example rules must not match paths such as /dev/ttyUSB0. Users copy the examples, and that path may belong to a
+// different stick after a reboot.
 func TestArchManualMatchesHardware(t *testing.T) {
 	texts := map[string]string{}
 	for _, page := range manual.Pages(t) {

@@ -23,28 +23,27 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/manual"
 )
 
-// blockChecks has a check for each label of a code fence. A block with any other label fails. So do
-// indented blocks, which have no label.
+// blockChecks maps each code fence label to its check. Unknown labels and indented code blocks are errors.
 var blockChecks = map[string]func(t *testing.T, b manual.Block) error{
-	"sh":              checkShell, // and TestArchManualCommands, TestManualByTools
+	"sh":              checkShell, // also checked by TestArchManualCommands and TestManualByTools
 	"sh job":          checkJobPage,
 	"console":         checkTranscript,
 	"text":            checkOutput,
 	"go":              checkGo,
 	"python":          checkScriptPage,
-	"nginx":           onlyOn(manual.HTTPSPage, manual.WebUIPage), // and TestZWaveThroughHTTPS, TestPageBehindProxy
-	"caddyfile":       onlyOn(manual.WebUIPage),                   // and TestPageBehindProxy
+	"nginx":           onlyOn(manual.HTTPSPage, manual.WebUIPage), // also checked by TestZWaveThroughHTTPS and TestPageBehindProxy
+	"caddyfile":       onlyOn(manual.WebUIPage),                   // also checked by TestPageBehindProxy
 	"yaml config":     func(t *testing.T, b manual.Block) error { return manual.LoadConfig(t, b.Text) },
-	"yaml values":     manual.CheckValues, // and TestManualByTools
+	"yaml values":     manual.CheckValues, // also checked by TestManualByTools
 	"yaml profiles":   checkProfiles,
 	"yaml app":        checkAppOptions,
 	"yaml compose":    manual.HasKeys("services"),
-	"yaml prometheus": manual.HasKeys("scrape_configs"),     // and TestManualByTools
-	"yaml kubernetes": manual.HasKeys("apiVersion", "kind"), // and TestManual of cmd/serialspan-kube
-	"yaml container":  manual.HasKeys("resources"),          // the same
-	"yaml gitops":     manual.HasKeys("apiVersion", "kind"), // and TestManifestOfGitOps
-	"yaml evcc":       manual.HasKeys("meters"),             // and TestRecipes
-	"yaml hass":       manual.HasKeys("modbus"),             // the same
+	"yaml prometheus": manual.HasKeys("scrape_configs"),     // also checked by TestManualByTools
+	"yaml kubernetes": manual.HasKeys("apiVersion", "kind"), // also checked by TestManual in cmd/serialspan-kube
+	"yaml container":  manual.HasKeys("resources"),          // also checked by TestManual in cmd/serialspan-kube
+	"yaml gitops":     manual.HasKeys("apiVersion", "kind"), // also checked by TestManifestOfGitOps
+	"yaml evcc":       manual.HasKeys("meters"),             // also checked by TestRecipes
+	"yaml hass":       manual.HasKeys("modbus"),             // also checked by TestRecipes
 	"yaml talos":      manual.HasKeys("kind", "machine", "cluster"),
 }
 
@@ -53,7 +52,7 @@ var (
 	linkTarget = regexp.MustCompile(`(?:\]\(|<img src=")([^)\s"]+)[^)>]*[)>]|(?m)^\[[^\]]+\]: +(\S+)`)
 )
 
-// TestArchManualBlocks: each code block of each page passes the check of its label.
+// Every code block in the manual must pass the check for its label.
 func TestArchManualBlocks(t *testing.T) {
 	for _, p := range manual.Pages(t) {
 		for _, err := range blockErrors(t, p) {
@@ -76,8 +75,8 @@ func blockErrors(t *testing.T, p manual.Page) (errs []error) {
 	return errs
 }
 
-// checkTranscript: TestReadme types and compares the transcripts of one page. The README's is an excerpt of them.
-// TestRecipes and TestRepairs do so for their pages.
+// checkTranscript checks that a transcript is on a page that a test replays, such as TestReadme, TestRecipes or
+// TestRepairs. The README's transcript must be an excerpt from docs/getting-started.md.
 func checkTranscript(t *testing.T, b manual.Block) error {
 	if slices.Contains([]string{manual.RecipesPage, manual.RepairsPage, manual.ManySitesPage}, b.Page) || b.Page == manual.ClusterPage {
 		return nil
@@ -90,7 +89,7 @@ func checkTranscript(t *testing.T, b manual.Block) error {
 		t.Fatal(err)
 	}
 	rest := string(text)
-	for line := range strings.Lines(b.Text) { // the README has some of that page's lines, in their order
+	for line := range strings.Lines(b.Text) { // the lines must appear in the same order
 		var found bool
 		if _, rest, found = strings.Cut(rest, line); !found {
 			return fmt.Errorf("docs/getting-started.md lacks the line %q at this place", line)
@@ -99,7 +98,7 @@ func checkTranscript(t *testing.T, b manual.Block) error {
 	return nil
 }
 
-// checkJobPage: TestRecipes runs the CI job of one page.
+// checkJobPage allows a CI job only on the page where TestRecipes looks for it.
 func checkJobPage(_ *testing.T, b manual.Block) error {
 	if b.Page != manual.ManySitesPage {
 		return errors.New("TestRecipes runs only the job of " + manual.ManySitesPage)
@@ -107,7 +106,7 @@ func checkJobPage(_ *testing.T, b manual.Block) error {
 	return nil
 }
 
-// checkScriptPage: TestManualByTools runs the script of one page.
+// checkScriptPage allows a Python script only on the page where TestManualByTools looks for it.
 func checkScriptPage(_ *testing.T, b manual.Block) error {
 	if b.Page != "docs/reference/capture-format.md" {
 		return errors.New("TestManualByTools runs only the script of docs/reference/capture-format.md")
@@ -115,7 +114,7 @@ func checkScriptPage(_ *testing.T, b manual.Block) error {
 	return nil
 }
 
-// checkOutput: a text block has neither commands nor configuration.
+// checkOutput checks that a text block contains neither commands nor YAML.
 func checkOutput(_ *testing.T, b manual.Block) error {
 	for line := range strings.Lines(b.Text) {
 		first, _, _ := strings.Cut(line, " ")
@@ -144,7 +143,8 @@ func checkProfiles(_ *testing.T, b manual.Block) error {
 	return err
 }
 
-// checkAppOptions: the app of Home Assistant has each option, and the agent takes its value.
+// checkAppOptions checks that each option exists in the Home Assistant app's schema, and that the agent accepts
+// its value.
 func checkAppOptions(t *testing.T, b manual.Block) error {
 	var app struct{ Schema map[string]any }
 	var options map[string]any
@@ -152,7 +152,7 @@ func checkAppOptions(t *testing.T, b manual.Block) error {
 	if err := errors.Join(err, yaml.Unmarshal(text, &app), yaml.Unmarshal([]byte(b.Text), &options)); err != nil {
 		return err
 	}
-	for key, schema := range app.Schema { // a block with the secret is a whole file, which needs each option without "?"
+	for key, schema := range app.Schema { // a block with the secret is a complete file, so it must set all required options
 		if word, _ := schema.(string); options["secret"] != nil && options[key] == nil && !strings.HasSuffix(word, "?") {
 			return fmt.Errorf("the Supervisor misses the option %s", key)
 		}
@@ -178,8 +178,8 @@ func checkAppOptions(t *testing.T, b manual.Block) error {
 	return manual.LoadConfig(t, "{}", settings...)
 }
 
-// TestArchManualLinks: each link into the repository leads to a file, and to a heading of it. The
-// index links each other page below docs.
+// Every link within the repository must point to an existing file and heading, and the index must link to every
+// other page in docs.
 func TestArchManualLinks(t *testing.T) {
 	const indexPage = "docs/README.md"
 	pages := manual.Pages(t)
@@ -222,7 +222,7 @@ func brokenLinks(pages []manual.Page, p manual.Page) (broken []string) {
 	return broken
 }
 
-// anchors returns those that GitHub makes of the headings.
+// anchors returns the anchors that GitHub generates for the page's headings.
 func anchors(p manual.Page) (anchors []string) {
 	punctuation := regexp.MustCompile(`[^\pL\pN _-]`)
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(p.Prose, -1) {
@@ -249,7 +249,7 @@ func TestArchManualControlAPI(t *testing.T) {
 		"[bridge/client](../../bridge/client); `go doc` shows their JSON keys.\n\n" +
 		string(printer.Markdown(new(comment.Parser).Parse("# "+api))) +
 		"\n## Error codes\n\n| code | HTTP status | exit code of a command |\n|---|---|---|\n"
-	// A number after the last code has the word of Failed.
+	// Unknown codes format as Failed, which ends the loop.
 	for code := client.Failed; code == client.Failed || code.String() != client.Failed.String(); code++ {
 		want += fmt.Sprintf("| `%s` | %d | %d |\n", code.String(), code.HTTPStatus(), code.ExitCode())
 	}
@@ -292,7 +292,8 @@ func TestArchManualBite(t *testing.T) {
 	}
 }
 
-// onlyOn allows one block with a label on each of the pages, which is where a test looks for it.
+// onlyOn returns a check that allows a label only on the given pages, and only once per page, because the tests
+// run no other such blocks.
 func onlyOn(pages ...string) func(*testing.T, manual.Block) error {
 	return func(t *testing.T, b manual.Block) error {
 		if !slices.Contains(pages, b.Page) || manual.FirstBlock(t, b.Page, b.Label) != b {

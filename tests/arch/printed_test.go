@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
-// rawPrints are the files of the program that print texts as they are, and why they may.
+// rawPrints lists the files that may print unescaped strings, with the reason.
 var rawPrints = []exception{
 	{"cmd/serialspan/internal/cli/output/page.go", []string{"print"}, "it wraps and colours what naming.Printable has returned"},
 	{"cmd/serialspan/internal/cli/output/table.go", []string{"print"}, "it pads and colours what naming.Printable has returned"},
@@ -24,8 +24,8 @@ var rawPrints = []exception{
 	{"cmd/serialspan/internal/cli/console/keys.go", []string{"print"}, "our own texts"},
 }
 
-// TestArchPrinted: the text of a user, a stick or another machine stays text. The program prints it
-// through naming.Printable, and all packages put it into a command through naming.ShellWord.
+// Strings from users, devices or other hosts must not be interpreted by a terminal or a shell. They must be
+// printed through naming.Printable, and quoted with naming.ShellWord in suggested commands.
 func TestArchPrinted(t *testing.T) {
 	t.Parallel()
 	var findings []finding
@@ -38,7 +38,8 @@ func TestArchPrinted(t *testing.T) {
 	report(t, unexcused(findings, rawPrints))
 }
 
-// isForPeople reports whether a package prints for people: it is package output, or imports it.
+// isForPeople reports whether a package prints human-readable output, meaning that it is package output or imports
+// it.
 func isForPeople(p *typed) bool {
 	const output = "cmd/serialspan/internal/cli/output"
 	return p.Name() == output || slices.Contains(p.Imports, gosource.Module+"/"+output)
@@ -46,12 +47,12 @@ func isForPeople(p *typed) bool {
 
 var (
 	formatVerb = regexp.MustCompile(`%[-+# \d.*\[\]]*[a-zA-Z%]`)
-	// commandBegun matches a text that ends where the next word of a command belongs.
+	// commandBegun matches a string that ends with an unfinished command line.
 	commandBegun = regexp.MustCompile("(^|: |  |[\"`]|run |type )(sudo )?(serialspan [a-z]+|rm|mv|cp|usermod)( (--?[\\w-]+|%[sv]|[A-Z]+))* $")
 )
 
-// isTextFrom reports whether e may be any text: it is a string, bytes or an error, no constant, and
-// not the result of one of the functions.
+// isTextFrom reports whether e can hold arbitrary text: a non-constant string, byte slice or error that is not the
+// result of one of the given functions.
 func (p *typed) isTextFrom(e ast.Expr, functions ...string) bool {
 	value := p.Info.Types[e]
 	if sum, ok := e.(*ast.BinaryExpr); ok && value.Value == nil {
@@ -63,7 +64,7 @@ func (p *typed) isTextFrom(e ast.Expr, functions ...string) bool {
 	return value.Value == nil && slices.Contains([]string{"string", "[]byte", "interface{Error() string}"}, value.Type.Underlying().String())
 }
 
-// eachVerb visits the verbs of a call with a format: the text before each, and its argument.
+// eachVerb calls visit for each verb of a printf-style call, with the preceding text and the verb's argument.
 func (p *typed) eachVerb(call *ast.CallExpr, visit func(before, verb string, argument ast.Expr)) (hasFormat bool) {
 	signature, ok := p.Info.TypeOf(call.Fun).(*types.Signature)
 	if !ok || !signature.Variadic() || signature.Params().Len() < 2 || call.Ellipsis.IsValid() {
@@ -87,7 +88,7 @@ func (p *typed) eachVerb(call *ast.CallExpr, visit func(before, verb string, arg
 	return true
 }
 
-// unquotedWords finds texts that become a word of a command without naming.ShellWord.
+// unquotedWords finds strings that are inserted into a command line without naming.ShellWord.
 func unquotedWords(p *typed) (found []finding) {
 	check := func(before string, word ast.Expr) {
 		if commandBegun.MatchString(before) && p.isTextFrom(word, "naming.ShellWord", "versionText") {
@@ -110,7 +111,7 @@ func unquotedWords(p *typed) (found []finding) {
 	return found
 }
 
-// unescapedPrints finds texts that fmt.Fprint and its kin get without naming.Printable.
+// unescapedPrints finds strings that are passed to the fmt.Fprint functions without naming.Printable.
 func unescapedPrints(p *typed) (found []finding) {
 	check := func(e ast.Expr) {
 		if p.isTextFrom(e, "naming.Printable", "naming.ShellWord", "output.Size", "output.Since", "versionText", "s.flags", "secret.Fingerprint", "secret.Text") {

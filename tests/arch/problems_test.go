@@ -12,10 +12,10 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
-// TestArchProblemCodes: each code has a known area, is in use, and has one row in the reference
-// page, with a meaning and a next step. That page has no other codes.
+// Every problem code must belong to a known area, be used in the code, and have exactly one row in the reference
+// page with a meaning and a next step. The page must list no other codes.
 func TestArchProblemCodes(t *testing.T) {
-	codes, used := map[string]string{}, map[string]bool{} // both by the name of the constant
+	codes, used := map[string]string{}, map[string]bool{} // keyed by constant name
 	for _, p := range gosource.Packages(t) {
 		if !p.Ours() {
 			continue

@@ -11,8 +11,7 @@ import (
 	"testing"
 )
 
-// unleaked are packages that start goroutines and have no TestMain that looks
-// for those that were left, and why.
+// unleaked lists the packages that start goroutines but have no leak check in TestMain, with the reason.
 var unleaked = []exception{
 	{"mesh/meshtest", []string{"goleak"}, "the tests of mesh are its tests"},
 	{"bridge/internal/bridgetest", []string{"goleak"}, "the tests of the bridge's packages are its tests"},
@@ -24,7 +23,7 @@ var unleaked = []exception{
 	{"tests/internal/hostile", []string{"goleak"}, "a program that ends with the test that started it"},
 }
 
-// unfuzzed are packages that decode bytes and have no fuzz target, and why.
+// unfuzzed lists the packages that decode input but have no fuzz target, with the reason.
 var unfuzzed = []exception{
 	{"mesh/internal/underlay", []string{"fuzz"}, "control messages of our own kernel, parsed by x/sys"},
 	{"mesh/internal/memwg", []string{"fuzz"}, "a length with a limit, in messages of simulations; package tunnel has checked theirs"},
@@ -34,7 +33,7 @@ var unfuzzed = []exception{
 	{"cmd/serialspan/internal/agent/cluster", []string{"fuzz"}, "encoding/json reads requests and answers of members, each with a limit"},
 }
 
-// testText returns the text of a package's test files, in it and beside it.
+// testText returns the concatenated source of a package's internal and external test files.
 func (p *typed) testText(t *testing.T) string {
 	t.Helper()
 	var text strings.Builder
@@ -60,8 +59,7 @@ func TestArchLeaks(t *testing.T) {
 	report(t, unexcused(findings, unleaked))
 }
 
-// leaks finds the first place where a package starts a goroutine, if its tests
-// do not look for goroutines at their end.
+// leaks reports the first place where a package starts a goroutine, unless its tests check for goroutine leaks.
 func leaks(p *typed, tests string) []finding {
 	if strings.Contains(tests, "goleak.VerifyTestMain(m)") {
 		return nil
@@ -100,9 +98,8 @@ var (
 	decoderCall = regexp.MustCompile(`^encoding/json\.(Unmarshal|NewDecoder)$|^\(encoding/binary\.\w+\)\.Uint|^encoding/binary\.(Read|Decode|Uvarint|Varint)$|cbor/v2\.(DecMode\)\.|Unmarshal|NewDecoder)|yaml/v3\.(Unmarshal|NewDecoder)`)
 )
 
-// unfuzzedDecoder finds the first place where a package decodes bytes or text
-// that come from outside, if it has no fuzz target: a call of a library's
-// decoder, or an exported Parse, Decode or Unmarshal of its own.
+// unfuzzedDecoder reports the first place where a package decodes input, unless it has a fuzz target. Decoding
+// means calling a library's decoder, or exporting a Parse, Decode or Unmarshal function.
 func unfuzzedDecoder(p *typed, tests string) []finding {
 	if fuzzTarget.MatchString(tests) {
 		return nil

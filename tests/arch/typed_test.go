@@ -17,18 +17,16 @@ import (
 // typed is a type-checked package, with the methods that the checks add.
 type typed struct{ *gosource.Typed }
 
-// finding is what a check has against a place.
+// finding is a rule violation at a position in the source.
 type finding struct {
-	// file is below the module. It is a package if line is 0; text then has
-	// the place.
+	// file is relative to the module root. If line is 0, file names a package and text includes the position.
 	file string
 	line int
-	// what is the short name of what was found, as in lists of exceptions;
-	// text says what is wrong with it.
+	// what is the short name that exception lists use. text is the error message.
 	what, text string
 }
 
-// String begins with the place as an editor wants it.
+// String formats the finding as "file:line: text".
 func (f finding) String() string {
 	if f.line == 0 {
 		return f.text
@@ -36,14 +34,14 @@ func (f finding) String() string {
 	return fmt.Sprintf("%s:%d: %s", f.file, f.line, f.text)
 }
 
-// find notes something at a node.
+// find returns a finding at the position of a node.
 func (p *typed) find(at ast.Node, what, format string, args ...any) finding {
 	place := p.Fset.Position(at.Pos())
 	return finding{p.Name() + "/" + filepath.Base(place.Filename), place.Line, what, fmt.Sprintf(format, args...)}
 }
 
-// typedHouse is the house with types, by name, once. Our packages are read from
-// source; what they import comes from the build cache.
+// typedHouse type-checks this module's packages once, and returns them sorted by name. Their imports are loaded
+// from the build cache.
 var typedHouse = sync.OnceValues(func() ([]*typed, error) {
 	all, err := gosource.List()
 	if err != nil {
@@ -72,7 +70,7 @@ var typedHouse = sync.OnceValues(func() ([]*typed, error) {
 	return packages, nil
 })
 
-// program returns our packages with types, without those of the tests.
+// program returns the module's type-checked packages, except those under tests.
 func program(t *testing.T) []*typed {
 	t.Helper()
 	packages, err := typedHouse()
@@ -82,7 +80,7 @@ func program(t *testing.T) []*typed {
 	return slices.DeleteFunc(slices.Clone(packages), func(p *typed) bool { return gosource.Below("tests", p.Name()) })
 }
 
-// fixture is a package of one file, made for the test of a check.
+// fixture type-checks source as a single-file package, for testing a check.
 func fixture(t *testing.T, source string) *typed {
 	t.Helper()
 	l := gosource.Listed{ImportPath: gosource.Module + "/fixture", Module: &struct{ Path string }{gosource.Module}}
@@ -93,15 +91,14 @@ func fixture(t *testing.T, source string) *typed {
 	return &typed{p}
 }
 
-// exception lets a file do what a check is against, for a reason.
+// exception exempts a file from a check.
 type exception struct {
-	file string   // below the module
-	uses []string // the findings' what
+	file string   // relative to the module root
+	uses []string // allowed values of finding.what
 	why  string
 }
 
-// unexcused returns the findings that no exception covers, and one for each
-// exception that nothing needs any more.
+// unexcused returns a message for each finding that no exception covers, and for each unused exception.
 func unexcused(findings []finding, exceptions []exception) []string {
 	var left []string
 	needed := map[string]bool{}
@@ -123,7 +120,7 @@ func unexcused(findings []finding, exceptions []exception) []string {
 	return left
 }
 
-// report fails the test with each line.
+// report reports each line as a test error.
 func report(t *testing.T, lines []string) {
 	t.Helper()
 	for _, line := range lines {
@@ -131,8 +128,7 @@ func report(t *testing.T, lines []string) {
 	}
 }
 
-// wantFindings fails the test unless the findings are of these names, in the
-// order of the file.
+// wantFindings checks that the findings, sorted by line, have the given names.
 func wantFindings(t *testing.T, got []finding, want ...string) {
 	t.Helper()
 	slices.SortStableFunc(got, func(a, b finding) int { return cmp.Compare(a.line, b.line) })

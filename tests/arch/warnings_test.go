@@ -15,11 +15,11 @@ import (
 	"testing"
 )
 
-// warningsFile says of each logged warning and error whether status reports its condition.
+// warningsFile records, for each logged warning and error, whether status also reports the condition.
 const warningsFile = "../testdata/warnings.txt"
 
-// TestArchWarnings keeps warningsFile complete: a log line is no report, so whoever adds a warning
-// decides whether its condition lasts. It reads the source without types, to cover all modules.
+// Every logged warning must be listed in warningsFile. This makes the author of a new warning decide whether
+// status should report it too. The source is parsed without type checking, so that all modules are covered.
 func TestArchWarnings(t *testing.T) {
 	logged := map[string]bool{}
 	for _, tree := range []string{"bridge", "cmd", "configs", "mesh", "registry"} {
@@ -50,8 +50,8 @@ func TestArchWarnings(t *testing.T) {
 	}
 }
 
-// warningsOf returns the events that a file logs as warnings or errors. A function that chooses
-// such a level at run time counts by its name.
+// warningsOf returns the messages that a file logs as warnings or errors. If a function chooses the level at run
+// time, its name is returned instead.
 func warningsOf(file *ast.File) (events []string) {
 	function := ""
 	ast.Inspect(file, func(n ast.Node) bool {
@@ -77,7 +77,7 @@ func warningsOf(file *ast.File) (events []string) {
 	return events
 }
 
-// eventText returns the constant beginning of an event, or the function's name if it has none.
+// eventText returns the constant prefix of a log message, or the function's name if there is none.
 func eventText(e ast.Expr, function string) string {
 	for sum, ok := e.(*ast.BinaryExpr); ok; sum, ok = e.(*ast.BinaryExpr) {
 		e = sum.X

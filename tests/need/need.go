@@ -59,13 +59,14 @@ func SysAdmin(tb testing.TB) {
 	capability(tb, "CAP_SYS_ADMIN", 21)
 }
 
-// initialUserNamespace has the kernel's PROC_USER_INIT_INO. Capabilities in any other user namespace,
-// such as that of a rootless container, do not apply to ttys or to the host's network.
+// initialUserNamespace identifies the root user namespace, by the kernel's PROC_USER_INIT_INO. Capabilities in any
+// other user namespace, such as that of a rootless container, do not apply to ttys or to the host's network.
 const initialUserNamespace = "user:[4026531837]"
 
 var effectiveSet = regexp.MustCompile(`CapEff:\s*(\w+)`)
 
-// capability takes the name and number from linux/capability.h.
+// capability skips the test unless the current thread has the capability. name and number are from
+// linux/capability.h.
 func capability(tb testing.TB, name string, number int) {
 	tb.Helper()
 	if namespace, err := os.Readlink("/proc/self/ns/user"); err == nil && namespace != initialUserNamespace {

@@ -21,8 +21,8 @@ const (
 	None = "^$"
 )
 
-// FullSize ends the name of a test that simulates a large cluster or a long period. make test omits such
-// tests, and make test-change runs them. As a pattern, it also selects them for -run and -skip.
+// FullSize is the name suffix for tests that simulate a large cluster or a long period. make test omits such
+// tests, and make test-change runs them. It also works as a pattern for -run and -skip.
 const FullSize = "AtFullSize"
 
 func isAll() bool { return os.Getenv(AllVariable) == "1" }

@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// TestSelection uses the real go test. The second row of each package also fails if Go reuses the result
-// of the first.
+// TestSelection runs go test on sample packages, and checks which tests ran. The second row for each package also
+// fails if Go wrongly reuses the cached result of the first.
 func TestSelection(t *testing.T) {
 	for _, row := range []struct{ all, args, want string }{
 		{"", "./testdata/sample", "TestDemo"},

@@ -1,13 +1,13 @@
-// Package seeds gives the randomized tests of this repository their seeds. It is
-// outside of an internal folder only because the tests of every tree import it.
+// Package seeds provides seeds for randomized tests. It is not an internal package only because tests throughout
+// the repository import it.
 //
 //	SERIALSPAN_TEST_ALL=1       the same seeds each time: 1, 2, 3 …
 //	without it, or with -short  the first quarter of them
 //	SERIALSPAN_SOAK=10          fresh seeds, ten times as many; make soak sets it
 //	SERIALSPAN_SEED=4711        this seed alone
 //
-// A test that fails prints its seed. The seed doesn't decide how goroutines are
-// scheduled, so a failure may need several runs to show again.
+// A failing test prints its seed. The seed does not control goroutine scheduling, so it may take several runs to
+// reproduce a failure.
 package seeds
 
 import (
@@ -26,8 +26,8 @@ const (
 	seedVariable = "SERIALSPAN_SEED"
 )
 
-// Few returns the seeds for a loop that can afford n rounds in the gate. The loop
-// ends at the first seed with which the test has failed.
+// Few returns the seeds for a loop that runs n times in the gate. It stops after the first seed for which the test
+// fails.
 func Few(tb testing.TB, n int) iter.Seq[uint64] {
 	tb.Helper()
 	first, count := choose(tb, uint64(n))
@@ -47,11 +47,11 @@ func Few(tb testing.TB, n int) iter.Seq[uint64] {
 	}
 }
 
-// ones has the result of One for each running test.
+// ones caches the result of One for each running test.
 var ones sync.Map
 
-// One returns the seed for a test that runs once. Each call with the same tb returns the same seed, so
-// that one seed repeats all of the test.
+// One returns the seed for a test that runs once. Calls with the same tb return the same seed, so that a single
+// seed reproduces the whole test.
 func One(tb testing.TB) uint64 {
 	tb.Helper()
 	if seed, ok := ones.Load(tb); ok {
@@ -65,15 +65,15 @@ func One(tb testing.TB) uint64 {
 	panic("seeds: Few has no seed")
 }
 
-// IsSoak reports whether this is a long run, which can afford larger cases too.
+// IsSoak reports whether this is a long soak run, in which tests can use larger cases.
 func IsSoak(tb testing.TB) bool {
 	tb.Helper()
 	times, _ := number(tb, soakVariable)
 	return times > 1
 }
 
-// IsFresh reports whether the seeds are fresh. That is so in all tests of make soak, while IsSoak is
-// true only in its unit tests.
+// IsFresh reports whether the seeds are random rather than fixed. It is true for every test in make soak, whereas
+// IsSoak is true only for the unit tests.
 func IsFresh(tb testing.TB) bool {
 	tb.Helper()
 	times, _ := number(tb, soakVariable)

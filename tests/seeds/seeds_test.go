@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// recorder is a test that can fail without failing the real one.
+// recorder is a fake testing.TB that can fail without failing the real test.
 type recorder struct {
 	testing.TB
 	failed  bool

@@ -1,9 +1,9 @@
-// Package wait lets the tests of this repository wait for a state in real time. It is outside of an
-// internal folder only because the tests of every tree import it.
+// Package wait lets tests wait for a condition. It is not an internal package only because tests throughout the
+// repository import it.
 //
-// For, Until and Receive wait for up to two minutes. That limit only detects a hang, so a busy or
-// stalled host does not fail a test. Within is for a time that the manual promises. A test in virtual time
-// has exact bounds, and waits with InVirtualTime or with the helpers of its own world.
+// For, Until and Receive wait for up to two minutes. That limit only detects hangs, so that a busy or stalled host
+// does not fail a test. Use Within to check a time limit that the manual promises. Tests in virtual time have
+// exact bounds, and use InVirtualTime or their fixture's helpers.
 //
 // All functions end the test with Fatalf, so only the test's goroutine may call them.
 package wait
@@ -14,11 +14,11 @@ import (
 	"time"
 )
 
-// Limit is the time after which a test counts as hung. It also suits the deadline of a read or a context.
+// Limit is the time after which a test is considered hung. Use it for read deadlines and context timeouts too.
 const Limit = 2 * time.Minute
 
-// The pause between two checks is a tenth of the time waited so far, within these bounds. So a quick
-// change is seen at once, and a long wait costs little.
+// The polling interval is a tenth of the time waited so far, within these bounds. Quick changes are detected
+// promptly, and long waits use little CPU.
 const (
 	shortestPause = 500 * time.Microsecond
 	longestPause  = 25 * time.Millisecond
@@ -31,7 +31,7 @@ func For(tb testing.TB, what string, check func() error) time.Duration {
 	return Within(tb, what, Limit, check)
 }
 
-// Until is For with a condition that has no error to show.
+// Until is like For, but takes a boolean condition.
 func Until(tb testing.TB, what string, holds func() bool) {
 	tb.Helper()
 	For(tb, what, func() error {
@@ -42,8 +42,8 @@ func Until(tb testing.TB, what string, holds func() bool) {
 	})
 }
 
-// Within is For with a limit that the test asserts, or with a longer one for a slow world. A single call of
-// check may outlast the limit.
+// Within is like For, but takes a custom limit, either to assert a deadline or to allow for a slow fixture. It
+// does not interrupt a call to check that exceeds the limit.
 func Within(tb testing.TB, what string, limit time.Duration, check func() error) time.Duration {
 	tb.Helper()
 	start := time.Now()
@@ -60,8 +60,8 @@ func Within(tb testing.TB, what string, limit time.Duration, check func() error)
 	}
 }
 
-// Every returns a check that runs the given one once in each interval, and sleeps in between. It is for a
-// check that starts a program, or that compares with its previous call. The first call does not sleep.
+// Every wraps check so that it runs at most once per interval, sleeping as needed. Use it for a check that starts
+// a program, or that compares with its previous result. The first call does not sleep.
 func Every(interval time.Duration, check func() error) func() error {
 	var next time.Time
 	return func() error {

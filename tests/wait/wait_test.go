@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// recorder is a test that can fail without failing the real one.
+// recorder is a fake testing.TB that records Fatalf instead of failing the real test.
 type recorder struct {
 	testing.TB
 	said string

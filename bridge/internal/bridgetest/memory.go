@@ -16,8 +16,8 @@ type Queue struct {
 	changed    *sync.Cond
 	buf        []byte
 	size       int
-	left       int   // how many bytes until the queue breaks; 0: it does not break
-	err        error // what both sides get after the end
+	left       int   // bytes left until the queue breaks; 0 means never
+	err        error // returned to both sides once the queue is closed
 	frozen     bool  // see Freeze
 	deaf       bool  // see Vanish
 	readUntil  deadline
@@ -93,7 +93,7 @@ func (q *Queue) tryWrite(p []byte) (int, error) {
 	if q.left > 0 {
 		n = min(n, q.left)
 		if q.left -= n; q.left == 0 {
-			q.err = ErrCut // mostly in the middle of a frame
+			q.err = ErrCut // usually in the middle of a frame
 		}
 	}
 	if n > 0 {
@@ -124,7 +124,7 @@ func (q *Queue) Write(p []byte) (int, error) {
 	}
 }
 
-// Close ends the queue: both sides get err. drop also drops the bytes in it.
+// Close closes the queue, so that reads and writes return err. If drop is true, it also discards the queued bytes.
 func (q *Queue) Close(err error, drop bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -156,14 +156,14 @@ func (q *Queue) Freeze() {
 	q.frozen = true
 }
 
-// Vanish is Freeze, but the reader does not notice the end of the queue either.
+// Vanish is like Freeze, but also hides from the reader that the other end has closed the queue.
 func (q *Queue) Vanish() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.frozen, q.deaf = true, true
 }
 
-// BreakAfter makes the queue break once n more bytes were written.
+// BreakAfter makes the queue fail with ErrCut after n more bytes have been written.
 func (q *Queue) BreakAfter(n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -204,7 +204,7 @@ func (s *Stream) Close() error {
 	return nil
 }
 
-// Cut breaks the stream: bytes on the way are lost, and both ends get ErrCut.
+// Cut breaks the stream: bytes in flight are lost, and both ends get ErrCut.
 func (s *Stream) Cut() {
 	s.In.Close(ErrCut, true)
 	s.Out.Close(ErrCut, true)

@@ -10,13 +10,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Peer is one end of a session that uses only package session. So a test sees and controls
-// every frame.
+// Peer is one end of a session, built directly on package session so that a test can inspect and control every
+// frame.
 type Peer struct {
 	w      *World
 	conn   net.Conn
 	Accept session.Accept
-	Ended  chan error // gets one value: why the session ended
+	Ended  chan error // receives the reason why the session ended
 
 	mu       sync.Mutex
 	end      *session.End
@@ -44,7 +44,7 @@ func (w *World) mustDial(as identity.NodeID, open session.Open) *Peer {
 
 var peers byte
 
-// TryOwner opens a session on behalf of a node. The error says why the owner refuses it.
+// TryOwner opens a session as the given node. It returns an error if the owner refuses.
 func (w *World) TryOwner(as identity.NodeID, open session.Open) (*Peer, error) {
 	conn, err := w.dial(w.Ctx, as)
 	if err != nil {
@@ -84,7 +84,7 @@ func (w *World) TryOwner(as identity.NodeID, open session.Open) (*Peer, error) {
 	return p, nil
 }
 
-// Impostor returns a Peer that plays the owner: it accepts the OPEN on conn.
+// Impostor returns a Peer that acts as the owner and accepts the OPEN on conn.
 func (w *World) Impostor(conn net.Conn) (*Peer, error) { return w.ImpostorWith(conn, session.Accept{}) }
 
 // ImpostorWith is like Impostor, but takes the optional fields of its ACCEPT from accept.
@@ -116,7 +116,8 @@ func (w *World) ImpostorWith(conn net.Conn, accept session.Accept) (*Peer, error
 	return p, nil
 }
 
-// frame reads one frame. have is what was read before; it returns the bytes behind the frame too.
+// frame reads one frame, starting with the bytes already read in have. It also returns any bytes that follow the
+// frame.
 func (p *Peer) frame(have []byte) (session.Frame, []byte, error) {
 	buf := make([]byte, 4096)
 	for {
@@ -163,12 +164,12 @@ func (p *Peer) read(rest []byte) error {
 	}
 }
 
-// flush sends the frames that are due. ahead makes acknowledgements due so much earlier.
+// flush sends the frames that are due, including acknowledgements that become due within ahead.
 func (p *Peer) flush(ahead time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if out := p.end.Output(time.Since(p.began)+ahead, nil); len(out) > 0 {
-		_, _ = p.conn.Write(out) // the read fails too
+		_, _ = p.conn.Write(out) // the read loop reports the error
 	}
 }
 
@@ -180,7 +181,7 @@ func (p *Peer) Write(b []byte) {
 	p.flush(0)
 }
 
-// Control sends c behind the data that were written before.
+// Control sends c, in order with the data already written.
 func (p *Peer) Control(c session.Control) {
 	p.mu.Lock()
 	if _, err := p.end.Control(c); err != nil {
@@ -190,14 +191,14 @@ func (p *Peer) Control(c session.Control) {
 	p.flush(0)
 }
 
-// Deafen makes the peer acknowledge nothing, until Listen.
+// Deafen stops the peer from sending acknowledgements until Listen is called.
 func (p *Peer) Deafen() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.deaf = true
 }
 
-// Listen undoes Deafen: the peer acknowledges everything again, also what came meanwhile.
+// Listen undoes Deafen, and acknowledges everything that arrived in the meantime.
 func (p *Peer) Listen() {
 	p.mu.Lock()
 	p.deaf = false
@@ -206,7 +207,7 @@ func (p *Peer) Listen() {
 	p.flush(time.Second)
 }
 
-// Unconfirmed returns how many bytes and controls of the peer are not acknowledged yet.
+// Unconfirmed returns the number of bytes and controls sent by the peer that are not yet acknowledged.
 func (p *Peer) Unconfirmed() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -240,7 +241,7 @@ func (p *Peer) Close() {
 	_ = p.conn.Close()
 }
 
-// As opens garage-zwave for a node.
+// As opens the device garage-zwave as node n.
 func (w *World) As(n byte) *Peer {
 	w.T.Helper()
 	return w.mustDial(identity.NodeID{n}, session.Open{Device: "garage-zwave", Take: session.TakeNormal})

@@ -12,10 +12,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 )
 
-// memPins are the modem lines and the break of a Port. The zero value has none.
+// memPins holds the modem lines and break state of a Port. The zero value is a port without modem lines.
 type memPins struct {
 	there   bool          // the port has modem lines
-	delay   time.Duration // of the result of Modem
+	delay   time.Duration // how long Modem takes to return
 	on      line.ModemLines
 	history []string  // see Happened
 	began   time.Time // when the port was opened
@@ -23,7 +23,7 @@ type memPins struct {
 	spec    publish.PortSpec
 }
 
-// ErrNoPins is the error of a port without modem lines.
+// ErrNoPins is returned by a port that has no modem lines.
 var ErrNoPins = errors.New("no modem lines")
 
 // WasOpened reports whether the owner has opened the port.
@@ -33,7 +33,7 @@ func (p *Port) WasOpened() bool {
 	return p.pins.edges != nil
 }
 
-// Opened opens the port as a driver does: it drops earlier input and sets what spec says.
+// Opened simulates a driver opening the port: it discards earlier input and applies spec.
 func (p *Port) Opened(spec publish.PortSpec) {
 	p.FromDevice.clear()
 	p.mu.Lock()
@@ -52,7 +52,7 @@ func (p *Port) note(format string, args ...any) {
 	p.pins.history = append(p.pins.history, fmt.Sprintf("%v ", time.Since(p.pins.began))+fmt.Sprintf(format, args...))
 }
 
-// SetModem sets outputs, as a tty with modem lines does.
+// SetModem sets the modem output lines selected by mask.
 func (p *Port) SetModem(mask, on line.ModemLines) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,7 +92,7 @@ func (p *Port) Modem() (line.ModemLines, error) {
 	return on, nil
 }
 
-// DelayModem makes the result of Modem late, as that of a USB adapter is.
+// DelayModem makes Modem return after a delay, like a USB adapter.
 func (p *Port) DelayModem(by time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,7 +110,7 @@ func (p *Port) Drive(input line.ModemLines, on bool) {
 	chans.Signal(p.pins.edges)
 }
 
-// WatchModem calls changed at once and after each change of an input.
+// WatchModem calls changed immediately, and again whenever an input changes.
 func (p *Port) WatchModem(ctx context.Context, changed func(line.ModemLines)) error {
 	for {
 		on, err := p.Modem()
@@ -124,15 +124,15 @@ func (p *Port) WatchModem(ctx context.Context, changed func(line.ModemLines)) er
 	}
 }
 
-// Queued returns how many bytes the device has not taken.
+// Queued returns the number of bytes that the device has not read yet.
 func (p *Port) Queued() (int, error) {
 	p.ToDevice.mu.Lock()
 	defer p.ToDevice.mu.Unlock()
 	return len(p.ToDevice.buf), p.ToDevice.err
 }
 
-// Happened returns all changes of the outputs since the open, each with its time: "0s
-// dtr+rts", "250ms break on".
+// Happened returns the timestamped changes of the outputs since the port was opened, such as "0s dtr+rts" and
+// "250ms break on".
 func (p *Port) Happened() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -159,7 +159,7 @@ var Boards = []profile.Profile{
 		Line: line.Settings{Baud: 9600, DataBits: 8}, Sources: []string{"test"}},
 }
 
-// Spec returns how the port was opened.
+// Spec returns the spec that the port was opened with.
 func (p *Port) Spec() publish.PortSpec {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,14 +11,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Port is a serial port in memory. The test plays the device: it writes to FromDevice and
-// reads from ToDevice. Each has room for 4 KiB, like the tty layer.
+// Port is an in-memory serial port. The test acts as the device: it writes to FromDevice and reads from ToDevice.
+// Each buffers 4 KiB, like the tty layer.
 type Port struct {
 	FromDevice, ToDevice *Queue
 
 	mu    sync.Mutex
 	line  line.Settings
-	lines []line.Settings // all that were set
+	lines []line.Settings // history of SetLine calls
 	pins  memPins
 	taken chan struct{} // see Slow
 	letGo chan struct{} // see Slow
@@ -70,30 +70,29 @@ func (p *Port) Pace() {
 	p.waits = true
 }
 
-// HoldInChip makes Drain wait for that long from now on, for bytes that Queued does not count.
+// HoldInChip makes Drain block for the next d, to simulate bytes in the chip's FIFO that Queued does not count.
 func (p *Port) HoldInChip(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.chipEmpty = time.Now().Add(d)
 }
 
-// Fail makes SetLine and SetModem fail with err. Reads and writes go on.
+// Fail makes SetLine and SetModem fail with err. Reads and writes keep working.
 func (p *Port) Fail(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.fault = err
 }
 
-// Divide gives the port a chip that has only the baud rates that divide clock. Line then reports
-// the rate that the chip has.
+// Divide simulates a chip that derives its baud rate by dividing clock by an integer. Line then reports the actual
+// rate instead of the requested one.
 func (p *Port) Divide(clock uint32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.clock = clock
 }
 
-// ReadTaking is Read that calls taking right before it takes bytes. After a call of Slow it
-// returns late.
+// ReadTaking is like Read, but calls taking just before it consumes any bytes. Slow delays its return.
 func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 	q, stall := p.FromDevice, p.stalled()
 	q.mu.Lock()
@@ -118,8 +117,8 @@ func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 	return n, err
 }
 
-// Stall makes a read that begins within d call taking at once, and look for bytes only at the end of d.
-// A tty's reader does that if it loses its processor.
+// Stall simulates a tty reader that is descheduled. A read that starts within d calls taking immediately, but does
+// not check for bytes until d has passed.
 func (p *Port) Stall(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -139,7 +138,7 @@ func (p *Port) stalled() <-chan struct{} {
 	return p.stall
 }
 
-// AwaitTake waits for the end of a Stall, and for the read that it has held up.
+// AwaitTake waits until a Stall has ended and the stalled read has run.
 func (p *Port) AwaitTake() {
 	if stall := p.stalled(); stall != nil {
 		<-stall
@@ -147,8 +146,7 @@ func (p *Port) AwaitTake() {
 	}
 }
 
-// Slow delays reads. A read that has taken bytes sends to taken, and returns only when the
-// test has closed letGo.
+// Slow delays reads. A read that has consumed bytes signals taken, and then blocks until the test closes letGo.
 func (p *Port) Slow() (taken <-chan struct{}, letGo chan<- struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

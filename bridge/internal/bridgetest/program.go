@@ -26,8 +26,7 @@ func (w *World) OpenRaw(n *Node, device string, take session.Take) io.ReadWriteC
 	return r
 }
 
-// Open opens a device as a program of the node does. World.Close closes the port if it is
-// still open.
+// Open opens a device like a program running on the node. World.Close closes the port if it is still open.
 func (n *Node) Open(device string, o client.PortOptions) (*client.Port, error) {
 	p, err := n.Client.OpenPort(context.Background(), device, o)
 	if err == nil {
@@ -36,14 +35,14 @@ func (n *Node) Open(device string, o client.PortOptions) (*client.Port, error) {
 	return p, err
 }
 
-// ClientOf returns a client whose ports reach devices as an Attacher does.
+// ClientOf returns a client that resolves and connects to devices like an Attacher with configuration c.
 func ClientOf(c attach.Config) *client.Client {
 	return client.New(client.Config{Sessions: &use.Config{
 		Resolve: c.Resolve, Opened: c.Opened, Watch: c.Watch, Dial: c.Dial, Hold: c.Hold, Window: c.Window,
 	}})
 }
 
-// Uses returns the configuration with which node n uses devices. Every name leads to the owner.
+// Uses returns the consumer configuration for node n. Every device name except "nowhere" resolves to the owner.
 func (w *World) Uses(n byte, hold time.Duration) use.Config {
 	return use.Config{
 		Resolve: func(_ context.Context, query string) (use.Target, error) {

@@ -32,7 +32,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// World is one owner with its devices, and its consumers.
+// World is a test fixture with one owner, its devices and its consumers.
 type World struct {
 	T         *testing.T
 	Ctx       context.Context
@@ -48,14 +48,14 @@ type World struct {
 	Ports   map[string]*Port // by path
 	Present []profile.Candidate
 	Streams []*Stream
-	Kind    string              // of each device, as consumers resolve it; set it before the first one starts
+	Kind    string              // device kind reported to consumers; set it before starting any
 	Down    bool                // dials fail
-	Silent  bool                // new streams carry nothing
-	Fragile *rand.Rand          // draws after how many bytes each new stream breaks; nil: none does
-	Serve   func(conn net.Conn) // serves the streams of consumers; nil: the Publisher does
+	Silent  bool                // new streams deliver no data
+	Fragile *rand.Rand          // if set, each new stream breaks after a random number of bytes
+	Serve   func(conn net.Conn) // if set, serves consumers' streams instead of the Publisher
 	devices []registry.Device
 	Opens   int   // how many times ports were opened
-	Broken  error // opens of ports fail with it
+	Broken  error // if set, opening a port fails with this error
 	opened  []*client.Port
 	logged  bytes.Buffer
 }
@@ -86,7 +86,7 @@ func NewWorld(t *testing.T, config publish.Config, candidates ...profile.Candida
 
 func (w *World) startOwner(config publish.Config) {
 	config.NodeName = "garage"
-	meanwhile := config.Ports.Discover // of the test: runs after the ports were listed
+	meanwhile := config.Ports.Discover // the test's hook, which runs after the ports are listed
 	config.Ports.Discover = func() ([]profile.Candidate, error) {
 		w.mu.Lock()
 		present := w.Present
@@ -188,7 +188,7 @@ func (w *World) open(spec publish.PortSpec) (publish.Port, error) {
 	return p, nil
 }
 
-// look returns Broken if that means a program that is visible without an open.
+// look returns Broken if it is a BusyError that can be detected without opening the port.
 func (w *World) look(string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -214,7 +214,7 @@ func (w *World) Port(path string) *Port {
 	return w.Ports[path]
 }
 
-// Set calls f with the world locked, to change its fields.
+// Set calls f while holding w's lock, so that f can change w's fields.
 func (w *World) Set(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -261,8 +261,7 @@ func (w *World) dial(_ context.Context, from identity.NodeID) (net.Conn, error) 
 	return a, nil
 }
 
-// Changed signals consumers that it is worth trying again, as the mesh does when a path is
-// back.
+// Changed tells consumers to retry, as the mesh does when a path recovers.
 func (w *World) Changed() {
 	chans.Signal(w.changes)
 }
@@ -277,12 +276,12 @@ func (w *World) Freeze() {
 	}
 }
 
-// RestartOwner kills the Publisher and starts another, as a new process does.
+// RestartOwner stops the Publisher and starts a new one, to simulate a process restart.
 func (w *World) RestartOwner(config publish.Config) {
 	w.RestartOwnerWith(func() publish.Config { return config })
 }
 
-// RestartOwnerWith is RestartOwner with a configuration that is made after the old Publisher has ended.
+// RestartOwnerWith is like RestartOwner, but calls config after the old Publisher has stopped.
 func (w *World) RestartOwnerWith(config func() publish.Config) {
 	var wasDown bool
 	w.Set(func() { wasDown, w.Down = w.Down, true }) // no new streams while there is no owner
@@ -322,7 +321,7 @@ func (w *World) Device(name string) registry.Device {
 // Zwave is a stick that is published without a rule, as garage-zwave.
 var Zwave = profile.Candidate{Path: "/dev/ttyACM0", Hardware: registry.Hardware{VID: "0658", PID: "0200", Port: "1-1"}}
 
-// Noise returns n bytes that look random and are the same for the same seed.
+// Noise returns n pseudo-random bytes determined by seed.
 func Noise(seed uint64, n int) []byte {
 	b := make([]byte, n)
 	r := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)})
@@ -337,7 +336,7 @@ func ReadExactly(r io.Reader, n int) ([]byte, error) {
 	return b, err
 }
 
-// ReadFunc is an io.Reader.
+// ReadFunc adapts a function to io.Reader.
 type ReadFunc func([]byte) (int, error)
 
 // Read calls f.
@@ -358,7 +357,7 @@ func (w *World) Unplug() {
 	}
 }
 
-// Plug plugs in this hardware, and only this.
+// Plug replaces the list of connected hardware with c.
 func (w *World) Plug(c ...profile.Candidate) { w.Set(func() { w.Present = c }) }
 
 // Only returns the only session. The test fails if there is not exactly one.
@@ -384,7 +383,7 @@ func (w *World) Published() []string {
 	return all
 }
 
-// USB returns a USB tty as discovery finds it.
+// USB returns the discovery result for a USB tty.
 func USB(path, vid, pid, serial, port string) profile.Candidate {
 	return profile.Candidate{Path: path, Hardware: registry.Hardware{VID: vid, PID: pid, Serial: serial, Port: port}}
 }

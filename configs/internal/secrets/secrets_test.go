@@ -37,7 +37,7 @@ func TestLearnKeepsTheRest(t *testing.T) {
 	}
 }
 
-// FuzzLearn: whatever is around it, the value of a key does not show.
+// The value of "key" must be redacted, whatever text surrounds it.
 func FuzzLearn(f *testing.F) {
 	f.Add("esphome:", "  mdns: false")
 	f.Add("a: {token \"", "key")

@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/configs/internal/yamlfile"
 )
 
-// FuzzParse: an error names a line of the text, and a tree is small enough to follow its aliases.
-// The tests of package configs have the messages.
+// A parse error must refer to a line of the input, and a parsed tree must stay within the size limit when its
+// aliases are expanded. The error messages are tested in package configs.
 func FuzzParse(f *testing.F) {
 	for _, text := range []string{"a: &a [b]\nc: *a\n", "&a [*a]", "a: {{.B}}-c\n", "a: []\n- b\n", "a: '{b: c}'", "\xff\xfea\x00", "a: \"b\nc: d\n", "'{'", "a\n---\nb"} {
 		f.Add([]byte(text))

@@ -2,8 +2,8 @@ package cable
 
 import "github.com/serialspan/serialspan/bridge/line"
 
-// disturb takes a step that is no call. A local port has no agent and no network, so without a row most
-// of these do nothing.
+// disturb applies an external event to the model. A local port has no agent or network, so most events have no
+// effect unless a row of the table applies.
 func (m *Model) disturb(s Step) {
 	switch s.Verb {
 	case "root":
@@ -75,7 +75,7 @@ func (m *Model) replug() {
 	m.drive(wanted)
 }
 
-// reopenPort is the owner's open of the port for a session that goes on.
+// reopenPort models a restarted owner reopening the port for an ongoing session.
 func (m *Model) reopenPort() {
 	if m.hasPort = m.IsOpen(); !m.hasPort && m.running {
 		m.takePort()
@@ -86,7 +86,7 @@ func (m *Model) reopenPort() {
 	}
 }
 
-// takePort is what run does while its program has the port closed.
+// takePort models `serialspan run` opening the device before its program has opened the port.
 func (m *Model) takePort() {
 	if !m.hasPort && m.differs("run-pulse") {
 		m.hasPort = true

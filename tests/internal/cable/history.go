@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// Step is a call of the program, or something that happens around it.
+// Step is a call made by the program, or an external event.
 type Step struct{ Verb, Argument string }
 
-// Burst is steps without a pause between them.
+// Burst is a sequence of steps that run back to back.
 type Burst []Step
 
-// History is bursts with pauses between them. A pause lasts until the burst has had all its effects.
+// History is a sequence of bursts. Each starts once the previous one has taken full effect.
 type History []Burst
 
-// NewHistory reads the text form of a history. It does not check the verbs.
+// NewHistory parses the text form of a history. It does not validate the verbs.
 func NewHistory(text string) (h History) {
 	for burst := range strings.SplitSeq(text, ";") {
 		var b Burst
@@ -49,12 +49,12 @@ func join[T fmt.Stringer](all []T, separator string) string {
 	return strings.Join(texts, separator)
 }
 
-// IsCall reports whether the program takes this step.
+// IsCall reports whether the step is a call made by the program, rather than an external event.
 func (s Step) IsCall() bool {
 	return !slices.Contains([]string{"root", "start", "say", "dcd", "other", "restart", "kill", "replug", "outage", "blackout"}, s.Verb)
 }
 
-// Calls returns the steps that the program takes.
+// Calls returns the burst without its external events.
 func (b Burst) Calls() Burst {
 	return slices.DeleteFunc(slices.Clone(b), func(s Step) bool { return !s.IsCall() })
 }
@@ -64,9 +64,9 @@ func (h History) Has(verb string) bool {
 	return slices.ContainsFunc(slices.Concat(h...), func(s Step) bool { return s.Verb == verb })
 }
 
-// In the phrases, LINE, RATE and LEVEL stand for random values, and each write and say gets a letter.
-// Each phrase begins and ends with an open port. A test can't see when a call without a visible effect
-// has passed the agents. So a write follows each phrase, and its byte shows that.
+// Histories are generated from these fragments, called phrases. LINE, RATE and LEVEL are replaced with random
+// values, and each write and say is given a letter. A phrase starts and ends with the port open. It is followed by
+// a write, whose arrival shows that earlier calls with no visible effect have been processed.
 var (
 	calls = []string{
 		"set LINE", "set LINE, write", "write, drain, set LINE", "flush, set LINE, write", "flush, write, drain, set LINE",
@@ -93,12 +93,11 @@ var (
 	framings = []string{"n81", "n81", "n82", "e81", "e71", "o72"}
 )
 
-// phrases is the length of a generated history.
+// phrases is the number of phrases in a generated history.
 const phrases = 16
 
-// Generate returns the history of a seed. Any eight seeds in a row have all kinds of disturbances.
-// Another consumer needs a shared device, and a blackout needs a short hold. So these have histories
-// of their own.
+// Generate returns a random history for a seed. Any eight consecutive seeds cover every kind of disturbance. A
+// second consumer needs a shared device, and a blackout needs a short hold, so those get separate histories.
 func Generate(seed uint64) History {
 	g := newGenerator(seed)
 	if g.random.IntN(2) == 0 {
@@ -116,8 +115,8 @@ func Generate(seed uint64) History {
 	return g.finish(disturbances, every)
 }
 
-// GenerateCalls returns a history without disturbances. It has no B0 either, which the driver cp210x of
-// Linux 6.1 lacks.
+// GenerateCalls returns a history without disturbances. It also omits B0, which the cp210x driver in Linux 6.1
+// does not support.
 func GenerateCalls(seed uint64) History {
 	return slices.DeleteFunc(newGenerator(seed).finish(calls, phrases), func(b Burst) bool { return b[0] == Step{"speed", "0"} })
 }
@@ -133,7 +132,8 @@ func newGenerator(seed uint64) *generator {
 	return &generator{seed: seed, random: rand.New(rand.NewPCG(seed, 0))}
 }
 
-// finish adds the phrases. One in every so many is a disturbance. These take turns, so that a few seeds have all.
+// finish builds the history, with one disturbance per `every` phrases. Disturbances are chosen round-robin, so
+// that a few seeds cover them all.
 func (g *generator) finish(disturbances []string, every int) History {
 	g.add("open; write")
 	for i := range phrases {

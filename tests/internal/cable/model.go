@@ -7,40 +7,40 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// FirstLine is the line of a port that nobody has set: Linux's default, and that of the device's rule.
+// FirstLine returns a port's initial line settings. They are Linux's default, and the device's rule uses them too.
 func FirstLine() line.Settings { return line.Settings{Baud: 9600, DataBits: 8} }
 
-// Model is a local port of Linux with a CP2102N. Each call of differs is a row of the table: with that
-// row the model behaves as the row says. Without rows it is the control.
+// Model simulates a local CP2102N port on Linux. Each call to differs names a row of the table of known
+// differences, and changes the behaviour if that row is enabled. With no rows, it is a plain local port.
 type Model struct {
-	// Trace is what the far UART must have seen.
+	// Trace is the expected activity at the device's UART.
 	Trace Trace
-	// Used are the rows that have changed an outcome.
+	// Used lists the rows that have affected a result.
 	Used []string
 
 	rows []string
 
-	running bool // the program
+	running bool // the program is running
 	opens   int
 	hungUp  bool
 	locked  bool
 	clocal  bool
 	isB0    bool
-	shown   line.Settings   // to the program
-	inForce line.Settings   // at the UART
-	instead []line.Settings // what the UART may have in the place of inForce
+	shown   line.Settings   // the settings that the program reads back
+	inForce line.Settings   // the UART's actual settings
+	instead []line.Settings // acceptable alternatives to inForce
 	outputs line.ModemLines
 	carrier bool
 	input   []string
 
-	isShared bool // the device's rule says so
-	isRoot   bool // the agents have all of root's rights
+	isShared bool // the device's rule allows sharing
+	isRoot   bool // the agents run with full root privileges
 	hasPort  bool // the owner has the device's port open
-	isUnheld bool // the agent may lack a descriptor of the open PTY
+	isUnheld bool // the agent may have no file descriptor for the open PTY
 	isLate   bool // opens may fail for a while
 }
 
-// NewModel returns a port that nobody has opened, with these differences from a local one.
+// NewModel returns a model of an unopened port, with the given rows of the table enabled.
 func NewModel(rows []string) *Model {
 	return &Model{rows: rows, shown: FirstLine(), inForce: FirstLine(), carrier: true}
 }
@@ -55,16 +55,16 @@ func (m *Model) differs(row string) bool {
 	return true
 }
 
-// IsRunning reports whether the program runs.
+// IsRunning reports whether the program is running.
 func (m *Model) IsRunning() bool { return m.running }
 
-// IsOpen reports whether the program has a port that works.
+// IsOpen reports whether the port is open and has not been hung up.
 func (m *Model) IsOpen() bool { return m.opens > 0 && !m.hungUp }
 
 // MayFailToOpen reports whether the next open may fail for a while.
 func (m *Model) MayFailToOpen() bool { return m.isLate }
 
-// Line returns the line at the UART. It is zero while that does not matter.
+// Line returns the expected line settings of the UART, or the zero value if they are unspecified.
 func (m *Model) Line() line.Settings {
 	if !m.IsOpen() || m.isB0 || len(m.instead) > 0 {
 		return line.Settings{}
@@ -96,8 +96,8 @@ func (m *Model) View() string {
 	return View(shown, on.String())
 }
 
-// Do takes the steps of a burst, and returns the result of each call. isSent says that the UART must
-// have all bytes when the last call returns.
+// Do applies a burst, and returns the expected result of each call. isSent reports whether all bytes must have
+// reached the UART when the last call returns.
 func (m *Model) Do(b Burst) (results []string, isSent bool) {
 	from, lines, order := len(m.Trace), append([]line.Settings{m.inForce}, m.instead...), ""
 	for _, s := range b {
@@ -130,13 +130,14 @@ func (m *Model) Do(b Burst) (results []string, isSent bool) {
 // reopens reports whether a burst begins with a close and an open.
 func reopens(b Burst) bool { return len(b) > 1 && b[0].Verb == "close" && b[1].Verb == "open" }
 
-// mayKeepState reports whether an open right after a close may find the UART other than a later open would.
+// mayKeepState reports whether reopening the port immediately may preserve UART state that would be reset after a
+// pause.
 func (m *Model) mayKeepState() bool {
 	return m.isShared && (m.shown != FirstLine() || m.outputs != line.ModemOutputs) && m.differs("shared-reopen")
 }
 
-// losesOrder reports whether the bytes of a burst may leave with any of its lines. order has a letter for
-// each write, set and flush.
+// losesOrder reports whether a burst's bytes may be sent with any of the line settings used in that burst. order
+// has one letter for each write, set and flush.
 func (m *Model) losesOrder(order string) bool {
 	switch string(slices.Compact([]byte(order))) {
 	case "wsw", "sws":
@@ -230,14 +231,14 @@ func (m *Model) open() string {
 	return OK
 }
 
-// openAgain is a further open of a port that is open. Linux raises the outputs at each open.
+// openAgain models opening a port that is already open. Linux raises the outputs on every open.
 func (m *Model) openAgain(row string) {
 	if m.outputs != line.ModemOutputs && !m.differs(row) {
 		m.drive(line.ModemOutputs)
 	}
 }
 
-// close closes all but so many of the open files.
+// close closes files until only left remain open.
 func (m *Model) close(left int) {
 	if m.opens == 0 {
 		return

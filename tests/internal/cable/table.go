@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// Way is how a program reaches the UART, as the table spells it.
+// Way is a method of accessing the UART, spelled as in the table.
 type Way string
 
-// The ways. Local is the control, and has no row.
+// The access methods. Local is the baseline, so it has no rows in the table.
 const (
 	Local   Way = "local"
 	PTY     Way = "PTY"
@@ -20,14 +20,14 @@ const (
 	ESPHome Way = "ESPHome"
 )
 
-// Ways returns the ways in.
+// Ways returns all access methods except Local.
 func Ways() []Way { return []Way{PTY, USB, Run, RFC2217, Go, ESPHome} }
 
-// Table has the names of the rows of each way.
+// Table maps each access method to the names of the rows that apply to it.
 type Table map[Way][]string
 
-// NewTable reads the table of differences from the text of docs/reference/cable.md. A row has the ways, the
-// difference and the reason. It counts only if it ends with its name in an HTML comment, which readers do not see.
+// NewTable parses the table of differences in docs/reference/cable.md. Each row gives the access methods, the
+// difference and the reason. A row is ignored unless it ends with its name in an HTML comment.
 func NewTable(page string) (Table, error) {
 	table := Table{}
 	for text := range strings.Lines(page) {

@@ -9,28 +9,29 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Event is something that the far UART sees.
+// Event is a byte, break or modem line change observed at the device's UART.
 type Event struct {
 	// What is a byte, "break", or the outputs after an edge.
 	What string
-	// Lines has the line in force, for a byte. In a Model's trace it has each line that is allowed.
+	// Lines holds the line settings that a byte was sent with. In a Model's trace, it lists all acceptable
+	// settings.
 	Lines []line.Settings
 	// Optional is set in a Model's trace for an event that a race may prevent.
 	Optional bool
 }
 
-// Byte returns the event of a byte that leaves with this line.
+// Byte returns the event for a byte sent with the given line settings.
 func Byte(b byte, inForce line.Settings) Event {
 	return Event{What: string(rune(b)), Lines: []line.Settings{inForce}}
 }
 
-// Edge returns the event of a change of DTR or RTS, after which these outputs are on.
+// Edge returns the event for a change of DTR or RTS that leaves the given outputs on.
 func Edge(on line.ModemLines) Event { return Event{What: "[" + on.String() + "]"} }
 
-// Break returns the event of the start of a break.
+// Break returns the event for the start of a break.
 func Break() Event { return Event{What: "break"} }
 
-// String returns the event for people, such as "a@9600n81" or "[dtr+rts]".
+// String formats the event, for example as "a@9600n81" or "[dtr+rts]".
 func (e Event) String() string {
 	text := e.What
 	if e.Lines != nil {
@@ -42,10 +43,10 @@ func (e Event) String() string {
 	return text
 }
 
-// Trace is events, oldest first.
+// Trace is a list of events, oldest first.
 type Trace []Event
 
-// String returns the events for people.
+// String returns the events separated by spaces.
 func (t Trace) String() string { return join(t, " ") }
 
 // LastEdge returns the latest change of DTR or RTS. Both are off at first.
@@ -58,8 +59,8 @@ func (t Trace) LastEdge() Event {
 	return Edge(0)
 }
 
-// Allows reports whether seen is a complete outcome of a Model's trace, and whether it is one or can
-// still become one.
+// Allows compares the observed trace seen with the expected trace t. complete reports a full match, and possible
+// reports that seen is a full match or a prefix of one.
 func (t Trace) Allows(seen Trace) (complete, possible bool) {
 	if len(seen) == 0 {
 		return !slices.ContainsFunc(t, func(e Event) bool { return !e.Optional }), true
@@ -77,14 +78,14 @@ func (t Trace) Allows(seen Trace) (complete, possible bool) {
 	return complete, possible
 }
 
-// Results of calls. A read returns its byte, and any other error its text.
+// Results of calls. A read returns the byte instead, and an error not listed here returns its message.
 const (
 	OK      = "ok"
 	HungUp  = "hung up"
 	Busy    = "busy"
 	Refused = "refused"
 	NoCall  = "no such call"
-	Closed  = "closed" // the view of a program without an open port
+	Closed  = "closed" // result of "view" when no port is open
 )
 
 // View returns what a program reads back from an open port. modem is empty if it can't read the lines.
@@ -92,8 +93,8 @@ func View(shown line.Settings, modem string) string {
 	return strings.TrimSpace(fmt.Sprintf("%d%s %s", shown.Baud, strings.TrimPrefix(withBaud(shown, 1).String(), "1"), modem))
 }
 
-// Nominal returns the speed of a history that is within 2 % of this one, or else this one. Linux takes
-// such speeds for the same (tty_termios_encode_baud_rate).
+// Nominal rounds baud to one of the rates used in histories, if one is within 2 %. Linux treats such rates as
+// equal (tty_termios_encode_baud_rate).
 func Nominal(baud uint32) uint32 {
 	for _, text := range speeds {
 		if n, _ := strconv.ParseUint(text, 10, 32); isNear(uint32(n), baud) {
@@ -105,8 +106,8 @@ func Nominal(baud uint32) uint32 {
 
 func isNear(a, b uint32) bool { return max(a, b)-min(a, b) <= max(a, b)/50 }
 
-// CP2102N returns the speed that Linux's driver gives this chip for a wanted one. The chip divides
-// 24 MHz, or 6 MHz for up to 365 baud (CP2102N data sheet, "Baud Rate Generation").
+// CP2102N returns the actual baud rate that the Linux driver sets on this chip for a requested rate. The chip
+// divides 24 MHz, or 6 MHz for up to 365 baud (CP2102N data sheet, "Baud Rate Generation").
 func CP2102N(wanted uint32) uint32 {
 	wanted = min(max(wanted, 300), 3_000_000)
 	clock := uint32(24_000_000)

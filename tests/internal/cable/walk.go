@@ -1,19 +1,19 @@
 package cable
 
-// Walk calls play for each burst of a history, and play must pass it to Do. Walk adds what a program does
-// by itself: it starts, and it opens its port again where a way has closed it or hung it up.
+// Walk calls play for each burst of a history, and play must pass the burst to Do. Walk inserts the steps needed
+// to start the program, and to reopen its port after it was closed or hung up.
 func (m *Model) Walk(h History, play func(Burst)) {
 	m.isShared = h.Has("other")
 	step := func(text string) {
 		for _, b := range NewHistory(text) {
-			if reopens(b) && (m.locked || m.mayKeepState()) { // the open's outcome is certain only after a pause
+			if reopens(b) && (m.locked || m.mayKeepState()) { // without a pause, the result of the open is unpredictable
 				play(b[:1])
 				b = b[1:]
 			}
 			if b[0].Verb == "open" && !m.running {
 				play(Burst{{Verb: "start"}})
 			}
-			if b[0].Verb == "open" && m.isLate && len(b) > 1 { // the program repeats this open
+			if b[0].Verb == "open" && m.isLate && len(b) > 1 { // this open may need retries
 				play(b[:1])
 				b = b[1:]
 			}

@@ -1,5 +1,4 @@
-// Package cache keeps what tests download in the user's cache folder, so that
-// nothing is installed on the machine.
+// Package cache stores test downloads in the user's cache directory, so that tests install nothing on the host.
 package cache
 
 import (
@@ -10,9 +9,9 @@ import (
 	"syscall"
 )
 
-// Dir returns the folder of that name. If it is not there yet, make fills it. A
-// folder that is there is whole: another one is filled and then renamed. Of several
-// processes that want the same folder, one fills it and the others wait.
+// Dir returns the named cache directory, and calls make to populate it if it does not exist. make runs on a
+// temporary directory that is then renamed, so the result is never incomplete. If several processes need the same
+// directory, one populates it while the others wait.
 func Dir(name string, make func(dir string) error) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {

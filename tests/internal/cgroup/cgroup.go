@@ -1,5 +1,5 @@
-// Package cgroup makes control groups of version 2: for the gate's jobs, whose processor time
-// they count, and for the Debian machines of tests, whose pods need controllers. See cgroups(7).
+// Package cgroup creates cgroup v2 groups. The gate uses them to measure each job's CPU time, and the Debian test
+// machines need their controllers to run pods. See cgroups(7).
 package cgroup
 
 import (
@@ -17,19 +17,19 @@ import (
 	"time"
 )
 
-// parentVariable names the group below which New makes its groups. The gate sets it for each job.
+// parentVariable is the environment variable that selects the parent group for New. The gate sets it for each job.
 const parentVariable = "SERIALSPAN_TEST_CGROUP"
 
-// controllers are those that the kubelet and runc ask for.
+// controllers lists the controllers that the kubelet and runc require.
 var controllers = []string{"cpu", "cpuset", "hugetlb", "io", "memory", "pids"}
 
-// ErrNotMounted says that this machine has no control groups of version 2.
+// ErrNotMounted is returned if cgroup v2 is not mounted on this host.
 var ErrNotMounted = errors.New("no control groups of version 2; mount -t cgroup2 cgroup2 /sys/fs/cgroup")
 
 // Group is the directory of a control group.
 type Group string
 
-// New makes an empty group below the job's group, or else below the root. The caller removes it.
+// New creates an empty group under the job's group, or under the root if there is none. The caller must remove it.
 func New() (Group, error) {
 	parent, err := findParent()
 	if err != nil {
@@ -38,7 +38,7 @@ func New() (Group, error) {
 	return parent.New()
 }
 
-// New makes an empty group below g, with g's controllers.
+// New creates an empty child of g, with g's controllers enabled.
 func (g Group) New() (Group, error) {
 	if err := g.handDown(); err != nil {
 		return "", err
@@ -47,7 +47,7 @@ func (g Group) New() (Group, error) {
 	if err != nil {
 		return "", err
 	}
-	return Group(dir), os.Chmod(dir, 0o755) // the runtime of another user's Go program reads its limits
+	return Group(dir), os.Chmod(dir, 0o755) // Go programs running as other users read the group's limits
 }
 
 func findParent() (Group, error) {
@@ -66,15 +66,14 @@ func findParent() (Group, error) {
 	return "", ErrNotMounted
 }
 
-// handDown gives the group's controllers to its children. Linux allows that only for a group
-// without processes, and for the root of the whole machine. The root that a container sees has
-// the container's processes, so they move into a child first.
+// handDown enables the group's controllers for its children. Linux allows that only in the real root group and in
+// groups without processes. A container's root group contains processes, so they are first moved to a child.
 func (g Group) handDown() error {
 	available, err := g.read("cgroup.controllers")
 	if err != nil {
 		return err
 	}
-	if _, err := g.read("cgroup.type"); err == nil { // the machine's root lacks this file
+	if _, err := g.read("cgroup.type"); err == nil { // only the real root group lacks this file
 		if err := g.vacate(); err != nil {
 			return err
 		}
@@ -90,7 +89,7 @@ func (g Group) handDown() error {
 	return nil
 }
 
-// vacate moves the group's own processes into its child "init". They may fork meanwhile.
+// vacate moves the group's processes to its child "init". It retries, because they may fork in the meantime.
 func (g Group) vacate() error {
 	for range 100 {
 		processes, err := g.read("cgroup.procs")
@@ -110,7 +109,7 @@ func (g Group) vacate() error {
 	return fmt.Errorf("empty %s: it keeps getting new processes", g)
 }
 
-// Child returns the group of that name below g, and makes it if it is missing.
+// Child returns the named child of g, creating it if necessary.
 func (g Group) Child(name string) (Group, error) {
 	dir := filepath.Join(string(g), name)
 	return Group(dir), os.MkdirAll(dir, 0o755)
@@ -128,11 +127,11 @@ func (g Group) Start(cmd *exec.Cmd) error {
 	return cmd.Start()
 }
 
-// Env returns the environment entry with which New makes its groups below g.
+// Env returns the environment entry that makes New create its groups under g.
 func (g Group) Env() string { return parentVariable + "=" + string(g) }
 
-// SetNice gives the group the weight of that nice(1) value. With the cpu controller, a process's
-// own value counts only within its group. Without that controller SetNice does nothing.
+// SetNice sets the group's CPU weight from a nice(1) value. With the cpu controller, a process's own nice value
+// applies only within its group. Without that controller, SetNice does nothing.
 func (g Group) SetNice(nice int) error {
 	err := g.write("cpu.weight.nice", strconv.Itoa(nice))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -141,8 +140,7 @@ func (g Group) SetNice(nice int) error {
 	return err
 }
 
-// ProcessorTime returns the time that all processes in and below the group have had, also those
-// that have ended.
+// ProcessorTime returns the CPU time used by the group and its descendants, including processes that have exited.
 func (g Group) ProcessorTime() (time.Duration, error) {
 	stat, err := g.read("cpu.stat")
 	if err != nil {
@@ -154,7 +152,7 @@ func (g Group) ProcessorTime() (time.Duration, error) {
 	return time.ParseDuration(stat[1] + "us")
 }
 
-// Remove kills what still runs in and below the group, and removes these groups.
+// Remove kills all processes in the group and its descendants, and then removes the groups.
 func (g Group) Remove() error {
 	_ = g.write("cgroup.kill", "1") // since Linux 5.14
 	began := time.Now()
@@ -167,7 +165,7 @@ func (g Group) Remove() error {
 	}
 }
 
-// RemoveEmpty removes a group of either version, and those below it. Groups with processes stay.
+// RemoveEmpty removes a v1 or v2 group and its descendants, except for groups that still contain processes.
 func RemoveEmpty(top string) error {
 	var groups []string
 	_ = filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
@@ -183,7 +181,7 @@ func RemoveEmpty(top string) error {
 	return err
 }
 
-// read returns the words of one of the group's files.
+// read returns the whitespace-separated fields of one of the group's files.
 func (g Group) read(name string) ([]string, error) {
 	text, err := os.ReadFile(filepath.Join(string(g), name))
 	return strings.Fields(string(text)), err

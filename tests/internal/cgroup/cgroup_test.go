@@ -18,7 +18,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// startIn starts a shell script in a new group. The test's end removes the group.
+// startIn starts a shell script in a new group, which is removed when the test ends.
 func startIn(t *testing.T, script string) (Group, *exec.Cmd) {
 	lab.NeedRoot(t)
 	group, err := New()
@@ -41,7 +41,8 @@ func startIn(t *testing.T, script string) (Group, *exec.Cmd) {
 	return group, cmd
 }
 
-// The root group of a container has processes and hands down no controller.
+// A container's root group contains processes, so it cannot delegate controllers. New must move the processes to a
+// child group, and enable the controllers.
 func TestControllersInContainer(t *testing.T) {
 	container, cmd := startIn(t, "exec sleep 600")
 	t.Setenv(parentVariable, string(container))
@@ -62,7 +63,7 @@ func TestControllersInContainer(t *testing.T) {
 	}
 }
 
-// A daemon's time is in no rusage, since nobody waits for it.
+// ProcessorTime must include daemons. rusage misses them, because no parent waits for them.
 func TestProcessorTimeOfDaemon(t *testing.T) {
 	group, cmd := startIn(t, "while :; do :; done &")
 	if err := cmd.Wait(); err != nil {

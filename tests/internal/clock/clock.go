@@ -1,21 +1,18 @@
-// Package clock gives one process a wall clock of its own, so that a test can
-// run an agent in 2016 and step its clock while it runs.
+// Package clock gives a process its own wall clock, so that a test can run an agent with the date set to 2016 and
+// step its clock while it runs.
 //
-// A Go program asks __vdso_clock_gettime for the time, a function that the
-// kernel maps into each process. Start stops the child at exec and replaces
-// that function, in this one process, with
+// A Go program gets the time from __vdso_clock_gettime, a function that the kernel maps into each process. Start
+// stops the child at exec, and replaces that function in the child with
 //
 //	clock_gettime by system call
 //	if the clock is CLOCK_REALTIME or CLOCK_REALTIME_COARSE: add offset to tv_sec
 //	offset: 8 bytes
 //
-// Monotonic time is untouched, as is every other process: the child's own
-// children too, since exec maps a fresh page. libfaketime cannot do this, it
-// replaces functions of a C library that a static program does not have.
+// Monotonic time and other processes are unaffected. That includes the child's children, because exec maps a fresh
+// vDSO. libfaketime is not an option, since it replaces C library functions that a static program does not use.
 //
-// It works on Linux on amd64 for programs that take the time from
-// __vdso_clock_gettime: all of Go's. Timers of the kernel (timerfd, timer_settime
-// with CLOCK_REALTIME) and files' times stay those of the machine.
+// This works on linux/amd64 for programs that use __vdso_clock_gettime, as all Go programs do. Kernel timers
+// (timerfd, timer_settime with CLOCK_REALTIME) and file timestamps still use the host's clock.
 //
 // Nothing here starts a goroutine.
 //
@@ -39,23 +36,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// function is what the Go runtime calls for the time.
+// function is the vDSO symbol that the Go runtime calls to get the time.
 const function = "__vdso_clock_gettime"
 
-// Process is a process with a wall clock of its own. Its methods are safe for
-// concurrent use and need the process not to have been waited for.
+// Process is a process with its own wall clock. Its methods are safe for concurrent use, and fail once the process
+// has been waited for.
 type Process struct {
 	pid    int
-	offset int64 // address in the process
+	offset int64 // address of the clock offset in the process's memory
 }
 
-// Start starts the command, as its own Start does, with a wall clock that is
-// offset ahead of the machine's (negative: behind), in whole seconds. The
-// caller waits for the command. It must exec the program itself: the clock
-// goes with the next exec.
+// Start is like cmd.Start, but shifts the process's wall clock by offset, truncated to seconds. The caller must
+// wait for the command. cmd must run the program directly, because another exec resets the clock.
 //
-// The error unwraps to errors.ErrUnsupported where this cannot work; a process
-// that was started is gone after an error.
+// On unsupported systems, the error wraps errors.ErrUnsupported. No process is left running after an error.
 func Start(cmd *exec.Cmd, offset time.Duration) (*Process, error) {
 	if runtime.GOARCH != "amd64" {
 		return nil, fmt.Errorf("set the clock of %s: on %s: %w", cmd.Path, runtime.GOARCH, errors.ErrUnsupported)
@@ -86,8 +80,7 @@ func Start(cmd *exec.Cmd, offset time.Duration) (*Process, error) {
 	return p, nil
 }
 
-// Step sets how far the clock is ahead of the machine's (negative: behind), in
-// whole seconds. The process sees it at its next look at the clock.
+// Step sets the clock's offset from the host's clock, truncated to seconds. It takes effect immediately.
 func (p *Process) Step(offset time.Duration) error {
 	if err := p.write(p.offset, seconds(offset)); err != nil {
 		return fmt.Errorf("step the clock of process %d: %w", p.pid, err)
@@ -115,7 +108,7 @@ func (p *Process) waitForExec() error {
 	}
 }
 
-// patch replaces the function.
+// patch overwrites __vdso_clock_gettime in the process with the stub.
 func (p *Process) patch(offset time.Duration) error {
 	low, high, err := p.page()
 	if err != nil {
@@ -142,7 +135,7 @@ func (p *Process) patch(offset time.Duration) error {
 	return p.write(low+at, code)
 }
 
-// page returns where the vDSO is in the process.
+// page returns the address range of the process's vDSO.
 func (p *Process) page() (low, high int64, err error) {
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", p.pid))
 	if err != nil {
@@ -157,7 +150,7 @@ func (p *Process) page() (low, high int64, err error) {
 	return 0, 0, fmt.Errorf("process %d has no vDSO: %w", p.pid, errors.ErrUnsupported)
 }
 
-// find returns where the function is in the vDSO, which is an ELF file.
+// find returns the offset and size of __vdso_clock_gettime in the vDSO's ELF image.
 func find(image []byte) (at int64, size uint64, err error) {
 	file, err := elf.NewFile(bytes.NewReader(image))
 	if err != nil {
@@ -175,8 +168,8 @@ func find(image []byte) (at int64, size uint64, err error) {
 	return 0, 0, fmt.Errorf("the vDSO has no %s: %w", function, errors.ErrUnsupported)
 }
 
-// stub returns the code for address at and the address of the offset in it,
-// which is a multiple of 8 so that a step is seen whole.
+// stub returns the machine code to place at address at, and the address of the clock offset within it. The offset
+// is 8-byte aligned, so that the process never reads a partial update.
 func stub(at int64, offset time.Duration) (code []byte, offsetAt int64) {
 	code = []byte{
 		0xb8, 228, 0, 0, 0, // mov eax, 228: SYS_CLOCK_GETTIME of amd64
@@ -189,7 +182,7 @@ func stub(at int64, offset time.Duration) (code []byte, offsetAt int64) {
 		0x48, 0x01, 0x0e, // add [rsi], rcx
 		0xc3, // done: ret
 	}
-	const operand = 19 // of mov rcx, relative to the instruction after it
+	const operand = 19 // position of the displacement in mov rcx, which is relative to the next instruction
 	end := at + int64(len(code))
 	offsetAt = (end + 7) &^ 7
 	binary.LittleEndian.PutUint32(code[operand:], uint32(offsetAt-(at+operand+4)))

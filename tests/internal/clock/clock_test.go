@@ -38,7 +38,7 @@ func tell() {
 	}
 }
 
-// child is a process that tells its time.
+// child is a subprocess that reports its clocks on request.
 type child struct {
 	*clock.Process
 	in  io.Writer

@@ -1,11 +1,8 @@
-// Command cover reads the output of `go test -cover` on standard input and
-// prints a table with a line for each package in it: lines of code, names it
-// exports, lines of tests, and the share of statements that its own tests run.
-// Lines are those of the files, comments too. Exported names are those at the
-// top level: a method belongs to its type.
+// Command cover reads the output of `go test -cover` from standard input, and prints a table with each package's
+// lines of code, exported names, lines of tests and statement coverage. Line counts include comments. Only
+// top-level names count as exported, not methods.
 //
-// Whatever else go test says, failures above all, is printed as it comes. It
-// exits with 1 if anything failed.
+// All other output from go test, such as failures, is passed through. The exit code is 1 if anything failed.
 package main
 
 import (
@@ -48,14 +45,14 @@ type row struct {
 	coverage                 string // "81.2%", "-" for none, or "FAIL"
 }
 
-// outcome is how go test begins a line about a package: ok, FAIL, ? or nothing.
+// outcome matches go test's summary line for a package, which starts with ok, FAIL, ? or only whitespace.
 var outcome = regexp.MustCompile(`^(ok|FAIL|\?|)\s*\t(\S+)(?:\s|$)`)
 
-// share is the coverage in such a line.
+// share matches the coverage percentage in a summary line.
 var share = regexp.MustCompile(`coverage: ([0-9.]+%) of statements`)
 
-// read returns the coverage by import path, copies to out what is no line about
-// a package that is well, and says whether all was.
+// read returns the coverage by import path, and reports whether everything passed. It copies its input to out,
+// except for the summary lines of packages that did not fail.
 func read(in io.Reader, out io.Writer) (covered map[string]string, well bool) {
 	covered, well = map[string]string{}, true
 	lines := bufio.NewScanner(in)
@@ -72,7 +69,7 @@ func read(in io.Reader, out io.Writer) (covered map[string]string, well bool) {
 			if s := share.FindStringSubmatch(line); s != nil && m[1] == "ok" {
 				covered[m[2]] = s[1]
 			}
-		case line == "PASS" || strings.HasPrefix(line, "coverage: "): // of a package alone
+		case line == "PASS" || strings.HasPrefix(line, "coverage: "): // printed when a single package is tested
 		default:
 			if strings.HasPrefix(line, "FAIL") {
 				well = false
@@ -87,14 +84,14 @@ func read(in io.Reader, out io.Writer) (covered map[string]string, well bool) {
 	return covered, well
 }
 
-// listed is what `go list -json` says of a package.
+// listed is the output of `go list -json` for one package.
 type listed struct {
 	ImportPath, Dir                    string
 	GoFiles, TestGoFiles, XTestGoFiles []string
 	Module                             *struct{ Path string }
 }
 
-// measure returns a row for each package, by name.
+// measure returns a row for each package, sorted by name.
 func measure(covered map[string]string) ([]row, error) {
 	if len(covered) == 0 {
 		return nil, nil
@@ -139,7 +136,7 @@ func measure(covered map[string]string) ([]row, error) {
 	return rows, nil
 }
 
-// count returns the lines of a file and how many names it exports.
+// count returns the number of lines and exported names in a file.
 func count(path string) (lines, exported int, err error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -176,7 +173,7 @@ func count(path string) (lines, exported int, err error) {
 	return bytes.Count(text, []byte("\n")), exported, nil
 }
 
-// table writes the table and the sums.
+// table writes the rows, followed by their totals.
 func table(out io.Writer, rows []row) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "lines\texported\ttest lines\tcovered\t  package")

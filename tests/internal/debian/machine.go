@@ -1,10 +1,8 @@
-// Package debian runs Debian on hosts of package lab: systemd as process 1 in
-// namespaces, with Debian's own programs and Docker, for what a package or an image
-// does to a machine. Its files are downloaded once, into the user's cache; each
-// machine has a layer of its own above them, which is gone with the test.
+// Package debian boots Debian in namespaces on a lab host, with systemd as PID 1 and Docker installed, for testing
+// packages and images. The root file system is downloaded once to the user's cache. Each machine gets its own
+// overlay, which is removed when the test ends.
 //
-// The kernel is that of the machine that runs the tests, and its settings and /sys
-// cannot be changed from inside.
+// The machines share the test host's kernel, and cannot change its settings or /sys.
 package debian
 
 import (
@@ -36,7 +34,7 @@ var installScript string
 //go:embed boot.sh
 var bootScript string
 
-// root returns the files of a fresh Debian.
+// root returns the path of a clean Debian root file system, installing it if necessary.
 var root = sync.OnceValues(func() (string, error) {
 	dir, err := cache.Dir(fmt.Sprintf("debian-%x", sha256.Sum256([]byte(installScript)))[:20], func(dir string) error {
 		out, err := exec.Command("unshare", "--mount", "/bin/sh", "-c", installScript, "install", dir).CombinedOutput()
@@ -48,31 +46,30 @@ var root = sync.OnceValues(func() (string, error) {
 	return filepath.Join(dir, "root"), err
 })
 
-// Machine is a Debian.
+// Machine is a Debian system running in its own namespaces.
 type Machine struct {
-	// PID is its process 1, as seen from here.
+	// PID is the process ID of the machine's init process, as seen by the test.
 	PID int
 
 	tb      testing.TB
 	host    *lab.Host
 	manager string       // systemd or openrc
 	boot    []string     // the arguments of unshare
-	groups  cgroup.Group // has a group for each boot
-	group   cgroup.Group // of the present boot
-	one     *exec.Cmd    // process 1
+	groups  cgroup.Group // parent of the per-boot groups
+	group   cgroup.Group // group for the current boot
+	one     *exec.Cmd    // the init process
 	console bytes.Buffer
 }
 
-// Start starts a Debian on the host and returns when systemd has started all. shown
-// are files and folders of here that it has too, by their paths there: a device, for
-// example. It ends with the test.
+// Start boots a machine on the host, and waits until systemd has finished starting. shown maps paths in the
+// machine to local files, directories or devices to mount there. The machine stops when the test ends.
 func Start(tb testing.TB, host *lab.Host, shown map[string]string) *Machine {
 	tb.Helper()
 	return start(tb, host, "systemd", shown)
 }
 
-// StartOpenRC starts a Debian that is as much like Alpine as it can be: BusyBox is its process 1 and
-// its shell, and OpenRC starts its services. It has no program of systemd.
+// StartOpenRC boots a machine that imitates Alpine: BusyBox provides init and the shell, OpenRC starts the
+// services, and systemd's tools are absent.
 func StartOpenRC(tb testing.TB, host *lab.Host) *Machine {
 	tb.Helper()
 	return start(tb, host, "openrc", nil)
@@ -100,13 +97,12 @@ func start(tb testing.TB, host *lab.Host, manager string, shown map[string]strin
 	return m
 }
 
-// PowerOff ends all processes of the machine at once, as when its power fails. What
-// it has written stays.
+// PowerOff kills all of the machine's processes, like a power failure. Its files are kept.
 func (m *Machine) PowerOff() {
 	if m.one == nil || m.one.Process == nil {
 		return
 	}
-	_ = m.one.Process.Kill() // and with process 1 all others
+	_ = m.one.Process.Kill() // killing init kills the whole PID namespace
 	_ = m.one.Wait()
 }
 
@@ -115,7 +111,7 @@ func (m *Machine) PowerOff() {
 func (m *Machine) PowerOn() {
 	m.tb.Helper()
 	var err error
-	m.group, err = m.groups.New() // the group of the last boot hands down controllers, so it takes no process
+	m.group, err = m.groups.New() // the previous boot's group delegates controllers, so it cannot hold processes
 	if err != nil {
 		m.tb.Fatalf("make a control group: %v", err)
 	}
@@ -157,8 +153,8 @@ func newGroup(tb testing.TB) cgroup.Group {
 	return group
 }
 
-// StartInside starts a command that Command returned, within the machine's control group. A command
-// needs that to make containers: Linux lets no process enter a namespace's groups from outside.
+// StartInside starts a command from Command in the machine's control group. This is needed to create containers,
+// because Linux does not let a process enter a cgroup namespace's groups from outside.
 func (m *Machine) StartInside(cmd *exec.Cmd) error {
 	group, err := m.group.Child("commands")
 	if err != nil {
@@ -167,7 +163,7 @@ func (m *Machine) StartInside(cmd *exec.Cmd) error {
 	return group.Start(cmd)
 }
 
-// Command returns a command on the machine, as root.
+// Command returns a command that runs as root on the machine.
 func (m *Machine) Command(program string, args ...string) *exec.Cmd {
 	enter := []string{"--target", strconv.Itoa(m.PID), "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root", "--wd"}
 	cmd := exec.Command("nsenter", append(append(enter, program), args...)...)
@@ -175,8 +171,7 @@ func (m *Machine) Command(program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// Run runs a command on the machine and returns what it writes. The error of a
-// failed command holds that too.
+// Run runs a command on the machine and returns its combined output. On failure, the error includes the output.
 func (m *Machine) Run(program string, args ...string) (string, error) {
 	out, err := m.Command(program, args...).CombinedOutput()
 	if err != nil {
@@ -185,7 +180,7 @@ func (m *Machine) Run(program string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// MustRun is Run for a command that has to succeed.
+// MustRun is like Run, but fails the test on error.
 func (m *Machine) MustRun(program string, args ...string) string {
 	m.tb.Helper()
 	out, err := m.Run(program, args...)
@@ -195,13 +190,13 @@ func (m *Machine) MustRun(program string, args ...string) string {
 	return out
 }
 
-// Path returns where a file of the machine is seen from here. A link there that
-// begins with "/" leads to a file of here.
+// Path returns the path at which the test can access a file on the machine. Absolute symlinks resolve on the test
+// host, not on the machine.
 func (m *Machine) Path(path string) string {
 	return filepath.Join("/proc", strconv.Itoa(m.PID), "root", path)
 }
 
-// Copy copies a file of here to the machine.
+// Copy copies a local file to the machine.
 func (m *Machine) Copy(from, to string) {
 	m.tb.Helper()
 	data, err := os.ReadFile(from)

@@ -15,8 +15,8 @@ func findFuzzTargets(root string) ([]testFunction, error) {
 	return findFunctions(root, func(name string) bool { return strings.HasPrefix(name, "Fuzz") })
 }
 
-// fuzz is make fuzz. It runs each target for length, a value of go test's -fuzztime, and goes on after
-// a failure. It returns the number of targets.
+// fuzz implements make fuzz. It runs each target with -fuzztime=length, continues after failures, and returns the
+// number of targets.
 func (g *gate) fuzz(ctx context.Context, length string) int {
 	targets, err := findFuzzTargets(".")
 	if err != nil {
@@ -36,9 +36,9 @@ func (g *gate) fuzz(ctx context.Context, length string) int {
 	return len(targets)
 }
 
-// ownDeadline matches a run that has failed only with the end of its -fuzztime. Go 1.26 does that now
-// and then: CoordinateFuzzing in internal/fuzz compares the error with that of a child context, which
-// ends a moment later. A failure of the target has more lines, with its input.
+// ownDeadline matches a run that failed only because its -fuzztime expired. This happens occasionally in Go 1.26:
+// CoordinateFuzzing in internal/fuzz compares the error with that of a child context, which is cancelled slightly
+// later. A real failure prints more lines, including the input.
 var ownDeadline = regexp.MustCompile(`(?m)^--- FAIL: \w+ \(.*\)\n +context deadline exceeded\nFAIL\n`)
 
 // foundNothing reports whether go test has fuzzed a target without a failure.

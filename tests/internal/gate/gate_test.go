@@ -128,7 +128,8 @@ func TestJobHasProcessorTime(t *testing.T) {
 	}
 }
 
-// A job that fails without a failed test must not pass: a compiler's error, or a killed process.
+// A job that exits with an error must count as failed even if no test failed, as happens with a compile error or a
+// killed process.
 func TestJobFails(t *testing.T) {
 	for _, events := range []bool{false, true} {
 		var out strings.Builder
@@ -140,7 +141,7 @@ func TestJobFails(t *testing.T) {
 	}
 }
 
-// The gate finds the tests of ./tests in their source. It must miss none that go test would run.
+// The gate finds the tests in ./tests by parsing their source. It must not miss any that go test would run.
 func TestFindWholeTests(t *testing.T) {
 	dir := t.TempDir()
 	const source = `package tests
@@ -161,7 +162,7 @@ func (w *world) TestNothing() {}
 	}
 }
 
-// The end of a soak stops a job. What the job says about that is no failure.
+// A job that is interrupted at the end of a soak is reported as stopped, not as failed.
 func TestJobIsStopped(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()

@@ -29,27 +29,27 @@ const (
 const yield = `{ echo 19 >/proc/self/autogroup; } 2>/dev/null
 exec chrt --idle 0 "$@"`
 
-// isolate gives a command a devpts and a list of network namespaces of its own. Tests name PTYs
-// by number. In a shared devpts another test gets that number as soon as it is free.
+// isolate gives a command a private devpts and /run/netns. Tests refer to PTYs by number, and in a shared devpts
+// another test could reuse a number as soon as it is free.
 const isolate = `mount -t devpts -o newinstance,ptmxmode=666,mode=620,gid=5 devpts /dev/pts
 mount --bind /dev/pts/ptmx /dev/ptmx
 mkdir -p /run/netns
 mount -t tmpfs tmpfs /run/netns
 exec "$@"`
 
-// job is one command.
+// job describes a command for the gate to run.
 type job struct {
 	name    string
 	args    []string
 	dir     string   // relative to the repository's root
-	env     []string // in addition to the gate's
-	variant string   // tells runs of the same tests apart in the report
-	events  bool     // it prints what go test -json prints
-	private bool     // it runs under isolate where that is possible
+	env     []string // added to the gate's environment
+	variant string   // distinguishes runs of the same tests in the report
+	events  bool     // the output is in go test -json format
+	private bool     // run under isolate if possible
 	nice    int
 }
 
-// command returns the job's command, in a process group of its own. The end of ctx interrupts it.
+// command returns the job's command, which runs in its own process group and is interrupted when ctx is done.
 func (g *gate) command(ctx context.Context, j job) *exec.Cmd {
 	args := j.args
 	switch j.nice {
@@ -70,8 +70,8 @@ func (g *gate) command(ctx context.Context, j job) *exec.Cmd {
 	return cmd
 }
 
-// run runs a job, gives its output to the report, and returns its times. A job that the end of ctx
-// interrupts has not failed.
+// run runs a job, passes its output to the report, and returns its timing. A job that is interrupted by ctx does
+// not count as failed.
 func (g *gate) run(ctx context.Context, j job) timed {
 	cmd := g.command(ctx, j)
 	var text bytes.Buffer
@@ -91,10 +91,10 @@ func (g *gate) run(ctx context.Context, j job) timed {
 		_ = writer.Close()
 	}()
 	failed := g.report.read(ctx, events, j.variant)
-	_, _ = io.Copy(io.Discard, events) // the job has ended after this
+	_, _ = io.Copy(io.Discard, events) // wait for the job to exit
 	switch {
 	case ctx.Err() != nil:
-		if cmd.Process != nil { // a child that was just starting has missed the interrupt
+		if cmd.Process != nil { // a child that was just starting may have missed the interrupt
 			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 		}
 		g.report.print("stopped\t" + strings.Join(j.args, " ") + "\n")
@@ -107,7 +107,7 @@ func (g *gate) run(ctx context.Context, j job) timed {
 	return times
 }
 
-// runPlain returns the processor time of a command and of the processes that it waited for.
+// runPlain runs a command, and returns the CPU time used by it and the children that it waited for.
 func runPlain(cmd *exec.Cmd) (time.Duration, error) {
 	err := cmd.Run()
 	if cmd.ProcessState == nil {
@@ -116,15 +116,15 @@ func runPlain(cmd *exec.Cmd) (time.Duration, error) {
 	return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), err
 }
 
-// runInGroup runs a command in a new control group, and returns the processor time of all that ran there.
-// That includes daemons and Debian machines, which runPlain misses.
+// runInGroup runs a command in a new control group, and returns the group's total CPU time. Unlike runPlain, this
+// includes daemons and Debian machines.
 func runInGroup(cmd *exec.Cmd, nice int) (used time.Duration, err error) {
 	group, err := cgroup.New()
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, group.Remove()) }()
-	leaf, err := group.Child("job") // a group with processes can't hand down controllers
+	leaf, err := group.Child("job") // a group that contains processes cannot delegate controllers
 	if err != nil {
 		return 0, err
 	}

@@ -34,7 +34,7 @@ func repositoryGate(t *testing.T) *gate {
 	return g
 }
 
-// countJobs counts the jobs that have an argument, by that argument and the variant.
+// countJobs counts how many jobs use each argument, keyed by argument and variant.
 func countJobs(l lanes) map[string]int {
 	runs := map[string]int{}
 	for _, queues := range l {
@@ -49,7 +49,8 @@ func countJobs(l lanes) map[string]int {
 	return runs
 }
 
-// No test may leave the gate: a lane that nobody starts, or a list with an old name, would drop it in silence.
+// Every test must run in exactly one lane. A lane that is never started, or an outdated name in a list, would
+// silently drop tests.
 func TestLanesHaveEveryTest(t *testing.T) {
 	g := repositoryGate(t)
 	tests, err := findWholeTests("tests")

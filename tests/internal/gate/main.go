@@ -1,18 +1,18 @@
 // Command gate runs the tests of this repository and reports on them. The Makefile
 // calls it from the repository's root, with the project's build flags in the environment.
 //
-//	gate test          make test: what needs Go alone
-//	gate all LANE      make test-all: everything else, or some lanes of it
+//	gate test          make test: the tests that need only Go
+//	gate all LANE      make test-all: all other tests, or selected lanes
 //	gate change LANE   make test-change: the part of those lanes that is in the quick gate
-//	gate stress NAME   make stress: some tests again and again, on busy processors
-//	gate soak 30m      make soak: the randomized tests with fresh seeds, again and again
+//	gate stress NAME   make stress: repeat the named tests under CPU load
+//	gate soak 30m      make soak: repeat the randomized tests with new seeds
 //	gate fuzz 30s      make fuzz: each fuzz target of each module
 //
 // No test is ever retried. The exit code is 1 if a test or a build failed, if no test
 // ran, or, with SERIALSPAN_TEST_REQUIRE=1, if a test was skipped.
 //
-// lanes.go says what runs when, and quick.go what of that runs for each change. plan.go makes the jobs,
-// and job.go starts their processes. progress.go prints progress, report.go the result, and times.go where the time went.
+// lanes.go defines the lanes, and quick.go the subset that runs for each change. plan.go creates the jobs, and
+// job.go runs them. progress.go, report.go and times.go print the progress, results and timings.
 package main
 
 import (
@@ -37,7 +37,7 @@ func main() {
 	}
 }
 
-// errFailed ends a run whose report has said what failed.
+// errFailed is returned when tests failed and the report has already listed them.
 var errFailed = errors.New("tests failed")
 
 const usage = "usage: gate test | all [LANE] | change [LANE] | stress NAME | soak DURATION | fuzz DURATION"
@@ -52,7 +52,7 @@ func run(ctx context.Context, args []string) error {
 		return err
 	}
 	defer os.RemoveAll(g.dir)
-	last, hasTimes := "", false // the report's last lines
+	last, hasTimes := "", false // the closing line, and whether to print timings
 	require := os.Getenv("SERIALSPAN_TEST_REQUIRE") == "1"
 	switch args[0] {
 	case "test":

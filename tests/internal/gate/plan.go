@@ -18,9 +18,9 @@ import (
 
 const (
 	kubeModule = "cmd/serialspan-kube"
-	// hangLimit ends a job that hangs. From empty caches a job in the background can take over an hour.
+	// hangLimit is the timeout for each job. With empty caches, a background job can take over an hour.
 	hangLimit = "2h"
-	// soakFactor is how many times as many seeds a soak gives each loop.
+	// soakFactor multiplies the number of seeds that each randomized test uses in a soak.
 	soakFactor = 10
 	// packagesAtOnce is how many packages make test runs side by side, at least. Many tests wait in real time,
 	// so Go's default of one package for each processor would leave a small machine half idle.
@@ -29,24 +29,24 @@ const (
 	fewerCollections = "GOGC=200"
 )
 
-// enduring are the tests of ./tests that wait for about ten minutes in a soak. They have a queue of their
-// own, so that they end before the soak does.
+// enduring lists the tests in ./tests that take about ten minutes in a soak. They get their own queue, so that
+// they finish before the soak ends.
 var enduring = []string{"TestProgramsOnUSB", "TestModbusThroughCuts", "TestZigbee", "TestStandby"}
 
-// guaranteesTest plays random faults against real agents. It needs little processor time, so a soak runs it beside
-// all other tests.
+// guaranteesTest injects random faults into real agents. It needs little CPU time, so a soak runs it in parallel
+// with all other tests.
 const guaranteesTest = "TestGuarantees"
 
-// gate is one run.
+// gate holds the state of one invocation.
 type gate struct {
 	report   *report
-	dir      string   // temporary
-	env      []string // of all jobs
+	dir      string   // temporary directory
+	env      []string // extra environment for all jobs
 	units    []string // packages whose tests need nothing but Go
-	fullSize []string // those of units that have full-size tests
+	fullSize []string // the subset of units with full-size tests
 	harness  []string // packages below tests/ whose tests start hosts and virtual machines
 	race     bool     // there is a C compiler, which the race detector needs
-	private  bool     // a job can have a mount namespace
+	private  bool     // jobs can get their own mount namespace
 	counted  bool     // each job gets a control group, which counts its processor time
 }
 
@@ -76,7 +76,7 @@ func newGate(ctx context.Context) (*gate, error) {
 	return g, err
 }
 
-// test is make test.
+// test implements make test.
 func (g *gate) test(ctx context.Context) {
 	p := &progress{report: g.report}
 	stop := p.start()
@@ -107,7 +107,7 @@ func (g *gate) fullSizeTests() job {
 	return j
 }
 
-// soak runs rounds of tests with fresh seeds and in a fresh order. It stops those that still run after length.
+// soak runs rounds of tests with new seeds and in random order. It stops any that are still running after length.
 func (g *gate) soak(ctx context.Context, length time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, length)
 	defer cancel()
@@ -164,20 +164,20 @@ func (g *gate) prepare(ctx context.Context) (tests []wholeTest, ok bool) {
 	return tests, g.report.failed == 0
 }
 
-// queue is jobs that start in order.
+// queue is a list of jobs that start in order.
 type queue struct {
-	first  []job // these end before any other job of the phase starts
+	first  []job // these finish before any other job in the phase starts
 	jobs   []job
-	atOnce int // 0 means 1
+	atOnce int // how many jobs run in parallel; 0 means 1
 }
 
-// phase is a lane, or another stretch of a run.
+// phase is a named part of a run, such as a lane.
 type phase struct {
 	name       string
 	background bool // its jobs get only the processor time that other jobs leave idle
 }
 
-// phase works through the queues, all at the same time.
+// phase runs the queues concurrently, and waits for them to finish.
 func (g *gate) phase(ctx context.Context, p phase, queues ...queue) {
 	began := time.Now()
 	var (
@@ -220,29 +220,29 @@ func (g *gate) phase(ctx context.Context, p phase, queues ...queue) {
 	g.report.phaseEnded(p.name, time.Since(began), jobs)
 }
 
-// goTest tests packages. make lint runs vet, so go test doesn't.
+// goTest returns a job that tests packages. It turns off vet, which make lint already runs.
 func goTest(name, variant string, packages []string, flags ...string) job {
 	return job{name: name, variant: variant, events: true, args: slices.Concat([]string{"go", "test", "-json", "-vet=off", "-timeout=" + hangLimit}, flags, packages)}
 }
 
-// niced lets tests that wait for real programs get a processor before the job does.
+// niced lowers a job's priority, so that it does not starve tests that wait for real programs.
 func niced(j job) job {
 	j.nice = low
 	return j
 }
 
-// raced tests packages under the race detector, on one processor. Go 1.26 crashes under it
-// where two processors fire timers of one synctest bubble at once: runtime.(*timer).maybeRunChan
-// uses the bubble's one race context on both. narrow runs the same tests on all processors,
-// and with all their seeds: the race detector makes them several times slower.
+// raced returns a job that tests packages with the race detector, on one CPU. With more, Go 1.26 crashes when two
+// CPUs fire timers of one synctest bubble at once, because runtime.(*timer).maybeRunChan uses the bubble's race
+// context on both. The race detector is several times slower, so the job uses fewer seeds. narrow runs the same
+// tests with all CPUs and seeds.
 func (g *gate) raced(name string, packages []string) job {
 	j := goTest(name, "race", packages, "-count=1", "-shuffle=on", "-short", "-cpu=1")
 	j.private = true
 	return g.withRace(j)
 }
 
-// raceFlags leave the arithmetic of Go's key exchanges and signatures uninstrumented. It works on
-// values of its own, and would take half the time of a simulation.
+// raceFlags exclude the arithmetic of Go's key exchanges and signatures from race instrumentation. That code
+// shares no data, and would take half of a simulation's time.
 var raceFlags = []string{
 	"-race",
 	"-gcflags=crypto/internal/fips140/edwards25519/...=-race=false",
@@ -268,7 +268,8 @@ func narrowArch(ctx context.Context) string {
 	return ""
 }
 
-// narrow tests packages as programs for arch, a result of narrowArch. Many Raspberry Pis run 32-bit programs.
+// narrow returns a job that tests packages on the architecture from narrowArch. Many Raspberry Pis run 32-bit
+// programs.
 func narrow(name, arch string, packages []string) job {
 	j := goTest(name, arch, packages, "-count=1", "-shuffle=on")
 	j.private, j.env = true, []string{"GOARCH=" + arch}
@@ -281,17 +282,17 @@ func kubeTests() job {
 	return j
 }
 
-// crossBuild compiles the agent for another architecture of a release.
+// crossBuild returns a job that cross-compiles the agent for a release architecture.
 func crossBuild(arch string) job {
 	return job{name: "build for " + arch, args: []string{"go", "build", "-o", os.DevNull, "./cmd/serialspan"}, env: []string{"GOARCH=" + arch, "GOARM=6"}}
 }
 
-// whole runs one test of ./tests, in a process of its own.
+// whole returns a job that runs one test from ./tests in its own process.
 func (g *gate) whole(name string) job {
 	return compiledTest(filepath.Join(g.dir, "tests.test"), testFunction{"tests", name})
 }
 
-// compiledTest runs one test of a program that go test -c has made.
+// compiledTest returns a job that runs one test from a binary built by go test -c.
 func compiledTest(program string, t testFunction) job {
 	return job{name: t.name, dir: t.dir, events: true, private: true, args: []string{
 		"go", "tool", "test2json", "-t", "-p", module + "/" + t.dir,

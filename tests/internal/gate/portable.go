@@ -5,14 +5,15 @@ import (
 	"strings"
 )
 
-// portablePackages have files that -tags portable chooses, or code that those files change. All their tests run with that tag.
+// portablePackages lists the packages whose behaviour depends on -tags portable. All their tests also run with
+// that tag.
 var portablePackages = []string{
 	"./bridge/publish", "./bridge/homeassistant", "./bridge/internal/port", "./bridge/internal/gateway", "./bridge/mdns", "./bridge/pathwatch",
 	"./bridge/attach/internal/listener", "./bridge/attach/internal/streamport", "./mesh/internal/underlay", "./mesh/internal/beacon",
 	"./cmd/serialspan/internal/cli/run", "./bridge/internal/standstill",
 }
 
-// attachPackage has such files too, but most of its tests need PTYs. attachTests are those that need none.
+// attachPackage also depends on the tag, but most of its tests need PTYs. attachTests lists those that do not.
 const attachPackage = "./bridge/attach"
 
 var attachTests = []string{
@@ -24,7 +25,7 @@ var attachTests = []string{
 	"TestShortConnections", "TestTelnetSynch", "TestSilentClientGetsTheFirstReply",
 }
 
-// portableJobs test the back end of Windows and macOS on Linux.
+// portableJobs returns the jobs that test the Windows and macOS back end on Linux.
 func portableJobs() []job {
 	flags := []string{"-tags=portable", "-count=1", "-shuffle=on", "-short"}
 	whole := goTest("portable packages", "portable", portablePackages, flags...)

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// A package with a portable file that the lane leaves out would run on no system that we test.
+// Every package with a _portable.go file must be in the portable jobs, or that code would never be tested. The
+// tests named in attachTests must exist.
 func TestLaneHasEveryPortablePackage(t *testing.T) {
 	t.Chdir("../../..")
 	out, err := exec.Command("go", "list", "-tags=portable", "-f", "{{.ImportPath}} {{.GoFiles}}", "./...").Output()

@@ -16,7 +16,7 @@ const progressInterval = 15 * time.Second
 // test ends.
 type progress struct {
 	report   *report
-	compiled atomic.Int64 // packages
+	compiled atomic.Int64 // number of packages compiled so far
 }
 
 // start prints a line after each progressInterval, until stop is called.

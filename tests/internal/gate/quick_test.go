@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// A list with an old name would drop a test from the quick gate in silence. A new test must not get in by itself.
+// The quick gate must run every test and package in its lists, so that a rename cannot silently drop one. It must
+// not pick up new tests automatically.
 func TestQuickPart(t *testing.T) {
 	g := repositoryGate(t)
 	all, err := findWholeTests("tests")

@@ -36,7 +36,7 @@ type report struct {
 	phases  []timedPhase
 	tests   []timed
 	skipped []string
-	said    []string // by tests that failed: the first line of each message
+	said    []string // names of failed tests, and the first line of each of their messages
 	passed  int
 	failed  int // tests, packages and jobs
 }
@@ -51,7 +51,7 @@ type stream struct {
 	last    string            // the top-level test of ./tests that ended last
 }
 
-// read takes the events of one job until ctx ends, and returns whether they reported a failure.
+// read processes a job's events until EOF or until ctx is done, and reports whether any was a failure.
 func (r *report) read(ctx context.Context, in io.Reader, variant string) (failed bool) {
 	s := stream{report: r, variant: variant, pending: map[string]string{}}
 	lines := bufio.NewScanner(in)
@@ -59,7 +59,7 @@ func (r *report) read(ctx context.Context, in io.Reader, variant string) (failed
 	for lines.Scan() && ctx.Err() == nil {
 		var e event
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
-			r.broken("go", lines.Text()) // go's own complaints are not JSON
+			r.broken("go", lines.Text()) // errors from the go command itself are not JSON
 			failed = true
 			continue
 		}
@@ -86,7 +86,7 @@ func (r *report) countPassed() int {
 	return r.passed
 }
 
-// pass notes a test that go test did not report by events.
+// pass records a passing test that produced no JSON events.
 func (r *report) pass(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,7 +94,7 @@ func (r *report) pass(name string) {
 	fmt.Fprintf(r.out, "ok  \t%s\n", name)
 }
 
-// broken notes a failure that is not one of a test.
+// broken records a failure outside a test, such as a build error.
 func (r *report) broken(what, text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -124,7 +124,7 @@ func (s *stream) handle(e event) {
 	}
 }
 
-// name is what the report calls a package or a test: "mesh TestRelay (race)".
+// name formats a package or test for the report, for example "mesh TestRelay (race)".
 func (s *stream) name(pkg, test string) string {
 	return withVariant(strings.TrimSpace(strings.TrimPrefix(pkg, module+"/")+" "+test), s.variant)
 }
@@ -164,7 +164,7 @@ func (s *stream) testEnded(e event, text string) {
 func (s *stream) packageEnded(e event) {
 	name := s.name(e.Package, "")
 	if e.Package == module+"/tests" && !regexp.MustCompile(scope.Plain).MatchString(s.last) {
-		name = s.name(e.Package, s.last) // each of these is a job
+		name = s.name(e.Package, s.last) // each of these tests runs as a separate job
 	}
 	switch e.Action {
 	case "pass":
@@ -174,7 +174,7 @@ func (s *stream) packageEnded(e event) {
 		}
 		fmt.Fprintf(s.out, "ok  \t%s\t%s\n", name, took)
 	case "fail":
-		// The package's own output has the seed of -shuffle. Tests that never ended were killed, or called os.Exit.
+		// Print the remaining output. It includes the -shuffle seed, and tests that were killed or called os.Exit.
 		for _, key := range slices.Sorted(maps.Keys(s.pending)) {
 			if strings.HasPrefix(key, e.Package+"\x00") {
 				fmt.Fprint(s.out, s.pending[key])
@@ -187,14 +187,14 @@ func (s *stream) packageEnded(e event) {
 	}
 }
 
-// message matches the first line of what a test says by t.Log, t.Error and so on.
+// message matches the first line of a message from t.Log, t.Error and similar calls.
 var message = regexp.MustCompile(`^\s+\w+\.go:\d+: `)
 
-// maxSaid bounds each line that conclude repeats, bytes.
+// maxSaid is the maximum length in bytes of a line that conclude repeats.
 const maxSaid = 300
 
-// conclude repeats what failed tests said, since logs of other programs come after that. It
-// prints the counts and returns whether all is well.
+// conclude repeats the messages of failed tests, which are otherwise buried in logs. It then prints the totals,
+// and reports whether the run passed.
 func (r *report) conclude(require bool) bool {
 	if len(r.said) > 0 {
 		fmt.Fprintln(r.out, "\nFailed tests, and what they said:")
@@ -206,8 +206,7 @@ func (r *report) conclude(require bool) bool {
 	return r.failed == 0 && r.passed > 0 && (!require || len(r.skipped) == 0)
 }
 
-// reason takes what a test said when it skipped out of its output, without the
-// file and line before it.
+// reason extracts the skip message from a test's output, without the file:line prefix.
 func reason(text string) string {
 	var said []string
 	for line := range strings.Lines(text) {

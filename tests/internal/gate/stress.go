@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// stressTime bounds the repeats of make stress. Compiling the tests comes before it.
+	// stressTime is the time limit for make stress, excluding compilation.
 	stressTime = 5 * time.Minute
-	// wholeRepeats is how often a test of ./tests runs in that time at most.
+	// wholeRepeats is the maximum number of runs for a test in ./tests.
 	wholeRepeats = 10
-	// unitRepeats is the same for any other test.
+	// unitRepeats is the maximum number of runs for any other test.
 	unitRepeats = 100
 )
 
-// findStressed returns the tests below root that a value of RUN names, with commas between them.
-// Tests of several packages can have the same name.
+// findStressed returns the tests under root that are named in text, the comma-separated value of RUN. A name can
+// match tests in several packages.
 func findStressed(root, text string) ([]testFunction, error) {
 	if text == "" {
 		return nil, errors.New("no test is named; write make stress RUN=TestCuts or RUN=TestCuts,TestHangup")
@@ -40,15 +40,15 @@ func findStressed(root, text string) ([]testFunction, error) {
 	return tests, nil
 }
 
-// stress is make stress. It runs the tests in turns beside a busy loop on each processor, until one fails,
-// all have had their repeats, or length is nearly over. It returns a text that counts the runs of each.
+// stress implements make stress. It keeps every CPU busy and runs the tests round-robin, until one fails, all
+// reach their run limit, or length has nearly passed. It returns a summary of the runs.
 //
-// A test runs again only if its slowest run would end with a tenth of length to spare. So a run that
-// lasts until the end counts as hung.
+// A test is restarted only if its slowest run so far would finish with a tenth of length to spare. A test that is
+// still running at the deadline is therefore treated as hung.
 func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Duration) string {
 	g.shareBuilds()
 	g.run(ctx, job{args: []string{"go", "tool", "-n", "test2json"}}) // Go compiles the tool at its first use
-	programs := map[string]string{}                                  // by folder
+	programs := map[string]string{}                                  // test binaries by directory
 	for _, t := range tests {
 		if programs[t.dir] == "" {
 			programs[t.dir] = filepath.Join(g.dir, fmt.Sprint(len(programs), ".test"))
@@ -87,8 +87,8 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 	return g.countRuns(tests, runs)
 }
 
-// countRuns returns a line for each test with the number of its runs that passed. A test without
-// such a run has proved nothing, so it fails.
+// countRuns returns a line for each test with its number of passing runs. A test that never passed counts as a
+// failure.
 func (g *gate) countRuns(tests []testFunction, runs []int) string {
 	var lines []string
 	hasFailed := g.report.failed > 0

@@ -33,7 +33,7 @@ func TestFlaky(t *testing.T) {
 		run    string
 		length time.Duration
 		counts string
-		says   string // "": all is well
+		says   string // expected failure message; "" if the run must pass
 	}{
 		{"TestSound", wait.Limit, "  10 runs passed: tests TestSound", ""},
 		{"TestSound,TestFlaky", wait.Limit, "   3 runs passed: tests TestSound\n   2 runs passed: tests TestFlaky", "the third run fails"},

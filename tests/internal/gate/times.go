@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// slowest is how many tests printTimes names.
+// slowest is the number of slow tests that printTimes lists.
 const slowest = 20
 
-// timed is a phase, a job or a test with the time that it took.
+// timed records how long a phase, job or test took.
 type timed struct {
 	name      string
 	took      time.Duration
-	processor time.Duration // of all its processes; unknown for tests
+	processor time.Duration // total CPU time; not measured for individual tests
 }
 
-// timedPhase is a phase that has ended, with its jobs.
+// timedPhase holds the timing of a finished phase and its jobs.
 type timedPhase struct {
 	timed
 	jobs []timed
@@ -34,7 +34,7 @@ func (r *report) phaseEnded(name string, took time.Duration, jobs []timed) {
 	r.phases = append(r.phases, p)
 }
 
-// printJobs prints the times of each job, the most expensive of each phase first.
+// printJobs prints the timing of each job, sorted by CPU time within each phase.
 func (r *report) printJobs() {
 	if len(r.phases) == 0 {
 		return
@@ -48,8 +48,9 @@ func (r *report) printJobs() {
 	}
 }
 
-// printTimes prints the times of each phase, and the slowest tests. earlier are the phases before this
-// run, such as "make lint=42s,make test=3m". Phases overlap, so took is the wall time of this run.
+// printTimes prints the timing of each phase, and the slowest tests. earlier lists phases that ran before the gate
+// started, such as "make lint=42s,make test=3m". took is the gate's total wall time, which cannot be summed from
+// the phases because they overlap.
 func (r *report) printTimes(earlier string, took time.Duration) {
 	fmt.Fprintln(r.out, "\nPhases, minutes of wall time and of processor time:")
 	for phase := range strings.SplitSeq(earlier, ",") {

@@ -15,15 +15,14 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// wholeTest is a test of ./tests.
+// wholeTest describes an end-to-end test in ./tests.
 type wholeTest struct {
 	name     string
-	parallel bool // its first statement is t.Parallel(); the others run alone
-	seeded   bool // it draws from package seeds
+	parallel bool // starts with t.Parallel(); other tests run alone
+	seeded   bool // uses package seeds
 }
 
-// findWholeTests reads the tests in a folder from their source, without those of make test.
-// The longest come first.
+// findWholeTests parses the test files in dir, and returns the tests that make test does not run, longest first.
 func findWholeTests(dir string) ([]wholeTest, error) {
 	names, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
 	if err != nil {
@@ -42,7 +41,7 @@ func findWholeTests(dir string) ([]wholeTest, error) {
 		}
 	}
 	first := slices.Concat(longest, light, building)
-	rank := func(t wholeTest) uint { return uint(slices.Index(first, t.name)) } // -1 is the largest
+	rank := func(t wholeTest) uint { return uint(slices.Index(first, t.name)) } // unlisted tests (-1) sort last
 	slices.SortStableFunc(tests, func(a, b wholeTest) int { return cmp.Compare(rank(a), rank(b)) })
 	return tests, nil
 }
@@ -50,7 +49,7 @@ func findWholeTests(dir string) ([]wholeTest, error) {
 // testFunction is a function in the test files of the package in dir.
 type testFunction struct{ dir, name string }
 
-// findFunctions returns the functions of the test files below root whose names are wanted, in all modules.
+// findFunctions returns the functions in test files under root, in all modules, whose names satisfy isWanted.
 func findFunctions(root string, isWanted func(name string) bool) (found []testFunction, err error) {
 	err = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		switch {
@@ -70,7 +69,7 @@ func findFunctions(root string, isWanted func(name string) bool) (found []testFu
 	return found, err
 }
 
-// findFullSizePackages returns those of the packages that have a full-size test.
+// findFullSizePackages returns the packages that have a full-size test.
 func findFullSizePackages(packages []string) ([]string, error) {
 	tests, err := findFunctions(".", func(name string) bool { return isTest(name) && strings.Contains(name, scope.FullSize) })
 	hasNone := func(name string) bool {
@@ -79,7 +78,7 @@ func findFullSizePackages(packages []string) ([]string, error) {
 	return slices.DeleteFunc(slices.Clone(packages), hasNone), err
 }
 
-// eachFunction visits the functions of a Go file, without the methods.
+// eachFunction calls visit for each function in a Go file, skipping methods.
 func eachFunction(path string, visit func(*ast.FuncDecl)) error {
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 	if err != nil {

@@ -13,14 +13,14 @@ import (
 	"testing"
 )
 
-// Module is the path that every import of our own begins with.
+// Module is this repository's module path.
 const Module = "github.com/serialspan/serialspan"
 
-// Listed is what `go list -json` says of a package.
+// Listed is the output of `go list -json` for one package.
 type Listed struct {
 	ImportPath   string
 	Dir          string
-	Export       string // the file of its types
+	Export       string // path of the export data file
 	GoFiles      []string
 	TestGoFiles  []string
 	XTestGoFiles []string
@@ -29,7 +29,7 @@ type Listed struct {
 	Module       *struct{ Path string }
 }
 
-// Name returns the path below the module, "." for its root.
+// Name returns the import path relative to the module, or "." for the module root.
 func (p Listed) Name() string {
 	if p.ImportPath == Module {
 		return "."
@@ -40,7 +40,7 @@ func (p Listed) Name() string {
 // Ours reports whether the package belongs to this module.
 func (p Listed) Ours() bool { return p.Module != nil && p.Module.Path == Module }
 
-// List runs go list once.
+// List returns the module's packages and their dependencies by import path. It runs go list only once.
 var List = sync.OnceValues(func() (map[string]Listed, error) {
 	cmd := exec.Command("go", "list", "-buildvcs=false", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,Standard,Module", Module+"/...")
 	out, err := cmd.Output()
@@ -74,5 +74,5 @@ func Packages(t *testing.T) map[string]Listed {
 	return all
 }
 
-// Below reports whether name is top or in a folder of it.
+// Below reports whether name is top or a path under it.
 func Below(top, name string) bool { return name == top || strings.HasPrefix(name, top+"/") }

@@ -15,8 +15,7 @@ import (
 	"slices"
 )
 
-// Typed is a package of ours with the types of all that its files say, without
-// those of tests.
+// Typed is a parsed and type-checked package, excluding its test files.
 type Typed struct {
 	Listed
 	Types *types.Package
@@ -25,7 +24,7 @@ type Typed struct {
 	Info  *types.Info
 }
 
-// TypeCheck reads a package whose files are given by name.
+// TypeCheck parses and type-checks a package. sources maps file names to their contents.
 func TypeCheck(l Listed, sources map[string]string, all map[string]Listed) (*Typed, error) {
 	p := &Typed{Listed: l, Fset: token.NewFileSet(), Info: &types.Info{
 		Types: map[ast.Expr]types.TypeAndValue{}, Defs: map[*ast.Ident]types.Object{}, Uses: map[*ast.Ident]types.Object{},

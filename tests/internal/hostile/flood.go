@@ -11,11 +11,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// flood does for as long as -for all that costs others something: it opens the device
-// again and again, holds streams of every protocol on which it says nothing, tells of
-// members that do not exist, and of news that are none.
+// flood runs several load attacks at once for the duration of -for: repeated device opens, idle streams on every
+// protocol, fake members and junk broadcasts.
 func flood(ctx context.Context, m *member) error {
-	if err := inventMembers(ctx, m); err != nil { // later they hardly get through
+	if err := inventMembers(ctx, m); err != nil { // send one batch first, since few get through under load
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.lasts)
@@ -37,12 +36,12 @@ func flood(ctx context.Context, m *member) error {
 	return all.Wait()
 }
 
-// heldStreams is how many streams holdStreams keeps open: some of what a member may
-// have, so that the other attacks have theirs.
+// heldStreams is the number of streams that holdStreams keeps open. It is below the per-member limit, so that the
+// other attacks can open streams too.
 const heldStreams = 128
 
-// holdStreams opens streams of every protocol until ctx ends, and gives up only the
-// oldest of many.
+// holdStreams opens idle streams on every protocol until ctx is done. It closes the oldest whenever more than
+// heldStreams are open.
 func holdStreams(ctx context.Context, m *member) error {
 	var opened int
 	var held []net.Conn
@@ -50,7 +49,7 @@ func holdStreams(ctx context.Context, m *member) error {
 		for _, protocol := range protocols {
 			conn, err := m.dial(ctx, protocol)
 			if err != nil {
-				continue // the target has enough for now
+				continue // the target is refusing streams for now
 			}
 			opened++
 			if held = append(held, conn); len(held) > heldStreams {
@@ -66,7 +65,7 @@ func holdStreams(ctx context.Context, m *member) error {
 	return nil
 }
 
-// tellNews broadcasts random messages until ctx ends, a thousand a second.
+// tellNews broadcasts 1000 random messages per second until ctx is done.
 func tellNews(ctx context.Context, m *member) error {
 	told := 0
 	tick := time.NewTicker(time.Millisecond)

@@ -20,7 +20,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Types of memberlist's messages, and its states of a member.
+// memberlist's message types and node states.
 const (
 	typePushPull   = 6
 	typeUser       = 8
@@ -30,8 +30,7 @@ const (
 	stateLeft  = 3
 )
 
-// gossipConn is a stream to the target's gossip: what is written is sealed as
-// mesh/internal/gossip wants it (seal.go there).
+// gossipConn is a gossip stream to the target. Writes are encrypted as in mesh/internal/gossip/seal.go.
 type gossipConn struct {
 	net.Conn
 	aead   cipher.AEAD
@@ -53,7 +52,7 @@ func (m *member) dialGossip(ctx context.Context) (*gossipConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	go func() { _, _ = io.Copy(io.Discard, conn) }() // its answer must not hold it up
+	go func() { _, _ = io.Copy(io.Discard, conn) }() // drain responses, so that the target does not block
 	return &gossipConn{Conn: conn, aead: aead, label: m.secret.Cluster.Label()}, nil
 }
 
@@ -70,12 +69,11 @@ func (c *gossipConn) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// openAtOnce is how many streams onStreams keeps open. The others are given up,
-// so that the target makes room again where it has made room before: memory that
-// is taken for the first time, and not written, costs nothing.
+// openAtOnce is the number of streams that onStreams keeps open. Closing older streams makes the target reuse
+// their memory. Fresh allocations that are never written would not count as resident memory.
 const openAtOnce = 20
 
-// onStreams writes the same to n streams, one after the other.
+// onStreams writes text to each of n gossip streams in turn.
 func (m *member) onStreams(ctx context.Context, text []byte) error {
 	log.Printf("%d streams of %d bytes", m.n, len(text))
 	var open []net.Conn
@@ -96,17 +94,17 @@ func (m *member) onStreams(ctx context.Context, text []byte) error {
 	return nil
 }
 
-// announceMembers says on each stream that a million members follow.
+// announceMembers sends a header on each stream that announces a million members.
 func announceMembers(ctx context.Context, m *member) error {
 	return m.onStreams(ctx, message(typePushPull, "Nodes", 1<<20, "UserStateLen", 0, "Join", true))
 }
 
-// announceMessage says on each stream that a message of 20 MB follows.
+// announceMessage sends a header on each stream that announces a 20 MB message.
 func announceMessage(ctx context.Context, m *member) error {
 	return m.onStreams(ctx, message(typeUser, "UserMsgLen", 20<<20))
 }
 
-// sendCompressed sends on each stream some kilobytes that become 40 MB.
+// sendCompressed sends a small message on each stream that decompresses to 40 MB.
 func sendCompressed(ctx context.Context, m *member) error {
 	plain := make([]byte, 40<<20)
 	copy(plain, message(typePushPull, "Nodes", 0, "UserStateLen", 20<<20, "Join", false))
@@ -121,18 +119,18 @@ func sendCompressed(ctx context.Context, m *member) error {
 	return m.onStreams(ctx, message(typeCompressed, "Algo", 0, "Buf", squeezed.Bytes()))
 }
 
-// version is what memberlist says that it speaks.
+// version holds the protocol versions that memberlist advertises.
 var version = []byte{1, 5, 2, 0, 0, 0}
 
-// appendState appends a member as memberlist exchanges it.
+// appendState appends a member's state in memberlist's wire format.
 func (m *member) appendState(b []byte, id identity.NodeID, record []byte, incarnation, state int) []byte {
 	address := m.secret.Cluster.Address(id).As16()
 	return appendMap(b, "Name", id.String(), "Addr", address[:], "Port", 51821, "Meta", record,
 		"Incarnation", incarnation, "State", state, "Vsn", version)
 }
 
-// tellLeft tells the target n times, a second apart, that another member has
-// left, with the incarnation given by -size; 0: with all that it may have.
+// tellLeft tells the target that another member has left, n times at one-second intervals. -size gives the
+// incarnation number, and 0 sends all likely ones.
 func tellLeft(ctx context.Context, m *member) error {
 	other, err := m.find(ctx, m.other)
 	if err != nil {
@@ -165,8 +163,8 @@ func tellLeft(ctx context.Context, m *member) error {
 	return nil
 }
 
-// likelyIncarnations are those of the first records of a member's epoch, as
-// mesh/gossip.go counts them.
+// likelyIncarnations returns the incarnation numbers of the first 50 records in a member's current epoch, computed
+// as in mesh/gossip.go.
 func (m *member) likelyIncarnations(id identity.NodeID) (all []int) {
 	for _, other := range m.mesh.Members() {
 		if other.ID == id {
@@ -178,13 +176,12 @@ func (m *member) likelyIncarnations(id identity.NodeID) (all []int) {
 	return all
 }
 
-// inventedAtOnce is how many members inventMembers tells of in one exchange: more
-// than a member may have are refused.
+// inventedAtOnce is the number of fake members per exchange. The target rejects exchanges that exceed its member
+// limit.
 const inventedAtOnce = 2000
 
-// inventMembers tells the target of n members that do not exist. Their records
-// are sound, and name addresses of somebody who has nothing to do with it:
-// -other, ports 49990 and up.
+// inventMembers announces n fake members to the target. Their records are valid, and point to an uninvolved test
+// host: the address in -other, with ports from 49990.
 func inventMembers(ctx context.Context, m *member) error {
 	victim, err := netip.ParseAddr(m.other)
 	if err != nil {
@@ -216,7 +213,7 @@ func inventMembers(ctx context.Context, m *member) error {
 	return nil
 }
 
-// invent makes a member up: its NodeID and signed record.
+// invent returns the NodeID and signed record of a new fake member.
 func (m *member) invent(name string, endpoints []netip.AddrPort) (identity.NodeID, []byte, error) {
 	made, err := identity.Generate()
 	if err != nil {

@@ -1,18 +1,14 @@
-// Command hostile is a member of the cluster that misbehaves, for tests of our
-// own agents. It joins with the cluster secret as any agent does, finds its
-// target, carries out one attack, says so on its output, and stays a member until
-// SIGTERM. It speaks to nobody but the agents of the test that started it:
-// Attack of package lab does that.
+// Command hostile is a misbehaving cluster member, used to test our own agents. It joins with the cluster secret,
+// finds its target, runs one attack, logs that it has finished, and remains a member until SIGTERM. Tests start it
+// with lab.Attack, and it talks only to that test's agents.
 //
 //	hostile -secret FILE -join HOST[:PORT] -target NODE -attack NAME [-n N] [-size BYTES] [-for TIME] [-device NAME] [-other NODE]
 //
-// To add an attack: write a function like those in gossip.go, in a file named
-// after what it attacks, and give it a line in attacks. It has a member of the
-// cluster in its hands: member.dial opens a stream to the target by any protocol,
-// member.mesh does all else that an agent can do, and the flags say how much. It
-// returns when everything is sent, or when ctx ends. Then write the test in
-// tests/hostile_*_test.go: agents by lab.StartAgent, the attack by lab.Attack, and
-// what an honest user must not notice.
+// To add an attack, write a function like those in gossip.go, in a file named after the component under test, and
+// add it to attacks. member.dial opens a stream to the target, member.mesh provides the rest of the mesh API, and
+// the flags set the size. The function returns when it has sent everything or ctx is done. Then add a test in
+// tests/hostile_*_test.go that starts agents with lab.StartAgent, runs lab.Attack, and checks that legitimate
+// users are unaffected.
 package main
 
 import (
@@ -32,7 +28,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// attacks are what -attack may name.
+// attacks maps the values of -attack to their implementations.
 var attacks = map[string]func(context.Context, *member) error{
 	"none":     func(context.Context, *member) error { return nil },
 	"pushpull": announceMembers,
@@ -50,13 +46,13 @@ var attacks = map[string]func(context.Context, *member) error{
 	"report": forgeReports,
 }
 
-// options are how an attack is to be carried out; what they mean is the attack's.
+// options holds an attack's parameters. Their exact meaning depends on the attack.
 type options struct {
-	n      int           // how many
-	size   int           // how large
-	lasts  time.Duration // how long
-	device string        // which device of the target
-	other  string        // which member besides the target
+	n      int
+	size   int
+	lasts  time.Duration
+	device string // name of a device on the target
+	other  string // a member other than the target
 }
 
 func main() {
@@ -116,7 +112,7 @@ func run(secretFile, join, target, attack string, o options) error {
 		self := &member{mesh: m, secret: secret, options: o}
 		var err error
 		if self.target, err = self.find(ctx, target); err != nil {
-			return nil // it was told to stop
+			return nil // stopped by a signal
 		}
 		began := time.Now()
 		if err := act(ctx, self); err != nil && ctx.Err() == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// member is this program's part in the cluster.
+// member holds the hostile member's mesh, target and options.
 type member struct {
 	options
 	mesh   *mesh.Mesh

@@ -5,8 +5,7 @@ import (
 	"fmt"
 )
 
-// message writes a message as memberlist does: its type, then its fields in
-// MessagePack, as a map of names to values.
+// message encodes a memberlist message: a type byte, followed by the fields as a MessagePack map.
 func message(kind byte, fields ...any) []byte {
 	return appendMap([]byte{kind}, fields...)
 }
@@ -31,7 +30,7 @@ func appendMap(b []byte, fields ...any) []byte {
 	return b
 }
 
-// appendBytes appends a raw value in the form with four bytes of length.
+// appendBytes appends a MessagePack raw value with a 32-bit length.
 func appendBytes(b, raw []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(append(b, 0xdb), uint32(len(raw))), raw...)
 }

@@ -24,8 +24,8 @@ func (m *member) openFrame(o session.Open) ([]byte, error) {
 	return session.AppendOpen(nil, o)
 }
 
-// giveUpStreams opens the device n times and gives each stream up at once, with a
-// frame behind the OPEN that the owner has not read by then.
+// giveUpStreams opens the device n times. Each time it sends a second frame after the OPEN, and closes the stream
+// before the owner has read that frame.
 func giveUpStreams(ctx context.Context, m *member) error {
 	for range m.n {
 		conn, err := m.dial(ctx, "serial/1")
@@ -48,9 +48,8 @@ func giveUpStreams(ctx context.Context, m *member) error {
 // opening is how many streams readAlong opens at the same time.
 const opening = 16
 
-// readAlong opens the device for reading again and again for as long as -for. A third
-// of the sessions are closed in order, a third of the streams given up after the
-// answer, and the others at once.
+// readAlong repeatedly opens the device read-only for the duration of -for. A third of the sessions are closed
+// cleanly, a third are abandoned after the response, and the rest are abandoned immediately.
 func readAlong(ctx context.Context, m *member) error {
 	ctx, cancel := context.WithTimeout(ctx, m.lasts)
 	defer cancel()
@@ -61,7 +60,7 @@ func readAlong(ctx context.Context, m *member) error {
 			for ctx.Err() == nil {
 				conn, err := m.dial(ctx, "serial/1")
 				if err != nil {
-					continue // the target has enough for now
+					continue // the target is refusing streams for now
 				}
 				text, err := m.openFrame(session.Open{Kind: "pty", ReadOnly: true})
 				if err != nil {
@@ -86,8 +85,7 @@ func readAlong(ctx context.Context, m *member) error {
 	return err
 }
 
-// sendControls sends a window full of controls behind one that takes a minute, on
-// each of n sessions.
+// sendControls opens n sessions. On each, it sends a one-minute break followed by a full window of controls.
 func sendControls(ctx context.Context, m *member) error {
 	var all errgroup.Group
 	for range m.n {
@@ -133,11 +131,10 @@ func controlFrame(offset uint64, c session.Control) ([]byte, error) {
 	return append(binary.BigEndian.AppendUint64(frame, offset), body...), nil
 }
 
-// protocols are those whose streams an agent accepts.
+// protocols lists the stream protocols that an agent accepts.
 var protocols = []string{"serial/1", "serial/1", "signal/1", "admission/1", "registry/1", "gossip/1", "ping/1"}
 
-// sendFrames sends random frames on n streams, of each protocol; those of a session
-// come after a good OPEN.
+// sendFrames sends random frames on n streams with random protocols. Session streams start with a valid OPEN.
 func sendFrames(ctx context.Context, m *member) error {
 	const workers = 8
 	var all errgroup.Group
@@ -174,8 +171,8 @@ func sendFrames(ctx context.Context, m *member) error {
 	return awaitTaken(ctx, m)
 }
 
-// awaitTaken returns when the target has ended one more stream. It takes streams in their order, and only so many
-// in a second, so it has then taken all the others.
+// awaitTaken waits until the target has accepted all earlier streams. The target accepts streams in order and at a
+// limited rate, so it is enough to open one more and wait for the target to close it.
 func awaitTaken(ctx context.Context, m *member) error {
 	conn, err := m.dial(ctx, "serial/1")
 	if err != nil {
@@ -187,7 +184,7 @@ func awaitTaken(ctx context.Context, m *member) error {
 	return nil
 }
 
-// randomFrame returns random bytes behind a header that is right most of the time.
+// randomFrame returns a frame with a random type and payload. Its length field is usually correct.
 func randomFrame(random *mathrand.Rand) []byte {
 	b := make([]byte, 3+random.IntN(600))
 	_, _ = rand.Read(b) // never fails
@@ -196,7 +193,7 @@ func randomFrame(random *mathrand.Rand) []byte {
 		binary.BigEndian.PutUint16(b[1:], uint16(len(b)-3))
 	}
 	if random.IntN(2) == 0 && len(b) > 11 {
-		clear(b[3:11]) // an offset that fits
+		clear(b[3:11]) // use the valid offset 0
 	}
 	return b
 }

@@ -21,44 +21,43 @@ import (
 )
 
 const (
-	// stopTime is how long an agent may take to leave after SIGTERM.
+	// stopTime is how long an agent may take to exit after SIGTERM.
 	stopTime = 10 * time.Second
 	// logTail is how much of a log is printed when a test fails, in bytes.
 	logTail = 16 << 10
 )
 
-// Settings is a configuration file: keys of configs/REFERENCE.md with values that
-// encoding/json can write (YAML reads JSON).
+// Settings is an agent configuration, with the keys in configs/REFERENCE.md. It is written to the file as JSON,
+// which is valid YAML.
 type Settings map[string]any
 
 // Agent is one running agent.
 type Agent struct {
-	// Name is the node's name; Dir holds its files: the configuration, the
-	// secret, state, control socket and log.
+	// Name is the node name. Dir holds the agent's configuration, state, control socket and log.
 	Name, Dir string
-	// PID is the process.
+	// PID is the agent's process ID, or 0 after Stop or Kill.
 	PID int
-	// Program runs it and answers Run. Another one counts from the next start on, as in
-	// an update.
+	// Program is the binary used for the agent and for Run. Change it and restart the agent to simulate an
+	// upgrade.
 	Program string
 
 	tb      testing.TB
-	host    *Host    // nil: where the test runs
-	manager *Manager // nil: none
+	host    *Host    // nil for the test's own network namespace
+	manager *Manager // optional
 	exited  chan struct{}
-	err     error // of the process; valid once exited is closed
+	err     error // the process's exit error; valid once exited is closed
 
-	startCommand func(*exec.Cmd) error // nil: its Start
-	wrapper      []string              // a command that runs the program; nil: none
+	startCommand func(*exec.Cmd) error // defaults to (*exec.Cmd).Start
+	wrapper      []string              // optional prefix for the command line
 }
 
-// NewSecret makes a cluster with `serialspan init` and returns its secret file.
+// NewSecret creates a cluster with `serialspan init`, and returns the path of its secret file.
 func NewSecret(tb testing.TB) string {
 	tb.Helper()
 	return NewSecretBy(tb, Program(tb))
 }
 
-// NewSecretBy is NewSecret by another program than that of Program.
+// NewSecretBy is like NewSecret, but uses the given binary.
 func NewSecretBy(tb testing.TB, program string) string {
 	tb.Helper()
 	dir := tb.TempDir()
@@ -69,7 +68,7 @@ func NewSecretBy(tb testing.TB, program string) string {
 	return filepath.Join(dir, "cluster.secret")
 }
 
-// Device returns the value of devices for one device at path.
+// Device returns a "devices" section that publishes the device at path.
 func Device(name, path string) Settings {
 	return Settings{
 		"publish": "listed",
@@ -77,10 +76,9 @@ func Device(name, path string) Settings {
 	}
 }
 
-// StartAgent starts an agent on the host (nil: where the test runs) and returns
-// when its control socket answers. It has the secret, a state directory of its
-// own and the listen address ":51821"; more holds further top-level keys, and
-// replaces those. When the test ends, the agent gets SIGTERM.
+// StartAgent starts an agent on host, or locally if host is nil, and waits until its control socket responds. The
+// agent gets its own state directory and listens on ":51821". Settings in more are merged over these defaults. The
+// agent is stopped with SIGTERM when the test ends.
 func StartAgent(tb testing.TB, host *Host, name, secretFile string, more Settings) *Agent {
 	tb.Helper()
 	program := Program(tb)
@@ -90,8 +88,7 @@ func StartAgent(tb testing.TB, host *Host, name, secretFile string, more Setting
 	return StartAgentBy(tb, program, host, name, secretFile, more)
 }
 
-// StartAgentBy is StartAgent with another program than that of Program, such as
-// one of an earlier revision.
+// StartAgentBy is like StartAgent, but uses the given binary, such as one from an earlier release.
 func StartAgentBy(tb testing.TB, program string, host *Host, name, secretFile string, more Settings) *Agent {
 	tb.Helper()
 	return startAgent(tb, &Agent{Name: name, tb: tb, host: host, Program: program}, secretFile, more)
@@ -104,7 +101,7 @@ func startAgent(tb testing.TB, a *Agent, secretFile string, more Settings) *Agen
 	settings := Settings{
 		"node":    Settings{"name": name, "state_dir": filepath.Join(a.Dir, "state")},
 		"cluster": Settings{"secret_file": secretFile},
-		"mesh":    Settings{"listen": ":51821", "lan": false}, // tests count datagrams
+		"mesh":    Settings{"listen": ":51821", "lan": false}, // no LAN discovery, because tests count datagrams
 		"devices": Settings{"publish": "listed"},
 		"control": Settings{"socket": a.Socket(), "link_dirs": []string{a.Dir}},
 		"log":     Settings{"level": "debug"},
@@ -130,14 +127,14 @@ func startAgent(tb testing.TB, a *Agent, secretFile string, more Settings) *Agen
 	return a
 }
 
-// WaitControl waits until the control socket answers.
+// WaitControl waits until the control socket responds.
 func (a *Agent) WaitControl() {
 	a.tb.Helper()
 	wait.For(a.tb, "the control socket of "+a.Name, func() error {
 		if a.Exited() {
 			a.tb.Fatalf("agent %s ended: %v", a.Name, a.err)
 		}
-		// Older programs answer this too; the benchmark compares with them.
+		// Use a request that older releases also support, because the benchmarks run them.
 		_, err := a.Client().Attachments(a.tb.Context())
 		return err
 	})
@@ -155,7 +152,7 @@ func merge(settings Settings, key string, value any) {
 	}
 }
 
-// shortDir is a folder whose path leaves room for a socket (108 bytes).
+// shortDir returns a temporary directory whose path is short enough for a UNIX socket (at most 108 bytes).
 func shortDir(tb testing.TB) string {
 	tb.Helper()
 	dir, err := os.MkdirTemp("", "ssp")
@@ -171,20 +168,19 @@ func (a *Agent) config() string { return filepath.Join(a.Dir, "serialspan.yaml")
 // Socket is the path of the control socket.
 func (a *Agent) Socket() string { return filepath.Join(a.Dir, "agent.sock") }
 
-// Host returns where the agent runs, nil for where the test does.
+// Host returns the agent's host, or nil if it runs locally.
 func (a *Agent) Host() *Host { return a.host }
 
 // Client returns a client of the agent.
 func (a *Agent) Client() *client.Client { return client.New(client.Config{Socket: a.Socket()}) }
 
-// Log returns what the agent has written so far.
+// Log returns the agent's log so far.
 func (a *Agent) Log() string {
 	text, _ := os.ReadFile(filepath.Join(a.Dir, "log"))
 	return string(text)
 }
 
-// Start starts an agent that Stop or Kill has ended once more, with the same
-// files, and does not wait for its control socket.
+// Start restarts an agent after Stop or Kill, with the same files. It does not wait for the control socket.
 func (a *Agent) Start() {
 	a.tb.Helper()
 	if a.manager != nil {
@@ -203,7 +199,7 @@ func (a *Agent) Start() {
 	a.run(cmd)
 }
 
-// run makes cmd the agent's process.
+// run starts cmd as the agent's process, with its output appended to the log.
 func (a *Agent) run(cmd *exec.Cmd) {
 	a.tb.Helper()
 	log, err := os.OpenFile(filepath.Join(a.Dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -217,7 +213,7 @@ func (a *Agent) run(cmd *exec.Cmd) {
 	if err := a.startCommand(cmd); err != nil {
 		a.tb.Fatalf("start agent %s: %v", a.Name, err)
 	}
-	_ = log.Close() // the child has its own
+	_ = log.Close() // the child has its own descriptor
 	exited := make(chan struct{})
 	a.PID, a.exited = cmd.Process.Pid, exited
 	go func() {
@@ -238,7 +234,7 @@ func command(ctx context.Context, host *Host, program string, args ...string) *e
 	return exec.CommandContext(ctx, program, args...)
 }
 
-// tail returns the end of a log without the questions of WaitFor.
+// tail returns the end of a log, without the GET requests caused by polling.
 func tail(text string) string {
 	var kept strings.Builder
 	for line := range strings.Lines(text) {
@@ -262,8 +258,8 @@ func (a *Agent) Exited() bool {
 	}
 }
 
-// Stop ends the agent with SIGTERM. It is an error of the test if the agent
-// does not leave with status 0 in time. Stopping it again does nothing.
+// Stop sends SIGTERM, and fails the test unless the agent exits with status 0 within stopTime. It does nothing if
+// the agent is already stopped.
 func (a *Agent) Stop() {
 	a.tb.Helper()
 	if a.PID == 0 {
@@ -283,15 +279,15 @@ func (a *Agent) Stop() {
 	a.PID = 0
 }
 
-// Kill ends the agent as a power failure does, with SIGKILL.
+// Kill stops the agent with SIGKILL, to simulate a crash or power failure.
 func (a *Agent) Kill() {
 	_ = unix.Kill(a.PID, unix.SIGKILL)
 	<-a.exited
 	a.PID = 0
 }
 
-// Stall stops the agent with SIGSTOP, as a host does that loses its processors. It returns when the
-// agent has stopped. The agent runs again when the test calls resume.
+// Stall suspends the agent with SIGSTOP, to simulate a frozen host, and waits until it has stopped. Call resume to
+// let it continue.
 func (a *Agent) Stall() (resume func()) {
 	a.tb.Helper()
 	pid := a.PID
@@ -314,8 +310,8 @@ func (a *Agent) left(within time.Duration) bool {
 	}
 }
 
-// Run runs a client command against the agent and returns its standard output.
-// The error of a failed command holds what it wrote to standard error.
+// Run runs a client command against the agent and returns its standard output. On failure, the error includes its
+// standard error.
 func (a *Agent) Run(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	defer cancel()
@@ -328,7 +324,7 @@ func (a *Agent) Run(args ...string) (string, error) {
 	return stdout.String(), nil
 }
 
-// MustRun is Run for a command that has to succeed.
+// MustRun is like Run, but fails the test on error.
 func (a *Agent) MustRun(args ...string) string {
 	a.tb.Helper()
 	out, err := a.Run(args...)
@@ -344,7 +340,7 @@ func (a *Agent) WaitDevice(device string) time.Duration {
 	return wait.For(a.tb, fmt.Sprintf("device %s on %s", device, a.Name), a.CheckDevice(device))
 }
 
-// CheckDevice returns the check of WaitDevice, for a wait with another limit.
+// CheckDevice returns the condition that WaitDevice polls, for use with a custom timeout.
 func (a *Agent) CheckDevice(device string) func() error {
 	return func() error {
 		r, err := a.Client().Resolve(a.tb.Context(), device)
@@ -355,14 +351,13 @@ func (a *Agent) CheckDevice(device string) func() error {
 	}
 }
 
-// WaitAttachment waits until the attachment at where (a link, or IP:PORT) is in
-// the state.
+// WaitAttachment waits until the attachment at where (a link path or IP:PORT) reaches the given state.
 func (a *Agent) WaitAttachment(where string, state client.AttachmentState) time.Duration {
 	a.tb.Helper()
 	return wait.For(a.tb, fmt.Sprintf("attachment %s on %s to be %s", where, a.Name, state), a.CheckAttachment(where, state))
 }
 
-// CheckAttachment returns the check of WaitAttachment, for a wait with another limit.
+// CheckAttachment returns the condition that WaitAttachment polls, for use with a custom timeout.
 func (a *Agent) CheckAttachment(where string, state client.AttachmentState) func() error {
 	return func() error {
 		all, err := a.Client().Attachments(a.tb.Context())

@@ -8,23 +8,22 @@ import (
 	"testing"
 )
 
-// AgentOptions say how StartAgentWith starts an agent. The zero value starts Program where the
-// test runs.
+// AgentOptions configures StartAgentWith. The zero value runs the current build locally.
 type AgentOptions struct {
 	Program string
 	Host    *Host
 	Manager *Manager
-	UARTs   []*UART // that the agent shall see
+	UARTs   []*UART // simulated UARTs to make visible to the agent
 	// AsUnit gives the agent only the capabilities of the systemd unit.
 	AsUnit bool
-	// MachineID replaces that of machine-id(5) for the agent. It needs root.
+	// MachineID overrides the agent's machine-id(5). It requires root.
 	MachineID string
 	// Env has additional environment variables, as NAME=VALUE.
 	Env []string
 }
 
-// withMachineID is a script that runs a command with $0 as its machine ID. A container may lack /etc/machine-id,
-// and the agent then reads that of D-Bus.
+// withMachineID is a script that runs a command with $0 as its machine ID. It also sets the D-Bus machine ID,
+// which the agent falls back to in containers without /etc/machine-id.
 const withMachineID = `mount -t tmpfs tmpfs /var/lib
 mkdir /var/lib/dbus
 echo "$0" >/var/lib/dbus/machine-id

@@ -10,11 +10,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// Attack starts a hostile member on the host (nil: where the test runs): a
-// program of ../hostile that joins through the target with the secret and carries
-// out one of its attacks. What the attack needs to know is in args, as flags of
-// that program. It goes on beside the test, which can wait for AttackOver; the
-// member stays in the cluster until the test ends.
+// Attack starts the ../hostile program on host, or locally if host is nil. It joins the cluster through target and
+// runs the named attack, with args as extra flags. The attack runs in the background, and AttackOver waits for it.
+// The member stays in the cluster until the test ends.
 func Attack(tb testing.TB, host *Host, secretFile string, target *Agent, attack string, args ...string) *Process {
 	tb.Helper()
 	program := Built(tb, "hostile", func(path string) *exec.Cmd { return Go(tb, "build", "-o", path, "./tests/internal/hostile") })
@@ -30,7 +28,7 @@ func Attack(tb testing.TB, host *Host, secretFile string, target *Agent, attack 
 	return Run(tb, host, program, args...)
 }
 
-// AttackOver waits until everything that belongs to the attack was sent.
+// AttackOver waits until the attacker has finished sending.
 func AttackOver(tb testing.TB, attacker *Process) {
 	tb.Helper()
 	wait.For(tb, "the attack to be over", func() error {

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// Buffer holds what a running process has written.
+// Buffer collects the output of a running process. It is safe for concurrent use.
 type Buffer struct {
 	mu   sync.Mutex
 	text []byte

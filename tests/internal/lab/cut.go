@@ -10,19 +10,17 @@ import (
 	"time"
 )
 
-// Cut is a way in which the network between a host and all others breaks.
+// Cut is a kind of network outage that isolates one host.
 type Cut uint8
 
 const (
-	// Drop lets the router drop in silence what comes from the host and what is
-	// for it, as when a link beyond the router fails.
+	// Drop makes the router silently drop all packets to and from the host, like an upstream link failure.
 	Drop Cut = iota
-	// Unplug takes down the router's end of the host's cable: the host's
-	// interface has no carrier.
+	// Unplug takes down the router's end of the link, so that the host's interface loses its carrier.
 	Unplug
 )
 
-// String returns what was done, in one word.
+// String returns "unplugged" or "dropped".
 func (c Cut) String() string {
 	if c == Unplug {
 		return "unplugged"
@@ -30,10 +28,9 @@ func (c Cut) String() string {
 	return "dropped"
 }
 
-// CutOff breaks the network between the host and all others for the time given,
-// mends it and returns when the mending began. It mends too if the test ends
-// meanwhile. A cut is some milliseconds longer than asked for: ip or nft has to
-// start for its end.
+// CutOff isolates the host for length, or until the test ends. It then restores the network, and returns the time
+// at which it started doing so. The outage lasts a few milliseconds longer than requested, because ending it runs
+// ip or nft.
 func (n *Network) CutOff(tb testing.TB, host *Host, way Cut, length time.Duration) (mending time.Time) {
 	tb.Helper()
 	mend := n.Cut(tb, host, way)
@@ -43,8 +40,8 @@ func (n *Network) CutOff(tb testing.TB, host *Host, way Cut, length time.Duratio
 	return mending
 }
 
-// Pass lets the time pass, or the test end. It is for times that are a test's
-// subject; who waits for something to happen uses WaitFor.
+// Pass sleeps for length, or until the test ends. Use it only when the duration itself is under test. To wait for
+// a condition, use wait.For.
 func Pass(tb testing.TB, length time.Duration) {
 	timer := time.NewTimer(length)
 	defer timer.Stop()
@@ -54,7 +51,7 @@ func Pass(tb testing.TB, length time.Duration) {
 	}
 }
 
-// Cut breaks the network between the host and all others until mend.
+// Cut isolates the host from the network until mend is called.
 func (n *Network) Cut(tb testing.TB, host *Host, way Cut) (mend func()) {
 	tb.Helper()
 	if way == Unplug {
@@ -66,16 +63,15 @@ func (n *Network) Cut(tb testing.TB, host *Host, way Cut) (mend func()) {
 	return mend
 }
 
-// BlackHole makes the router drop, without a word to anybody, the packets to a
-// host that are longer than mtu bytes: a narrow link beyond a firewall that
-// drops ICMP.
+// BlackHole makes the router silently drop packets to the host that are longer than mtu bytes. This simulates a
+// low-MTU link behind a firewall that blocks ICMP.
 func (n *Network) BlackHole(tb testing.TB, host *Host, mtu int) {
 	tb.Helper()
 	n.filter(tb, fmt.Sprintf("oifname \"to-%s\" meta length > %d drop", host.Name, mtu))
 }
 
-// Lose makes the router lose one in so many of the packets that it forwards, at
-// random, until end. lost says how many it has lost until now.
+// Lose makes the router drop each forwarded packet with probability 1/one, until end is called. lost returns the
+// number of packets dropped so far.
 func (n *Network) Lose(tb testing.TB, one int) (lost func() int, end func()) {
 	tb.Helper()
 	table, end := n.filter(tb, fmt.Sprintf("numgen random mod %d 0 counter drop", one))
@@ -90,9 +86,9 @@ func (n *Network) Lose(tb testing.TB, one int) (lost func() int, end func()) {
 	}, end
 }
 
-// LoseBursts makes the router lose all packets from and to a host for length whenever begin is
-// called, until end. begin sends a datagram to another host, at port 9 (RFC 863, discard),
-// which the router takes for the sign: nft would start too slowly.
+// LoseBursts sets up burst loss until end is called. After each call to begin, the router drops all packets to and
+// from host for length. Running nft for each burst would be too slow, so begin triggers a rule by sending a
+// datagram to other's discard port (9, RFC 863).
 func (n *Network) LoseBursts(tb testing.TB, host, other *Host, length time.Duration) (begin func() error, end func()) {
 	tb.Helper()
 	NeedTools(tb, "nft")

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Delay makes the router keep each packet from and to a host for half of roundTrip, until the test
-// ends. The packets pass a TUN device, since not every kernel has netem. A network takes one Delay.
+// Delay makes the router delay each packet to and from host by half of roundTrip, until the test ends. It uses a
+// TUN device, because not every kernel has netem. Call it at most once per network.
 func (n *Network) Delay(tb testing.TB, host *Host, roundTrip time.Duration) {
 	tb.Helper()
 	var carrying sync.WaitGroup
@@ -41,8 +41,8 @@ func (n *Network) Delay(tb testing.TB, host *Host, roundTrip time.Duration) {
 	})
 }
 
-// detour leads the router's packets from and to an address through a TUN device, which is closed when
-// the test ends. What is written to it goes on.
+// detour routes packets to and from address through a TUN device on the router. Packets written back to the device
+// are forwarded normally. The device is closed when the test ends.
 func (n *Network) detour(tb testing.TB, address netip.Addr) *os.File {
 	tb.Helper()
 	const device, table = "delay", "100"
@@ -72,10 +72,10 @@ func (n *Network) detour(tb testing.TB, address netip.Addr) *os.File {
 	return tun
 }
 
-// waitUntil is exact to a tenth of a millisecond. Go's timers may be a whole one late.
+// waitUntil sleeps until t, accurate to about 0.1 ms. Go's timers can be a full millisecond late.
 func waitUntil(t time.Time) {
 	for left := time.Until(t); left > 0; left = time.Until(t) {
 		spec := unix.NsecToTimespec(left.Nanoseconds())
-		_ = unix.Nanosleep(&spec, nil) // a signal ends it early
+		_ = unix.Nanosleep(&spec, nil) // may be interrupted by a signal
 	}
 }

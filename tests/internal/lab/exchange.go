@@ -12,15 +12,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// End is one end of a byte stream: a tty, a connection.
+// End is one end of a byte stream, such as a tty or a connection.
 type End interface {
 	io.ReadWriter
 	SetDeadline(time.Time) error
 }
 
-// Exchange sends size bytes from a to b and others from b to a at the same
-// time: every byte value equally often, in random order. It fails the test
-// where what arrives is not exactly that. size is a multiple of 256.
+// Exchange sends size random bytes in each direction at the same time, and fails the test unless they arrive
+// intact. size should be a multiple of 256, so that every byte value occurs equally often.
 func Exchange(tb testing.TB, a, b End, size int) {
 	tb.Helper()
 	random := Random(tb)
@@ -66,7 +65,8 @@ func send(way string, w io.Writer, p []byte) error {
 	return nil
 }
 
-// receive compares as bytes come, so that the first wrong one is told at once.
+// receive reads from r and compares the bytes with want as they arrive, so that a mismatch is reported
+// immediately.
 func receive(way string, r io.Reader, want []byte) error {
 	got := 0
 	for buffer := make([]byte, 4096); got < len(want); {

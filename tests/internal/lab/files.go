@@ -17,8 +17,8 @@ func WriteTemp(t *testing.T, text string) string {
 	return file
 }
 
-// BuildWith builds the package in a folder of a tree, with one more file from testdata/promise.
-// It returns the path of the program. The tree stays as it is.
+// BuildWith builds the package in tree/folder with an extra file from testdata/promise, and returns the binary's
+// path. It uses an overlay, so the tree is not modified.
 func BuildWith(t *testing.T, tree, folder, file string) string {
 	t.Helper()
 	dir := t.TempDir()

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// PassOnlyHTTPS makes the router drop all packets of a host but those of its connections to TCP
-// port 443, until end.
+// PassOnlyHTTPS makes the router block all of a host's traffic except its connections to TCP port 443, until end
+// is called.
 func (n *Network) PassOnlyHTTPS(tb testing.TB, host *Host) (end func()) {
 	tb.Helper()
 	_, end = n.filter(tb,

@@ -22,15 +22,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// The MTUs of a KubeSpan: the least that Talos lets one set, and its default.
+// The minimum and default KubeSpan MTUs in Talos.
 const (
 	KubeSpanLeastMTU   = 1280
 	KubeSpanDefaultMTU = 1420
 )
 
-// KubeSpanDevice configures a host's device kubespan, its addresses, routes,
-// rules and nftables as Talos does it with default settings. The values are from
-// siderolabs/talos, pkg/machinery/constants and
+// KubeSpanDevice describes a host's kubespan interface, with the addresses, routes, rules and nftables that Talos
+// sets up by default. The values are from siderolabs/talos, in pkg/machinery/constants and
 // internal/app/machined/pkg/controllers/kubespan/manager.go.
 type KubeSpanDevice struct {
 	Address netip.Addr // ULA fdXX:XXXX:XXXX:XX02::/64
@@ -40,14 +39,14 @@ type KubeSpanDevice struct {
 	MTU     int
 }
 
-// KubeSpanPeer is another node.
+// KubeSpanPeer is a WireGuard peer of a KubeSpanDevice.
 type KubeSpanPeer struct {
 	Address netip.Addr // ULA
-	Node    netip.Addr // IPv4, where its WireGuard listens too
+	Node    netip.Addr // the node's IPv4 address, which is also its WireGuard endpoint
 	Public  wgtypes.Key
 }
 
-// UAPI is the device's configuration in wireguard-go's language.
+// UAPI returns the device's configuration in wireguard-go's UAPI format.
 func (d KubeSpanDevice) UAPI() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "private_key=%s\nlisten_port=51820\nfwmark=32\n", hex.EncodeToString(d.Private[:]))
@@ -58,7 +57,7 @@ func (d KubeSpanDevice) UAPI() string {
 	return b.String()
 }
 
-// WG is the device's configuration for wg setconf.
+// WG returns the device's configuration in the format of wg setconf.
 func (d KubeSpanDevice) WG() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "[Interface]\nPrivateKey = %s\nListenPort = 51820\nFwMark = 0x20\n", d.Private)
@@ -69,7 +68,7 @@ func (d KubeSpanDevice) WG() string {
 	return b.String()
 }
 
-// Rules are the arguments of ip(8) that need no device.
+// Rules returns the ip(8) arguments that add the routing rules. They can run before the device exists.
 func (d KubeSpanDevice) Rules() []string {
 	return []string{
 		"-4 rule add pref 32500 fwmark 0x40/0x60 lookup 180 protocol static",
@@ -77,7 +76,7 @@ func (d KubeSpanDevice) Rules() []string {
 	}
 }
 
-// Link are the arguments of ip(8) that follow once the device is there.
+// Link returns the ip(8) arguments that configure the device once it exists.
 func (d KubeSpanDevice) Link() []string {
 	return []string{
 		fmt.Sprintf("link set kubespan mtu %d up", d.MTU),
@@ -87,8 +86,8 @@ func (d KubeSpanDevice) Link() []string {
 	}
 }
 
-// NFT are Talos's chains: what goes to the node address of any peer, dead or
-// alive, is forced into the device, except what carries mark 0x20.
+// NFT returns Talos's nftables chains. They route all traffic for a peer's node address through the device, even
+// if the peer is down, unless the packet has the mark 0x20.
 func (d KubeSpanDevice) NFT() string {
 	var nodes []string
 	for _, p := range d.Peers {
@@ -116,8 +115,7 @@ table inet talos {
 `, strings.Join(nodes, ", "), d.MTU-40)
 }
 
-// NewKubeSpan lays out a KubeSpan between nodes, given by their addresses, and
-// returns the device of each.
+// NewKubeSpan generates a KubeSpan device configuration for each node address, with all other nodes as peers.
 func NewKubeSpan(tb testing.TB, mtu int, nodes ...netip.Addr) []KubeSpanDevice {
 	tb.Helper()
 	shared, err := wgtypes.GenerateKey()
@@ -143,9 +141,8 @@ func NewKubeSpan(tb testing.TB, mtu int, nodes ...netip.Addr) []KubeSpanDevice {
 	return devices
 }
 
-// KubeSpan is a KubeSpan between hosts of a network, by WireGuard in user space:
-// TUN devices named kubespan. Agents on those hosts are built to take a TUN for
-// a WireGuard link.
+// KubeSpan emulates a KubeSpan between lab hosts, using userspace WireGuard on TUN devices named kubespan. Agents
+// on those hosts use a special build that treats a TUN device as a WireGuard link.
 type KubeSpan struct {
 	Devices []KubeSpanDevice // in the order of the hosts
 
@@ -154,8 +151,7 @@ type KubeSpan struct {
 	wg    []*device.Device
 }
 
-// AddKubeSpan makes a KubeSpan between hosts, and returns when they hear each
-// other.
+// AddKubeSpan sets up a KubeSpan between hosts, and waits until all WireGuard handshakes are complete.
 func (n *Network) AddKubeSpan(tb testing.TB, mtu int, hosts ...*Host) *KubeSpan {
 	tb.Helper()
 	NeedTools(tb, "nft")
@@ -177,8 +173,8 @@ func (n *Network) AddKubeSpan(tb testing.TB, mtu int, hosts ...*Host) *KubeSpan 
 	return k
 }
 
-// waitPeers waits until a host has had a handshake with every peer. Where both
-// sides begin one at once that takes WireGuard more than five seconds.
+// waitPeers waits until host i has completed a handshake with every peer. This takes over five seconds if both
+// sides initiate at the same time.
 func (k *KubeSpan) waitPeers(i int) {
 	k.tb.Helper()
 	wait.For(k.tb, "WireGuard's handshakes of "+k.hosts[i].Name, func() error {
@@ -190,7 +186,7 @@ func (k *KubeSpan) waitPeers(i int) {
 	})
 }
 
-// Start makes the device of a host, given by its index.
+// Start creates the kubespan device on host i.
 func (k *KubeSpan) Start(i int) {
 	k.tb.Helper()
 	h := k.hosts[i]
@@ -220,8 +216,8 @@ func (k *KubeSpan) ip(i int, all []string) {
 	}
 }
 
-// hostBind opens the sockets of a device on a host, whichever goroutine asks:
-// wireguard-go does it on one of its own when the link goes up.
+// hostBind opens a device's sockets in the host's network namespace from any goroutine. wireguard-go opens them
+// from its own goroutine when the link comes up.
 type hostBind struct {
 	conn.Bind
 	host *Host
@@ -236,12 +232,12 @@ func (b hostBind) Open(port uint16) (receive []conn.ReceiveFunc, actual uint16, 
 	return receive, actual, errors.Join(failed, err)
 }
 
-// Firewall gives a host, given by its index, the ingress firewall of Talos with the default action block, as far
-// as it concerns UDP. The host then takes new flows only by loopback, by the KubeSpan, and at the ports. The
-// source is internal/app/machined/pkg/controllers/network/nftables_chain_config.go.
+// Firewall installs the UDP rules of Talos's ingress firewall on host i, with the default action "block". The host
+// then accepts new flows only on loopback, on KubeSpan and on the given ports. The rules are based on
+// internal/app/machined/pkg/controllers/network/nftables_chain_config.go.
 //
-// The host forgets a flow after a second instead of two minutes. Otherwise the first datagrams of its agent
-// would keep the firewall open for a whole test.
+// The conntrack timeout is one second instead of two minutes. Otherwise the agent's first datagrams would keep the
+// firewall open for the whole test.
 func (k *KubeSpan) Firewall(i int, ports ...int) {
 	k.tb.Helper()
 	var open strings.Builder
@@ -263,12 +259,11 @@ table inet talos {
 	}
 }
 
-// Remove takes the device of a host away.
+// Remove deletes the kubespan device on host i.
 func (k *KubeSpan) Remove(i int) { k.wg[i].Close() }
 
-// SilenceKubeSpan loses every WireGuard datagram on the network: devices,
-// addresses, routes and rules stay, and all peers are dead. The function returned
-// ends it.
+// SilenceKubeSpan drops all KubeSpan traffic until end is called. Devices, addresses, routes and rules stay in
+// place, but no peer is reachable.
 func (n *Network) SilenceKubeSpan(tb testing.TB) (end func()) {
 	tb.Helper()
 	_, end = n.filter(tb, "udp dport 51820 drop")
@@ -296,9 +291,8 @@ func serveUAPI(tb testing.TB, path string, wg *device.Device) {
 	tb.Cleanup(func() { listener.Close(); wait.Wait() })
 }
 
-// inKubeSpan returns the command that runs a program with the host's WireGuard
-// sockets in place (ip netns exec has given it a mount namespace of its own),
-// and with the rights that it is to have.
+// inKubeSpan wraps a command line so that it sees the host's WireGuard sockets, or drops its network capabilities
+// if the host is unprivileged. The bind mount is private, because ip netns exec creates a mount namespace.
 func (h *Host) inKubeSpan(program string, args []string) (string, []string) {
 	if h.unprivileged {
 		return "setpriv", append([]string{"--bounding-set", "-net_admin,-net_raw", program}, args...)
@@ -307,8 +301,7 @@ func (h *Host) inKubeSpan(program string, args []string) (string, []string) {
 	return "sh", append([]string{"-c", mount, h.wireguard, program}, args...)
 }
 
-// WithoutNetAdmin lets the agents that are started on a host from now on have
-// neither NET_ADMIN nor NET_RAW.
+// WithoutNetAdmin drops NET_ADMIN and NET_RAW for agents that are subsequently started on host i.
 func (k *KubeSpan) WithoutNetAdmin(i int) {
 	k.tb.Helper()
 	NeedTools(k.tb, "setpriv")
@@ -328,8 +321,7 @@ func (h *Host) IP(args string) {
 	ip(h.tb, append([]string{"-n", h.namespace}, strings.Fields(args)...)...)
 }
 
-// Settings returns all that the host's kernel is told about its network, as
-// text: links, addresses, routes, rules and nftables.
+// Settings returns a text dump of the host's network configuration: links, addresses, routes, rules and nftables.
 func (h *Host) Settings() string {
 	h.tb.Helper()
 	var all strings.Builder
@@ -341,7 +333,7 @@ func (h *Host) Settings() string {
 		}
 		lines := slices.Collect(strings.Lines(string(out)))
 		if slices.Contains(fields, "route") {
-			slices.Sort(lines) // the kernel lists equal ones in any order
+			slices.Sort(lines) // routes of equal priority are listed in arbitrary order
 		}
 		fmt.Fprintf(&all, "# %s\n%s", args, strings.Join(lines, ""))
 	}

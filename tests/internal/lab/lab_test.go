@@ -77,7 +77,7 @@ func listen(t *testing.T, h *lab.Host) *net.UDPConn {
 	return conn
 }
 
-// namespaces returns those that this process has made.
+// namespaces returns the network namespaces created by this process.
 func namespaces(t *testing.T) []string {
 	t.Helper()
 	entries, err := os.ReadDir("/run/netns")

@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// Line is the link of a host with a limited rate, as that of a mobile plan. It is safe for concurrent use.
+// Line is a rate-limited link to a host, such as a mobile connection. It is safe for concurrent use.
 type Line struct {
 	rate     atomic.Int64 // bit/s each way; 0: no limit
 	up, down atomic.Int64
 }
 
-// SetRate limits each direction to so many bit/s of IP packets; 0 is no limit.
+// SetRate sets the limit for each direction, in bit/s of IP packets. 0 removes the limit.
 func (l *Line) SetRate(bits int) { l.rate.Store(int64(bits)) }
 
-// Bytes returns the bytes of the IP packets that the line has taken, from the host and to it.
+// Bytes returns the number of IP bytes that the link has accepted from the host (up) and for it (down).
 func (l *Line) Bytes() (up, down int) { return int(l.up.Load()), int(l.down.Load()) }
 
-// Throttle puts a Line without a limit in front of a host, until the test ends. A packet is dropped if it
-// would wait for longer than queue. A network takes one Throttle or Delay.
+// Throttle routes a host's traffic through a Line, initially unlimited, until the test ends. Packets that would
+// wait longer than queue are dropped. A network supports only one call to Throttle or Delay.
 func (n *Network) Throttle(tb testing.TB, host *Host, roundTrip, queue time.Duration) *Line {
 	tb.Helper()
 	var carrying sync.WaitGroup
@@ -35,7 +35,7 @@ func (n *Network) Throttle(tb testing.TB, host *Host, roundTrip, queue time.Dura
 	}
 	type direction struct {
 		held  chan packet
-		free  time.Time // when the packets in the queue have left
+		free  time.Time // when the last queued packet will have been sent
 		bytes *atomic.Int64
 	}
 	up, down := &direction{held: make(chan packet, 4096), bytes: &l.up}, &direction{held: make(chan packet, 4096), bytes: &l.down}

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// NewLink makes hosts on one Ethernet link, without a router: 10.93.0.0/24 and
-// IPv6 link-local addresses. It skips the test without root.
+// NewLink creates hosts on a single Ethernet segment without a router. They get addresses in 10.93.0.0/24 and IPv6
+// link-local addresses. It skips the test without root.
 func NewLink(tb testing.TB, names ...string) *Network {
 	tb.Helper()
 	NeedRoot(tb)
@@ -32,8 +32,8 @@ func NewLink(tb testing.TB, names ...string) *Network {
 	return n
 }
 
-// AddLink adds one more Ethernet link between hosts: a device of that name on
-// each, with the address; the router only passes frames on.
+// AddLink connects hosts with an additional bridged Ethernet segment. Each host in addresses gets an interface
+// named device, with the given address.
 func (n *Network) AddLink(tb testing.TB, device string, addresses map[string]netip.Prefix) {
 	tb.Helper()
 	bridge := "br-" + device
@@ -46,7 +46,7 @@ func (n *Network) AddLink(tb testing.TB, device string, addresses map[string]net
 		ip(tb, "-n", h.namespace, "link", "add", device, "type", "veth", "peer", "name", port, "netns", n.router)
 		ip(tb, "-n", n.router, "link", "set", port, "master", bridge)
 		ip(tb, "-n", n.router, "link", "set", port, "up")
-		// nodad: no wait for others that may have the address.
+		// nodad skips duplicate address detection, so the address is usable immediately.
 		ip(tb, "-n", h.namespace, "address", "add", address.String(), "dev", device, "nodad")
 		ip(tb, "-n", h.namespace, "link", "set", device, "up")
 	}

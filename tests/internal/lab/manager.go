@@ -18,10 +18,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// Manager is a service manager as systemd is one: agents tell it on a datagram
-// socket that they are ready, give it files to keep, and get them back when it
-// starts the next (sd_notify(3), sd_listen_fds(3)). Its methods are safe for
-// concurrent use.
+// Manager is a fake systemd. Agents use its notification socket to report readiness and to store file descriptors,
+// which it passes back on the next start (sd_notify(3), sd_listen_fds(3)). Its methods are safe for concurrent
+// use.
 type Manager struct {
 	tb     testing.TB
 	socket *net.UnixConn
@@ -29,11 +28,11 @@ type Manager struct {
 	done   chan struct{}
 
 	catchingUp sync.Mutex    // held during catchUp
-	caughtUp   chan struct{} // gets a value for each barrier
+	caughtUp   chan struct{} // signalled for each barrier received
 
 	mu    sync.Mutex
 	kept  []keptFile
-	heard []string // first lines of the messages
+	heard []string // first line of each message received
 }
 
 type keptFile struct {
@@ -41,7 +40,7 @@ type keptFile struct {
 	file *os.File
 }
 
-// NewManager starts one; it ends with the test.
+// NewManager starts a Manager, which stops when the test ends.
 func NewManager(tb testing.TB) *Manager {
 	tb.Helper()
 	path := filepath.Join(shortDir(tb), "notify")
@@ -59,7 +58,7 @@ func NewManager(tb testing.TB) *Manager {
 	return m
 }
 
-// listen takes messages until the socket is closed.
+// listen handles messages until the socket is closed.
 func (m *Manager) listen() {
 	defer close(m.done)
 	text, rights := make([]byte, 4096), make([]byte, unix.CmsgSpace(253*4))
@@ -79,11 +78,11 @@ func (m *Manager) listen() {
 	}
 }
 
-// barrier is a message of the manager to itself.
+// barrier is the message that the manager sends to itself in catchUp.
 const barrier = "X_BARRIER=1"
 
-// catchUp waits until the manager has taken all messages that were sent so far. systemd does so too,
-// before it starts a service again.
+// catchUp waits until all messages sent so far have been handled. systemd does the same before it restarts a
+// service.
 func (m *Manager) catchUp() {
 	m.catchingUp.Lock()
 	defer m.catchingUp.Unlock()
@@ -133,7 +132,7 @@ func (m *Manager) take(text string, files []*os.File) {
 	switch {
 	case values["FDSTORE"] == "1" && values["FDPOLL"] == "0":
 		for _, f := range files {
-			// systemd puts each before those that it has.
+			// Like systemd, prepend each new file.
 			m.kept = slices.Insert(m.kept, 0, keptFile{values["FDNAME"], f})
 		}
 		return
@@ -151,7 +150,7 @@ func (m *Manager) take(text string, files []*os.File) {
 	}
 }
 
-// StopService forgets what is kept, as systemd does when a service is stopped.
+// StopService closes all stored files, as systemd does when a service is stopped.
 func (m *Manager) StopService() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -161,7 +160,7 @@ func (m *Manager) StopService() {
 	m.kept = nil
 }
 
-// Kept returns the names of what is kept, one for each file.
+// Kept returns the name of each stored file.
 func (m *Manager) Kept() []string {
 	m.catchUp()
 	m.mu.Lock()
@@ -173,7 +172,7 @@ func (m *Manager) Kept() []string {
 	return names
 }
 
-// Heard returns how often the manager was told that: READY=1, STOPPING=1.
+// Heard returns how many times the manager has received a message, such as READY=1 or STOPPING=1.
 func (m *Manager) Heard(what string) (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -185,8 +184,8 @@ func (m *Manager) Heard(what string) (n int) {
 	return n
 }
 
-// command is a program started by the manager, with the files that it keeps. A
-// shell becomes the program, since LISTEN_PID has to be known before it is.
+// command returns a command that inherits the stored files. It execs through a shell, so that LISTEN_PID can be
+// set to the program's PID.
 func (m *Manager) command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -203,26 +202,26 @@ func (m *Manager) command(ctx context.Context, program string, args ...string) *
 	return cmd
 }
 
-// StartManagedAgent is StartAgent where the test runs, by a service manager.
+// StartManagedAgent is like StartAgent, but runs the agent locally under the service manager m.
 func StartManagedAgent(tb testing.TB, m *Manager, name, secretFile string, more Settings) *Agent {
 	tb.Helper()
 	return m.StartAgentBy(tb, Program(tb), nil, name, secretFile, more)
 }
 
-// StartAgentBy is the function of that name, by this service manager.
+// StartAgentBy is like the package-level StartAgentBy, but runs the agent under m.
 func (m *Manager) StartAgentBy(tb testing.TB, program string, host *Host, name, secretFile string, more Settings) *Agent {
 	tb.Helper()
 	return startAgent(tb, &Agent{Name: name, tb: tb, host: host, manager: m, Program: program}, secretFile, more)
 }
 
-// Restart stops the agent as `systemctl restart` does and starts it again; it
-// returns when the agent has said that it is ready. It needs a Manager.
+// Restart restarts the agent like `systemctl restart`, and waits until it reports that it is ready. The agent must
+// have a Manager.
 func (a *Agent) Restart() {
 	a.tb.Helper()
 	a.manager.restart(a)
 }
 
-// KillAndRestart is Restart after a crash.
+// KillAndRestart is like Restart, but stops the agent with SIGKILL to simulate a crash.
 func (a *Agent) KillAndRestart() {
 	a.tb.Helper()
 	a.manager.killAndRestart(a)

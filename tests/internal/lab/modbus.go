@@ -16,23 +16,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ModbusWire returns how long a read of n registers takes on a bus at 8N1: request, answer, and
-// after each the standard's silence of 3.5 characters of 11 bits, which is also returned.
+// ModbusWire returns how long reading n registers takes on an 8N1 bus, including the inter-frame gaps after the
+// request and the response. It also returns the length of a gap, which the standard sets at 3.5 characters of 11
+// bits.
 func ModbusWire(baud, n int) (transaction, silence time.Duration) {
 	bit := time.Second / time.Duration(baud)
 	silence = bit * 77 / 2
 	return time.Duration(8+5+2*n)*10*bit + 2*silence, silence
 }
 
-// NewModbusBus returns a tty with the Modbus RTU unit 1 behind it, whose holding registers hold their
-// own address. The unit answers as soon as a wire at this baud rate would let it.
+// NewModbusBus returns a tty that simulates Modbus RTU unit 1. Each holding register contains its own address.
+// Responses are delayed by the transmission time at the given baud rate.
 func NewModbusBus(tb testing.TB, baud int) *TTY {
 	tb.Helper()
 	return NewModbusBusOf(tb, baud, map[byte]time.Duration{1: 0})
 }
 
-// NewModbusBusOf is NewModbusBus with several units. Each takes its time before it answers, and hears
-// no request meanwhile.
+// NewModbusBusOf is like NewModbusBus, but simulates several units. takes gives each unit's response delay, during
+// which it ignores further requests.
 func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY {
 	tb.Helper()
 	tty := NewTTY(tb)
@@ -83,7 +84,7 @@ func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY 
 	return tty
 }
 
-// sealed appends the CRC of Modbus RTU.
+// sealed appends the Modbus RTU CRC to p.
 func sealed(p []byte) []byte {
 	sum := uint16(0xffff)
 	for i := range 8 * len(p) {
@@ -95,25 +96,24 @@ func sealed(p []byte) []byte {
 	return binary.LittleEndian.AppendUint16(p, sum)
 }
 
-// ErrWrongValue is the error of an answer that passes all checks of a master, and has the values of
-// other registers.
+// ErrWrongValue means that a response was well-formed, but contained the values of the wrong registers.
 var ErrWrongValue = errors.New("wrong value")
 
-// ModbusMaster reads registers from a NewModbusBus, as a careful program does: it drops waiting
-// input before each request, and checks the unit, function, size and CRC of the answer.
+// ModbusMaster is a strict client for a NewModbusBus. It discards pending input before each request, and checks
+// the response's unit, function, size and CRC.
 type ModbusMaster struct {
 	Conn interface {
 		End
 		syscall.Conn
 	}
-	TCP     bool          // it speaks Modbus TCP, not RTU
-	Unit    byte          // that it asks; 0: unit 1
-	Timeout time.Duration // for an answer; 0: 1 s
+	TCP     bool          // use Modbus TCP instead of RTU
+	Unit    byte          // unit to query; defaults to 1
+	Timeout time.Duration // response timeout; defaults to 1 s
 
 	transaction uint16
 }
 
-// Read reads n registers, from address first on.
+// Read reads n registers starting at address first, and checks their values.
 func (m *ModbusMaster) Read(first uint16, n int) error {
 	unit := max(m.Unit, 1)
 	request := append(binary.BigEndian.AppendUint16([]byte{unit, 3}, first), 0, byte(n))

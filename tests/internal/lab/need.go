@@ -9,15 +9,14 @@ import (
 	"github.com/serialspan/serialspan/tests/need"
 )
 
-// Skip skips the test for the reason given, which should say what would make
-// it run. Where SERIALSPAN_TEST_REQUIRE is 1, it fails the test instead.
+// Skip skips the test, or fails it if SERIALSPAN_TEST_REQUIRE is 1. The reason should explain how to make the test
+// run.
 func Skip(tb testing.TB, reason string) {
 	tb.Helper()
 	need.Skip(tb, reason)
 }
 
-// NeedRoot skips a test that makes network namespaces where it is not root or
-// may not make any.
+// NeedRoot skips the test unless it runs as root and can create network namespaces.
 func NeedRoot(tb testing.TB) {
 	tb.Helper()
 	if os.Geteuid() != 0 {

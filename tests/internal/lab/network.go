@@ -17,14 +17,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// namePrefix begins the names of all namespaces that tests make.
+// namePrefix is the name prefix of all namespaces created by tests.
 const namePrefix = "serialspan-test-"
 
 var networks atomic.Uint32
 
-// Network is a router with hosts around it.
+// Network is a set of hosts connected by a router.
 type Network struct {
-	prefix  string // of the names of its namespaces
+	prefix  string // name prefix of this network's namespaces
 	router  string
 	hosts   map[string]*Host
 	sites   int
@@ -33,26 +33,26 @@ type Network struct {
 
 // Host is one network namespace.
 type Host struct {
-	// Name is the one that NewNetwork was given.
+	// Name is the name passed to NewNetwork.
 	Name string
 	// Addr is the address of eth0.
 	Addr netip.Addr
-	// Outside is the address of the router that AddSite put before it.
+	// Outside is the public address of the host's NAT router, if the host was created by AddSite.
 	Outside netip.Addr
 
 	tb        testing.TB
 	namespace string
-	site      string // the router's namespace, empty: none of its own
-	sysfs     string // the folder that agents see as /sys, empty: the machine's
+	site      string // namespace of the host's NAT router, if any
+	sysfs     string // if set, agents see this directory as /sys
 
-	// Set by AddKubeSpan, for agents.
-	program      string // instead of Program
-	wireguard    string // the folder that is /run/wireguard
+	// These fields control how agents are started after AddKubeSpan.
+	program      string // binary to use instead of Program
+	wireguard    string // directory to mount at /run/wireguard
 	unprivileged bool
 }
 
-// NewNetwork makes a router and a host for each name, all of which can reach
-// each other through it. At most 250 hosts. It skips the test without root.
+// NewNetwork creates a router and one host for each name, up to 250. All hosts can reach each other. It skips the
+// test without root.
 func NewNetwork(tb testing.TB, names ...string) *Network {
 	tb.Helper()
 	NeedRoot(tb)
@@ -85,7 +85,7 @@ func (n *Network) AddHostAt(tb testing.TB, name string, addr netip.Addr) *Host {
 	return h
 }
 
-// Host returns the host of that name, which has to exist.
+// Host returns the named host. It panics if there is none.
 func (n *Network) Host(name string) *Host {
 	h := n.hosts[name]
 	if h == nil {
@@ -94,26 +94,23 @@ func (n *Network) Host(name string) *Host {
 	return h
 }
 
-// Route has the router send packets for more addresses, such as those of containers, to a
-// host.
+// Route adds a route on the router that sends an extra prefix, such as a container subnet, to a host.
 func (n *Network) Route(to netip.Prefix, via *Host) {
 	ip(via.tb, "-n", n.router, "route", "add", to.String(), "via", via.Addr.String())
 }
 
-// Command returns a command that runs on the host. Its process is the program
-// itself: killing it leaves nothing behind.
+// Command returns a command that runs on the host. There is no wrapper process, so killing the command kills the
+// program.
 func (h *Host) Command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, "ip", append([]string{"netns", "exec", h.namespace, program}, args...)...)
 }
 
-// Do runs f on the host: sockets that f makes (net.Listen, net.Dial) are the
-// host's and stay so after f has returned. f must not start goroutines that
-// make sockets; a dialer that races IPv4 and IPv6 would.
+// Do runs f in the host's network namespace. Sockets that f creates stay in that namespace after f returns. f must
+// not create sockets from other goroutines, as a dialer does when it races IPv4 and IPv6.
 func (h *Host) Do(f func() error) error {
 	done := make(chan error)
 	go func() {
-		// Never unlocked: the runtime ends the thread with the goroutine, since
-		// it must not be used for anything else any more.
+		// Never unlock the thread, so that the runtime discards it instead of reusing it in the wrong namespace.
 		runtime.LockOSThread()
 		done <- h.enterAnd(f)
 	}()
@@ -139,7 +136,7 @@ func addNamespace(tb testing.TB, name string) {
 	ip(tb, "-n", name, "link", "set", "lo", "up")
 }
 
-// removeNamespace kills what still runs in the namespace and removes it.
+// removeNamespace kills any processes left in the namespace, and deletes it.
 func removeNamespace(tb testing.TB, name string) {
 	tb.Helper()
 	for _, pid := range processesIn(tb, name) {
@@ -158,7 +155,7 @@ func processesIn(tb testing.TB, namespace string) []int {
 	}
 	var pids []int
 	for line := range strings.FieldsSeq(string(out)) {
-		// A thread that Host.Do moved here may not have ended yet; it is ours.
+		// Skip our own process: a thread from Host.Do may still be in the namespace.
 		if pid, err := strconv.Atoi(line); err == nil && pid != os.Getpid() {
 			pids = append(pids, pid)
 		}
@@ -166,12 +163,12 @@ func processesIn(tb testing.TB, namespace string) []int {
 	return pids
 }
 
-// sweep removes namespaces of test processes that no longer live.
+// sweep removes namespaces left behind by test processes that have exited.
 func sweep(tb testing.TB) {
 	tb.Helper()
 	dir, err := os.Open("/run/netns")
 	if err != nil {
-		return // no namespace was ever made
+		return // no namespace has been created yet
 	}
 	defer dir.Close()
 	// Without the lock, two tests that start together would both remove the same namespace.

@@ -11,18 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Process is a program of somebody else.
+// Process is a helper program started by Run.
 type Process struct {
-	// PID is the program's own, also where it runs on a host.
+	// PID is the process ID of the program itself, even when it runs on a Host.
 	PID int
 
 	mu     sync.Mutex
 	output bytes.Buffer
 }
 
-// Run starts a program on the host (nil: where the test runs). When the test
-// ends it gets SIGTERM, after 5 s SIGKILL; if the test failed, what it wrote is
-// printed.
+// Run starts a program on host, or locally if host is nil. When the test ends, the program gets SIGTERM, followed
+// by SIGKILL after 5 s. Its output is logged if the test failed.
 func Run(tb testing.TB, host *Host, program string, args ...string) *Process {
 	tb.Helper()
 	p := &Process{}
@@ -46,7 +45,7 @@ func Run(tb testing.TB, host *Host, program string, args ...string) *Process {
 	return p
 }
 
-// Write takes what the program writes; it is for the program only.
+// Write collects the program's output. Tests should not call it.
 func (p *Process) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

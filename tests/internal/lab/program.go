@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// Root returns the folder of the repository.
+// Root returns the repository's root directory.
 func Root(tb testing.TB) string {
 	tb.Helper()
 	root, err := findRoot()
@@ -30,12 +30,12 @@ var findRoot = sync.OnceValues(func() (string, error) {
 	return filepath.Dir(string(out)), err
 })
 
-// thisRun identifies a run of the tests. The gate starts each test in a process of its
-// own, and gives all of them the same value.
+// thisRun identifies the current test run. The gate runs each test in a separate process, and passes the same
+// value to all of them.
 var thisRun = cmp.Or(os.Getenv("SERIALSPAN_TEST_RUN"), rand.Text())
 
-// Built returns the path of bin/tests/name, which build makes once in each run: a test never uses
-// yesterday's program. Tests that run at the same time wait for the one that builds.
+// Built returns the path of bin/tests/name. It calls build once per test run, so tests never use a stale binary.
+// Concurrent callers wait for the build to finish.
 func Built(tb testing.TB, name string, build func(path string) *exec.Cmd) string {
 	tb.Helper()
 	bin := filepath.Join(Root(tb), "bin", "tests")
@@ -110,8 +110,8 @@ func makeBuild(dir string, variables ...string) *exec.Cmd {
 	return cmd
 }
 
-// Program returns the path of this tree's program. In a benchmark it is what make build makes. In a test
-// it lacks profile-guided optimization.
+// Program returns the path of the serialspan binary built from this tree. Benchmarks get the same binary as make
+// build, while tests get one without profile-guided optimization.
 func Program(tb testing.TB) string {
 	tb.Helper()
 	return Built(tb, "serialspan", func(path string) *exec.Cmd {
@@ -122,8 +122,7 @@ func Program(tb testing.TB) string {
 	})
 }
 
-// tunProgram returns the path of a program that takes a TUN named kubespan for
-// a WireGuard link.
+// tunProgram returns the path of a serialspan build that treats a TUN device named kubespan as a WireGuard link.
 func tunProgram(tb testing.TB) string {
 	tb.Helper()
 	return Built(tb, "serialspan-tun", func(path string) *exec.Cmd {

@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// sources has the *rand.Rand of each running testing.TB that called Random.
+// sources maps each running testing.TB that has called Random to its *rand.Rand.
 var sources sync.Map
 
 // Random returns the test's source of random numbers, seeded by package seeds. Each call of a test returns

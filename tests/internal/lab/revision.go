@@ -13,13 +13,11 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/cache"
 )
 
-// ProgramOf returns the path of another revision's program: bin/serialspan in an export of
-// that revision. The first call for a commit builds it, and the tests' cache keeps the export.
-// Tests that run at the same time may call it; they must not remove or change its files.
+// ProgramOf returns the path of the serialspan binary for a git revision. The revision is exported and built on
+// first use, and then cached. Concurrent tests share the export, so they must not modify it.
 //
-// A checkout without history, as CI often has, lacks the revision. Then it is fetched from
-// one of the checkout's remotes, into a temporary folder: the checkout stays as it is. For
-// that the revision has to be a tag or a whole hash.
+// If the checkout lacks the revision, as shallow CI clones often do, it is fetched from a remote into a temporary
+// repository. In that case, the revision must be a tag or a full hash.
 func ProgramOf(tb testing.TB, revision string) string {
 	tb.Helper()
 	repository, commit, err := findCommit(Root(tb), revision, filepath.Join(tb.TempDir(), "fetched"))
@@ -47,8 +45,8 @@ func buildRevision(repository, commit, dir string) error {
 	return err
 }
 
-// findCommit returns a repository that has the revision, and the short hash of its commit.
-// The repository is the checkout, or a new one in the folder fetched.
+// findCommit returns a repository that contains the revision, and the commit's short hash. The repository is
+// either checkout, or a new one created at the path fetched.
 func findCommit(checkout, revision, fetched string) (repository, commit string, err error) {
 	if commit, err = git(checkout, "rev-parse", "--short=10", "--verify", revision+"^{commit}"); err == nil {
 		return checkout, commit, nil
@@ -77,7 +75,7 @@ func findCommit(checkout, revision, fetched string) (repository, commit string, 
 	return "", "", err
 }
 
-// git runs git in a folder and returns what it prints.
+// git runs git in dir and returns its trimmed output.
 func git(dir string, args ...string) (string, error) {
 	out, err := exec.Command("git", append([]string{"-C", dir}, args...)...).Output()
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok {

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestFindCommit looks for an old commit and a tag in checkouts as CI makes them.
+// findCommit must find an old commit and a tag from both full and shallow clones. In a shallow clone without a
+// remote, it must suggest cloning the whole history.
 func TestFindCommit(t *testing.T) {
 	dir := t.TempDir()
 	origin := filepath.Join(dir, "origin")

@@ -17,25 +17,23 @@ import (
 type NAT string
 
 const (
-	// Cone keeps the port of a socket whoever it speaks to: two hosts behind
-	// such routers can reach each other when both send at the same time.
+	// Cone uses the same external port for all destinations, so UDP hole punching works between two such routers.
 	Cone NAT = "masquerade"
-	// Symmetric takes another port for each destination: they cannot.
+	// Symmetric uses a different external port for each destination, which defeats hole punching.
 	Symmetric NAT = "masquerade fully-random"
 	// OneToOne maps the host's address to a fixed outside address, as a cloud provider does.
 	// ForwardUDP opens a port in its firewall.
 	OneToOne NAT = "snat to $outside"
 )
 
-// AddSite adds a host behind a router of its own that translates addresses and
-// drops what nobody asked for. It drops in silence: an ICMP answer would confirm
-// the connection tracking entry and so spoil the next try from inside.
+// AddSite adds a host behind its own NAT router, which drops unsolicited packets. It drops them silently, because
+// an ICMP response would confirm the conntrack entry and break the next attempt from inside.
 func (n *Network) AddSite(tb testing.TB, name string, nat NAT) *Host {
 	tb.Helper()
 	return n.AddSiteAt(tb, name, nat, netip.AddrFrom4([4]byte{10, 92, byte(101 + n.sites), 2}))
 }
 
-// AddSiteAt is AddSite with the router's outside address. Each site needs its own /24.
+// AddSiteAt is like AddSite, but sets the router's public address. Each site needs its own /24.
 func (n *Network) AddSiteAt(tb testing.TB, name string, nat NAT, outside netip.Addr) *Host {
 	tb.Helper()
 	NeedTools(tb, "nft")
@@ -86,7 +84,8 @@ table ip site {
 	return h
 }
 
-// ForwardUDP makes the router of a host that AddSite made forward an outside port to a port of the host.
+// ForwardUDP forwards a public UDP port on the host's NAT router to a port on the host. The host must have been
+// created by AddSite.
 func (h *Host) ForwardUDP(tb testing.TB, outside, inside int) {
 	tb.Helper()
 	nft(tb, h.site, fmt.Sprintf(`
@@ -96,9 +95,8 @@ insert rule ip site through ct status dnat accept
 `, outside, h.Addr, inside))
 }
 
-// ForgetUDP makes the router of a host that AddSite made forget a UDP flow after
-// so long without a packet, in whole seconds; Linux's own times are 30 s, and 120 s
-// for a flow that both sides have used.
+// ForgetUDP sets the idle timeout for UDP flows on the host's NAT router, in whole seconds. Linux defaults to 30
+// s, or 120 s for a flow with traffic in both directions.
 func (h *Host) ForgetUDP(tb testing.TB, after time.Duration) {
 	tb.Helper()
 	for _, key := range []string{"nf_conntrack_udp_timeout", "nf_conntrack_udp_timeout_stream"} {
@@ -106,8 +104,7 @@ func (h *Host) ForgetUDP(tb testing.TB, after time.Duration) {
 	}
 }
 
-// Remembers reports whether the router of a host that AddSite made knows a UDP
-// flow between the host and the address.
+// Remembers reports whether the host's NAT router has a conntrack entry for UDP traffic with the given address.
 func (h *Host) Remembers(tb testing.TB, to netip.Addr) bool {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
@@ -124,8 +121,8 @@ func (h *Host) Remembers(tb testing.TB, to netip.Addr) bool {
 	return false
 }
 
-// Narrow sets the MTU of the host's link and, for a host that AddSite made, of
-// its router's uplink, both ends, in bytes. 0 leaves one as it is.
+// Narrow sets the MTU of a host's link and, for a host created by AddSite, of both ends of its router's uplink. A
+// value of 0 leaves that MTU unchanged.
 func (n *Network) Narrow(tb testing.TB, name string, link, uplink int) {
 	tb.Helper()
 	h := n.Host(name)
@@ -141,16 +138,15 @@ func (n *Network) Narrow(tb testing.TB, name string, link, uplink int) {
 	}
 }
 
-// Block makes the router drop every packet between two hosts' addresses as it
-// sees them, or lets them pass again.
+// Block makes the router drop all packets between two addresses until unblock is called. For a host behind NAT,
+// pass its public address.
 func (n *Network) Block(tb testing.TB, a, b netip.Addr) (unblock func()) {
 	tb.Helper()
 	_, unblock = n.filter(tb, fmt.Sprintf("ip saddr %s ip daddr %s drop", a, b), fmt.Sprintf("ip saddr %s ip daddr %s drop", b, a))
 	return unblock
 }
 
-// filter has the router apply rules to what it forwards, in a table of their own,
-// until end.
+// filter adds a new nftables table with the given forwarding rules to the router. Calling end removes it.
 func (n *Network) filter(tb testing.TB, rules ...string) (table string, end func()) {
 	tb.Helper()
 	NeedTools(tb, "nft")

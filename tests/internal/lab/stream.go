@@ -9,10 +9,9 @@ import (
 	"time"
 )
 
-// Stream is one direction of a long transfer: bytes that look random and are
-// made again by the receiver, each block of them different from every other, so
-// that it can tell what became of them. Send and Receive run in goroutines of
-// their own, once each.
+// Stream is one direction of a long pseudo-random transfer. The receiver regenerates the data, and no 8-byte word
+// repeats, so it can tell whether bytes were lost or duplicated. Call Send and Receive once each, from separate
+// goroutines.
 type Stream struct {
 	name string
 	key  uint64
@@ -22,19 +21,18 @@ type Stream struct {
 	arrivals []Arrival
 }
 
-// Arrival is one read.
+// Arrival records one read by Receive.
 type Arrival struct {
 	At    time.Time
-	Total int // bytes that had come when it returned
+	Total int // total bytes received after this read
 }
 
-// NewStream returns a stream of size bytes, a multiple of 8; streams with
-// another key have other bytes.
+// NewStream returns a stream of size bytes, which must be a multiple of 8. key seeds its contents.
 func NewStream(name string, key uint64, size int) *Stream {
 	return &Stream{name: name, key: key, size: size}
 }
 
-// fill writes the stream's bytes from the offset on, a multiple of 8, to p.
+// fill fills p with the stream's bytes starting at offset, which must be a multiple of 8.
 func (s *Stream) fill(p []byte, offset int) {
 	for i := 0; i < len(p); i += 8 {
 		// SplitMix64 of a counter: no two words of a stream are the same.
@@ -45,11 +43,11 @@ func (s *Stream) fill(p []byte, offset int) {
 	}
 }
 
-// block is how much is written at once, in bytes.
+// block is the size of each write, in bytes.
 const block = 4096
 
-// Send writes the stream in that many equal parts, each when released has a
-// value for it. It returns early if released is closed.
+// Send writes the stream in equal parts, and waits for a value from released before each. It returns early if
+// released is closed.
 func (s *Stream) Send(w io.Writer, parts int, released <-chan struct{}) error {
 	sent := 0
 	for part := 1; part <= parts; part++ {
@@ -70,8 +68,8 @@ func (s *Stream) Send(w io.Writer, parts int, released <-chan struct{}) error {
 	return nil
 }
 
-// Receive reads the stream to its end and returns how the first byte that is
-// wrong came to be so: what was lost, what came twice.
+// Receive reads and verifies the whole stream. At the first wrong byte, it returns an error that says whether data
+// was lost, duplicated or corrupted.
 func (s *Stream) Receive(r io.Reader) error {
 	want := make([]byte, 0, block+8)
 	got := 0
@@ -103,7 +101,7 @@ func (s *Stream) Receive(r io.Reader) error {
 	return nil
 }
 
-// diagnose tells where in the stream the bytes belong that came at an offset.
+// diagnose explains unexpected bytes at offset at, by finding where they belong in the stream.
 func (s *Stream) diagnose(came []byte, at int) string {
 	const reach, enough = 4 << 20, 8
 	if len(came) < enough {
@@ -130,7 +128,7 @@ func (s *Stream) Arrivals() []Arrival {
 	return s.arrivals[:len(s.arrivals):len(s.arrivals)]
 }
 
-// Total returns how many bytes have come, all of them right.
+// Total returns the number of bytes received and verified so far.
 func (s *Stream) Total() int {
 	if all := s.Arrivals(); len(all) > 0 {
 		return all[len(all)-1].Total

@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestStream: what is done to a stream on its way is told.
+// Receive must detect and describe lost, duplicated, reordered, corrupted and truncated data.
 func TestStream(t *testing.T) {
 	const size = 64 << 10
 	released := make(chan struct{}, 3)
@@ -24,7 +24,7 @@ func TestStream(t *testing.T) {
 	all := sent.Bytes()
 	for name, row := range map[string]struct {
 		came [][]byte
-		want string // of the error; empty: none
+		want string // substring of the error; empty for success
 	}{
 		"as sent":   {came: [][]byte{all}},
 		"lost":      {came: [][]byte{all[:1001], all[1101:]}, want: "byte 1001 of 65536 is wrong: 100 bytes were lost"},
@@ -44,7 +44,7 @@ func TestStream(t *testing.T) {
 			}
 		})
 	}
-	// Of a reader that gives more at once than is missing.
+	// The last read returns one byte more than the stream contains.
 	whole := io.MultiReader(bytes.NewReader(all[:size-8]), bytes.NewReader(append(bytes.Clone(all[size-8:]), 'x')))
 	if err := lab.NewStream("there", 7, size).Receive(whole); err == nil || !strings.Contains(err.Error(), "1 bytes too many") {
 		t.Errorf("a byte too many: %v", err)

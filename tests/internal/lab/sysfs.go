@@ -8,22 +8,22 @@ import (
 	"testing"
 )
 
-// Sysfs is a folder that the agents of one host see as /sys. It gives them a board and USB sticks
-// without a virtual machine. It sends no events, so change it before an agent starts.
+// Sysfs is a fake /sys for the agents on one host. It simulates a board and USB sticks without a virtual machine.
+// It sends no uevents, so make changes before starting an agent.
 type Sysfs struct {
 	tb  testing.TB
 	dir string
 }
 
-// NewSysfs gives the agents that start on the host from now on an empty /sys. Agents of a Manager
-// keep the machine's.
+// NewSysfs creates an empty fake /sys for agents that are subsequently started on the host. It does not apply to
+// agents started by a Manager.
 func (h *Host) NewSysfs(tb testing.TB) *Sysfs {
 	h.sysfs = tb.TempDir()
 	return &Sysfs{tb, h.sysfs}
 }
 
-// withSysfs returns the command that runs a program with the host's Sysfs. "ip netns exec" gives
-// it a mount namespace. It hides /dev/serial, where an agent removes entries that /sys lacks.
+// withSysfs wraps a command line so that it sees the host's Sysfs, using the mount namespace from "ip netns exec".
+// It also hides /dev/serial, where the agent would remove entries that are missing from the fake /sys.
 func (h *Host) withSysfs(program string, args []string) (string, []string) {
 	const script = `mount --bind "$0" /sys; [ ! -d /dev/serial ] || mount -t tmpfs tmpfs /dev/serial; exec "$@"`
 	return "sh", append([]string{"-ec", script, h.sysfs, program}, args...)
@@ -36,7 +36,7 @@ func (a *Agent) RunWithSysfs(args ...string) (string, error) {
 	return string(out), err
 }
 
-// SetBoard sets the board's serial number in the device tree, and the two numbers of DMI.
+// SetBoard sets the board's serial number in the device tree, and its DMI UUID and serial number.
 func (s *Sysfs) SetBoard(number string) {
 	s.tb.Helper()
 	s.write("firmware/devicetree/base/serial-number", number)
@@ -44,13 +44,14 @@ func (s *Sysfs) SetBoard(number string) {
 	s.write("class/dmi/id/board_serial", number+"-02")
 }
 
-// Plug shows a tty as a USB stick with the IDs 1209:0001, at a port such as "1-2".
+// Plug makes a tty appear as a USB stick with the ID 1209:0001, on a port such as "1-2".
 func (s *Sysfs) Plug(tty *TTY, port, serial string) {
 	s.tb.Helper()
 	s.plugAt(tty, port, serial)
 }
 
-// PlugInto is Plug for a stick without a serial number, on the root hub of a named controller. Unplug does not remove it.
+// PlugInto is like Plug, but adds a stick without a serial number to the root hub of the named controller. Unplug
+// cannot remove it.
 func (s *Sysfs) PlugInto(tty *TTY, controller, port string) {
 	s.tb.Helper()
 	bus, _, _ := strings.Cut(port, "-")
@@ -61,7 +62,7 @@ func (s *Sysfs) PlugInto(tty *TTY, controller, port string) {
 	}
 }
 
-// plugAt adds a stick whose directory is at the path port below /sys/devices.
+// plugAt adds a stick's directory, at the path port relative to /sys/devices.
 func (s *Sysfs) plugAt(tty *TTY, port, serial string) {
 	s.tb.Helper()
 	for name, text := range map[string]string{

@@ -9,18 +9,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TTY is a serial device as an agent sees one: the slave of a PTY. The test is
-// the other end: it reads what was written to the device and writes what the
-// device says. Reads and writes are safe for concurrent use.
+// TTY is a fake serial device backed by a PTY. The agent opens the slave, and the test acts as the device by
+// reading and writing the master. Reads and writes are safe for concurrent use.
 type TTY struct {
-	// Path is the device, "/dev/pts/N", the same until the test ends.
+	// Path is the slave's path, "/dev/pts/N". It stays valid until the test ends.
 	Path string
 
 	master *os.File
 	slave  *os.File // keeps the master readable while nobody has the device open
 }
 
-// NewTTY makes a raw tty.
+// NewTTY creates a TTY in raw mode.
 func NewTTY(tb testing.TB) *TTY {
 	tb.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
@@ -43,25 +42,24 @@ func NewTTY(tb testing.TB) *TTY {
 	return t
 }
 
-// Read reads what was written to the device; it blocks while there is nothing
-// and ends with os.ErrClosed when the test ends.
+// Read reads bytes that were sent to the device. It blocks until there are some, and returns os.ErrClosed when the
+// test ends.
 func (t *TTY) Read(p []byte) (int, error) { return t.master.Read(p) }
 
-// Write lets the device say p; it blocks while nobody reads the device and its
-// buffer is full.
+// Write sends p from the device. It blocks while the tty's buffer is full.
 func (t *TTY) Write(p []byte) (int, error) { return t.master.Write(p) }
 
-// SetDeadline bounds Read and Write, as of an os.File.
+// SetDeadline sets the deadline for Read and Write.
 func (t *TTY) SetDeadline(when time.Time) error { return t.master.SetDeadline(when) }
 
-// Unplug removes the tty, and hangs up whoever has it open. Another tty may then get its Path.
+// Unplug removes the tty, which hangs up any process that has it open. Its Path may then be reused.
 func (t *TTY) Unplug() {
 	_ = t.master.Close()
 	_ = t.slave.Close()
 }
 
-// OpenTTY opens the tty at path as an application does, makes it raw without
-// echo and closes it when the test ends, if the test has not. Deadlines work.
+// OpenTTY opens the tty at path in raw mode, like an application. The file supports deadlines, and is closed when
+// the test ends.
 func OpenTTY(tb testing.TB, path string) *os.File {
 	tb.Helper()
 	f, err := TryTTY(path)
@@ -72,7 +70,7 @@ func OpenTTY(tb testing.TB, path string) *os.File {
 	return f
 }
 
-// TryTTY is OpenTTY for a tty that may be missing. The caller closes it.
+// TryTTY is like OpenTTY, but returns an error instead of failing the test. The caller must close the file.
 func TryTTY(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 	if err != nil {

@@ -10,29 +10,29 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// UART is a serial port with parity, modem lines and break, for an agent that StartAgentWithUARTs
-// has started. It is a PTY whose ioctls the test answers. Its methods are safe for concurrent use.
+// UART simulates a serial port with parity, modem lines and break, for agents started by StartAgentWithUARTs. It
+// is a PTY whose ioctls are intercepted by the test. Its methods are safe for concurrent use.
 type UART struct {
-	// Path is the port.
+	// Path is the port's device path.
 	Path string
 
 	tty    *TTY
-	number uint64 // of the slave, st_rdev
+	number uint64 // device number (st_rdev) of the slave
 	device func(UARTEvent) []byte
 
 	mu      sync.Mutex
 	opened  bool
-	frame   uint32 // the bits of frameBits, which a PTY drops
+	frame   uint32 // current frameBits, which a PTY does not store
 	modem   int    // TIOCM bits
 	history []UARTEvent
 
-	round    func(baud uint32) uint32 // nil: the chip has every speed
+	round    func(baud uint32) uint32 // if nil, every baud rate is supported
 	breaking bool
 }
 
-// UARTEvent is something that a UART has seen: bytes, a change of DTR or RTS, or the start of a break.
+// UARTEvent records data received by a UART, a change of DTR or RTS, or the start of a break.
 type UARTEvent struct {
-	Line    line.Settings   // in force, without flow control
+	Line    line.Settings   // settings at the time, excluding flow control
 	Modem   line.ModemLines // the outputs that are on
 	Changed line.ModemLines // the outputs that have changed with this event
 	Break   bool
@@ -42,8 +42,8 @@ type UARTEvent struct {
 // frameBits are the bits of c_cflag for data bits and parity.
 const frameBits = unix.CSIZE | unix.PARENB | unix.PARODD
 
-// NewUART makes a UART. inputs are the TIOCM bits that its device keeps on. device is called with
-// each event, one at a time, and returns the bytes that the device answers with.
+// NewUART creates a UART whose active modem inputs are the TIOCM bits in inputs. device is called for each event,
+// never concurrently, and returns the device's response.
 func NewUART(tb testing.TB, inputs int, device func(UARTEvent) []byte) *UART {
 	tb.Helper()
 	tty := NewTTY(tb)
@@ -80,7 +80,7 @@ func (u *UART) History() []UARTEvent {
 	return slices.Clone(u.history)
 }
 
-// receiveLocked gives the device all bytes that the agent has written.
+// receiveLocked passes any pending bytes from the agent to the device.
 func (u *UART) receiveLocked() {
 	for {
 		var buf [4096]byte
@@ -99,7 +99,7 @@ func (u *UART) receiveLocked() {
 	}
 }
 
-// noteLocked completes the event, records it and sends the device's answer.
+// noteLocked adds the current line state to e, records it, and sends the device's response.
 func (u *UART) noteLocked(e UARTEvent) {
 	e.Line, e.Modem = u.lineLocked(), outputsOf(u.modem)
 	u.history = append(u.history, e)
@@ -140,7 +140,7 @@ func (u *UART) termiosLocked() (t unix.Termios) {
 	return t
 }
 
-// driveLocked sets DTR and RTS as in the TIOCM bits.
+// driveLocked sets DTR and RTS from the TIOCM bits.
 func (u *UART) driveLocked(bits int) {
 	const outputs = unix.TIOCM_DTR | unix.TIOCM_RTS
 	changed := (u.modem ^ bits) & outputs

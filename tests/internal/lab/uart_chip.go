@@ -6,29 +6,29 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// RoundBy makes the UART a chip that has only some speeds. round returns the speed for a wanted one.
+// RoundBy simulates a chip that supports only some baud rates. round maps a requested rate to the actual one.
 func (u *UART) RoundBy(round func(baud uint32) uint32) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.round = round
 }
 
-// SetInputs sets the TIOCM bits that the device keeps on.
+// SetInputs sets the active modem inputs, as TIOCM bits.
 func (u *UART) SetInputs(inputs int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.modem = u.modem&(unix.TIOCM_DTR|unix.TIOCM_RTS) | inputs
 }
 
-// State returns the line in force, and whether the UART sends a break.
+// State returns the current line settings, and whether the UART is sending a break.
 func (u *UART) State() (inForce line.Settings, isBreaking bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.lineLocked(), u.breaking
 }
 
-// NoteClosed tells the UART that its agent has ended. As in Linux, HUPCL then switches the outputs off,
-// and the next agent's open switches them on.
+// NoteClosed tells the UART that the agent has exited. As on Linux, the outputs drop if HUPCL is set, and the next
+// open raises them again.
 func (u *UART) NoteClosed() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -39,5 +39,5 @@ func (u *UART) NoteClosed() {
 	u.opened = false
 }
 
-// Unplug hangs up the port for good.
+// Unplug hangs up the port permanently.
 func (u *UART) Unplug() { _ = u.tty.master.Close() }

@@ -14,22 +14,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// uartRequests are the ioctls that the test sees before the kernel does; see seccomp_unotify(2).
+// uartRequests lists the ioctls that the test intercepts; see seccomp_unotify(2).
 var uartRequests = []uint32{
 	unix.TCGETS, unix.TCGETS2, unix.TCSETS, unix.TCSETSW, unix.TCSETSF, unix.TCSETS2, unix.TCSETSW2, unix.TCSETSF2,
 	unix.TIOCMGET, unix.TIOCMSET, unix.TIOCMBIS, unix.TIOCMBIC, unix.TIOCSBRK, unix.TIOCCBRK, unix.TCFLSH,
 }
 
-// StartAgentWithUARTs is StartAgent where the test runs, for an agent that shall see the UARTs.
+// StartAgentWithUARTs starts a local agent that can use the simulated UARTs.
 func StartAgentWithUARTs(tb testing.TB, name, secretFile string, more Settings, uarts []*UART) *Agent {
 	tb.Helper()
 	return StartAgentWith(tb, AgentOptions{UARTs: uarts}, name, secretFile, more)
 }
 
-// starterWithUARTs returns a function that starts commands which see the UARTs.
+// starterWithUARTs returns a function that starts a command with its ioctls on the UARTs intercepted.
 func starterWithUARTs(tb testing.TB, uarts []*UART) func(*exec.Cmd) error {
 	var servers sync.WaitGroup
-	tb.Cleanup(servers.Wait) // after the agent's end
+	tb.Cleanup(servers.Wait) // runs after the agent has stopped
 	return func(cmd *exec.Cmd) error {
 		started := make(chan error)
 		servers.Go(func() {
@@ -45,8 +45,8 @@ func starterWithUARTs(tb testing.TB, uarts []*UART) func(*exec.Cmd) error {
 
 // startFiltered starts cmd under a seccomp filter for uartRequests, and returns the filter's listener.
 func startFiltered(cmd *exec.Cmd) (listener int, err error) {
-	// A filter belongs to one thread and its children. The thread ends with its goroutine, unless it
-	// is the main thread. A goroutine that finds itself there keeps the next one away from it.
+	// A seccomp filter applies to one thread and its children, so use a locked thread that exits with the
+	// goroutine. The main thread never exits. If we land on it, keep it occupied and retry on another.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -102,24 +102,24 @@ type notification struct {
 // response is struct seccomp_notif_resp.
 type response struct {
 	id    uint64
-	_     [12]byte // result and error: 0
+	_     [12]byte // return value and errno, both 0
 	flags uint32
 }
 
-// serveUARTs answers ioctls until no process uses the filter, and closes the listener.
+// serveUARTs handles intercepted ioctls until no process uses the filter, and then closes the listener.
 func serveUARTs(listener int, uarts []*UART) {
 	defer unix.Close(listener)
 	for {
 		ready := []unix.PollFd{{Fd: int32(listener), Events: unix.POLLIN}}
 		if _, err := unix.Poll(ready, -1); err != nil {
-			continue // a signal
+			continue // interrupted by a signal
 		}
 		if ready[0].Revents&unix.POLLIN == 0 {
 			return
 		}
 		var n notification
 		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(listener), unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&n))); errno != 0 {
-			continue // a signal has interrupted the caller, who will ask again
+			continue // the caller was interrupted by a signal, and will retry
 		}
 		r := response{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 		var stat unix.Stat_t
@@ -137,7 +137,7 @@ func serveUARTs(listener int, uarts []*UART) {
 	}
 }
 
-// ioctl handles a request of the thread. It returns false if the kernel shall carry it out on the PTY too.
+// ioctl handles an ioctl from the given thread. It returns false if the kernel should also run it on the PTY.
 func (u *UART) ioctl(thread int, request uint32, argument uintptr) (answered bool) {
 	get := func(offset uintptr) uint32 {
 		var word [4]byte
@@ -153,7 +153,7 @@ func (u *UART) ioctl(thread int, request uint32, argument uintptr) (answered boo
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.receiveLocked()
-	if !u.opened { // an agent opens a port once, and Linux raises both outputs then
+	if !u.opened { // treat the first ioctl as the open, at which Linux raises both outputs
 		u.opened = true
 		u.driveLocked(unix.TIOCM_DTR | unix.TIOCM_RTS)
 	}
@@ -177,7 +177,7 @@ func (u *UART) ioctl(thread int, request uint32, argument uintptr) (answered boo
 		u.noteLocked(UARTEvent{Break: true})
 	case unix.TIOCCBRK:
 		u.breaking = false
-	case unix.TCFLSH: // the device has all bytes now; the PTY alone would drop some that a drain took for sent
+	case unix.TCFLSH: // receiveLocked has emptied the PTY, so the flush cannot drop bytes that a drain reported as sent
 		return false
 	default:
 		u.frame = get(unsafe.Offsetof(unix.Termios{}.Cflag)) & frameBits

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// RunWithUARTs is Run for a program that shall see the UARTs.
+// RunWithUARTs is like Run, but the program can use the simulated UARTs.
 func RunWithUARTs(tb testing.TB, host *Host, uarts []*UART, program string, args ...string) *Process {
 	tb.Helper()
 	p := &Process{}

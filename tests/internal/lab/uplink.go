@@ -8,15 +8,14 @@ import (
 	"testing"
 )
 
-// UseIPv6 replaces the IPv4 addresses of the hosts of NewNetwork by IPv6 addresses. Call it before
-// agents start.
+// UseIPv6 switches the hosts created by NewNetwork from IPv4 to IPv6. Call it before starting any agents.
 func (n *Network) UseIPv6(tb testing.TB) {
 	tb.Helper()
 	ip(tb, "netns", "exec", n.router, "sysctl", "-qw", "net.ipv6.conf.all.forwarding=1")
 	for name, h := range n.hosts {
 		link := fmt.Sprintf("fd91:%d::", h.Addr.As4()[2])
 		h.Addr = netip.MustParseAddr(link + "2")
-		// The router needs a link-local address to find its neighbours, and its own is tentative yet.
+		// The router needs a link-local address for neighbour discovery, and its automatic one is still tentative.
 		ip(tb, "-n", n.router, "address", "add", "fe80::1/64", "dev", "to-"+name, "nodad")
 		ip(tb, "-n", n.router, "address", "add", link+"1/64", "dev", "to-"+name, "nodad")
 		h.IP("-4 address flush dev eth0")
@@ -25,8 +24,8 @@ func (n *Network) UseIPv6(tb testing.TB) {
 	}
 }
 
-// Squeeze gives the link of a host of NewNetwork an MTU, as a mobile carrier does: the router drops
-// longer packets and all fragments, and sends no ICMP about it.
+// Squeeze limits the MTU of a NewNetwork host's link like a mobile carrier: the router drops larger packets and
+// all fragments, and sends no ICMP errors.
 func (n *Network) Squeeze(tb testing.TB, host *Host, mtu int) {
 	tb.Helper()
 	rules := []string{"ip frag-off & 0x3fff != 0 drop", "exthdr frag exists drop", "meta l4proto { icmp, ipv6-icmp } drop"}
@@ -37,15 +36,15 @@ func (n *Network) Squeeze(tb testing.TB, host *Host, mtu int) {
 	host.IP(fmt.Sprintf("link set eth0 mtu %d", mtu))
 }
 
-// Separate makes the router drop every packet between two hosts, of both address families.
+// Separate makes the router drop all IPv4 and IPv6 packets between two hosts.
 func (n *Network) Separate(tb testing.TB, a, b *Host) {
 	tb.Helper()
 	const rule = "iifname \"to-%s\" oifname \"to-%s\" drop"
 	n.filter(tb, fmt.Sprintf(rule, a.Name, b.Name), fmt.Sprintf(rule, b.Name, a.Name))
 }
 
-// Count returns a function that says how many bytes of IP packets the router has forwarded from
-// and to a host since now. Packets that a later rule drops count too.
+// Count starts counting the IP bytes that the router forwards to and from a host, and returns a function that
+// reads the total. It includes packets that a later rule drops.
 func (n *Network) Count(tb testing.TB, host *Host) (bytes func() int) {
 	tb.Helper()
 	table, _ := n.filter(tb, fmt.Sprintf("iifname \"to-%s\" counter", host.Name), fmt.Sprintf("oifname \"to-%s\" counter", host.Name))
@@ -67,8 +66,8 @@ func (n *Network) Count(tb testing.TB, host *Host) (bytes func() int) {
 	}
 }
 
-// Renumber gives a host the next IPv4 address. For a host of AddSite it is its router's outside
-// address that changes, and the router forgets its flows.
+// Renumber moves a host to the next IPv4 address. For a host created by AddSite, it changes the NAT router's
+// public address instead, which clears the router's flows.
 func (h *Host) Renumber(tb testing.TB) {
 	tb.Helper()
 	namespace, device, addr := h.namespace, "eth0", &h.Addr

@@ -20,20 +20,21 @@ import (
 const (
 	wineProgram = "/usr/lib/wine/wine64"
 	wineServer  = "/usr/lib/wine/wineserver64"
-	// wineBootTime bounds each start of Wine.
+	// wineBootTime is the timeout for starting Wine.
 	wineBootTime = 5 * time.Minute
 )
 
-// wineBoot starts Wine. It ends Wine at a signal, and when the process $2 is gone: a test that is killed cleans nothing up.
+// wineBoot is a script that starts Wine. It stops Wine on a signal or when process $2 exits, because a killed test
+// cannot clean up.
 const wineBoot = `trap exit HUP INT PIPE TERM; trap '"$0" --kill' EXIT
 "$0" --foreground --persistent & until "$0" -k0; do sleep 0.1; done
 "$1" wineboot && echo booted
 while kill -0 "$2"; do sleep 0.5; done`
 
-// Wine is a Windows host, played by Debian's Wine. It has one user, who is an elevated administrator, and it
-// enforces no access list.
+// Wine emulates a Windows host with Debian's Wine. Its only user is an elevated administrator, and ACLs are not
+// enforced.
 type Wine struct {
-	// Program is serialspan.exe.
+	// Program is the path of serialspan.exe.
 	Program string
 
 	tb   testing.TB
@@ -41,7 +42,8 @@ type Wine struct {
 	dir  string
 }
 
-// StartWine makes a fresh Windows on the host. Its services see the UARTs. All its processes end with the test.
+// StartWine starts a fresh Wine installation on the host. Its services can use the UARTs. All its processes stop
+// when the test ends.
 func StartWine(tb testing.TB, host *Host, uarts ...*UART) *Wine {
 	tb.Helper()
 	NeedTools(tb, wineProgram, wineServer, "ld")
@@ -67,8 +69,8 @@ func StartWine(tb testing.TB, host *Host, uarts ...*UART) *Wine {
 	return w
 }
 
-// install makes the files of Windows, and waits until Wine has ended. Services work only from the second start on.
-// Wine gives a service 10 s to start, which is too little on a busy host.
+// install initializes the Wine prefix and waits for Wine to exit, because services work only from the second
+// start. It also raises the service start timeout, whose default of 10 s is too short on a busy host.
 func (w *Wine) install() {
 	w.tb.Helper()
 	const script = `"$1" reg add 'HKLM\System\CurrentControlSet\Control' /f /v ServicesPipeTimeout /d 120000 && "$0" --wait`
@@ -77,7 +79,7 @@ func (w *Wine) install() {
 	cmd := w.host.Command(ctx, "env", append(w.environment(), "sh", "-c", script, wineServer, wineProgram)...)
 	cmd.WaitDelay = wait.Limit
 	if out, err := cmd.CombinedOutput(); err != nil {
-		_ = exec.Command("env", append(w.environment(), wineServer, "--kill")...).Run() // the server of this prefix
+		_ = exec.Command("env", append(w.environment(), wineServer, "--kill")...).Run() // affects only this prefix
 		w.tb.Fatalf("install Wine: %v\n%s", err, out)
 	}
 }
@@ -89,8 +91,8 @@ func (w *Wine) must(err error) {
 	}
 }
 
-// adaptProgram builds the program as a release does, and changes one byte of a copy. Wine refuses
-// SIO_UDP_NETRESET, and then Go opens no UDP socket. The copy asks for SIO_UDP_CONNRESET twice instead.
+// adaptProgram builds the Windows binary, and patches one byte in a copy. Wine rejects SIO_UDP_NETRESET, which
+// stops Go from opening UDP sockets, so the copy requests SIO_UDP_CONNRESET twice instead.
 func (w *Wine) adaptProgram() {
 	w.tb.Helper()
 	program, err := os.ReadFile(Built(w.tb, "serialspan.exe", func(path string) *exec.Cmd {
@@ -106,7 +108,7 @@ func (w *Wine) adaptProgram() {
 	w.must(os.WriteFile(w.Program, bytes.Replace(program, netReset, connReset, 1), 0o755))
 }
 
-// addRandomLibrary adds the library from which Go takes random numbers, and which Wine 8 lacks.
+// addRandomLibrary adds bcryptprimitives.dll, which Go needs for random numbers and Wine 8 lacks.
 func (w *Wine) addRandomLibrary() {
 	w.tb.Helper()
 	exports := filepath.Join(w.dir, "exports.def")
@@ -125,7 +127,7 @@ func (w *Wine) environment() []string {
 	}
 }
 
-// Path returns the file for a path on drive C.
+// Path returns the local path of a file on drive C.
 func (w *Wine) Path(name string) string { return filepath.Join(w.prefix(), "drive_c", name) }
 
 // Log returns the log of the service.
@@ -134,14 +136,14 @@ func (w *Wine) Log() string {
 	return string(text)
 }
 
-// Command returns a command that runs a program of Windows.
+// Command returns a command that runs a Windows program.
 func (w *Wine) Command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	cmd := w.host.Command(ctx, "env", append(append(w.environment(), wineProgram, program), args...)...)
 	cmd.Dir = w.dir
 	return cmd
 }
 
-// Run runs a program of Windows, and returns all that it has printed.
+// Run runs a Windows program and returns its combined output.
 func (w *Wine) Run(program string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	defer cancel()
@@ -160,7 +162,7 @@ func (w *Wine) Run(program string, args ...string) (string, error) {
 	return string(text), err
 }
 
-// AwaitEnd waits until a service has stopped. Wine's "net stop" only asks for that.
+// AwaitEnd waits until a service has stopped, which Wine's "net stop" does not do.
 func (w *Wine) AwaitEnd(service string) {
 	w.tb.Helper()
 	wait.For(w.tb, "the end of the service", wait.Every(200*time.Millisecond, func() error {
@@ -175,14 +177,15 @@ func (w *Wine) AwaitEnd(service string) {
 type Stick struct {
 	ID      string // its instance ID, such as USB\VID_10C4&PID_EA60\0001
 	Product string
-	// PortID is the instance ID of the port, if a driver makes that a child of the stick.
+	// PortID is the port's instance ID, if the driver creates the port as a child device of the stick.
 	PortID string
 }
 
-// serialComm is the key in which drivers list their ports.
+// serialComm is the registry key in which drivers list their ports.
 const serialComm = `HKEY_LOCAL_MACHINE\HARDWARE\DEVICEMAP\SERIALCOMM`
 
-// Plug makes a tty the COM port of a stick. It writes to the registry what Windows and a driver would.
+// Plug makes a tty appear as the stick's COM port, by creating the registry entries that Windows and the driver
+// would.
 func (w *Wine) Plug(stick Stick, port, tty string) {
 	w.tb.Helper()
 	const (
@@ -215,7 +218,7 @@ func (w *Wine) Plug(stick Stick, port, tty string) {
 	w.must(err)
 }
 
-// Unplug removes a COM port from the lists. The test hangs up its tty.
+// Unplug unregisters a COM port. The caller must hang up its tty.
 func (w *Wine) Unplug(port string) {
 	w.tb.Helper()
 	w.must(os.Remove(w.portLink(port)))
@@ -223,10 +226,10 @@ func (w *Wine) Unplug(port string) {
 	w.must(err)
 }
 
-// removePorts takes away the ports of the real machine, which Wine has found at its start.
+// removePorts removes the test host's real serial ports, which Wine detects at startup.
 func (w *Wine) removePorts() {
 	w.tb.Helper()
-	links, _ := filepath.Glob(w.portLink("com*")) // the pattern is right
+	links, _ := filepath.Glob(w.portLink("com*")) // the pattern is valid
 	for _, link := range links {
 		w.must(os.Remove(link))
 	}
@@ -240,5 +243,5 @@ func (w *Wine) portLink(port string) string {
 	return filepath.Join(w.prefix(), "dosdevices", strings.ToLower(port))
 }
 
-// HangUp ends the tty, as when its stick is pulled out.
+// HangUp hangs up the tty, as if its stick had been unplugged.
 func (t *TTY) HangUp() { _ = t.master.Close() }

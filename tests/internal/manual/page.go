@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// Pages whose transcripts a test types.
+// Pages with transcripts that a test replays.
 const (
 	RecipesPage   = "docs/recipes.md"
 	RepairsPage   = "docs/repairs.md"
@@ -23,22 +23,21 @@ const (
 	ClusterPage   = "docs/cluster.md"
 )
 
-// Pages whose reverse proxies a test runs.
+// Pages with reverse proxy configurations that a test runs.
 const (
 	HTTPSPage = "docs/https.md"
 	WebUIPage = "docs/web-ui.md"
 )
 
-// GeneratedPages have tests of their own, which compare them with their source. Here only their
-// links are checked.
+// GeneratedPages lists the pages that other tests compare with their source. Their code blocks are ignored here.
 var GeneratedPages = []string{"configs/REFERENCE.md", "configs/profiles/TABLE.md", "docs/reference/cli.md", "docs/reference/control-api.md"}
 
 // Page is a Markdown file of the repository.
 type Page struct {
-	Path     string // from the repository's root
-	Prose    string // without the fenced blocks
+	Path     string // relative to the repository root
+	Prose    string // the text outside fenced code blocks
 	Blocks   []Block
-	Indented []int // lines of code blocks without a fence
+	Indented []int // line numbers of indented code blocks
 }
 
 // Block is a fenced code block. Where is "page:line".
@@ -97,7 +96,7 @@ func Pages(t *testing.T) (pages []Page) {
 	return pages
 }
 
-// Blocks returns the blocks of all pages that have the label.
+// Blocks returns every code block with the given label. It fails the test if there are none.
 func Blocks(t *testing.T, label string) (blocks []Block) {
 	t.Helper()
 	for _, p := range Pages(t) {
@@ -113,7 +112,7 @@ func Blocks(t *testing.T, label string) (blocks []Block) {
 	return blocks
 }
 
-// FirstBlock returns the first block of a page that has the label.
+// FirstBlock returns a page's first code block with the given label.
 func FirstBlock(t *testing.T, page, label string) Block {
 	t.Helper()
 	blocks := Blocks(t, label)

@@ -30,8 +30,8 @@ func YAMLDocuments(text string) (documents []map[string]any, err error) {
 	}
 }
 
-// HasKeys returns a check that each YAML document has one of the keys at its top. So a
-// configuration of SerialSpan can't pass under another label.
+// HasKeys returns a check that each YAML document has at least one of the top-level keys. This stops a mislabelled
+// SerialSpan configuration from escaping validation.
 func HasKeys(keys ...string) func(*testing.T, Block) error {
 	return func(_ *testing.T, b Block) error {
 		documents, err := YAMLDocuments(b.Text)
@@ -44,7 +44,7 @@ func HasKeys(keys ...string) func(*testing.T, Block) error {
 	}
 }
 
-// LoadConfig loads a configuration as the agent does. Each placeholder NAME-NODEID gets a NodeID.
+// LoadConfig loads a configuration as the agent does, after replacing NAME-NODEID placeholders with valid NodeIDs.
 func LoadConfig(t *testing.T, text string, settings ...configs.Setting) error {
 	text = regexp.MustCompile(`[A-Z]+-NODEID`).ReplaceAllStringFunc(text, func(name string) string {
 		var id identity.NodeID
@@ -59,7 +59,7 @@ func LoadConfig(t *testing.T, text string, settings ...configs.Setting) error {
 	return err
 }
 
-// CheckValues loads the agents' configuration of a chart's values.
+// CheckValues validates the agent configuration in a block of Helm values.
 func CheckValues(t *testing.T, b Block) error {
 	var values struct {
 		Agent struct{ Config map[string]any }
@@ -71,7 +71,7 @@ func CheckValues(t *testing.T, b Block) error {
 	return errors.Join(err, LoadConfig(t, string(text)))
 }
 
-// UnknownKeys returns the keys in the items of an option that the schema of an item lacks.
+// UnknownKeys returns the keys in a list option's items that are missing from the item schema.
 func UnknownKeys(option, schema any) (unknown []string) {
 	known, _ := schema.(map[string]any)
 	items, _ := option.([]any)

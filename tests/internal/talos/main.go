@@ -1,5 +1,5 @@
-// Command talos checks files with the validators of Talos itself. It is a module of its own, so that
-// the program doesn't depend on them.
+// Command talos checks files with Talos's own validators. It is a separate module, so that SerialSpan does not
+// depend on them.
 //
 //	talos extension FOLDER   an unpacked system extension, with its services
 //	talos patch FILE         a patch of the machine configuration
@@ -25,7 +25,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// versions are those of Talos that the manual names.
+// versions lists the Talos versions that the manual covers.
 var versions = []*config.VersionContract{config.TalosVersion1_13, config.TalosVersion1_14}
 
 func main() {
@@ -45,7 +45,7 @@ func main() {
 	}
 }
 
-// checkExtension prints the name and version of a valid extension.
+// checkExtension validates an extension, and prints its name and version.
 func checkExtension(dir string) error {
 	extension, err := extensions.Load(dir)
 	if err != nil {
@@ -97,7 +97,8 @@ func checkPatch(file string) error {
 	return errors.Join(refusals...)
 }
 
-// printEnvironment prints a line for each version: the variables that the patches give the extension services.
+// printEnvironment applies the patches for each Talos version, and prints the resulting environment of the
+// extension services on one line.
 func printEnvironment(files []string) error {
 	var patches []configpatcher.Patch
 	for _, file := range files {
@@ -144,7 +145,7 @@ func apply(version *config.VersionContract, patches []configpatcher.Patch) (conf
 	return patched, err
 }
 
-// metal is the mode of a Talos on hardware.
+// metal is the validation mode for Talos on bare metal.
 type metal struct{}
 
 func (metal) String() string        { return "metal" }

@@ -29,11 +29,11 @@ const (
 	cp210xVendorIn = 0xc0
 	cp210xGetModem = 0x08
 	cp210xVendor   = 0xff
-	cp210xPart     = 0x370b // of the vendor request: which chip it is
-	cp210xFirmware = 0x10   // of the vendor request: the version of a CP2102N
+	cp210xPart     = 0x370b // wValue of cp210xVendor that reads the part number
+	cp210xFirmware = 0x10   // wValue of cp210xVendor that reads a CP2102N's firmware version
 )
 
-// control answers a transfer on endpoint 0.
+// control handles a transfer on endpoint 0.
 func (d *Device) control(setup chip.Setup, r request) {
 	d.asked = append(d.asked, Transfer{Setup: setup, At: time.Now()})
 	if !setup.ToHost() {
@@ -53,7 +53,7 @@ func (d *Device) control(setup chip.Setup, r request) {
 	d.answer(r, 0, data, len(data))
 }
 
-// tell returns what the device answers to a control transfer to the host.
+// tell returns the response to a device-to-host control transfer, or false if the request is unsupported.
 func (d *Device) tell(setup chip.Setup) ([]byte, bool) {
 	switch {
 	case setup.RequestType == standardIn && setup.Request == getDescriptor:
@@ -67,7 +67,7 @@ func (d *Device) tell(setup chip.Setup) ([]byte, bool) {
 	case d.config.Kind == CP2102 && setup.RequestType == cp210xVendorIn && setup.Request == cp210xVendor && setup.Value == cp210xPart:
 		return []byte{2}, true
 	case d.config.Kind == CP2102N && setup.RequestType == cp210xVendorIn && setup.Request == cp210xVendor:
-		answer, known := map[uint16][]byte{cp210xPart: {0x20}, cp210xFirmware: {1, 0, 8}}[setup.Value] // in the package QFN28
+		answer, known := map[uint16][]byte{cp210xPart: {0x20}, cp210xFirmware: {1, 0, 8}}[setup.Value] // part 0x20 is the QFN28 package
 		return answer, known
 	case d.config.Kind.isCP210x() && setup.RequestType == cp210xIn && setup.Request == cp210xGetModem:
 		return []byte{d.modemStatus()}, true
@@ -79,7 +79,7 @@ func (d *Device) tell(setup chip.Setup) ([]byte, bool) {
 	return nil, false
 }
 
-// modemStatus is the answer to GET_MDMSTS (AN571, table 8).
+// modemStatus returns the response to GET_MDMSTS (AN571, table 8).
 func (d *Device) modemStatus() byte {
 	var bits byte
 	for i, of := range []line.ModemLines{line.DTR, line.RTS, 0, 0, line.CTS, line.DSR, line.RI, line.DCD} {
@@ -124,7 +124,7 @@ func (d *Device) deviceDescriptor() []byte {
 	case ACM:
 		class = 2 // communications
 	case FT232B:
-		release = 4 // by which the driver knows the chip
+		release = 4 // the driver identifies the chip by bcdDevice
 	}
 	if c.Serial == "" {
 		serial = 0
@@ -148,7 +148,7 @@ func (d *Device) configDescriptor() []byte {
 			5, 0x24, 0, 0x10, 0x01, // header: CDC 1.1
 			5, 0x24, 1, 0, 1, // call management: none, data interface 1
 			4, 0x24, 2, 6, // ACM: line coding, line state and break
-			5, 0x24, 6, 0, 1, // union: 0 controls 1
+			5, 0x24, 6, 0, 1, // union: interface 0 controls interface 1
 		)
 		endpoint(0x80|notifyEnd, 3, 16, 10)
 		b = append(b, 9, 4, 1, 0, 2, 10, 0, 0, 0) // interface 1: data

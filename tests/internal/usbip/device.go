@@ -13,18 +13,16 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
 )
 
-// Speed is the device's as vhci_hcd wants it: full speed, whose bulk packets
-// have 64 bytes.
+// Speed is the device speed to pass to vhci_hcd: full speed, with 64-byte bulk packets.
 const Speed = 2
 
-// room is what the device keeps of each direction, in bytes. More waits: a
-// slow device holds its driver back.
+// room is the device's buffer size for each direction, in bytes. A full buffer blocks the writer.
 const room = 64 << 10
 
-// ErrUnplugged is what Write returns while no host has the device.
+// ErrUnplugged is returned by Write while the device is not plugged in.
 var ErrUnplugged = errors.New("the device is not plugged in")
 
-// Kind is the chip.
+// Kind selects the chip to emulate.
 type Kind uint8
 
 // The kinds of chips. ACM is the zero value.
@@ -32,33 +30,33 @@ const (
 	ACM     Kind = iota // a CDC-ACM modem: /dev/ttyACM0
 	CP2102              // /dev/ttyUSB0
 	FT232B              // /dev/ttyUSB0; with FTDI's latency timer
-	CP2102N             // /dev/ttyUSB0; Linux's driver rounds each speed to one that this chip has
+	CP2102N             // /dev/ttyUSB0; the Linux driver rounds to the nearest supported baud rate
 )
 
 func (k Kind) isCP210x() bool { return k == CP2102 || k == CP2102N }
 
-// Config says what the device says of itself. The zero value is a CDC-ACM
-// device 2341:0043 without a serial number.
+// Config sets the device's chip and descriptors. The zero value is a CDC-ACM device 2341:0043 without a serial
+// number.
 type Config struct {
 	Kind                  Kind
-	VID, PID              uint16 // both 0: 2341:0043 (ACM), 10c4:ea60 (CP2102, CP2102N), 0403:6001 (FT232B)
-	Serial                string // empty: it has none
-	Manufacturer, Product string // empty: "SerialSpan", "test device"
+	VID, PID              uint16 // defaults: 2341:0043 (ACM), 10c4:ea60 (CP2102, CP2102N), 0403:6001 (FT232B)
+	Serial                string // optional
+	Manufacturer, Product string // defaults: "SerialSpan" and "test device"
 }
 
 // Change is the state after a control transfer that changed it.
 type Change struct {
 	chip.State
-	// After is how many bytes had come from the host before it, since New.
+	// After is the total number of bytes received from the host before the change.
 	After uint64
-	// At is when it came. Differences are on the monotonic clock.
+	// At is the time of the change, with a monotonic clock reading.
 	At time.Time
 }
 
 // Transfer is a control transfer that came from the host.
 type Transfer struct {
 	chip.Setup
-	At time.Time // as Change.At
+	At time.Time // when it was received
 }
 
 // Device is an emulated device. All methods are safe for concurrent use.
@@ -67,25 +65,25 @@ type Device struct {
 	decode chip.Decode
 
 	mu       sync.Mutex
-	changed  sync.Cond // of anything below
+	changed  sync.Cond // signalled when the fields below change
 	closed   bool
 	deadline time.Time
-	timer    *time.Timer // wakes those who wait for the deadline; nil without one
+	timer    *time.Timer // wakes blocked calls at the deadline; nil if there is none
 
 	host    io.Writer // nil while unplugged
-	said    []byte    // by Write, waiting for the host
+	said    []byte    // data from Write, waiting for the host
 	heard   []byte    // from the host, waiting for Read
-	total   uint64    // of bytes heard
+	total   uint64    // total bytes received from the host
 	state   chip.State
 	history []Change
-	asked   []Transfer      // all of them
-	inputs  line.ModemLines // what SetModem said
-	in      []request       // bulk reads that wait for said
-	out     []request       // bulk writes that wait for room in heard
+	asked   []Transfer      // every control transfer received
+	inputs  line.ModemLines // set by SetModem
+	in      []request       // bulk reads waiting for data in d.said
+	out     []request       // bulk writes waiting for space in d.heard
 	notify  []request       // interrupt reads that wait for a change of inputs
-	news    bool            // inputs changed and the host was not told
-	stalls  int             // bulk reads that are still to fail; see StallReads
-	ftdi    ftdi            // of an FT232B
+	news    bool            // inputs has changed since it was last reported to the host
+	stalls  int             // number of upcoming bulk reads to fail; see StallReads
+	ftdi    ftdi            // used only for an FT232B
 }
 
 // New returns a device that is not plugged in.
@@ -112,8 +110,8 @@ func New(config Config) *Device {
 	return d
 }
 
-// Read reads what was written to the port. It blocks while there is nothing,
-// plugged in or not, and ends with os.ErrDeadlineExceeded or net.ErrClosed.
+// Read reads bytes that the host wrote to the port. It blocks until there are some, even while unplugged. It can
+// fail with os.ErrDeadlineExceeded or net.ErrClosed.
 func (d *Device) Read(p []byte) (int, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -126,9 +124,8 @@ func (d *Device) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Write lets the device say p. It blocks while the host takes nothing and ends
-// with ErrUnplugged, os.ErrDeadlineExceeded or net.ErrClosed; p's first n bytes
-// may be on their way then.
+// Write sends p from the device to the host, and blocks while the buffer is full. It can fail with ErrUnplugged,
+// os.ErrDeadlineExceeded or net.ErrClosed after a partial write.
 func (d *Device) Write(p []byte) (int, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -147,8 +144,8 @@ func (d *Device) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// wait returns nil once ready does; mu is held. Read's ready bytes come before
-// the deadline.
+// wait blocks until ready returns true, the device is closed or the deadline passes. Being ready takes precedence
+// over the deadline. d.mu must be held.
 func (d *Device) wait(ready func() bool) error {
 	for {
 		switch {
@@ -163,7 +160,7 @@ func (d *Device) wait(ready func() bool) error {
 	}
 }
 
-// SetDeadline bounds Read and Write, those that wait too. Zero: no bound.
+// SetDeadline sets the deadline for pending and future calls to Read and Write. The zero time clears it.
 func (d *Device) SetDeadline(when time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -182,8 +179,7 @@ func (d *Device) SetDeadline(when time.Time) error {
 	return nil
 }
 
-// Close ends Read and Write with net.ErrClosed. It does not unplug: that is
-// closing Serve's stream.
+// Close makes Read and Write return net.ErrClosed. To unplug the device, close the stream passed to Serve instead.
 func (d *Device) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -196,8 +192,7 @@ func (d *Device) Close() error {
 	return nil
 }
 
-// State returns what the driver told last. A device forgets it when it is
-// plugged in.
+// State returns the settings most recently sent by the driver. Plugging the device in resets them.
 func (d *Device) State() chip.State {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -211,17 +206,16 @@ func (d *Device) History() []Change {
 	return slices.Clone(d.history)
 }
 
-// Transfers returns every control transfer since New, oldest first: how far the
-// host's drivers are with the device, and when.
+// Transfers returns every control transfer since New, oldest first. Tests use them to follow the driver's
+// progress.
 func (d *Device) Transfers() []Transfer {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.asked)
 }
 
-// SetModem says which of CTS, DSR, DCD and RI are on. A CDC-ACM device tells
-// the host at once and has no CTS; an FT232B tells at once; a CP2102 tells when
-// it is asked.
+// SetModem sets the inputs CTS, DSR, DCD and RI. CDC-ACM devices and the FT232B notify the host immediately, while
+// a CP2102 must be polled. CDC-ACM has no CTS.
 func (d *Device) SetModem(on line.ModemLines) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -242,7 +236,7 @@ func (d *Device) StallReads() {
 	d.answerReads()
 }
 
-// set takes over a state; mu is held.
+// set updates the state, and records any change in the history. d.mu must be held.
 func (d *Device) set(s chip.State) {
 	if s != d.state {
 		d.state = s

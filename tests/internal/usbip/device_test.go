@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// host is a host controller with the device plugged in.
+// host is a fake USB host controller with the device plugged in.
 type host struct {
 	t        *testing.T
 	conn     net.Conn
@@ -42,7 +42,7 @@ func plug(t *testing.T, d *usbip.Device) *host {
 	return h
 }
 
-// message sends a header and data; the answer is for answer to read.
+// message sends a USB/IP command and returns its sequence number. Call answer to read the response.
 func (h *host) message(command, toHost, endpoint, flags uint32, length int, setup [8]byte, data []byte) uint32 {
 	h.t.Helper()
 	h.sequence++
@@ -56,7 +56,7 @@ func (h *host) message(command, toHost, endpoint, flags uint32, length int, setu
 	return h.sequence
 }
 
-// answer reads one answer with up to so many bytes of data.
+// answer reads one response, including its payload if withData is true.
 func (h *host) answer(withData bool) (command, sequence uint32, status int32, data []byte) {
 	h.t.Helper()
 	head := make([]byte, 48)
@@ -146,7 +146,7 @@ func TestBytesAndState(t *testing.T) {
 	}
 	_ = d.SetDeadline(time.Time{})
 
-	// A read that waits gets what the device says, one that is taken back does not.
+	// A pending read completes when the device writes, and can be cancelled with an unlink.
 	waits := h.message(1, 1, 1, 0, 64, [8]byte{}, nil)
 	said := make(chan error, 1)
 	go func() { _, err := d.Write([]byte("hello")); said <- err }()
@@ -177,8 +177,7 @@ func TestBytesAndState(t *testing.T) {
 	}
 }
 
-// TestBackPressure fills the device: the next write of the host waits for a
-// reader.
+// When the device's buffer is full, the host's next write must stay pending until the device reads.
 func TestBackPressure(t *testing.T) {
 	d := usbip.New(usbip.Config{})
 	defer d.Close()

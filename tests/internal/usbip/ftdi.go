@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
 )
 
-// FTDI's requests that are not of the line's state (ftdi_sio.h).
+// FTDI requests that package chip does not decode, and related values (ftdi_sio.h).
 const (
 	ftdiOut          = 0x40 // request types: vendor, device
 	ftdiIn           = 0xc0
@@ -18,31 +18,29 @@ const (
 	ftdiSetLatency   = 9
 	ftdiGetLatency   = 10
 
-	ftdiPurgeSent = 2     // value of ftdiReset that leaves what the device says
-	ftdiEventOn   = 0x100 // of the value of ftdiSetEventChar
-	ftdiPacket    = 64    // bytes on the bulk endpoints
-	ftdiStatus    = 2     // of them in front: modem and line status
-	ftdiLatency   = 16    // ms, of a chip that was told nothing
-	ftdiIdle      = 0x60  // line status: everything is sent
-	ftdiReserved  = 0x01  // modem status: its low half
+	ftdiPurgeSent = 2     // ftdiReset value that keeps the data waiting for the host
+	ftdiEventOn   = 0x100 // enable bit in the ftdiSetEventChar value
+	ftdiPacket    = 64    // bulk packet size in bytes
+	ftdiStatus    = 2     // modem and line status bytes at the start of each packet
+	ftdiLatency   = 16    // default latency timer in ms
+	ftdiIdle      = 0x60  // line status: transmitter empty
+	ftdiReserved  = 0x01  // fixed low nibble of the modem status
 )
 
-// ftdi is what makes an FT232B slow with short answers (AN232B-04, section
-// 3.3). A packet goes to the host when it is full, with 62 bytes; when it has
-// the event character; when a modem line changes; else when the latency timer
-// ends, which begins anew with each packet.
+// ftdi emulates the FT232B's latency timer, which delays short responses (AN232B-04, section 3.3). A packet is
+// sent to the host when it holds 62 bytes, when it contains the event character, when a modem line changes, or
+// when the timer expires. Each packet restarts the timer.
 //
-// A chip whose timer ends without a byte sends the two status bytes alone; this
-// one does so only where they end a read that has bytes: the driver does
-// nothing with the others, and a thousand a second are a load in an emulated
-// machine. The timer runs on as if they had been sent.
+// A real chip sends a status-only packet whenever the timer expires without data. The emulation does so only to
+// complete a read that already has data, because the driver ignores the others and 1000 per second would slow down
+// a VM. The timer keeps running as if they had been sent.
 type ftdi struct {
 	latency  time.Duration
-	event    int // character; -1: none
+	event    int // event character, or -1 if disabled
 	packet   time.Time
-	due      bool // the timer has ended on bytes that wait
+	due      bool // the timer has expired with data pending
 	gathered []byte
-	timer    *time.Timer // while bytes wait; nil: none do
+	timer    *time.Timer // non-nil while data is waiting for the timer
 }
 
 func (f *ftdi) reset() {
@@ -105,8 +103,8 @@ func (d *Device) ftdiStatus() [ftdiStatus]byte {
 	return status
 }
 
-// answerPackets gives the reads that wait what the chip lets go. A read ends
-// with a packet that is not full, or when it has room for no other.
+// answerPackets passes the packets that are ready to the pending reads. A read completes on a short packet, or
+// when it has no room for another.
 func (d *Device) answerPackets() {
 	f := &d.ftdi
 	for len(d.in) > 0 {
@@ -133,7 +131,7 @@ func (d *Device) answerPackets() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		if f.timer != timer {
-			return // stopped too late
+			return // the timer was stopped after it had fired
 		}
 		f.timer, f.due = nil, true
 		d.answerReads()

@@ -10,17 +10,17 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 )
 
-// TestLatencyTimer: when an FT232B lets go what it says. The tables of FTDI
-// AN232B-04 and a read of 64 bytes, or of 512 as the driver has it.
+// The FT232B must send data to the host at the times described in FTDI AN232B-04. Reads are 64 bytes, or 512 as in
+// the Linux driver.
 func TestLatencyTimer(t *testing.T) {
 	const ms = time.Millisecond
 	vendor := func(request, value, index byte) [8]byte { return [8]byte{0x40, request, value, index} }
 	for name, row := range map[string]struct {
-		setup [][8]byte // before
-		said  []byte    // 3 ms after the plug; none: a modem line changes
-		room  int       // of the read
+		setup [][8]byte // control transfers to send first
+		said  []byte    // written 3 ms after plugging in; if nil, modem lines change instead
+		room  int       // size of the host's read
 		want  []byte
-		after time.Duration // the plug
+		after time.Duration // when the read must complete, measured from plugging in
 	}{
 		"short, never set": {said: []byte("reply"), room: 512, want: []byte("\x01\x60reply"), after: 16 * ms},
 		"short, 1 ms":      {setup: [][8]byte{vendor(9, 1, 0)}, said: []byte("reply"), room: 512, want: []byte("\x01\x60reply"), after: 4 * ms},
@@ -28,7 +28,7 @@ func TestLatencyTimer(t *testing.T) {
 		"a full packet":    {said: bytes.Repeat([]byte("x"), 63), room: 64, want: append([]byte("\x01\x60"), bytes.Repeat([]byte("x"), 62)...), after: 3 * ms},
 		"full, read has room": {
 			said: bytes.Repeat([]byte("x"), 62), room: 512,
-			want: append(append([]byte("\x01\x60"), bytes.Repeat([]byte("x"), 62)...), 1, 0x60), after: 19 * ms, // the timer began anew at 3
+			want: append(append([]byte("\x01\x60"), bytes.Repeat([]byte("x"), 62)...), 1, 0x60), after: 19 * ms, // the timer restarted at 3 ms
 		},
 		"event character":     {setup: [][8]byte{vendor(6, 'y', 1)}, said: []byte("reply"), room: 512, want: []byte("\x01\x60reply"), after: 3 * ms},
 		"event character off": {setup: [][8]byte{vendor(6, 'y', 1), vendor(6, 'y', 0)}, said: []byte("reply"), room: 512, want: []byte("\x01\x60reply"), after: 16 * ms},

@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
 )
 
-// Commands of USB/IP.
+// USB/IP commands.
 const (
 	submit       = 1
 	unlink       = 2
@@ -20,23 +20,23 @@ const (
 
 const (
 	headerLen   = 48
-	maxTransfer = 1 << 20 // bytes; a kernel's serial drivers send pages
+	maxTransfer = 1 << 20 // in bytes; the kernel's serial drivers send about a page at a time
 
 	stalled    = -32  // EPIPE
-	reset      = -104 // ECONNRESET: the request was taken back
+	reset      = -104 // ECONNRESET: the request was cancelled
 	inEnd      = 1
 	outEnd     = 2
 	notifyEnd  = 3
 	maxControl = 4096
 )
 
-// ErrProtocol is what Serve returns for what no vhci_hcd sends.
+// ErrProtocol is returned by Serve if it receives an invalid USB/IP message.
 var ErrProtocol = errors.New("not USB/IP")
 
-// header is the 48 bytes in front of every message; all in network byte order.
+// header is the 48-byte header of every message, in network byte order.
 type header struct {
 	Command, Sequence, Device, ToHost, Endpoint uint32
-	Flags                                       uint32 // of unlink: the sequence number meant
+	Flags                                       uint32 // for unlink, the sequence number to cancel
 	Length                                      uint32
 	_                                           [3]uint32 // isochronous transfers only
 	Setup                                       [8]byte
@@ -46,12 +46,11 @@ type header struct {
 type request struct {
 	sequence uint32
 	length   int
-	data     []byte // to the device
+	data     []byte // payload of a host-to-device transfer
 }
 
-// Serve plugs the device in at the other end of the stream and answers it until
-// the stream ends, which is to unplug it. It returns nil for an end between two
-// messages. A device is plugged in once at a time.
+// Serve plugs the device into the host at the other end of stream, and handles requests until the stream is
+// closed, which unplugs it. It returns nil on EOF between messages. Only one Serve call can run at a time.
 func (d *Device) Serve(stream io.ReadWriter) error {
 	if err := d.plug(stream); err != nil {
 		return err
@@ -125,7 +124,7 @@ func (d *Device) handle(h header, r request) {
 	}
 }
 
-// answer ends a transfer. A stream that takes nothing any more is seen by Serve.
+// answer completes a transfer. It ignores write errors, because Serve detects a broken stream.
 func (d *Device) answer(r request, status int32, data []byte, actual int) {
 	d.send(header{Command: submitAnswer, Sequence: r.sequence, Flags: uint32(status), Length: uint32(actual)}, data)
 }
@@ -140,7 +139,7 @@ func (d *Device) send(h header, data []byte) {
 	}
 }
 
-// takeBack ends a transfer that the host wants back, unless it has ended.
+// takeBack handles an unlink command, by cancelling the transfer if it is still pending.
 func (d *Device) takeBack(h header) {
 	var status int32
 	for _, waiting := range []*[]request{&d.in, &d.out, &d.notify} {

@@ -11,73 +11,69 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/vm/wire"
 )
 
-// Config says what a machine is made of. The zero value is one without a
-// network, disk or device.
+// Config describes a virtual machine. The zero value has no network, disk or devices.
 type Config struct {
 	// Name is the host name. Default "guest".
 	Name string
-	// Time is what its clock shows when it starts. Default: the real time.
+	// Time is the guest's clock at boot. Default: the current time.
 	Time time.Time
 	// Memory in MiB. Default 256.
 	Memory int
-	// Modules are loaded after those that the rest of Config needs, with what
-	// they need; parameters follow a name after a blank.
+	// Modules lists extra kernel modules, which are loaded with their dependencies after those that other fields
+	// imply. Parameters follow the name, separated by spaces.
 	Modules []string
-	// Files are copied: their path in the guest, here.
+	// Files maps paths in the guest to local files to copy there.
 	Files map[string]string
-	// Programs of this machine are copied to /bin, with the libraries they need.
+	// Programs lists local programs to copy to the guest's /bin, along with their shared libraries.
 	Programs []string
-	// Usr gives the guest this machine's /usr, read-only, in the place of Programs. It is for
-	// programs with many files, such as Python.
+	// Usr mounts the local /usr read-only in the guest. Use it instead of Programs for programs with many files,
+	// such as Python.
 	Usr bool
-	// NICs are its network interfaces, eth0 the first.
+	// NICs lists the network interfaces, starting with eth0.
 	NICs []NIC
 	// Sticks are QEMU's usb-serial devices: FTDI FT232B, 0403:6001.
 	Sticks []Stick
-	// Hub: port "8" has a hub with a switch for the power of each of its ports. There has to
-	// be a stick too.
+	// Hub adds a USB hub with per-port power switching on port "8". It requires at least one stick.
 	Hub bool
-	// USBIP makes VM.PlugUSB work.
+	// USBIP enables VM.PlugUSB.
 	USBIP bool
 	// Udev runs Debian's udev, which creates the links in /dev/serial. It cannot be combined with Usr.
 	Udev bool
-	// Disk is the image of a disk that NewDisk made, mounted at DiskDir. What
-	// the guest has not synced is lost when it is killed, as on a real one.
+	// Disk is an image from NewDisk, which is mounted at DiskDir. As on real hardware, unsynced writes are lost
+	// when the guest is killed.
 	Disk string
 }
 
-// DiskDir is where a guest has its disk.
+// DiskDir is the mount point of the guest's disk.
 const DiskDir = wire.DiskDir
 
-// Stick is a usb-serial device. Zero values: no serial number.
+// Stick describes a usb-serial device. By default it has no serial number.
 type Stick struct {
-	// ID names it in calls; each one has another.
+	// ID identifies the stick in method calls, and must be unique.
 	ID string
-	// UART: it is no USB device but hangs on a 16550A of the machine, /dev/ttyS1. It
-	// has no State and cannot be unplugged.
+	// UART connects the device to a built-in 16550A (/dev/ttyS1) instead of USB. It then has no State and cannot
+	// be unplugged.
 	UART bool
 	// Serial is the USB serial number.
 	Serial string
-	// Port is where it is plugged in, "1" to "8", "8.1" to "8.8" for a port of Config.Hub;
-	// "": the first free one.
+	// Port is the USB port: "1" to "8", or "8.1" to "8.8" on Config.Hub. Default: the first free port.
 	Port string
-	// Unplugged: VM.Plug plugs it in.
+	// Unplugged leaves the stick disconnected until VM.Plug is called.
 	Unplugged bool
 }
 
-// NIC is a network interface: made by UserNet or InPlaceOf.
+// NIC is a network interface. Create one with UserNet or InPlaceOf.
 type NIC struct {
-	// Address and Gateway are the guest's; the zero values give it none.
+	// Address and Gateway configure the interface in the guest. Both are optional.
 	Address netip.Prefix
 	Gateway netip.Addr
 
 	backend string    // value of QEMU's -netdev, without the id
-	host    *lab.Host // where QEMU has to run; nil: anywhere
+	host    *lab.Host // if set, QEMU must run on this host
 }
 
-// UserNet is a network that needs no root: the guest reaches this machine's
-// loopback as 10.0.2.2, by TCP and UDP, as through a NAT. Forwards are of the
-// form "udp:127.0.0.1:PORT-:GUESTPORT".
+// UserNet returns a NIC that uses QEMU's user-mode NAT, which needs no root. The guest reaches the test host's
+// loopback at 10.0.2.2, over TCP and UDP. Forwards have the form "udp:127.0.0.1:PORT-:GUESTPORT".
 func UserNet(forwards ...string) NIC {
 	backend := "user,ipv6=off"
 	for _, f := range forwards {
@@ -90,9 +86,8 @@ func UserNet(forwards ...string) NIC {
 
 var taps atomic.Uint32
 
-// InPlaceOf puts the guest where the lab's host was: it gets the host's
-// address, and what runs on the host has none any more. A guest that is started
-// anew takes the same NIC. It needs root.
+// InPlaceOf returns a NIC with which the guest takes over a lab host's address. The host itself loses that
+// address. The NIC can be reused when the guest is restarted. It requires root.
 func InPlaceOf(tb testing.TB, host *lab.Host) NIC {
 	tb.Helper()
 	name := fmt.Sprintf("tap%d", taps.Add(1))
@@ -116,7 +111,7 @@ func InPlaceOf(tb testing.TB, host *lab.Host) NIC {
 	}
 }
 
-// modules lists what the configuration needs.
+// modules returns the kernel modules that the configuration needs.
 func (c Config) modules() []string {
 	list := []string{"virtio_pci", "virtio_console"}
 	if len(c.NICs) > 0 {
@@ -145,8 +140,7 @@ func (c Config) boot() wire.Boot {
 	return boot
 }
 
-// mac returns the hardware address of the interface: other guests in the same
-// network have another.
+// mac returns a MAC address for interface i that is unique among the guests on its network.
 func mac(i int, n NIC) string {
 	if !n.Address.Addr().Is4() {
 		return fmt.Sprintf("52:54:00:00:00:%02x", i)

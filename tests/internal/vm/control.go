@@ -12,11 +12,11 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/vm/wire"
 )
 
-// ErrOff is what a call returns whose machine is off.
+// ErrOff is returned by calls to a machine that is powered off.
 var ErrOff = fmt.Errorf("the machine is off: %w", net.ErrClosed)
 
-// control is the host's end of the control port. run reads and owns nothing
-// else; one mutex is above what is written, one above the calls.
+// control is the host's end of the control port. Only run reads from it. writing guards the encoder, and mu guards
+// the calls.
 type control struct {
 	conn net.Conn
 	in   *gob.Decoder
@@ -29,7 +29,7 @@ type control struct {
 	last  uint64
 	calls map[uint64]*call
 	off   bool
-	ready chan struct{} // closed at the guest's first word, or at the end
+	ready chan struct{} // closed on the guest's first message, or when the connection ends
 }
 
 func newControl(conn net.Conn) *control {
@@ -40,7 +40,7 @@ func newControl(conn net.Conn) *control {
 	}
 }
 
-// run reads until the connection ends; then every call ends with ErrOff.
+// run dispatches messages until the connection ends, and then fails all pending calls with ErrOff.
 func (c *control) run() {
 	defer c.end()
 	for {
@@ -112,15 +112,15 @@ func (c *control) send(m wire.Message) error {
 	return c.buffer.Flush()
 }
 
-// call is one call; it is a stream for those that have one.
+// call is a request to the guest. It implements io.ReadWriteCloser for requests that carry a stream.
 type call struct {
 	control *control
 	id      uint64
 
 	mu      sync.Mutex
 	changed sync.Cond
-	streams [2][]byte // what came and was not read
-	closed  bool      // by us
+	streams [2][]byte // unread output, indexed by wire.Stream
+	closed  bool      // Close was called
 	ended   bool
 	code    int
 	err     error
@@ -152,7 +152,7 @@ func (c *call) finish(code int, err error) {
 	c.changed.Broadcast()
 }
 
-// wait waits for the end of the call.
+// wait blocks until the call has finished, and returns its result.
 func (c *call) wait() (code int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,14 +162,14 @@ func (c *call) wait() (code int, err error) {
 	return c.code, c.err
 }
 
-// output returns what came on a stream and was not read.
+// output returns the unread data of a stream, without consuming it.
 func (c *call) output(s wire.Stream) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return string(c.streams[s])
 }
 
-// Read reads the call's stream. io.EOF or the call's error is its end.
+// Read reads the call's stream. Once the call has finished, it returns the call's error or io.EOF.
 func (c *call) Read(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -200,10 +200,10 @@ func (c *call) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// closeWrite tells the guest that nothing follows.
+// closeWrite sends EOF to the guest.
 func (c *call) closeWrite() error { return c.control.send(wire.Message{Call: c.id, EOF: true}) }
 
-// Close ends the stream on both sides.
+// Close closes the stream in both directions.
 func (c *call) Close() error {
 	c.mu.Lock()
 	was := c.closed

@@ -1,26 +1,21 @@
-// Package vm runs virtual machines for tests: QEMU with a Debian kernel and an
-// init of our own (package guest), for what namespaces cannot have: real USB
-// serial drivers with hot-plug, a wrong clock, power failures, kernel modules.
+// Package vm runs QEMU virtual machines with a Debian kernel and a custom init (package guest). They cover what
+// namespaces cannot: real USB serial drivers with hot-plug, a wrong clock, power failures and kernel modules.
 //
 //	test ─┬─ QMP ────────────────── QEMU: plug, unplug, cut the network, stop
 //	      ├─ virtio-serial ──────── guest (init): programs, files, sockets, USB/IP
 //	      ├─ Stick ──────────────── QEMU usb-serial ─ ftdi_sio ─ /dev/ttyUSB0
 //	      └─ usbip.Device ── init ─ vhci_hcd ─ cdc_acm, cp210x ─ /dev/ttyACM0
 //
-// A machine boots in two to ten seconds; there is no distribution in it, only
-// the files, programs and modules that Config names, in memory. What has to
-// survive a reboot goes to the Disk. QEMU always emulates (-accel tcg): KVM is
-// not there in CI, and where it is, behaves differently. Root is needed only to
-// put a machine in the place of a lab host.
+// A machine boots in two to ten seconds. It has no distribution, only an in-memory file system with the files,
+// programs and modules listed in Config. Use Config.Disk for data that must survive a reboot. QEMU always uses
+// emulation (-accel tcg), because KVM is unavailable in CI and behaves differently. Only InPlaceOf requires root.
 //
-// Kernel and modules are those of Debian's package linux-image-amd64,
-// downloaded once with apt-get into the user's cache folder. So is udev.
+// The kernel and modules come from Debian's linux-image-amd64 package. That package and udev are downloaded once
+// with apt-get to the user's cache.
 //
-// Everything belongs to the testing.TB that it was made with and is gone when
-// that ends; if the test failed, the console is printed. A machine whose test
-// was killed turns itself off. Each VM has one goroutine for its control port
-// and one per forwarded connection; Kill and the end of the test join them.
+// Every resource is cleaned up when the testing.TB that created it ends. If the test failed, the console output is
+// printed. If the test is killed, the machine powers itself off. Each VM has one goroutine for its control port
+// and one per forwarded connection. Kill and the test's cleanup wait for them.
 //
-// Functions that report failure through the testing.TB are to be called from
-// the test's goroutine.
+// Functions that report failures through the testing.TB must be called from the test's goroutine.
 package vm

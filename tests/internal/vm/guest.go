@@ -15,14 +15,13 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/vm/wire"
 )
 
-// Run runs a program in the guest and returns its standard output. The error of
-// a failed one holds its standard error, and unwraps to ErrOff where the
-// machine went off meanwhile.
+// Run runs a program in the guest and returns its standard output. On failure, the error includes its standard
+// error. The error wraps ErrOff if the machine powered off.
 func (v *VM) Run(args ...string) (string, error) {
 	return v.Spawn(args...).Wait()
 }
 
-// MustRun is Run for a program that has to succeed.
+// MustRun is like Run, but fails the test on error.
 func (v *VM) MustRun(args ...string) string {
 	v.tb.Helper()
 	out, err := v.Run(args...)
@@ -38,24 +37,23 @@ type Process struct {
 	args []string
 }
 
-// Spawn starts a program; a failure is Wait's.
+// Spawn starts a program in the guest. Any error is returned by Wait.
 func (v *VM) Spawn(args ...string) *Process {
 	return &Process{call: v.control.start(wire.Start{Kind: wire.Run, Args: args}), args: args}
 }
 
-// Output returns what it has written to standard output and to standard error
-// so far; also after the machine went off.
+// Output returns the process's output so far. It still works after the machine has powered off.
 func (p *Process) Output() (stdout, stderr string) {
 	return p.call.output(wire.Stdout), p.call.output(wire.Stderr)
 }
 
-// Signal sends it a signal.
+// Signal sends a signal to the process.
 func (p *Process) Signal(s unix.Signal) error {
 	_, err := p.call.control.start(wire.Start{Kind: wire.Signal, Target: p.call.id, Number: uint32(s)}).wait()
 	return err
 }
 
-// Wait waits for its end and returns as Run does.
+// Wait waits for the process to exit, and returns the same results as Run.
 func (p *Process) Wait() (string, error) {
 	code, err := p.call.wait()
 	stdout, stderr := p.Output()
@@ -68,14 +66,14 @@ func (p *Process) Wait() (string, error) {
 	return stdout, err
 }
 
-// Running tells whether it has not ended.
+// Running reports whether the process is still running.
 func (p *Process) Running() bool {
 	p.call.mu.Lock()
 	defer p.call.mu.Unlock()
 	return !p.call.ended
 }
 
-// ReadFile returns a file of the guest.
+// ReadFile reads a file in the guest.
 func (v *VM) ReadFile(path string) ([]byte, error) {
 	call := v.control.start(wire.Start{Kind: wire.Read, Path: path})
 	if _, err := call.wait(); err != nil {
@@ -84,7 +82,7 @@ func (v *VM) ReadFile(path string) ([]byte, error) {
 	return []byte(call.output(wire.Stdout)), nil
 }
 
-// WriteFile writes a file of the guest, with the folders above it.
+// WriteFile writes a file in the guest, creating its parent directories.
 func (v *VM) WriteFile(path string, data []byte, mode fs.FileMode) error {
 	call := v.control.start(wire.Start{Kind: wire.Write, Path: path, Number: uint32(mode.Perm())})
 	_, err := call.Write(data)
@@ -100,8 +98,8 @@ func (v *VM) WriteFile(path string, data []byte, mode fs.FileMode) error {
 	return nil
 }
 
-// Forward returns a unix socket here that leads to one in the guest, which need
-// not be there yet.
+// Forward returns the path of a local UNIX socket that forwards to socket in the guest. The guest's socket does
+// not have to exist yet.
 func (v *VM) Forward(socket string) string {
 	v.tb.Helper()
 	v.mu.Lock()
@@ -134,7 +132,7 @@ func (v *VM) Forward(socket string) string {
 	return path
 }
 
-// splice carries bytes both ways until either side ends.
+// splice copies data in both directions until either side closes.
 func splice(here net.Conn, there *call) {
 	var back sync.WaitGroup
 	back.Go(func() {
@@ -146,7 +144,7 @@ func splice(here net.Conn, there *call) {
 	back.Wait()
 }
 
-// openConns are connections to be closed.
+// openConns tracks open connections, so that they can all be closed.
 type openConns struct {
 	mu     sync.Mutex
 	all    map[net.Conn]bool
@@ -180,8 +178,8 @@ func (o *openConns) close() {
 	}
 }
 
-// PlugUSB plugs the device in. The function returned unplugs it and returns
-// when the device knows; the end of the machine does it too.
+// PlugUSB plugs an emulated device into the guest. unplug removes it, and waits for Device.Serve to return.
+// Powering the machine off also unplugs it.
 func (v *VM) PlugUSB(device *usbip.Device) (unplug func()) {
 	v.tb.Helper()
 	stream := v.control.start(wire.Start{Kind: wire.USB, Number: usbip.Speed})
@@ -200,7 +198,7 @@ func (v *VM) PlugUSB(device *usbip.Device) (unplug func()) {
 	}
 }
 
-// Shutdown lets the guest write what is to be written, turns it off and waits.
+// Shutdown syncs the guest's file systems, powers it off, and waits for QEMU to exit.
 func (v *VM) Shutdown() {
 	v.tb.Helper()
 	if _, err := v.control.start(wire.Start{Kind: wire.PowerOff}).wait(); !errors.Is(err, ErrOff) {

@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// Idle returns for how long, since the machine booted, its processor had nothing to do, in steps of
-// 10 ms: proc_uptime(5). That is the time in which its programs waited for timers or for the network.
-// The rest of a time measured from outside depends on how fast this machine emulates.
+// Idle returns the guest's idle CPU time since boot, with 10 ms resolution (proc_uptime(5)). It measures how long
+// programs waited for timers or the network. The rest of the elapsed time depends on the emulation speed.
 func (v *VM) Idle() time.Duration {
 	v.tb.Helper()
 	var up, idle float64

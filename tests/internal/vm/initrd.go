@@ -16,10 +16,10 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/vm/wire"
 )
 
-// initPackage is the guest's init.
+// initPackage is the import path of the guest's init program.
 const initPackage = "github.com/serialspan/serialspan/tests/internal/vm/guest"
 
-// buildInit builds it, once in each test process.
+// buildInit builds the guest's init once per test process, and returns the binary.
 var buildInit = sync.OnceValues(func() ([]byte, error) {
 	dir, err := os.MkdirTemp("", "serialspan-vm")
 	if err != nil {
@@ -35,8 +35,8 @@ var buildInit = sync.OnceValues(func() ([]byte, error) {
 	return os.ReadFile(out)
 })
 
-// archive writes a cpio archive of format "newc", which the kernel unpacks.
-// Folders are made as they are needed. The first error is kept.
+// archive writes a cpio archive in the "newc" format, for use as an initrd. It creates parent directories
+// automatically, and keeps the first error in err.
 type archive struct {
 	out  io.Writer
 	err  error
@@ -44,7 +44,7 @@ type archive struct {
 	node uint32
 }
 
-// Modes of inodes, inode(7).
+// File type bits, from inode(7).
 const (
 	modeFolder = 0o040000
 	modeFile   = 0o100000
@@ -91,8 +91,8 @@ func (a *archive) addFile(name, from string) {
 	a.add(name, modeFile|uint32(info.Mode().Perm()), data)
 }
 
-// addProgram adds a program of this machine at the same path, with the shared
-// libraries that ldd(1) names and below /bin its name.
+// addProgram adds a local program to /bin, and adds the shared libraries that ldd(1) reports at their original
+// paths.
 func (a *archive) addProgram(name string) {
 	found, err := exec.LookPath(name)
 	if err == nil {
@@ -112,18 +112,18 @@ func (a *archive) addProgram(name string) {
 	}
 }
 
-// librariesOf returns the shared libraries that a program loads with these additions to its environment.
+// librariesOf returns the shared libraries that a program loads, given the extra environment variables in env.
 func librariesOf(program string, env ...string) []string {
 	ldd := exec.Command("ldd", program)
 	ldd.Env = append(os.Environ(), env...)
 	out, err := ldd.Output()
 	if err != nil {
-		return nil // a static program
+		return nil // statically linked
 	}
 	return regexp.MustCompile(`/\S+`).FindAllString(string(out), -1)
 }
 
-// writeInitrd writes what the guest boots with.
+// writeInitrd writes the guest's initrd to out.
 func writeInitrd(out io.Writer, c Config, boot wire.Boot, modules []module) error {
 	guest, err := buildInit()
 	if err != nil {
@@ -153,7 +153,7 @@ func writeInitrd(out io.Writer, c Config, boot wire.Boot, modules []module) erro
 	return a.err
 }
 
-// emptyDisk makes the image of a disk with an ext4 file system.
+// emptyDisk creates a disk image with an empty ext4 file system.
 func emptyDisk(path string, size int64) error {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		return err

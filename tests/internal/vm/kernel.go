@@ -18,20 +18,21 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/cache"
 )
 
-// kernelPackage depends on the newest kernel. The cloud kernel has no USB.
+// kernelPackage is the metapackage for Debian's latest kernel. The cloud kernel would not work, because it lacks
+// USB support.
 const kernelPackage = "linux-image-amd64"
 
-// cacheName changes with what is kept of the package.
+// cacheName is the kernel's cache directory. Change it whenever the set of extracted files changes.
 const cacheName = "vm-kernel-1"
 
-// kept are the modules worth the room: 60 of 300 MB.
+// kept matches the modules to extract, which take 60 MB out of 300.
 var kept = regexp.MustCompile(`^lib/modules/[^/]+/(modules\.builtin$|kernel/(net|crypto|lib|arch/x86/crypto|fs/(ext4|jbd2|fuse|9p|netfs|fscache|overlayfs|configfs)|fs/mbcache|drivers/(net/[^/]+\.ko|net/(wireguard|bonding|ethernet/intel/e1000|phy)|usb|virtio|char|block/virtio))/?)`)
 
 // kernel is an unpacked kernel package.
 type kernel struct {
-	dir     string            // vmlinux and lib/modules
+	dir     string            // contains vmlinux and lib/modules
 	release string            // "6.1.0-56-amd64"
-	modules map[string]string // file of a module by its name with underscores
+	modules map[string]string // module paths, keyed by moduleName
 	builtin map[string]bool   // names of modules that are part of vmlinux
 }
 
@@ -44,7 +45,7 @@ var openKernel = sync.OnceValues(func() (*kernel, error) {
 	return readKernel(dir)
 })
 
-// makeKernel downloads and unpacks into dir.
+// makeKernel downloads the kernel package and unpacks it into dir.
 func makeKernel(dir string) error {
 	deb, err := download(dir, newestKernel)
 	if err != nil {
@@ -69,7 +70,7 @@ func newestKernel() (string, error) {
 	return string(name[1]), nil
 }
 
-// unpack writes vmlinux and the modules worth the room to dir.
+// unpack extracts vmlinux and the modules that match kept into dir.
 func unpack(deb, dir string) error {
 	cmd := exec.Command("dpkg-deb", "--fsys-tarfile", deb)
 	stdout, err := cmd.StdoutPipe()
@@ -125,9 +126,8 @@ func writeFile(path string, from io.Reader) error {
 	return errors.Join(err, f.Close())
 }
 
-// extract writes the ELF file in a bzImage: QEMU boots it directly (PVH), which
-// saves the emulated CPU 3 s of decompression. Documentation/arch/x86/boot.rst:
-// setup_sects, payload_offset and payload_length.
+// extract writes the ELF kernel inside a bzImage to path. QEMU boots it directly (PVH), which saves 3 s of
+// emulated decompression. See setup_sects, payload_offset and payload_length in Documentation/arch/x86/boot.rst.
 func extract(image []byte, path string) error {
 	if len(image) < 0x250 {
 		return errors.New("no bzImage")
@@ -141,7 +141,7 @@ func extract(image []byte, path string) error {
 	return decompress(image[start:start+length], path)
 }
 
-// decompress writes what an xz or zstd stream holds to path.
+// decompress decompresses an xz or zstd stream to path.
 func decompress(packed []byte, path string) error {
 	var cmd *exec.Cmd
 	switch {
@@ -164,7 +164,7 @@ func decompress(packed []byte, path string) error {
 	return f.Close()
 }
 
-// readKernel lists what is in dir.
+// readKernel indexes the modules of the unpacked kernel in dir.
 func readKernel(dir string) (*kernel, error) {
 	k := &kernel{dir: dir, modules: map[string]string{}, builtin: map[string]bool{}}
 	releases, err := os.ReadDir(filepath.Join(dir, "lib/modules"))
@@ -189,5 +189,5 @@ func readKernel(dir string) (*kernel, error) {
 	return k, err
 }
 
-// vmlinux is the kernel's ELF file.
+// vmlinux returns the path of the kernel's ELF file.
 func (k *kernel) vmlinux() string { return filepath.Join(k.dir, "vmlinux") }

@@ -10,21 +10,20 @@ import (
 	"strings"
 )
 
-// module is one that a guest loads.
+// module is a kernel module for the guest to load.
 type module struct {
 	name, parameters string
 	image            []byte
 }
 
-// moduleName is a module's name as the kernel compares it.
+// moduleName normalizes a module's path or name to the kernel's form, with underscores instead of dashes.
 func moduleName(path string) string {
 	name, _, _ := strings.Cut(filepath.Base(path), ".ko")
 	return strings.ReplaceAll(name, "-", "_")
 }
 
-// resolve returns the modules asked for, each after those that it needs. An
-// entry may have parameters behind the name. What is part of the kernel is left
-// out.
+// resolve returns the wanted modules and their dependencies in load order, skipping built-in modules. Each entry
+// is a name, optionally followed by parameters.
 func (k *kernel) resolve(wanted []string) ([]module, error) {
 	var sorted []module
 	done := map[string]bool{}
@@ -75,8 +74,8 @@ func readModule(path string) ([]byte, error) {
 	return out, nil
 }
 
-// needs returns the names of the modules whose symbols a module uses. What it
-// asks for by an alias when it runs, as ciphers, has to be named in Config.
+// needs returns the modules that a module depends on for symbols. Modules that it loads by alias at run time, such
+// as ciphers, must be listed in Config.Modules.
 func needs(image []byte) ([]string, error) {
 	file, err := elf.NewFile(bytes.NewReader(image))
 	if err != nil {

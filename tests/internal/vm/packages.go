@@ -37,7 +37,7 @@ func Packages(tb testing.TB, names ...string) string {
 	return dir
 }
 
-// download gets the package that choose names into dir, which must contain no other package.
+// download downloads the package named by choose into dir, which must contain no other .deb file.
 func download(dir string, choose func() (string, error)) (deb string, err error) {
 	get := func() error {
 		name, err := choose()
@@ -47,7 +47,7 @@ func download(dir string, choose func() (string, error)) (deb string, err error)
 		return err
 	}
 	if err = get(); err != nil && os.Geteuid() == 0 {
-		// The lists of packages may be older than the package that they name.
+		// The package lists may be out of date.
 		if _, err = runIn(dir, "apt-get", "update", "-qq"); err == nil {
 			err = get()
 		}

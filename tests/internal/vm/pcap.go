@@ -7,9 +7,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
 )
 
-// A recording is a pcap file of link type 220: each record is 16 bytes of pcap
-// header, 64 bytes of struct usbmon_packet and the data
-// (Documentation/usb/usbmon.rst). Numbers are this machine's.
+// A recording is a pcap file of link type 220, in host byte order. Each record has a 16-byte pcap header, a
+// 64-byte struct usbmon_packet and the data (Documentation/usb/usbmon.rst).
 const (
 	pcapHead     = 24
 	recordHead   = 16
@@ -21,7 +20,7 @@ const (
 	setupPresent = 0
 )
 
-// transfer is a control transfer, or data to the device.
+// transfer is a control transfer, or a bulk transfer to the device.
 type transfer struct {
 	control bool
 	setup   chip.Setup
@@ -29,8 +28,7 @@ type transfer struct {
 	at      time.Time
 }
 
-// transfers returns those of a recording. A record that is not there as a whole
-// yet is left out, as is a recording that has not begun.
+// transfers parses a recording. QEMU may still be writing it, so an incomplete header or last record is ignored.
 func transfers(recording []byte) []transfer {
 	var all []transfer
 	for rest := recording[min(pcapHead, len(recording)):]; len(rest) >= recordHead+usbmonHead; {

@@ -11,14 +11,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// qmp talks to QEMU's monitor. One mutex is above the connection: commands run
-// one after the other, and events are read while one waits for its answer.
+// qmp is a client for the QEMU Machine Protocol. mu serializes commands. Events that arrive while a command waits
+// for its response are queued.
 type qmp struct {
 	mu     sync.Mutex
 	conn   net.Conn
 	out    *json.Encoder
 	in     *json.Decoder
-	events []qmpEvent // seen and not asked for
+	events []qmpEvent // received, but not yet consumed by await
 }
 
 type qmpEvent struct {
@@ -26,14 +26,14 @@ type qmpEvent struct {
 	device string
 }
 
-// qmpMessage is any message of QEMU.
+// qmpMessage is a response or an event from QEMU.
 type qmpMessage struct {
 	Event string
 	Data  struct{ Device string }
 	Error *struct{ Class, Desc string }
 }
 
-// newQMP takes over the connection and leaves the greeting behind.
+// newQMP reads QEMU's greeting from conn, and negotiates capabilities.
 func newQMP(conn net.Conn) (*qmp, error) {
 	q := &qmp{conn: conn, out: json.NewEncoder(conn), in: json.NewDecoder(conn)}
 	_ = conn.SetDeadline(time.Now().Add(wait.Limit))
@@ -44,7 +44,7 @@ func newQMP(conn net.Conn) (*qmp, error) {
 	return q, q.do("qmp_capabilities", nil)
 }
 
-// do runs a command and returns when QEMU has answered.
+// do runs a command and waits for QEMU's response.
 func (q *qmp) do(command string, arguments map[string]any) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -70,7 +70,7 @@ func (q *qmp) do(command string, arguments map[string]any) error {
 	}
 }
 
-// next reads a message and keeps it if it is an event.
+// next reads a message, and queues it if it is an event.
 func (q *qmp) next() (qmpMessage, error) {
 	var m qmpMessage
 	err := q.in.Decode(&m)
@@ -80,7 +80,7 @@ func (q *qmp) next() (qmpMessage, error) {
 	return m, err
 }
 
-// await waits for an event of the device that nobody has waited for yet.
+// await waits for the given event from a device, and removes it from the queue.
 func (q *qmp) await(event, device string) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

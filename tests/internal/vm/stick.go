@@ -26,17 +26,16 @@ func (s *stick) close() {
 	}
 }
 
-// StickEnd is the far end of a stick's serial line: the test reads what was
-// written to the port, and writes what the stick says. Bytes that it says while
-// it is unplugged come after the next Plug. The connection ends with the
-// machine.
+// StickEnd is the device's end of a stick's serial line. The test reads what the guest wrote to the port, and
+// writes the device's data. Data written while the stick is unplugged is delivered after the next Plug. The
+// connection closes when the machine stops.
 type StickEnd struct {
 	net.Conn
 
-	recordings []string // files, one per plug
+	recordings []string // one pcap file for each time the stick was plugged in
 }
 
-// Stick returns the far end of the stick with this ID, which has to exist.
+// Stick returns the device's end of the stick with the given ID. It panics if there is none.
 func (v *VM) Stick(id string) *StickEnd { return v.stick(id).end }
 
 func (v *VM) stick(id string) *stick {
@@ -47,7 +46,7 @@ func (v *VM) stick(id string) *stick {
 	return s
 }
 
-// Plug plugs a stick in, at the port "1" to "8"; "": a free one.
+// Plug plugs a stick into one of the ports "1" to "8", or into any free port if port is empty.
 func (v *VM) Plug(id, port string) {
 	v.tb.Helper()
 	s := v.stick(id)
@@ -58,7 +57,7 @@ func (v *VM) Plug(id, port string) {
 	}
 }
 
-// Unplug pulls a stick out and returns when it is gone from the bus.
+// Unplug unplugs a stick, and waits until QEMU has removed it from the bus.
 func (v *VM) Unplug(id string) {
 	v.tb.Helper()
 	err := v.qmp.do("device_del", map[string]any{"id": v.stick(id).ID})
@@ -70,13 +69,13 @@ func (v *VM) Unplug(id string) {
 	}
 }
 
-// deviceOf returns the device as QEMU wants it, with a new recording.
+// deviceOf returns QEMU's device properties for a stick, with a new pcap file.
 func (v *VM) deviceOf(s *stick) map[string]any {
 	recording := v.path(fmt.Sprintf("%s.%d.pcap", s.ID, len(s.end.recordings)))
 	s.end.recordings = append(s.end.recordings, recording)
 	d := map[string]any{
 		"driver": "usb-serial", "id": s.ID, "chardev": "stick-" + s.ID, "bus": "usb.0",
-		"always-plugged": true, "pcap": recording, "serial": s.Serial, // empty: none; not given: one of QEMU's
+		"always-plugged": true, "pcap": recording, "serial": s.Serial, // always set serial, or QEMU generates one
 	}
 	if s.Port != "" {
 		d["port"] = s.Port
@@ -84,7 +83,7 @@ func (v *VM) deviceOf(s *stick) map[string]any {
 	return d
 }
 
-// stickArgs makes the sticks and returns QEMU's arguments for them.
+// stickArgs creates the sticks' sockets, and returns the QEMU arguments for them.
 func (v *VM) stickArgs() ([]string, error) {
 	if len(v.config.Sticks) == 0 {
 		return nil, nil
@@ -119,7 +118,7 @@ func (v *VM) stickArgs() ([]string, error) {
 	return args, nil
 }
 
-// acceptSticks takes QEMU's connections.
+// acceptSticks accepts QEMU's connection on each stick's socket.
 func (v *VM) acceptSticks() error {
 	for _, s := range v.sticks {
 		conn, err := s.listener.Accept()
@@ -132,8 +131,7 @@ func (v *VM) acceptSticks() error {
 	return nil
 }
 
-// State returns what the driver has told the stick since it was last plugged
-// in.
+// State returns the settings that the driver has sent to the stick since it was last plugged in.
 func (e *StickEnd) State() (chip.State, error) {
 	history, err := e.History()
 	if err != nil || len(history) == 0 {
@@ -142,8 +140,8 @@ func (e *StickEnd) State() (chip.State, error) {
 	return history[len(history)-1].State, nil
 }
 
-// History returns every state since the start of the machine, oldest first; a
-// plug begins with the zero State. Times are QEMU's, on the wall clock.
+// History returns every state since the machine started, oldest first. Plugging the stick in adds a zero State.
+// The timestamps are from QEMU's wall clock.
 func (e *StickEnd) History() ([]usbip.Change, error) {
 	var all []usbip.Change
 	var total uint64
@@ -168,8 +166,7 @@ func (e *StickEnd) History() ([]usbip.Change, error) {
 	return all, nil
 }
 
-// Transfers returns every control transfer since the stick was last plugged in,
-// with times as of History.
+// Transfers returns every control transfer since the stick was last plugged in, timestamped as in History.
 func (e *StickEnd) Transfers() ([]usbip.Transfer, error) {
 	if len(e.recordings) == 0 {
 		return nil, nil
@@ -184,7 +181,7 @@ func (e *StickEnd) Transfers() ([]usbip.Transfer, error) {
 	return all, err
 }
 
-// recorded returns the transfers of a plug.
+// recorded returns the transfers in the recording with the given index.
 func (e *StickEnd) recorded(plug int) ([]transfer, error) {
 	recording, err := os.ReadFile(e.recordings[plug])
 	if err != nil && !os.IsNotExist(err) {

@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	// emulator is the program.
+	// emulator is the QEMU binary.
 	emulator = "qemu-system-x86_64"
-	// commandLine is the kernel's. The rest saves time: no messages, no tests
-	// of the ciphers, no mitigations of a CPU that is emulated anyway.
+	// commandLine is the kernel command line. To save time, it turns off boot messages, crypto self-tests and CPU
+	// vulnerability mitigations.
 	commandLine = "console=ttyS0 quiet panic=-1 cryptomgr.notests mitigations=off"
-	// diskSize of NewDisk, in bytes.
+	// diskSize is the size in bytes of a disk from NewDisk.
 	diskSize = 16 << 20
 )
 
@@ -41,14 +41,14 @@ type VM struct {
 	sticks  map[string]*stick
 	udev    *Process // nil without Config.Udev
 
-	joined sync.WaitGroup // control.run, forwarded connections
+	joined sync.WaitGroup // tracks control.run and forwarded connections
 	off    sync.Once
 	mu     sync.Mutex
-	closes []func() // listeners of Forward; stopped with the machine
+	closes []func() // called by Kill to close Forward's listeners
 }
 
-// Need skips the test where no machine can run: not on amd64, without QEMU, or
-// without Debian's kernel in the cache or by apt-get.
+// Need skips the test if it cannot run a VM, which requires amd64, QEMU, and a Debian kernel from the cache or
+// apt-get.
 func Need(tb testing.TB) {
 	tb.Helper()
 	if runtime.GOARCH != "amd64" {
@@ -60,7 +60,7 @@ func Need(tb testing.TB) {
 	}
 }
 
-// NewDisk makes an empty disk for Config.Disk. One machine at a time has it.
+// NewDisk creates an empty disk image for Config.Disk. Only one machine may use it at a time.
 func NewDisk(tb testing.TB) string {
 	tb.Helper()
 	Need(tb)
@@ -71,8 +71,8 @@ func NewDisk(tb testing.TB) string {
 	return path
 }
 
-// Start boots a machine and returns when its init answers. It skips the test
-// where Need does, or where one of Config.Programs is not installed.
+// Start boots a machine and waits until its init responds. It skips the test if Need would, or if one of
+// Config.Programs is not installed.
 func Start(tb testing.TB, config Config) *VM {
 	tb.Helper()
 	Need(tb)
@@ -88,7 +88,7 @@ func Start(tb testing.TB, config Config) *VM {
 	}
 	began := time.Now()
 	v := &VM{tb: tb, config: config, sticks: map[string]*stick{}}
-	dir, err := os.MkdirTemp("", "sspvm") // short: sockets are in it
+	dir, err := os.MkdirTemp("", "sspvm") // keep the path short enough for UNIX sockets
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -151,7 +151,7 @@ func (v *VM) start() error {
 	return v.launch(host, append(args, more...))
 }
 
-// nicID is what QEMU and SetLink call an interface.
+// nicID returns the name of interface i, as used by QEMU and SetLink.
 func nicID(i int) string { return fmt.Sprintf("eth%d", i) }
 
 func (v *VM) path(name string) string { return filepath.Join(v.dir, name) }
@@ -217,7 +217,7 @@ func (v *VM) launch(host *lab.Host, args []string) error {
 	}
 }
 
-// listen waits for QEMU to connect to a socket of that name, not for ever.
+// listen creates the named socket for QEMU to connect to, with a deadline for Accept.
 func (v *VM) listen(name string) (*net.UnixListener, error) {
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: v.path(name), Net: "unix"})
 	if err != nil {
@@ -226,8 +226,8 @@ func (v *VM) listen(name string) (*net.UnixListener, error) {
 	return listener, listener.SetDeadline(time.Now().Add(wait.Limit))
 }
 
-// Kill ends the machine as a power failure does. Its sticks' streams end. It is
-// no error to kill it again.
+// Kill stops the machine abruptly, like a power failure, and closes its sticks' connections. It is safe to call
+// more than once.
 func (v *VM) Kill() {
 	v.off.Do(func() {
 		v.mu.Lock()
@@ -254,13 +254,13 @@ func (v *VM) Kill() {
 	})
 }
 
-// Console returns what kernel and init have said so far.
+// Console returns the console output of the kernel and init so far.
 func (v *VM) Console() string {
 	text, _ := os.ReadFile(v.path("console"))
 	return string(text)
 }
 
-// SetLink plugs the cable of an interface, "eth0", in or out.
+// SetLink connects or disconnects the virtual cable of an interface such as "eth0".
 func (v *VM) SetLink(nic string, up bool) {
 	v.tb.Helper()
 	if err := v.qmp.do("set_link", map[string]any{"name": nic, "up": up}); err != nil {
@@ -268,7 +268,7 @@ func (v *VM) SetLink(nic string, up bool) {
 	}
 }
 
-// Pause stops the machine's CPU and clocks; Resume lets them go on.
+// Pause stops the machine's CPU and clocks until Resume is called.
 func (v *VM) Pause() {
 	v.tb.Helper()
 	if err := v.qmp.do("stop", nil); err != nil {
@@ -276,7 +276,7 @@ func (v *VM) Pause() {
 	}
 }
 
-// Resume ends a Pause.
+// Resume continues a paused machine.
 func (v *VM) Resume() {
 	v.tb.Helper()
 	if err := v.qmp.do("cont", nil); err != nil {

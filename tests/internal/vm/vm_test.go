@@ -91,7 +91,7 @@ func TestGuest(t *testing.T) {
 	again.Shutdown()
 }
 
-// TestNetworkOfKernel has the guest's kernel do what KubeSpan's Linux does.
+// The guest kernel must support what KubeSpan needs: WireGuard, policy routing and nftables.
 func TestNetworkOfKernel(t *testing.T) {
 	v := vm.Start(t, vm.Config{
 		Modules:  []string{"wireguard", "crc32c_generic", "nf_tables", "nft_chain_nat", "nft_masq", "nft_ct", "nft_fib_inet", "dummy numdummies=2"},
@@ -105,7 +105,8 @@ func TestNetworkOfKernel(t *testing.T) {
 	}
 }
 
-// TestUSB has the guest's cat and stty use each kind of device.
+// Each kind of USB device must work with the guest's cat and stty, and its tty must follow plugging and
+// unplugging.
 func TestUSB(t *testing.T) {
 	v := vm.Start(t, vm.Config{
 		Sticks:   []vm.Stick{{ID: "a", Serial: "A1", Port: "2"}, {ID: "b", Unplugged: true}},
@@ -151,7 +152,7 @@ func TestUSB(t *testing.T) {
 	waitFile(t, v, "/sys/bus/usb/devices/1-6", true)
 }
 
-// useDevice runs an echo at 9600e72 in the guest and looks at the far end.
+// useDevice runs an echo loop at 9600e72 in the guest, and checks the line settings and data at the device's end.
 func useDevice(t *testing.T, v *vm.VM, tty string, end lab.End, state func() (chip.State, error)) {
 	cat := v.Spawn("sh", "-c", "exec 3<>"+tty+"; stty -F "+tty+" raw -echo -hupcl 9600 cs7 parenb -parodd cstopb; exec cat <&3 >&3")
 	_ = end.SetDeadline(time.Now().Add(wait.Limit))

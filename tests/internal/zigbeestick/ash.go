@@ -2,8 +2,8 @@ package zigbeestick
 
 import "time"
 
-// The limits of a stick, from Silicon Labs' UG101. On a good line it gives up after
-// 0.4 + 0.8 + 1.6 + 3.2 = 6 s without an acknowledgement.
+// ASH parameters, from Silicon Labs' UG101. On a fast link, a stick gives up after 0.4 + 0.8 + 1.6 + 3.2 = 6 s
+// without an acknowledgement.
 const (
 	window       = 5
 	firstTimeout = 1600 * time.Millisecond
@@ -21,8 +21,8 @@ const (
 	controlRST    = 0xc0
 	controlRSTACK = 0xc1
 	controlERROR  = 0xc2
-	bitRepeated   = 0x08 // of DATA
-	bitNotReady   = 0x08 // of ACK and NAK
+	bitRepeated   = 0x08 // in DATA frames
+	bitNotReady   = 0x08 // in ACK and NAK frames
 
 	ashVersion      = 2
 	softwareReset   = 0x0b
@@ -37,7 +37,7 @@ const (
 	failed
 )
 
-// ash is the stick's end of ASH, which carries the frames of its ezsp.
+// ash implements the stick's side of ASH, the link layer that carries EZSP frames.
 type ash struct {
 	*board
 	ezsp     ezsp
@@ -53,8 +53,8 @@ type ash struct {
 	first     byte          // number of unacked[0]
 	sentAt    time.Duration // when the wait for an acknowledgement began
 	timeout   time.Duration
-	timeouts  int           // in a row
-	heldUntil time.Duration // the host is not ready for callbacks
+	timeouts  int           // consecutive timeouts
+	heldUntil time.Duration // callbacks are held until then, because the host is not ready
 }
 
 func (a *ash) receive(p []byte) {
@@ -83,7 +83,8 @@ func (a *ash) receive(p []byte) {
 	}
 }
 
-// takeAcknowledgement reports false for a number that acknowledges a frame that was never sent.
+// takeAcknowledgement processes an acknowledgement number. It returns false if the number covers a frame that was
+// never sent.
 func (a *ash) takeAcknowledgement(next byte) bool {
 	n := int((next - a.first) & 7)
 	if n > len(a.unacked) {
@@ -108,7 +109,7 @@ func (a *ash) takeData(control byte, data []byte) {
 	}
 }
 
-// reject answers the first of several bad DATA frames with a NAK.
+// reject sends a NAK for a bad DATA frame, unless one is already outstanding.
 func (a *ash) reject(control byte) {
 	if control < controlACK && !a.rejecting {
 		a.rejecting = true

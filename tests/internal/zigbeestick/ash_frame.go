@@ -12,7 +12,7 @@ const (
 	cancel     = 0x1a
 )
 
-// crc is CRC-CCITT, a byte at a time.
+// crc computes the CRC-CCITT of p.
 func crc(p []byte) uint16 {
 	sum := uint16(0xffff)
 	for _, b := range p {
@@ -23,7 +23,7 @@ func crc(p []byte) uint16 {
 	return sum
 }
 
-// whiten returns the data of a DATA frame as it is on the line, or the reverse.
+// whiten XORs a DATA frame's payload with ASH's pseudo-random sequence. It is its own inverse.
 func whiten(p []byte) []byte {
 	out, noise := bytes.Clone(p), byte(0x42)
 	for i := range out {
@@ -54,7 +54,7 @@ type unframer struct {
 	escaped, damaged bool
 }
 
-// take returns a frame without its CRC if b ends one, else nil.
+// take consumes one byte. If b completes a frame, take returns it, with the CRC removed if the frame is intact.
 func (u *unframer) take(b byte) (body []byte, intact bool) {
 	switch {
 	case b == flag:

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The frames of EZSP that the stick knows. It answers each other command with success.
+// The EZSP frame IDs that the stick implements. It responds to any other command with success.
 const (
 	idVersion              = 0x0000
 	idGetExtendedValue     = 0x0003
@@ -22,34 +22,34 @@ const (
 	idExportKey            = 0x0114
 )
 
-// Guesses, for which no source was found.
+// These values are estimates, because no source documents them.
 const (
-	// maxCallbacks fit into the stick's memory. It drops further ones.
+	// maxCallbacks is the size of the callback queue. Further callbacks are dropped.
 	maxCallbacks = 64
-	// radioTime is how long a device takes to answer.
+	// radioTime is how long a device takes to respond.
 	radioTime = 25 * time.Millisecond
 )
 
-// The stick has formed this network, whose key is sixteen times networkByte, and whose extended PAN ID
-// is eight times networkByte.
+// Parameters of the stick's network. The network key and the extended PAN ID consist of networkByte, repeated 16
+// and 8 times.
 const (
 	panID       = 0x5353
 	channel     = 15
 	networkByte = 0x5a
 )
 
-// ezsp answers commands and makes callbacks. A frame is sequence | control | 01 | ID (2) | parameters.
+// ezsp handles commands and generates callbacks. A frame is sequence | control | 01 | ID (2) | parameters.
 type ezsp struct {
 	*board
-	sequence  byte // of the last command
+	sequence  byte // sequence number of the last command
 	isUp      bool // the host has started the network
-	overflown bool // a callback was dropped since the last answer
+	overflown bool // a callback was dropped since the last response
 	answers   [][]byte
 	callbacks [][]byte
 	flying    []unicast
 }
 
-// unicast is a command on its way to a lock. One without parameters stands for the start of the network.
+// unicast is a command in flight to a lock. If parameters is nil, it represents the network starting up.
 type unicast struct {
 	parameters []byte // type | address (2) | APS frame (11) | tag | length | message
 	answeredAt time.Duration
@@ -71,13 +71,13 @@ func (e *ezsp) command(p []byte) {
 	e.answers = append(e.answers, append(header, e.carryOut(binary.LittleEndian.Uint16(p[3:]), p[5:])...))
 }
 
-// carryOut returns the parameters of the answer.
+// carryOut executes a command, and returns the parameters of its response.
 func (e *ezsp) carryOut(id uint16, parameters []byte) []byte {
 	const success, coordinator, power = 0, 1, 8
 	network := func(n int) []byte { return slices.Repeat([]byte{networkByte}, n) }
 	switch id {
 	case idVersion:
-		return []byte{13, 2, 0x50, 0x74} // protocol, type of the stack, its version
+		return []byte{13, 2, 0x50, 0x74} // protocol version, stack type, stack version
 	case idGetValue:
 		return []byte{success, 7, 0, 0, 7, 4, 5, 0, 0xaa} // hosts ask only for the version: 7.4.5, released
 	case idGetExtendedValue:
@@ -101,7 +101,7 @@ func (e *ezsp) carryOut(id uint16, parameters []byte) []byte {
 	return []byte{success}
 }
 
-// work makes the callbacks that are due, and returns the time of the next; 0: there is none.
+// work queues the callbacks that are due. It returns when the next one is due, or 0 if there is none.
 func (e *ezsp) work() time.Duration {
 	const networkUp, fromLock, unlockResponse, success = 0x90, 0x19, 0x01, 0
 	for ; len(e.flying) > 0; e.flying = e.flying[1:] {
@@ -124,7 +124,7 @@ func (e *ezsp) hear(from, cluster uint16, message []byte) {
 	if !e.isUp {
 		return
 	}
-	p := binary.LittleEndian.AppendUint16([]byte{0, 0x04, 0x01}, cluster) // a unicast of the profile Home Automation
+	p := binary.LittleEndian.AppendUint16([]byte{0, 0x04, 0x01}, cluster) // unicast, Home Automation profile
 	p = append(p, endpoint, endpoint, 0, 0, 0, 0, 0, quality, signal)     // no options, group or sequence
 	p = binary.LittleEndian.AppendUint16(p, from)
 	e.callBack(idIncomingMessage, append(append(p, noIndex, noIndex, byte(len(message))), message...))
@@ -139,7 +139,8 @@ func (e *ezsp) callBack(id byte, parameters []byte) {
 	e.callbacks = append(e.callbacks, append([]byte{e.sequence, asynchronous, 1, id, 0}, parameters...))
 }
 
-// next returns the next frame for the host, or nil. Answers come first, and also if it is not ready.
+// next returns the next frame for the host, or nil. Responses take priority over callbacks, and are sent even if
+// the host is not ready.
 func (e *ezsp) next(isReady bool) (frame []byte) {
 	switch {
 	case len(e.answers) > 0:

@@ -1,11 +1,10 @@
-// Package zigbeestick simulates Zigbee coordinators for tests with real host software: one of Silicon
-// Labs (EZSP 13 over ASH) and one of Texas Instruments (ZNP). It imports nothing of the product, so
-// that a mistake there is not repeated here.
+// Package zigbeestick simulates Silicon Labs (EZSP 13 over ASH) and Texas Instruments (ZNP) Zigbee coordinators,
+// for tests with real host software. It imports no product code, so it cannot share the product's bugs.
 //
-// Behind each stick are locks, which take commands, and a meter, which sends numbered reports. A test
-// finds a command by the text "#N#" in it. The sticks have no UART: bytes take no time.
+// Each stick's network has locks that accept commands, and a meter that sends numbered reports. Tests identify a
+// command by putting "#N#" in its payload. UART transmission time is not simulated.
 //
-// The package starts no goroutine. The caller runs Stick.Run.
+// The package starts no goroutines. The caller must run Stick.Run.
 package zigbeestick
 
 import (
@@ -38,11 +37,11 @@ type What string
 const (
 	Reset    What = "reset"    // the host has reset the stick
 	GaveUp   What = "gave up"  // the stick got no acknowledgement, and needs a reset
-	Reported What = "reported" // the meter has sent report N, whether the stick could take it or not
+	Reported What = "reported" // the meter has sent report N, even if the stick then dropped it
 	Unlocked What = "unlocked" // the stick has carried out command N
 )
 
-// Event is something that has happened at a time of Now.
+// Event records something that happened on the stick. At uses the same clock as Now.
 type Event struct {
 	What What
 	N    int
@@ -56,25 +55,25 @@ func Now() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// The meter, and its cluster in the Zigbee Cluster Library.
+// The meter's address, and its cluster ID in the Zigbee Cluster Library.
 const (
 	meterAddress    = 0x2000
 	meteringCluster = 0x0702
 )
 
-// firmware is the protocol of one chip. It acts through its board.
+// firmware implements one chip's protocol. It writes its output and events to a board.
 type firmware interface {
-	// receive takes bytes of the host.
+	// receive handles bytes from the host.
 	receive(p []byte)
-	// hear takes a message of a device.
+	// hear handles a radio message from a device.
 	hear(from, cluster uint16, message []byte)
-	// work does what is due, and returns when to call it again; 0: only after receive or hear.
+	// work does any work that is due. It returns when to call it next, or 0 if no timer is pending.
 	work() time.Duration
-	// isIdle reports whether the stick has nothing to send, and waits for nothing.
+	// isIdle reports whether the stick has nothing to send and is not waiting for an acknowledgement.
 	isIdle() bool
 }
 
-// board is what a firmware has of the world.
+// board holds a firmware's clock, serial output and event log.
 type board struct {
 	now    time.Duration
 	output []byte
@@ -85,7 +84,7 @@ func (b *board) note(what What, n int) { b.events = append(b.events, Event{what,
 
 var commandNumber = regexp.MustCompile(`#(\d+)#`)
 
-// unlock carries out the command in a message for a lock.
+// unlock records an Unlocked event if the message contains a command number.
 func (b *board) unlock(message []byte) {
 	if found := commandNumber.FindSubmatch(message); found != nil {
 		n, _ := strconv.Atoi(string(found[1]))
@@ -98,7 +97,7 @@ type Stick struct {
 	mu         sync.Mutex
 	board      board
 	firmware   firmware
-	interval   time.Duration // between reports; 0: none
+	interval   time.Duration // time between reports; 0 disables them
 	nextReport time.Duration
 	reports    int
 }
@@ -123,7 +122,7 @@ func (s *Stick) SetRate(perSecond int) {
 	}
 }
 
-// Events returns all that has happened, the oldest first.
+// Events returns all events so far, oldest first.
 func (s *Stick) Events() []Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -143,10 +142,10 @@ type Line interface {
 	SetDeadline(time.Time) error
 }
 
-// longestWait is how late Run notices SetRate and the end of its context.
+// longestWait is the maximum delay before Run notices SetRate or a cancelled context.
 const longestWait = 250 * time.Millisecond
 
-// Run plays the stick until ctx ends or the line fails.
+// Run simulates the stick until ctx is done or the line fails.
 func (s *Stick) Run(ctx context.Context, line Line) error {
 	buffer, n := make([]byte, 4096), 0
 	for ctx.Err() == nil {
@@ -168,7 +167,7 @@ func (s *Stick) Run(ctx context.Context, line Line) error {
 	return nil
 }
 
-// step takes the host's bytes. It returns the stick's, and how long nothing is due.
+// step processes input from the host. It returns the stick's output, and how long to wait before the next step.
 func (s *Stick) step(now time.Duration, input []byte) (output []byte, wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -187,7 +186,7 @@ func (s *Stick) step(now time.Duration, input []byte) (output []byte, wait time.
 	return s.board.output, max(wait, time.Millisecond)
 }
 
-// report has the meter report its number as the attribute "current summation", of 48 bits.
+// report sends the meter's next report, with its sequence number in the 48-bit "current summation" attribute.
 func (s *Stick) report() {
 	const toClient, reportAttributes, uint48 = 0x18, 0x0a, 0x25
 	s.reports++

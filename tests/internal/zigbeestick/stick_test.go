@@ -14,8 +14,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// TestGivesUp: on a good line the stick fails 6 s after the last acknowledgement. The frames
-// without data are the examples of UG101.
+// After a run of fast exchanges, the stick must give up 6 s after the last acknowledgement. The RST, RSTACK and
+// ERROR frames are the examples from UG101.
 func TestGivesUp(t *testing.T) {
 	s, now := New(SiliconLabs), time.Hour
 	exchange := func(after time.Duration, input []byte) []byte {
@@ -27,7 +27,7 @@ func TestGivesUp(t *testing.T) {
 	if have := exchange(bootTime, nil); !bytes.Equal(have, []byte{0x1a, 0xc1, 0x02, 0x0b, 0x0a, 0x52, 0x7e}) {
 		t.Fatalf("the answer to RST is %x", have)
 	}
-	for n := range byte(20) { // each command acknowledges the answer before
+	for n := range byte(20) { // each command acknowledges the previous response
 		if have := exchange(0, appendFrame(nil, n&7<<4|n&7, whiten([]byte{n, 0, 1, 5, 0})...)); len(have) == 0 {
 			t.Fatalf("no answer to command %d", n)
 		}

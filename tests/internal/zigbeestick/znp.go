@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// znp is Z-Stack's serial interface. It acknowledges nothing and repeats nothing. A frame is
-// FE | length of the data | command (2) | data | XOR of all after FE.
+// znp implements Z-Stack's serial interface, which has no acknowledgements or retransmissions. A frame is FE |
+// data length | command (2) | data | XOR of the bytes after FE.
 type znp struct {
 	*board
 	input []byte
@@ -18,7 +18,7 @@ const (
 	sysPing       = 0x2101
 	afDataRequest = 0x2401
 	afIncomingMsg = 0x4481
-	znpResponse   = 0x4000 // added to the command of a request
+	znpResponse   = 0x4000 // added to a request's command ID to form the response's
 )
 
 func (z *znp) receive(p []byte) {
@@ -40,7 +40,7 @@ func (z *znp) receive(p []byte) {
 func (z *znp) request(command uint16, data []byte) {
 	switch command {
 	case sysPing:
-		z.send(command+znpResponse, []byte{0x79, 0x01}) // its capabilities
+		z.send(command+znpResponse, []byte{0x79, 0x01}) // capability bitmap
 	case afDataRequest:
 		z.unlock(data)
 		z.send(command+znpResponse, []byte{0})
@@ -49,10 +49,10 @@ func (z *znp) request(command uint16, data []byte) {
 
 func (z *znp) hear(from, cluster uint16, message []byte) {
 	const endpoint, quality = 1, 180
-	data := binary.LittleEndian.AppendUint16([]byte{0, 0}, cluster) // after the group
+	data := binary.LittleEndian.AppendUint16([]byte{0, 0}, cluster) // group ID, cluster ID
 	data = binary.LittleEndian.AppendUint16(data, from)
 	data = append(data, endpoint, endpoint, 0, quality, 0) // no broadcast, no security
-	data = append(data, 0, 0, 0, 0, 0, byte(len(message))) // after time and sequence
+	data = append(data, 0, 0, 0, 0, 0, byte(len(message))) // timestamp, sequence number, length
 	z.send(afIncomingMsg, append(data, message...))
 }
 

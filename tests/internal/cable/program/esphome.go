@@ -21,16 +21,16 @@ const (
 // Values of request.
 const subscribe, unsubscribe, awaitSent = 0, 1, 2
 
-// pinOf has the bits of setPins and pins.
+// pinOf maps each output to its bit in the setPins and pins messages.
 var pinOf = map[string]uint64{"rts": 1, "dtr": 2}
 
-// esphomePort is a client of ESPHome's serial proxy, without encryption, that shares no code with the
-// server. Like Home Assistant, it names its line before it opens the port.
+// esphomePort is an unencrypted client for ESPHome's serial proxy that shares no code with the server. Like Home
+// Assistant, it sends the line settings before it opens the port.
 type esphomePort struct {
 	conn   net.Conn
 	from   *bufio.Reader
 	input  []byte
-	line   line.Settings // as it has asked for last
+	line   line.Settings // the most recently requested settings
 	hungUp bool
 }
 
@@ -53,10 +53,10 @@ func openESPHome(address string) (port, error) {
 
 func (p *esphomePort) send(number uint64, body []byte) {
 	head := binary.AppendUvarint(binary.AppendUvarint([]byte{0}, uint64(len(body))), number)
-	_, _ = p.conn.Write(append(head, body...)) // the next read fails too
+	_, _ = p.conn.Write(append(head, body...)) // the next read reports the error
 }
 
-// ask sends a message whose fields are numbers, from field 2 on, and waits for its outcome.
+// ask sends a message with values as varint fields, numbered from 2, and waits for the result.
 func (p *esphomePort) ask(number uint64, values ...uint64) error {
 	var body []byte
 	for i, v := range values {
@@ -64,7 +64,7 @@ func (p *esphomePort) ask(number uint64, values ...uint64) error {
 	}
 	p.send(number, body)
 	fields, err := p.await(outcome)
-	if err == nil && fields[3] > 1 { // neither done nor assumed
+	if err == nil && fields[3] > 1 { // 0 (done) and 1 (assumed done) mean success
 		return errRefused
 	}
 	return err
@@ -79,7 +79,7 @@ func (p *esphomePort) await(number uint64) (map[uint64]uint64, error) {
 	return nil, errHungUp
 }
 
-// receive reads a message. It keeps the device's bytes, and returns the fields that are numbers.
+// receive reads one message and returns its varint fields. Data from the device is appended to p.input.
 func (p *esphomePort) receive() (number uint64, fields map[uint64]uint64) {
 	var head [3]uint64 // zero, length, number
 	var err error

@@ -10,10 +10,10 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/cable"
 )
 
-// goPort is a port of package client.
+// goPort implements port with package client.
 type goPort struct {
 	*client.Port
-	input  []byte // read, for a poll or a view
+	input  []byte // bytes read ahead by poll or view
 	hungUp bool
 }
 
@@ -22,10 +22,10 @@ func openGo(socket, device string) (port, error) {
 	return &goPort{Port: p}, err
 }
 
-// fill reads what arrives within the time; -1: it waits for a byte.
+// fill appends to p.input whatever arrives within the timeout. A timeout of -1 blocks until a byte arrives.
 func (p *goPort) fill(within time.Duration) error {
 	var buf [64]byte
-	_ = p.SetReadTimeout(within) // both values are valid
+	_ = p.SetReadTimeout(within) // cannot fail for 0 or -1
 	n, err := p.Read(buf[:])
 	p.input = append(p.input, buf[:n]...)
 	if err != nil {

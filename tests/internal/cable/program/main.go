@@ -1,12 +1,12 @@
-// Command program is the application in the tests of package cable. It makes the calls that a test sends.
+// Command program acts as the application in the cable tests. It runs the serial port calls that a test sends it.
 //
 //	program SOCKET tty PATH
 //	program SOCKET rfc2217|esphome HOST:PORT
 //	program SOCKET go AGENT-SOCKET DEVICE
 //
-// It serves one connection on the UNIX socket. Each line is a burst of calls, and the answer is a line
-// with their results, joined by "|". The call "view" returns what the program reads back from its port.
-// It starts no goroutine of its own.
+// It serves one connection on the UNIX socket. Each line is a burst of calls, and the response is a line with
+// their results, separated by "|". The call "view" returns the state that the program reads back from its port.
+// The program starts no goroutines.
 package main
 
 import (
@@ -23,18 +23,18 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/cable"
 )
 
-// port is an open port of one way.
+// port is an open serial port, with one implementation for each access method.
 type port interface {
-	// call makes any call but open, close, exit, set, speed, read and view.
+	// call runs any call except open, close, exit, set, speed, read and view.
 	call(s cable.Step) error
 	set(s line.Settings) error
 	read() (byte, error)
-	// view returns the line, and the modem lines that are on; "": the port does not tell.
+	// view returns the line settings and the active modem lines, or "" if the port cannot report those.
 	view() (line.Settings, string, error)
 	close() error
 }
 
-// Errors whose text is a result of package cable.
+// The messages of these errors are the result strings that package cable defines.
 var (
 	errHungUp  = errors.New(cable.HungUp)
 	errBusy    = errors.New(cable.Busy)
@@ -47,7 +47,7 @@ const shownLines = line.ModemOutputs | line.DCD
 type program struct {
 	way   string
 	where []string
-	ports []port // the first one gets the calls
+	ports []port // calls go to the first port
 }
 
 func main() {

@@ -11,13 +11,13 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/cable"
 )
 
-// Bytes of Telnet (RFC 854) and its options.
+// Telnet command and option codes (RFC 854).
 const (
 	iac, will, do, sb, se = 255, 251, 253, 250, 240
 	optionBinary, comPort = 0, 44
 )
 
-// Commands of RFC 2217. The server's answer has the number plus fromServer.
+// RFC 2217 command codes. The server responds with the same code plus fromServer.
 const (
 	signature, setBaud, setDataSize, setParity, setStopSize, setControl, modemState, purgeData = 0, 1, 2, 3, 4, 5, 7, 12
 
@@ -27,16 +27,16 @@ const (
 // Values of setControl.
 const breakOn, breakOff, askDTR, dtrOn, dtrOff, askRTS, rtsOn, rtsOff = 5, 6, 7, 8, 9, 10, 11, 12
 
-// parities are the values of setParity, from 1 on.
+// parities lists the values of setParity, starting at 1.
 var parities = []line.Parity{line.ParityNone, line.ParityOdd, line.ParityEven}
 
-// telnetPort is a client of RFC 2217 that shares no code with the server. Like pyserial, it waits for the
-// answer to each command, and takes the server's speed literally.
+// telnetPort is an RFC 2217 client that shares no code with the server. Like pyserial, it waits for the response
+// to each command, and does not round the baud rate that the server reports.
 type telnetPort struct {
 	conn   net.Conn
 	from   *bufio.Reader
 	input  []byte
-	line   line.Settings // as the server has told it last
+	line   line.Settings // as last reported by the server
 	on     line.ModemLines
 	hungUp bool
 }
@@ -53,13 +53,13 @@ func openRFC2217(address string) (port, error) {
 	return p, p.ask([]byte{setBaud, 0, 0, 0, 0}, []byte{setDataSize, 0}, []byte{setParity, 0}, []byte{setStopSize, 0})
 }
 
-// ask sends commands, and reads all their answers. The answer to a last command marks their end.
+// ask sends commands and reads all their responses. It appends a signature request, whose response marks the end.
 func (p *telnetPort) ask(commands ...[]byte) error {
 	var out []byte
 	for _, c := range append(commands, []byte{signature}) {
 		out = slices.Concat(out, []byte{iac, sb, comPort}, bytes.ReplaceAll(c, []byte{iac}, []byte{iac, iac}), []byte{iac, se})
 	}
-	_, _ = p.conn.Write(out) // the read fails too
+	_, _ = p.conn.Write(out) // the read below reports the error
 	for !p.hungUp {
 		if p.receive() == fromServer+signature {
 			return nil
@@ -74,14 +74,15 @@ func (p *telnetPort) next() byte {
 	return b
 }
 
-// receive reads a byte of data or a Telnet command. It returns the number of an answer of RFC 2217, or 0.
+// receive reads one data byte or Telnet command. It returns the code of an RFC 2217 response, or 0 for anything
+// else.
 func (p *telnetPort) receive() byte {
 	if b := p.next(); b != iac {
 		p.input = append(p.input, b)
 		return 0
 	}
 	if p.next() != sb {
-		p.next() // the option of a negotiation
+		p.next() // skip the option code of a negotiation
 		return 0
 	}
 	var answer []byte

@@ -12,13 +12,13 @@ import (
 // tty is a local port, a PTY, or the port of serialspan run.
 type tty int
 
-// speedCodes are the speeds that programs set by a constant. They set others by BOTHER.
+// speedCodes maps baud rates to their termios constants. Other rates are set with BOTHER.
 var speedCodes = map[uint32]uint32{
 	0: unix.B0, 110: unix.B110, 300: unix.B300, 1200: unix.B1200, 9600: unix.B9600, 19200: unix.B19200, 57600: unix.B57600,
 	115200: unix.B115200, 921600: unix.B921600, 3000000: unix.B3000000, 4000000: unix.B4000000,
 }
 
-// retry makes a system call until no signal interrupts it, and translates its error.
+// retry repeats a system call on EINTR, and translates its error.
 func retry(call func() error) error {
 	for {
 		switch err := call(); err {
@@ -37,7 +37,8 @@ func retry(call func() error) error {
 	}
 }
 
-// openTTY opens a tty that the program has open so many times already.
+// openTTY opens a tty, and sets raw mode on the first open. already is the number of times that the program has it
+// open.
 func openTTY(path string, already int) (port, error) {
 	var fd int
 	err := retry(func() (err error) {

@@ -1,8 +1,7 @@
-// Package chip reads the control transfers that a driver sends to a USB serial
-// chip: what the line settings, DTR, RTS and break are at the device, whatever
-// the driver's side believes.
+// Package chip decodes the control transfers that a driver sends to a USB serial chip. Tests use it to see the
+// line settings, DTR, RTS and break at the device, rather than as the driver reports them.
 //
-// It is values and decoders; it knows no USB host and no transport.
+// The package contains only decoders, and does no I/O.
 //
 // References: USB CDC PSTN subclass 1.2, section 6.3; Silicon Labs AN571
 // (CP210x); FTDI's request codes are those of Linux's
@@ -17,7 +16,7 @@ import (
 
 // Setup is the setup packet of a control transfer.
 type Setup struct {
-	RequestType uint8 // 0x80 is the direction: set is to the host
+	RequestType uint8 // bit 0x80 is set for device-to-host transfers
 	Request     uint8
 	Value       uint16
 	Index       uint16
@@ -32,26 +31,24 @@ func ParseSetup(b [8]byte) Setup {
 	}
 }
 
-// IsConfiguration tells SET_CONFIGURATION (USB 2.0, section 9.4.7), which is
-// when the host begins to bind its driver.
+// IsConfiguration reports whether s is SET_CONFIGURATION (USB 2.0, section 9.4.7), after which the host binds its
+// driver.
 func (s Setup) IsConfiguration() bool { return s.RequestType == 0 && s.Request == 9 }
 
-// IsStandard tells what the host's core sends from what a driver does.
+// IsStandard reports whether s is a standard USB request, rather than a class or vendor request.
 func (s Setup) IsStandard() bool { return s.RequestType&0x60 == 0 }
 
-// ToHost tells whether the transfer reads from the device.
+// ToHost reports whether the transfer reads from the device.
 func (s Setup) ToHost() bool { return s.RequestType&0x80 != 0 }
 
-// State is what a chip was told. The zero value is that of a chip that was told
-// nothing since it was plugged in.
+// State holds the settings that the driver has sent to a chip. The zero value is a chip that was just plugged in.
 type State struct {
 	Line  line.Settings
-	Modem line.ModemLines // of DTR and RTS, those that are on
+	Modem line.ModemLines // active outputs (DTR and RTS)
 	Break bool
 }
 
-// Decode returns the state after a control transfer to the device; what says
-// nothing of it leaves it as it is.
+// Decode returns the state after a host-to-device control transfer. Unrelated transfers leave it unchanged.
 type Decode func(s State, setup Setup, data []byte) State
 
 func (s State) withModem(of line.ModemLines, on bool) State {
@@ -74,7 +71,7 @@ const (
 	acmSendBreak           = 0x23
 )
 
-// ACM decodes what a driver tells a CDC-ACM device.
+// ACM decodes requests to a CDC-ACM device.
 func ACM(s State, setup Setup, data []byte) State {
 	if setup.RequestType != acmInterface {
 		return s
@@ -88,7 +85,7 @@ func ACM(s State, setup Setup, data []byte) State {
 	case acmSetControlLineState:
 		s = s.withModem(line.DTR, setup.Value&1 != 0).withModem(line.RTS, setup.Value&2 != 0)
 	case acmSendBreak:
-		s.Break = setup.Value != 0 // a time in ms; 0xffff: until 0 comes
+		s.Break = setup.Value != 0 // duration in ms; 0xffff holds the break until 0 is sent
 	}
 	return s
 }
@@ -103,7 +100,7 @@ const (
 	cp210xSetBaudRate = 0x1e
 )
 
-// CP210x decodes what a driver tells a CP2101 to CP2109.
+// CP210x decodes requests to the chips CP2101 to CP2109.
 func CP210x(s State, setup Setup, data []byte) State {
 	if setup.RequestType != cp210xInterface {
 		return s
@@ -114,7 +111,7 @@ func CP210x(s State, setup Setup, data []byte) State {
 		s.Line.StopBits, s.Line.Parity, s.Line.DataBits = stopBits(byte(v&0xf)), line.Parity(v>>4&0xf), byte(v>>8)
 	case cp210xSetBreak:
 		s.Break = v != 0
-	case cp210xSetMHS: // bits 8 and 9 say which of bits 0 and 1 are meant
+	case cp210xSetMHS: // bits 8 and 9 are the write mask for bits 0 and 1
 		if v&0x100 != 0 {
 			s = s.withModem(line.DTR, v&1 != 0)
 		}
@@ -133,15 +130,14 @@ func CP210x(s State, setup Setup, data []byte) State {
 	return s
 }
 
-// cp210xFlow decodes ulControlHandshake and ulFlowReplace (AN571, tables 10
-// and 11): they hold the state of DTR and RTS too.
+// cp210xFlow decodes ulControlHandshake and ulFlowReplace (AN571, tables 10 and 11), which also set DTR and RTS.
 func cp210xFlow(s State, handshake, replace uint32) State {
 	s = s.withModem(line.DTR, handshake&3 == 1)
-	if rts := replace >> 6 & 3; rts != 2 { // 2: the chip moves it
+	if rts := replace >> 6 & 3; rts != 2 { // 2 means that the chip controls RTS
 		s = s.withModem(line.RTS, rts == 1)
 	}
 	s.Line.Flow = line.FlowNone
-	if handshake&8 != 0 { // it sends while CTS is on; RTS may be off for good all the same
+	if handshake&8 != 0 { // CTS handshaking, which can be on even if RTS is held off
 		s.Line.Flow = line.FlowRTSCTS
 	}
 	if replace&3 != 0 { // auto transmit, auto receive
@@ -159,14 +155,14 @@ const (
 	ftdiSetData     = 4
 )
 
-// FTDI decodes what a driver tells an FT232B: a chip with a clock of 3 MHz.
+// FTDI decodes requests to an FT232B, which has a 3 MHz baud rate clock.
 func FTDI(s State, setup Setup, _ []byte) State {
 	if setup.RequestType != ftdiOut {
 		return s
 	}
 	v := setup.Value
 	switch setup.Request {
-	case ftdiSetModem: // bits 8 and 9 say which of bits 0 and 1 are meant
+	case ftdiSetModem: // bits 8 and 9 are the write mask for bits 0 and 1
 		if v&0x100 != 0 {
 			s = s.withModem(line.DTR, v&1 != 0)
 		}
@@ -190,9 +186,9 @@ func FTDI(s State, setup Setup, _ []byte) State {
 	return s
 }
 
-// ftdiBaud returns the baud rate of a divisor: 14 bits, and three for eighths
-// in an order of their own. 0 and 1 stand for 3 and 2 Mbit/s. The result is
-// the rate in Unix's list of which the driver makes this divisor, if any.
+// ftdiBaud converts a divisor to a baud rate. The divisor has a 14-bit integer part and a 3-bit code for eighths.
+// 0 and 1 are special, and mean 3 and 2 Mbit/s. If a standard rate has this divisor, that rate is returned instead
+// of the exact one.
 func ftdiBaud(value, index uint16) uint32 {
 	eighths := [8]uint32{0, 4, 2, 1, 3, 5, 6, 7}[uint32(value>>14)|uint32(index&1)<<2]
 	divisor := uint32(value&0x3fff)*8 + eighths
@@ -202,7 +198,7 @@ func ftdiBaud(value, index uint16) uint32 {
 	case 8:
 		return 2_000_000
 	}
-	const clock = 24_000_000 // eighths of 3 MHz
+	const clock = 24_000_000 // 3 MHz times 8, because divisor counts eighths
 	exact := clock / divisor
 	for _, usual := range []uint32{300, 1200, 2400, 4800, 9600, 19200, 38400, 57600, 115200, 230400, 250000, 460800, 921600} {
 		if (clock+usual/2)/usual == divisor {

@@ -13,7 +13,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// transfer is a setup packet and what follows it.
+// transfer is a setup packet with its data stage.
 type transfer struct {
 	setup [8]byte
 	data  []byte

@@ -1,10 +1,8 @@
-// Command guest is the init of the virtual machines of package vm: process 1 of
-// a kernel without a distribution. It mounts what programs expect, loads
-// modules, sets the network up as the initrd's boot file says, and then does
-// what the test asks over a virtio-serial port. When the test is gone, it turns
-// the machine off.
+// Command guest is the init process for the virtual machines of package vm. It mounts the usual file systems,
+// loads modules and configures the network from the initrd's boot file. It then serves the test's requests over a
+// virtio-serial port, and powers off when the test disconnects.
 //
-// It is of no use, and does nothing, as any other process than the first.
+// It refuses to run unless it is PID 1.
 package main
 
 import (
@@ -21,8 +19,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/vm/wire"
 )
 
-// deviceTime is how long a device may take to show itself after its driver was
-// loaded.
+// deviceTime is how long to wait for a device to appear after loading its driver.
 const deviceTime = 20 * time.Second
 
 func main() {
@@ -30,7 +27,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "guest: this is the init of a virtual machine and runs nowhere else")
 		os.Exit(2)
 	}
-	fmt.Println("guest:", run()) // to the console, which the test prints
+	fmt.Println("guest:", run()) // goes to the console, which is logged if the test fails
 	powerOff()
 }
 
@@ -39,7 +36,7 @@ func powerOff() {
 	_ = unix.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF)
 }
 
-// run does all that is to be done and returns why it cannot go on.
+// run sets up the guest, and serves requests until an error occurs.
 func run() error {
 	boot, err := readBoot()
 	if err != nil {
@@ -144,7 +141,7 @@ func load(m wire.Module) error {
 	return nil
 }
 
-// waitFor asks holds until it returns nil or deviceTime has passed.
+// waitFor polls holds until it returns nil or deviceTime has passed.
 func waitFor(what string, holds func() error) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -161,7 +158,7 @@ func waitFor(what string, holds func() error) error {
 	}
 }
 
-// openPort opens the virtio-serial port of that name.
+// openPort waits for the named virtio-serial port to appear, and opens it.
 func openPort(name string) (*os.File, error) {
 	var path string
 	err := waitFor("the port "+name, func() error {

@@ -13,8 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/vm/wire"
 )
 
-// setUpNetwork sets lo and the interfaces up and gives them what they shall
-// have, by rtnetlink(7).
+// setUpNetwork brings up lo and configures the interfaces, using rtnetlink(7).
 func setUpNetwork(interfaces []wire.Interface) error {
 	lo, err := net.InterfaceByName("lo")
 	if err != nil {
@@ -90,7 +89,7 @@ func family(address netip.Addr) byte {
 	return unix.AF_INET6
 }
 
-// appendAttribute appends a struct rtattr; lengths here are multiples of 4.
+// appendAttribute appends a struct rtattr. It adds no padding, so len(value) must be a multiple of 4.
 func appendAttribute(b []byte, kind uint16, value []byte) []byte {
 	b = binary.NativeEndian.AppendUint16(b, uint16(4+len(value)))
 	b = binary.NativeEndian.AppendUint16(b, kind)
@@ -107,7 +106,7 @@ func netlink(kind, flags uint16, body []byte) error {
 	message := binary.NativeEndian.AppendUint32(nil, uint32(unix.SizeofNlMsghdr+len(body)))
 	message = binary.NativeEndian.AppendUint16(message, kind)
 	message = binary.NativeEndian.AppendUint16(message, flags|unix.NLM_F_REQUEST|unix.NLM_F_ACK)
-	message = append(message, make([]byte, 8)...) // sequence and port: any
+	message = append(message, make([]byte, 8)...) // sequence number and port ID, both unused
 	if err := unix.Sendto(fd, append(message, body...), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err
 	}

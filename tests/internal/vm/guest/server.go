@@ -18,10 +18,10 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/vm/wire"
 )
 
-// chunk is how much of a stream goes into one message, in bytes.
+// chunk is the maximum number of stream bytes in one message.
 const chunk = 32 << 10
 
-// server does what the test asks. run reads; each call has a goroutine.
+// server handles the test's requests. run reads them, and each call runs in its own goroutine.
 type server struct {
 	in *gob.Decoder
 
@@ -33,12 +33,12 @@ type server struct {
 	calls map[uint64]*call
 }
 
-// call is one that has not ended. Its input is written by run.
+// call is a request in progress. run writes its input.
 type call struct {
 	id      uint64
 	server  *server
-	input   io.WriteCloser // nil: it takes none
-	process *os.Process    // of wire.Run
+	input   io.WriteCloser // nil if the call takes no input
+	process *os.Process    // set for wire.Run
 }
 
 func newServer(port io.ReadWriter) *server {
@@ -63,7 +63,7 @@ func (s *server) run() error {
 		c := s.calls[m.Call]
 		s.mu.Unlock()
 		if c == nil || c.input == nil {
-			continue // it has ended
+			continue // the call has finished or takes no input
 		}
 		_, _ = c.input.Write(m.Data)
 		if m.EOF {
@@ -81,7 +81,7 @@ func (s *server) send(m wire.Message) error {
 	return s.buffer.Flush()
 }
 
-// start begins a call; what the host sends for it next finds its input.
+// start registers a call before running it in the background, so that the host's next message can reach its input.
 func (s *server) start(id uint64, start wire.Start) {
 	c := &call{id: id, server: s}
 	work, err := c.prepare(start)
@@ -109,7 +109,7 @@ func (c *call) end(code int, err error) {
 	_ = c.server.send(wire.Message{Call: c.id, End: end})
 }
 
-// prepare returns the work of a call; what can fail at once, fails here.
+// prepare does the synchronous setup for a call, and returns a function that does the rest.
 func (c *call) prepare(start wire.Start) (func() (int, error), error) {
 	switch start.Kind {
 	case wire.Run:
@@ -188,12 +188,12 @@ func (c *call) prepareWrite(path string, mode os.FileMode) (func() (int, error),
 	c.input = writer
 	return func() (int, error) {
 		_, err := io.Copy(f, reader)
-		_ = reader.CloseWithError(err) // who still writes is not held up
+		_ = reader.CloseWithError(err) // unblock any pending write
 		return 0, errors.Join(err, f.Chmod(mode), f.Close())
 	}, nil
 }
 
-// pump carries the stream of a call until either side ends it.
+// pump connects the call's stream to conn. The returned function copies data until either side closes.
 func (c *call) pump(conn net.Conn) func() (int, error) {
 	c.input = conn
 	return func() (int, error) {
@@ -206,7 +206,7 @@ func (c *call) pump(conn net.Conn) func() (int, error) {
 	}
 }
 
-// stream is a writer of one stream of the call.
+// stream returns a writer for one of the call's output streams.
 func (c *call) stream(s wire.Stream) io.Writer { return &outStream{c, s} }
 
 type outStream struct {
@@ -225,10 +225,10 @@ func (o *outStream) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// vhci is the virtual USB host controller.
+// vhci is the sysfs directory of the virtual USB host controller.
 const vhci = "/sys/devices/platform/vhci_hcd.0"
 
-// attachUSB plugs in the device whose URBs come over the connection returned.
+// attachUSB attaches a device to the virtual host controller, and returns the connection that carries its URBs.
 func attachUSB(speed uint32) (net.Conn, error) {
 	port, err := freeUSBPort()
 	if err != nil {
@@ -240,7 +240,7 @@ func attachUSB(speed uint32) (net.Conn, error) {
 	}
 	ours, kernels := os.NewFile(uintptr(pair[0]), "usb"), os.NewFile(uintptr(pair[1]), "usb")
 	defer ours.Close()
-	defer kernels.Close() // the controller holds it
+	defer kernels.Close() // the kernel keeps its own reference
 	text := fmt.Sprintf("%d %d %d %d", port, pair[1], 1<<16|port+1, speed)
 	if err := os.WriteFile(vhci+"/attach", []byte(text), 0); err != nil {
 		return nil, fmt.Errorf("attach USB device: %w", err)
@@ -248,7 +248,8 @@ func attachUSB(speed uint32) (net.Conn, error) {
 	return net.FileConn(ours)
 }
 
-// freeUSBPort reads the controller's table: "hs PORT STATE …", state 4 is free.
+// freeUSBPort finds a free port in the controller's status table. Rows have the form "hs PORT STATE …", and state
+// 4 means free.
 func freeUSBPort() (int, error) {
 	text, err := os.ReadFile(vhci + "/status")
 	if err != nil {

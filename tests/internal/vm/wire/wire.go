@@ -1,17 +1,13 @@
-// Package wire is what a test and the init of its guest say to each other over
-// one virtio-serial port: messages in encoding/gob, both ways, each belonging
-// to a call.
+// Package wire defines the protocol between a test and its guest's init. They exchange gob-encoded messages over
+// one virtio-serial port, and each message belongs to a call.
 //
 //	host                                   guest
 //	Message{Call: 1, Start: {Kind: Run}}
 //	                                       Message{Call: 1, Stream: Stdout, Data}
 //	                                       Message{Call: 1, End: {Code: 0}}
 //
-// Calls run beside each other; the host numbers them from 1. Message{} with
-// Call 0 is the guest's first word: it is ready. A stream has no flow control:
-// both sides take what comes.
-//
-// There is no code here but names.
+// Calls run concurrently, and the host numbers them from 1. The guest first sends an empty Message, with Call 0,
+// to signal that it is ready. Streams have no flow control.
 package wire
 
 import "net/netip"
@@ -19,24 +15,24 @@ import "net/netip"
 // Port is the name of the virtio-serial port.
 const Port = "serialspan.control"
 
-// BootFile is where the initrd has Boot, as JSON.
+// BootFile is the path of the JSON-encoded Boot in the initrd.
 const BootFile = "/boot.json"
 
 // DiskDir is where the guest mounts its disk.
 const DiskDir = "/disk"
 
-// Boot is what a guest does when it starts.
+// Boot is the guest's boot configuration.
 type Boot struct {
 	Hostname   string
-	Modules    []Module // in order
+	Modules    []Module // in load order
 	Interfaces []Interface
-	Disk       bool // there is one: mount it at DiskDir
+	Disk       bool // mount the disk at DiskDir
 	Usr        bool // mount the 9p file system "usr" at /usr
 }
 
 // Module is a kernel module.
 type Module struct {
-	Path       string // in the initrd
+	Path       string // path in the initrd
 	Parameters string
 }
 
@@ -44,33 +40,31 @@ type Module struct {
 type Interface struct {
 	MAC     string // "52:54:00:…", lower case
 	Address netip.Prefix
-	Gateway netip.Addr // not valid: none
+	Gateway netip.Addr // optional
 }
 
-// Kind is what a call does.
+// Kind is the operation that a call performs.
 type Kind uint8
 
 // The kinds of calls.
 const (
-	// Run runs Args and ends with it. Streams: Stdout, Stderr.
+	// Run runs Args, streams its Stdout and Stderr, and finishes when it exits.
 	Run Kind = iota + 1
-	// Signal sends Number to the process of the call Target.
+	// Signal sends the signal Number to the process started by the call Target.
 	Signal
 	// Read sends the file Path on Stdout.
 	Read
-	// Write makes the file Path with permissions Number of what the host sends,
-	// up to its EOF.
+	// Write creates the file Path with the mode Number, and fills it with the host's data until EOF.
 	Write
-	// Dial connects to Args[1] of network Args[0]; the stream is the connection's.
+	// Dial connects to the address Args[1] on the network Args[0], and relays the connection.
 	Dial
-	// USB plugs a device of speed Number into the virtual host controller; its
-	// URBs are the stream.
+	// USB attaches a device with the speed Number to the virtual host controller, and relays its URBs.
 	USB
-	// PowerOff writes what is to be written and ends the guest.
+	// PowerOff syncs the file systems and powers the guest off.
 	PowerOff
 )
 
-// Start begins a call.
+// Start holds the parameters of a new call.
 type Start struct {
 	Kind   Kind
 	Args   []string
@@ -79,10 +73,10 @@ type Start struct {
 	Target uint64
 }
 
-// Stream says which bytes Data are.
+// Stream identifies the stream that a message's Data belongs to.
 type Stream uint8
 
-// The streams of a call. Stdout is also the only one of calls that have one.
+// The streams of a call. Calls with a single stream use Stdout.
 const (
 	Stdout Stream = iota
 	Stderr
@@ -91,15 +85,15 @@ const (
 // Message is one message of a call.
 type Message struct {
 	Call   uint64
-	Start  *Start // the first of a call
+	Start  *Start // set in a call's first message
 	Stream Stream
 	Data   []byte
-	EOF    bool // after Data, nothing comes from this side any more
-	End    *End // the last of a call, by the guest
+	EOF    bool // the sender has no more data after this message
+	End    *End // set in the guest's last message for a call
 }
 
-// End is how a call has ended.
+// End is the result of a call.
 type End struct {
-	Code  int    // of Run: exit status; -1: by a signal
-	Error string // empty: none
+	Code  int    // exit status for Run; -1 if killed by a signal
+	Error string // empty on success
 }
