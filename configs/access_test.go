@@ -21,7 +21,7 @@ func TestSettingsAreStrongest(t *testing.T) {
 	config, err := configs.Load(file, configs.Setting{Source: "flag --set", Key: "node.name", Value: "fromflag"},
 		configs.Setting{Source: "flag --set", Key: "cluster.join", Value: "a,b"})
 	if err != nil || config.Node.Name != "fromflag" || len(config.Cluster.Join) != 2 {
-		t.Errorf("have %+v, %v", config, err)
+		t.Errorf("Load = %+v, %v; want the name fromflag and 2 join addresses", config, err)
 	}
 	_, err = configs.Load(file, configs.Setting{Source: "flag --set", Key: "node.nam", Value: "x"},
 		configs.Setting{Source: "flag --set", Key: "log.level", Value: "loud"})
@@ -30,7 +30,7 @@ func TestSettingsAreStrongest(t *testing.T) {
 		`flag --set: log.level: "loud" is not supported; use one of: debug, info, warn, error`,
 	}
 	if have := problems(err); !reflect.DeepEqual(have, want) {
-		t.Errorf("have\n  %s", strings.Join(have, "\n  "))
+		t.Errorf("got problems\n  %s\nwant\n  %s", strings.Join(have, "\n  "), strings.Join(want, "\n  "))
 	}
 }
 
@@ -48,7 +48,7 @@ func TestPlace(t *testing.T) {
 		"mesh.listen":                 "mesh.listen",
 	} {
 		if have := config.Place(key); have != want {
-			t.Errorf("%s: have %q, want %q", key, have, want)
+			t.Errorf("Place(%q) = %q, want %q", key, have, want)
 		}
 	}
 }
@@ -64,10 +64,10 @@ func TestDifferences(t *testing.T) {
 	}
 	after.Cluster.SecretFile = before.Cluster.SecretFile
 	if have := before.Differences(before); have != nil {
-		t.Errorf("from itself: %v", have)
+		t.Errorf("a configuration differs from itself in %v", have)
 	}
 	if have, want := before.Differences(after), []string{"node.labels", "attachments", "log.level"}; !reflect.DeepEqual(have, want) {
-		t.Errorf("have %v, want %v", have, want)
+		t.Errorf("Differences = %v, want %v", have, want)
 	}
 }
 
@@ -76,11 +76,11 @@ func TestMember(t *testing.T) {
 	cluster := configs.Cluster{Nodes: map[string]string{"server": server.String()}}
 	for _, word := range []string{"server", server.String()} {
 		if have, err := cluster.Member(word); err != nil || have != server {
-			t.Errorf("%s: %v, %v", word, have, err)
+			t.Errorf("Member(%q) = %v, %v; want %v", word, have, err, server)
 		}
 	}
 	if _, err := cluster.Member("attic"); err == nil {
-		t.Error("a name that is not listed is a member")
+		t.Error("Member accepted a name that is not in cluster.nodes")
 	}
 }
 
@@ -94,10 +94,10 @@ func TestAdmission(t *testing.T) {
 	}
 	have, err := config.Cluster.Members(config.Cluster.Allow)
 	if err != nil || len(have) != 1 || have[0] != server {
-		t.Errorf("have %v, %v", have, err)
+		t.Errorf("Members = %v, %v; want only %v", have, err, server)
 	}
 	if _, err := config.Cluster.Members([]string{"server", "attic"}); err == nil {
-		t.Error("a name that is not listed is a member")
+		t.Error("Members accepted a name that is not in cluster.nodes")
 	}
 }
 
@@ -105,12 +105,12 @@ func TestAge(t *testing.T) {
 	for text, want := range map[string]configs.Age{"off": configs.AgeOff, "1.5s": configs.Age(1500 * time.Millisecond)} {
 		var have configs.Age
 		if err := have.UnmarshalText([]byte(text)); err != nil || have != want || have.String() != text {
-			t.Errorf("%s: %v, %v", text, have, err)
+			t.Errorf("UnmarshalText(%q) gave %v, %v; want %v, formatted like the input", text, have, err, want)
 		}
 	}
 	for _, text := range []string{"", "0", "-1s", "25h", "on"} {
 		if err := new(configs.Age).UnmarshalText([]byte(text)); err == nil {
-			t.Errorf("%q is an age", text)
+			t.Errorf("UnmarshalText(%q) succeeded, want an error", text)
 		}
 	}
 }
@@ -129,7 +129,7 @@ func TestLinks(t *testing.T) {
 		{"/run/serialspan", false},
 	} {
 		if control.IsShared(test.link) != test.shared {
-			t.Errorf("%s: shared %t", test.link, !test.shared)
+			t.Errorf("IsShared(%q) = %t, want %t", test.link, !test.shared, test.shared)
 		}
 	}
 }
@@ -139,18 +139,18 @@ func TestToken(t *testing.T) {
 	h := configs.HTTP{TokenFile: filepath.Join(t.TempDir(), "http.token")}
 	made, err := h.Token()
 	if err != nil || len(made) < 16 {
-		t.Fatalf("%q, %v", made, err)
+		t.Fatalf("Token = %q, %v; want at least 16 characters", made, err)
 	}
 	if info, err := os.Stat(h.TokenFile); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("stat token file: got %v, %v; want mode 0600", info, err)
 	}
 	if again, err := h.Token(); err != nil || again != made {
-		t.Errorf("%q, %v; before %q", again, err, made)
+		t.Errorf("second Token call = %q, %v; want %q", again, err, made)
 	}
 	if err := os.WriteFile(h.TokenFile, []byte("1234"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := h.Token(); err == nil || !strings.Contains(err.Error(), "at least 16") {
-		t.Error(err)
+		t.Errorf("short token: got error %v, want one that asks for at least 16 characters", err)
 	}
 }

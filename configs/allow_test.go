@@ -34,10 +34,10 @@ func TestFormsOfAllow(t *testing.T) {
 		for _, file := range []string{rule + text, shown(t, rule+text)} {
 			config, err := load(t, file)
 			if err != nil {
-				t.Fatalf("%s: %v", file, err)
+				t.Fatalf("load %q: %v", file, err)
 			}
 			if nodes, access, err := config.Cluster.RuleMembers(config.Devices.Rules[0].Allow); access != want.access || len(nodes) != want.nodes || err != nil {
-				t.Errorf("%s\nmeans %v with %v, %v; want %+v", file, access, nodes, err, want)
+				t.Errorf("%s\ngot access %v, nodes %v, error %v; want %+v", file, access, nodes, err, want)
 			}
 		}
 	}
@@ -48,7 +48,7 @@ func TestFormsOfAllow(t *testing.T) {
 		"allow_read: all":                   "has no effect without allow",
 	} {
 		if _, err := load(t, rule+text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", text, err, want)
+			t.Errorf("%s: Load returned %v, want an error containing %q", text, err, want)
 		}
 	}
 }
@@ -68,19 +68,19 @@ func TestDefaultAllow(t *testing.T) {
 		for _, file := range []string{"devices:\n  " + text, shown(t, "devices:\n  "+text)} {
 			config, err := load(t, file)
 			if _, access, _ := config.Cluster.RuleMembers(config.Devices.DefaultAllow); err != nil || access != want {
-				t.Errorf("%s\nmeans %v, %v; want %v", file, access, err, want)
+				t.Errorf("%s\ngot access %v, error %v; want %v", file, access, err, want)
 			}
 			if slices.Contains(without.Differences(config), "devices.default_allow") != (want != profile.AccessByList) {
-				t.Errorf("%s\ndiffers in %v", file, without.Differences(config))
+				t.Errorf("%s\nDifferences = %v, want devices.default_allow listed only if it is set", file, without.Differences(config))
 			}
 		}
 	}
 	if _, err := load(t, "devices: {default_allow: [sever]}"); err == nil || !strings.Contains(err.Error(), "devices.default_allow[0]") {
-		t.Errorf("an unknown host: %v", err)
+		t.Errorf("unknown host: got error %v, want one for devices.default_allow[0]", err)
 	}
 	t.Setenv("SERIALSPAN_DEVICES_DEFAULT_ALLOW", "")
 	if config, err := load(t, "devices: {publish: known}"); err != nil || config.Devices.DefaultAllow == nil {
-		t.Errorf("an empty variable counts as no list: %v", err)
+		t.Errorf("empty variable: DefaultAllow = %#v, error %v; want a non-nil list", config.Devices.DefaultAllow, err)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestIsFileEmpty(t *testing.T) {
 		"{}": false, "devices:\n": false, "# note\nlog: {level: info}": false,
 	} {
 		if config, err := load(t, text); err != nil || config.IsFileEmpty() != want {
-			t.Errorf("%q: empty %v, error %v", text, config.IsFileEmpty(), err)
+			t.Errorf("%q: IsFileEmpty = %v, error %v; want %v", text, config.IsFileEmpty(), err, want)
 		}
 	}
 }

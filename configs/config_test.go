@@ -51,7 +51,7 @@ func problems(err error) []string {
 func TestExamplesLoad(t *testing.T) {
 	files, err := filepath.Glob("examples/*.yaml")
 	if err != nil || len(files) < 4 {
-		t.Fatalf("found %d examples, %v", len(files), err)
+		t.Fatalf("found %d examples, error %v; want at least 4", len(files), err)
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
@@ -83,7 +83,7 @@ func TestLoadFills(t *testing.T) {
 		t.Errorf("rules\n have %+v\n want %+v", config.Devices.Rules, want)
 	}
 	if config.Node.Labels["zone"] != "garage" || config.Log.Level != "info" || config.Devices.Publish != "known" {
-		t.Errorf("have %+v", config)
+		t.Errorf("config = %+v, want zone garage, log level info and publish known", config)
 	}
 	config, err = configs.Load("examples/server.yaml")
 	if err != nil {
@@ -93,7 +93,7 @@ func TestLoadFills(t *testing.T) {
 		t.Errorf("join %q, want %q", config.Cluster.Join, want)
 	}
 	if have := config.Attachments[0].PTY; have != (client.File{Link: "/run/serialspan/zwave", Mode: 0o660, Group: "dialout"}) {
-		t.Errorf("pty %+v", have)
+		t.Errorf("pty = %+v, want /run/serialspan/zwave with mode 0660 and group dialout", have)
 	}
 	config, err = configs.Load("examples/cloud.yaml")
 	if err != nil {
@@ -108,12 +108,12 @@ func TestEmptyFileIsDefault(t *testing.T) {
 	for _, text := range []string{"", "# nothing\n", "node:\nmesh:\nattachments:\n", "---\n"} {
 		config, err := load(t, text)
 		if err != nil {
-			t.Fatalf("%q: %v", text, err)
+			t.Fatalf("load %q: %v", text, err)
 		}
 		want := configs.Default()
 		want.Cluster.SecretFile = filepath.Join(filepath.Dir(config.File), "cluster.secret")
 		if !reflect.DeepEqual(plain(config), want) {
-			t.Errorf("%q\n have %+v\n want %+v", text, config, want)
+			t.Errorf("config loaded from %q\n  got %+v\n want %+v", text, config, want)
 		}
 	}
 }
@@ -125,7 +125,7 @@ func TestListOfOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !reflect.DeepEqual(config.Cluster.Join, []string{"garage.lan:51821"}) || len(config.Attachments) != 1 || config.Attachments[0].PTY.Link != "/run/serialspan/meter" {
-		t.Errorf("have %+v", config)
+		t.Errorf("config = %+v, want the join address garage.lan:51821 and one attachment at /run/serialspan/meter", config)
 	}
 }
 
@@ -150,13 +150,13 @@ attachments:
 		t.Errorf("rule %+v", rule)
 	}
 	if config.Node.Name != "007" || config.Node.Labels["app.kubernetes.io/name"] != "yes" {
-		t.Errorf("node %+v", config.Node)
+		t.Errorf("node = %+v, want the name 007 and the label value yes", config.Node)
 	}
 	if pty := config.Attachments[0].PTY; pty.Mode.Perm() != 0o660 || pty.Group != "20" {
-		t.Errorf("pty %+v", pty)
+		t.Errorf("first pty = %+v, want mode 0660 and group 20", pty)
 	}
 	if pty := config.Attachments[1].PTY; pty != (client.File{Link: "/b"}) {
-		t.Errorf("pty %+v", pty)
+		t.Errorf("second pty = %+v, want only the link /b", pty)
 	}
 }
 
@@ -321,7 +321,7 @@ func TestRefused(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := load(t, test.text)
 			if have := problems(err); !reflect.DeepEqual(have, test.want) {
-				t.Errorf("have\n  %s\nwant\n  %s", strings.Join(have, "\n  "), strings.Join(test.want, "\n  "))
+				t.Errorf("got problems\n  %s\nwant\n  %s", strings.Join(have, "\n  "), strings.Join(test.want, "\n  "))
 			}
 			if problem, ok := errors.AsType[*configs.Problem](err); !ok || problem.Line == 0 {
 				t.Errorf("no *Problem with a line in %v", err)
@@ -360,7 +360,7 @@ func TestEnvironment(t *testing.T) {
 	want.Control = configs.Control{Socket: filepath.Join(dir, "sock"), Mode: 0o660, LinkDirs: []string{"/a", "/b"}}
 	want.Log.Level = "debug"
 	if !reflect.DeepEqual(plain(config), want) {
-		t.Errorf("\n have %+v\n want %+v", config, want)
+		t.Errorf("config\n  got %+v\n want %+v", config, want)
 	}
 }
 
@@ -380,7 +380,7 @@ func TestEnvironmentRefused(t *testing.T) {
 		`environment SERIALSPAN_MESH_LISTEN: mesh.listen: port 51820 is reserved for KubeSpan; use a different port, such as the default ":51821"`,
 	}
 	if have := problems(err); !reflect.DeepEqual(have, want) {
-		t.Errorf("have\n  %s\nwant\n  %s", strings.Join(have, "\n  "), strings.Join(want, "\n  "))
+		t.Errorf("got problems\n  %s\nwant\n  %s", strings.Join(have, "\n  "), strings.Join(want, "\n  "))
 	}
 }
 
@@ -457,32 +457,32 @@ func TestFind(t *testing.T) {
 	}
 	if _, err := os.Stat("/etc/serialspan/serialspan.yaml"); err != nil {
 		if _, err := configs.Load(""); !errors.Is(err, configs.ErrNoConfig) {
-			t.Errorf("without a file: %v", err)
+			t.Errorf("Load without a file returned %v, want ErrNoConfig", err)
 		}
 		t.Setenv("SERIALSPAN_CLUSTER_SECRET_FILE", "/k")
 		if config, err := configs.Load(""); err != nil || config.Cluster.SecretFile != "/k" {
-			t.Errorf("by environment alone: %+v, %v", config, err)
+			t.Errorf("Load from the environment alone = %+v, %v; want the secret file /k", config, err)
 		}
 	}
 	if err := os.WriteFile("serialspan.yaml", []byte("control: {socket: s, unknown: 1}"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if file, err := configs.Find(""); err != nil || file != "serialspan.yaml" {
-		t.Errorf("in the current directory: %q, %v", file, err)
+		t.Errorf("Find = %q, %v; want serialspan.yaml in the current directory", file, err)
 	}
 	if have := configs.SocketIn(""); have != "s" {
-		t.Errorf("socket %q in a file with a mistake", have)
+		t.Errorf("SocketIn for a file with an unknown key = %q, want s", have)
 	}
 	t.Setenv("SERIALSPAN_CONTROL_SOCKET", "t")
 	if have := configs.SocketIn("/x/y.yaml"); have != "/x/t" {
-		t.Errorf("socket %q from the environment, beside a file", have)
+		t.Errorf("SocketIn with a relative path in the environment = %q, want /x/t", have)
 	}
 	t.Setenv("SERIALSPAN_CONFIG", "/nowhere/x.yaml")
 	if _, err := configs.Load(""); !errors.Is(err, configs.ErrNoConfig) || !strings.Contains(err.Error(), "/nowhere/x.yaml") {
-		t.Errorf("named by the environment: %v", err)
+		t.Errorf("missing file in SERIALSPAN_CONFIG: got %v, want ErrNoConfig with its path", err)
 	}
 	if file, err := configs.Find("flag.yaml"); err != nil || file != "flag.yaml" {
-		t.Errorf("named by flag: %q, %v", file, err)
+		t.Errorf("Find(flag.yaml) = %q, %v; want flag.yaml", file, err)
 	}
 }
 
@@ -496,19 +496,19 @@ func TestFindRefusesFileOfOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := configs.Find(""); err == nil {
-		t.Error("took the file of another user")
+		t.Error("Find accepted a file owned by another user")
 	}
 }
 
 func TestValidate(t *testing.T) {
 	config := configs.Default()
 	if err := config.Validate(); err != nil {
-		t.Errorf("default: %v", err)
+		t.Errorf("the default configuration is invalid: %v", err)
 	}
 	config.Mesh.Listen = ":51820"
 	config.Node.Name = ""
 	if have := problems(config.Validate()); len(have) != 2 || !strings.HasPrefix(have[0], "node.name: ") {
-		t.Errorf("have %q", have)
+		t.Errorf("problems = %q, want 2, starting with node.name", have)
 	}
 }
 
@@ -519,10 +519,10 @@ func TestStarterLoads(t *testing.T) {
 	} {
 		config, err := load(t, string(starter.File()))
 		if err != nil {
-			t.Fatalf("%+v: %v", starter, err)
+			t.Fatalf("load starter %+v: %v", starter, err)
 		}
 		if config.Node.Name != starter.Name || !reflect.DeepEqual(config.Cluster.Join, starter.Join) {
-			t.Errorf("%+v gives %+v", starter, config)
+			t.Errorf("starter %+v loaded as %+v, want the same name and join addresses", starter, config)
 		}
 	}
 }
@@ -533,7 +533,7 @@ func TestJoinAddress(t *testing.T) {
 		"[2001:db8::1]:7": "[2001:db8::1]:7", "": "", ":1": "", "a:": "", "a:0": "", "a:65536": "", "a:b:c": "", "http://a": "", "a b": "", "u@a": "", "a:51820": "",
 	} {
 		if have, err := configs.JoinAddress(in); have != want || (err == nil) != (want != "") {
-			t.Errorf("%q: have %q, %v, want %q", in, have, err, want)
+			t.Errorf("JoinAddress(%q) = %q, %v; want %q", in, have, err, want)
 		}
 	}
 }

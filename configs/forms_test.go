@@ -76,7 +76,7 @@ func shown(t *testing.T, text string) string {
 	t.Helper()
 	config, err := load(t, text)
 	if err != nil {
-		t.Errorf("%q: %v", text, err)
+		t.Errorf("load %q: %v", text, err)
 		return ""
 	}
 	config.Cluster.SecretFile = "/s" // the default depends on the temporary directory
@@ -115,7 +115,7 @@ func TestFormsInEnvironment(t *testing.T) {
 			want := shown(t, test.file)
 			t.Setenv("SERIALSPAN_"+test.variable, test.value)
 			if have := shown(t, ""); have != want {
-				t.Errorf("have\n%s\nwant\n%s", have, want)
+				t.Errorf("config from the environment:\n%s\nwant\n%s", have, want)
 			}
 		})
 	}
@@ -181,10 +181,10 @@ func TestAsEditorsSave(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := configs.SetNodeName(file, "b"); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: SetNodeName: %v", name, err)
 		}
 		if err := configs.Insert(file, configs.Items{Key: "attachments", Text: "- {device: a, pty: /a}"}); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Insert: %v", name, err)
 		}
 		config, err := configs.Load(file)
 		if err != nil || config.Node.Name != "b" || len(config.Attachments) != 1 || configs.SocketIn(file) != "/s" {
@@ -203,7 +203,7 @@ func TestFindYML(t *testing.T) {
 			t.Fatal(err)
 		}
 		if file, err := configs.Find("serialspan.yaml"); err != nil || file != name {
-			t.Errorf("have %q, %v, want %s", file, err, name)
+			t.Errorf("Find = %q, %v; want %s", file, err, name)
 		}
 	}
 }
@@ -221,11 +221,11 @@ func TestStarterExamples(t *testing.T) {
 			all[i] = one[i]
 			examples++
 			if c, err := load(t, strings.Join(one, "\n")); err != nil || len(c.Attachments)+len(c.Devices.Rules) != 1 {
-				t.Errorf("%s: %+v, %v", line, c, err)
+				t.Errorf("uncommenting %q gave %+v, %v; want one attachment or rule", line, c, err)
 			}
 		}
 		if c, err := load(t, strings.Join(all, "\n")); err != nil || len(c.Attachments)+len(c.Devices.Rules) != examples || examples != 3 {
-			t.Errorf("all %d examples: %+v, %v", examples, c, err)
+			t.Errorf("uncommenting all %d examples gave %+v, %v; want 3 examples, each an attachment or rule", examples, c, err)
 		}
 	}
 }
@@ -245,11 +245,11 @@ func TestShowLoadsAgain(t *testing.T) {
 		asYAML, _ := want.ShowYAML()
 		asJSON, _ := want.ShowJSON()
 		if !json.Valid(asJSON) {
-			t.Errorf("no JSON: %s", asJSON)
+			t.Errorf("ShowJSON returned invalid JSON: %s", asJSON)
 		}
 		for _, out := range [][]byte{asYAML, asJSON} {
 			if have, err := load(t, string(out)); err != nil || have.Differences(want) != nil {
-				t.Errorf("%s\ndiffers in %v, %v", out, have.Differences(want), err)
+				t.Errorf("%s\nreloaded with differences %v, error %v; want neither", out, have.Differences(want), err)
 			}
 		}
 	}
@@ -282,11 +282,11 @@ func TestLimits(t *testing.T) {
 		"mistakes":    {list("k%d: a\n", 1000), "stopped after 100 errors"},
 	} {
 		if _, err := load(t, test.text); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s: %.300v, want %q", name, err, test.want)
+			t.Errorf("%s: Load returned %.300v, want an error containing %q", name, err, test.want)
 		}
 	}
 	config, err := load(t, "devices:\n  rules:\n"+list("  - {match: {serial: S%d}, name: d%[1]d, line: 9600e71}\n", 20000))
 	if err != nil || len(config.Devices.Rules) != 20000 || reflect.DeepEqual(config.Devices.Rules[0], config.Devices.Rules[19999]) {
-		t.Errorf("at the limit: %d rules, %v", len(config.Devices.Rules), err)
+		t.Errorf("at the limit: got %d rules, error %v; want 20000 distinct rules", len(config.Devices.Rules), err)
 	}
 }

@@ -54,7 +54,7 @@ func TestGatewayRules(t *testing.T) {
 		config := configs.Default()
 		config.Node.Name, config.Devices.Rules = "edge", rules
 		if err := config.Validate(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%+v: %v; want %q", rules, err, want)
+			t.Errorf("Validate with rules %+v = %v, want %q", rules, err, want)
 		}
 	}
 }

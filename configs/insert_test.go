@@ -56,10 +56,10 @@ func TestInsert(t *testing.T) {
 			}
 			have, err := os.ReadFile(file)
 			if err != nil || string(have) != c.want {
-				t.Errorf("have\n%s\nwant\n%s%v", have, c.want, err)
+				t.Errorf("file after Insert (read error %v):\n%s\nwant\n%s", err, have, c.want)
 			}
 			if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o640 {
-				t.Errorf("mode %v, %v", info.Mode(), err)
+				t.Errorf("file mode = %v, error %v; want 0640", info.Mode(), err)
 			}
 		})
 	}
@@ -79,10 +79,10 @@ func TestInsertRefuses(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := configs.Insert(file, configs.Items{Key: "attachments", Text: c.items}); err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%v, want %q", err, c.want)
+				t.Errorf("Insert returned %v, want an error containing %q", err, c.want)
 			}
 			if have, err := os.ReadFile(file); err != nil || string(have) != c.have {
-				t.Errorf("the file became %q, %v", have, err)
+				t.Errorf("file = %q, error %v; want it unchanged", have, err)
 			}
 		})
 	}

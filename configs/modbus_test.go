@@ -22,7 +22,7 @@ func TestModbusRules(t *testing.T) {
 		rule.Match = profile.Match{Path: "/dev/ttyS1"}
 		c.Devices.Rules = []configs.Rule{rule}
 		if err := c.Validate(); (err == nil) != (key == "") || err != nil && !strings.Contains(err.Error(), "rules[0]."+key+":") {
-			t.Errorf("%s: %v", key, err)
+			t.Errorf("Validate = %v, want an error for the key %q (none if empty)", err, key)
 		}
 	}
 }

@@ -35,7 +35,7 @@ func TestReference(t *testing.T) {
 			continue
 		}
 		if !*update {
-			t.Errorf("%s is not that of the schema: run go test ./configs -run TestReference -update", file)
+			t.Errorf("%s is out of date: run go test ./configs -run TestReference -update", file)
 		} else if err := os.WriteFile(file, want, 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -16,13 +16,13 @@ func TestKeysThatASystemNeverKnows(t *testing.T) {
 			t.Errorf("%s refuses %q, want %q", goos, have, want)
 		}
 		if have := unsupportedMatchKeys(goos, profile.Match{Path: "1"}); have != nil {
-			t.Errorf("%s refuses %q of a rule with only a path", goos, have)
+			t.Errorf("%s refuses %q in a rule with only a path, want nothing refused", goos, have)
 		}
 	}
 }
 
 func TestCOMPortIsNoUSBPortOfLinux(t *testing.T) {
 	if usbPortPath.MatchString("COM5") {
-		t.Error("match.port takes COM5, which no stick has here")
+		t.Error("match.port accepts COM5, which is not a USB port path on Linux")
 	}
 }

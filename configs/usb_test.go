@@ -17,7 +17,7 @@ func TestUSBForms(t *testing.T) {
 	} {
 		config, err := load(t, "attachments: [{device: boiler, "+text+"}, {device: other, usb: true}]")
 		if err != nil || config.Attachments[0].USB != want {
-			t.Errorf("%s: %+v, %v", text, config.Attachments, err)
+			t.Errorf("%s: attachments = %+v, error %v; want the first with usb %+v", text, config.Attachments, err, want)
 		}
 	}
 	for text, want := range map[string]string{
@@ -30,7 +30,7 @@ func TestUSBForms(t *testing.T) {
 		"usb: true}, {device: boiler, usb: true": "the default link for boiler is already used by attachments[0]",
 	} {
 		if _, err := load(t, "attachments: [{device: boiler, "+text+"}]"); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", text, err, want)
+			t.Errorf("%s: Load returned %v, want an error containing %q", text, err, want)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestMisspeltVariables(t *testing.T) {
 				t.Fatalf("the notes are %q, want one that suggests %s", notes, meant)
 			}
 			if strings.Contains(notes[0].String(), "hunter2") {
-				t.Errorf("the note has the value: %s", notes[0])
+				t.Errorf("the note reveals the variable's value: %s", notes[0])
 			}
 		})
 	}

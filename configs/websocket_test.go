@@ -42,6 +42,6 @@ func TestWebSocketByEnvironment(t *testing.T) {
 	t.Setenv("SERIALSPAN_MESH_WEBSOCKET_LISTEN", want.Listen)
 	t.Setenv("SERIALSPAN_MESH_WEBSOCKET_URL", want.URL)
 	if config, err := load(t, ""); err != nil || config.Mesh.WebSocket != want {
-		t.Errorf("got %+v, %v", config.Mesh.WebSocket, err)
+		t.Errorf("mesh.websocket = %+v, error %v; want %+v", config.Mesh.WebSocket, err, want)
 	}
 }

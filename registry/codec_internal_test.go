@@ -31,7 +31,7 @@ func goldenRegistry(t testing.TB) (*Registry, []Message) {
 		State: StateInUse, User: identity.NodeID{9, 8, 7}, Detail: "since breakfast",
 	}, {Name: "plain"}})
 	if err != nil || len(messages) != 3 {
-		t.Fatalf("%d messages, %v", len(messages), err)
+		t.Fatalf("Publish returned %d messages, error %v; want 3", len(messages), err)
 	}
 	return r, messages
 }
@@ -58,17 +58,17 @@ func TestGoldenBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(got, want) {
-			t.Errorf("%s: %x, want %x", name, got, want)
+			t.Errorf("encoded %s = %x, want %x", name, got, want)
 		}
 		if name == "digest" {
 			continue
 		}
 		m, err := decode(want)
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("decode %s: %v", name, err)
 		}
 		if err := m.verify(r.cfg.Cluster); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("verify %s: %v", name, err)
 		}
 	}
 }
@@ -81,10 +81,10 @@ func TestUnknownKeysPass(t *testing.T) {
 	wire := sign(id, identity.ClusterID{}, kindEntry, encoded)
 	r := New(Config{Identity: identity.FromSeed([32]byte{2})})
 	if got, err := r.Merge(wire); err != nil || got.Outcome != Changed {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("Merge = %+v, %v; want the outcome Changed", got, err)
 	}
 	if h := r.owners[id.ID()].entries["a"]; !bytes.Equal(h.wire, wire) || h.device.State.String() != "state 77" {
-		t.Errorf("kept %x, state %v", h.wire, h.device.State)
+		t.Errorf("stored %x with %v, want %x with state 77", h.wire, h.device.State, wire)
 	}
 }
 
@@ -118,14 +118,14 @@ func TestDecodeRefuses(t *testing.T) {
 		"indefinite length":      append(append([]byte{byte(kindEntry)}, 0xbf, 0xff), make([]byte, 64)...),
 	} {
 		if _, err := decode(wire); !errors.Is(err, ErrMessage) {
-			t.Errorf("%s: error %v", what, err)
+			t.Errorf("%s: decode returned %v, want ErrMessage", what, err)
 		}
 	}
 	if _, err := decode(entry(func(map[int]any) {})); err != nil {
-		t.Errorf("the entry that the others were made of: %v", err)
+		t.Errorf("decode the unmodified entry: %v", err)
 	}
 	if _, err := decode(list(many[:maxDevices]...)); err != nil {
-		t.Errorf("the longest list: %v", err)
+		t.Errorf("decode the longest valid list: %v", err)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestTidyDetail(t *testing.T) {
 		strings.Repeat("ü", 101): strings.Repeat("ü", 98) + "…",
 	} {
 		if got := sanitizeText(in, maxDetail); got != want || checkText("detail", got, maxDetail) != nil {
-			t.Errorf("%q: %q, want %q", in, got, want)
+			t.Errorf("sanitizeText(%q) = %q, want %q, which must pass checkText", in, got, want)
 		}
 	}
 }
@@ -179,10 +179,10 @@ func FuzzEntry(f *testing.F) {
 		b.Key, b.Epoch, b.Sequence = m.key, m.version.Epoch, m.version.Sequence
 		again, err := decode(append(append([]byte{byte(kindEntry)}, encode(b)...), make([]byte, 64)...))
 		if err != nil {
-			t.Fatalf("written again: %v", err)
+			t.Fatalf("decode the re-encoded entry: %v", err)
 		}
 		if again.version != m.version || fmt.Sprint(again.device) != fmt.Sprint(m.device) {
-			t.Errorf("read again %+v, want %+v", again, m)
+			t.Errorf("round trip gave %+v, want %+v", again, m)
 		}
 	})
 }
@@ -191,7 +191,7 @@ func FuzzList(f *testing.F) {
 	fuzzSeeds(f, kindList)
 	f.Fuzz(func(t *testing.T, wire []byte) {
 		if m := fuzzed(t, wire, kindList); m != nil && len(m.listed) > maxDevices {
-			t.Errorf("%d names", len(m.listed))
+			t.Errorf("the list has %d names, want at most %d", len(m.listed), maxDevices)
 		}
 	})
 }
@@ -222,7 +222,7 @@ func FuzzDigest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, digest []byte) {
 		rows, err := decodeDigest(digest)
 		if err != nil && !errors.Is(err, ErrMessage) || len(rows) > maxOwners+1 {
-			t.Errorf("%d rows, %v", len(rows), err)
+			t.Errorf("decodeDigest returned %d rows, error %v; want at most %d rows, and nil or ErrMessage", len(rows), err, maxOwners+1)
 		}
 		sent, err := r.Answer(digest)
 		if err != nil {

@@ -123,7 +123,7 @@ func TestAwayNamesSubstitute(t *testing.T) {
 		registry.Device{Name: "zwave-2", Hardware: fresh}, registry.Device{Name: "gps", Hardware: registry.Hardware{VID: "1546"}}), r)
 	_, err := r.Find("zwave", nil)
 	if err == nil || !strings.HasSuffix(err.Error(), `, or if "zwave-2" there replaces it, run on that host: serialspan publish zwave-2 --name zwave`) {
-		t.Errorf("error %v", err)
+		t.Errorf("Find returned %v, want an error that suggests renaming zwave-2", err)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestLabelsOfOneNode(t *testing.T) {
 			have = places[0].Device.Name
 		}
 		if have != row.want {
-			t.Errorf("%s: %s, want %s (%v)", row.what, have, row.want, err)
+			t.Errorf("%s: Find gave %s (error %v), want %s", row.what, have, err, row.want)
 		}
 	}
 }
@@ -171,7 +171,7 @@ func TestNodeNamedLikeAnID(t *testing.T) {
 	all[ident(3).ID()] = registry.MemberView{Name: ident(0).ID().Short(), Alive: true}
 	r.SetMembers(all)
 	if places, err := r.Find("lock@"+ident(0).ID().Short(), nil); !errors.Is(err, registry.ErrAmbiguous) {
-		t.Errorf("found %+v, %v", places, err)
+		t.Errorf("Find = %+v, %v; want ErrAmbiguous", places, err)
 	}
 }
 
@@ -190,7 +190,7 @@ func TestKnownStickIsThere(t *testing.T) {
 		all[ident(0).ID()], all[ident(3).ID()] = registry.MemberView{Name: "house", Alive: true}, registry.MemberView{Name: "garage", Alive: true}
 		r.SetMembers(all)
 		if places, err := r.Find(query, &opened); err != nil || places[0].Owner != opened.Owner || places[0].Device.Name != name {
-			t.Errorf("%s: found %+v, %v", query, places, err)
+			t.Errorf("Find(%q) = %+v, %v; want %s on the original owner first", query, places, err, name)
 		}
 	}
 }
@@ -224,7 +224,7 @@ func TestManyOfOneName(t *testing.T) {
 			t.Errorf("%s: %.0f allocations for each device, want 50 at most", what, each)
 		}
 		if err != nil && len(err.Error()) > 1000 {
-			t.Errorf("%s: the error has %d bytes", what, len(err.Error()))
+			t.Errorf("%s: the error has %d bytes, want at most 1000", what, len(err.Error()))
 		}
 		r.SetMembers(all)
 	}
@@ -241,12 +241,12 @@ func TestIsSameStick(t *testing.T) {
 		other := stick(serial)
 		other.VID, other.Port = "10c4", "2-3.1"
 		if stick(serial).IsSameStick(other) != own {
-			t.Errorf("serial number %q: the same stick: %v, want %v", serial, !own, own)
+			t.Errorf("serial number %q: IsSameStick = %v, want %v", serial, !own, own)
 		}
 	}
 	other := stick("A53X7K")
 	other.Interface = "01"
 	if stick("A53X7K").IsSameStick(other) {
-		t.Error("two ports of one stick are the same")
+		t.Error("IsSameStick = true for different interfaces of one stick, want false")
 	}
 }

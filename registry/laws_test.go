@@ -81,7 +81,7 @@ func merged(t *rapid.T, tb testing.TB, messages [][]byte) *registry.Registry {
 			t.Fatal(err)
 		}
 		if known != (did.Outcome == registry.Unchanged) {
-			t.Errorf("known: %v, and merging it gives outcome %v", known, did.Outcome)
+			t.Errorf("Knows = %v, but the merge outcome is %v; want Unchanged exactly for known messages", known, did.Outcome)
 		}
 	}
 	return r
@@ -101,13 +101,13 @@ func TestMergeLaws(t *testing.T) {
 		all := randomHistory(rt, t).messages
 		a, b, c := merged(rt, t, subset(rt, all)), merged(rt, t, subset(rt, all)), merged(rt, t, subset(rt, all))
 		if join(rt, t, a, b).Root() != join(rt, t, b, a).Root() {
-			rt.Error("a ∨ b is not b ∨ a")
+			rt.Error("merge is not commutative: a ∨ b differs from b ∨ a")
 		}
 		if join(rt, t, join(rt, t, a, b), c).Root() != join(rt, t, a, join(rt, t, b, c)).Root() {
-			rt.Error("(a ∨ b) ∨ c is not a ∨ (b ∨ c)")
+			rt.Error("merge is not associative: (a ∨ b) ∨ c differs from a ∨ (b ∨ c)")
 		}
 		if join(rt, t, a, a).Root() != a.Root() {
-			rt.Error("a ∨ a is not a")
+			rt.Error("merge is not idempotent: a ∨ a differs from a")
 		}
 	})
 }
@@ -119,13 +119,13 @@ func TestOrderAndRepetitionDoNotMatter(t *testing.T) {
 		one := merged(rt, t, rapid.Permutation(some).Draw(rt, "order"))
 		twice := rapid.Permutation(slices.Concat(some, some)).Draw(rt, "order with repetitions")
 		if one.Root() != merged(rt, t, twice).Root() {
-			rt.Error("another order gives another state")
+			rt.Error("reordering and repeating the messages changed the resulting state")
 		}
 		// A registry that has received every message must agree with each owner about that owner's devices.
 		full := merged(rt, t, rapid.Permutation(h.messages).Draw(rt, "order of all"))
 		for i, owner := range h.owners {
 			if got, want := spokenBy(full, i), spokenBy(owner, i); len(want) > 0 && !slices.Equal(got, want) {
-				rt.Errorf("node %d owns %v, known is %v", i, want, got)
+				rt.Errorf("devices of node %d = %v, want %v", i, got, want)
 			}
 		}
 	})
@@ -154,10 +154,10 @@ func TestDigestSyncConverges(t *testing.T) {
 		a, b := draw(), draw()
 		exchange(t, a, b)
 		if a.Root() != b.Root() || !bytes.Equal(a.Digest(), b.Digest()) {
-			rt.Error("after one exchange both ways the two differ")
+			rt.Error("the registries still differ after an exchange in both directions")
 		}
 		if messages, err := a.Answer(b.Digest()); len(messages) > 0 || err != nil {
-			rt.Errorf("and there are still %d messages to send, %v", len(messages), err)
+			rt.Errorf("after the exchange, Answer returned %d messages, error %v; want none", len(messages), err)
 		}
 	})
 }
@@ -196,7 +196,7 @@ func TestNobodySpeaksForAnother(t *testing.T) {
 			r.Merge(forged)
 		}
 		if after := spokenBy(r, 0); !slices.Equal(before, after) {
-			rt.Errorf("the victim's devices were %v and are %v", before, after)
+			rt.Errorf("the victim's devices changed from %v to %v", before, after)
 		}
 	})
 }

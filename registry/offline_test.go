@@ -35,7 +35,7 @@ func TestAdviceForADeadOwner(t *testing.T) {
 		r.SetMembers(all)
 		_, err := r.Resolve(row.query, row.opened)
 		if !errors.Is(err, row.is) || !strings.Contains(err.Error(), row.has) || strings.Contains(err.Error(), row.lacks) {
-			t.Errorf("%s: %v", row.what, err)
+			t.Errorf("%s: Resolve returned %v, want %v containing %q but not %q", row.what, err, row.is, row.has, row.lacks)
 		}
 		if p := problem.New("", "", err.Error()); strings.Contains(p.Cause, "open one") || strings.Contains(p.Cause, "switch") {
 			t.Errorf("%s: the cause contains advice: %q", row.what, p.Cause)

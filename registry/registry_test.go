@@ -100,7 +100,7 @@ func exchange(t testing.TB, a, b *registry.Registry) {
 		}
 		for _, m := range messages {
 			if len(m) > registry.MaxMessage {
-				t.Fatalf("message of %d bytes", len(m))
+				t.Fatalf("the message has %d bytes, want at most %d", len(m), registry.MaxMessage)
 			}
 			if _, err := to.Merge(m); err != nil {
 				t.Fatal(err)
@@ -123,7 +123,7 @@ func TestPublishedDeviceIsSeenWhole(t *testing.T) {
 	for what, r := range map[string]*registry.Registry{"owner": owner, "other": other} {
 		got, err := r.Resolve("garage-zwave", nil)
 		if err != nil {
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: Resolve: %v", what, err)
 		}
 		if fmt.Sprint(got.Device) != fmt.Sprint(want) {
 			t.Errorf("%s: device %+v, want %+v", what, got.Device, want)
@@ -157,7 +157,7 @@ func TestPublishSendsWhatChanged(t *testing.T) {
 		for _, m := range publish(t, r, step.devices...) {
 			topics = append(topics, m.Topic)
 			if len(m.Wire) > registry.MaxBroadcast {
-				t.Errorf("%s: message of %d bytes", step.what, len(m.Wire))
+				t.Errorf("%s: the message has %d bytes, want at most %d", step.what, len(m.Wire), registry.MaxBroadcast)
 			}
 		}
 		if !slices.Equal(topics, step.topics) {
@@ -176,7 +176,7 @@ func TestRestartWithdrawsWhatIsGone(t *testing.T) {
 	// The restarted node must ignore its own messages from before the restart.
 	exchange(t, other, after)
 	if d := after.Devices(); len(d) != 0 {
-		t.Errorf("after the restart the node owns %v", d)
+		t.Errorf("after the restart the node owns %v, want no devices", d)
 	}
 	deliver(t, publish(t, after, registry.Device{Name: "b"}), other)
 	if d := other.Devices(); len(d) != 1 || d[0].Device.Name != "b" || d[0].Version.Epoch != 2 {
@@ -201,25 +201,25 @@ func TestNameStaysBetweenListAndEntry(t *testing.T) {
 		t.Errorf("after the list: %+v, %v; want the device of epoch 1", found, err)
 	}
 	if found, err := knew.Resolve("goes", nil); !errors.Is(err, registry.ErrNotFound) {
-		t.Errorf("what the list withdraws: %+v, %v", found, err)
+		t.Errorf("Resolve of a withdrawn device = %+v, %v; want ErrNotFound", found, err)
 	}
 	// The replaced entry is not sent to others, and is not accepted from them.
 	if knew.Root() != newcomer.Root() {
-		t.Error("two that lack the same entry differ")
+		t.Error("two registries that lack the same entry have different root hashes")
 	}
 	deliver(t, old, knew, newcomer)
 	if found, err := newcomer.Resolve("stays", nil); !errors.Is(err, registry.ErrNotFound) {
-		t.Errorf("an old entry after the list: %+v, %v", found, err)
+		t.Errorf("old entry delivered after the list: Resolve = %+v, %v; want ErrNotFound", found, err)
 	}
 	exchange(t, newcomer, knew)
 	if found, err := newcomer.Resolve("stays", nil); !errors.Is(err, registry.ErrNotFound) {
-		t.Errorf("from one that lacks the entry too: %+v, %v", found, err)
+		t.Errorf("after an exchange with a node that also lacks the entry: Resolve = %+v, %v; want ErrNotFound", found, err)
 	}
 	deliver(t, entry, knew)
 	exchange(t, newcomer, knew)
 	for _, r := range []*registry.Registry{knew, newcomer} {
 		if found, err := r.Resolve("stays", nil); err != nil || found.Version.Epoch != 2 || r.Root() != after.Root() {
-			t.Errorf("after the entry: %+v, %v", found, err)
+			t.Errorf("after the entry: Resolve = %+v, %v; want epoch 2 and the owner's root hash", found, err)
 		}
 	}
 }
@@ -257,12 +257,12 @@ func TestStandInGoes(t *testing.T) {
 		}
 	}
 	if knew.Root() != after.Root() {
-		t.Error("it does not hold what the owner holds")
+		t.Error("the member's root hash differs from the owner's")
 	}
 	deliver(t, publish(t, after, registry.Device{Name: "b", Detail: "new"}), knew)
 	knew.Forget(ident(0).ID())
 	if have := names(); len(have) > 0 {
-		t.Errorf("of a forgotten owner: %v", have)
+		t.Errorf("devices after Forget = %v, want none", have)
 	}
 }
 
@@ -289,7 +289,7 @@ func TestStandInStaysOut(t *testing.T) {
 	deliver(t, two[2:3], a, b)
 	for _, r := range []*registry.Registry{a, b} {
 		if d := r.Devices(); len(d) != 1 || d[0].Device.Detail != "2.2" || r.Root() != a.Root() {
-			t.Errorf("after the entry: %+v", d)
+			t.Errorf("after the entry: devices = %+v, want one with the detail 2.2, and equal root hashes", d)
 		}
 	}
 }
@@ -301,7 +301,7 @@ func TestLargerEpochSignsAgain(t *testing.T) {
 	// restored from a backup.
 	ghost := registry.New(registry.Config{Identity: ident(0), Cluster: cluster})
 	if early, err := ghost.SetEpoch(5); err != nil || early != nil {
-		t.Fatalf("SetEpoch before Publish: %v, %v", early, err)
+		t.Fatalf("SetEpoch before Publish = %v, %v; want no messages", early, err)
 	}
 	messages := publish(t, ghost, registry.Device{Name: "a", Detail: "old"}, registry.Device{Name: "gone"})
 	deliver(t, messages, other)
@@ -315,10 +315,10 @@ func TestLargerEpochSignsAgain(t *testing.T) {
 	}
 	deliver(t, messages, other)
 	if d := other.Devices(); len(d) != 1 || d[0].Device.Detail != "" || d[0].Version.Epoch != 6 {
-		t.Errorf("after the jump the other node sees %+v", d)
+		t.Errorf("after SetEpoch(6) the other node sees %+v, want one device at epoch 6 without a detail", d)
 	}
 	if again, _ := r.SetEpoch(6); again != nil {
-		t.Error("the same epoch signed again")
+		t.Error("SetEpoch with an unchanged epoch returned messages, want none")
 	}
 }
 
@@ -355,21 +355,21 @@ func TestPublishLeavesOutWhatBreaksALimit(t *testing.T) {
 			r := node(t, 0)
 			messages, err := r.Publish([]registry.Device{row.d, {Name: "good"}})
 			if (err == nil) != row.ok {
-				t.Errorf("error %v", err)
+				t.Errorf("Publish returned %v, want success: %t", err, row.ok)
 			}
 			other := node(t, 1)
 			deliver(t, messages, other)
 			if _, err := other.Resolve("good", nil); err != nil {
-				t.Errorf("the good device beside it: %v", err)
+				t.Errorf("resolve the valid device published with it: %v", err)
 			}
 			if _, err := other.Resolve(row.d.Name, nil); (err == nil) != row.ok {
-				t.Errorf("resolve: %v", err)
+				t.Errorf("Resolve returned %v, want success: %t", err, row.ok)
 			}
 		})
 	}
 	_, err := node(t, 0).Publish([]registry.Device{{Name: "a"}, {Name: "a"}})
 	if err == nil {
-		t.Error("two devices of one name are no error")
+		t.Error("Publish accepted two devices with the same name")
 	}
 }
 
@@ -385,15 +385,15 @@ func TestListTooLargeToBroadcastIsHinted(t *testing.T) {
 	}
 	exchange(t, r, other)
 	if len(other.Devices()) != 256 {
-		t.Fatalf("%d devices after a sync", len(other.Devices()))
+		t.Fatalf("got %d devices after a sync, want 256", len(other.Devices()))
 	}
 	hint := publish(t, r, devices[50:256]...)
 	if len(hint) != 1 {
-		t.Fatalf("%d messages for a removal", len(hint))
+		t.Fatalf("got %d messages for a removal, want 1", len(hint))
 	}
 	for i, want := range []registry.Outcome{registry.Behind, registry.Unchanged} {
 		if merged, err := other.Merge(hint[0].Wire); err != nil || merged.Outcome != want {
-			t.Errorf("hint the %d. time: %v, %v; want %v", i+1, merged.Outcome, err, want)
+			t.Errorf("merge %d of the hint: got %v, %v; want %v", i+1, merged.Outcome, err, want)
 		}
 	}
 	exchange(t, other, r)
@@ -436,7 +436,7 @@ func TestMergeRefuses(t *testing.T) {
 	}
 	r := node(t, 1)
 	if merged, err := r.Merge([]byte{200, 1, 2, 3}); err != nil || merged.Outcome != registry.Unchanged {
-		t.Errorf("a kind of a later version: %v, %v; want to be ignored", merged, err)
+		t.Errorf("Merge of an unknown message kind = %v, %v; want it ignored", merged, err)
 	}
 }
 
@@ -467,21 +467,21 @@ func TestWatchCoalescesAndStops(t *testing.T) {
 		}
 	}
 	if !told() || told() {
-		t.Error("several changes are not told exactly once")
+		t.Error("several changes did not produce exactly one notification")
 	}
 	deliver(t, messages, r)
 	r.SetMembers(members())
 	if told() {
-		t.Error("told without a change")
+		t.Error("got a notification although nothing changed")
 	}
 	r.SetMembers(members(0))
 	if !told() {
-		t.Error("a death is not told")
+		t.Error("got no notification when a member went offline")
 	}
 	stop()
 	r.SetMembers(members())
 	if told() {
-		t.Error("told after stop")
+		t.Error("got a notification after stop")
 	}
 }
 
@@ -501,6 +501,6 @@ func TestFullRegistryKeepsRoomForMembers(t *testing.T) {
 	deliver(t, publish(t, node(t, 1), registry.Device{Name: "a"}), r)
 	publish(t, r, registry.Device{Name: "b"})
 	if d := r.Devices(); len(d) != 2 {
-		t.Errorf("devices of members: %v", d)
+		t.Errorf("devices = %v, want the 2 that members published", d)
 	}
 }

@@ -84,22 +84,22 @@ func TestResolveErrorsCarryWhatTheySay(t *testing.T) {
 	_, err := r.Resolve("furnace", nil)
 	var away *registry.AwayError
 	if !errors.As(err, &away) || away.Device.Owner != ident(1).ID() || !away.Device.OwnerAlive {
-		t.Errorf("away: %+v", away)
+		t.Errorf("AwayError = %+v, want a device of server, with the owner alive", away)
 	}
 	_, err = r.Resolve("pump@shed", nil)
 	var ambiguous *registry.AmbiguousError
 	if !errors.As(err, &ambiguous) {
-		t.Fatalf("ambiguous: %v", err)
+		t.Fatalf("Resolve(pump@shed) returned %v, want an AmbiguousError", err)
 	}
 	for _, query := range ambiguous.Candidates {
 		if _, err := r.Resolve(query, nil); err != nil {
-			t.Errorf("candidate %q: %v", query, err)
+			t.Errorf("resolve the suggested candidate %q: %v", query, err)
 		}
 	}
 	_, err = r.Resolve("zwave@nowhere", nil)
 	var missing *registry.NotFoundError
 	if !errors.As(err, &missing) || missing.Node != "nowhere" {
-		t.Errorf("not found: %+v", missing)
+		t.Errorf("NotFoundError = %+v, want the node nowhere", missing)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestNodeNameDoesNotShadowNodeID(t *testing.T) {
 		ident(1).ID(): {Name: ident(0).ID().String(), Alive: true},
 	})
 	if got, err := r.Resolve("zwave@"+ident(0).ID().String(), nil); err != nil || got.Owner != ident(0).ID() {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Resolve by NodeID = %+v, %v; want garage's device", got, err)
 	}
 }
 

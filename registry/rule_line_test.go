@@ -26,6 +26,6 @@ func TestRuleLine(t *testing.T) {
 		seen[member.Devices()[0].Device.RuleLine] = true
 	}
 	if !seen[rule] || !seen[""] {
-		t.Errorf("members saw the lines %v", seen)
+		t.Errorf("members saw the rule lines %v, want both %q and an empty one", seen, rule)
 	}
 }

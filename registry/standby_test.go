@@ -29,7 +29,7 @@ func (h standbyHost) messages(t *testing.T, n int) []registry.Message {
 	}
 	if !h.isPlain {
 		if early, err := r.SetStandby([]registry.Standby{s}); len(early) > 0 || err != nil {
-			t.Fatalf("before the first Publish SetStandby returns %d messages, %v", len(early), err)
+			t.Fatalf("SetStandby before the first Publish returned %d messages, error %v; want none", len(early), err)
 		}
 	}
 	if h.term == 0 {
@@ -105,9 +105,9 @@ func TestStandbyHasLimits(t *testing.T) {
 	}
 	exchange(t, r, other)
 	if len(other.StandbyHosts("gateway-1")) != 1 || len(other.StandbyHosts("gateway-0")) != 0 {
-		t.Errorf("the other node has %v and %v", other.StandbyHosts("gateway-0"), other.StandbyHosts("gateway-1"))
+		t.Errorf("the other node has standby hosts %v for gateway-0 and %v for gateway-1, want none and one", other.StandbyHosts("gateway-0"), other.StandbyHosts("gateway-1"))
 	}
 	if again, _ := r.SetStandby(all); len(again) > 0 {
-		t.Error("the same gateways give a message again")
+		t.Error("SetStandby with unchanged gateways returned a message, want none")
 	}
 }

@@ -52,10 +52,10 @@ func TestOpenedSurvivesAnUpdate(t *testing.T) {
 	opened := &registry.Opened{Owner: ident(shed).ID(), Name: "shed-serial", Hardware: zooz}
 	for _, query := range []string{"shed-serial", "shed-serial@shed", "zone=shed", "zone=shed,kind=serial"} {
 		if found, err := r.Resolve(query, opened); err != nil || found.Device.Name != "shed-serial" {
-			t.Errorf("%s: %q, %v", query, found.Device.Name, err)
+			t.Errorf("Resolve(%q) = %q, %v; want shed-serial", query, found.Device.Name, err)
 		}
 	}
 	if have := foundText(r.Find("zone=attic,kind=serial", opened)); have != "none" {
-		t.Errorf("other labels: %s", have)
+		t.Errorf("Find with different labels = %s, want none", have)
 	}
 }

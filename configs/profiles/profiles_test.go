@@ -34,7 +34,7 @@ func embedded(t testing.TB) []profile.Profile {
 func TestEmbedded(t *testing.T) {
 	all := embedded(t)
 	if len(all) < 30 {
-		t.Errorf("only %d profiles", len(all))
+		t.Errorf("got %d profiles, want at least 30", len(all))
 	}
 	for _, p := range all {
 		if err := p.Check(); err != nil {
@@ -42,12 +42,12 @@ func TestEmbedded(t *testing.T) {
 		}
 		for _, r := range p.Recipes {
 			if err := r.Check(); err != nil {
-				t.Errorf("%s: %v", p.Name, err)
+				t.Errorf("%s: invalid recipe: %v", p.Name, err)
 			}
 		}
 		for _, source := range p.Sources {
 			if !strings.HasPrefix(source, "https://") {
-				t.Errorf("%s: source %q is no address", p.Name, source)
+				t.Errorf("%s: source %q is not an https URL", p.Name, source)
 			}
 		}
 		if p.Kind != profile.KindSerial && p.Generic || p.Kind == profile.KindSerial && !p.Generic {
@@ -142,7 +142,7 @@ func TestLines(t *testing.T) {
 	}
 	for _, p := range embedded(t) {
 		if text, ok := want[p.Name]; ok && p.Line.String() != text {
-			t.Errorf("%s: %v, want %s", p.Name, p.Line, text)
+			t.Errorf("%s: line = %v, want %s", p.Name, p.Line, text)
 		}
 		delete(want, p.Name)
 		if slices.Contains([]string{"zwave", "zigbee", "thread"}, p.Kind) && p.Line.IsZero() {
@@ -177,7 +177,7 @@ func TestStaleLimits(t *testing.T) {
 			}
 			check(0, 0, want)
 			if p.Hold != 2*time.Minute {
-				t.Errorf("%s holds for %v", p.Name, p.Hold)
+				t.Errorf("%s: hold = %v, want 2m", p.Name, p.Hold)
 			}
 		}
 	}
@@ -249,7 +249,7 @@ recipes:
 `
 	got, err := profiles.Parse("own.yaml", []byte(own))
 	if err != nil || len(got) != 2 {
-		t.Fatalf("Parse = %+v, %v", got, err)
+		t.Fatalf("Parse = %+v, %v; want 2 profiles", got, err)
 	}
 	p := got[0]
 	if p.Line.String() != "9600e71" || p.DTR != line.DriveOn || p.RTS != line.DriveOff || p.MaxStale != 3*time.Second || p.Hold != time.Minute ||
@@ -258,17 +258,17 @@ recipes:
 		t.Errorf("profile %+v", p)
 	}
 	if mine, ok := p.Recipe("run"); !ok || len(mine.Steps) != 2 || mine.Steps[0] != (profile.Step{Break: line.DriveOn, Wait: 250 * time.Millisecond}) {
-		t.Errorf("recipe %+v", mine)
+		t.Errorf("recipe run = %+v, want 2 steps, starting with a 250ms break", mine)
 	}
 	if other, ok := p.Recipe("other"); !ok || len(other.Steps) != 2 {
-		t.Errorf("recipe that comes along %+v", other)
+		t.Errorf("recipe other = %+v, want the 2 steps of the built-in esp-run", other)
 	}
 	all := profile.Overlay(embedded(t), got)
 	if p, ok := profile.Find(all, profile.Candidate{Hardware: registry.Hardware{VID: "1d50", PID: "6018"}, Driver: "cdc_acm"}); ok {
-		t.Errorf("a profile that is turned off matches: %s", p.Name)
+		t.Errorf("Find returned %s, want no match because cdc-acm is disabled", p.Name)
 	}
 	if got, err := profiles.Parse("empty.yaml", []byte("# nothing\n")); err != nil || got != nil {
-		t.Errorf("empty file: %v, %v", got, err)
+		t.Errorf("Parse of an empty file = %v, %v; want nil, nil", got, err)
 	}
 }
 
@@ -304,11 +304,11 @@ func TestParseRefuses(t *testing.T) {
 	}
 	_, err := profiles.Parse("f.yaml", []byte(valid+"    dtr: up\n    hold: x\n    sauce: y\n"))
 	if err == nil || strings.Count(err.Error(), "\n") != 0 {
-		t.Errorf("unknown keys are told before values: %v", err)
+		t.Errorf("unknown key and invalid values: got %v, want only the error for the key", err)
 	}
 	_, err = profiles.Parse("f.yaml", []byte(valid+"    dtr: up\n    hold: x\n"))
 	if err == nil || strings.Count(err.Error(), "\n") != 1 {
-		t.Errorf("all problems at once: %v", err)
+		t.Errorf("two invalid values: got %v, want both errors", err)
 	}
 }
 
@@ -325,12 +325,12 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			var problem *profiles.Problem
 			if !errors.As(err, &problem) || got != nil {
-				t.Fatalf("Parse = %v, %v", got, err)
+				t.Fatalf("Parse = %v, %v; want no profiles and a *Problem", got, err)
 			}
 			return
 		}
 		if err := profile.CheckSet(got); err != nil {
-			t.Fatalf("what Parse returns fails its check: %v", err)
+			t.Fatalf("Parse returned profiles that fail CheckSet: %v", err)
 		}
 	})
 }

@@ -76,7 +76,7 @@ func TestMeaning(t *testing.T) {
 	} {
 		imported, err := Read([]byte(row.file), "n", matchPath)
 		if err != nil || len(imported.LeftOut) > 0 || !strings.Contains(imported.Document(), row.want) {
-			t.Errorf("%s\nwant %q, have %v\n%s", row.file, row.want, err, imported.Document())
+			t.Errorf("%s\nwant %q and nothing left out, got error %v and\n%s", row.file, row.want, err, imported.Document())
 		}
 	}
 }
@@ -123,7 +123,7 @@ func TestLeftOut(t *testing.T) {
 	}
 	for _, second := range []string{one("tcp,127.0.0.1,1", "/dev/y"), one("tcp,2", "/dev/x,dtr=off"), portWith(), "rotator: &r {accepter: '2'}"} {
 		if imported, err := Read([]byte(portWith()+second), "n", matchPath); err != nil || len(imported.LeftOut) != 1 || strings.Count(imported.Attachments, "- {") != 1 {
-			t.Errorf("%s\nhave %v\n%s", second, err, imported.Document())
+			t.Errorf("%s\nwant one attachment and one connection left out, got error %v and\n%s", second, err, imported.Document())
 		}
 	}
 }
@@ -158,23 +158,23 @@ func TestInclude(t *testing.T) {
 	imported, err := read(t.Context(), "main")
 	for _, want := range []string{"115200n81", "/dev/y", "300n81"} {
 		if !strings.Contains(imported.Rules, want) {
-			t.Errorf("want %s, have %v\n%s", want, err, imported.Document())
+			t.Errorf("want %s in the rules, got error %v and\n%s", want, err, imported.Document())
 		}
 	}
 	if late := slices.DeleteFunc(imported.Differences, func(d string) bool { return !strings.Contains(d, "follows an include") }); len(late) != 1 {
-		t.Errorf("one connection follows the include: %q", late)
+		t.Errorf("notes about connections that follow an include = %q, want 1", late)
 	}
 	for name, want := range map[string]string{
 		"circle": "nested more than", "missing": "does not exist", "device": "not a regular file", "home": "environment", "broken": `tab": line 4: `, "wide": "more than 5000 includes",
 	} {
 		if _, err := read(t.Context(), name); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: want %q, have %v", name, want, err)
+			t.Errorf("%s: read returned %v, want an error containing %q", name, err, want)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := read(ctx, "main"); !errors.Is(err, context.Canceled) {
-		t.Errorf("cancelled: %v", err)
+		t.Errorf("read with a cancelled context returned %v, want context.Canceled", err)
 	}
 }
 
@@ -191,7 +191,7 @@ func TestHost(t *testing.T) {
 		r := reader{host: inspect(t.Context(), folder(t, map[string]string{row.file: row.text}))}
 		imported, err := r.translate([]byte(portWith()+"connection: &b {accepter: 'tcp(tcpd=off),2', connector: /dev/y}"), "n", matchPath)
 		if err != nil || (imported.Moves[0].Now == "") != row.limits || imported.Moves[1].Now == "" {
-			t.Errorf("%+v: %v\n%s", row, err, imported.Document())
+			t.Errorf("%+v: want the first connection left out only if access is limited, and the second imported; got error %v and\n%s", row, err, imported.Document())
 		}
 	}
 	unreadable := t.TempDir()
@@ -199,14 +199,14 @@ func TestHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	if imported, err := (&reader{host: inspect(t.Context(), unreadable)}).translate([]byte(portWith()), "n", matchPath); err != nil || imported.HasAttachments() {
-		t.Errorf("hosts.deny cannot be read: %v\n%s", err, imported.Document())
+		t.Errorf("unreadable hosts.deny: want no attachments, got error %v and\n%s", err, imported.Document())
 	}
 	if !localhost6Line.MatchString("::1\tlocalhost ip6-localhost\n") || localhost6Line.MatchString("::1 ip6-localhost\n127.0.0.1 localhost\n") {
-		t.Error("/etc/hosts is misread")
+		t.Error("localhost6Line must match /etc/hosts exactly when it maps localhost to ::1")
 	}
 	r := reader{host: &host{localhost6: true}}
 	if imported, err := r.translate([]byte("localhost,1:raw:0:/dev/x"), "n", matchPath); err != nil || imported.Moves[0].Now != "tcp 127.0.0.1:1 [::1]:1" {
-		t.Errorf("%v\n%s", err, imported.Document())
+		t.Errorf("want localhost to listen on both 127.0.0.1 and ::1, got error %v and\n%s", err, imported.Document())
 	}
 }
 
@@ -223,7 +223,7 @@ func TestLimits(t *testing.T) {
 		"keys and values":        "1:raw:0:/x:" + strings.Repeat("300 ", maxNodes+1),
 	} {
 		if _, err := Read([]byte(file), "n", matchPath); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("want %q, have %v", want, err)
+			t.Errorf("Read returned %v, want an error containing %q", err, want)
 		}
 	}
 }
@@ -239,6 +239,6 @@ func TestNamesOnALongNode(t *testing.T) {
 		names[m.Device] = naming.Valid(m.Device)
 	}
 	if err != nil || len(names) != 120 || slices.Contains(slices.Collect(maps.Values(names)), false) {
-		t.Errorf("%v: %v", err, names)
+		t.Errorf("got error %v and names %v, want 120 distinct valid names", err, names)
 	}
 }

@@ -52,10 +52,10 @@ func TestRead(t *testing.T) {
 				t.Fatal(err)
 			}
 			if have != string(want) {
-				t.Errorf("have\n%s\nwant\n%s", have, want)
+				t.Errorf("translation:\n%s\nwant\n%s", have, want)
 			}
 			if _, err := load(t, have); err != nil {
-				t.Errorf("not a configuration: %v", err)
+				t.Errorf("the translation is not a valid configuration: %v", err)
 			}
 		})
 	}
@@ -72,7 +72,7 @@ func TestNothingToRead(t *testing.T) {
 		"unfinished alias": "connection: *a\n",
 	} {
 		if imported, err := ser2net.Read([]byte(text), "garage", byPath); err == nil {
-			t.Errorf("%s: %+v", name, imported)
+			t.Errorf("%s: Read = %+v, want an error", name, imported)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func FuzzReadConf(f *testing.F) {
 func fuzz(f *testing.F, pattern string) {
 	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
-		f.Fatal(files, err)
+		f.Fatalf("Glob(%q) = %v, %v; want at least one file", pattern, files, err)
 	}
 	for _, file := range files {
 		data, err := os.ReadFile(file)
@@ -110,7 +110,7 @@ func fuzz(f *testing.F, pattern string) {
 			return
 		}
 		if _, err := load(t, text); err != nil {
-			t.Fatalf("%v\n%s", err, text)
+			t.Fatalf("the translation is not a valid configuration: %v\n%s", err, text)
 		}
 	})
 }

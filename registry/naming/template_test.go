@@ -31,12 +31,12 @@ func TestValid(t *testing.T) {
 	long := strings.Repeat("a", 63)
 	for _, good := range []string{"a", "garage-zwave", "Shed.Generator_2", "0", long} {
 		if !naming.Valid(good) {
-			t.Errorf("%q is refused", good)
+			t.Errorf("Valid(%q) = false, want true", good)
 		}
 	}
 	for _, bad := range []string{"", "-a", ".a", "_a", "a b", "a@b", "a/b", "ä", "a\n", long + "a"} {
 		if naming.Valid(bad) {
-			t.Errorf("%q is taken", bad)
+			t.Errorf("Valid(%q) = true, want false", bad)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func TestArchCitations(t *testing.T) {
 		return err
 	})
 	if err != nil || read == 0 {
-		t.Errorf("read %d files: %v", read, err)
+		t.Errorf("read %d files, error %v; want at least one and no error", read, err)
 	}
 }
 

@@ -234,12 +234,12 @@ func wrong(c *x509.Certificate, began time.Time, info os.FileInfo) {
 
 	findings := []finding{{file: "a/b.go", line: 7, what: "x", text: "x is wrong"}}
 	if got := unexcused(findings, nil); len(got) != 1 || got[0] != "a/b.go:7: x is wrong" {
-		t.Errorf("without an exception: %q", got)
+		t.Errorf("without an exception: unexcused = %q, want the one finding", got)
 	}
 	if got := unexcused(findings, []exception{{"a/b.go", []string{"x"}, "why"}}); len(got) != 0 {
-		t.Errorf("with its exception: %q", got)
+		t.Errorf("with a matching exception: unexcused = %q, want nothing", got)
 	}
 	if got := unexcused(findings, []exception{{"a/b.go", []string{"x", "y"}, "why"}}); len(got) != 1 {
-		t.Errorf("an exception that nothing needs: %q", got)
+		t.Errorf("with an unused exception: unexcused = %q, want one report", got)
 	}
 }

@@ -25,7 +25,7 @@ func TestArchDocuments(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range gone("../..", string(text)) {
-			t.Errorf("%s names %s, which is not there", document, name)
+			t.Errorf("%s mentions %s, which does not exist", document, name)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestArchVersions(t *testing.T) {
 
 func TestArchDocumentsBite(t *testing.T) {
 	if got := gone("../..", "`mesh/mesh.go`, `mesh/internal/join`, `mesh/nothing.go`, `garage-zwave`, `bin/serialspan` and `chat/1`"); len(got) != 2 || got[0] != "mesh/nothing.go" || got[1] != "chat/1" {
-		t.Errorf("not there are %q", got)
+		t.Errorf("missing paths = %q, want mesh/nothing.go and chat/1", got)
 	}
 }
 

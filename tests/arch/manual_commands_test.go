@@ -88,7 +88,7 @@ func TestArchManualCommands(t *testing.T) {
 	}
 	for _, wrong := range []string{"stats", "monitor x --write f", "attach", "attach a b", "secret turn"} {
 		if accept("manual-accept", strings.Fields(wrong)) == nil {
-			t.Errorf("serialspan %s is accepted", wrong)
+			t.Errorf("the invalid command serialspan %s was accepted", wrong)
 		}
 	}
 	for _, p := range manual.Pages(t) {
@@ -96,7 +96,7 @@ func TestArchManualCommands(t *testing.T) {
 			for _, words := range manual.ShellCommands(strings.ReplaceAll(m[1], "\n", " ")) {
 				if args, ok := serialspanArguments(words); ok && !slices.Contains(manual.GeneratedPages, p.Path) {
 					if err := accept("manual-mention", args); err != nil {
-						t.Errorf("%s: %v", p.Path, err)
+						t.Errorf("%s: invalid inline command: %v", p.Path, err)
 					}
 				}
 			}
@@ -109,7 +109,7 @@ func TestArchManualCommands(t *testing.T) {
 					continue
 				}
 				if err := accept("manual-accept", args); err != nil {
-					t.Errorf("%s: %v", b.Where, err)
+					t.Errorf("%s: invalid command: %v", b.Where, err)
 				} else if len(args) > 0 && notRun[args[0]] == "" {
 					run = append(run, args)
 				}

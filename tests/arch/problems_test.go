@@ -53,7 +53,7 @@ func TestArchProblemCodes(t *testing.T) {
 	}
 	for name, code := range codes {
 		if problem.Code(code).Rank() < 0 {
-			t.Errorf("%s begins with no area of mesh/problem/codes.go", code)
+			t.Errorf("%s does not start with an area listed in mesh/problem/codes.go", code)
 		}
 		if !used[name] {
 			t.Errorf("nothing reports problem.%s", name)
@@ -64,6 +64,6 @@ func TestArchProblemCodes(t *testing.T) {
 		delete(rows, code)
 	}
 	for code := range rows {
-		t.Errorf("docs/reference/problem-codes.md has a row for %s, which is no code", code)
+		t.Errorf("docs/reference/problem-codes.md has a row for the unknown code %s", code)
 	}
 }

@@ -46,7 +46,7 @@ func TestArchWarnings(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, wrong := range compareWarnings(logged, string(text)) {
-		t.Errorf("%s: %s", warningsFile, wrong)
+		t.Errorf("%s is out of date: %s", warningsFile, wrong)
 	}
 }
 

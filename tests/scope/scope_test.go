@@ -28,7 +28,7 @@ func TestSelection(t *testing.T) {
 			ran = append(ran, match[1])
 		}
 		if err != nil || strings.Join(ran, " ") != row.want {
-			t.Errorf("%+v: %v\n%s", row, err, out)
+			t.Errorf("%s=%s go test %s ran %q, error %v; want %q\n%s", scope.AllVariable, row.all, row.args, ran, err, row.want, out)
 		}
 	}
 }

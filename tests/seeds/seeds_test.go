@@ -46,7 +46,7 @@ func TestFew(t *testing.T) {
 	}
 	set(t, "3", "0")
 	if got := slices.Collect(seeds.Few(t, 5)); !slices.Equal(got, []uint64{0}) {
-		t.Errorf("got %v, want seed 0 alone", got)
+		t.Errorf("seeds with SERIALSPAN_SEED=0 = %v, want only 0", got)
 	}
 }
 
@@ -54,7 +54,7 @@ func TestOneSeedForATest(t *testing.T) {
 	set(t, "1", "")
 	a, b, other := seeds.One(t), seeds.One(t), seeds.One(&recorder{TB: t})
 	if a != b || a == other {
-		t.Errorf("in a soak a test has the seeds %d and %d, and another test %d", a, b, other)
+		t.Errorf("soak seeds = %d and %d for one test and %d for another, want only the first two equal", a, b, other)
 	}
 }
 
@@ -65,12 +65,12 @@ func TestFailureNamesItsSeed(t *testing.T) {
 		r.failed = seed == 3
 	}
 	if r.cleanup(); r.logged != "repeat with SERIALSPAN_SEED=3" {
-		t.Errorf("a loop logged %q", r.logged)
+		t.Errorf("Few logged %q, want a hint to repeat with seed 3", r.logged)
 	}
 	r = &recorder{TB: t}
 	seeds.One(r)
 	r.failed = true
 	if r.cleanup(); r.logged != "repeat with SERIALSPAN_SEED=1" {
-		t.Errorf("a single run logged %q", r.logged)
+		t.Errorf("One logged %q, want a hint to repeat with seed 1", r.logged)
 	}
 }

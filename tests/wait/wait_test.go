@@ -79,7 +79,7 @@ func TestWait(t *testing.T) {
 				<-ended
 				late := time.Since(start) - test.ends
 				if r.said != test.says || late < 0 || late > min(test.ends/5, 25*time.Millisecond) {
-					t.Errorf("it ended %v after %v, and said %q; want %q", late, test.ends, r.said, test.says)
+					t.Errorf("the wait ended after %v with the failure %q, want about %v and %q", test.ends+late, r.said, test.ends, test.says)
 				}
 			})
 		})

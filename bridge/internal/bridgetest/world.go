@@ -366,7 +366,7 @@ func (w *World) Only() device.SessionStatus {
 	synctest.Wait()
 	all := w.Publisher.Sessions()
 	if len(all) != 1 {
-		w.T.Fatalf("sessions %+v", all)
+		w.T.Fatalf("sessions = %+v, want exactly one", all)
 	}
 	return all[0]
 }

@@ -23,7 +23,7 @@ func TestLearn(t *testing.T) {
 			t.Errorf("%q becomes %q, want %q", text, have, want)
 		}
 		if have := set.Hide(`"hunter2" is wrong`); have != `"(secret)" is wrong` {
-			t.Errorf("after %q a message is %q", text, have)
+			t.Errorf("after Learn(%q), Hide returned %q; want hunter2 replaced by (secret)", text, have)
 		}
 	}
 }
@@ -33,7 +33,7 @@ func TestLearnKeepsTheRest(t *testing.T) {
 		"esphome: {key: none, devices: [door-key, ssp1-lab]}\nhttp:\n  token_file: /etc/serialspan/token\n  listen: \"[::1]:9646\"\n"
 	var set secrets.Set
 	if have := set.Hide(set.Learn(text)); have != text {
-		t.Errorf("it becomes\n%s", have)
+		t.Errorf("text without secrets was changed to\n%s", have)
 	}
 }
 
@@ -45,7 +45,7 @@ func FuzzLearn(f *testing.F) {
 		const value = "m4rkEdv4lue9"
 		var set secrets.Set
 		if shown := set.Hide(set.Learn(before + "\n  key: " + value + "\n" + after)); strings.Contains(shown, value) {
-			t.Errorf("it shows in %q", shown)
+			t.Errorf("the secret is visible in %q", shown)
 		}
 	})
 }

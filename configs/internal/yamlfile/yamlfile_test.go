@@ -21,7 +21,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			lines := bytes.Count(yamlfile.Clean(data), []byte("\n")) + 1
 			if wrong, ok := errors.AsType[*yamlfile.Error](err); !ok || wrong.Line > lines && !bytes.ContainsAny(yamlfile.Clean(data), "\u0085\u2028\u2029") {
-				t.Fatalf("%v, in %d lines", err, lines)
+				t.Fatalf("Parse returned %v, want a *yamlfile.Error within the input's %d lines", err, lines)
 			}
 			return
 		}

@@ -32,7 +32,7 @@ func startIn(t *testing.T, script string) (Group, *exec.Cmd) {
 		}
 		_ = cmd.Wait()
 		if _, err := os.Stat(string(group)); err == nil {
-			t.Errorf("%s is still there", group)
+			t.Errorf("%s still exists after Remove", group)
 		}
 	})
 	if err := group.Start(cmd); err != nil {

@@ -108,7 +108,7 @@ func TestClock(t *testing.T) {
 		wall, monotonic := c.time(t)
 		wantWall(t, wall, offset)
 		if monotonic < last || monotonic > time.Since(startedAt) {
-			t.Errorf("monotonic time was %v, now is %v, %v after the start", last, monotonic, time.Since(startedAt))
+			t.Errorf("monotonic time = %v, want between %v and %v", monotonic, last, time.Since(startedAt))
 		}
 		last = monotonic
 	}
@@ -116,7 +116,7 @@ func TestClock(t *testing.T) {
 
 func TestNoProgram(t *testing.T) {
 	if _, err := clock.Start(exec.Command("/nonexistent"), 0); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("error is %v, want that it does not exist", err)
+		t.Errorf("Start returned %v, want ErrNotExist", err)
 	}
 }
 
@@ -133,6 +133,6 @@ func TestStepAfterEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := process.Step(0); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("step after the end: %v, want that there is no such process", err)
+		t.Errorf("Step after the process exited returned %v, want ErrNotExist", err)
 	}
 }

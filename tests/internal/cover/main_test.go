@@ -39,14 +39,14 @@ FAIL	example.net/e	0.1s
 			var out strings.Builder
 			covered, well := read(strings.NewReader(test.in), &out)
 			if well != test.well || out.String() != test.printed {
-				t.Errorf("well is %v, printed %q; want %v, %q", well, out.String(), test.well, test.printed)
+				t.Errorf("read reported success = %v and printed %q; want %v, %q", well, out.String(), test.well, test.printed)
 			}
 			if len(covered) != len(test.covered) {
 				t.Errorf("covered is %v, want %v", covered, test.covered)
 			}
 			for path, want := range test.covered {
 				if covered[path] != want {
-					t.Errorf("%s is covered %q, want %q", path, covered[path], want)
+					t.Errorf("coverage of %s = %q, want %q", path, covered[path], want)
 				}
 			}
 		})

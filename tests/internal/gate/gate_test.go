@@ -75,7 +75,7 @@ func TestReport(t *testing.T) {
 			r.read(t.Context(), strings.NewReader(test.in), "")
 			r.printSkipped(test.require)
 			if well := r.conclude(test.require); well != test.well {
-				t.Errorf("well = %v, want %v", well, test.well)
+				t.Errorf("conclude = %v, want %v", well, test.well)
 			}
 			if !strings.Contains(out.String(), test.has) {
 				t.Errorf("printed %q, want %q in it", out.String(), test.has)
@@ -116,7 +116,7 @@ Slowest tests, seconds:
     23  p T23 (race)
 `
 	if got := out.String(); !strings.HasPrefix(got, begins) || !strings.HasSuffix(got, "     5  p T5 (race)\n") {
-		t.Errorf("printed\n%s", got)
+		t.Errorf("printed\n%s\nwant it to end with T5, and to start with\n%s", got, begins)
 	}
 }
 
@@ -136,7 +136,7 @@ func TestJobFails(t *testing.T) {
 		g := &gate{report: newReport(&out)}
 		g.run(t.Context(), job{events: events, args: []string{"sh", "-c", "echo no room >&2; exit 3"}})
 		if g.report.failed != 1 || !strings.Contains(out.String(), "exit status 3\nno room") {
-			t.Errorf("%d failed, and it printed %q", g.report.failed, out.String())
+			t.Errorf("got %d failures and the output %q, want 1 failure with the exit status and stderr", g.report.failed, out.String())
 		}
 	}
 }
@@ -170,6 +170,6 @@ func TestJobIsStopped(t *testing.T) {
 	g := &gate{report: newReport(&out)}
 	g.run(ctx, job{events: true, args: []string{"sh", "-c", `trap 'echo interrupted; exit 1' INT; while :; do sleep 0.05; done`}})
 	if g.report.failed != 0 || !strings.HasPrefix(out.String(), "stopped\t") {
-		t.Errorf("%d failed, and it printed %q", g.report.failed, out.String())
+		t.Errorf("got %d failures and the output %q, want no failures and a \"stopped\" line", g.report.failed, out.String())
 	}
 }

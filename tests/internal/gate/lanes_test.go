@@ -75,7 +75,7 @@ func TestLanesHaveEveryTest(t *testing.T) {
 	}
 	for _, name := range want {
 		if runs[name] != 1 {
-			t.Errorf("%s runs %d times", name, runs[name])
+			t.Errorf("%s runs %d times, want once", name, runs[name])
 		}
 	}
 	for _, name := range slices.Concat([]string{clusterTest, cableTest, setupTest}, building, otherSystems, sleepers, longest, light, enduring, simulated, slowUnits) {
@@ -123,7 +123,7 @@ func TestEachSizeRunsOnce(t *testing.T) {
 	inMakeTest := countJobs(lanes{"": {{jobs: []job{g.plainTests()}}}})
 	for _, arg := range append([]string{"-short", "-skip=" + scope.FullSize, "./tests", "./tests/arch"}, g.units...) {
 		if inMakeTest[arg] != 1 {
-			t.Errorf("make test has the argument %s %d times", arg, inMakeTest[arg])
+			t.Errorf("make test has the argument %s %d times, want once", arg, inMakeTest[arg])
 		}
 	}
 	if !slices.Contains(g.fullSize, "./mesh") {
@@ -133,7 +133,7 @@ func TestEachSizeRunsOnce(t *testing.T) {
 		runs := countJobs(l)
 		for _, arg := range append([]string{"-short", "-run=" + scope.FullSize}, g.fullSize...) {
 			if n := runs[arg+" (full size)"]; n != 1 {
-				t.Errorf("the full-size job of make %s has the argument %s %d times", target, arg, n)
+				t.Errorf("the full-size job of make %s has the argument %s %d times, want once", target, arg, n)
 			}
 		}
 		if runs["-race (full size)"] > 0 {

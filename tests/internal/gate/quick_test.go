@@ -20,17 +20,17 @@ func TestQuickPart(t *testing.T) {
 	runs := countJobs(g.lanesOf(tests, units))
 	for _, name := range quickTests {
 		if n := runs["-test.run=^"+name+"$"]; n != 1 {
-			t.Errorf("%s runs %d times", name, n)
+			t.Errorf("%s runs %d times, want once", name, n)
 		}
 	}
 	for _, name := range append(slices.Clone(quickRaced), "./bridge/attach/internal/listener") {
 		if n := runs[name+" (race)"]; n != 1 {
-			t.Errorf("%s runs %d times under the race detector", name, n)
+			t.Errorf("%s runs %d times under the race detector, want once", name, n)
 		}
 	}
 	for _, arg := range []string{"-test.run=^TestNew$", "./mesh (race)", "./bridge/intercept/internal/ptyuart (race)", "./bridge/use (386)"} {
 		if runs[arg] != 0 {
-			t.Errorf("the quick gate has %s", arg)
+			t.Errorf("the quick gate includes %s, want it left out", arg)
 		}
 	}
 }
@@ -66,6 +66,6 @@ func TestScriptRunsQuickGate(t *testing.T) {
 	cmd.Env = append(os.Environ(), "SERIALSPAN_TEST_TOOLS=1", "PATH="+dir+":"+os.Getenv("PATH"))
 	const want = "lint LANE=\ntest LANE=\ntest-change LANE=\n"
 	if out, err := cmd.CombinedOutput(); err == nil || string(out) != want {
-		t.Errorf("it ends with %v and prints %q; want a failure after %q", err, out, want)
+		t.Errorf(".ci/run returned %v and printed %q; want a failure after %q", err, out, want)
 	}
 }

@@ -48,7 +48,7 @@ func TestFlaky(t *testing.T) {
 		g := &gate{report: newReport(&out), dir: t.TempDir()}
 		counts := g.stress(t.Context(), tests, test.length)
 		if well := g.report.conclude(true); counts != test.counts || well != (test.says == "") || !strings.Contains(out.String(), test.says) {
-			t.Errorf("RUN=%s counts %q, and prints\n%s", test.run, counts, &out)
+			t.Errorf("RUN=%s: got counts %q and success %t, want counts %q and the failure %q; output:\n%s", test.run, counts, well, test.counts, test.says, &out)
 		}
 	}
 	for run, want := range map[string]string{"": "RUN=", "TestSound,TestSoun": `"TestSoun"`} {

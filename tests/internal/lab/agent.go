@@ -267,14 +267,14 @@ func (a *Agent) Stop() {
 	}
 	_ = unix.Kill(a.PID, unix.SIGTERM)
 	if !a.left(stopTime) {
-		a.tb.Errorf("agent %s is still there %v after SIGTERM; its goroutines are in the log", a.Name, stopTime)
+		a.tb.Errorf("agent %s is still running %v after SIGTERM; its goroutines are in the log", a.Name, stopTime)
 		_ = unix.Kill(a.PID, unix.SIGQUIT)
 		if !a.left(stopTime) {
 			_ = unix.Kill(a.PID, unix.SIGKILL)
 			<-a.exited
 		}
 	} else if a.err != nil {
-		a.tb.Errorf("agent %s: %v", a.Name, a.err)
+		a.tb.Errorf("agent %s exited with an error: %v", a.Name, a.err)
 	}
 	a.PID = 0
 }

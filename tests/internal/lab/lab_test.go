@@ -47,7 +47,7 @@ func TestNetwork(t *testing.T) {
 		}
 		out, err := n.Host("c").Command(t.Context(), "ip", "-o", "address").Output()
 		if err != nil || !strings.Contains(string(out), n.Host("c").Addr.String()) {
-			t.Errorf("addresses of c: %q, %v", out, err)
+			t.Errorf("addresses of c = %q, error %v; want %v among them", out, err, n.Host("c").Addr)
 		}
 		left = namespaces(t)
 		if len(left) == 0 {
@@ -57,7 +57,7 @@ func TestNetwork(t *testing.T) {
 	for _, was := range left {
 		for _, is := range namespaces(t) {
 			if was == is {
-				t.Errorf("namespace %s is still there", is)
+				t.Errorf("namespace %s still exists after the test", is)
 			}
 		}
 	}

@@ -35,7 +35,7 @@ func TestFindCommit(t *testing.T) {
 			_, found, err := findCommit(checkout, revision, filepath.Join(dir, kind.name+revision))
 			switch {
 			case kind.remote == "" && (err == nil || !strings.Contains(err.Error(), "clone with the whole history")):
-				t.Errorf("%s: found %q, %v", kind.name, found, err)
+				t.Errorf("%s: findCommit = %q, %v; want an error that suggests a full clone", kind.name, found, err)
 			case kind.remote != "" && (err != nil || !strings.HasPrefix(old, found)):
 				t.Errorf("%s: found %q, %v, want %s", kind.name, found, err, old)
 			}

@@ -40,13 +40,13 @@ func TestStream(t *testing.T) {
 				t.Errorf("got %v, want %q", err, row.want)
 			}
 			if err == nil && s.Total() != size {
-				t.Errorf("total is %d", s.Total())
+				t.Errorf("Total = %d, want %d", s.Total(), size)
 			}
 		})
 	}
 	// The last read returns one byte more than the stream contains.
 	whole := io.MultiReader(bytes.NewReader(all[:size-8]), bytes.NewReader(append(bytes.Clone(all[size-8:]), 'x')))
 	if err := lab.NewStream("there", 7, size).Receive(whole); err == nil || !strings.Contains(err.Error(), "1 bytes too many") {
-		t.Errorf("a byte too many: %v", err)
+		t.Errorf("Receive with an extra byte returned %v, want \"1 bytes too many\"", err)
 	}
 }

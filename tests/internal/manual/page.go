@@ -91,7 +91,7 @@ func Pages(t *testing.T) (pages []Page) {
 		return err
 	})
 	if err != nil || len(pages) < 25 {
-		t.Fatalf("found %d pages: %v", len(pages), err)
+		t.Fatalf("found %d pages, error %v; want at least 25", len(pages), err)
 	}
 	return pages
 }

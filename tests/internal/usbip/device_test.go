@@ -96,21 +96,21 @@ func TestDescriptors(t *testing.T) {
 			h := plug(t, usbip.New(row.config))
 			_, device := h.control([8]byte{0x80, 6, 0, 1, 0, 0, 64, 0}, nil)
 			if len(device) != 18 || !bytes.Equal(device[8:12], row.ids) || device[16] != row.serial {
-				t.Errorf("device descriptor is % x", device)
+				t.Errorf("device descriptor = % x, want 18 bytes with the IDs % x and serial index %d", device, row.ids, row.serial)
 			}
 			_, head := h.control([8]byte{0x80, 6, 0, 2, 0, 0, 9, 0}, nil)
 			total := int(binary.LittleEndian.Uint16(head[2:]))
 			_, all := h.control([8]byte{0x80, 6, 0, 2, 0, 0, 255, 0}, nil)
 			if len(all) != total || head[4] != row.interfaces {
-				t.Errorf("configuration descriptor has %d bytes, says %d and %d interfaces", len(all), total, head[4])
+				t.Errorf("configuration descriptor has %d bytes and %d interfaces, want %d and %d", len(all), head[4], total, row.interfaces)
 			}
 			for rest := all; len(rest) > 0; rest = rest[rest[0]:] {
 				if int(rest[0]) > len(rest) || rest[0] < 2 {
-					t.Fatalf("descriptor of length %d with %d bytes left", rest[0], len(rest))
+					t.Fatalf("descriptor length = %d, want 2 to %d", rest[0], len(rest))
 				}
 			}
 			if status, _ := h.control([8]byte{0x80, 6, 9, 3, 9, 4, 64, 0}, nil); status != -32 {
-				t.Errorf("a text that does not exist: status %d, want -32", status)
+				t.Errorf("unknown string descriptor: status %d, want -32", status)
 			}
 		})
 	}
@@ -120,7 +120,7 @@ func TestBytesAndState(t *testing.T) {
 	d := usbip.New(usbip.Config{})
 	defer d.Close()
 	if _, err := d.Write([]byte("x")); !errors.Is(err, usbip.ErrUnplugged) {
-		t.Errorf("write while unplugged: %v", err)
+		t.Errorf("Write while unplugged returned %v, want ErrUnplugged", err)
 	}
 	h := plug(t, d)
 	h.message(1, 0, 2, 0, 2, [8]byte{}, []byte("ab"))
@@ -132,17 +132,17 @@ func TestBytesAndState(t *testing.T) {
 		t.Errorf("state is %+v, want %+v", got, want)
 	}
 	if all := d.History(); len(all) != 2 || all[0].After != 2 || all[1].State != want {
-		t.Errorf("history is %+v", all)
+		t.Errorf("history = %+v, want 2 changes, the first after 2 bytes and the second to %+v", all, want)
 	}
 	buffer := make([]byte, 8)
 	if n, err := d.Read(buffer); err != nil || string(buffer[:n]) != "ab" {
-		t.Errorf("read %q, %v", buffer[:n], err)
+		t.Errorf("Read = %q, %v; want ab", buffer[:n], err)
 	}
 	if err := d.SetDeadline(time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := d.Read(buffer); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("read after the deadline: %v", err)
+		t.Errorf("Read after the deadline returned %v, want ErrDeadlineExceeded", err)
 	}
 	_ = d.SetDeadline(time.Time{})
 
@@ -151,7 +151,7 @@ func TestBytesAndState(t *testing.T) {
 	said := make(chan error, 1)
 	go func() { _, err := d.Write([]byte("hello")); said <- err }()
 	if _, sequence, _, data := h.answer(true); sequence != waits || string(data) != "hello" {
-		t.Errorf("answer %d is %q", sequence, data)
+		t.Errorf("got %q for request %d, want hello for request %d", data, sequence, waits)
 	}
 	if err := <-said; err != nil {
 		t.Error(err)
@@ -159,21 +159,21 @@ func TestBytesAndState(t *testing.T) {
 	waits = h.message(1, 1, 1, 0, 64, [8]byte{}, nil)
 	h.message(2, 0, 0, waits, 0, [8]byte{}, nil)
 	if command, _, status, _ := h.answer(false); command != 4 || status != -104 {
-		t.Errorf("taken back: answer %d, status %d", command, status)
+		t.Errorf("unlink: got command %d with status %d, want 4 with -104", command, status)
 	}
 
 	h.message(1, 1, 3, 0, 16, [8]byte{}, nil)
 	go d.SetModem(line.DCD | line.RI)
 	if _, _, _, data := h.answer(true); len(data) != 10 || data[8] != 0b1001 {
-		t.Errorf("serial state is % x", data)
+		t.Errorf("serial state = % x, want 10 bytes with DCD and RI set", data)
 	}
 
 	_ = h.conn.Close()
 	if err := <-h.ended; err != nil && !errors.Is(err, io.ErrClosedPipe) {
-		t.Errorf("serve ended with %v", err)
+		t.Errorf("Serve returned %v, want nil or ErrClosedPipe", err)
 	}
 	if _, err := d.Write([]byte("x")); !errors.Is(err, usbip.ErrUnplugged) {
-		t.Errorf("write after the end: %v", err)
+		t.Errorf("Write after unplugging returned %v, want ErrUnplugged", err)
 	}
 }
 
@@ -188,12 +188,12 @@ func TestBackPressure(t *testing.T) {
 	waits := h.message(1, 0, 2, 0, 1, [8]byte{}, []byte{1})
 	control := h.message(1, 1, 0, 0, 2, [8]byte{0x80, 0, 0, 0, 0, 0, 2, 0}, nil)
 	if _, sequence, _, _ := h.answer(true); sequence != control {
-		t.Errorf("answer is to %d, want to %d: %d has to wait", sequence, control, waits)
+		t.Errorf("got the response to request %d, want %d; write %d must stay pending", sequence, control, waits)
 	}
 	read := make(chan error, 1)
 	go func() { _, err := d.Read(full[:100]); read <- err }()
 	if _, sequence, _, _ := h.answer(false); sequence != waits {
-		t.Errorf("answer is to %d, want to %d", sequence, waits)
+		t.Errorf("got the response to request %d, want %d", sequence, waits)
 	}
 	if err := <-read; err != nil {
 		t.Error(err)

@@ -42,7 +42,7 @@ func TestLatencyTimer(t *testing.T) {
 				began := time.Now()
 				for _, setup := range row.setup {
 					if status, _ := h.control(setup, nil); status != 0 {
-						t.Fatalf("control % x: status %d", setup, status)
+						t.Fatalf("control % x: status %d, want 0", setup, status)
 					}
 				}
 				h.message(1, 1, 1, 0, row.room, [8]byte{}, nil)
@@ -55,7 +55,7 @@ func TestLatencyTimer(t *testing.T) {
 				})
 				_, _, _, got := h.answer(true)
 				if took := time.Since(began); !bytes.Equal(got, row.want) || took != row.after {
-					t.Errorf("after %v came % x; want after %v % x", took, got, row.after, row.want)
+					t.Errorf("read % x after %v, want % x after %v", got, took, row.want, row.after)
 				}
 				_ = h.conn.Close()
 				<-h.ended
@@ -72,16 +72,16 @@ func TestFTDIAnswers(t *testing.T) {
 		t.Errorf("the latency timer is % x, %v; want 16 ms", timer, d.Latency())
 	}
 	if h.control([8]byte{0, 9, 1, 0, 0, 0, 0, 0}, nil); d.Latency() != 16*time.Millisecond {
-		t.Errorf("SET_CONFIGURATION made the latency timer %v", d.Latency())
+		t.Errorf("latency timer after SET_CONFIGURATION = %v, want 16ms", d.Latency())
 	}
 	d.SetModem(line.CTS)
 	if _, modem := h.control([8]byte{0xc0, 5, 0, 0, 0, 0, 2, 0}, nil); !bytes.Equal(modem, []byte{0x11, 0x60}) {
-		t.Errorf("the modem status is % x", modem)
+		t.Errorf("modem status = % x, want 11 60", modem)
 	}
 	if status, _ := h.control([8]byte{0xc0, 0x90, 0, 0, 0, 0, 2, 0}, nil); status != -32 {
-		t.Errorf("reading an EEPROM that it has not: status %d, want -32", status)
+		t.Errorf("unsupported EEPROM read: status %d, want -32", status)
 	}
 	if all := d.Transfers(); len(all) != 4 || all[2].Request != 5 || all[1].At.Before(all[0].At) {
-		t.Errorf("transfers are %+v", all)
+		t.Errorf("transfers = %+v, want 4 in time order, with request 5 third", all)
 	}
 }

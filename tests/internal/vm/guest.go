@@ -202,7 +202,7 @@ func (v *VM) PlugUSB(device *usbip.Device) (unplug func()) {
 func (v *VM) Shutdown() {
 	v.tb.Helper()
 	if _, err := v.control.start(wire.Start{Kind: wire.PowerOff}).wait(); !errors.Is(err, ErrOff) {
-		v.tb.Errorf("shut %s down: %v", v.config.Name, err)
+		v.tb.Errorf("shut down %s: got %v, want ErrOff", v.config.Name, err)
 	}
 	v.Kill()
 }

@@ -35,23 +35,23 @@ func TestGuest(t *testing.T) {
 	began, idleBefore := time.Now(), v.Idle()
 	v.MustRun("sleep", "2")
 	if idle, most := v.Idle()-idleBefore, time.Since(began); idle < time.Second/2 || idle > most+10*time.Millisecond {
-		t.Errorf("with a sleep of 2 s it was idle for %v of %v", idle, most)
+		t.Errorf("idle time during a 2 s sleep = %v, want between 500ms and %v", idle, most)
 	}
 	if out := v.MustRun("date", "-u", "+%Y"); out != "2016\n" {
 		t.Errorf("the guest is in %q, want 2016", out)
 	}
 	if _, err := v.Run("sh", "-c", "echo wrong >&2; exit 3"); err == nil || !strings.Contains(err.Error(), "wrong") {
-		t.Errorf("a program that failed: %v", err)
+		t.Errorf("failing program: Run returned %v, want an error that includes its stderr", err)
 	}
 	if _, err := v.Run("nonsense"); err == nil {
-		t.Error("a program that is not there has run")
+		t.Error("Run succeeded for a program that does not exist")
 	}
 	sleep := v.Spawn("sleep", "1000")
 	if err := sleep.Signal(unix.SIGTERM); err != nil {
 		t.Errorf("signal: %v", err)
 	}
 	if _, err := sleep.Wait(); err == nil || sleep.Running() {
-		t.Errorf("a program that was killed: %v", err)
+		t.Errorf("after SIGTERM: Wait returned %v, want an error and the process no longer running", err)
 	}
 	big := bytes.Repeat([]byte("0123456789abcdef"), 10_000)
 	if err := v.WriteFile(vm.DiskDir+"/deep/file", big, 0o600); err != nil {
@@ -76,12 +76,12 @@ func TestGuest(t *testing.T) {
 	v.Pause()
 	v.Resume()
 	if after := v.MustRun("cat", "/proc/uptime"); after == before {
-		t.Error("time stands still after a pause")
+		t.Error("the uptime did not advance after Pause and Resume")
 	}
 	running := v.Spawn("sleep", "1000")
 	v.Kill()
 	if _, err := running.Wait(); !errors.Is(err, vm.ErrOff) {
-		t.Errorf("a program on a machine that went off: %v", err)
+		t.Errorf("Wait after Kill returned %v, want ErrOff", err)
 	}
 
 	again := vm.Start(t, config)
@@ -101,7 +101,7 @@ func TestNetworkOfKernel(t *testing.T) {
 	v.MustRun("ip", "rule", "add", "priority", "32500", "fwmark", "0x20/0x60", "table", "180")
 	v.MustRun("nft", "add table inet talos; add chain inet talos c { type filter hook prerouting priority -300; }; add rule inet talos c meta mark set 0x40")
 	if out := v.MustRun("ip", "-brief", "link"); !strings.Contains(out, "kubespan") || !strings.Contains(out, "dummy1") {
-		t.Errorf("links are\n%s", out)
+		t.Errorf("want the links kubespan and dummy1, got\n%s", out)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestUSB(t *testing.T) {
 	unplug()
 	waitFile(t, v, "/dev/ttyACM0", false)
 	if _, err := acm.Write([]byte("x")); !errors.Is(err, usbip.ErrUnplugged) {
-		t.Errorf("write to what is not plugged in: %v", err)
+		t.Errorf("Write while unplugged returned %v, want ErrUnplugged", err)
 	}
 	v.PlugUSB(acm)
 	waitFile(t, v, "/dev/ttyACM0", true)
@@ -173,7 +173,7 @@ func useDevice(t *testing.T, v *vm.VM, tty string, end lab.End, state func() (ch
 	}
 	got := make([]byte, 7)
 	if _, err := io.ReadFull(end, got); err != nil || string(got) != "hello\r\n" {
-		t.Errorf("echo is %q, %v", got, err)
+		t.Errorf("echo = %q, error %v; want %q", got, err, "hello\r\n")
 	}
 	if err := cat.Signal(unix.SIGKILL); err != nil {
 		t.Error(err)

@@ -25,11 +25,11 @@ func TestGivesUp(t *testing.T) {
 	}
 	exchange(0, []byte{0x1a, 0xc0, 0x38, 0xbc, 0x7e})
 	if have := exchange(bootTime, nil); !bytes.Equal(have, []byte{0x1a, 0xc1, 0x02, 0x0b, 0x0a, 0x52, 0x7e}) {
-		t.Fatalf("the answer to RST is %x", have)
+		t.Fatalf("response to RST = %x, want RSTACK", have)
 	}
 	for n := range byte(20) { // each command acknowledges the previous response
 		if have := exchange(0, appendFrame(nil, n&7<<4|n&7, whiten([]byte{n, 0, 1, 5, 0})...)); len(have) == 0 {
-			t.Fatalf("no answer to command %d", n)
+			t.Fatalf("no response to command %d", n)
 		}
 	}
 	began, last := now, []byte(nil)
