@@ -146,8 +146,11 @@ attachments:
 		t.Fatal(err)
 	}
 	rule := config.Devices.Rules[0]
-	if rule.Match.VID != "0658" || rule.Match.PID != "10e4" || rule.Match.Interface != "00" || rule.DTR != "off" || rule.RTS != "on" {
-		t.Errorf("rule %+v", rule)
+	if rule.Match.VID != "0658" || rule.Match.PID != "10e4" || rule.Match.Interface != "00" {
+		t.Errorf("match = %+v, want vid 0658, pid 10e4 and interface 00", rule.Match)
+	}
+	if rule.DTR != "off" || rule.RTS != "on" {
+		t.Errorf("dtr = %q, rts = %q; want off and on", rule.DTR, rule.RTS)
 	}
 	if config.Node.Name != "007" || config.Node.Labels["app.kubernetes.io/name"] != "yes" {
 		t.Errorf("node = %+v, want the name 007 and the label value yes", config.Node)

@@ -187,8 +187,14 @@ func TestAsEditorsSave(t *testing.T) {
 			t.Errorf("%s: Insert: %v", name, err)
 		}
 		config, err := configs.Load(file)
-		if err != nil || config.Node.Name != "b" || len(config.Attachments) != 1 || configs.SocketIn(file) != "/s" {
-			t.Errorf("%s: %+v, %v", name, config, err)
+		if err != nil {
+			t.Errorf("%s: Load: %v", name, err)
+		}
+		if config.Node.Name != "b" || len(config.Attachments) != 1 {
+			t.Errorf("%s: config = %+v, want the node name b and 1 attachment", name, config)
+		}
+		if socket := configs.SocketIn(file); socket != "/s" {
+			t.Errorf("%s: SocketIn = %q, want /s", name, socket)
 		}
 		if edited, _ := os.ReadFile(file); name == "CRLF" && strings.Count(string(edited), "\r\n") != strings.Count(string(edited), "\n") {
 			t.Errorf("the line ends are mixed: %q", edited)

@@ -78,8 +78,14 @@ func TestStandbyForms(t *testing.T) {
 			continue
 		}
 		isOn, ids, err := config.Cluster.StandbyMembers(config.Devices.Rules[0].Standby)
-		if err != nil || want == "is empty" || isOn != (want != "off") || slices.Equal(ids, []identity.NodeID{shed}) != (want == "shed") {
-			t.Errorf("standby: %s gives %v, %v, %v; want %s", text, isOn, ids, err, want)
+		if err != nil {
+			t.Errorf("standby: %s: StandbyMembers: %v", text, err)
+		}
+		if want == "is empty" {
+			t.Errorf("standby: %s: Load succeeded, want the error %q", text, want)
+		}
+		if isOn != (want != "off") || slices.Equal(ids, []identity.NodeID{shed}) != (want == "shed") {
+			t.Errorf("standby: %s: got enabled %v, members %v; want %s", text, isOn, ids, want)
 		}
 	}
 }

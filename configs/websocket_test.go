@@ -30,8 +30,14 @@ func TestWebSocket(t *testing.T) {
 			config.Cluster.Join = []string{c.join}
 		}
 		err := config.Validate()
-		if (err == nil) != (c.want == "") || err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter2")) {
-			t.Errorf("%+v: %v", c, err)
+		if (err == nil) != (c.want == "") {
+			t.Errorf("%+v: Validate = %v, want an error: %t", c, err, c.want != "")
+		}
+		if err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%+v: Validate = %v, want an error containing %q", c, err, c.want)
+		}
+		if err != nil && strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%+v: the error reveals the password: %v", c, err)
 		}
 	}
 }

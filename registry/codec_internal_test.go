@@ -209,8 +209,17 @@ func fuzzed(t *testing.T, wire []byte, kind messageKind) *message {
 	if m == nil || m.kind != kind {
 		return nil
 	}
-	if !bytes.Equal(m.wire, wire) || len(wire) > MaxMessage || m.owner != identity.NodeIDOf(m.key) || m.version.Sequence == 0 {
-		t.Errorf("decoded %+v", m)
+	if !bytes.Equal(m.wire, wire) {
+		t.Errorf("the decoded message holds %x, want the input %x", m.wire, wire)
+	}
+	if len(wire) > MaxMessage {
+		t.Errorf("decode accepted %d bytes, want at most %d", len(wire), MaxMessage)
+	}
+	if want := identity.NodeIDOf(m.key); m.owner != want {
+		t.Errorf("owner = %v, want %v", m.owner, want)
+	}
+	if m.version.Sequence == 0 {
+		t.Errorf("decode accepted sequence number 0: %+v", m)
 	}
 	return m
 }

@@ -128,8 +128,17 @@ func TestPublishedDeviceIsSeenWhole(t *testing.T) {
 		if fmt.Sprint(got.Device) != fmt.Sprint(want) {
 			t.Errorf("%s: device %+v, want %+v", what, got.Device, want)
 		}
-		if got.Owner != ident(0).ID() || got.OwnerName != "garage" || !got.OwnerAlive || got.UserName != "server" || got.Conflict {
-			t.Errorf("%s: status %+v", what, got)
+		if got.Owner != ident(0).ID() || got.OwnerName != "garage" {
+			t.Errorf("%s: owner = %s (%v), want garage (%v)", what, got.OwnerName, got.Owner, ident(0).ID())
+		}
+		if !got.OwnerAlive {
+			t.Errorf("%s: OwnerAlive = false, want true", what)
+		}
+		if got.UserName != "server" {
+			t.Errorf("%s: UserName = %q, want server", what, got.UserName)
+		}
+		if got.Conflict {
+			t.Errorf("%s: Conflict = true, want false", what)
 		}
 	}
 }

@@ -164,8 +164,12 @@ func TestResolveByLabels(t *testing.T) {
 		{"kind=modem", "", registry.ErrAway, "its host cloud"},
 	} {
 		got, err := me.Resolve(row.query, nil)
-		if row.is == nil && (err != nil || got.Device.Name != row.want) || row.is != nil && (!errors.Is(err, row.is) || !strings.Contains(err.Error(), row.text)) {
-			t.Errorf("%q: %q, %v", row.query, got.Device.Name, err)
+		if row.is == nil {
+			if err != nil || got.Device.Name != row.want {
+				t.Errorf("Resolve(%q) = %q, %v; want %q", row.query, got.Device.Name, err, row.want)
+			}
+		} else if !errors.Is(err, row.is) || !strings.Contains(err.Error(), row.text) {
+			t.Errorf("Resolve(%q) returned %v, want %v containing %q", row.query, err, row.is, row.text)
 		}
 	}
 }

@@ -100,8 +100,11 @@ func TestStandbyHasLimits(t *testing.T) {
 	}
 	all[0].Trusts.IDs = make([]identity.NodeID, registry.MaxNodes+1)
 	messages, err := r.SetStandby(all)
-	if len(messages) != 1 || err == nil || !strings.Contains(err.Error(), `"gateway-0": a list has more`) || !strings.Contains(err.Error(), `"gateway-39"`) {
-		t.Errorf("%d messages, %v", len(messages), err)
+	if len(messages) != 1 {
+		t.Errorf("SetStandby returned %d messages, want 1", len(messages))
+	}
+	if err == nil || !strings.Contains(err.Error(), `"gateway-0": a list has more`) || !strings.Contains(err.Error(), `"gateway-39"`) {
+		t.Errorf("SetStandby returned %v, want errors for gateway-0 (list too long) and gateway-39", err)
 	}
 	exchange(t, r, other)
 	if len(other.StandbyHosts("gateway-1")) != 1 || len(other.StandbyHosts("gateway-0")) != 0 {

@@ -50,8 +50,8 @@ func TestEmbedded(t *testing.T) {
 				t.Errorf("%s: source %q is not an https URL", p.Name, source)
 			}
 		}
-		if p.Kind != profile.KindSerial && p.Generic || p.Kind == profile.KindSerial && !p.Generic {
-			t.Errorf("%s: kind %s, generic %v", p.Name, p.Kind, p.Generic)
+		if want := p.Kind == profile.KindSerial; p.Generic != want {
+			t.Errorf("%s of kind %s: Generic = %v, want %v", p.Name, p.Kind, p.Generic, want)
 		}
 		// These are the length limits of registry.Device.
 		if len(p.Kind) > 32 || len(p.Name) > 64 {
@@ -252,10 +252,28 @@ recipes:
 		t.Fatalf("Parse = %+v, %v; want 2 profiles", got, err)
 	}
 	p := got[0]
-	if p.Line.String() != "9600e71" || p.DTR != line.DriveOn || p.RTS != line.DriveOff || p.MaxStale != 3*time.Second || p.Hold != time.Minute ||
-		p.Busy != profile.BusyShare || p.Matches[0] != (profile.Match{VID: "0658", PID: "10e4", Product: "Meter"}) || p.Pulse != "it beeps" ||
-		p.Notes != "none" || !slices.Equal(p.Sources, []string{"me"}) || p.Title != "Meter" || p.Kind != "meter" {
-		t.Errorf("profile %+v", p)
+	for _, field := range []struct {
+		name      string
+		got, want any
+	}{
+		{"Line", p.Line.String(), "9600e71"},
+		{"DTR", p.DTR, line.DriveOn},
+		{"RTS", p.RTS, line.DriveOff},
+		{"MaxStale", p.MaxStale, 3 * time.Second},
+		{"Hold", p.Hold, time.Minute},
+		{"Busy", p.Busy, profile.BusyShare},
+		{"Matches[0]", p.Matches[0], profile.Match{VID: "0658", PID: "10e4", Product: "Meter"}},
+		{"Pulse", p.Pulse, "it beeps"},
+		{"Notes", p.Notes, "none"},
+		{"Title", p.Title, "Meter"},
+		{"Kind", p.Kind, "meter"},
+	} {
+		if field.got != field.want {
+			t.Errorf("%s = %+v, want %+v", field.name, field.got, field.want)
+		}
+	}
+	if want := []string{"me"}; !slices.Equal(p.Sources, want) {
+		t.Errorf("Sources = %q, want %q", p.Sources, want)
 	}
 	if mine, ok := p.Recipe("run"); !ok || len(mine.Steps) != 2 || mine.Steps[0] != (profile.Step{Break: line.DriveOn, Wait: 250 * time.Millisecond}) {
 		t.Errorf("recipe run = %+v, want 2 steps, starting with a 250ms break", mine)

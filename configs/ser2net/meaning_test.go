@@ -114,8 +114,14 @@ func TestLeftOut(t *testing.T) {
 		{"1:raw:0:/dev/x:9600 # the boiler", `"#" is not a ser2net option`},
 	} {
 		imported, err := Read([]byte(row.file), "n", matchPath)
-		if err != nil || imported.HasAttachments() || imported.Rules != "" || len(imported.LeftOut) != 1 || !strings.Contains(imported.LeftOut[0], row.reason) {
-			t.Errorf("%s\nwant %q, have %v\n%s", row.file, row.reason, err, imported.Document())
+		if err != nil {
+			t.Errorf("%s\nRead: %v", row.file, err)
+		}
+		if imported.HasAttachments() || imported.Rules != "" {
+			t.Errorf("%s\nwant no attachments or rules, got\n%s", row.file, imported.Document())
+		}
+		if len(imported.LeftOut) != 1 || !strings.Contains(imported.LeftOut[0], row.reason) {
+			t.Errorf("%s\nLeftOut = %q, want one reason containing %q", row.file, imported.LeftOut, row.reason)
 		}
 		if all := fmt.Sprint(imported); strings.Contains(all, "hush") {
 			t.Errorf("a password is printed: %s", all)

@@ -21,8 +21,11 @@ func TestExpand(t *testing.T) {
 		{"{{.node}}", ""},
 	} {
 		got, err := naming.Expand(row.template, "garage", "zwave")
-		if got != row.want || (err != nil) != (row.want == "") || (err != nil && !errors.Is(err, naming.ErrTemplate)) {
+		if got != row.want || (err != nil) != (row.want == "") {
 			t.Errorf("Expand(%q) = %q, %v; want %q", row.template, got, err, row.want)
+		}
+		if err != nil && !errors.Is(err, naming.ErrTemplate) {
+			t.Errorf("Expand(%q) returned %v, want ErrTemplate", row.template, err)
 		}
 	}
 }

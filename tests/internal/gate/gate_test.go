@@ -123,8 +123,14 @@ Slowest tests, seconds:
 func TestJobHasProcessorTime(t *testing.T) {
 	g := &gate{report: newReport(io.Discard)}
 	times := g.run(t.Context(), job{name: "count", variant: "sh", args: []string{"sh", "-c", `i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done`}})
-	if g.report.failed != 0 || times.name != "count (sh)" || times.processor <= 0 || times.took <= 0 {
-		t.Errorf("%d failed, and the times are %+v", g.report.failed, times)
+	if g.report.failed != 0 {
+		t.Errorf("got %d failures, want 0", g.report.failed)
+	}
+	if want := "count (sh)"; times.name != want {
+		t.Errorf("job name = %q, want %q", times.name, want)
+	}
+	if times.processor <= 0 || times.took <= 0 {
+		t.Errorf("CPU time = %v, wall time = %v; want both positive", times.processor, times.took)
 	}
 }
 

@@ -36,8 +36,12 @@ func TestStream(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := lab.NewStream("there", 7, size)
 			err := s.Receive(bytes.NewReader(bytes.Join(row.came, nil)))
-			if row.want == "" && err != nil || row.want != "" && (err == nil || !strings.Contains(err.Error(), row.want)) {
-				t.Errorf("got %v, want %q", err, row.want)
+			if row.want == "" {
+				if err != nil {
+					t.Errorf("Receive returned %v, want no error", err)
+				}
+			} else if err == nil || !strings.Contains(err.Error(), row.want) {
+				t.Errorf("Receive returned %v, want an error containing %q", err, row.want)
 			}
 			if err == nil && s.Total() != size {
 				t.Errorf("Total = %d, want %d", s.Total(), size)
