@@ -18,11 +18,13 @@ func TestSettingsAreStrongest(t *testing.T) {
 	if err := os.WriteFile(file, []byte("node: {name: fromfile}"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	config, err := configs.Load(file, configs.Setting{Source: "flag --set", Key: "node.name", Value: "fromflag"},
 		configs.Setting{Source: "flag --set", Key: "cluster.join", Value: "a,b"})
 	if err != nil || config.Node.Name != "fromflag" || len(config.Cluster.Join) != 2 {
 		t.Errorf("Load = %+v, %v; want the name fromflag and 2 join addresses", config, err)
 	}
+
 	_, err = configs.Load(file, configs.Setting{Source: "flag --set", Key: "node.nam", Value: "x"},
 		configs.Setting{Source: "flag --set", Key: "log.level", Value: "loud"})
 	want := []string{
@@ -147,6 +149,7 @@ func TestToken(t *testing.T) {
 	if again, err := h.Token(); err != nil || again != made {
 		t.Errorf("second Token call = %q, %v; want %q", again, err, made)
 	}
+
 	if err := os.WriteFile(h.TokenFile, []byte("1234"), 0o600); err != nil {
 		t.Fatal(err)
 	}

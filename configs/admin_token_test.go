@@ -13,10 +13,12 @@ func TestAdminToken(t *testing.T) {
 	if token, err := configs.Default().HTTP.AdminToken(); token != "" || err != nil {
 		t.Errorf("default AdminToken = %q, %v; want no token and no error", token, err)
 	}
+
 	h := configs.HTTP{TokenFile: filepath.Join(t.TempDir(), "http.token"), AdminTokenFile: filepath.Join(t.TempDir(), "admin.token")}
 	if err := h.CheckToken(); err != nil {
 		t.Errorf("CheckToken failed before the files exist: %v", err)
 	}
+
 	metrics, err := h.Token()
 	if err != nil {
 		t.Fatal(err)
@@ -31,6 +33,7 @@ func TestAdminToken(t *testing.T) {
 	if again, err := h.AdminToken(); err != nil || again != created {
 		t.Errorf("second AdminToken call = %q, %v; want %q", again, err, created)
 	}
+
 	for _, bad := range []string{"", "0123456789abcde", metrics, created + "\n" + created, created + "ü", strings.Repeat("x", 257)} {
 		if err := os.WriteFile(h.AdminTokenFile, []byte(bad+"\n"), 0o600); err != nil {
 			t.Fatal(err)

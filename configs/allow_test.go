@@ -12,6 +12,7 @@ func TestFormsOfAllow(t *testing.T) {
 	const someNode = "aaaaaaaaaaaaaaaaaaaaaaaaaa"
 	const rule = "devices:\n  rules:\n  - match: {serial: A}\n    "
 	alias := "\ncluster: {nodes: {all: " + someNode + "}}"
+
 	for text, want := range map[string]struct {
 		access profile.Access
 		nodes  int
@@ -41,6 +42,7 @@ func TestFormsOfAllow(t *testing.T) {
 			}
 		}
 	}
+
 	for text, want := range map[string]string{
 		"allow: [all, none]":                "contains both all and none",
 		"allow: ALL" + alias:                `did you mean "all"`,
@@ -75,9 +77,11 @@ func TestDefaultAllow(t *testing.T) {
 			}
 		}
 	}
+
 	if _, err := load(t, "devices: {default_allow: [sever]}"); err == nil || !strings.Contains(err.Error(), "devices.default_allow[0]") {
 		t.Errorf("unknown host: got error %v, want one for devices.default_allow[0]", err)
 	}
+
 	t.Setenv("SERIALSPAN_DEVICES_DEFAULT_ALLOW", "")
 	if config, err := load(t, "devices: {publish: known}"); err != nil || config.Devices.DefaultAllow == nil {
 		t.Errorf("empty variable: DefaultAllow = %#v, error %v; want a non-nil list", config.Devices.DefaultAllow, err)

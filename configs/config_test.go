@@ -85,6 +85,7 @@ func TestLoadFills(t *testing.T) {
 	if config.Node.Labels["zone"] != "garage" || config.Log.Level != "info" || config.Devices.Publish != "known" {
 		t.Errorf("config = %+v, want zone garage, log level info and publish known", config)
 	}
+
 	config, err = configs.Load("examples/server.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -95,6 +96,7 @@ func TestLoadFills(t *testing.T) {
 	if have := config.Attachments[0].PTY; have != (client.File{Link: "/run/serialspan/zwave", Mode: 0o660, Group: "dialout"}) {
 		t.Errorf("pty = %+v, want /run/serialspan/zwave with mode 0660 and group dialout", have)
 	}
+
 	config, err = configs.Load("examples/cloud.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -145,6 +147,7 @@ attachments:
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rule := config.Devices.Rules[0]
 	if rule.Match.VID != "0658" || rule.Match.PID != "10e4" || rule.Match.Interface != "00" {
 		t.Errorf("match = %+v, want vid 0658, pid 10e4 and interface 00", rule.Match)
@@ -152,6 +155,7 @@ attachments:
 	if rule.DTR != "off" || rule.RTS != "on" {
 		t.Errorf("dtr = %q, rts = %q; want off and on", rule.DTR, rule.RTS)
 	}
+
 	if config.Node.Name != "007" || config.Node.Labels["app.kubernetes.io/name"] != "yes" {
 		t.Errorf("node = %+v, want the name 007 and the label value yes", config.Node)
 	}
@@ -348,10 +352,12 @@ func TestEnvironment(t *testing.T) {
 	} {
 		t.Setenv(variable, value)
 	}
+
 	config, err := load(t, "node: {name: fromfile, labels: {zone: cellar, rack: one}, state_dir: state}")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := filepath.Dir(config.File)
 	want := configs.Default()
 	want.Node = configs.Node{Name: "fromenv", Labels: map[string]string{"zone": "attic", "rack": "one"}, StateDir: filepath.Join(dir, "state")}
@@ -403,6 +409,7 @@ func TestEveryKeyByEnvironment(t *testing.T) {
 		"control.socket": "/c", "control.link_dirs": "/l", "control.mode": "0600", "control.group": "dialout", "cluster.nodes": "{a: " + node + "}", "log.level": "warn", "log.format": "json",
 		"http.listen": "off", "http.token_file": "/t", "http.admin_token_file": "/a", "http.proxies": "192.0.2.1", "http.hosts": "a",
 	}
+
 	var walk func(t *testing.T, v reflect.Type, prefix string)
 	walk = func(t *testing.T, v reflect.Type, prefix string) {
 		for i := range v.NumField() {
@@ -417,6 +424,7 @@ func TestEveryKeyByEnvironment(t *testing.T) {
 				walk(t, v.Field(i).Type, prefix+key+".")
 				continue
 			}
+
 			key = prefix + key
 			value, ok := values[key]
 			if !ok {
@@ -425,16 +433,19 @@ func TestEveryKeyByEnvironment(t *testing.T) {
 			if value == "" {
 				continue
 			}
+
 			t.Run(key, func(t *testing.T) {
 				before, err := load(t, "")
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				t.Setenv("SERIALSPAN_"+strings.ToUpper(strings.ReplaceAll(key, ".", "_")), value)
 				after, err := load(t, "")
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				before, after = plain(before), plain(after)
 				if key != "cluster.secret_file" {
 					before.Cluster.SecretFile, after.Cluster.SecretFile = "", ""
@@ -445,6 +456,7 @@ func TestEveryKeyByEnvironment(t *testing.T) {
 			})
 		}
 	}
+
 	walk(t, reflect.TypeFor[configs.Config](), "")
 }
 
@@ -453,11 +465,13 @@ func TestFind(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("XDG_CONFIG_HOME", home)
 	t.Setenv("SERIALSPAN_CONFIG", "")
+
 	if os.Geteuid() != 0 {
 		if want := filepath.Join(home, "serialspan"); configs.DefaultDir() != want {
 			t.Errorf("default dir %q, want %q", configs.DefaultDir(), want)
 		}
 	}
+
 	if _, err := os.Stat("/etc/serialspan/serialspan.yaml"); err != nil {
 		if _, err := configs.Load(""); !errors.Is(err, configs.ErrNoConfig) {
 			t.Errorf("Load without a file returned %v, want ErrNoConfig", err)
@@ -467,6 +481,7 @@ func TestFind(t *testing.T) {
 			t.Errorf("Load from the environment alone = %+v, %v; want the secret file /k", config, err)
 		}
 	}
+
 	if err := os.WriteFile("serialspan.yaml", []byte("control: {socket: s, unknown: 1}"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -476,10 +491,12 @@ func TestFind(t *testing.T) {
 	if have := configs.SocketIn(""); have != "s" {
 		t.Errorf("SocketIn for a file with an unknown key = %q, want s", have)
 	}
+
 	t.Setenv("SERIALSPAN_CONTROL_SOCKET", "t")
 	if have := configs.SocketIn("/x/y.yaml"); have != "/x/t" {
 		t.Errorf("SocketIn with a relative path in the environment = %q, want /x/t", have)
 	}
+
 	t.Setenv("SERIALSPAN_CONFIG", "/nowhere/x.yaml")
 	if _, err := configs.Load(""); !errors.Is(err, configs.ErrNoConfig) || !strings.Contains(err.Error(), "/nowhere/x.yaml") {
 		t.Errorf("missing file in SERIALSPAN_CONFIG: got %v, want ErrNoConfig with its path", err)
@@ -552,6 +569,7 @@ func FuzzLoad(f *testing.F) {
 	}
 	f.Add([]byte("node: &a {name: *a}"))
 	f.Add([]byte("mesh: !!binary aGk=\n? [a]\n: b"))
+
 	file := filepath.Join(f.TempDir(), "serialspan.yaml") // each fuzz worker has its own file
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if err := os.WriteFile(file, data, 0o600); err != nil {

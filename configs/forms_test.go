@@ -180,12 +180,14 @@ func TestAsEditorsSave(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		if err := configs.SetNodeName(file, "b"); err != nil {
 			t.Errorf("%s: SetNodeName: %v", name, err)
 		}
 		if err := configs.Insert(file, configs.Items{Key: "attachments", Text: "- {device: a, pty: /a}"}); err != nil {
 			t.Errorf("%s: Insert: %v", name, err)
 		}
+
 		config, err := configs.Load(file)
 		if err != nil {
 			t.Errorf("%s: Load: %v", name, err)
@@ -222,6 +224,7 @@ func TestStarterExamples(t *testing.T) {
 			if !strings.HasPrefix(strings.TrimLeft(line, "# "), "- ") {
 				continue
 			}
+
 			one := append([]string{}, lines...)
 			one[i] = strings.Replace(line, mark, "", 1)
 			all[i] = one[i]
@@ -230,6 +233,7 @@ func TestStarterExamples(t *testing.T) {
 				t.Errorf("uncommenting %q gave %+v, %v; want one attachment or rule", line, c, err)
 			}
 		}
+
 		if c, err := load(t, strings.Join(all, "\n")); err != nil || len(c.Attachments)+len(c.Devices.Rules) != examples || examples != 3 {
 			t.Errorf("uncommenting all %d examples gave %+v, %v; want 3 examples, each an attachment or rule", examples, c, err)
 		}
@@ -243,11 +247,13 @@ func TestShowLoadsAgain(t *testing.T) {
 	for _, form := range forms {
 		texts = append(texts, fmt.Sprintf(form.around, form.key+": "+form.values[0]))
 	}
+
 	for _, text := range texts {
 		want, err := load(t, text)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		asYAML, _ := want.ShowYAML()
 		asJSON, _ := want.ShowJSON()
 		if !json.Valid(asJSON) {
@@ -277,6 +283,7 @@ func TestLimits(t *testing.T) {
 		}
 		return b.String()
 	}
+
 	for name, test := range map[string]struct{ text, want string }{
 		"size":        {"#" + strings.Repeat(" ", 2<<20), "longer than 2097152 bytes"},
 		"values":      {"a: {" + strings.Repeat("a,", 1e6) + "}", "more than 300000 keys and values"},
@@ -291,6 +298,7 @@ func TestLimits(t *testing.T) {
 			t.Errorf("%s: Load returned %.300v, want an error containing %q", name, err, test.want)
 		}
 	}
+
 	config, err := load(t, "devices:\n  rules:\n"+list("  - {match: {serial: S%d}, name: d%[1]d, line: 9600e71}\n", 20000))
 	if err != nil || len(config.Devices.Rules) != 20000 || reflect.DeepEqual(config.Devices.Rules[0], config.Devices.Rules[19999]) {
 		t.Errorf("at the limit: got %d rules, error %v; want 20000 distinct rules", len(config.Devices.Rules), err)

@@ -53,6 +53,7 @@ func TestGatewayRules(t *testing.T) {
 	} {
 		config := configs.Default()
 		config.Node.Name, config.Devices.Rules = "edge", rules
+
 		if err := config.Validate(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("Validate with rules %+v = %v, want %q", rules, err, want)
 		}
@@ -70,6 +71,7 @@ func TestStandbyForms(t *testing.T) {
 		if err := os.WriteFile(file, []byte(rule), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		config, err := configs.Load(file)
 		if err != nil {
 			if !strings.Contains(err.Error(), "standby: "+want) {
@@ -77,6 +79,7 @@ func TestStandbyForms(t *testing.T) {
 			}
 			continue
 		}
+
 		isOn, ids, err := config.Cluster.StandbyMembers(config.Devices.Rules[0].Standby)
 		if err != nil {
 			t.Errorf("standby: %s: StandbyMembers: %v", text, err)

@@ -14,6 +14,7 @@ func TestInsert(t *testing.T) {
 	attachment := configs.Items{Key: "attachments", Text: "# was 3333\n- {device: a, tcp: \"127.0.0.1:3333\"}\n"}
 	rule := configs.Items{Key: "devices.rules", Text: "- match: {path: /dev/ttyS1}\n  name: a\n"}
 	member := configs.Items{Key: "cluster.join", Text: "- \"cloud:51821\"\n"}
+
 	for name, c := range map[string]struct {
 		have  string
 		items configs.Items
@@ -51,9 +52,11 @@ func TestInsert(t *testing.T) {
 			if err := os.WriteFile(file, []byte(c.have), 0o640); err != nil {
 				t.Fatal(err)
 			}
+
 			if err := configs.Insert(file, c.items); err != nil {
 				t.Fatal(err)
 			}
+
 			have, err := os.ReadFile(file)
 			if err != nil || string(have) != c.want {
 				t.Errorf("file after Insert (read error %v):\n%s\nwant\n%s", err, have, c.want)
@@ -78,6 +81,7 @@ func TestInsertRefuses(t *testing.T) {
 			if err := os.WriteFile(file, []byte(c.have), 0o600); err != nil {
 				t.Fatal(err)
 			}
+
 			if err := configs.Insert(file, configs.Items{Key: "attachments", Text: c.items}); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("Insert returned %v, want an error containing %q", err, c.want)
 			}

@@ -52,6 +52,7 @@ func (m schemaMaker) mapping(t reflect.Type) object {
 		schema["description"] = cmp.Or(about.text, "The keys that a device must have.")
 		properties[key] = schema
 	}
+
 	schema := object{"type": []string{"object", "string", "null"}, "pattern": `^\s*(\{|$)`, "properties": properties, "additionalProperties": false}
 	switch t {
 	case reflect.TypeFor[client.File](), reflect.TypeFor[configs.RS485]():
@@ -62,6 +63,7 @@ func (m schemaMaker) mapping(t reflect.Type) object {
 	case reflect.TypeFor[client.AttachmentSpec]():
 		schema["required"] = []string{"device"}
 	}
+
 	if on, ok := properties["on"]; ok {
 		schema["patternProperties"] = object{"^true$": on} // YAML 1.1 parses the key "on" as true
 	}
@@ -80,6 +82,7 @@ func (m schemaMaker) value(t reflect.Type, words []string) object {
 	case reflect.TypeFor[client.Sources](), reflect.TypeFor[[]netip.AddrPort]():
 		t = reflect.TypeFor[[]string]()
 	}
+
 	switch {
 	case len(words) > 0:
 		return wordSchema(words)
@@ -113,6 +116,7 @@ func wordSchema(words []string) object {
 	if slices.Contains(words, "warn") {
 		all = append(all, "warning")
 	}
+
 	var pattern strings.Builder // JSON Schema patterns have no case-insensitive flag
 	for _, r := range strings.Join(all, "|") {
 		if unicode.IsLetter(r) {

@@ -24,6 +24,7 @@ func TestSetNodeName(t *testing.T) {
 			if err := os.WriteFile(file, []byte(row.before), 0o644); err != nil {
 				t.Fatal(err)
 			}
+
 			err := configs.SetNodeName(file, "shed")
 			want := row.after
 			if want == "" {

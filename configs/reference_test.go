@@ -140,6 +140,7 @@ If the file is invalid or becomes empty, the agent keeps its last valid configur
 complete and check the file with its [JSON Schema](serialspan.schema.json), which the packages install as ` + "`/usr/share/serialspan/serialspan.schema.json`" + `.
 Values have several [forms](#forms), and a file has [limits](#limits).
 `)
+
 	defaults := configs.Default()
 	v := reflect.ValueOf(defaults)
 	for i := range v.NumField() {
@@ -147,6 +148,7 @@ Values have several [forms](#forms), and a file has [limits](#limits).
 			r.section(v.Type().Field(i), v.Field(i), key)
 		}
 	}
+
 	r.out.WriteString(strings.ReplaceAll(formsAndLimits, "´", "`"))
 }
 
@@ -172,11 +174,13 @@ func (r *reference) rows(t reflect.Type, v reflect.Value, prefix string) {
 		if field.Tag.Get("mapstructure") == "-" {
 			continue
 		}
+
 		key := prefix + field.Tag.Get("mapstructure")
 		var value reflect.Value
 		if v.IsValid() {
 			value = v.Field(i)
 		}
+
 		elem := field.Type
 		list := elem.Kind() == reflect.Slice && elem.Elem().Kind() == reflect.Struct && elem.Elem() != reflect.TypeFor[netip.AddrPort]()
 		if list {
@@ -188,6 +192,7 @@ func (r *reference) rows(t reflect.Type, v reflect.Value, prefix string) {
 			r.rows(elem, value, key+".")
 			continue
 		}
+
 		env := "-"
 		if !nested && !strings.Contains(key, "[]") { // a section has no variable
 			env = "`" + variable(key) + "`"
@@ -210,6 +215,7 @@ func typeName(f reflect.StructField) string {
 	if words := f.Tag.Get("oneof"); words != "" {
 		return "`" + strings.ReplaceAll(words, " ", "`, `") + "`"
 	}
+
 	switch f.Type {
 	case reflect.TypeFor[time.Duration](), reflect.TypeFor[client.Duration]():
 		return "duration: `15s`, `500ms`"
@@ -238,6 +244,7 @@ func typeName(f reflect.StructField) string {
 	case reflect.TypeFor[int]():
 		return "number"
 	}
+
 	switch f.Type.Kind() {
 	case reflect.Slice:
 		return "list of mappings"
@@ -283,6 +290,7 @@ func meanings(t *testing.T) map[string]meaning {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		ast.Inspect(file, func(n ast.Node) bool {
 			spec, ok := n.(*ast.TypeSpec)
 			if !ok {
@@ -315,6 +323,7 @@ func TestEveryKeyHasAMeaning(t *testing.T) {
 			if field.Tag.Get("mapstructure") == "-" {
 				continue
 			}
+
 			elem := field.Type
 			if elem.Kind() == reflect.Slice {
 				elem = elem.Elem()
@@ -327,10 +336,12 @@ func TestEveryKeyHasAMeaning(t *testing.T) {
 			if strings.HasPrefix(text, field.Name+" ") {
 				t.Errorf("the comment of %s.%s begins with the name of the Go field: write it for the key %s", v.Name(), field.Name, field.Tag.Get("mapstructure"))
 			}
+
 			if known {
 				walk(elem)
 			}
 		}
 	}
+
 	walk(reflect.TypeFor[configs.Config]())
 }

@@ -20,6 +20,7 @@ func TestUSBForms(t *testing.T) {
 			t.Errorf("%s: attachments = %+v, error %v; want the first with usb %+v", text, config.Attachments, err, want)
 		}
 	}
+
 	for text, want := range map[string]string{
 		"usb: tty":                               `"tty" is not an absolute path`,
 		"usb: false":                             "exactly one attachment type is required",

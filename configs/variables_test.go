@@ -42,6 +42,7 @@ func TestVariablesWithoutNote(t *testing.T) {
 			names = append(names, service+"_"+end)
 		}
 	}
+
 	for _, file := range []string{
 		"REFERENCE.md", "../docs/development/testing.md", "../deploy/talos/service.yaml", "../deploy/container/compose.yaml",
 		"../deploy/kubernetes/serialspan.yaml", "../deploy/home-assistant/serialspan/config.yaml",
@@ -52,6 +53,7 @@ func TestVariablesWithoutNote(t *testing.T) {
 		}
 		names = append(names, regexp.MustCompile(`SERIALSPAN_[A-Z_]+`).FindAllString(string(text), -1)...)
 	}
+
 	for _, name := range names {
 		t.Setenv(name, "1")
 	}

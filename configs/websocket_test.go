@@ -29,6 +29,7 @@ func TestWebSocket(t *testing.T) {
 		if c.join != "" {
 			config.Cluster.Join = []string{c.join}
 		}
+
 		err := config.Validate()
 		if (err == nil) != (c.want == "") {
 			t.Errorf("%+v: Validate = %v, want an error: %t", c, err, c.want != "")

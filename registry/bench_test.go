@@ -21,6 +21,7 @@ func owners(tb testing.TB, count int) (messages [][]byte, all map[identity.NodeI
 		if _, err := r.SetEpoch(1); err != nil {
 			tb.Fatal(err)
 		}
+
 		var devices []registry.Device
 		for d := range 4 {
 			devices = append(devices, registry.Device{
@@ -43,6 +44,7 @@ func BenchmarkMerge(b *testing.B) {
 		r.SetMembers(all)
 		return r
 	}
+
 	run := func(b *testing.B, r *registry.Registry, fresh bool) {
 		b.ReportAllocs()
 		for i := 0; b.Loop(); i++ {
@@ -56,6 +58,7 @@ func BenchmarkMerge(b *testing.B) {
 			}
 		}
 	}
+
 	b.Run("new", func(b *testing.B) { run(b, nil, true) })
 	b.Run("known", func(b *testing.B) {
 		r := empty()

@@ -40,6 +40,7 @@ func goldenRegistry(t testing.TB) (*Registry, []Message) {
 func TestGoldenBytes(t *testing.T) {
 	r, messages := goldenRegistry(t)
 	hint := sign(r.cfg.Identity, r.cfg.Cluster, kindHint, encode(hintBody{r.cfg.Identity.Public(), 7, 3}))
+
 	for name, got := range map[string][]byte{
 		"entry": messages[0].Wire, "entry-plain": messages[1].Wire, "list": messages[2].Wire, "hint": hint, "digest": r.Digest(),
 	} {
@@ -49,6 +50,7 @@ func TestGoldenBytes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -60,6 +62,7 @@ func TestGoldenBytes(t *testing.T) {
 		if !bytes.Equal(got, want) {
 			t.Errorf("encoded %s = %x, want %x", name, got, want)
 		}
+
 		if name == "digest" {
 			continue
 		}
@@ -103,6 +106,7 @@ func TestDecodeRefuses(t *testing.T) {
 	for i := range many {
 		many[i] = item(fmt.Sprintf("n%04d", i), 1)
 	}
+
 	for what, wire := range map[string][]byte{
 		"short key":              entry(func(b map[int]any) { b[1] = key[:31] }),
 		"no key":                 entry(func(b map[int]any) { delete(b, 1) }),
@@ -121,6 +125,7 @@ func TestDecodeRefuses(t *testing.T) {
 			t.Errorf("%s: decode returned %v, want ErrMessage", what, err)
 		}
 	}
+
 	if _, err := decode(entry(func(map[int]any) {})); err != nil {
 		t.Errorf("decode the unmodified entry: %v", err)
 	}
@@ -202,6 +207,7 @@ func fuzzed(t *testing.T, wire []byte, kind messageKind) *message {
 	if _, err := r.Merge(wire); err != nil && !errors.Is(err, ErrMessage) {
 		t.Errorf("merge: %v", err)
 	}
+
 	m, err := decode(wire)
 	if err != nil && !errors.Is(err, ErrMessage) {
 		t.Errorf("decode: %v", err)
@@ -209,6 +215,7 @@ func fuzzed(t *testing.T, wire []byte, kind messageKind) *message {
 	if m == nil || m.kind != kind {
 		return nil
 	}
+
 	if !bytes.Equal(m.wire, wire) {
 		t.Errorf("the decoded message holds %x, want the input %x", m.wire, wire)
 	}
@@ -228,11 +235,13 @@ func FuzzDigest(f *testing.F) {
 	r, messages := goldenRegistry(f)
 	f.Add(r.Digest())
 	f.Add(New(Config{Identity: r.cfg.Identity}).Digest())
+
 	f.Fuzz(func(t *testing.T, digest []byte) {
 		rows, err := decodeDigest(digest)
 		if err != nil && !errors.Is(err, ErrMessage) || len(rows) > maxOwners+1 {
 			t.Errorf("decodeDigest returned %d rows, error %v; want at most %d rows, and nil or ErrMessage", len(rows), err, maxOwners+1)
 		}
+
 		sent, err := r.Answer(digest)
 		if err != nil {
 			return

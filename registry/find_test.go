@@ -21,6 +21,7 @@ func TestNames(t *testing.T) {
 	known := registry.Opened{Owner: ident(garage).ID(), Name: "zwave", Hardware: stick("A53X7K", "1-1", here).Hardware}
 	plain := registry.Opened{Owner: ident(garage).ID(), Name: "zwave", Hardware: stick("", "1-1", here).Hardware}
 	type devices map[int]registry.Device // by owner; a zero Device means that the owner publishes nothing
+
 	for _, row := range []struct {
 		what          string
 		opened        registry.Opened
@@ -60,6 +61,7 @@ func TestNames(t *testing.T) {
 				deliver(t, publish(t, node(t, owner), all...), r)
 			}
 			r.SetMembers(members(row.dead...))
+
 			for _, open := range []struct {
 				query  string
 				opened *registry.Opened
@@ -135,6 +137,7 @@ func TestLabelsOfOneNode(t *testing.T) {
 	}
 	plain := registry.Opened{Owner: ident(0).ID(), Name: "b", Hardware: device("b", "", "1-2").Hardware}
 	serial := registry.Opened{Owner: ident(0).ID(), Name: "b", Hardware: device("b", "A53X7K", "1-2").Hardware}
+
 	for _, row := range []struct {
 		what   string
 		opened *registry.Opened
@@ -150,6 +153,7 @@ func TestLabelsOfOneNode(t *testing.T) {
 		r := node(t, 5)
 		deliver(t, publish(t, node(t, 0), row.has...), r)
 		r.SetMembers(members())
+
 		places, err := r.Find("kind=meter", row.opened)
 		have := foundText(places, err)
 		if err == nil {
@@ -206,6 +210,7 @@ func TestManyOfOneName(t *testing.T) {
 	if testing.AllocsPerRun(1, func() { stick.IsSameStick(stick) }) == 0 {
 		t.Fatal("a comparison does not allocate, so this test needs another way to count comparisons")
 	}
+
 	r := node(t, 5)
 	all := members()
 	for i := range owners {
@@ -214,6 +219,7 @@ func TestManyOfOneName(t *testing.T) {
 		deliver(t, publish(t, owner, registry.Device{Name: "zwave", Hardware: stick}), r)
 		all[who.ID()] = registry.MemberView{Name: "node", Alive: true}
 	}
+
 	for _, what := range []string{"strangers", "members"} {
 		var err error
 		allocations := testing.AllocsPerRun(1, func() {

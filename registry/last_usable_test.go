@@ -21,6 +21,7 @@ func TestLastUsable(t *testing.T) {
 		{registry.StateAvailable, nil},
 	} {
 		deliver(t, publish(t, owner, registry.Device{Name: "lock", Kind: "serial", State: step.state}), member)
+
 		for name, r := range map[string]*registry.Registry{"owner": owner, "member": member} {
 			var have []registry.State
 			for _, s := range r.LastUsable() {

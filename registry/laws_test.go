@@ -40,6 +40,7 @@ func randomHistory(t *rapid.T, tb testing.TB) history {
 		h.owners = append(h.owners, node(tb, i))
 		epochs[i] = 1
 	}
+
 	for range rapid.IntRange(1, 15).Draw(t, "steps") {
 		i := rapid.IntRange(0, len(h.owners)-1).Draw(t, "owner")
 		r := h.owners[i]
@@ -60,6 +61,7 @@ func randomHistory(t *rapid.T, tb testing.TB) history {
 		case "hear":
 			exchange(tb, r, h.owners[(i+1)%len(h.owners)])
 		}
+
 		for _, m := range everything(tb, h.owners[i]) {
 			if !seen[string(m)] {
 				seen[string(m)] = true
@@ -171,12 +173,14 @@ func TestNobodySpeaksForAnother(t *testing.T) {
 		r := node(t, 1)
 		exchange(t, r, victim)
 		before := spokenBy(r, 0)
+
 		mallory := node(t, 2)
 		if _, err := mallory.SetEpoch(rapid.Uint64Min(2).Draw(rt, "epoch")); err != nil {
 			rt.Fatal(err)
 		}
 		publish(t, mallory, randomDevices(rt)...)
 		theirs, own := everything(t, victim), everything(t, mallory)
+
 		for range 10 {
 			forged := bytes.Clone(rapid.SampledFrom(slices.Concat(theirs, own)).Draw(rt, "message"))
 			switch rapid.SampledFrom([]string{"as is", "flip", "splice", "resign"}).Draw(rt, "forgery") {
@@ -195,6 +199,7 @@ func TestNobodySpeaksForAnother(t *testing.T) {
 			}
 			r.Merge(forged)
 		}
+
 		if after := spokenBy(r, 0); !slices.Equal(before, after) {
 			rt.Errorf("the victim's devices changed from %v to %v", before, after)
 		}

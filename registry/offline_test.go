@@ -16,6 +16,7 @@ func TestAdviceForADeadOwner(t *testing.T) {
 	radio := registry.Device{Name: "lock", Hardware: registry.Hardware{Path: "/dev/ttyAMA0"}}
 	opened := &registry.Opened{Owner: old, Name: "lock", Hardware: radio.Hardware}
 	accept := "serialspan accept lock@" + other.String()
+
 	for _, row := range []struct {
 		what, node, query string
 		opened            *registry.Opened
@@ -33,6 +34,7 @@ func TestAdviceForADeadOwner(t *testing.T) {
 		all := members(0)
 		all[other] = registry.MemberView{Name: row.node, Alive: true}
 		r.SetMembers(all)
+
 		_, err := r.Resolve(row.query, row.opened)
 		if !errors.Is(err, row.is) || !strings.Contains(err.Error(), row.has) || strings.Contains(err.Error(), row.lacks) {
 			t.Errorf("%s: Resolve returned %v, want %v containing %q but not %q", row.what, err, row.is, row.has, row.lacks)

@@ -120,6 +120,7 @@ func TestPublishedDeviceIsSeenWhole(t *testing.T) {
 		State: registry.StateInUse, User: ident(1).ID(), Detail: "since breakfast",
 	}
 	deliver(t, publish(t, owner, want), other)
+
 	for what, r := range map[string]*registry.Registry{"owner": owner, "other": other} {
 		got, err := r.Resolve("garage-zwave", nil)
 		if err != nil {
@@ -148,6 +149,7 @@ func TestPublishSendsWhatChanged(t *testing.T) {
 	busy := registry.Device{Name: "a", State: registry.StateInUse}
 	r := node(t, 0)
 	self := ident(0).ID().String()
+
 	for _, step := range []struct {
 		what    string
 		devices []registry.Device
@@ -204,6 +206,7 @@ func TestNameStaysBetweenListAndEntry(t *testing.T) {
 	messages := publish(t, after, registry.Device{Name: "stays", Detail: "of epoch 2"})
 	entry, list := messages[:1], messages[1:]
 	knew, newcomer := node(t, 1), node(t, 2)
+
 	deliver(t, old, knew)
 	deliver(t, list, knew, newcomer)
 	if found, err := knew.Resolve("stays", nil); err != nil || found.Version.Epoch != 1 {
@@ -212,6 +215,7 @@ func TestNameStaysBetweenListAndEntry(t *testing.T) {
 	if found, err := knew.Resolve("goes", nil); !errors.Is(err, registry.ErrNotFound) {
 		t.Errorf("Resolve of a withdrawn device = %+v, %v; want ErrNotFound", found, err)
 	}
+
 	// The replaced entry is not sent to others, and is not accepted from them.
 	if knew.Root() != newcomer.Root() {
 		t.Error("two registries that lack the same entry have different root hashes")
@@ -220,10 +224,12 @@ func TestNameStaysBetweenListAndEntry(t *testing.T) {
 	if found, err := newcomer.Resolve("stays", nil); !errors.Is(err, registry.ErrNotFound) {
 		t.Errorf("old entry delivered after the list: Resolve = %+v, %v; want ErrNotFound", found, err)
 	}
+
 	exchange(t, newcomer, knew)
 	if found, err := newcomer.Resolve("stays", nil); !errors.Is(err, registry.ErrNotFound) {
 		t.Errorf("after an exchange with a node that also lacks the entry: Resolve = %+v, %v; want ErrNotFound", found, err)
 	}
+
 	deliver(t, entry, knew)
 	exchange(t, newcomer, knew)
 	for _, r := range []*registry.Registry{knew, newcomer} {
@@ -249,6 +255,7 @@ func TestStandInGoes(t *testing.T) {
 		}
 		return all
 	}
+
 	for _, step := range []struct {
 		what    string
 		message []registry.Message
@@ -268,6 +275,7 @@ func TestStandInGoes(t *testing.T) {
 	if knew.Root() != after.Root() {
 		t.Error("the member's root hash differs from the owner's")
 	}
+
 	deliver(t, publish(t, after, registry.Device{Name: "b", Detail: "new"}), knew)
 	knew.Forget(ident(0).ID())
 	if have := names(); len(have) > 0 {
@@ -288,6 +296,7 @@ func TestStandInStaysOut(t *testing.T) {
 	}
 	one := machine("1.1")        // sequence: 1 x, 2 list, 3 y, 4 list that refers to 1
 	two := machine("2.1", "2.2") // sequence: 1 x, 2 list, 3 x, 4 y, 5 list that refers to 3
+
 	a, b := node(t, 1), node(t, 2)
 	deliver(t, []registry.Message{two[2], one[2]}, a)
 	deliver(t, two[3:], b)
@@ -295,6 +304,7 @@ func TestStandInStaysOut(t *testing.T) {
 	if a.Root() != b.Root() {
 		t.Errorf("after the exchange one holds %v, the other %v", spokenBy(a, 0), spokenBy(b, 0))
 	}
+
 	deliver(t, two[2:3], a, b)
 	for _, r := range []*registry.Registry{a, b} {
 		if d := r.Devices(); len(d) != 1 || d[0].Device.Detail != "2.2" || r.Root() != a.Root() {
@@ -306,6 +316,7 @@ func TestStandInStaysOut(t *testing.T) {
 func TestLargerEpochSignsAgain(t *testing.T) {
 	r, other := node(t, 0), node(t, 1)
 	publish(t, r, registry.Device{Name: "a"})
+
 	// An earlier run of this node published at epoch 5. The node has no record of that, because its disk was
 	// restored from a backup.
 	ghost := registry.New(registry.Config{Identity: ident(0), Cluster: cluster})
@@ -314,10 +325,12 @@ func TestLargerEpochSignsAgain(t *testing.T) {
 	}
 	messages := publish(t, ghost, registry.Device{Name: "a", Detail: "old"}, registry.Device{Name: "gone"})
 	deliver(t, messages, other)
+
 	merged, err := r.Merge(messages[0].Wire)
 	if err != nil || merged.Outcome != registry.Foreign {
 		t.Errorf("own message of another process: %v, %v; want Foreign", merged.Outcome, err)
 	}
+
 	messages, err = r.SetEpoch(6)
 	if err != nil {
 		t.Fatal(err)
@@ -326,6 +339,7 @@ func TestLargerEpochSignsAgain(t *testing.T) {
 	if d := other.Devices(); len(d) != 1 || d[0].Device.Detail != "" || d[0].Version.Epoch != 6 {
 		t.Errorf("after SetEpoch(6) the other node sees %+v, want one device at epoch 6 without a detail", d)
 	}
+
 	if again, _ := r.SetEpoch(6); again != nil {
 		t.Error("SetEpoch with an unchanged epoch returned messages, want none")
 	}
@@ -340,6 +354,7 @@ func TestPublishLeavesOutWhatBreaksALimit(t *testing.T) {
 		}
 		return m
 	}
+
 	for _, row := range []struct {
 		what string
 		d    registry.Device
@@ -366,6 +381,7 @@ func TestPublishLeavesOutWhatBreaksALimit(t *testing.T) {
 			if (err == nil) != row.ok {
 				t.Errorf("Publish returned %v, want success: %t", err, row.ok)
 			}
+
 			other := node(t, 1)
 			deliver(t, messages, other)
 			if _, err := other.Resolve("good", nil); err != nil {
@@ -376,6 +392,7 @@ func TestPublishLeavesOutWhatBreaksALimit(t *testing.T) {
 			}
 		})
 	}
+
 	_, err := node(t, 0).Publish([]registry.Device{{Name: "a"}, {Name: "a"}})
 	if err == nil {
 		t.Error("Publish accepted two devices with the same name")
@@ -387,15 +404,18 @@ func TestListTooLargeToBroadcastIsHinted(t *testing.T) {
 	for i := range 300 {
 		devices = append(devices, registry.Device{Name: fmt.Sprintf("a-device-with-quite-a-long-name-for-a-serial-adapter-number-%03d", i)})
 	}
+
 	r, other := node(t, 0), node(t, 1)
 	messages, err := r.Publish(devices)
 	if err == nil || len(messages) != 257 {
 		t.Fatalf("publish 300 devices: %d messages, error %v; want 256 and a hint, and an error", len(messages), err)
 	}
+
 	exchange(t, r, other)
 	if len(other.Devices()) != 256 {
 		t.Fatalf("got %d devices after a sync, want 256", len(other.Devices()))
 	}
+
 	hint := publish(t, r, devices[50:256]...)
 	if len(hint) != 1 {
 		t.Fatalf("got %d messages for a removal, want 1", len(hint))
@@ -405,6 +425,7 @@ func TestListTooLargeToBroadcastIsHinted(t *testing.T) {
 			t.Errorf("merge %d of the hint: got %v, %v; want %v", i+1, merged.Outcome, err, want)
 		}
 	}
+
 	exchange(t, other, r)
 	if len(other.Devices()) != 206 || other.Root() != r.Root() {
 		t.Errorf("%d devices after the sync, want 206", len(other.Devices()))
@@ -421,6 +442,7 @@ func TestMergeRefuses(t *testing.T) {
 	elsewhere := registry.New(registry.Config{Identity: ident(0), Cluster: identity.ClusterID{9}})
 	asList := bytes.Clone(good)
 	asList[0] = 3
+
 	for what, wire := range map[string][]byte{
 		"nothing":             nil,
 		"one byte":            {1},
@@ -443,6 +465,7 @@ func TestMergeRefuses(t *testing.T) {
 			t.Errorf("%s: changed the registry", what)
 		}
 	}
+
 	r := node(t, 1)
 	if merged, err := r.Merge([]byte{200, 1, 2, 3}); err != nil || merged.Outcome != registry.Unchanged {
 		t.Errorf("Merge of an unknown message kind = %v, %v; want it ignored", merged, err)
@@ -478,15 +501,18 @@ func TestWatchCoalescesAndStops(t *testing.T) {
 	if !told() || told() {
 		t.Error("several changes did not produce exactly one notification")
 	}
+
 	deliver(t, messages, r)
 	r.SetMembers(members())
 	if told() {
 		t.Error("got a notification although nothing changed")
 	}
+
 	r.SetMembers(members(0))
 	if !told() {
 		t.Error("got no notification when a member went offline")
 	}
+
 	stop()
 	r.SetMembers(members())
 	if told() {

@@ -32,6 +32,7 @@ func house(t *testing.T) *registry.Registry {
 func TestResolve(t *testing.T) {
 	r := house(t)
 	id := func(n int) string { return ident(n).ID().String() }
+
 	for _, row := range []struct {
 		query string
 		owner int // -1: an error is expected
@@ -73,6 +74,7 @@ func TestResolve(t *testing.T) {
 			}
 			continue
 		}
+
 		if !errors.Is(err, row.is) || err.Error() != row.text {
 			t.Errorf("%q: error %q,\nwant %q", row.query, err, row.text)
 		}
@@ -81,11 +83,13 @@ func TestResolve(t *testing.T) {
 
 func TestResolveErrorsCarryWhatTheySay(t *testing.T) {
 	r := house(t)
+
 	_, err := r.Resolve("furnace", nil)
 	var away *registry.AwayError
 	if !errors.As(err, &away) || away.Device.Owner != ident(1).ID() || !away.Device.OwnerAlive {
 		t.Errorf("AwayError = %+v, want a device of server, with the owner alive", away)
 	}
+
 	_, err = r.Resolve("pump@shed", nil)
 	var ambiguous *registry.AmbiguousError
 	if !errors.As(err, &ambiguous) {
@@ -96,6 +100,7 @@ func TestResolveErrorsCarryWhatTheySay(t *testing.T) {
 			t.Errorf("resolve the suggested candidate %q: %v", query, err)
 		}
 	}
+
 	_, err = r.Resolve("zwave@nowhere", nil)
 	var missing *registry.NotFoundError
 	if !errors.As(err, &missing) || missing.Node != "nowhere" {
@@ -148,6 +153,7 @@ func TestResolveByLabels(t *testing.T) {
 	m := members(2)
 	delete(m, ident(5).ID())
 	me.SetMembers(m)
+
 	for _, row := range []struct {
 		query, want string
 		is          error

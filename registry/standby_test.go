@@ -44,6 +44,7 @@ func TestNamesWithStandby(t *testing.T) {
 	const garage, server, shed, away = 0, 1, 3, registry.StateAway
 	type hosts = map[int]standbyHost
 	all, onlyServer := &registry.Nodes{All: true}, &registry.Nodes{IDs: []identity.NodeID{ident(server).ID()}}
+
 	for _, row := range []struct {
 		what                   string
 		has                    hosts
@@ -77,11 +78,13 @@ func TestNamesWithStandby(t *testing.T) {
 			}
 			r.SetMembers(members(row.dead...))
 			opened := &registry.Opened{Owner: ident(garage).ID(), Name: "zwave", Hardware: registry.Hardware{Path: gatewayAddress}, Trusts: row.remembered}
+
 			var listed []string
 			for _, s := range r.Devices() {
 				listed = append(listed, s.OwnerName+map[bool]string{true: "!"}[s.Conflict])
 			}
 			slices.Sort(listed)
+
 			have := []string{foundText(r.Find("zwave", opened)), foundText(r.Find("zwave", nil)), foundText(r.Find("zwave@garage", opened)), strings.Join(listed, " ")}
 			if want := []string{row.again, row.first, row.atGarage, row.listed}; !slices.Equal(have, want) {
 				t.Errorf("again, first, at the garage, listed: %q; want %q", have, want)
@@ -99,6 +102,7 @@ func TestStandbyHasLimits(t *testing.T) {
 		all = append(all, registry.Standby{Name: fmt.Sprint("gateway-", n), Role: registry.RoleWaiting, Allow: registry.Nodes{IDs: make([]identity.NodeID, registry.MaxNodes)}})
 	}
 	all[0].Trusts.IDs = make([]identity.NodeID, registry.MaxNodes+1)
+
 	messages, err := r.SetStandby(all)
 	if len(messages) != 1 {
 		t.Errorf("SetStandby returned %d messages, want 1", len(messages))
@@ -106,10 +110,12 @@ func TestStandbyHasLimits(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), `"gateway-0": a list has more`) || !strings.Contains(err.Error(), `"gateway-39"`) {
 		t.Errorf("SetStandby returned %v, want errors for gateway-0 (list too long) and gateway-39", err)
 	}
+
 	exchange(t, r, other)
 	if len(other.StandbyHosts("gateway-1")) != 1 || len(other.StandbyHosts("gateway-0")) != 0 {
 		t.Errorf("the other node has standby hosts %v for gateway-0 and %v for gateway-1, want none and one", other.StandbyHosts("gateway-0"), other.StandbyHosts("gateway-1"))
 	}
+
 	if again, _ := r.SetStandby(all); len(again) > 0 {
 		t.Error("SetStandby with unchanged gateways returned a message, want none")
 	}

@@ -28,6 +28,7 @@ func TestTwinsAreNotFollowed(t *testing.T) {
 			deliver(t, publish(t, node(t, garage), registry.Device{Name: "zwave", Hardware: stick, HasTwin: row.atGarage, State: registry.StateAway}), r)
 			deliver(t, publish(t, node(t, shed), registry.Device{Name: "zwave", Hardware: stick, HasTwin: row.atShed}), r)
 			r.SetMembers(members())
+
 			if have := foundText(r.Find("zwave", &registry.Opened{Owner: ident(garage).ID(), Name: "zwave", Hardware: stick})); have != row.again {
 				t.Errorf("opened before: %s, want %s", have, row.again)
 			}

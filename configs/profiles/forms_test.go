@@ -15,6 +15,7 @@ func TestForms(t *testing.T) {
 	if err != nil || len(want) != 1 {
 		t.Fatalf("Parse = %+v, %v; want 1 profile", want, err)
 	}
+
 	for _, change := range [][2]string{
 		{`[{vid: "0658"}]`, "{vid: 0x658}"}, {`[{vid: "0658"}]`, `"{vid: 0658}"`}, {`[{vid: "0658"}]`, "[{<<: {vid: 0658}}]"},
 		{"[me]", "me"}, {"  - name", "    name"}, {"meter", "Meter"}, {"9600e71", "9600 7E1"}, {`"off"`, "False"}, {"90s", "1.5 min"},
@@ -24,6 +25,7 @@ func TestForms(t *testing.T) {
 			t.Errorf("Parse with %q = %+v, %v; want %+v", change[1], have, err, want)
 		}
 	}
+
 	bomb := "profiles: [&p {sources: [" + strings.Repeat("a,", 1000) + "]}" + strings.Repeat(",*p", 1000) + "]"
 	if _, err := profiles.Parse("f.yaml", []byte(bomb)); err == nil || !strings.Contains(err.Error(), "alias as a copy") {
 		t.Errorf("alias bomb: got %.200v, want the size limit error", err)

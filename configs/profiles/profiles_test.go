@@ -36,6 +36,7 @@ func TestEmbedded(t *testing.T) {
 	if len(all) < 30 {
 		t.Errorf("got %d profiles, want at least 30", len(all))
 	}
+
 	for _, p := range all {
 		if err := p.Check(); err != nil {
 			t.Error(err)
@@ -45,6 +46,7 @@ func TestEmbedded(t *testing.T) {
 				t.Errorf("%s: invalid recipe: %v", p.Name, err)
 			}
 		}
+
 		for _, source := range p.Sources {
 			if !strings.HasPrefix(source, "https://") {
 				t.Errorf("%s: source %q is not an https URL", p.Name, source)
@@ -58,6 +60,7 @@ func TestEmbedded(t *testing.T) {
 			t.Errorf("%s: name or kind is too long for the registry", p.Name)
 		}
 	}
+
 	files, err := filepath.Glob("*.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -165,8 +168,10 @@ func TestStaleLimits(t *testing.T) {
 				t.Errorf("%s with max_stale %v: %v from the device and %v to it, want %v and %v", p.Name, written, r.MaxStale, r.StaleLimitToDevice(), fromDevice, toDevice)
 			}
 		}
+
 		check(3*s, 3*s, 3*s)
 		check(-1, 0, 0)
+
 		switch p.Kind {
 		case "zwave":
 			check(0, 1500*time.Millisecond, 1500*time.Millisecond)
@@ -209,6 +214,7 @@ func TestRecipes(t *testing.T) {
 			t.Errorf("%s has no recipe %q", tt.profile, tt.recipe)
 			continue
 		}
+
 		var steps []string
 		for _, s := range r.Steps {
 			digit := map[line.Drive]string{line.DriveOn: "1", line.DriveOff: "0", line.DriveUnchanged: "-"}
@@ -218,6 +224,7 @@ func TestRecipes(t *testing.T) {
 			}
 			steps = append(steps, step)
 		}
+
 		if got := strings.Join(steps, " "); got != tt.want || r.Run() != tt.run {
 			t.Errorf("%s %s: DTR and RTS %s for %v, want %s for %v", tt.profile, tt.recipe, got, r.Run(), tt.want, tt.run)
 		}
@@ -251,6 +258,7 @@ recipes:
 	if err != nil || len(got) != 2 {
 		t.Fatalf("Parse = %+v, %v; want 2 profiles", got, err)
 	}
+
 	p := got[0]
 	for _, field := range []struct {
 		name      string
@@ -275,16 +283,19 @@ recipes:
 	if want := []string{"me"}; !slices.Equal(p.Sources, want) {
 		t.Errorf("Sources = %q, want %q", p.Sources, want)
 	}
+
 	if mine, ok := p.Recipe("run"); !ok || len(mine.Steps) != 2 || mine.Steps[0] != (profile.Step{Break: line.DriveOn, Wait: 250 * time.Millisecond}) {
 		t.Errorf("recipe run = %+v, want 2 steps, starting with a 250ms break", mine)
 	}
 	if other, ok := p.Recipe("other"); !ok || len(other.Steps) != 2 {
 		t.Errorf("recipe other = %+v, want the 2 steps of the built-in esp-run", other)
 	}
+
 	all := profile.Overlay(embedded(t), got)
 	if p, ok := profile.Find(all, profile.Candidate{Hardware: registry.Hardware{VID: "1d50", PID: "6018"}, Driver: "cdc_acm"}); ok {
 		t.Errorf("Find returned %s, want no match because cdc-acm is disabled", p.Name)
 	}
+
 	if got, err := profiles.Parse("empty.yaml", []byte("# nothing\n")); err != nil || got != nil {
 		t.Errorf("Parse of an empty file = %v, %v; want nil, nil", got, err)
 	}
@@ -320,10 +331,12 @@ func TestParseRefuses(t *testing.T) {
 			}
 		})
 	}
+
 	_, err := profiles.Parse("f.yaml", []byte(valid+"    dtr: up\n    hold: x\n    sauce: y\n"))
 	if err == nil || strings.Count(err.Error(), "\n") != 0 {
 		t.Errorf("unknown key and invalid values: got %v, want only the error for the key", err)
 	}
+
 	_, err = profiles.Parse("f.yaml", []byte(valid+"    dtr: up\n    hold: x\n"))
 	if err == nil || strings.Count(err.Error(), "\n") != 1 {
 		t.Errorf("two invalid values: got %v, want both errors", err)
@@ -338,6 +351,7 @@ func FuzzParse(f *testing.F) {
 	} {
 		f.Add([]byte(seed))
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		got, err := profiles.Parse("f.yaml", data)
 		if err != nil {
@@ -374,6 +388,7 @@ func table(all []profile.Profile) []byte {
 		"Profiles marked *chip* are for USB serial chips. They don't say which device is behind the chip, so `publish: known` doesn't publish it: " +
 		"use `serialspan publish`.\n\n" +
 		"| Profile | Device | Kind | Matches | Line | DTR, RTS | Effect when an open raises DTR and RTS | max_stale | Resets |\n|---|---|---|---|---|---|---|---|---|\n")
+
 	dash := func(text string) string {
 		if text == "" {
 			return "–"
@@ -391,6 +406,7 @@ func table(all []profile.Profile) []byte {
 		if p.Name == p.Kind {
 			matches = append(matches, "rules with `kind: "+p.Kind+"`, if no other profile matches")
 		}
+
 		kind, drives, stale, pulse := p.Kind, "", "", "none"
 		if p.Generic {
 			kind += ", *chip*"
@@ -408,9 +424,11 @@ func table(all []profile.Profile) []byte {
 		if p.Pulse != "" {
 			pulse = p.Pulse
 		}
+
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %s | %s | %s | %s |\n", p.Name, dash(p.Title), kind, dash(strings.Join(matches, "; ")),
 			dash(p.Line.String()), dash(drives), pulse, dash(stale), dash(strings.Join(recipes, ", ")))
 	}
+
 	b.WriteString("\n## Notes and sources\n")
 	for _, p := range all {
 		fmt.Fprintf(&b, "\n### %s\n\n", p.Name)

@@ -127,6 +127,7 @@ func TestLeftOut(t *testing.T) {
 			t.Errorf("a password is printed: %s", all)
 		}
 	}
+
 	for _, second := range []string{one("tcp,127.0.0.1,1", "/dev/y"), one("tcp,2", "/dev/x,dtr=off"), portWith(), "rotator: &r {accepter: '2'}"} {
 		if imported, err := Read([]byte(portWith()+second), "n", matchPath); err != nil || len(imported.LeftOut) != 1 || strings.Count(imported.Attachments, "- {") != 1 {
 			t.Errorf("%s\nwant one attachment and one connection left out, got error %v and\n%s", second, err, imported.Document())
@@ -161,6 +162,7 @@ func TestInclude(t *testing.T) {
 		}
 		return (&reader{host: inspect(ctx, dir)}).translate(data, "n", matchPath)
 	}
+
 	imported, err := read(t.Context(), "main")
 	for _, want := range []string{"115200n81", "/dev/y", "300n81"} {
 		if !strings.Contains(imported.Rules, want) {
@@ -170,6 +172,7 @@ func TestInclude(t *testing.T) {
 	if late := slices.DeleteFunc(imported.Differences, func(d string) bool { return !strings.Contains(d, "follows an include") }); len(late) != 1 {
 		t.Errorf("notes about connections that follow an include = %q, want 1", late)
 	}
+
 	for name, want := range map[string]string{
 		"circle": "nested more than", "missing": "does not exist", "device": "not a regular file", "home": "environment", "broken": `tab": line 4: `, "wide": "more than 5000 includes",
 	} {
@@ -177,6 +180,7 @@ func TestInclude(t *testing.T) {
 			t.Errorf("%s: read returned %v, want an error containing %q", name, err, want)
 		}
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := read(ctx, "main"); !errors.Is(err, context.Canceled) {
@@ -200,6 +204,7 @@ func TestHost(t *testing.T) {
 			t.Errorf("%+v: want the first connection left out only if access is limited, and the second imported; got error %v and\n%s", row, err, imported.Document())
 		}
 	}
+
 	unreadable := t.TempDir()
 	if err := os.Mkdir(filepath.Join(unreadable, "hosts.deny"), 0o700); err != nil { // a directory, because permissions do not stop root
 		t.Fatal(err)
@@ -207,9 +212,11 @@ func TestHost(t *testing.T) {
 	if imported, err := (&reader{host: inspect(t.Context(), unreadable)}).translate([]byte(portWith()), "n", matchPath); err != nil || imported.HasAttachments() {
 		t.Errorf("unreadable hosts.deny: want no attachments, got error %v and\n%s", err, imported.Document())
 	}
+
 	if !localhost6Line.MatchString("::1\tlocalhost ip6-localhost\n") || localhost6Line.MatchString("::1 ip6-localhost\n127.0.0.1 localhost\n") {
 		t.Error("localhost6Line must match /etc/hosts exactly when it maps localhost to ::1")
 	}
+
 	r := reader{host: &host{localhost6: true}}
 	if imported, err := r.translate([]byte("localhost,1:raw:0:/dev/x"), "n", matchPath); err != nil || imported.Moves[0].Now != "tcp 127.0.0.1:1 [::1]:1" {
 		t.Errorf("want localhost to listen on both 127.0.0.1 and ::1, got error %v and\n%s", err, imported.Document())

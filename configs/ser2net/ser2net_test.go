@@ -41,6 +41,7 @@ func TestRead(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			have, golden := imported.Document(), filepath.Join("testdata", name+".want")
 			if *update {
 				if err := os.WriteFile(golden, []byte(have), 0o644); err != nil {
@@ -54,6 +55,7 @@ func TestRead(t *testing.T) {
 			if have != string(want) {
 				t.Errorf("translation:\n%s\nwant\n%s", have, want)
 			}
+
 			if _, err := load(t, have); err != nil {
 				t.Errorf("the translation is not a valid configuration: %v", err)
 			}
@@ -103,6 +105,7 @@ func fuzz(f *testing.F, pattern string) {
 		}
 		f.Add(data)
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		imported, err := ser2net.Read(data, "garage", byPath)
 		text := imported.Document()

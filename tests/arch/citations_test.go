@@ -19,6 +19,7 @@ func TestArchCitations(t *testing.T) {
 	t.Parallel()
 	texts := []string{"", ".go", ".md", ".yaml", ".txt", ".txtar", ".js", ".mjs", ".py"}
 	read := 0
+
 	err := filepath.WalkDir("../..", func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -28,6 +29,7 @@ func TestArchCitations(t *testing.T) {
 		case !entry.Type().IsRegular() || !slices.Contains(texts, filepath.Ext(path)):
 			return nil
 		}
+
 		text, err := os.ReadFile(path)
 		read++
 		for i, line := range strings.Split(string(text), "\n") {

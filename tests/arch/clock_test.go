@@ -61,6 +61,7 @@ func wallClock(p *typed) []finding {
 	note := func(at ast.Node, what string) {
 		found = append(found, p.find(at, what, "%s: no decision reads the wall clock; if this one makes none, add it to wallReads", what))
 	}
+
 	called, past := map[ast.Expr]bool{}, map[ast.Expr]bool{}
 	p.Each(func(n ast.Node) bool {
 		switch n := n.(type) {
@@ -99,6 +100,7 @@ func wallClock(p *typed) []finding {
 		}
 		return true
 	})
+
 	return found
 }
 
@@ -125,6 +127,7 @@ func (p *typed) clockVariable(fun ast.Expr) (name string, ok bool) {
 	default:
 		return "", false
 	}
+
 	v, ok := p.Info.Uses[id].(*types.Var)
 	if !ok {
 		return "", false
@@ -167,6 +170,7 @@ func (p *typed) wallSelector(s *ast.SelectorExpr, called bool) string {
 			return "struct field " + o.Name()
 		}
 	}
+
 	return ""
 }
 

@@ -25,6 +25,7 @@ func forgotten(packages []*typed) []finding {
 	for _, p := range packages {
 		p.readFields(func(v *types.Var) { read[fieldKey(v)] = true })
 	}
+
 	for _, p := range packages {
 		p.Each(func(n ast.Node) bool {
 			d, ok := n.(*ast.GenDecl)
@@ -37,6 +38,7 @@ func forgotten(packages []*typed) []finding {
 				if !ok || !spec.Name.IsExported() || !strings.HasSuffix(spec.Name.Name, "Config") {
 					continue
 				}
+
 				doc := d.Doc.Text() + spec.Doc.Text()
 				for _, f := range s.Fields.List {
 					for _, name := range f.Names {
@@ -53,6 +55,7 @@ func forgotten(packages []*typed) []finding {
 			return false
 		})
 	}
+
 	return found
 }
 
@@ -68,6 +71,7 @@ func (p *typed) readFields(each func(*types.Var)) {
 			if d, ok := d.(*ast.FuncDecl); ok && slices.Contains([]string{"withDefaults", "setDefaults"}, d.Name.Name) {
 				continue
 			}
+
 			set := map[ast.Expr]bool{}
 			ast.Inspect(d, func(n ast.Node) bool {
 				switch n := n.(type) {

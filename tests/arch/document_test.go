@@ -50,12 +50,14 @@ func TestArchVersions(t *testing.T) {
 		t.Fatal(err)
 	}
 	newest := regexp.MustCompile(`(?m)^## \[(\d\S*)\]`).FindStringSubmatch(string(text))[1]
+
 	named := regexp.MustCompile(`(?:serialspan/serialspan:|version[:=] ?")(\d[\w.]*)`)
 	for _, file := range []string{"../docs/containers.md", "container/compose.yaml", "kubernetes/serialspan.yaml", "home-assistant/serialspan/Dockerfile", "home-assistant/serialspan/config.yaml"} {
 		text, err := os.ReadFile(filepath.Join("../..", "deploy", file))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		versions := named.FindAllStringSubmatch(string(text), -1)
 		if len(versions) == 0 {
 			t.Errorf("deploy/%s names no version", file)

@@ -115,6 +115,7 @@ func logAttributes(p *typed) (keys []string, found []finding) {
 			found = append(found, p.find(e, "key "+k, "log key %q is not in logKeys of arch_logs_test.go", k))
 		}
 	}
+
 	pairs := func(args []ast.Expr) {
 		for i := 0; i < len(args); i++ {
 			if !p.isA(args[i], "log/slog.Attr") {
@@ -123,6 +124,7 @@ func logAttributes(p *typed) (keys []string, found []finding) {
 			}
 		}
 	}
+
 	p.Each(func(n ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
@@ -132,6 +134,7 @@ func logAttributes(p *typed) (keys []string, found []finding) {
 		if !ok {
 			return true
 		}
+
 		if slices.Contains(makesAttribute, name) {
 			key(call.Args[0])
 		}
@@ -139,12 +142,14 @@ func logAttributes(p *typed) (keys []string, found []finding) {
 		if !ok || len(call.Args) < first {
 			return true
 		}
+
 		if first > 0 && name != "Group" {
 			v := p.Info.Types[call.Args[first-1]].Value
 			if v != nil && strings.IndexFunc(constant.StringVal(v), unicode.IsUpper) == 0 {
 				found = append(found, p.find(call, "event", "log event %s begins with a capital", v))
 			}
 		}
+
 		args := call.Args[first:]
 		if call.Ellipsis.IsValid() {
 			list, ok := p.attributeList(args[len(args)-1])
@@ -156,6 +161,7 @@ func logAttributes(p *typed) (keys []string, found []finding) {
 		pairs(args)
 		return true
 	})
+
 	return keys, found
 }
 
@@ -211,6 +217,7 @@ func (p *typed) attributeList(e ast.Expr) (elements []ast.Expr, ok bool) {
 		})
 		return elements, ok
 	}
+
 	return nil, false
 }
 

@@ -55,6 +55,7 @@ func checkShell(_ *testing.T, b manual.Block) error {
 	if out, err := exec.Command("sh", "-n", "-c", b.Text).CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
+
 	makefile, err := os.ReadFile("../../Makefile")
 	if err != nil {
 		return err
@@ -64,6 +65,7 @@ func checkShell(_ *testing.T, b manual.Block) error {
 		if !isScript && words[0] != "make" && path.Base(words[0]) != "serialspan" && !slices.Contains(otherPrograms, words[0]) {
 			return fmt.Errorf("otherPrograms lacks %s", words[0])
 		}
+
 		for i, word := range words {
 			if words[0] == "make" && i > 0 && !strings.Contains(word, "=") && !bytes.Contains(makefile, []byte("\n"+word+":")) {
 				return fmt.Errorf("make has no target %s", word)
@@ -73,6 +75,7 @@ func checkShell(_ *testing.T, b manual.Block) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -86,11 +89,13 @@ func TestArchManualCommands(t *testing.T) {
 		}
 		return nil
 	}
+
 	for _, wrong := range []string{"stats", "monitor x --write f", "attach", "attach a b", "secret turn"} {
 		if accept("manual-accept", strings.Fields(wrong)) == nil {
 			t.Errorf("the invalid command serialspan %s was accepted", wrong)
 		}
 	}
+
 	for _, p := range manual.Pages(t) {
 		for _, m := range inlineCode.FindAllStringSubmatch(p.Prose, -1) {
 			for _, words := range manual.ShellCommands(strings.ReplaceAll(m[1], "\n", " ")) {
@@ -101,6 +106,7 @@ func TestArchManualCommands(t *testing.T) {
 				}
 			}
 		}
+
 		var run [][]string
 		for _, b := range p.Blocks {
 			for _, words := range manual.ShellCommands(b.Text) {
@@ -115,6 +121,7 @@ func TestArchManualCommands(t *testing.T) {
 				}
 			}
 		}
+
 		if len(run) > 0 {
 			t.Run(p.Path, func(t *testing.T) {
 				t.Parallel()
@@ -140,6 +147,7 @@ func manualCluster(t *testing.T) *lab.Agent {
 			"devices": lab.Settings{"rules": rules},
 		})
 	}
+
 	var rules []lab.Settings
 	for _, name := range names {
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": lab.NewTTY(t).Path}, "name": name, "history": "64kB"})
@@ -148,6 +156,7 @@ func manualCluster(t *testing.T) *lab.Agent {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	server := start("server", []string{fmt.Sprint(status.Listen)}, []lab.Settings{})
 	for _, name := range names {
 		server.WaitDevice(name)
@@ -168,6 +177,7 @@ func runFromManual(t *testing.T, agent *lab.Agent, shown []string) {
 			args[i] = "127.0.0.1:0"
 		}
 	}
+
 	switch {
 	case args[0] == "import": // use a separate file, or the agent would start listening on ser2net's port
 		config = lab.WriteTemp(t, "control: {socket: none.sock}\n")
@@ -175,6 +185,7 @@ func runFromManual(t *testing.T, agent *lab.Agent, shown []string) {
 	case slices.Contains(args, "remove"):
 		args = append(args, "--yes")
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	output := &lab.Buffer{}
@@ -183,6 +194,7 @@ func runFromManual(t *testing.T, agent *lab.Agent, shown []string) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	if args[0] == "monitor" { // runs until Ctrl-C
 		wait.For(t, "the first line of monitor", func() error {
 			if output.String() == "" {
@@ -192,6 +204,7 @@ func runFromManual(t *testing.T, agent *lab.Agent, shown []string) {
 		})
 		_ = cmd.Process.Signal(os.Interrupt) // if it has already exited, Wait reports why
 	}
+
 	// doctor exits with 1 for a finding, and the test's host may have one, such as a wrong clock.
 	if err := cmd.Wait(); err != nil && (args[0] != "doctor" || cmd.ProcessState.ExitCode() != 1) {
 		t.Errorf("serialspan %s: %v\n%s", strings.Join(shown, " "), err, output)

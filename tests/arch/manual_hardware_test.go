@@ -19,6 +19,7 @@ func TestArchManualMatchesHardware(t *testing.T) {
 			texts[b.Where] = b.Text
 		}
 	}
+
 	examples, _ := filepath.Glob("../../configs/examples/*.yaml")
 	for _, file := range append(examples, "../../configs/starter.go") {
 		text, err := os.ReadFile(file)
@@ -27,6 +28,7 @@ func TestArchManualMatchesHardware(t *testing.T) {
 		}
 		texts[file] = string(text)
 	}
+
 	byNumber := regexp.MustCompile(`path\W{1,5}/dev/tty(USB|ACM)\d`)
 	for where, text := range texts {
 		if found := byNumber.FindString(text); found != "" {

@@ -84,6 +84,7 @@ func checkTranscript(t *testing.T, b manual.Block) error {
 	if b.Page != "docs/getting-started.md" && b.Page != "README.md" {
 		return errors.New("TestReadme runs only the transcripts of docs/getting-started.md")
 	}
+
 	text, err := os.ReadFile("../../docs/getting-started.md")
 	if err != nil {
 		t.Fatal(err)
@@ -152,11 +153,13 @@ func checkAppOptions(t *testing.T, b manual.Block) error {
 	if err := errors.Join(err, yaml.Unmarshal(text, &app), yaml.Unmarshal([]byte(b.Text), &options)); err != nil {
 		return err
 	}
+
 	for key, schema := range app.Schema { // a block with the secret is a complete file, so it must set all required options
 		if word, _ := schema.(string); options["secret"] != nil && options[key] == nil && !strings.HasSuffix(word, "?") {
 			return fmt.Errorf("the Supervisor misses the option %s", key)
 		}
 	}
+
 	var settings []configs.Setting
 	for key, value := range options {
 		text, err := json.Marshal(value)
@@ -166,6 +169,7 @@ func checkAppOptions(t *testing.T, b manual.Block) error {
 		if word, ok := value.(string); ok {
 			text = []byte(word)
 		}
+
 		if items, ok := app.Schema[key].([]any); ok {
 			if unknown := manual.UnknownKeys(value, items[0]); len(unknown) > 0 {
 				return fmt.Errorf("the Supervisor drops %v of %s", unknown, key)
@@ -175,6 +179,7 @@ func checkAppOptions(t *testing.T, b manual.Block) error {
 			settings = append(settings, configs.Setting{Source: "option " + key, Key: strings.Replace(key, "_", ".", 1), Value: string(text)})
 		}
 	}
+
 	return manual.LoadConfig(t, "{}", settings...)
 }
 
@@ -213,6 +218,7 @@ func brokenLinks(pages []manual.Page, p manual.Page) (broken []string) {
 		default:
 			file = path.Join(path.Dir(p.Path), file)
 		}
+
 		_, err := fs.Stat(os.DirFS("../.."), file)
 		hasAnchor := func(target manual.Page) bool { return target.Path == file && slices.Contains(anchors(target), anchor) }
 		if err != nil || anchor != "" && !slices.ContainsFunc(pages, hasAnchor) {
@@ -243,6 +249,7 @@ func TestArchManualControlAPI(t *testing.T) {
 	if !ok {
 		t.Fatal("the package comment of bridge/client has no heading")
 	}
+
 	printer := comment.Printer{HeadingLevel: 2, HeadingID: func(*comment.Heading) string { return "" }}
 	want := "# Control API\n\n<!-- Made from bridge/client by \"" + command + "\"; do not edit. -->\n\n" +
 		"The agent serves this API at `control.socket`, by default `/run/serialspan/agent.sock`. The capitalised names are types of\n" +
@@ -253,6 +260,7 @@ func TestArchManualControlAPI(t *testing.T) {
 	for code := client.Failed; code == client.Failed || code.String() != client.Failed.String(); code++ {
 		want += fmt.Sprintf("| `%s` | %d | %d |\n", code.String(), code.HTTPStatus(), code.ExitCode())
 	}
+
 	if *update {
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -286,6 +294,7 @@ func TestArchManualBite(t *testing.T) {
 			t.Errorf("%s: errors %v, want one", name, errs)
 		}
 	}
+
 	p := manual.Parse("docs/pty.md", "# A `b`, c\n[1](#a-b-c) [2](#d) [3](../Makefile) [4](none.md) [5](https://example.net/none)\n")
 	if broken := brokenLinks([]manual.Page{p}, p); !slices.Equal(broken, []string{"#d", "none.md"}) {
 		t.Errorf("broken links = %q, want #d and none.md", broken)

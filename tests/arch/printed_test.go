@@ -74,6 +74,7 @@ func (p *typed) eachVerb(call *ast.CallExpr, visit func(before, verb string, arg
 	if signature.Params().At(at).Name() != "format" {
 		return false
 	}
+
 	format, rest := p.Text(call.Args[at]), call.Args[at+1:]
 	for _, span := range formatVerb.FindAllStringIndex(format, -1) {
 		verb := format[span[0]:span[1]]
@@ -95,6 +96,7 @@ func unquotedWords(p *typed) (found []finding) {
 			found = append(found, p.find(word, "word", "%s is a word of a command that people copy: write naming.ShellWord(%[1]s), with %%s", types.ExprString(word)))
 		}
 	}
+
 	p.Each(func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.CallExpr:
@@ -118,6 +120,7 @@ func unescapedPrints(p *typed) (found []finding) {
 			found = append(found, p.find(e, "print", "%s is printed as it is: write naming.Printable(%[1]s), or use a method of output.Page", types.ExprString(e)))
 		}
 	}
+
 	p.Each(func(n ast.Node) bool {
 		name, args := gosource.CallOf(n)
 		if !strings.HasPrefix(name, "fmt.Fprint") || strings.HasPrefix(types.ExprString(args[0]), "output.Escaping(") {

@@ -36,6 +36,7 @@ func TestArchProblemCodes(t *testing.T) {
 			})
 		})
 	}
+
 	page, err := os.ReadFile("../../docs/reference/problem-codes.md")
 	if err != nil {
 		t.Fatal(err)
@@ -48,6 +49,7 @@ func TestArchProblemCodes(t *testing.T) {
 			t.Errorf("docs/reference/problem-codes.md has an empty cell for %s; give its meaning and a next step", code)
 		}
 	}
+
 	if len(codes) == 0 {
 		t.Fatal("mesh/problem has no codes")
 	}
@@ -63,6 +65,7 @@ func TestArchProblemCodes(t *testing.T) {
 		}
 		delete(rows, code)
 	}
+
 	for code := range rows {
 		t.Errorf("docs/reference/problem-codes.md has a row for the unknown code %s", code)
 	}

@@ -64,6 +64,7 @@ func leaks(p *typed, tests string) []finding {
 	if strings.Contains(tests, "goleak.VerifyTestMain(m)") {
 		return nil
 	}
+
 	var found []finding
 	p.Each(func(n ast.Node) bool {
 		starts := false
@@ -74,6 +75,7 @@ func leaks(p *typed, tests string) []finding {
 			f, ok := p.Info.Uses[n.Sel].(*types.Func)
 			starts = ok && slices.Contains([]string{"(*sync.WaitGroup).Go", "(*golang.org/x/sync/errgroup.Group).Go", "time.AfterFunc", "context.AfterFunc"}, f.FullName())
 		}
+
 		if starts && found == nil {
 			f := p.find(n, "goleak", "the package starts goroutines; its tests have no TestMain with goleak.VerifyTestMain(m)")
 			f.text, f.file, f.line = f.String(), p.Name(), 0
@@ -104,6 +106,7 @@ func unfuzzedDecoder(p *typed, tests string) []finding {
 	if fuzzTarget.MatchString(tests) {
 		return nil
 	}
+
 	var found []finding
 	note := func(n ast.Node, name string) {
 		if found == nil {
@@ -112,6 +115,7 @@ func unfuzzedDecoder(p *typed, tests string) []finding {
 			found = []finding{f}
 		}
 	}
+
 	p.Each(func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.FuncDecl:

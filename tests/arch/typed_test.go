@@ -47,11 +47,13 @@ var typedHouse = sync.OnceValues(func() ([]*typed, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var packages []*typed
 	for _, l := range all {
 		if !l.Ours() || len(l.GoFiles) == 0 {
 			continue
 		}
+
 		sources := map[string]string{}
 		for _, name := range l.GoFiles {
 			text, err := os.ReadFile(filepath.Join(l.Dir, name))
@@ -60,12 +62,14 @@ var typedHouse = sync.OnceValues(func() ([]*typed, error) {
 			}
 			sources[name] = string(text)
 		}
+
 		p, err := gosource.TypeCheck(l, sources, all)
 		if err != nil {
 			return nil, err
 		}
 		packages = append(packages, &typed{p})
 	}
+
 	slices.SortFunc(packages, func(a, b *typed) int { return cmp.Compare(a.Name(), b.Name()) })
 	return packages, nil
 })
@@ -110,6 +114,7 @@ func unexcused(findings []finding, exceptions []exception) []string {
 			left = append(left, f.String())
 		}
 	}
+
 	for _, e := range exceptions {
 		for _, use := range e.uses {
 			if !needed[e.file+" "+use] {

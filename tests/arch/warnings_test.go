@@ -28,6 +28,7 @@ func TestArchWarnings(t *testing.T) {
 			if err != nil || !strings.HasSuffix(path, ".go") || isTest {
 				return err
 			}
+
 			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 			if err != nil {
 				return err
@@ -41,6 +42,7 @@ func TestArchWarnings(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	text, err := os.ReadFile(warningsFile)
 	if err != nil {
 		t.Fatal(err)
@@ -99,6 +101,7 @@ func compareWarnings(logged map[string]bool, list string) (wrong []string) {
 			event, verdicts[line] = line, ""
 		}
 	}
+
 	for _, event := range slices.Sorted(maps.Keys(logged)) {
 		if v := verdicts[event]; !strings.HasPrefix(v, "problem in status: ") && !strings.HasPrefix(v, "not in status: ") {
 			wrong = append(wrong, "add this line, and below it a tab and \"problem in status: WHICH\" or \"not in status: WHY\"\n"+event)
@@ -126,10 +129,12 @@ func run() {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	logged := map[string]bool{}
 	for _, event := range warningsOf(file) {
 		logged[event] = true
 	}
+
 	var events []string
 	for _, wrong := range compareWarnings(logged, "# comment\nlisted\n\tnot in status: why\nundecided\n\tmaybe\ngone\n\tnot in status: why\n") {
 		_, event, _ := strings.Cut(wrong, "\n")

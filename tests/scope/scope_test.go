@@ -23,6 +23,7 @@ func TestSelection(t *testing.T) {
 	} {
 		t.Setenv(scope.AllVariable, row.all)
 		out, err := exec.Command("go", strings.Fields("test -vet=off -v "+row.args)...).CombinedOutput()
+
 		var ran []string
 		for _, match := range regexp.MustCompile(`--- (?:PASS|SKIP): (\S+)`).FindAllStringSubmatch(string(out), -1) {
 			ran = append(ran, match[1])

@@ -33,6 +33,7 @@ func TestFew(t *testing.T) {
 	if got := slices.Collect(seeds.Few(t, 5)); !slices.Equal(got, want[:2]) {
 		t.Errorf("a plain go test has the seeds %v, want %v", got, want[:2])
 	}
+
 	t.Setenv(scope.AllVariable, "1")
 	if testing.Short() {
 		want = want[:2]
@@ -40,10 +41,12 @@ func TestFew(t *testing.T) {
 	if got := slices.Collect(seeds.Few(t, 5)); !slices.Equal(got, want) {
 		t.Errorf("the gate has the seeds %v, want %v", got, want)
 	}
+
 	set(t, "3", "")
 	if a, b := slices.Collect(seeds.Few(t, 5)), slices.Collect(seeds.Few(t, 5)); len(a) != 15 || a[0] == b[0] {
 		t.Errorf("two soaks have the seeds %v and %v, want 15 fresh ones each", a, b)
 	}
+
 	set(t, "3", "0")
 	if got := slices.Collect(seeds.Few(t, 5)); !slices.Equal(got, []uint64{0}) {
 		t.Errorf("seeds with SERIALSPAN_SEED=0 = %v, want only 0", got)
@@ -67,6 +70,7 @@ func TestFailureNamesItsSeed(t *testing.T) {
 	if r.cleanup(); r.logged != "repeat with SERIALSPAN_SEED=3" {
 		t.Errorf("Few logged %q, want a hint to repeat with seed 3", r.logged)
 	}
+
 	r = &recorder{TB: t}
 	seeds.One(r)
 	r.failed = true

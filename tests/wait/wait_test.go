@@ -36,6 +36,7 @@ func TestWait(t *testing.T) {
 			return nil
 		}
 	}
+
 	waitFor := func(tb testing.TB, at time.Time) { wait.For(tb, "the stick", check(at)) }
 	within := func(tb testing.TB, at time.Time) { wait.Within(tb, "the stick", time.Second, check(at)) }
 	until := func(tb testing.TB, at time.Time) {
@@ -46,6 +47,7 @@ func TestWait(t *testing.T) {
 	virtual := func(tb testing.TB, at time.Time) {
 		wait.InVirtualTime(tb, time.Minute, "the stick", func() bool { return check(at)() == nil })
 	}
+
 	for _, test := range []struct {
 		name        string
 		wait        func(testing.TB, time.Time)
@@ -77,6 +79,7 @@ func TestWait(t *testing.T) {
 					test.wait(r, start.Add(test.comes))
 				}()
 				<-ended
+
 				late := time.Since(start) - test.ends
 				if r.said != test.says || late < 0 || late > min(test.ends/5, 25*time.Millisecond) {
 					t.Errorf("the wait ended after %v with the failure %q, want about %v and %q", test.ends+late, r.said, test.ends, test.says)

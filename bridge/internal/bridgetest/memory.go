@@ -38,6 +38,7 @@ type deadline struct {
 func (q *Queue) setDeadline(d *deadline, t time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if d.timer != nil {
 		d.timer.Stop()
 	}
@@ -45,12 +46,14 @@ func (q *Queue) setDeadline(d *deadline, t time.Time) {
 	if t.IsZero() {
 		return
 	}
+
 	wait := time.Until(t)
 	if wait <= 0 {
 		d.passed = true
 		q.changed.Broadcast()
 		return
 	}
+
 	var timer *time.Timer
 	timer = time.AfterFunc(wait, func() {
 		q.mu.Lock()

@@ -50,12 +50,14 @@ func (w *World) TryOwner(as identity.NodeID, open session.Open) (*Peer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Peer{w: w, conn: conn, Ended: make(chan error, 1), end: session.NewEnd(0), began: time.Now()}
 	if open.ID == (session.ID{}) {
 		peers++
 		open.ID = session.ID{as[0], peers}
 	}
 	open.Protocol, open.Window = session.Protocol, session.DefaultWindow
+
 	frame, err := session.AppendOpen(nil, open)
 	if err != nil {
 		return nil, err
@@ -63,6 +65,7 @@ func (w *World) TryOwner(as identity.NodeID, open session.Open) (*Peer, error) {
 	if _, err := conn.Write(frame); err != nil {
 		return nil, err
 	}
+
 	f, rest, err := p.frame(nil)
 	if err != nil {
 		return nil, err
@@ -74,12 +77,14 @@ func (w *World) TryOwner(as identity.NodeID, open session.Open) (*Peer, error) {
 		}
 		return nil, err
 	}
+
 	if p.Accept, err = session.ParseAccept(f.Payload); err != nil {
 		return nil, err
 	}
 	if err := p.end.Connect(0, p.Accept.Next, p.Accept.Window); err != nil {
 		return nil, err
 	}
+
 	w.Running.Go(func() { p.Ended <- p.read(rest) })
 	return p, nil
 }
@@ -98,6 +103,7 @@ func (w *World) ImpostorWith(conn net.Conn, accept session.Accept) (*Peer, error
 	if err != nil {
 		return nil, err
 	}
+
 	accept.Protocol = session.Protocol
 	accept.ID = open.ID
 	accept.Window = session.DefaultWindow
@@ -109,6 +115,7 @@ func (w *World) ImpostorWith(conn net.Conn, accept session.Accept) (*Peer, error
 	if _, err := conn.Write(frame); err != nil {
 		return nil, err
 	}
+
 	if err := p.end.Connect(0, 0, open.Window); err != nil {
 		return nil, err
 	}
@@ -140,6 +147,7 @@ func (p *Peer) read(rest []byte) error {
 			return err
 		}
 		rest = more
+
 		p.mu.Lock()
 		now := time.Since(p.began)
 		e, err := p.end.Input(now, f)
@@ -157,6 +165,7 @@ func (p *Peer) read(rest []byte) error {
 			p.end.Delivered(now, n)
 		}
 		p.mu.Unlock()
+
 		if e.Close != nil {
 			return e.Close
 		}

@@ -101,11 +101,13 @@ func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 	}
 	taking()
 	q.mu.Unlock()
+
 	if stall != nil {
 		if <-stall; q.Len() == 0 {
 			return p.ReadTaking(b, taking)
 		}
 	}
+
 	n, err := q.Read(b)
 	p.mu.Lock()
 	taken, letGo := p.taken, p.letGo

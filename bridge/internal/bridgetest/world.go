@@ -96,11 +96,13 @@ func (w *World) startOwner(config publish.Config) {
 		}
 		return present, nil
 	}
+
 	config.Policy.Profiles = withSticks(config.Policy.Profiles)
 	if config.Ports.Exists == nil {
 		config.Ports.Exists = func(string) bool { return false }
 	}
 	config.Ports.Open, config.Ports.Look = w.open, w.look
+
 	also := config.OnDevices
 	config.OnDevices = func(d []registry.Device) {
 		w.mu.Lock()
@@ -110,6 +112,7 @@ func (w *World) startOwner(config publish.Config) {
 			also(d)
 		}
 	}
+
 	config.Logger = w.Logger("owner")
 	publisher := publish.New(config)
 	w.OwnerCtx, w.ownerStop = context.WithCancel(w.Ctx)
@@ -244,6 +247,7 @@ func (w *World) dial(_ context.Context, from identity.NodeID) (net.Conn, error) 
 	if w.Down {
 		return nil, ErrCut
 	}
+
 	a, b := NewStreams(65536)
 	if w.Fragile != nil {
 		a.In.left, a.Out.left = 200+w.Fragile.IntN(40000), 200+w.Fragile.IntN(40000)
@@ -253,6 +257,7 @@ func (w *World) dial(_ context.Context, from identity.NodeID) (net.Conn, error) 
 		a.Out.Freeze()
 	}
 	w.Streams = append(w.Streams, a)
+
 	serve, publisher, ctx := w.Serve, w.Publisher, w.OwnerCtx
 	if serve == nil {
 		serve = func(conn net.Conn) { _ = publisher.Serve(ctx, conn, from) }

@@ -16,6 +16,7 @@ func FuzzParse(f *testing.F) {
 	for _, text := range []string{"a: &a [b]\nc: *a\n", "&a [*a]", "a: {{.B}}-c\n", "a: []\n- b\n", "a: '{b: c}'", "\xff\xfea\x00", "a: \"b\nc: d\n", "'{'", "a\n---\nb"} {
 		f.Add([]byte(text))
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		root, err := yamlfile.Parse(data)
 		if err != nil {
@@ -25,6 +26,7 @@ func FuzzParse(f *testing.F) {
 			}
 			return
 		}
+
 		nodes := 0
 		var visit func(n *yaml.Node)
 		visit = func(n *yaml.Node) {
@@ -41,6 +43,7 @@ func FuzzParse(f *testing.F) {
 				visit(child)
 			}
 		}
+
 		if root != nil {
 			visit(root)
 		}

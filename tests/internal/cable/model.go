@@ -114,6 +114,7 @@ func (m *Model) Do(b Burst) (results []string, isSent bool) {
 		lines = append(lines, m.inForce)
 		order += map[string]string{"write": "w", "set": "s", "speed": "s", "flush": "f"}[s.Verb]
 	}
+
 	if reopens(b) && len(m.Trace) > from && m.Trace[from].Lines == nil && m.differs("reopen") {
 		m.Trace[from].Optional, m.Trace[from+1].Optional = true, true
 	}
@@ -124,6 +125,7 @@ func (m *Model) Do(b Burst) (results []string, isSent bool) {
 			}
 		}
 	}
+
 	return results, b[len(b)-1].Verb == "drain" && !m.differs("drain")
 }
 
@@ -162,6 +164,7 @@ func (m *Model) call(s Step) string {
 	case isTTYCall && m.differs("no-tty"):
 		return NoCall
 	}
+
 	switch s.Verb {
 	case "open":
 		return m.open()
@@ -277,12 +280,14 @@ func (m *Model) set(wanted line.Settings) string {
 		m.drive(0)
 		return OK
 	}
+
 	if framed := wanted.WithFrameOf(FirstLine()); framed != wanted && m.differs("framing") {
 		wanted = framed
 	}
 	if wanted.Baud > 3_000_000 && m.differs("divisor") {
 		wanted.Baud = 9600
 	}
+
 	result, real := OK, withBaud(wanted, CP2102N(wanted.Baud))
 	if !isNear(real.Baud, wanted.Baud) {
 		if m.differs("refused-undone") {
@@ -295,6 +300,7 @@ func (m *Model) set(wanted line.Settings) string {
 			wanted = real
 		}
 	}
+
 	switch {
 	case wanted != m.shown:
 		m.instead = nil

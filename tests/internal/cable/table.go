@@ -35,11 +35,13 @@ func NewTable(page string) (Table, error) {
 		if !isNamed || !strings.HasPrefix(row, "| ") {
 			continue
 		}
+
 		label, _, _ := strings.Cut(comment, "-->")
 		cells := append([]string{label}, strings.Split(strings.Trim(strings.ReplaceAll(row, "`", ""), "| "), " | ")...)
 		if len(cells) != 4 || slices.Contains(cells, "") {
 			return nil, fmt.Errorf("row %q: want ways, a difference, a reason and a name", text)
 		}
+
 		ways := Ways()
 		if cells[1] != "all" {
 			ways = nil
@@ -54,5 +56,6 @@ func NewTable(page string) (Table, error) {
 			table[way] = append(table[way], cells[0])
 		}
 	}
+
 	return table, nil
 }

@@ -20,6 +20,7 @@ func (m *Model) Walk(h History, play func(Burst)) {
 			play(b)
 		}
 	}
+
 	for _, b := range h {
 		if m.opens == 0 && needsPort(b) {
 			step("open; write Y")

@@ -22,6 +22,7 @@ func Dir(name string, make func(dir string) error) (string, error) {
 	if _, err := os.Stat(dir); err == nil {
 		return dir, nil
 	}
+
 	if err := os.MkdirAll(cache, 0o755); err != nil {
 		return "", err
 	}
@@ -33,6 +34,7 @@ func Dir(name string, make func(dir string) error) (string, error) {
 	if _, err := os.Stat(dir); err == nil {
 		return dir, nil
 	}
+
 	fresh, err := os.MkdirTemp(cache, "installing-")
 	if err != nil {
 		return "", err

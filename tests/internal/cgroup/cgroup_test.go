@@ -25,6 +25,7 @@ func startIn(t *testing.T, script string) (Group, *exec.Cmd) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.Command("sh", "-c", script)
 	t.Cleanup(func() {
 		if err := group.Remove(); err != nil {

@@ -54,6 +54,7 @@ func Start(cmd *exec.Cmd, offset time.Duration) (*Process, error) {
 	if runtime.GOARCH != "amd64" {
 		return nil, fmt.Errorf("set the clock of %s: on %s: %w", cmd.Path, runtime.GOARCH, errors.ErrUnsupported)
 	}
+
 	// The thread that starts the child is its tracer.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -64,6 +65,7 @@ func Start(cmd *exec.Cmd, offset time.Duration) (*Process, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	p := &Process{pid: cmd.Process.Pid}
 	err := p.waitForExec()
 	if err == nil {
@@ -123,6 +125,7 @@ func (p *Process) patch(offset time.Duration) error {
 	if _, err := memory.ReadAt(image, low); err != nil {
 		return fmt.Errorf("read the vDSO: %w", err)
 	}
+
 	at, size, err := find(image)
 	if err != nil {
 		return err
@@ -131,6 +134,7 @@ func (p *Process) patch(offset time.Duration) error {
 	if uint64(len(code)) > size {
 		return fmt.Errorf("%s has %d bytes, %d are needed: %w", function, size, len(code), errors.ErrUnsupported)
 	}
+
 	p.offset = offsetAt
 	return p.write(low+at, code)
 }

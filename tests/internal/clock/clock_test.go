@@ -57,6 +57,7 @@ func start(t *testing.T, offset time.Duration) child {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	process, err := clock.Start(cmd, offset)
 	if errors.Is(err, errors.ErrUnsupported) {
 		lab.Skip(t, err.Error())
@@ -101,6 +102,7 @@ func TestClock(t *testing.T) {
 	if wall.UTC().Year() != 2016 {
 		t.Errorf("the child is in %d, want 2016", wall.UTC().Year())
 	}
+
 	for _, offset := range []time.Duration{10 * year, -10 * year, 0} {
 		if err := c.Step(offset); err != nil {
 			t.Fatal(err)

@@ -57,6 +57,7 @@ func read(in io.Reader, out io.Writer) (covered map[string]string, well bool) {
 	covered, well = map[string]string{}, true
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, 16<<20)
+
 	for lines.Scan() {
 		line := lines.Text()
 		m := outcome.FindStringSubmatch(line)
@@ -77,6 +78,7 @@ func read(in io.Reader, out io.Writer) (covered map[string]string, well bool) {
 			fmt.Fprintln(out, line)
 		}
 	}
+
 	if err := lines.Err(); err != nil {
 		fmt.Fprintln(out, err)
 		well = false
@@ -96,6 +98,7 @@ func measure(covered map[string]string) ([]row, error) {
 	if len(covered) == 0 {
 		return nil, nil
 	}
+
 	arguments := []string{"list", "-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles,Module"}
 	for path := range covered {
 		arguments = append(arguments, path)
@@ -104,6 +107,7 @@ func measure(covered map[string]string) ([]row, error) {
 	if err != nil {
 		return nil, fmt.Errorf("go list: %w", err)
 	}
+
 	var rows []row
 	for d := json.NewDecoder(bytes.NewReader(text)); ; {
 		var p listed
@@ -112,6 +116,7 @@ func measure(covered map[string]string) ([]row, error) {
 		} else if err != nil {
 			return nil, fmt.Errorf("go list: %w", err)
 		}
+
 		r := row{name: p.ImportPath, coverage: covered[p.ImportPath]}
 		if p.Module != nil {
 			r.name = strings.TrimPrefix(p.ImportPath, p.Module.Path+"/")
@@ -132,6 +137,7 @@ func measure(covered map[string]string) ([]row, error) {
 		}
 		rows = append(rows, r)
 	}
+
 	slices.SortFunc(rows, func(a, b row) int { return cmp.Compare(a.name, b.name) })
 	return rows, nil
 }
@@ -146,6 +152,7 @@ func count(path string) (lines, exported int, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
+
 	note := func(name *ast.Ident) {
 		if name.IsExported() {
 			exported++
@@ -170,6 +177,7 @@ func count(path string) (lines, exported int, err error) {
 			}
 		}
 	}
+
 	return bytes.Count(text, []byte("\n")), exported, nil
 }
 

@@ -25,6 +25,7 @@ FAIL
 coverage: 12.0% of statements
 FAIL	example.net/e	0.1s
 `
+
 	for _, test := range []struct {
 		name, in string
 		covered  map[string]string
@@ -68,10 +69,12 @@ func D() {}
 	if err := os.WriteFile(path, []byte(source), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	lines, exported, err := count(path)
 	if lines != 9 || exported != 3 || err != nil {
 		t.Errorf("counted %d lines, %d exported names, %v; want 9, 3", lines, exported, err)
 	}
+
 	var out strings.Builder
 	table(&out, []row{{"a", 9, 3, 20, "81.2%"}, {"b", 1, 0, 0, "-"}})
 	const want = `  lines  exported  test lines  covered  package

@@ -82,6 +82,7 @@ func start(tb testing.TB, host *lab.Host, manager string, shown map[string]strin
 	if err != nil {
 		lab.Skip(tb, fmt.Sprintf("needs Debian's packages: %v", err))
 	}
+
 	m := &Machine{tb: tb, host: host, manager: manager, groups: newGroup(tb)}
 	m.boot = []string{"--cgroup", "--mount", "--uts", "--ipc", "/bin/sh", "-c", bootScript, "boot", lower, tb.TempDir(), manager}
 	for path, file := range shown {
@@ -93,6 +94,7 @@ func start(tb testing.TB, host *lab.Host, manager string, shown map[string]strin
 			tb.Logf("console of %s:\n%s", host.Name, m.console.String())
 		}
 	})
+
 	m.PowerOn()
 	return m
 }
@@ -115,6 +117,7 @@ func (m *Machine) PowerOn() {
 	if err != nil {
 		m.tb.Fatalf("make a control group: %v", err)
 	}
+
 	m.one = exec.Command("unshare", m.boot...)
 	m.one.Stdout, m.one.Stderr = &m.console, &m.console
 	m.one.SysProcAttr = &unix.SysProcAttr{Cloneflags: unix.CLONE_NEWPID, Setsid: true}
@@ -122,6 +125,7 @@ func (m *Machine) PowerOn() {
 		m.tb.Fatalf("start a Debian: %v", err)
 	}
 	m.PID = m.one.Process.Pid
+
 	wait.For(m.tb, m.manager+" on "+m.host.Name, func() error {
 		if m.manager == "openrc" {
 			_, err := os.Stat(m.Path("/run/booted"))

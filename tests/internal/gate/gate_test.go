@@ -48,6 +48,7 @@ func TestReport(t *testing.T) {
 `
 		skippedLine = "  q B: needs root: run it with sudo\n"
 	)
+
 	for _, test := range []struct {
 		name    string
 		in      string
@@ -93,12 +94,14 @@ func TestTimes(t *testing.T) {
 		fmt.Fprintf(&in, `{"Action":"pass","Package":"p","Test":"T%d","Elapsed":%[1]d}`+"\n", i)
 	}
 	in.WriteString(`{"Action":"pass","Package":"p","Test":"T24/part","Elapsed":24}`)
+
 	r := newReport(&out)
 	r.read(t.Context(), strings.NewReader(in.String()), "race")
 	r.phaseEnded("alone", 2*time.Minute, []timed{{"TestA", 70 * time.Second, 6 * time.Second}, {"TestB", 50 * time.Second, 24 * time.Second}})
 	r.phaseEnded("builds", 3*time.Minute, []timed{{"TestC", 3 * time.Minute, time.Minute}})
 	r.printJobs()
 	r.printTimes("make lint=30s,", 3*time.Minute)
+
 	const begins = `
 Jobs, seconds of wall time and of processor time:
     50   24.0  alone: TestB

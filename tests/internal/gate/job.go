@@ -80,6 +80,7 @@ func (g *gate) run(ctx context.Context, j job) timed {
 	if j.events {
 		cmd.Stdout = writer
 	}
+
 	began, times := time.Now(), timed{name: withVariant(j.name, j.variant)}
 	var err error
 	go func() {
@@ -92,6 +93,7 @@ func (g *gate) run(ctx context.Context, j job) timed {
 	}()
 	failed := g.report.read(ctx, events, j.variant)
 	_, _ = io.Copy(io.Discard, events) // wait for the job to exit
+
 	switch {
 	case ctx.Err() != nil:
 		if cmd.Process != nil { // a child that was just starting may have missed the interrupt
@@ -103,6 +105,7 @@ func (g *gate) run(ctx context.Context, j job) timed {
 	case err != nil:
 		g.report.print(text.String())
 	}
+
 	times.took = time.Since(began)
 	return times
 }
@@ -131,6 +134,7 @@ func runInGroup(cmd *exec.Cmd, nice int) (used time.Duration, err error) {
 	if err := group.SetNice(nice); err != nil {
 		return 0, err
 	}
+
 	cmd.Env = append(cmd.Env, group.Env())
 	if err := leaf.Start(cmd); err != nil {
 		return 0, err

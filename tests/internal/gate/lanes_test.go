@@ -57,10 +57,12 @@ func TestLanesHaveEveryTest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	lanes := g.allLanes(tests, "386")
 	if got := slices.Sorted(maps.Keys(lanes)); !slices.Equal(got, slices.Sorted(slices.Values(laneNames))) {
 		t.Errorf("there are jobs for the lanes %v, but the gate starts %v", got, laneNames)
 	}
+
 	runs := countJobs(lanes)
 	var want, names []string
 	for _, test := range tests {
@@ -78,6 +80,7 @@ func TestLanesHaveEveryTest(t *testing.T) {
 			t.Errorf("%s runs %d times, want once", name, runs[name])
 		}
 	}
+
 	for _, name := range slices.Concat([]string{clusterTest, cableTest, setupTest}, building, otherSystems, sleepers, longest, light, enduring, simulated, slowUnits) {
 		if !slices.Contains(names, name) && !slices.Contains(g.units, name) {
 			t.Errorf("the plan names %s, which does not exist", name)
@@ -104,10 +107,12 @@ func TestOmittedPackagesAreRestricted(t *testing.T) {
 			t.Errorf("make test omits %s, so its TestMain must call %s", name, call)
 		}
 	}
+
 	out, err := g.command(t.Context(), job{args: []string{"printenv", scope.AllVariable}}).Output()
 	if string(out) != "1\n" {
 		t.Errorf("a job has %s=%q (%v), want 1", scope.AllVariable, out, err)
 	}
+
 	plain := g.plainTests()
 	plain.args = []string{"printenv", scope.AllVariable}
 	out, err = g.command(t.Context(), plain).Output()
@@ -126,6 +131,7 @@ func TestEachSizeRunsOnce(t *testing.T) {
 			t.Errorf("make test has the argument %s %d times, want once", arg, inMakeTest[arg])
 		}
 	}
+
 	if !slices.Contains(g.fullSize, "./mesh") {
 		t.Errorf("found full-size tests in %v, want ./mesh among them", g.fullSize)
 	}
@@ -140,6 +146,7 @@ func TestEachSizeRunsOnce(t *testing.T) {
 			t.Errorf("the full-size job of make %s uses the race detector", target)
 		}
 	}
+
 	for _, name := range g.fullSize {
 		if !testsMention(name, "scope.OmitFullSize()") {
 			t.Errorf("%s has a full-size test, so its TestMain must call scope.OmitFullSize", name)

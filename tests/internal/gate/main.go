@@ -46,12 +46,14 @@ func run(ctx context.Context, args []string) error {
 	if len(args) == 0 || len(args) > 2 {
 		return errors.New(usage)
 	}
+
 	began, value := time.Now(), strings.Join(args[1:], "")
 	g, err := newGate(ctx)
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(g.dir)
+
 	last, hasTimes := "", false // the closing line, and whether to print timings
 	require := os.Getenv("SERIALSPAN_TEST_REQUIRE") == "1"
 	switch args[0] {
@@ -90,6 +92,7 @@ func run(ctx context.Context, args []string) error {
 	default:
 		return fmt.Errorf("unknown arguments %q; %s", args, usage)
 	}
+
 	if hasTimes || require {
 		g.report.printJobs()
 		g.report.printSkipped(require)
@@ -101,6 +104,7 @@ func run(ctx context.Context, args []string) error {
 	if last != "" {
 		fmt.Println(last)
 	}
+
 	if !well {
 		return errFailed
 	}

@@ -55,6 +55,7 @@ func newGate(ctx context.Context) (*gate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the packages: %w; see what \"go vet ./...\" says", err)
 	}
+
 	g := &gate{report: newReport(os.Stdout), env: []string{"RAPID_SEED=1", "RAPID_NOFAILFILE=true"}}
 	for name := range strings.FieldsSeq(string(out)) {
 		switch name = "." + strings.TrimPrefix(name, module); {
@@ -69,6 +70,7 @@ func newGate(ctx context.Context) (*gate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the full-size tests: %w", err)
 	}
+
 	_, err = exec.LookPath("cc")
 	g.race = err == nil
 	g.private = exec.CommandContext(ctx, "unshare", "--mount", "sh", "-ec", isolate, "sh", "true").Run() == nil
@@ -115,6 +117,7 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 	if !ok {
 		return
 	}
+
 	g.env = []string{"RAPID_NOFAILFILE=true", "SERIALSPAN_SOAK=1"}
 	long := []string{fmt.Sprint("SERIALSPAN_SOAK=", soakFactor), fmt.Sprint("RAPID_CHECKS=", 100*soakFactor)}
 	for round := 1; ctx.Err() == nil; round++ {
@@ -134,6 +137,7 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 				jobs = append(jobs, g.whole(t.name))
 			}
 		}
+
 		rand.Shuffle(len(jobs), func(i, j int) { jobs[i], jobs[j] = jobs[j], jobs[i] })
 		jobs = slices.Insert(jobs, 0, niced(g.withRace(kubeTests())))
 		g.phase(ctx, phase{name: fmt.Sprint("round ", round)}, queue{jobs: jobs, atOnce: 2}, queue{jobs: lasting}, queue{jobs: guarantees})
@@ -154,11 +158,13 @@ func (g *gate) prepare(ctx context.Context) (tests []wholeTest, ok bool) {
 	if !g.race {
 		fmt.Println("gate: no C compiler, so without the race detector")
 	}
+
 	tests, err = findWholeTests("tests")
 	if err != nil {
 		g.report.broken("find the tests of ./tests", err.Error())
 		return nil, false
 	}
+
 	compile := job{name: "the tests of ./tests", args: []string{"go", "test", "-vet=off", "-c", "-o", filepath.Join(g.dir, "tests.test"), "./tests"}}
 	g.phase(ctx, phase{name: "compile"}, queue{jobs: []job{g.withRace(compile)}})
 	return tests, g.report.failed == 0
@@ -185,6 +191,7 @@ func (g *gate) phase(ctx context.Context, p phase, queues ...queue) {
 		mu   sync.Mutex
 		jobs []timed
 	)
+
 	run := func(j job) {
 		if ctx.Err() != nil {
 			return
@@ -197,11 +204,13 @@ func (g *gate) phase(ctx context.Context, p phase, queues ...queue) {
 		defer mu.Unlock()
 		jobs = append(jobs, times)
 	}
+
 	for _, q := range queues {
 		for _, j := range q.first {
 			run(j)
 		}
 	}
+
 	for _, q := range queues {
 		next := make(chan job, len(q.jobs))
 		for _, j := range q.jobs {
@@ -217,6 +226,7 @@ func (g *gate) phase(ctx context.Context, p phase, queues ...queue) {
 		}
 	}
 	all.Wait()
+
 	g.report.phaseEnded(p.name, time.Since(began), jobs)
 }
 

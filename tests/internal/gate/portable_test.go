@@ -23,6 +23,7 @@ func TestLaneHasEveryPortablePackage(t *testing.T) {
 			t.Errorf("portablePackages lacks %s", name)
 		}
 	}
+
 	files, err := filepath.Glob(attachPackage + "/*_test.go")
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ func TestQuickPart(t *testing.T) {
 	}
 	tests, units := quickPart(append(all, wholeTest{name: "TestNew", parallel: true}), g.units)
 	runs := countJobs(g.lanesOf(tests, units))
+
 	for _, name := range quickTests {
 		if n := runs["-test.run=^"+name+"$"]; n != 1 {
 			t.Errorf("%s runs %d times, want once", name, n)
@@ -28,6 +29,7 @@ func TestQuickPart(t *testing.T) {
 			t.Errorf("%s runs %d times under the race detector, want once", name, n)
 		}
 	}
+
 	for _, arg := range []string{"-test.run=^TestNew$", "./mesh (race)", "./bridge/intercept/internal/ptyuart (race)", "./bridge/use (386)"} {
 		if runs[arg] != 0 {
 			t.Errorf("the quick gate includes %s, want it left out", arg)
@@ -52,6 +54,7 @@ func TestScriptRunsQuickGate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, ".ci"), 0o700); err != nil {
 		t.Fatal(err)
@@ -62,6 +65,7 @@ func TestScriptRunsQuickGate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	cmd := exec.CommandContext(t.Context(), "sh", filepath.Join(dir, ".ci/run"))
 	cmd.Env = append(os.Environ(), "SERIALSPAN_TEST_TOOLS=1", "PATH="+dir+":"+os.Getenv("PATH"))
 	const want = "lint LANE=\ntest LANE=\ntest-change LANE=\n"

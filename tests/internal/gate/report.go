@@ -144,6 +144,7 @@ func (s *stream) testEnded(e event, text string) {
 			s.last = e.Test
 		}
 	}
+
 	switch e.Action {
 	case "pass":
 		s.passed++
@@ -166,6 +167,7 @@ func (s *stream) packageEnded(e event) {
 	if e.Package == module+"/tests" && !regexp.MustCompile(scope.Plain).MatchString(s.last) {
 		name = s.name(e.Package, s.last) // each of these tests runs as a separate job
 	}
+
 	switch e.Action {
 	case "pass":
 		took := fmt.Sprintf("%.1fs", e.Elapsed)

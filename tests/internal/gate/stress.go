@@ -55,6 +55,7 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 			g.run(ctx, job{dir: t.dir, args: []string{"go", "test", "-vet=off", "-c", "-o", programs[t.dir]}})
 		}
 	}
+
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	ctx, cancel := context.WithTimeout(ctx, length)
@@ -65,6 +66,7 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 			}
 		})
 	}
+
 	end, _ := ctx.Deadline()
 	runs, slowest := make([]int, len(tests)), make([]time.Duration, len(tests))
 	for round := range unitRepeats {
@@ -73,6 +75,7 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 			if isDone || ctx.Err() != nil || g.report.failed > 0 || len(g.report.skipped) > 0 {
 				continue
 			}
+
 			passed := g.report.passed
 			took := g.run(ctx, compiledTest(programs[t.dir], t)).took
 			slowest[i] = max(slowest[i], took)
@@ -84,6 +87,7 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 			}
 		}
 	}
+
 	return g.countRuns(tests, runs)
 }
 

@@ -29,6 +29,7 @@ func TestFlaky(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, test := range []struct {
 		run    string
 		length time.Duration
@@ -44,6 +45,7 @@ func TestFlaky(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var out strings.Builder
 		g := &gate{report: newReport(&out), dir: t.TempDir()}
 		counts := g.stress(t.Context(), tests, test.length)
@@ -51,6 +53,7 @@ func TestFlaky(t *testing.T) {
 			t.Errorf("RUN=%s: got counts %q and success %t, want counts %q and the failure %q; output:\n%s", test.run, counts, well, test.counts, test.says, &out)
 		}
 	}
+
 	for run, want := range map[string]string{"": "RUN=", "TestSound,TestSoun": `"TestSoun"`} {
 		if _, err := findStressed(".", run); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("RUN=%s gives %v, want an error with %s", run, err, want)

@@ -28,6 +28,7 @@ func findWholeTests(dir string) ([]wholeTest, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	plain := regexp.MustCompile(scope.Plain)
 	var tests []wholeTest
 	for _, name := range names {
@@ -40,6 +41,7 @@ func findWholeTests(dir string) ([]wholeTest, error) {
 			return nil, err
 		}
 	}
+
 	first := slices.Concat(longest, light, building)
 	rank := func(t wholeTest) uint { return uint(slices.Index(first, t.name)) } // unlisted tests (-1) sort last
 	slices.SortStableFunc(tests, func(a, b wholeTest) int { return cmp.Compare(rank(a), rank(b)) })

@@ -51,6 +51,7 @@ var List = sync.OnceValues(func() (map[string]Listed, error) {
 		}
 		return nil, fmt.Errorf("go list: %w", err)
 	}
+
 	all := map[string]Listed{}
 	for d := json.NewDecoder(bytes.NewReader(out)); ; {
 		var p Listed

@@ -37,6 +37,7 @@ func TypeCheck(l Listed, sources map[string]string, all map[string]Listed) (*Typ
 		}
 		p.Files = append(p.Files, f)
 	}
+
 	exports := func(path string) (io.ReadCloser, error) { return os.Open(all[path].Export) }
 	config := types.Config{Importer: importer.ForCompiler(p.Fset, "gc", exports)}
 	var err error

@@ -17,6 +17,7 @@ func flood(ctx context.Context, m *member) error {
 	if err := inventMembers(ctx, m); err != nil { // send one batch first, since few get through under load
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, m.lasts)
 	defer cancel()
 	var all errgroup.Group
@@ -58,6 +59,7 @@ func holdStreams(ctx context.Context, m *member) error {
 			}
 		}
 	}
+
 	for _, conn := range held {
 		_ = conn.Close()
 	}

@@ -136,6 +136,7 @@ func tellLeft(ctx context.Context, m *member) error {
 	if err != nil {
 		return err
 	}
+
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for range m.n {
@@ -147,6 +148,7 @@ func tellLeft(ctx context.Context, m *member) error {
 		for _, incarnation := range incarnations {
 			text = m.appendState(text, other, nil, incarnation, stateLeft)
 		}
+
 		conn, err := m.dialGossip(ctx)
 		if err != nil {
 			return err
@@ -154,6 +156,7 @@ func tellLeft(ctx context.Context, m *member) error {
 		if _, err := conn.Write(text); err != nil {
 			return err
 		}
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -191,6 +194,7 @@ func inventMembers(ctx context.Context, m *member) error {
 	for port := range uint16(roster.MaxEndpoints) {
 		endpoints = append(endpoints, netip.AddrPortFrom(victim, 49990+port))
 	}
+
 	for left := m.n; left > 0; left -= inventedAtOnce {
 		n := min(left, inventedAtOnce)
 		text := message(typePushPull, "Nodes", n, "UserStateLen", 0, "Join", true)
@@ -201,6 +205,7 @@ func inventMembers(ctx context.Context, m *member) error {
 			}
 			text = m.appendState(text, id, record, 1, stateAlive)
 		}
+
 		conn, err := m.dialGossip(ctx)
 		if err != nil {
 			return err

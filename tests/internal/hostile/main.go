@@ -78,8 +78,10 @@ func run(secretFile, join, target, attack string, o options) error {
 	if !known {
 		return fmt.Errorf("no attack %q", attack)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
+
 	secret, err := identity.ReadSecretFile(secretFile)
 	if err != nil {
 		return err
@@ -94,6 +96,7 @@ func run(secretFile, join, target, attack string, o options) error {
 		return err
 	}
 	defer store.Close()
+
 	socket, err := mesh.ListenUDP(":0")
 	if err != nil {
 		return err
@@ -106,6 +109,7 @@ func run(secretFile, join, target, attack string, o options) error {
 	if err != nil {
 		return err
 	}
+
 	var running errgroup.Group
 	running.Go(func() error { return m.Run(ctx) })
 	running.Go(func() error {
@@ -114,6 +118,7 @@ func run(secretFile, join, target, attack string, o options) error {
 		if self.target, err = self.find(ctx, target); err != nil {
 			return nil // stopped by a signal
 		}
+
 		began := time.Now()
 		if err := act(ctx, self); err != nil && ctx.Err() == nil {
 			stop()

@@ -53,6 +53,7 @@ const opening = 16
 func readAlong(ctx context.Context, m *member) error {
 	ctx, cancel := context.WithTimeout(ctx, m.lasts)
 	defer cancel()
+
 	var count atomic.Int64
 	var all errgroup.Group
 	for range opening {
@@ -62,6 +63,7 @@ func readAlong(ctx context.Context, m *member) error {
 				if err != nil {
 					continue // the target is refusing streams for now
 				}
+
 				text, err := m.openFrame(session.Open{Kind: "pty", ReadOnly: true})
 				if err != nil {
 					return err
@@ -70,6 +72,7 @@ func readAlong(ctx context.Context, m *member) error {
 				if n%3 == 0 {
 					text = session.AppendClose(text, session.CloseError{Code: session.CodeNormal})
 				}
+
 				_, _ = conn.Write(text)
 				if n%3 < 2 {
 					_ = conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
@@ -80,6 +83,7 @@ func readAlong(ctx context.Context, m *member) error {
 			return nil
 		})
 	}
+
 	err := all.Wait()
 	log.Printf("%d opens", count.Load())
 	return err
@@ -95,6 +99,7 @@ func sendControls(ctx context.Context, m *member) error {
 				return err
 			}
 			go func() { _, _ = io.Copy(io.Discard, conn) }()
+
 			open, err := m.openFrame(session.Open{Kind: "pty"})
 			if err != nil {
 				return err
@@ -102,6 +107,7 @@ func sendControls(ctx context.Context, m *member) error {
 			if _, err := conn.Write(open); err != nil {
 				return err
 			}
+
 			text := strings.Repeat("x", session.MaxText)
 			next := session.Control{Kind: session.KindBreak, Millis: 60_000}
 			for i := range uint64(session.DefaultWindow) {
@@ -148,6 +154,7 @@ func sendFrames(ctx context.Context, m *member) error {
 					log.Printf("%s: %v", protocol, err)
 					continue
 				}
+
 				if protocol == "serial/1" {
 					open, err := m.openFrame(session.Open{Kind: "pty"})
 					if err != nil {
@@ -155,6 +162,7 @@ func sendFrames(ctx context.Context, m *member) error {
 					}
 					_, _ = conn.Write(open)
 				}
+
 				for range 1 + random.IntN(6) {
 					if _, err := conn.Write(randomFrame(random)); err != nil {
 						break
@@ -165,6 +173,7 @@ func sendFrames(ctx context.Context, m *member) error {
 			return nil
 		})
 	}
+
 	if err := all.Wait(); err != nil {
 		return err
 	}

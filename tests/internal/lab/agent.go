@@ -109,6 +109,7 @@ func startAgent(tb testing.TB, a *Agent, secretFile string, more Settings) *Agen
 	for key, value := range more {
 		merge(settings, key, value)
 	}
+
 	text, err := json.MarshalIndent(settings, "", "  ")
 	if err == nil {
 		err = os.WriteFile(a.config(), append(text, '\n'), 0o600)
@@ -116,6 +117,7 @@ func startAgent(tb testing.TB, a *Agent, secretFile string, more Settings) *Agen
 	if err != nil {
 		tb.Fatalf("write configuration of %s: %v", name, err)
 	}
+
 	tb.Cleanup(func() {
 		a.Stop()
 		if tb.Failed() {
@@ -214,6 +216,7 @@ func (a *Agent) run(cmd *exec.Cmd) {
 		a.tb.Fatalf("start agent %s: %v", a.Name, err)
 	}
 	_ = log.Close() // the child has its own descriptor
+
 	exited := make(chan struct{})
 	a.PID, a.exited = cmd.Process.Pid, exited
 	go func() {

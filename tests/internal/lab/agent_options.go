@@ -40,6 +40,7 @@ func StartAgentWith(tb testing.TB, o AgentOptions, name, secretFile string, more
 	if o.UARTs != nil {
 		a.startCommand = starterWithUARTs(tb, o.UARTs)
 	}
+
 	if o.AsUnit {
 		NeedTools(tb, "setpriv")
 		unit, err := os.ReadFile(filepath.Join(Root(tb), "deploy/systemd/serialspan.service"))
@@ -55,5 +56,6 @@ func StartAgentWith(tb testing.TB, o AgentOptions, name, secretFile string, more
 	if o.Env != nil {
 		a.wrapper = append(append(a.wrapper, "env"), o.Env...)
 	}
+
 	return startAgent(tb, a, secretFile, more)
 }

@@ -100,6 +100,7 @@ func (n *Network) LoseBursts(tb testing.TB, host, other *Host, length time.Durat
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	nft(tb, n.router, fmt.Sprintf(`
 table inet bursts {
 	set lost {
@@ -115,6 +116,7 @@ table inet bursts {
 	}
 }
 `, length.Milliseconds()))
+
 	begin = func() error {
 		_, err := conn.Write([]byte{0})
 		return err

@@ -17,6 +17,7 @@ func (n *Network) Delay(tb testing.TB, host *Host, roundTrip time.Duration) {
 	var carrying sync.WaitGroup
 	tb.Cleanup(carrying.Wait)
 	tun := n.detour(tb, host.Addr)
+
 	type packet struct {
 		bytes []byte
 		due   time.Time
@@ -33,6 +34,7 @@ func (n *Network) Delay(tb testing.TB, host *Host, roundTrip time.Duration) {
 			held <- packet{p[:size], time.Now().Add(roundTrip / 2)}
 		}
 	})
+
 	carrying.Go(func() {
 		for p := range held {
 			waitUntil(p.due)
@@ -62,6 +64,7 @@ func (n *Network) detour(tb testing.TB, address netip.Addr) *os.File {
 	if err != nil {
 		tb.Fatalf("make a TUN device: %v", err)
 	}
+
 	ip(tb, "netns", "exec", n.router, "sysctl", "-qw", "net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf."+device+".rp_filter=0")
 	ip(tb, "-n", n.router, "link", "set", device, "up")
 	ip(tb, "-n", n.router, "route", "add", "default", "dev", device, "table", table)

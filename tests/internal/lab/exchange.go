@@ -30,6 +30,7 @@ func Exchange(tb testing.TB, a, b End, size int) {
 			tb.Fatalf("set deadline: %v", err)
 		}
 	}
+
 	start := time.Now()
 	errs := make([]error, 4)
 	var all sync.WaitGroup
@@ -38,6 +39,7 @@ func Exchange(tb testing.TB, a, b End, size int) {
 	all.Go(func() { errs[2] = receive("there", b, there) })
 	all.Go(func() { errs[3] = receive("back", a, back) })
 	all.Wait()
+
 	for _, err := range errs {
 		if err != nil {
 			tb.Error(err)
@@ -81,6 +83,7 @@ func receive(way string, r io.Reader, want []byte) error {
 			}
 			return fmt.Errorf("receive %s: byte %d is %#02x, want %#02x", way, got+i, buffer[i], expected[i])
 		}
+
 		got += n
 		if err != nil && got < len(want) {
 			return fmt.Errorf("receive %s: after %d of %d bytes: %w", way, got, len(want), err)

@@ -93,6 +93,7 @@ func (d KubeSpanDevice) NFT() string {
 	for _, p := range d.Peers {
 		nodes = append(nodes, p.Node.String())
 	}
+
 	return fmt.Sprintf(`
 table inet talos {
 	set nodes4 {
@@ -122,6 +123,7 @@ func NewKubeSpan(tb testing.TB, mtu int, nodes ...netip.Addr) []KubeSpanDevice {
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	devices := make([]KubeSpanDevice, len(nodes))
 	for i := range devices {
 		private, err := wgtypes.GeneratePrivateKey()
@@ -131,6 +133,7 @@ func NewKubeSpan(tb testing.TB, mtu int, nodes ...netip.Addr) []KubeSpanDevice {
 		ula := netip.MustParseAddr(fmt.Sprintf("fd7f:175a:b97c:5602:2c1a:b6ff:fe53:%x", 0x8101+i))
 		devices[i] = KubeSpanDevice{Address: ula, Private: private, Shared: shared, MTU: mtu}
 	}
+
 	for i := range devices {
 		for j, other := range devices {
 			if i != j {
@@ -159,6 +162,7 @@ func (n *Network) AddKubeSpan(tb testing.TB, mtu int, hosts ...*Host) *KubeSpan 
 	for _, h := range hosts {
 		nodes = append(nodes, h.Addr)
 	}
+
 	k := &KubeSpan{Devices: NewKubeSpan(tb, mtu, nodes...), tb: tb, hosts: hosts, wg: make([]*device.Device, len(hosts))}
 	program := tunProgram(tb)
 	for i, h := range hosts {
@@ -167,6 +171,7 @@ func (n *Network) AddKubeSpan(tb testing.TB, mtu int, hosts ...*Host) *KubeSpan 
 		k.Start(i)
 		nft(tb, h.namespace, k.Devices[i].NFT())
 	}
+
 	for i := range hosts {
 		k.waitPeers(i)
 	}
@@ -203,6 +208,7 @@ func (k *KubeSpan) Start(i int) {
 	}); err != nil {
 		Skip(k.tb, fmt.Sprintf("makes no TUN device here: %v", err))
 	}
+
 	wg := k.wg[i]
 	k.tb.Cleanup(wg.Close)
 	serveUAPI(k.tb, filepath.Join(h.wireguard, "kubespan.sock"), wg)
@@ -244,6 +250,7 @@ func (k *KubeSpan) Firewall(i int, ports ...int) {
 	for _, port := range ports {
 		fmt.Fprintf(&open, "udp dport %d accept; ", port)
 	}
+
 	nft(k.tb, k.hosts[i].namespace, fmt.Sprintf(`
 table inet talos {
 	chain ingress {
@@ -254,6 +261,7 @@ table inet talos {
 	}
 }
 `, open.String()))
+
 	for _, key := range []string{"nf_conntrack_udp_timeout", "nf_conntrack_udp_timeout_stream"} {
 		ip(k.tb, "netns", "exec", k.hosts[i].namespace, "sysctl", "-qw", "net.netfilter."+key+"=1")
 	}

@@ -36,6 +36,7 @@ func TestNetwork(t *testing.T) {
 		if _, err := a.WriteToUDPAddrPort([]byte("hello"), to); err != nil {
 			t.Fatal(err)
 		}
+
 		_ = b.SetReadDeadline(time.Now().Add(wait.Limit))
 		buffer := make([]byte, 16)
 		size, from, err := b.ReadFromUDPAddrPort(buffer)
@@ -45,15 +46,18 @@ func TestNetwork(t *testing.T) {
 		if got := string(buffer[:size]); got != "hello" || from.Addr().Unmap() != n.Host("a").Addr {
 			t.Errorf("b got %q from %v, want hello from %v", got, from, n.Host("a").Addr)
 		}
+
 		out, err := n.Host("c").Command(t.Context(), "ip", "-o", "address").Output()
 		if err != nil || !strings.Contains(string(out), n.Host("c").Addr.String()) {
 			t.Errorf("addresses of c = %q, error %v; want %v among them", out, err, n.Host("c").Addr)
 		}
+
 		left = namespaces(t)
 		if len(left) == 0 {
 			t.Error("no namespace in /run/netns")
 		}
 	})
+
 	for _, was := range left {
 		for _, is := range namespaces(t) {
 			if was == is {

@@ -29,6 +29,7 @@ func (n *Network) Throttle(tb testing.TB, host *Host, roundTrip, queue time.Dura
 	tb.Cleanup(carrying.Wait)
 	address := cmp.Or(host.Outside, host.Addr)
 	l, tun := new(Line), n.detour(tb, address)
+
 	type packet struct {
 		bytes []byte
 		due   time.Time
@@ -39,6 +40,7 @@ func (n *Network) Throttle(tb testing.TB, host *Host, roundTrip, queue time.Dura
 		bytes *atomic.Int64
 	}
 	up, down := &direction{held: make(chan packet, 4096), bytes: &l.up}, &direction{held: make(chan packet, 4096), bytes: &l.down}
+
 	carrying.Go(func() {
 		defer close(up.held)
 		defer close(down.held)
@@ -48,6 +50,7 @@ func (n *Network) Throttle(tb testing.TB, host *Host, roundTrip, queue time.Dura
 			if err != nil {
 				return
 			}
+
 			d, now := down, time.Now()
 			if source := netip.AddrFrom4([4]byte(p[12:16])); source == address {
 				d = up
@@ -55,6 +58,7 @@ func (n *Network) Throttle(tb testing.TB, host *Host, roundTrip, queue time.Dura
 			if p[0]>>4 != 4 || d.free.Sub(now) > queue {
 				continue
 			}
+
 			if d.free.Before(now) {
 				d.free = now
 			}
@@ -65,6 +69,7 @@ func (n *Network) Throttle(tb testing.TB, host *Host, roundTrip, queue time.Dura
 			d.held <- packet{p[:size], d.free.Add(roundTrip / 2)}
 		}
 	})
+
 	for _, d := range []*direction{up, down} {
 		carrying.Go(func() {
 			for p := range d.held {

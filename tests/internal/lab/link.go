@@ -13,11 +13,13 @@ func NewLink(tb testing.TB, names ...string) *Network {
 	tb.Helper()
 	NeedRoot(tb)
 	sweep(tb)
+
 	prefix := fmt.Sprintf("%s%d-%d-", namePrefix, os.Getpid(), networks.Add(1))
 	n := &Network{prefix: prefix, router: prefix + "switch", hosts: map[string]*Host{}}
 	addNamespace(tb, n.router)
 	ip(tb, "-n", n.router, "link", "add", "br0", "type", "bridge")
 	ip(tb, "-n", n.router, "link", "set", "br0", "up")
+
 	for i, name := range names {
 		h := &Host{Name: name, Addr: netip.AddrFrom4([4]byte{10, 93, 0, byte(i + 1)}), tb: tb, namespace: prefix + name}
 		port := "to-" + name

@@ -122,6 +122,7 @@ func received(rights []byte) (files []*os.File) {
 func (m *Manager) take(text string, files []*os.File) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	values := map[string]string{}
 	for line := range strings.Lines(text) {
 		key, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "=")
@@ -129,6 +130,7 @@ func (m *Manager) take(text string, files []*os.File) {
 	}
 	first, _, _ := strings.Cut(text, "\n")
 	m.heard = append(m.heard, first)
+
 	switch {
 	case values["FDSTORE"] == "1" && values["FDPOLL"] == "0":
 		for _, f := range files {
@@ -145,6 +147,7 @@ func (m *Manager) take(text string, files []*os.File) {
 			return false
 		})
 	}
+
 	for _, f := range files {
 		_ = f.Close()
 	}

@@ -38,6 +38,7 @@ func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY 
 	tb.Helper()
 	tty := NewTTY(tb)
 	var serving sync.WaitGroup
+
 	serving.Go(func() {
 		var free time.Time
 		deafUntil := map[byte]time.Time{}
@@ -50,12 +51,14 @@ func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY 
 				_, _ = from.Discard(1)
 				continue
 			}
+
 			unit, first, n := request[0], binary.BigEndian.Uint16(request[2:]), int(request[5])
 			answer := []byte{unit, 3, byte(2 * n)}
 			for i := range n {
 				answer = binary.BigEndian.AppendUint16(answer, first+uint16(i))
 			}
 			_, _ = from.Discard(8)
+
 			transaction, silence := ModbusWire(baud, n)
 			delay, exists := takes[unit]
 			if !exists || time.Now().Before(deafUntil[unit]) {
@@ -70,6 +73,7 @@ func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY 
 				})
 				continue
 			}
+
 			free = time.Now().Add(max(time.Until(free), 0) + transaction)
 			waitUntil(free.Add(-silence))
 			if _, err := tty.Write(sealed(answer)); err != nil {
@@ -77,6 +81,7 @@ func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY 
 			}
 		}
 	})
+
 	tb.Cleanup(func() {
 		_ = tty.SetDeadline(time.Unix(1, 0))
 		serving.Wait()
@@ -125,6 +130,7 @@ func (m *ModbusMaster) Read(first uint16, n int) error {
 	} else {
 		request = sealed(request)
 	}
+
 	answer := make([]byte, size)
 	if raw, err := m.Conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
@@ -133,10 +139,12 @@ func (m *ModbusMaster) Read(first uint16, n int) error {
 			}
 		})
 	}
+
 	_ = m.Conn.SetDeadline(time.Now().Add(cmp.Or(m.Timeout, time.Second)))
 	if _, err := m.Conn.Write(request); err != nil {
 		return err
 	}
+
 	if _, err := io.ReadFull(m.Conn, answer[:len(head)]); err != nil {
 		return err
 	}
@@ -146,6 +154,7 @@ func (m *ModbusMaster) Read(first uint16, n int) error {
 	if _, err := io.ReadFull(m.Conn, answer[len(head):]); err != nil {
 		return err
 	}
+
 	if !m.TCP && !bytes.Equal(answer, sealed(bytes.Clone(answer[:size-2]))) {
 		return errors.New("wrong CRC")
 	}

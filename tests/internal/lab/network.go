@@ -171,10 +171,12 @@ func sweep(tb testing.TB) {
 		return // no namespace has been created yet
 	}
 	defer dir.Close()
+
 	// Without the lock, two tests that start together would both remove the same namespace.
 	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil {
 		tb.Fatal(err)
 	}
+
 	entries, err := dir.ReadDir(-1)
 	if err != nil {
 		tb.Fatal(err)

@@ -35,6 +35,7 @@ func Run(tb testing.TB, host *Host, program string, args ...string) *Process {
 		tb.Fatalf("start %s: %v", program, err)
 	}
 	p.PID = cmd.Process.Pid
+
 	tb.Cleanup(func() {
 		cancel()
 		_ = cmd.Wait()

@@ -42,15 +42,18 @@ func Built(tb testing.TB, name string, build func(path string) *exec.Cmd) string
 	if err := os.MkdirAll(bin, 0o755); err != nil {
 		tb.Fatal(err)
 	}
+
 	stamp, err := cache.Lock(filepath.Join(bin, "."+name+".run"))
 	if err != nil {
 		tb.Fatal(err)
 	}
 	defer stamp.Close()
+
 	path := filepath.Join(bin, name)
 	if run, _ := io.ReadAll(stamp); string(run) == thisRun {
 		return path
 	}
+
 	if out, err := build(path).CombinedOutput(); err != nil {
 		tb.Fatalf("build %s: %v\n%s", name, err, out)
 	}

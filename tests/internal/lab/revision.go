@@ -51,6 +51,7 @@ func findCommit(checkout, revision, fetched string) (repository, commit string, 
 	if commit, err = git(checkout, "rev-parse", "--short=10", "--verify", revision+"^{commit}"); err == nil {
 		return checkout, commit, nil
 	}
+
 	remotes, err := git(checkout, "remote")
 	if err != nil {
 		return "", "", err
@@ -58,6 +59,7 @@ func findCommit(checkout, revision, fetched string) (repository, commit string, 
 	if remotes == "" {
 		return "", "", errors.New("this checkout lacks it and has no remote to fetch it from; clone with the whole history")
 	}
+
 	if _, err := git(".", "init", "--quiet", "--bare", fetched); err != nil {
 		return "", "", err
 	}

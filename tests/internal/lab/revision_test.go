@@ -19,18 +19,21 @@ func TestFindCommit(t *testing.T) {
 		}
 		return out
 	}
+
 	commit := []string{"-C", origin, "-c", "user.name=x", "-c", "user.email=x@example.net", "commit", "--quiet", "--allow-empty", "-m"}
 	run("init", "--quiet", origin)
 	run(append(commit, "old")...)
 	old := run("-C", origin, "rev-parse", "HEAD")
 	run("-C", origin, "tag", "v1.0.0")
 	run(append(commit, "new")...)
+
 	for _, kind := range []struct{ name, depth, remote string }{{"whole", "9", "origin"}, {"shallow", "1", "origin"}, {"alone", "1", ""}} {
 		checkout := filepath.Join(dir, kind.name)
 		run("clone", "--quiet", "--no-tags", "--depth", kind.depth, "file://"+origin, checkout)
 		if kind.remote == "" {
 			run("-C", checkout, "remote", "remove", "origin")
 		}
+
 		for _, revision := range []string{old, "v1.0.0"} {
 			_, found, err := findCommit(checkout, revision, filepath.Join(dir, kind.name+revision))
 			switch {

@@ -54,6 +54,7 @@ func (s *Stream) Send(w io.Writer, parts int, released <-chan struct{}) error {
 		if _, more := <-released; !more {
 			return nil
 		}
+
 		until := s.size / 8 * part / parts * 8
 		for sent < until {
 			p := make([]byte, min(block, until-sent))
@@ -78,6 +79,7 @@ func (s *Stream) Receive(r io.Reader) error {
 		if n > s.size-got {
 			return fmt.Errorf("receive %s: %d bytes too many", s.name, n-(s.size-got))
 		}
+
 		first := got / 8 * 8
 		want = want[:(got+n-first+7)/8*8]
 		s.fill(want, first)
@@ -88,6 +90,7 @@ func (s *Stream) Receive(r io.Reader) error {
 			}
 			return fmt.Errorf("receive %s: byte %d of %d is wrong: %s", s.name, got+i, s.size, s.diagnose(buffer[i:n], got+i))
 		}
+
 		got += n
 		if n > 0 {
 			s.mu.Lock()

@@ -22,6 +22,7 @@ func TestStream(t *testing.T) {
 		t.Fatalf("sent %d bytes, %v; want %d", sent.Len(), err, size)
 	}
 	all := sent.Bytes()
+
 	for name, row := range map[string]struct {
 		came [][]byte
 		want string // substring of the error; empty for success
@@ -48,6 +49,7 @@ func TestStream(t *testing.T) {
 			}
 		})
 	}
+
 	// The last read returns one byte more than the stream contains.
 	whole := io.MultiReader(bytes.NewReader(all[:size-8]), bytes.NewReader(append(bytes.Clone(all[size-8:]), 'x')))
 	if err := lab.NewStream("there", 7, size).Receive(whole); err == nil || !strings.Contains(err.Error(), "1 bytes too many") {

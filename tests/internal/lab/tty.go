@@ -27,6 +27,7 @@ func NewTTY(tb testing.TB) *TTY {
 		tb.Fatalf("make a PTY: %v", err)
 	}
 	tb.Cleanup(func() { _ = master.Close() })
+
 	var number int
 	err = control(master, func(fd int) (err error) {
 		if number, err = unix.IoctlGetInt(fd, unix.TIOCGPTN); err != nil {
@@ -37,6 +38,7 @@ func NewTTY(tb testing.TB) *TTY {
 	if err != nil {
 		tb.Fatalf("make a PTY: %v", err)
 	}
+
 	t := &TTY{Path: fmt.Sprintf("/dev/pts/%d", number), master: master}
 	t.slave = OpenTTY(tb, t.Path)
 	return t
@@ -76,11 +78,13 @@ func TryTTY(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	err = control(f, func(fd int) error {
 		t, err := unix.IoctlGetTermios(fd, unix.TCGETS)
 		if err != nil {
 			return err
 		}
+
 		// cfmakeraw(3); VMIN 1: a read returns as soon as there is a byte.
 		t.Iflag &^= unix.IGNBRK | unix.BRKINT | unix.PARMRK | unix.ISTRIP | unix.INLCR | unix.IGNCR | unix.ICRNL | unix.IXON
 		t.Oflag &^= unix.OPOST

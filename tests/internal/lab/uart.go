@@ -52,6 +52,7 @@ func NewUART(tb testing.TB, inputs int, device func(UARTEvent) []byte) *UART {
 		tb.Fatal(err)
 	}
 	u := &UART{Path: tty.Path, tty: tty, number: uint64(stat.Rdev), device: device, frame: unix.CS8, modem: inputs}
+
 	raw, err := tty.master.SyscallConn()
 	if err != nil {
 		tb.Fatal(err)

@@ -56,6 +56,7 @@ func startFiltered(cmd *exec.Cmd) (listener int, err error) {
 			listener, err = startFiltered(cmd)
 			return
 		}
+
 		if listener, err = installFilter(); err != nil {
 			return
 		}
@@ -74,12 +75,14 @@ func installFilter() (int, error) {
 		// Offsets in struct seccomp_data, on a little-endian machine.
 		number, request = 0, 24
 	)
+
 	n := uint8(len(uartRequests))
 	filter := []unix.SockFilter{{Code: load, K: number}, {Code: equal, K: unix.SYS_IOCTL, Jf: n + 1}, {Code: load, K: request}}
 	for i, r := range uartRequests {
 		filter = append(filter, unix.SockFilter{Code: equal, K: r, Jt: n - uint8(i)})
 	}
 	filter = append(filter, unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW}, unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_USER_NOTIF})
+
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return 0, fmt.Errorf("set no_new_privs: %w", err)
 	}
@@ -117,10 +120,12 @@ func serveUARTs(listener int, uarts []*UART) {
 		if ready[0].Revents&unix.POLLIN == 0 {
 			return
 		}
+
 		var n notification
 		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(listener), unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&n))); errno != 0 {
 			continue // the caller was interrupted by a signal, and will retry
 		}
+
 		r := response{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 		var stat unix.Stat_t
 		if unix.Stat(fmt.Sprintf("/proc/%d/fd/%d", n.thread, int32(n.args[0])), &stat) == nil {
@@ -129,6 +134,7 @@ func serveUARTs(listener int, uarts []*UART) {
 				r.flags = 0
 			}
 		}
+
 		for {
 			if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(listener), unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&r))); errno != unix.EINTR {
 				break
@@ -150,6 +156,7 @@ func (u *UART) ioctl(thread int, request uint32, argument uintptr) (answered boo
 		_, err := unix.ProcessVMWritev(thread, local, []unix.RemoteIovec{{Base: argument, Len: len(b)}}, 0)
 		return err == nil
 	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.receiveLocked()
@@ -157,6 +164,7 @@ func (u *UART) ioctl(thread int, request uint32, argument uintptr) (answered boo
 		u.opened = true
 		u.driveLocked(unix.TIOCM_DTR | unix.TIOCM_RTS)
 	}
+
 	switch request {
 	case unix.TCGETS, unix.TCGETS2:
 		b, _ := binary.Append(nil, binary.NativeEndian, u.termiosLocked())

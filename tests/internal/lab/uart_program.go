@@ -18,6 +18,7 @@ func RunWithUARTs(tb testing.TB, host *Host, uarts []*UART, program string, args
 	cmd.Cancel = func() error { return cmd.Process.Signal(unix.SIGTERM) }
 	cmd.WaitDelay = 5 * time.Second
 	cmd.Stdout, cmd.Stderr = p, p
+
 	var server sync.WaitGroup
 	started := make(chan error)
 	server.Go(func() {
@@ -32,6 +33,7 @@ func RunWithUARTs(tb testing.TB, host *Host, uarts []*UART, program string, args
 		tb.Fatalf("start %s: %v", program, err)
 	}
 	p.PID = cmd.Process.Pid
+
 	tb.Cleanup(func() {
 		cancel()
 		_ = cmd.Wait()

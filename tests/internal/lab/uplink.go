@@ -55,6 +55,7 @@ func (n *Network) Count(tb testing.TB, host *Host) (bytes func() int) {
 		if err != nil || len(counters) != 2 {
 			tb.Fatalf("count the bytes of %s: %v: %s", host.Name, err, out)
 		}
+
 		for _, text := range counters {
 			var one int
 			if _, err := fmt.Sscan(text, &one); err != nil {

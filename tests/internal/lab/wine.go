@@ -47,11 +47,13 @@ type Wine struct {
 func StartWine(tb testing.TB, host *Host, uarts ...*UART) *Wine {
 	tb.Helper()
 	NeedTools(tb, wineProgram, wineServer, "ld")
+
 	w := &Wine{tb: tb, host: host, dir: shortDir(tb)}
 	w.Program = filepath.Join(w.dir, "serialspan.exe")
 	w.must(os.Mkdir(w.prefix(), 0o700))
 	w.adaptProgram()
 	w.install()
+
 	server := RunWithUARTs(tb, host, uarts, "env", append(w.environment(), "sh", "-c", wineBoot, wineServer, wineProgram, strconv.Itoa(os.Getpid()))...)
 	tb.Cleanup(func() {
 		if tb.Failed() {
@@ -64,6 +66,7 @@ func StartWine(tb testing.TB, host *Host, uarts ...*UART) *Wine {
 		}
 		return nil
 	}))
+
 	w.addRandomLibrary()
 	w.removePorts()
 	return w
@@ -193,6 +196,7 @@ func (w *Wine) Plug(stick Stick, port, tty string) {
 		usb, ports    = "{36FC9E60-C465-11CF-8056-444553540000}", "{4D36E978-E325-11CE-BFC1-08002BE10318}"
 		product, from = `{540B947E-8B40-45BC-A8A2-6A0B894CBDA2}\0004`, `{4340A6C5-93FA-4706-972C-7B648008A5A7}\0008`
 	)
+
 	text := "Windows Registry Editor Version 5.00\n"
 	set := func(key, name, value string) { text += fmt.Sprintf("[%s]\n%q=%q\n", key, name, value) }
 	property := func(id, key, value string) {
@@ -202,6 +206,7 @@ func (w *Wine) Plug(stick Stick, port, tty string) {
 		}
 		text += fmt.Sprintf("[%s%s\\Properties\\%s]\n@=hex(ffff0012):%s\n", devices, id, key, strings.Join(octets, ","))
 	}
+
 	property(stick.ID, product, stick.Product)
 	id := stick.ID
 	if stick.PortID != "" {
@@ -212,6 +217,7 @@ func (w *Wine) Plug(stick Stick, port, tty string) {
 	set(devices+id, "ClassGUID", ports)
 	set(devices+id+`\Device Parameters`, "PortName", port)
 	set(serialComm, port, port)
+
 	w.must(os.Symlink(tty, w.portLink(port)))
 	w.must(os.WriteFile(w.Path("stick.reg"), []byte(text), 0o644))
 	_, err := w.Run("reg", "import", `C:\stick.reg`)

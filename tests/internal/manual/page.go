@@ -82,6 +82,7 @@ func Pages(t *testing.T) (pages []Page) {
 		case path.Ext(name) != ".md":
 			return nil
 		}
+
 		text, err := os.ReadFile(filepath.Join(lab.Root(t), name))
 		p := Parse(name, string(text))
 		if slices.Contains(GeneratedPages, name) {

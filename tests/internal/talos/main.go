@@ -57,6 +57,7 @@ func checkExtension(dir string) error {
 			return err
 		}
 	}
+
 	about := extension.Manifest.Metadata
 	file, err := os.Open(filepath.Join(extension.RootfsPath(), constants.ExtensionServiceConfigPath, about.Name+".yaml"))
 	if err != nil {
@@ -72,6 +73,7 @@ func checkExtension(dir string) error {
 	if _, err := os.Stat(filepath.Join(extension.RootfsPath(), constants.ExtensionServiceRootfsPath, spec.Name, spec.Container.Entrypoint)); err != nil {
 		return err
 	}
+
 	fmt.Println(about.Name, about.Version)
 	return nil
 }
@@ -108,6 +110,7 @@ func printEnvironment(files []string) error {
 		}
 		patches = append(patches, loaded...)
 	}
+
 	for _, version := range versions {
 		patched, err := apply(version, patches)
 		if err != nil {
@@ -133,6 +136,7 @@ func apply(version *config.VersionContract, patches []configpatcher.Patch) (conf
 	if err != nil {
 		return nil, err
 	}
+
 	output, err := configpatcher.Apply(configpatcher.WithConfig(generated), patches)
 	if err != nil {
 		return nil, err
@@ -141,6 +145,7 @@ func apply(version *config.VersionContract, patches []configpatcher.Patch) (conf
 	if err != nil {
 		return nil, err
 	}
+
 	_, err = patched.ValidateAsClient(metal{})
 	return patched, err
 }

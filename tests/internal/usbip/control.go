@@ -141,6 +141,7 @@ func (d *Device) configDescriptor() []byte {
 	endpoint := func(address, kind, size, interval byte) {
 		b = append(b, 7, 5, address, kind, size, 0, interval)
 	}
+
 	if d.config.Kind == ACM {
 		interfaces = 2
 		b = append(b,
@@ -157,6 +158,7 @@ func (d *Device) configDescriptor() []byte {
 	}
 	endpoint(outEnd, 2, 64, 0)
 	endpoint(0x80|inEnd, 2, 64, 0)
+
 	total := 9 + len(b)
 	return append([]byte{9, configDescriptor, byte(total), byte(total >> 8), interfaces, 1, 0, 0x80, 50}, b...)
 }

@@ -90,6 +90,7 @@ type Device struct {
 func New(config Config) *Device {
 	d := &Device{config: config, decode: chip.ACM}
 	d.changed.L = &d.mu
+
 	c := &d.config
 	vid, pid := uint16(0x2341), uint16(0x0043)
 	switch c.Kind {
@@ -98,6 +99,7 @@ func New(config Config) *Device {
 	case FT232B:
 		d.decode, vid, pid = chip.FTDI, 0x0403, 0x6001
 	}
+
 	if c.VID == 0 && c.PID == 0 {
 		c.VID, c.PID = vid, pid
 	}

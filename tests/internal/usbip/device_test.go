@@ -98,6 +98,7 @@ func TestDescriptors(t *testing.T) {
 			if len(device) != 18 || !bytes.Equal(device[8:12], row.ids) || device[16] != row.serial {
 				t.Errorf("device descriptor = % x, want 18 bytes with the IDs % x and serial index %d", device, row.ids, row.serial)
 			}
+
 			_, head := h.control([8]byte{0x80, 6, 0, 2, 0, 0, 9, 0}, nil)
 			total := int(binary.LittleEndian.Uint16(head[2:]))
 			_, all := h.control([8]byte{0x80, 6, 0, 2, 0, 0, 255, 0}, nil)
@@ -109,6 +110,7 @@ func TestDescriptors(t *testing.T) {
 					t.Fatalf("descriptor length = %d, want 2 to %d", rest[0], len(rest))
 				}
 			}
+
 			if status, _ := h.control([8]byte{0x80, 6, 9, 3, 9, 4, 64, 0}, nil); status != -32 {
 				t.Errorf("unknown string descriptor: status %d, want -32", status)
 			}
@@ -122,6 +124,7 @@ func TestBytesAndState(t *testing.T) {
 	if _, err := d.Write([]byte("x")); !errors.Is(err, usbip.ErrUnplugged) {
 		t.Errorf("Write while unplugged returned %v, want ErrUnplugged", err)
 	}
+
 	h := plug(t, d)
 	h.message(1, 0, 2, 0, 2, [8]byte{}, []byte("ab"))
 	h.answer(false)
@@ -134,10 +137,12 @@ func TestBytesAndState(t *testing.T) {
 	if all := d.History(); len(all) != 2 || all[0].After != 2 || all[1].State != want {
 		t.Errorf("history = %+v, want 2 changes, the first after 2 bytes and the second to %+v", all, want)
 	}
+
 	buffer := make([]byte, 8)
 	if n, err := d.Read(buffer); err != nil || string(buffer[:n]) != "ab" {
 		t.Errorf("Read = %q, %v; want ab", buffer[:n], err)
 	}
+
 	if err := d.SetDeadline(time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -156,6 +161,7 @@ func TestBytesAndState(t *testing.T) {
 	if err := <-said; err != nil {
 		t.Error(err)
 	}
+
 	waits = h.message(1, 1, 1, 0, 64, [8]byte{}, nil)
 	h.message(2, 0, 0, waits, 0, [8]byte{}, nil)
 	if command, _, status, _ := h.answer(false); command != 4 || status != -104 {
@@ -185,11 +191,13 @@ func TestBackPressure(t *testing.T) {
 	full := make([]byte, 64<<10)
 	h.message(1, 0, 2, 0, len(full), [8]byte{}, full)
 	h.answer(false)
+
 	waits := h.message(1, 0, 2, 0, 1, [8]byte{}, []byte{1})
 	control := h.message(1, 1, 0, 0, 2, [8]byte{0x80, 0, 0, 0, 0, 0, 2, 0}, nil)
 	if _, sequence, _, _ := h.answer(true); sequence != control {
 		t.Errorf("got the response to request %d, want %d; write %d must stay pending", sequence, control, waits)
 	}
+
 	read := make(chan error, 1)
 	go func() { _, err := d.Read(full[:100]); read <- err }()
 	if _, sequence, _, _ := h.answer(false); sequence != waits {

@@ -113,6 +113,7 @@ func (d *Device) answerPackets() {
 		if !full && !f.due && !d.news && (f.event < 0 || bytes.IndexByte(d.said[:n], byte(f.event)) < 0) {
 			break
 		}
+
 		status := d.ftdiStatus()
 		f.gathered = append(append(f.gathered, status[:]...), d.said[:n]...)
 		d.said = d.said[n:]
@@ -123,6 +124,7 @@ func (d *Device) answerPackets() {
 			d.in, f.gathered = d.in[1:], nil
 		}
 	}
+
 	if len(d.said)+len(f.gathered) == 0 || f.due || f.timer != nil || d.host == nil {
 		return
 	}

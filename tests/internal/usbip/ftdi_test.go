@@ -45,6 +45,7 @@ func TestLatencyTimer(t *testing.T) {
 						t.Fatalf("control % x: status %d, want 0", setup, status)
 					}
 				}
+
 				h.message(1, 1, 1, 0, row.room, [8]byte{}, nil)
 				time.AfterFunc(3*ms, func() {
 					if row.said == nil {
@@ -53,10 +54,12 @@ func TestLatencyTimer(t *testing.T) {
 						t.Error(err)
 					}
 				})
+
 				_, _, _, got := h.answer(true)
 				if took := time.Since(began); !bytes.Equal(got, row.want) || took != row.after {
 					t.Errorf("read % x after %v, want % x after %v", got, took, row.want, row.after)
 				}
+
 				_ = h.conn.Close()
 				<-h.ended
 			})
@@ -68,19 +71,23 @@ func TestFTDIAnswers(t *testing.T) {
 	d := usbip.New(usbip.Config{Kind: usbip.FT232B})
 	defer d.Close()
 	h := plug(t, d)
+
 	if _, timer := h.control([8]byte{0xc0, 10, 0, 0, 0, 0, 1, 0}, nil); !bytes.Equal(timer, []byte{16}) || d.Latency() != 16*time.Millisecond {
 		t.Errorf("the latency timer is % x, %v; want 16 ms", timer, d.Latency())
 	}
 	if h.control([8]byte{0, 9, 1, 0, 0, 0, 0, 0}, nil); d.Latency() != 16*time.Millisecond {
 		t.Errorf("latency timer after SET_CONFIGURATION = %v, want 16ms", d.Latency())
 	}
+
 	d.SetModem(line.CTS)
 	if _, modem := h.control([8]byte{0xc0, 5, 0, 0, 0, 0, 2, 0}, nil); !bytes.Equal(modem, []byte{0x11, 0x60}) {
 		t.Errorf("modem status = % x, want 11 60", modem)
 	}
+
 	if status, _ := h.control([8]byte{0xc0, 0x90, 0, 0, 0, 0, 2, 0}, nil); status != -32 {
 		t.Errorf("unsupported EEPROM read: status %d, want -32", status)
 	}
+
 	if all := d.Transfers(); len(all) != 4 || all[2].Request != 5 || all[1].At.Before(all[0].At) {
 		t.Errorf("transfers = %+v, want 4 in time order, with request 5 third", all)
 	}

@@ -56,6 +56,7 @@ func (d *Device) Serve(stream io.ReadWriter) error {
 		return err
 	}
 	defer d.unplug()
+
 	for {
 		var raw [headerLen]byte
 		if _, err := io.ReadFull(stream, raw[:]); err != nil {
@@ -64,6 +65,7 @@ func (d *Device) Serve(stream io.ReadWriter) error {
 			}
 			return fmt.Errorf("read USB/IP: %w", err)
 		}
+
 		var h header
 		if _, err := binary.Decode(raw[:], binary.BigEndian, &h); err != nil {
 			return err
@@ -71,6 +73,7 @@ func (d *Device) Serve(stream io.ReadWriter) error {
 		if (h.Command != submit && h.Command != unlink) || h.Length > maxTransfer {
 			return fmt.Errorf("%w: command %d with %d bytes", ErrProtocol, h.Command, h.Length)
 		}
+
 		r := request{sequence: h.Sequence, length: int(h.Length)}
 		if h.Command == submit && h.ToHost == 0 {
 			r.data = make([]byte, h.Length)

@@ -105,6 +105,7 @@ func InPlaceOf(tb testing.TB, host *lab.Host) NIC {
 			tb.Fatalf("put a guest in place of %s: ip %v: %v\n%s", host.Name, args, err, out)
 		}
 	}
+
 	return NIC{
 		Address: prefix, Gateway: prefix.Masked().Addr().Next(),
 		backend: "tap,script=no,downscript=no,ifname=" + name, host: host,

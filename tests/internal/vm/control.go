@@ -48,6 +48,7 @@ func (c *control) run() {
 		if err := c.in.Decode(&m); err != nil {
 			return
 		}
+
 		c.mu.Lock()
 		call := c.calls[m.Call]
 		if m.End != nil {

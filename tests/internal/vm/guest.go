@@ -104,16 +104,19 @@ func (v *VM) Forward(socket string) string {
 	v.tb.Helper()
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	path := v.path(fmt.Sprintf("forward%d", len(v.closes)))
 	listener, err := net.Listen("unix", path)
 	if err != nil {
 		v.tb.Fatalf("forward %s: %v", socket, err)
 	}
+
 	open := &openConns{all: map[net.Conn]bool{}}
 	v.closes = append(v.closes, func() {
 		_ = listener.Close()
 		open.close()
 	})
+
 	v.joined.Go(func() {
 		for {
 			conn, err := listener.Accept()

@@ -129,10 +129,12 @@ func writeInitrd(out io.Writer, c Config, boot wire.Boot, modules []module) erro
 	if err != nil {
 		return err
 	}
+
 	a := &archive{out: out, made: map[string]bool{}}
 	a.add("/dev", modeFolder|0o755, nil)
 	a.add("/init", modeFile|0o755, guest)
 	a.add("/root", modeFolder|0o700, nil)
+
 	for _, m := range modules {
 		name := "/modules/" + m.name + ".ko"
 		a.add(name, modeFile|0o644, m.image)
@@ -144,6 +146,7 @@ func writeInitrd(out io.Writer, c Config, boot wire.Boot, modules []module) erro
 	for _, name := range c.Programs {
 		a.addProgram(name)
 	}
+
 	text, err := json.Marshal(boot)
 	if err != nil {
 		return err

@@ -93,10 +93,12 @@ func unpackTar(files *tar.Reader, dir string) error {
 		} else if err != nil {
 			return err
 		}
+
 		name := strings.TrimPrefix(filepath.Clean(h.Name), "usr/") // newer Debian: /usr/lib/modules
 		if h.Typeflag != tar.TypeReg || !filepath.IsLocal(name) {
 			continue
 		}
+
 		switch {
 		case strings.HasPrefix(name, "boot/vmlinuz-"):
 			image, err := io.ReadAll(files)
@@ -152,6 +154,7 @@ func decompress(packed []byte, path string) error {
 	default:
 		return fmt.Errorf("decompress %s: unknown compression % x", filepath.Base(path), packed[:min(6, len(packed))])
 	}
+
 	f, err := os.Create(path)
 	if err != nil {
 		return err
@@ -172,6 +175,7 @@ func readKernel(dir string) (*kernel, error) {
 		return nil, fmt.Errorf("read kernel in %s: %d releases: %w; remove the folder", dir, len(releases), err)
 	}
 	k.release = releases[0].Name()
+
 	top := filepath.Join(dir, "lib/modules", k.release)
 	builtin, err := os.ReadFile(filepath.Join(top, "modules.builtin"))
 	if err != nil {
@@ -180,6 +184,7 @@ func readKernel(dir string) (*kernel, error) {
 	for line := range strings.Lines(string(builtin)) {
 		k.builtin[moduleName(strings.TrimSpace(line))] = true
 	}
+
 	err = filepath.WalkDir(top, func(path string, _ fs.DirEntry, err error) error {
 		if strings.Contains(filepath.Base(path), ".ko") {
 			k.modules[moduleName(path)] = path

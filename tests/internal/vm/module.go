@@ -34,6 +34,7 @@ func (k *kernel) resolve(wanted []string) ([]module, error) {
 			return nil
 		}
 		done[name] = true
+
 		path, known := k.modules[name]
 		if !known {
 			return fmt.Errorf("the kernel's cache has no module %s", name)
@@ -42,6 +43,7 @@ func (k *kernel) resolve(wanted []string) ([]module, error) {
 		if err != nil {
 			return err
 		}
+
 		needs, err := needs(image)
 		if err != nil {
 			return fmt.Errorf("module %s: %w", name, err)
@@ -54,6 +56,7 @@ func (k *kernel) resolve(wanted []string) ([]module, error) {
 		sorted = append(sorted, module{name: name, parameters: parameters, image: image})
 		return nil
 	}
+
 	for _, entry := range wanted {
 		name, parameters, _ := strings.Cut(entry, " ")
 		if err := add(name, parameters); err != nil {
@@ -89,6 +92,7 @@ func needs(image []byte) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var names []string
 	for entry := range strings.SplitSeq(string(info), "\x00") {
 		if list, ok := strings.CutPrefix(entry, "depends="); ok && list != "" {

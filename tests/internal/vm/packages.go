@@ -46,6 +46,7 @@ func download(dir string, choose func() (string, error)) (deb string, err error)
 		}
 		return err
 	}
+
 	if err = get(); err != nil && os.Geteuid() == 0 {
 		// The package lists may be out of date.
 		if _, err = runIn(dir, "apt-get", "update", "-qq"); err == nil {
@@ -55,6 +56,7 @@ func download(dir string, choose func() (string, error)) (deb string, err error)
 	if err != nil {
 		return "", err
 	}
+
 	found, err := filepath.Glob(filepath.Join(dir, "*.deb"))
 	if err != nil || len(found) != 1 {
 		return "", fmt.Errorf("apt-get download left %d packages: %w", len(found), err)

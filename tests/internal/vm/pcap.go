@@ -36,9 +36,11 @@ func transfers(recording []byte) []transfer {
 		if size < recordHead+usbmonHead || size > len(rest) {
 			break
 		}
+
 		at := time.Unix(int64(binary.NativeEndian.Uint32(rest)), int64(binary.NativeEndian.Uint32(rest[4:]))*1000)
 		packet, data := rest[recordHead:recordHead+usbmonHead], rest[recordHead+usbmonHead:size]
 		rest = rest[size:]
+
 		if packet[8] != submitted {
 			continue
 		}

@@ -48,6 +48,7 @@ func newQMP(conn net.Conn) (*qmp, error) {
 func (q *qmp) do(command string, arguments map[string]any) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	_ = q.conn.SetDeadline(time.Now().Add(wait.Limit))
 	message := map[string]any{"execute": command}
 	if arguments != nil {
@@ -56,6 +57,7 @@ func (q *qmp) do(command string, arguments map[string]any) error {
 	if err := q.out.Encode(message); err != nil {
 		return fmt.Errorf("QMP %s: %w", command, err)
 	}
+
 	for {
 		m, err := q.next()
 		switch {
@@ -92,6 +94,7 @@ func (q *qmp) await(event, device string) error {
 				return nil
 			}
 		}
+
 		m, err := q.next()
 		if err == nil && m.Event == "" {
 			err = errors.New("an answer that nobody asked for")

@@ -88,10 +88,12 @@ func (v *VM) stickArgs() ([]string, error) {
 	if len(v.config.Sticks) == 0 {
 		return nil, nil
 	}
+
 	args := []string{"-device", "qemu-xhci,id=usb,p2=8,p3=8"}
 	if v.config.Hub {
 		args = append(args, "-device", "usb-hub,bus=usb.0,port=8,port-power=on")
 	}
+
 	for _, config := range v.config.Sticks {
 		s := &stick{Stick: config, end: &StickEnd{}}
 		v.sticks[s.ID] = s
@@ -99,6 +101,7 @@ func (v *VM) stickArgs() ([]string, error) {
 		if s.listener, err = v.listen("stick-" + s.ID); err != nil {
 			return nil, err
 		}
+
 		args = append(args, "-chardev", fmt.Sprintf("socket,id=stick-%s,path=%s", s.ID, v.path("stick-"+s.ID)))
 		if s.UART {
 			args = append(args, "-serial", "chardev:stick-"+s.ID)
@@ -106,6 +109,7 @@ func (v *VM) stickArgs() ([]string, error) {
 		if s.Unplugged || s.UART {
 			continue
 		}
+
 		d := v.deviceOf(s)
 		value := fmt.Sprint(d["driver"])
 		for _, key := range []string{"id", "chardev", "bus", "port", "serial", "pcap"} {
@@ -152,6 +156,7 @@ func (e *StickEnd) History() ([]usbip.Change, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		for _, t := range recorded {
 			if !t.control {
 				total += uint64(len(t.data))

@@ -23,6 +23,7 @@ func withUdev(tb testing.TB, files map[string]string) map[string]string {
 		}
 		return filepath.Join(dir, name)
 	}
+
 	program := find("bin/udevadm") // the same binary runs as the daemon when invoked as systemd-udevd
 	all := map[string]string{"/bin/udevadm": program, "/bin/systemd-udevd": program}
 	for _, rules := range []string{"50-udev-default.rules", "60-serial.rules"} {

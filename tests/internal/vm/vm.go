@@ -77,6 +77,7 @@ func Start(tb testing.TB, config Config) *VM {
 	tb.Helper()
 	Need(tb)
 	lab.NeedTools(tb, config.Programs...)
+
 	if config.Name == "" {
 		config.Name = "guest"
 	}
@@ -86,6 +87,7 @@ func Start(tb testing.TB, config Config) *VM {
 	if config.Udev {
 		config.Files = withUdev(tb, config.Files)
 	}
+
 	began := time.Now()
 	v := &VM{tb: tb, config: config, sticks: map[string]*stick{}}
 	dir, err := os.MkdirTemp("", "sspvm") // keep the path short enough for UNIX sockets
@@ -100,6 +102,7 @@ func Start(tb testing.TB, config Config) *VM {
 		}
 		_ = os.RemoveAll(dir)
 	})
+
 	if err := v.start(); err != nil {
 		v.Kill()
 		tb.Fatalf("start machine %s: %v\n%s%s", config.Name, err, v.Console(), v.stderr.Bytes())
@@ -119,6 +122,7 @@ func (v *VM) start() error {
 	if err := v.writeInitrd(kernel); err != nil {
 		return fmt.Errorf("write initrd: %w", err)
 	}
+
 	args := []string{
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-accel", "tcg", "-cpu", "max", "-M", "q35",
 		"-m", fmt.Sprint(v.config.Memory), "-kernel", kernel.vmlinux(), "-initrd", v.path("initrd"), "-append", commandLine,
@@ -136,6 +140,7 @@ func (v *VM) start() error {
 	if v.config.Usr {
 		args = append(args, "-virtfs", "local,path=/usr,mount_tag=usr,security_model=none,readonly=on,multidevs=remap")
 	}
+
 	var host *lab.Host
 	for i, n := range v.config.NICs {
 		args = append(args, "-netdev", fmt.Sprintf("%s,id=net%d", n.backend, i),
@@ -144,6 +149,7 @@ func (v *VM) start() error {
 			host = n.host
 		}
 	}
+
 	more, err := v.stickArgs()
 	if err != nil {
 		return err
@@ -181,6 +187,7 @@ func (v *VM) launch(host *lab.Host, args []string) error {
 		return err
 	}
 	defer port.Close()
+
 	if v.cmd = exec.Command(emulator, args...); host != nil {
 		v.cmd = host.Command(context.Background(), emulator, args...)
 	}
@@ -189,6 +196,7 @@ func (v *VM) launch(host *lab.Host, args []string) error {
 		v.cmd = nil
 		return err
 	}
+
 	conn, err := port.Accept()
 	if err != nil {
 		return fmt.Errorf("wait for QEMU: %w", err)
@@ -204,6 +212,7 @@ func (v *VM) launch(host *lab.Host, args []string) error {
 	if err := v.acceptSticks(); err != nil {
 		return err
 	}
+
 	timer := time.NewTimer(wait.Limit)
 	defer timer.Stop()
 	select {
@@ -237,6 +246,7 @@ func (v *VM) Kill() {
 		for _, end := range closes {
 			end()
 		}
+
 		if v.cmd != nil {
 			_ = v.cmd.Process.Kill()
 			_ = v.cmd.Wait()
@@ -250,6 +260,7 @@ func (v *VM) Kill() {
 		for _, s := range v.sticks {
 			s.close()
 		}
+
 		v.joined.Wait()
 	})
 }

@@ -32,20 +32,24 @@ func TestGuest(t *testing.T) {
 		Programs: []string{"date", "sh", "sleep", "cat", "sync"},
 	}
 	v := vm.Start(t, config)
+
 	began, idleBefore := time.Now(), v.Idle()
 	v.MustRun("sleep", "2")
 	if idle, most := v.Idle()-idleBefore, time.Since(began); idle < time.Second/2 || idle > most+10*time.Millisecond {
 		t.Errorf("idle time during a 2 s sleep = %v, want between 500ms and %v", idle, most)
 	}
+
 	if out := v.MustRun("date", "-u", "+%Y"); out != "2016\n" {
 		t.Errorf("the guest is in %q, want 2016", out)
 	}
+
 	if _, err := v.Run("sh", "-c", "echo wrong >&2; exit 3"); err == nil || !strings.Contains(err.Error(), "wrong") {
 		t.Errorf("failing program: Run returned %v, want an error that includes its stderr", err)
 	}
 	if _, err := v.Run("nonsense"); err == nil {
 		t.Error("Run succeeded for a program that does not exist")
 	}
+
 	sleep := v.Spawn("sleep", "1000")
 	if err := sleep.Signal(unix.SIGTERM); err != nil {
 		t.Errorf("signal: %v", err)
@@ -53,6 +57,7 @@ func TestGuest(t *testing.T) {
 	if _, err := sleep.Wait(); err == nil || sleep.Running() {
 		t.Errorf("after SIGTERM: Wait returned %v, want an error and the process no longer running", err)
 	}
+
 	big := bytes.Repeat([]byte("0123456789abcdef"), 10_000)
 	if err := v.WriteFile(vm.DiskDir+"/deep/file", big, 0o600); err != nil {
 		t.Error(err)
@@ -61,6 +66,7 @@ func TestGuest(t *testing.T) {
 		t.Errorf("read %d bytes, %v; want the %d that were written", len(got), err, len(big))
 	}
 	v.MustRun("sync")
+
 	carrier := func() string { return v.MustRun("cat", "/sys/class/net/eth0/carrier") }
 	if got := carrier(); got != "1\n" {
 		t.Errorf("carrier is %q, want 1", got)
@@ -72,12 +78,14 @@ func TestGuest(t *testing.T) {
 		}
 		return nil
 	})
+
 	before := v.MustRun("cat", "/proc/uptime")
 	v.Pause()
 	v.Resume()
 	if after := v.MustRun("cat", "/proc/uptime"); after == before {
 		t.Error("the uptime did not advance after Pause and Resume")
 	}
+
 	running := v.Spawn("sleep", "1000")
 	v.Kill()
 	if _, err := running.Wait(); !errors.Is(err, vm.ErrOff) {
@@ -113,6 +121,7 @@ func TestUSB(t *testing.T) {
 		USBIP:    true,
 		Programs: []string{"cat", "stty", "sh", "ls"},
 	})
+
 	acm := usbip.New(usbip.Config{VID: 0x0658, PID: 0x0200})
 	unplug := v.PlugUSB(acm)
 	waitFile(t, v, "/dev/ttyUSB0", true)
@@ -120,6 +129,7 @@ func TestUSB(t *testing.T) {
 	if out := v.MustRun("sh", "-c", "cat /sys/bus/usb/devices/1-2/serial"); out != "A1\n" {
 		t.Errorf("serial number is %q, want A1", out)
 	}
+
 	cp := usbip.New(usbip.Config{Kind: usbip.CP2102, Serial: "0001"})
 	v.PlugUSB(cp)
 	waitFile(t, v, "/dev/ttyUSB1", true)
@@ -144,6 +154,7 @@ func TestUSB(t *testing.T) {
 	}
 	v.PlugUSB(acm)
 	waitFile(t, v, "/dev/ttyACM0", true)
+
 	v.Unplug("a")
 	waitFile(t, v, "/dev/ttyUSB0", false)
 	v.Plug("b", "5")
@@ -168,6 +179,7 @@ func useDevice(t *testing.T, v *vm.VM, tty string, end lab.End, state func() (ch
 		}
 		return err
 	})
+
 	if _, err := end.Write([]byte("hello\r\n")); err != nil {
 		t.Fatal(err)
 	}
@@ -175,6 +187,7 @@ func useDevice(t *testing.T, v *vm.VM, tty string, end lab.End, state func() (ch
 	if _, err := io.ReadFull(end, got); err != nil || string(got) != "hello\r\n" {
 		t.Errorf("echo = %q, error %v; want %q", got, err, "hello\r\n")
 	}
+
 	if err := cat.Signal(unix.SIGKILL); err != nil {
 		t.Error(err)
 	}

@@ -143,12 +143,14 @@ func (a *ash) work() time.Duration {
 		a.state = connected
 		a.output = appendFrame(append(a.output, cancel), controlRSTACK, ashVersion, softwareReset)
 	}
+
 	if a.state == connected && len(a.unacked) > 0 && a.now >= a.sentAt+a.timeout {
 		a.timeOut()
 	}
 	if a.state == failed {
 		return 0
 	}
+
 	due := a.ezsp.work()
 	for len(a.unacked) < window {
 		frame := a.ezsp.next(a.now >= a.heldUntil)
@@ -161,10 +163,12 @@ func (a *ash) work() time.Duration {
 		a.unacked = append(a.unacked, frame)
 		a.send(len(a.unacked)-1, 0)
 	}
+
 	if a.owesACK {
 		a.owesACK = false
 		a.output = appendFrame(a.output, controlACK|a.expected)
 	}
+
 	if len(a.unacked) > 0 && (due == 0 || a.sentAt+a.timeout < due) {
 		return a.sentAt + a.timeout
 	}

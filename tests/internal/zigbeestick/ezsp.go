@@ -75,6 +75,7 @@ func (e *ezsp) command(p []byte) {
 func (e *ezsp) carryOut(id uint16, parameters []byte) []byte {
 	const success, coordinator, power = 0, 1, 8
 	network := func(n int) []byte { return slices.Repeat([]byte{networkByte}, n) }
+
 	switch id {
 	case idVersion:
 		return []byte{13, 2, 0x50, 0x74} // protocol version, stack type, stack version

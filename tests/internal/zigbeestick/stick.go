@@ -155,6 +155,7 @@ func (s *Stick) Run(ctx context.Context, line Line) error {
 			_ = line.SetDeadline(time.Now().Add(5 * time.Second)) // if it fails, so does Write
 			_, err = line.Write(output)
 		}
+
 		n = 0
 		if err == nil {
 			_ = line.SetDeadline(time.Now().Add(wait))

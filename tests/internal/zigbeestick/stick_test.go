@@ -23,21 +23,25 @@ func TestGivesUp(t *testing.T) {
 		output, _ := s.step(now, input)
 		return output
 	}
+
 	exchange(0, []byte{0x1a, 0xc0, 0x38, 0xbc, 0x7e})
 	if have := exchange(bootTime, nil); !bytes.Equal(have, []byte{0x1a, 0xc1, 0x02, 0x0b, 0x0a, 0x52, 0x7e}) {
 		t.Fatalf("response to RST = %x, want RSTACK", have)
 	}
+
 	for n := range byte(20) { // each command acknowledges the previous response
 		if have := exchange(0, appendFrame(nil, n&7<<4|n&7, whiten([]byte{n, 0, 1, 5, 0})...)); len(have) == 0 {
 			t.Fatalf("no response to command %d", n)
 		}
 	}
+
 	began, last := now, []byte(nil)
 	for now < began+time.Minute {
 		if output := exchange(100*time.Millisecond, nil); output != nil {
 			last = output
 		}
 	}
+
 	if want := []byte{0xc2, 0x02, 0x51, 0xa8, 0xbd, 0x7e}; !bytes.Equal(last, want) {
 		t.Errorf("the last frame is %x, want %x", last, want)
 	}

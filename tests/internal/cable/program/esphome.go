@@ -93,6 +93,7 @@ func (p *esphomePort) receive() (number uint64, fields map[uint64]uint64) {
 	if p.hungUp = err != nil; p.hungUp {
 		return 0, nil
 	}
+
 	number, fields = head[2], map[uint64]uint64{}
 	for len(body) > 0 && slices.Contains([]uint64{received, pins, outcome}, number) {
 		tag := uint64(body[0])
@@ -119,6 +120,7 @@ func (p *esphomePort) call(s cable.Step) error {
 	if p.hungUp {
 		return errHungUp
 	}
+
 	switch s.Verb {
 	case "write":
 		p.send(send, append([]byte{2<<3 | 2, byte(len(s.Argument))}, s.Argument...))

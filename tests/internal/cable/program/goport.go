@@ -57,6 +57,7 @@ func (p *goPort) call(s cable.Step) (err error) {
 	default:
 		err = errNoCall
 	}
+
 	if err != nil && p.hungUp {
 		return errHungUp
 	}

@@ -54,6 +54,7 @@ func main() {
 	if len(os.Args) < 4 {
 		log.Fatal("usage: program SOCKET tty|rfc2217|esphome|go WHERE...")
 	}
+
 	listener, err := net.Listen("unix", os.Args[1])
 	if err != nil {
 		log.Fatal(err)
@@ -64,6 +65,7 @@ func main() {
 		log.Fatal(err)
 	}
 	_ = listener.Close()
+
 	p := &program{way: os.Args[2], where: os.Args[3:]}
 	for lines := bufio.NewScanner(conn); lines.Scan(); {
 		var results []string
@@ -75,6 +77,7 @@ func main() {
 			}
 			results = append(results, result)
 		}
+
 		fmt.Fprintln(conn, strings.Join(results, "|"))
 		if burst[len(burst)-1].Verb == "exit" {
 			return
@@ -91,6 +94,7 @@ func (p *program) call(s cable.Step) (string, error) {
 	case len(p.ports) == 0:
 		return cable.Closed, nil
 	}
+
 	first := p.ports[0]
 	switch s.Verb {
 	case "close":

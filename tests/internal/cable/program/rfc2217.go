@@ -85,6 +85,7 @@ func (p *telnetPort) receive() byte {
 		p.next() // skip the option code of a negotiation
 		return 0
 	}
+
 	var answer []byte
 	for b := p.next(); !p.hungUp && (b != iac || p.next() != se); b = p.next() {
 		answer = append(answer, b)
@@ -92,6 +93,7 @@ func (p *telnetPort) receive() byte {
 	if len(answer) < 3 || p.hungUp {
 		return 0
 	}
+
 	switch value := answer[2]; answer[1] - fromServer {
 	case setBaud:
 		p.line.Baud = binary.BigEndian.Uint32(answer[2:])
@@ -114,6 +116,7 @@ func (p *telnetPort) call(s cable.Step) error {
 	if p.hungUp {
 		return errHungUp
 	}
+
 	switch s.Verb {
 	case "write":
 		_, err := p.conn.Write([]byte(s.Argument))

@@ -147,6 +147,7 @@ func (f tty) view() (line.Settings, string, error) {
 	if t.Cflag&unix.CSTOPB != 0 {
 		s.StopBits = line.StopTwo
 	}
+
 	var bits int
 	err = retry(func() (err error) {
 		bits, err = unix.IoctlGetInt(int(f), unix.TIOCMGET)
@@ -155,6 +156,7 @@ func (f tty) view() (line.Settings, string, error) {
 	if err == errNoCall {
 		return s, "", nil
 	}
+
 	var on line.ModemLines
 	for bit, l := range map[int]line.ModemLines{unix.TIOCM_DTR: line.DTR, unix.TIOCM_RTS: line.RTS, unix.TIOCM_CD: line.DCD} {
 		if bits&bit != 0 {

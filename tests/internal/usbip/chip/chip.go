@@ -105,6 +105,7 @@ func CP210x(s State, setup Setup, data []byte) State {
 	if setup.RequestType != cp210xInterface {
 		return s
 	}
+
 	v := setup.Value
 	switch setup.Request {
 	case cp210xSetLineCtl:
@@ -160,6 +161,7 @@ func FTDI(s State, setup Setup, _ []byte) State {
 	if setup.RequestType != ftdiOut {
 		return s
 	}
+
 	v := setup.Value
 	switch setup.Request {
 	case ftdiSetModem: // bits 8 and 9 are the write mask for bits 0 and 1

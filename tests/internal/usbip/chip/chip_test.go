@@ -88,6 +88,7 @@ func TestDecode(t *testing.T) {
 			for _, tr := range row.transfers {
 				got = row.decode(got, chip.ParseSetup(tr.setup), tr.data)
 			}
+
 			var want chip.State
 			if row.want != "" {
 				var err error

@@ -42,6 +42,7 @@ func run() error {
 	if err != nil {
 		return err
 	}
+
 	if err := mountAll(); err != nil {
 		return err
 	}
@@ -53,12 +54,14 @@ func run() error {
 			return err
 		}
 	}
+
 	if err := unix.Sethostname([]byte(boot.Hostname)); err != nil {
 		return fmt.Errorf("set host name: %w", err)
 	}
 	if err := setUpNetwork(boot.Interfaces); err != nil {
 		return err
 	}
+
 	if boot.Disk {
 		if err := mountDisk(); err != nil {
 			return err
@@ -69,6 +72,7 @@ func run() error {
 			return err
 		}
 	}
+
 	port, err := openPort(wire.Port)
 	if err != nil {
 		return err

@@ -45,12 +45,14 @@ func setUpInterface(want wire.Interface) error {
 	if err != nil {
 		return err
 	}
+
 	if name := fmt.Sprintf("/proc/sys/net/ipv6/conf/%d", index); want.Address.IsValid() {
 		_ = os.WriteFile(name+"/accept_ra", []byte("0"), 0)
 	}
 	if err := setLinkUp(index); err != nil {
 		return err
 	}
+
 	if !want.Address.IsValid() {
 		return nil
 	}
@@ -103,6 +105,7 @@ func netlink(kind, flags uint16, body []byte) error {
 		return err
 	}
 	defer unix.Close(fd)
+
 	message := binary.NativeEndian.AppendUint32(nil, uint32(unix.SizeofNlMsghdr+len(body)))
 	message = binary.NativeEndian.AppendUint16(message, kind)
 	message = binary.NativeEndian.AppendUint16(message, flags|unix.NLM_F_REQUEST|unix.NLM_F_ACK)
@@ -110,6 +113,7 @@ func netlink(kind, flags uint16, body []byte) error {
 	if err := unix.Sendto(fd, append(message, body...), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return err
 	}
+
 	answer := make([]byte, 4096)
 	n, _, err := unix.Recvfrom(fd, answer, 0)
 	if err != nil {

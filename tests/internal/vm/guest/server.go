@@ -50,6 +50,7 @@ func (s *server) run() error {
 	if err := s.send(wire.Message{}); err != nil {
 		return err
 	}
+
 	for {
 		var m wire.Message
 		if err := s.in.Decode(&m); err != nil {
@@ -59,6 +60,7 @@ func (s *server) run() error {
 			s.start(m.Call, *m.Start)
 			continue
 		}
+
 		s.mu.Lock()
 		c := s.calls[m.Call]
 		s.mu.Unlock()
