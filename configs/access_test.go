@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-func TestSettingsAreStrongest(t *testing.T) {
+func TestFlagsOverrideEnvironmentAndFile(t *testing.T) {
 	t.Setenv("SERIALSPAN_NODE_NAME", "fromenv")
 	file := filepath.Join(t.TempDir(), "serialspan.yaml")
 	if err := os.WriteFile(file, []byte("node: {name: fromfile}"), 0o644); err != nil {

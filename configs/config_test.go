@@ -67,7 +67,7 @@ func TestExamplesLoad(t *testing.T) {
 	}
 }
 
-func TestLoadFills(t *testing.T) {
+func TestExampleValues(t *testing.T) {
 	config, err := configs.Load("examples/edge.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -167,8 +167,8 @@ attachments:
 	}
 }
 
-// onePlace is the error message for an attachment that has no kind or more than one.
-var onePlace = client.AttachmentSpec{Device: "a"}.Check()[0].Error()
+// oneKindError is the error message for an attachment that has no kind or more than one.
+var oneKindError = client.AttachmentSpec{Device: "a"}.Check()[0].Error()
 
 func TestRefused(t *testing.T) {
 	someNode := identity.FromSeed([32]byte{2}).ID().String()
@@ -223,7 +223,7 @@ func TestRefused(t *testing.T) {
 		}},
 		{"rfc2217", "attachments:\n  - {device: a, rfc2217: '0.0.0.0:1'}\n  - {device: a, rfc2217: '127.0.0.1:2', tcp: '127.0.0.1:3'}\n  - {device: a, rfc2217: x, line: x}\n  - {device: a, rfc2217: '127.0.0.1:4'}\n  - {device: b, tcp: '127.0.0.1:4'}", []string{
 			`2: attachments[0].rfc2217: 0.0.0.0:1 would be reachable from other hosts without a password; use a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)`,
-			`3: attachments[1]: ` + onePlace,
+			`3: attachments[1]: ` + oneKindError,
 			`4: attachments[2].line: parse line settings "x": invalid line settings: expected a value such as "115200n81", "9600 8N1" or "9600e71/rtscts"`,
 			`4: attachments[2].rfc2217: "x" is not a valid listen address; use IP:PORT such as 127.0.0.1:6639`,
 			`6: attachments[4].tcp: 127.0.0.1:4 is already used by attachments[3]; remove one`,
@@ -263,13 +263,13 @@ func TestRefused(t *testing.T) {
 		}},
 		{"attachments", "attachments:\n  - {device: a}\n  - {device: a@b@c, tcp: '127.0.0.1:1'}\n  - {device: a, tcp: '127.0.0.1:1'}\n  - {device: a, tcp: x}\n" +
 			"  - {device: a, pty: {link: a}}\n  - {device: a, pty: {link: /a}}\n  - {device: b, pty: {link: //a/}}\n  - {device: b, pty: {link: /b}, tcp: '127.0.0.1:2'}\n", []string{
-			"2: attachments[0]: " + onePlace,
+			"2: attachments[0]: " + oneKindError,
 			`3: attachments[1].device: "a@b@c" is not a valid device name; use NAME, NAME@NODE or LABEL=VALUE,...`,
 			"4: attachments[2].tcp: 127.0.0.1:1 is already used by attachments[1]; remove one",
 			`5: attachments[3].tcp: "x" is not a valid listen address; use IP:PORT such as 127.0.0.1:6639`,
 			`6: attachments[4].pty.link: "a" is not an absolute path; use a path such as /run/serialspan/zwave`,
 			"8: attachments[6].pty: /a is already used by attachments[5]; remove one",
-			"9: attachments[7]: " + onePlace,
+			"9: attachments[7]: " + oneKindError,
 		}},
 		{"busy", "attachments:\n  - {device: a, tcp: '127.0.0.1:1', busy: share}\n  - {device: a, rfc2217: '127.0.0.1:2', busy: stay}\n" +
 			"  - {device: a, pty: {link: /a}, busy: wait}\n  - {device: a, tcp: '127.0.0.1:3', busy: wait}\n", []string{
@@ -383,7 +383,7 @@ func TestEnvironmentRefused(t *testing.T) {
 		`1: node.nam: unknown key; did you mean "name"?`,
 		`environment SERIALSPAN_ATTACHMENTS:1: attachments[0].devise: unknown key; did you mean "device"?`,
 		`environment SERIALSPAN_ATTACHMENTS:1: attachments[0].device: "" is not a valid device name; use NAME, NAME@NODE or LABEL=VALUE,...`,
-		`environment SERIALSPAN_ATTACHMENTS:1: attachments[0]: ` + onePlace,
+		`environment SERIALSPAN_ATTACHMENTS:1: attachments[0]: ` + oneKindError,
 		`environment SERIALSPAN_DEVICES_RULES: devices.rules: not valid YAML: did not find expected node content; add the value or the closing bracket; put it on one line: [ … ] or { … }`,
 		`environment SERIALSPAN_LOG_LEVEL: log.level: "loud" is not supported; use one of: debug, info, warn, error`,
 		`environment SERIALSPAN_MESH_LISTEN: mesh.listen: port 51820 is reserved for KubeSpan; use a different port, such as the default ":51821"`,
@@ -506,7 +506,7 @@ func TestFind(t *testing.T) {
 	}
 }
 
-func TestFindRefusesFileOfOthers(t *testing.T) {
+func TestFindRejectsAnotherUsersFile(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root to make a file of another user")
 	}

@@ -168,7 +168,7 @@ func inUTF16(text string, high int) string {
 
 // Files with the encodings and line endings that various editors produce must work with Load, SocketIn,
 // SetNodeName and Insert.
-func TestAsEditorsSave(t *testing.T) {
+func TestEncodingsAndLineEndings(t *testing.T) {
 	const clean = "node:\n  name: a # Küche\ncontrol:\n  socket: /s\nattachments:\n"
 	windows := strings.ReplaceAll(clean, "\n", "\r\n")
 	for name, text := range map[string]string{
@@ -241,7 +241,7 @@ func TestStarterExamples(t *testing.T) {
 }
 
 // The output of ShowYAML and ShowJSON must load back as the same configuration.
-func TestShowLoadsAgain(t *testing.T) {
+func TestShowRoundTrips(t *testing.T) {
 	texts := []string{"control: {link_dirs: []}\nnode: {name: '007', labels: {a: 'null', b: ''}}", fmt.Sprintf(inPort, "from: [10.0.0.0/8, '::1']"), "mesh: {advertise: '192.0.2.1:1'}"}
 	texts = append(texts, `devices: {rules: [{match: {product: "ä\n\x7f\u0085"}}]}`)
 	for _, form := range forms {

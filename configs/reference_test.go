@@ -314,7 +314,7 @@ func meanings(t *testing.T) map[string]meaning {
 
 // Every key must have a comment, written for users of the configuration file instead of in Go style: "The node's
 // name", not "Name is the node's name".
-func TestEveryKeyHasAMeaning(t *testing.T) {
+func TestEveryKeyIsDocumented(t *testing.T) {
 	all := meanings(t)
 	var walk func(v reflect.Type)
 	walk = func(v reflect.Type) {

@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-func TestKeysThatASystemNeverKnows(t *testing.T) {
+func TestUnsupportedMatchKeys(t *testing.T) {
 	all := profile.Match{VID: "1", PID: "1", Product: "1", Manufacturer: "1", Interface: "1", Driver: "1", Serial: "1", Port: "1", Path: "1"}
 	for goos, want := range map[string]string{
 		"linux": "", "windows": "manufacturer", "darwin": "vid pid product manufacturer interface driver serial port",
@@ -21,7 +21,7 @@ func TestKeysThatASystemNeverKnows(t *testing.T) {
 	}
 }
 
-func TestCOMPortIsNoUSBPortOfLinux(t *testing.T) {
+func TestCOMPortIsRejectedOnLinux(t *testing.T) {
 	if usbPortPath.MatchString("COM5") {
 		t.Error("match.port accepts COM5, which is not a USB port path on Linux")
 	}

@@ -78,7 +78,7 @@ func TestGoldenBytes(t *testing.T) {
 
 // A newer release may add keys to a device. The registry must keep them, so that it can forward the entry
 // unchanged.
-func TestUnknownKeysPass(t *testing.T) {
+func TestUnknownKeysArePreserved(t *testing.T) {
 	id := identity.FromSeed([32]byte{1})
 	encoded := encode(map[int]any{1: []byte(id.Public()), 2: 1, 3: 1, 4: "a", 11: 77, 99: map[int]any{1: []string{"x"}}})
 	wire := sign(id, identity.ClusterID{}, kindEntry, encoded)

@@ -116,7 +116,7 @@ func TestFindSaysWhatToDo(t *testing.T) {
 
 // When a stick is unplugged and its host has another of the same model, the error must explain how to give the
 // name to the new one.
-func TestAwayNamesSubstitute(t *testing.T) {
+func TestAwayErrorSuggestsReplacement(t *testing.T) {
 	r := node(t, 5)
 	stick := registry.Hardware{VID: "10c4", PID: "ea60", Serial: "A53X7K"}
 	fresh := stick
@@ -131,7 +131,7 @@ func TestAwayNamesSubstitute(t *testing.T) {
 
 // A host has opened a stick by its labels, and other devices of the same owner have the same labels. The host must
 // keep using that stick, or a replacement with the same name, and never switch to one of the others.
-func TestLabelsOfOneNode(t *testing.T) {
+func TestLabelQueryKeepsOpenedStick(t *testing.T) {
 	device := func(name, serial, port string) registry.Device {
 		return registry.Device{Name: name, Kind: "meter", Hardware: registry.Hardware{VID: "0403", PID: "6001", Serial: serial, Port: port}}
 	}
@@ -181,7 +181,7 @@ func TestNodeNamedLikeAnID(t *testing.T) {
 
 // A previously opened stick, or its host, is renamed so that the query no longer matches it. A malicious member
 // then publishes a lookalike under the old name. Find must still return the original stick first.
-func TestKnownStickIsThere(t *testing.T) {
+func TestRenamedStickIsPreferredToLookalike(t *testing.T) {
 	device := func(name string) registry.Device {
 		return registry.Device{Name: name, Hardware: registry.Hardware{VID: "10c4", PID: "ea60", Serial: "A53X7K"}}
 	}
@@ -204,7 +204,7 @@ func TestKnownStickIsThere(t *testing.T) {
 //
 // Every comparison of two sticks allocates, so counting allocations limits the comparisons regardless of the
 // host's speed.
-func TestManyOfOneName(t *testing.T) {
+func TestFindScalesWithDuplicateNames(t *testing.T) {
 	const owners = 1500
 	stick := registry.Hardware{VID: "10c4", PID: "ea60", Serial: "A53X7K"}
 	if testing.AllocsPerRun(1, func() { stick.IsSameStick(stick) }) == 0 {

@@ -111,7 +111,7 @@ func exchange(t testing.TB, a, b *registry.Registry) {
 	send(b, a, a.Digest())
 }
 
-func TestPublishedDeviceIsSeenWhole(t *testing.T) {
+func TestPublishPropagatesAllFields(t *testing.T) {
 	owner, other := node(t, 0), node(t, 1)
 	want := registry.Device{
 		Name: "garage-zwave", Kind: "zwave", Profile: "aeotec-gen5",
@@ -240,7 +240,7 @@ func TestNameStaysBetweenListAndEntry(t *testing.T) {
 }
 
 // A superseded entry is dropped when the next list omits its name, or when its owner is forgotten.
-func TestStandInGoes(t *testing.T) {
+func TestSupersededEntryIsDropped(t *testing.T) {
 	before, after := node(t, 0), registry.New(registry.Config{Identity: ident(0), Cluster: cluster})
 	knew := node(t, 1)
 	deliver(t, publish(t, before, registry.Device{Name: "a", State: registry.StateAway}, registry.Device{Name: "b"}), knew)
@@ -285,7 +285,7 @@ func TestStandInGoes(t *testing.T) {
 
 // Two cloned hosts share an identity, and their lists arrive alternately. A later list must not revive a
 // superseded entry, or two replicas could still differ after exchanging all messages.
-func TestStandInStaysOut(t *testing.T) {
+func TestSupersededEntryIsNotRevived(t *testing.T) {
 	machine := func(details ...string) (said []registry.Message) {
 		r := node(t, 0)
 		for _, detail := range details {
@@ -302,7 +302,7 @@ func TestStandInStaysOut(t *testing.T) {
 	deliver(t, two[3:], b)
 	exchange(t, a, b)
 	if a.Root() != b.Root() {
-		t.Errorf("after the exchange one holds %v, the other %v", spokenBy(a, 0), spokenBy(b, 0))
+		t.Errorf("after the exchange one holds %v, the other %v", devicesOwnedBy(a, 0), devicesOwnedBy(b, 0))
 	}
 
 	deliver(t, two[2:3], a, b)

@@ -10,9 +10,9 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// house returns a registry that knows five other nodes: garage and server, which both have a device "zwave", two
-// nodes that are both named "shed", and cloud, which is offline.
-func house(t *testing.T) *registry.Registry {
+// resolveFixture returns a registry that knows five other nodes: garage and server, which both have a device
+// "zwave", two nodes that are both named "shed", and cloud, which is offline.
+func resolveFixture(t *testing.T) *registry.Registry {
 	me := node(t, 5)
 	garage, server, cloud, shed1, shed2 := node(t, 0), node(t, 1), node(t, 2), node(t, 3), node(t, 4)
 	deliver(t, publish(t, garage, registry.Device{Name: "zwave"}, registry.Device{Name: "garage-zigbee"}), me, server)
@@ -30,7 +30,7 @@ func house(t *testing.T) *registry.Registry {
 }
 
 func TestResolve(t *testing.T) {
-	r := house(t)
+	r := resolveFixture(t)
 	id := func(n int) string { return ident(n).ID().String() }
 
 	for _, row := range []struct {
@@ -81,8 +81,8 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-func TestResolveErrorsCarryWhatTheySay(t *testing.T) {
-	r := house(t)
+func TestResolveErrorFields(t *testing.T) {
+	r := resolveFixture(t)
 
 	_, err := r.Resolve("furnace", nil)
 	var away *registry.AwayError
@@ -126,7 +126,7 @@ func TestNodeNameDoesNotShadowNodeID(t *testing.T) {
 
 func TestDevicesAreOrdered(t *testing.T) {
 	var got []string
-	for _, s := range house(t).Devices() {
+	for _, s := range resolveFixture(t).Devices() {
 		mark := ""
 		if s.Conflict {
 			mark = " conflict"

@@ -24,14 +24,14 @@ func TestArchDocuments(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range gone("../..", string(text)) {
+		for _, name := range missingPaths("../..", string(text)) {
 			t.Errorf("%s mentions %s, which does not exist", document, name)
 		}
 	}
 }
 
-// gone returns the paths mentioned in text that do not exist under root.
-func gone(root, text string) (names []string) {
+// missingPaths returns the paths mentioned in text that do not exist under root.
+func missingPaths(root, text string) (names []string) {
 	for _, m := range namedFile.FindAllStringSubmatch(text, -1) {
 		if gosource.Below("bin", m[1]) || gosource.Below("dist", m[1]) {
 			continue // build output
@@ -71,7 +71,7 @@ func TestArchVersions(t *testing.T) {
 }
 
 func TestArchDocumentsBite(t *testing.T) {
-	if got := gone("../..", "`mesh/mesh.go`, `mesh/internal/join`, `mesh/nothing.go`, `garage-zwave`, `bin/serialspan` and `chat/1`"); len(got) != 2 || got[0] != "mesh/nothing.go" || got[1] != "chat/1" {
+	if got := missingPaths("../..", "`mesh/mesh.go`, `mesh/internal/join`, `mesh/nothing.go`, `garage-zwave`, `bin/serialspan` and `chat/1`"); len(got) != 2 || got[0] != "mesh/nothing.go" || got[1] != "chat/1" {
 		t.Errorf("missing paths = %q, want mesh/nothing.go and chat/1", got)
 	}
 }

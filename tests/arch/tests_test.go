@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// unleaked lists the packages that start goroutines but have no leak check in TestMain, with the reason.
-var unleaked = []exception{
+// noLeakCheck lists the packages that start goroutines but have no leak check in TestMain, with the reason.
+var noLeakCheck = []exception{
 	{"mesh/meshtest", []string{"goleak"}, "the tests of mesh are its tests"},
 	{"bridge/internal/bridgetest", []string{"goleak"}, "the tests of the bridge's packages are its tests"},
 	{"cmd/serialspan/internal/agent/consumer", []string{"goleak"}, "the tests of the agent are its tests"},
@@ -56,7 +56,7 @@ func TestArchLeaks(t *testing.T) {
 	for _, p := range packages {
 		findings = append(findings, leaks(p, p.testText(t))...)
 	}
-	report(t, unexcused(findings, unleaked))
+	report(t, unexcused(findings, noLeakCheck))
 }
 
 // leaks reports the first place where a package starts a goroutine, unless its tests check for goroutine leaks.

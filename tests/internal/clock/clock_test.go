@@ -22,16 +22,16 @@ const childVariable = "SERIALSPAN_TEST_CLOCK_CHILD"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(childVariable) == "1" {
-		tell()
+		reportClocks()
 		return
 	}
 	scope.Restrict(scope.None)
 	goleak.VerifyTestMain(m)
 }
 
-// tell answers each line on standard input with the wall clock and the
+// reportClocks answers each line on standard input with the wall clock and the
 // monotonic time since the start, in nanoseconds.
-func tell() {
+func reportClocks() {
 	start := time.Now()
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 		fmt.Println(time.Now().UnixNano(), time.Since(start).Nanoseconds())

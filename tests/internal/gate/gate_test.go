@@ -159,7 +159,7 @@ func TestArchImports(t *testing.T) {}
 func TestTimed(t *testing.T) { seed := seeds.One(t); t.Run("part", func(t *testing.T) { t.Parallel() }) }
 func TestReadme(t *testing.T) { t.Parallel() }
 func FuzzInput(f *testing.F) {}
-func (w *world) TestNothing() {}
+func (f *fixture) TestNothing() {}
 `
 	if err := os.WriteFile(filepath.Join(dir, "a_test.go"), []byte(source), 0o600); err != nil {
 		t.Fatal(err)

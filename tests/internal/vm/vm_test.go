@@ -100,7 +100,7 @@ func TestGuest(t *testing.T) {
 }
 
 // The guest kernel must support what KubeSpan needs: WireGuard, policy routing and nftables.
-func TestNetworkOfKernel(t *testing.T) {
+func TestKernelSupportsKubeSpan(t *testing.T) {
 	v := vm.Start(t, vm.Config{
 		Modules:  []string{"wireguard", "crc32c_generic", "nf_tables", "nft_chain_nat", "nft_masq", "nft_ct", "nft_fib_inet", "dummy numdummies=2"},
 		Programs: []string{"ip", "nft"},

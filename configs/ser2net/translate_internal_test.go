@@ -25,7 +25,7 @@ func one(accepter, connector string, options ...string) string {
 func ttyWith(words string) string       { return one("tcp,1", "serialdev,/dev/x,"+words) }
 func portWith(options ...string) string { return one("tcp,1", "/dev/x", options...) }
 
-func TestMeaning(t *testing.T) {
+func TestOptionTranslation(t *testing.T) {
 	for _, row := range []struct{ file, want string }{
 		{ttyWith("19200e71,rtscts,rtscts=False"), "line: 19200e71\n"},
 		{ttyWith("19200e71,rtscts=Yes"), "line: 19200e71/rtscts\n"},
@@ -241,7 +241,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-func TestNamesOnALongNode(t *testing.T) {
+func TestDeviceNamesWithLongNodeName(t *testing.T) {
 	var file strings.Builder
 	for i := range 120 {
 		fmt.Fprintf(&file, "%d:raw:0:/dev/ttyS%[1]d\n", i+1)

@@ -126,14 +126,14 @@ func TestOrderAndRepetitionDoNotMatter(t *testing.T) {
 		// A registry that has received every message must agree with each owner about that owner's devices.
 		full := merged(rt, t, rapid.Permutation(h.messages).Draw(rt, "order of all"))
 		for i, owner := range h.owners {
-			if got, want := spokenBy(full, i), spokenBy(owner, i); len(want) > 0 && !slices.Equal(got, want) {
+			if got, want := devicesOwnedBy(full, i), devicesOwnedBy(owner, i); len(want) > 0 && !slices.Equal(got, want) {
 				rt.Errorf("devices of node %d = %v, want %v", i, got, want)
 			}
 		}
 	})
 }
 
-func spokenBy(r *registry.Registry, n int) []string {
+func devicesOwnedBy(r *registry.Registry, n int) []string {
 	var all []string
 	for _, s := range r.Devices() {
 		if s.Owner == ident(n).ID() {
@@ -166,13 +166,13 @@ func TestDigestSyncConverges(t *testing.T) {
 
 // A malicious member tampers with messages that it has seen, and signs some with its own key. This must not change
 // another owner's devices.
-func TestNobodySpeaksForAnother(t *testing.T) {
+func TestForgedMessagesAreIgnored(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		victim := node(t, 0)
 		publish(t, victim, randomDevices(rt)...)
 		r := node(t, 1)
 		exchange(t, r, victim)
-		before := spokenBy(r, 0)
+		before := devicesOwnedBy(r, 0)
 
 		mallory := node(t, 2)
 		if _, err := mallory.SetEpoch(rapid.Uint64Min(2).Draw(rt, "epoch")); err != nil {
@@ -200,7 +200,7 @@ func TestNobodySpeaksForAnother(t *testing.T) {
 			r.Merge(forged)
 		}
 
-		if after := spokenBy(r, 0); !slices.Equal(before, after) {
+		if after := devicesOwnedBy(r, 0); !slices.Equal(before, after) {
 			rt.Errorf("the victim's devices changed from %v to %v", before, after)
 		}
 	})
