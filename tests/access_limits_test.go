@@ -9,7 +9,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestEmptiedConfigurationIsNotEdited: join and import refuse, and the same commands work after their advice.
+// TestEmptiedConfigurationIsNotEdited empties a configuration file that restricted access. The join and import
+// commands must refuse to edit it until the user follows their advice and writes "{}".
 func TestEmptiedConfigurationIsNotEdited(t *testing.T) {
 	t.Parallel()
 	network, secret, state := lab.NewNetwork(t, "shed", "hub"), lab.NewSecret(t), t.TempDir()
@@ -58,7 +59,8 @@ func TestEmptiedConfigurationIsNotEdited(t *testing.T) {
 	want(0, "added to", t.TempDir(), edits[2]...) // a host that never restricted access
 }
 
-// TestRefusalNamesTheLimit: two sticks swap their ttys. A host that the rule allows is not told to add itself to it.
+// TestRefusalNamesTheLimit swaps the ttys of two sticks. If a rule allows the host but matches by tty number, the
+// refusal must give that as the reason instead of suggesting a change to allow.
 func TestRefusalNamesTheLimit(t *testing.T) {
 	t.Parallel()
 	host, first, second := lab.NewNetwork(t, "shed").Host("shed"), lab.NewTTY(t), lab.NewTTY(t)

@@ -84,8 +84,8 @@ func awaitCodeCount(t *testing.T, c *client.Client, code problem.Code, want int)
 	}))
 }
 
-// The logs and disks of both hosts block for good, with a write stuck in each part that stores something.
-// Sessions still open and resume, and the status answers.
+// TestAilingHosts blocks the logs and disks of both hosts, with a write stuck in each component that stores state.
+// Sessions must still open and resume, and status must still respond.
 func TestAilingHosts(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "strace")

@@ -20,14 +20,13 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// disk is a small file system that only processes begun with its prefix see: it
-// is in a mount namespace of its own.
+// disk is a small tmpfs in its own mount namespace. Only commands started with prefix can see it.
 type disk struct {
 	dir    string
-	prefix []string // of a command line
+	prefix []string // command prefix that enters the namespace
 }
 
-// newDisk makes a disk of so many kilobytes, which lasts as long as the test.
+// newDisk mounts a disk of the given size until the test ends.
 func newDisk(t *testing.T, kilobytes int) disk {
 	t.Helper()
 	lab.NeedRoot(t)
@@ -61,7 +60,7 @@ func newDisk(t *testing.T, kilobytes int) disk {
 	return disk{dir, []string{"nsenter", "--target", fmt.Sprint(holder.Process.Pid), "--mount", "--"}}
 }
 
-// run runs a command that sees the disk.
+// run runs a command in the disk's mount namespace.
 func (d disk) run(t *testing.T, args ...string) {
 	t.Helper()
 	all := append(append([]string{}, d.prefix...), args...)
@@ -70,19 +69,19 @@ func (d disk) run(t *testing.T, args ...string) {
 	}
 }
 
-// fill leaves no byte free.
+// fill uses up all free space on the disk.
 func (d disk) fill(t *testing.T) {
 	t.Helper()
 	d.run(t, "sh", "-c", "cat /dev/zero > "+d.dir+"/filler 2>/dev/null; true")
 }
 
-// free takes away what fill wrote.
+// free deletes the file that fill wrote.
 func (d disk) free(t *testing.T) {
 	t.Helper()
 	d.run(t, "rm", d.dir+"/filler")
 }
 
-// soloAgent is an agent on its own, on a loopback port that nobody knows.
+// soloAgent is a standalone agent that listens on a random loopback port.
 type soloAgent struct {
 	*client.Client
 	dir, config string
@@ -90,14 +89,13 @@ type soloAgent struct {
 	cmd         *exec.Cmd
 	output      *lab.Buffer
 	gone        chan struct{}
-	err         error // of the process; valid once gone is closed
+	err         error // result of cmd.Wait; valid once gone is closed
 }
 
-// newSolo writes the configuration of an agent whose command line begins with
-// prefix.
+// newSolo writes an agent's configuration but does not start it. prefix is prepended to its command line.
 func newSolo(t *testing.T, prefix []string, more lab.Settings) *soloAgent {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "sspsolo") // short: a socket is in it
+	dir, err := os.MkdirTemp("", "sspsolo") // t.TempDir may be too long for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +115,7 @@ func newSolo(t *testing.T, prefix []string, more lab.Settings) *soloAgent {
 	return a
 }
 
-// begin starts the process.
+// begin starts the agent without waiting for it to be ready.
 func (a *soloAgent) begin(t *testing.T) {
 	t.Helper()
 	all := append(append([]string{}, a.prefix...), lab.Program(t), "agent", "--config", a.config)
@@ -138,7 +136,7 @@ func (a *soloAgent) begin(t *testing.T) {
 	})
 }
 
-// withoutQuestions returns a log without what was only asked.
+// withoutQuestions removes the lines about GET requests from a log.
 func withoutQuestions(log string) string {
 	var kept strings.Builder
 	for line := range strings.Lines(log) {
@@ -164,15 +162,14 @@ func (a *soloAgent) start(t *testing.T) {
 	})
 }
 
-// stop ends the agent with SIGTERM, which has to leave with status 0. Stopping
-// it again does nothing.
+// stop sends SIGTERM and checks that the agent exits with status 0. Calling it again does nothing.
 func (a *soloAgent) stop(t *testing.T) {
 	t.Helper()
 	if a.cmd == nil {
 		return
 	}
 	select {
-	case <-a.gone: // by itself, which was the test's to judge
+	case <-a.gone: // already exited; the test checks the exit status itself
 	default:
 		_ = a.cmd.Process.Signal(unix.SIGTERM)
 		if <-a.gone; a.err != nil {
@@ -182,7 +179,7 @@ func (a *soloAgent) stop(t *testing.T) {
 	a.cmd = nil
 }
 
-// wantProblem waits until status names a problem that has all the words.
+// wantProblem waits until status reports a problem that contains all the words.
 func (a *soloAgent) wantProblem(t *testing.T, words ...string) {
 	t.Helper()
 	wait.For(t, fmt.Sprintf("a problem with %q", words), func() error {
@@ -211,8 +208,8 @@ func hasAll(text string, words []string) bool {
 	return true
 }
 
-// TestFullDisk fills the file system of the state directory under a running
-// agent, and starts one on a full one.
+// TestFullDisk fills the disk that holds the state directory. The agent must keep working, report the problem, and
+// keep its identity across a restart.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := newDisk(t, 64)
@@ -257,8 +254,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestReadOnlyDisk starts an agent on a disk that has gone read-only, with its
-// identity on it and without.
+// TestReadOnlyDisk checks that an agent starts on a read-only disk only if its identity is already stored there.
 func TestReadOnlyDisk(t *testing.T) {
 	t.Parallel()
 	disk := newDisk(t, 256)
@@ -277,7 +273,7 @@ func TestReadOnlyDisk(t *testing.T) {
 	}
 	a.stop(t)
 
-	// Without an identity there is nothing to be.
+	// Without a stored identity, the agent must refuse to start.
 	disk.run(t, "mount", "-o", "remount,rw", disk.dir)
 	disk.run(t, "rm", "-r", filepath.Join(disk.dir, "state"))
 	disk.run(t, "mount", "-o", "remount,ro", disk.dir)
@@ -285,8 +281,7 @@ func TestReadOnlyDisk(t *testing.T) {
 	a.wantEnd(t, "state directory", filepath.Join(disk.dir, "state"), "read-only file system")
 }
 
-// wantEnd waits until the agent has left with an error in one line that has all
-// the words.
+// wantEnd waits for the agent to exit with an error. Its last line of output must contain all the words.
 func (a *soloAgent) wantEnd(t *testing.T, words ...string) {
 	t.Helper()
 	timer := time.NewTimer(wait.Limit)
@@ -309,8 +304,7 @@ func (a *soloAgent) wantEnd(t *testing.T, words ...string) {
 	}
 }
 
-// TestCannotStart has what keeps an agent from starting: each is one line that
-// says what to do.
+// TestCannotStart checks that each startup failure is reported in one line that names the cause.
 func TestCannotStart(t *testing.T) {
 	t.Parallel()
 	running := newSolo(t, nil, nil)
@@ -341,7 +335,8 @@ func TestCannotStart(t *testing.T) {
 	}
 }
 
-// TestDeviceIsPlainFile: status names it; the file stays as it is.
+// TestDeviceIsPlainFile points a device rule at a regular file. The agent must report a problem and leave the file
+// unchanged.
 func TestDeviceIsPlainFile(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "ttyFile")
@@ -356,9 +351,8 @@ func TestDeviceIsPlainFile(t *testing.T) {
 	}
 }
 
-// TestNoDescriptors takes all file descriptors from an agent that may have 60:
-// what needs one fails and says why, what runs goes on, and all is well when
-// there are some again.
+// TestNoDescriptors exhausts the agent's file descriptors. A new attachment must fail with a clear error, an open
+// session must continue, and the agent must recover once descriptors are free.
 func TestNoDescriptors(t *testing.T) {
 	t.Parallel()
 	const limit = 60
@@ -381,8 +375,8 @@ func TestNoDescriptors(t *testing.T) {
 	a.waitAttachment(t, link, client.AttachmentConnected, "")
 
 	held := a.exhaust(t, limit)
-	lab.Exchange(t, app, device, 4<<10) // a session needs none
-	// One for a connection, too few for a PTY.
+	lab.Exchange(t, app, device, 4<<10) // an open session needs no new descriptors
+	// Free one descriptor, which is enough for a control connection but not for a PTY.
 	_ = held[0].Close()
 	var refused *client.Error
 	status, err := a.Attach(t.Context(), client.AttachmentSpec{Device: "solo-more", PTY: client.File{Link: other}})
@@ -403,8 +397,8 @@ func TestNoDescriptors(t *testing.T) {
 	for _, conn := range held {
 		_ = conn.Close()
 	}
-	if err != nil { // the agent did not keep it
-		wait.For(t, "an attachment when there are descriptors again", func() error { // it closes its ends in its time
+	if err != nil { // the agent rejected the attachment, so create it again
+		wait.For(t, "an attachment when there are descriptors again", func() error { // the agent closes the connections asynchronously
 			_, err := a.Attach(t.Context(), client.AttachmentSpec{Device: "solo-more", PTY: client.File{Link: other}})
 			return err
 		})
@@ -414,7 +408,7 @@ func TestNoDescriptors(t *testing.T) {
 	a.waitAttachment(t, other, client.AttachmentConnected, "")
 	lab.Exchange(t, second, more, 4<<10)
 	lab.Exchange(t, app, device, 4<<10)
-	// A state file may have been due meanwhile. That is a problem until the agent's next try.
+	// A state file write may have failed in the meantime. It is reported as a problem until the agent retries.
 	wait.For(t, "no problem", func() error {
 		problems, err := a.problems(t)
 		if len(problems) > 0 {
@@ -448,8 +442,7 @@ func (a *soloAgent) exhaust(t *testing.T, limit int) (held []net.Conn) {
 	return held
 }
 
-// waitAttachment waits until the attachment at where is in the state, with an
-// error that has the word.
+// waitAttachment waits until the attachment at where has the given state and an error that contains word.
 func (a *soloAgent) waitAttachment(t *testing.T, where string, state client.AttachmentState, word string) {
 	t.Helper()
 	wait.For(t, fmt.Sprintf("%s to be %s", where, state), func() error {
@@ -463,9 +456,8 @@ func (a *soloAgent) waitAttachment(t *testing.T, where string, state client.Atta
 	})
 }
 
-// TestReplayAndOversize records the first join message of a node that holds the
-// secret and sends it again and again; then datagrams larger than any of ours,
-// whole and in fragments. Then all is as before.
+// TestReplayAndOversize replays a valid first join message, and then sends oversized and fragmented datagrams. The
+// agent may respond to the replayed message at most once, must ignore the rest, and must still accept a real join.
 func TestReplayAndOversize(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "edge", "joiner", "stranger")
@@ -485,7 +477,7 @@ func TestReplayAndOversize(t *testing.T) {
 		t.Fatalf("first join message: %d bytes, %v", n, err)
 	}
 	first := bytes.Clone(buffer[:n])
-	joiner.Kill() // what comes now is ours
+	joiner.Kill() // from here on, only the test sends datagrams
 
 	const again = 20
 	before := uncarriedBy(t, edge)
@@ -520,8 +512,7 @@ func TestReplayAndOversize(t *testing.T) {
 	consumer.WaitDevice("garage-stick")
 }
 
-// answersFrom counts the datagrams that have come from the host; none may be
-// longer than most.
+// answersFrom counts the datagrams received from host, and fails if one is longer than most bytes.
 func answersFrom(t *testing.T, conn *net.UDPConn, host *lab.Host, most int) (answers int) {
 	t.Helper()
 	buffer := make([]byte, 2048)

@@ -13,7 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestBusNumbersSwapAtBoot: two identical sticks keep their names, and import writes the port that the agent uses.
+// TestBusNumbersSwapAtBoot swaps the USB bus numbers of two identical sticks. They must keep their names, and
+// import must write the same port number that the agent uses.
 func TestBusNumbersSwapAtBoot(t *testing.T) {
 	t.Parallel()
 	host := lab.NewNetwork(t, "shed").Host("shed")

@@ -19,14 +19,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// cableConsumer is the program's host, with its agent.
+// cableConsumer is the host that runs the test program and the consumer's agent.
 type cableConsumer interface {
 	Client() *client.Client
-	// attach makes the way, once the agent knows the device.
+	// attach creates the attachment. The agent must already know the device.
 	attach()
-	// start is that of cableRig.
+	// start implements cableRig.start.
 	start() (conn net.Conn, wait func() error)
-	// restart ends the agent by a signal, and returns when the next one answers.
+	// restart stops the agent with a signal, starts it again and waits until it responds.
 	restart(by unix.Signal)
 	// cut drops all packets between the two hosts.
 	cut() (mend func())
@@ -39,7 +39,7 @@ type cableHost struct {
 	kit     *cableKit
 	way     cable.Way
 	network *lab.Network
-	address string // of a way over TCP
+	address string // listen address for RFC 2217 and ESPHome
 }
 
 func startCableHost(t *testing.T, kit *cableKit, way cable.Way, network *lab.Network, asUnit bool) *cableHost {
@@ -67,7 +67,7 @@ func (c *cableHost) attach() {
 
 func (c *cableHost) start() (net.Conn, func() error) {
 	socket := filepath.Join(c.Dir, "program.sock")
-	args := []string{"setpriv", "--bounding-set", "-sys_admin", c.kit.program, socket} // with it, an open ignores TIOCEXCL
+	args := []string{"setpriv", "--bounding-set", "-sys_admin", c.kit.program, socket} // with CAP_SYS_ADMIN, open ignores TIOCEXCL
 	switch c.way {
 	case cable.PTY:
 		args = append(args, "tty", c.link())

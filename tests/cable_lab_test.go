@@ -23,10 +23,10 @@ import (
 
 const cableDevice = "far"
 
-// cableKit is what all histories share.
+// cableKit holds the binaries and settings that all histories share.
 type cableKit struct {
 	serialspan, program, secret string
-	device                      func(lab.UARTEvent) []byte // behind each UART; by default it is silent
+	device                      func(lab.UARTEvent) []byte // simulates the device behind each UART; silent by default
 }
 
 func newCableKit(t *testing.T) *cableKit {
@@ -38,7 +38,7 @@ func newCableKit(t *testing.T) *cableKit {
 	return k
 }
 
-// cableLab is a rig with two agents on two hosts, for one history.
+// cableLab is a cableRig with two agents on two hosts. Each history gets its own.
 //
 //	program ─ way ─ consumer ═══ router ═══ owner ─ lab.UART
 type cableLab struct {
@@ -49,12 +49,12 @@ type cableLab struct {
 	consumer cableConsumer
 	path     string // a link to the UART that is plugged in
 
-	uarts   []*lab.UART // one for each plug
+	uarts   []*lab.UART // the initial UART, plus one for each replug
 	plugged int
 	isStale bool // the owner may keep a session of a program or an agent that was killed
 }
 
-// newCableLab returns a rig whose hosts are network namespaces.
+// newCableLab returns a fixture whose hosts are network namespaces.
 func newCableLab(t *testing.T, kit *cableKit, way cable.Way, h cable.History) (*cableLab, *cableHost) {
 	network := lab.NewNetwork(t, "owner", "consumer")
 	l := startCableOwner(t, kit, way, h, network.Host("owner"), lab.Settings{})
@@ -63,7 +63,7 @@ func newCableLab(t *testing.T, kit *cableKit, way cable.Way, h cable.History) (*
 	return l, host
 }
 
-// startCableOwner returns a rig that still lacks its consumer.
+// startCableOwner starts only the owner. Call connect to add the consumer.
 func startCableOwner(t *testing.T, kit *cableKit, way cable.Way, h cable.History, host *lab.Host, mesh lab.Settings) *cableLab {
 	l := &cableLab{t: t, kit: kit, way: way, path: filepath.Join(t.TempDir(), "tty")}
 	for _, b := range slices.Concat(cable.NewHistory("replug"), h) {
@@ -207,8 +207,8 @@ func (l *cableLab) restart(s cable.Step) {
 	l.awaitDevice()
 }
 
-// awaitSession waits until both ends have the session that follows a restart of the owner. Bytes and calls
-// before that may be lost. So the device repeats a byte until the program gets one.
+// awaitSession waits until both ends have a new session after the owner has restarted. Earlier bytes and calls may
+// be lost, so the device repeats a byte until the program receives it.
 func (l *cableLab) awaitSession(p *cablePlayer) {
 	var repeater sync.WaitGroup
 	heard, stop := context.WithCancel(l.t.Context())
@@ -246,8 +246,8 @@ func (l *cableLab) replug() {
 	l.awaitDevice()
 }
 
-// blackout cuts the network until both ends have given up the session. Each end sends a byte, because it
-// notices the outage sooner then.
+// blackout cuts the network until the session has expired at both ends. Each end sends a byte so that it detects
+// the outage sooner.
 func (l *cableLab) blackout(p *cablePlayer) {
 	mend := l.consumer.cut()
 	_, err := l.uart().Write([]byte("!"))

@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestCableGoLibrary has go.bug.st/serial, which locks its port by TIOCEXCL. Its PTY must outlast the
-// restarts of an agent that has only the rights of the systemd unit.
+// TestCableGoLibrary opens a PTY with go.bug.st/serial, which locks it with TIOCEXCL. The PTY must survive
+// restarts of an agent that has only the privileges of the systemd unit.
 func TestCableGoLibrary(t *testing.T) {
 	t.Parallel()
 	kit := newCableKit(t)
@@ -22,7 +22,7 @@ func TestCableGoLibrary(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer port.Close()
-	_ = port.SetReadTimeout(wait.Limit) // it is valid
+	_ = port.SetReadTimeout(wait.Limit) // fails only for an invalid timeout
 	echo := func(when string) {
 		t.Helper()
 		got := make([]byte, 1)

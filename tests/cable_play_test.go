@@ -16,11 +16,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// cableRig is a UART, and a way from a program to it.
+// cableRig connects the test program to a UART.
 type cableRig interface {
 	// start starts the program and connects to it. wait returns when it has ended.
 	start() (conn net.Conn, wait func() error)
-	// disturb takes a step that is no call.
+	// disturb performs a step that happens outside the program, such as a replug or an outage.
 	disturb(s cable.Step, p *cablePlayer)
 	// far returns what the UART has seen, and its state.
 	far() (seen cable.Trace, inForce line.Settings, isBreaking bool)
@@ -28,7 +28,7 @@ type cableRig interface {
 	rests(m *cable.Model) error
 }
 
-// cablePlayer plays one history on a rig and on the model, burst by burst.
+// cablePlayer runs one history against both a fixture and the model, one burst of steps at a time.
 type cablePlayer struct {
 	t       *testing.T
 	rig     cableRig
@@ -37,12 +37,12 @@ type cablePlayer struct {
 	conn    net.Conn // to the program; nil while none runs
 	answers *bufio.Reader
 	wait    func() error
-	pending chan cableAnswer // for the calls of this burst; nil: they are not sent yet
+	pending chan cableAnswer // results of the current burst's calls; nil until they are sent
 }
 
 type cableAnswer struct {
 	results []string
-	seen    cable.Trace // by the UART, when the last call had returned
+	seen    cable.Trace // what the UART had seen when the last call returned
 	err     error
 }
 
@@ -53,12 +53,13 @@ func cableProgram(t *testing.T) string {
 	})
 }
 
-// playCable fails the test if the rig differs from a local port in more or less than the rows say.
+// playCable runs a history, and checks that the fixture differs from a local port exactly as the given rows of
+// docs/reference/cable.md describe.
 func playCable(t *testing.T, rig cableRig, rows []string, h cable.History) {
 	p := &cablePlayer{t: t, rig: rig, model: cable.NewModel(rows)}
 	defer func() {
 		if p.conn != nil {
-			_ = p.conn.Close() // the program ends
+			_ = p.conn.Close() // makes the program exit
 		}
 		if seen, _, _ := rig.far(); t.Failed() {
 			t.Logf("played:       %v\nthe UART saw: %v\nit must see:  %v\nrows of docs/reference/cable.md in effect: %v", p.played, seen, p.model.Trace, p.model.Used)
@@ -105,7 +106,7 @@ func (p *cablePlayer) play(b cable.Burst) {
 	p.pause()
 }
 
-// beginCalls has the program make the calls of the present burst, unless it has them already.
+// beginCalls sends the current burst's calls to the program, unless they were already sent.
 func (p *cablePlayer) beginCalls() {
 	if p.pending != nil {
 		return
@@ -120,7 +121,7 @@ func (p *cablePlayer) beginCalls() {
 	}()
 }
 
-// ask has the program make calls, and returns their results.
+// ask sends calls to the program and returns their results.
 func (p *cablePlayer) ask(calls string) ([]string, error) {
 	_ = p.conn.SetDeadline(time.Now().Add(wait.Limit))
 	if _, err := fmt.Fprintln(p.conn, calls); err != nil {
@@ -130,7 +131,7 @@ func (p *cablePlayer) ask(calls string) ([]string, error) {
 	return strings.Split(strings.TrimSuffix(answer, "\n"), "|"), err
 }
 
-// pause waits until the UART and the program's port are as the model says.
+// pause waits until the UART and the program's port match the model.
 func (p *cablePlayer) pause() {
 	what := fmt.Sprintf("the effects of %q", p.played[len(p.played)-1])
 	wait.For(p.t, what, wait.Every(10*time.Millisecond, func() error {
@@ -155,7 +156,7 @@ func (p *cablePlayer) pause() {
 	}))
 }
 
-// checkView returns an error unless the program reads back from its port what the model says.
+// checkView returns an error if the port state that the program reads back differs from the model.
 func (p *cablePlayer) checkView() error {
 	if p.conn == nil {
 		return nil

@@ -17,12 +17,12 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// These tests run real programs with their default settings, each on the UART itself and on a way in.
+// These tests run real programs with their default settings, first directly on a UART and then through SerialSpan.
 
 // oneWireBus is a passive adapter (DS9097) with one sensor that answers a search. The UART makes the
 // pulses: 0xf0 at 9600 baud is a reset, and each byte at 115200 baud is one bit (Maxim's tutorial 214).
 type oneWireBus struct {
-	slots   int // since the reset
+	slots   int // bit slots since the last reset
 	command byte
 }
 
@@ -49,8 +49,8 @@ func (w *oneWireBus) answer(e lab.UARTEvent) []byte {
 	return echo
 }
 
-// TestCableDigitemp has a program that changes the speed right before each write. It runs alone, since
-// digitemp waits only briefly for each echo.
+// TestCableDigitemp runs digitemp, which changes the baud rate right before each write. The test is not parallel,
+// because digitemp has a short timeout for each echo.
 func TestCableDigitemp(t *testing.T) {
 	lab.NeedTools(t, "digitemp_DS9097")
 	found := func(p *lab.Process) {
@@ -66,11 +66,12 @@ func TestCableDigitemp(t *testing.T) {
 	kit := newCableKit(t)
 	kit.device = new(oneWireBus).answer
 	_, host := newCableLab(t, kit, cable.PTY, nil)
-	host.MustRun("accept", cableDevice) // else the first session of the name waits for the disk
+	host.MustRun("accept", cableDevice) // otherwise the first session waits for a disk write
 	found(lab.Run(t, nil, "digitemp_DS9097", "-w", "-s", host.link()))
 }
 
-// TestCableGpsd has a daemon that gives up root before it opens its port.
+// TestCableGpsd checks that `serialspan run` works with gpsd, which drops root privileges before it opens its
+// port.
 func TestCableGpsd(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "gpsd")
@@ -90,7 +91,7 @@ func TestCableGpsd(t *testing.T) {
 	awaitGpsdFix(t, host.Host(), l.uart())
 }
 
-// awaitGpsdFix lets a receiver send its position until the host's gpsd reports it.
+// awaitGpsdFix sends a position from the receiver until the host's gpsd reports it.
 func awaitGpsdFix(t *testing.T, host *lab.Host, receiver *lab.UART) {
 	t.Helper()
 	var conn net.Conn

@@ -13,18 +13,17 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// These tests compare each way in with a local port. docs/reference/cable.md has the differences that they allow,
-// and package cable explains the histories.
+// These tests compare each way of accessing a device with a local port. docs/reference/cable.md lists the allowed
+// differences. A history is a sequence of test steps; see package cable.
 
 const (
-	// cableSeeds is how many seeded histories the gate plays on each way. A round of the soak plays
-	// cableSoakSeeds.
+	// cableSeeds is the number of random histories per access method. A soak run uses cableSoakSeeds instead.
 	cableSeeds, cableSoakSeeds = 8, 104
-	// cableAtOnce is how many histories are played side by side. They mostly wait.
+	// cableAtOnce is the number of histories that run concurrently. They are mostly idle.
 	cableAtOnce = 8
 )
 
-// cableScenes are histories that the gate always plays. Together they meet each row of the table.
+// cableScenes are the fixed histories. Together they cover every row of the table in docs/reference/cable.md.
 var cableScenes = map[string]string{
 	"order": "open; write a; set 19200n82, write b; write c, drain, set 300n81; write d; flush, set 1200n81, write e; " +
 		"flush, write f, drain, set 9600n81; write g; write h, set 19200n81, write i; write j, drain, flush, write k; exit",
@@ -53,7 +52,7 @@ func cableTable(t *testing.T) cable.Table {
 	return table
 }
 
-// cableHistories returns the scenes and so many seeded histories, by name.
+// cableHistories returns the fixed histories and count random ones, keyed by name.
 func cableHistories(t *testing.T, count int) map[string]cable.History {
 	if text := os.Getenv("SERIALSPAN_CABLE"); text != "" {
 		return map[string]cable.History{"given": cable.NewHistory(text)}
@@ -68,7 +67,7 @@ func cableHistories(t *testing.T, count int) map[string]cable.History {
 	return histories
 }
 
-// TestCable plays the scenes and seeded histories on each way. Two variables help to examine a failure:
+// TestCable runs fixed and random histories with each access method. Two variables help to debug a failure:
 //
 //	SERIALSPAN_CABLE='open; write a'   this history alone
 //	SERIALSPAN_CABLE_REVISION=v0.2.0   the agents and the run command of another revision
@@ -85,7 +84,7 @@ func TestCable(t *testing.T) {
 	turns := make(chan struct{}, cableAtOnce)
 	for name, history := range histories {
 		for _, way := range cable.Ways() {
-			if way == cable.USB { // TestCableOnRealDrivers plays it
+			if way == cable.USB { // covered by TestCableOnRealDrivers
 				continue
 			}
 			turns <- struct{}{}
@@ -101,7 +100,7 @@ func TestCable(t *testing.T) {
 	all.Wait()
 }
 
-// TestCableRowsAreMet fails for a row that no scene puts to the test.
+// TestCableRowsAreMet checks that the fixed histories cover every documented difference from a local port.
 func TestCableRowsAreMet(t *testing.T) {
 	t.Parallel()
 	for way, rows := range cableTable(t) {

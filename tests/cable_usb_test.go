@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// playCableOnUSB is TestCable for --usb, which needs a kernel of its own. The histories take turns.
+// playCableOnUSB is TestCable for --usb attachments, which need a VM. The histories run sequentially.
 func playCableOnUSB(t *testing.T, v *vm.VM, secret string) {
 	kit, rows := newCableKit(t), cableTable(t)[cable.USB]
 	kit.secret = secret
@@ -66,7 +66,7 @@ func (c *cableGuest) begin() {
 	})
 }
 
-// end leaves the machine without stick and agent, for the next history.
+// end detaches the stick and stops the agent, so that the next history can reuse the VM.
 func (c *cableGuest) end() {
 	c.SetLink("eth0", true)
 	if _, err := c.Run("serialspan", "detach", cableStick); err != nil {

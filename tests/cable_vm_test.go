@@ -22,8 +22,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestCableOnRealDrivers has all checks that need Linux's drivers, in one machine.
-// It runs alone: the drivers and the guest's agent have timeouts, and the guest is emulated.
+// TestCableOnRealDrivers runs all cable checks that need real Linux drivers in a single VM. It is not parallel,
+// because the VM is emulated, and its drivers and agent would time out under load.
 func TestCableOnRealDrivers(t *testing.T) {
 	secret := lab.NewSecret(t)
 	files := guestFiles(t, secret)
@@ -36,7 +36,7 @@ func TestCableOnRealDrivers(t *testing.T) {
 	for _, name := range []string{"order", "speeds", "lock"} {
 		control(name, usbip.CP2102N, cable.NewHistory(cableScenes[name]))
 	}
-	// The driver cp210x reports no change of the carrier, and that of Linux 6.1 has no B0.
+	// The cp210x driver does not report carrier changes, and does not support B0 in Linux 6.1.
 	control("signals", usbip.FT232B, cable.NewHistory(cableScenes["signals"]))
 	control("B0", usbip.FT232B, cable.NewHistory("open; rts off; write a; speed 0; set 1200n81; write b; exit"))
 	for seed := range seeds.Few(t, 3) {
@@ -81,8 +81,8 @@ func TestCableOnRealDrivers(t *testing.T) {
 	})
 }
 
-// pyserialRates opens a port at each rate, and has a byte echoed. Then it changes the framing: pyserial
-// sends all settings again for that, and fails if the server has named another rate.
+// pyserialRates opens a port at each baud rate, checks an echo and changes the stop bits. That makes pyserial
+// resend all settings, and it fails if the server reports a different rate.
 const pyserialRates = `import serial, sys
 for rate in sys.argv[2:]:
     with serial.serial_for_url("rfc2217://%s?timeout=50" % sys.argv[1], int(rate), timeout=50) as port:
@@ -92,7 +92,7 @@ for rate in sys.argv[2:]:
             port.stopbits = stop
         print(rate, "works", flush=True)`
 
-// checkPyserialRates has pyserial use a CP2102N behind a server of RFC 2217, at five common rates.
+// checkPyserialRates runs pyserial against a CP2102N behind an RFC 2217 server, at five common baud rates.
 func checkPyserialRates(t *testing.T, chip *usbip.Device, address string) {
 	var echo sync.WaitGroup
 	echo.Go(func() { _, _ = io.Copy(chip, chip) })
@@ -101,7 +101,7 @@ func checkPyserialRates(t *testing.T, chip *usbip.Device, address string) {
 	if out, err := runHere(t, []string{pythonWithSerial(t), "-c", pyserialRates, address, "9600", "57600", "115200", "460800", "921600"}); err != nil {
 		t.Fatalf("pyserial: %v\n%s", err, out)
 	}
-	// The line of the bytes is that of the last change before them.
+	// Each byte is sent with the settings of the last change before it.
 	rates := map[uint64]uint32{}
 	for _, c := range chip.History() {
 		rates[c.After] = c.Line.Baud
@@ -135,7 +135,7 @@ func plugChip(t *testing.T, v *vm.VM, kind usbip.Kind) *usbip.Device {
 	return chip
 }
 
-// cableControl is a rig without SerialSpan: the program opens a tty of Linux's driver.
+// cableControl is the control case without SerialSpan: the program opens the Linux driver's tty directly.
 type cableControl struct {
 	t    *testing.T
 	v    *vm.VM
@@ -147,7 +147,7 @@ type cableControl struct {
 
 func newCableControl(t *testing.T, v *vm.VM, kind usbip.Kind) *cableControl {
 	c := &cableControl{t: t, v: v, chip: plugChip(t, v, kind)}
-	_ = c.chip.SetDeadline(time.Unix(1, 0)) // a read returns what is there, and does not wait
+	_ = c.chip.SetDeadline(time.Unix(1, 0)) // makes reads non-blocking
 	return c
 }
 

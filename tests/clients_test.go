@@ -21,8 +21,8 @@ func node(ctx context.Context, host *lab.Host, modules, script string, args ...s
 	return cmd
 }
 
-// nodeModules returns the node_modules folder with what tests/clients's lock
-// file names. It installs it in the user's cache once per lock file.
+// nodeModules returns the node_modules directory for the lock file in tests/clients. The installation is cached
+// until the lock file changes.
 func nodeModules(t testing.TB) string {
 	t.Helper()
 	return lockedModules(t, "clients", makeIndex)
@@ -45,11 +45,11 @@ func lockedModules(t testing.TB, folder, prepare string) string {
 	return filepath.Join(dir, "node_modules")
 }
 
-// makeIndex has Z-Wave JS write the index of its device files. Otherwise the first drivers would
-// all make it at once, which takes much of the time that they have to get ready.
+// makeIndex builds Z-Wave JS's device index in advance. Otherwise the first drivers would all build it at once,
+// and use up much of their startup timeout.
 const makeIndex = `import {ConfigManager} from "@zwave-js/config"; await new ConfigManager().loadDeviceIndex()`
 
-// installModules installs in dir what the lock file of folder names.
+// installModules installs the packages from folder's lock file into dir.
 func installModules(ctx context.Context, folder, prepare, dir string) error {
 	for _, name := range []string{"package.json", "package-lock.json", ".npmrc"} {
 		text, err := os.ReadFile(filepath.Join(folder, name))
@@ -62,13 +62,11 @@ func installModules(ctx context.Context, folder, prepare, dir string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
-	// The one install script would look for a compiler; the package has its
-	// binding for Linux in it.
+	// Skip the only install script, which looks for a compiler. Its package ships a prebuilt Linux binding.
 	cmd := exec.CommandContext(ctx, "npm", "ci", "--ignore-scripts")
 	cmd.Dir = dir
 	cmd.Env = os.Environ()
-	// A node that is not Debian's own trusts only what was compiled into it,
-	// not what the administrator of this machine trusts.
+	// Node.js builds other than Debian's trust only their built-in CAs, so add the system's.
 	const certificates = "/etc/ssl/certs/ca-certificates.crt"
 	if _, err := os.Stat(certificates); err == nil && os.Getenv("NODE_EXTRA_CA_CERTS") == "" {
 		cmd.Env = append(cmd.Env, "NODE_EXTRA_CA_CERTS="+certificates)

@@ -26,10 +26,10 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// afterStep is how long a session is watched after the step of a clock.
+// afterStep is how long the test keeps exchanging data after a clock jump.
 const afterStep = 10 * time.Second
 
-// clockedAgent is an agent on a loopback with a wall clock of its own.
+// clockedAgent is an agent on the loopback interface whose wall clock the test controls.
 type clockedAgent struct {
 	*clock.Process
 	*client.Client
@@ -39,13 +39,13 @@ type clockedAgent struct {
 	listen    string
 	config    string
 	host      *lab.Host
-	cmd       *exec.Cmd // nil: it was killed
+	cmd       *exec.Cmd // nil after kill
 }
 
-// port is the UDP port.
+// port returns the agent's UDP port.
 func (a *clockedAgent) port() uint16 { return netip.MustParseAddrPort(a.listen).Port() }
 
-// on runs f on the host, nil: here.
+// on runs f in the host's network namespace, or in the current one if host is nil.
 func on(host *lab.Host, f func() error) error {
 	if host == nil {
 		return f()
@@ -53,11 +53,11 @@ func on(host *lab.Host, f func() error) error {
 	return host.Do(f)
 }
 
-// startClocked starts an agent on the host (nil: here) whose clock is offset
-// ahead and returns when its control socket answers.
+// startClocked starts an agent whose clock is shifted by offset, and waits until its control socket responds. If
+// host is nil, the agent runs in the current network namespace.
 func startClocked(t *testing.T, host *lab.Host, name, secretFile string, offset time.Duration, more lab.Settings) *clockedAgent {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "sspclock") // short: a socket is in it
+	dir, err := os.MkdirTemp("", "sspclock") // t.TempDir may be too long for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func (a *clockedAgent) ready(t *testing.T) {
 	})
 }
 
-// start starts the process, with its clock offset ahead.
+// start starts the agent with its clock shifted by offset.
 func (a *clockedAgent) start(t *testing.T, offset time.Duration) {
 	t.Helper()
 	cmd := exec.Command(lab.Program(t), "agent", "--config", a.config)
@@ -122,22 +122,24 @@ func (a *clockedAgent) start(t *testing.T, offset time.Duration) {
 	})
 }
 
-// kill ends the process as a power failure does.
+// kill kills the agent to simulate a power failure.
 func (a *clockedAgent) kill(t *testing.T) {
 	t.Helper()
 	if err := a.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	_ = a.cmd.Wait() // it was killed
+	_ = a.cmd.Wait() // always reports the kill
 	a.cmd = nil
 }
 
-// TestClocks has a mesh whose members are in 2016, in 2100 and now, and steps
-// their clocks while a session runs.
+// TestClocks checks that agents do not depend on the wall clock. The owner's clock is set to 2016, the consumer's
+// to 2100, and a third member has the real time. The consumer must find and use the device, and its session must
+// survive when the clocks jump 10 years forward or 20 years back. After the jump back, the two agents must still
+// be able to complete a WireGuard handshake.
 func TestClocks(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
-	var host *lab.Host // whose loopback they are on: a namespace where that is possible
+	var host *lab.Host // network namespace for all agents; nil without root
 	var seen *wireguard
 	if os.Geteuid() == 0 {
 		host = lab.NewNetwork(t, "house").Host("house")
@@ -157,7 +159,7 @@ func TestClocks(t *testing.T) {
 
 	took := waitDeviceState(t, consumer.Client, "garage-stick", client.DeviceAvailable)
 	t.Logf("device of 2016 seen in 2100 after %v", took.Round(time.Millisecond))
-	if took > 15*time.Second { // the registries are compared every 30 s, which would mend a dropped message
+	if took > 15*time.Second { // must beat the 30 s registry sync, which would hide a dropped message
 		t.Errorf("the device took %v", took)
 	}
 	for _, a := range []*clockedAgent{third, edge, consumer} {
@@ -185,10 +187,10 @@ func TestClocks(t *testing.T) {
 	}
 	t.Run("edge forward 10 years", func(t *testing.T) { step(t, edge, in2016+10*year) })
 	t.Run("consumer forward 10 years", func(t *testing.T) { step(t, consumer, in2100+10*year) })
-	// WireGuard takes no handshake older than the last from the same key. A key
-	// is burnt by a step back once it has initiated a handshake; while the other
-	// side's has not, that one can make all the handshakes, and nothing shows.
-	again := func(t *testing.T) { // the app has been hung up: that lasted longer than the hold time
+	// WireGuard rejects a handshake whose timestamp is older than the last one from the same key. A jump back
+	// therefore only affects an agent that has initiated a handshake before. Both must have done so, or the other
+	// one could initiate all handshakes and hide the problem.
+	again := func(t *testing.T) { // reopens the PTY, which may have been hung up while packets were dropped
 		t.Helper()
 		_ = app.Close()
 		waitAttachment(t, consumer.Client, link, client.AttachmentReady)
@@ -201,7 +203,7 @@ func TestClocks(t *testing.T) {
 		lab.NeedRoot(t)
 		makeBothInitiate(t, host, edge, consumer, seen)
 		again(t)
-		// Before the time of the first handshake, not only of the last.
+		// Go back to before the first handshake, not just the most recent one.
 		if err := consumer.Step(in2100 - 10*year); err != nil {
 			t.Fatal(err)
 		}
@@ -217,8 +219,8 @@ func TestClocks(t *testing.T) {
 	})
 }
 
-// waitAlive waits until the agent sees so many living members. The limit is below the time after which
-// the periodic exchange of members would mend a dropped message.
+// waitAlive waits until the agent sees the given number of live members. It times out before the periodic member
+// sync, which would hide a dropped message.
 func waitAlive(t *testing.T, a *clockedAgent, members int) {
 	t.Helper()
 	wait.Within(t, a.name+" to see all members", 15*time.Second, func() error {
@@ -230,19 +232,16 @@ func waitAlive(t *testing.T, a *clockedAgent, members int) {
 	})
 }
 
-// WireGuard's messages by the first four bytes of a datagram, section 5.4 of
-// the white paper.
+// WireGuard message types, as the first four bytes of a datagram. See section 5.4 of the WireGuard paper.
 const (
 	messageInitiation = 0x01000000
 	messageResponse   = 0x02000000
 	messageData       = 0x04000000
 )
 
-// makeBothInitiate returns when each of the two has initiated a WireGuard
-// handshake with the other. The smaller NodeID has, at the start. So that the
-// larger does, it is made deaf for WireGuard, not for probes: after 15 s without
-// an answer it begins a handshake, asks the smaller to begin one, and 2 s later
-// does it itself.
+// makeBothInitiate makes sure that each agent has initiated a WireGuard handshake with the other. The one with the
+// smaller NodeID does so at startup. To force the other, its incoming WireGuard messages are dropped, while probes
+// still pass. After 15 s without a response it asks its peer for a handshake, and 2 s later initiates one itself.
 func makeBothInitiate(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wireguard) {
 	t.Helper()
 	smaller, larger := a, b
@@ -253,7 +252,7 @@ func makeBothInitiate(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wi
 		t.Fatal("the smaller NodeID has initiated no handshake")
 	}
 	hear := deafen(t, host, smaller, larger, messageInitiation, messageData)
-	// WireGuard would renew its keys anyway after two minutes.
+	// Time out before WireGuard's regular rekey after two minutes.
 	took := wait.Within(t, "the larger NodeID to initiate a handshake", 40*time.Second, func() error {
 		if seen.count(messageInitiation, larger, smaller) == 0 {
 			return errors.New("it has not")
@@ -264,14 +263,13 @@ func makeBothInitiate(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wi
 	t.Logf("the larger NodeID, %s, initiated a handshake after %v", larger.name, took.Round(10*time.Millisecond))
 }
 
-// makeHandshake has the two carry nothing but probes and handshakes until one
-// of them has answered a handshake.
+// makeHandshake drops WireGuard data between two agents until one of them responds to a new handshake.
 func makeHandshake(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wireguard) {
 	t.Helper()
 	answers := func() int { return seen.count(messageResponse, a, b) + seen.count(messageResponse, b, a) }
 	before := answers()
 	hearThere, hearBack := deafen(t, host, a, b, messageData), deafen(t, host, b, a, messageData)
-	// WireGuard would renew its keys anyway after two minutes.
+	// Time out before WireGuard's regular rekey after two minutes.
 	took := wait.Within(t, "a handshake", 60*time.Second, func() error {
 		if answers() == before {
 			return errors.New("none was answered")
@@ -283,7 +281,8 @@ func makeHandshake(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wireg
 	t.Logf("a handshake was answered after %v", took.Round(10*time.Millisecond))
 }
 
-// deafen drops messages of some kinds on their way until hear is called.
+// deafen drops the given types of WireGuard message from one agent to another, until the returned function is
+// called.
 func deafen(t *testing.T, host *lab.Host, from, to *clockedAgent, kinds ...uint32) (hear func()) {
 	t.Helper()
 	lab.NeedTools(t, "nft")
@@ -304,7 +303,7 @@ func deafen(t *testing.T, host *lab.Host, from, to *clockedAgent, kinds ...uint3
 	return func() { nft("delete table " + table + "\n") }
 }
 
-// waitAttachment waits until the only attachment, at where, is in the state.
+// waitAttachment waits until the agent has exactly one attachment, at where and in the given state.
 func waitAttachment(t *testing.T, c *client.Client, where string, state client.AttachmentState) {
 	t.Helper()
 	wait.For(t, fmt.Sprintf("%s to be %s", where, state), func() error {
@@ -316,19 +315,19 @@ func waitAttachment(t *testing.T, c *client.Client, where string, state client.A
 	})
 }
 
-// wireguard counts WireGuard's messages on a loopback.
+// wireguard counts WireGuard messages on a loopback interface.
 type wireguard struct {
 	mu   sync.Mutex
 	seen map[wireguardMessage]int
 }
 
-// wireguardMessage is a kind of message between two ports.
+// wireguardMessage identifies a message by its type and UDP ports.
 type wireguardMessage struct {
 	kind     uint32
 	from, to uint16
 }
 
-// count returns how many of the kind went from one agent to the other.
+// count returns the number of messages of the given type that one agent has sent to another.
 func (w *wireguard) count(kind uint32, from, to *clockedAgent) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -377,7 +376,7 @@ func watchWireGuard(t *testing.T, host *lab.Host) *wireguard {
 	return w
 }
 
-// wireguardOf returns which message of WireGuard an IPv4 packet may be.
+// wireguardOf extracts the ports and the WireGuard message type from an IPv4 UDP packet.
 func wireguardOf(packet []byte) (wireguardMessage, bool) {
 	const udp, headers = 17, 20 + 8
 	if len(packet) < headers+4 || packet[0] != 0x45 || packet[9] != udp {

@@ -12,8 +12,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestClonedDisk: a copy of the owner's disk is switched on while a session runs. The copy joins through
-// the consumer. Outside the quick gate, that runs 0.1.0, which knows nothing of copies.
+// TestClonedDisk starts a clone of the owner while a session is open. Members must report the clone, and the
+// session must continue without gaps. The clone joins through the consumer, which outside the quick gate runs
+// 0.1.0, a release without clone detection.
 func TestClonedDisk(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)

@@ -14,9 +14,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// composeOverride puts socat in the place of Zigbee2MQTT, from the programs of the
-// machine, and adds the agent that has the stick. Docker makes no device node for a
-// PTY, so that the stick comes by a mount.
+// composeOverride replaces Zigbee2MQTT with a container that can run the host's socat, and adds the agent that
+// owns the stick. The stick is bind-mounted, because Docker does not create device nodes for PTYs.
 const composeOverride = `
 services:
   zigbee2mqtt:
@@ -42,13 +41,12 @@ services:
     volumes: ["/dev/ttyS9:/dev/ttyS9"]
 `
 
-// TestContainers runs the Compose file of deploy/container by Docker. The application
-// has its terminal open while the agent's container is restarted, and while it is
-// replaced, and loses nothing.
+// TestContainers runs deploy/container/compose.yaml with Docker. A program keeps its PTY open while the agent's
+// container is restarted and then replaced, and must lose no data.
 func TestContainers(t *testing.T) {
 	t.Parallel()
 	stick := lab.NewTTY(t)
-	// As a distribution gives a stick to its group.
+	// Give the dialout group access, as a distribution's udev rules do.
 	if err := os.Chown(stick.Path, 0, 20); err != nil {
 		t.Fatal(err)
 	}
@@ -115,10 +113,10 @@ func TestContainers(t *testing.T) {
 	testHomeAssistant(t, host, m, stick, secret)
 }
 
-// loadImage starts Docker, gives it the image and returns its name.
+// loadImage starts Docker, loads the release image and returns its name.
 func loadImage(t *testing.T, m *debian.Machine) string {
 	t.Helper()
-	// The kernel need not have what networks of Docker's own want.
+	// Disable Docker's own networking, which the kernel may not support.
 	if err := os.MkdirAll(m.Path("/etc/docker"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -137,8 +135,8 @@ func loadImage(t *testing.T, m *debian.Machine) string {
 	return image
 }
 
-// startPipes starts a program that reads and writes what an application would; it ends
-// with the test.
+// startPipes starts cmd and returns its stdin and stdout as an application. The process is killed when the test
+// ends.
 func startPipes(t *testing.T, cmd *exec.Cmd) application {
 	t.Helper()
 	in, err := cmd.StdinPipe()
@@ -150,7 +148,7 @@ func startPipes(t *testing.T, cmd *exec.Cmd) application {
 		t.Fatal(err)
 	}
 	var said strings.Builder
-	cmd.Stderr, cmd.WaitDelay = &said, time.Second // a program on a machine may outlive the command that entered it
+	cmd.Stderr, cmd.WaitDelay = &said, time.Second // a process in the container may outlive cmd and keep the pipes open
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

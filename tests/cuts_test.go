@@ -20,21 +20,19 @@ const (
 	cuts        = 40
 	cutShortest = 10 * time.Millisecond
 	cutLongest  = 5 * time.Second
-	// cutBytes go each way while the cuts happen: 100 MB together.
+	// cutBytes is the amount of data sent in each direction, 100 MB in total.
 	cutBytes = 50_000_000
-	// resumeBudget bounds the median of the resumes (bench/README.md).
+	// resumeBudget is the limit for the median time from the end of a cut until data flows again (see
+	// bench/README.md).
 	resumeBudget = 200 * time.Millisecond
 )
 
-// TestCuts breaks the network under a two-way transfer forty times: no byte is
-// lost, doubled or reordered, and data flows again soon after each.
+// TestCuts cuts the network 40 times during a two-way transfer of 100 MB. No byte may be lost, duplicated or
+// reordered, the session must stay the same, and the median time to resume must be within resumeBudget.
 //
-// The lengths are spread evenly over the logarithms from 10 ms to 5 s, so that
-// all forty together last 33 s whatever the seed is: one length is drawn from
-// each fortieth of that range, and their order is random. So is whose network
-// breaks, the edge's or the consumer's, and how. The bytes are released in parts,
-// one when each cut begins, so that both directions have something to send in
-// every cut.
+// Each cut lasts between 10 ms and 5 s. It hits the owner or the consumer at random, and either drops packets or
+// takes the link down. A new part of the data is released just before each cut, so that both directions always
+// have data waiting.
 func TestCuts(t *testing.T) {
 	seed := seeds.One(t)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -72,7 +70,8 @@ func TestCuts(t *testing.T) {
 	reportResumes(t, menders, after.Resumed, there, back)
 }
 
-// cutLengths returns how long each cut is.
+// cutLengths returns the durations of the cuts in random order. It divides the range into 40 intervals on a
+// logarithmic scale and draws one duration from each, so the total is about 33 s for any seed.
 func cutLengths(random *rand.Rand) []time.Duration {
 	lengths := make([]time.Duration, cuts)
 	span := math.Log(float64(cutLongest) / float64(cutShortest))
@@ -83,7 +82,7 @@ func cutLengths(random *rand.Rand) []time.Duration {
 	return lengths
 }
 
-// transfer is two streams between an application and a device.
+// transfer sends one stream in each direction between a program and a device.
 type transfer struct {
 	streams  []*lab.Stream
 	released []chan struct{}
@@ -91,10 +90,10 @@ type transfer struct {
 	all      sync.WaitGroup
 	once     sync.Once
 	failed   chan struct{} // closed after err is set
-	err      error         // the first
+	err      error         // first error from any sender or receiver
 }
 
-// startTransfer starts with the first part of each stream.
+// startTransfer starts both streams and releases the first part of each.
 func startTransfer(t *testing.T, app, device lab.End, there, back *lab.Stream) *transfer {
 	t.Helper()
 	x := &transfer{ends: []lab.End{app, device}, streams: []*lab.Stream{there, back}, failed: make(chan struct{})}
@@ -110,7 +109,7 @@ func startTransfer(t *testing.T, app, device lab.End, there, back *lab.Stream) *
 		x.run(func() error { return x.streams[i].Send(ends[0], cuts+1, released) })
 		x.run(func() error { return x.streams[i].Receive(ends[1]) })
 	}
-	t.Cleanup(func() { // of a test that has failed
+	t.Cleanup(func() { // unblocks the goroutines if the test fails early
 		for _, r := range x.released {
 			close(r)
 		}
@@ -135,21 +134,21 @@ func (x *transfer) run(f func() error) {
 	})
 }
 
-// stop ends reads and writes.
+// stop interrupts all pending reads and writes.
 func (x *transfer) stop() {
 	for _, end := range x.ends {
 		_ = end.SetDeadline(time.Unix(1, 0))
 	}
 }
 
-// release lets both directions send one part more.
+// release lets each stream send its next part.
 func (x *transfer) release() {
 	for _, r := range x.released {
 		r <- struct{}{}
 	}
 }
 
-// await waits until each direction has received so many bytes, or one failed.
+// await waits until each direction has received the given number of bytes. It fails the test if a stream fails.
 func (x *transfer) await(t *testing.T, bytes int) {
 	t.Helper()
 	wait.For(t, fmt.Sprintf("%d bytes each way", bytes), func() error {
@@ -165,8 +164,7 @@ func (x *transfer) await(t *testing.T, bytes int) {
 	})
 }
 
-// end waits for the end of the transfer and fails the test unless every byte
-// came.
+// end waits for the transfer to finish, and fails the test unless every byte arrived.
 func (x *transfer) end(t *testing.T) {
 	t.Helper()
 	x.all.Wait()
@@ -175,19 +173,18 @@ func (x *transfer) end(t *testing.T) {
 	}
 }
 
-// mended is the end of a cut.
+// mended records the end of a network cut.
 type mended struct {
 	what string
-	at   time.Time // when the mending began
+	at   time.Time // when the test began to restore the network
 }
 
-// stalled is how long nothing must have come before the end of a cut, for what
-// comes afterwards to have come over the mended network.
+// A stream counts as stalled if it received nothing for this long before a cut ended. Its next byte must then have
+// crossed the restored network.
 const stalled = 30 * time.Millisecond
 
-// reportResumes logs how long after the end of a cut each direction flowed
-// again, and fails the test if the median is above the budget. Cuts so short
-// that a direction went on until their end are counted only.
+// reportResumes logs how long each stream took to resume after a cut, and fails the test if the median exceeds
+// resumeBudget. It leaves out cuts that were too short to stall the stream.
 func reportResumes(t *testing.T, cuts []mended, resumed int, streams ...*lab.Stream) {
 	t.Helper()
 	var waits []time.Duration

@@ -12,9 +12,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestDamagedIdentityOnFullDisk starts an agent whose identity is damaged on a disk that is full.
-// It runs as the same node, and mends the file when there is room. With both copies damaged it
-// does not start, and doctor says why.
+// TestDamagedIdentityOnFullDisk starts an agent with a damaged identity file on a full disk. It must keep its
+// identity, and repair the file once there is space. If both copies are damaged, it must refuse to start, and
+// doctor must explain why.
 func TestDamagedIdentityOnFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := newDisk(t, 128)
@@ -36,7 +36,7 @@ func TestDamagedIdentityOnFullDisk(t *testing.T) {
 		t.Errorf("identity is %v (%v), it was %v", after.ID, err, before.ID)
 	}
 	disk.free(t)
-	// The manual promises a new try every 10 s.
+	// The manual promises a retry every 10 s.
 	wait.Within(t, "all files to be written", 30*time.Second, func() error {
 		problems, err := a.problems(t)
 		if err == nil && strings.Contains(fmt.Sprint(problems), "no space left") {

@@ -104,7 +104,7 @@ func (d *runningDemo) waitForReadings(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, attachment := range attachments {
-			bytes += attachment.Received // only the meter sends unasked
+			bytes += attachment.Received // only the meter sends unsolicited data
 		}
 		return bytes
 	}

@@ -19,17 +19,16 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// demoTime bounds `serialspan demo --once`.
+// demoTime is the time limit for `serialspan demo --once`.
 const demoTime = 10 * time.Second
 
 // demoByTCP is what `serialspan demo --once` prints on every system.
 const demoByTCP = "round trip through the TCP port: PING answered 50 times"
 
-// TestDemoOnce runs the demo as a user who may do nothing special, if the test
-// is root.
+// TestDemoOnce checks that the demo works for an unprivileged user.
 func TestDemoOnce(t *testing.T) { demoOnce(t) }
 
-// TestDemoOnceInTime bounds the time of the scene of TestDemoOnce.
+// TestDemoOnceInTime checks that the demo finishes within demoTime.
 func TestDemoOnceInTime(t *testing.T) {
 	if took := demoOnce(t); took > demoTime {
 		t.Errorf("took %v, want at most %v", took, demoTime)
@@ -44,7 +43,7 @@ func demoOnce(t *testing.T) time.Duration {
 	cmd := exec.CommandContext(ctx, program, "demo", "--once")
 	temp := t.TempDir()
 	if os.Geteuid() == 0 {
-		// The program where nobody can reach it, and a folder that is nobody's.
+		// Run as the user "nobody", from a copy of the binary in a directory that this user owns.
 		const nobody = 65534
 		temp = nobodysDir(t, nobody)
 		cmd.Path = filepath.Join(temp, "serialspan")
@@ -78,7 +77,7 @@ func demoOnce(t *testing.T) time.Duration {
 	return took
 }
 
-// TestDemoOutage: both faults of the demo are real, and no reading is lost.
+// TestDemoOutage checks that both of the demo's network faults take effect, and that no reading is lost.
 func TestDemoOutage(t *testing.T) {
 	t.Parallel()
 	out, err := exec.CommandContext(t.Context(), lab.Program(t), "demo", "--outage", "--once").CombinedOutput()
@@ -106,8 +105,7 @@ func nobodysDir(t *testing.T, uid int) string {
 	return dir
 }
 
-// TestDemo opens what the running demo prints, as a user would, and ends it
-// with Ctrl-C.
+// TestDemo uses the PTY whose path the demo prints, as a user would, and then stops the demo with Ctrl-C.
 func TestDemo(t *testing.T) {
 	dir := t.TempDir()
 	output := &lab.Buffer{}

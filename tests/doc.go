@@ -1,7 +1,7 @@
-// Package tests has the whole-program tests: the real program, on one
-// machine and across several hosts, with real clients. README.md lists the files by subject.
+// Package tests contains the end-to-end tests, which run the real binary with real clients on one or more hosts.
+// README.md lists the files by subject.
 //
-// A test whose first statement is t.Parallel() runs beside others, on a loaded machine. A test
-// that bounds a time to a few seconds leaves that out, and runs alone.
-// A test runs for each change only if tests/internal/gate/quick.go lists it.
+// A test whose first statement is t.Parallel() runs alongside others on a loaded machine. Tests with time limits
+// of a few seconds omit that call and run alone. Only the tests listed in tests/internal/gate/quick.go run for
+// every change.
 package tests

@@ -20,7 +20,7 @@ type diagnosis struct {
 	Hint               bool
 }
 
-// doctorOn returns what it finds of these things, hints by themselves.
+// doctorOn runs doctor and returns the findings whose subject matches about, split into problems and hints.
 func doctorOn(t *testing.T, a *lab.Agent, about *regexp.Regexp) (wrong, hints []diagnosis) {
 	t.Helper()
 	out, err := a.Run("doctor", "--json")
@@ -43,8 +43,7 @@ func doctorOn(t *testing.T, a *lab.Agent, about *regexp.Regexp) (wrong, hints []
 	return wrong, hints
 }
 
-// wantOne fails the test unless there is one finding, of this, with these words
-// in it.
+// wantOne checks that there is exactly one finding, with the given subject and containing all the words.
 func wantOne(t *testing.T, where string, have []diagnosis, what string, words ...string) {
 	t.Helper()
 	if len(have) != 1 || have[0].What != what || slices.ContainsFunc(words, func(w string) bool {
@@ -59,9 +58,9 @@ var (
 	router = regexp.MustCompile("^router of this host$")
 )
 
-// TestDoctorPacketSize is a path on which large packets vanish while small ones
-// pass, so that it is up and good for nothing: doctor says so at both ends, and
-// what it advises helps. The edge runs 0.1.0, which can't join halves. A router that says what is wrong needs no advice.
+// TestDoctorPacketSize sets up a path that silently drops large packets. Doctor must report that at both ends, and
+// its advice must fix it. The edge runs 0.1.0, which cannot reassemble the mesh's own fragments. If the router
+// reports its MTU, doctor must give only a hint.
 func TestDoctorPacketSize(t *testing.T) {
 	t.Parallel()
 	const narrow = 1280
@@ -102,7 +101,7 @@ func TestDoctorPacketSize(t *testing.T) {
 		t.Errorf("with the MTU that was advised at the other end doctor says %+v", wrong)
 	}
 
-	// A router that says which size fits.
+	// Now the router reports its MTU instead of dropping packets silently.
 	host.IP(route)
 	network.SetMTU(t, "edge", 1270)
 	if wrong, hints = doctorOn(t, cloud, sizes); len(wrong) > 0 {

@@ -43,7 +43,7 @@ var (
 	mdnsIPv4Group   = netip.MustParseAddr("224.0.0.251")
 )
 
-// captureDirect has two hosts that reach each other over UDP.
+// captureDirect captures two hosts that reach each other directly over UDP.
 func captureDirect(t *testing.T) {
 	c := newTappedCluster(t, lab.NewNetwork(t, "owner", "consumer"))
 	c.startOwner(lab.Settings{})
@@ -54,7 +54,7 @@ func captureDirect(t *testing.T) {
 	c.wantNothingReadable()
 }
 
-// captureRelay has two hosts that can reach only a third.
+// captureRelay captures two hosts that can reach each other only through a relay.
 func captureRelay(t *testing.T) {
 	c := newTappedCluster(t, lab.NewNetwork(t, "owner", "consumer", "relay"))
 	c.network.Block(t, c.addr("owner"), c.addr("consumer"))
@@ -68,8 +68,8 @@ func captureRelay(t *testing.T) {
 	c.wantNothingReadable()
 }
 
-// captureWebSocket has a host without UDP, which joins by invitation and then uses the device. The WebSocket
-// has no TLS, so the capture sees what a reverse proxy sees.
+// captureWebSocket captures a host without UDP, which joins by invitation and then uses the device. The WebSocket
+// has no TLS, so the capture sees what a reverse proxy would see.
 func captureWebSocket(t *testing.T) {
 	c := newTappedCluster(t, lab.NewNetwork(t, "owner", "consumer"))
 	c.network.PassOnlyHTTPS(t, c.network.Host("consumer"))
@@ -85,8 +85,8 @@ func captureWebSocket(t *testing.T) {
 	c.wantNothingReadable()
 }
 
-// captureKubeSpan has two hosts that can use only KubeSpan, where the agents omit their own WireGuard. It also
-// captures inside KubeSpan, whose encryption would otherwise hide a leak.
+// captureKubeSpan captures two hosts that can use only KubeSpan, where the agents omit their own WireGuard. It
+// also captures inside KubeSpan, whose encryption would otherwise hide a leak.
 func captureKubeSpan(t *testing.T) {
 	c := newTappedCluster(t, lab.NewNetwork(t, "owner", "consumer"))
 	span := c.network.AddKubeSpan(t, lab.KubeSpanDefaultMTU, c.network.Host("owner"), c.network.Host("consumer"))
@@ -100,7 +100,7 @@ func captureKubeSpan(t *testing.T) {
 	c.wantNothingReadable()
 }
 
-// captureDiscovery has two hosts without a join address, which find each other by multicast beacons. One of
+// captureDiscovery captures two hosts without a join address, which find each other with multicast beacons. One of
 // them also searches for gateways with mDNS.
 func captureDiscovery(t *testing.T) {
 	c := newTappedCluster(t, lab.NewLink(t, "owner", "consumer"))
@@ -116,7 +116,7 @@ func captureDiscovery(t *testing.T) {
 	c.wantNothingReadable()
 }
 
-// captureInvitation has a host that receives the cluster secret over UDP, and becomes a member with it.
+// captureInvitation captures a host that receives the cluster secret over UDP and then joins with it.
 func captureInvitation(t *testing.T) {
 	c := newTappedCluster(t, lab.NewNetwork(t, "owner", "guest"))
 	c.startOwner(lab.Settings{})
@@ -128,8 +128,8 @@ func captureInvitation(t *testing.T) {
 	c.wantNothingReadable()
 }
 
-// capturePlainTCP has a program that uses the device from a different host, through an exposed TCP
-// attachment. The search must find the data of both directions.
+// capturePlainTCP captures a program that uses the device from a different host, through an exposed TCP
+// attachment. The search must find the data in both directions.
 func capturePlainTCP(t *testing.T) {
 	c := newTappedCluster(t, lab.NewNetwork(t, "owner", "program"))
 	c.startOwner(lab.Settings{})
@@ -152,7 +152,7 @@ func capturePlainTCP(t *testing.T) {
 	c.wantOnlyReadable("data to the device", "data from the device")
 }
 
-// captureAnnouncement has a host that offers its device to Home Assistant. The mDNS announcement must reveal
+// captureAnnouncement captures a host that offers its device to Home Assistant. The mDNS announcement must reveal
 // the device's name, and none of the other values.
 func captureAnnouncement(t *testing.T) {
 	key := []byte("nobody may read this ESPHome key")

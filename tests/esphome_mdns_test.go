@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestMDNSPortTaken: another program has the port of mDNS for itself, and status says so.
+// TestMDNSPortTaken checks that status reports a problem when another program has bound the mDNS port exclusively.
 func TestMDNSPortTaken(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)

@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestESPHomeMesh prints what Home Assistant is told of five sticks at three machines, and has
-// another client than Home Assistant's use one of them.
+// TestESPHomeMesh offers five devices on three hosts to Home Assistant, and checks their ports and mDNS records.
+// It then uses one of them with a third-party ESPHome client.
 func TestESPHomeMesh(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -100,7 +100,7 @@ func TestESPHomeMesh(t *testing.T) {
 	}
 }
 
-// answerAsStick has a tty name the network of a Z-Wave stick, and acknowledge all else.
+// answerAsStick simulates a Z-Wave stick that reports its home ID and acknowledges all other frames.
 func answerAsStick(t *testing.T, tty *lab.TTY) {
 	serveTTY(t, tty, func(frame []byte) string {
 		switch {

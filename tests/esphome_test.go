@@ -11,9 +11,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestESPHome has a real Z-Wave driver use a stick of another host through the ESPHome device
-// that the consumer offers to Home Assistant, with its key. A second agent that shall offer the
-// same stick stays silent, and takes over when the first has ended, here without a key.
+// TestESPHome runs Z-Wave JS against a remote stick through the consumer's encrypted ESPHome API. A second agent
+// is configured to offer the same stick without a key. It must stay silent until the first agent stops, and then
+// take over.
 //
 //	zwave_driver.cjs ─ esphome://consumer ═══ agent edge ─ PTY ─ pump ─ TCP ─ zwave_stick.cjs
 func TestESPHome(t *testing.T) {
@@ -63,7 +63,7 @@ type mdnsOutput struct{ lab.Buffer }
 // listenMDNS runs mdns.cjs on the host until the test ends.
 func listenMDNS(t *testing.T, host *lab.Host, modules string) *mdnsOutput {
 	t.Helper()
-	host.IP("route add 224.0.0.0/4 dev eth0") // the library asks the routes where its link is
+	host.IP("route add 224.0.0.0/4 dev eth0") // the mDNS library finds its interface through the routing table
 	cmd := node(t.Context(), host, modules, "mdns.cjs")
 	out := &mdnsOutput{}
 	cmd.Stdout, cmd.Stderr = out, out
@@ -76,7 +76,7 @@ func listenMDNS(t *testing.T, host *lab.Host, modules string) *mdnsOutput {
 	}
 	t.Cleanup(func() {
 		_ = stdin.Close()
-		_ = cmd.Wait() // the context of the test has ended
+		_ = cmd.Wait() // fails because the test's context is canceled
 	})
 	return out
 }
@@ -94,7 +94,7 @@ func (m *mdnsOutput) wait(t *testing.T, texts ...string) {
 	})
 }
 
-// offeredBy returns the one device that the agent offers to Home Assistant, or shall offer.
+// offeredBy returns the only device that the agent is configured to offer to Home Assistant.
 func offeredBy(t *testing.T, a *lab.Agent) client.ESPHomeDevice {
 	t.Helper()
 	answer, err := a.Client().ESPHome(t.Context())
@@ -104,7 +104,7 @@ func offeredBy(t *testing.T, a *lab.Agent) client.ESPHomeDevice {
 	return answer.Devices[0]
 }
 
-// waitOffered waits until the agent offers its device, and Home Assistant may see it.
+// waitOffered waits until the agent offers its device and no longer hides it from Home Assistant.
 func waitOffered(t *testing.T, a *lab.Agent) (d client.ESPHomeDevice) {
 	t.Helper()
 	wait.For(t, "the device to be offered", func() error {

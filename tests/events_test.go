@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestEventsOutliveAKill: a Go program, which runs its session itself, takes a device from a PTY, and
-// loses it to another. Then both agents are killed, and `events` still tells all of it.
+// TestEventsOutliveAKill lets a Go client take a device from a PTY, and a second Go client take it from the first.
+// After both agents are killed and restarted, `events` must still list both takeovers.
 func TestEventsOutliveAKill(t *testing.T) {
 	t.Parallel()
 	network, secret, stick := lab.NewNetwork(t, "shed", "desk"), lab.NewSecret(t), lab.NewTTY(t)
@@ -52,7 +52,7 @@ func TestEventsOutliveAKill(t *testing.T) {
 	wantStory("shed  lock: desk (port of user 0) took the device from desk (pty)", "desk  lock: the program at "+link+" was hung up after")
 	take()
 	wantStory("desk  lock: a program of user 0 was hung up after", "the device was taken by desk (port of user 0)")
-	// An event is on the disk a moment after it has happened.
+	// Events are saved asynchronously, so wait until they are on disk.
 	for agent, text := range map[*lab.Agent]string{shed: "took the device from desk (port", desk: "a program of user 0 was hung up"} {
 		wait.For(t, "the write", func() error {
 			if stored, err := os.ReadFile(filepath.Join(agent.Dir, "state", "events-v1")); !strings.Contains(string(stored), text) {

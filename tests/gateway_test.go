@@ -22,8 +22,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// startGateway runs ser2net for a tty, and returns a function that kills it. idle is its timeout in
-// seconds; 0: none. options are further ones of the connection.
+// startGateway runs ser2net for a tty, and returns a function that kills it. idle is the idle timeout in seconds,
+// or 0 for none. options are additional connection options.
 func startGateway(t *testing.T, host *lab.Host, accepter, tty string, idle int, options ...string) (kill func()) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "ser2net.yaml")
@@ -36,7 +36,7 @@ func startGateway(t *testing.T, host *lab.Host, accepter, tty string, idle int, 
 	return func() { _ = unix.Kill(process.PID, unix.SIGKILL) }
 }
 
-// waitStatusSays waits until the agent's status has a text.
+// waitStatusSays waits until the agent reports a problem that contains text.
 func waitStatusSays(t *testing.T, agent *lab.Agent, text string) {
 	t.Helper()
 	wait.For(t, "status to say "+text, func() error {
@@ -48,7 +48,8 @@ func waitStatusSays(t *testing.T, agent *lab.Agent, text string) {
 	})
 }
 
-// TestZWaveBehindGateway has Z-Wave JS use a stick that only a real ser2net reaches.
+// TestZWaveBehindGateway runs Z-Wave JS against a stick behind a real ser2net. The session must survive ser2net's
+// idle timeout and its restart.
 //
 //	zwave_driver.cjs ─ PTY ─ agent consumer ═══ agent edge ─ TCP ─ ser2net ─ PTY ─ zwave_stick.cjs
 func TestZWaveBehindGateway(t *testing.T) {
@@ -108,8 +109,8 @@ func TestZWaveBehindGateway(t *testing.T) {
 	}
 }
 
-// TestGatewayByCommand publishes a real ser2net that speaks RFC 2217, as "ports" suggests it, and
-// has a member of 0.1.0 use it.
+// TestGatewayByCommand publishes an RFC 2217 ser2net gateway at the address that `ports` suggests, and uses it
+// from the oldest release under test.
 func TestGatewayByCommand(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -157,9 +158,9 @@ func TestGatewayByCommand(t *testing.T) {
 	if out, err := edge.Run("publish", fmt.Sprintf("tcp://%s:6639", host.Addr)); err == nil || !strings.Contains(out+err.Error(), "loop") {
 		t.Errorf("publish of an own attachment: %v\n%s", err, out)
 	}
-	edge.MustRun("publish", "tcp://127.0.0.1:4001", "--name", "second") // ser2net takes one client
+	edge.MustRun("publish", "tcp://127.0.0.1:4001", "--name", "second") // ser2net accepts only one client
 	waitStatusSays(t, edge, "device second at tcp://127.0.0.1:4001: the gateway accepted, then closed")
-	edge.MustRun("publish", "tcp://10.91.1.99:23", "--name", "absent") // in the network of edge
+	edge.MustRun("publish", "tcp://10.91.1.99:23", "--name", "absent") // an unused address in edge's subnet
 	waitStatusSays(t, edge, "device absent at tcp://10.91.1.99:23: no route")
 }
 
@@ -187,7 +188,8 @@ func TestConsoleSocket(t *testing.T) {
 	agent.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, vm, 64<<10)
 
-	// RFC 2217's "break on" is answered with "on". The socket then takes that back, and the PTY does not.
+	// Both devices first confirm the RFC 2217 "break on" request. The socket cannot send a break and then reports
+	// "off", while the PTY stays "on".
 	const breakOn, askBreak, on, off = "\xff\xfb\x2c\xff\xfa\x2c\x05\x05\xff\xf0", "\xff\xfa\x2c\x05\x04\xff\xf0", "\x2c\x69\x05", "\x2c\x69\x06"
 	for i, device := range []string{"vm", "pty"} {
 		address := fmt.Sprint("127.0.0.1:", 4100+i)
@@ -212,7 +214,7 @@ func TestConsoleSocket(t *testing.T) {
 	}
 }
 
-// readUntilText reads up to the end of a text.
+// readUntilText reads until it has received text.
 func readUntilText(t *testing.T, from io.Reader, text string) {
 	t.Helper()
 	for got, b := "", make([]byte, 1); !strings.HasSuffix(got, text); got += string(b) {
@@ -235,8 +237,8 @@ func announce(t *testing.T, host *lab.Host, service mdns.Service) {
 	})
 }
 
-// answerToGroup plays a Zigbee gateway that answers each query to the multicast group, as the responders
-// of Node.js do.
+// answerToGroup simulates a Zigbee gateway that sends its mDNS responses to the multicast group, as Node.js
+// responders do.
 func answerToGroup(t *testing.T, host *lab.Host) {
 	group := &net.UDPAddr{IP: net.IPv4(224, 0, 0, 251), Port: 5353}
 	var conn *net.UDPConn

@@ -10,8 +10,9 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestGoInstall installs a commit without a tag and a tagged one, from outside the checkout. Git gets the module
-// from a local repository. The module cache is the test's own, so that no later build finds the invented versions.
+// TestGoInstall checks the version that `go install` produces for an untagged and a tagged commit. The module
+// comes from a local Git repository. The test uses its own module cache, so that later builds do not see the fake
+// versions.
 func TestGoInstall(t *testing.T) {
 	t.Parallel()
 	const module = "github.com/serialspan/serialspan"
@@ -64,8 +65,8 @@ func TestGoInstall(t *testing.T) {
 	}
 }
 
-// TestAnyVersionText: an agent starts with a version that is too long for a node record and has other
-// characters. Members of each release accept its record, and find its device.
+// TestAnyVersionText builds an agent whose version is too long for a node record and contains invalid characters.
+// Members of every release must still accept its record and find its device.
 func TestAnyVersionText(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)

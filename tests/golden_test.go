@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// golden are the packages with a wire format, a file with its bytes, and the test that compares
-// them. A change of these bytes breaks what runs elsewhere.
+// golden lists each package that has a wire format, with its golden file and the test that checks it. Changing
+// these files breaks compatibility with deployed agents.
 var golden = []struct{ pkg, file, test string }{
 	{"mesh/roster", "record.hex", "TestRecordGolden"},
 	{"mesh/internal/join", "datagrams.hex", "TestGolden"},
@@ -76,8 +76,7 @@ func TestGoldenBytesAreChecked(t *testing.T) {
 	}
 }
 
-// TestArchMap: each package with a wire format is in the table of protocols
-// with its golden bytes.
+// TestArchMap checks that docs/development/protocols.md mentions every golden file.
 func TestArchMap(t *testing.T) {
 	text, err := os.ReadFile("../docs/development/protocols.md")
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestGrafana has Prometheus's own promtool check the metrics of an agent, the alert rules with
-// their tests, and the queries of the dashboard. Whatever these ask for has to be there.
+// TestGrafana runs promtool on an agent's metrics, the alert rules and their tests, and the dashboard's queries.
+// The agent must export every metric that the rules and queries use.
 func TestGrafana(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -62,7 +62,7 @@ func TestGrafana(t *testing.T) {
 	}
 }
 
-// metricsOfAgent returns what an agent tells that has a device and an attachment.
+// metricsOfAgent returns the metrics of an agent with one device and one attachment.
 func metricsOfAgent(t *testing.T) string {
 	t.Helper()
 	host := lab.NewNetwork(t, "garage").Host("garage")

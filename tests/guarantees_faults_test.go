@@ -46,7 +46,7 @@ type trialFault struct {
 	kind        faultKind
 	from, until time.Duration // the plan, counted from the start of playFaults
 
-	// What happened. An agent takes a while to stop, so a fault takes effect between began and inEffect.
+	// The actual times. An agent takes a while to stop, so a fault takes effect between began and inEffect.
 	began, inEffect, ended time.Duration
 }
 
@@ -130,7 +130,7 @@ func (tr *trial) cause(kind faultKind) (repair func()) {
 			r.device.unplug()
 		}
 		return func() {
-			// In a new order, so that a device may get the tty number that another one had.
+			// Plug in random order, so that a device may get another device's previous tty number.
 			for _, i := range tr.random.Perm(len(tr.routes)) {
 				tr.routes[i].device.plug()
 			}

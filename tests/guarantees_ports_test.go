@@ -37,7 +37,7 @@ func (k routeKind) hasAttachment() bool { return k != routeGo && k != routeRun }
 // isSocket reports whether the program's connection closes when its agent exits.
 func (k routeKind) isSocket() bool { return k.hasAttachment() && k != routePTY }
 
-// createPort creates what the route's programs open.
+// createPort creates the attachment or PTY that the route's programs open.
 func (r *trialRoute) createPort(t *testing.T, desk *lab.Agent, tcpPort int) {
 	path, address := filepath.Join(desk.Dir, r.name), fmt.Sprint("127.0.0.1:", tcpPort)
 	attach := func(spec client.AttachmentSpec) {
@@ -123,7 +123,7 @@ func readCommands(from io.Reader, each func(id commandID, isClean bool)) {
 // echoDevice is a device that records each command, and sends it back as the response.
 type echoDevice struct {
 	trial   *trial
-	link    string // to its tty, while it is plugged in
+	link    string // symlink to the tty; exists while the device is plugged in
 	tty     *lab.TTY
 	reading sync.WaitGroup
 

@@ -16,9 +16,9 @@ import (
 type programHabit string
 
 const (
-	staysOpen programHabit = "stays open" // only when it is hung up, like a logger
-	timesOut  programHabit = "times out"  // when responses stop, like Z-Wave JS
-	exitsSoon programHabit = "exits"      // after each command, like a shell script
+	staysOpen programHabit = "stays open" // closes only after a hangup, like a logger
+	timesOut  programHabit = "times out"  // closes when responses stop, like Z-Wave JS
+	exitsSoon programHabit = "exits"      // closes after each command, like a shell script
 )
 
 // trialProgram writes numbered commands, and records what it sees.
@@ -32,7 +32,7 @@ type trialProgram struct {
 
 	mu           sync.Mutex // guards the fields below, and the contents of openings
 	openings     []*portOpening
-	commands     []writtenCommand // by number
+	commands     []writtenCommand // indexed by command number
 	responses    []commandID
 	lastResponse time.Duration
 }
@@ -41,7 +41,7 @@ type trialProgram struct {
 type portOpening struct {
 	opened, closed time.Duration
 	wasHungUp      bool
-	losses         client.Losses // of a Go port
+	losses         client.Losses // set only for a Go port
 }
 
 type writtenCommand struct {
@@ -159,7 +159,7 @@ func (p *trialProgram) hasResponseSince(since time.Duration) bool {
 	return slices.ContainsFunc(p.commands, func(c writtenCommand) bool { return c.at > since && slices.Contains(p.responses, c.id) })
 }
 
-// timeline lists the opens, closes and writes. It omits a write whose neighbours had the same fate.
+// timeline lists the opens, closes and writes. It omits a write whose neighbours had the same outcome.
 func (p *trialProgram) timeline(arrivals map[commandID]time.Duration) (entries []timelineEntry) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

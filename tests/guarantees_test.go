@@ -33,7 +33,7 @@ func programUnderTest(t *testing.T) string {
 	return lab.Program(t)
 }
 
-// TestGuarantees checks the promises of docs/outages.md from outside, with real agents and a keeper.
+// TestGuarantees is a black-box test of the guarantees in docs/outages.md, with real agents and a keeper.
 //
 //	programs ─ each kind of port ─ agent "desk" and its keeper ═══ agent "shed" ─ devices that echo
 //
@@ -61,7 +61,7 @@ func TestGuarantees(t *testing.T) {
 	}
 }
 
-// trial is the run of one seed.
+// trial is one run of TestGuarantees with one seed.
 type trial struct {
 	t      *testing.T
 	binary string
@@ -71,23 +71,23 @@ type trial struct {
 
 	network    *lab.Network
 	shed, desk *lab.Agent
-	dir        string // has the keeper's socket and the links to the devices
+	dir        string // contains the keeper's socket and the device symlinks
 	keeper     *exec.Cmd
 	began      time.Time
 }
 
 // trialRoute is one device, with the port and the programs that use it.
 type trialRoute struct {
-	name     string // of the device
+	name     string // device name
 	kind     routeKind
-	maxStale time.Duration // 0: none
+	maxStale time.Duration // 0 means no limit
 	hold     time.Duration
 	hangup   client.Hangup // empty for a kind that has no attachment
 
 	where    string // the path or address that programs open
 	device   *echoDevice
 	programs []*trialProgram
-	run      *lab.Process // serialspan run, for that kind
+	run      *lab.Process // the `serialspan run` process; only for routeRun
 }
 
 func (r *trialRoute) String() string {
@@ -122,7 +122,7 @@ func runTrial(t *testing.T, binary string, seed uint64) {
 	t.Log(summary)
 }
 
-// now returns the time since the start of the trial. All times of a trial have this form.
+// now returns the time since the start of the trial. All recorded times are relative to that start.
 func (tr *trial) now() time.Duration { return time.Since(tr.began).Round(time.Millisecond) }
 
 func pickOne[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }

@@ -13,8 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// stickOnPort is a device and the TCP attachment that it has on its own node, for
-// clients on other machines.
+// stickOnPort is a device with a TCP attachment on its owner, exposed to clients on other hosts.
 type stickOnPort struct {
 	*lab.TTY
 	t       *testing.T
@@ -36,7 +35,7 @@ func (s *stickOnPort) dial(from *lab.Host) *net.TCPConn {
 	return conn.(*net.TCPConn)
 }
 
-// says makes a client write, and the device receive it within 5 s.
+// says writes text from a client, and checks that the device receives it within 5 s.
 func (s *stickOnPort) says(who net.Conn, text string) {
 	s.t.Helper()
 	if _, err := io.WriteString(who, text); err != nil {
@@ -49,10 +48,10 @@ func (s *stickOnPort) says(who net.Conn, text string) {
 	}
 }
 
-// TestClientLost: the machine of some TCP clients is cut off without a word. One that
-// comes from elsewhere takes the device at once. Where busy is refuse it can as soon
-// as the loss is noticed, after half a minute, whether the device talks meanwhile or
-// not. Clients that are well stay, also one that does not read for so long.
+// TestClientLost disconnects the host of several TCP clients without closing their connections. With "busy: kick",
+// a new client must get the device immediately. With "busy: refuse", it must get it once the agent detects the
+// loss after about 30 s, whether or not the device sends data. Healthy clients must stay connected, even if they
+// are idle or not reading.
 func TestClientLost(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "server", "lost", "well")
@@ -83,7 +82,7 @@ func TestClientLost(t *testing.T) {
 		clients[name] = s.dial(from)
 		s.says(clients[name], "hello")
 	}
-	// More than fits into all buffers on the way, to a client that reads nothing yet.
+	// Send enough to fill the buffers of a client that is not reading yet.
 	flood := bytes.Repeat([]byte("0123456789abcdef"), 1<<12)
 	if err := clients["unread"].SetReadBuffer(4096); err != nil {
 		t.Fatal(err)

@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestHangup: an agent without a terminal goes on after SIGHUP, which asks a
-// service to read its configuration again.
+// TestHangup checks that an agent without a terminal survives SIGHUP, the usual reload signal, and still picks up
+// configuration changes.
 func TestHangup(t *testing.T) {
 	t.Parallel()
 	a := lab.StartAgent(t, nil, "garage", lab.NewSecret(t), lab.Settings{"mesh": lab.Settings{"listen": freeUDP(t)}})

@@ -17,8 +17,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestKeptHistory: what a device sent survives a crash and its unplugging, for those whom the rule allows. The file is
-// private, release 0.2.0 leaves it alone, and it goes with the key.
+// TestKeptHistory checks that, with keep_history, a device's history survives a crash and an unplug, and that only
+// allowed hosts can read it. The file must be private, left alone by release 0.2.0, and deleted when keep_history
+// is removed.
 func TestKeptHistory(t *testing.T) {
 	t.Parallel()
 	const said = "Kernel panic at three"
@@ -67,7 +68,7 @@ func TestKeptHistory(t *testing.T) {
 		})
 	}
 
-	wantHistory(edge, "<nil>") // the port is open
+	wantHistory(edge, "<nil>") // history succeeds once the port is open
 	if _, err := io.WriteString(router, "\x1b[31m"+said+"\x1b[0m\r\n"); err != nil {
 		t.Fatal(err)
 	}

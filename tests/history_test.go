@@ -14,10 +14,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestHistory: while a furnace talks, the agent of its consumer is killed, and then the way to
-// the furnace is cut for longer than sessions are held. Whoever has followed its history all
-// the time has each line once, and so has whoever asks for it in the end, with all that the
-// consumer's application wrote.
+// TestHistory kills the consumer's agent while a device is sending, and then cuts the network for longer than the
+// hold time. Both a running `history --follow` and a later `history` must show every line exactly once, along with
+// what the program wrote.
 func TestHistory(t *testing.T) {
 	t.Parallel()
 	furnace := lab.NewTTY(t)

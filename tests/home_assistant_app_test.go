@@ -48,8 +48,8 @@ func readApp(t *testing.T) (config appConfig) {
 	return config
 }
 
-// TestArchAppSchema: the Supervisor drops each key that the app's schema lacks, and only logs that.
-// So the schema has every key of a rule and of an attachment, but for files, which no other app sees.
+// TestArchAppSchema checks that the app's schema lists every rule and attachment key, because the Supervisor drops
+// unknown keys with only a log message. File attachments are exempt, since other apps cannot see them.
 func TestArchAppSchema(t *testing.T) {
 	app := readApp(t)
 	for option, item := range map[string]reflect.Type{"devices_rules": reflect.TypeFor[configs.Rule](), "attachments": reflect.TypeFor[client.AttachmentSpec]()} {
@@ -83,8 +83,8 @@ func TestArchAppSchema(t *testing.T) {
 	}
 }
 
-// testHomeAssistant builds the app of the repository and the local app of the release. It runs each as
-// the Supervisor does, with options that a person chose.
+// testHomeAssistant builds the app from the repository and from the release archive, and runs each as the
+// Supervisor would, with non-default options.
 func testHomeAssistant(t *testing.T, host *lab.Host, m *debian.Machine, stick *lab.TTY, secret string) {
 	config := readApp(t)
 	config.Options["secret"] = secret
@@ -126,7 +126,7 @@ func testHomeAssistant(t *testing.T, host *lab.Host, m *debian.Machine, stick *l
 	}
 }
 
-// useApp sends a word each way through the app's TCP port.
+// useApp sends data in both directions through the app's TCP port.
 func useApp(t *testing.T, host *lab.Host, m *debian.Machine, stick *lab.TTY) {
 	wait.For(t, "the device in the app", func() error {
 		_, err := m.Run("docker", "exec", "app", "/serialspan", "resolve", "shed-zigbee")
@@ -282,7 +282,8 @@ func TestAppWebUI(t *testing.T) {
 	}
 }
 
-// TestAppOptions: options saved with 0.4.0 keep their meaning, the optional ones take effect, and advice names them.
+// TestAppOptions checks that options saved with 0.4.0 keep their meaning, that optional ones take effect, and that
+// error messages name the app's options.
 func TestAppOptions(t *testing.T) {
 	t.Parallel()
 	a := newLabApp(t)

@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestHostileFlood has a member do for a minute whatever costs others something, all
-// at once. The other agents stay small, and whoever opens a device is served.
+// TestHostileFlood lets a malicious member run all its resource attacks at once for a minute. The other agents
+// must stay within their memory limit, and a device must still open within a second.
 func TestHostileFlood(t *testing.T) {
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := lockOf(t, secret, device, nil)

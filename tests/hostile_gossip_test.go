@@ -16,14 +16,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// loopback is where agents listen that share this machine.
+// loopback makes an agent listen on a random loopback port.
 var loopback = lab.Settings{"listen": "127.0.0.1:0"}
 
-// attackedMemory is what an agent may take whatever a member does, in bytes.
+// attackedMemory is the limit for an agent's resident memory under attack, in bytes.
 const attackedMemory = 60 << 20
 
-// TestHostileIsMember has the hostile member join and do no harm: where it is no
-// member like others, no other test of it proves anything.
+// TestHostileIsMember checks that the attacker program is accepted as a normal member. Otherwise the other
+// TestHostile tests would prove nothing.
 func TestHostileIsMember(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
@@ -38,8 +38,8 @@ func TestHostileIsMember(t *testing.T) {
 	})
 }
 
-// TestHostileSizes has a member announce gossip of megabytes on hundreds of
-// streams, which never comes or is compressed: the agent makes no room for it.
+// TestHostileSizes lets a member announce multi-megabyte gossip messages on many streams. The data either never
+// arrives or is highly compressed. The agent must not allocate memory for it.
 func TestHostileSizes(t *testing.T) {
 	t.Parallel()
 	for _, attack := range []struct{ name, streams string }{{"pushpull", "600"}, {"usermsg", "600"}, {"lzw", "20"}} {
@@ -57,8 +57,8 @@ func TestHostileSizes(t *testing.T) {
 	}
 }
 
-// TestHostileFarewell has a member say that another has left, by the record that
-// the other has and by the highest one that there can be: nobody believes it.
+// TestHostileFarewell lets a member claim that the owner has left, using both the current and the highest possible
+// incarnation number. The owner's device must stay available.
 func TestHostileFarewell(t *testing.T) {
 	t.Parallel()
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)
@@ -87,13 +87,12 @@ func TestHostileFarewell(t *testing.T) {
 	})
 }
 
-// What agents may send to somebody uninvolved whom made-up members name, in bytes:
-// each of them a few datagrams.
+// sentToUninvolved limits the bytes that agents may send to a third party whose address fake members advertise. It
+// allows for a few datagrams.
 const sentToUninvolved = 64 << 10
 
-// TestHostileInvented has a member tell of thousands of members that do not exist,
-// at the addresses of somebody who has nothing to do with it. He is left in peace,
-// and a node that joins meanwhile has what it came for.
+// TestHostileInvented lets a member announce thousands of fake members at a third party's address. The agents must
+// not flood that address, and a new host must still be able to join and find a device.
 func TestHostileInvented(t *testing.T) {
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)
 	hub := lab.StartAgent(t, nil, "hub", secret, lab.Settings{"mesh": loopback})
@@ -122,7 +121,7 @@ func TestHostileInvented(t *testing.T) {
 	}
 }
 
-// listenAt counts the bytes that come to the ports that made-up members name.
+// listenAt counts the bytes received on the ports that the fake members advertise.
 func listenAt(t *testing.T, address string) (received *atomic.Int64) {
 	t.Helper()
 	received = &atomic.Int64{}
@@ -147,8 +146,7 @@ func listenAt(t *testing.T, address string) (received *atomic.Int64) {
 	return received
 }
 
-// watchMemory looks at the agents for so long, and returns the largest resident
-// memory that one had.
+// watchMemory samples the agents' resident memory for the given time, and returns the highest value.
 func watchMemory(t *testing.T, agents []*lab.Agent, during time.Duration) (most int64) {
 	t.Helper()
 	look := time.NewTicker(100 * time.Millisecond)

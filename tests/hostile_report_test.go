@@ -35,7 +35,8 @@ func TestHostileReport(t *testing.T) {
 	}
 }
 
-// TestHostReport: a guest is refused, and an admin sees where a configuration is wrong, but none of its text.
+// TestHostReport checks who may run `status HOST`. A non-admin is refused. An admin sees the location of a
+// configuration error, but not the file's content.
 func TestHostReport(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)

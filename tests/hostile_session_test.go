@@ -11,8 +11,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// lockOf is an agent with a device that refuses a second writer, and another that
-// may use it.
+// lockOf starts an owner that publishes the device "garage-lock" with the extra settings in rule, and a consumer.
 func lockOf(t *testing.T, secret string, device *lab.TTY, rule lab.Settings) (owner, user *lab.Agent) {
 	t.Helper()
 	settings := lab.Device("garage-lock", device.Path)
@@ -31,8 +30,7 @@ func lockOf(t *testing.T, secret string, device *lab.TTY, rule lab.Settings) (ow
 	return owner, user
 }
 
-// says writes to a device through the attachment at path, until it has arrived, and
-// returns how long that took.
+// says opens the PTY at path, writes text, and returns how long it took to reach the device.
 func says(t *testing.T, device *lab.TTY, path, text string) time.Duration {
 	t.Helper()
 	began := time.Now()
@@ -57,8 +55,7 @@ func says(t *testing.T, device *lab.TTY, path, text string) time.Duration {
 	return took
 }
 
-// TestHostileStrand: a member that gives its streams up holds a device no longer
-// than the hold time.
+// TestHostileStrand checks that a member that abandons its streams cannot occupy a device beyond the hold time.
 func TestHostileStrand(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
@@ -74,7 +71,7 @@ func TestHostileStrand(t *testing.T) {
 		}
 	}
 	wait.For(t, "the device to be taken", sessions(1))
-	// The rule's hold counts, not the default of 15 s.
+	// Time out before the default hold of 15 s, to prove that the rule's hold applies.
 	took := wait.Within(t, "the device to be free", 10*time.Second, sessions(0))
 	t.Logf("free after %v", took)
 	path := user.Dir + "/lock"
@@ -82,8 +79,7 @@ func TestHostileStrand(t *testing.T) {
 	says(t, device, path, "open")
 }
 
-// TestHostileReaders: who may only read along keeps nobody from writing, however
-// often it opens the device.
+// TestHostileReaders checks that a member cannot block a writer by opening many read-only sessions.
 func TestHostileReaders(t *testing.T) {
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := lockOf(t, secret, device, nil)
@@ -107,8 +103,8 @@ func TestHostileReaders(t *testing.T) {
 	}
 }
 
-// TestHostileControls: controls that the device is not ready for take no more of the
-// owner's memory than bytes would.
+// TestHostileControls floods a device with control messages faster than it can apply them. The owner's memory use
+// must stay bounded.
 func TestHostileControls(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
@@ -132,15 +128,15 @@ func TestHostileControls(t *testing.T) {
 	says(t, device, path, "open")
 }
 
-// TestHostileFrames: random frames on any protocol leave the agent and its device in
-// order.
+// TestHostileFrames sends random frames on every protocol. The agent must keep running, and its device must stay
+// usable.
 func TestHostileFrames(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := lockOf(t, secret, device, lab.Settings{"hold": "1s"})
 	pid := owner.PID
 	lab.AttackOver(t, lab.Attack(t, nil, secret, owner, "frames", "-device", "garage-lock", "-n", "2000"))
-	// The rule's hold counts, not the default of 15 s.
+	// Time out within the default hold of 15 s, to prove that the rule's hold applies.
 	wait.Within(t, "the device to be free", 15*time.Second, func() error {
 		all, err := owner.Client().Sessions(t.Context())
 		if err == nil && len(all) > 0 {
@@ -150,7 +146,7 @@ func TestHostileFrames(t *testing.T) {
 	})
 	path := user.Dir + "/lock"
 	user.MustRun("attach", "garage-lock", "--pty", path)
-	// What the attacker wrote to the device may still be there.
+	// Discard anything that the attacker wrote to the device.
 	drainTTY(device)
 	says(t, device, path, "open")
 	if owner.Exited() || owner.PID != pid {
@@ -158,7 +154,7 @@ func TestHostileFrames(t *testing.T) {
 	}
 }
 
-// drainTTY reads what the device was sent so far.
+// drainTTY discards all data that the device has received so far.
 func drainTTY(device *lab.TTY) {
 	buf := make([]byte, 4096)
 	for {

@@ -12,12 +12,12 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// threeHosts is the cluster of most tests: the edge has the device, the
-// consumer wants it, and both were told of the third host only.
+// threeHosts is the cluster that most tests use. The edge owns the device and the consumer uses it. Both join
+// through the third host.
 type threeHosts struct {
 	secret                string
-	rule                  lab.Settings // of the device, beside its path and name
-	offers                lab.Settings // of the consumer to Home Assistant; nil: nothing
+	rule                  lab.Settings // extra settings for the device's rule
+	offers                lab.Settings // the consumer's esphome section; may be nil
 	network               *lab.Network
 	edge, consumer, third *lab.Agent
 }
@@ -44,7 +44,7 @@ func (c *threeHosts) start(t *testing.T, device, path string) {
 	t.Logf("device usable on the consumer %v after its control socket answered", took.Round(time.Millisecond))
 }
 
-// withOffers are the settings of an agent that has no devices.
+// withOffers returns agent settings with a cluster section and an optional esphome section.
 func withOffers(cluster, esphome lab.Settings) lab.Settings {
 	all := lab.Settings{"cluster": cluster}
 	if esphome != nil {
@@ -83,7 +83,7 @@ func TestBytesAreExact(t *testing.T) {
 		c.wantCounted(t, link, 64<<10)
 		_ = app.Close()
 		c.consumer.MustRun("detach", link)
-		// The close frees the device. The end of the hold would do so after 15 s.
+		// Time out before the 15 s hold expires, to prove that the close freed the device.
 		wait.Within(t, "the device to be available", 10*time.Second, c.consumer.CheckDevice("garage-stick"))
 	})
 	t.Run("TCP", func(t *testing.T) {
@@ -103,8 +103,7 @@ func TestBytesAreExact(t *testing.T) {
 	})
 }
 
-// wantCounted fails the test unless the attachment at where has carried size
-// bytes each way, not one more.
+// wantCounted checks that the attachment at where counted exactly size bytes in each direction.
 func (c *threeHosts) wantCounted(t *testing.T, where string, size uint64) {
 	t.Helper()
 	all, err := c.consumer.Client().Attachments(t.Context())
@@ -118,8 +117,7 @@ func (c *threeHosts) wantCounted(t *testing.T, where string, size uint64) {
 	}
 }
 
-// TestLossyNetwork: where one packet in ten is lost, the three find each other,
-// and bytes are exact.
+// TestLossyNetwork checks that hosts find each other and transfer data intact with 10% packet loss.
 func TestLossyNetwork(t *testing.T) {
 	t.Parallel()
 	device := lab.NewTTY(t)

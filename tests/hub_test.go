@@ -11,8 +11,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestHubOverIPv6: all hosts have global addresses, so only the subnet tells a neighbour from another site.
-// The two hosts of the plant find each other by beacons.
+// TestHubOverIPv6 checks that a cluster keeps working without the hub that all hosts joined through. After the hub
+// is killed, a direct session between two sites must continue, and a new device must be usable within a site.
+//
+// All hosts have global IPv6 addresses, so only the subnet shows whether a member is local or distant. The two
+// hosts at the plant find each other with LAN beacons.
 func TestHubOverIPv6(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "core", "hub", "plant1", "plant2", "farm")
@@ -66,7 +69,8 @@ func waitMember(t *testing.T, viewer, member *lab.Agent, what string, check func
 	})
 }
 
-// useNewDevice publishes a device, attaches it and sends data both ways. The result sends data again.
+// useNewDevice publishes a device, attaches it and sends data in both directions. The returned function repeats
+// the exchange.
 func useNewDevice(t *testing.T, consumer, owner *lab.Agent) (exchange func()) {
 	t.Helper()
 	device, name := lab.NewTTY(t), owner.Name+"-device"

@@ -23,8 +23,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestImportDifferential runs generated files under ser2net and, imported, under the agent. Listeners,
-// termios, and who gets in and gets data are equal, or import has printed the difference.
+// TestImportDifferential runs random configurations under ser2net and, after import, under the agent. Listeners,
+// termios settings and client handling must be the same, unless import warned about the difference.
 func TestImportDifferential(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "ser2net")
@@ -40,7 +40,7 @@ func TestImportDifferential(t *testing.T) {
 }
 
 func compareWithSer2net(t *testing.T, host *lab.Host, secret string, seed uint64) {
-	dir, err := os.MkdirTemp("", "import") // short, for the control socket
+	dir, err := os.MkdirTemp("", "import") // t.TempDir may be too long for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,10 +103,10 @@ func compareWithSer2net(t *testing.T, host *lab.Host, secret string, seed uint64
 	}
 }
 
-// portFacts is what clients and device have seen of a port, by topic.
+// portFacts holds the observed behaviour of a port, keyed by topic.
 type portFacts map[string]string
 
-// printedAs has the topics that may differ, and a pattern for the line by which import then says so.
+// printedAs maps each topic that may differ to a pattern for import's warning about it.
 var printedAs = map[string]string{
 	"xonxoff": "xonxoff:", "local": `without "local"`, "hupcl": "hangup-when-done:", "rfc2217": "telnet: ",
 	"clients": "kickolduser: when", "another port waits": "a client waits",
@@ -141,14 +141,14 @@ type portServer struct {
 	host    *lab.Host
 	process *lab.Process
 	uarts   []*lab.UART
-	marks   int // how often a device has tested who gets data
+	marks   int // number of markers that getsData has sent
 }
 
 func startPortServer(t *testing.T, host *lab.Host, dir, program string, args ...string) *portServer {
 	s := &portServer{t: t, host: host}
 	for i := range ser2netTTYs {
 		u := lab.NewUART(t, unix.TIOCM_CD|unix.TIOCM_CTS, func(lab.UARTEvent) []byte { return nil })
-		_ = os.Remove(ser2netTTY(dir, i)) // the other server's
+		_ = os.Remove(ser2netTTY(dir, i)) // left over from the previous server
 		if err := os.Symlink(u.Path, ser2netTTY(dir, i)); err != nil {
 			t.Fatal(err)
 		}
@@ -161,8 +161,8 @@ func startPortServer(t *testing.T, host *lab.Host, dir, program string, args ...
 // portRoute is the address of a client, and the one that it connects to.
 type portRoute struct{ from, to string }
 
-// observeAll tries each port from each address. It leaves no client behind that the server has yet to
-// serve, because that one would open the tty during the next try.
+// observeAll connects to each port from each address. It waits until the server is done with each client, since a
+// pending client would open the tty during the next attempt.
 func (s *portServer) observeAll(ports []ser2netPort) map[int]portFacts {
 	all, served := map[int]portFacts{}, map[int]portRoute{}
 	outside := s.host.Addr.String()
@@ -187,7 +187,7 @@ func (s *portServer) observeAll(ports []ser2netPort) map[int]portFacts {
 			s.waitClosed(p)
 		}
 	}
-	tried := map[int]bool{} // by tty: the waiting client stays behind
+	tried := map[int]bool{} // try each tty only once, because the waiting client stays queued
 	for _, p := range ports {
 		own, hasOwn := served[p.number]
 		if other, hasOther := served[p.sibling]; hasOwn && hasOther && !tried[p.tty] {
@@ -249,7 +249,7 @@ func (s *portServer) observeSibling(p ser2netPort, own, other portRoute, facts p
 	facts["another port waits"] = fmt.Sprint(errors.Is(err, os.ErrDeadlineExceeded))
 }
 
-// addClients connects three more clients, and returns who gets data after each.
+// addClients connects three more clients, and records which clients receive data after each one.
 func (s *portServer) addClients(first *portClient, p ser2netPort, r portRoute) string {
 	clients, outcome := []*portClient{first}, ""
 	for range 3 {
@@ -272,7 +272,7 @@ type portClient struct {
 	got []byte
 }
 
-// dial returns nil if nobody listens.
+// dial connects to a port. It returns nil if the connection is refused.
 func (s *portServer) dial(r portRoute, port int) *portClient {
 	var conn *net.TCPConn
 	err := s.host.Do(func() (err error) {
@@ -293,7 +293,8 @@ func (s *portServer) dial(r portRoute, port int) *portClient {
 
 func (s *portServer) mark() []byte { return fmt.Appendf(nil, "(%d)", s.marks) }
 
-// getsData lets the device send a new word until the client has it, or is closed.
+// getsData sends a new marker from the device until the client receives it or is disconnected, and reports whether
+// it was received.
 func (s *portServer) getsData(c *portClient, p ser2netPort) (gets bool) {
 	s.marks++
 	seen := len(c.got)

@@ -11,14 +11,14 @@ import (
 type ser2netPort struct {
 	number    int
 	tty       int
-	isOdd     bool // it has a word that import cannot carry out
+	isOdd     bool // uses an option that import cannot translate
 	readOnly  bool
 	sibling   int // the number of an earlier port with the same connector, or 0
 	connector string
 }
 
-// ser2netGrammar writes a configuration of ser2net with random choices. The ser2net of the tests knows
-// only version 1 of the YAML form.
+// ser2netGrammar generates random ser2net configurations. It writes only version 1 of the YAML format, because the
+// installed ser2net supports no other.
 type ser2netGrammar struct {
 	*rand.Rand
 	form    string // "conf" or "yaml"
@@ -31,7 +31,7 @@ type ser2netGrammar struct {
 }
 
 const (
-	ser2netTTYs     = 4    // with the last port's own
+	ser2netTTYs     = 4    // including one reserved for the last port
 	ser2netLastPort = 4999 // ser2net opens it after all others
 )
 
@@ -39,7 +39,7 @@ func ser2netTTY(dir string, i int) string { return filepath.Join(dir, fmt.Sprint
 
 func (g *ser2netGrammar) one(choices ...string) string { return choices[g.IntN(len(choices))] }
 
-// often reports true in one of n calls.
+// often returns true with probability 1/n.
 func (g *ser2netGrammar) often(n int) bool { return g.IntN(n) == 0 }
 
 func (g *ser2netGrammar) boolean() string {
@@ -85,7 +85,7 @@ func (g *ser2netGrammar) aDefault() string {
 	default:
 		class = ", class: " + d[2]
 	}
-	for i := range g.ports { // the same words mean something else now
+	for i := range g.ports { // a new default changes the meaning of earlier connectors, so do not reuse them
 		g.ports[i].connector = ""
 	}
 	if g.form == "conf" {
@@ -164,7 +164,7 @@ func (g *ser2netGrammar) lineWords() (words []string) {
 	return words
 }
 
-// render writes a connection, with its connector directly or by a name.
+// render formats a connection, with its connector either inline or as a named definition.
 func (g *ser2netGrammar) render(number int, address, connector string, options []string) (text string) {
 	isNamed := g.often(3)
 	if g.form == "conf" {

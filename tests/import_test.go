@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestImport: after "serialspan import" the clients of ser2net have their device at the
-// port that they know, and the rest of the cluster has it by its name.
+// TestImport checks that after `serialspan import`, ser2net's clients still reach their device on the same port,
+// and that the device is published under a name.
 func TestImport(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "ser2net")
@@ -44,7 +44,7 @@ func TestImport(t *testing.T) {
 			return err
 		})
 		defer conn.Close()
-		// What a device says before it is open is nobody's.
+		// Send a byte first to make sure the port is open. Earlier output from the device would be lost.
 		if _, err := conn.Write([]byte{'?'}); err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +61,7 @@ func TestImport(t *testing.T) {
 	if err := ser2net.Process.Signal(unix.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	_ = ser2net.Wait() // until then it has the device
+	_ = ser2net.Wait() // ser2net keeps the device open until it exits
 
 	program, config := lab.Program(t), filepath.Join(dir, "s", "serialspan.yaml")
 	run := func(args ...string) string {

@@ -47,7 +47,7 @@ func (h freshHost) awaits(line, want string) {
 	awaitPrinted(h.r.t, line+" on "+h.host.Name, func() string { return h.output(line) }, want)
 }
 
-// startAgent stands in for the service.
+// startAgent starts the agent directly, in place of the system service.
 func (h freshHost) startAgent() {
 	h.r.t.Helper()
 	lab.Run(h.r.t, h.host, filepath.Join(h.home, "serialspan"), "agent")
@@ -63,7 +63,8 @@ func (h freshHost) connect(name string, device lab.End) *os.File {
 	return program
 }
 
-// playCloud: the server does not know its public address, and the homes reach each other only through it.
+// playCloud runs the cloud recipe. The server does not know its public address, and two homes can reach each other
+// only through it.
 func playCloud(t *testing.T, r *recipe) {
 	port, err := strconv.Atoi(r.quoted(`UDP port (\d+)`)[0])
 	if err != nil {
@@ -82,7 +83,8 @@ func playCloud(t *testing.T, r *recipe) {
 	server.startAgent()
 	for _, home := range []freshHost{shed, garage} {
 		printed := r.runWith("invite", nil)
-		// The second time, shed has observed the server's public address. That must not end the advice.
+		// By the second invitation, shed has observed the server's public address. The --via hint must still
+		// appear.
 		if !strings.Contains(printed, "--via HOST") {
 			t.Errorf("invite does not offer --via to %s", home.host.Name)
 		}
@@ -102,8 +104,8 @@ func playCloud(t *testing.T, r *recipe) {
 	r.await("status")
 }
 
-// TestJoinThroughPortForward: one of two homes forwards a different port, and has a dynamic DNS name. A
-// session survives a change of that home's public address.
+// TestJoinThroughPortForward joins two NAT sites through a forwarded non-default port and a dynamic DNS name. A
+// session must survive a change of the public address behind that name.
 func TestJoinThroughPortForward(t *testing.T) {
 	t.Parallel()
 	r := withoutPage(t, lab.NewNetwork(t))
@@ -141,7 +143,7 @@ func TestJoinThroughPortForward(t *testing.T) {
 	garage.awaits("serialspan status", "nothing is wrong")
 }
 
-// TestJoinViaRelease: --via HOST needs no support from the inviting host.
+// TestJoinViaRelease checks that `join --via HOST` works when the inviting host runs the previous release.
 func TestJoinViaRelease(t *testing.T) {
 	t.Parallel()
 	newest := promisedReleases[len(promisedReleases)-1]
@@ -175,7 +177,8 @@ func TestJoinByMDNSName(t *testing.T) {
 	}
 }
 
-// TestOldJoinAddressIsANote: the inviting host has a new DHCP address, and beacons find it.
+// TestOldJoinAddressIsANote uses an outdated join address, as after a DHCP change. Beacons still find the host, so
+// status must report the address as a note.
 func TestOldJoinAddressIsANote(t *testing.T) {
 	t.Parallel()
 	network, secret, lan := lab.NewLink(t, "shed", "server"), lab.NewSecret(t), lab.Settings{"lan": true}
@@ -188,7 +191,8 @@ func TestOldJoinAddressIsANote(t *testing.T) {
 	t.Log(server.MustRun("status"))
 }
 
-// TestKnownHostOffIsOneProblem: after a power cut, the consumer starts before the host that it joins through.
+// TestKnownHostOffIsOneProblem starts the consumer while its join host, which owns the attached device, is still
+// off. Status must report a single problem that names both the host and the attachment.
 func TestKnownHostOffIsOneProblem(t *testing.T) {
 	t.Parallel()
 	network, secret := lab.NewLink(t, "shed", "server"), lab.NewSecret(t)

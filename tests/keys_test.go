@@ -16,18 +16,17 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// belongingHosts are agents with a secret file and a state directory each that
-// outlive them.
+// belongingHosts starts agents whose secret files and state directories persist across restarts.
 type belongingHosts struct {
 	t       *testing.T
 	network *lab.Network
 	dir     string
 	admins  []string
-	// programs are those that run the agents, by host; none: lab.Program.
+	// programs overrides the binary per host. The default is lab.Program.
 	programs map[string]string
 }
 
-// start starts the agent of a host, again with what it had before.
+// start starts a host's agent, reusing its state and secret file if they exist.
 func (b *belongingHosts) start(name, secret string, more lab.Settings) *lab.Agent {
 	b.t.Helper()
 	dir := filepath.Join(b.dir, name)
@@ -62,8 +61,9 @@ func (b *belongingHosts) secret(name string) string {
 	return filepath.Join(b.dir, name, "cluster.secret")
 }
 
-// TestRotateAndRemove rotates the secret of a cluster by command while bytes
-// flow, has a member that was away come back, and then removes one.
+// TestRotateAndRemove rotates the cluster secret without interrupting a session. A member that was offline must
+// get the new secret, but a new host with the old secret must be refused. The test then removes a member, which
+// must lose its session and miss the next rotation.
 func TestRotateAndRemove(t *testing.T) {
 	t.Parallel()
 	b := &belongingHosts{t: t, network: lab.NewNetwork(t, "third", "edge", "consumer", "shed", "thief"), dir: t.TempDir()}

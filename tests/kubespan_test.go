@@ -16,22 +16,20 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// spanned is an edge and a consumer in one KubeSpan, and a plain host beside
-// them that nobody was told of.
+// spanned is a fixture with an edge and a consumer in one KubeSpan network, and a third host outside it.
 type spanned struct {
 	net            *lab.Network
 	span           *lab.KubeSpan
 	edge, consumer *lab.Agent
 	device         *lab.TTY
 	secret         string
-	before         map[string]string // settings of each host without an agent
+	before         map[string]string // each host's network settings before its agent started
 }
 
-// linkLocal is the route to the address that the kernel gives eth0.
+// linkLocal matches the route to eth0's link-local IPv6 address.
 var linkLocal = regexp.MustCompile(`(?m)^local fe80::\S+ dev eth0 `)
 
-// newSpanned starts the two agents with no configuration but the secret, and
-// each with what more says of its name.
+// newSpanned starts both agents without a join address. more holds extra settings by host name.
 func newSpanned(t *testing.T, mtu int, prepare func(*spanned), more map[string]lab.Settings) *spanned {
 	t.Helper()
 	s := &spanned{net: lab.NewNetwork(t, "edge", "consumer", "plain"), device: lab.NewTTY(t), secret: lab.NewSecret(t), before: map[string]string{}}
@@ -44,7 +42,7 @@ func newSpanned(t *testing.T, mtu int, prepare func(*spanned), more map[string]l
 		wait.For(t, "the kernel to be done with addresses of "+name, func() error {
 			switch s.before[name] = s.net.Host(name).Settings(); {
 			case !linkLocal.MatchString(s.before[name]):
-				return errors.New("eth0 has none of its own") // that comes after the carrier
+				return errors.New("eth0 has none of its own") // the address appears only after the carrier is up
 			case strings.Contains(s.before[name], "tentative"):
 				return errors.New("one is tentative")
 			}
@@ -69,7 +67,7 @@ func onlyIn(a, b string) string {
 	return strings.Join(slices.DeleteFunc(lines, func(l string) bool { return strings.Contains(b, l) }), "")
 }
 
-// nodeOf returns what the agent says of a member.
+// nodeOf returns the agent's entry for a member, or the zero value if there is none.
 func nodeOf(t *testing.T, a *lab.Agent, name string) client.Node {
 	t.Helper()
 	nodes, err := a.Client().Nodes(t.Context())
@@ -89,7 +87,7 @@ func waitPath(t *testing.T, a *lab.Agent, name, path string) time.Duration {
 	return wait.For(t, fmt.Sprintf("%s to reach %s on path %q", a.Name, name, path), checkPath(t, a, name, path))
 }
 
-// checkPath returns the check of waitPath, for a wait with another limit.
+// checkPath returns the condition that waitPath polls, for use with a different timeout.
 func checkPath(t *testing.T, a *lab.Agent, name, path string) func() error {
 	return func() error {
 		if n := nodeOf(t, a, name); n.Path != path {
@@ -112,10 +110,9 @@ func (s *spanned) open(t *testing.T) io.ReadWriteCloser {
 	return stream
 }
 
-// TestKubeSpan: two nodes of a KubeSpan find and reach each other through it
-// with nothing configured but the secret; the tunnel takes over when it dies,
-// whichever way, and hands back when it is well again. Of Talos's settings
-// nothing has changed afterwards.
+// TestKubeSpan checks that two hosts find each other over KubeSpan with only the secret configured. When KubeSpan
+// goes silent or its interface is removed, the agents must fail over to their own tunnel within a second, and
+// later switch back. They must not change Talos's network settings.
 func TestKubeSpan(t *testing.T) {
 	s := newSpanned(t, lab.KubeSpanLeastMTU, nil, nil)
 	stream := s.open(t)
@@ -152,9 +149,9 @@ func TestKubeSpan(t *testing.T) {
 	}
 }
 
-// TestKubeSpanBehindFirewall has the default MTU of Talos, and its firewall on the stick's node. With the
-// manual's ports the tunnel takes over as fast as without a firewall. With only that of the KubeSpan it may
-// take longer, but loses no byte.
+// TestKubeSpanBehindFirewall uses Talos's default MTU and enables its firewall on the owner. With the ports from
+// the manual open, failover must take at most a second. With only KubeSpan's port open it may take longer, but
+// must lose no data.
 func TestKubeSpanBehindFirewall(t *testing.T) {
 	for _, test := range []struct {
 		name  string
@@ -202,9 +199,8 @@ func statusOf(t *testing.T, a *lab.Agent) client.KubeSpan {
 	return *status.KubeSpan
 }
 
-// TestKubeSpanWithoutRights: agents that may do nothing special use the KubeSpan
-// just the same. When its peers die, Talos forces the tunnel into it, too; a
-// member outside passes messages on.
+// TestKubeSpanWithoutRights checks that agents without NET_ADMIN can use KubeSpan. Their own tunnel cannot bypass
+// it, so when KubeSpan fails they must fall back to a relay outside it.
 func TestKubeSpanWithoutRights(t *testing.T) {
 	join := lab.Settings{}
 	s := newSpanned(t, lab.KubeSpanLeastMTU, func(s *spanned) {
@@ -231,8 +227,8 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 	exchange(t, stream, 500*time.Millisecond, 0, nil)
 }
 
-// TestKubeSpanAddress: the address in the KubeSpan vanishes, changes and comes
-// back while the agents run.
+// TestKubeSpanAddress removes, changes and restores a host's KubeSpan address during a session. The other host
+// must see each change, and no data may be lost.
 func TestKubeSpanAddress(t *testing.T) {
 	s := newSpanned(t, lab.KubeSpanLeastMTU, nil, nil)
 	stream := s.open(t)

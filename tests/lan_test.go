@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// Agents with one secret on one link find each other with no address to join;
-// one with another secret stays alone.
+// TestLAN checks that agents on the same LAN find each other without a join address, but only if they share the
+// secret.
 func TestLAN(t *testing.T) {
 	t.Parallel()
 	network := lab.NewLink(t, "edge", "server", "neighbour")
@@ -20,7 +20,7 @@ func TestLAN(t *testing.T) {
 	neighbour := lab.StartAgent(t, network.Host("neighbour"), "neighbour", lab.NewSecret(t), lab.Settings{"mesh": lan})
 	start := time.Now()
 	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{"mesh": lan})
-	wait.Within(t, "the device", 20*time.Second, server.CheckDevice("garage-stick")) // the first regular beacon comes later
+	wait.Within(t, "the device", 20*time.Second, server.CheckDevice("garage-stick")) // must not have to wait for the first periodic beacon
 	t.Logf("found without an address in %v", time.Since(start))
 	wait.For(t, "the server to see two members", func() error {
 		status, err := server.Client().Status(t.Context())

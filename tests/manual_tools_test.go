@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/manual"
 )
 
-// TestManualByTools gives blocks of the pages to the programs that they are written for. Helm
-// checks values against the chart's schema.
+// TestManualByTools runs the manual's code blocks through the tools they are written for: Helm, promtool and
+// Python. Helm validates values against the chart's schema.
 func TestManualByTools(t *testing.T) {
 	t.Parallel()
 	run := func(t *testing.T, b manual.Block, program string, args ...string) string {

@@ -15,18 +15,19 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// The units that real masters ask. The slow one takes longer than libmodbus waits.
+// The unit addresses that the masters poll. The slow unit responds only after libmodbus has timed out.
 const (
 	healthyUnit, slowUnit, deadUnit = "1", "2", "9"
 	slowUnitTakes                   = 600 * time.Millisecond
 )
 
-// masterKinds are the real masters. Each asks these units once in 30 reads, and else the healthy one.
+// masterKinds lists the real Modbus masters. In every 30 reads, each polls the listed units once, and otherwise
+// the healthy unit.
 var masterKinds = []struct {
 	library, framing string
 	units            []string
 }{
-	{"libmodbus", "RTU", []string{slowUnit, slowUnit}}, // on a cable the second read gets the first one's answer
+	{"libmodbus", "RTU", []string{slowUnit, slowUnit}}, // on a direct cable, the second read gets the first one's response
 	{"mbpoll", "RTU", []string{deadUnit}},
 	{"pymodbus", "RTU", []string{slowUnit}},
 	{"libmodbus", "TCP", nil},
@@ -41,7 +42,7 @@ type realMaster struct {
 	process *lab.Process
 }
 
-// startMaster starts masterKinds[i] on a tty or at HOST:PORT. Each kind reads other registers.
+// startMaster starts masterKinds[i] on a tty or at HOST:PORT. Each kind reads a different register range.
 func startMaster(t *testing.T, host *lab.Host, i int, where string) realMaster {
 	kind := masterKinds[i]
 	units := slices.Insert(slices.Repeat([]string{healthyUnit}, 30-len(kind.units)), 3+2*i, kind.units...)
@@ -67,7 +68,7 @@ func startMasters(t *testing.T, a *lab.Agent, device string) (all []realMaster) 
 // readCounts counts the reads of a master.
 type readCounts struct{ right, failed, wrong int }
 
-// counts returns the reads of a unit so far; "": of all units.
+// counts returns the results so far for one unit, or for all units if unit is empty.
 func (m realMaster) counts(unit string) (c readCounts) {
 	for line := range strings.Lines(m.process.Output()) {
 		switch f := strings.Fields(line); {
@@ -83,7 +84,8 @@ func (m realMaster) counts(unit string) (c readCounts) {
 	return c
 }
 
-// waitValues waits until each master has more right values of the healthy unit, and has asked its other units.
+// waitValues waits until each master has read the given number of additional correct values from the healthy unit,
+// and has polled its other units. Any wrong value fails the test.
 func waitValues(t *testing.T, masters []realMaster, more int) {
 	t.Helper()
 	var want []int
@@ -103,7 +105,8 @@ func waitValues(t *testing.T, masters []realMaster, more int) {
 	}))
 }
 
-// cutRepeatedly cuts the hosts off in turn, and wants values after each cut. A soak has more and longer cuts.
+// cutRepeatedly cuts off each host in turn, and checks that the masters get values again after each cut. A soak
+// run makes more and longer cuts.
 func cutRepeatedly(t *testing.T, seed uint64, network *lab.Network, masters []realMaster, hosts ...string) (cuts int) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -133,8 +136,9 @@ func mastersTable(masters []realMaster) string {
 	return table
 }
 
-// TestModbusRealMasters has six real masters with their default settings share a bus with a slow and
-// a dead unit, while the network is cut. As the control, each RTU master has such a bus alone, on a cable.
+// TestModbusRealMasters lets six real masters with default settings share a bus with a slow and a dead unit, while
+// the network is cut. None may read a wrong value. As a control, each RTU master also polls such a bus directly,
+// where wrong values must occur.
 func TestModbusRealMasters(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -187,8 +191,8 @@ func startModbusServer(t *testing.T, host *lab.Host, port int) (address string) 
 	return address
 }
 
-// TestModbusServerRealMasters has the same masters share a real Modbus TCP server that takes one
-// connection. As the control, two masters connect to such a server themselves.
+// TestModbusServerRealMasters lets six real masters share a Modbus TCP server that accepts only one connection. As
+// a control, two masters connect directly to a second such server, which must serve only the first.
 func TestModbusServerRealMasters(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -204,7 +208,7 @@ func TestModbusServerRealMasters(t *testing.T) {
 	consumer.MustRun("attach", "inverter", "--modbus", "127.0.0.1:5022", "--answer-within", "25s", "--read-only")
 	for want, command := range map[string][]string{
 		"all right": {scenePython, "clients/modbus_server.py", "check", "5021", "5022"},
-		// mbpoll sets 19200e81, which means nothing to the server.
+		// mbpoll sets 19200e81, but line settings do not apply to a TCP server.
 		"[44]: \t44": {lab.Program(t), "--socket", consumer.Socket(), "run", "inverter", "--answer-within", "25s", "--", "mbpoll", "-m", "rtu", "-0", "-1", "-o", "10", "-r", "44", "{}"},
 	} {
 		out, err := consumer.Host().Command(t.Context(), command[0], command[1:]...).CombinedOutput()
@@ -215,7 +219,8 @@ func TestModbusServerRealMasters(t *testing.T) {
 
 	direct := []realMaster{startMaster(t, network.Host("inverter"), 5, other)}
 	waitValues(t, direct, 1)
-	// The first master connects again after a timeout. Then this connection is the next in line.
+	// The first master reconnects after a timeout. Queue an idle connection, so that the second master does not
+	// get the free slot.
 	var next net.Conn
 	if err := network.Host("inverter").Do(func() (err error) { next, err = net.Dial("tcp", other); return err }); err != nil {
 		t.Fatal(err)

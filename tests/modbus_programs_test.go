@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestModbusPrograms has mbpoll, pymodbus and modbus-serial use two buses at the same time. The
-// unit of one is pymodbus behind a gateway, that of the other modbus-serial on a tty.
+// TestModbusPrograms runs mbpoll, pymodbus and modbus-serial concurrently against two buses. One bus is a pymodbus
+// unit behind a gateway, and the other a modbus-serial unit on a tty.
 func TestModbusPrograms(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -80,7 +80,7 @@ func TestModbusPrograms(t *testing.T) {
 		},
 		"[42]: \t42": {host.Command(ctx, "mbpoll", "-m", "rtu", "-b", "115200", "-P", "none", "-0", "-1", "-o", "10", "-r", "42", second)},
 		"[43]: \t43": {host.Command(ctx, "mbpoll", "-m", "tcp", "-p", "5022", "-0", "-1", "-o", "10", "-r", "43", "127.0.0.1")},
-		// mbpoll sets 19200e81, which the bus lacks.
+		// mbpoll sets 19200e81, which differs from the bus's settings.
 		"[44]: \t44": {host.Command(ctx, lab.Program(t), "--socket", consumer.Socket(), "run", "python", "--answer-within", "25s", "--", "mbpoll", "-m", "rtu", "-0", "-1", "-o", "10", "-r", "44", "{}")},
 	} {
 		for _, cmd := range commands {

@@ -10,8 +10,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestModbusServerWithRelease has 0.2.0 use a Modbus TCP server of this tree's agent. Then that agent
-// goes back to 0.2.0, which writes the state again, and is updated.
+// TestModbusServerWithRelease checks that a 0.2.0 consumer can use a Modbus TCP server published by the current
+// agent. The device must also survive a downgrade of its owner to 0.2.0, which rewrites the state, and the upgrade
+// back.
 func TestModbusServerWithRelease(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -49,7 +50,7 @@ func TestModbusServerWithRelease(t *testing.T) {
 	edge.WaitDevice("second")
 	wait.For(t, "the server after the update", func() error {
 		found, err := edge.Client().Resolve(t.Context(), "inverter")
-		if d := found.Device; err == nil && d.State != client.DeviceAvailable && d.State != client.DeviceInUse { // the masters on old come back
+		if d := found.Device; err == nil && d.State != client.DeviceAvailable && d.State != client.DeviceInUse { // may be in use, because the masters on "old" reconnect
 			return fmt.Errorf("it is %s (%s)", d.State, d.Detail)
 		}
 		return err

@@ -18,13 +18,13 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// poller is a master that reads again and again, with its counts.
+// poller is a Modbus master that reads continuously and counts the results.
 type poller struct {
 	lab.ModbusMaster
 	right, wrong, failed atomic.Int64
 }
 
-// poll reads one register after the other, from first on, until ctx is done.
+// poll reads consecutive registers, starting at first, until ctx is done.
 func (p *poller) poll(ctx context.Context, first uint16) {
 	tick := time.NewTicker(40 * time.Millisecond)
 	defer tick.Stop()
@@ -66,10 +66,12 @@ func modbusMaster(t *testing.T, a *lab.Agent, device, kind string, port int) lab
 	return lab.ModbusMaster{Conn: conn, TCP: kind == "modbus"}
 }
 
-// TestModbusThroughCuts has three masters on three hosts read registers that hold their own
-// address, while the network is cut. Three more do the same on a device that is only shared; the
-// third of them speaks RTU over TCP too, as Modbus TCP needs the protocol. A soak has a cut of each
-// length from 1 to 20 s, and at least 10,000 answers.
+// TestModbusThroughCuts lets three masters on three hosts read registers that contain their own address, while the
+// network is cut. With "protocol: modbus", no master may get a wrong value.
+//
+// As a control, three more masters use a device with only "busy: share", where wrong values must occur. They all
+// speak RTU, because Modbus TCP requires the protocol setting. A soak run makes one cut of each length from 1 to
+// 20 s, and reads at least 10,000 responses.
 func TestModbusThroughCuts(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(seeds.One(t), 0))
@@ -142,7 +144,7 @@ func TestModbusThroughCuts(t *testing.T) {
 	}
 }
 
-// TestModbusWithRelease has 0.1.0 at one end.
+// TestModbusWithRelease checks Modbus between the current agent and 0.1.0, with each of them as the owner.
 func TestModbusWithRelease(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// answering makes a device that answers each line with its own name.
+// answering creates a device that responds to each line with the given name.
 func answering(t *testing.T, name string) *lab.TTY {
 	device := lab.NewTTY(t)
 	go func() {
@@ -29,9 +29,8 @@ func answering(t *testing.T, name string) *lab.TTY {
 	return device
 }
 
-// TestSameNameElsewhere: two nodes have a device called lock. The one in use dies
-// with its node. The application, opened again and again, hears nothing of the other
-// until a person accepts that.
+// TestSameNameElsewhere sets up two hosts that both have a device named "lock", and kills the one in use. However
+// often the program reopens its port, it must not reach the other lock until a user accepts it.
 func TestSameNameElsewhere(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "garage", "shed", "server", "laptop")
@@ -47,8 +46,8 @@ func TestSameNameElsewhere(t *testing.T) {
 	link := filepath.Join(server.Dir, "lock")
 	server.MustRun("attach", "lock", "--pty", link)
 
-	// ask opens the PTY as a program does that is started again, and returns the
-	// answer, "" for none within the time.
+	// ask reopens the PTY, as a restarted program would, and sends a request. It returns the response, or "" on
+	// timeout.
 	ask := func(timeout time.Duration) string {
 		t.Helper()
 		app := lab.OpenTTY(t, link)
@@ -78,7 +77,7 @@ func TestSameNameElsewhere(t *testing.T) {
 			t.Errorf("with the garage dead the lock answers %q", have)
 		}
 	}
-	// Another machine, which knows neither, is not left to guess.
+	// A host that has used neither lock must treat the name as ambiguous.
 	laptop := lab.StartAgent(t, network.Host("laptop"), "laptop", secret, lab.Settings{"cluster": join})
 	wait.For(t, "the refusal of a first open", func() error {
 		_, err := laptop.Run("resolve", "lock")

@@ -11,20 +11,18 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestNATForgets has a router forget all flows, as one that reboots does, sooner
-// than anything keeps them open (a probe every 25 s), and somebody outside who
-// wants the member behind it at that moment. What opens it again is whatever that
-// member sends next: gossip asks somebody every 5 s. Who hears nothing back on a
-// path doubts it after 10 s.
+// TestNATForgets makes a router drop all its NAT mappings between two keepalives (25 s apart), as in a reboot. A
+// host outside must still be able to open a device behind it. The next outgoing packet creates a new mapping:
+// gossip probes a member every 5 s, and a path is suspected after 10 s without a response.
 func TestNATForgets(t *testing.T) {
 	t.Parallel()
 	natForgets(t, wait.Limit)
 }
 
-// TestNATForgetsInTime bounds the time to the first echo in the scene of TestNATForgets.
+// TestNATForgetsInTime is TestNATForgets with a time limit for the first echo.
 func TestNATForgetsInTime(t *testing.T) { natForgets(t, 20*time.Second) }
 
-// natForgets plays the scene with both kinds of router at once. Each first echo must come within the limit.
+// natForgets runs the scenario for both NAT types in parallel. Each first echo must arrive within limit.
 func natForgets(t *testing.T, limit time.Duration) {
 	for name, nat := range map[string]lab.NAT{"cone": lab.Cone, "symmetric": lab.Symmetric} {
 		t.Run(name, func(t *testing.T) {
@@ -36,7 +34,7 @@ func natForgets(t *testing.T, limit time.Duration) {
 			for range 2 {
 				for _, c := range []struct {
 					from   *lab.Agent
-					to     string // whose router has forgotten
+					to     string // the site whose router drops its mappings
 					device string
 				}{{s.consumer, "edge", "far-stick"}, {s.edge, "consumer", "near-stick"}} {
 					s.forget(t, c.to)
@@ -60,7 +58,7 @@ func natForgets(t *testing.T, limit time.Duration) {
 	}
 }
 
-// publish has the consumer publish a device too.
+// publish restarts the consumer with a device of its own.
 func (s *sites) publish(t *testing.T, name string, device *lab.TTY) {
 	t.Helper()
 	s.consumer.Stop()
@@ -71,8 +69,7 @@ func (s *sites) publish(t *testing.T, name string, device *lab.TTY) {
 	s.edge.WaitDevice(name)
 }
 
-// forget returns when a site's router knows no flow to any other member. From then
-// on it forgets flows after 30 s without a packet.
+// forget expires the site's NAT mappings to all other members, and then sets the router's UDP timeout to 30 s.
 func (s *sites) forget(t *testing.T, site string) {
 	t.Helper()
 	others := []netip.Addr{s.net.Host("cloud").Addr, s.net.Host("spare").Addr}
@@ -112,18 +109,17 @@ func one(t *testing.T, stream io.ReadWriter) {
 	}
 }
 
-// TestNarrowLinks has links too narrow for a relayed packet: one of 1280 bytes,
-// as KubeSpan makes them, and an uplink of 1420. The kernel cuts what does not
-// fit, on the host and behind it.
+// TestNarrowLinks transfers data over links whose MTU is too small for a relayed packet: 1280 bytes, as with
+// KubeSpan, and an uplink of 1420. The packets are fragmented on the host and along the path.
 func TestNarrowLinks(t *testing.T) {
 	t.Parallel()
 	narrowLinks(t, wait.Limit)
 }
 
-// TestNarrowLinksInTime bounds the time of the transfer in the scene of TestNarrowLinks.
+// TestNarrowLinksInTime is TestNarrowLinks with a time limit for the transfer.
 func TestNarrowLinksInTime(t *testing.T) { narrowLinks(t, 20*time.Second) }
 
-// narrowLinks plays the scene on a direct and on a relayed path. Each transfer must end within the limit.
+// narrowLinks runs the transfer over a direct and a relayed path. Each must finish within limit.
 func narrowLinks(t *testing.T, limit time.Duration) {
 	for name, nat := range map[string]lab.NAT{"direct": lab.Cone, "relayed": lab.Symmetric} {
 		t.Run(name, func(t *testing.T) {
@@ -163,8 +159,8 @@ func narrowLinks(t *testing.T, limit time.Duration) {
 	}
 }
 
-// TestRebootBehindNAT has a node behind a router lose its power and come back
-// with an ever older clock, on its old UDP port, three times.
+// TestRebootBehindNAT kills an agent behind NAT three times, and restarts it on the same UDP port with an ever
+// earlier clock. Its device must be usable again within 5 s.
 func TestRebootBehindNAT(t *testing.T) {
 	for name, nat := range map[string]lab.NAT{"cone": lab.Cone, "symmetric": lab.Symmetric} {
 		t.Run(name, func(t *testing.T) {
@@ -189,7 +185,7 @@ func TestRebootBehindNAT(t *testing.T) {
 				edge.kill(t)
 				start := time.Now()
 				edge.start(t, time.Duration(-10-i)*year)
-				// What the consumer opens now is what was killed, or waits for it.
+				// Open right away, while the consumer may still be connected to the killed agent.
 				stream = openRaw(t, consumer, "far-stick")
 				one(t, stream)
 				took := time.Since(start)

@@ -13,11 +13,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// sites is an edge and a consumer, each behind a router of its own, and two
-// cloud hosts that everybody reaches.
+// sites is a fixture with an edge and a consumer, each behind its own NAT router, and two publicly reachable
+// hosts.
 type sites struct {
 	net            *lab.Network
-	hosts          map[string]*lab.Host // behind routers
+	hosts          map[string]*lab.Host // the hosts behind NAT
 	cloud, spare   *lab.Agent
 	edge, consumer *lab.Agent
 	device         *lab.TTY
@@ -90,8 +90,8 @@ func openRaw(t *testing.T, a *lab.Agent, device string) io.ReadWriteCloser {
 	return stream
 }
 
-// exchange sends numbered lines for so long and wants each back once, in order.
-// It returns the longest wait for one.
+// exchange sends numbered messages for the given duration, checks each echo, and returns the longest round trip.
+// If then is not nil, it is called once, when at has elapsed.
 func exchange(t *testing.T, stream io.ReadWriter, during time.Duration, at time.Duration, then func()) (longest time.Duration) {
 	t.Helper()
 	start := time.Now()
@@ -118,13 +118,13 @@ func exchange(t *testing.T, stream io.ReadWriter, during time.Duration, at time.
 	return longest
 }
 
-// Both sites are behind routers that keep ports: they reach each other.
+// TestNATDirect checks that two hosts behind cone NATs establish a direct path.
 func TestNATDirect(t *testing.T) {
 	t.Parallel()
 	s := newSites(t, lab.Cone)
 	stream := s.open(t)
 	exchange(t, stream, 200*time.Millisecond, 0, nil)
-	// One of the first attempts finds the path. Later ones are up to a minute apart.
+	// One of the first hole-punching attempts must succeed. Later attempts are up to a minute apart.
 	took := wait.Within(t, "the straight path", 15*time.Second, func() error {
 		exchange(t, stream, 20*time.Millisecond, 0, nil)
 		if p := s.path(t); p != "direct" {
@@ -138,8 +138,8 @@ func TestNATDirect(t *testing.T) {
 	wantOne(t, "consumer", hints, "router of this host", "the same mapping for all", s.hosts["consumer"].Outside.String()+":51821")
 }
 
-// Both routers take another port for each destination: a third member relays,
-// and when it is killed under the running session, another does.
+// TestNATRelay checks that two hosts behind symmetric NATs use a relay, and that a session fails over to a second
+// relay when the first is killed.
 func TestNATRelay(t *testing.T) {
 	s := newSites(t, lab.Symmetric)
 	stream := s.open(t)

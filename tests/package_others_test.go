@@ -25,8 +25,8 @@ func (m installedMachine) copyPackage(dist, format string) string {
 	return "/root/serialspan." + format
 }
 
-// joinOwner starts an agent with a stick on a host. The machine joins it as a user would, starts its
-// service, and attaches the stick. An application has it open, and traffic flows.
+// joinOwner starts an agent with a stick on host, and joins the machine to it as a user would. It then attaches
+// the stick, opens the PTY and starts traffic.
 func (m installedMachine) joinOwner(host *lab.Host, enable string) *restarted {
 	t := m.t
 	t.Helper()
@@ -64,7 +64,7 @@ func (m installedMachine) joinOwner(host *lab.Host, enable string) *restarted {
 	return s
 }
 
-// wantUpgraded ends the traffic. The agent that runs must be the new one, and nothing may be lost.
+// wantUpgraded stops the traffic, and checks that no data was lost and that the new version is running.
 func (m installedMachine) wantUpgraded(s *restarted) {
 	m.t.Helper()
 	s.finish()
@@ -78,8 +78,8 @@ func (m installedMachine) wantUpgraded(s *restarted) {
 	}
 }
 
-// TestAlpinePackage does with the .apk what apk does: it unpacks the files and runs the scripts. The
-// machine has BusyBox as its init and shell, Debian's OpenRC, and no systemd.
+// TestAlpinePackage installs, upgrades and removes the .apk by unpacking it and running its scripts, as apk would.
+// The machine uses BusyBox and Debian's OpenRC instead of systemd.
 func TestAlpinePackage(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "edge", "consumer")

@@ -19,7 +19,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// installedMachine is a Debian with the package.
+// installedMachine is a Debian system on which the package is installed.
 type installedMachine struct {
 	*debian.Machine
 	t *testing.T
@@ -49,7 +49,7 @@ func TestPackage(t *testing.T) {
 	t.Logf("installed in %v", edge.install(first))
 	consumer.install(first)
 
-	// It is enabled, and not failed for want of a configuration.
+	// Without a configuration, the unit must be enabled and starting it must not fail.
 	if out, err := edge.Run("serialspan", "status"); err == nil || !strings.Contains(out, `create one with "serialspan init"`) {
 		t.Errorf("without an agent status says %s, %v", out, err)
 	}
@@ -64,7 +64,7 @@ func TestPackage(t *testing.T) {
 	consumer.Copy(edge.Path("/etc/serialspan/cluster.secret"), "/etc/serialspan/cluster.secret")
 	consumer.MustRun("chmod", "600", "/etc/serialspan/cluster.secret")
 	consumer.Write("/etc/serialspan/serialspan.yaml", fmt.Sprintf("node: {name: consumer}\ncluster: {secret_file: cluster.secret, join: [%s]}\n", network.Host("edge").Addr))
-	consumer.MustRun("mount", "-o", "remount,bind,rw", "/sys") // as it is on a machine of its own
+	consumer.MustRun("mount", "-o", "remount,bind,rw", "/sys") // /sys is writable on a real host
 	consumer.MustRun("systemctl", "start", "serialspan")
 	wait.For(t, "the device", func() error {
 		_, err := consumer.client().Resolve(t.Context(), "stick")
@@ -88,8 +88,8 @@ func TestPackage(t *testing.T) {
 	testRemoval(t, edge)
 }
 
-// testRights: members of the group use devices, others don't; and a reload is none
-// of a restart.
+// testRights checks that only members of the serialspan group can use the agent, that the unit's mounts are
+// restricted, and that a reload does not restart the agent.
 func testRights(t *testing.T, m installedMachine) {
 	m.MustRun("useradd", "--groups", "serialspan", "member")
 	m.MustRun("useradd", "stranger")
@@ -108,8 +108,8 @@ func testRights(t *testing.T, m installedMachine) {
 	}
 }
 
-// testLockedPort has go.bug.st/serial, which locks its port by TIOCEXCL. As on a cable, the port must
-// outlast whatever happens to the service.
+// testLockedPort opens a PTY with go.bug.st/serial, which locks it with TIOCEXCL. The port must survive a restart
+// and a crash of the service.
 func testLockedPort(t *testing.T, m installedMachine, stick *lab.TTY) {
 	const link = "/run/serialspan/locked"
 	m.MustRun("serialspan", "attach", "stick", "--pty", link)
@@ -123,7 +123,7 @@ func testLockedPort(t *testing.T, m installedMachine, stick *lab.TTY) {
 		t.Fatal(err)
 	}
 	defer port.Close()
-	_ = port.SetReadTimeout(time.Minute) // it is valid
+	_ = port.SetReadTimeout(time.Minute) // fails only for an invalid timeout
 	for _, command := range []string{"is-active", "restart", "kill --signal=KILL"} {
 		m.MustRun("systemctl", append(strings.Fields(command), "serialspan")...)
 		wait.For(t, "the session after systemctl "+command, func() error {
@@ -144,9 +144,8 @@ func testLockedPort(t *testing.T, m installedMachine, stick *lab.TTY) {
 	}
 }
 
-// testUpgrades upgrades the consumer, which must lose nothing, and the owner, which
-// may lose what was on its way to and from the device. The application has its
-// terminal open all the time, also while the consumer's agent crashes.
+// testUpgrades upgrades both agents and then crashes the consumer's, while a program keeps its PTY open. The
+// consumer's upgrade must lose no data. The other two steps may lose data in flight, and must report a gap.
 func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY, dist string) {
 	consumer.MustRun("serialspan", "attach", "stick", "--pty", "/run/serialspan/stick")
 	link := consumer.Path("/run/serialspan/stick")
@@ -165,14 +164,14 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 	for _, step := range []struct {
 		what string
 		do   func()
-		lost bool          // may bytes be lost?
-		most time.Duration // without data
+		lost bool          // whether data may be lost
+		most time.Duration // longest allowed interruption
 	}{
 		{"upgrade of the consumer", func() { consumer.install(dist) }, false, time.Second},
 		{"upgrade of the owner", func() { edge.install(dist) }, true, time.Second},
-		{"crash of the consumer", func() { consumer.MustRun("systemctl", "kill", "--signal=KILL", "serialspan") }, true, 5 * time.Second}, // systemd waits first
+		{"crash of the consumer", func() { consumer.MustRun("systemctl", "kill", "--signal=KILL", "serialspan") }, true, 5 * time.Second}, // includes systemd's restart delay
 	} {
-		_, _ = app.SetReadDeadline(time.Time{}), stick.SetDeadline(time.Time{}) // finish set them
+		_, _ = app.SetReadDeadline(time.Time{}), stick.SetDeadline(time.Time{}) // clear the deadlines that finish set
 		s := &restarted{t: t, device: stick, app: app, link: link, node: node, stop: make(chan struct{})}
 		there, back := s.traffic()
 		began := time.Now()
@@ -184,7 +183,7 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 			t.Fatalf("attachments are %+v, %v", all, err)
 		}
 		t.Logf("%s in %v: %v without data, %d gaps, %d bytes lost", step.what, took, silent, all[0].Gaps, all[0].Lost)
-		if step.lost != (all[0].Gaps > 0) || all[0].Gaps > 2 { // one each way
+		if step.lost != (all[0].Gaps > 0) || all[0].Gaps > 2 { // at most one gap in each direction
 			t.Errorf("%s: %d gaps", step.what, all[0].Gaps)
 		}
 		if silent > step.most {
@@ -204,7 +203,7 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 	}
 }
 
-// testRemoval: a removed package leaves the configuration, a purged one nothing.
+// testRemoval checks that removing the package keeps the configuration, and that purging it leaves nothing behind.
 func testRemoval(t *testing.T, m installedMachine) {
 	m.MustRun("apt-get", "remove", "-qq", "serialspan")
 	if out, err := m.Run("pgrep", "serialspan"); err == nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestPageHostReport: after sign-in, a click shows why another host's adapter is not published, or why that
-// host refuses. A hostile member's markup stays text, and creates no repair button.
+// TestPageHostReport opens other hosts' port reports in the web UI. The dialog must explain an unpublished adapter
+// or a refused request. HTML from a malicious member must be shown as text and create no button.
 func TestPageHostReport(t *testing.T) {
 	t.Parallel()
 	s := newIngressScene(t)

@@ -25,7 +25,7 @@ done
 exec env TERM=xterm HISTFILE= PS1='\[\e[32m\]pi@garage\[\e[0m\]$ ' bash --norc -i
 `
 
-// TestPageMonitor uses the devices of another host from a real browser. The scenes are in
+// TestPageMonitor uses another host's devices from the serial monitor in a real browser. The scenarios are in
 // clients/page_monitor.cjs, which prints the name of a step below whenever it needs a device or a program to act.
 // `go test -artifacts` keeps the screenshots.
 func TestPageMonitor(t *testing.T) {

@@ -33,7 +33,8 @@ func TestPageOfManyDevices(t *testing.T) {
 	}
 }
 
-// TestPageOfDeadHost: a page without changes stays live, but one whose connection falls silent says so.
+// TestPageOfDeadHost checks that an idle page stays connected, and that it shows a warning when its connection
+// stalls.
 func TestPageOfDeadHost(t *testing.T) {
 	t.Parallel()
 	s := newIngressScene(t)

@@ -44,7 +44,7 @@ func TestPageBehindProxy(t *testing.T) {
 				if err := yaml.Unmarshal([]byte(examples["yaml config"]), &config); err != nil {
 					t.Fatal(err)
 				}
-				if key == "proxies" { // which replaces both the host name check and the read token
+				if key == "proxies" { // proxies replaces both the host name check and the read token
 					delete(config.HTTP, "hosts")
 					config.HTTP["proxies"], config.HTTP["token_file"] = []string{"127.0.0.1"}, "http.token"
 				}
@@ -113,7 +113,7 @@ func newProxyUser(t *testing.T, agent *lab.Agent) proxyUser {
 	return proxyUser{client, agent, strings.TrimSpace(string(token))}
 }
 
-// proxyLogin returns the header of a user who has entered a password, or none.
+// proxyLogin returns a basic auth header for the password, or an empty header if password is empty.
 func proxyLogin(password string) http.Header {
 	if password == "" {
 		return http.Header{}

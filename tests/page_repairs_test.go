@@ -17,7 +17,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// ingressScene is a Home Assistant app whose user has only a browser. Screenshots stay with `go test -artifacts`.
+// ingressScene runs the Home Assistant app, and drives its web UI from a browser through ingress. `go test
+// -artifacts` keeps the screenshots.
 type ingressScene struct {
 	t                    *testing.T
 	network              *lab.Network
@@ -85,7 +86,8 @@ func (s ingressScene) browse(steps ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// TestPageRepairsReinstalledHost: the user gets the stick of a reinstalled host back, and removes the old host.
+// TestPageRepairsReinstalledHost reinstalls a host, and uses the web UI to accept its stick again and remove its
+// old identity.
 func TestPageRepairsReinstalledHost(t *testing.T) {
 	t.Parallel()
 	s, stick := newIngressScene(t), lab.NewTTY(t)
@@ -130,7 +132,8 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 	}
 }
 
-// TestPageRepairsOwnOldIdentity: a reinstalled host has never met its old identity, and still removes it.
+// TestPageRepairsOwnOldIdentity checks that a reinstalled host can remove its own old identity, although it has
+// never seen it online.
 func TestPageRepairsOwnOldIdentity(t *testing.T) {
 	t.Parallel()
 	s := newIngressScene(t)
@@ -154,7 +157,8 @@ func TestPageRepairsOwnOldIdentity(t *testing.T) {
 	}
 }
 
-// TestPageRepairsRestoredHost: an app that was restored on different hardware takes its identity back.
+// TestPageRepairsRestoredHost restores the app on different hardware. Accepting that hardware in the web UI must
+// restore the original identity.
 func TestPageRepairsRestoredHost(t *testing.T) {
 	t.Parallel()
 	s := newIngressScene(t)
@@ -178,7 +182,8 @@ func TestPageRepairsRestoredHost(t *testing.T) {
 	}
 }
 
-// TestPageRepairsDevices: the rule shown for an unpublished port works, and replugging needs allow.
+// TestPageRepairsDevices checks that the rule suggested for an unpublished port works, and that the Replug button
+// requires write access.
 func TestPageRepairsDevices(t *testing.T) {
 	t.Parallel()
 	s := newIngressScene(t)

@@ -16,9 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPage opens the page of a machine in a real browser: when all is well, of a device with
-// traffic, of one that is not attached, of its own, when a machine is reached through another, and when a stick was unplugged. Pictures
-// stay with `go test -artifacts`.
+// TestPage checks the web UI in a real browser: a healthy cluster, a busy device, an idle device, a local device,
+// a relayed host and an unplugged stick. `go test -artifacts` keeps the screenshots.
 func TestPage(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -33,7 +32,7 @@ func TestPage(t *testing.T) {
 	device := func(name, kind, path string) lab.Settings {
 		devices := lab.Device(name, path)
 		devices["rules"].([]lab.Settings)[0]["kind"] = kind
-		devices["rules"].([]lab.Settings)[0]["hold"] = "10m" // the program waits for as long as the browser takes
+		devices["rules"].([]lab.Settings)[0]["hold"] = "10m" // keeps the session alive however long the browser takes
 		return devices
 	}
 	lab.StartAgent(t, network.Host("attic"), "attic", secret, lab.Settings{"devices": device("attic-zigbee", "zigbee", zigbee.Path)})
@@ -59,7 +58,7 @@ func TestPage(t *testing.T) {
 	}
 
 	dir := t.ArtifactDir()
-	host := server.Host() // whose page the browser opens
+	host := server.Host() // the host whose web UI the browser opens
 	browse := func(name, text string, device ...string) {
 		t.Helper()
 		cmd := node(t.Context(), host, modules, "page.cjs", append([]string{"http://127.0.0.1:9646/", dir, name, text}, device...)...)
@@ -91,7 +90,8 @@ func TestPage(t *testing.T) {
 	browse("owner", "garage-zwave => devices.rules[0].match.path")
 }
 
-// chatter has an application ask a stick, which answers, four times a second until the test ends.
+// chatter exchanges a request and a response between a program and a stick four times a second, until the test
+// ends.
 func chatter(t *testing.T, app, stick lab.End) {
 	var talking sync.WaitGroup
 	talking.Go(func() {

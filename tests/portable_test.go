@@ -22,7 +22,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPortable runs the back end of Windows and macOS on Linux, beside Linux's own.
+// TestPortable builds the portable code for Windows and macOS on Linux, and tests it against a native Linux agent.
 func TestPortable(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, scenePython)
@@ -38,7 +38,7 @@ func TestPortable(t *testing.T) {
 			t.Errorf("want a round trip by TCP and no PTY: %v\n%s", err, out)
 		}
 	})
-	t.Run("two agents", func(t *testing.T) { // as the workflow runs them on a Mac
+	t.Run("two agents", func(t *testing.T) { // the same script that CI runs on macOS
 		t.Parallel()
 		host := lab.NewNetwork(t, "mac").Host("mac")
 		if out, err := host.Command(t.Context(), scenePython, "clients/two_agents.py", program).CombinedOutput(); err != nil {
@@ -49,8 +49,8 @@ func TestPortable(t *testing.T) {
 
 func echoUART(e lab.UARTEvent) []byte { return []byte(e.Bytes) }
 
-// portableOwner has a UART, and is joined at its second address from behind a NAT. The NAT drops an answer
-// from the first address.
+// portableOwner runs the portable build as the owner of a UART. The consumer joins through the owner's second
+// address from behind a NAT, which drops responses sent from the first address.
 func portableOwner(t *testing.T, program string) {
 	network, secret := lab.NewNetwork(t, "owner"), lab.NewSecret(t)
 	host, second := network.Host("owner"), netip.MustParsePrefix("10.94.0.7/32")
@@ -71,7 +71,7 @@ func portableOwner(t *testing.T, program string) {
 		t.Fatal(err)
 	}
 	defer port.Close()
-	defer time.AfterFunc(2*time.Minute, func() { _ = port.Close() }).Stop() // ends a read that gets nothing
+	defer time.AfterFunc(2*time.Minute, func() { _ = port.Close() }).Stop() // unblocks a read that hangs
 	mode := &serial.Mode{BaudRate: 250000, DataBits: 7, Parity: serial.EvenParity}
 	if err := errors.Join(port.SetMode(mode), port.SetDTR(true), port.SetRTS(false)); err != nil {
 		t.Fatal(err)
@@ -100,7 +100,8 @@ func portableOwner(t *testing.T, program string) {
 	wantRefusal(t, owner, "only a Linux host can replug a stick; power-cycle it manually", "replug", "meter")
 }
 
-// portableConsumer finds its owner by multicast, serves pyserial, and is found by mDNS.
+// portableConsumer runs the portable build as a consumer. It must find the owner by multicast, serve pyserial,
+// refuse Linux-only features and respond to mDNS.
 func portableConsumer(t *testing.T, program string) {
 	network, secret := lab.NewLink(t, "owner", "consumer"), lab.NewSecret(t)
 	stick, lan := lab.NewUART(t, 0, echoUART), lab.Settings{"lan": true}
@@ -155,7 +156,7 @@ func portableConsumer(t *testing.T, program string) {
 	})
 }
 
-// wantRefusal runs a command that must fail with a text.
+// wantRefusal checks that a command fails and that its output contains text.
 func wantRefusal(t *testing.T, agent *lab.Agent, text string, args ...string) {
 	t.Helper()
 	out, err := exec.Command(agent.Program, append([]string{"--socket", agent.Socket()}, args...)...).CombinedOutput()

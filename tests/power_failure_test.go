@@ -11,12 +11,12 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// backTime is how soon after its start an agent that was cut off without warning has to be of use
-// again. WireGuard repeats a handshake after as long, so a refused one fails the test.
+// backTime is how soon after its restart a killed agent must be usable again. It equals WireGuard's handshake
+// retry interval, so a single rejected handshake fails the test.
 const backTime = 5 * time.Second
 
-// TestPowerFailure is the scene of TestPowerFailureIn2016 on a real processor: the owner is killed
-// under an open PTY, and starts with its clock at the same moment of 2016 each time.
+// TestPowerFailure is TestPowerFailureIn2016 without a VM. The owner is killed while a PTY is open, and restarts
+// with its clock set to the same moment in 2016 each time.
 func TestPowerFailure(t *testing.T) {
 	network, secret, device := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t), lab.NewTTY(t)
 	boot := time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -48,8 +48,8 @@ func TestPowerFailure(t *testing.T) {
 	}
 }
 
-// waitResumedWithGaps waits until the consumer's only session goes on with that many gaps. Until it
-// counts the gap, the consumer may not have noticed that its owner was gone.
+// waitResumedWithGaps waits until the consumer's only session is connected and has at least the given number of
+// gaps. The new gap proves that the consumer has noticed the owner's restart.
 func waitResumedWithGaps(t *testing.T, consumer *lab.Agent, link string, gaps int) {
 	t.Helper()
 	wait.For(t, "the session to resume with a gap", func() error {

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestArchManualPrograms: the manual's table of programs says what the scenes expect.
+// TestArchManualPrograms checks that the table in docs/programs.md matches the expected outcomes of the program
+// tests.
 func TestArchManualPrograms(t *testing.T) {
 	want := fmt.Sprintf("| program | the UART sees | %s | %s | %s |\n|---|---|---|---|---|\n", wayPTY, wayUSB, wayRun)
 	for _, s := range scenes() {

@@ -64,7 +64,7 @@ func startRunning(t *testing.T, cmd *exec.Cmd) running {
 	return running{cmd, t, in, boundedReader(out)}
 }
 
-// boundedReader reads a pipe of a command for sceneTime at most.
+// boundedReader returns a reader for a command's pipe that times out after sceneTime.
 func boundedReader(pipe io.Reader) *bufio.Reader {
 	_ = pipe.(*os.File).SetReadDeadline(time.Now().Add(sceneTime))
 	return bufio.NewReader(pipe)
@@ -189,7 +189,8 @@ os.execv(sys.argv[2], sys.argv[2:])`, strconv.Itoa(int(call))}
 		{forbid(unix.SYS_SECCOMP), append([]string{"a"}, never...), 1, "a policy forbids seccomp filters"},
 		{forbid(unix.SYS_PROCESS_VM_WRITEV), append([]string{"a"}, never...), 1, "access to the program's memory"},
 		{[]string{"/usr/bin/nohup"}, []string{"a", "--", "sh", "-c", "kill -HUP $$; echo alive"}, 0, "alive"},
-		// A shell starts background jobs with SIGINT ignored, and the tests may be one.
+		// Reset the signal dispositions: if the tests run as a background job, the shell has set SIGINT to be
+		// ignored.
 		{[]string{"/usr/bin/env", "--default-signal", "/bin/sh", "-c", `trap "" TTOU; SYSTEMD_EXEC_PID=$$ exec "$@"`, "sh"}, []string{"a", "--", "sh", "-c", "kill -PIPE $$; grep SigIgn /proc/$$/status"}, 0, "0201000"},
 		{nil, []string{"a", "--", "echo", "-I{{}}", "{{a}}"}, 0, "-I{} {a}"},
 		{nil, []string{"a", "--mode", "604", "--group", strconv.Itoa(os.Getgid()), "--", "stat", "-Lc", "%a %g", "{}"}, 0, "604 " + strconv.Itoa(os.Getgid())},
@@ -228,14 +229,15 @@ libc.ioctl(fd, termios.TIOCMIWAIT, termios.TIOCM_CTS)`, "{}"))
 	p = startRunning(t, r.command(t, "a", "--", "sh", "-c", "echo ready; read x; echo survived"))
 	p.expect("ready")
 	p.signal(unix.SIGKILL)
-	if rest, _ := io.ReadAll(p.out); len(rest) > 0 { // ends when the program has ended
+	if rest, _ := io.ReadAll(p.out); len(rest) > 0 { // returns when the program exits
 		t.Errorf("the program prints %q", rest)
 	}
 	p.end("signal: killed")
 	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, r.Client(), "a", client.DeviceAvailable))
 }
 
-// terminal starts run as a shell with job control does. The program says who has sent each signal.
+// terminal starts run as a foreground job, like a shell with job control. The program prints the source of each
+// signal it receives.
 func (r runner) terminal(t *testing.T) {
 	cmd := r.command(t, "a", "--", scenePython, "-uc", `import os, signal, termios
 wanted = [signal.SIGINT, signal.SIGTSTP, signal.SIGUSR1]
@@ -290,7 +292,7 @@ sys.exit(os.WEXITSTATUS(os.waitpid(job, 0)[1]))`}, cmd.Args...)
 	}()
 	_, _ = p.in.Write([]byte("\x03"))
 	p.expect("SIGINT from the terminal")
-	_ = unix.Kill(run, unix.SIGUSR1) // comes after a second SIGINT, if there is one
+	_ = unix.Kill(run, unix.SIGUSR1) // a duplicate SIGINT would be reported before this signal
 	p.expect("SIGUSR1 from run")
 	_ = unix.Kill(run, unix.SIGINT)
 	p.expect("SIGINT from run")

@@ -14,29 +14,29 @@ import (
 // scenePython is Debian's interpreter, which has Debian's pyserial and pymodbus.
 const scenePython = "/usr/bin/python3"
 
-// scenePrograms are the programs that the scenes start.
+// scenePrograms are the tools that the test cases need.
 var scenePrograms = []string{"sh", "stty", "head", "mktemp", "rm", "mbpoll", "avrdude", "stm32flash", "rigctl", "picocom", "/lib/nut/genericups", scenePython}
 
-// scene is a row of the table.
+// scene is a test case, and a row of the table in docs/programs.md.
 type scene struct {
-	name    string       // of the subtest and the device
-	title   string       // in the table
-	rule    lab.Settings // more keys of the device's rule
+	name    string       // name of the subtest and the device
+	title   string       // first column of the table
+	rule    lab.Settings // extra settings for the device's rule
 	inputs  int          // the TIOCM bits that the device keeps on
 	device  func(lab.UARTEvent) []byte
-	command []string // one argument is "{}"
-	times   int      // how often the program runs; 0: once
-	prints  string   // a program that has succeeded has printed this
+	command []string // "{}" stands for the port
+	times   int      // number of runs; 0 means 1
+	prints  string   // expected output on success
 	saw     func([]lab.UARTEvent) string
-	want    string          // what saw returns where the scene works
-	fails   map[way]outcome // the ways on which it does not
+	want    string          // expected result of saw on success
+	fails   map[way]outcome // expected outcomes for the access methods that do not work
 }
 
-// outcome is a cell of the table.
+// outcome is the expected result of one test case with one access method.
 type outcome struct {
 	saw          string
 	programFails bool
-	complaint    string // the program has printed this
+	complaint    string // expected error output
 }
 
 func (s scene) outcome(w way) outcome {
@@ -46,7 +46,7 @@ func (s scene) outcome(w way) outcome {
 	return outcome{saw: s.want}
 }
 
-// scenes returns the rows of the table, with new devices.
+// scenes returns the test cases, each with a fresh simulated device.
 func scenes() []scene {
 	const noIoctl = "Inappropriate ioctl"
 	unlisted := outcome{saw: "no bytes", programFails: true, complaint: "not listed"}
@@ -148,8 +148,8 @@ func shellScene(script string) []string { return []string{"sh", "-c", script, "{
 
 func silentDevice(lab.UARTEvent) []byte { return nil }
 
-// answeringDevice returns a device that knows some requests. At other line settings than its own it
-// damages the last byte of its answer. So a program fails at once, and not after its timeout.
+// answeringDevice returns a device with fixed responses. If the line settings are wrong, it corrupts the last byte
+// of the response, so that the program fails without waiting for a timeout.
 func answeringDevice(settings string, answers map[string]string) func(lab.UARTEvent) []byte {
 	heard := ""
 	return func(e lab.UARTEvent) []byte {
@@ -165,20 +165,21 @@ func answeringDevice(settings string, answers map[string]string) func(lab.UARTEv
 	}
 }
 
-// modbusSlave has the address 1, and 4242 in its first holding register.
+// modbusSlave simulates unit 1, whose first holding register contains 4242.
 func modbusSlave() func(lab.UARTEvent) []byte {
 	return answeringDevice("19200e81", map[string]string{"\x01\x03\x00\x00\x00\x01\x84\x0a": "\x01\x03\x02\x10\x92\x34\x29"})
 }
 
-// Commands of STK500 (AVR061). Each ends with a blank.
+// STK500 commands (AVR061). Each ends with a space.
 const (
 	stkSignature = "\x75 "
 	stkLeave     = "\x51 "
 )
 
-// arduinoLoader is an Uno. It starts its boot loader when DTR comes on, and leaves it on command.
+// arduinoLoader simulates an Arduino Uno. It enters its boot loader when DTR is asserted, and leaves it on
+// command.
 func arduinoLoader() func(lab.UARTEvent) []byte {
-	lengths := map[byte]int{0x41: 3, 0x42: 22, 0x45: 7, 0x55: 4, 0x56: 6} // of commands with arguments
+	lengths := map[byte]int{0x41: 3, 0x42: 22, 0x45: 7, 0x55: 4, 0x56: 6} // lengths of the commands that take arguments
 	results := map[byte]string{0x41: "\x04", 0x56: "\x00", stkSignature[0]: "\x1e\x95\x0f"}
 	inLoader, heard := false, ""
 	return func(e lab.UARTEvent) (answer []byte) {
@@ -186,7 +187,7 @@ func arduinoLoader() func(lab.UARTEvent) []byte {
 			inLoader, heard = true, ""
 		}
 		if e.Bytes != "" && (!inLoader || e.Line.String() != "115200n81") {
-			return []byte("?") // the sketch
+			return []byte("?") // the sketch responds instead of the boot loader
 		}
 		for heard += e.Bytes; heard != "" && len(heard) >= max(2, lengths[heard[0]]); {
 			answer = append(answer, "\x14"+results[heard[0]]+"\x10"...)
@@ -197,7 +198,7 @@ func arduinoLoader() func(lab.UARTEvent) []byte {
 	}
 }
 
-// sawBytes names the line settings at which bytes came.
+// sawBytes describes the line settings that were in effect when bytes arrived.
 func sawBytes(history []lab.UARTEvent) string {
 	var settings []string
 	for _, e := range history {
@@ -211,7 +212,7 @@ func sawBytes(history []lab.UARTEvent) string {
 	return "bytes at " + strings.Join(slices.Compact(settings), ", ")
 }
 
-// sawResets counts the conversations with a boot loader that DTR has started.
+// sawResets counts the boot loader sessions that started with a DTR reset.
 func sawResets(history []lab.UARTEvent) string {
 	n, reset, heard := 0, false, ""
 	for _, e := range history {
@@ -225,7 +226,7 @@ func sawResets(history []lab.UARTEvent) string {
 	return fmt.Sprintf("%d uploads after a reset", n)
 }
 
-// sawDTROff names the line settings at which DTR last went off.
+// sawDTROff describes the line settings that were in effect when DTR was last deasserted.
 func sawDTROff(history []lab.UARTEvent) string {
 	for _, e := range slices.Backward(history) {
 		if e.Changed&^e.Modem&line.DTR != 0 {
@@ -242,7 +243,7 @@ func sawOutputs(on line.ModemLines, text string) func([]lab.UARTEvent) string {
 		switch {
 		case slices.ContainsFunc(changes, func(e lab.UARTEvent) bool { return e.Modem == on && e.Changed == line.RTS }):
 			return text
-		case len(changes) <= 1: // the owner's open
+		case len(changes) <= 1: // the owner's open of the port causes one change
 			return "no change of DTR or RTS"
 		}
 		return "other changes of DTR or RTS"
@@ -262,7 +263,7 @@ func sawKeying(history []lab.UARTEvent) string {
 	switch {
 	case strings.HasSuffix(later, " rts none"):
 		return "RTS on, DTR off"
-	case len(states) <= 1: // the owner's open
+	case len(states) <= 1: // the owner's open of the port causes one change
 		return "no change of DTR or RTS"
 	}
 	return "other changes of DTR or RTS"

@@ -16,12 +16,12 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// These tests make the table of docs/programs.md. Each scene is a real program, a simulated device
-// behind a simulated UART, and what the UART shall see on each way.
+// These tests verify the table in docs/programs.md. Each case runs a real program against a simulated device
+// behind a simulated UART, and checks what the UART sees with each access method.
 //
 //	program ─ PTY, --usb or run ─ agent consumer ═══ agent owner ─ lab.UART ─ device
 
-// way is how a program reaches a device: a column of the table.
+// way is a method of accessing a device, and a column of the table.
 type way string
 
 const (
@@ -30,17 +30,17 @@ const (
 	wayRun way = "`run`"
 )
 
-// sceneTime bounds a program, and each wait for the UART. A virtual machine on a loaded host is slow.
+// sceneTime is the timeout for a program and for each wait. It is long because VMs are slow on a loaded host.
 const sceneTime = 3 * time.Minute
 
 // sceneRunner runs a program to its end, and returns its standard output and standard error. It
 // replaces each argument "{}" by the path of the port.
 type sceneRunner func(args ...string) (output string, err error)
 
-// sceneOwner is an agent that publishes a device for each scene, under the scene's name.
+// sceneOwner is an agent that publishes one device per test case, named after the case.
 type sceneOwner struct {
 	*lab.Agent
-	port  string // UDP, on 127.0.0.1
+	port  string // the agent's UDP port on 127.0.0.1
 	uarts map[string]*lab.UART
 }
 
@@ -72,8 +72,8 @@ func startSceneOwner(t *testing.T, secretFile string) *sceneOwner {
 	return o
 }
 
-// playScenes plays each scene as a subtest, and compares the outcome with the way's cell of the
-// table. prepare makes the device usable on that way.
+// playScenes runs each case as a subtest, and checks the outcome expected for the access method w. prepare sets up
+// access to the device.
 func playScenes(t *testing.T, owner *sceneOwner, w way, prepare func(t *testing.T, device string) sceneRunner) {
 	for _, s := range scenes() {
 		t.Run(s.name, func(t *testing.T) {
@@ -112,7 +112,7 @@ func startSceneConsumer(t *testing.T, owner *sceneOwner, secretFile string) *lab
 	})
 }
 
-// runHere runs a program where the test runs, for a sceneRunner.
+// runHere runs a program on the test host, and returns its combined output.
 func runHere(t *testing.T, args []string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), sceneTime)
 	defer cancel()

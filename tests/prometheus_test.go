@@ -20,7 +20,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPrometheus has a real Prometheus scrape one host, while sites behind NAT fail and recover.
+// TestPrometheus lets a real Prometheus scrape one host while sites behind NAT fail and recover. The alerts and
+// dashboard panels must reflect each fault.
 func TestPrometheus(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -41,9 +42,9 @@ func TestPrometheus(t *testing.T) {
 // and the mill have two devices each, and the office and the laptop have none.
 type monitoredSites struct {
 	agents   map[string]*lab.Agent
-	usb      *lab.Sysfs // of the shed
+	usb      *lab.Sysfs // the shed's fake sysfs
 	lock     *lab.TTY
-	isSilent atomic.Bool // the meter
+	isSilent atomic.Bool // stops the meter's output
 }
 
 func newMonitoredSites(t *testing.T, isHub bool) *monitoredSites {

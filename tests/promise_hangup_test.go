@@ -64,7 +64,7 @@ func TestPromiseWayBackFromHangup(t *testing.T) {
 		}
 		return nil
 	})
-	// The new program sends the default to the old agent as no key at all.
+	// The current CLI omits the default value, so the old agent accepts the request.
 	agent.Program = lab.Program(t)
 	agent.MustRun("attach", "gps", "--tcp", plain, "--hangup", "outage")
 }

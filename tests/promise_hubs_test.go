@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestPromiseHubs mixes a release with this tree in a cluster of one server and three sites.
+// TestPromiseHubs mixes an older release with the current build in a cluster of one server and three sites.
 func TestPromiseHubs(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -32,7 +32,8 @@ func TestPromiseHubs(t *testing.T) {
 	})
 }
 
-// testMixedSites runs the given programs on the server and the first site, and this tree on two more sites.
+// testMixedSites runs the given binaries on the server and the first site, and the current build on two more
+// sites.
 func testMixedSites(t *testing.T, serverProgram, siteProgram string, serverMesh lab.Settings) {
 	network, secret := lab.NewNetwork(t), lab.NewSecretBy(t, serverProgram)
 	// Members at private addresses count as local, so these come from RFC 5737 and RFC 2544.

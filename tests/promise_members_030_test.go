@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// testMembers030 uses what 0.3.0 has added to the protocols: the Zigbee assist, standby, a long hold, the
-// stored events of an owner, and witnesses. It runs the program near on desk, and far on edge and attic.
+// testMembers030 exercises the protocol features added in 0.3.0: the Zigbee assist, standby, long hold times, an
+// owner's stored events, and witnesses. desk runs the binary near, and edge and attic run far.
 //
 //	edge   has a Zigbee stick, and dials the gateway until it stops
 //	desk   uses the stick, and takes the gateway over
@@ -75,13 +75,13 @@ func testMembers030(t *testing.T, near, far string) {
 		return err
 	})
 
-	// Without an answer of attic, the problem would be node-offline.
+	// attic must confirm that edge is online. Otherwise desk would report node-offline.
 	network.Block(t, edge.Host().Addr, desk.Host().Addr)
 	waitProblemCode(t, desk, "path-missing", "edge")
 }
 
-// waitDialler waits until an agent sees that a host is connected to a gateway, and that at least so many
-// hosts have a rule with standby for it.
+// waitDialler waits until the agent sees that dialler is connected to the gateway, and that at least the given
+// number of hosts have a standby rule for it.
 func waitDialler(t *testing.T, a *lab.Agent, gateway, dialler string, hosts int) {
 	t.Helper()
 	wait.For(t, fmt.Sprintf("%s to see that %s dials %s, as one of %d hosts", a.Name, dialler, gateway, hosts), func() error {
@@ -108,7 +108,8 @@ func waitSession(t *testing.T, owner *lab.Agent, device string) {
 	})
 }
 
-// waitProblemCode waits for a problem whose summary names an object. Another problem may hide it.
+// waitProblemCode waits for a problem with the given code whose summary mentions object. It also searches the
+// problems that others hide.
 func waitProblemCode(t *testing.T, a *lab.Agent, code problem.Code, object string) {
 	t.Helper()
 	var matches func(client.Problem) bool

@@ -15,9 +15,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// testMembers040 uses what 0.4.0 has added to the protocols: kept connections, whose stream headers carry the
-// connection's age, hupcl for RFC 2217 clients, and a device's former name in events. It runs the program near
-// on the consumer, and far on the owner.
+// testMembers040 exercises the protocol features added in 0.4.0: persistent connections, whose stream headers
+// carry the connection's age, hupcl for RFC 2217 clients, and a device's former name in events. The consumer runs
+// the binary near, and the owner runs far.
 func testMembers040(t *testing.T, near, far string) {
 	secret, address := lab.NewSecretBy(t, near), freeUDP(t)
 	board := lab.NewUART(t, 0, func(e lab.UARTEvent) []byte { return []byte(e.Bytes) })
@@ -50,7 +50,7 @@ func testMembers040(t *testing.T, near, far string) {
 		}
 		return nil
 	})
-	// Only an orderly close counts, and a close with unread data would reset the connection.
+	// hupcl applies only to an orderly close. Closing with unread data would reset the connection.
 	err = errors.Join(app.SetDeadline(time.Now().Add(wait.Limit)), app.(*net.TCPConn).CloseWrite())
 	if _, readErr := io.Copy(io.Discard, app); err != nil || readErr != nil {
 		t.Fatal(errors.Join(err, readErr))
@@ -64,7 +64,8 @@ func testMembers040(t *testing.T, near, far string) {
 
 	router := lab.NewTTY(t)
 	owner.MustRun("publish", router.Path, "--name", "switch")
-	// The journal samples the devices, so it can miss a short-lived name. It always knows the names of the last run.
+	// Restart first: the event journal polls the devices and can miss a short-lived name, but always knows the
+	// names from the previous run.
 	owner.Stop()
 	owner.Start()
 	owner.WaitControl()

@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// testMembers050 uses what 0.5.0 has added to the protocols: after a crash, the owner of a Modbus TCP server tells the
-// consumer for how long it rejects requests. It runs the program near on the consumer, and far on the owner.
+// testMembers050 exercises the protocol feature added in 0.5.0: after a crash, the owner of a Modbus TCP server
+// tells the consumer how long it will reject requests. The consumer runs the binary near, and the owner runs far.
 func testMembers050(t *testing.T, near, far string) {
 	network, secret := lab.NewNetwork(t, "owner", "consumer", "gateway"), lab.NewSecretBy(t, near)
 	server := network.Host("gateway").Addr.String() + ":502"

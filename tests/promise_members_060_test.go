@@ -12,9 +12,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// testMembers060 uses what 0.6.0 has added to the protocols: an admin asks a site for its problems and ports, and an
-// ephemeral job uses a board and then disappears. It runs the program near on the server, and far on the site
-// and the job. TestPromiseHubs covers hubs.
+// testMembers060 exercises the protocol features added in 0.6.0: an admin asks a site for its problems and ports,
+// and an ephemeral job uses a board and then disappears. The server runs the binary near, and the site and the job
+// run far. TestPromiseHubs covers hubs.
 func testMembers060(t *testing.T, near, far string) {
 	network, secret := lab.NewNetwork(t, "server", "site", "job"), lab.NewSecretBy(t, near)
 	join := []string{network.Host("server").Addr.String()}

@@ -12,10 +12,12 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// testMembers070 uses what 0.7.0 has added to the protocols. The laptop ignores the admin's removal of barn, but
-// says that it withholds new secrets, so the admin rotates without --force. The admin's key statements keep more
-// than two old secrets, so cabin can return through the laptop after three rotations. It runs the program near on
-// the admin, and far on the other hosts.
+// testMembers070 exercises the protocol features added in 0.7.0. The admin runs the binary near, and the other
+// hosts run far.
+//
+// The laptop ignores the admin's removal of barn, but reports that it withholds new secrets from barn, so the
+// admin can rotate without --force. More than two old secrets stay valid, so cabin can rejoin through the laptop
+// after three rotations.
 func testMembers070(t *testing.T, near, far string) {
 	b := &belongingHosts{
 		t: t, network: lab.NewNetwork(t, "third", "barn", "cabin", "laptop"), dir: t.TempDir(),
@@ -48,8 +50,8 @@ func testMembers070(t *testing.T, near, far string) {
 }
 
 // testReaderOutage070 cuts off a program that only reads. Since 0.7.0, the owner tells the consumer how long the
-// device's bytes have waited, and the consumer must record that as an outage. It runs the program near on the
-// consumer, and far on the owner.
+// device's data was delayed, and the consumer must record that as an outage. The consumer runs the binary near,
+// and the owner runs far.
 func testReaderOutage070(t *testing.T, near, far string) {
 	const cutLength = 6 * time.Second // long enough to break the stream, but shorter than the pause between pings
 	network, secret, meter := lab.NewNetwork(t, "server", "site"), lab.NewSecretBy(t, near), lab.NewTTY(t)

@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPromiseMembers uses what the releases since 0.2.0 have added to the protocols between a release and
-// this tree, in both directions. TestVersions and TestUpdateUnderTraffic have what 0.1.0 knows too.
+// TestPromiseMembers checks that the protocol features added since 0.2.0 work between each release and the current
+// build, in both roles. TestVersions and TestUpdateUnderTraffic cover the features of 0.1.0.
 func TestPromiseMembers(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -53,7 +53,8 @@ func TestPromiseMembers(t *testing.T) {
 	})
 }
 
-// testMembers020 runs the program near on hub and consumer, and far on edge and guest.
+// testMembers020 exercises the protocol features added in 0.2.0. hub and consumer run the binary near, and edge
+// and guest run far.
 //
 //	consumer ═ UDP ═ hub ═ UDP, then a WebSocket ═ edge ─ devices
 //	                  ╚═══ WebSocket ═ guest
@@ -82,9 +83,9 @@ func testMembers020(t *testing.T, near, far string) {
 	lab.Exchange(t, app, stick, 16<<10)
 	first := sessionOf(t, consumer.Client(), "stick")
 
-	// The edge has the URL only from the hub's record.
+	// Block UDP. The edge must learn the WebSocket URL from the hub's node record.
 	network.PassOnlyHTTPS(t, network.Host("edge"))
-	if _, err := stick.Write([]byte{'x'}); err != nil { // at rest nobody would notice the firewall
+	if _, err := stick.Write([]byte{'x'}); err != nil { // an idle session would not notice the firewall
 		t.Fatal(err)
 	}
 	waitPath(t, edge, "hub", "websocket")
@@ -118,8 +119,8 @@ func testMembers020(t *testing.T, near, far string) {
 	wantInvited(t, hub, secret, far, network.Host("guest"))
 }
 
-// wantModbusBus reads registers by Modbus TCP, which needs both ends to run the device as a bus, and
-// by a PTY beside it.
+// wantModbusBus reads registers through a Modbus TCP attachment and a PTY. The former works only if both agents
+// treat the device as a bus.
 func wantModbusBus(t *testing.T, consumer, owner *lab.Agent) {
 	t.Helper()
 	consumer.WaitDevice("bus")
@@ -134,7 +135,8 @@ func wantModbusBus(t *testing.T, consumer, owner *lab.Agent) {
 	}
 }
 
-// wantInvited runs the command of the hub's invitation with a program on a host, which must get the secret.
+// wantInvited runs the join command from the hub's invitation on host, and checks that it receives the cluster
+// secret.
 func wantInvited(t *testing.T, hub *lab.Agent, secret, program string, host *lab.Host) {
 	t.Helper()
 	_, command, _ := strings.Cut(hub.MustRun("invite"), "  serialspan ")

@@ -23,12 +23,13 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// The promise: a program that was written against a release keeps working.
+// These tests check that programs and scripts written against a release keep working.
 
-// promiseFile is the list of a release's surface. "go test ./tests -run TestPromisePrograms -update" writes it.
+// promiseFile returns the file that lists a release's public surface. "go test ./tests -run TestPromisePrograms
+// -update" regenerates it.
 func promiseFile(version string) string { return filepath.Join("testdata", "promise", version+".txt") }
 
-// promised returns the lines of a release's list.
+// promised returns the lines of a release's promiseFile.
 func promised(t *testing.T, version string) []string {
 	t.Helper()
 	text, err := os.ReadFile(promiseFile(version))
@@ -45,8 +46,8 @@ func missingFrom(have, want []string) []string {
 	})
 }
 
-// TestPromisePrograms compares this tree with each release. It makes the release's list anew from
-// the release itself, so a line that somebody takes out of the list is a failure too.
+// TestPromisePrograms compares the current Go API and public surface with those of each release. It also
+// regenerates each stored list from its release, so deleting a line from the list fails too.
 func TestPromisePrograms(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -80,7 +81,7 @@ func TestPromisePrograms(t *testing.T) {
 	}
 }
 
-// TestArchPromisedSource checks the part of the lists that needs neither the history nor a build.
+// TestArchPromisedSource is the part of TestPromisePrograms that needs neither the Git history nor a build.
 func TestArchPromisedSource(t *testing.T) {
 	t.Parallel()
 	if text, err := json.Marshal(client.Seconds(1500 * time.Millisecond)); err != nil || string(text) != "1.500" {
@@ -96,8 +97,8 @@ func TestArchPromisedSource(t *testing.T) {
 	})
 }
 
-// newPublicPackages are the packages that other modules may import since the newest release.
-// Each is a promise for good.
+// newPublicPackages lists the public packages added since the newest release. Once released, each must stay
+// compatible.
 var newPublicPackages = []string{}
 
 func TestArchPublicPackages(t *testing.T) {
@@ -110,7 +111,7 @@ func TestArchPublicPackages(t *testing.T) {
 	}
 }
 
-// TestPromiseProgramsDarwin: programs that use package client are also built on a Mac.
+// TestPromiseProgramsDarwin checks that package client builds for macOS.
 func TestPromiseProgramsDarwin(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -119,8 +120,9 @@ func TestPromiseProgramsDarwin(t *testing.T) {
 	goIn(t, lab.Root(t), []string{"GOOS=darwin", "GOARCH=arm64"}, "build", "./bridge/client")
 }
 
-// TestPromiseProgramsBeforeFirstRelease builds one program against that revision and against this
-// tree, and runs both against today's agent.
+// TestPromiseProgramsBeforeFirstRelease runs a client written before 0.1.0 against the current agent. Its old
+// build must still list devices, and otherwise be told to update. Rebuilt against the current source, it must work
+// fully.
 func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -128,7 +130,7 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 	}
 	root, export := lab.Root(t), promiseExport(t, firstRelease)
 	agent, device := promiseAgent(t, lab.Program(t))
-	go io.Copy(device, device) // it ends with the test, which closes the device
+	go io.Copy(device, device) // returns when the test closes the device
 	run := func(tree string, steps ...string) string {
 		program := lab.BuildWith(t, tree, "cmd/before", "before-0.1.0/main.go")
 		out, err := exec.Command(program, append([]string{agent.Socket()}, steps...)...).CombinedOutput()
@@ -149,7 +151,7 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 	}
 }
 
-// promiseExport returns the folder with the source of a revision. Other tests read it too.
+// promiseExport returns the directory with a revision's source. It is shared with other tests.
 func promiseExport(t *testing.T, revision string) string {
 	t.Helper()
 	return filepath.Dir(filepath.Dir(lab.ProgramOf(t, revision)))
@@ -171,7 +173,7 @@ func goIn(t *testing.T, dir string, env []string, args ...string) []byte {
 // sourceTree is the source of one revision, with the types of its packages.
 type sourceTree struct {
 	dir      string
-	packages map[string]gosource.Listed // by import path, with all that they import
+	packages map[string]gosource.Listed // keyed by import path, including dependencies
 	importer types.Importer
 }
 
@@ -262,7 +264,7 @@ func incompatibleChanges(t *testing.T, old, today *sourceTree) (changes []string
 	return changes
 }
 
-// reach notes our named types that a program gets at through a value of type t.
+// reach records the module's named types that are reachable from a value of type t.
 func reach(t types.Type, reached map[*types.TypeName]bool) {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:

@@ -8,11 +8,10 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// The revisions of the releases, each a whole hash or a tag. A test that expects the behaviour of one
-// release names it by its constant.
+// The Git revisions of the releases, each a full hash or a tag.
 const (
-	// firstRelease is the release before 0.1.0. Its state opens, but its agents share no
-	// devices with later ones.
+	// firstRelease is the release before 0.1.0. Later versions can load its state, but cannot share devices with
+	// its agents.
 	firstRelease = "f90d25b03a1ecec1a846b87537cc83b048d6c75d"
 	release010   = "77054bb4fd4d35cf8d7e35ffd07fa80505b8f8e6"
 	release020   = "f50d576c45dce78632134a4606844cffbd450eed"
@@ -23,14 +22,14 @@ const (
 	release070   = "1137b5de79eb6317fb07378cdad7ac7ec87a39bf"
 )
 
-// promisedRelease is a release whose programs, state and members work with this tree.
+// promisedRelease is a release whose clients, state and agents must stay compatible with the current build.
 type promisedRelease struct {
 	version, revision string
-	// newFiles are the files that it has added to the state directory, without their second copies.
+	// newFiles are the state files that this release introduced, excluding their .copy backups.
 	newFiles []string
 }
 
-// promisedReleases has the oldest release first. docs/development/releasing.md says how to add one.
+// promisedReleases lists the releases, oldest first. docs/development/releasing.md explains how to add one.
 var promisedReleases = []promisedRelease{
 	{"0.1.0", release010, []string{
 		"attachments.json", "epoch", "esphome.json", "identity", "keys", "lock", "members", "names.json", "opened.json", "published.json", "removed",
@@ -52,8 +51,8 @@ func isTested(revision string) bool {
 	return os.Getenv("SERIALSPAN_TEST_RELEASES") != "newest" || revision == newestRelease().revision
 }
 
-// oldestProgramSince returns the program of a release, or that of the newest if this run leaves the release out.
-// It is for a test that works with either.
+// oldestProgramSince returns the binary of the given release, or that of the newest release if this run skips the
+// given one. The calling test must work with either.
 func oldestProgramSince(t *testing.T, revision string) string {
 	t.Helper()
 	if !isTested(revision) {
@@ -62,7 +61,7 @@ func oldestProgramSince(t *testing.T, revision string) string {
 	return lab.ProgramOf(t, revision)
 }
 
-// releasesSince returns the release of a version and all later ones.
+// releasesSince returns the given release and all later ones.
 func releasesSince(version string) []promisedRelease {
 	return promisedReleases[slices.IndexFunc(promisedReleases, func(r promisedRelease) bool { return r.version == version }):]
 }
@@ -72,7 +71,7 @@ func (r promisedRelease) isAtLeast(version string) bool {
 	return slices.ContainsFunc(releasesSince(version), func(later promisedRelease) bool { return later.version == r.version })
 }
 
-// files returns the files that r makes in the state directory, without their second copies.
+// files returns the state files that r creates, excluding their .copy backups.
 func (r promisedRelease) files() (names []string) {
 	for _, earlier := range promisedReleases {
 		if r.isAtLeast(earlier.version) {
@@ -82,8 +81,8 @@ func (r promisedRelease) files() (names []string) {
 	return names
 }
 
-// forReleases runs a parallel subtest for the release of a version and for each later one, if this run tests
-// against it. The subtest's name is the version. Build a release only inside its subtest.
+// forReleases runs a parallel subtest, named after the version, for each tested release from since onwards.
+// Callers should build a release only inside its subtest.
 func forReleases(t *testing.T, since string, test func(t *testing.T, r promisedRelease)) {
 	for _, r := range releasesSince(since) {
 		if !isTested(r.revision) {
@@ -96,7 +95,7 @@ func forReleases(t *testing.T, since string, test func(t *testing.T, r promisedR
 	}
 }
 
-// withReleases is forReleases for a test that needs only the release's program and this tree's.
+// withReleases is like forReleases, but passes the paths of the release's binary and the current one.
 func withReleases(t *testing.T, since string, test func(t *testing.T, before, now string)) {
 	forReleases(t, since, func(t *testing.T, r promisedRelease) { test(t, lab.ProgramOf(t, r.revision), lab.Program(t)) })
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// webRoutes returns the routes of the web UI, apart from its static files, and the fields of the messages for repairs
-// and the serial monitor. The lists of releases without these messages have no such lines.
+// webRoutes returns the web UI's routes, excluding static files, and the fields of its repair and serial monitor
+// messages. It returns nil for releases that predate those messages.
 func (s *sourceTree) webRoutes(t *testing.T) (lines []string) {
 	t.Helper()
 	const web = "cmd/serialspan/internal/web"
@@ -53,7 +53,7 @@ func TestArchRoutesAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	retired := []string{"POST /v1/console", "POST /v1/monitor", "GET /v1/console/{id}"} // they only tell a program that it is too old
+	retired := []string{"POST /v1/console", "POST /v1/monitor", "GET /v1/console/{id}"} // these only respond that the client is too old
 	server := newTree(lab.Root(t), gosource.Packages(t)).typed(t, "cmd/serialspan/internal/control")
 	served, documented := routesIn(strings.Join(controlRoutes(server), "\n")), append(routesIn(string(page)), retired...)
 	for _, route := range notIn(documented, served) {

@@ -19,24 +19,24 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// state020 is the state that is new in 0.2.0: gateways, twins, the options in attachments-v2.json,
-// terminals.json, board.json, esphome-identities.json and the second copies.
+// state020 is the state added in 0.2.0: gateways, sticks with the same serial number, the options in
+// attachments-v2.json, terminals.json, board.json, esphome-identities.json and the .copy backups.
 type state020 struct {
 	*storingHome
 	sysfs                 *lab.Sysfs
 	left, right, bus, gps *lab.TTY
-	stored                map[string]any // the content of unchangingFiles, as the maker has left it
+	stored                map[string]any // original content of unchangingFiles
 }
 
 const (
 	homeBoard = "10000000a7c3e91b"
 	// The addresses are on home's loopback interface.
 	echoGateway, sharedPort, modbusPort = "127.0.0.1:2300", "127.0.0.1:4002", "127.0.0.1:4003"
-	// noUSBModule is why home's virtual USB stick fails: its /sys has no vhci-hcd.
+	// noUSBModule is the expected error for the --usb attachment, because the fake /sys has no vhci-hcd.
 	noUSBModule = "the kernel module vhci-hcd is not loaded"
 )
 
-// unchangingFiles have facts that no command shows.
+// unchangingFiles contain state that no command shows, so the test compares their content directly.
 var unchangingFiles = []string{"attachments-v2.json", "board.json", "esphome-identities.json"}
 
 // newState020 gives home a board, a gateway, a Modbus bus and two sticks with one serial number.
@@ -48,7 +48,8 @@ func newState020(h *storingHome) *state020 {
 	s.sysfs.Plug(s.right, "1-2", "K7Q2M9XA")
 	serveEcho(t, host, echoGateway)
 	h.offered = append(h.offered, "left", "right")
-	// "attach --usb" needs a kernel module. So the maker finds this row, and writes it again with the others.
+	// "attach --usb" needs a kernel module, so write the entry directly. The agent loads it and saves it again
+	// with the other attachments.
 	h.write("home/attachments-v2.json", fmt.Appendf(nil,
 		`{"version": 2, "attachments": [{"device": "left", "usb": {"link": %q, "mode": "0640", "group": "20"}, "user": 0}]}`, h.path("usb")))
 	return s
@@ -79,7 +80,7 @@ func serveEcho(t *testing.T, host *lab.Host, address string) {
 	})
 }
 
-// homeRules has each key of a rule that is new in 0.2.0.
+// homeRules returns rules that use every rule key added in 0.2.0.
 func (s *state020) homeRules() []lab.Settings {
 	return []lab.Settings{
 		{"match": lab.Settings{"path": s.bus.Path}, "name": "bus", "protocol": "modbus", "modbus": lab.Settings{"timeout": "2s", "pause": "3ms", "echo": false}},
@@ -92,7 +93,7 @@ func (s *state020) shedRule() lab.Settings {
 	return lab.Settings{"match": lab.Settings{"path": s.gps.Path}, "name": "gps", "line": "9600n81"}
 }
 
-// make has the maker store the state. It returns how many attachments that adds.
+// make runs the commands that create the state, and returns the number of attachments added.
 func (s *state020) make(home *lab.Agent) (attached int) {
 	s.waitResolves(home, "gps@shed")
 	for _, args := range [][]string{
@@ -116,7 +117,7 @@ func (s *state020) make(home *lab.Agent) (attached int) {
 	return len(attach) + 1 // the virtual USB stick
 }
 
-// wanted returns parts of the facts that the maker must show.
+// wanted returns the substrings expected in the agent's facts, keyed by subject.
 func (s *state020) wanted() map[string]string {
 	return map[string]string{
 		"device left@home": "Port:1-1} HasTwin:true", "device right@home": "Port:1-2} HasTwin:true",
@@ -126,7 +127,8 @@ func (s *state020) wanted() map[string]string {
 	}
 }
 
-// finish runs when the maker has stopped. Without the second stick, only the state knows of a twin.
+// finish records the stored files after the agent has stopped. It unplugs the second stick, so that later agents
+// can learn of the duplicate serial number only from the state.
 func (s *state020) finish() {
 	s.sysfs.Unplug("1-2")
 	s.stored = s.contents()
@@ -145,7 +147,7 @@ func (s *state020) contents() map[string]any {
 	return all
 }
 
-// wantRuleSpeed runs while shed is off, so only terminals.json has the speed of shed's rule.
+// wantRuleSpeed checks the PTY's baud rate while its owner is off, so the value can only come from terminals.json.
 func (s *state020) wantRuleSpeed(r release) {
 	s.t.Helper()
 	app, err := os.OpenFile(s.path("gps"), os.O_RDWR|unix.O_NOCTTY, 0)
@@ -158,15 +160,15 @@ func (s *state020) wantRuleSpeed(r release) {
 	_ = app.Close()
 }
 
-// waitUnused waits until the open of wantRuleSpeed has left no session on shed.
+// waitUnused waits until any session started by wantRuleSpeed has ended.
 func (s *state020) waitUnused(home, shed *lab.Agent) {
 	s.t.Helper()
 	home.WaitAttachment(s.path("gps"), client.AttachmentReady)
 	shed.WaitDevice("gps")
 }
 
-// wantOptions uses the gateway and the bus through their attachments. Then the agent writes the
-// attachments again, and must lose no option.
+// wantOptions checks that the stored attachment options take effect, and that none is lost when the agent rewrites
+// the file.
 func (s *state020) wantOptions(r release, home *lab.Agent) {
 	t := s.t
 	t.Helper()
@@ -179,7 +181,7 @@ func (s *state020) wantOptions(r release, home *lab.Agent) {
 	home.WaitDevice("echo")
 	wantClosed(s.dial("127.0.0.9", sharedPort), "from")
 	var clients []net.Conn
-	for _, text := range []string{"first", "second"} { // each client gets the echo of itself and of later ones
+	for _, text := range []string{"first", "second"} { // every connected client receives each echo
 		conn := s.dial("127.0.0.1", sharedPort)
 		if _, err := io.WriteString(conn, text); err != nil {
 			t.Fatal(err)
@@ -216,9 +218,8 @@ func (s *state020) dial(from, to string) *net.TCPConn {
 	return conn.(*net.TCPConn)
 }
 
-// wantRecovery kills the maker, damages files and moves the disk to another board. The reader
-// restores the files from the maker's second copies, removes the link that the maker has left, and
-// notices the board.
+// wantRecovery kills the agent, corrupts its state files and changes the board's serial number. The reader release
+// must restore the files from their backups, remove a leftover link and report the different hardware.
 func (s *state020) wantRecovery(reader release) {
 	s.t.Helper()
 	home := s.startHome(s.maker)

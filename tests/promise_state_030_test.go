@@ -18,10 +18,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// state030 is the state that is new in 0.3.0: restrictions, the options of publish, standby.json, the
-// hosts with standby in opened.json, events, kept history, zigbee.json, modbus.running, and the new keys
-// of the configuration. It has a cluster of its own, because a program on shed keeps its Zigbee stick
-// open while home restarts.
+// state030 is the state added in 0.3.0: restrictions, publish options, standby.json, the standby hosts in
+// opened.json, events, kept history, zigbee.json, modbus.running and new configuration keys. It uses a separate
+// cluster, because a program on shed keeps a Zigbee stick open while home restarts.
 //
 //	home   has the state; it opens the gateway zwave, and may not take the gateway boiler over
 //	attic  dials both gateways, and stops for good with the maker
@@ -32,7 +31,7 @@ type state030 struct {
 	radio                               *assistedRadio
 	sysfs                               *lab.Sysfs
 	safe, door, cellar, router, heating *lab.TTY
-	events                              []client.Event // all that home has shown before its last stop
+	events                              []client.Event // the events that home listed before its last stop
 }
 
 // A stage is a version of home's configuration.
@@ -50,7 +49,7 @@ const (
 	routerSaid   = "Kernel panic at three"
 )
 
-// makeState030 has a program make the state, and stops home and attic.
+// makeState030 creates the state with the given release, and stops home and attic.
 func makeState030(t *testing.T, maker release) *state030 {
 	s := newState030(t, maker)
 	s.start(maker, allListed).Stop()
@@ -112,8 +111,8 @@ func (s *state030) gateway(scheme string, port int) string {
 	return fmt.Sprintf("%s://%s:%d", scheme, s.network.Host("gateway").Addr, port)
 }
 
-// start starts home with a configuration that has each key and value that is new in 0.3.0, except standby,
-// which the rules of attic and shed have.
+// start starts home with every configuration key and value added in 0.3.0, except standby, which attic and shed
+// use.
 func (s *state030) start(r release, at stage) *lab.Agent {
 	s.t.Helper()
 	allow := []string{absentFriend}
@@ -150,7 +149,8 @@ func (s *state030) startMember(name string, rules ...lab.Settings) *lab.Agent {
 	})
 }
 
-// makeEvents has one program take a device from another. Then home has events of itself, of members and of a device.
+// makeEvents lets one client take a device from another, and waits until home has recorded agent, member and
+// device events.
 func (s *state030) makeEvents(home *lab.Agent) {
 	s.t.Helper()
 	s.shed.WaitDevice("twin")
@@ -172,11 +172,11 @@ func (s *state030) makeEvents(home *lab.Agent) {
 		})
 	}
 	for _, port := range ports {
-		_ = port.Close() // the first has ended already
+		_ = port.Close() // the first port was already hung up
 	}
 }
 
-// stop notes the events of home, and stops it.
+// stop records home's events and stops its agent.
 func (s *state030) stop(home *lab.Agent) {
 	s.t.Helper()
 	answer, err := home.Client().Events(s.t.Context(), "")
@@ -187,7 +187,7 @@ func (s *state030) stop(home *lab.Agent) {
 	home.Stop()
 }
 
-// wantOpenedBy has another program open the state, and then the maker again.
+// wantOpenedBy checks that the other release can load the state, and that the original one still can afterwards.
 func (s *state030) wantOpenedBy(other release) {
 	s.t.Helper()
 	s.radio.allowSlowStart(s.path("home"))
@@ -208,7 +208,8 @@ func (s *state030) wantKept(r release, home *lab.Agent) {
 	s.wantEvents(r, home)
 	s.wantPublished(r, home)
 
-	// Only restrictions.json says that the empty lists had a host, and which of the twins was restricted.
+	// These devices must stay restricted. Only restrictions.json records that their allow lists were once
+	// non-empty, and which of the two identical sticks was restricted.
 	for _, device := range []string{"door", "cellar", "moved"} {
 		s.shed.WaitDevice(device)
 		wait.For(s.t, "the owner's answer for "+device, func() error {
@@ -224,13 +225,14 @@ func (s *state030) wantKept(r release, home *lab.Agent) {
 	}
 	s.wantOpens(s.shed, "twin")
 
-	// attic is off. Only standby.json has its rule for boiler, and only opened.json says that it trusted shed with zwave.
+	// attic is off, so its rule for boiler must come from standby.json, and shed's right to take over zwave from
+	// opened.json.
 	waitProblemCode(s.t, home, "gateway-no-takeover", "boiler")
 	s.wantOpens(home, "zwave")
 	waitDialler(s.t, home, "zwave", "shed", 1)
 }
 
-// wantPublished checks what the commands of the maker have stored, and the history.
+// wantPublished checks the devices and attachments that were created by command, and the kept history.
 func (s *state030) wantPublished(r release, home *lab.Agent) {
 	s.t.Helper()
 	wait.For(s.t, fmt.Sprintf("%s to show what %s has published", r.name, s.maker.name), func() error {
@@ -262,7 +264,7 @@ func (s *state030) wantPublished(r release, home *lab.Agent) {
 	}
 }
 
-// wantEvents looks for each event that home has shown before its last stop.
+// wantEvents checks that home still lists every event from before its last stop.
 func (s *state030) wantEvents(r release, home *lab.Agent) {
 	s.t.Helper()
 	answer, err := home.Client().Events(s.t.Context(), "")
@@ -271,7 +273,7 @@ func (s *state030) wantEvents(r release, home *lab.Agent) {
 	}
 	for _, was := range s.events {
 		isKept := slices.ContainsFunc(answer.Events, func(e client.Event) bool {
-			if e.Number > was.Number && e.Times > was.Times { // a repeat replaces its event
+			if e.Number > was.Number && e.Times > was.Times { // a repeated event replaces the earlier entry
 				return e.Kind == was.Kind && e.Node == was.Node && e.Device == was.Device
 			}
 			e.Ago, e.Within = was.Ago, was.Within
@@ -283,8 +285,8 @@ func (s *state030) wantEvents(r release, home *lab.Agent) {
 	}
 }
 
-// wantRecovered kills the maker and damages files. The reader notices the crash, and restores the files
-// from the maker's second copies.
+// wantRecovered kills the agent and corrupts its state files. The reader release must record the crash and restore
+// the files from their backups.
 func (s *state030) wantRecovered(home *lab.Agent, reader release) {
 	s.t.Helper()
 	home.Kill()
@@ -298,7 +300,7 @@ func (s *state030) wantRecovered(home *lab.Agent, reader release) {
 	if !slices.ContainsFunc(s.events, func(e client.Event) bool { return e.Kind == "crashed" }) {
 		s.t.Errorf("%s has no event for the crash of %s: %+v", reader.name, s.maker.name, s.events)
 	}
-	if reader.isAtLeast("0.4.0") { // it keeps the mark while it waits for late answers
+	if reader.isAtLeast("0.4.0") { // since 0.4.0, the marker file stays while the agent waits for late responses
 		if !slices.ContainsFunc(s.events, func(e client.Event) bool { return strings.Contains(e.Text, "no request is sent for") }) {
 			s.t.Errorf("%s has not heeded the modbus.running of %s: %+v", reader.name, s.maker.name, s.events)
 		}
@@ -307,7 +309,7 @@ func (s *state030) wantRecovered(home *lab.Agent, reader release) {
 	}
 }
 
-// shapes is that of storingHome. It adds the history, and replaces the paths of ttys, which differ in each test.
+// shapes extends storingHome.shapes with the history file, and masks tty paths, which differ between runs.
 func (s *state030) shapes() fileShapes {
 	s.t.Helper()
 	all := s.storingHome.shapes()

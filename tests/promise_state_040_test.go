@@ -31,7 +31,7 @@ type state040 struct {
 	original, standIn identity.NodeID
 }
 
-// makeState040 has a program create the state, and stops it.
+// makeState040 creates the state with the given release, and stops the agent.
 func makeState040(t *testing.T, maker release) *state040 {
 	s := &state040{storingHome: &storingHome{t: t, network: lab.NewNetwork(t, "home", "gateway"), dir: t.TempDir(), maker: maker}, router: lab.NewTTY(t)}
 	secret, err := os.ReadFile(lab.NewSecretBy(t, maker.program))
@@ -116,8 +116,8 @@ func (s *state040) idOf(home *lab.Agent) identity.NodeID {
 	return status.ID
 }
 
-// wantOpenedBy has another program open the state, and then the maker again. Finally the other program restores
-// stand-in.json from the maker's second copy, and takes the original identity back.
+// wantOpenedBy loads the state with the other release and then with the original one. Finally, the other release
+// must restore stand-in.json from its backup and take back the original identity.
 func (s *state040) wantOpenedBy(other release) {
 	s.t.Helper()
 	for _, r := range []release{other, s.maker} {

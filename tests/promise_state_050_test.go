@@ -30,7 +30,7 @@ type state050 struct {
 	token                           string
 }
 
-// makeState050 has a program create the state, and stops it.
+// makeState050 creates the state with the given release, and stops the agents.
 func makeState050(t *testing.T, maker release) *state050 {
 	s := &state050{
 		storingHome: &storingHome{t: t, network: lab.NewNetwork(t, "home", "gone"), dir: t.TempDir(), maker: maker},
@@ -73,7 +73,8 @@ func (s *state050) boot(cable, lock *lab.TTY, boilerPort, pumpPort string) {
 	sysfs.PlugInto(s.pump, "card", pumpPort)
 }
 
-// start uses no restricting rule, so that restrictions.json cannot make up for the new files.
+// start starts home without a restricting rule, so that restrictions.json cannot mask a failure to read the new
+// files.
 func (s *state050) start(r release, more ...lab.Settings) *lab.Agent {
 	s.t.Helper()
 	rule := lab.Settings{"match": lab.Settings{"path": s.ruleTTY.Path}, "name": "switch", "allow": "all"}
@@ -106,7 +107,7 @@ func (s *state050) shapes() fileShapes {
 	return all
 }
 
-// wantOpenedBy has another program open the state, and then the maker again.
+// wantOpenedBy checks that the other release can load the state, and that the original one still can afterwards.
 func (s *state050) wantOpenedBy(other release) {
 	s.t.Helper()
 	s.wantLockedIfEmpty(other)
@@ -144,7 +145,8 @@ func (s *state050) wantPorts(r release, home *lab.Agent) {
 	})
 }
 
-// wantLockedIfEmpty starts an agent with an empty configuration, and with no state but the maker's access.json.
+// wantLockedIfEmpty checks that the stored access.json alone makes an agent with an empty configuration lock its
+// devices.
 func (s *state050) wantLockedIfEmpty(r release) {
 	s.t.Helper()
 	s.write("emptied/access.json", s.readState("access.json"))

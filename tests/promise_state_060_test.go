@@ -38,11 +38,11 @@ func (h *storingHome) startMember(r release, name string, mesh lab.Settings, joi
 	})
 }
 
-// followerState is the state of a site that follows a hub, which is new in 0.6.0: hubs.json, and distant with
-// a site that it has never reached.
+// followerState is the state of a site that follows a hub, added in 0.6.0: hubs.json, and the file "distant",
+// which lists a site that was never contacted.
 type followerState struct{ *storingHome }
 
-// makeFollowerState has a program create the state, and stops all agents.
+// makeFollowerState creates the state with the given release, and stops all agents.
 func makeFollowerState(t *testing.T, maker release) followerState {
 	s := followerState{newPublicHome(t, maker, "home", "hub", "far")}
 	hub := s.startMember(maker, "hub", lab.Settings{"hub": true})
@@ -59,8 +59,8 @@ func makeFollowerState(t *testing.T, maker release) followerState {
 	return s
 }
 
-// wantOpenedBy has another program open the state, and then the maker again. The hub stays off, so only the
-// file distant knows of the other site, and only hubs.json makes home follow the hub.
+// wantOpenedBy loads the state with the other release and then with the original one. The hub stays off, so home
+// can learn of the other site only from the file "distant", and of the hub only from hubs.json.
 func (s followerState) wantOpenedBy(other release) {
 	s.t.Helper()
 	for _, r := range []release{other, s.maker} {
@@ -75,13 +75,14 @@ func (s followerState) wantOpenedBy(other release) {
 	}
 }
 
-// forgottenState is the state of a host that has been cut off for over a week. The file forgotten is new in 0.6.0.
+// forgottenState is the state of a host that has been cut off for over a week. The file "forgotten" was added in
+// 0.6.0.
 type forgottenState struct {
 	*storingHome
 	keptID string // the NodeID of the member in the file
 }
 
-// makeForgottenState has a program create the state, and stops all agents.
+// makeForgottenState creates the state with the given release, and stops all agents.
 func makeForgottenState(t *testing.T, maker release) forgottenState {
 	s := forgottenState{storingHome: newPublicHome(t, maker, "home", "kept", "removed")}
 	kept := s.startMember(maker, "kept", lab.Settings{"relay": "on"})
@@ -96,7 +97,8 @@ func makeForgottenState(t *testing.T, maker release) forgottenState {
 		a.Stop()
 	}
 
-	// The rename stands in for the week. The removal then makes the program write the file itself.
+	// Rename the members file instead of waiting a week. Removing a member then makes the agent rewrite the file
+	// itself.
 	renamed := s.readState("members")
 	s.write("home/forgotten", renamed)
 	for _, name := range []string{"members", "members.copy"} {
@@ -113,7 +115,7 @@ func makeForgottenState(t *testing.T, maker release) forgottenState {
 	return s
 }
 
-// wantOpenedBy has another program open the state, and then the maker again.
+// wantOpenedBy checks that the other release can load the state, and that the original one still can afterwards.
 func (s forgottenState) wantOpenedBy(other release) {
 	s.t.Helper()
 	for _, r := range []release{other, s.maker} {

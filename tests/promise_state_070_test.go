@@ -14,10 +14,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// dormantState is the state of a hub whose site has been offline for over a week. The file dormant is new in 0.7.0.
+// dormantState is the state of a hub whose site has been offline for over a week. The file "dormant" was added in
+// 0.7.0.
 type dormantState struct{ *storingHome }
 
-// makeDormantState has a program create the state, and stops all agents.
+// makeDormantState creates the state with the given release, and stops all agents.
 func makeDormantState(t *testing.T, maker release) dormantState {
 	s := dormantState{newPublicHome(t, maker, "home", "kept", "removed")}
 	home := s.startMember(maker, "home", lab.Settings{"hub": true})
@@ -28,7 +29,8 @@ func makeDormantState(t *testing.T, maker release) dormantState {
 	}
 	home.Stop()
 
-	// The rename stands in for the week. The removal then makes the program write the file itself.
+	// Rename the members file instead of waiting a week. Removing a member then makes the agent rewrite the file
+	// itself.
 	renamed := s.readState("members")
 	s.write("home/dormant", renamed)
 	for _, name := range []string{"members", "members.copy"} {
@@ -44,7 +46,8 @@ func makeDormantState(t *testing.T, maker release) dormantState {
 	return s
 }
 
-// wantOpenedBy has another program open the state, and then the maker again. Each must list the site.
+// wantOpenedBy loads the state with the other release and then with the original one. Both must list the dormant
+// site.
 func (s dormantState) wantOpenedBy(other release) {
 	s.t.Helper()
 	for _, r := range []release{other, s.maker} {
@@ -56,8 +59,8 @@ func (s dormantState) wantOpenedBy(other release) {
 	}
 }
 
-// adminState is the state of an admin with what 0.7.0 has added: removal-audit.json with a member that ignores a
-// removal, more than two old secrets, attachments with hangup, and restricting-file.json.
+// adminState is the admin's state added in 0.7.0: removal-audit.json with a member that ignores a removal, more
+// than two old secrets, attachments with the hangup option, and restricting-file.json.
 type adminState struct {
 	*storingHome
 	admins   []string
@@ -67,7 +70,7 @@ type adminState struct {
 // storedHangups are the attachments of adminState, by address.
 var storedHangups = map[string]client.Hangup{"127.0.0.1:2001": "never", "127.0.0.1:2002": "replug"}
 
-// makeAdminState has a program create the state, and stops all agents.
+// makeAdminState creates the state with the given release, and stops all agents.
 func makeAdminState(t *testing.T, maker release) adminState {
 	s := adminState{storingHome: newPublicHome(t, maker, "home", "laptop", "barn")}
 	secret, err := os.ReadFile(s.path("cluster.secret"))
@@ -118,8 +121,8 @@ func (s adminState) startHome(r release) *lab.Agent {
 	})
 }
 
-// wantOpenedBy has another program open the state, and then the maker again. The laptop stays off, so only
-// removal-audit.json knows that it ignores the removal.
+// wantOpenedBy loads the state with the other release and then with the original one. The laptop stays off, so
+// only removal-audit.json can show that it ignores the removal.
 func (s adminState) wantOpenedBy(other release) {
 	s.t.Helper()
 	for _, r := range []release{other, s.maker} {
@@ -140,7 +143,8 @@ func (s adminState) wantOpenedBy(other release) {
 	}
 }
 
-// wantLockedWithoutFile starts an agent without a configuration file, and waits until it reports its lock.
+// wantLockedWithoutFile starts an agent without a configuration file, and waits until it reports that its devices
+// are locked.
 func (s adminState) wantLockedWithoutFile(r release) {
 	s.t.Helper()
 	if file, err := configs.Find(""); err == nil {

@@ -13,11 +13,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// storedFacts is what an agent shows of its state, by subject.
+// storedFacts is an agent's state as its commands report it, keyed by subject.
 type storedFacts map[string]string
 
-// complete returns an error unless the facts have all that makeState has asked for. more has
-// parts of further facts.
+// complete returns an error unless f includes everything that makeState set up. more holds additional expected
+// substrings.
 func (f storedFacts) complete(maker release, attached int, more map[string]string) error {
 	want := map[string]string{"secret key": "2, accepts 2", "node gone": "removed", "node shed": "member", "device lock@home": "19200n81"}
 	if !maker.isFirst {
@@ -37,13 +37,13 @@ func (f storedFacts) complete(maker release, attached int, more map[string]strin
 			attached--
 		}
 	}
-	if attached != -1 { // one is in the configuration
+	if attached != -1 { // the configuration file adds one more attachment
 		return fmt.Errorf("attachments are missing in %v", f)
 	}
 	return nil
 }
 
-// facts asks an agent by the commands of its own release.
+// facts collects an agent's state, using the CLI of the same release.
 func (h *storingHome) facts(home *lab.Agent) (storedFacts, error) {
 	var status struct {
 		ID, Cluster string
@@ -82,7 +82,7 @@ func (h *storingHome) facts(home *lab.Agent) (storedFacts, error) {
 		}
 	}
 	for _, a := range lists.Attachments {
-		a.Where = strings.Replace(a.Where, "0.0.0.0:", "[::]:", 1) // the releases bind 0.0.0.0 for IPv6 too, and show that
+		a.Where = strings.Replace(a.Where, "0.0.0.0:", "[::]:", 1) // older releases bind 0.0.0.0 as dual-stack and display it as [::]
 		fact := fmt.Sprintf("%s %s by %s", a.Device, a.Kind, a.Origin)
 		if a.ReadOnly {
 			fact += ", read-only"

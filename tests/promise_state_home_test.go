@@ -13,8 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// startHome starts home with a configuration that has each section and each key of a rule that
-// the first release knows.
+// startHome starts home with every configuration section and rule key that the first release supports.
 func (h *storingHome) startHome(r release) *lab.Agent {
 	h.t.Helper()
 	settings := lab.Settings{
@@ -87,7 +86,7 @@ func (h *storingHome) readState(name string) []byte {
 	return data
 }
 
-// fileShapes has the shapes of files, by their names.
+// fileShapes maps file names to their structure, as returned by shapeOf.
 type fileShapes map[string][]string
 
 func isSecondCopy(name string) bool { return strings.HasSuffix(name, ".copy") }
@@ -102,7 +101,7 @@ func (h *storingHome) shapes() fileShapes {
 	all := fileShapes{}
 	for _, file := range files {
 		if !file.IsDir() {
-			// Some keys are paths in the test's folder.
+			// Strip the test's temporary directory, which appears in some keys.
 			shape := shapeOf(file.Name(), bytes.ReplaceAll(h.readState(file.Name()), []byte(h.dir), nil))
 			slices.Sort(shape)
 			all[file.Name()] = slices.Compact(shape)
@@ -111,9 +110,9 @@ func (h *storingHome) shapes() fileShapes {
 	return all
 }
 
-// shapeOf returns the keys and types of a JSON file, the first line of a list of members and of a
-// second copy, and of other files the keyword and the number of words of each line. The events
-// are binary and differ in each run, so only their content is compared.
+// shapeOf describes a state file's structure: the keys and types for JSON, the header line for member lists and
+// backups, and otherwise each line's keyword and word count. The binary events file has no shape; wantEvents
+// checks its content instead.
 func shapeOf(name string, data []byte) (shape []string) {
 	var value any
 	switch {

@@ -16,9 +16,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPromiseStoredData has the real program of each release make all the state that it
-// supports. This tree's program opens that state whole. Each release opens what this tree's
-// program makes with that release's features, and its files keep their shape.
+// TestPromiseStoredData checks that stored state survives upgrades and downgrades. Each release creates all the
+// state that it supports, and the current build must load all of it. The current build then creates the same
+// state, which the release must load. The files' structure must be unchanged.
 func TestPromiseStoredData(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -37,7 +37,7 @@ func TestPromiseStoredData(t *testing.T) {
 	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
 		old := release{name: r.version, program: lab.ProgramOf(t, r.revision)}
 		later := slices.DeleteFunc(slices.Clone(laterStates), func(s laterState) bool { return !r.isAtLeast(s.since) })
-		// The first shapes are those of makeState, and the others those of later.
+		// Index 0 holds the shapes from makeState, and index 1+i those from later[i].
 		released, present := make([]fileShapes, 1+len(later)), make([]fileShapes, 1+len(later))
 		t.Cleanup(func() { wantShapesKept(t, r, released, present) })
 		play := func(maker, reader release, name string, shapes []fileShapes) {
@@ -65,13 +65,13 @@ func TestPromiseStoredData(t *testing.T) {
 	})
 }
 
-// madeState is the state that a program has stored, with all agents stopped.
+// madeState is state that one release has written. The agent that wrote it is stopped.
 type madeState interface {
 	shapes() fileShapes
 	wantOpenedBy(other release)
 }
 
-// laterState is state that a release has added, and that makeState lacks.
+// laterState describes state that a later release added, and that makeState does not create.
 type laterState struct {
 	since, name string
 	create      func(t *testing.T, maker release) madeState
@@ -87,12 +87,13 @@ var laterStates = []laterState{
 	{"0.7.0", "audit, old secrets and hangup", func(t *testing.T, maker release) madeState { return makeAdminState(t, maker) }},
 }
 
-// wantShapesKept checks that a release has made all its files, and that this tree's have the same shapes.
+// wantShapesKept checks that a release created all its expected files, and that the current build writes them with
+// the same structure.
 func wantShapesKept(t *testing.T, r promisedRelease, released, present []fileShapes) {
 	t.Helper()
 	var have []string
 	for i := range released {
-		if released[i] == nil || present[i] == nil { // a subtest has failed, or was not chosen
+		if released[i] == nil || present[i] == nil { // a subtest failed or was filtered out
 			return
 		}
 		have = slices.AppendSeq(have, maps.Keys(released[i]))
@@ -114,10 +115,11 @@ func notIn(other, all []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(item string) bool { return slices.Contains(other, item) })
 }
 
-// release is a program that stores state.
+// release is a named serialspan binary: a released version or the current build.
 type release struct {
 	name, program string
-	// isFirst: it has no publish, accept, UNIX sockets and ESPHome, and forgets the names of sticks.
+	// isFirst marks firstRelease, which lacks publish, accept, UNIX sockets and ESPHome, and does not store device
+	// names.
 	isFirst bool
 }
 
@@ -126,19 +128,19 @@ func (r release) isAtLeast(version string) bool {
 	return r.name == "this tree" || promisedRelease{version: r.name}.isAtLeast(version)
 }
 
-// storingHome is the machine whose state is tested, and its neighbour shed.
+// storingHome is the fixture for the stored state of the host "home". maker is the release that writes the state.
 type storingHome struct {
 	t       *testing.T
 	network *lab.Network
 	dir     string
 	maker   release
-	ttys    []*lab.TTY // by path: two that home publishes by command, home's lock, shed's lock and meter
+	ttys    []*lab.TTY // sorted by path: two that home publishes by command, home's lock, shed's lock and shed's meter
 	offered []string   // esphome.devices
 	made    storedFacts
-	of020   *state020 // nil: the state has no features of 0.2.0
+	of020   *state020 // nil for releases before 0.2.0
 }
 
-// makeState has a program make its state with the features of a release, and stops all agents.
+// makeState uses maker to create state with the features of the given release, and stops all agents.
 func makeState(t *testing.T, maker release, features promisedRelease) *storingHome {
 	h := &storingHome{t: t, network: lab.NewNetwork(t, "home", "shed", "gone"), dir: t.TempDir(), maker: maker, offered: []string{"meter", "lock@home"}}
 	for range 5 {
@@ -174,9 +176,9 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 		remove = append(remove, "--yes")
 	}
 	home.MustRun(remove...)
-	rotate := []string{"secret", "rotate", "--drop-old"} // only the file of keys knows that key 1 is refused
+	rotate := []string{"secret", "rotate", "--drop-old"} // only the keys file records that key 1 is revoked
 	if maker.isAtLeast("0.4.0") {
-		rotate = append(rotate, "--force") // shed has not removed gone
+		rotate = append(rotate, "--force") // needed because shed has not applied the removal
 	}
 	home.MustRun(rotate...)
 	h.waitResolves(home, "meter@shed")
@@ -188,7 +190,7 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 		{"zone=shed,kind=modem", "--rfc2217", "0.0.0.0:4000", "--expose", "--line", "2400n82"},
 	}
 	if maker.isFirst {
-		attach[0] = attach[0][:3] // 0600 is its default
+		attach[0] = attach[0][:3] // 0600 is that release's default mode
 	} else {
 		attach = append(attach, []string{"lock", "--unix", h.path("socket"), "--mode", "0606", "--busy", "refuse", "--assist", "zwave"})
 		// Without names.json, the first path would get the name without a number.
@@ -219,7 +221,7 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 	return h
 }
 
-// wantOpenedBy has another program open the state, and then the maker again.
+// wantOpenedBy checks that the other release can load the state, and that the original one still can afterwards.
 func (h *storingHome) wantOpenedBy(other release) {
 	h.t.Helper()
 	h.wantWhole(other)
@@ -229,11 +231,12 @@ func (h *storingHome) wantOpenedBy(other release) {
 	}
 }
 
-// wantWhole starts a release on the state, and compares what it shows with what the maker showed.
+// wantWhole starts a release on the stored state, and checks that it reports the same facts as the release that
+// wrote it.
 func (h *storingHome) wantWhole(r release) {
 	h.t.Helper()
 	home := h.startHome(r)
-	// While home is alone, no member can make up for what it has lost.
+	// Check before starting shed, so that lost state cannot be relearned from another member.
 	h.wantFacts(r, home, func(subject string) bool { return subject != "name lock" && !strings.HasPrefix(subject, "esphome ") })
 	if h.of020 != nil {
 		h.of020.wantRuleSpeed(r)
@@ -278,7 +281,7 @@ func (h *storingHome) wantFacts(r release, home *lab.Agent, counts func(subject 
 	})
 }
 
-// wantBytes uses the attachment that has line settings of its own.
+// wantBytes sends data through the attachment that has its own line settings, and checks that they apply.
 func (h *storingHome) wantBytes(home, shed *lab.Agent) {
 	h.t.Helper()
 	h.waitResolves(home, "meter@shed")
@@ -292,8 +295,8 @@ func (h *storingHome) wantBytes(home, shed *lab.Agent) {
 	}
 }
 
-// wantCommandsForDropped lets 0.1.0 set the attachments of the first release aside. Then this
-// tree's program makes none of them, and the commands in its status bring all of them back.
+// wantCommandsForDropped lets 0.1.0 drop the attachments stored by the first release. The current build must not
+// restore them by itself, but the commands that status suggests must recreate them all.
 func (h *storingHome) wantCommandsForDropped(stored []byte, v010, today release) {
 	h.t.Helper()
 	migrated := h.attachmentRows()
@@ -319,8 +322,8 @@ func (h *storingHome) wantCommandsForDropped(stored []byte, v010, today release)
 	}
 }
 
-// wantRestrictionsKept makes an attachment with keys that 0.1.0 lacks. 0.1.0 must not start it
-// without them, and must leave it for this tree's program.
+// wantRestrictionsKept creates an attachment with restrictions that 0.1.0 does not support. 0.1.0 must not start
+// it unrestricted, and must preserve it for the current build.
 func (h *storingHome) wantRestrictionsKept(v010, today release) {
 	h.t.Helper()
 	const where = "127.0.0.1:4001" // another attachment has a random port, which may begin with these digits
@@ -339,8 +342,8 @@ func (h *storingHome) wantRestrictionsKept(v010, today release) {
 	home.Stop()
 }
 
-// wantNothingRevived has 0.1.0 remove the attachment that is open to the network. Then the file is
-// damaged. Its second copy still has that attachment, so this tree's program must not use it.
+// wantNothingRevived removes an exposed attachment with 0.1.0, and then corrupts attachments.json. The current
+// build must not restore the outdated backup, which still contains that attachment.
 func (h *storingHome) wantNothingRevived(v010, today release) {
 	h.t.Helper()
 	home := h.startHome(v010)
@@ -354,7 +357,7 @@ func (h *storingHome) wantNothingRevived(v010, today release) {
 	}
 }
 
-// attachmentRows returns the options in attachments.json that facts do not have.
+// attachmentRows returns the options in attachments.json that storedFacts does not cover.
 func (h *storingHome) attachmentRows() (rows []struct {
 	Device, Line string
 	Expose       bool

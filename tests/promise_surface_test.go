@@ -27,7 +27,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// The surface of a revision is what scripts and configurations rely on, one fact a line:
+// A revision's public surface is everything that scripts and configurations rely on, with one item per line:
 //
 //	command serialspan nodes remove
 //	flag serialspan ping --count int
@@ -38,14 +38,14 @@ import (
 //	metric serialspan_device_up gauge {device}
 //	object serialspan.io/v1alpha1 SerialDevice .spec.evict boolean
 
-// optional ends the line of a JSON field that may be left out. Such a field may become one that is
-// always there, but not the other way round.
+// optional is the suffix for a JSON field that may be omitted. An optional field may become required, but not the
+// reverse.
 const optional = " optional"
 
 // fromProgram matches the lines that come from the running program. The others come from the source.
 var fromProgram = regexp.MustCompile(`^(metric |(command|flag) serialspan( |$))`)
 
-// surface builds the program of the tree and returns all lines, sorted.
+// surface builds the revision's binary and returns its public surface, sorted.
 func (s *sourceTree) surface(t *testing.T) []string {
 	t.Helper()
 	program := lab.BuildWith(t, s.dir, "cmd/serialspan", "commands/promise_commands.go")
@@ -57,7 +57,7 @@ func (s *sourceTree) surface(t *testing.T) []string {
 	lines := slices.Concat(strings.Split(strings.TrimSpace(string(out)), "\n"), servedMetrics(t, program, declared), declared)
 	for _, line := range lines {
 		if line == "flag serialspan config show --json bool" {
-			continue // it prints the configuration file, whose keys the lines "config …" hold
+			continue // its output is the configuration, which the "config" lines already cover
 		}
 		if words := strings.Fields(line); strings.HasSuffix(line, " --json bool") && !slices.Contains(lines, "json "+words[len(words)-3]+" .api string") {
 			t.Errorf("%s: %s: jsonOfCommands does not find what it prints", s.dir, line)
@@ -67,8 +67,7 @@ func (s *sourceTree) surface(t *testing.T) []string {
 	return slices.Compact(lines)
 }
 
-// promiseAgent starts an agent that publishes the device "stick" and those of more rules. It speaks
-// on loopback only.
+// promiseAgent starts a loopback-only agent that publishes the device "stick", plus any extra rules.
 func promiseAgent(t *testing.T, program string, more ...lab.Settings) (*lab.Agent, *lab.TTY) {
 	t.Helper()
 	device := lab.NewTTY(t)
@@ -83,9 +82,8 @@ func promiseAgent(t *testing.T, program string, more ...lab.Settings) (*lab.Agen
 	return agent, device
 }
 
-// servedMetrics asks an agent that has a device, an attachment, a Modbus unit that has answered, and a problem.
-// declared says which of them the program knows.
-// The metrics process_… are left out: they depend on the machine.
+// servedMetrics returns the surface lines for the binary's metrics. declared tells it which features the binary
+// supports. The process_* metrics are omitted, because they depend on the host.
 func servedMetrics(t *testing.T, program string, declared []string) (lines []string) {
 	t.Helper()
 	hasModbus, hasCodes := slices.Contains(declared, "config .devices.rules[].protocol = modbus"), slices.Contains(declared, "package mesh/problem")
@@ -98,7 +96,8 @@ func servedMetrics(t *testing.T, program string, declared []string) (lines []str
 	return lines
 }
 
-// scrapeMetrics returns the metrics page of such an agent.
+// scrapeMetrics returns the metrics of an agent with a device and an attachment and, if supported, an active
+// Modbus unit and a problem.
 func scrapeMetrics(t *testing.T, program string, hasModbus, hasCodes bool) string {
 	t.Helper()
 	var rules []lab.Settings
@@ -139,7 +138,7 @@ func scrapeMetrics(t *testing.T, program string, hasModbus, hasCodes bool) strin
 	return string(text)
 }
 
-// declared returns the lines that come from the source.
+// declared returns the part of the public surface that is extracted from the source code.
 func (s *sourceTree) declared(t *testing.T) (lines []string) {
 	t.Helper()
 	for _, name := range s.public() {
@@ -153,7 +152,7 @@ func (s *sourceTree) declared(t *testing.T) (lines []string) {
 		s.webRoutes(t), s.kubeCommands(t), s.chartValues(t), s.objectFields(t))
 }
 
-// typed reads a package from its source.
+// typed parses and type-checks a package.
 func (s *sourceTree) typed(t *testing.T, name string) *gosource.Typed {
 	t.Helper()
 	l, sources := s.packages[gosource.Module+"/"+name], map[string]string{}
@@ -171,15 +170,14 @@ func (s *sourceTree) typed(t *testing.T, name string) *gosource.Typed {
 	return p
 }
 
-// fields returns a line for a value of type t and for each value in it, with its type in JSON or
-// YAML. Each line begins with path. tag is the struct tag that has the keys. outer has the structs
-// around the value: a struct that contains itself is listed once.
+// fields returns one line for each leaf value in t, with its JSON or YAML type. Each line starts with path, and
+// tag names the struct tag that holds the keys. outer lists the enclosing structs, to stop at recursive types.
 func fields(path, tag string, t types.Type, outer ...*types.Struct) []string {
 	has := func(method string) bool { return types.NewMethodSet(types.NewPointer(t)).Lookup(nil, method) != nil }
 	switch {
-	case types.Unalias(t).String() == gosource.Module+"/bridge/client.Seconds": // TestArchPromisedSource checks that
+	case types.Unalias(t).String() == gosource.Module+"/bridge/client.Seconds": // TestArchPromisedSource checks that this encodes as a number
 		return []string{path + " number"}
-	case has("MarshalJSON") && !has("MarshalText"): // the Go type stands for its form
+	case has("MarshalJSON") && !has("MarshalText"): // types with a custom MarshalJSON are recorded by name
 		return []string{path + " " + types.TypeString(types.Unalias(t), (*types.Package).Name)}
 	case has("MarshalText"), has("UnmarshalYAML"), tag != "json" && t.String() == "time.Duration":
 		return []string{path + " string"}
@@ -236,7 +234,7 @@ func fields(path, tag string, t types.Type, outer ...*types.Struct) []string {
 	return []string{path + " " + t.Underlying().String()}
 }
 
-// follow visits the nodes of root, and those of each function of the package that they name.
+// follow visits the nodes under root, and those of every function in the package that they refer to.
 func follow(p *gosource.Typed, root ast.Node, visit func(ast.Node)) {
 	functions := map[types.Object]*ast.FuncDecl{}
 	for _, file := range p.Files {
@@ -260,7 +258,7 @@ func follow(p *gosource.Typed, root ast.Node, visit func(ast.Node)) {
 	ast.Inspect(root, inspect)
 }
 
-// commandIn returns the name of the command that a function makes, "" if it makes none.
+// commandIn returns the name of the CLI command that a function defines, or "" if there is none.
 func commandIn(p *gosource.Typed, d *ast.FuncDecl) (name string) {
 	for n := range ast.Preorder(d) {
 		var key, value ast.Expr
@@ -287,7 +285,7 @@ func isAnswer(t types.Type) bool {
 	return strings.HasSuffix(t.String(), "Answer") || t.String() == gosource.Module+"/bridge/client.HostReport"
 }
 
-// jsonOfCommands returns the fields of the answers that each command encodes, or has a listing encode.
+// jsonOfCommands returns the fields of each command's JSON output.
 func jsonOfCommands(p *gosource.Typed) (lines []string) {
 	p.Each(func(n ast.Node) bool {
 		d, ok := n.(*ast.FuncDecl)
@@ -333,12 +331,12 @@ func controlRoutes(p *gosource.Typed) (lines []string) {
 				lines = append(lines, fields("route "+route+" request ", "json", p.Info.TypeOf(args[1]))...)
 			case name == "answer", name == "respond":
 				answer(route, args[1])
-			case name == "json.MarshalIndent" && route == "/": // an error, which any route may answer
+			case name == "json.MarshalIndent" && route == "/": // the error response, which any route may return
 				answer(route, args[0])
 			}
 		})
 	}
-	var lists []ast.Expr // of the map that the present loop goes through
+	var lists []ast.Expr // entries of the map literal that the enclosing loop ranges over
 	p.Each(func(n ast.Node) bool {
 		if loop, ok := n.(*ast.RangeStmt); ok {
 			if table, ok := loop.X.(*ast.CompositeLit); ok {
@@ -369,8 +367,8 @@ func controlRoutes(p *gosource.Typed) (lines []string) {
 	return lines
 }
 
-// kubeCommands returns the parts and flags of serialspan-kube. To build it takes minutes, so they
-// come from the switch in its main.go.
+// kubeCommands returns the subcommands and flags of serialspan-kube. It parses the switch in main.go, because
+// building the binary takes minutes.
 func (s *sourceTree) kubeCommands(t *testing.T) (lines []string) {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(s.dir, "cmd/serialspan-kube/main.go"), nil, 0)

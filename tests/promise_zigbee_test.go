@@ -20,8 +20,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// assistedRadio is a simulated Zigbee stick of Silicon Labs, and a program that uses it with
-// "assist: zigbee". The stick sends only answers, so it does not fail in a slow restart.
+// assistedRadio is a simulated Silicon Labs Zigbee stick, and a program that uses it with "assist: zigbee". The
+// stick sends nothing unsolicited, so it does not time out during a slow restart.
 type assistedRadio struct {
 	t        *testing.T
 	stick    *zigbeestick.Stick
@@ -29,8 +29,8 @@ type assistedRadio struct {
 	consumer *lab.Agent
 	link     string
 	app      *os.File
-	reader   *bufio.Reader // of app
-	commands byte          // how many were answered
+	reader   *bufio.Reader // reads from app
+	commands byte          // number of completed commands
 }
 
 // The bytes of ASH, from Silicon Labs' UG101.
@@ -60,7 +60,7 @@ func (r *assistedRadio) rule() lab.Settings {
 	return lab.Settings{"match": lab.Settings{"path": r.tty.Path}, "name": "radio", "kind": "zigbee"}
 }
 
-// open starts the program on a host. It resets the stick and asks for its version, as each program does.
+// open attaches the stick, resets it and queries its version, as a Zigbee program does at startup.
 func (r *assistedRadio) open(consumer *lab.Agent) {
 	r.t.Helper()
 	r.consumer, r.link = consumer, filepath.Join(consumer.Dir, "radio")
@@ -77,8 +77,8 @@ func (r *assistedRadio) open(consumer *lab.Agent) {
 	r.wantAnswer()
 }
 
-// allowSlowStart dates the stop in a stopped owner's zigbee.json an hour ahead. An agent ignores that file after
-// 10 s, and on a busy machine the next start may take longer.
+// allowSlowStart moves the stop time in zigbee.json an hour into the future. The agent ignores that file after 10
+// s, and a restart can take longer on a busy machine.
 func (r *assistedRadio) allowSlowStart(stateDir string) {
 	r.t.Helper()
 	path := filepath.Join(stateDir, "zigbee.json")
@@ -94,7 +94,7 @@ func (r *assistedRadio) allowSlowStart(stateDir string) {
 	}
 }
 
-// wantResumed checks that the program goes on without a reset after a restart of the owner.
+// wantResumed checks that the program continues without resetting the stick after the owner has restarted.
 func (r *assistedRadio) wantResumed(owner *lab.Agent) {
 	r.t.Helper()
 	waitSession(r.t, owner, "radio")
@@ -105,7 +105,7 @@ func (r *assistedRadio) wantResumed(owner *lab.Agent) {
 	}
 }
 
-// wantAnswer asks the stick for its address, which no agent can make up.
+// wantAnswer queries the stick's EUI-64, a response that the assist cannot generate itself.
 func (r *assistedRadio) wantAnswer() {
 	r.t.Helper()
 	const getEUI64 = 0x26
@@ -118,10 +118,10 @@ func (r *assistedRadio) wantAnswer() {
 	wait.Until(r.t, "the Zigbee stick to get its acknowledgement", r.stick.IsIdle)
 }
 
-// ask sends an EZSP command, which lacks its sequence number, and returns the answer.
+// ask prepends a sequence number to an EZSP command, sends it and returns the response.
 func (r *assistedRadio) ask(command []byte) []byte {
 	r.t.Helper()
-	number := r.commands & 7 // both sides have sent equally many frames
+	number := r.commands & 7 // both sides have sent the same number of frames
 	r.send(number<<4|number, ashWhitened(append([]byte{r.commands}, command...))...)
 	for {
 		switch frame := r.receive(); {
@@ -176,7 +176,7 @@ func (r *assistedRadio) receive() (body []byte) {
 	return body[:len(body)-2]
 }
 
-// ashWhitened returns the data of a frame as it is on the line, or the reverse.
+// ashWhitened applies ASH data randomization, which is its own inverse.
 func ashWhitened(data []byte) []byte {
 	out, noise := bytes.Clone(data), byte(0x42)
 	for i := range out {

@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPublishOptionsWithRelease makes Modbus buses by command alone. The agent goes back to 0.2.0, which keeps the
-// devices and writes the state again. After the update they are buses again.
+// TestPublishOptionsWithRelease publishes two Modbus buses by command, and downgrades the agent to 0.2.0, which
+// treats them as plain devices and rewrites the state. After the upgrade, they must be buses again.
 func TestPublishOptionsWithRelease(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -73,12 +73,12 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	wait.For(t, "a value by Modbus TCP", func() error { return master.Read(200, 3) })
 }
 
-// TestPublishStandby: two hosts that publish one gateway with --standby make one device.
+// TestPublishStandby checks that a gateway published with --standby on two hosts appears as a single device.
 func TestPublishStandby(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	network, secret := lab.NewNetwork(t, "gateway", "a", "b"), lab.NewSecret(t)
-	var gateway net.Listener // the kernel accepts its connections
+	var gateway net.Listener // no Accept loop is needed; the kernel completes the connections
 	at := network.Host("gateway")
 	if err := at.Do(func() (err error) { gateway, err = net.Listen("tcp", at.Addr.String()+":23"); return err }); err != nil {
 		t.Fatal(err)

@@ -14,19 +14,20 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// registryProgram returns the path of a container registry in memory. Its argument is IP:PORT.
+// registryProgram builds an in-memory container registry and returns its path. The binary takes IP:PORT as its
+// argument.
 func registryProgram(tb testing.TB) string {
 	return lab.Built(tb, "registry", func(path string) *exec.Cmd {
 		return lab.Go(tb, "-C", "deploy/release", "build", "-o", path, "./internal/registry")
 	})
 }
 
-// pushCommand does what make push does with the release in dist.
+// pushCommand returns the command that `make push` runs for the release in dist.
 func pushCommand(tb testing.TB, dist, registry string) *exec.Cmd {
 	return exec.Command(releaseProgram(tb), "-push", "-root", lab.Root(tb), "-out", dist, "-registry", registry)
 }
 
-// startRegistry starts a registry on loopback that wants a login, and returns its address.
+// startRegistry starts a loopback registry that requires a login, and returns its address.
 func startRegistry(t *testing.T, login string) string {
 	cmd := exec.CommandContext(t.Context(), registryProgram(t), "127.0.0.1:0")
 	cmd.Env = []string{"LOGIN=" + login}
@@ -45,8 +46,8 @@ func startRegistry(t *testing.T, login string) string {
 	return strings.TrimSpace(address)
 }
 
-// TestPush pushes the release to a registry with a login and plain HTTP. Helm gets the chart from
-// there, and that chart names the image there.
+// TestPush pushes the release to a plain HTTP registry that requires a login. Helm must be able to pull the chart,
+// and the chart must refer to the image in that registry.
 func TestPush(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "helm")

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// plugIn shows /dev/ttyACM0 as a Z-Wave stick in the /sys of a machine.
+// plugIn is a script that fakes the sysfs entries of a Z-Wave stick at /dev/ttyACM0.
 const plugIn = `set -e
 usb=/stick/usb1/1-1
 tty=$usb/1-1:1.0/tty/ttyACM0
@@ -32,10 +32,10 @@ var (
 	fingerprint  = regexp.MustCompile(`[0-9a-f]{4}(-[0-9a-f]{4}){3}`)
 )
 
-// step is a command of docs/getting-started.md with the output that it shows.
+// step is a command from the manual, with its expected output.
 type step struct{ machine, command, output string }
 
-// firstSteps returns the commands of that page.
+// firstSteps returns the commands in docs/getting-started.md.
 func firstSteps(t *testing.T) (steps []step) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(lab.Root(t), "docs", "getting-started.md"))
@@ -57,9 +57,9 @@ func firstSteps(t *testing.T) (steps []step) {
 	return steps
 }
 
-// TestReadme installs the package on two fresh machines, types docs/getting-started.md with Enter
-// at each question, and compares what is printed with what the page shows. Then an application
-// on the second machine speaks with the stick on the first.
+// TestReadme installs the package on two fresh machines, runs the commands in docs/getting-started.md with the
+// default answers, and compares their output with the page. A program on the second machine must then be able to
+// use the stick on the first.
 func TestReadme(t *testing.T) {
 	t.Parallel()
 	steps := firstSteps(t)

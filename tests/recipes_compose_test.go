@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// standIns replaces the recipe's images with an empty one that runs the host's Node.js. The mounts
-// and variables stay those of the page. Each library gets its commands from the container's input.
+// standIns replaces the recipe's images with an empty one that runs the host's Node.js, but keeps the recipe's
+// mounts and variables. Each script reads commands from its container's stdin.
 const standIns = `
 x-stand-in: &stand-in
   image: empty
@@ -40,8 +40,8 @@ services:
     command: [sh, -c, 'node /clients/zwave_driver.cjs $$ZWAVE_PORT /usr/src/app/store 0']
 `
 
-// playCompose runs the page's Compose file by Docker, on a Debian whose agent is a service of systemd.
-// zigbee-herdsman must get a report from its stick, and Z-Wave JS must switch a device.
+// playCompose runs the recipe's Compose file with Docker, on a Debian system where the agent is a systemd service.
+// zigbee-herdsman must receive a report from its stick, and Z-Wave JS must switch a device.
 func playCompose(t *testing.T, r *recipe) {
 	shed, modules := r.newHost("shed"), nodeModules(t)
 	shed.plug("ttyACM0", startStick(t, shed.host, modules, 5555).Path, "0658:0200", "")
@@ -51,7 +51,7 @@ func playCompose(t *testing.T, r *recipe) {
 		"/clients": filepath.Join(lab.Root(t), "tests", "clients"), "/modules/zwave/node_modules": modules, "/modules/zigbee/node_modules": zigbeeModules(t),
 	})
 	r.shells["server"] = func(line string) *exec.Cmd { return server.Command("sh", "-c", "cd /root; "+line) }
-	server.MustRun("mkdir", "-p", "/etc/serialspan", "/etc/docker", "/usr/src/app/store") // the last is a mount point in the stand-in
+	server.MustRun("mkdir", "-p", "/etc/serialspan", "/etc/docker", "/usr/src/app/store") // the last one is a mount point in the Z-Wave container
 	server.Copy(lab.Program(t), "/usr/bin/serialspan")
 	server.Copy(r.secret, "/etc/serialspan/cluster.secret")
 	server.Write("/etc/serialspan/serialspan.yaml", fmt.Sprintf("node: {name: server}\ncluster: {secret_file: cluster.secret, join: [%s]}\n", shed.host.Addr))
@@ -67,7 +67,7 @@ systemctl start docker; tar -C / -c bin $(cd /; ls -d lib*) | docker import - em
 	r.run("docker compose up")
 	for service, want := range map[string]string{"zigbee2mqtt": "0 report ", "zwave-js-ui": "write 0"} {
 		file := server.Path(strings.TrimSpace(server.MustRun("docker", "inspect", "--format={{.LogPath}}", "root-"+service+"-1")))
-		wait.Within(t, service, 3*time.Minute, func() error { // Compose restarts a library that gives up
+		wait.Within(t, service, 3*time.Minute, func() error { // allow time for Compose to restart a script that fails
 			if log, err := os.ReadFile(file); !strings.Contains(string(log), want) {
 				return fmt.Errorf("its log lacks %q (%v):\n%s", want, err, log)
 			}

@@ -17,7 +17,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// playESP32 flashes a simulated board. SERIALSPAN_TEST_ESPTOOL names a real esptool, in place of the stand-in.
+// playESP32 flashes a simulated board. Set SERIALSPAN_TEST_ESPTOOL to use a real esptool instead of
+// clients/esp_flash.py.
 func playESP32(t *testing.T, r *recipe) {
 	port, shed := lab.NewUART(t, 0, (&esp32{baud: 115200}).see), r.newHost("shed")
 	shed.plug("ttyUSB0", port.Path, "10c4:ea60", "CP2102 USB to UART Bridge Controller")
@@ -39,14 +40,14 @@ func playESP32(t *testing.T, r *recipe) {
 	r.console("hello from the new firmware")
 }
 
-// esp32 is a development board. It is in reset while only RTS is on, and starts its bootloader if
-// only DTR is on right after that. Its firmware answers each byte with the first line of its flash.
-// The bootloader has as much of Espressif's serial protocol as esptool needs to write one image.
+// esp32 simulates a development board. It is held in reset while only RTS is on, and enters its bootloader if only
+// DTR is on right after that. Its firmware responds to any input with the first line of its flash. The bootloader
+// implements just enough of Espressif's protocol for esptool to write one image.
 type esp32 struct {
 	isInReset, isInBootloader bool
 	baud                      uint32
 	input, deflated, flash    []byte
-	firmware                  []byte // the flash at the last start
+	firmware                  []byte // flash content at the last boot
 }
 
 func (b *esp32) see(e lab.UARTEvent) (answer []byte) {
@@ -78,7 +79,7 @@ var (
 	slipDecoder = strings.NewReplacer("\xdb\xdc", "\xc0", "\xdb\xdd", "\xdb")
 )
 
-// serve carries out one command of the bootloader.
+// serve handles one bootloader command.
 func (b *esp32) serve(command byte, data []byte) []byte {
 	const (
 		memoryEnd, sync, readRegister, changeBaud      = 0x06, 0x08, 0x0a, 0x0f
@@ -94,10 +95,10 @@ func (b *esp32) serve(command byte, data []byte) []byte {
 	case sync:
 		return bytes.Repeat(reply(1, 0, 0, 0, 0), 8)
 	case securityInfo:
-		return reply(0, 1, 5, 0, 0) // this chip does not know the command
+		return reply(0, 1, 5, 0, 0) // unsupported on this chip
 	case readRegister:
 		return reply(registers[binary.LittleEndian.Uint32(data)], 0, 0, 0, 0)
-	case memoryEnd: // esptool's own loader starts, and greets
+	case memoryEnd: // esptool's stub loader starts and sends its greeting
 		return append(reply(0, 0, 0, 0, 0), frame([]byte("OHAI"))...)
 	case changeBaud:
 		b.baud = binary.LittleEndian.Uint32(data)
@@ -107,7 +108,7 @@ func (b *esp32) serve(command byte, data []byte) []byte {
 		b.deflated = append(b.deflated, data[16:]...)
 	case flashHash:
 		if image, err := zlib.NewReader(bytes.NewReader(b.deflated)); err == nil {
-			b.flash, _ = io.ReadAll(image) // a damaged image has another hash
+			b.flash, _ = io.ReadAll(image) // the hash check catches a corrupt image
 		}
 		hash := md5.Sum(b.flash)
 		return reply(0, append(hash[:], 0, 0)...)

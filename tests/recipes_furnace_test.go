@@ -16,7 +16,7 @@ import (
 // playFurnace: a program opens its port once, and sends a frame ten times a second. One outage is shorter than
 // the hold time, and one is longer. No old frame may reach the bus, and the program must continue after both.
 func playFurnace(t *testing.T, r *recipe) {
-	// max_stale is 1 s, and a frame in flight can add to that. Without the key, frames arrive 12 s late.
+	// max_stale is 1 s, plus the time in flight. Without max_stale, frames would arrive 12 s late.
 	const tooOld = 6 * time.Second
 	shed, bus := r.newHost("shed"), lab.NewTTY(t)
 	shed.plugNumbered("ttyUSB0", bus.Path, ftdi, "RS-485 adapter", "A1B2C3D4")

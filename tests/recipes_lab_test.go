@@ -22,14 +22,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// recipe is one section of docs/recipes.md or docs/repairs.md, which a test types on its hosts.
+// recipe is a section of docs/recipes.md or docs/repairs.md whose commands a test runs.
 type recipe struct {
 	manual.Page
 	t       *testing.T
-	steps   []step // those not typed yet
+	steps   []step // the commands not yet run
 	network *lab.Network
 	secret  string
-	// shells has a function for each host that returns the command for a line of the page.
+	// shells maps each host to a function that builds the command for a shell line.
 	shells map[string]func(line string) *exec.Cmd
 }
 
@@ -38,7 +38,7 @@ func newRecipe(t *testing.T, section string) *recipe {
 	return newSection(t, manual.RecipesPage, section, "shed", "server")
 }
 
-// newSection reads a section of a page. The test fails unless it types all commands of the section.
+// newSection parses a section of a manual page. The test fails unless it runs all of the section's commands.
 func newSection(t *testing.T, page, section string, hosts ...string) *recipe {
 	r := &recipe{
 		Page: manual.Parse(page, section), t: t, shells: map[string]func(string) *exec.Cmd{},
@@ -61,7 +61,7 @@ func newSection(t *testing.T, page, section string, hosts ...string) *recipe {
 	return r
 }
 
-// next returns the page's next command, which must contain a word.
+// next consumes and returns the section's next command, which must contain word.
 func (r *recipe) next(word string) step {
 	r.t.Helper()
 	if len(r.steps) == 0 || !strings.Contains(r.steps[0].command, word) {
@@ -72,13 +72,13 @@ func (r *recipe) next(word string) step {
 	return s
 }
 
-// run types the next command once. It must succeed, and print what the page shows.
+// run runs the next command, and checks that it succeeds with the documented output.
 func (r *recipe) run(word string) {
 	r.t.Helper()
 	r.runWith(word, nil)
 }
 
-// runWith is run with a standard input. It returns what the command has printed.
+// runWith is like run, but takes stdin and returns the output.
 func (r *recipe) runWith(word string, stdin io.Reader) string {
 	r.t.Helper()
 	s := r.next(word)
@@ -95,7 +95,7 @@ func (r *recipe) runWith(word string, stdin io.Reader) string {
 	return string(out)
 }
 
-// await types the next command, which changes nothing, until it prints what the page shows.
+// await repeats the next command until it prints the documented output. The command must have no side effects.
 func (r *recipe) await(word string) {
 	r.t.Helper()
 	s := r.next(word)
@@ -120,7 +120,7 @@ func (r *recipe) file(label string, value any) string {
 	return r.Blocks[i].Text
 }
 
-// quoted returns the groups of a pattern in the section's sentences and tables.
+// quoted returns the submatches of a pattern in the section's prose.
 func (r *recipe) quoted(pattern string) []string {
 	r.t.Helper()
 	m := regexp.MustCompile(pattern).FindStringSubmatch(r.Prose)
@@ -149,14 +149,14 @@ func (s step) compare(printed string) error {
 
 // recipeHost is a host with a /dev and a /sys of its own, so that the page's paths need no change.
 type recipeHost struct {
-	*lab.Agent // from start on
+	*lab.Agent // set by start
 
 	r    *recipe
 	host *lab.Host
-	home string // where commands run; they also find programs there
-	pid  string // of a process that keeps the mounts
+	home string // working directory for commands, and first entry in PATH
+	pid  string // a process that keeps the mount namespace alive
 
-	settings lab.Settings // replace whole sections of those that start writes
+	settings lab.Settings // overrides whole sections of the default configuration
 }
 
 // ownDevices runs in the mount namespace that "ip netns exec" makes. Its /dev is not sticky, because a
@@ -174,7 +174,7 @@ mkdir -p /sys/class/tty
 echo mounts are made
 exec sleep infinity`
 
-// newHost makes a host of the section, without an agent.
+// newHost sets up a host without starting its agent.
 func (r *recipe) newHost(name string) *recipeHost {
 	r.t.Helper()
 	h := &recipeHost{r: r, host: r.network.Host(name), home: r.t.TempDir()}
@@ -186,10 +186,11 @@ func (r *recipe) newHost(name string) *recipeHost {
 	return h
 }
 
-// install gives the host a program that runs a command with its own arguments.
+// install adds a wrapper script to the host's PATH that passes its arguments to command.
 func (h *recipeHost) install(name, command string) {
 	h.r.t.Helper()
-	// A shell writes it. If this process had it open for writing during a fork, it could not be run.
+	// Write the script from a shell. If this process had it open during a concurrent fork, running it would fail
+	// with ETXTBSY.
 	h.must(`printf '#!/bin/sh\nexec %s "$@"\n' "$1" >"$0"; chmod +x "$0"`, name, command)
 }
 
@@ -230,7 +231,7 @@ func (h *recipeHost) must(script string, args ...string) {
 	}
 }
 
-// plug shows a PTY as a USB stick. ids is "VID:PID".
+// plug makes a PTY appear as a USB stick. ids is "VID:PID".
 func (h *recipeHost) plug(name, pty, ids, product string) {
 	h.r.t.Helper()
 	h.plugNumbered(name, pty, ids, product, "")
@@ -255,7 +256,7 @@ mount --bind $1 /dev/$0
 ln -s $tty /sys/class/tty/$0`, name, pty, ids, product, serial)
 }
 
-// open opens a link of the host as a program does.
+// open opens the PTY behind a symlink in the host's mount namespace.
 func (h *recipeHost) open(link string) *os.File {
 	h.r.t.Helper()
 	pty, err := os.Readlink(filepath.Join("/proc", h.pid, "root", link))
@@ -265,8 +266,8 @@ func (h *recipeHost) open(link string) *os.File {
 	return lab.OpenTTY(h.r.t, pty)
 }
 
-// console types the next command at a terminal, and presses Enter until the device has answered with a
-// text. Then it presses Ctrl-A Ctrl-X.
+// console runs the next command on a terminal, and presses Enter until the device prints answer. It then quits
+// with Ctrl-A Ctrl-X.
 func (r *recipe) console(answer string) {
 	r.t.Helper()
 	s, terminal, screen := r.next("console"), lab.NewTTY(r.t), &lab.Buffer{}
@@ -291,7 +292,7 @@ func (r *recipe) console(answer string) {
 	r.t.Logf("%s$ %s\n%s", s.machine, s.command, screen)
 }
 
-// awaitPrinted waits until a text contains another. A hang-up alone takes 30 s.
+// awaitPrinted waits until the result of text contains want.
 func awaitPrinted(t *testing.T, what string, text func() string, want string) {
 	t.Helper()
 	wait.For(t, what, wait.Every(500*time.Millisecond, func() error {

@@ -20,10 +20,10 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// siteReading is what each meter of the page sends.
+// siteReading is the reading that every simulated meter sends.
 const siteReading = "1-0:1.7.0(00.424*kW)"
 
-// playManySites types docs/many-sites.md on a cloud server and three sites behind symmetric NAT.
+// playManySites follows docs/many-sites.md on a cloud server and three sites behind symmetric NAT.
 func playManySites(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "unshare", "setpriv", "wget")
@@ -96,7 +96,8 @@ const serverAddress, spareAddress = "203.0.113.10", "198.18.20.10"
 // firstNodeID finds a NodeID in the output of a command with --json.
 var firstNodeID = regexp.MustCompile(`"id": "(\w+)"`)
 
-// makeSpareIdentity returns the NodeID and the line that the page says to keep. The host then counts as a different machine.
+// makeSpareIdentity creates an identity, and returns its NodeID and the seed line that the manual says to back up.
+// It then wipes the host and changes its machine ID.
 func makeSpareIdentity(h *serviceHost) (nodeID, seed string) {
 	h.must("serialspan init --name spare")
 	h.boot()
@@ -159,7 +160,7 @@ func playJob(r *recipe, server, garage *serviceHost) {
 	answering.Go(func() {
 		var request string
 		if _, err := fmt.Fscanln(board, &request); err == nil {
-			_, _ = fmt.Fprintln(board, request, "passed") // the job checks it
+			_, _ = fmt.Fprintln(board, request, "passed") // the job fails if this write does
 		}
 	})
 	defer answering.Wait()
@@ -197,7 +198,7 @@ func (r *recipe) texts(label string) (texts []string) {
 	return texts
 }
 
-// serviceHost has a hostname of its own, and a stand-in for the service.
+// serviceHost is a host with its own hostname. Its boot and stop methods replace the system service.
 type serviceHost struct {
 	freshHost
 	hostname string
@@ -211,7 +212,7 @@ func newServiceHost(r *recipe, name string) *serviceHost {
 	return h
 }
 
-// resolveHubTo stands in for the DNS record of the page's hub.
+// resolveHubTo simulates the hub's DNS record with /etc/hosts.
 func (h *serviceHost) resolveHubTo(address string) {
 	h.must(`echo "$0 hub.example.com" >/etc/hosts`, address)
 }
@@ -268,7 +269,7 @@ type exampleWorker struct {
 	t *testing.T
 }
 
-// startWorker builds the example as the page says, and types the next command.
+// startWorker builds the example worker as documented, and starts it with the page's next command.
 func startWorker(r *recipe, h *serviceHost) exampleWorker {
 	h.install("worker", lab.Built(r.t, "worker", func(path string) *exec.Cmd {
 		return lab.Go(r.t, "build", "-o", path, r.quoted("`go build (.*?)`")[0])

@@ -10,7 +10,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestRecipeWhyItStopped brings about each cause of the recipe's table, and finds its words among the events.
+// TestRecipeWhyItStopped triggers each cause in the recipe's table, and checks that the events contain the quoted
+// text.
 func TestRecipeWhyItStopped(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "nsenter")
@@ -39,14 +40,14 @@ func TestRecipeWhyItStopped(t *testing.T) {
 	r.await("status")
 	awaitPrinted(t, "the hang-up", events, "was hung up")
 	shed.plug("ttyACM0", lab.NewTTY(t).Path, zwave, "")
-	// No kernel announces this stick. The table's command also makes the agent list its ports.
+	// The fake stick causes no uevent, but the publish command makes the agent rescan its ports.
 	shed.MustRun(strings.Fields(r.quoted("`sudo serialspan (publish [^`]*--hold[^`]*)`")[0])...)
 	r.await("events")
 
 	server.WaitDevice("shed-zwave")
 	program := use()
 	awaitPrinted(t, "the silence", func() string {
-		_, _ = program.Write([]byte{0x01, 0x03, 0x00, 0x15, 0xe9}) // asks for the stick's version, in vain
+		_, _ = program.Write([]byte{0x01, 0x03, 0x00, 0x15, 0xe9}) // a version request that gets no response
 		return events()
 	}, "is silent")
 	port, err := shed.Client().OpenPort(t.Context(), "shed-zwave", client.PortOptions{Take: client.TakeForce})

@@ -23,9 +23,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestRecipes types docs/many-sites.md and each section of docs/recipes.md on fresh hosts, compares
-// the output with the page, and has programs use the result.
-// docs/development/testing.md lists the stand-ins.
+// TestRecipes follows docs/many-sites.md and each section of docs/recipes.md on fresh hosts. It compares the
+// output with the page, and then uses the resulting setup. docs/development/testing.md lists what is simulated.
 func TestRecipes(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -54,7 +53,8 @@ func TestRecipes(t *testing.T) {
 	}
 }
 
-// TestArchRecipesHold: ser2net loses nothing in an outage of 30 s, so neither may a program that can wait.
+// TestArchRecipesHold checks that recipes for delay-tolerant programs set a hold time of at least a minute.
+// ser2net survives a 30 s outage, so they should too.
 func TestArchRecipesHold(t *testing.T) {
 	t.Parallel()
 	sections := recipeSections(t)
@@ -69,13 +69,13 @@ func TestArchRecipesHold(t *testing.T) {
 	}
 }
 
-// stoppedRecipe has a test of its own, because that waits for over a minute.
+// stoppedRecipe has a separate test, because it takes over a minute.
 const stoppedRecipe = "Finding out why it stopped"
 
-// recipeSections returns the sections of the page by their titles.
+// recipeSections returns the sections of docs/recipes.md, keyed by title.
 func recipeSections(t *testing.T) map[string]string { return pageSections(t, manual.RecipesPage) }
 
-// pageSections returns the sections of any page by their titles.
+// pageSections returns the sections of a manual page, keyed by title.
 func pageSections(t *testing.T, path string) map[string]string {
 	page, err := os.ReadFile(filepath.Join(lab.Root(t), path))
 	if err != nil {
@@ -89,7 +89,7 @@ func pageSections(t *testing.T, path string) map[string]string {
 	return sections
 }
 
-// TestArchRecipeOutputBites: output that differs from the page fails a recipe.
+// TestArchRecipeOutputBites checks that step.compare rejects output that differs from the page.
 func TestArchRecipeOutputBites(t *testing.T) {
 	t.Parallel()
 	s := step{output: "Jan  1 03:00:00  shed  gone\n   for 15 s\n…\nback\n"}
@@ -105,10 +105,11 @@ func TestArchRecipeOutputBites(t *testing.T) {
 	}
 }
 
-// ftdi are the USB IDs of an adapter that does not say which device is behind it.
+// ftdi is the VID:PID of a generic USB serial adapter.
 const ftdi = "0403:6001"
 
-// playMeter has three programs read at once, two of them by TCP. Each must get ten telegrams in a row.
+// playMeter reads a meter from three programs at once, two of them over TCP. Each must receive ten consecutive
+// telegrams.
 func playMeter(t *testing.T, r *recipe) {
 	const telegram = "/LAB5\\meter\r\n\r\n1-0:1.8.1(%010d*kWh)\r\n1-0:1.7.0(00.424*kW)\r\n!\r\n"
 	shed, meter := r.newHost("shed"), lab.NewTTY(t)
@@ -134,7 +135,7 @@ func playMeter(t *testing.T, r *recipe) {
 
 	address := r.quoted("`socket://(.*?):(.*?)`")
 	link := r.quoted("serial port \\| Use `(.*?)`")[0]
-	server.WaitAttachment(link, client.AttachmentReady) // the agent has seen the end of grep
+	server.WaitAttachment(link, client.AttachmentReady) // wait until the agent has noticed that grep exited
 	programs := []lab.End{server.open(link)}
 	for range 2 {
 		var conn net.Conn
@@ -165,7 +166,8 @@ func playMeter(t *testing.T, r *recipe) {
 	}
 }
 
-// playInverter polls with mbpoll by evcc's settings, and meanwhile with pymodbus by Home Assistant's.
+// playInverter polls an inverter from two clients at once: mbpoll with the recipe's evcc settings, and pymodbus
+// with its Home Assistant settings.
 func playInverter(t *testing.T, r *recipe) {
 	shed, server := r.newHost("shed").start(), r.newHost("server").start()
 	shed.must("ip address add 192.168.1.40/32 dev lo")
@@ -173,7 +175,7 @@ func playInverter(t *testing.T, r *recipe) {
 	r.run("publish")
 	server.WaitDevice("inverter")
 	r.run("attach")
-	r.await("mbpoll") // it waits only a second for the answer
+	r.await("mbpoll") // retry, because mbpoll times out after one second
 
 	var evcc struct {
 		Meters []struct{ Host, Port, ID string }
@@ -273,7 +275,8 @@ func serveInverter(t *testing.T, host *lab.Host, address string) *atomic.Int32 {
 	return &connections
 }
 
-// playConsole: the switch prints while nobody is connected, and the agent of its host restarts before morning.
+// playConsole checks that output printed while no client is connected is still in the history after the owner
+// restarts.
 func playConsole(t *testing.T, r *recipe) {
 	port := lab.NewUART(t, 0, func(e lab.UARTEvent) []byte {
 		if e.Line.Baud != 9600 || !strings.Contains(e.Bytes, "\r") {

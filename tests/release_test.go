@@ -20,8 +20,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// releaseHere returns a folder with the release for this machine alone, of another version
-// than the newest if one is named. Tests share it.
+// releaseHere builds a release for this architecture, and returns its directory, which tests share. An empty
+// version means the newest in the changelog.
 func releaseHere(tb testing.TB, version string) string {
 	tb.Helper()
 	return lab.Built(tb, "release"+version, func(out string) *exec.Cmd {
@@ -52,8 +52,8 @@ func releaseCommand(tb testing.TB, root, out, version string) *exec.Cmd {
 	return exec.Command(releaseProgram(tb), "-root", root, "-out", out, "-version", version, "-only", debianArch())
 }
 
-// TestRelease makes the release again from a copy of the source, and gets the same bytes.
-// make release checks the same for all architectures.
+// TestRelease checks that building the release from a copy of the source gives identical files. `make release`
+// checks the same for all architectures.
 func TestRelease(t *testing.T) {
 	t.Parallel()
 	first, second := releaseHere(t, ""), filepath.Join(t.TempDir(), "dist")
@@ -81,8 +81,8 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// TestReleaseLicenses: the image, the Talos extension and the app have our license, and the notices of the modules.
-// Their program is built like that of make build.
+// TestReleaseLicenses checks that the image, the Talos extension and the app include the license and third-party
+// notices, and that their binary has the same build settings as `make build`.
 func TestReleaseLicenses(t *testing.T) {
 	t.Parallel()
 	license, err := os.ReadFile("../LICENSE")

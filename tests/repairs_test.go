@@ -23,8 +23,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestRepairs types each section of docs/repairs.md on fresh hosts, and checks what the page promises.
-// It does the same for the sections of docs/cluster.md that have a transcript, and for guestRecipe.
+// TestRepairs follows each section of docs/repairs.md on fresh hosts, and checks the documented result. It also
+// covers guestRecipe and the sections of docs/cluster.md that have a transcript.
 func TestRepairs(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -55,13 +55,13 @@ func TestRepairs(t *testing.T) {
 	}
 }
 
-// guestRecipe is a section of docs/recipes.md. TestRepairs plays it, because it needs a third host.
+// guestRecipe is a section of docs/recipes.md. It runs under TestRepairs, because it needs a third host.
 const guestRecipe = "One console for a guest"
 
 // repair is one section of docs/repairs.md.
 type repair struct{ *recipe }
 
-// newRepair reads a section. The page shortens the output, so any text may stand around each of its lines.
+// newRepair parses a section. The page abridges its output, so extra text is allowed around each line.
 func newRepair(t *testing.T, section string) repair {
 	r := repair{newSection(t, manual.RepairsPage, section, "shed", "server", "garage", "guest")}
 	for i, s := range r.steps {
@@ -70,7 +70,7 @@ func newRepair(t *testing.T, section string) repair {
 	return r
 }
 
-// fill replaces a placeholder in the steps that are left.
+// fill replaces a placeholder in the remaining steps.
 func (r repair) fill(placeholder, value string) {
 	for i, s := range r.steps {
 		r.steps[i].command, r.steps[i].output = strings.ReplaceAll(s.command, placeholder, value), strings.ReplaceAll(s.output, placeholder, value)
@@ -107,7 +107,7 @@ func (h *recipeHost) plugSerial(name, serial string) *lab.TTY {
 	return tty
 }
 
-// unplug takes a stick away. No kernel announces that, so the agent sees it when it next lists its ports.
+// unplug removes a stick. There is no uevent, so the agent notices only at its next port scan.
 func (h *recipeHost) unplug(name string) {
 	h.r.t.Helper()
 	h.must("rm /sys/class/tty/$0; umount --lazy /dev/$0; rm /dev/$0", name)
@@ -131,7 +131,7 @@ func (h *recipeHost) configure(text string) {
 	}
 }
 
-// awaitOutput waits until a command prints a text.
+// awaitOutput repeats a command until its output contains want.
 func (h *recipeHost) awaitOutput(want string, args ...string) {
 	h.r.t.Helper()
 	awaitPrinted(h.r.t, strings.Join(args, " ")+" on "+h.Name, func() string {
@@ -150,7 +150,7 @@ func (h *recipeHost) use(link string, device lab.End) *os.File {
 	return program
 }
 
-// wantRefused fails the test unless the owner refuses a device to the host, for its allow.
+// wantRefused checks that the device's allow list prevents this host from opening it.
 func (h *recipeHost) wantRefused(device string) {
 	h.r.t.Helper()
 	h.awaitOutput(device, "devices")
@@ -163,7 +163,7 @@ func (h *recipeHost) wantRefused(device string) {
 	}
 }
 
-// awaitMembers waits until exactly these other hosts are members for an agent.
+// awaitMembers waits until the agent lists exactly these members, ignoring itself and removed hosts.
 func awaitMembers(t *testing.T, agent *client.Client, want ...identity.NodeID) {
 	t.Helper()
 	wait.For(t, "the members", func() error {
@@ -187,7 +187,8 @@ func runningID(t *testing.T, agent *client.Client) (id identity.NodeID) {
 	return id
 }
 
-// playDeadStick: the new stick has the old one's line and its allow, and the attachment leads to it.
+// playDeadStick replaces a stick. The new one must inherit the line settings and allow list, and work with the
+// existing attachment.
 func playDeadStick(t *testing.T, r repair) {
 	const link = "/dev/serialspan/lock"
 	shed := r.newHost("shed")
@@ -213,7 +214,7 @@ func playDeadStick(t *testing.T, r repair) {
 	shed.awaitOutput("9600n81", "ports")
 }
 
-// playRename: the program gets the device at its old path, and the events from before are kept.
+// playRename renames a device in use. It must stay reachable at its old path, and its events must show the rename.
 func playRename(t *testing.T, r repair) {
 	const link = "/dev/serialspan/meter"
 	shed, server, meter := r.publishMeter()
@@ -228,8 +229,9 @@ func playRename(t *testing.T, r repair) {
 	server.awaitOutput("renamed", "events", "p1")
 }
 
-// publishMeter starts shed with the device "meter", and then server. It returns when shed's journal knows the
-// meter, for only then is a change of it an event. The look that finds server has also found the meter.
+// publishMeter starts shed with the device "meter", and then server. Changes to the meter are recorded only once
+// shed's event journal has seen it. The journal polls members and devices together, so publishMeter waits for the
+// event about server.
 func (r repair) publishMeter() (shed, server *recipeHost, meter *lab.TTY) {
 	r.t.Helper()
 	shed = r.newHost("shed")
@@ -242,7 +244,8 @@ func (r repair) publishMeter() (shed, server *recipeHost, meter *lab.TTY) {
 	return shed, server, meter
 }
 
-// playGuest: the guest gets nothing at first, then only the console, and then loses that in the midst of a session.
+// playGuest checks that a guest starts without access, can be granted just the console, and loses its session when
+// that is revoked.
 func playGuest(t *testing.T, r repair) {
 	const link = "/dev/serialspan/switch"
 	shed, server, meter := r.publishMeter()
@@ -270,13 +273,13 @@ func playGuest(t *testing.T, r repair) {
 	guest.wantRefused("switch")
 }
 
-// system is the host shed as a Debian, with the service installed and a Z-Wave stick without a serial number.
+// system is the host shed running Debian, with the service installed and a Z-Wave stick that has no serial number.
 type system struct {
 	installedMachine
 	stick *lab.TTY
 }
 
-// newSystem starts shed with a new SD card, on the board with a serial number.
+// newSystem boots a fresh installation of shed on the board with the given serial number.
 func (r repair) newSystem(board string) system {
 	r.t.Helper()
 	stick := lab.NewTTY(r.t)
@@ -304,7 +307,7 @@ const (
 	zwaveLink               = "/dev/serialspan/shed-zwave"
 )
 
-// firstSystem returns shed as a member, and server, where a program has used shed's stick.
+// firstSystem sets up shed and server as a cluster, and uses shed's stick once from server.
 func (r repair) firstSystem() (system, *recipeHost) {
 	r.t.Helper()
 	shed := r.newSystem(firstBoard)
@@ -319,7 +322,7 @@ func (r repair) firstSystem() (system, *recipeHost) {
 	return shed, server
 }
 
-// serve has a program on server exchange bytes with the stick.
+// serve checks that a program on server can exchange data with the stick.
 func (s system) serve(server *recipeHost) {
 	server.r.t.Helper()
 	server.WaitDevice("shed-zwave")
@@ -327,7 +330,7 @@ func (s system) serve(server *recipeHost) {
 	server.WaitDevice("shed-zwave")
 }
 
-// die ends the system. Its agent leaves first, which spares the others half a minute of waiting for it.
+// die powers the system off. It stops the agent first, to avoid waiting about 30 s for failure detection.
 func (s system) die(server *recipeHost) {
 	server.r.t.Helper()
 	s.MustRun("systemctl", "stop", "serialspan")
@@ -382,7 +385,8 @@ func playRestore(t *testing.T, r repair) {
 	wantRestored()
 }
 
-// playReinstall: the program gets the stick of the new member, and only the old member is removed.
+// playReinstall reinstalls a host without a backup. Its stick must be usable again, and only its old identity may
+// be removed.
 func playReinstall(t *testing.T, r repair) {
 	shed, server := r.firstSystem()
 	old := runningID(t, shed.client())
@@ -401,7 +405,8 @@ func playReinstall(t *testing.T, r repair) {
 	shed.serve(server)
 }
 
-// playTakeOut: the removed host does not get the new secret, and keeps no file with the old one.
+// playTakeOut removes a host. It must not receive the new secret, and after the uninstall no file on it may
+// contain the old one.
 func playTakeOut(t *testing.T, r repair) {
 	shed, server := r.firstSystem()
 	serverSecret := r.secret

@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// newConsumerBy is newConsumer with a consumer of these options, and with shared devices. They are named
-// stick0, stick1 and so on.
+// newConsumerBy is like newConsumer, but takes the consumer's options and publishes shared devices named stick0,
+// stick1 and so on.
 func newConsumerBy(t *testing.T, o lab.AgentOptions, devices ...*lab.TTY) *restarted {
 	t.Helper()
 	s := &restarted{t: t, device: devices[0]}
@@ -63,8 +63,9 @@ func (s *restarted) wantSessions(n int) (all []client.Session) {
 	return all
 }
 
-// TestLastCloseOverRestarts: the session of a PTY ends with the last close and with no other, after a kill, an
-// update and a rollback. The agent has the slave open meanwhile, and the service manager must never get that.
+// TestLastCloseOverRestarts checks that a PTY's session ends on the last close, and not before, across crashes,
+// upgrades and downgrades. The agent keeps the PTY's slave open too, and must never pass that descriptor to the
+// service manager.
 func TestLastCloseOverRestarts(t *testing.T) {
 	t.Parallel()
 	withReleases(t, "0.2.0", func(t *testing.T, before, now string) {
@@ -115,8 +116,9 @@ func TestLastCloseOverRestarts(t *testing.T) {
 	})
 }
 
-// TestManyPTYs opens 200 PTYs at once, which is more than the agent can see the order of calls for. All carry
-// bytes and end with their close, and the status says where the agent had to guess.
+// TestManyPTYs opens 200 PTYs, more than the agent can track the order of writes and setting changes for. All must
+// carry data and end their session on close. Status must report the PTY for which the agent had to guess the
+// order.
 func TestManyPTYs(t *testing.T) {
 	t.Parallel()
 	const many, perDevice = 200, 10

@@ -21,9 +21,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestRestart restarts the consumer's agent under traffic, by a service manager
-// that keeps files. The application has the PTY open all the time and must not
-// notice.
+// TestRestart restarts the consumer's agent under traffic, with a service manager that stores its file
+// descriptors. The program keeps its PTY open and must lose no data.
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	s := newRestarted(t, lab.NewManager(t))
@@ -50,8 +49,8 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// TestRestartAfterKill is TestRestart with an agent that crashes: what was on
-// its way is lost and counted, nothing comes twice, and the PTY stays.
+// TestRestartAfterKill is like TestRestart, but kills the agent. Data in flight is lost and must be reported as a
+// gap. Nothing may be duplicated, and the PTY must stay open.
 func TestRestartAfterKill(t *testing.T) {
 	t.Parallel()
 	s := newRestarted(t, lab.NewManager(t))
@@ -69,7 +68,7 @@ func TestRestartAfterKill(t *testing.T) {
 	if there.missing()+back.missing()+there.torn+back.torn == 0 {
 		t.Error("nothing was lost: the traffic is too thin to prove anything")
 	}
-	// Each agent knows of the kill before it; the last of the last.
+	// Each agent counts only the kill just before it, so the attachment shows only the last one.
 	if a := s.attachment(); a.Gaps == 0 {
 		t.Errorf("attachment %+v has no gap", a)
 	}
@@ -81,7 +80,7 @@ func TestRestartAfterKill(t *testing.T) {
 	}
 }
 
-// pipes are the input and the output of a program.
+// pipes combines a process's stdin and stdout.
 type pipes struct {
 	io.Writer
 	out *os.File
@@ -90,8 +89,8 @@ type pipes struct {
 func (p pipes) Read(b []byte) (int, error)           { return p.out.Read(b) }
 func (p pipes) SetReadDeadline(late time.Time) error { return p.out.SetReadDeadline(late) }
 
-// TestConsoleOutlivesItsAgent holds a console open over restarts of its own agent, and
-// over crashes: its session is with the owner of the device, so not a byte is lost.
+// TestConsoleOutlivesItsAgent keeps a console open while the local agent restarts and crashes. The console runs
+// its own session with the owner, so it must lose no data.
 func TestConsoleOutlivesItsAgent(t *testing.T) {
 	t.Parallel()
 	s := newConsumer(t, lab.NewManager(t))
@@ -135,7 +134,8 @@ func TestConsoleOutlivesItsAgent(t *testing.T) {
 	}
 }
 
-// TestRestartWithoutAttachment has the next agent find another configuration.
+// TestRestartWithoutAttachment deletes a stored attachment while the agent is stopped. The next agent must hang up
+// the PTY and remove its link.
 func TestRestartWithoutAttachment(t *testing.T) {
 	t.Parallel()
 	manager := lab.NewManager(t)
@@ -151,7 +151,7 @@ func TestRestartWithoutAttachment(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.consumer.Start()
-	// The agent releases the terminal at its start, not by a later timeout.
+	// The short limit proves that the agent releases the PTY at startup, not after a timeout.
 	wait.Within(t, "the terminal to be released", 10*time.Second, func() error {
 		if kept := manager.Kept(); len(kept) > 0 {
 			return fmt.Errorf("kept are %v", kept)
@@ -167,14 +167,14 @@ func TestRestartWithoutAttachment(t *testing.T) {
 	}
 }
 
-// application has a device open.
+// application is a program's end of an open device.
 type application interface {
 	io.ReadWriter
 	SetReadDeadline(time.Time) error
 }
 
-// restarted is an application that uses a device of another agent, and the
-// consumer's agent under a service manager.
+// restarted is the fixture for restart tests: an owner, a consumer, and a program that exchanges numbered lines
+// with the device.
 type restarted struct {
 	t              *testing.T
 	edge, consumer *lab.Agent
@@ -208,7 +208,7 @@ func newRestarted(t *testing.T, manager *lab.Manager) *restarted {
 	return s
 }
 
-// open attaches the device as a PTY and opens that.
+// open attaches the device as a PTY and opens it.
 func (s *restarted) open() {
 	t := s.t
 	t.Helper()
@@ -222,7 +222,7 @@ func (s *restarted) open() {
 	}
 }
 
-// traffic begins to send both ways.
+// traffic starts sending numbered lines in both directions.
 func (s *restarted) traffic() (there, back *numbers) {
 	s.there, s.back = newNumbers("to the device"), newNumbers("to the application")
 	for _, way := range []struct {
@@ -237,7 +237,7 @@ func (s *restarted) traffic() (there, back *numbers) {
 	return s.there, s.back
 }
 
-// flows waits until numbers sent after the call have come, both ways.
+// flows waits until lines sent after the call have arrived in both directions.
 func (s *restarted) flows(limit time.Duration) {
 	s.t.Helper()
 	until := []int64{s.there.sent.Load() + 10, s.back.sent.Load() + 10}
@@ -251,20 +251,20 @@ func (s *restarted) flows(limit time.Duration) {
 	})
 }
 
-// restart does so and returns how long the slower way was silent.
+// restart calls how, waits for data to flow again, and returns the longest interruption in either direction.
 func (s *restarted) restart(how func()) time.Duration {
 	s.t.Helper()
 	s.there.longest.Store(0)
 	s.back.longest.Store(0)
 	how()
-	s.flows(20 * time.Second) // before QUIC's idle timeout of 30 s ends the old connection
+	s.flows(20 * time.Second) // must not depend on QUIC's 30 s idle timeout
 	if target, err := os.Readlink(s.link); s.link != "" && (err != nil || target != s.node) {
 		s.t.Errorf("the link points to %q, %v, want %s", target, err, s.node)
 	}
 	return time.Duration(max(s.there.longest.Load(), s.back.longest.Load())).Round(time.Millisecond)
 }
 
-// finish stops the senders, and the receivers when all that can come has.
+// finish stops the senders, waits for their last lines to arrive, and stops the receivers.
 func (s *restarted) finish() {
 	s.t.Helper()
 	close(s.stop)
@@ -291,24 +291,24 @@ func (s *restarted) attachment() client.Attachment {
 	return all[0]
 }
 
-// numbers is one direction of traffic: lines with a number and its checksum, so
-// that each is known whatever is lost before it.
+// numbers is one direction of traffic. Each line has a sequence number and a checksum, so it can be verified even
+// if earlier data was lost.
 type numbers struct {
 	way     string
-	sent    atomic.Int64 // the last that was written
-	last    atomic.Int64 // the highest that came
+	sent    atomic.Int64 // last number written
+	last    atomic.Int64 // highest number received
 	bytes   atomic.Uint64
-	longest atomic.Int64 // pause between two that came, in ns
+	longest atomic.Int64 // longest pause between received lines, in ns
 	sending atomic.Bool
 
-	// Of the receiver, once it has ended.
+	// Owned by the receiver. Read these only after it has stopped.
 	came, doubled, reordered, torn int
 	seen                           map[int64]bool
 }
 
 func newNumbers(way string) *numbers { return &numbers{way: way, seen: map[int64]bool{}} }
 
-// numberPause is between two lines: 10 kB/s.
+// numberPause is the interval between lines, which gives 10 kB/s.
 const numberPause = 2 * time.Millisecond
 
 func (f *numbers) line(n int64) string {
@@ -352,7 +352,7 @@ func (f *numbers) receive(t *testing.T, r io.Reader) {
 			f.longest.Store(int64(pause))
 		}
 		before = time.Now()
-		// A torn line ends with a whole one where the gap was in its middle.
+		// If a gap cut off the end of a line, the fragment may be followed by a complete line.
 		const size = len("0000000000 00000000\n")
 		whole := text[max(0, len(text)-size):]
 		var n int64
@@ -375,15 +375,15 @@ func (f *numbers) receive(t *testing.T, r io.Reader) {
 	}
 }
 
-// missing is how many of those sent did not come.
+// missing returns the number of lines that were sent but not received.
 func (f *numbers) missing() int { return int(f.sent.Load()) - len(f.seen) }
 
-// String says what became of the numbers.
+// String summarizes the counts.
 func (f *numbers) String() string {
 	return fmt.Sprintf("%d sent, %d missing, %d doubled, %d reordered, %d torn", f.sent.Load(), f.missing(), f.doubled, f.reordered, f.torn)
 }
 
-// freeUDP returns a UDP address on loopback that nobody has now.
+// freeUDP returns an unused UDP address on the loopback interface.
 func freeUDP(t *testing.T) string {
 	t.Helper()
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")

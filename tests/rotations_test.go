@@ -13,7 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// lastWithTwoOldKeys is 0.6.0. It accepts two old keys, and gives the secret to hosts whose removal it ignores.
+// lastWithTwoOldKeys is the last release that accepts only two old keys. It also passes new secrets to removed
+// hosts if it ignored their removal.
 const lastWithTwoOldKeys = release060
 
 // startAdminHub starts "third" as the hub, and makes it the admin of the hosts that start later.
@@ -42,8 +43,9 @@ func waitKey(t *testing.T, b *belongingHosts, number uint32, hosts ...string) {
 	}
 }
 
-// TestNineRotationsWithOlderSites has two sites on 0.6.0: edge is online throughout, and cabin misses eight
-// rotations. Then the other hosts go back to 0.6.0.
+// TestNineRotationsWithOlderSites rotates the secret nine times with two sites on 0.6.0. edge stays online, while
+// cabin misses eight rotations and must still catch up. The cluster must then keep working after the other hosts
+// are downgraded to 0.6.0.
 func TestNineRotationsWithOlderSites(t *testing.T) {
 	t.Parallel()
 	network, before := lab.NewNetwork(t, "third", "edge", "cabin", "consumer"), lab.ProgramOf(t, lastWithTwoOldKeys)
@@ -103,7 +105,8 @@ func openAttached(t *testing.T, consumer *lab.Agent, link string) *os.File {
 	return app
 }
 
-// TestRotationWithOlderMemberWithoutAdmins follows the advice of the refusal.
+// TestRotationWithOlderMemberWithoutAdmins checks that a rotation is refused while a 0.6.0 member ignores a
+// removal, and succeeds once that member has the suggested admins setting.
 func TestRotationWithOlderMemberWithoutAdmins(t *testing.T) {
 	t.Parallel()
 	network, before := lab.NewNetwork(t, "third", "barn", "laptop"), lab.ProgramOf(t, lastWithTwoOldKeys)

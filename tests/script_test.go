@@ -19,15 +19,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestScripts runs scripts/*.txtar with the real program. Besides testscript's
-// commands there are
+// TestScripts runs scripts/*.txtar against the real binary. It adds these commands to testscript:
 //
 //	exits N command…      the exit code is N
 //	eventually command…   the command succeeds within wait.Limit, asked again and again
 //	mode OCTAL file       permission bits
 //
-// and the conditions [mounts]: a mount namespace can be made, and [dialout]: the user may give
-// files to the group of the serial ports.
+// It also adds three conditions: [mounts] if a mount namespace can be created, [hostpids] in the initial PID
+// namespace, and [dialout] if the user may assign files to the serial port group.
 func TestScripts(t *testing.T) {
 	// testscript ends background commands with SIGINT, which test2json ignores. Children inherit
 	// an ignored signal, but not a handler.
@@ -43,7 +42,7 @@ func TestScripts(t *testing.T) {
 			home := filepath.Join(env.WorkDir, "home")
 			env.Setenv("HOME", home)
 			env.Setenv("XDG_RUNTIME_DIR", filepath.Join(home, "run"))
-			env.Setenv("SERIALSPAN_DEVICES_PUBLISH", "listed") // no agent may publish a stick of this host
+			env.Setenv("SERIALSPAN_DEVICES_PUBLISH", "listed") // never publish the test machine's real devices
 			return os.Mkdir(home, 0o700)
 		},
 		Condition: func(condition string) (bool, error) {

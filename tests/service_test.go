@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestServiceInstall makes a service of systemd from a program alone, replaces it while an application
-// has a PTY open, and removes it.
+// TestServiceInstall installs a standalone binary as a systemd service, reinstalls it while a program has a PTY
+// open, and uninstalls it.
 func TestServiceInstall(t *testing.T) {
 	t.Parallel()
 	const program, copied = "/usr/local/bin/serialspan", "/usr/local/libexec/serialspan"

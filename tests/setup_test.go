@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestSetup builds the program and installs the clients of npm. All must start.
+// TestSetup builds the binary, installs the npm clients, and checks that they all start.
 func TestSetup(t *testing.T) {
 	lab.NeedTools(t, "node", "npm")
 	clients := exec.CommandContext(t.Context(), "node", "--input-type=module", "--eval", `import "zwave-js"`)

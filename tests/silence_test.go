@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestSilenceIsSaid: a node loses its power. Whoever looks is told within a second,
-// long before the members agree that it is dead.
+// TestSilenceIsSaid kills an agent. status, devices and nodes must each report within 2 s that it is not
+// responding, long before gossip marks it offline.
 func TestSilenceIsSaid(t *testing.T) {
 	c := newThreeHosts(t, "garage-lock", lab.NewTTY(t).Path)
 	link := filepath.Join(c.consumer.Dir, "lock")
@@ -21,7 +21,7 @@ func TestSilenceIsSaid(t *testing.T) {
 		t.Errorf("only shed-generator is missing, and status says:\n%s", said)
 	}
 	c.edge.Kill()
-	lab.Pass(t, 3*time.Second) // the answers from before no longer hold
+	lab.Pass(t, 3*time.Second) // let the host's last responses expire
 	for command, want := range map[string]string{"status": "edge: no response", "devices": "away", "nodes": "silent"} {
 		began := time.Now()
 		said := c.consumer.MustRun(command)

@@ -7,11 +7,11 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// maxProgramSize bounds the stripped program, in bytes.
+// maxProgramSize is the size limit for the stripped binary, in bytes.
 const maxProgramSize = 29e6
 
-// TestProgramSize checks the tests' program at each change. TestPackage checks that of a release, which
-// profile-guided optimization makes a little larger.
+// TestProgramSize checks the size of the binary that the tests use. TestPackage checks the release binary, which
+// profile-guided optimization makes slightly larger.
 func TestProgramSize(t *testing.T) { checkProgramSize(t, lab.Program(t)) }
 
 func checkProgramSize(t *testing.T, path string) {
@@ -20,7 +20,7 @@ func checkProgramSize(t *testing.T, path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Any call of text/template, also by a library, keeps every exported method: 3 MB more.
+	// Using text/template, even through a library, makes the linker keep every exported method, which adds 3 MB.
 	if program.Size() > maxProgramSize {
 		t.Errorf("the program has %d bytes, want at most %.0f", program.Size(), maxProgramSize)
 	}

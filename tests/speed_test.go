@@ -17,7 +17,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestSpeed has programs use a device whose rule says 9600, with an owner of this tree and of 0.1.0.
+// TestSpeed checks the baud rate of a PTY and its device when the rule specifies 9600, with both a current and a
+// 0.1.0 owner.
 func TestSpeed(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -29,7 +30,7 @@ func TestSpeed(t *testing.T) {
 
 func testSpeed(t *testing.T, owner string) {
 	network, secret, device := lab.NewNetwork(t, "edge", "server"), lab.NewSecret(t), lab.NewTTY(t)
-	port := lab.OpenTTY(t, device.Path) // before the owner makes it exclusive
+	port := lab.OpenTTY(t, device.Path) // open it before the owner takes exclusive access
 	edge := lab.StartAgentBy(t, owner, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{
 		"publish": "listed", "rules": []lab.Settings{{"match": lab.Settings{"path": device.Path}, "name": "gps", "line": "9600n81"}},
 	}})
@@ -39,7 +40,8 @@ func testSpeed(t *testing.T, owner string) {
 	server.WaitDevice("gps")
 	link := filepath.Join(server.Dir, "gps")
 
-	// use is a program that expects the PTY to show a speed, and sets one unless that is 0.
+	// use opens the PTY, checks that its baud rate is shows, changes it to sets unless that is 0, and checks that
+	// the device's rate is runs.
 	use := func(shows, sets, runs uint32) {
 		t.Helper()
 		app, err := os.OpenFile(link, os.O_RDWR|unix.O_NOCTTY, 0)
@@ -74,7 +76,7 @@ func testSpeed(t *testing.T, owner string) {
 		wait.For(t, "the link", func() error { _, err := os.Stat(link); return err })
 	}
 
-	for range 2 { // the second PTY does not show what the first session has left
+	for range 2 { // a new PTY must not inherit the previous session's baud rate
 		server.MustRun("attach", "gps", "--pty", link)
 		use(9600, 57600, 57600)
 		use(57600, 0, 57600)
@@ -86,10 +88,10 @@ func testSpeed(t *testing.T, owner string) {
 	use(9600, 115200, 115200)
 	edge.Stop()
 	restart()
-	use(9600, 9600, 9600) // as gpsd: it writes back what it reads, before the owner is there
+	use(9600, 9600, 9600) // like gpsd, write back the settings just read, while the owner is still down
 }
 
-// speedOf returns the speed of a terminal, and then sets next unless that is 0.
+// speedOf returns a terminal's baud rate, and then changes it to next unless next is 0.
 func speedOf(t *testing.T, tty *os.File, next uint32) (speed uint32) {
 	t.Helper()
 	modes, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS2)
@@ -105,8 +107,8 @@ func speedOf(t *testing.T, tty *os.File, next uint32) (speed uint32) {
 	return speed
 }
 
-// TestStaleLinks: the links of a killed agent do not lead to the PTYs that other programs make next.
-// The next agent removes those that it does not want, and leaves alone what others have put there.
+// TestStaleLinks checks that links left by a killed agent do not point to PTYs that other programs create later.
+// The next agent must remove its obsolete links, but not links that another program has replaced.
 func TestStaleLinks(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)

@@ -18,9 +18,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// standbyScene is one way in which the host that dials fails.
+// standbyScene describes a failure of the host that is connected to the gateway.
 type standbyScene struct {
-	isCut  bool // the host that dials is cut off silently; otherwise its agent is killed
+	isCut  bool // cut the host's network instead of killing its agent
 	kicks  bool // ser2net has kickolduser
 	assist bool
 }
@@ -29,8 +29,9 @@ func (s standbyScene) String() string {
 	return map[bool]string{true: "cut", false: "killed"}[s.isCut] + map[bool]string{true: ",kickolduser"}[s.kicks] + map[bool]string{true: ",assist"}[s.assist]
 }
 
-// TestStandby has Z-Wave JS use a stick behind a real ser2net, for which three agents have a rule with standby. The one
-// that dials fails, and returns. A soak plays every scene for the figures in docs/reference/limits.md.
+// TestStandby runs Z-Wave JS against a stick behind a real ser2net, for which three agents have a standby rule.
+// When the connected agent fails, another must take over, and keep the gateway when the first returns. A soak run
+// covers every scenario, to produce the figures in docs/reference/limits.md.
 //
 //	zwave_driver.cjs ─ PTY ─ agent c ═══ agent a, b or c ─ TCP ─ ser2net ─ PTY ─ zwave_stick.cjs
 func TestStandby(t *testing.T) {
@@ -130,7 +131,7 @@ func (s standbyScene) play(t *testing.T) {
 	driver.stop(t)
 }
 
-// switchOnce has the driver switch its device until that works, and returns how often it has failed.
+// switchOnce retries a switch command until it succeeds, and returns the number of failed attempts.
 func switchOnce(t *testing.T, driver *zwaveDriver) (failed int) {
 	t.Helper()
 	count := func(word string) int { return strings.Count("\n"+driver.output.String(), "\n"+word) }
@@ -150,8 +151,8 @@ func switchOnce(t *testing.T, driver *zwaveDriver) (failed int) {
 	return failed
 }
 
-// awaitHosts waits until an agent sees that a node has the gateway, and that so many others stand by. An empty node means
-// any but a. It returns that node.
+// awaitHosts waits until the agent sees node connected to the gateway, with the given number of hosts on standby.
+// An empty node matches any host except "a". It returns the connected host.
 func awaitHosts(t *testing.T, agent *lab.Agent, node string, standingBy int) (dialler string) {
 	t.Helper()
 	wait.For(t, fmt.Sprintf("%q to dial, and %d to stand by", node, standingBy), func() error {
@@ -168,7 +169,7 @@ func awaitHosts(t *testing.T, agent *lab.Agent, node string, standingBy int) (di
 	return dialler
 }
 
-// awaitOneDevice waits until an agent lists one device, which can be used.
+// awaitOneDevice waits until the agent lists exactly one device, which is not away.
 func awaitOneDevice(t *testing.T, agent *lab.Agent) {
 	t.Helper()
 	wait.For(t, "one device", func() error {
@@ -186,7 +187,7 @@ func acceptedAt(t *testing.T, host *lab.Host) int {
 	if err := host.Do(func() (err error) { text, err = os.ReadFile("/proc/thread-self/net/snmp"); return err }); err != nil {
 		t.Fatal(err)
 	}
-	var rows [][]string // the names, and the numbers
+	var rows [][]string // a header row and a value row
 	for line := range strings.Lines(string(text)) {
 		if strings.HasPrefix(line, "Tcp:") {
 			rows = append(rows, strings.Fields(line))

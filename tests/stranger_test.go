@@ -23,17 +23,15 @@ import (
 
 const (
 	meshPort     = 51821
-	joinFirstLen = 1200 // bytes of a first join message
+	joinFirstLen = 1200 // size of the first join message, in bytes
 	junkPackets  = 10_000
 )
 
-// uncarried are the words in the names of counters for datagrams that came to
-// nothing.
+// uncarried matches the names of the counters for discarded datagrams.
 var uncarried = regexp.MustCompile(`junk|stray|limited|dropped|refused`)
 
-// TestWrongSecret has an agent with another cluster's secret knock at a node:
-// it gets no answer, leaves no trace but a count, and tells its user what to
-// look at. The node sends nothing at all.
+// TestWrongSecret lets an agent try to join with a different cluster's secret. The target must count the attempt,
+// but send nothing and leave its state unchanged. The joining agent must tell its user what to check.
 func TestWrongSecret(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "edge", "stranger", "decoy")
@@ -47,7 +45,7 @@ func TestWrongSecret(t *testing.T) {
 	stranger := lab.StartAgent(t, network.Host("stranger"), "stranger", lab.NewSecret(t), lab.Settings{
 		"cluster": lab.Settings{"join": []string{edgeHost.Addr.String(), decoyHost.Addr.String()}},
 	})
-	// What the stranger sends goes to the decoy too: the same as the edge sees.
+	// The decoy is a second join address, used to capture a join message.
 	first := make([]byte, 2048)
 	_ = decoy.SetReadDeadline(time.Now().Add(wait.Limit))
 	n, _, err := decoy.ReadFromUDPAddrPort(first)
@@ -71,7 +69,7 @@ func TestWrongSecret(t *testing.T) {
 	})
 	waitUncarried(t, edge, 1)
 
-	// Its message from elsewhere, as a recording.
+	// Replay the captured message from a different address.
 	before := uncarriedBy(t, edge)
 	sendUDP(t, decoy, edgeHost, first)
 	waitUncarried(t, edge, before+1)
@@ -86,7 +84,8 @@ func TestWrongSecret(t *testing.T) {
 	}
 }
 
-// TestJunk sends what no member sends, of every type byte and size.
+// TestJunk sends random datagrams of many types and sizes. The agent must count them, never respond, and keep its
+// memory bounded.
 func TestJunk(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "edge", "stranger", "consumer")
@@ -94,7 +93,7 @@ func TestJunk(t *testing.T) {
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)
 	edge := lab.StartAgent(t, edgeHost, "edge", secret, lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
 	conn := listenUDP(t, network.Host("stranger"), 0)
-	made, err := edge.Client().Invite(t.Context()) // makes it no more talkative
+	made, err := edge.Client().Invite(t.Context()) // an open invitation must not make the agent respond
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +105,7 @@ func TestJunk(t *testing.T) {
 
 	seed := seeds.One(t)
 	random := rand.New(rand.NewPCG(seed, 0))
-	const batch = 100 // what the socket's buffer certainly holds
+	const batch = 100 // small enough to fit in the socket's receive buffer
 	for sent := 0; sent < junkPackets; sent += batch {
 		before := uncarriedBy(t, edge)
 		for range batch {
@@ -115,7 +114,7 @@ func TestJunk(t *testing.T) {
 		waitUncarried(t, edge, before+batch)
 	}
 	before := uncarriedBy(t, edge)
-	for range batch { // who has seen an invitation in use knows its id
+	for range batch { // forge join messages with the invitation's ID, which an eavesdropper could learn
 		forged := append([]byte{5}, invitation.Key.Cluster[:4]...)
 		for len(forged) < joinFirstLen {
 			forged = append(forged, byte(random.Uint32()))
@@ -128,15 +127,14 @@ func TestJunk(t *testing.T) {
 		t.Errorf("memory grew by %d bytes", grown)
 	}
 
-	// And it is still there for those who hold the secret.
+	// A host with the right secret can still join.
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{
 		"cluster": lab.Settings{"join": []string{edgeHost.Addr.String()}},
 	})
 	consumer.WaitDevice("garage-stick")
 }
 
-// junk returns a datagram of random bytes; often its type and size are those
-// of a message that exists.
+// junk returns a random datagram, often with the type and size of a real message.
 func junk(random *rand.Rand) []byte {
 	sizes := []int{1, 32, 57, 64, 92, 148, joinFirstLen, 1 + random.IntN(1400), 1 + random.IntN(1400), 1 + random.IntN(1400)}
 	p := make([]byte, sizes[random.IntN(len(sizes))])
@@ -150,8 +148,8 @@ func junk(random *rand.Rand) []byte {
 	return p
 }
 
-// wantSilence fails the test if the agent's host has sent any datagram, or conn
-// has got one.
+// wantSilence checks that the agent's host has sent no datagram since sentBefore was sampled, and that conn has
+// received none from it.
 func wantSilence(t *testing.T, agent *lab.Agent, conn *net.UDPConn, sentBefore uint64) {
 	t.Helper()
 	if sent := datagramsSent(t, agent.Host()) - sentBefore; sent != 0 {
@@ -215,7 +213,7 @@ func counter(text, group, field string) (uint64, error) {
 	return 0, fmt.Errorf("no %s%s", group, field)
 }
 
-// uncarriedBy returns how many datagrams came to nothing at the agent.
+// uncarriedBy returns the number of datagrams that the agent has discarded.
 func uncarriedBy(t *testing.T, agent *lab.Agent) uint64 {
 	t.Helper()
 	status, err := agent.Client().Status(t.Context())

@@ -22,7 +22,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestReleaseForWindows makes the zip for amd64. make release builds the other previews the same way.
+// TestReleaseForWindows builds and checks the Windows amd64 zip. `make release` builds the other preview platforms
+// the same way.
 func TestReleaseForWindows(t *testing.T) {
 	t.Parallel()
 	out, version := filepath.Join(t.TempDir(), "dist"), newestVersion(t)
@@ -57,8 +58,8 @@ func TestReleaseForWindows(t *testing.T) {
 	}
 }
 
-// TestTypesOfOtherSystems checks the program and bridge/client for the systems that the quick gate does not build.
-// It reads the source, which takes seconds. A first build takes minutes for each system.
+// TestTypesOfOtherSystems type-checks the program and bridge/client for the platforms that the quick gate does not
+// build. That takes seconds, while a cold build takes minutes per platform.
 func TestTypesOfOtherSystems(t *testing.T) {
 	t.Parallel()
 	for _, target := range []string{"darwin/arm64", "darwin/amd64", "freebsd/amd64", "windows/arm64", "windows/amd64", "linux/arm64", "linux/arm"} {
@@ -90,11 +91,11 @@ func TestTypesOfOtherSystems(t *testing.T) {
 	}
 }
 
-// sourceImporter has the packages that were checked so far.
+// sourceImporter resolves imports from the packages that have been type-checked so far.
 type sourceImporter struct {
 	fset     *token.FileSet
 	packages map[string]*types.Package
-	vendored map[string]string // the real paths of the imports of the package that is being checked
+	vendored map[string]string // the current package's ImportMap
 }
 
 func (s sourceImporter) Import(path string) (*types.Package, error) {
@@ -104,7 +105,7 @@ func (s sourceImporter) Import(path string) (*types.Package, error) {
 	return nil, errors.New("not checked yet")
 }
 
-// check adds a package. Of the standard library it checks only the declarations.
+// check type-checks a package and adds it to the importer. It skips function bodies in the standard library.
 func (s sourceImporter) check(t *testing.T, p gosource.Listed, sizes types.Sizes) {
 	var files []*ast.File
 	for _, name := range p.GoFiles {
@@ -115,5 +116,5 @@ func (s sourceImporter) check(t *testing.T, p gosource.Listed, sizes types.Sizes
 		files = append(files, file)
 	}
 	config := types.Config{Importer: s, Sizes: sizes, IgnoreFuncBodies: p.Module == nil, Error: func(err error) { t.Error(err) }}
-	s.packages[p.ImportPath], _ = config.Check(p.ImportPath, s.fset, files, nil) // Error has got each error
+	s.packages[p.ImportPath], _ = config.Check(p.ImportPath, s.fset, files, nil) // config.Error has already reported any errors
 }

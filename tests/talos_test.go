@@ -58,7 +58,7 @@ func unpackExtension(tb testing.TB) talosExtension {
 	}
 	untar(filepath.Join(releaseHere(tb, ""), "serialspan_"+newestVersion(tb)+"_talos.tar"), layout)
 	file := filepath.Join(layout, "index.json")
-	for range 3 { // the layout's index, that of the architectures, the manifest
+	for range 3 { // follow the layout index, the multi-arch index and the manifest
 		var list struct{ Manifests, Layers []struct{ Digest string } }
 		text, err := os.ReadFile(file)
 		if err := errors.Join(err, json.Unmarshal(text, &list)); err != nil {
@@ -74,8 +74,8 @@ func unpackExtension(tb testing.TB) talosExtension {
 	return e
 }
 
-// rootScript returns a shell script that makes the service's root at root, as Talos does: read-only,
-// with the mounts of the spec. The node's files are below node, but for /dev. It needs a mount namespace.
+// rootScript returns a shell script that sets up the service's root file system as Talos does: read-only, with the
+// spec's mounts. Mount sources other than /dev are relative to node. The script must run in a mount namespace.
 func (s talosService) rootScript(root, node string) string {
 	script := fmt.Sprintf("set -e\nmount --bind %[1]s %[1]s\nmkdir -p %[1]s/proc %[1]s/sys\nmount -t proc proc %[1]s/proc\nmount -t sysfs -o ro sysfs %[1]s/sys\n", root)
 	for _, m := range s.Container.Mounts {
@@ -116,7 +116,8 @@ func manualEnvironment(t *testing.T, secretFile, join, admin string) []string {
 	return config.Environment
 }
 
-// checkRemovedVariable has Talos's patcher apply the manual's serialspan.yaml, and then the same without its admin.
+// checkRemovedVariable uses Talos's patcher to check that an environment variable is removed only with "$patch:
+// delete", as the manual says.
 func checkRemovedVariable(t *testing.T, program string) {
 	t.Helper()
 	const admin = "SERIALSPAN_CLUSTER_ADMINS=ADMIN-NODEID"
@@ -148,7 +149,7 @@ func checkRemovedVariable(t *testing.T, program string) {
 	}
 }
 
-// TestTalosValidators has Talos's own code check the extension, and each patch of the manual.
+// TestTalosValidators validates the extension and each patch in the manual with Talos's own code.
 func TestTalosValidators(t *testing.T) {
 	t.Parallel()
 	program := lab.Built(t, "talos", func(path string) *exec.Cmd { return lab.Go(t, "-C", "tests/internal/talos", "build", "-o", path, ".") })
@@ -189,7 +190,8 @@ type talosRule struct {
 	Ingress any
 }
 
-// manualFirewall returns the documents of the manual's patches. Those that are no rule have no ports.
+// manualFirewall decodes each YAML document in the manual's patches as a firewall rule. Other kinds of document
+// yield a rule without ports.
 func manualFirewall(t *testing.T) (rules []talosRule) {
 	t.Helper()
 	for _, b := range manual.Blocks(t, "yaml talos") {
@@ -215,8 +217,8 @@ func manualUDPPorts(t *testing.T) (ports []int) {
 	return ports
 }
 
-// TestTalosFirewall: the manual's firewall lets pods reach the chart's WebSocket hub, and nobody else. It
-// opens the ports of the KubeSpan and of the tunnel.
+// TestTalosFirewall checks that the manual's firewall rules open the WebSocket port only to pods, and open the UDP
+// ports for KubeSpan and the tunnel.
 func TestTalosFirewall(t *testing.T) {
 	t.Parallel()
 	var values struct{ Websocket struct{ Port int } }
@@ -238,8 +240,8 @@ func TestTalosFirewall(t *testing.T) {
 	}
 }
 
-// TestTalosExtension runs the service's program in a root made as its spec says, with the manual's
-// configuration and the clock in 2016. Another host uses its stick.
+// TestTalosExtension runs the extension's service in a chroot built from its spec, with the manual's configuration
+// and the clock set to 2016. Another host must be able to use its stick.
 func TestTalosExtension(t *testing.T) {
 	t.Parallel()
 	network, e, secret := lab.NewNetwork(t, "talos", "server"), unpackExtension(t), lab.NewSecret(t)
@@ -249,7 +251,7 @@ func TestTalosExtension(t *testing.T) {
 		}
 	}
 	server, stick := lab.StartAgent(t, network.Host("server"), "server", secret, nil), lab.NewTTY(t)
-	node, err := os.MkdirTemp("", "ssptalos") // short: a socket is in it
+	node, err := os.MkdirTemp("", "ssptalos") // t.TempDir may be too long for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -315,7 +317,7 @@ func TestTalosExtension(t *testing.T) {
 	if _, err := os.Stat(node + "/var/lib/serialspan/secret/cluster.secret"); err != nil {
 		t.Errorf("the chart's controller would not find the secret: %v", err)
 	}
-	// The user of the chart's Services, with that container's view of the socket.
+	// The chart's containers run as user 65532, which must be able to use the control socket.
 	user := exec.Command("/serialspan", "devices", "--socket=/run/serialspan/agent.sock")
 	user.Dir, user.SysProcAttr = "/", &syscall.SysProcAttr{Chroot: service.SysProcAttr.Chroot, Credential: &syscall.Credential{Uid: 65532}}
 	if out, err := user.CombinedOutput(); err != nil || !strings.Contains(string(out), "garage-zwave") {

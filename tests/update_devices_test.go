@@ -13,10 +13,10 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// testUpdateWithDevices updates two hosts from the newest release, one after the other, and then takes
-// them back. Meanwhile numbered lines pass a PTY, libmodbus and pymodbus poll a bus, and zigbee-herdsman
-// uses two sticks. The PTY's device and three attachments are stored by commands of the release. The log
-// says what each step has cost.
+// testUpdateWithDevices upgrades two hosts from the newest release one at a time, and then downgrades them.
+// Meanwhile, numbered lines flow through a PTY, libmodbus and pymodbus poll a bus, and zigbee-herdsman uses two
+// sticks. The PTY's device and three attachments are created with the old release's commands. The test logs the
+// impact of each step.
 func testUpdateWithDevices(t *testing.T, order ...string) {
 	lab.NeedTools(t, "node", "npm", "python3")
 	newest := newestRelease()
@@ -35,7 +35,7 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 		"libmodbus on a PTY":     lab.Run(t, bed.consumer.Host(), "/usr/bin/python3", "clients/modbus_poll.py", "libmodbus", rtu, "1000", "1"),
 		"pymodbus by Modbus TCP": lab.Run(t, bed.consumer.Host(), "/usr/bin/python3", "clients/modbus_poll.py", "pymodbus", tcp, "2000", "1"),
 	}
-	// settle waits until each program has had new answers.
+	// settle waits until each program has received new responses.
 	settle := func() time.Duration {
 		for name, master := range masters {
 			right := countPolls(master.Output()).right

@@ -13,9 +13,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestUpdateUnderTraffic updates a cluster from each release, one host after another, while an
-// application uses a stick through the only relay. Only the update of the stick's host may cost bytes.
-// A soak adds a Modbus bus and Zigbee sticks with real programs.
+// TestUpdateUnderTraffic upgrades a cluster from each release, one host at a time, while a program uses a stick
+// through the only relay. Only the owner's upgrade may lose data. A soak run adds a Modbus bus and Zigbee sticks
+// with real programs.
 func TestUpdateUnderTraffic(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -81,8 +81,8 @@ func testUpdate(t *testing.T, before, now string, order []string) {
 	}
 }
 
-// awaitState waits until the agent has a result of updatedState again, and no problem. A Modbus answer
-// that a restart has made late is a problem for a minute.
+// awaitState waits until updatedState returns state again, and the agent reports no problem. That can take a
+// minute if a restart has delayed a Modbus response.
 func awaitState(t *testing.T, a *lab.Agent, state []string) {
 	t.Helper()
 	wait.For(t, "the state of "+a.Name, func() error {

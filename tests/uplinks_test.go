@@ -21,12 +21,12 @@ type farStick struct {
 	app            *os.File
 }
 
-// farOptions are what differs from a cluster of this tree's program with default settings.
+// farOptions configures openFarStick. The zero value runs the current build with default settings.
 type farOptions struct {
-	cloud, sites string // programs
+	cloud, sites string // binaries for the cloud host and for both sites
 	seed         string
-	metered      bool // the edge
-	// spare adds a second seed on the host of that name. It does not relay.
+	metered      bool // sets mesh.metered on the edge
+	// spare adds the host "spare" as a second join address, with relaying disabled.
 	spare bool
 }
 
@@ -59,7 +59,7 @@ func openFarStick(t *testing.T, network *lab.Network, o farOptions) *farStick {
 	return f
 }
 
-// wantPath waits until the consumer reaches the edge in that way.
+// wantPath waits until the consumer reaches the edge over the given path.
 func (f *farStick) wantPath(t *testing.T, want string) {
 	t.Helper()
 	wait.For(t, "the path to be "+want, wait.Every(200*time.Millisecond, func() error {
@@ -71,7 +71,7 @@ func (f *farStick) wantPath(t *testing.T, want string) {
 	}))
 }
 
-// carries wants bytes to get through in both directions without a gap.
+// carries checks that size bytes get through in each direction without a gap.
 func (f *farStick) carries(t *testing.T, size int) {
 	t.Helper()
 	lab.Exchange(t, f.app, f.device, size)
@@ -91,7 +91,7 @@ func behindRouters(t *testing.T, nat lab.NAT) *lab.Network {
 
 var pathBehind = map[string]lab.NAT{"direct": lab.Cone, "via cloud": lab.Symmetric}
 
-// TestSmallMTU has an edge whose uplink drops long packets, fragments and ICMP.
+// TestSmallMTU checks that sessions work when the edge's uplink drops large packets, IP fragments and ICMP.
 func TestSmallMTU(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -101,7 +101,7 @@ func TestSmallMTU(t *testing.T) {
 		for _, c := range []struct {
 			ipv6 bool
 			mtu  int
-			late bool // the path narrows in mid-session
+			late bool // the MTU shrinks during the session
 		}{{false, 1280, false}, {true, 1280, false}, {false, 1428, false}, {true, 1428, false}, {true, 1280, true}} {
 			t.Run(fmt.Sprintf("%s %+v", way.name, c), func(t *testing.T) {
 				t.Parallel()
@@ -115,7 +115,7 @@ func TestSmallMTU(t *testing.T) {
 				if !c.late {
 					network.Squeeze(t, network.Host("edge"), c.mtu)
 				}
-				// At 1280, 0.1.0 relays, but can't send its list of members: see TestOldSeedOnSmallMTU.
+				// With an MTU of 1280, 0.1.0 can relay but cannot send its member list. See TestOldSeedOnSmallMTU.
 				f := openFarStick(t, network, farOptions{cloud: way.cloud, spare: way.cloud != "" && c.mtu == 1280 && !c.late})
 				f.wantPath(t, way.path)
 				if c.late {
@@ -128,7 +128,8 @@ func TestSmallMTU(t *testing.T) {
 	}
 }
 
-// TestSameLink: members on one link send long datagrams whole, until that link gets narrow.
+// TestSameLink checks that members on the same LAN use full-size datagrams, and switch to smaller ones when the
+// MTU shrinks.
 func TestSameLink(t *testing.T) {
 	t.Parallel()
 	network := lab.NewLink(t, "cloud", "edge", "consumer")
@@ -144,8 +145,8 @@ func TestSameLink(t *testing.T) {
 	}
 }
 
-// TestOldSeedOnSmallMTU: a member of 0.1.0 can't join halves, so no stream with it works. status
-// says so.
+// TestOldSeedOnSmallMTU joins a 0.1.0 host over a path with a small MTU. That release cannot reassemble the mesh's
+// fragments, so status must advise updating it.
 func TestOldSeedOnSmallMTU(t *testing.T) {
 	t.Parallel()
 	network, secret := lab.NewNetwork(t, "cloud", "edge"), lab.NewSecret(t)
@@ -161,7 +162,7 @@ func TestOldSeedOnSmallMTU(t *testing.T) {
 	}))
 }
 
-// TestNATChangesAtRest gives each router another address while nobody sends.
+// TestNATChangesAtRest checks that an idle session survives a change of either site's public address.
 func TestNATChangesAtRest(t *testing.T) {
 	t.Parallel()
 	for path, nat := range pathBehind {
@@ -179,8 +180,7 @@ func TestNATChangesAtRest(t *testing.T) {
 	}
 }
 
-// TestRelayMoves gives the only relay another address, which its name follows. The application is
-// not hung up.
+// TestRelayMoves changes the address and DNS record of the only relay. The session must continue without a gap.
 func TestRelayMoves(t *testing.T) {
 	t.Parallel()
 	network, dir := behindRouters(t, lab.Symmetric), t.TempDir()
@@ -199,8 +199,8 @@ func TestRelayMoves(t *testing.T) {
 	f.carries(t, 256)
 }
 
-// TestSilenceIsCheap waits until an open session, over two of its pings, costs no more than its
-// budget. The benchmark's part Idle has the means over a longer time.
+// TestSilenceIsCheap checks that an idle session's traffic, measured over two ping intervals, settles within its
+// daily budget. The Idle benchmark measures the average over a longer time.
 func TestSilenceIsCheap(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -231,7 +231,7 @@ func TestSilenceIsCheap(t *testing.T) {
 				return nil
 			}))
 			status, err := f.edge.Client().Status(t.Context())
-			// The two differ by probes that do not get through.
+			// Allow 25% for probes that are sent but never arrive.
 			if own, all := int(status.Traffic.Sent+status.Traffic.Received), count(); err != nil || own > all*5/4 || own < all*3/4 {
 				t.Errorf("the edge has counted %d bytes, the router %d; %v", own, all, err)
 			}
@@ -243,7 +243,7 @@ func TestSilenceIsCheap(t *testing.T) {
 	}
 }
 
-// TestMeteredNamesOldMembers: a member of 0.1.0 can't spare a metered line.
+// TestMeteredNamesOldMembers checks that a metered host reports a 0.1.0 member, which does not limit its traffic.
 func TestMeteredNamesOldMembers(t *testing.T) {
 	t.Parallel()
 	f := openFarStick(t, behindRouters(t, lab.Symmetric), farOptions{cloud: lab.ProgramOf(t, release010), metered: true})

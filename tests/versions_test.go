@@ -16,8 +16,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestVersions has programs of each release and of this tree in one cluster, and
-// updates the ones to the others.
+// TestVersions runs each release in a cluster with the current build, and then upgrades the older hosts.
 func TestVersions(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -33,8 +32,8 @@ func TestVersions(t *testing.T) {
 	})
 }
 
-// testMixed uses a device in a cluster whose hosts run these programs, and then updates
-// those that do not run the new one.
+// testMixed uses a device in a cluster whose hosts run the given binaries, and then upgrades all hosts to the
+// current build.
 func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 	before, now := lab.ProgramOf(t, r.revision), lab.Program(t)
 	b := &belongingHosts{t: t, network: lab.NewNetwork(t, "third", "edge", "consumer"), dir: t.TempDir(), programs: programs}
@@ -42,7 +41,7 @@ func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 	third := b.start("third", secret, nil)
 	edge := b.start("edge", secret, lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
 	consumer := b.start("consumer", secret, nil)
-	// The registries are compared every 30 s, which would mend a message that the other version drops.
+	// Time out before the 30 s registry sync, which would hide a message that the other version dropped.
 	const seenWithin = 15 * time.Second
 	wait.Within(t, "the device", seenWithin, consumer.CheckDevice("garage-stick"))
 	agents := []*lab.Agent{third, edge, consumer}
@@ -88,14 +87,14 @@ func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 		a.WaitControl()
 	}
 	wait.Within(t, "the device after the update", seenWithin, consumer.CheckDevice("garage-stick"))
-	consumer.WaitAttachment(link, client.AttachmentReady) // what was attached before the update is so after it
+	consumer.WaitAttachment(link, client.AttachmentReady) // the attachment must survive the upgrade
 	app = lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, device, 64<<10)
 }
 
-// cutUnderData cuts the consumer off while a byte is on its way, which must arrive afterwards. From
-// 0.2.0 on, two members do not notice a short cut while their session is at rest.
+// cutUnderData writes a byte while the consumer is cut off, and checks that it arrives afterwards. Since 0.2.0, an
+// idle session would not notice a short cut.
 func cutUnderData(t *testing.T, network *lab.Network, consumer *lab.Agent, app, device lab.End) {
 	t.Helper()
 	mend := network.Cut(t, consumer.Host(), lab.Drop)
@@ -108,7 +107,7 @@ func cutUnderData(t *testing.T, network *lab.Network, consumer *lab.Agent, app, 
 	wantText(t, device, "x")
 }
 
-// wantText reads a text that was sent before an outage.
+// wantText checks that the next bytes read are text.
 func wantText(t *testing.T, from lab.End, text string) {
 	t.Helper()
 	_ = from.SetDeadline(time.Now().Add(wait.Limit))
@@ -117,7 +116,7 @@ func wantText(t *testing.T, from lab.End, text string) {
 	}
 }
 
-// testCommands runs commands of a program against an agent of another version.
+// testCommands runs CLI commands against an agent of a different version.
 func testCommands(t *testing.T, program string, a *lab.Agent) {
 	t.Helper()
 	for _, command := range []string{"status", "nodes", "devices", "attachments", "sessions", "events", "ping edge", "resolve garage-stick"} {
@@ -128,7 +127,7 @@ func testCommands(t *testing.T, program string, a *lab.Agent) {
 		}
 		cancel()
 	}
-	// A monitor has its session in its own process.
+	// Also check monitor, which runs the session protocol in the CLI process.
 	device := lab.Run(t, a.Host(), program, "monitor", "garage-stick", "--socket", a.Socket())
 	wait.For(t, fmt.Sprintf("a monitor of %s on %s", program, a.Name), func() error {
 		if out := device.Output(); !strings.Contains(out, "115200") {
@@ -138,8 +137,8 @@ func testCommands(t *testing.T, program string, a *lab.Agent) {
 	})
 }
 
-// testTerminalOverUpdate updates the consumer's agent under traffic, and goes back to the
-// release before. The application has the terminal open all the time and must not notice.
+// testTerminalOverUpdate upgrades and then downgrades the consumer's agent under traffic. The program keeps its
+// PTY open and must lose no data.
 func testTerminalOverUpdate(t *testing.T, before, now string) {
 	s := newConsumer(t, lab.NewManager(t))
 	s.consumer.Program = before
@@ -162,8 +161,8 @@ func testTerminalOverUpdate(t *testing.T, before, now string) {
 	}
 }
 
-// TestOutdatedMember has an agent of the first release join a cluster. status names its machine
-// until it is updated, and does not name a machine with 0.1.0.
+// TestOutdatedMember joins an agent older than 0.1.0 to a cluster. Status must report that host until it is
+// upgraded, but not a host that runs 0.1.0.
 func TestOutdatedMember(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "third", "shed", "attic")
@@ -189,9 +188,8 @@ func TestOutdatedMember(t *testing.T) {
 	}
 }
 
-// TestLaterVersions has a machine meet versions to come that can't speak with it any more: a
-// member that says so in its record, and one with another join protocol. status says which
-// machine to update.
+// TestLaterVersions simulates two incompatible future versions: one whose node record requires a newer protocol,
+// and one with a different join protocol. Status must report both.
 func TestLaterVersions(t *testing.T) {
 	t.Parallel()
 	network, secret := lab.NewNetwork(t, "today", "tomorrow", "later"), lab.NewSecret(t)
@@ -207,8 +205,7 @@ func TestLaterVersions(t *testing.T) {
 	waitProblem(t, today, "host tomorrow: its SerialSpan 9.0.0 cannot speak with this host's")
 }
 
-// changedProgram builds this tree's program as version 9.0.0, with one text of a file
-// replaced.
+// changedProgram builds the current source as version 9.0.0, with text replaced in one file.
 func changedProgram(t *testing.T, file, text, replacement string) string {
 	t.Helper()
 	dir, source := t.TempDir(), filepath.Join(lab.Root(t), file)

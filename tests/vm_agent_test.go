@@ -27,9 +27,9 @@ import (
 // guestAgent is an agent in a virtual machine.
 type guestAgent struct {
 	*vm.Process
-	// Client is a client of it, through the machine's control port.
+	// Client reaches the agent through the VM's control port.
 	Client *client.Client
-	// Started is when it was started.
+	// Started is the time at which the agent was launched.
 	Started time.Time
 
 	name string
@@ -41,14 +41,14 @@ const (
 	guestSocket = "/run/serialspan.sock"
 )
 
-// guestFiles are the files that startGuestAgent wants in vm.Config.
+// guestFiles returns the vm.Config files that startGuestAgent needs.
 func guestFiles(t *testing.T, secretFile string) map[string]string {
 	t.Helper()
 	return map[string]string{"/bin/serialspan": lab.Program(t), guestSecret: secretFile}
 }
 
-// portTest builds the test of package port, whose TestReal… run on the guest's
-// drivers, and returns it as a file for vm.Config.
+// portTest builds the test binary of package port, whose TestReal* tests use the guest's drivers, and returns it
+// as a vm.Config file.
 func portTest(t *testing.T) map[string]string {
 	t.Helper()
 	program := lab.Built(t, "port.test", func(path string) *exec.Cmd {
@@ -57,8 +57,8 @@ func portTest(t *testing.T) map[string]string {
 	return map[string]string{"/bin/port.test": program}
 }
 
-// startConsumer starts an agent where the test runs, and returns it with the
-// cluster settings by which guests on vm.UserNet join it.
+// startConsumer starts an agent on the test host. It also returns the cluster settings that guests on vm.UserNet
+// need to join it.
 func startConsumer(t *testing.T, secretFile string) (*lab.Agent, lab.Settings) {
 	t.Helper()
 	consumer := lab.StartAgent(t, nil, "consumer", secretFile, lab.Settings{"mesh": lab.Settings{"listen": "127.0.0.1:0"}})
@@ -73,9 +73,8 @@ func startConsumer(t *testing.T, secretFile string) (*lab.Agent, lab.Settings) {
 	return consumer, lab.Settings{"join": []string{"10.0.2.2:" + port}}
 }
 
-// startGuestAgent starts an agent in the machine and returns when its control
-// socket answers: a minute is long, but the machine is emulated. Its state is on the machine's disk; more is as for
-// lab.StartAgent. When the test fails, its log is printed.
+// startGuestAgent starts an agent in the VM, with its state on the VM's disk, and waits until its control socket
+// responds. more holds extra settings. The agent's log is printed if the test fails.
 func startGuestAgent(t *testing.T, v *vm.VM, name string, more lab.Settings) *guestAgent {
 	t.Helper()
 	a := spawnGuestAgent(t, v, name, more)
@@ -140,8 +139,7 @@ func (a *guestAgent) wantNoFalseAlarm(t *testing.T) {
 	}
 }
 
-// agentConfig returns a configuration file: the keys of each of the settings
-// are added to those before them, and replace them.
+// agentConfig merges settings into a configuration file. Within each section, later keys override earlier ones.
 func agentConfig(t *testing.T, name string, settings ...lab.Settings) []byte {
 	t.Helper()
 	all := lab.Settings{"devices": lab.Settings{"publish": "listed"}, "log": lab.Settings{"level": "debug"}}
@@ -170,7 +168,7 @@ func waitDeviceState(t *testing.T, c *client.Client, device string, state regist
 	return wait.For(t, fmt.Sprintf("device %s to be %s", device, state), checkDeviceState(t, c, device, state))
 }
 
-// checkDeviceState returns the check of waitDeviceState, for a wait with another limit.
+// checkDeviceState returns the condition that waitDeviceState polls, for use with a different timeout.
 func checkDeviceState(t *testing.T, c *client.Client, device string, state registry.State) func() error {
 	return func() error {
 		d, err := deviceOf(t, c, device)
@@ -194,13 +192,11 @@ func deviceOf(t *testing.T, c *client.Client, name string) (client.Device, error
 	return client.Device{}, fmt.Errorf("no such device among %d", len(all))
 }
 
-// tripTime bounds one round trip of talk; a path that changes or an agent in an
-// emulated machine may take a second.
+// tripTime is the timeout for one round trip in talk. It allows for path changes and slow emulated VMs.
 const tripTime = 10 * time.Second
 
-// talk has the application and the device exchange 16 bytes each way, one after
-// the other, every 20 ms for the time given; once at least. It returns how many
-// round trips there were and the longest. Other bytes than those fail the test.
+// talk sends 16 bytes to the device and back every 20 ms for the given duration, and at least once. It fails the
+// test on wrong data, and returns the number of round trips and the slowest one.
 func talk(t testing.TB, app, device lab.End, during time.Duration) (trips int, worst time.Duration) {
 	t.Helper()
 	pace := time.NewTicker(20 * time.Millisecond)
@@ -240,8 +236,7 @@ func pass(from, to lab.End, text string) error {
 	return nil
 }
 
-// wantLink fails the test unless the link leads where it did: the PTY is the
-// one that the application opened.
+// wantLink checks that the link still points to the PTY that the program opened.
 func wantLink(t *testing.T, link, was string) {
 	t.Helper()
 	if now, err := os.Readlink(link); err != nil || now != was {
@@ -249,7 +244,7 @@ func wantLink(t *testing.T, link, was string) {
 	}
 }
 
-// sessionOf returns the only session on the device that the agent knows of.
+// sessionOf returns the agent's only session, which must be on the given device.
 func sessionOf(t *testing.T, c *client.Client, device string) client.Session {
 	t.Helper()
 	all, err := c.Sessions(t.Context())

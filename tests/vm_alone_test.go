@@ -21,26 +21,26 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// crowd is a guest with ports that are hard to tell apart or not the agent's to
-// use, and a consumer here.
+// crowd is a VM with ports that are hard to tell apart or that the agent must not use, and a consumer on the test
+// host.
 type crowd struct {
 	consumer *lab.Agent
 	v        *vm.VM
 	edge     *guestAgent
-	held     map[string]*heldPort // by how another program holds it
+	held     map[string]*heldPort // keyed by locking method
 	board    *usbip.Device
-	unplug   func() // the board
+	unplug   func() // unplugs the board
 }
 
-// heldPort is a port that another program had before the agent started.
+// heldPort is a port that another program locked before the agent started.
 type heldPort struct {
 	chip   *usbip.Device
 	holder *vm.Process
-	calls  int // history of the chip when it was held
+	calls  int // length of the chip's history once the port was locked
 }
 
-// TestWhichPort: two sticks without serial numbers, a stick that resets itself
-// and comes back under another name, and ports that are to be left alone.
+// TestWhichPort checks that the agent picks the right ports. It covers two sticks without serial numbers, a stick
+// that reappears as a different tty, and ports that the agent must leave alone.
 func TestWhichPort(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
@@ -74,7 +74,7 @@ func TestWhichPort(t *testing.T) {
 	c.edge.stop(t)
 }
 
-// hold plugs a device in and has another program take it.
+// hold plugs in a device, and starts a process that locks it.
 func (c *crowd) hold(t *testing.T, how, tty string) *heldPort {
 	t.Helper()
 	h := &heldPort{chip: usbip.New(usbip.Config{Serial: how})}
@@ -91,7 +91,7 @@ func (c *crowd) hold(t *testing.T, how, tty string) *heldPort {
 	return h
 }
 
-// leftAlone: the reason is shown on every node.
+// leftAlone checks that the consumer sees why the system console and a port without hardware are skipped.
 func (c *crowd) leftAlone(t *testing.T) {
 	for name, why := range map[string]string{"console": "skipped: console", "phantom": "skipped: no hardware"} {
 		waitDeviceState(t, c.consumer.Client(), name, client.DeviceFault)
@@ -101,8 +101,8 @@ func (c *crowd) leftAlone(t *testing.T) {
 	}
 }
 
-// heldByOthers: the reason is shown, also to who asks for the port, the chip sees
-// nothing of that, and the port is taken when it is free and somebody asks.
+// heldByOthers checks ports that another process has locked. The agent must name that process and not touch the
+// port. Once the lock is released, it must open the port only on request.
 func (c *crowd) heldByOthers(t *testing.T) {
 	for how, h := range c.held {
 		waitDeviceState(t, c.consumer.Client(), how, client.DeviceInUse)
@@ -118,10 +118,11 @@ func (c *crowd) heldByOthers(t *testing.T) {
 		if err := h.holder.Signal(unix.SIGKILL); err != nil {
 			t.Error(err)
 		}
-		// The agent sees that the program has ended. A lock of a program that it cannot see would count for 30 s.
+		// The agent must notice that the process has exited. If it could not see the process, it would assume the
+		// lock for 30 s.
 		took := wait.Within(t, "the device to be available", 20*time.Second, checkDeviceState(t, c.consumer.Client(), how, client.DeviceAvailable))
 		t.Logf("%s: available %v after the other program ended", how, took.Round(time.Millisecond))
-		// The program's end drops DTR and RTS, an open raises both.
+		// The process's exit drops DTR and RTS, and a new open would raise both.
 		opened := func() bool {
 			return slices.ContainsFunc(h.chip.History()[h.calls:], func(c usbip.Change) bool { return c.Modem.Has(line.ModemOutputs) })
 		}
@@ -134,7 +135,8 @@ func (c *crowd) heldByOthers(t *testing.T) {
 	}
 }
 
-// twins have names by their ports, whichever the kernel finds first.
+// twins checks that identical sticks are named by USB port, regardless of the order in which the kernel finds
+// them.
 func (c *crowd) twins(t *testing.T) {
 	sticks := map[string]string{"twin": "left", "twin-2": "right"}
 	apps := map[string]lab.End{}
@@ -170,8 +172,8 @@ func (c *crowd) twins(t *testing.T) {
 	}
 }
 
-// softReset: the board vanishes and comes back as another tty; the session goes
-// on, and what was written meanwhile arrives once.
+// softReset replugs the board so that it gets a different tty. The session must continue, and data written in the
+// meantime must arrive exactly once.
 func (c *crowd) softReset(t *testing.T) {
 	waitDeviceState(t, c.consumer.Client(), "board", client.DeviceAvailable)
 	link := filepath.Join(c.consumer.Dir, "board")
@@ -203,7 +205,7 @@ func (c *crowd) softReset(t *testing.T) {
 	}
 }
 
-// sessionOnly returns the session on the device, of which there is one.
+// sessionOnly returns the only session on the device. Unlike sessionOf, it allows sessions on other devices.
 func sessionOnly(t *testing.T, c *client.Client, device string) client.Session {
 	t.Helper()
 	all, err := c.Sessions(t.Context())

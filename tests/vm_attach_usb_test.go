@@ -21,8 +21,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// usbGuest is a machine with Debian's kernel whose agent makes virtual sticks. "serialspan keep" keeps
-// them over its restarts.
+// usbGuest is a VM with Debian's kernel whose agent creates virtual USB sticks. "serialspan keep" preserves them
+// across agent restarts.
 type usbGuest struct {
 	*vm.VM
 	agent  *guestAgent
@@ -31,8 +31,8 @@ type usbGuest struct {
 
 const guestKeeper = "SERIALSPAN_KEEPER=/run/keeper.sock"
 
-// TestProgramsOnUSB has all checks of --usb that need Linux's drivers, in one machine.
-// It runs alone: avrdude and stm32flash have short timeouts, and the guest is emulated.
+// TestProgramsOnUSB runs all --usb checks that need real Linux drivers in a single VM. It is not parallel, because
+// the VM is emulated, and avrdude and stm32flash have short timeouts.
 func TestProgramsOnUSB(t *testing.T) {
 	secret := lab.NewSecret(t)
 	owner := startSceneOwner(t, secret)
@@ -125,7 +125,7 @@ func (g *usbGuest) startAgent() {
 	g.agent.Process = g.Spawn("setpriv", "--no-new-privs", "--bounding-set", g.bounds, "env", guestKeeper, "serialspan", "agent", "--config", guestConfig)
 }
 
-// attach makes a virtual stick for a device, until the test ends. It returns the link.
+// attach creates a virtual stick for a device, and returns its link.
 func (g *usbGuest) attach(t *testing.T, device string) string {
 	t.Helper()
 	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, g.agent.Client, device, client.DeviceAvailable))
@@ -136,7 +136,7 @@ func (g *usbGuest) attach(t *testing.T, device string) string {
 	return a.Where
 }
 
-// ttyScript uses what no scene uses. It sends a byte after each step.
+// ttyScript exercises the tty features that the real programs do not use. It sends a byte after each step.
 const ttyScript = `import fcntl, serial, struct, sys, termios
 s = serial.Serial(sys.argv[1], 300, 7, "O", 2, timeout=170)
 s.write(b"a"); s.read(1)
@@ -148,7 +148,8 @@ s.write(b"c")
 fcntl.ioctl(s.fd, termios.TIOCMIWAIT, termios.TIOCM_CTS)
 print("dsr", s.dsr, "cd", s.cd)`
 
-// checkTTY attaches an FTDI adapter that is on vhci-hcd too, and that the guest's own agent publishes.
+// checkTTY checks a virtual stick's tty. Its device is a simulated FTDI adapter, also on vhci-hcd, that the
+// guest's own agent publishes.
 func (g *usbGuest) checkTTY(t *testing.T) {
 	adapter := usbip.New(usbip.Config{Kind: usbip.FT232B, Manufacturer: "FTDI", Serial: "A1"})
 	adapter.SetModem(line.DSR)
@@ -166,7 +167,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	if have := g.MustRun("stty", "-F", "/tmp/tty", "-a"); !regexp.MustCompile(`(?s)speed 4800 .*\sparenb -parodd -cmspar cs7 .* -echo `).MatchString(have) {
 		t.Errorf("a new tty has\n%s", have)
 	}
-	wait.Within(t, "that open and close to reach the adapter", sceneTime, func() error { // the registry may not know of the open yet
+	wait.Within(t, "that open and close to reach the adapter", sceneTime, func() error { // the registry may not show the open yet
 		since := adapter.History()[attached:]
 		if !slices.ContainsFunc(since, func(c usbip.Change) bool { return c.Modem == line.DTR }) || since[len(since)-1].Modem != 0 {
 			return fmt.Errorf("it has seen %+v", since)
@@ -220,8 +221,8 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	}
 }
 
-// checkTraffic has the device send at 115,200 bit/s, and a program in the guest send it all back. Meanwhile
-// the guest's network is cut again and again, and its agent restarts twice.
+// checkTraffic sends data from the device at 115,200 bit/s, which a program in the guest echoes. Nothing may be
+// lost while the guest's network is cut repeatedly and its agent restarts twice.
 func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Duration, seed uint64) {
 	const link, tick, perTick = "/dev/serialspan/furnace", 100 * time.Millisecond, 1152
 	status := func() (client.Attachment, error) {
@@ -259,7 +260,7 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 		case part == parts/3 || part == 2*parts/3:
 			g.agent.stop(t)
 			g.startAgent()
-		case part%200 == 5: // each 20 s, for up to 8 s
+		case part%200 == 5: // cut every 20 s, for up to 8 s
 			cuts, cutUntil = cuts+1, part+5+random.IntN(min(75, parts/8))
 			g.SetLink("eth0", false)
 		}

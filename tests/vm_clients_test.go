@@ -24,15 +24,15 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// clientStick is an echoing device in the guest that programs here use.
+// clientStick is an echoing device in the VM, used by programs on the test host.
 type clientStick struct {
 	name    string
 	end     lab.End
 	history func() ([]usbip.Change, error)
 }
 
-// TestClients has programs that others wrote use devices with real drivers, and
-// looks at the device for what they meant.
+// TestClients runs third-party programs against devices with real drivers, and checks that their settings reach
+// the device.
 //
 //	program ─ PTY or rfc2217:// ─ agent consumer ═══ agent in the guest ─ driver ─ device
 func TestClients(t *testing.T) {
@@ -59,7 +59,7 @@ func TestClients(t *testing.T) {
 			link := filepath.Join(consumer.Dir, s.name)
 			consumer.MustRun("attach", s.name, "--pty", link)
 			changeBauds(t, consumer, s, link)
-			if s.name == "cp2102" { // it sees flow control too
+			if s.name == "cp2102" { // this chip also records flow control
 				useTerminalPrograms(t, consumer, s, link)
 			}
 			consumer.MustRun("detach", link)
@@ -68,8 +68,7 @@ func TestClients(t *testing.T) {
 	edge.stop(t)
 }
 
-// echoingSticks plugs two devices in beside the one that is there, and lets
-// all of them say what they hear.
+// echoingSticks plugs in two more devices, and makes all three echo their input.
 func echoingSticks(t *testing.T, v *vm.VM) []clientStick {
 	t.Helper()
 	acm, cp2102, ftdi := usbip.New(usbip.Config{}), usbip.New(usbip.Config{Kind: usbip.CP2102}), v.Stick("a")
@@ -93,12 +92,11 @@ func echoingSticks(t *testing.T, v *vm.VM) []clientStick {
 	return sticks
 }
 
-// clientBlock is how much is written at each baud rate, in bytes: more than the
-// driver takes at once.
+// clientBlock is the number of bytes written at each baud rate. It exceeds what the driver accepts in one write.
 const clientBlock = 6000
 
-// changeBauds has each client change the baud rate twice and looks at what the
-// device heard before, between and after.
+// changeBauds lets each client change the baud rate twice, and checks that every block of data arrives at the
+// right rate.
 func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) {
 	bauds := []string{"115200", "460800", "250000"}
 	plain := []string{"115200n81", "460800n81", "250000n81"}
@@ -108,7 +106,7 @@ func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) 
 	for _, c := range []struct {
 		name string
 		args []string
-		want []string // line settings in which the device hears each block
+		want []string // expected line settings for each block
 	}{
 		{"node-serialport", []string{"node", "clients/serialport.cjs", link}, plain},
 		{"pyserial on the PTY", []string{interpreter, "clients/pyserial.py", link}, plain},
@@ -134,7 +132,7 @@ func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) 
 				t.Fatal(err)
 			}
 			wantInOrder(t, history, len(before), c.want)
-			// The close frees the device. The end of the hold would do so after 15 s.
+			// Time out before the 15 s hold expires, to prove that the close freed the device.
 			wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), s.name, client.DeviceAvailable))
 		})
 	}
@@ -152,12 +150,11 @@ func freeTCP(t *testing.T) string {
 	return listener.Addr().String()
 }
 
-// wantInOrder fails the test unless the device heard each block at its line
-// settings and the blocks that were heard by each change are whole. The history
-// begins to count after so many changes.
+// wantInOrder checks that the device received each block at the expected line settings, and that the settings
+// changed exactly at block boundaries. after is the length of the history before the client ran.
 func wantInOrder(t *testing.T, history []usbip.Change, after int, want []string) {
 	t.Helper()
-	// The settings that the device had at each change of bytes heard.
+	// Reduce the history to runs of bytes with the same settings.
 	type stretch struct {
 		from uint64
 		line string
@@ -167,16 +164,16 @@ func wantInOrder(t *testing.T, history []usbip.Change, after int, want []string)
 		c.Line.Flow = line.FlowNone
 		now := stretch{c.After, c.Line.String()}
 		if n := len(heard); n > 0 && heard[n-1].from == now.from {
-			heard[n-1] = now // no byte came in between
+			heard[n-1] = now // no data arrived with the previous settings
 		} else if n == 0 || heard[n-1].line != now.line {
 			heard = append(heard, now)
 		}
 	}
-	// What was set before the first byte and after the last is no matter here.
 	var got []string
 	for _, h := range heard {
 		got = append(got, fmt.Sprintf("%s from byte %d", h.line, h.from))
 	}
+	// Ignore the settings before the first block and after the last.
 	base := uint64(0)
 	for i, h := range heard {
 		if h.line == want[0] {
@@ -193,8 +190,8 @@ func wantInOrder(t *testing.T, history []usbip.Change, after int, want []string)
 	}
 }
 
-// pythonWithSerial returns an interpreter that has pyserial: Debian's package
-// belongs to Debian's own, which need not be the first in PATH.
+// pythonWithSerial returns a Python interpreter that has pyserial. Debian installs it only for /usr/bin/python3,
+// which may not be first in PATH.
 func pythonWithSerial(t *testing.T) string {
 	t.Helper()
 	for _, name := range []string{"python3", "/usr/bin/python3"} {
@@ -206,15 +203,14 @@ func pythonWithSerial(t *testing.T) string {
 	return ""
 }
 
-// useTerminalPrograms has stty, picocom and socat use the link, one after the
-// other.
+// useTerminalPrograms runs stty, picocom and socat on the PTY, and checks that their settings reach the device.
 func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link string) {
 	t.Run("stty", func(t *testing.T) {
 		app := lab.OpenTTY(t, link)
 		consumer.WaitAttachment(link, client.AttachmentConnected)
 		for _, row := range []struct {
 			args, want string
-			refused    bool // a PTY cannot express it
+			refused    bool // PTYs do not support the setting
 		}{
 			{args: "9600", want: "9600n81"},
 			{args: "19200 cstopb crtscts", want: "19200n82/rtscts"},
@@ -256,7 +252,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 		if err := cmd.Wait(); err != nil {
 			t.Errorf("picocom: %v", err)
 		}
-		// It leaves HUPCL on, on any tty; all else is as it was.
+		// picocom leaves HUPCL set on any tty, but must restore all other settings.
 		if _, err := stty(link, "-hupcl"); err != nil {
 			t.Error(err)
 		}
@@ -294,7 +290,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 			t.Errorf("socat: %v\n%s", err, output)
 		}
 	})
-	// The PTY has told of every change and goes on telling.
+	// Setting changes must still reach the device after all these programs.
 	app := lab.OpenTTY(t, link)
 	if out, err := stty(link, "4800"); err != nil {
 		t.Errorf("stty 4800: %v %s", err, out)
@@ -328,7 +324,7 @@ func waitLine(t *testing.T, s clientStick, why, want string) {
 	})
 }
 
-// talkEcho says something to an echoing device.
+// talkEcho sends text to an echoing device, and checks that it comes back.
 func talkEcho(t *testing.T, app lab.End, text string) {
 	t.Helper()
 	if err := app.SetDeadline(time.Now().Add(tripTime)); err != nil {

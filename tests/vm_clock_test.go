@@ -13,16 +13,13 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// backIdleTime is how long an emulated machine may sit idle between the start of its agent and the
-// first answer. Its work takes from 1 to 8 s, by the speed of the emulator, so TestPowerFailure
-// bounds the whole time, on a real processor.
+// backIdleTime limits how long the VM may be idle between the agent's start and the first response. The total time
+// varies from 1 to 8 s with the emulator's speed, so TestPowerFailure checks that without a VM.
 const backIdleTime = 2 * time.Second
 
-// TestPowerFailureIn2016 is the thin client with a dead CMOS battery: it boots
-// in 2016, every time, with its old identity, address and port, while the rest
-// of the mesh has heard from it in a later 2016. The application on another host
-// does not notice but for the wait. At last the network is cut and the clock
-// goes back while the agent lives.
+// TestPowerFailureIn2016 simulates a host with a dead CMOS battery. After each power failure it boots with the
+// same identity, address and port, and with its clock back at the start of 2016. A program on another host must
+// keep its PTY and continue. Finally, the clock jumps back during a network outage.
 func TestPowerFailureIn2016(t *testing.T) {
 	network, secret := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t)
 	machine := vm.Config{
@@ -33,8 +30,7 @@ func TestPowerFailureIn2016(t *testing.T) {
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, nil)
 	settings := lab.Settings{
 		"cluster": lab.Settings{"join": []string{network.Host("consumer").Addr.String()}},
-		// A machine takes three seconds to boot, and some more where the test
-		// is not alone.
+		// The hold must cover a reboot, which takes 3 s, or more under load.
 		"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"serial": "Z1"}, "name": "garage-stick", "hold": "60s"}}},
 	}
 
@@ -78,9 +74,8 @@ func TestPowerFailureIn2016(t *testing.T) {
 	v.Shutdown()
 }
 
-// cutAndStep cuts the machine's network while its agent lives and sets its
-// clock back by ten years meanwhile: the session goes on where it was, with
-// what was said during the cut.
+// cutAndStep cuts the VM's network and sets its clock back by ten years. The same session must resume, and deliver
+// the data written during the cut.
 func cutAndStep(t *testing.T, v *vm.VM, edge *guestAgent, consumer *lab.Agent, app *os.File, link string) {
 	t.Helper()
 	before := sessionOf(t, edge.Client, "garage-stick").ID
@@ -99,7 +94,7 @@ func cutAndStep(t *testing.T, v *vm.VM, edge *guestAgent, consumer *lab.Agent, a
 	start := time.Now()
 	for from, want := range map[lab.End]string{app: back, v.Stick("stick"): there} {
 		got := make([]byte, len(want))
-		_ = from.SetDeadline(time.Now().Add(20 * time.Second)) // before QUIC's idle timeout of 30 s makes a new connection
+		_ = from.SetDeadline(time.Now().Add(20 * time.Second)) // must not depend on QUIC's 30 s idle timeout
 		if n, err := io.ReadFull(from, got); err != nil || string(got) != want {
 			t.Fatalf("after the cut came %q, %v; want %q", got[:n], err, want)
 		}

@@ -13,23 +13,23 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// drivers is a guest with one device of each driver, and a consumer here.
+// drivers is a VM with one device per USB serial driver, and a consumer on the test host.
 type drivers struct {
 	consumer *lab.Agent
 	v        *vm.VM
 	edge     *guestAgent
-	chips    map[string]*usbip.Device // by the device's name
+	chips    map[string]*usbip.Device // keyed by device name
 }
 
-// TestUSBDrivers looks from the far end of three real drivers' devices at what
-// the agent makes them do, and when.
+// TestUSBDrivers runs the agent on three real Linux drivers, and checks the settings and signal timing that reach
+// the simulated chips.
 func TestUSBDrivers(t *testing.T) {
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
 	d := &drivers{consumer: consumer, chips: map[string]*usbip.Device{
 		"ftdi":   usbip.New(usbip.Config{Kind: usbip.FT232B, Serial: "METER"}),
 		"cp210x": usbip.New(usbip.Config{Kind: usbip.CP2102}),
-		"ch9102": usbip.New(usbip.Config{VID: 0x1a86, PID: 0x55d4}), // an ESP board's chip that is CDC-ACM
+		"ch9102": usbip.New(usbip.Config{VID: 0x1a86, PID: 0x55d4}), // a CDC-ACM chip used on ESP boards
 	}}
 	d.v = vm.Start(t, vm.Config{Name: "bench", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t)})
 	d.v.PlugUSB(d.chips["ftdi"])

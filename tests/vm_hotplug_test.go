@@ -17,9 +17,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestSessionOutlivesUnplug pulls an FTDI adapter out under an open application
-// and plugs it in at another port: what was written meanwhile arrives, once, in
-// the same session.
+// TestSessionOutlivesUnplug moves an FTDI adapter between USB ports while a program has it open. Data written
+// while it is unplugged must arrive exactly once, in the same session.
 func TestSessionOutlivesUnplug(t *testing.T) {
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
@@ -57,7 +56,7 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	if after.ID != before.ID {
 		t.Errorf("the session is %+v, it was %+v", after, before)
 	}
-	// Set anew: the adapter forgets everything when it is unplugged.
+	// The adapter loses its settings when unplugged, so the agent must have restored them.
 	state, err := meter.State()
 	if err == nil && (state.Modem != s.modem || state.Line.Baud == 0) {
 		err = errors.New("it is not set")
@@ -73,8 +72,8 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 // kernel's delays for a new USB device. It excludes processor time, which depends on the emulator's speed.
 const replugIdleTime = time.Second
 
-// replug pulls the stick "a" out while the application writes, plugs it in at
-// the place given, and returns how long the machine was idle until that data arrived.
+// replug unplugs stick "a", writes to the program's port, and plugs the stick into the given USB port. It returns
+// the VM's idle time until the data arrived.
 func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string) time.Duration {
 	t.Helper()
 	meter := v.Stick("a")
@@ -106,12 +105,11 @@ func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string)
 	return idle
 }
 
-// stages tells when what happened at a device that was plugged in: the kernel
-// sees it, knows what it is and binds a driver, the agent has set it.
+// stages describes how long after plug-in a device was detected, bound to a driver, opened and configured.
 func stages(transfers []usbip.Transfer, plugged time.Time) string {
 	var seen, configured, opened, set time.Duration
 	for _, tr := range transfers {
-		at := tr.At.Round(0).Sub(plugged.Round(0)) // a recording has no monotonic time
+		at := tr.At.Round(0).Sub(plugged.Round(0)) // recorded times have no monotonic clock reading
 		switch {
 		case at < 0:
 			continue
@@ -130,14 +128,14 @@ func stages(transfers []usbip.Transfer, plugged time.Time) string {
 	return fmt.Sprintf("seen after %v, driver after %v, opened after %v, set after %v", seen.Round(ms), configured.Round(ms), opened.Round(ms), set.Round(ms))
 }
 
-// TestModemLines watches the modem lines of real drivers: cdc_acm ends a wait
-// in the kernel at once, cp210x has to be asked. Both waits end with the port.
+// TestModemLines checks that modem line changes are reported with real drivers: cdc_acm signals them, while cp210x
+// must be polled. Closing the port must end the wait in both cases.
 func TestModemLines(t *testing.T) {
 	v := vm.Start(t, vm.Config{Files: portTest(t), USBIP: true})
 	for _, d := range []struct {
 		tty    string
 		device *usbip.Device
-		always line.ModemLines // what the driver says of a chip without that line
+		always line.ModemLines // lines that the chip lacks and the driver reports as always on
 		late   time.Duration
 	}{
 		{"/dev/ttyACM0", usbip.New(usbip.Config{}), line.CTS, time.Second},

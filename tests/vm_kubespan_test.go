@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/vm"
 )
 
-// TestKubeSpanDevice reads a kernel WireGuard device as Talos makes it, in a
-// guest: this machine's kernel need not have WireGuard.
+// TestKubeSpanDevice reads a kernel WireGuard interface configured like Talos's. It runs in a VM, because the
+// host's kernel may lack WireGuard.
 func TestKubeSpanDevice(t *testing.T) {
 	t.Parallel()
 	program := lab.Built(t, "kubespan.test", func(path string) *exec.Cmd { return lab.Go(t, "test", "-vet=off", "-c", "-o", path, "./mesh/kubespan") })

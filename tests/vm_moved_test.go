@@ -18,10 +18,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestStickMoves takes a stick from one node to another and back while an
-// application uses it from a third: the name follows, the session too, and the
-// application's PTY stays. What cannot have reached the stick is counted; the
-// rest arrives once and in order.
+// TestStickMoves moves a stick back and forth between two hosts while a program on a third uses it. The name and
+// the session must follow the stick, and the PTY must stay the same. Lost data must be counted, and the rest must
+// arrive once and in order.
 func TestStickMoves(t *testing.T) {
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
@@ -70,15 +69,14 @@ func TestStickMoves(t *testing.T) {
 	}
 	lostThere, lostBack := there.end(t, "to the stick"), back.end(t, "from the stick")
 	t.Logf("data both ways %v after it was plugged in at another node (median of %d)", median(took).Round(time.Millisecond), moves)
-	if slices.Min(took) > movedTime { // other load on this machine only adds
+	if slices.Min(took) > movedTime { // use the minimum, since load on the test host can only add delay
 		t.Errorf("data %v after it was plugged in at another node, want %v at most", took, movedTime)
 	}
 	wantLink(t, link, leads)
-	// A gap from the stick at each move, and up to two to it: the owner tells
-	// what the driver had taken and may have sent, the consumer counts what the
-	// owner had not taken. What the stick would have sent nobody can say.
-	// The stick leaves each node right after the lines that have waited for it.
-	// So nearly all bytes are in doubt, but none may be counted twice.
+	// Each move causes one gap of unknown size from the stick, and up to two towards it: the owner reports bytes
+	// that the driver may not have sent, and the consumer those that the owner had not accepted. The stick is
+	// unplugged again right after its backlog is written, so nearly all bytes may be reported as lost, but none
+	// may be counted twice.
 	s := sessionOf(t, consumer.Client(), "stick")
 	t.Logf("%d gaps, %d of %d bytes said to be lost; %d to the stick and %d from it did not arrive", s.Gaps, s.Lost, s.Sent, lostThere, lostBack)
 	if s.Gaps < 2*moves || s.Gaps > 3*moves || int(s.Lost) < lostThere || s.Lost > s.Sent {
@@ -97,22 +95,21 @@ func TestStickMoves(t *testing.T) {
 // traffic keeps the emulated machines busy.
 const movedTime = 5 * time.Second
 
-// count sends lines of 16 bytes, one each 10 ms, which have a number twice, and
-// looks at what arrives: numbers that grow. Where bytes are lost, the beginning
-// of a line and the end of a later one may arrive as one: its numbers differ. It
-// has two goroutines until end.
+// count sends a numbered 16-byte line every 10 ms, and checks that the received numbers increase. Each line
+// contains its number twice, to detect two lines that were spliced together by a gap. It runs a sender and a
+// receiver goroutine.
 type count struct {
 	from, to lab.End
-	letter   rune // its lines begin with: Linux echoes until a new tty was made raw
+	letter   rune // line prefix, to ignore what Linux echoes before a new tty is set to raw mode
 	stop     chan struct{}
 	done     sync.WaitGroup
 
 	mu             sync.Mutex
-	last           uint64 // number that arrived
+	last           uint64 // last number received
 	sent, received int    // bytes
 	wrong          error
-	news           int       // numbers after mark
-	first          time.Time // when the first of them came
+	news           int       // lines received since mark
+	first          time.Time // arrival time of the first of those lines
 }
 
 func startCount(letter rune, from, to lab.End) *count {
@@ -181,14 +178,14 @@ func (c *count) fail(err error) {
 	}
 }
 
-// mark begins to count anew.
+// mark resets the count that since checks.
 func (c *count) mark() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.news = 0
 }
 
-// since returns an error until so many numbers came after mark.
+// since returns an error until the given number of lines have arrived since mark.
 func (c *count) since(numbers int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -198,15 +195,14 @@ func (c *count) since(numbers int) error {
 	return c.wrong
 }
 
-// began returns when the first number came after mark.
+// began returns when the first line arrived after mark.
 func (c *count) began() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.first
 }
 
-// end stops the sender, waits until nothing comes any more and returns how many
-// bytes were lost.
+// end stops the sender, waits until no more data arrives, and returns the number of bytes lost.
 func (c *count) end(t *testing.T, way string) (lost int) {
 	t.Helper()
 	close(c.stop)

@@ -13,16 +13,16 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// late is how much later than asked for an output may change at the device: an
-// emulated machine's timers, its USB and the other tests.
+// late is the tolerance for a pulse's length. It allows for emulated timers and USB, and for load from other
+// tests.
 const late = 50 * time.Millisecond
 
-// pulses is how often each length is measured. A host that stalls makes one pulse in 15 late, whichever
-// program sends it. The median of 11 is then late once in 30,000 times.
+// pulses is the number of measurements per pulse length. Host stalls delay about 1 pulse in 15, so the median of
+// 11 is late about once in 30,000 runs.
 const pulses = 11
 
-// checkPulses checks that no pulse is shorter than asked for or a second longer, and that their median is not late.
-// Package device tests the exact lengths, in virtual time.
+// checkPulses checks that no pulse is shorter than requested or over a second longer, and that the median is
+// within the tolerance. Package device tests the exact lengths in virtual time.
 func checkPulses(t *testing.T, what string, took []time.Duration, asked time.Duration) {
 	t.Helper()
 	usual, shortest, longest := median(took), slices.Min(took), slices.Max(took)
@@ -33,13 +33,13 @@ func checkPulses(t *testing.T, what string, took []time.Duration, asked time.Dur
 	}
 }
 
-// recipe runs the way of an ESP board into its bootloader, from another node,
-// and looks at the order and the times of what comes to the chip.
+// recipe sends the ESP bootloader reset sequence from the consumer, and checks the order and timing of the DTR and
+// RTS changes at each chip.
 func (d *drivers) recipe(t *testing.T) {
-	// configs/profiles/recipes.yaml; its first step is how the chip stands.
+	// The sequence from configs/profiles/recipes.yaml, without its first step, which is the chip's initial state.
 	steps := []struct {
 		modem line.ModemLines
-		wait  time.Duration // until the next
+		wait  time.Duration // delay before the next step
 	}{{line.DTR | line.RTS, 0}, {line.RTS, 100 * time.Millisecond}, {line.DTR, 50 * time.Millisecond}, {0, 0}}
 	for name, chip := range d.chips {
 		d.consumer.MustRun("signal", name, "dtr=off", "rts=off")
@@ -68,7 +68,7 @@ func (d *drivers) recipe(t *testing.T) {
 
 func tenths(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }
 
-// breaks sends breaks of a given length.
+// breaks checks the length of a break at each chip.
 func (d *drivers) breaks(t *testing.T) {
 	const length = 250 * time.Millisecond
 	for name, chip := range d.chips {
@@ -86,29 +86,29 @@ func (d *drivers) breaks(t *testing.T) {
 	}
 }
 
-// framing opens each device with line settings and looks at what its chip was
-// told, and that the agents say what came out.
+// framing opens each device with various line settings. It checks what the chip receives, and that both agents
+// report the effective settings.
 func (d *drivers) framing(t *testing.T) {
 	const (
 		ftdi, cp210x, ch9102 = "ftdi", "cp210x", "ch9102"
-		// Linux has one bit for the longer stop bit, and its USB drivers say
-		// "two" to the chip also with 5 data bits, where serial chips make 1.5.
+		// termios has one flag for both 1.5 and 2 stop bits. The USB drivers request 2 even with 5 data bits,
+		// where a UART would send 1.5.
 		longer = "invalid(300,5,1,2,0)"
 	)
 	for _, row := range []struct {
 		settings string
-		told     map[string]string // of chips that are told something else
-		said     map[string]string // by agents, where it is not what was asked for
+		told     map[string]string // settings that the chip receives, if they differ
+		said     map[string]string // settings that the agents report, if they differ
 	}{
 		{settings: "250000n81"},
-		{settings: "31250n81", told: map[string]string{cp210x: "38400n81"}, said: map[string]string{cp210x: "38400n81"}}, // its driver's table
+		{settings: "31250n81", told: map[string]string{cp210x: "38400n81"}, said: map[string]string{cp210x: "38400n81"}}, // cp210x rounds to a fixed table of rates
 		{settings: "9600e71"},
 		{settings: "1200o82"},
 		{settings: "4800m81"},
 		{settings: "19200s72"},
-		// FTDI chips have 7 and 8 data bits; the driver keeps what was set before.
+		// FTDI chips support only 7 and 8 data bits. For 6, the driver keeps the previous value.
 		{settings: "38400n61", told: map[string]string{ftdi: "38400n71"}, said: map[string]string{ftdi: "38400n71"}},
-		// For 5 that driver takes what the chip cannot do, for an odd card reader.
+		// For 5, the FTDI driver sends an invalid value, as a quirk for a smart card reader.
 		{settings: "300o51.5", told: map[string]string{ftdi: "invalid(300,0,1,2,0)", cp210x: longer, ch9102: longer}},
 		{settings: "115200n81/rtscts", told: map[string]string{ch9102: "115200n81"}}, // USB CDC has no flow control
 		{settings: "57600n81/xonxoff", told: map[string]string{ch9102: "57600n81"}},

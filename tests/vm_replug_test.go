@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestReplug restarts sticks of another machine by command, under open applications. One is
-// at a hub that switches the power of single ports, the other is not.
+// TestReplug runs the replug command on two remote sticks that programs have open. Only one is on a hub with
+// per-port power switching. Both sessions must survive.
 func TestReplug(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
@@ -32,7 +32,7 @@ func TestReplug(t *testing.T) {
 	})
 	for _, stick := range []struct {
 		device, id, place string
-		powered           bool // all the time
+		powered           bool // the stick keeps its power during the replug
 	}{
 		{"at-hub", "a", "1-8.2", false},
 		{"at-machine", "b", "1-1", true},
@@ -67,7 +67,7 @@ func TestReplug(t *testing.T) {
 			}
 			_ = app.Close()
 			consumer.MustRun("detach", link)
-			// The close frees the device. The end of the hold would do so after 15 s.
+			// Time out before the 15 s hold expires, to prove that the close freed the device.
 			wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable))
 		})
 	}
@@ -80,8 +80,8 @@ func (a *guestAgent) opened(device string) int {
 	return strings.Count(log, "msg=\"port opened\" device="+device)
 }
 
-// usbNumber returns the number that the guest's kernel gave the device at a place. One that
-// is plugged in has another than the one before.
+// usbNumber returns the kernel's device number for the device at a USB port. It changes each time the device is
+// enumerated.
 func usbNumber(t *testing.T, v *vm.VM, place string) string {
 	t.Helper()
 	text, err := v.ReadFile("/sys/bus/usb/devices/" + place + "/devnum")

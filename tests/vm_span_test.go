@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// talosGuest boots a machine in the place of a host with a device kubespan of
-// the kernel and all that Talos sets up beside it.
+// talosGuest boots a VM in place of host, with a kernel WireGuard interface named kubespan, and Talos's routing
+// and nftables rules.
 func talosGuest(t *testing.T, host *lab.Host, secret string, device lab.KubeSpanDevice, sticks ...vm.Stick) *vm.VM {
 	t.Helper()
 	v := vm.Start(t, vm.Config{
@@ -47,7 +47,7 @@ func startGuestSpan(v *vm.VM, device lab.KubeSpanDevice) {
 	guestIP(v, device.Link())
 }
 
-// guestSettings is lab.Host.Settings of a guest.
+// guestSettings dumps a VM's network configuration, like lab.Host.Settings.
 func guestSettings(v *vm.VM) string {
 	var all strings.Builder
 	for _, args := range []string{"/bin/ip -d link", "/bin/ip address", "/bin/ip -4 route show table all", "/bin/ip -6 route show table all", "/bin/ip -4 rule", "/bin/ip -6 rule", "nft list ruleset", "wg showconf kubespan"} {
@@ -56,9 +56,12 @@ func guestSettings(v *vm.VM) string {
 	return all.String()
 }
 
-// TestKubeSpanOfKernels: two nodes as Talos makes them, with WireGuard in the
-// kernel, know the secret and nothing else; a plain host joins through one of
-// them. The tunnel takes over when the KubeSpan dies, and gives back.
+// TestKubeSpanOfKernels boots two VMs with Talos's network setup and kernel WireGuard. Their agents have no join
+// address, and must find and reach each other over KubeSpan. A third host without KubeSpan joins through one of
+// them.
+//
+// KubeSpan then fails twice during a session: first its packets are dropped, and then its interface is deleted.
+// Each time, the agents must fail over to their own tunnel without losing data, and switch back when it recovers.
 func TestKubeSpanOfKernels(t *testing.T) {
 	lab.NeedTools(t, "wg", "nft")
 	network, secret := lab.NewNetwork(t, "edge", "consumer", "plain"), lab.NewSecret(t)
@@ -113,6 +116,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 		t.Errorf("status %+v, %v", status, err)
 	}
 	exchange(t, stream, time.Second, 0, nil)
+	// Drop KubeSpan's packets. The agent must not change the network settings to cope.
 	var heal func()
 	silent := exchange(t, stream, 4*time.Second, time.Second, func() { heal = network.SilenceKubeSpan(t) })
 	path("direct", 2*time.Second)
@@ -121,14 +125,14 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	if now := guestSettings(consumerVM); now != before {
 		t.Errorf("settings before:\n%s\nand after:\n%s", onlyIn(before, now), onlyIn(now, before))
 	}
+	// Delete the KubeSpan interface, and then recreate it.
 	removed := exchange(t, stream, 3*time.Second, time.Second, func() { consumerVM.MustRun("/bin/ip", "link", "del", "kubespan") })
 	path("direct", 2*time.Second)
 	startGuestSpan(consumerVM, devices[1])
 	path("kubespan", wait.Limit)
 	exchange(t, stream, time.Second, 0, nil)
 	t.Logf("without data, no byte lost: peers dead %v, device removed %v", silent, removed)
-	// TestKubeSpan holds it to 1 s, in namespaces: emulated machines on a busy
-	// host are three times as slow.
+	// TestKubeSpan enforces 1 s in network namespaces. Emulated VMs on a busy host are about three times slower.
 	if max(silent, removed) > 3*time.Second {
 		t.Error("more than 3 s without data")
 	}

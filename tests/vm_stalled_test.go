@@ -17,9 +17,10 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestStalledAdapter: after "urb stopped: -32", Linux reads nothing from a ttyUSB until it is reopened.
-// Restarting the program revives a Zigbee stick on a cable, and must do so through the agents, without a rule.
-// The test is not parallel, because the agent tells writes apart by the pauses between them.
+// TestStalledAdapter stalls a USB adapter. After "urb stopped: -32", Linux reads nothing from the tty until it is
+// reopened. Restarting the program fixes that for a local Zigbee stick, and must also fix it through the agents
+// with default settings. The test is not parallel, because the agent distinguishes writes by the pauses between
+// them.
 func TestStalledAdapter(t *testing.T) {
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
@@ -89,7 +90,8 @@ func stallWithCloseUnused(t *testing.T, v *vm.VM, consumer *lab.Agent, edge *gue
 	})
 }
 
-// stallAndRestart stalls the stick under a program, which gives up after three requests and is restarted.
+// stallAndRestart stalls the stick while a program uses it. After three unanswered requests, it restarts the
+// program and checks that the stick works again.
 func stallAndRestart(t *testing.T, stick *usbip.Device, start func() (app lab.End, stop func())) {
 	request := func(app lab.End, response string) {
 		sendText(t, app, "request")

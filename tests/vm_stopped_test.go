@@ -12,9 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestStoppedUART: a radio on a serial port of the board stops it by an XOFF and
-// never starts it again. The next program has the port all the same, and what the
-// driver still had of the one before does not reach the radio.
+// TestStoppedUART lets a radio on an onboard UART send XOFF and never XON. The next program must still be able to
+// write, and data that the previous program left in the driver must not reach the radio.
 func TestStoppedUART(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
@@ -57,12 +56,12 @@ func TestStoppedUART(t *testing.T) {
 	if _, err := radio.Write([]byte{0x13}); err != nil {
 		t.Fatal(err)
 	}
-	say(radio, "stopped", first) // what comes behind the XOFF
+	say(radio, "stopped", first) // once this arrives, the XOFF has been processed
 	if _, err := first.Write([]byte("UNLOCK")); err != nil {
 		t.Fatal(err)
 	}
 	_ = first.Close()
-	// The close frees the device. The end of the hold would do so after 15 s.
+	// Time out before the 15 s hold expires, to prove that the close freed the device.
 	wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable))
 	second := begin()
 	say(second, "LOCK", radio)

@@ -13,8 +13,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestByIDRuleOutlivesReplug: the agent hears of a stick before udev has created the link that its rule names.
-// The device keeps its name, session and history. The test is not parallel, because the agent waits only 5 s for udev.
+// TestByIDRuleOutlivesReplug replugs a stick whose rule matches a /dev/serial/by-id link. The agent sees the stick
+// before udev creates the link, but the device must keep its name, session and history. The test is not parallel,
+// because the agent waits only 5 s for udev.
 func TestByIDRuleOutlivesReplug(t *testing.T) {
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)

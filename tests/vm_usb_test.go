@@ -17,21 +17,20 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// usbStick is a device in the guest, seen from its far end.
+// usbStick is the device side of a USB stick in the VM.
 type usbStick struct {
-	device   string // name that it is published by
+	device   string // published name
 	hardware registry.Hardware
-	modem    line.ModemLines // DTR and RTS as the rule says
+	modem    line.ModemLines // expected DTR and RTS
 	end      lab.End
 	state    func() (chip.State, error)
 	unplug   func()
-	plug     func() // where it was
+	plug     func() // plugs it back into the same port
 }
 
-// TestUSBSticks publishes real USB serial drivers' devices: two FTDI adapters,
-// one of which has no serial number, and a Z-Wave stick that no rule mentions.
-// What the agent sets is seen at the devices. The edge needs no root here: it is
-// behind the NAT of QEMU.
+// TestUSBSticks publishes three devices with real USB serial drivers: two FTDI adapters, one without a serial
+// number, and a Z-Wave stick that has no rule. The agent's settings must reach each device. The test needs no
+// root, because the VM uses QEMU's user networking.
 func TestUSBSticks(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
@@ -54,13 +53,13 @@ func TestUSBSticks(t *testing.T) {
 	}
 	edge.wantNoFalseAlarm(t)
 	edge.stop(t)
-	// Closing a port with HUPCL would have dropped DTR and RTS.
+	// DTR and RTS must be unchanged after the agent exits. Closing a port with HUPCL would drop them.
 	for _, s := range sticks {
 		wantState(t, s)
 	}
 }
 
-// plugSticks plugs the Z-Wave stick in beside the two that are there.
+// plugSticks plugs in the Z-Wave stick, and returns it with the VM's two FTDI adapters.
 func plugSticks(t *testing.T, v *vm.VM) []*usbStick {
 	t.Helper()
 	uzb := usbip.New(usbip.Config{VID: 0x0658, PID: 0x0200, Product: "UZB"})
@@ -86,7 +85,7 @@ func plugSticks(t *testing.T, v *vm.VM) []*usbStick {
 	}
 }
 
-// useStick attaches a device, carries bytes, unplugs it and plugs it in again.
+// useStick attaches a device, and checks that it works before and after a replug.
 func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
 	waitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable)
 	d, err := deviceOf(t, consumer.Client(), s.device)
@@ -95,7 +94,7 @@ func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
 	}
 	want := s.hardware
 	if want.Port == "" {
-		want.Port = d.Hardware.Port // the virtual controller's bus has any number
+		want.Port = d.Hardware.Port // the virtual controller's bus number varies
 	}
 	if d.Node != "garage" || d.Hardware != want || d.Hardware.Port == "" {
 		t.Errorf("device is %+v, want one of garage with hardware %+v", d, want)
@@ -110,8 +109,7 @@ func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
 	lab.Exchange(t, app, s.end, 8<<10)
 
 	s.unplug()
-	// The agent notices the unplug and tells the members at once. It also lists its ports, and the
-	// registries are compared, every 30 s.
+	// Time out before the 30 s port scan and registry sync, to prove that the unplug is announced immediately.
 	took := wait.Within(t, "the device to be away", 10*time.Second, checkDeviceState(t, consumer.Client(), s.device, client.DeviceAway))
 	t.Logf("away %v after the plug was pulled", took.Round(time.Millisecond))
 	start := time.Now()
@@ -122,11 +120,11 @@ func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
 	t.Logf("in use again by the same application %v after it was plugged in", time.Since(start).Round(time.Millisecond)-time.Second)
 	_ = app.Close()
 	consumer.MustRun("detach", link)
-	// The close frees the device. The end of the hold would do so after 15 s.
+	// Time out before the 15 s hold expires, to prove that the close freed the device.
 	wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable))
 }
 
-// wantState waits until the chip stands as the agent has to set it.
+// wantState waits until the chip has the default line settings and the expected modem lines.
 func wantState(t *testing.T, s *usbStick) {
 	t.Helper()
 	want := chip.State{Line: line.Default(), Modem: s.modem}

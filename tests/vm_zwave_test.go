@@ -11,9 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/vm"
 )
 
-// TestZWaveStickMoves takes a stick to another machine while Z-Wave JS uses it through its
-// ESPHome device. That stays what it was, with its address and key, and the driver goes on by
-// itself.
+// TestZWaveStickMoves moves a stick to another host while Z-Wave JS uses it through the ESPHome API. The ESPHome
+// device must keep its address and key, and the driver must recover by itself.
 func TestZWaveStickMoves(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -44,7 +43,7 @@ func TestZWaveStickMoves(t *testing.T) {
 		waitDeviceState(t, edges[1-to].Client, "house-zwave", client.DeviceAway)
 		plugged := time.Now()
 		unplug = machines[to].PlugUSB(stick)
-		// The agents list their ports and compare their registries every 30 s, which would mend a missed move.
+		// Time out before the 30 s port scan and registry sync, which would hide a missed move.
 		driver.awaitWithin(t, 5, 20*time.Second)
 		t.Logf("5 good commands %v after the stick was plugged in at %s", time.Since(plugged).Round(10*time.Millisecond), edges[to].name)
 		if d, err := deviceOf(t, server.Client(), "house-zwave"); err != nil || d.Node != edges[to].name {
@@ -60,7 +59,7 @@ func TestZWaveStickMoves(t *testing.T) {
 	}
 }
 
-// pulledOut is a device whose stick goes on talking while it is pulled out.
+// pulledOut wraps a device so that writes are discarded, instead of failing, while it is unplugged.
 type pulledOut struct{ *usbip.Device }
 
 func (d pulledOut) Write(p []byte) (int, error) {

@@ -21,8 +21,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestZWaveThroughHTTPS has Z-Wave JS use a stick whose host is in 2016 and has no UDP. That host
-// joins through the manual's nginx. Then UDP is allowed, while the driver writes.
+// TestZWaveThroughHTTPS runs Z-Wave JS against a stick on a host with UDP blocked and its clock in 2016. That host
+// joins through the manual's nginx example. When UDP is unblocked, the session must move to a direct path without
+// a gap.
 //
 //	driver ─ consumer ═ UDP ═ hub ─ nginx :443 ═ TLS ═ edge ─ stick
 //	              old ═ UDP ══╝
@@ -98,8 +99,8 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	driver.stop(t)
 }
 
-// startNginx runs nginx with an example from the manual. Nobody has signed its certificate, which is
-// for no name and valid only today.
+// startNginx runs nginx with an example from the manual. Its certificate is self-signed, has no host name and is
+// valid for one day.
 func startNginx(t *testing.T, host *lab.Host, example string) {
 	t.Helper()
 	dir := t.TempDir()

@@ -34,15 +34,16 @@ type windowsLab struct {
 	linux   *lab.Agent
 	secret  string
 	esp     *lab.TTY
-	meter   *lab.UART // at Windows; it echoes
+	meter   *lab.UART // an echoing device on the Windows host
 }
 
-// The program for Windows runs as a service under Wine, in a cluster with Linux. Each scene needs those before it.
+// TestWindows runs the Windows build as a service under Wine, in a cluster with Linux hosts. Each subtest depends
+// on the previous ones.
 func TestWindows(t *testing.T) {
 	t.Parallel()
 	w := windowsLab{network: lab.NewNetwork(t, "desk", "linux", "neighbour"), secret: lab.NewSecret(t), esp: lab.NewTTY(t)}
 	w.meter = lab.NewUART(t, 0, func(e lab.UARTEvent) []byte { return []byte(e.Bytes) })
-	// Windows and the neighbour share a link, and nothing else leads the neighbour to the cluster.
+	// The neighbour can find the cluster only through the LAN that it shares with the Windows host.
 	w.network.AddLink(t, "eth1", map[string]netip.Prefix{"desk": netip.MustParsePrefix("10.94.0.1/24"), "neighbour": netip.MustParsePrefix("10.94.0.2/24")})
 	w.wine = lab.StartWine(t, w.network.Host("desk"), w.meter)
 	w.linux = lab.StartAgent(t, w.network.Host("linux"), "linux", w.secret, lab.Settings{"devices": lab.Device("esp", w.esp.Path)})
@@ -97,7 +98,7 @@ func (w windowsLab) awaits(t *testing.T, command, pattern string) {
 	}))
 }
 
-// sees waits until a device has a state at the Linux host.
+// sees waits until the Linux host reports the device in the given state.
 func (w windowsLab) sees(t *testing.T, device string, state registry.State) {
 	t.Helper()
 	wait.For(t, fmt.Sprintf("%s to be %s", device, state), func() error {
@@ -134,7 +135,7 @@ func (w windowsLab) dial(t *testing.T, host, address string) (conn net.Conn) {
 	return conn
 }
 
-// awaitText reads until the text has come, and returns all that has.
+// awaitText reads until it has received text, and returns everything read.
 func awaitText(t *testing.T, from lab.End, text string) string {
 	t.Helper()
 	_ = from.SetDeadline(time.Now().Add(wait.Limit))
@@ -158,7 +159,7 @@ func (w windowsLab) join(t *testing.T) {
 	if _, err := os.Stat(w.wine.Path("Program Files/SerialSpan/serialspan.exe")); err != nil {
 		t.Errorf("the service has no copy of the program: %v", err)
 	}
-	// Wine keeps an access list as a mode.
+	// Wine maps access control lists to file modes.
 	for _, name := range []string{"cluster.secret", "state", "serialspan.log"} {
 		if info, err := os.Stat(w.wine.Path("ProgramData/SerialSpan/" + name)); err != nil || info.Mode()&0o007 != 0 {
 			t.Errorf("%s is not private: %v, %v", name, info, err)
@@ -218,7 +219,7 @@ func (w windowsLab) pyserialOnCOM(t *testing.T) {
 	}
 }
 
-// receivedBy returns the lines that a UART has got, each with the event that ended it.
+// receivedBy returns the lines that a UART has received, each with the event that completed it.
 func receivedBy(u *lab.UART) map[string]lab.UARTEvent {
 	lines, text := map[string]lab.UARTEvent{}, ""
 	for _, e := range u.History() {
@@ -246,7 +247,7 @@ func (w windowsLab) outageAndReplug(t *testing.T) {
 	}
 	greet(lock)
 
-	const parts, size = 100, 100 << 10 // 0.1 s apart; the network is away from the tenth to the ninetieth
+	const parts, size = 100, 100 << 10 // parts are 0.1 s apart; the network is down from part 10 to part 90
 	var all sync.WaitGroup
 	var releases []chan struct{}
 	for i, ends := range [][2]lab.End{{program, lock}, {lock, program}} {
@@ -327,7 +328,7 @@ func (w windowsLab) console(t *testing.T) {
 		t.Fatal(err)
 	}
 	shown := awaitText(t, screen, "connected")
-	fmt.Fprint(screen, "typed ä\x1a.") // Ctrl-Z is a key like any other
+	fmt.Fprint(screen, "typed ä\x1a.") // Ctrl-Z must be passed on, not treated as EOF
 	awaitText(t, w.esp, "typed ä\x1a.")
 	fmt.Fprint(w.esp, "answered\r\n")
 	shown += awaitText(t, screen, "answered")
@@ -338,7 +339,7 @@ func (w windowsLab) console(t *testing.T) {
 	t.Logf("the screen: %s", strings.Join(strings.Fields(regexp.MustCompile(`\x1b\[[?\d;]*[a-zA-Z]`).ReplaceAllString(shown, " ")), " "))
 }
 
-// listen makes a server on the Linux host, and returns its address and a function that accepts a client.
+// listen starts a TCP listener on the Linux host, and returns its address and a function that accepts a client.
 func (w windowsLab) listen(t *testing.T) (address string, accept func() net.Conn) {
 	t.Helper()
 	host := w.network.Host("linux")
@@ -402,7 +403,7 @@ func (w windowsLab) commands(t *testing.T) {
 	w.says(t, "attachments")
 	w.says(t, "sessions")
 	w.refuses(t, "agent --set control.mode=0666", "has no effect on Windows")
-	w.awaits(t, "agent", "is already running on this host") // it says so only if the first agent answers within 1 s
+	w.awaits(t, "agent", "is already running on this host") // retry, because this message needs a response from the first agent within 1 s
 	w.refuses(t, `agent --set devices.rules=[{"match":{"manufacturer":"acme"}}]`, "match.manufacturer: is not available on this system")
 	w.refuses(t, "agent --socket other --set mesh.listen=:0", "another agent is using it")
 	page := w.dial(t, "desk", "127.0.0.1:9646")
@@ -456,9 +457,9 @@ func (w windowsLab) service(t *testing.T) {
 		t.Fatal(err)
 	}
 	sc("start", client.DeviceAvailable)
-	w.says(t, "service install", "the service is running") // an update
+	w.says(t, "service install", "the service is running") // reinstalling acts as an update
 	w.sees(t, "meter", client.DeviceAvailable)
-	w.says(t, "separate --force --name study", "now a separate member: study") // a restart within the process
+	w.says(t, "separate --force --name study", "now a separate member: study") // restarts the agent within the same process
 	w.awaits(t, "devices", `esp +linux .*available`)
 	w.says(t, "service uninstall", "removed the service")
 	w.refuses(t, "status", `start it with "serialspan agent"`)

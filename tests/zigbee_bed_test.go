@@ -18,10 +18,10 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// zigbeeWay is one way from zigbee-herdsman to a stick of its own.
+// zigbeeWay describes one route from zigbee-herdsman to a dedicated stick.
 type zigbeeWay struct {
 	chip   zigbeestick.Chip
-	rate   int    // reports a second
+	rate   int    // reports per second
 	via    string // "ser2net", "pty" or "tcp"
 	assist bool
 }
@@ -37,7 +37,7 @@ func (w zigbeeWay) String() string {
 	return fmt.Sprintf("%s, %s, %s", w.chip, traffic, via)
 }
 
-// profile returns the stick's profile, and its limit for the age of a command.
+// profile returns the name of the stick's profile, and the maximum command age that it allows.
 func (w zigbeeWay) profile() (name string, limit time.Duration) {
 	if w.chip == zigbeestick.TI {
 		return "sonoff-dongle-p", 6 * time.Second
@@ -45,7 +45,7 @@ func (w zigbeeWay) profile() (name string, limit time.Duration) {
 	return "sonoff-dongle-e", 9 * time.Second
 }
 
-// The events of zigbee/host.cjs, and the test's own.
+// The events that zigbee/host.cjs prints, plus hostAsked, which the test records.
 const (
 	hostAsked    zigbeestick.What = "asked"
 	hostWritten  zigbeestick.What = "written"
@@ -55,8 +55,8 @@ const (
 	hostExited   zigbeestick.What = "exited"
 )
 
-// zigbeeBed has sticks at the host "edge", and zigbee-herdsman at the host "server". It asks for one
-// command a second on each way.
+// zigbeeBed runs simulated sticks on the host "edge", and zigbee-herdsman on the host "server". It sends one
+// command per second on each route.
 //
 //	host.cjs ─ PTY or TCP ─ agent server ═══ agent edge ─ PTY ─ zigbeestick
 //	host.cjs ───────────────── TCP ───────── ser2net ──── PTY ─ zigbeestick
@@ -67,15 +67,15 @@ type zigbeeBed struct {
 	sticks          []*zigbeestick.Stick
 
 	mu       sync.Mutex
-	host     [][]zigbeestick.Event // of each way
-	troubles []string              // why herdsman has exited, or has not started
+	host     [][]zigbeestick.Event // indexed like ways
+	troubles []string              // log lines about herdsman exiting or failing to start
 	input    io.Writer
 	commands int
-	paused   bool // the ways without assist get no commands
+	paused   bool // suspends commands on routes without the assist
 }
 
-// newZigbeeBed returns when a command has succeeded on each way. owner and consumer are the agents' programs.
-// rules are those of the owner's other devices.
+// newZigbeeBed starts the sticks, the agents and zigbee-herdsman, and waits until a command has succeeded on each
+// route. owner and consumer are the agents' binaries, and rules are extra device rules for the owner.
 func newZigbeeBed(t *testing.T, owner, consumer string, ways []zigbeeWay, rules ...lab.Settings) *zigbeeBed {
 	t.Helper()
 	b := &zigbeeBed{network: lab.NewNetwork(t, "edge", "server"), ways: ways, host: make([][]zigbeestick.Event, len(ways))}
@@ -119,7 +119,7 @@ func newZigbeeBed(t *testing.T, owner, consumer string, ways []zigbeeWay, rules 
 	return b
 }
 
-// plug starts the stick of a way, and returns its tty.
+// plug starts a route's stick, and returns the path of its tty.
 func (b *zigbeeBed) plug(t *testing.T, way zigbeeWay) string {
 	stick, tty := zigbeestick.New(way.chip), lab.NewTTY(t)
 	stick.SetRate(way.rate)
@@ -173,7 +173,7 @@ func (b *zigbeeBed) startHost(t *testing.T, ports []string) {
 	})
 }
 
-// hear takes a line of host.cjs.
+// hear parses and records a line of host.cjs's output.
 func (b *zigbeeBed) hear(t *testing.T, line string) {
 	var i int
 	var e zigbeestick.Event
@@ -189,7 +189,7 @@ func (b *zigbeeBed) hear(t *testing.T, line string) {
 	}
 }
 
-// ask sends the next command on each way.
+// ask sends the next command on each route.
 func (b *zigbeeBed) ask() {
 	b.mu.Lock()
 	b.commands++
@@ -201,7 +201,7 @@ func (b *zigbeeBed) ask() {
 		}
 	}
 	b.mu.Unlock()
-	_, _ = b.input.Write(lines) // the end of host.cjs is reported
+	_, _ = b.input.Write(lines) // startHost reports it if host.cjs has exited
 }
 
 func (b *zigbeeBed) setPaused(paused bool) {
@@ -210,14 +210,14 @@ func (b *zigbeeBed) setPaused(paused bool) {
 	b.paused = paused
 }
 
-// story returns what has happened on way i.
+// story returns the events recorded on route i.
 func (b *zigbeeBed) story(i int) zigbeeStory {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return newZigbeeStory(slices.Concat(b.host[i], b.sticks[i].Events()))
 }
 
-// await waits until a condition holds on each way.
+// await waits until a condition holds on each route.
 func (b *zigbeeBed) await(t *testing.T, what string, holds func(i int, s zigbeeStory) bool) {
 	t.Helper()
 	next := 0
@@ -231,8 +231,8 @@ func (b *zigbeeBed) await(t *testing.T, what string, holds func(i int, s zigbeeS
 	}))
 }
 
-// settle waits until each way has carried a new command and a new report, and returns that time. It then
-// waits until the fate of all that began before is known.
+// settle waits until each route has carried a new command and a new report, and returns that time. It then waits
+// another round, so that the outcome of all earlier traffic is known.
 func (b *zigbeeBed) settle(t *testing.T) time.Duration {
 	t.Helper()
 	var since time.Duration
@@ -246,8 +246,8 @@ func (b *zigbeeBed) settle(t *testing.T) time.Duration {
 	return since
 }
 
-// cut breaks the network, with a command right after its beginning. On a quiet way without assist no
-// frame is under way then. One that is would make the stick give up, as a report does, and only by chance.
+// cut breaks the network and immediately sends a command. It first waits until the quiet routes without the assist
+// are idle, because a frame in flight would make the stick time out, and the result would depend on chance.
 func (b *zigbeeBed) cut(t *testing.T, length time.Duration) {
 	t.Helper()
 	b.setPaused(true)

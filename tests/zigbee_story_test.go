@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/zigbeestick"
 )
 
-// zigbeeStory has the times of the events on one way, by kind and number.
+// zigbeeStory holds the times of the events on one route, keyed by kind and sequence number.
 type zigbeeStory map[zigbeestick.What]map[int][]time.Duration
 
 func newZigbeeStory(events []zigbeestick.Event) zigbeeStory {
@@ -24,7 +24,7 @@ func newZigbeeStory(events []zigbeestick.Event) zigbeeStory {
 	return s
 }
 
-// begun returns the number of each event of a kind from one time until another.
+// begun returns the sequence numbers of the events of one kind in the interval [from, until).
 func (s zigbeeStory) begun(what zigbeestick.What, from, until time.Duration) (numbers []int) {
 	for n, times := range s[what] {
 		for _, at := range times {
@@ -36,7 +36,7 @@ func (s zigbeeStory) begun(what zigbeestick.What, from, until time.Duration) (nu
 	return numbers
 }
 
-// hasSince reports whether something has had its beginning and its end since a time.
+// hasSince reports whether a beginning event since the given time has a matching end event.
 func (s zigbeeStory) hasSince(beginning, end zigbeestick.What, since time.Duration) bool {
 	for _, n := range s.begun(beginning, since, math.MaxInt64) {
 		if s[end][n] != nil {
@@ -46,7 +46,7 @@ func (s zigbeeStory) hasSince(beginning, end zigbeestick.What, since time.Durati
 	return false
 }
 
-// hasOpenCommand reports whether the host still works on a command from before a time.
+// hasOpenCommand reports whether a command issued before the given time is still pending.
 func (s zigbeeStory) hasOpenCommand(before time.Duration) bool {
 	for _, n := range s.begun(hostAsked, 0, before) {
 		if s[hostAnswered][n] == nil && s[hostFailed][n] == nil {
@@ -56,18 +56,18 @@ func (s zigbeeStory) hasOpenCommand(before time.Duration) bool {
 	return false
 }
 
-// zigbeeCost is what disturbances have cost on one way.
+// zigbeeCost measures the impact of faults on one route.
 type zigbeeCost struct {
-	resets, restarts int // of the stick, and of Zigbee2MQTT
+	resets, restarts int // stick resets and Zigbee2MQTT restarts
 	reports, lost    int
 	commands, failed int
-	doubled          int             // reports and commands
-	late             []time.Duration // ages of the commands that were carried out after the host had reported their failure
-	oldest           time.Duration   // of the commands that were carried out, from the host's write on
-	oldestWish       time.Duration   // the same with the time in the host's own queue
+	doubled          int             // duplicated reports and commands
+	late             []time.Duration // ages of commands executed after the host had reported them as failed
+	oldest           time.Duration   // highest age of an executed command, measured from the host's write
+	oldestWish       time.Duration   // like oldest, but including time in the host's queue
 }
 
-// add counts what began from one time until another.
+// add counts the events that began in the interval [from, until).
 func (c *zigbeeCost) add(s zigbeeStory, from, until time.Duration) {
 	c.resets += len(s.begun(zigbeestick.Reset, from, until))
 	c.restarts += len(s.begun(hostExited, from, until))
@@ -108,7 +108,7 @@ func (c zigbeeCost) String() string {
 		c.resets, c.restarts, c.lost, c.reports, c.failed, c.commands, late, c.oldest.Seconds(), c.oldestWish.Seconds())
 }
 
-// TestZigbeeCost: the count finds each kind of harm.
+// TestZigbeeCost checks that zigbeeCost.add detects each kind of failure.
 func TestZigbeeCost(t *testing.T) {
 	t.Parallel()
 	var events []zigbeestick.Event
@@ -117,10 +117,10 @@ func TestZigbeeCost(t *testing.T) {
 			events = append(events, zigbeestick.Event{What: what, N: n, At: second * time.Second})
 		}
 	}
-	note(0, 0, zigbeestick.Reset) // before the disturbance
+	note(0, 0, zigbeestick.Reset) // before the measured interval
 	note(1, 1, zigbeestick.Reported, hostAsked, hostWritten, zigbeestick.Unlocked)
 	note(2, 2, zigbeestick.Reported, hostReport, hostReport, hostAsked)
-	note(3, 1, hostFailed) // carried out in time
+	note(3, 1, hostFailed) // not late, because it was executed before the failure
 	note(3, 2, hostWritten)
 	note(4, 2, hostFailed)
 	note(5, 0, hostExited, zigbeestick.Reset)

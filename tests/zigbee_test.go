@@ -14,28 +14,28 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// zigbeeScene disturbs several ways at once.
+// zigbeeScene is a fault that is applied to several routes at once.
 type zigbeeScene struct {
 	name            string
 	ways            []zigbeeWay
 	times           int
-	owner, consumer string        // revisions; empty: this tree
-	cut             time.Duration // how long the network is away each time
+	owner, consumer string        // Git revisions; empty means the current build
+	cut             time.Duration // duration of each network cut
 	disturb         func(t *testing.T, b *zigbeeBed)
-	// harmless: no way of SerialSpan may have a reset, a restart or a lost report, even if ser2net has.
+	// harmless forbids resets, restarts and lost reports on SerialSpan's routes, even if ser2net has them.
 	harmless bool
-	// fatal: ser2net's stick of Silicon Labs must need a reset if it has reports. Else the scene proves nothing.
+	// fatal is a control: a Silicon Labs stick that sends reports through ser2net must need a reset.
 	fatal bool
-	// crash: each time may cost one reset, also with the assist.
+	// crash allows one reset per fault, even with the assist.
 	crash bool
 }
 
-// TestZigbee has the real zigbee-herdsman use simulated sticks through outages, beside ser2net. A way
-// with the assist has no reset, no lost report and no late command. One without it survives what
-// ser2net survives each time, and carries no command that is much older than its profile's limit.
-// Where these two conflict, the limit wins.
+// TestZigbee runs the real zigbee-herdsman against simulated sticks through outages, and compares SerialSpan with
+// ser2net. With the assist, there must be no reset, lost report or late command. Without it, SerialSpan must
+// survive whatever ser2net always survives, unless that would deliver a command much older than the profile
+// allows.
 //
-// In a soak it plays the table of docs/zigbee.md, which takes four minutes.
+// A soak run reproduces the table in docs/zigbee.md, which takes four minutes.
 func TestZigbee(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm", "nft", "ser2net")
@@ -52,13 +52,13 @@ func TestZigbee(t *testing.T) {
 	var starting, playing sync.WaitGroup
 	starting.Add(len(scenes))
 	for i, scene := range scenes {
-		playing.Go(func() { // not by t.Parallel, which has a limit
+		playing.Go(func() { // t.Parallel would limit how many run at once
 			started := sync.OnceFunc(starting.Done)
 			defer started()
 			t.Run(scene.name, func(t *testing.T) {
 				bed := newZigbeeBed(t, zigbeeProgram(t, scene.owner), zigbeeProgram(t, scene.consumer), scene.ways)
 				started()
-				starting.Wait() // a start takes the processors, which would make the others' outages longer
+				starting.Wait() // startup is CPU-heavy, and would prolong the other subtests' outages
 				tables[i] = scene.play(t, bed)
 			})
 		})
@@ -67,7 +67,7 @@ func TestZigbee(t *testing.T) {
 	t.Logf("\n| scene | way | %s\n%s", zigbeeColumns, strings.Join(tables, ""))
 }
 
-// zigbeeWays returns a way for each of "ser2net", "pty" and "tcp". "+" after one adds the assist.
+// zigbeeWays returns one route per entry in vias: "ser2net", "pty" or "tcp". A "+" suffix enables the assist.
 func zigbeeWays(chip zigbeestick.Chip, rate int, vias ...string) (ways []zigbeeWay) {
 	for _, via := range vias {
 		via, assist := strings.CutSuffix(via, "+")
@@ -97,7 +97,7 @@ func zigbeeTable() (scenes []zigbeeScene) {
 	oldConsumer.name, oldConsumer.consumer, oldConsumer.harmless = oldConsumer.name+", consumer of 0.2.0", release020, true
 	oldHold := zigbeeCut(20, times, zigbeeWays(ti, 5, plain...))
 	oldHold.name, oldHold.consumer = oldHold.name+", consumer of 0.2.0", release020
-	kept := zigbeeWays(silabs, 5, "pty", "pty+") // a TCP connection ends with its agent
+	kept := zigbeeWays(silabs, 5, "pty", "pty+") // PTYs only, because a TCP connection closes when its agent exits
 	return append(scenes, oldOwner, oldConsumer, oldHold,
 		zigbeeScene{name: "25 reports a second, 200 ms, 5 % loss", ways: zigbeeWays(silabs, 5, all...), times: 1, disturb: zigbeeBadLine},
 		zigbeeScene{name: "restart of the owner", ways: zigbeeWays(silabs, 5, all[1:]...), times: 10, harmless: true,
@@ -111,7 +111,8 @@ func zigbeeTable() (scenes []zigbeeScene) {
 	)
 }
 
-// zigbeeBadLine is a minute of 25 reports a second, with a round trip of 200 ms and 5 % loss each way.
+// zigbeeBadLine sends 25 reports per second for a minute, over a link with a 200 ms round trip and 5% loss in each
+// direction.
 func zigbeeBadLine(t *testing.T, b *zigbeeBed) {
 	b.network.Delay(t, b.network.Host("edge"), 200*time.Millisecond)
 	lost, end := b.network.Lose(t, 39) // a delayed packet passes the router twice
@@ -128,7 +129,7 @@ func zigbeeBadLine(t *testing.T, b *zigbeeBed) {
 	end()
 }
 
-// zigbeeProgram returns the program of a revision, or that of this tree for "".
+// zigbeeProgram returns the binary of a revision, or the current build if revision is empty.
 func zigbeeProgram(t *testing.T, revision string) string {
 	if revision == "" {
 		return lab.Program(t)
@@ -136,12 +137,12 @@ func zigbeeProgram(t *testing.T, revision string) string {
 	return lab.ProgramOf(t, revision)
 }
 
-// play returns the scene's rows of the table.
+// play runs the scenario, checks each route, and returns its rows for the results table.
 func (s zigbeeScene) play(t *testing.T, b *zigbeeBed) (rows string) {
 	costs := make([]zigbeeCost, len(s.ways))
 	from, until := zigbeestick.Now(), time.Duration(0)
 	for range s.times {
-		lab.Pass(t, 3*time.Second) // a stick's timeout shrinks to its least
+		lab.Pass(t, 3*time.Second) // let the stick's adaptive timeout reach its minimum
 		s.disturb(t, b)
 		until = b.settle(t)
 	}
@@ -158,7 +159,7 @@ func (s zigbeeScene) play(t *testing.T, b *zigbeeBed) (rows string) {
 	return rows
 }
 
-// judge returns what is wrong with the cost of a way, or "".
+// judge returns why a route's result is unacceptable, or "" if it is acceptable.
 func (s zigbeeScene) judge(way zigbeeWay, c zigbeeCost, ser2netSurvives bool) string {
 	_, limit := way.profile()
 	switch {
@@ -179,8 +180,9 @@ func (s zigbeeScene) judge(way zigbeeWay, c zigbeeCost, ser2netSurvives bool) st
 			return "a crash may cost one reset, and no report without it"
 		}
 	case !way.assist && way.chip == zigbeestick.SiliconLabs && way.rate == 0 && s.cut > limit:
-		// The one loss against ser2net, which docs/zigbee.md names. The command is dropped, and Zigbee2MQTT
-		// exits for want of its answer. ser2net avoids that up to 14 s, by delivering a command that old.
+		// This is the only case where ser2net does better; see docs/zigbee.md. SerialSpan drops the stale command,
+		// and Zigbee2MQTT exits when it gets no response. ser2net survives up to 14 s by delivering the command
+		// late.
 		if c.restarts > s.times {
 			return "a dropped command may cost one restart"
 		}

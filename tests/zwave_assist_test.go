@@ -11,17 +11,16 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestZWaveAssist cuts the host of the sticks off while Z-Wave JS writes without a pause. With
-// "assist: zwave" a cut of 20 s costs no command and no reset of the stick: through an ESPHome
-// device, a PTY and TCP. The sticks are newer ones: their ACK of the soft reset, which Z-Wave JS
-// sends at its start, has a random upper half.
+// TestZWaveAssist cuts off the sticks' host while Z-Wave JS writes continuously through ESPHome, a PTY and TCP.
+// With "assist: zwave", a 20 s cut must cause no failed command and no stick reset. Like newer hardware, the
+// sticks acknowledge the initial soft reset with an ACK whose high nibble is random.
 //
-// A read whose report is on its way at the moment of the cut is late, with or without assist:
-// Z-Wave JS waits 1 s for a node, and takes the report as news when it comes. And after a cut
-// of 30 s it resets the stick if the callback of a command was on its way.
+// Two effects are tolerated. A read whose report is in flight when the cut begins times out after 1 s, and Z-Wave
+// JS later treats the report as unsolicited. After a 30 s cut, Z-Wave JS resets the stick if a command's callback
+// was in flight.
 //
-// SERIALSPAN_ZWAVE_TABLE=1 makes the table of docs/performance.md, which takes eight minutes:
-// three cuts each of 1, 5, 20 and 30 s, with and without assist.
+// SERIALSPAN_ZWAVE_TABLE=1 reproduces the table in docs/performance.md, which takes eight minutes: three cuts each
+// of 1, 5, 20 and 30 s, with and without the assist.
 func TestZWaveAssist(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")

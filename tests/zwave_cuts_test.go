@@ -19,24 +19,18 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestZWaveCuts cuts the stick's host off while the driver of TestZWave writes
-// without a pause. What is counted is what the stick got.
+// TestZWaveCuts cuts off the stick's host while Z-Wave JS writes continuously, and counts the frames that the
+// stick receives.
 //
-// The driver waits 1.6 s for an ACK and sends a command three times. After
-// 4.8 s it takes the stick for hung and resets it, and if there is no answer to
-// that either, it opens the port again. The device has the profile of a Z-Wave
-// stick: bytes older than 1.5 s are not sent any more, since by then the driver
-// is about to repeat them, and so is the stick.
+// The driver waits 1.6 s for an ACK and sends a command up to three times. After 4.8 s it resets the stick, and if
+// that fails too, it reopens the port. The Z-Wave profile drops data older than 1.5 s, because by then both ends
+// are about to retransmit.
 //
-// So the driver sees nothing of a cut that is over, with its resume, in 1.5 s.
-// One of 1.4 s ends on either side of that, because the next probe of the path
-// can be 125 ms away. If the driver notices it, a gap must have been reported.
+// The driver must therefore not notice a cut if the session resumes within 1.5 s. A 1.4 s cut is borderline,
+// because the next path probe can be up to 125 ms away. If the driver notices it, a gap must have been reported.
 //
-// Two things are logged only, because they hang on the moment of the cut. A
-// read fails if its report is late by more than 1 s, the driver's patience with
-// nodes; and the callback of a command is lost for good if all that the stick
-// sends of it is too old, upon which the driver waits 30 s for it and resets
-// the stick.
+// Two effects depend on the timing of the cut and are only logged. A read fails if its report is over 1 s late. If
+// every copy of a command's callback is dropped as stale, the driver waits 30 s and then resets the stick.
 func TestZWaveCuts(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
@@ -62,7 +56,7 @@ func TestZWaveCuts(t *testing.T) {
 		length time.Duration
 		times  int
 		unseen bool // the driver must not notice
-		edge   bool // the driver may notice, but only a gap
+		edge   bool // the driver may notice, but only if a gap is reported
 		resets bool // the driver may reset the stick
 	}{
 		{length: 500 * time.Millisecond, times: 6, unseen: true},
@@ -74,7 +68,7 @@ func TestZWaveCuts(t *testing.T) {
 		t.Run(row.length.String(), func(t *testing.T) {
 			for range row.times {
 				driver.await(t, 2)
-				// A write takes about as long: the cut comes at any point of one.
+				// A write takes about 250 ms, so this starts the cut at a random point in one.
 				lab.Pass(t, time.Duration(random.IntN(250))*time.Millisecond)
 				missed, gaps := driver.callbacksMissed(), gapsAt(t, c.consumer, link)
 				got := cutZWave(t, c.network, driver, stick, row.length)
@@ -110,19 +104,19 @@ func gapsAt(t *testing.T, agent *lab.Agent, link string) int {
 	return all[0].Gaps
 }
 
-// zwaveCut is what was seen of one cut.
+// zwaveCut holds the observed effects of one network cut.
 type zwaveCut struct {
 	length   time.Duration
-	back     time.Duration // from its end until two further writes of the driver were answered
-	commands int           // frames that the stick got, from the cut's beginning to then
-	repeated int           // of them retransmissions: the same as the one before
-	resets   int           // of them soft resets
-	again    int           // frames that the stick sent once more, for want of an ACK
-	failed   int           // writes that the driver gave up
-	late     int           // reads that the driver gave up; those of TestZWaveAssist
+	back     time.Duration // time from the end of the cut until writes succeeded again
+	commands int           // frames that the stick received during the cut and the recovery
+	repeated int           // received frames that were retransmissions
+	resets   int           // received frames that were soft resets
+	again    int           // frames that the stick resent because it got no ACK
+	failed   int           // writes that failed in the driver
+	late     int           // reads that timed out; set only by TestZWaveAssist
 }
 
-// String writes it in one line.
+// String returns a one-line summary.
 func (z zwaveCut) String() string {
 	return fmt.Sprintf("cut for %v: next answers %v after its end; the stick got %d frames, %d retransmissions, %d resets; it repeated %d; %d writes failed",
 		z.length, z.back.Round(time.Millisecond), z.commands, z.repeated, z.resets, z.again, z.failed)
@@ -134,8 +128,7 @@ func cutZWave(t *testing.T, network *lab.Network, driver *zwaveDriver, stick *zw
 	t.Helper()
 	seen, said := len(stick.output.String()), driver.output.String()
 	mending := network.CutOff(t, network.Host("edge"), lab.Drop, length)
-	// What is answered now may have been on its way back already, the second is
-	// not.
+	// Wait for two writes, because the first response may already have been in flight.
 	driver.await(t, 2)
 	got := zwaveCut{length: length, back: time.Since(mending)}
 	got.failed = strings.Count(driver.output.String(), "failed ") - strings.Count(said, "failed ")
@@ -146,7 +139,7 @@ func cutZWave(t *testing.T, network *lab.Network, driver *zwaveDriver, stick *zw
 			got.again++
 		case "host":
 			got.commands++
-			if frame == last { // each command has a callback ID of its own
+			if frame == last { // new commands always differ in their callback ID
 				got.repeated++
 			}
 			if frame == softReset {
@@ -158,18 +151,18 @@ func cutZWave(t *testing.T, network *lab.Network, driver *zwaveDriver, stick *zw
 	return got
 }
 
-// softReset is the command FUNC_ID_SERIAL_API_SOFT_RESET: length 3, request.
+// softReset is the request frame for FUNC_ID_SERIAL_API_SOFT_RESET, in hex.
 const softReset = "01030008f4"
 
-// What zwave_driver.cjs takes instead of a number of writes.
+// Special values for zwave_driver.cjs's write count.
 const (
-	writesAlways    = 0  // without a pause, until it is stopped
-	writesWhenAsked = -1 // what ask says, until it is stopped
+	writesAlways    = 0  // write continuously until stopped
+	writesWhenAsked = -1 // write only when ask is called
 )
 
 // zwaveDriver is a running zwave_driver.cjs.
 type zwaveDriver struct {
-	patience time.Duration // after which it takes the stick for hung
+	patience time.Duration // how long the driver waits before it considers the stick unresponsive
 	output   *lab.Buffer
 	stdin    io.WriteCloser
 	done     chan error
@@ -218,7 +211,7 @@ func startZWaveDriver(t *testing.T, host *lab.Host, modules, path string, writes
 	return d
 }
 
-// ask has a driver that writes when asked turn the switch "on" or "off".
+// ask tells a driver started with writesWhenAsked to turn the switch "on" or "off".
 func (d *zwaveDriver) ask(t *testing.T, value string) {
 	t.Helper()
 	if _, err := io.WriteString(d.stdin, value+"\n"); err != nil {
@@ -226,7 +219,8 @@ func (d *zwaveDriver) ask(t *testing.T, value string) {
 	}
 }
 
-// alive returns why the driver has ended, and that it is not ready otherwise.
+// alive returns an error for use in wait conditions, which says whether the driver has exited. It never returns
+// nil.
 func (d *zwaveDriver) alive() error {
 	select {
 	case err := <-d.done:
@@ -237,8 +231,8 @@ func (d *zwaveDriver) alive() error {
 	}
 }
 
-// callbacksMissed returns how often the driver has reset the stick because the callback of a
-// command had not come for 30 s. It has other words for it from the second time on.
+// callbacksMissed returns how often the driver has reset the stick after waiting 30 s for a callback. The driver
+// logs a different message after the first time.
 func (d *zwaveDriver) callbacksMissed() (n int) {
 	files, _ := filepath.Glob(filepath.Join(d.dir, "driver_*-*.log"))
 	for _, file := range files {
@@ -248,13 +242,13 @@ func (d *zwaveDriver) callbacksMissed() (n int) {
 	return n
 }
 
-// await waits until so many further writes were answered.
+// await waits until the given number of additional writes have succeeded.
 func (d *zwaveDriver) await(t *testing.T, writes int) {
 	t.Helper()
 	d.awaitWithin(t, writes, wait.Limit)
 }
 
-// awaitWithin is await with a limit that the test asserts.
+// awaitWithin is like await, but with a custom timeout.
 func (d *zwaveDriver) awaitWithin(t *testing.T, writes int, limit time.Duration) {
 	t.Helper()
 	count := func() int { return strings.Count(d.output.String(), "write ") }
@@ -267,7 +261,7 @@ func (d *zwaveDriver) awaitWithin(t *testing.T, writes int, limit time.Duration)
 	})
 }
 
-// stop ends the driver, who must still be well.
+// stop stops the driver, and checks that it exits cleanly without having seen errors.
 func (d *zwaveDriver) stop(t *testing.T) {
 	t.Helper()
 	_ = d.stdin.Close()

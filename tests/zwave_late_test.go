@@ -10,9 +10,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestZWaveLate has each program send one command right after the way to its stick was cut.
-// 60 s later the way is back. The command must not come then: a door would open long after
-// somebody was told that it does not.
+// TestZWaveLate sends a command on each route at the start of a 60 s outage. The command must not be delivered
+// when the network returns, or a door could unlock long after the user was told that it failed.
 func TestZWaveLate(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -40,7 +39,7 @@ func TestZWaveLate(t *testing.T) {
 			}
 			return way.driver.alive()
 		})
-		asked := 2 // a program whose port was closed needs more than one
+		asked := 2 // commands sent so far; a driver whose port was closed needs several attempts
 		wait.For(t, "a good command through "+way.String(), func() error {
 			switch output := way.driver.output.String(); {
 			case strings.Count(output, "write ") > 1:
@@ -58,8 +57,7 @@ func TestZWaveLate(t *testing.T) {
 	}
 }
 
-// What a command to a node has for its switch: the length, then Binary Switch Set with a value
-// and a duration.
+// The payloads of the switch commands, in hex: a length byte, then Binary Switch Set with a value and a duration.
 const (
 	switchOn  = "042501ffff"
 	switchOff = "04250100ff"

@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestZWaveReopen has Z-Wave JS send commands during an outage of 60 s, to sticks with "hold: 2m". It gets no
+// TestZWaveReopen lets Z-Wave JS send commands during a 60 s outage, to sticks with "hold: 2m". It gets no
 // response, so it reopens its port and sends more. When the network returns, no frame may reach a stick later than
 // docs/outages.md allows: 1.5 s after the write, or 40 s with the assist, plus the time in flight.
 func TestZWaveReopen(t *testing.T) {
@@ -126,8 +126,8 @@ func (d *zwaveDriver) awaitLogged(t *testing.T, frame string, since time.Time) {
 	wait.Until(t, "frame "+frame+" in the log of Z-Wave JS", func() bool { return len(d.writtenFrames(t, since)[frame]) > 0 })
 }
 
-// checkFrameAges checks that each frame that arrived after an outage has a write of its own, which was at most bound
-// old when the outage ended. It assumes that the latest copies of a frame are those that arrived.
+// checkFrameAges checks that each frame received after an outage matches a distinct write, which was no older than
+// bound when the outage ended. If a frame was written several times, it assumes that the latest copies arrived.
 func checkFrameAges(t *testing.T, written map[string][]time.Time, received []string, mendedAt time.Time, bound time.Duration) {
 	t.Helper()
 	var oldest time.Duration

@@ -21,13 +21,12 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestZWave has a real Z-Wave driver use a stick on another host: zwave-js as
-// the application, its mock controller as the stick.
+// TestZWave runs the real Z-Wave JS driver against a stick on another host. The stick is Z-Wave JS's mock
+// controller.
 //
 //	zwave_driver.cjs ─ PTY or TCP ─ agent consumer ═══ agent edge ─ PTY ─ pump ─ TCP ─ zwave_stick.cjs
 //
-// The same driver first uses the stick without us, so that a failure of that
-// is not taken for one of ours.
+// As a control, the driver first uses the stick directly, without SerialSpan.
 func TestZWave(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -53,7 +52,7 @@ func TestZWave(t *testing.T) {
 	})
 }
 
-// driven is what zwave_driver.cjs prints at its end.
+// driven is the summary that zwave_driver.cjs prints when it exits.
 type driven struct {
 	Errors         []string `json:"errors"`
 	DriverReadyMs  int      `json:"driverReadyMs"`
@@ -61,9 +60,8 @@ type driven struct {
 	InterviewStage string   `json:"interviewStage"`
 	Writes         int      `json:"writes"`
 	TotalMs        int      `json:"totalMs"`
-	// Statistics are counters of the driver. NAK counts frames with a wrong
-	// checksum: bytes were lost or changed. The others may come of a machine
-	// that was busy for 1.6 s.
+	// Statistics holds the driver's counters. NAK counts checksum errors, which mean lost or corrupted bytes. The
+	// others can also rise if the test host stalls for 1.6 s.
 	Statistics map[string]int `json:"statistics"`
 }
 
@@ -92,7 +90,7 @@ func driveStick(t *testing.T, host *lab.Host, modules, path string, writes int) 
 		got.DriverReadyMs, got.InterviewMs, got.Writes, got.TotalMs-got.InterviewMs, got.Statistics)
 }
 
-// driverResult returns the last line of what zwave_driver.cjs has printed.
+// driverResult parses the summary in the last line of zwave_driver.cjs's output.
 func driverResult(t *testing.T, printed string) (got driven) {
 	t.Helper()
 	lines := strings.Split(strings.TrimSpace(printed), "\n")
@@ -112,21 +110,20 @@ func driverLog(dir string) string {
 	return string(text[max(0, len(text)-8<<10):])
 }
 
-// zwaveStick is a running zwave_stick.cjs: a tty, and what it prints.
+// zwaveStick is a running zwave_stick.cjs, with its tty and its output.
 type zwaveStick struct {
 	*lab.TTY
 	output *lab.Buffer
 }
 
-// startStick starts zwave_stick.cjs on the host, which listens on the port, and makes it a tty.
+// startStick starts zwave_stick.cjs on a TCP port of the host, and connects it to a new tty.
 func startStick(t *testing.T, host *lab.Host, modules string, port int) *zwaveStick {
 	t.Helper()
 	tty := lab.NewTTY(t)
 	return &zwaveStick{TTY: tty, output: runStick(t, host, modules, port, tty)}
 }
 
-// runStick is startStick with another port for the stick. It returns what zwave_stick.cjs
-// prints.
+// runStick is like startStick, but connects the stick to the given end. It returns the script's output.
 func runStick(t *testing.T, host *lab.Host, modules string, port int, to lab.End) *lab.Buffer {
 	t.Helper()
 	address := fmt.Sprint("127.0.0.1:", port)
@@ -139,7 +136,7 @@ func runStick(t *testing.T, host *lab.Host, modules string, port int, to lab.End
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Wait() // the context of the test has ended: it got SIGTERM
+		_ = cmd.Wait() // canceling the test's context has sent SIGTERM
 		if t.Failed() {
 			text := output.String()
 			t.Logf("the end of what zwave_stick.cjs said:\n%s", text[max(0, len(text)-8<<10):])

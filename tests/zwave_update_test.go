@@ -11,9 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestZWaveUpdate saves the memory of a stick and gives it new firmware, through ways with
-// assist. Its boot loader takes that by XMODEM, which is no part of the Serial API: assist ends
-// there, and begins again when the next program opens the stick.
+// TestZWaveUpdate backs up a stick's memory and updates its firmware with the assist enabled. The boot loader uses
+// XMODEM instead of the Serial API, so the assist must turn itself off until the next open.
 func TestZWaveUpdate(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)

@@ -9,15 +9,15 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// zwaveWay is one way from a Z-Wave program to a stick of its own.
+// zwaveWay is one route from a Z-Wave program to a dedicated stick.
 type zwaveWay struct {
 	kind   client.Kind
 	assist bool
-	hold   string // of the stick's rule; empty: the default
+	hold   string // hold time in the stick's rule; empty means the default
 
 	device string
 	stick  *zwaveStick
-	agent  *lab.Agent // at the program's host
+	agent  *lab.Agent // the agent on the program's host
 	path   string     // what the program opens
 	driver *zwaveDriver
 }
@@ -30,16 +30,15 @@ func (w *zwaveWay) String() string {
 	return name
 }
 
-// zwaveWays returns a way of each kind.
+// zwaveWays returns one route each for ESPHome, PTY and TCP.
 func zwaveWays(assist bool) []*zwaveWay {
 	return []*zwaveWay{
 		{kind: client.KindESPHome, assist: assist}, {kind: client.KindPTY, assist: assist}, {kind: client.KindTCP, assist: assist},
 	}
 }
 
-// openZWaveWays starts a stick for each way at the host "edge", and agents. The ways with
-// assist end at one host, the others at another: an agent assists all of its ESPHome devices
-// or none.
+// openZWaveWays starts the agents, and one stick per route on the host "edge". Routes with and without the assist
+// use different consumers, because the assist applies to all of an agent's ESPHome devices.
 func openZWaveWays(t *testing.T, modules string, ways []*zwaveWay) *lab.Network {
 	t.Helper()
 	return openZWaveWaysBy(t, lab.Program(t), modules, ways)
@@ -94,7 +93,7 @@ func openZWaveWaysBy(t *testing.T, program, modules string, ways []*zwaveWay) *l
 	return network
 }
 
-// drive starts the program of each way, which writes as zwave_driver.cjs says of writes.
+// driveZWaveWays starts a driver on each route. writes is a count, writesAlways or writesWhenAsked.
 func driveZWaveWays(t *testing.T, modules string, ways []*zwaveWay, writes int) {
 	t.Helper()
 	for _, way := range ways {
