@@ -30,7 +30,7 @@ func TestEmptiedConfigurationIsNotEdited(t *testing.T) {
 		cmd.Env = append(os.Environ(), "SERIALSPAN_CONFIG="+file, "SERIALSPAN_NODE_STATE_DIR="+stateDir,
 			"SERIALSPAN_CONTROL_SOCKET="+shed.Socket(), "SERIALSPAN_CLUSTER_SECRET_FILE="+secret)
 		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), text) {
-			t.Fatalf("%q: %v, want %d and %q:\n%s", args, cmd.ProcessState, code, text, out)
+			t.Fatalf("serialspan %q: %v, want exit status %d and output containing %q:\n%s", args, cmd.ProcessState, code, text, out)
 		}
 	}
 	edits := [][]string{
@@ -49,7 +49,7 @@ func TestEmptiedConfigurationIsNotEdited(t *testing.T) {
 	}
 	want(0, "is empty", state, "config", "check")
 	if _, err := os.Stat(filepath.Join(shed.Dir, "invitation.json")); err == nil {
-		t.Error("the invitation was spent")
+		t.Error("invitation.json exists, want the refused join to leave the invitation unused")
 	}
 	for _, args := range edits {
 		write("{}\n")

@@ -170,7 +170,7 @@ func TestAilingOverlayRoot(t *testing.T) {
 		t.Helper()
 		pi.Stop()
 		if out, err := exec.Command("sh", "-ec", `cd "$0"; `+script, pi.Dir).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("run %q: %v: %s", script, err, out)
 		}
 		pi.Start()
 		pi.WaitDevice("meter")

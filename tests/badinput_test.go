@@ -65,7 +65,7 @@ func (d disk) run(t *testing.T, args ...string) {
 	t.Helper()
 	all := append(append([]string{}, d.prefix...), args...)
 	if out, err := exec.Command(all[0], all[1:]...).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)
+		t.Fatalf("run %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
 }
 
@@ -173,7 +173,7 @@ func (a *soloAgent) stop(t *testing.T) {
 	default:
 		_ = a.cmd.Process.Signal(unix.SIGTERM)
 		if <-a.gone; a.err != nil {
-			t.Errorf("the agent left with %v", a.err)
+			t.Errorf("the agent exited with %v after SIGTERM, want status 0", a.err)
 		}
 	}
 	a.cmd = nil
@@ -222,7 +222,7 @@ func TestFullDisk(t *testing.T) {
 	waitDeviceState(t, a.Client, "solo-stick", client.DeviceAvailable)
 	before, err := a.Status(t.Context())
 	if err != nil || len(before.Problems) > 0 {
-		t.Fatalf("problems are %q, %v", before.Problems, err)
+		t.Fatalf("problems at startup = %q, %v; want none", before.Problems, err)
 	}
 
 	disk.fill(t)
@@ -243,14 +243,14 @@ func TestFullDisk(t *testing.T) {
 	a.wantProblem(t, "state directory", "epoch", "no space left on device")
 	after, err := a.Status(t.Context())
 	if err != nil || after.ID != before.ID {
-		t.Errorf("identity is %v (%v), it was %v", after.ID, err, before.ID)
+		t.Errorf("identity after the restart = %v, %v; want %v", after.ID, err, before.ID)
 	}
 	a.stop(t)
 
 	disk.free(t)
 	a.start(t)
 	if problems, err := a.problems(t); err != nil || len(problems) > 0 {
-		t.Errorf("with room again, problems are %q, %v", problems, err)
+		t.Errorf("problems after freeing space = %q, %v; want none", problems, err)
 	}
 }
 
@@ -269,7 +269,7 @@ func TestReadOnlyDisk(t *testing.T) {
 	a.start(t)
 	a.wantProblem(t, "state directory", "epoch", "read-only file system")
 	if after, err := a.Status(t.Context()); err != nil || after.ID != before.ID {
-		t.Errorf("identity is %v (%v), it was %v", after.ID, err, before.ID)
+		t.Errorf("identity after the restart = %v, %v; want %v", after.ID, err, before.ID)
 	}
 	a.stop(t)
 
@@ -291,16 +291,16 @@ func (a *soloAgent) wantEnd(t *testing.T, words ...string) {
 	case <-timer.C:
 		_ = a.cmd.Process.Kill()
 		<-a.gone
-		t.Fatalf("the agent runs on, want an error with %q", words)
+		t.Fatalf("the agent is still running, want it to exit with an error containing %q", words)
 	}
 	var exit *exec.ExitError
 	if !errors.As(a.err, &exit) || exit.ExitCode() < 1 {
-		t.Errorf("the agent left with %v", a.err)
+		t.Errorf("the agent exited with %v, want a non-zero exit status", a.err)
 	}
 	text := strings.TrimSpace(a.output.String())
 	last := text[strings.LastIndexByte(text, '\n')+1:]
 	if t.Log(last); !hasAll(last, words) || strings.Contains(text, "goroutine ") {
-		t.Errorf("its last line is %q, want %q in it", last, words)
+		t.Errorf("last line of output = %q, want it to contain %q, and no stack trace", last, words)
 	}
 }
 
@@ -331,7 +331,7 @@ func TestCannotStart(t *testing.T) {
 		})
 	}
 	if _, err := running.Status(t.Context()); err != nil {
-		t.Errorf("the agent that was there first: %v", err)
+		t.Errorf("status of the first agent: %v", err)
 	}
 }
 
@@ -347,7 +347,7 @@ func TestDeviceIsPlainFile(t *testing.T) {
 	a.start(t)
 	a.wantProblem(t, "serialspan.yaml:", "devices.rules", file, "not a tty")
 	if text, err := os.ReadFile(file); err != nil || string(text) != "letters" {
-		t.Errorf("the file has %q, %v", text, err)
+		t.Errorf("file content = %q, %v; want letters", text, err)
 	}
 }
 
@@ -474,7 +474,7 @@ func TestReplayAndOversize(t *testing.T) {
 	buffer := make([]byte, 2048)
 	n, _, err := stranger.ReadFromUDPAddrPort(buffer)
 	if err != nil || n != joinFirstLen {
-		t.Fatalf("first join message: %d bytes, %v", n, err)
+		t.Fatalf("first join message: got %d bytes, %v; want %d", n, err, joinFirstLen)
 	}
 	first := bytes.Clone(buffer[:n])
 	joiner.Kill() // from here on, only the test sends datagrams
@@ -486,7 +486,7 @@ func TestReplayAndOversize(t *testing.T) {
 	}
 	waitUncarried(t, edge, before+again-1)
 	if answers := answersFrom(t, stranger, edgeHost, joinFirstLen); answers > 1 {
-		t.Errorf("a recorded message was answered %d times", answers)
+		t.Errorf("got %d responses to a replayed message, want at most 1", answers)
 	}
 
 	sentBefore, memoryBefore := datagramsSent(t, edgeHost), residentMemory(t, edge)
@@ -504,7 +504,7 @@ func TestReplayAndOversize(t *testing.T) {
 	}
 	wantSilence(t, edge, stranger, sentBefore)
 	if grown := residentMemory(t, edge) - memoryBefore; grown > 4<<20 {
-		t.Errorf("memory grew by %d bytes", grown)
+		t.Errorf("memory grew by %d bytes, want at most 4 MiB", grown)
 	}
 	consumer := lab.StartAgent(t, network.Host("joiner"), "consumer", secret, lab.Settings{
 		"cluster": lab.Settings{"join": []string{edgeHost.Addr.String()}},
@@ -526,7 +526,7 @@ func answersFrom(t *testing.T, conn *net.UDPConn, host *lab.Host, most int) (ans
 			continue
 		}
 		if answers++; n > most {
-			t.Errorf("an answer of %d bytes to a message of %d", n, most)
+			t.Errorf("got a response of %d bytes, want no more than the request's %d", n, most)
 		}
 	}
 }

@@ -223,7 +223,7 @@ func (l *cableLab) awaitSession(p *cablePlayer) {
 	for got := []string{"~"}; got[0] != "$"; stop() {
 		var err error
 		if got, err = p.ask("read"); err != nil || got[0] != "~" && got[0] != "$" {
-			l.t.Fatalf("after the owner's restart a read returned %q (%v)", got, err)
+			l.t.Fatalf("read after the owner's restart = %q, %v; want ~ or $", got, err)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestCableGoLibrary(t *testing.T) {
 			_, err = port.Read(got)
 		}
 		if err != nil || got[0] != when[0] {
-			t.Fatalf("%s: the echo is %q, %v", when, got, err)
+			t.Fatalf("echo after %s = %q, %v; want %q", when, got, err, when[:1])
 		}
 	}
 	echo("start")

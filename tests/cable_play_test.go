@@ -98,7 +98,7 @@ func (p *cablePlayer) play(b cable.Burst) {
 	}
 	if p.conn != nil && !p.model.IsRunning() {
 		if err := p.wait(); err != nil {
-			p.t.Fatalf("the program's end: %v", err)
+			p.t.Fatalf("wait for the program to exit: %v", err)
 		}
 		_ = p.conn.Close()
 		p.conn = nil
@@ -139,7 +139,7 @@ func (p *cablePlayer) pause() {
 		complete, possible := p.model.Trace.Allows(seen)
 		switch want := p.model.Line(); {
 		case !possible:
-			p.t.Fatalf("wait for %s: the UART saw something else", what)
+			p.t.Fatalf("wait for %s: the UART saw %v, want %v", what, seen, p.model.Trace)
 		case !complete:
 			return fmt.Errorf("the UART has not seen all")
 		case p.model.IsOpen() && seen.LastEdge().What != cable.Edge(p.model.Outputs()).What:

@@ -114,7 +114,7 @@ func TestCableRowsAreMet(t *testing.T) {
 			met = append(met, m.Used...)
 		}
 		if unmet := slices.DeleteFunc(rows, func(row string) bool { return slices.Contains(met, row) }); len(unmet) > 0 {
-			t.Errorf("docs/reference/cable.md: no scene meets the rows %s on the way %s; add a scene, or correct the table", strings.Join(unmet, ", "), way)
+			t.Errorf("docs/reference/cable.md: no history covers rows %s for %s; add one to cableScenes, or correct the table", strings.Join(unmet, ", "), way)
 		}
 	}
 }

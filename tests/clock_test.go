@@ -160,7 +160,7 @@ func TestClocks(t *testing.T) {
 	took := waitDeviceState(t, consumer.Client, "garage-stick", client.DeviceAvailable)
 	t.Logf("device of 2016 seen in 2100 after %v", took.Round(time.Millisecond))
 	if took > 15*time.Second { // must beat the 30 s registry sync, which would hide a dropped message
-		t.Errorf("the device took %v", took)
+		t.Errorf("the consumer saw the device after %v, want at most 15s", took)
 	}
 	for _, a := range []*clockedAgent{third, edge, consumer} {
 		waitAlive(t, a, 3)
@@ -182,7 +182,7 @@ func TestClocks(t *testing.T) {
 		trips, worst := talk(t, app, device, afterStep)
 		t.Logf("%d round trips in %v, the longest took %v", trips, afterStep, worst.Round(time.Millisecond))
 		if now := sessionOf(t, consumer.Client, "garage-stick").ID; now != session {
-			t.Errorf("session is %s, it was %s", now, session)
+			t.Errorf("session ID after the clock jump = %s, want %s", now, session)
 		}
 	}
 	t.Run("edge forward 10 years", func(t *testing.T) { step(t, edge, in2016+10*year) })

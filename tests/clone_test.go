@@ -53,11 +53,11 @@ func TestClonedDisk(t *testing.T) {
 	says(laptop, "a copy at "+network.Host("copy").Addr.String())
 
 	if out := clone.MustRun("separate"); !strings.Contains(out, "now a separate member: shed-2") {
-		t.Errorf("separate says %q", out)
+		t.Errorf("separate printed %q, want it to name the new member shed-2", out)
 	}
 	waitPath(t, clone, "shed", "direct")
 	lab.Exchange(t, app, radio, 1<<10)
 	if s := sessionOf(t, server.Client(), "lock"); s.Gaps > 0 {
-		t.Errorf("the session has %d gaps", s.Gaps)
+		t.Errorf("the session has %d gaps, want 0", s.Gaps)
 	}
 }

@@ -124,7 +124,7 @@ func loadImage(t *testing.T, m *debian.Machine) string {
 	m.MustRun("systemctl", "start", "docker")
 	found, err := filepath.Glob(filepath.Join(releaseHere(t, ""), "*_image.tar"))
 	if err != nil || len(found) != 1 {
-		t.Fatalf("images are %v, %v", found, err)
+		t.Fatalf("image archives = %v, %v; want one", found, err)
 	}
 	m.Copy(found[0], "/root/image.tar")
 	loaded := m.MustRun("docker", "load", "--quiet", "--input=/root/image.tar")

@@ -65,7 +65,7 @@ func TestCuts(t *testing.T) {
 	wantLink(t, link, pts)
 	after := sessionOf(t, c.consumer.Client(), "garage-stick")
 	if after.ID != before.ID || after.Gaps != 0 || after.Lost != 0 {
-		t.Errorf("the session is %+v, it was %+v", after, before)
+		t.Errorf("session after the cuts = %+v, want ID %s, no gaps and no lost bytes", after, before.ID)
 	}
 	reportResumes(t, menders, after.Resumed, there, back)
 }
@@ -206,7 +206,7 @@ func reportResumes(t *testing.T, cuts []mended, resumed int, streams ...*lab.Str
 	t.Logf("%d cuts, %d of %d directions had stalled, %d resumes; from the end of the cut to the first byte: median %v, p99 %v, worst %v",
 		len(cuts), len(waits), len(cuts)*len(streams), resumed, median, quantile(waits, 0.99), slices.Max(waits).Round(time.Microsecond))
 	if median > resumeBudget {
-		t.Errorf("data flowed again %v after the end of a cut in the median, want at most %v", median, resumeBudget)
+		t.Errorf("median time to resume after a cut = %v, want at most %v", median, resumeBudget)
 	}
 }
 

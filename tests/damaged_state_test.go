@@ -33,7 +33,7 @@ func TestDamagedIdentityOnFullDisk(t *testing.T) {
 	a.wantProblem(t, "state file identity", "restored from its second copy")
 	a.wantProblem(t, "state directory", file, "no space left on device")
 	if after, err := a.Status(t.Context()); err != nil || after.ID != before.ID {
-		t.Errorf("identity is %v (%v), it was %v", after.ID, err, before.ID)
+		t.Errorf("identity after the restart = %v, %v; want %v", after.ID, err, before.ID)
 	}
 	disk.free(t)
 	// The manual promises a retry every 10 s.
@@ -52,6 +52,6 @@ func TestDamagedIdentityOnFullDisk(t *testing.T) {
 	a.wantEnd(t, file, "restore the file")
 	args := append(append([]string{}, disk.prefix...), lab.Program(t), "doctor", "--config", a.config)
 	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err == nil || !strings.Contains(string(out), file+" is damaged") {
-		t.Errorf("doctor: %v\n%s", err, out)
+		t.Errorf("doctor returned %v, want it to fail and report %s as damaged:\n%s", err, file, out)
 	}
 }

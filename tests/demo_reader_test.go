@@ -128,6 +128,6 @@ func (d *runningDemo) interrupt(t *testing.T) {
 func (d *runningDemo) wantNoFiles(t *testing.T) {
 	t.Helper()
 	if left, _ := os.ReadDir(d.dir); len(left) > 0 {
-		t.Errorf("left behind: %v", left)
+		t.Errorf("the demo left files behind: %v", left)
 	}
 }

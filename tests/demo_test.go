@@ -66,12 +66,12 @@ func demoOnce(t *testing.T) time.Duration {
 		`\bedge\b`, `\bcloud\b`, `\bconsumer\b`,
 	} {
 		if !regexp.MustCompile(pattern).Match(out) {
-			t.Errorf("output has nothing like %s:\n%s", pattern, out)
+			t.Errorf("output does not match %s:\n%s", pattern, out)
 		}
 	}
 	left, err := filepath.Glob(filepath.Join(temp, "serialspan-demo-*"))
 	if err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("files left by the demo = %v, %v; want none", left, err)
 	}
 	t.Logf("%v\n%s", took.Round(time.Millisecond), out)
 	return took
@@ -161,6 +161,6 @@ func TestDemo(t *testing.T) {
 		t.Errorf("demo after Ctrl-C: %v\n%s", err, output)
 	}
 	if left, _ := os.ReadDir(dir); len(left) > 0 {
-		t.Errorf("left behind: %v", left)
+		t.Errorf("the demo left files behind: %v", left)
 	}
 }

@@ -38,7 +38,7 @@ func doctorOn(t *testing.T, a *lab.Agent, about *regexp.Regexp) (wrong, hints []
 		}
 	}
 	if len(wrong) > 0 && err == nil {
-		t.Errorf("doctor on %s has no exit code for %+v", a.Name, wrong)
+		t.Errorf("doctor on %s exited with status 0, want a failure for the problems %+v", a.Name, wrong)
 	}
 	return wrong, hints
 }
@@ -49,7 +49,7 @@ func wantOne(t *testing.T, where string, have []diagnosis, what string, words ..
 	if len(have) != 1 || have[0].What != what || slices.ContainsFunc(words, func(w string) bool {
 		return !strings.Contains(have[0].Evidence+have[0].Do, w)
 	}) {
-		t.Errorf("doctor on %s says %+v; want of %q one with %q", where, have, what, words)
+		t.Errorf("doctor on %s reported %+v, want one finding about %q containing %q", where, have, what, words)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestDoctorPacketSize(t *testing.T) {
 		})
 	}
 	if wrong, hints := doctorOn(t, cloud, sizes); len(wrong)+len(hints) > 0 {
-		t.Errorf("with nothing wrong doctor says %+v and %+v", wrong, hints)
+		t.Errorf("doctor on a healthy path reported problems %+v and hints %+v, want none", wrong, hints)
 	}
 
 	network.BlackHole(t, edge.Host(), narrow)
@@ -94,18 +94,18 @@ func TestDoctorPacketSize(t *testing.T) {
 	host.IP(route + " mtu 1280")
 	wrong, hints := doctorOn(t, cloud, sizes)
 	if len(wrong) > 0 {
-		t.Errorf("with the MTU that was advised doctor says %+v", wrong)
+		t.Errorf("doctor on cloud reported %+v after setting the advised MTU, want no problems", wrong)
 	}
 	wantOne(t, "cloud", hints, "packet size", "1324 bytes to edge are sent in two fragments", "1280")
 	if wrong, _ = doctorOn(t, edge, sizes); len(wrong) > 0 {
-		t.Errorf("with the MTU that was advised at the other end doctor says %+v", wrong)
+		t.Errorf("doctor on edge reported %+v after setting the advised MTU on cloud, want no problems", wrong)
 	}
 
 	// Now the router reports its MTU instead of dropping packets silently.
 	host.IP(route)
 	network.SetMTU(t, "edge", 1270)
 	if wrong, hints = doctorOn(t, cloud, sizes); len(wrong) > 0 {
-		t.Errorf("behind a router that tells the MTU doctor says %+v", wrong)
+		t.Errorf("doctor reported %+v behind a router that reports its MTU, want no problems", wrong)
 	}
 	wantOne(t, "cloud", hints, "packet size", "1324 bytes to edge are sent in two fragments", "1270")
 }

@@ -64,7 +64,7 @@ func TestESPHomeMesh(t *testing.T) {
 	announced := map[string][]string{}
 	for i, d := range answer.Devices {
 		if d.Device != names[i] || d.Port != uint16(6060+i) || d.Network != map[string]string{"garage-zwave": "c0ffee01"}[d.Device] {
-			t.Errorf("%s has port %d, network %q", d.Device, d.Port, d.Network)
+			t.Errorf("device %d is %s on port %d with network %q; want %s on port %d, with network c0ffee01 only for garage-zwave", i, d.Device, d.Port, d.Network, names[i], 6060+i)
 		}
 		for _, r := range d.Records {
 			announced[r.Service] = append(announced[r.Service], d.Device)
@@ -75,7 +75,7 @@ func TestESPHomeMesh(t *testing.T) {
 		"_esphomelib._tcp": {"garage-zwave", "attic-generator", "attic-furnace", "server-unknown"},
 	} {
 		if !slices.Equal(announced[service], want) {
-			t.Errorf("%s: %q, want %q", service, announced[service], want)
+			t.Errorf("devices announced as %s = %q, want %q", service, announced[service], want)
 		}
 	}
 
@@ -90,13 +90,13 @@ func TestESPHomeMesh(t *testing.T) {
 		Flushed       int
 	}
 	if err = errors.Join(err, json.Unmarshal(out, &seen)); err != nil {
-		t.Fatalf("%v\n%s\n%s", err, out, &stderr)
+		t.Fatalf("run esphome.cjs: %v\n%s\n%s", err, out, &stderr)
 	}
 	if seen.Data != "ping" || !slices.Equal(seen.Ports, []string{"serial"}) || len(seen.Entities) != 5 || seen.Flushed > 1 {
 		t.Errorf("another client sees %+v", seen)
 	}
 	if d, err := server.Client().Resolve(t.Context(), "attic-generator"); err != nil || d.Device.Line != "4800n81" {
-		t.Errorf("line %q, %v", d.Device.Line, err)
+		t.Errorf("line settings of attic-generator = %q, %v; want 4800n81", d.Device.Line, err)
 	}
 }
 

@@ -29,7 +29,7 @@ func TestESPHome(t *testing.T) {
 	c.start(t, "garage-zwave", stick.Path)
 	first := waitOffered(t, c.consumer)
 	if !strings.HasPrefix(first.URL, fmt.Sprintf("esphome://%s:6060?key=", c.consumer.Host().Addr)) {
-		t.Errorf("URL %s", first.URL)
+		t.Errorf("offered URL = %s, want the consumer's address, port 6060 and a key", first.URL)
 	}
 	heard := listenMDNS(t, c.network.Host("third"), modules)
 	heard.wait(t, "port esphome://"+first.Host+".local:6060", first.Host+"._esphomelib._tcp.local SRV ", "mac="+strings.ReplaceAll(first.MAC, ":", ""))
@@ -46,13 +46,13 @@ func TestESPHome(t *testing.T) {
 		return nil
 	})
 	if status := second.MustRun("status"); !strings.Contains(status, "consumer offers it") {
-		t.Errorf("status says\n%s", status)
+		t.Errorf("status does not mention that the consumer offers the device:\n%s", status)
 	}
 	c.consumer.Stop()
 	heard.wait(t, "_esphomelib._tcp.local PTR 0 "+first.Host)
 	next := waitOffered(t, second)
 	if next.MAC != first.MAC || next.Host != first.Host || strings.Contains(next.URL, "key") {
-		t.Errorf("the second agent offers %+v, the first %+v", next, first)
+		t.Errorf("the second agent offers %+v, want no key, and the same MAC and host as %+v", next, first)
 	}
 	t.Run("without key", func(t *testing.T) { driveStick(t, c.network.Host("third"), modules, next.URL, 20) })
 }
@@ -99,7 +99,7 @@ func offeredBy(t *testing.T, a *lab.Agent) client.ESPHomeDevice {
 	t.Helper()
 	answer, err := a.Client().ESPHome(t.Context())
 	if err != nil || len(answer.Devices) != 1 {
-		t.Fatalf("%+v, %v", answer, err)
+		t.Fatalf("ESPHome() = %+v, %v; want one device", answer, err)
 	}
 	return answer.Devices[0]
 }

@@ -69,6 +69,6 @@ func TestEventsOutliveAKill(t *testing.T) {
 	wantStory("the agent on shed crashed or was killed", "the agent on desk crashed or was killed")
 	t.Log(desk.MustRun("events", "lock"))
 	if out := desk.MustRun("events", "lock", "--since", "1ns", "--json"); strings.Contains(out, "hangup") {
-		t.Errorf("--since leaves old events in:\n%s", out)
+		t.Errorf("events --since 1ns still lists old events:\n%s", out)
 	}
 }

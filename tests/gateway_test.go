@@ -132,7 +132,7 @@ func TestGatewayByCommand(t *testing.T) {
 		return nil
 	})
 	if devices, err := edge.Client().Devices(t.Context()); len(devices) > 0 || err != nil {
-		t.Errorf("published unasked: %+v, %v", devices, err)
+		t.Errorf("devices before publish = %+v, %v; want none", devices, err)
 	}
 	edge.MustRun("publish", address, "--name", "boiler", "--line", "9600n82")
 	edge.Kill()
@@ -156,7 +156,7 @@ func TestGatewayByCommand(t *testing.T) {
 
 	edge.MustRun("attach", "boiler", "--tcp", ":6639", "--expose")
 	if out, err := edge.Run("publish", fmt.Sprintf("tcp://%s:6639", host.Addr)); err == nil || !strings.Contains(out+err.Error(), "loop") {
-		t.Errorf("publish of an own attachment: %v\n%s", err, out)
+		t.Errorf("publishing the agent's own attachment returned %v, want an error about a loop:\n%s", err, out)
 	}
 	edge.MustRun("publish", "tcp://127.0.0.1:4001", "--name", "second") // ser2net accepts only one client
 	waitStatusSays(t, edge, "device second at tcp://127.0.0.1:4001: the gateway accepted, then closed")

@@ -21,7 +21,7 @@ func TestGoInstall(t *testing.T) {
 		t.Helper()
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
+			t.Fatalf("run %v: %v\n%s", cmd.Args, err, out)
 		}
 		return string(out)
 	}

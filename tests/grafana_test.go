@@ -57,7 +57,7 @@ func TestGrafana(t *testing.T) {
 	}
 	for _, name := range regexp.MustCompile(`\b(serialspan|process)_[a-z_]+`).FindAllString(string(alerts)+strings.Join(queries, "\n"), -1) {
 		if !strings.Contains(metrics, "\n"+name+"{") && !strings.Contains(metrics, "\n"+name+" ") {
-			t.Errorf("no agent has the metric %s", name)
+			t.Errorf("an alert or panel uses the metric %s, which the agent does not export", name)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func dashboardPanels(t *testing.T) map[string][]string {
 		}
 	}
 	if len(queries) < 10 {
-		t.Fatalf("the dashboard has only %d panels", len(queries))
+		t.Fatalf("the dashboard has %d panels, want at least 10", len(queries))
 	}
 	return queries
 }

@@ -95,7 +95,7 @@ func TestClientLost(t *testing.T) {
 	}()
 
 	if out, err := lost.Command(t.Context(), "ip", "link", "set", "eth0", "down").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("take eth0 down: %v: %s", err, out)
 	}
 	began := time.Now()
 	if _, err := io.WriteString(sticks["talking"], "news"); err != nil {
@@ -114,7 +114,7 @@ func TestClientLost(t *testing.T) {
 	got := make([]byte, len(flood))
 	_ = clients["unread"].SetDeadline(time.Now().Add(wait.Limit))
 	if n, err := io.ReadFull(clients["unread"], got); err != nil || !bytes.Equal(got, flood) {
-		t.Errorf("who did not read for a while got %d of %d bytes: %v", n, len(flood), err)
+		t.Errorf("the slow reader got %d bytes, %v; want all %d unchanged", n, err, len(flood))
 	}
 	if err := <-flooded; err != nil {
 		t.Error(err)

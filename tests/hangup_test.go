@@ -31,7 +31,7 @@ func TestHangup(t *testing.T) {
 	}
 	wait.For(t, "the file to be read", func() error {
 		if a.Exited() {
-			t.Fatal("the agent ended")
+			t.Fatal("the agent exited after SIGHUP, want it to keep running")
 		}
 		if !strings.Contains(a.Log(), "configuration changed") {
 			return errors.New("not yet")

@@ -86,7 +86,7 @@ func TestKeptHistory(t *testing.T) {
 	edge.WaitControl()
 	wantHistory(desk, `\d `+said+`\n.* \*\*\* gap in data from the device.*\n.* \*\*\* the agent has restarted, or has published the device anew\n`)
 	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 {
-		t.Errorf("the file is %v, %v", info, err)
+		t.Errorf("stat of the history file = %v, %v; want mode 0600", info, err)
 	}
 	report := filepath.Join(edge.Dir, "report.tar.gz")
 	edge.MustRun("bugreport", report, "--config", config)
@@ -95,7 +95,7 @@ func TestKeptHistory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if all, err := io.ReadAll(unpacked); err != nil || !bytes.Contains(all, []byte("keep_history")) || bytes.Contains(all, []byte(said)) {
-		t.Errorf("the bug report has the history, or lacks the configuration: %v", err)
+		t.Errorf("bug report has the configuration: %t, has the history: %t, error: %v; want only the configuration", bytes.Contains(all, []byte("keep_history")), bytes.Contains(all, []byte(said)), err)
 	}
 
 	if status, err = edge.Client().Status(t.Context()); err != nil {
@@ -116,13 +116,13 @@ func TestKeptHistory(t *testing.T) {
 			return nil
 		})
 		if out := edge.MustRun("status"); strings.Contains(out, "state file") || !bytes.Equal(read(path), stored) {
-			t.Errorf("0.2.0 has changed the file, or says:\n%s", out)
+			t.Errorf("0.2.0 changed the history file or reported it in status:\n%s", out)
 		}
 		edge.Program = today
 	}
 	restartWith(`"keep_history": true,`, "")
 	wantHistory(edge, "^<nil>$")
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("without the key, the file is there: %v", err)
+		t.Errorf("stat of the history file after removing keep_history = %v, want it not to exist", err)
 	}
 }

@@ -77,7 +77,7 @@ func TestHistory(t *testing.T) {
 			if record[1] == "<" {
 				have.WriteString(record[2])
 			} else if record[2] != `set 21 degrees\n` {
-				t.Errorf("%s: the application wrote %q", name, record[2])
+				t.Errorf("%s: the history shows the write %q, want only set 21 degrees", name, record[2])
 			}
 		}
 		var want strings.Builder

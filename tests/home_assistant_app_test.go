@@ -61,7 +61,7 @@ func TestArchAppSchema(t *testing.T) {
 		}
 		for key, kind := range app.Schema[option].([]any)[0].(map[string]any) {
 			if _, ok := kind.(map[string]any); ok {
-				t.Errorf("%s: the Supervisor wants the mapping %s in every item", option, key)
+				t.Errorf("%s: %s must not be a mapping, because the Supervisor would require it in every item", option, key)
 			}
 			have = append(have, key)
 		}
@@ -151,7 +151,7 @@ func useApp(t *testing.T, host *lab.Host, m *debian.Machine, stick *lab.TTY) {
 		heard := make([]byte, len(said))
 		if _, err := io.ReadFull(way.to, heard); err != nil || string(heard) != said {
 			out, _ := m.Run("docker", "logs", "app")
-			t.Fatalf("the other side heard %q, %v\n%s", heard, err, out)
+			t.Fatalf("read through the app = %q, %v; want %q\n%s", heard, err, said, out)
 		}
 	}
 }
@@ -172,7 +172,7 @@ func newLabApp(t *testing.T) labApp {
 	a := labApp{t: t, program: lab.Program(t), host: lab.NewNetwork(t, "ha").Host("ha"), data: t.TempDir(), secret: newSecretText(t)}
 	for _, address := range []string{"172.30.32.1", "172.30.32.2", "172.30.33.3"} {
 		if out, err := a.host.Command(t.Context(), "ip", "address", "add", address, "dev", "lo").CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("add address %s: %v: %s", address, err, out)
 		}
 	}
 	return a
@@ -278,7 +278,7 @@ func TestAppWebUI(t *testing.T) {
 	second, _ := a.start(on)
 	want(http.StatusNoContent, supervisor, signIn, second)
 	if kept != first || none != "" || second == first {
-		t.Errorf("with web_admin on, on, off and on, the tokens are %q", []string{first, kept, none, second})
+		t.Errorf("tokens with web_admin on, on, off and on = %q; want a token, the same one, none and a new one", []string{first, kept, none, second})
 	}
 }
 
@@ -303,12 +303,12 @@ func TestAppOptions(t *testing.T) {
 		t.Errorf("the options of 0.4.0 restrict devices or grant rights: %+v", old)
 	}
 	if rules := old.Devices.Rules; len(rules) != 1 || rules[0].Match.Serial != "A1B2C3D4" || rules[0].Line != "9600e71" {
-		t.Errorf("the rules of 0.4.0 became %+v", rules)
+		t.Errorf("rules from 0.4.0 = %+v, want one with serial A1B2C3D4 and line 9600e71", rules)
 	}
 	nodes, both := fmt.Sprintf("shed=%s, nas=%s", identity.NodeID{1}, identity.NodeID{2}), []string{"shed", "nas"}
 	set := load(lab.Settings{"cluster_nodes": nodes, "cluster_admins": "shed, nas", "devices_default_allow": "shed,nas"})
 	if len(set.Cluster.Nodes) != 2 || !slices.Equal(set.Cluster.Admins, both) || !slices.Equal(set.Devices.DefaultAllow, both) {
-		t.Errorf("the lists became %+v", set)
+		t.Errorf("config = %+v, want %q as nodes, admins and default_allow", set, both)
 	}
 
 	_, stop := a.start(nil)

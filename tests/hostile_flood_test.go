@@ -29,7 +29,7 @@ func TestHostileFlood(t *testing.T) {
 	}
 	t.Logf("an open took %v at most; resident memory %d MB of the owner, %d MB of the user; %s", longest, memory[0]>>20, memory[1]>>20, attacker.Output())
 	if longest > time.Second {
-		t.Errorf("an open took %v", longest)
+		t.Errorf("the slowest open took %v, want at most 1s", longest)
 	}
 	if most := max(memory[0], memory[1]); most > attackedMemory {
 		t.Errorf("resident memory of an agent is %d MB, want at most %d", most>>20, attackedMemory>>20)

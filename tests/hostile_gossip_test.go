@@ -78,7 +78,7 @@ func TestHostileFarewell(t *testing.T) {
 	wait.For(t, "the attacks to be over", func() error {
 		resolved, err := consumer.Client().Resolve(t.Context(), "garage-lock")
 		if err != nil || resolved.Device.State != client.DeviceAvailable {
-			t.Fatalf("the device is %s (%s), %v", resolved.Device.State, resolved.Device.Detail, err)
+			t.Fatalf("device state = %s (%s), %v; want available", resolved.Device.State, resolved.Device.Detail, err)
 		}
 		if slices.ContainsFunc(attackers, func(p *lab.Process) bool { return !strings.Contains(p.Output(), "attack over") }) {
 			return errors.New("they go on")
@@ -114,7 +114,7 @@ func TestHostileInvented(t *testing.T) {
 	memory := watchMemory(t, agents, 15*time.Second)
 	t.Logf("%d bytes to somebody uninvolved; resident memory at most %d MB", received.Load(), memory>>20)
 	if received.Load() > sentToUninvolved {
-		t.Errorf("%d bytes went to somebody uninvolved, want at most %d", received.Load(), sentToUninvolved)
+		t.Errorf("the agents sent %d bytes to the third party, want at most %d", received.Load(), sentToUninvolved)
 	}
 	if memory > attackedMemory {
 		t.Errorf("resident memory of an agent is %d MB, want at most %d", memory>>20, attackedMemory>>20)

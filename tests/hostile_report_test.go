@@ -55,10 +55,10 @@ func TestHostReport(t *testing.T) {
 	hub.WaitDevice("site-meter")
 	guest.WaitDevice("site-meter")
 	if out, err := guest.Run("status", "site"); out != "" || !strings.Contains(fmt.Sprint(err), "exit status 4") {
-		t.Errorf("the guest got %q, %v", out, err)
+		t.Errorf("status site as a non-admin = %q, %v; want no output and exit status 4", out, err)
 	}
 	if out := hub.MustRun("ports", "site"); !strings.Contains(out, "settings of site-meter") {
-		t.Errorf("ports:\n%s", out)
+		t.Errorf("ports does not show the settings of site-meter:\n%s", out)
 	}
 	if err := os.WriteFile(filepath.Join(site.Dir, "serialspan.yaml"), []byte("log: {level: hunter2}\nnode: {hunter2: x}\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -71,6 +71,6 @@ func TestHostReport(t *testing.T) {
 	})
 	out := hub.MustRun("status", "site") + hub.MustRun("status", "site", "--json")
 	if strings.Contains(out, "hunter2") || !strings.Contains(out, "serialspan.yaml:1: log.level: rejected") || !strings.Contains(out, "serialspan.yaml:2: node: rejected") {
-		t.Errorf("status:\n%s", out)
+		t.Errorf("status site must list both rejected lines without quoting hunter2, got:\n%s", out)
 	}
 }

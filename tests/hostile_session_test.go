@@ -99,7 +99,7 @@ func TestHostileReaders(t *testing.T) {
 	}
 	t.Logf("the writer waited %v at most; %s", longest, attacker.Output())
 	if longest > time.Second {
-		t.Errorf("a writer waited %v", longest)
+		t.Errorf("the slowest write took %v, want at most 1s", longest)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestHostileControls(t *testing.T) {
 	}
 	t.Logf("%d kB before, %d kB after; %s", before>>10, after>>10, attacker.Output())
 	if grown := after - before; grown > 8<<20 {
-		t.Errorf("memory grew by %d kB", grown>>10)
+		t.Errorf("memory grew by %d kB, want at most 8 MiB", grown>>10)
 	}
 	path := user.Dir + "/lock"
 	user.MustRun("attach", "garage-lock", "--pty", path)
@@ -150,7 +150,7 @@ func TestHostileFrames(t *testing.T) {
 	drainTTY(device)
 	says(t, device, path, "open")
 	if owner.Exited() || owner.PID != pid {
-		t.Error("the agent has ended")
+		t.Error("the owner's agent exited during the attack")
 	}
 }
 

@@ -132,7 +132,7 @@ func TestLossyNetwork(t *testing.T) {
 	meanwhile := lost() - before
 	t.Logf("%d packets lost meanwhile, %d before", meanwhile, before)
 	if meanwhile == 0 {
-		t.Error("no packet was lost")
+		t.Error("no packet was dropped during the transfer, want some loss")
 	}
 	c.wantCounted(t, link, 64<<10)
 }

@@ -62,7 +62,7 @@ func compareWithSer2net(t *testing.T, host *lab.Host, secret string, seed uint64
 	}()
 	hasOdd := slices.ContainsFunc(ports, func(p ser2netPort) bool { return p.isOdd })
 	if exit, _ := errors.AsType[*exec.ExitError](err); hasOdd != (exit != nil && exit.ExitCode() == 1) {
-		t.Fatalf("import: %v, and a connection cannot be translated: %t", err, hasOdd)
+		t.Fatalf("import returned %v; want exit status 1 only with an untranslatable connection (present: %t)", err, hasOdd)
 	}
 	var was, now map[int]portFacts
 	var agentLog string
@@ -118,7 +118,7 @@ func comparePort(t *testing.T, p ser2netPort, was, now portFacts, printed []byte
 		return regexp.MustCompile(fmt.Sprintf(`(?m)%s\S* ?%d: %s`, before, p.number, after)).Match(printed)
 	}
 	if says("left out: ", "") != p.isOdd || p.isOdd && len(now) > 0 {
-		t.Errorf("port %d cannot be translated: %t; the agent has %v", p.number, p.isOdd, now)
+		t.Errorf("port %d (untranslatable: %t) has %v under the agent; want import to leave out and report exactly the untranslatable ports", p.number, p.isOdd, now)
 	}
 	if p.isOdd {
 		return

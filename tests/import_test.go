@@ -68,7 +68,7 @@ func TestImport(t *testing.T) {
 		t.Helper()
 		out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
 		if err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
+			t.Fatalf("serialspan %v: %v\n%s", args, err, out)
 		}
 		return string(out)
 	}
@@ -78,6 +78,6 @@ func TestImport(t *testing.T) {
 	lab.Run(t, nil, program, "--config", config, "--socket", socket, "agent", "--set", "mesh.listen=127.0.0.1:0", "--set", "mesh.lan=false")
 	ask("the agent")
 	if out := run("--socket", socket, "devices"); !strings.Contains(out, "cellar-boiler") {
-		t.Errorf("devices:\n%s", out)
+		t.Errorf("devices does not list cellar-boiler:\n%s", out)
 	}
 }

@@ -112,7 +112,7 @@ func TestRotateAndRemove(t *testing.T) {
 	lab.Exchange(t, app, device, 64<<10)
 	for _, s := range sessionsOf(t, consumer) {
 		if s.Resumed > 0 || s.Gaps > 0 {
-			t.Errorf("session was resumed %d times, %d gaps, while the secret was rotated", s.Resumed, s.Gaps)
+			t.Errorf("the session has %d resumes and %d gaps after the rotation, want none", s.Resumed, s.Gaps)
 		}
 	}
 	for _, name := range []string{"third", "edge", "consumer"} {
@@ -120,7 +120,7 @@ func TestRotateAndRemove(t *testing.T) {
 		wantKey(t, b.secret(name)+identity.PreviousSuffix, 1)
 	}
 	if _, err := edge.Run("secret", "rotate"); err == nil || !strings.Contains(err.Error(), "not in cluster.admins") {
-		t.Errorf("a node that is no administrator rotates: %v", err)
+		t.Errorf("secret rotate on a non-admin = %v, want an error about cluster.admins", err)
 	}
 
 	thief := b.start("thief", secret, nil)
@@ -155,10 +155,10 @@ func TestRotateAndRemove(t *testing.T) {
 	waitMembers(t, shed, 3)
 	waitProblem(t, consumer, "removed from the cluster")
 	if out := shed.MustRun("nodes"); !strings.Contains(out, "removed") {
-		t.Errorf("nodes does not show the removed one:\n%s", out)
+		t.Errorf("nodes does not list the consumer as removed:\n%s", out)
 	}
 	if out := third.MustRun("secret", "rotate", "--drop-old"); !strings.Contains(out, "key 3 is in use on 3 members; offline members need key 3 or") {
-		t.Errorf("secret rotate --drop-old says:\n%s", out)
+		t.Errorf("secret rotate --drop-old must report key 3 on 3 members and warn about offline ones, got:\n%s", out)
 	}
 	if out := third.MustRun("status", "--verbose"); !strings.Contains(out, "3 in use") {
 		t.Errorf("status does not show the key:\n%s", out)

@@ -120,7 +120,7 @@ func TestKubeSpan(t *testing.T) {
 	waitPath(t, s.edge, "consumer", "kubespan")
 	exchange(t, stream, time.Second, 0, nil)
 	if n := nodeOf(t, s.consumer, "edge"); n.Endpoint != fmt.Sprintf("[%s]:51821", s.span.Devices[0].Address) {
-		t.Errorf("endpoint %s", n.Endpoint)
+		t.Errorf("edge's endpoint = %s, want [%s]:51821", n.Endpoint, s.span.Devices[0].Address)
 	}
 	var heal func()
 	silent := exchange(t, stream, 3*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
@@ -131,7 +131,7 @@ func TestKubeSpan(t *testing.T) {
 	exchange(t, stream, 500*time.Millisecond, 0, nil)
 	for _, name := range []string{"edge", "consumer"} {
 		if now := s.net.Host(name).Settings(); now != s.before[name] {
-			t.Errorf("settings of %s before:\n%s\nand after:\n%s", name, onlyIn(s.before[name], now), onlyIn(now, s.before[name]))
+			t.Errorf("the network settings of %s changed; before:\n%s\nafter:\n%s", name, onlyIn(s.before[name], now), onlyIn(now, s.before[name]))
 		}
 	}
 	removed := exchange(t, stream, 3*time.Second, time.Second, func() { s.span.Remove(1) })
@@ -141,7 +141,7 @@ func TestKubeSpan(t *testing.T) {
 	exchange(t, stream, 500*time.Millisecond, 0, nil)
 	t.Logf("without data, no byte lost: peers dead %v, device removed %v", silent, removed)
 	if max(silent, removed) > time.Second {
-		t.Errorf("more than 1 s without data")
+		t.Errorf("the longest failover took %v, want at most 1s", max(silent, removed))
 	}
 	k := statusOf(t, s.consumer)
 	if !k.Present || k.Rights != "NET_ADMIN" || k.Bypass != "mark" || !k.Rule || !k.Forced || len(k.Peers) != 1 || k.Peers[0].Node != "edge" || k.Peers[0].Class != "private" {
@@ -178,7 +178,7 @@ func TestKubeSpanBehindFirewall(t *testing.T) {
 			waitPath(t, s.consumer, "edge", "direct")
 			t.Logf("without data, no byte lost: %v", silent)
 			if silent > test.limit {
-				t.Errorf("more than %v without data", test.limit)
+				t.Errorf("failover took %v, want at most %v", silent, test.limit)
 			}
 			heal()
 			waitPath(t, s.consumer, "edge", "kubespan")
@@ -220,7 +220,7 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 	wait.Within(t, "the relay", time.Second, checkPath(t, s.consumer, "edge", "via plain"))
 	t.Logf("without data until the relay took over, no byte lost: %v", silent)
 	if silent > time.Second {
-		t.Errorf("more than 1 s without data")
+		t.Errorf("failover to the relay took %v, want at most 1s", silent)
 	}
 	heal()
 	waitPath(t, s.consumer, "edge", "kubespan")
@@ -259,6 +259,6 @@ func TestKubeSpanAddress(t *testing.T) {
 	exchange(t, stream, time.Second, 0, nil)
 	t.Logf("address taken away: %v without data, no byte lost", longest)
 	if longest > time.Second {
-		t.Errorf("more than 1 s without data")
+		t.Errorf("failover took %v, want at most 1s", longest)
 	}
 }

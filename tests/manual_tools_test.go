@@ -23,7 +23,7 @@ func TestManualByTools(t *testing.T) {
 		lab.NeedTools(t, program)
 		out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
 		if err != nil {
-			t.Errorf("%s: %s %s: %v\n%s", b.Where, program, strings.Join(args, " "), err, out)
+			t.Errorf("%s: run %s %s: %v\n%s", b.Where, program, strings.Join(args, " "), err, out)
 		}
 		return string(out)
 	}
@@ -67,7 +67,7 @@ func TestManualByTools(t *testing.T) {
 		}
 		for _, b := range manual.Blocks(t, "python") {
 			if out := run(t, b, "python3", "-c", b.Text, lab.WriteTemp(t, file.String())); out != "1.0 > 01 03\n2.0 < 06\n" {
-				t.Errorf("%s prints %q", b.Where, out)
+				t.Errorf("the script at %s printed %q, want the capture's two data records", b.Where, out)
 			}
 		}
 	})

@@ -213,7 +213,7 @@ func TestModbusServerRealMasters(t *testing.T) {
 	} {
 		out, err := consumer.Host().Command(t.Context(), command[0], command[1:]...).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), want) || strings.Contains(string(out), "115200") {
-			t.Errorf("%v: %v, want %q and no word of a line:\n%s", command, err, want, out)
+			t.Errorf("%v: %v, want output with %q and without line settings:\n%s", command, err, want, out)
 		}
 	}
 
@@ -231,7 +231,7 @@ func TestModbusServerRealMasters(t *testing.T) {
 	cuts := cutRepeatedly(t, seeds.One(t), network, masters, "consumer", "inverter", "edge")
 	waitValues(t, masters, 0)
 	if second := direct[1].counts(""); second.right > 0 || second.failed == 0 {
-		t.Errorf("the server takes a second connection, so this test shows nothing: %+v", second)
+		t.Errorf("control: the second direct master has %+v, want only failed reads", second)
 	}
 	t.Logf("together, through %d cuts:\n%s\nwithout the agents, and without cuts:\n%s", cuts, mastersTable(masters), mastersTable(direct))
 	for _, unit := range []string{"0", "1", "255"} {

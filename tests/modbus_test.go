@@ -135,12 +135,12 @@ func TestModbusThroughCuts(t *testing.T) {
 	right, wrong, failed := totalsOf(with)
 	t.Logf("%d cuts; with protocol: modbus: %d right, %d wrong, %d without a value", len(seconds), right, wrong, failed)
 	if wrong > 0 || failed == 0 {
-		t.Error("want no wrong value, and reads that the cuts made fail")
+		t.Errorf("got %d wrong values and %d failed reads, want no wrong values and some failures from the cuts", wrong, failed)
 	}
 	right, wrong, failed = totalsOf(without)
 	t.Logf("with busy: share only: %d right, %d wrong, %d without a value", right, wrong, failed)
 	if wrong == 0 {
-		t.Error("masters that share a device without the protocol got no wrong value, so this test shows nothing")
+		t.Error("control: the masters without protocol: modbus got no wrong value, want at least one")
 	}
 }
 
@@ -174,7 +174,7 @@ func TestModbusWithRelease(t *testing.T) {
 	reads(&older, 100)
 	reads(&newer, 200)
 	if units := now.MustRun("status", "-v"); !strings.Contains(units, "bus unit 1: requests") {
-		t.Errorf("status -v:\n%s", units)
+		t.Errorf("status -v lacks the counters for bus unit 1:\n%s", units)
 	}
 	says("programs on host old may get late Modbus responses")
 

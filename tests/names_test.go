@@ -74,7 +74,7 @@ func TestSameNameElsewhere(t *testing.T) {
 	garage.Kill()
 	for _, timeout := range []time.Duration{time.Second, 5 * time.Second, 20 * time.Second} {
 		if have := ask(timeout); have != "" {
-			t.Errorf("with the garage dead the lock answers %q", have)
+			t.Errorf("response after garage was killed = %q, want none", have)
 		}
 	}
 	// A host that has used neither lock must treat the name as ambiguous.
@@ -88,10 +88,10 @@ func TestSameNameElsewhere(t *testing.T) {
 	})
 
 	if said := server.MustRun("accept", "lock@shed"); !strings.Contains(said, "at shed") {
-		t.Errorf("accept says %q", said)
+		t.Errorf("accept printed %q, want it to name the lock at shed", said)
 	}
 	if have := ask(wait.Limit); have != "shed" {
-		t.Errorf("after the shed's was accepted the lock answers %q", have)
+		t.Errorf("response after accepting lock@shed = %q, want shed", have)
 	}
 	server.WaitAttachment(link, client.AttachmentReady)
 }

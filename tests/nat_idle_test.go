@@ -47,7 +47,7 @@ func natForgets(t *testing.T, limit time.Duration) {
 					t.Logf("the router of %s forgot everybody: first echo of %s after %v, %s",
 						c.to, c.device, first.Round(time.Millisecond), s.path(t))
 					if first > limit {
-						t.Errorf("first echo of %s after %v", c.device, first)
+						t.Errorf("the first echo from %s took %v, want at most %v", c.device, first, limit)
 					}
 					if err := stream.Close(); err != nil {
 						t.Error(err)
@@ -105,7 +105,7 @@ func one(t *testing.T, stream io.ReadWriter) {
 	}
 	back := make([]byte, len(line))
 	if _, err := io.ReadFull(stream, back); err != nil || string(back) != line {
-		t.Fatalf("sent %q, came back %q, %v", line, back, err)
+		t.Fatalf("echo = %q, %v; want %q", back, err, line)
 	}
 }
 
@@ -148,12 +148,12 @@ func narrowLinks(t *testing.T, limit time.Duration) {
 				t.Fatal(err)
 			}
 			if string(back) != string(block) {
-				t.Error("what came back is not what was sent")
+				t.Error("the echoed data differs from the data sent")
 			}
 			took := time.Since(start)
 			t.Logf("%d KiB there and back in %v, %s", size>>10, took.Round(time.Millisecond), s.path(t))
 			if took > limit {
-				t.Errorf("took %v", took)
+				t.Errorf("the transfer took %v, want at most %v", took, limit)
 			}
 		})
 	}
@@ -191,7 +191,7 @@ func TestRebootBehindNAT(t *testing.T) {
 				took := time.Since(start)
 				t.Logf("clock %d years back: echo %v after the start", 10+i, took.Round(time.Millisecond))
 				if took > 5*time.Second {
-					t.Errorf("back after %v", took)
+					t.Errorf("the first echo came %v after the restart, want at most 5s", took)
 				}
 				edge.ready(t)
 			}

@@ -111,7 +111,7 @@ func exchange(t *testing.T, stream io.ReadWriter, during time.Duration, at time.
 			t.Fatalf("read %d: %v", i, err)
 		}
 		if string(back) != line {
-			t.Fatalf("sent %q, came back %q", line, back)
+			t.Fatalf("echo = %q, want %q", back, line)
 		}
 		longest = max(longest, time.Since(sent))
 	}
@@ -155,9 +155,9 @@ func TestNATRelay(t *testing.T) {
 	after := s.path(t)
 	t.Logf("relay killed: %v without data, no byte lost; %s, then %s", longest, before, after)
 	if after == before || !strings.HasPrefix(after, "via ") {
-		t.Errorf("path %q after the relay was killed", after)
+		t.Errorf("path after the relay was killed = %q, want the other relay", after)
 	}
 	if longest > 3*time.Second {
-		t.Errorf("%v without data", longest)
+		t.Errorf("failover took %v, want at most 3s", longest)
 	}
 }

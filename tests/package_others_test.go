@@ -19,7 +19,7 @@ func (m installedMachine) copyPackage(dist, format string) string {
 	m.t.Helper()
 	found, err := filepath.Glob(filepath.Join(dist, "*."+format))
 	if err != nil || len(found) != 1 {
-		m.t.Fatalf("packages are %v, %v", found, err)
+		m.t.Fatalf("%s packages = %v, %v; want one", format, found, err)
 	}
 	m.Copy(found[0], "/root/serialspan."+format)
 	return "/root/serialspan." + format
@@ -74,7 +74,7 @@ func (m installedMachine) wantUpgraded(s *restarted) {
 		}
 	}
 	if status, err := m.client().StatusAnswer(m.t.Context()); err != nil || status.Version != "99.0.0" || len(status.Problems) > 0 {
-		m.t.Errorf("after the upgrade the agent has version %q and problems %q, %v", status.Version, status.Problems, err)
+		m.t.Errorf("after the upgrade: version %q, problems %q, %v; want 99.0.0 and no problems", status.Version, status.Problems, err)
 	}
 }
 
@@ -94,12 +94,12 @@ func TestAlpinePackage(t *testing.T) {
 		t.Errorf("want no systemd, and a key in each line of\n%s", info)
 	}
 	if out := m.MustRun("find", "/root/apk", "-path", "*systemd*", "-o", "-path", "*sysusers*"); out != "" {
-		t.Errorf("the package has\n%s", out)
+		t.Errorf("the package contains systemd files, want none:\n%s", out)
 	}
 	m.MustRun("sh", "-ec", "/root/apk/.pre-install; "+copyFiles+"; /root/apk/.post-install")
 	for _, command := range [][]string{{"serialspan", "status"}, {"rc-service", "serialspan", "start"}} {
 		if out, err := m.Run(command[0], command[1:]...); err == nil || !strings.Contains(out, `create one with "serialspan init"`) {
-			t.Errorf("without a configuration %v says %s, %v", command, out, err)
+			t.Errorf("%v without a configuration = %q, %v; want an error that suggests serialspan init", command, out, err)
 		}
 	}
 
@@ -124,7 +124,7 @@ func TestAlpinePackage(t *testing.T) {
 		t.Errorf("after a stop the application reads %d bytes, %v, want to be hung up", n, err)
 	}
 	if out, err := m.Run("serialspan", "status"); err == nil || !strings.Contains(out, `"rc-service serialspan start"`) || !strings.Contains(out, `"tail /var/log/serialspan.log"`) {
-		t.Errorf("after a stop status says %s, %v", out, err)
+		t.Errorf("status after a stop = %q, %v; want an error with the OpenRC start and log commands", out, err)
 	}
 	// Each stop ends the keeper, and its supervisor must respawn it every time.
 	for start := 1; start <= 12; start++ {
@@ -139,10 +139,10 @@ func TestAlpinePackage(t *testing.T) {
 	m.MustRun("test", "-c", "/run/serialspan/stick")
 	m.MustRun("/root/apk/.pre-deinstall")
 	if out, err := m.Run("pgrep", "--full", "serialspan"); err == nil {
-		t.Errorf("after the removal these run: %s", out)
+		t.Errorf("processes still running after the removal: %s", out)
 	}
 	if out := m.MustRun("rc-update", "show"); strings.Contains(out, "serialspan") {
-		t.Errorf("after the removal the runlevels have\n%s", out)
+		t.Errorf("the service is still in a runlevel after the removal:\n%s", out)
 	}
 }
 
@@ -158,7 +158,7 @@ func TestRPM(t *testing.T) {
 	}
 	install(first)
 	if out := m.MustRun("rpm", "--query", "--requires", "serialspan"); !strings.Contains(out, "systemd >= 246") {
-		t.Errorf("the package requires\n%s", out)
+		t.Errorf("the package's requirements lack systemd >= 246:\n%s", out)
 	}
 	s := m.joinOwner(network.Host("edge"), "systemctl enable --now serialspan")
 	t.Logf("upgrade: %v without data", s.restart(func() { install(second) }))
@@ -167,10 +167,10 @@ func TestRPM(t *testing.T) {
 
 	m.MustRun("rpm", "--erase", "serialspan")
 	if out, err := m.Run("pgrep", "serialspan"); err == nil {
-		t.Errorf("the agent runs without its package: %s", out)
+		t.Errorf("the agent is still running after the removal: %s", out)
 	}
 	m.MustRun("test", "-f", "/etc/serialspan/cluster.secret")
 	if out := m.MustRun("find", "/etc/systemd", "/usr", "-name", "*serialspan*", "!", "-type", "d"); out != "" {
-		t.Errorf("the removal leaves\n%s", out)
+		t.Errorf("files left after the removal:\n%s", out)
 	}
 }

@@ -51,7 +51,7 @@ func TestPackage(t *testing.T) {
 
 	// Without a configuration, the unit must be enabled and starting it must not fail.
 	if out, err := edge.Run("serialspan", "status"); err == nil || !strings.Contains(out, `create one with "serialspan init"`) {
-		t.Errorf("without an agent status says %s, %v", out, err)
+		t.Errorf("status without a configuration = %q, %v; want an error that suggests serialspan init", out, err)
 	}
 	for _, check := range [][]string{{"systemctl", "is-enabled", "serialspan"}, {"systemctl", "start", "serialspan"}} {
 		edge.MustRun(check[0], check[1:]...)
@@ -79,7 +79,7 @@ func TestPackage(t *testing.T) {
 	score := regexp.MustCompile(`Overall exposure level for serialspan.service: (\S+)`).
 		FindStringSubmatch(edge.MustRun("systemd-analyze", "security", "--no-pager", "serialspan"))
 	if score == nil {
-		t.Fatal("systemd-analyze says no figure")
+		t.Fatal("systemd-analyze printed no exposure level")
 	}
 	t.Logf("systemd-analyze security: %s", score[1])
 	if exposure, err := strconv.ParseFloat(score[1], 64); err != nil || exposure > 5 {
@@ -95,16 +95,16 @@ func testRights(t *testing.T, m installedMachine) {
 	m.MustRun("useradd", "stranger")
 	m.MustRun("su", "member", "-c", "serialspan devices")
 	if out, err := m.Run("su", "stranger", "-c", "serialspan devices"); err == nil || !strings.Contains(out, "group") {
-		t.Errorf("a stranger lists devices: %s, %v", out, err)
+		t.Errorf("devices as a user outside the group = %q, %v; want an error about the group", out, err)
 	}
 	before := m.MustRun("systemctl", "show", "--property=MainPID", "serialspan")
 	mounts := m.MustRun("cat", "/proc/"+strings.TrimPrefix(strings.TrimSpace(before), "MainPID=")+"/mountinfo")
 	if !regexp.MustCompile(` /sys/devices rw,`).MatchString(mounts) || !regexp.MustCompile(` /proc/sys ro,`).MatchString(mounts) {
-		t.Errorf("want /sys/devices writable, and no other of the kernel's settings:\n%s", mounts)
+		t.Errorf("want /sys/devices writable and /proc/sys read-only, got:\n%s", mounts)
 	}
 	m.MustRun("systemctl", "reload", "serialspan")
 	if after := m.MustRun("systemctl", "show", "--property=MainPID", "--property=ActiveState", "serialspan"); after != before+"ActiveState=active\n" {
-		t.Errorf("after a reload %s, before it %s", after, before)
+		t.Errorf("unit after a reload = %q, want it active with %q", after, before)
 	}
 }
 
@@ -139,7 +139,7 @@ func testLockedPort(t *testing.T, m installedMachine, stick *lab.TTY) {
 		_, err2 := io.CopyN(stick, stick, 1)
 		_, err3 := port.Read(got)
 		if err := errors.Join(err1, err2, err3); err != nil || got[0] != command[0] {
-			t.Fatalf("after systemctl %s the echo is %q, %v", command, got, err)
+			t.Fatalf("echo after systemctl %s = %q, %v; want %q", command, got, err, command[:1])
 		}
 	}
 }
@@ -180,11 +180,11 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 		s.finish()
 		all, err := consumer.client().Attachments(t.Context())
 		if err != nil || len(all) != 1 {
-			t.Fatalf("attachments are %+v, %v", all, err)
+			t.Fatalf("attachments = %+v, %v; want one", all, err)
 		}
 		t.Logf("%s in %v: %v without data, %d gaps, %d bytes lost", step.what, took, silent, all[0].Gaps, all[0].Lost)
 		if step.lost != (all[0].Gaps > 0) || all[0].Gaps > 2 { // at most one gap in each direction
-			t.Errorf("%s: %d gaps", step.what, all[0].Gaps)
+			t.Errorf("%s: %d gaps, want 1 or 2 if data may be lost (%t), and otherwise 0", step.what, all[0].Gaps, step.lost)
 		}
 		if silent > step.most {
 			t.Errorf("%s: %v without data, want at most %v", step.what, silent, step.most)
@@ -198,7 +198,7 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 	}
 	for _, m := range []installedMachine{edge, consumer} {
 		if out := m.MustRun("serialspan", "version"); !strings.Contains(out, "99.0.0") {
-			t.Errorf("after the upgrade the version is %s", out)
+			t.Errorf("version after the upgrade = %q, want 99.0.0", out)
 		}
 	}
 }
@@ -207,14 +207,14 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 func testRemoval(t *testing.T, m installedMachine) {
 	m.MustRun("apt-get", "remove", "-qq", "serialspan")
 	if out, err := m.Run("pgrep", "serialspan"); err == nil {
-		t.Errorf("the agent runs without its package: %s", out)
+		t.Errorf("the agent is still running after the removal: %s", out)
 	}
 	m.MustRun("test", "-f", "/etc/serialspan/cluster.secret")
 	m.MustRun("apt-get", "purge", "-qq", "serialspan")
 	if out := m.MustRun("find", "/etc", "/usr", "/var/lib", "/run", "-name", "*serialspan*"); out != "" {
-		t.Errorf("a purge leaves\n%s", out)
+		t.Errorf("files left after the purge:\n%s", out)
 	}
 	if out := m.MustRun("systemctl", "--failed", "--no-legend"); out != "" {
-		t.Errorf("after the purge failed units are\n%s", out)
+		t.Errorf("failed units after the purge, want none:\n%s", out)
 	}
 }

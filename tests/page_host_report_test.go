@@ -24,6 +24,6 @@ func TestPageHostReport(t *testing.T) {
 		"expand mallory", "press ports of mallory", `see \u202e\r\nforged <button>press</button>`, "screenshot hostile",
 		"print dialog[open] button") // fails if there are several
 	if button != "Close" {
-		t.Errorf("the report has the button %q", button)
+		t.Errorf("the report's only button = %q, want Close", button)
 	}
 }

@@ -124,7 +124,7 @@ func TestPageMonitor(t *testing.T) {
 			must(board.SetDeadline(time.Now().Add(wait.Limit)))
 			got, err := bufio.NewReader(board).ReadString('!')
 			if got != "after!" && got != "in flight\rafter!" {
-				t.Errorf("the board got %q: %v", got, err)
+				t.Errorf("the board received %q, %v; want after!, preceded at most by the line in flight", got, err)
 			}
 		},
 		"tick": func() { pass(logger, programs["logger"], "tick\n") },
@@ -141,13 +141,13 @@ func TestPageMonitor(t *testing.T) {
 			must(err)
 			t.Logf("10 MB took %v; the agent's memory went from %d to %d kB", time.Since(began), before/1000, after/1000)
 			if after-before > 30e6 { // the flood's messages would take 65 MB
-				t.Error("the agent's memory is not bounded")
+				t.Errorf("the agent's memory grew by %d bytes, want at most 30 MB", after-before)
 			}
 		},
 		"programs lost nothing": func() {
 			for device, port := range programs {
 				if status := port.Status(); status.Err != nil || port.Losses().Gaps > 0 {
-					t.Errorf("the program of %s was disturbed: %+v", device, status)
+					t.Errorf("the session on %s has status %+v and %d gaps, want no error and no gaps", device, status, port.Losses().Gaps)
 				}
 			}
 		},

@@ -151,7 +151,7 @@ func (u proxyUser) checkPages(t *testing.T) {
 	header := proxyLogin(proxyPassword)
 	page := u.request(t, "GET", "", header, http.StatusOK)
 	if url := page.Request.URL.String(); url != proxiedURL+"/" {
-		t.Errorf("the page is at %s, where its relative links miss the sub-path", url)
+		t.Errorf("page URL = %s, want %s/ so that relative links work", url, proxiedURL)
 	}
 	if text, err := io.ReadAll(page.Body); err != nil || !strings.Contains(string(text), `src="page.js"`) {
 		t.Errorf("the page does not load its script: %v\n%s", err, text)
@@ -186,6 +186,6 @@ func (u proxyUser) checkStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, message, err := conn.Read(ctx); err != nil || !strings.Contains(string(message), `"watching"`) {
-		t.Errorf("the monitor's first message is %s: %v", message, err)
+		t.Errorf("the monitor's first message = %s, %v; want it to contain watching", message, err)
 	}
 }

@@ -105,7 +105,7 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 		fmt.Fprint(program, "ping")
 		_ = stick.SetDeadline(time.Now().Add(wait.Limit))
 		if _, err := io.ReadFull(stick, have); err != nil || string(have) != "ping" {
-			t.Fatalf("the stick received %q: %v", have, err)
+			t.Fatalf("the stick received %q, %v; want ping", have, err)
 		}
 	}
 	wantWorking()

@@ -63,7 +63,7 @@ func TestPage(t *testing.T) {
 		t.Helper()
 		cmd := node(t.Context(), host, modules, "page.cjs", append([]string{"http://127.0.0.1:9646/", dir, name, text}, device...)...)
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("%s: %v\n%s", name, err, out)
+			t.Errorf("check the %s page: %v\n%s", name, err, out)
 		}
 	}
 	browse("healthy", "Everything works")

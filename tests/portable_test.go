@@ -42,7 +42,7 @@ func TestPortable(t *testing.T) {
 		t.Parallel()
 		host := lab.NewNetwork(t, "mac").Host("mac")
 		if out, err := host.Command(t.Context(), scenePython, "clients/two_agents.py", program).CombinedOutput(); err != nil {
-			t.Errorf("%v\n%s", err, out)
+			t.Errorf("run two_agents.py: %v\n%s", err, out)
 		}
 	})
 }
@@ -83,7 +83,7 @@ func portableOwner(t *testing.T, program string) {
 	mend()
 	echo := make([]byte, len(text))
 	if _, failed := io.ReadFull(port, echo); errors.Join(err, failed) != nil || string(echo) != text {
-		t.Fatalf("the echo is %q; %v, %v", echo, err, failed)
+		t.Fatalf("echo = %q (write: %v, read: %v), want %q", echo, err, failed, text)
 	}
 	for _, e := range uart.History() {
 		if e.Bytes != "" && (e.Line.String() != "250000e71" || e.Modem != line.DTR) {
@@ -117,7 +117,7 @@ func portableConsumer(t *testing.T, program string) {
 	said := consumer.MustRun("attach", "esp")
 	url := regexp.MustCompile(`^attached esp at (rfc2217://127\.0\.0\.1:[1-9]\d*)\n$`).FindStringSubmatch(said)
 	if url == nil {
-		t.Fatalf("attach says %q", said)
+		t.Fatalf("attach printed %q, want an rfc2217:// URL on 127.0.0.1", said)
 	}
 	consumer.Stop()
 	consumer.Start()
@@ -161,6 +161,6 @@ func wantRefusal(t *testing.T, agent *lab.Agent, text string, args ...string) {
 	t.Helper()
 	out, err := exec.Command(agent.Program, append([]string{"--socket", agent.Socket()}, args...)...).CombinedOutput()
 	if t.Logf("serialspan %s\n%s", strings.Join(args, " "), out); err == nil || !strings.Contains(string(out), text) {
-		t.Errorf("it ends with %v; want a failure that says %q", err, text)
+		t.Errorf("serialspan %q returned %v, want a failure containing %q", args, err, text)
 	}
 }

@@ -128,21 +128,21 @@ port = serial.Serial(sys.argv[1]); port.write(b"x"); print(port.read().decode(),
 		out, err := r.command(t, "a", "--", scenePython, "-c", open, "{}").CombinedOutput()
 		dir, ok := strings.CutPrefix(strings.TrimSpace(string(out)), "x 0o20660 ")
 		if _, left := os.Stat(dir); err != nil || !ok || left == nil {
-			t.Errorf("%v: %s", err, out)
+			t.Errorf("run = %q, %v; want an echo, mode 0660, and the link's directory to be removed (stat: %v)", out, err, left)
 		}
 	})
 	t.Run("/dev/tty of a login", func(t *testing.T) {
 		login := r.command(t, "a", "--", "setsid", "-w", "sh", "-c", "exec 3<>{}; stty 1200 cs7 parenb </dev/tty; echo x >&3")
 		if out, err := login.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("run stty on /dev/tty: %v: %s", err, out)
 		}
 		if !slices.ContainsFunc(a.History(), func(e lab.UARTEvent) bool { return e.Line.String() == "1200e71" }) {
-			t.Errorf("the UART saw %+v", a.History())
+			t.Errorf("the UART saw %+v, want a change to 1200e71", a.History())
 		}
 	})
 	t.Run("fixed lines", func(t *testing.T) {
 		if out, err := r.command(t, "b", "--", "sh", "-c", ": <{}; : <{}").CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("open the port twice under run: %v: %s", err, out)
 		}
 		var changes []string
 		for _, e := range b.History() {
@@ -151,7 +151,7 @@ port = serial.Serial(sys.argv[1]); port.write(b"x"); print(port.read().decode(),
 			}
 		}
 		if got := strings.Join(changes, " "); !strings.HasSuffix(got, "dtr+rts dtr dtr+rts dtr") || slices.Contains(changes, "none") {
-			t.Errorf("the outputs were: %s", got)
+			t.Errorf("modem outputs = %q, want RTS to toggle twice while DTR stays on", got)
 		}
 	})
 }
@@ -230,7 +230,7 @@ libc.ioctl(fd, termios.TIOCMIWAIT, termios.TIOCM_CTS)`, "{}"))
 	p.expect("ready")
 	p.signal(unix.SIGKILL)
 	if rest, _ := io.ReadAll(p.out); len(rest) > 0 { // returns when the program exits
-		t.Errorf("the program prints %q", rest)
+		t.Errorf("the program printed %q after run was killed, want nothing", rest)
 	}
 	p.end("signal: killed")
 	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, r.Client(), "a", client.DeviceAvailable))

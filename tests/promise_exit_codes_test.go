@@ -50,7 +50,7 @@ func TestPromiseExitCodes(t *testing.T) {
 func commandRunner(t *testing.T, program string) func(command string) (code int, output string) {
 	host := lab.NewNetwork(t, "home").Host("home")
 	if out, err := host.Command(t.Context(), "ip", "route", "flush", "table", "main").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("flush the routes: %v: %s", err, out)
 	}
 	agent := lab.StartAgentBy(t, program, host, "home", lab.NewSecretBy(t, program), lab.Settings{"devices": lab.Settings{"rules": []lab.Settings{
 		{"match": lab.Settings{"path": lab.NewTTY(t).Path}, "name": "stick"},

@@ -130,7 +130,7 @@ func wantModbusBus(t *testing.T, consumer, owner *lab.Agent) {
 	}
 	for _, a := range []*lab.Agent{consumer, owner} {
 		if status, err := a.Client().Status(t.Context()); err != nil || strings.Contains(strings.Join(status.Problems, "\n"), "Modbus") {
-			t.Errorf("%s has the problems %q, %v", a.Name, status.Problems, err)
+			t.Errorf("problems on %s = %q, %v; want none about Modbus", a.Name, status.Problems, err)
 		}
 	}
 }
@@ -147,6 +147,6 @@ func wantInvited(t *testing.T, hub *lab.Agent, secret, program string, host *lab
 	}
 	want, _ := os.ReadFile(secret)
 	if have, err := os.ReadFile(filepath.Join(dir, "cluster.secret")); err != nil || string(have) != string(want) {
-		t.Errorf("the invited host has not got the hub's secret: %v", err)
+		t.Errorf("the invited host's secret differs from the hub's (read error: %v)", err)
 	}
 }

@@ -72,10 +72,10 @@ func TestPromisePrograms(t *testing.T) {
 			}
 			list := promised(t, release.version)
 			for _, line := range missingFrom(list, want) {
-				t.Errorf("%s lacks what %s has: %s", promiseFile(release.version), release.version, line)
+				t.Errorf("%s lacks this line from release %s: %s", promiseFile(release.version), release.version, line)
 			}
 			for _, line := range missingFrom(surface, list) {
-				t.Errorf("%s has, and this tree has not: %s", release.version, line)
+				t.Errorf("removed or changed since %s: %s", release.version, line)
 			}
 		})
 	}
@@ -85,13 +85,13 @@ func TestPromisePrograms(t *testing.T) {
 func TestArchPromisedSource(t *testing.T) {
 	t.Parallel()
 	if text, err := json.Marshal(client.Seconds(1500 * time.Millisecond)); err != nil || string(text) != "1.500" {
-		t.Errorf("1.5 s are %s in JSON (%v), want a number of seconds", text, err)
+		t.Errorf("JSON for 1.5 s = %s, %v; want 1.500", text, err)
 	}
 	surface := newTree(lab.Root(t), gosource.Packages(t)).declared(t)
 	forReleases(t, "0.1.0", func(t *testing.T, release promisedRelease) {
 		for _, line := range missingFrom(surface, promised(t, release.version)) {
 			if !fromProgram.MatchString(line) {
-				t.Errorf("%s has, and this tree has not: %s", release.version, line)
+				t.Errorf("removed or changed since %s: %s", release.version, line)
 			}
 		}
 	})
@@ -135,7 +135,7 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 		program := lab.BuildWith(t, tree, "cmd/before", "before-0.1.0/main.go")
 		out, err := exec.Command(program, append([]string{agent.Socket()}, steps...)...).CombinedOutput()
 		if err != nil {
-			t.Fatalf("built in %s: %v\n%s", tree, err, out)
+			t.Fatalf("run the client built in %s: %v\n%s", tree, err, out)
 		}
 		return string(out)
 	}
@@ -143,7 +143,7 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 
 	const tooOld = ": .*this program is too old for the agent of this host; update it.*\n"
 	if got := run(export, "list", "raw", "port", "monitor"); !regexp.MustCompile("^" + list + "raw" + tooOld + "port" + tooOld + "monitor" + tooOld + "$").MatchString(got) {
-		t.Errorf("the old build does not list the device and hear that it is too old:\n%s", got)
+		t.Errorf("the old build must list the device and then be told three times that it is too old, got:\n%s", got)
 	}
 	want := "status: promise publishes 1\n" + list + "missing: true true\nraw: hello\nport: hello\nmonitor: open\nattach: tcp\n"
 	if got := run(root, "status", "list", "missing", "raw", "port", "monitor", "attach"); got != want {

@@ -140,7 +140,7 @@ func (s *state020) contents() map[string]any {
 	for _, file := range unchangingFiles {
 		var content any
 		if err := json.Unmarshal(s.readState(file), &content); err != nil {
-			s.t.Fatalf("%s: %v", file, err)
+			s.t.Fatalf("parse %s: %v", file, err)
 		}
 		all[file] = content
 	}

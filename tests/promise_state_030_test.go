@@ -215,7 +215,7 @@ func (s *state030) wantKept(r release, home *lab.Agent) {
 		wait.For(s.t, "the owner's answer for "+device, func() error {
 			err := s.open(s.shed, device)
 			if err == nil {
-				s.t.Fatalf("%s on the state of %s: shed may open %s, which restrictions.json closes", r.name, s.maker.name, device)
+				s.t.Fatalf("%s on the state of %s: shed opened %s, want restrictions.json to refuse it", r.name, s.maker.name, device)
 			}
 			if strings.Contains(err.Error(), "access refused") {
 				return nil
@@ -302,7 +302,7 @@ func (s *state030) wantRecovered(home *lab.Agent, reader release) {
 	}
 	if reader.isAtLeast("0.4.0") { // since 0.4.0, the marker file stays while the agent waits for late responses
 		if !slices.ContainsFunc(s.events, func(e client.Event) bool { return strings.Contains(e.Text, "no request is sent for") }) {
-			s.t.Errorf("%s has not heeded the modbus.running of %s: %+v", reader.name, s.maker.name, s.events)
+			s.t.Errorf("%s ignored the modbus.running of %s, want an event about the wait in %+v", reader.name, s.maker.name, s.events)
 		}
 	} else if _, err := os.Stat(s.path("home/modbus.running")); !os.IsNotExist(err) {
 		s.t.Errorf("%s has not removed the modbus.running of %s: %v", reader.name, s.maker.name, err)

@@ -93,7 +93,7 @@ func (s *state050) signIn(r release) string {
 	defer stop()
 	const supervisor = "172.30.32.2"
 	if status := s.app.status(supervisor, "POST http://172.30.32.1:9646/admin/sign-in", token); status != http.StatusNoContent {
-		s.t.Errorf("signing in to %s gives status %d", r.name, status)
+		s.t.Errorf("sign-in to %s returned status %d, want 204", r.name, status)
 	}
 	return token
 }

@@ -254,7 +254,7 @@ func (h *storingHome) wantWhole(r release) {
 	}
 	for _, problem := range status.Problems {
 		if regexp.MustCompile(`^(state|identity|attachment)|another board`).MatchString(problem) && !strings.Contains(problem, noUSBModule) {
-			h.t.Errorf("%s on the state of %s: %s", r.name, h.maker.name, problem)
+			h.t.Errorf("%s on the state of %s reports an unexpected problem: %s", r.name, h.maker.name, problem)
 		}
 	}
 	home.Stop()
@@ -310,12 +310,12 @@ func (h *storingHome) wantCommandsForDropped(stored []byte, v010, today release)
 	for _, command := range commands {
 		line := fmt.Sprintf(`"$0" %s --socket "$1"`, command[1])
 		if out, err := home.Host().Command(h.t.Context(), "sh", "-c", line, home.Program, home.Socket()).CombinedOutput(); err != nil {
-			h.t.Errorf("%s: %v: %s", command[1], err, out)
+			h.t.Errorf("run serialspan %s: %v: %s", command[1], err, out)
 		}
 	}
 	h.wantFacts(today, home, func(subject string) bool { return strings.HasPrefix(subject, "attachment ") })
 	if have := h.attachmentRows(); !reflect.DeepEqual(have, migrated) {
-		h.t.Errorf("the commands made %v, want %v", have, migrated)
+		h.t.Errorf("attachments after the suggested commands = %v, want %v", have, migrated)
 	}
 	if out := home.MustRun("status"); strings.Contains(out, "dropped") {
 		h.t.Errorf("all attachments are back, but status says:\n%s", out)
@@ -332,12 +332,12 @@ func (h *storingHome) wantRestrictionsKept(v010, today release) {
 	home.Stop()
 	home = h.startHome(v010)
 	if out := home.MustRun("attachments"); strings.Contains(out, where+" ") {
-		h.t.Errorf("%s has started it:\n%s", v010.name, out)
+		h.t.Errorf("%s started the restricted attachment, want it skipped:\n%s", v010.name, out)
 	}
 	home.Stop()
 	home = h.startHome(today)
 	if out := home.MustRun("attachments"); !regexp.MustCompile(where + ` .* read-only`).MatchString(out) {
-		h.t.Errorf("it is not back:\n%s", out)
+		h.t.Errorf("the read-only attachment at %s is missing after the upgrade:\n%s", where, out)
 	}
 	home.Stop()
 }

@@ -71,7 +71,7 @@ func (r *assistedRadio) open(consumer *lab.Agent) {
 	consumer.WaitAttachment(r.link, client.AttachmentConnected)
 	r.send(ashRST)
 	if frame := r.receive(); frame[0] != ashRSTACK {
-		r.t.Fatalf("the Zigbee stick answers a reset with % x", frame)
+		r.t.Fatalf("response to a reset = % x, want RSTACK", frame)
 	}
 	r.ask([]byte{0, 0, 13})
 	r.wantAnswer()
@@ -126,7 +126,7 @@ func (r *assistedRadio) ask(command []byte) []byte {
 	for {
 		switch frame := r.receive(); {
 		case frame[0] >= ashRST:
-			r.t.Fatalf("the Zigbee program gets the frame % x, and has to reset its stick", frame)
+			r.t.Fatalf("got the reset or error frame % x, want a data frame", frame)
 		case frame[0]>>4 == number:
 			r.commands++
 			r.send(ashACK | r.commands&7)

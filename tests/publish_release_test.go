@@ -57,7 +57,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	want(false)
 	edge.MustRun("publish", lab.NewTTY(t).Path, "--name", "second")
 	if out, _ := edge.Run("status"); strings.Contains(out, "state directory") {
-		t.Errorf("0.2.0 says:\n%s", out)
+		t.Errorf("0.2.0 reports a problem with the state directory, want none:\n%s", out)
 	}
 
 	restartAs(lab.Program(t))
@@ -67,7 +67,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	out := edge.MustRun("ports")
 	_, rules, _ := strings.Cut(out, "devices.rules:\n")
 	if err := manual.LoadConfig(t, "devices:\n  rules:\n"+rules); err != nil || !strings.Contains(rules, rule) {
-		t.Errorf("%v; want valid rules, one with %s:\n%s", err, rule, out)
+		t.Errorf("load the rules printed by ports: %v; want valid rules including %s:\n%s", err, rule, out)
 	}
 	master := modbusMaster(t, edge, "heating", "modbus", 5020)
 	wait.For(t, "a value by Modbus TCP", func() error { return master.Read(200, 3) })
@@ -88,7 +88,7 @@ func TestPublishStandby(t *testing.T) {
 	for _, name := range []string{"a", "b"} {
 		agent = lab.StartAgent(t, network.Host(name), name, secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("a").Addr.String()}}})
 		if _, err := agent.Run("publish", "tcp://"+gateway.Addr().String(), "--standby"); err == nil || !strings.Contains(err.Error(), "the same device name on all hosts") {
-			t.Errorf("--standby without --name: %v", err)
+			t.Errorf("publish --standby without --name = %v, want an error that asks for a common name", err)
 		}
 		agent.MustRun("publish", "tcp://"+gateway.Addr().String(), "--name", "zwave", "--standby")
 		agent.WaitDevice("zwave")

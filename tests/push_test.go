@@ -88,7 +88,7 @@ func TestPush(t *testing.T) {
 		answer.Body.Close()
 		digest, ok := strings.CutPrefix(answer.Header.Get("Docker-Content-Digest"), "sha256:")
 		if line := digest + "  " + registry + "/" + repository + "\n"; !ok || !strings.Contains(string(digests), line) {
-			t.Errorf("the registry answers %s with %q; DIGESTS has\n%s", answer.Status, line, digests)
+			t.Errorf("the registry returned %s, want its digest line %q in DIGESTS:\n%s", answer.Status, line, digests)
 		}
 	}
 	http.DefaultClient.CloseIdleConnections()

@@ -71,7 +71,7 @@ func TestReadme(t *testing.T) {
 	machines["shed"].MustRun("sh", "-c", plugIn)
 	packages, err := filepath.Glob(filepath.Join(releaseHere(t, "0.0.1"), "*.deb"))
 	if err != nil || len(packages) != 1 {
-		t.Fatal(packages, err)
+		t.Fatalf("Debian packages = %v, %v; want one", packages, err)
 	}
 	for name, m := range machines {
 		m.Copy(packages[0], "/root/serialspan.deb")
@@ -88,7 +88,7 @@ func TestReadme(t *testing.T) {
 		have := strings.ReplaceAll(string(out), "\r", "")
 		t.Logf("%5.1f s  %s$ %s\n%s", time.Since(begun).Seconds(), s.machine, command, have)
 		if err != nil {
-			t.Fatalf("%s: %v", command, err)
+			t.Fatalf("run %s: %v", command, err)
 		}
 		if found := invitation.FindString(have); found != "" {
 			word = found
@@ -98,7 +98,7 @@ func TestReadme(t *testing.T) {
 			return strings.TrimSpace(fingerprint.ReplaceAllLiteralString(invitation.ReplaceAllLiteralString(text, "ssi1…"), "…"))
 		}
 		if s.output != "" && plain(have) != plain(s.output) {
-			t.Errorf("docs/getting-started.md shows\n%s", s.output)
+			t.Errorf("%s printed\n%s\nbut docs/getting-started.md shows\n%s", command, have, s.output)
 		}
 	}
 	server := machines["server"]
@@ -117,6 +117,6 @@ func TestReadme(t *testing.T) {
 	lab.Exchange(t, app, stick, 1<<10)
 	t.Logf("%d commands, %.1f s from the first command to the first byte", len(steps), took.Seconds())
 	if took > time.Minute {
-		t.Errorf("it took %v, want at most a minute", took)
+		t.Errorf("the setup took %v, want at most a minute", took)
 	}
 }

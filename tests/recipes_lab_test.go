@@ -55,7 +55,7 @@ func newSection(t *testing.T, page, section string, hosts ...string) *recipe {
 	}
 	t.Cleanup(func() {
 		if len(r.steps) > 0 && !t.Failed() {
-			t.Errorf("the test has not typed %q", r.steps[0].command)
+			t.Errorf("the test did not run the manual's command %q", r.steps[0].command)
 		}
 	})
 	return r
@@ -86,7 +86,7 @@ func (r *recipe) runWith(word string, stdin io.Reader) string {
 	cmd.Stdin = stdin
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		r.t.Fatalf("%s: %v\n%s", s.command, err, out)
+		r.t.Fatalf("run %s: %v\n%s", s.command, err, out)
 	}
 	if err := s.compare(string(out)); err != nil {
 		r.t.Error(err)
@@ -125,7 +125,7 @@ func (r *recipe) quoted(pattern string) []string {
 	r.t.Helper()
 	m := regexp.MustCompile(pattern).FindStringSubmatch(r.Prose)
 	if m == nil {
-		r.t.Fatalf("the recipe has nothing like %q", pattern)
+		r.t.Fatalf("the recipe's text does not match %q", pattern)
 	}
 	return m[1:]
 }
@@ -227,7 +227,7 @@ func (h *recipeHost) shell(line string) *exec.Cmd {
 func (h *recipeHost) must(script string, args ...string) {
 	h.r.t.Helper()
 	if out, err := h.command(append([]string{"sh", "-ec", script}, args...)...).CombinedOutput(); err != nil {
-		h.r.t.Fatalf("%s: %v\n%s", script, err, out)
+		h.r.t.Fatalf("run %s: %v\n%s", script, err, out)
 	}
 }
 
@@ -287,7 +287,7 @@ func (r *recipe) console(answer string) {
 		r.t.Fatal(err)
 	}
 	if err := cmd.Wait(); err != nil {
-		r.t.Errorf("%s: %v", s.command, err)
+		r.t.Errorf("%s ended with %v, want success", s.command, err)
 	}
 	r.t.Logf("%s$ %s\n%s", s.machine, s.command, screen)
 }

@@ -294,7 +294,7 @@ func (w exampleWorker) awaitReadings(sites ...string) {
 	}
 	for _, m := range regexp.MustCompile(`(?m)^\w+-meter: (.*)\n`).FindAllStringSubmatch(w.Output(), -1) {
 		if m[1] != strconv.Quote(siteReading) {
-			w.t.Fatalf("the worker has printed %s", m[0])
+			w.t.Fatalf("the worker printed %q, want the reading %q", m[0], siteReading)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func TestRecipeWhyItStopped(t *testing.T) {
 	}
 	for _, row := range rows {
 		if !strings.Contains(seen.String(), row[1]) {
-			t.Errorf("no event has said %q", row[1])
+			t.Errorf("no event contains %q", row[1])
 		}
 	}
 	t.Log(events())

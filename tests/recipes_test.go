@@ -64,7 +64,7 @@ func TestArchRecipesHold(t *testing.T) {
 			hold, _ = time.ParseDuration(m[1])
 		}
 		if hold < time.Minute {
-			t.Errorf("%s: the hold is %v", title, hold)
+			t.Errorf("hold time in %q = %v, want at least 1m", title, hold)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func TestArchRecipeOutputBites(t *testing.T) {
 		"": false,
 	} {
 		if err := s.compare(printed); (err == nil) != isSame {
-			t.Errorf("%q: %v", printed, err)
+			t.Errorf("compare(%q) = %v, want match = %t", printed, err, isSame)
 		}
 	}
 }
@@ -161,7 +161,7 @@ func playMeter(t *testing.T, r *recipe) {
 			}
 		}
 		if readings[9] != readings[0]+9 {
-			t.Errorf("program %d has the readings %v", i, readings)
+			t.Errorf("program %d got the readings %v, want ten consecutive ones", i, readings)
 		}
 	}
 }
@@ -205,7 +205,7 @@ func playInverter(t *testing.T, r *recipe) {
 		})
 	}
 	if n := connections.Load(); n != 1 {
-		t.Errorf("the inverter has had %d connections", n)
+		t.Errorf("the inverter accepted %d connections, want 1", n)
 	}
 }
 

@@ -69,14 +69,14 @@ func TestRelease(t *testing.T) {
 	}
 	sums := read(first, "SHA256SUMS")
 	if again := read(second, "SHA256SUMS"); sums != again {
-		t.Errorf("the same source made\n%s\nand then\n%s", sums, again)
+		t.Errorf("two builds of the same source have different checksums:\n%s\nand\n%s", sums, again)
 	}
 	if notes := read(first, "RELEASE_NOTES.md"); strings.Contains(notes, "](docs/") {
 		t.Errorf("the notes have links that lead nowhere outside of the repository:\n%s", notes)
 	}
 	for _, name := range []string{"_" + debianArch() + ".deb", "_" + debianArch() + ".apk", "_" + debianArch() + ".rpm", "_linux_" + debianArch() + ".tar.gz", "_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md"} {
 		if !strings.Contains(sums, name+"\n") {
-			t.Errorf("no %s in\n%s", name, sums)
+			t.Errorf("SHA256SUMS has no file ending in %s:\n%s", name, sums)
 		}
 	}
 }

@@ -159,7 +159,7 @@ func (h *recipeHost) wantRefused(device string) {
 		_ = port.Close()
 	}
 	if err == nil || !strings.Contains(err.Error(), "allow") {
-		h.r.t.Errorf("%s opens %s: %v", h.Name, device, err)
+		h.r.t.Errorf("%s opening %s: got %v, want a refusal that mentions allow", h.Name, device, err)
 	}
 }
 
@@ -363,12 +363,12 @@ func playRestore(t *testing.T, r repair) {
 	}
 	wantRestored := func() {
 		if now := runningID(t, shed.client()); now != id {
-			t.Fatalf("shed is %s, and was %s", now, id)
+			t.Fatalf("shed's identity after the restore = %s, want %s", now, id)
 		}
 		awaitMembers(t, server.Client(), id)
 		shed.serve(server)
 		if ports := shed.MustRun("/usr/local/bin/serialspan", "ports"); !strings.Contains(ports, "1m17s") {
-			t.Errorf("the stick has lost its hold:\n%s", ports)
+			t.Errorf("ports does not show the stored hold time of 1m17s:\n%s", ports)
 		}
 	}
 	restore(firstBoard)
@@ -376,7 +376,7 @@ func playRestore(t *testing.T, r repair) {
 
 	standIn := restore(secondBoard)
 	if status, _ := shed.Run("/usr/local/bin/serialspan", "status"); !strings.Contains(status, "identity-replaced") {
-		t.Errorf("on another board, status says:\n%s", status)
+		t.Errorf("status on different hardware does not report identity-replaced:\n%s", status)
 	}
 	r.fill("STANDIN-ID", standIn.String())
 	r.run("accept --board")
@@ -417,7 +417,7 @@ func playTakeOut(t *testing.T, r repair) {
 
 	r.confirm("nodes remove")
 	if _, err := server.Run("secret", "rotate"); err == nil || !strings.Contains(err.Error(), "garage") {
-		t.Fatalf("a rotation before garage has removed shed: %v", err)
+		t.Fatalf("secret rotate before garage has removed shed = %v, want a refusal that names garage", err)
 	}
 	r.confirm("nodes remove")
 	awaitMembers(t, garage.Client(), runningID(t, server.Client()))

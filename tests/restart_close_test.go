@@ -47,7 +47,7 @@ func (s *restarted) passes(app *os.File) {
 		_, err = io.ReadFull(s.device, have)
 	}
 	if err != nil || have[0] != 'x' {
-		s.t.Fatalf("the device got %q, %v", have, err)
+		s.t.Fatalf("the device got %q, %v; want x", have, err)
 	}
 }
 
@@ -87,7 +87,7 @@ func TestLastCloseOverRestarts(t *testing.T) {
 			s.passes(first)
 			s.passes(second)
 			if kept := manager.Kept(); len(kept) != 2 {
-				t.Fatalf("kept are %v, want a master and a record", kept)
+				t.Fatalf("the service manager holds %v, want a PTY master and a record", kept)
 			}
 			step.end()
 			s.consumer.Program = step.program

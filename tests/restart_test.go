@@ -66,17 +66,17 @@ func TestRestartAfterKill(t *testing.T) {
 		t.Logf("%s: %s", f.way, f)
 	}
 	if there.missing()+back.missing()+there.torn+back.torn == 0 {
-		t.Error("nothing was lost: the traffic is too thin to prove anything")
+		t.Error("no data was lost, want enough traffic that a kill loses some")
 	}
 	// Each agent counts only the kill just before it, so the attachment shows only the last one.
 	if a := s.attachment(); a.Gaps == 0 {
 		t.Errorf("attachment %+v has no gap", a)
 	}
 	if n := strings.Count(s.consumer.Log(), "terminal taken over from a process that was killed"); n != 5 {
-		t.Errorf("the consumer tells of %d kills, want 5", n)
+		t.Errorf("the consumer logged %d kills, want 5", n)
 	}
 	if n := strings.Count(s.edge.Log(), "consumer lost bytes for the device"); n != 5 {
-		t.Errorf("the owner tells of %d gaps, want 5", n)
+		t.Errorf("the owner logged %d gaps, want 5", n)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestConsoleOutlivesItsAgent(t *testing.T) {
 	}
 	in.Close()
 	if err := console.Wait(); err != nil || said.Len() > 0 {
-		t.Errorf("the console ended with %v and said %q", err, &said)
+		t.Errorf("the console exited with %v and stderr %q, want a clean exit", err, &said)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestRestartWithoutAttachment(t *testing.T) {
 	manager := lab.NewManager(t)
 	s := newRestarted(t, manager)
 	if kept := manager.Kept(); len(kept) != 2 {
-		t.Fatalf("kept are %v, want a master and a record", kept)
+		t.Fatalf("the service manager holds %v, want a PTY master and a record", kept)
 	}
 	s.consumer.Stop()
 	if target, err := os.Readlink(s.link); err != nil || target != s.node {
@@ -286,7 +286,7 @@ func (s *restarted) attachment() client.Attachment {
 	s.t.Helper()
 	all, err := s.consumer.Client().Attachments(s.t.Context())
 	if err != nil || len(all) != 1 {
-		s.t.Fatalf("attachments are %+v, %v", all, err)
+		s.t.Fatalf("attachments = %+v, %v; want one", all, err)
 	}
 	return all[0]
 }
@@ -324,7 +324,7 @@ func (f *numbers) send(t *testing.T, w io.Writer, stop <-chan struct{}) {
 	for n := int64(1); ; n++ {
 		size, err := io.WriteString(w, f.line(n))
 		if err != nil {
-			t.Errorf("%s: after %d lines: %v", f.way, n, err)
+			t.Errorf("%s: write line %d: %v", f.way, n, err)
 			return
 		}
 		f.bytes.Add(uint64(size))
@@ -344,7 +344,7 @@ func (f *numbers) receive(t *testing.T, r io.Reader) {
 		text, err := lines.ReadString('\n')
 		if err != nil {
 			if !os.IsTimeout(err) {
-				t.Errorf("%s: after number %d: %v", f.way, f.last.Load(), err)
+				t.Errorf("%s: read after line %d: %v", f.way, f.last.Load(), err)
 			}
 			return
 		}

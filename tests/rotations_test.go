@@ -136,6 +136,6 @@ func TestRotationWithOlderMemberWithoutAdmins(t *testing.T) {
 	waitKey(t, b, 2, "laptop")
 	wantKey(t, b.secret("barn"), 1)
 	if out := hub.MustRun("status"); strings.Contains(out, "is ignored") {
-		t.Errorf("after the repair, status says:\n%s", out)
+		t.Errorf("status still reports the ignored removal:\n%s", out)
 	}
 }

@@ -24,11 +24,11 @@ func TestServiceInstall(t *testing.T) {
 	m.MustRun("chown", "owner", program)
 	m.MustRun("chmod", "755", program)
 	if out, err := m.Run("su", "owner", "-c", program+" service install"); err == nil || !strings.Contains(out, "sudo") {
-		t.Errorf("a user installs the service: %s, %v", out, err)
+		t.Errorf("service install as a normal user = %q, %v; want an error that suggests sudo", out, err)
 	}
 	t.Log(m.MustRun(program, "service", "install"))
 	if have := m.MustRun("stat", "--format=%U %a", copied); have != "root 755\n" {
-		t.Errorf("owner and mode of the copy are %q", have)
+		t.Errorf("owner and mode of the installed copy = %q, want root 755", have)
 	}
 	m.MustRun(program, "init", "--name", "edge")
 	m.Write("/etc/serialspan/serialspan.yaml", "node: {name: edge}\ncluster: {secret_file: cluster.secret}\n"+
@@ -37,7 +37,7 @@ func TestServiceInstall(t *testing.T) {
 	process := func() string {
 		id := strings.TrimSpace(m.MustRun("systemctl", "show", "--property=MainPID", "--value", "serialspan"))
 		if runs := m.MustRun("readlink", "/proc/"+id+"/exe"); runs != copied+"\n" {
-			t.Errorf("the service runs %q", runs)
+			t.Errorf("the service runs %q, want %s", runs, copied)
 		}
 		return id
 	}
@@ -65,11 +65,11 @@ func TestServiceInstall(t *testing.T) {
 
 	t.Log(m.MustRun(program, "service", "uninstall"))
 	if out, err := m.Run("systemctl", "is-active", "serialspan"); err == nil {
-		t.Errorf("after the removal the service is %s", out)
+		t.Errorf("service state after the uninstall = %q, want inactive", out)
 	}
 	for path, stays := range map[string]bool{copied: false, "/etc/systemd/system/serialspan.service": false, program: true, "/etc/serialspan/cluster.secret": true} {
 		if _, err := os.Stat(m.Path(path)); (err == nil) != stays {
-			t.Errorf("after the removal, %s: %v", path, err)
+			t.Errorf("stat %s after the uninstall = %v, want exists = %t", path, err, stays)
 		}
 	}
 }

@@ -16,7 +16,7 @@ func TestSetup(t *testing.T) {
 	zigbee.Dir = zigbeeModules(t)
 	for _, cmd := range []*exec.Cmd{exec.CommandContext(t.Context(), lab.Program(t), "version"), clients, zigbee} {
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("%s: %v\n%s", cmd, err, out)
+			t.Errorf("run %s: %v\n%s", cmd, err, out)
 		}
 	}
 }

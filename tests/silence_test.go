@@ -18,7 +18,7 @@ func TestSilenceIsSaid(t *testing.T) {
 	c.consumer.MustRun("attach", "shed-generator", "--pty", filepath.Join(c.consumer.Dir, "generator"))
 	said := c.consumer.MustRun("status")
 	if _, problems, _ := strings.Cut(said, "\nproblem "); !strings.Contains(problems, "shed-generator") || strings.Contains(problems, "garage-lock") {
-		t.Errorf("only shed-generator is missing, and status says:\n%s", said)
+		t.Errorf("want a problem for shed-generator and none for garage-lock, got:\n%s", said)
 	}
 	c.edge.Kill()
 	lab.Pass(t, 3*time.Second) // let the host's last responses expire
@@ -26,7 +26,7 @@ func TestSilenceIsSaid(t *testing.T) {
 		began := time.Now()
 		said := c.consumer.MustRun(command)
 		if took := time.Since(began); !strings.Contains(said, want) || took > 2*time.Second {
-			t.Errorf("%s says after %v, without %q:\n%s", command, took, want, said)
+			t.Errorf("%s took %v, want %q within 2s:\n%s", command, took, want, said)
 		}
 	}
 }

@@ -142,7 +142,7 @@ func TestStaleLinks(t *testing.T) {
 		t.Errorf("the link of an ephemeral attachment is still there: %v", err)
 	}
 	if node, err := os.Readlink(taken); node != other {
-		t.Errorf("the link of another program leads to %q, %v", node, err)
+		t.Errorf("the other program's link points to %q, %v; want %s", node, err, other)
 	}
 	wait.For(t, "the new PTY", func() error { _, err := os.Stat(kept); return err })
 }

@@ -71,7 +71,7 @@ func (s standbyScene) play(t *testing.T) {
 	awaitHosts(t, c, "a", 2)
 	awaitOneDevice(t, old)
 	if out := c.MustRun("status"); !strings.Contains(out, "dialled by a; standing by: ") {
-		t.Errorf("status says:\n%s", out)
+		t.Errorf("status does not show host a as connected, with others on standby:\n%s", out)
 	}
 	link := filepath.Join(c.Dir, "zwave")
 	attach := []string{"attach", "zwave", "--pty", link}
@@ -82,7 +82,7 @@ func (s standbyScene) play(t *testing.T) {
 	driver := startZWaveDriver(t, c.Host(), modules, link, -1)
 	switchOnce(t, driver)
 	if n := connections(); n != 1 {
-		t.Errorf("the gateway has seen %d connections before the fault", n)
+		t.Errorf("the gateway accepted %d connections before the fault, want 1", n)
 	}
 
 	mend, note := a.Start, ""
@@ -126,7 +126,7 @@ func (s standbyScene) play(t *testing.T) {
 		return nil
 	})
 	if strings.Contains(out, "hung up") || strings.Contains(out, "session: "+second+" did not respond") {
-		t.Errorf("the events are:\n%s", out)
+		t.Errorf("want no hangup and no outage blamed on %s in the events:\n%s", second, out)
 	}
 	driver.stop(t)
 }
@@ -138,7 +138,7 @@ func switchOnce(t *testing.T, driver *zwaveDriver) (failed int) {
 	written, failedBefore := count("write "), count("failed ")
 	for asked := 0; count("write ") == written; asked++ {
 		if asked == 20 {
-			t.Fatalf("no command works: %s", driver.output)
+			t.Fatalf("20 commands in a row failed: %s", driver.output)
 		}
 		driver.ask(t, []string{"on", "off"}[written%2])
 		wait.Within(t, "the end of a command", 3*time.Minute, func() error {

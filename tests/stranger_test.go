@@ -124,7 +124,7 @@ func TestJunk(t *testing.T) {
 	waitUncarried(t, edge, before+batch)
 	wantSilence(t, edge, conn, sentBefore)
 	if grown := residentMemory(t, edge) - memoryBefore; grown > 8<<20 {
-		t.Errorf("memory grew by %d bytes", grown)
+		t.Errorf("memory grew by %d bytes, want at most 8 MiB", grown)
 	}
 
 	// A host with the right secret can still join.
@@ -163,7 +163,7 @@ func wantSilence(t *testing.T, agent *lab.Agent, conn *net.UDPConn, sentBefore u
 			return
 		}
 		if from.Addr().Unmap() == agent.Host().Addr {
-			t.Errorf("%s has answered with %d bytes", agent.Name, n)
+			t.Errorf("%s responded with %d bytes, want no response", agent.Name, n)
 			return
 		}
 	}

@@ -44,7 +44,7 @@ func TestReleaseForWindows(t *testing.T) {
 	}
 	program := bytes.NewReader(read("serialspan.exe"))
 	if file, err := pe.NewFile(program); err != nil || file.Machine != pe.IMAGE_FILE_MACHINE_AMD64 {
-		t.Fatalf("serialspan.exe is no program for Windows on amd64: %v", err)
+		t.Fatalf("serialspan.exe is not a Windows amd64 executable: %v", err)
 	}
 	info, err := buildinfo.Read(program)
 	if err != nil {

@@ -158,7 +158,7 @@ func TestTalosValidators(t *testing.T) {
 		return strings.Join(strings.Fields(string(out)), " "), err
 	}
 	if out, err := check("extension", unpackExtension(t).dir); err != nil || out != "serialspan "+newestVersion(t) {
-		t.Errorf("the extension: %s, %v", out, err)
+		t.Errorf("validate the extension: got %q, %v; want its name and version", out, err)
 	}
 	checkRemovedVariable(t, program)
 	var installers []string // the versions that accept a patch with the installer's image
@@ -168,7 +168,7 @@ func TestTalosValidators(t *testing.T) {
 			installers = append(installers, strings.Fields(out)...)
 		}
 		if t.Logf("%s: %s", b.Where, out); err != nil {
-			t.Errorf("%s: %v", b.Where, err)
+			t.Errorf("validate the patch at %s: %v", b.Where, err)
 		}
 	}
 	if !slices.Contains(installers, "v1.13") || !slices.Contains(installers, "v1.14") {
@@ -176,7 +176,7 @@ func TestTalosValidators(t *testing.T) {
 	}
 	for _, wrong := range []string{"machine: {network: {kubespan: {on: true}}}", "{apiVersion: v1alpha1, kind: NetworkRuleConfig, name: web}"} {
 		if out, err := check("patch", lab.WriteTemp(t, wrong)); err == nil {
-			t.Errorf("%s passes for %s", wrong, out)
+			t.Errorf("the invalid patch %s was accepted for %s, want an error", wrong, out)
 		}
 	}
 }
@@ -198,7 +198,7 @@ func manualFirewall(t *testing.T) (rules []talosRule) {
 		for document := range strings.SplitSeq(b.Text, "---\n") {
 			var rule talosRule
 			if err := yaml.Unmarshal([]byte(document), &rule); err != nil {
-				t.Fatalf("%s: %v", b.Where, err)
+				t.Fatalf("parse the patch at %s: %v", b.Where, err)
 			}
 			rules = append(rules, rule)
 		}
@@ -247,7 +247,7 @@ func TestTalosExtension(t *testing.T) {
 	network, e, secret := lab.NewNetwork(t, "talos", "server"), unpackExtension(t), lab.NewSecret(t)
 	for _, d := range e.Depends {
 		if d.Time || d.Service != "" && d.Service != "cri" {
-			t.Errorf("the service waits for %+v", d)
+			t.Errorf("the service depends on %+v, want no dependency on time sync or on services other than cri", d)
 		}
 	}
 	server, stick := lab.StartAgent(t, network.Host("server"), "server", secret, nil), lab.NewTTY(t)
@@ -321,6 +321,6 @@ func TestTalosExtension(t *testing.T) {
 	user := exec.Command("/serialspan", "devices", "--socket=/run/serialspan/agent.sock")
 	user.Dir, user.SysProcAttr = "/", &syscall.SysProcAttr{Chroot: service.SysProcAttr.Chroot, Credential: &syscall.Credential{Uid: 65532}}
 	if out, err := user.CombinedOutput(); err != nil || !strings.Contains(string(out), "garage-zwave") {
-		t.Errorf("user 65532 lists %s, %v", out, err)
+		t.Errorf("devices as user 65532 = %q, %v; want garage-zwave", out, err)
 	}
 }

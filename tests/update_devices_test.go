@@ -74,7 +74,7 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 		for who, master := range masters {
 			polls := countPolls(master.Output()[printed[who]:])
 			if t.Logf("%s: %s: %+v", step, who, polls); polls.wrong > 0 {
-				t.Errorf("%s: %s has wrong values", step, who)
+				t.Errorf("%s: %s read %d wrong values, want none", step, who, polls.wrong)
 			}
 		}
 		for i, way := range ways {

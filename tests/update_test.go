@@ -68,11 +68,11 @@ func testUpdate(t *testing.T, before, now string, order []string) {
 		gaps = s.attachment().Gaps - gaps
 		t.Logf("update of %s: %v without data, %d gaps; %s: %s; %s: %s", name, silent, gaps, there.way, there, back.way, back)
 		if (name == "edge") != (gaps > 0) {
-			t.Errorf("update of %s: %d gaps", name, gaps)
+			t.Errorf("update of %s: %d gaps, want gaps if and only if edge is updated", name, gaps)
 		}
 		for _, f := range []*numbers{there, back} {
 			if f.doubled+f.reordered != 0 || name != "edge" && f.missing()+f.torn != 0 {
-				t.Errorf("update of %s: %s: %s", name, f.way, f)
+				t.Errorf("update of %s: %s: %s; want none duplicated or reordered, and loss only when edge is updated", name, f.way, f)
 			}
 		}
 	}

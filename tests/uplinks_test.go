@@ -233,10 +233,10 @@ func TestSilenceIsCheap(t *testing.T) {
 			status, err := f.edge.Client().Status(t.Context())
 			// Allow 25% for probes that are sent but never arrive.
 			if own, all := int(status.Traffic.Sent+status.Traffic.Received), count(); err != nil || own > all*5/4 || own < all*3/4 {
-				t.Errorf("the edge has counted %d bytes, the router %d; %v", own, all, err)
+				t.Errorf("the edge counted %d bytes and the router %d (error: %v), want them within 25%%", own, all, err)
 			}
 			if out := f.edge.MustRun("status", "-v"); !strings.Contains(out, "B a day") {
-				t.Errorf("status -v says:\n%s", out)
+				t.Errorf("status -v does not show the daily traffic:\n%s", out)
 			}
 			f.carries(t, 256)
 		})
@@ -252,6 +252,6 @@ func TestMeteredNamesOldMembers(t *testing.T) {
 	if err != nil || !slices.ContainsFunc(status.Problems, func(p string) bool {
 		return strings.HasPrefix(p, "mesh.metered: an older version is running on cloud,")
 	}) {
-		t.Errorf("the problems are %q, %v", status.Problems, err)
+		t.Errorf("problems = %q, %v; want one about the older version on cloud", status.Problems, err)
 	}
 }

@@ -59,7 +59,7 @@ func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 	}
 	lab.Exchange(t, app, device, 64<<10)
 	if s := sessionOf(t, consumer.Client(), "garage-stick"); s.Resumed == 0 || s.Gaps > 0 {
-		t.Errorf("after a cut the session was resumed %d times, with %d gaps", s.Resumed, s.Gaps)
+		t.Errorf("after a cut, the session has %d resumes and %d gaps; want at least 1 and 0", s.Resumed, s.Gaps)
 	}
 	unblock := b.network.Block(t, b.network.Host("edge").Addr, b.network.Host("consumer").Addr)
 	waitPath(t, consumer, "edge", "via third")
@@ -112,7 +112,7 @@ func wantText(t *testing.T, from lab.End, text string) {
 	t.Helper()
 	_ = from.SetDeadline(time.Now().Add(wait.Limit))
 	if got, err := io.ReadAll(io.LimitReader(from, int64(len(text)))); string(got) != text {
-		t.Fatalf("read %q after the outage, want %q: %v", got, text, err)
+		t.Fatalf("read %q, %v; want %q", got, err, text)
 	}
 }
 
@@ -123,7 +123,7 @@ func testCommands(t *testing.T, program string, a *lab.Agent) {
 		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 		args := append(strings.Fields(command), "--socket", a.Socket())
 		if out, err := a.Host().Command(ctx, program, args...).CombinedOutput(); err != nil {
-			t.Errorf("%s of %s, asked by %s: %v\n%s", command, a.Program, program, err, out)
+			t.Errorf("run %q against agent %s with CLI %s: %v\n%s", command, a.Program, program, err, out)
 		}
 		cancel()
 	}
@@ -176,7 +176,7 @@ func TestOutdatedMember(t *testing.T) {
 	shed := b.start("shed", secret, lab.Settings{"devices": lab.Device("lock", lab.NewTTY(t).Path)})
 	waitProblem(t, third, "host shed: its SerialSpan "+firstRelease[:10]+" is older than 0.1.0")
 	if out := third.MustRun("status"); !strings.Contains(out, "update SerialSpan on shed") || strings.Contains(out, "host attic:") {
-		t.Errorf("status says:\n%s", out)
+		t.Errorf("want advice to update shed, and no problem for attic, got:\n%s", out)
 	}
 
 	shed.Stop()
@@ -184,7 +184,7 @@ func TestOutdatedMember(t *testing.T) {
 	shed.Start()
 	third.WaitDevice("lock")
 	if out := third.MustRun("status"); strings.Contains(out, "older than") {
-		t.Errorf("after the update status says:\n%s", out)
+		t.Errorf("status still reports an outdated host after the update:\n%s", out)
 	}
 }
 
@@ -211,7 +211,7 @@ func changedProgram(t *testing.T, file, text, replacement string) string {
 	dir, source := t.TempDir(), filepath.Join(lab.Root(t), file)
 	code, err := os.ReadFile(source)
 	if err != nil || strings.Count(string(code), text) != 1 {
-		t.Fatalf("%s has not %q once: %v", file, text, err)
+		t.Fatalf("want %s to contain %q exactly once (read error: %v)", file, text, err)
 	}
 	changed, overlay, program := filepath.Join(dir, "changed.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "serialspan")
 	if err := os.WriteFile(changed, []byte(strings.Replace(string(code), text, replacement, 1)), 0o600); err != nil {
@@ -226,7 +226,7 @@ func changedProgram(t *testing.T, file, text, replacement string) string {
 	}
 	build := lab.Go(t, "build", "-overlay", overlay, "-ldflags", "-s -w -X main.release=9.0.0", "-o", program, "./cmd/serialspan")
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build it with another %s: %v\n%s", file, err, out)
+		t.Fatalf("build with a modified %s: %v\n%s", file, err, out)
 	}
 	return program
 }

@@ -134,7 +134,7 @@ func (a *guestAgent) wantNoFalseAlarm(t *testing.T) {
 	falseAlarms := []problem.Code{problem.DeviceSettings, problem.DeviceUnusable, problem.NoteUnknownVariable}
 	for _, p := range slices.Concat(status.Details(), status.Notes) {
 		if slices.Contains(falseAlarms, problem.Code(p.Code)) {
-			t.Errorf("agent %s reports %+v", a.name, p)
+			t.Errorf("agent %s reports the false alarm %+v", a.name, p)
 		}
 	}
 }
@@ -240,7 +240,7 @@ func pass(from, to lab.End, text string) error {
 func wantLink(t *testing.T, link, was string) {
 	t.Helper()
 	if now, err := os.Readlink(link); err != nil || now != was {
-		t.Errorf("%s leads to %q, %v; it was %q: the PTY is another", link, now, err, was)
+		t.Errorf("%s points to %q, %v; want the original PTY %q", link, now, err, was)
 	}
 }
 

@@ -107,10 +107,10 @@ func (c *crowd) heldByOthers(t *testing.T) {
 	for how, h := range c.held {
 		waitDeviceState(t, c.consumer.Client(), how, client.DeviceInUse)
 		if d, err := deviceOf(t, c.consumer.Client(), how); err != nil || !strings.Contains(d.Detail, "is in use by port.test (pid ") {
-			t.Errorf("%s is %+v, %v; want it said who uses it", how, d, err)
+			t.Errorf("device %s = %+v, %v; want its detail to name port.test", how, d, err)
 		}
 		if _, err := c.consumer.Run("signal", how, "dtr=off"); err == nil || !strings.Contains(err.Error(), "is in use by port.test (pid ") {
-			t.Errorf("%s: who asked for it was told %v", how, err)
+			t.Errorf("signal %s = %v, want an error that names port.test", how, err)
 		}
 		if changes := h.chip.History()[h.calls:]; len(changes) > 0 {
 			t.Errorf("%s: the chip saw %+v while another program had it", how, changes)
@@ -127,10 +127,10 @@ func (c *crowd) heldByOthers(t *testing.T) {
 			return slices.ContainsFunc(h.chip.History()[h.calls:], func(c usbip.Change) bool { return c.Modem.Has(line.ModemOutputs) })
 		}
 		if opened() {
-			t.Errorf("%s: the port was opened before anybody asked", how)
+			t.Errorf("%s: the agent opened the port without a request", how)
 		}
 		if c.consumer.MustRun("signal", how, "dtr=off"); !opened() {
-			t.Errorf("%s: the port was not opened for who asked", how)
+			t.Errorf("%s: the agent did not open the port for the signal command", how)
 		}
 	}
 }
@@ -164,11 +164,11 @@ func (c *crowd) twins(t *testing.T) {
 	all, err := c.edge.Client.Devices(t.Context())
 	for _, d := range all {
 		if strings.HasPrefix(d.Name, "twin") && sticks[d.Name] == "" {
-			t.Errorf("there is a third twin: %+v, %v", d, err)
+			t.Errorf("found the extra device %+v (%v), want only twin and twin-2", d, err)
 		}
 	}
 	if n, err := c.v.ReadFile("/sys/class/tty/ttyUSB0/device/../../devpath"); err != nil || strings.TrimSpace(string(n)) != "2" {
-		t.Errorf("ttyUSB0 is at port %q, %v; want 2, so that the names have changed places", n, err)
+		t.Errorf("ttyUSB0 is at USB port %q, %v; want 2, which shows that the ttys were swapped", n, err)
 	}
 }
 
@@ -197,7 +197,7 @@ func (c *crowd) softReset(t *testing.T) {
 	got := make([]byte, len(text))
 	_ = c.board.SetDeadline(time.Now().Add(tripTime))
 	if n, err := io.ReadFull(c.board, got); err != nil || string(got) != text {
-		t.Fatalf("%q came, %v; the stick at its old path saw %+v", got[:n], err, another.History())
+		t.Fatalf("the board received %q, %v; want %q; the stick at its old path saw %+v", got[:n], err, text, another.History())
 	}
 	talk(t, app, c.board, 300*time.Millisecond)
 	if after := sessionOnly(t, c.consumer.Client(), "board"); after.ID != before.ID || after.Gaps > 2 {

@@ -161,11 +161,11 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	command("attach", "adapter", "--usb=/tmp/tty", "--mode", "0640", "--group", "dialout", "--line", "4800e71")
 	have := g.MustRun("sh", "-c", "readlink /tmp/tty; readlink -f /tmp/tty; stat -Lc '%a %U %G' /tmp/tty")
 	if !regexp.MustCompile(`^/dev/serial/by-id/usb-SerialSpan_adapter_\w{8}-if00-port0\n/dev/ttyUSB\d+\n640 root dialout\n$`).MatchString(have) {
-		t.Errorf("link, tty and access are\n%s", have)
+		t.Errorf("want a by-id link to a ttyUSB with mode 640 and owner root:dialout, got:\n%s", have)
 	}
 	attached := len(adapter.History())
 	if have := g.MustRun("stty", "-F", "/tmp/tty", "-a"); !regexp.MustCompile(`(?s)speed 4800 .*\sparenb -parodd -cmspar cs7 .* -echo `).MatchString(have) {
-		t.Errorf("a new tty has\n%s", have)
+		t.Errorf("want a new tty to have 4800e71 and no echo, got:\n%s", have)
 	}
 	wait.Within(t, "that open and close to reach the adapter", sceneTime, func() error { // the registry may not show the open yet
 		since := adapter.History()[attached:]
@@ -205,19 +205,19 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 		return nil
 	})
 	if out, err := program.Wait(); err != nil || out != "dsr True cd False\n" {
-		t.Errorf("the program printed %q, %v", out, err)
+		t.Errorf("the program printed %q, %v; want dsr True cd False", out, err)
 	}
 
 	devices, err := g.agent.Client.Devices(t.Context())
 	if devices = slices.DeleteFunc(devices, func(d client.Device) bool { return d.Node != "desk" }); err != nil || len(devices) != 1 {
-		t.Errorf("the guest publishes %+v, %v", devices, err)
+		t.Errorf("the guest publishes %+v, %v; want one device", devices, err)
 	}
 	if _, err := g.Run("serialspan", "publish", "/tmp/tty"); err == nil || !strings.Contains(err.Error(), "virtual stick") {
-		t.Errorf("publish of a virtual stick: %v", err)
+		t.Errorf("publishing a virtual stick returned %v, want a refusal", err)
 	}
 	command("detach", "/tmp/tty")
 	if have := g.MustRun("sh", "-c", "ls /tmp /dev/serial/by-id; cat /sys/bus/usb/devices/*/product"); strings.Contains(have, "adapter") || strings.Contains(have, "tty") {
-		t.Errorf("after detach there are\n%s", have)
+		t.Errorf("the link or the virtual stick still exists after detach:\n%s", have)
 	}
 }
 

@@ -124,7 +124,7 @@ func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) 
 			cmd.Env = append(os.Environ(), "NODE_PATH="+modules)
 			start := time.Now()
 			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Errorf("%v: %v\n%s", args, err, out)
+				t.Errorf("run %v: %v\n%s", args, err, out)
 			}
 			t.Logf("it took %v", time.Since(start).Round(time.Millisecond))
 			history, err := s.history()
@@ -184,7 +184,7 @@ func wantInOrder(t *testing.T, history []usbip.Change, after int, want []string)
 	}
 	for i, w := range want {
 		if i >= len(heard) || heard[i].line != w || heard[i].from != base+uint64(i)*clientBlock {
-			t.Errorf("the device heard %q; want blocks of %d bytes at %q", got, clientBlock, want)
+			t.Errorf("the device received %q; want blocks of %d bytes at %q", got, clientBlock, want)
 			return
 		}
 	}
@@ -257,7 +257,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 			t.Error(err)
 		}
 		if after, err := stty(link, "-g"); err != nil || after != before {
-			t.Errorf("the modes of the link are %q, %v; they were %q before picocom", after, err, before)
+			t.Errorf("termios after picocom = %q, %v; want %q", after, err, before)
 		}
 	})
 	t.Run("socat", func(t *testing.T) {
@@ -331,6 +331,6 @@ func talkEcho(t *testing.T, app lab.End, text string) {
 		t.Fatal(err)
 	}
 	if err := pass(app, app, text); err != nil {
-		t.Errorf("%s: %v", text, err)
+		t.Errorf("echo of %q: %v", text, err)
 	}
 }

@@ -64,7 +64,7 @@ func TestPowerFailureIn2016(t *testing.T) {
 		}
 		wantLink(t, link, pts)
 		if status, err := edge.Client.Status(t.Context()); err != nil || status.Epoch != uint64(failure)+1 {
-			t.Errorf("failure %d: the agent's start is number %d, %v; want %d: the disk was not written", failure, status.Epoch, err, failure+1)
+			t.Errorf("failure %d: epoch = %d, %v; want %d, which shows that the state was saved", failure, status.Epoch, err, failure+1)
 		}
 		talk(t, app, v.Stick("stick"), time.Second)
 	}
@@ -96,12 +96,12 @@ func cutAndStep(t *testing.T, v *vm.VM, edge *guestAgent, consumer *lab.Agent, a
 		got := make([]byte, len(want))
 		_ = from.SetDeadline(time.Now().Add(20 * time.Second)) // must not depend on QUIC's 30 s idle timeout
 		if n, err := io.ReadFull(from, got); err != nil || string(got) != want {
-			t.Fatalf("after the cut came %q, %v; want %q", got[:n], err, want)
+			t.Fatalf("read after the cut = %q, %v; want %q", got[:n], err, want)
 		}
 	}
 	t.Logf("resumed %v after the cut", time.Since(start).Round(time.Millisecond))
 	talk(t, app, v.Stick("stick"), time.Second)
 	if now := sessionOf(t, edge.Client, "garage-stick").ID; now != before {
-		t.Errorf("session is %s, it was %s", now, before)
+		t.Errorf("session ID after the cut = %s, want %s", now, before)
 	}
 }

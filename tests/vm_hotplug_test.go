@@ -50,11 +50,11 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 		idle = append(idle, replug(t, v, edge, app, place))
 	}
 	if median(idle) > replugIdleTime {
-		t.Errorf("the machine was idle for %v between the plug and the data, want %v at most as a rule", idle, replugIdleTime)
+		t.Errorf("idle times from plug-in to data = %v, want a median of at most %v", idle, replugIdleTime)
 	}
 	after := sessionOf(t, edge.Client, s.device)
 	if after.ID != before.ID {
-		t.Errorf("the session is %+v, it was %+v", after, before)
+		t.Errorf("session after the replugs = %+v, want the same ID as %+v", after, before)
 	}
 	// The adapter loses its settings when unplugged, so the agent must have restored them.
 	state, err := meter.State()
@@ -62,7 +62,7 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 		err = errors.New("it is not set")
 	}
 	if err != nil {
-		t.Errorf("the adapter stands at %+v: %v", state, err)
+		t.Errorf("adapter state = %+v (%v), want modem lines %v and a baud rate", state, err, s.modem)
 	}
 	_ = app.Close()
 	edge.stop(t)
@@ -93,7 +93,7 @@ func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string)
 		t.Fatal(err)
 	}
 	if n, err := io.ReadFull(meter, got); err != nil || string(got) != want {
-		t.Fatalf("at port %s came %q, %v", place, got[:n], err)
+		t.Fatalf("read at USB port %s = %q, %v; want %q", place, got[:n], err, want)
 	}
 	took := time.Since(start)
 	idle = v.Idle() - idle
@@ -165,13 +165,13 @@ func TestModemLines(t *testing.T) {
 			d.device.SetModem(on)
 			all += "modem " + (on | d.always).String() + "\n"
 			if took := seen(all); took > d.late {
-				t.Errorf("%s: %v was told after %v", d.tty, on, took)
+				t.Errorf("%s: the change to %v was reported after %v, want at most %v", d.tty, on, took, d.late)
 			} else {
 				t.Logf("%s: %v was told after %v", d.tty, on, took.Round(time.Millisecond))
 			}
 		}
 		if out, err := p.Wait(); err != nil {
-			t.Errorf("%s: %v\n%s", d.tty, err, out)
+			t.Errorf("run TestRealModem on %s: %v\n%s", d.tty, err, out)
 		}
 		unplug()
 	}

@@ -22,6 +22,6 @@ func TestKubeSpanDevice(t *testing.T) {
 	v.MustRun("/bin/ip", "link", "set", "lo", "up")
 	out, err := v.Run("/bin/kubespan.test", "-test.v", "-test.run", "TestKernelWireGuard", "-test.timeout", "60s", "-kernel")
 	if err != nil || !strings.Contains(out, "--- PASS: TestKernelWireGuard") {
-		t.Errorf("in the guest: %v\n%s", err, out)
+		t.Errorf("TestKernelWireGuard did not pass in the guest: %v\n%s", err, out)
 	}
 }

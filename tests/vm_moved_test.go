@@ -64,13 +64,13 @@ func TestStickMoves(t *testing.T) {
 			t.Errorf("the device is %+v, %v; want it at %s", d, err, names[to])
 		}
 		if all, err := edges[from].Client.Sessions(t.Context()); err != nil || len(all) != 0 {
-			t.Errorf("where it was are the sessions %+v, %v; want none", all, err)
+			t.Errorf("sessions on the previous owner = %+v, %v; want none", all, err)
 		}
 	}
 	lostThere, lostBack := there.end(t, "to the stick"), back.end(t, "from the stick")
 	t.Logf("data both ways %v after it was plugged in at another node (median of %d)", median(took).Round(time.Millisecond), moves)
 	if slices.Min(took) > movedTime { // use the minimum, since load on the test host can only add delay
-		t.Errorf("data %v after it was plugged in at another node, want %v at most", took, movedTime)
+		t.Errorf("times from plug-in to data = %v, want the fastest to be at most %v", took, movedTime)
 	}
 	wantLink(t, link, leads)
 	// Each move causes one gap of unknown size from the stick, and up to two towards it: the owner reports bytes
@@ -220,7 +220,7 @@ func (c *count) end(t *testing.T, way string) (lost int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.wrong != nil {
-		t.Errorf("%s: %v", way, c.wrong)
+		t.Errorf("check the data %s: %v", way, c.wrong)
 	}
 	return c.sent - c.received
 }

@@ -29,7 +29,7 @@ func checkPulses(t *testing.T, what string, took []time.Duration, asked time.Dur
 	t.Logf("%s for %v (median of %d; asked for %v; shortest %v, longest %v)", what, tenths(usual), len(took), asked,
 		tenths(shortest), tenths(longest))
 	if shortest < asked || usual > asked+late || longest > asked+time.Second {
-		t.Errorf("%s for %v, want %v to %v, and %v at most as a rule", what, took, asked, asked+time.Second, asked+late)
+		t.Errorf("%s lasted %v, want %v to %v, with a median of at most %v", what, took, asked, asked+time.Second, asked+late)
 	}
 }
 
@@ -53,7 +53,7 @@ func (d *drivers) recipe(t *testing.T) {
 			}
 			for i, c := range changes {
 				if c.Modem != steps[i].modem {
-					t.Errorf("%s: change %d made it %v, want %v", name, i, c.Modem, steps[i].modem)
+					t.Errorf("%s: modem lines after change %d = %v, want %v", name, i, c.Modem, steps[i].modem)
 				}
 				if i > 0 {
 					took[i-1] = append(took[i-1], c.At.Sub(changes[i-1].At))

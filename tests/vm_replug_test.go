@@ -49,7 +49,7 @@ func TestReplug(t *testing.T) {
 			opened, number := edge.opened(stick.device), usbNumber(t, v, stick.place)
 			note, err := consumer.Client().Replug(t.Context(), stick.device)
 			if err != nil || (note != "") != stick.powered {
-				t.Errorf("replug said %q, %v", note, err)
+				t.Errorf("Replug() = %q, %v; want a note only if the stick keeps its power (%t)", note, err, stick.powered)
 			}
 			wait.For(t, "the agent to open the port again", func() error {
 				if now := edge.opened(stick.device); now == opened {
@@ -58,12 +58,12 @@ func TestReplug(t *testing.T) {
 				return nil
 			})
 			if same := usbNumber(t, v, stick.place) == number; same != stick.powered {
-				t.Errorf("the system has found another device: %v", !same)
+				t.Errorf("USB device number changed = %t, want %t", !same, !stick.powered)
 			}
 			consumer.WaitAttachment(link, client.AttachmentConnected)
 			talk(t, app, v.Stick(stick.id), time.Second)
 			if after := sessionOf(t, edge.Client, stick.device); after.ID != before.ID {
-				t.Errorf("the session is %+v, it was %+v", after, before)
+				t.Errorf("session after the replug = %+v, want the same ID as %+v", after, before)
 			}
 			_ = app.Close()
 			consumer.MustRun("detach", link)

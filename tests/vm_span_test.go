@@ -123,7 +123,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	heal()
 	path("kubespan", wait.Limit)
 	if now := guestSettings(consumerVM); now != before {
-		t.Errorf("settings before:\n%s\nand after:\n%s", onlyIn(before, now), onlyIn(now, before))
+		t.Errorf("the consumer's network settings changed; before:\n%s\nafter:\n%s", onlyIn(before, now), onlyIn(now, before))
 	}
 	// Delete the KubeSpan interface, and then recreate it.
 	removed := exchange(t, stream, 3*time.Second, time.Second, func() { consumerVM.MustRun("/bin/ip", "link", "del", "kubespan") })
@@ -134,6 +134,6 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	t.Logf("without data, no byte lost: peers dead %v, device removed %v", silent, removed)
 	// TestKubeSpan enforces 1 s in network namespaces. Emulated VMs on a busy host are about three times slower.
 	if max(silent, removed) > 3*time.Second {
-		t.Error("more than 3 s without data")
+		t.Errorf("the longest failover took %v, want at most 3s", max(silent, removed))
 	}
 }

@@ -117,7 +117,7 @@ func stallAndRestart(t *testing.T, stick *usbip.Device, start func() (app lab.En
 	readThrough(t, app, "revived") // the chip may still have the earlier responses
 	talk(t, app, stick, time.Second)
 	if after := stick.State(); after != before {
-		t.Errorf("the chip's settings are %+v, they were %+v", after, before)
+		t.Errorf("chip settings after the restart = %+v, want %+v", after, before)
 	}
 }
 

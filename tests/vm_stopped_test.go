@@ -27,7 +27,7 @@ func TestStoppedUART(t *testing.T) {
 	}}})
 	waitDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable)
 	if d, err := deviceOf(t, consumer.Client(), "hat"); err != nil || d.Profile != "zigbee" {
-		t.Errorf("device %+v, %v; want the profile of its kind", d, err)
+		t.Errorf("device = %+v, %v; want the profile zigbee", d, err)
 	}
 	at, err := consumer.Client().Attach(t.Context(), client.AttachmentSpec{Device: "hat", TCP: "127.0.0.1:0", Line: line.Settings{Baud: 115200, DataBits: 8, Flow: line.FlowXONXOFF}, Ephemeral: true})
 	if err != nil {
@@ -48,7 +48,7 @@ func TestStoppedUART(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := pass(from, to, text); err != nil {
-			t.Fatalf("%q: %v", text, err)
+			t.Fatalf("send %q: %v", text, err)
 		}
 	}
 	first := begin()

@@ -80,7 +80,7 @@ func TestUBootLoady(t *testing.T) {
 		t.Errorf("U-Boot printed %q, want %q", got, want)
 	}
 	if after := sessionOf(t, c.consumer.Client(), "board"); after.ID != before.ID || after.Gaps != 0 {
-		t.Errorf("the session is %+v, it was %+v", after, before)
+		t.Errorf("session after the outage = %+v, want ID %s and no gaps", after, before.ID)
 	}
 }
 

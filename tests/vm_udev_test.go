@@ -68,7 +68,7 @@ func TestByIDRuleOutlivesReplug(t *testing.T) {
 		talk(t, app, stick, 0)
 	}
 	if after := sessionOf(t, edge.Client, "lock"); after.ID != before.ID {
-		t.Errorf("the session is %+v, it was %+v", after, before)
+		t.Errorf("session after the replugs = %+v, want the same ID as %+v", after, before)
 	}
 	if history := consumer.MustRun("history", "lock", "--text"); !strings.Contains(history, early) {
 		t.Errorf("the history has lost its first line:\n%s", history)

@@ -50,7 +50,7 @@ func TestZWaveStickMoves(t *testing.T) {
 			t.Errorf("the device is %+v, %v; want it at %s", d, err, edges[to].name)
 		}
 		if after := offeredBy(t, server); after.URL != before.URL || after.MAC != before.MAC || after.Host != before.Host {
-			t.Errorf("the device is offered as %+v, before as %+v", after, before)
+			t.Errorf("offer after the move = %+v, want the same URL, MAC and host as %+v", after, before)
 		}
 	}
 	driver.stop(t)

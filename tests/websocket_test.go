@@ -78,7 +78,7 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	}
 	wait.For(t, "the way through nginx", func() error { return hasPaths(map[string]string{"hub": "websocket", "consumer": "via hub"}) })
 	if status, err := edge.Status(t.Context()); err != nil || len(status.Problems) > 0 {
-		t.Errorf("the edge has problems: %q, %v", status.Problems, err)
+		t.Errorf("problems on the edge = %q, %v; want none", status.Problems, err)
 	}
 
 	allowUDP()

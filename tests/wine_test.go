@@ -207,7 +207,7 @@ func (w windowsLab) pyserialOnCOM(t *testing.T) {
 	for text, outputs := range map[string]line.ModemLines{"dtr=0 rts=1": line.RTS, "dtr=1 rts=0": line.DTR, "dtr=0 rts=0": 0, "dtr=1 rts=1": line.DTR | line.RTS} {
 		e, ok := lines[text]
 		if t.Logf("%q came with %v and the outputs %v", text, e.Line, e.Modem); !ok || e.Line != want || e.Modem != outputs {
-			t.Errorf("want %v and %v", want, outputs)
+			t.Errorf("%q (received: %t) had settings %v and outputs %v, want %v and %v", text, ok, e.Line, e.Modem, want, outputs)
 		}
 	}
 	hasBreak := false
@@ -464,7 +464,7 @@ func (w windowsLab) service(t *testing.T) {
 	w.says(t, "service uninstall", "removed the service")
 	w.refuses(t, "status", `start it with "serialspan agent"`)
 	if _, err := os.Stat(w.wine.Path("Program Files/SerialSpan")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the copy of the program is left: %v", err)
+		t.Errorf("stat of the install directory after the uninstall = %v, want it not to exist", err)
 	}
 	if log := w.wine.Log(); strings.Count(log, "agent stopped") != 4 {
 		t.Errorf("the log does not have four clean stops:\n%s", log)

@@ -128,7 +128,7 @@ func (b *zigbeeBed) plug(t *testing.T, way zigbeeWay) string {
 	var running sync.WaitGroup
 	running.Go(func() {
 		if err := stick.Run(ctx, tty); err != nil && ctx.Err() == nil {
-			t.Errorf("%v: %v", way, err)
+			t.Errorf("run the stick for %v: %v", way, err)
 		}
 	})
 	t.Cleanup(func() {

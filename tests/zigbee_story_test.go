@@ -128,6 +128,6 @@ func TestZigbeeCost(t *testing.T) {
 	var c zigbeeCost
 	c.add(newZigbeeStory(events), time.Second, 10*time.Second)
 	if want := "1 | 1 | 1 of 2 | 2 of 2 | 1, 9.0 to 9.0 s old | 9.0 s | 10.0 s |"; c.String() != want || c.doubled != 1 {
-		t.Errorf("%v and %d doubled, want %s and 1", c, c.doubled, want)
+		t.Errorf("cost = %v with %d duplicates, want %s with 1", c, c.doubled, want)
 	}
 }

@@ -153,7 +153,7 @@ func (s zigbeeScene) play(t *testing.T, b *zigbeeBed) (rows string) {
 		rows += fmt.Sprintf("| %s, %d × | %v | %v\n", s.name, s.times, way, costs[i])
 		control := slices.Index(s.ways, zigbeeWay{chip: way.chip, rate: way.rate, via: "ser2net"})
 		if fault := s.judge(way, costs[i], control >= 0 && costs[control].isSurvived()); fault != "" {
-			t.Errorf("%v: %s\n%s\n%v", way, fault, zigbeeColumns, costs[i])
+			t.Errorf("route %v failed: %s\n%s\n%v", way, fault, zigbeeColumns, costs[i])
 		}
 	}
 	return rows

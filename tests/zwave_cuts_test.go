@@ -48,7 +48,7 @@ func TestZWaveCuts(t *testing.T) {
 	}
 	driver := startZWaveDriver(t, c.network.Host("consumer"), modules, link, writesAlways)
 	if driver.patience != 4800*time.Millisecond {
-		t.Errorf("the driver waits %v for an answer; what is expected below rests on 4.8 s", driver.patience)
+		t.Errorf("the driver's total ACK timeout = %v, but this test assumes 4.8s", driver.patience)
 	}
 	seed := seeds.One(t)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -75,13 +75,13 @@ func TestZWaveCuts(t *testing.T) {
 				gaps = gapsAt(t, c.consumer, link) - gaps
 				t.Logf("%v; %d gaps", got, gaps)
 				if row.unseen && (got.repeated != 0 || gaps != 0) {
-					t.Error("the cut was not bridged")
+					t.Errorf("the cut caused %d retransmissions and %d gaps, want none", got.repeated, gaps)
 				}
 				if row.edge && got.repeated != 0 && gaps == 0 {
-					t.Error("the driver noticed a cut in which nothing was lost")
+					t.Errorf("the driver retransmitted %d frames, but no gap was reported", got.repeated)
 				}
 				if lost := driver.callbacksMissed(); !row.resets && got.resets > lost-missed {
-					t.Errorf("the stick was reset %d times, %d for a lost callback", got.resets, lost-missed)
+					t.Errorf("the stick was reset %d times, want at most %d, one per lost callback", got.resets, lost-missed)
 				}
 			}
 		})

@@ -52,7 +52,7 @@ func TestZWaveLate(t *testing.T) {
 		})
 		since := way.stick.output.String()[seen[i]:]
 		if strings.Contains(since, switchOff) || !strings.Contains(since, switchOn) {
-			t.Errorf("%v: the stick got\n%s", way, since)
+			t.Errorf("%v: want the stick to receive the new on command and not the stale off command, got:\n%s", way, since)
 		}
 	}
 }

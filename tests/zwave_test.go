@@ -84,7 +84,7 @@ func driveStick(t *testing.T, host *lab.Host, modules, path string, writes int) 
 		t.Errorf("zwave_driver.cjs %s: %+v; want %d writes, interview Complete, no errors\n%s", path, got, writes, driverLog(dir))
 	}
 	if naks, known := got.Statistics["NAK"]; naks != 0 || !known {
-		t.Errorf("zwave_driver.cjs %s: %d frames were damaged\n%s", path, naks, driverLog(dir))
+		t.Errorf("zwave_driver.cjs %s: NAK count = %d (reported: %t), want 0\n%s", path, naks, known, driverLog(dir))
 	}
 	t.Logf("driver ready after %d ms, interview completed after %d ms, %d writes in %d ms; %v",
 		got.DriverReadyMs, got.InterviewMs, got.Writes, got.TotalMs-got.InterviewMs, got.Statistics)

@@ -30,11 +30,11 @@ func TestZWaveUpdate(t *testing.T) {
 			cmd.Stderr = &stderr
 			out, err := cmd.Output()
 			if err != nil {
-				t.Fatalf("%v\n%s%s\n%s", err, out, &stderr, driverLog(dir))
+				t.Fatalf("run zwave_update.cjs: %v\n%s%s\n%s", err, out, &stderr, driverLog(dir))
 			}
 			for _, what := range []string{"memory", "firmware"} {
 				if have, want := lineOf(string(out), what), lineOf(way.stick.output.String(), what); have != want || have == "" {
-					t.Errorf("the program has %q, the stick %q", have, want)
+					t.Errorf("%s: the program reports %q and the stick %q, want them equal and non-empty", what, have, want)
 				}
 			}
 			if n := strings.Count(way.agent.Log(), "assist is off until the next open"); n != i+1 {
