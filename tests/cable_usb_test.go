@@ -80,8 +80,11 @@ func (c *cableGuest) attach() { c.usbGuest.attach(c.t, cableDevice) }
 func (c *cableGuest) start() (net.Conn, func() error) {
 	wait.For(c.t, "the stick", func() error {
 		all, err := c.Client().Attachments(c.t.Context())
-		if _, missing := c.Run("test", "-c", cableStick); err != nil || missing != nil || len(all) == 0 || all[0].Error != "" {
-			return fmt.Errorf("attachments are %+v (%v, %v)", all, err, missing)
+		if _, missing := c.Run("test", "-c", cableStick); missing != nil {
+			return fmt.Errorf("%s is missing: %v; attachments = %+v, %v", cableStick, missing, all, err)
+		}
+		if err != nil || len(all) == 0 || all[0].Error != "" {
+			return fmt.Errorf("attachments = %+v, %v; want one without an error", all, err)
 		}
 		return nil
 	})

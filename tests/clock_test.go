@@ -308,10 +308,13 @@ func waitAttachment(t *testing.T, c *client.Client, where string, state client.A
 	t.Helper()
 	wait.For(t, fmt.Sprintf("%s to be %s", where, state), func() error {
 		all, err := c.Attachments(t.Context())
-		if err == nil && (len(all) != 1 || all[0].Where != where || all[0].State != state) {
-			err = fmt.Errorf("attachments are %+v", all)
+		if err != nil {
+			return err
 		}
-		return err
+		if len(all) != 1 || all[0].Where != where || all[0].State != state {
+			return fmt.Errorf("attachments are %+v", all)
+		}
+		return nil
 	})
 }
 

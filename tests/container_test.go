@@ -105,8 +105,17 @@ func TestContainers(t *testing.T) {
 	s.finish()
 	for _, f := range []*numbers{there, back} {
 		t.Logf("%s: %s", f.way, f)
-		if f.missing() != 0 || f.doubled != 0 || f.reordered != 0 || f.torn != 0 {
-			t.Errorf("%s: %s, want none", f.way, f)
+		if f.missing() != 0 {
+			t.Errorf("%s: %s, want none missing", f.way, f)
+		}
+		if f.doubled != 0 {
+			t.Errorf("%s: %s, want none duplicated", f.way, f)
+		}
+		if f.reordered != 0 {
+			t.Errorf("%s: %s, want none reordered", f.way, f)
+		}
+		if f.torn != 0 {
+			t.Errorf("%s: %s, want none torn", f.way, f)
 		}
 	}
 	_ = stick.SetDeadline(time.Time{})

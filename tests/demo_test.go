@@ -82,8 +82,17 @@ func TestDemoOutage(t *testing.T) {
 	t.Parallel()
 	out, err := exec.CommandContext(t.Context(), lab.Program(t), "demo", "--outage", "--once").CombinedOutput()
 	steps := regexp.MustCompile(`path (.+?) +longest pause (\S+) s +[1-9]\d* readings received, 0 lost, 0 duplicated`).FindAllStringSubmatch(string(out), -1)
-	if err != nil || len(steps) != 3 || steps[1][1] != "via cloud" || steps[2][1] != "direct" {
+	if err != nil {
 		t.Fatalf("serialspan demo --outage --once: %v\n%s", err, out)
+	}
+	if len(steps) != 3 {
+		t.Fatalf("the demo printed %d steps without loss, want 3:\n%s", len(steps), out)
+	}
+	if steps[1][1] != "via cloud" {
+		t.Fatalf("path in step 2 = %q, want via cloud:\n%s", steps[1][1], out)
+	}
+	if steps[2][1] != "direct" {
+		t.Fatalf("path in step 3 = %q, want direct:\n%s", steps[2][1], out)
 	}
 	// A busy machine may deliver the last reading before the cut late, which shortens the pause.
 	if pause, _ := time.ParseDuration(steps[2][2] + "s"); pause < 2*time.Second {

@@ -92,8 +92,17 @@ func TestESPHomeMesh(t *testing.T) {
 	if err = errors.Join(err, json.Unmarshal(out, &seen)); err != nil {
 		t.Fatalf("run esphome.cjs: %v\n%s\n%s", err, out, &stderr)
 	}
-	if seen.Data != "ping" || !slices.Equal(seen.Ports, []string{"serial"}) || len(seen.Entities) != 5 || seen.Flushed > 1 {
-		t.Errorf("another client sees %+v", seen)
+	if seen.Data != "ping" {
+		t.Errorf("the client read %q, want ping", seen.Data)
+	}
+	if !slices.Equal(seen.Ports, []string{"serial"}) {
+		t.Errorf("the client saw ports %q, want only serial", seen.Ports)
+	}
+	if len(seen.Entities) != 5 {
+		t.Errorf("the client saw entities %q, want 5", seen.Entities)
+	}
+	if seen.Flushed > 1 {
+		t.Errorf("the client's flush result = %d, want at most 1", seen.Flushed)
 	}
 	if d, err := server.Client().Resolve(t.Context(), "attic-generator"); err != nil || d.Device.Line != "4800n81" {
 		t.Errorf("line settings of attic-generator = %q, %v; want 4800n81", d.Device.Line, err)

@@ -139,8 +139,17 @@ func TestRotateAndRemove(t *testing.T) {
 	if err := json.Unmarshal([]byte(third.MustRun("nodes", "remove", "consumer", "--yes", "--json")), &removal); err != nil {
 		t.Fatal(err)
 	}
-	if removal.Node != "consumer" || !removal.Everywhere || !removal.RotateSecret || !strings.Contains(strings.Join(removal.Notes, "\n"), "serialspan secret rotate") {
-		t.Errorf("removal: %+v", removal)
+	if removal.Node != "consumer" {
+		t.Errorf("removed host = %q, want consumer", removal.Node)
+	}
+	if !removal.Everywhere {
+		t.Errorf("removal = %+v, want Everywhere to be set", removal)
+	}
+	if !removal.RotateSecret {
+		t.Errorf("removal = %+v, want RotateSecret to be set", removal)
+	}
+	if !strings.Contains(strings.Join(removal.Notes, "\n"), "serialspan secret rotate") {
+		t.Errorf("removal notes = %q, want advice to rotate the secret", removal.Notes)
 	}
 	// The removal ends the session before the hold of 15 s is over.
 	wait.Within(t, "the attachment to end with the reason", 10*time.Second, func() error {

@@ -144,8 +144,20 @@ func TestKubeSpan(t *testing.T) {
 		t.Errorf("the longest failover took %v, want at most 1s", max(silent, removed))
 	}
 	k := statusOf(t, s.consumer)
-	if !k.Present || k.Rights != "NET_ADMIN" || k.Bypass != "mark" || !k.Rule || !k.Forced || len(k.Peers) != 1 || k.Peers[0].Node != "edge" || k.Peers[0].Class != "private" {
-		t.Errorf("status: %+v", k)
+	if !k.Present {
+		t.Errorf("KubeSpan status = %+v, want Present to be set", k)
+	}
+	if k.Rights != "NET_ADMIN" {
+		t.Errorf("KubeSpan rights = %q, want NET_ADMIN", k.Rights)
+	}
+	if k.Bypass != "mark" {
+		t.Errorf("KubeSpan bypass = %q, want mark", k.Bypass)
+	}
+	if !k.Rule || !k.Forced {
+		t.Errorf("KubeSpan status has Rule=%t and Forced=%t, want both true", k.Rule, k.Forced)
+	}
+	if len(k.Peers) != 1 || k.Peers[0].Node != "edge" || k.Peers[0].Class != "private" {
+		t.Errorf("KubeSpan peers = %+v, want only edge, with class private", k.Peers)
 	}
 }
 
@@ -212,8 +224,18 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 	stream := s.open(t)
 	waitPath(t, s.consumer, "edge", "kubespan")
 	waitPath(t, s.edge, "consumer", "kubespan")
-	if k := statusOf(t, s.consumer); !k.Present || k.Rights != "address only" || k.Bypass != "relay" || k.Peers != nil {
-		t.Errorf("status: %+v", k)
+	k := statusOf(t, s.consumer)
+	if !k.Present {
+		t.Errorf("KubeSpan status = %+v, want Present to be set", k)
+	}
+	if k.Rights != "address only" {
+		t.Errorf("KubeSpan rights = %q, want address only", k.Rights)
+	}
+	if k.Bypass != "relay" {
+		t.Errorf("KubeSpan bypass = %q, want relay", k.Bypass)
+	}
+	if k.Peers != nil {
+		t.Errorf("KubeSpan peers = %+v, want nil", k.Peers)
 	}
 	var heal func()
 	silent := exchange(t, stream, 4*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })

@@ -69,8 +69,17 @@ func (m installedMachine) wantUpgraded(s *restarted) {
 	m.t.Helper()
 	s.finish()
 	for _, f := range []*numbers{s.there, s.back} {
-		if f.missing() != 0 || f.doubled != 0 || f.reordered != 0 || f.torn != 0 {
-			m.t.Errorf("%s: %s, want none", f.way, f)
+		if f.missing() != 0 {
+			m.t.Errorf("%s: %s, want none missing", f.way, f)
+		}
+		if f.doubled != 0 {
+			m.t.Errorf("%s: %s, want none duplicated", f.way, f)
+		}
+		if f.reordered != 0 {
+			m.t.Errorf("%s: %s, want none reordered", f.way, f)
+		}
+		if f.torn != 0 {
+			m.t.Errorf("%s: %s, want none torn", f.way, f)
 		}
 	}
 	if status, err := m.client().StatusAnswer(m.t.Context()); err != nil || status.Version != "99.0.0" || len(status.Problems) > 0 {

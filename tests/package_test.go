@@ -191,8 +191,11 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 		}
 		for _, f := range []*numbers{there, back} {
 			t.Logf("%s: %s", f.way, f)
-			if f.doubled != 0 || f.reordered != 0 || !step.lost && f.missing() != 0 {
-				t.Errorf("%s: %s, %s", step.what, f.way, f)
+			if f.doubled != 0 || f.reordered != 0 {
+				t.Errorf("%s: %s: %s, want none duplicated or reordered", step.what, f.way, f)
+			}
+			if !step.lost && f.missing() != 0 {
+				t.Errorf("%s: %s: %s, want none missing", step.what, f.way, f)
 			}
 		}
 	}

@@ -100,11 +100,14 @@ func testMembers020(t *testing.T, near, far string) {
 	lab.OpenTTY(t, filepath.Join(consumer.Dir, "mute"))
 	wait.For(t, "the new fields of a device", func() error {
 		found, err := consumer.Client().Resolve(t.Context(), "mute")
+		if err != nil {
+			return err
+		}
 		usb := registry.USB{Maker: "Lab", Release: 0x260, Class: 2, Port: 1}
-		if d := found.Device; err == nil && (!d.HasTwin || d.USB != usb || d.Silent == "") {
+		if d := found.Device; !d.HasTwin || d.USB != usb || d.Silent == "" {
 			return fmt.Errorf("the consumer has %+v; want a silent twin with %+v", d, usb)
 		}
-		return err
+		return nil
 	})
 	speedOf(t, app, 57600)
 	wait.For(t, "the rule's line beside the program's", func() error {

@@ -95,9 +95,16 @@ func TestPublishStandby(t *testing.T) {
 	}
 	wait.For(t, "one device with a host that stands by", func() error {
 		devices, err := agent.Client().Devices(t.Context())
-		if out, _ := agent.Run("status"); err == nil && (len(devices) != 1 || devices[0].Standby == nil || !strings.Contains(out, "nothing is wrong")) {
-			err = fmt.Errorf("the devices are %+v, and status says:\n%s", devices, out)
+		out, _ := agent.Run("status")
+		if err != nil {
+			return err
 		}
-		return err
+		if len(devices) != 1 || devices[0].Standby == nil {
+			return fmt.Errorf("devices = %+v, want one with standby hosts", devices)
+		}
+		if !strings.Contains(out, "nothing is wrong") {
+			return fmt.Errorf("want a status without problems, got:\n%s", out)
+		}
+		return nil
 	})
 }

@@ -110,8 +110,14 @@ func (s standbyScene) play(t *testing.T) {
 	mend()
 	awaitHosts(t, c, second, 2)
 	awaitOneDevice(t, old)
-	if switchOnce(t, driver) > 0 || connections() != before || before != 2 && note == "" {
-		t.Errorf("the gateway has seen %d connections, and %d after the return; the driver says:\n%s", before, connections(), driver.output)
+	if failures := switchOnce(t, driver); failures > 0 {
+		t.Errorf("%d commands failed after host a returned, want none:\n%s", failures, driver.output)
+	}
+	if after := connections(); after != before {
+		t.Errorf("the gateway has accepted %d connections after host a returned, want still %d", after, before)
+	}
+	if before != 2 && note == "" {
+		t.Errorf("the gateway had accepted %d connections after the takeover, want 2", before)
 	}
 	t.Logf("%v: %scommands work after %.1f s, %d failed; %d connections in all", s, note, again.Seconds(), failed, connections())
 	all, err := c.Client().Attachments(t.Context())
@@ -157,12 +163,19 @@ func awaitHosts(t *testing.T, agent *lab.Agent, node string, standingBy int) (di
 	t.Helper()
 	wait.For(t, fmt.Sprintf("%q to dial, and %d to stand by", node, standingBy), func() error {
 		all, err := agent.Client().Devices(t.Context())
-		if err != nil || len(all) != 1 || len(all[0].Standby) == 0 || all[0].Standby[0].Role != registry.RoleConnected {
-			return fmt.Errorf("the devices are %+v, %v", all, err)
+		if err != nil || len(all) != 1 {
+			return fmt.Errorf("devices = %+v, %v; want one", all, err)
+		}
+		if len(all[0].Standby) == 0 || all[0].Standby[0].Role != registry.RoleConnected {
+			return fmt.Errorf("standby hosts = %+v, want the first to be connected", all[0].Standby)
 		}
 		waiting := slices.DeleteFunc(all[0].Standby, func(h registry.StandbyHost) bool { return h.Role != registry.RoleWaiting })
-		if dialler = all[0].Node; len(waiting) != standingBy || dialler != node && (node != "" || dialler == "a") {
-			return fmt.Errorf("%s dials, and %+v stand by", dialler, waiting)
+		dialler = all[0].Node
+		if len(waiting) != standingBy {
+			return fmt.Errorf("hosts on standby = %+v, want %d", waiting, standingBy)
+		}
+		if dialler != node && (node != "" || dialler == "a") {
+			return fmt.Errorf("the wrong host, %s, is connected", dialler)
 		}
 		return nil
 	})

@@ -67,8 +67,12 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 		gaps = attachmentAt(t, bed.consumer, s.link).Gaps - gaps
 		t.Logf("%s: PTY: %v without data, %d gaps; %s: %s; %s: %s", step, silent, gaps, there.way, there, back.way, back)
 		for _, f := range []*numbers{there, back} {
-			if isLossy := f.missing()+f.torn != 0; f.doubled+f.reordered != 0 || isLossy && (name == "consumer" || gaps == 0) {
-				t.Errorf("%s: %s: %s, and %d gaps", step, f.way, f, gaps)
+			if f.doubled+f.reordered != 0 {
+				t.Errorf("%s: %s: %s, want none duplicated or reordered", step, f.way, f)
+			}
+			isLossy := f.missing()+f.torn != 0
+			if isLossy && (name == "consumer" || gaps == 0) {
+				t.Errorf("%s: %s: %s, with %d gaps; want loss only when the owner restarts, and reported as a gap", step, f.way, f, gaps)
 			}
 		}
 		for who, master := range masters {
@@ -81,8 +85,14 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 			var cost zigbeeCost
 			cost.add(bed.story(i), from, until)
 			t.Logf("%s: %v:\n%s\n%v", step, way, zigbeeColumns, cost)
-			if cost.doubled > 0 || cost.late != nil || name == "consumer" && !cost.isSurvived() {
-				t.Errorf("%s: %v: too much harm, with %d doubled", step, way, cost.doubled)
+			if cost.doubled > 0 {
+				t.Errorf("%s: %v: %d duplicates, want none", step, way, cost.doubled)
+			}
+			if cost.late != nil {
+				t.Errorf("%s: %v: late commands = %v, want none", step, way, cost.late)
+			}
+			if name == "consumer" && !cost.isSurvived() {
+				t.Errorf("%s: %v: got %v, want the program to survive the consumer's restart", step, way, cost)
 			}
 		}
 	}

@@ -152,8 +152,17 @@ func testTerminalOverUpdate(t *testing.T, before, now string) {
 	}
 	s.finish()
 	for _, f := range []*numbers{there, back} {
-		if f.missing() != 0 || f.doubled != 0 || f.reordered != 0 || f.torn != 0 {
-			t.Errorf("%s: %s, want none", f.way, f)
+		if f.missing() != 0 {
+			t.Errorf("%s: %s, want none missing", f.way, f)
+		}
+		if f.doubled != 0 {
+			t.Errorf("%s: %s, want none duplicated", f.way, f)
+		}
+		if f.reordered != 0 {
+			t.Errorf("%s: %s, want none reordered", f.way, f)
+		}
+		if f.torn != 0 {
+			t.Errorf("%s: %s, want none torn", f.way, f)
 		}
 	}
 	if a := s.attachment(); a.Gaps != 0 || a.Resumed != 2 {

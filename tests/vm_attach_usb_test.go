@@ -271,7 +271,13 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 	running.Wait()
 	a, err := status()
 	t.Logf("%v: %d of %d bytes came back in order; %d cuts, 2 restarts, %d resumes, %d gaps", length, stream.Total(), parts*perTick, cuts, a.Resumed, a.Gaps)
-	if err = errors.Join(append(errs, err)...); err != nil || a.Gaps != 0 || a.Lost != 0 || !program.Running() {
-		t.Errorf("%+v, the program runs: %v; %v", a, program.Running(), err)
+	if err = errors.Join(append(errs, err)...); err != nil {
+		t.Errorf("echo the stream and get the attachment: %v", err)
+	}
+	if a.Gaps != 0 || a.Lost != 0 {
+		t.Errorf("attachment = %+v, want no gaps and no lost bytes", a)
+	}
+	if !program.Running() {
+		t.Error("the echo program exited, want it to keep running")
 	}
 }

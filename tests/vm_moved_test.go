@@ -79,8 +79,11 @@ func TestStickMoves(t *testing.T) {
 	// may be counted twice.
 	s := sessionOf(t, consumer.Client(), "stick")
 	t.Logf("%d gaps, %d of %d bytes said to be lost; %d to the stick and %d from it did not arrive", s.Gaps, s.Lost, s.Sent, lostThere, lostBack)
-	if s.Gaps < 2*moves || s.Gaps > 3*moves || int(s.Lost) < lostThere || s.Lost > s.Sent {
-		t.Errorf("the session counts %d gaps and %d bytes; want %d to %d and %d to %d", s.Gaps, s.Lost, 2*moves, 3*moves, lostThere, s.Sent)
+	if s.Gaps < 2*moves || s.Gaps > 3*moves {
+		t.Errorf("the session counts %d gaps, want %d to %d", s.Gaps, 2*moves, 3*moves)
+	}
+	if int(s.Lost) < lostThere || s.Lost > s.Sent {
+		t.Errorf("the session counts %d lost bytes, want %d to %d", s.Lost, lostThere, s.Sent)
 	}
 	_, _ = app.Close(), stick.Close()
 	there.done.Wait()

@@ -111,9 +111,23 @@ func TestKubeSpanOfKernels(t *testing.T) {
 		}
 	}
 	path("kubespan", wait.Limit)
-	if status, err := consumer.Client.Status(t.Context()); err != nil || status.KubeSpan == nil || status.KubeSpan.Rights != "NET_ADMIN" || status.KubeSpan.Bypass != "mark" ||
-		!status.KubeSpan.Rule || !status.KubeSpan.Forced || status.Members != 3 {
-		t.Errorf("status %+v, %v", status, err)
+	status, err := consumer.Client.Status(t.Context())
+	if err != nil || status.KubeSpan == nil {
+		t.Errorf("status = %+v, %v; want it to include KubeSpan", status, err)
+	} else {
+		span := status.KubeSpan
+		if span.Rights != "NET_ADMIN" {
+			t.Errorf("KubeSpan rights = %q, want NET_ADMIN", span.Rights)
+		}
+		if span.Bypass != "mark" {
+			t.Errorf("KubeSpan bypass = %q, want mark", span.Bypass)
+		}
+		if !span.Rule || !span.Forced {
+			t.Errorf("KubeSpan status has Rule=%t and Forced=%t, want both true", span.Rule, span.Forced)
+		}
+		if status.Members != 3 {
+			t.Errorf("the consumer sees %d members, want 3", status.Members)
+		}
 	}
 	exchange(t, stream, time.Second, 0, nil)
 	// Drop KubeSpan's packets. The agent must not change the network settings to cope.

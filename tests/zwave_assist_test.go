@@ -41,8 +41,11 @@ func TestZWaveAssist(t *testing.T) {
 			}
 			for i, got := range cutZWaveWays(t, network, ways, length) {
 				t.Logf("%v, %v: %d commands failed, %d reads late, %d resets, a good command after %v", ways[i], length, got.failed, got.late, got.resets, got.back)
-				if ways[i].assist && (got.failed != 0 || got.resets != 0 && length < 30*time.Second) {
-					t.Errorf("%v: a cut of %v was noticed", ways[i], length)
+				if ways[i].assist && got.failed != 0 {
+					t.Errorf("%v: %d commands failed in a cut of %v, want none", ways[i], got.failed, length)
+				}
+				if ways[i].assist && got.resets != 0 && length < 30*time.Second {
+					t.Errorf("%v: %d stick resets in a cut of %v, want none", ways[i], got.resets, length)
 				}
 				sums[i].failed += got.failed
 				sums[i].resets += got.resets
