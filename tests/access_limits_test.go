@@ -18,6 +18,7 @@ func TestEmptiedConfigurationIsNotEdited(t *testing.T) {
 	shed := lab.StartAgent(t, network.Host("shed"), "shed", secret, lab.Settings{
 		"node": lab.Settings{"state_dir": state}, "devices": lab.Settings{"default_allow": "none"},
 	})
+
 	file := filepath.Join(shed.Dir, "serialspan.yaml")
 	write := func(text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -38,11 +39,13 @@ func TestEmptiedConfigurationIsNotEdited(t *testing.T) {
 		{"join", hub.Host().Addr.String(), "--dir", shed.Dir},
 		{"import", "--write", lab.WriteTemp(t, "connection: &meter\n  accepter: tcp,127.0.0.1,2000\n  connector: serialdev,/dev/absent,9600n81\n")},
 	}
+
 	write("")
 	waitProblem(t, shed, "the file is empty")
 	for _, args := range edits {
 		want(4, "has become empty", t.TempDir(), args...) // only the running agent knows its state directory
 	}
+
 	shed.Stop()
 	for _, args := range edits {
 		want(4, "has become empty", state, args...)
@@ -51,10 +54,12 @@ func TestEmptiedConfigurationIsNotEdited(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(shed.Dir, "invitation.json")); err == nil {
 		t.Error("invitation.json exists, want the refused join to leave the invitation unused")
 	}
+
 	for _, args := range edits {
 		write("{}\n")
 		want(0, "", state, args...)
 	}
+
 	write("")
 	want(0, "added to", t.TempDir(), edits[2]...) // a host that never restricted access
 }
@@ -69,12 +74,14 @@ func TestRefusalNamesTheLimit(t *testing.T) {
 		sysfs.Plug(cable, "1-1", "K7Q2M9XA")
 		sysfs.Plug(lock, "1-2", "R4T8W3ZB")
 	}
+
 	boot(first, second)
 	shed := lab.StartAgent(t, host, "shed", lab.NewSecret(t), lab.Settings{"devices": lab.Settings{"default_allow": "none", "rules": []lab.Settings{
 		{"match": lab.Settings{"path": first.Path}, "name": "switch", "allow": "all"},
 		{"match": lab.Settings{"path": second.Path}, "name": "spare"},
 	}}})
 	shed.WaitDevice("switch")
+
 	shed.Stop()
 	boot(second, first)
 	shed.Start()

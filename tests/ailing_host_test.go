@@ -31,6 +31,7 @@ func stallLog(t *testing.T, a *lab.Agent) *os.File {
 		t.Fatal(err)
 	}
 	defer os.Remove(path) // Agent.Log would block
+
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	for err == nil {
 		_, err = unix.Write(fd, make([]byte, 4096))
@@ -38,6 +39,7 @@ func stallLog(t *testing.T, a *lab.Agent) *os.File {
 	if !errors.Is(err, unix.EAGAIN) {
 		t.Fatal(err)
 	}
+
 	reader := os.NewFile(uintptr(fd), path)
 	t.Cleanup(func() { reader.Close() })
 	a.Start()
@@ -97,12 +99,14 @@ func TestAilingHosts(t *testing.T) {
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": devices[name].Path}, "name": name, "hold": "2m", "max_stale": "2m", "history": "64kB", "keep_history": true})
 		attachments = append(attachments, lab.Settings{"device": name, "pty": filepath.Join(links, name)})
 	}
+
 	owner := lab.StartAgent(t, network.Host("owner"), "owner", secret, lab.Settings{"devices": lab.Settings{"rules": rules}})
 	ownerLog := stallLog(t, owner)
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{
 		"cluster": lab.Settings{"join": []string{owner.Host().Addr.String() + ":51821"}}, "attachments": attachments[:3],
 	})
 	stallLog(t, consumer)
+
 	open := func(name string) *os.File {
 		consumer.WaitDevice(name)
 		link := filepath.Join(links, name)
@@ -119,6 +123,7 @@ func TestAilingHosts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	lock := open("lock")
 
 	disks := map[*lab.Agent]stalledDisk{owner: stallDisk(t, owner), consumer: stallDisk(t, consumer)}
@@ -176,6 +181,7 @@ func TestAilingOverlayRoot(t *testing.T) {
 		pi.WaitDevice("meter")
 		awaitCodeCount(t, pi.Client(), problem.NoteStateOutdated, notes)
 	}
+
 	boot("cp -a state lower", 0)
 	boot("rm -r state; cp -a lower state", 1)
 	boot("true", 0)

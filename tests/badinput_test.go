@@ -35,6 +35,7 @@ func newDisk(t *testing.T, kilobytes int) disk {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// The shell keeps the namespace until its standard input ends.
 	holder := exec.Command("unshare", "--mount", "--propagation", "private", "sh", "-c",
 		fmt.Sprintf("mount -t tmpfs -o size=%dk none %s && echo mounted && exec cat", kilobytes, dir))
@@ -46,6 +47,7 @@ func newDisk(t *testing.T, kilobytes int) disk {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := holder.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -54,6 +56,7 @@ func newDisk(t *testing.T, kilobytes int) disk {
 		_ = holder.Wait()
 		_ = os.RemoveAll(dir)
 	})
+
 	if _, err := io.ReadFull(stdout, make([]byte, len("mounted"))); err != nil {
 		lab.Skip(t, "may not mount a tmpfs here")
 	}
@@ -100,6 +103,7 @@ func newSolo(t *testing.T, prefix []string, more lab.Settings) *soloAgent {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+
 	a := &soloAgent{dir: dir, config: filepath.Join(dir, "serialspan.yaml"), prefix: prefix}
 	socket := filepath.Join(dir, "agent.sock")
 	text := agentConfig(t, "solo", lab.Settings{
@@ -265,6 +269,7 @@ func TestReadOnlyDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.stop(t)
+
 	disk.run(t, "mount", "-o", "remount,ro", disk.dir)
 	a.start(t)
 	a.wantProblem(t, "state directory", "epoch", "read-only file system")
@@ -293,10 +298,12 @@ func (a *soloAgent) wantEnd(t *testing.T, words ...string) {
 		<-a.gone
 		t.Fatalf("the agent is still running, want it to exit with an error containing %q", words)
 	}
+
 	var exit *exec.ExitError
 	if !errors.As(a.err, &exit) || exit.ExitCode() < 1 {
 		t.Errorf("the agent exited with %v, want a non-zero exit status", a.err)
 	}
+
 	text := strings.TrimSpace(a.output.String())
 	last := text[strings.LastIndexByte(text, '\n')+1:]
 	if t.Log(last); !hasAll(last, words) || strings.Contains(text, "goroutine ") {
@@ -313,6 +320,7 @@ func TestCannotStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, test := range []struct {
 		name  string
 		more  lab.Settings
@@ -330,6 +338,7 @@ func TestCannotStart(t *testing.T) {
 			a.wantEnd(t, test.words...)
 		})
 	}
+
 	if _, err := running.Status(t.Context()); err != nil {
 		t.Errorf("status of the first agent: %v", err)
 	}
@@ -367,6 +376,7 @@ func TestNoDescriptors(t *testing.T) {
 	a.start(t)
 	waitDeviceState(t, a.Client, "solo-stick", client.DeviceAvailable)
 	waitDeviceState(t, a.Client, "solo-more", client.DeviceAvailable)
+
 	link, other := filepath.Join(a.dir, "stick"), filepath.Join(a.dir, "more")
 	if _, err := a.Attach(t.Context(), client.AttachmentSpec{Device: "solo-stick", PTY: client.File{Link: link}}); err != nil {
 		t.Fatal(err)
@@ -376,6 +386,7 @@ func TestNoDescriptors(t *testing.T) {
 
 	held := a.exhaust(t, limit)
 	lab.Exchange(t, app, device, 4<<10) // an open session needs no new descriptors
+
 	// Free one descriptor, which is enough for a control connection but not for a PTY.
 	_ = held[0].Close()
 	var refused *client.Error
@@ -403,11 +414,13 @@ func TestNoDescriptors(t *testing.T) {
 			return err
 		})
 	}
+
 	a.waitAttachment(t, other, client.AttachmentReady, "")
 	second := lab.OpenTTY(t, other)
 	a.waitAttachment(t, other, client.AttachmentConnected, "")
 	lab.Exchange(t, second, more, 4<<10)
 	lab.Exchange(t, app, device, 4<<10)
+
 	// A state file write may have failed in the meantime. It is reported as a problem until the agent retries.
 	wait.For(t, "no problem", func() error {
 		problems, err := a.problems(t)
@@ -466,6 +479,7 @@ func TestReplayAndOversize(t *testing.T) {
 	edge := lab.StartAgent(t, edgeHost, "edge", secret, lab.Settings{
 		"mesh": lab.Settings{"lan": false}, "devices": lab.Device("garage-stick", device.Path),
 	})
+
 	stranger := listenUDP(t, network.Host("stranger"), meshPort)
 	joiner := lab.StartAgent(t, network.Host("joiner"), "joiner", secret, lab.Settings{
 		"mesh": lab.Settings{"lan": false}, "cluster": lab.Settings{"join": []string{network.Host("stranger").Addr.String()}},
@@ -506,6 +520,7 @@ func TestReplayAndOversize(t *testing.T) {
 	if grown := residentMemory(t, edge) - memoryBefore; grown > 4<<20 {
 		t.Errorf("memory grew by %d bytes, want at most 4 MiB", grown)
 	}
+
 	consumer := lab.StartAgent(t, network.Host("joiner"), "consumer", secret, lab.Settings{
 		"cluster": lab.Settings{"join": []string{edgeHost.Addr.String()}},
 	})

@@ -24,6 +24,7 @@ func TestBusNumbersSwapAtBoot(t *testing.T) {
 		sysfs.PlugInto(boiler, "onboard", boilerPort)
 		sysfs.PlugInto(pump, "card", pumpPort)
 	}
+
 	boot("1-1", "2-1")
 	shed := lab.StartAgent(t, host, "shed", lab.NewSecret(t), nil)
 	shed.WaitControl()
@@ -39,6 +40,7 @@ func TestBusNumbersSwapAtBoot(t *testing.T) {
 	if out, err := shed.RunWithSysfs("import", ser2net); err != nil || !strings.Contains(out, `port: "1-1"`) {
 		t.Errorf("import must match the boiler at 1-1: %v\n%s", err, out)
 	}
+
 	shed.Start()
 	shed.WaitDevice("boiler")
 	ports, err := shed.Client().Ports(t.Context())
@@ -63,6 +65,7 @@ func TestRenumberedBusAndDetachedDriver(t *testing.T) {
 		"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"port": "1-2"}, "name": "furnace"}}},
 	})
 	waitDeviceState(t, edge.Client, "furnace", client.DeviceAvailable)
+
 	write := func(file, text string) {
 		t.Helper()
 		if err := v.WriteFile("/sys/bus/"+file, []byte(text), 0o200); err != nil {
@@ -73,6 +76,7 @@ func TestRenumberedBusAndDetachedDriver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	write("pci/drivers/xhci_hcd/unbind", string(controller))
 	write("platform/drivers/vhci_hcd/unbind", "vhci_hcd.0")
 	waitDeviceState(t, edge.Client, "furnace", client.DeviceAway)

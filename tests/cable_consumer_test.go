@@ -80,6 +80,7 @@ func (c *cableHost) start() (net.Conn, func() error) {
 	case cable.Go:
 		args = append(args, "go", c.Socket(), cableDevice)
 	}
+
 	ctx, kill := context.WithCancel(context.Background())
 	cmd := c.Host().Command(ctx, args[0], args[1:]...)
 	var output bytes.Buffer
@@ -87,6 +88,7 @@ func (c *cableHost) start() (net.Conn, func() error) {
 	if err := cmd.Start(); err != nil {
 		c.t.Fatal(err)
 	}
+
 	ended := sync.OnceValue(func() error {
 		defer time.AfterFunc(wait.Limit, kill).Stop()
 		return cmd.Wait()
@@ -97,6 +99,7 @@ func (c *cableHost) start() (net.Conn, func() error) {
 			c.t.Logf("the program printed:\n%s", &output)
 		}
 	})
+
 	var conn net.Conn
 	wait.For(c.t, "the program", func() (err error) {
 		conn, err = net.Dial("unix", socket)

@@ -74,6 +74,7 @@ func startCableOwner(t *testing.T, kit *cableKit, way cable.Way, h cable.History
 		}
 	}
 	l.plug()
+
 	rule := lab.Settings{"match": lab.Settings{"path": l.path}, "name": cableDevice, "line": cable.FirstLine().String(), "hold": "5m"}
 	if h.Has("blackout") {
 		rule["hold"] = "8s"

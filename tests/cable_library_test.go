@@ -17,12 +17,14 @@ func TestCableGoLibrary(t *testing.T) {
 	kit := newCableKit(t)
 	kit.device = func(e lab.UARTEvent) []byte { return []byte(e.Bytes) }
 	l, host := newCableLab(t, kit, cable.PTY, nil)
+
 	port, err := serial.Open(host.link(), &serial.Mode{BaudRate: 115200})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer port.Close()
 	_ = port.SetReadTimeout(wait.Limit) // fails only for an invalid timeout
+
 	echo := func(when string) {
 		t.Helper()
 		got := make([]byte, 1)
@@ -34,6 +36,7 @@ func TestCableGoLibrary(t *testing.T) {
 			t.Fatalf("echo after %s = %q, %v; want %q", when, got, err, when[:1])
 		}
 	}
+
 	echo("start")
 	for _, verb := range []string{"restart", "kill"} {
 		l.restart(cable.Step{Verb: verb, Argument: "consumer"})

@@ -72,6 +72,7 @@ func (p *cablePlayer) play(b cable.Burst) {
 	mayFail := b[0].Verb == "open" && p.model.MayFailToOpen()
 	want, isSent := p.model.Do(b)
 	p.played, p.pending = append(p.played, b), nil
+
 	switch first := b[0]; {
 	case first.Verb == "start":
 		p.conn, p.wait = p.rig.start()
@@ -79,6 +80,7 @@ func (p *cablePlayer) play(b cable.Burst) {
 	case !first.IsCall():
 		p.rig.disturb(first, p)
 	}
+
 	if mayFail {
 		wait.For(p.t, "an open that works", func() error {
 			if results, err := p.ask("open"); err != nil || results[0] != cable.OK {
@@ -96,6 +98,7 @@ func (p *cablePlayer) play(b cable.Burst) {
 			p.t.Fatalf("%q returned when the UART had seen only %v", b, answer.seen)
 		}
 	}
+
 	if p.conn != nil && !p.model.IsRunning() {
 		if err := p.wait(); err != nil {
 			p.t.Fatalf("wait for the program to exit: %v", err)
@@ -149,6 +152,7 @@ func (p *cablePlayer) pause() {
 		case !want.IsZero() && inForce != want:
 			return fmt.Errorf("the UART has %v, want %v", inForce, want)
 		}
+
 		if err := p.checkView(); err != nil {
 			return err
 		}

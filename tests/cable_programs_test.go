@@ -61,8 +61,10 @@ func TestCableDigitemp(t *testing.T) {
 			return nil
 		})
 	}
+
 	control := lab.NewUART(t, 0, new(oneWireBus).answer)
 	found(lab.RunWithUARTs(t, nil, []*lab.UART{control}, "digitemp_DS9097", "-w", "-s", control.Path))
+
 	kit := newCableKit(t)
 	kit.device = new(oneWireBus).answer
 	_, host := newCableLab(t, kit, cable.PTY, nil)
@@ -101,12 +103,14 @@ func awaitGpsdFix(t *testing.T, host *lab.Host, receiver *lab.UART) {
 			return err
 		})
 	})
+
 	var reader sync.WaitGroup
 	defer reader.Wait()
 	defer conn.Close()
 	fmt.Fprintln(conn, `?WATCH={"enable":true,"json":true}`)
 	reports := &lab.Process{}
 	reader.Go(func() { _, _ = bufio.NewReader(conn).WriteTo(reports) })
+
 	second := 0
 	wait.For(t, "a position from gpsd on "+host.Name, wait.Every(200*time.Millisecond, func() error {
 		second++

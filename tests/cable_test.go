@@ -80,6 +80,7 @@ func TestCable(t *testing.T) {
 	}
 	histories := cableHistories(t, count)
 	table, kit := cableTable(t), newCableKit(t)
+
 	var all sync.WaitGroup
 	turns := make(chan struct{}, cableAtOnce)
 	for name, history := range histories {

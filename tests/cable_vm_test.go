@@ -30,6 +30,7 @@ func TestCableOnRealDrivers(t *testing.T) {
 	files["/bin/cable-program"] = cableProgram(t)
 	ser2net := freeTCP(t)
 	v := vm.Start(t, vm.Config{Name: "bench", Memory: 512, Files: files, NICs: []vm.NIC{vm.UserNet("tcp:" + ser2net + "-:2217")}, USBIP: true, Usr: true})
+
 	control := func(name string, kind usbip.Kind, h cable.History) {
 		t.Run("control/"+name, func(t *testing.T) { playCable(t, newCableControl(t, v, kind), nil, h) })
 	}
@@ -42,7 +43,9 @@ func TestCableOnRealDrivers(t *testing.T) {
 	for seed := range seeds.Few(t, 3) {
 		control(fmt.Sprint("SERIALSPAN_SEED=", seed), usbip.CP2102N, cable.GenerateCalls(seed))
 	}
+
 	t.Run("usb", func(t *testing.T) { playCableOnUSB(t, v, secret) })
+
 	t.Run("pyserial/ser2net", func(t *testing.T) {
 		chip := plugChip(t, v, usbip.CP2102N)
 		config := "connection: &one\n  accepter: telnet(rfc2217),tcp,ipv4,0.0.0.0,2217\n  options: {kickolduser: true}\n  connector: serialdev(nouucplock),/dev/ttyUSB0,9600n81,local\n"
@@ -54,6 +57,7 @@ func TestCableOnRealDrivers(t *testing.T) {
 			_ = server.Signal(unix.SIGKILL)
 			_, _ = server.Wait()
 		}()
+
 		wait.For(t, "ser2net", wait.Every(200*time.Millisecond, func() error {
 			sockets, err := v.Run("cat", "/proc/net/tcp")
 			if err == nil && !strings.Contains(sockets, ":08A9 ") {
@@ -64,6 +68,7 @@ func TestCableOnRealDrivers(t *testing.T) {
 		}))
 		checkPyserialRates(t, chip, ser2net)
 	})
+
 	t.Run("pyserial/SerialSpan", func(t *testing.T) {
 		chip := plugChip(t, v, usbip.CP2102N)
 		consumer, join := startConsumer(t, secret)
@@ -74,6 +79,7 @@ func TestCableOnRealDrivers(t *testing.T) {
 		})
 		defer owner.stop(t)
 		waitDeviceState(t, consumer.Client(), cableDevice, client.DeviceAvailable)
+
 		address := freeTCP(t)
 		consumer.MustRun("attach", cableDevice, "--rfc2217", address)
 		checkPyserialRates(t, chip, address)
@@ -167,12 +173,14 @@ func startInGuest(t *testing.T, v *vm.VM, path string) (net.Conn, func() error) 
 		_ = p.Signal(unix.SIGKILL) // it may have ended
 		_ = ended()
 	})
+
 	wait.For(t, "the program", func() error {
 		if stdout, stderr := p.Output(); stdout == "" {
 			return errors.New("it does not listen: " + stderr)
 		}
 		return nil
 	})
+
 	conn, err := net.Dial("unix", v.Forward(socket))
 	if err != nil {
 		t.Fatal(err)
@@ -197,6 +205,7 @@ func (c *cableControl) far() (seen cable.Trace, inForce line.Settings, isBreakin
 	var buf [256]byte
 	n, _ := c.chip.Read(buf[:])
 	c.heard = append(c.heard, buf[:n]...)
+
 	var now usbip.Change
 	next := uint64(0)
 	for _, change := range append(c.chip.History(), usbip.Change{After: 1 << 62}) {

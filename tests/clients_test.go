@@ -60,6 +60,7 @@ func installModules(ctx context.Context, folder, prepare, dir string) error {
 			return err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	// Skip the only install script, which looks for a compiler. Its package ships a prebuilt Linux binding.
@@ -74,6 +75,7 @@ func installModules(ctx context.Context, folder, prepare, dir string) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("npm ci: %w\n%s", err, out)
 	}
+
 	if prepare == "" {
 		return nil
 	}

@@ -62,6 +62,7 @@ func startClocked(t *testing.T, host *lab.Host, name, secretFile string, offset 
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+
 	socket, config := filepath.Join(dir, "agent.sock"), filepath.Join(dir, "serialspan.yaml")
 	a := &clockedAgent{name: name, dir: dir, config: config, host: host}
 	text := agentConfig(t, name, lab.Settings{
@@ -73,6 +74,7 @@ func startClocked(t *testing.T, host *lab.Host, name, secretFile string, offset 
 	if err := os.WriteFile(config, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	a.Client = client.New(client.Config{Socket: socket})
 	a.start(t, offset)
 	a.ready(t)
@@ -104,6 +106,7 @@ func (a *clockedAgent) start(t *testing.T, offset time.Duration) {
 	cmd := exec.Command(lab.Program(t), "agent", "--config", a.config)
 	output := &lab.Buffer{}
 	cmd.Stdout, cmd.Stderr = output, output
+
 	err := on(a.host, func() (err error) {
 		a.Process, err = clock.Start(cmd, offset)
 		return err
@@ -114,6 +117,7 @@ func (a *clockedAgent) start(t *testing.T, offset time.Duration) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	a.cmd = cmd
 	t.Cleanup(func() {
 		if text := output.String(); t.Failed() {
@@ -145,6 +149,7 @@ func TestClocks(t *testing.T) {
 		host = lab.NewNetwork(t, "house").Host("house")
 		seen = watchWireGuard(t, host)
 	}
+
 	until := func(y int) time.Duration {
 		return time.Until(time.Date(y, 1, 1, 0, 0, 0, 0, time.UTC)).Truncate(time.Second)
 	}
@@ -165,6 +170,7 @@ func TestClocks(t *testing.T) {
 	for _, a := range []*clockedAgent{third, edge, consumer} {
 		waitAlive(t, a, 3)
 	}
+
 	link := filepath.Join(consumer.dir, "stick")
 	if _, err := consumer.Attach(t.Context(), client.AttachmentSpec{Device: "garage-stick", PTY: client.File{Link: link}}); err != nil {
 		t.Fatal(err)
@@ -185,8 +191,10 @@ func TestClocks(t *testing.T) {
 			t.Errorf("session ID after the clock jump = %s, want %s", now, session)
 		}
 	}
+
 	t.Run("edge forward 10 years", func(t *testing.T) { step(t, edge, in2016+10*year) })
 	t.Run("consumer forward 10 years", func(t *testing.T) { step(t, consumer, in2100+10*year) })
+
 	// WireGuard rejects a handshake whose timestamp is older than the last one from the same key. A jump back
 	// therefore only affects an agent that has initiated a handshake before. Both must have done so, or the other
 	// one could initiate all handshakes and hide the problem.
@@ -199,6 +207,7 @@ func TestClocks(t *testing.T) {
 		session = sessionOf(t, consumer.Client, "garage-stick").ID
 		talk(t, app, device, 0)
 	}
+
 	back := t.Run("both back 20 years, the next 10 s", func(t *testing.T) {
 		lab.NeedRoot(t)
 		makeBothInitiate(t, host, edge, consumer, seen)
@@ -209,6 +218,7 @@ func TestClocks(t *testing.T) {
 		}
 		step(t, edge, in2016-10*year)
 	})
+
 	t.Run("both back 20 years, the next handshake", func(t *testing.T) {
 		lab.NeedRoot(t)
 		if !back {
@@ -251,6 +261,7 @@ func makeBothInitiate(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wi
 	if seen.count(messageInitiation, smaller, larger) == 0 {
 		t.Fatal("the smaller NodeID has initiated no handshake")
 	}
+
 	hear := deafen(t, host, smaller, larger, messageInitiation, messageData)
 	// Time out before WireGuard's regular rekey after two minutes.
 	took := wait.Within(t, "the larger NodeID to initiate a handshake", 40*time.Second, func() error {
@@ -294,6 +305,7 @@ func deafen(t *testing.T, host *lab.Host, from, to *clockedAgent, kinds ...uint3
 			t.Fatalf("nft: %v\n%s", err, out)
 		}
 	}
+
 	table := fmt.Sprintf("inet deaf%d", to.port())
 	script := "table " + table + " {\nchain input {\ntype filter hook input priority 0\n"
 	for _, kind := range kinds {
@@ -357,6 +369,7 @@ func watchWireGuard(t *testing.T, host *lab.Host) *wireguard {
 	if err != nil {
 		t.Fatalf("watch the loopback: %v", err)
 	}
+
 	w := &wireguard{seen: map[wireguardMessage]int{}}
 	var reading sync.WaitGroup
 	reading.Go(func() {

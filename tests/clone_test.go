@@ -25,6 +25,7 @@ func TestClonedDisk(t *testing.T) {
 	join := lab.Settings{"join": []string{network.Host("server").Addr.String()}}
 	laptop := lab.StartAgent(t, network.Host("laptop"), "laptop", secret, lab.Settings{"cluster": join})
 	shed := lab.StartAgent(t, network.Host("shed"), "shed", secret, lab.Settings{"cluster": join, "devices": lab.Device("lock", radio.Path)})
+
 	server.WaitDevice("lock")
 	laptop.WaitDevice("lock")
 	link := filepath.Join(server.Dir, "lock")
@@ -37,6 +38,7 @@ func TestClonedDisk(t *testing.T) {
 		t.Fatalf("copy the disk: %v: %s", err, out)
 	}
 	clone := lab.StartAgent(t, network.Host("copy"), "shed", secret, lab.Settings{"cluster": join, "node": lab.Settings{"state_dir": disk}})
+
 	says := func(a *lab.Agent, text string) {
 		t.Helper()
 		wait.For(t, fmt.Sprintf("status on %s to say %q", a.Name, text), func() error {

@@ -53,10 +53,12 @@ func TestContainers(t *testing.T) {
 	if err := os.Chmod(stick.Path, 0o660); err != nil {
 		t.Fatal(err)
 	}
+
 	host := lab.NewNetwork(t, "nas").Host("nas")
 	m := debian.Start(t, host, map[string]string{"/dev/ttyS9": stick.Path})
 	image := loadImage(t, m)
 	secret := strings.TrimSpace(m.MustRun("docker", "run", "--rm", "--network=none", image, "secret", "new"))
+
 	compose, err := os.ReadFile(filepath.Join(lab.Root(t), "deploy", "container", "compose.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -71,6 +73,7 @@ func TestContainers(t *testing.T) {
 			t.Log(out)
 		}
 	})
+
 	began := time.Now()
 	up()
 	wait.For(t, "the device", func() error {
@@ -88,6 +91,7 @@ func TestContainers(t *testing.T) {
 		}
 		return nil
 	})
+
 	s := &restarted{t: t, device: stick, app: app, stop: make(chan struct{})}
 	there, back := s.traffic()
 	for _, step := range []struct {
@@ -102,6 +106,7 @@ func TestContainers(t *testing.T) {
 	} {
 		t.Logf("%s of the agent's container: %v without data", step.what, s.restart(step.do))
 	}
+
 	s.finish()
 	for _, f := range []*numbers{there, back} {
 		t.Logf("%s: %s", f.way, f)
@@ -118,6 +123,7 @@ func TestContainers(t *testing.T) {
 			t.Errorf("%s: %s, want none torn", f.way, f)
 		}
 	}
+
 	_ = stick.SetDeadline(time.Time{})
 	testHomeAssistant(t, host, m, stick, secret)
 }
@@ -131,6 +137,7 @@ func loadImage(t *testing.T, m *debian.Machine) string {
 	}
 	m.Write("/etc/docker/daemon.json", `{"bridge": "none", "iptables": false, "ip6tables": false}`)
 	m.MustRun("systemctl", "start", "docker")
+
 	found, err := filepath.Glob(filepath.Join(releaseHere(t, ""), "*_image.tar"))
 	if err != nil || len(found) != 1 {
 		t.Fatalf("image archives = %v, %v; want one", found, err)
@@ -156,6 +163,7 @@ func startPipes(t *testing.T, cmd *exec.Cmd) application {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var said strings.Builder
 	cmd.Stderr, cmd.WaitDelay = &said, time.Second // a process in the container may outlive cmd and keep the pipes open
 	if err := cmd.Start(); err != nil {

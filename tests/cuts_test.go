@@ -38,6 +38,7 @@ func TestCuts(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	device := lab.NewTTY(t)
 	c := newThreeHosts(t, "garage-stick", device.Path)
+
 	link := c.attachPTY(t, "garage-stick")
 	pts, err := os.Readlink(link)
 	if err != nil {
@@ -103,6 +104,7 @@ func startTransfer(t *testing.T, app, device lab.End, there, back *lab.Stream) *
 			t.Fatalf("set deadline: %v", err)
 		}
 	}
+
 	for i, ends := range [][2]lab.End{{app, device}, {device, app}} {
 		released := make(chan struct{}, cuts+1)
 		x.released = append(x.released, released)
@@ -116,6 +118,7 @@ func startTransfer(t *testing.T, app, device lab.End, there, back *lab.Stream) *
 		x.stop()
 		x.all.Wait()
 	})
+
 	x.release()
 	return x
 }
@@ -202,6 +205,7 @@ func reportResumes(t *testing.T, cuts []mended, resumed int, streams ...*lab.Str
 			}
 		}
 	}
+
 	median := quantile(waits, 0.5)
 	t.Logf("%d cuts, %d of %d directions had stalled, %d resumes; from the end of the cut to the first byte: median %v, p99 %v, worst %v",
 		len(cuts), len(waits), len(cuts)*len(streams), resumed, median, quantile(waits, 0.99), slices.Max(waits).Round(time.Microsecond))

@@ -35,6 +35,7 @@ func TestDamagedIdentityOnFullDisk(t *testing.T) {
 	if after, err := a.Status(t.Context()); err != nil || after.ID != before.ID {
 		t.Errorf("identity after the restart = %v, %v; want %v", after.ID, err, before.ID)
 	}
+
 	disk.free(t)
 	// The manual promises a retry every 10 s.
 	wait.Within(t, "all files to be written", 30*time.Second, func() error {

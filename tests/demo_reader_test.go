@@ -78,6 +78,7 @@ func startDemo(t *testing.T, flags ...string) *runningDemo {
 	if d.output, err = d.cmd.StdoutPipe(); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := d.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -97,6 +98,7 @@ func (d *runningDemo) waitForReadings(t *testing.T) {
 	if len(sockets) != 1 {
 		t.Fatalf("the consumer's sockets are %q, want one", sockets)
 	}
+
 	consumer := client.New(client.Config{Socket: sockets[0]})
 	received := func() (bytes uint64) {
 		attachments, err := consumer.Attachments(t.Context())
@@ -108,6 +110,7 @@ func (d *runningDemo) waitForReadings(t *testing.T) {
 		}
 		return bytes
 	}
+
 	want := received() + 20*uint64(len("reading 10: 400 W\r\n"))
 	wait.For(t, "more readings", func() error {
 		if have := received(); have < want {

@@ -54,12 +54,14 @@ func demoOnce(t *testing.T) time.Duration {
 	}
 	cmd.Dir = temp
 	cmd.Env = []string{"PATH=/usr/bin:/bin", "TMPDIR=" + temp, "HOME=" + temp}
+
 	start := time.Now()
 	out, err := cmd.CombinedOutput()
 	took := time.Since(start)
 	if err != nil {
 		t.Fatalf("serialspan demo --once: %v\n%s", err, out)
 	}
+
 	for _, pattern := range []string{
 		`(?m)^round trip through the PTY: .*\d+\.\d+ ms`,
 		`(?m)^round trip through the TCP( port)?: .*\d+\.\d+ ms`,
@@ -69,6 +71,7 @@ func demoOnce(t *testing.T) time.Duration {
 			t.Errorf("output does not match %s:\n%s", pattern, out)
 		}
 	}
+
 	left, err := filepath.Glob(filepath.Join(temp, "serialspan-demo-*"))
 	if err != nil || len(left) > 0 {
 		t.Errorf("files left by the demo = %v, %v; want none", left, err)
@@ -94,6 +97,7 @@ func TestDemoOutage(t *testing.T) {
 	if steps[2][1] != "direct" {
 		t.Fatalf("path in step 3 = %q, want direct:\n%s", steps[2][1], out)
 	}
+
 	// A busy machine may deliver the last reading before the cut late, which shortens the pause.
 	if pause, _ := time.ParseDuration(steps[2][2] + "s"); pause < 2*time.Second {
 		t.Errorf("the 3 s cut paused the readings for only %v\n%s", pause, out)
@@ -125,6 +129,7 @@ func TestDemo(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	links := regexp.MustCompile(`(?m)^\s*PTY\s+(\S+)$`)
 	var link string
 	wait.For(t, "the PTY of the demo", func() error {
@@ -135,6 +140,7 @@ func TestDemo(t *testing.T) {
 		link = found[1]
 		return nil
 	})
+
 	app := lab.OpenTTY(t, link)
 	_ = app.SetDeadline(time.Now().Add(wait.Limit))
 	if _, err := app.WriteString("PING 7\n"); err != nil {
@@ -149,6 +155,7 @@ func TestDemo(t *testing.T) {
 		got.Write(buffer[:n])
 	}
 	_ = app.Close()
+
 	socket := filepath.Join(filepath.Dir(link), "agent.sock")
 	wait.For(t, "the meter's history", func() error {
 		out, _ := exec.Command(lab.Program(t), "history", "demo-meter", "--socket", socket).CombinedOutput()
@@ -157,12 +164,14 @@ func TestDemo(t *testing.T) {
 		}
 		return nil
 	})
+
 	for _, host := range []string{"edge", "cloud", "consumer"} {
 		agent := client.New(client.Config{Socket: filepath.Join(filepath.Dir(link), "..", host, "agent.sock")})
 		if status, err := agent.Status(t.Context()); err != nil || len(status.Problems)+len(status.Notes) > 0 {
 			t.Errorf("%s has the problems %q and the notes %+v, %v; want none", host, status.Problems, status.Notes, err)
 		}
 	}
+
 	if err := cmd.Process.Signal(unix.SIGINT); err != nil {
 		t.Fatal(err)
 	}

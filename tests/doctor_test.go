@@ -28,6 +28,7 @@ func doctorOn(t *testing.T, a *lab.Agent, about *regexp.Regexp) (wrong, hints []
 	if badJSON := json.Unmarshal([]byte(out), &answer); badJSON != nil {
 		t.Fatalf("doctor on %s: %v, %v", a.Name, err, badJSON)
 	}
+
 	for _, f := range answer.Findings {
 		switch {
 		case !about.MatchString(f.What):
@@ -37,6 +38,7 @@ func doctorOn(t *testing.T, a *lab.Agent, about *regexp.Regexp) (wrong, hints []
 			wrong = append(wrong, f)
 		}
 	}
+
 	if len(wrong) > 0 && err == nil {
 		t.Errorf("doctor on %s exited with status 0, want a failure for the problems %+v", a.Name, wrong)
 	}
@@ -77,6 +79,7 @@ func TestDoctorPacketSize(t *testing.T) {
 			return errors.Join(err, errors.New("there is none"))
 		})
 	}
+
 	if wrong, hints := doctorOn(t, cloud, sizes); len(wrong)+len(hints) > 0 {
 		t.Errorf("doctor on a healthy path reported problems %+v and hints %+v, want none", wrong, hints)
 	}

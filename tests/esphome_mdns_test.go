@@ -20,6 +20,7 @@ func TestMDNSPortTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
+
 	agent := lab.StartAgent(t, host, "server", lab.NewSecret(t), lab.Settings{
 		"devices": lab.Device("stick", lab.NewTTY(t).Path), "esphome": lab.Settings{"devices": []string{"stick"}},
 	})

@@ -47,6 +47,7 @@ func TestESPHomeMesh(t *testing.T) {
 		"cluster": join, "devices": devices(unknownRule), "esphome": lab.Settings{"devices": names},
 		"attachments": []lab.Settings{{"device": "garage-zigbee", "tcp": ":6638", "expose": true}}, // for Zigbee2MQTT
 	})
+
 	var answer client.ESPHomeAnswer
 	wait.For(t, "all devices to be announced", func() (err error) {
 		if answer, err = server.Client().ESPHome(t.Context()); err != nil {
@@ -61,6 +62,7 @@ func TestESPHomeMesh(t *testing.T) {
 	})
 	t.Logf("serialspan esphome\n%s", server.MustRun("esphome"))
 	t.Logf("serialspan esphome --json\n%s", server.MustRun("esphome", "--json"))
+
 	announced := map[string][]string{}
 	for i, d := range answer.Devices {
 		if d.Device != names[i] || d.Port != uint16(6060+i) || d.Network != map[string]string{"garage-zwave": "c0ffee01"}[d.Device] {
@@ -92,6 +94,7 @@ func TestESPHomeMesh(t *testing.T) {
 	if err = errors.Join(err, json.Unmarshal(out, &seen)); err != nil {
 		t.Fatalf("run esphome.cjs: %v\n%s\n%s", err, out, &stderr)
 	}
+
 	if seen.Data != "ping" {
 		t.Errorf("the client read %q, want ping", seen.Data)
 	}

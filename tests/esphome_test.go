@@ -27,6 +27,7 @@ func TestESPHome(t *testing.T) {
 	}
 	stick := startStick(t, c.network.Host("edge"), modules, 5555)
 	c.start(t, "garage-zwave", stick.Path)
+
 	first := waitOffered(t, c.consumer)
 	if !strings.HasPrefix(first.URL, fmt.Sprintf("esphome://%s:6060?key=", c.consumer.Host().Addr)) {
 		t.Errorf("offered URL = %s, want the consumer's address, port 6060 and a key", first.URL)
@@ -48,6 +49,7 @@ func TestESPHome(t *testing.T) {
 	if status := second.MustRun("status"); !strings.Contains(status, "consumer offers it") {
 		t.Errorf("status does not mention that the consumer offers the device:\n%s", status)
 	}
+
 	c.consumer.Stop()
 	heard.wait(t, "_esphomelib._tcp.local PTR 0 "+first.Host)
 	next := waitOffered(t, second)

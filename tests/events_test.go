@@ -21,6 +21,7 @@ func TestEventsOutliveAKill(t *testing.T) {
 	devices["rules"].([]lab.Settings)[0]["hold"] = "3s"
 	shed := lab.StartAgent(t, network.Host("shed"), "shed", secret, lab.Settings{"devices": devices})
 	desk := lab.StartAgent(t, network.Host("desk"), "desk", secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("shed").Addr.String()}}})
+
 	desk.WaitDevice("lock")
 	link := filepath.Join(desk.Dir, "lock")
 	desk.MustRun("attach", "lock", "--pty", link)
@@ -48,10 +49,12 @@ func TestEventsOutliveAKill(t *testing.T) {
 		}
 		t.Cleanup(func() { port.Close() })
 	}
+
 	take()
 	wantStory("shed  lock: desk (port of user 0) took the device from desk (pty)", "desk  lock: the program at "+link+" was hung up after")
 	take()
 	wantStory("desk  lock: a program of user 0 was hung up after", "the device was taken by desk (port of user 0)")
+
 	// Events are saved asynchronously, so wait until they are on disk.
 	for agent, text := range map[*lab.Agent]string{shed: "took the device from desk (port", desk: "a program of user 0 was hung up"} {
 		wait.For(t, "the write", func() error {
@@ -61,6 +64,7 @@ func TestEventsOutliveAKill(t *testing.T) {
 			return nil
 		})
 	}
+
 	for _, agent := range []*lab.Agent{shed, desk} {
 		agent.Kill()
 		agent.Start()
@@ -68,6 +72,7 @@ func TestEventsOutliveAKill(t *testing.T) {
 	}
 	wantStory("the agent on shed crashed or was killed", "the agent on desk crashed or was killed")
 	t.Log(desk.MustRun("events", "lock"))
+
 	if out := desk.MustRun("events", "lock", "--since", "1ns", "--json"); strings.Contains(out, "hangup") {
 		t.Errorf("events --since 1ns still lists old events:\n%s", out)
 	}

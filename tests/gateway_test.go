@@ -60,6 +60,7 @@ func TestZWaveBehindGateway(t *testing.T) {
 	box := network.Host("gateway")
 	stick := startStick(t, box, modules, 5555)
 	kill := startGateway(t, box, "tcp,23", stick.Path, 2)
+
 	rule := lab.Settings{"connect": fmt.Sprintf("tcp://%s:23", box.Addr), "name": "zwave", "kind": "zwave", "hold": "2m"}
 	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": []lab.Settings{rule}}})
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{edge.Host().Addr.String()}}})
@@ -81,6 +82,7 @@ func TestZWaveBehindGateway(t *testing.T) {
 		})
 	}
 	write(50)
+
 	before := sessionOf(t, consumer.Client(), "zwave")
 	waitGap := func(what string) {
 		wait.For(t, what, func() error {
@@ -103,6 +105,7 @@ func TestZWaveBehindGateway(t *testing.T) {
 	if after := sessionOf(t, consumer.Client(), "zwave"); after.ID != before.ID {
 		t.Errorf("the session changed from %+v to %+v", before, after)
 	}
+
 	driver.stop(t)
 	if got := driverResult(t, driver.output.String()); got.InterviewStage != "Complete" || got.Writes != written {
 		t.Errorf("the driver says %+v; want a complete interview and %d writes", got, written)
@@ -134,17 +137,20 @@ func TestGatewayByCommand(t *testing.T) {
 	if devices, err := edge.Client().Devices(t.Context()); len(devices) > 0 || err != nil {
 		t.Errorf("devices before publish = %+v, %v; want none", devices, err)
 	}
+
 	edge.MustRun("publish", address, "--name", "boiler", "--line", "9600n82")
 	edge.Kill()
 	edge.Start()
 	edge.WaitControl()
 	edge.WaitDevice("boiler")
 	old.WaitDevice("boiler")
+
 	link := filepath.Join(old.Dir, "boiler")
 	old.MustRun("attach", "boiler", "--pty", link, "--line", "19200n82")
 	app := lab.OpenTTY(t, link)
 	old.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, tty, 64<<10)
+
 	far, err := os.OpenFile(tty.Path, os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -176,12 +182,14 @@ func TestConsoleSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	agent.MustRun("publish", "unix:"+path, "--name", "vm")
 	vm, err := listener.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer vm.Close()
+
 	link := filepath.Join(agent.Dir, "vm")
 	agent.MustRun("attach", "vm", "--pty", link)
 	app := lab.OpenTTY(t, link)
@@ -199,6 +207,7 @@ func TestConsoleSocket(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
+
 		_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 		_, _ = io.WriteString(conn, breakOn)
 		readUntilText(t, conn, on)
@@ -206,6 +215,7 @@ func TestConsoleSocket(t *testing.T) {
 			readUntilText(t, conn, off)
 			continue
 		}
+
 		_, _ = io.WriteString(conn, "behind the break")
 		_ = tty.SetDeadline(time.Now().Add(wait.Limit))
 		readUntilText(t, tty, "behind the break")
@@ -249,6 +259,7 @@ func answerToGroup(t *testing.T, host *lab.Host) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	record := func(name string, body dnsmessage.ResourceBody) dnsmessage.Resource {
 		return dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: dnsmessage.MustNewName(name), Class: dnsmessage.ClassINET, TTL: 120}, Body: body}
 	}
@@ -260,6 +271,7 @@ func answerToGroup(t *testing.T, host *lab.Host) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan struct{})
 	t.Cleanup(func() { _ = conn.Close(); <-ended })
 	go func() {

@@ -31,6 +31,7 @@ func TestGoInstall(t *testing.T) {
 		cmd.Env = append(os.Environ(), "GIT_CONFIG_GLOBAL="+os.DevNull)
 		return must(cmd)
 	}
+
 	settings := strings.Split(must(lab.Go(t, "env", "GOMODCACHE", "GOPROXY")), "\n")
 	program := filepath.Join(home, "serialspan")
 	install := func(query string) (version string) {
@@ -45,6 +46,7 @@ func TestGoInstall(t *testing.T) {
 		must(cmd)
 		return must(exec.Command(program, "version"))
 	}
+
 	git("init", "--quiet")
 	git("add", "--all")
 	git("commit", "--quiet", "--message=change")
@@ -52,6 +54,7 @@ func TestGoInstall(t *testing.T) {
 	if out := install("latest"); !strings.HasPrefix(out, "serialspan version 0.0.0-") || !strings.Contains(out, "-"+commit+" ") {
 		t.Errorf("the installed program says %q, want a version with the commit %s", out, commit)
 	}
+
 	agent := lab.StartAgentBy(t, program, network.Host("shed"), "shed", lab.NewSecretBy(t, program), nil)
 	if nodes := agent.MustRun("nodes"); !strings.Contains(nodes, commit) {
 		t.Errorf("the agent does not name the commit %s:\n%s", commit, nodes)

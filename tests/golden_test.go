@@ -51,6 +51,7 @@ func TestGoldenBytesAreChecked(t *testing.T) {
 			if err := os.CopyFS(filepath.Join(dir, "testdata"), os.DirFS(filepath.Join("..", g.pkg, "testdata"))); err != nil {
 				t.Fatal(err)
 			}
+
 			says := func(want string) {
 				t.Helper()
 				cmd := exec.CommandContext(t.Context(), program, "-test.v", "-test.run=^"+g.test+"$")
@@ -60,6 +61,7 @@ func TestGoldenBytesAreChecked(t *testing.T) {
 				}
 			}
 			says("PASS")
+
 			path := filepath.Join(dir, "testdata", g.file)
 			text, err := os.ReadFile(path)
 			if err != nil {

@@ -28,6 +28,7 @@ func TestGrafana(t *testing.T) {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 		}
 	}
+
 	metrics := metricsOfAgent(t)
 	run(metrics, "check", "metrics")
 	run("", "check", "rules", "alerts.yaml")
@@ -94,6 +95,7 @@ func dashboardPanels(t *testing.T) map[string][]string {
 	if err := json.Unmarshal(text, &dashboard); err != nil {
 		t.Fatal(err)
 	}
+
 	queries := map[string][]string{}
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {

@@ -68,6 +68,7 @@ func TestClientLost(t *testing.T) {
 		}
 		attachments = append(attachments, lab.Settings{"device": name, "tcp": s.address, "expose": true, "busy": busy})
 	}
+
 	agent := lab.StartAgent(t, server, "server", lab.NewSecret(t), lab.Settings{"devices": lab.Settings{"rules": rules}, "attachments": attachments})
 	for name := range sticks {
 		agent.WaitDevice(name)
@@ -82,6 +83,7 @@ func TestClientLost(t *testing.T) {
 		clients[name] = s.dial(from)
 		s.says(clients[name], "hello")
 	}
+
 	// Send enough to fill the buffers of a client that is not reading yet.
 	flood := bytes.Repeat([]byte("0123456789abcdef"), 1<<12)
 	if err := clients["unread"].SetReadBuffer(4096); err != nil {
@@ -101,6 +103,7 @@ func TestClientLost(t *testing.T) {
 	if _, err := io.WriteString(sticks["talking"], "news"); err != nil {
 		t.Fatal(err)
 	}
+
 	sticks["kicked"].says(sticks["kicked"].dial(well), "another")
 	t.Logf("another client has the device after %v", time.Since(began).Round(time.Millisecond))
 	for _, name := range []string{"quiet", "talking"} {

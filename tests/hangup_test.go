@@ -21,6 +21,7 @@ func TestHangup(t *testing.T) {
 	if err := unix.Kill(a.PID, unix.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
+
 	text, err := os.ReadFile(filepath.Join(a.Dir, "serialspan.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -29,6 +30,7 @@ func TestHangup(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(a.Dir, "serialspan.yaml"), text, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	wait.For(t, "the file to be read", func() error {
 		if a.Exited() {
 			t.Fatal("the agent exited after SIGHUP, want it to keep running")

@@ -35,11 +35,13 @@ func TestKeptHistory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	plugged := filepath.Join(t.TempDir(), "stick")
 	if err := os.Symlink(router.Path, plugged); err != nil {
 		t.Fatal(err)
 	}
 	edge := start("edge", []string{status.Listen}, lab.Settings{"match": lab.Settings{"path": plugged}, "name": "router", "history": "64kB", "keep_history": true})
+
 	path, config := filepath.Join(edge.Dir, "state", "history", "router.history"), filepath.Join(edge.Dir, "serialspan.yaml")
 	read := func(path string) []byte {
 		t.Helper()
@@ -78,6 +80,7 @@ func TestKeptHistory(t *testing.T) {
 		}
 		return nil
 	})
+
 	edge.Kill()
 	if err := os.Remove(plugged); err != nil {
 		t.Fatal(err)
@@ -88,6 +91,7 @@ func TestKeptHistory(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 {
 		t.Errorf("stat of the history file = %v, %v; want mode 0600", info, err)
 	}
+
 	report := filepath.Join(edge.Dir, "report.tar.gz")
 	edge.MustRun("bugreport", report, "--config", config)
 	unpacked, err := gzip.NewReader(bytes.NewReader(read(report)))
@@ -120,6 +124,7 @@ func TestKeptHistory(t *testing.T) {
 		}
 		edge.Program = today
 	}
+
 	restartWith(`"keep_history": true,`, "")
 	wantHistory(edge, "^<nil>$")
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {

@@ -59,11 +59,13 @@ func TestHistory(t *testing.T) {
 		}
 	}
 	wait.For(t, "the history", has("line 10"))
+
 	c.consumer.Kill()
 	lab.Pass(t, 2*time.Second)
 	c.consumer.Start()
 	c.consumer.WaitControl()
 	wait.Within(t, "the history to go on after the crash", 20*time.Second, has(`line 60\n`)) // before QUIC's idle timeout
+
 	c.network.CutOff(t, c.consumer.Host(), lab.Drop, 20*time.Second)
 	quiet()
 	talking.Wait()
@@ -80,6 +82,7 @@ func TestHistory(t *testing.T) {
 				t.Errorf("%s: the history shows the write %q, want only set 21 degrees", name, record[2])
 			}
 		}
+
 		var want strings.Builder
 		for i := range lines {
 			fmt.Fprintf(&want, `line %d\n`, i)

@@ -70,12 +70,14 @@ func TestArchAppSchema(t *testing.T) {
 			t.Errorf("the schema of %s has %v, want %v", option, have, want)
 		}
 	}
+
 	for name, kind := range app.Schema {
 		word, _ := kind.(string)
 		if _, ok := app.Options[name]; !ok && !strings.HasSuffix(word, "?") {
 			t.Errorf("option %s has no default", name)
 		}
 	}
+
 	var repository struct{ Name string }
 	text, err := os.ReadFile("../repository.yaml")
 	if err := errors.Join(err, yaml.Unmarshal(text, &repository)); err != nil || repository.Name == "" {
@@ -101,11 +103,13 @@ func testHomeAssistant(t *testing.T, host *lab.Host, m *debian.Machine, stick *l
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m.MustRun("mkdir", "/root/data", "/root/app")
 	m.Write("/root/data/options.json", string(options))
 	m.Copy(filepath.Join(appFolder, "Dockerfile"), "/root/app/Dockerfile")
 	m.Copy(filepath.Join(releaseHere(t, ""), "serialspan_"+newestVersion(t)+"_home-assistant.tar.gz"), "/root/app.tar.gz")
 	m.MustRun("tar", "-C", "/root", "-xf", "/root/app.tar.gz")
+
 	arch := strings.Replace(runtime.GOARCH, "arm64", "aarch64", 1)
 	for _, folder := range []string{"/root/app", "/root/serialspan"} {
 		m.MustRun("env", "DOCKER_BUILDKIT=0", "docker", "build", "--quiet", "--tag=app", "--build-arg=BUILD_ARCH="+arch, folder)
@@ -114,6 +118,7 @@ func testHomeAssistant(t *testing.T, host *lab.Host, m *debian.Machine, stick *l
 			run = append(run, "--env="+key+"="+value)
 		}
 		m.MustRun("docker", append(run, "app")...)
+
 		useApp(t, host, m, stick)
 		shown := strings.ReplaceAll(m.MustRun("docker", "exec", "app", "/serialspan", "config", "show"), `"`, "")
 		for _, want := range []string{"connect: tcp://127.0.0.1:6999", "timeout: 2s", "serial: A1B2C3D4", "line: 9600e71", "assist: zwave", "level: debug", "modbus: 127.0.0.1:5020"} {
@@ -121,6 +126,7 @@ func testHomeAssistant(t *testing.T, host *lab.Host, m *debian.Machine, stick *l
 				t.Errorf("the app of %s lacks %q in\n%s", folder, want, shown)
 			}
 		}
+
 		m.MustRun("docker", "stop", "app")
 		m.MustRun("docker", "rm", "app")
 	}
@@ -132,6 +138,7 @@ func useApp(t *testing.T, host *lab.Host, m *debian.Machine, stick *lab.TTY) {
 		_, err := m.Run("docker", "exec", "app", "/serialspan", "resolve", "shed-zigbee")
 		return err
 	})
+
 	var conn net.Conn
 	err := host.Do(func() (err error) {
 		conn, err = net.Dial("tcp4", "127.0.0.1:6638")
@@ -141,6 +148,7 @@ func useApp(t *testing.T, host *lab.Host, m *debian.Machine, stick *lab.TTY) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	_, _ = conn.SetDeadline(time.Now().Add(wait.Limit)), stick.SetDeadline(time.Now().Add(wait.Limit))
 	for _, way := range []struct {
 		from io.Writer
@@ -215,6 +223,7 @@ func (a labApp) start(changes lab.Settings) (token string, stop func()) {
 	}
 	stop = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 	a.t.Cleanup(stop)
+
 	wait.For(a.t, "the app's web UI", func() error {
 		text, _ := os.ReadFile(log.Name())
 		if !strings.Contains(string(text), "served by HTTP") || a.status("127.0.0.1", "GET http://127.0.0.1:9646/metrics", "") != http.StatusOK {
@@ -237,6 +246,7 @@ func (a labApp) status(from, request, token string) int {
 		})
 		return conn, err
 	}}
+
 	method, url, _ := strings.Cut(request, " ")
 	r, err := http.NewRequestWithContext(a.t.Context(), method, url, nil)
 	if err != nil {
@@ -263,6 +273,7 @@ func TestAppWebUI(t *testing.T) {
 			t.Errorf("%s from %s: status %d, want %d", request, from, have, status)
 		}
 	}
+
 	first, stop := a.start(on)
 	want(http.StatusOK, supervisor, page, "")
 	want(http.StatusForbidden, otherApp, page, "")
@@ -270,11 +281,14 @@ func TestAppWebUI(t *testing.T) {
 	want(http.StatusNoContent, supervisor, signIn, first)
 	want(http.StatusForbidden, otherApp, signIn, first)
 	stop()
+
 	kept, stop := a.start(on)
 	stop()
+
 	none, stop := a.start(nil)
 	want(http.StatusForbidden, supervisor, signIn, first)
 	stop()
+
 	second, _ := a.start(on)
 	want(http.StatusNoContent, supervisor, signIn, second)
 	if kept != first || none != "" || second == first {
@@ -298,6 +312,7 @@ func TestAppOptions(t *testing.T) {
 		}
 		return config
 	}
+
 	old := load(nil)
 	if old.Devices.DefaultAllow != nil || len(old.Cluster.Admins) > 0 || old.HTTP.AdminTokenFile != "" {
 		t.Errorf("the options of 0.4.0 restrict devices or grant rights: %+v", old)
@@ -305,6 +320,7 @@ func TestAppOptions(t *testing.T) {
 	if rules := old.Devices.Rules; len(rules) != 1 || rules[0].Match.Serial != "A1B2C3D4" || rules[0].Line != "9600e71" {
 		t.Errorf("rules from 0.4.0 = %+v, want one with serial A1B2C3D4 and line 9600e71", rules)
 	}
+
 	nodes, both := fmt.Sprintf("shed=%s, nas=%s", identity.NodeID{1}, identity.NodeID{2}), []string{"shed", "nas"}
 	set := load(lab.Settings{"cluster_nodes": nodes, "cluster_admins": "shed, nas", "devices_default_allow": "shed,nas"})
 	if len(set.Cluster.Nodes) != 2 || !slices.Equal(set.Cluster.Admins, both) || !slices.Equal(set.Devices.DefaultAllow, both) {
@@ -319,6 +335,7 @@ func TestAppOptions(t *testing.T) {
 			t.Errorf("want an error that names the %s, have %v: %s", want, err, out)
 		}
 	}
+
 	a.start(lab.Settings{"secret": other, "leave": true})
 	if stored, err := os.ReadFile(filepath.Join(a.data, "cluster.secret")); !strings.Contains(string(stored), other) {
 		t.Errorf("the option leave did not replace the secret: %v", err)

@@ -27,6 +27,7 @@ func TestHostileFlood(t *testing.T) {
 			memory[j] = max(memory[j], residentMemory(t, a))
 		}
 	}
+
 	t.Logf("an open took %v at most; resident memory %d MB of the owner, %d MB of the user; %s", longest, memory[0]>>20, memory[1]>>20, attacker.Output())
 	if longest > time.Second {
 		t.Errorf("the slowest open took %v, want at most 1s", longest)

@@ -75,6 +75,7 @@ func TestHostileFarewell(t *testing.T) {
 	for _, incarnation := range []uint32{0, math.MaxUint32} {
 		attackers = append(attackers, lab.Attack(t, nil, secret, consumer, "left", "-other", "garage", "-n", fmt.Sprint(times), "-size", fmt.Sprint(incarnation)))
 	}
+
 	wait.For(t, "the attacks to be over", func() error {
 		resolved, err := consumer.Client().Resolve(t.Context(), "garage-lock")
 		if err != nil || resolved.Device.State != client.DeviceAvailable {
@@ -130,6 +131,7 @@ func listenAt(t *testing.T, address string) (received *atomic.Int64) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		done := make(chan struct{})
 		go func() {
 			defer close(done)

@@ -20,6 +20,7 @@ func TestHostileReport(t *testing.T) {
 	target := lab.StartAgent(t, nil, "target", secret, lab.Settings{"mesh": loopback})
 	lab.Attack(t, nil, secret, target, "report")
 	wait.For(t, "a report", func() error { _, err := target.Run("status", "mallory"); return err })
+
 	isControl := func(r rune) bool { return r != '\n' && !unicode.IsGraphic(r) }
 	for _, line := range []string{"status", "ports", "status --json", "ports --json"} {
 		data, err := exec.CommandContext(t.Context(), target.Program, append(strings.Fields(line), "mallory", "--socket", target.Socket())...).CombinedOutput()
@@ -54,12 +55,14 @@ func TestHostReport(t *testing.T) {
 	site, guest := start("site"), start("guest")
 	hub.WaitDevice("site-meter")
 	guest.WaitDevice("site-meter")
+
 	if out, err := guest.Run("status", "site"); out != "" || !strings.Contains(fmt.Sprint(err), "exit status 4") {
 		t.Errorf("status site as a non-admin = %q, %v; want no output and exit status 4", out, err)
 	}
 	if out := hub.MustRun("ports", "site"); !strings.Contains(out, "settings of site-meter") {
 		t.Errorf("ports does not show the settings of site-meter:\n%s", out)
 	}
+
 	if err := os.WriteFile(filepath.Join(site.Dir, "serialspan.yaml"), []byte("log: {level: hunter2}\nnode: {hunter2: x}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -69,6 +72,7 @@ func TestHostReport(t *testing.T) {
 		}
 		return nil
 	})
+
 	out := hub.MustRun("status", "site") + hub.MustRun("status", "site", "--json")
 	if strings.Contains(out, "hunter2") || !strings.Contains(out, "serialspan.yaml:1: log.level: rejected") || !strings.Contains(out, "serialspan.yaml:2: node: rejected") {
 		t.Errorf("status site must list both rejected lines without quoting hunter2, got:\n%s", out)

@@ -38,6 +38,7 @@ func says(t *testing.T, device *lab.TTY, path, text string) time.Duration {
 	if _, err := tty.Write([]byte(text)); err != nil {
 		t.Fatal(err)
 	}
+
 	buf := make([]byte, len(text))
 	_ = device.SetDeadline(time.Now().Add(wait.Limit))
 	for n := 0; n < len(buf); {
@@ -50,6 +51,7 @@ func says(t *testing.T, device *lab.TTY, path, text string) time.Duration {
 	if string(buf) != text {
 		t.Errorf("the device got %q, want %q", buf, text)
 	}
+
 	took := time.Since(began)
 	_ = tty.Close()
 	return took
@@ -60,6 +62,7 @@ func TestHostileStrand(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := lockOf(t, secret, device, lab.Settings{"busy": "refuse", "hold": "2s"})
+
 	lab.AttackOver(t, lab.Attack(t, nil, secret, owner, "strand", "-device", "garage-lock", "-n", "20"))
 	sessions := func(want int) func() error {
 		return func() error {
@@ -74,6 +77,7 @@ func TestHostileStrand(t *testing.T) {
 	// Time out before the default hold of 15 s, to prove that the rule's hold applies.
 	took := wait.Within(t, "the device to be free", 10*time.Second, sessions(0))
 	t.Logf("free after %v", took)
+
 	path := user.Dir + "/lock"
 	user.MustRun("attach", "garage-lock", "--pty", path)
 	says(t, device, path, "open")
@@ -85,6 +89,7 @@ func TestHostileReaders(t *testing.T) {
 	owner, user := lockOf(t, secret, device, nil)
 	path := user.Dir + "/lock"
 	user.MustRun("attach", "garage-lock", "--pty", path)
+
 	attacker := lab.Attack(t, nil, secret, owner, "opens", "-device", "garage-lock", "-for", "10s")
 	wait.For(t, "readers", func() error {
 		all, err := owner.Client().Sessions(t.Context())
@@ -93,6 +98,7 @@ func TestHostileReaders(t *testing.T) {
 		}
 		return err
 	})
+
 	var longest time.Duration
 	for i := 0; !strings.Contains(attacker.Output(), "attack over"); i++ {
 		longest = max(longest, says(t, device, path, fmt.Sprintf("open %d.", i)))
@@ -113,6 +119,7 @@ func TestHostileControls(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	attacker := lab.Attack(t, nil, secret, owner, "controls", "-device", "garage-lock")
 	lab.AttackOver(t, attacker)
 	after, err := owner.ResidentMemory()
@@ -123,6 +130,7 @@ func TestHostileControls(t *testing.T) {
 	if grown := after - before; grown > 8<<20 {
 		t.Errorf("memory grew by %d kB, want at most 8 MiB", grown>>10)
 	}
+
 	path := user.Dir + "/lock"
 	user.MustRun("attach", "garage-lock", "--pty", path)
 	says(t, device, path, "open")
@@ -135,6 +143,7 @@ func TestHostileFrames(t *testing.T) {
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := lockOf(t, secret, device, lab.Settings{"hold": "1s"})
 	pid := owner.PID
+
 	lab.AttackOver(t, lab.Attack(t, nil, secret, owner, "frames", "-device", "garage-lock", "-n", "2000"))
 	// Time out within the default hold of 15 s, to prove that the rule's hold applies.
 	wait.Within(t, "the device to be free", 15*time.Second, func() error {
@@ -144,6 +153,7 @@ func TestHostileFrames(t *testing.T) {
 		}
 		return err
 	})
+
 	path := user.Dir + "/lock"
 	user.MustRun("attach", "garage-lock", "--pty", path)
 	// Discard anything that the attacker wrote to the device.

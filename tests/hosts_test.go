@@ -86,6 +86,7 @@ func TestBytesAreExact(t *testing.T) {
 		// Time out before the 15 s hold expires, to prove that the close freed the device.
 		wait.Within(t, "the device to be available", 10*time.Second, c.consumer.CheckDevice("garage-stick"))
 	})
+
 	t.Run("TCP", func(t *testing.T) {
 		address := c.attachTCP(t, "garage-stick")
 		var app net.Conn

@@ -33,6 +33,7 @@ func TestHubOverIPv6(t *testing.T) {
 			network.Host(name).IP("-6 route add default via " + addresses["core"].Addr().String())
 		}
 	}
+
 	program := lab.Program(t)
 	secret := lab.NewSecretBy(t, program)
 	hub := lab.StartAgentBy(t, program, network.Host("hub"), "hub", secret, lab.Settings{"mesh": lab.Settings{"hub": true}})
@@ -42,6 +43,7 @@ func TestHubOverIPv6(t *testing.T) {
 		})
 	}
 	plant1, plant2, farm := start("plant1"), start("plant2"), start("farm")
+
 	isDistant := func(n client.Node) bool { return n.State == client.NodeAlive && n.Distant }
 	waitMember(t, farm, plant1, "be distant", isDistant)
 	waitMember(t, plant1, farm, "be distant", isDistant)

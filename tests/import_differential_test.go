@@ -53,6 +53,7 @@ func compareWithSer2net(t *testing.T, host *lab.Host, secret string, seed uint64
 			t.Fatal(err)
 		}
 	}
+
 	printed, err := host.Command(t.Context(), lab.Program(t), "--config", config, "import", "--write", main).CombinedOutput()
 	defer func() {
 		if t.Failed() {
@@ -64,6 +65,7 @@ func compareWithSer2net(t *testing.T, host *lab.Host, secret string, seed uint64
 	if exit, _ := errors.AsType[*exec.ExitError](err); hasOdd != (exit != nil && exit.ExitCode() == 1) {
 		t.Fatalf("import returned %v; want exit status 1 only with an untranslatable connection (present: %t)", err, hasOdd)
 	}
+
 	var was, now map[int]portFacts
 	var agentLog string
 	t.Run("ser2net", func(t *testing.T) {
@@ -77,6 +79,7 @@ func compareWithSer2net(t *testing.T, host *lab.Host, secret string, seed uint64
 		})
 		was = s.observeAll(slices.DeleteFunc(slices.Clone(ports), func(p ser2netPort) bool { return p.isOdd }))
 	})
+
 	t.Run("agent", func(t *testing.T) {
 		written, err := os.ReadFile(config)
 		if err != nil {
@@ -92,6 +95,7 @@ func compareWithSer2net(t *testing.T, host *lab.Host, secret string, seed uint64
 		now = s.observeAll(ports)
 		agentLog = s.process.Output()
 	})
+
 	if t.Failed() {
 		return
 	}
@@ -123,6 +127,7 @@ func comparePort(t *testing.T, p ser2netPort, was, now portFacts, printed []byte
 	if p.isOdd {
 		return
 	}
+
 	if len(was) == 0 {
 		t.Errorf("port %d: ser2net does not listen", p.number)
 	}
@@ -187,6 +192,7 @@ func (s *portServer) observeAll(ports []ser2netPort) map[int]portFacts {
 			s.waitClosed(p)
 		}
 	}
+
 	tried := map[int]bool{} // try each tty only once, because the waiting client stays queued
 	for _, p := range ports {
 		own, hasOwn := served[p.number]
@@ -216,6 +222,7 @@ func (s *portServer) observe(c *portClient, p ser2netPort, r portRoute, facts po
 		wait.For(s.t, "the client's bytes", arrived)
 	}
 	s.getsData(c, p)
+
 	t, modem := u.Modes()
 	if t.Cflag&unix.PARENB == 0 {
 		t.Cflag &^= unix.PARODD | unix.CMSPAR

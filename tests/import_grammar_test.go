@@ -78,6 +78,7 @@ func (g *ser2netGrammar) aDefault() string {
 	d := choices[g.IntN(len(choices))]
 	name, value, class := d[0], d[1], ""
 	g.hasDefaultSources = g.hasDefaultSources || name == "remaddr"
+
 	switch {
 	case g.often(2) && d[2] != "ipmisol":
 	case g.form == "conf":
@@ -85,9 +86,11 @@ func (g *ser2netGrammar) aDefault() string {
 	default:
 		class = ", class: " + d[2]
 	}
+
 	for i := range g.ports { // a new default changes the meaning of earlier connectors, so do not reuse them
 		g.ports[i].connector = ""
 	}
+
 	if g.form == "conf" {
 		return fmt.Sprintf("DEFAULT:%s:%s%s\n", name, value, class)
 	}
@@ -103,6 +106,7 @@ func (g *ser2netGrammar) connection(number int) string {
 			g.wirings[p.tty] = []string{g.one("dtr=", "rts=") + g.boolean()}
 		}
 	}
+
 	words := append(g.lineWords(), g.wirings[p.tty]...)
 	var options []string
 	for _, option := range []string{
@@ -122,6 +126,7 @@ func (g *ser2netGrammar) connection(number int) string {
 	case p.isOdd:
 		options = append(options, g.one("remaddr=127.0.0.1,5000", "remaddr=127.0.0.1", "no-con-to-acc=true", "kickolduser=perhaps", "colour=red"))
 	}
+
 	path := ser2netTTY(g.dir, p.tty)
 	if g.form == "conf" {
 		options = append(options, words...)
@@ -138,6 +143,7 @@ func (g *ser2netGrammar) connection(number int) string {
 		path = p.connector
 	}
 	g.ports = append(g.ports, p)
+
 	hosts := []string{"", "", "", "localhost,", "127.0.0.1,", "127.0.0.2,", "0.0.0.0,", "::1,", "ipv4,", "ipv4,localhost,"}
 	if !strings.Contains(strings.Join(options, " "), "remaddr") && !g.hasDefaultSources {
 		hosts = append(hosts, "::,", "ipv6,")
@@ -177,6 +183,7 @@ func (g *ser2netGrammar) render(number int, address, connector string, options [
 		}
 		return text + fmt.Sprintf("%s:%s:0:%s:%s\n", address, state, connector, strings.Join(options, g.one(" ", "\t", " \\\n ")))
 	}
+
 	if isNamed {
 		text += fmt.Sprintf("define: &d%d %s\n", number, connector)
 		connector = fmt.Sprintf(g.one("*d%d", `"*(d%d)"`), number)

@@ -29,12 +29,14 @@ func TestImport(t *testing.T) {
 	address := free.Addr().String()
 	_ = free.Close()
 	_, port, _ := net.SplitHostPort(address)
+
 	was := filepath.Join(dir, "ser2net.yaml")
 	text := fmt.Sprintf("%%YAML 1.1\n---\ndefine: &hello port \\p\\r\\n\nconnection: &boiler\n    accepter: tcp,127.0.0.1,%s\n    enable: on\n"+
 		"    options:\n      kickolduser: true\n    connector: serialdev,\n              %s,\n              115200n81,local\n", port, stick.Path)
 	if err := os.WriteFile(was, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	// ask connects as a client does and sends bytes both ways.
 	ask := func(who string) {
 		t.Helper()
@@ -44,6 +46,7 @@ func TestImport(t *testing.T) {
 			return err
 		})
 		defer conn.Close()
+
 		// Send a byte first to make sure the port is open. Earlier output from the device would be lost.
 		if _, err := conn.Write([]byte{'?'}); err != nil {
 			t.Fatal(err)
@@ -53,6 +56,7 @@ func TestImport(t *testing.T) {
 		}
 		lab.Exchange(t, conn, stick, 256*80)
 	}
+
 	ser2net := exec.CommandContext(t.Context(), "ser2net", "-n", "-c", was)
 	if err := ser2net.Start(); err != nil {
 		t.Fatal(err)
@@ -74,6 +78,7 @@ func TestImport(t *testing.T) {
 	}
 	run("init", "--dir", filepath.Dir(config), "--name", "cellar")
 	run("--config", config, "import", "--write", was)
+
 	socket := filepath.Join(dir, "agent.sock")
 	lab.Run(t, nil, program, "--config", config, "--socket", socket, "agent", "--set", "mesh.listen=127.0.0.1:0", "--set", "mesh.lan=false")
 	ask("the agent")

@@ -93,6 +93,7 @@ func playCloud(t *testing.T, r *recipe) {
 		home.startAgent()
 		server.awaits("serialspan nodes", home.host.Name)
 	}
+
 	r.run("publish")
 	r.run("publish")
 	server.awaits("serialspan devices", "meter")
@@ -130,6 +131,7 @@ func TestJoinThroughPortForward(t *testing.T) {
 			t.Errorf("join %s does not say %q:\n%s", flags, want, out)
 		}
 	}
+
 	garage.must(join + " --via home.test:40000; grep home.test:40000 /etc/serialspan/serialspan.yaml")
 	garage.startAgent()
 	garage.awaits("serialspan devices", "meter")
@@ -200,6 +202,7 @@ func TestKnownHostOffIsOneProblem(t *testing.T) {
 	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{"cluster": lab.Settings{"join": []string{shed.Host().Addr.String()}}})
 	server.WaitDevice("lock")
 	server.MustRun("attach", "lock", "--pty", filepath.Join(server.Dir, "lock"))
+
 	server.Stop()
 	shed.Stop()
 	server.Start()

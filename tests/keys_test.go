@@ -40,6 +40,7 @@ func (b *belongingHosts) start(name, secret string, more lab.Settings) *lab.Agen
 	if err != nil {
 		b.t.Fatal(err)
 	}
+
 	settings := lab.Settings{
 		"node":    lab.Settings{"name": name, "state_dir": filepath.Join(dir, "state")},
 		"cluster": lab.Settings{"secret_file": b.secret(name), "admins": b.admins},
@@ -50,6 +51,7 @@ func (b *belongingHosts) start(name, secret string, more lab.Settings) *lab.Agen
 	for key, value := range more {
 		settings[key] = value
 	}
+
 	program := b.programs[name]
 	if program == "" {
 		program = lab.Program(b.t)
@@ -73,6 +75,7 @@ func TestRotateAndRemove(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	third.Stop()
 	b.admins = []string{status.ID.String()}
 	third = b.start("third", secret, nil)
@@ -88,6 +91,7 @@ func TestRotateAndRemove(t *testing.T) {
 	consumer.MustRun("attach", "garage-stick", "--pty", link)
 	app := lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)
+
 	rotated := make(chan string, 1)
 	go func() {
 		out, err := third.Run("secret", "rotate")
@@ -104,6 +108,7 @@ func TestRotateAndRemove(t *testing.T) {
 		default:
 		}
 	}
+
 	for _, line := range []string{"distributing key 2 to the members", "edge has it", "consumer has it", "shed does not have it: away", "key 2 is in use on 3 members"} {
 		if !strings.Contains(out, line) {
 			t.Errorf("secret rotate does not say %q:\n%s", line, out)
@@ -119,6 +124,7 @@ func TestRotateAndRemove(t *testing.T) {
 		wantKey(t, b.secret(name), 2)
 		wantKey(t, b.secret(name)+identity.PreviousSuffix, 1)
 	}
+
 	if _, err := edge.Run("secret", "rotate"); err == nil || !strings.Contains(err.Error(), "not in cluster.admins") {
 		t.Errorf("secret rotate on a non-admin = %v, want an error about cluster.admins", err)
 	}
@@ -151,6 +157,7 @@ func TestRotateAndRemove(t *testing.T) {
 	if !strings.Contains(strings.Join(removal.Notes, "\n"), "serialspan secret rotate") {
 		t.Errorf("removal notes = %q, want advice to rotate the secret", removal.Notes)
 	}
+
 	// The removal ends the session before the hold of 15 s is over.
 	wait.Within(t, "the attachment to end with the reason", 10*time.Second, func() error {
 		all, err := consumer.Client().Attachments(t.Context())
@@ -166,6 +173,7 @@ func TestRotateAndRemove(t *testing.T) {
 	if out := shed.MustRun("nodes"); !strings.Contains(out, "removed") {
 		t.Errorf("nodes does not list the consumer as removed:\n%s", out)
 	}
+
 	if out := third.MustRun("secret", "rotate", "--drop-old"); !strings.Contains(out, "key 3 is in use on 3 members; offline members need key 3 or") {
 		t.Errorf("secret rotate --drop-old must report key 3 on 3 members and warn about offline ones, got:\n%s", out)
 	}

@@ -38,6 +38,7 @@ func newSpanned(t *testing.T, mtu int, prepare func(*spanned), more map[string]l
 	if prepare != nil {
 		prepare(s)
 	}
+
 	for _, name := range []string{"edge", "consumer"} {
 		wait.For(t, "the kernel to be done with addresses of "+name, func() error {
 			switch s.before[name] = s.net.Host(name).Settings(); {
@@ -49,6 +50,7 @@ func newSpanned(t *testing.T, mtu int, prepare func(*spanned), more map[string]l
 			return nil
 		})
 	}
+
 	edge := lab.Settings{"devices": lab.Device("far-stick", s.device.Path)}
 	for key, value := range more["edge"] {
 		edge[key] = value
@@ -122,6 +124,7 @@ func TestKubeSpan(t *testing.T) {
 	if n := nodeOf(t, s.consumer, "edge"); n.Endpoint != fmt.Sprintf("[%s]:51821", s.span.Devices[0].Address) {
 		t.Errorf("edge's endpoint = %s, want [%s]:51821", n.Endpoint, s.span.Devices[0].Address)
 	}
+
 	var heal func()
 	silent := exchange(t, stream, 3*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
 	wait.Within(t, "the direct path", time.Second, checkPath(t, s.consumer, "edge", "direct"))
@@ -129,20 +132,24 @@ func TestKubeSpan(t *testing.T) {
 	waitPath(t, s.consumer, "edge", "kubespan")
 	waitPath(t, s.edge, "consumer", "kubespan")
 	exchange(t, stream, 500*time.Millisecond, 0, nil)
+
 	for _, name := range []string{"edge", "consumer"} {
 		if now := s.net.Host(name).Settings(); now != s.before[name] {
 			t.Errorf("the network settings of %s changed; before:\n%s\nafter:\n%s", name, onlyIn(s.before[name], now), onlyIn(now, s.before[name]))
 		}
 	}
+
 	removed := exchange(t, stream, 3*time.Second, time.Second, func() { s.span.Remove(1) })
 	wait.Within(t, "the direct path", time.Second, checkPath(t, s.consumer, "edge", "direct"))
 	s.span.Start(1)
 	waitPath(t, s.consumer, "edge", "kubespan")
 	exchange(t, stream, 500*time.Millisecond, 0, nil)
+
 	t.Logf("without data, no byte lost: peers dead %v, device removed %v", silent, removed)
 	if max(silent, removed) > time.Second {
 		t.Errorf("the longest failover took %v, want at most 1s", max(silent, removed))
 	}
+
 	k := statusOf(t, s.consumer)
 	if !k.Present {
 		t.Errorf("KubeSpan status = %+v, want Present to be set", k)
@@ -178,6 +185,7 @@ func TestKubeSpanBehindFirewall(t *testing.T) {
 			stream := s.open(t)
 			waitPath(t, s.consumer, "edge", "kubespan")
 			waitPath(t, s.edge, "consumer", "kubespan")
+
 			long := strings.Repeat("datagrams of the full size ", 300)
 			if _, err := io.WriteString(stream, long); err != nil {
 				t.Fatal(err)
@@ -185,6 +193,7 @@ func TestKubeSpanBehindFirewall(t *testing.T) {
 			if back, err := io.ReadAll(io.LimitReader(stream, int64(len(long)))); string(back) != long {
 				t.Fatalf("%d bytes of %d came back: %v", len(back), len(long), err)
 			}
+
 			var heal func()
 			silent := exchange(t, stream, 3*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
 			waitPath(t, s.consumer, "edge", "direct")
@@ -192,6 +201,7 @@ func TestKubeSpanBehindFirewall(t *testing.T) {
 			if silent > test.limit {
 				t.Errorf("failover took %v, want at most %v", silent, test.limit)
 			}
+
 			heal()
 			waitPath(t, s.consumer, "edge", "kubespan")
 			exchange(t, stream, 500*time.Millisecond, 0, nil)
@@ -224,6 +234,7 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 	stream := s.open(t)
 	waitPath(t, s.consumer, "edge", "kubespan")
 	waitPath(t, s.edge, "consumer", "kubespan")
+
 	k := statusOf(t, s.consumer)
 	if !k.Present {
 		t.Errorf("KubeSpan status = %+v, want Present to be set", k)
@@ -237,6 +248,7 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 	if k.Peers != nil {
 		t.Errorf("KubeSpan peers = %+v, want nil", k.Peers)
 	}
+
 	var heal func()
 	silent := exchange(t, stream, 4*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
 	wait.Within(t, "the relay", time.Second, checkPath(t, s.consumer, "edge", "via plain"))
@@ -244,6 +256,7 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 	if silent > time.Second {
 		t.Errorf("failover to the relay took %v, want at most 1s", silent)
 	}
+
 	heal()
 	waitPath(t, s.consumer, "edge", "kubespan")
 	exchange(t, stream, 500*time.Millisecond, 0, nil)
@@ -266,19 +279,23 @@ func TestKubeSpanAddress(t *testing.T) {
 		})
 	}
 	waitAddress(address.String())
+
 	longest := exchange(t, stream, 2*time.Second, 500*time.Millisecond, func() { host.IP(fmt.Sprintf("-6 address del %s/64 dev kubespan", address)) })
 	waitAddress("invalid IP")
 	wait.Within(t, "the direct path", time.Second, checkPath(t, s.consumer, "edge", "direct"))
 	wait.Within(t, "the direct path", time.Second, checkPath(t, s.edge, "consumer", "direct"))
+
 	host.IP(fmt.Sprintf("-6 address add %s/64 dev kubespan nodad", other))
 	waitAddress(other.String())
 	exchange(t, stream, time.Second, 0, nil)
+
 	host.IP(fmt.Sprintf("-6 address del %s/64 dev kubespan", other))
 	host.IP(fmt.Sprintf("-6 address add %s/64 dev kubespan nodad", address))
 	waitAddress(address.String())
 	waitPath(t, s.consumer, "edge", "kubespan")
 	waitPath(t, s.edge, "consumer", "kubespan")
 	exchange(t, stream, time.Second, 0, nil)
+
 	t.Logf("address taken away: %v without data, no byte lost", longest)
 	if longest > time.Second {
 		t.Errorf("failover took %v, want at most 1s", longest)

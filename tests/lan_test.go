@@ -18,10 +18,12 @@ func TestLAN(t *testing.T) {
 	lan := lab.Settings{"lan": true}
 	lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"mesh": lan, "devices": lab.Device("garage-stick", device.Path)})
 	neighbour := lab.StartAgent(t, network.Host("neighbour"), "neighbour", lab.NewSecret(t), lab.Settings{"mesh": lan})
+
 	start := time.Now()
 	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{"mesh": lan})
 	wait.Within(t, "the device", 20*time.Second, server.CheckDevice("garage-stick")) // must not have to wait for the first periodic beacon
 	t.Logf("found without an address in %v", time.Since(start))
+
 	wait.For(t, "the server to see two members", func() error {
 		status, err := server.Client().Status(t.Context())
 		if err == nil && status.Members != 2 {

@@ -27,11 +27,13 @@ func TestManualByTools(t *testing.T) {
 		}
 		return string(out)
 	}
+
 	t.Run("helm", func(t *testing.T) {
 		template := []string{"template", "serialspan", "../deploy/helm/serialspan", "--kube-version=1.36.0", "--api-versions=resource.k8s.io/v1"}
 		for _, b := range manual.Blocks(t, "yaml values") {
 			run(t, b, "helm", append(template, "--values", lab.WriteTemp(t, b.Text))...)
 		}
+
 		for _, b := range manual.Blocks(t, "sh") {
 			for _, words := range manual.ShellCommands(b.Text) {
 				if words[0] != "helm" {
@@ -48,11 +50,13 @@ func TestManualByTools(t *testing.T) {
 			}
 		}
 	})
+
 	t.Run("promtool", func(t *testing.T) {
 		for _, b := range manual.Blocks(t, "yaml prometheus") {
 			run(t, b, "promtool", "check", "config", "--syntax-only", lab.WriteTemp(t, b.Text))
 		}
 	})
+
 	t.Run("python", func(t *testing.T) {
 		var file bytes.Buffer
 		w, err := capture.NewWriter(&file)
@@ -65,6 +69,7 @@ func TestManualByTools(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, b := range manual.Blocks(t, "python") {
 			if out := run(t, b, "python3", "-c", b.Text, lab.WriteTemp(t, file.String())); out != "1.0 > 01 03\n2.0 < 06\n" {
 				t.Errorf("the script at %s printed %q, want the capture's two data records", b.Where, out)

@@ -51,6 +51,7 @@ func TestArchMetricsReference(t *testing.T) {
 	const page, command = "../docs/reference/metrics.md", "go test ./tests -run TestArchMetricsReference -update"
 	family := regexp.MustCompile(`(?m)^# HELP serialspan_(\w+) (.*)\n# TYPE \w+ (\w+)\n(.*)`)
 	label := regexp.MustCompile(`[{,](\w+)="`)
+
 	want := fmt.Sprintf(metricsIntroduction, command)
 	for _, m := range family.FindAllStringSubmatch(scrapeMetrics(t, lab.Program(t), true, true), -1) {
 		name, help, kind, sample := m[1], m[2], m[3], m[4]
@@ -65,6 +66,7 @@ func TestArchMetricsReference(t *testing.T) {
 		}
 		want += fmt.Sprintf("| `serialspan_%s` | %s | %s | %s |\n", name, kind, strings.Join(labels, ", "), help)
 	}
+
 	if *update {
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 			t.Fatal(err)

@@ -152,12 +152,14 @@ func TestModbusRealMasters(t *testing.T) {
 	}}})
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("edge").Addr.String()}}})
 	consumer.WaitDevice("bus")
+
 	var cabled []realMaster
 	for i, kind := range masterKinds {
 		if kind.framing == "RTU" {
 			cabled = append(cabled, startMaster(t, nil, i, newBus()))
 		}
 	}
+
 	masters := startMasters(t, consumer, "bus")
 	cuts := cutRepeatedly(t, seeds.One(t), network, masters, "edge", "consumer")
 	wait.For(t, "a wrong value on a cable, without which this test shows nothing", func() error {
@@ -227,6 +229,7 @@ func TestModbusServerRealMasters(t *testing.T) {
 	}
 	defer next.Close()
 	direct = append(direct, startMaster(t, network.Host("inverter"), 4, other))
+
 	masters := startMasters(t, consumer, "inverter")
 	cuts := cutRepeatedly(t, seeds.One(t), network, masters, "consumer", "inverter", "edge")
 	waitValues(t, masters, 0)
@@ -234,6 +237,7 @@ func TestModbusServerRealMasters(t *testing.T) {
 		t.Errorf("control: the second direct master has %+v, want only failed reads", second)
 	}
 	t.Logf("together, through %d cuts:\n%s\nwithout the agents, and without cuts:\n%s", cuts, mastersTable(masters), mastersTable(direct))
+
 	for _, unit := range []string{"0", "1", "255"} {
 		if out, _ := edge.Run("status", "-v"); !strings.Contains(out, "inverter unit "+unit+": ") {
 			t.Errorf("status -v lacks unit %s:\n%s", unit, out)

@@ -25,6 +25,7 @@ func TestModbusPrograms(t *testing.T) {
 	network, secret := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t)
 	at, dir := network.Host("edge"), t.TempDir()
 	wire, far := filepath.Join(dir, "wire"), filepath.Join(dir, "far")
+
 	lab.Run(t, at, scenePython, "clients/modbus.py", "unit", "4001")
 	lab.Run(t, at, "socat", "PTY,rawer,ignoreeof,link="+far, "PTY,rawer,ignoreeof,link="+wire)
 	wait.For(t, "the wire", func() error { _, err := filepath.EvalSymlinks(wire); return err })
@@ -41,6 +42,7 @@ func TestModbusPrograms(t *testing.T) {
 			return err
 		})
 	})
+
 	patient := lab.Settings{"timeout": "20s"}
 	edge := lab.StartAgent(t, at, "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": []lab.Settings{
 		{"connect": "tcp://127.0.0.1:4001", "name": "python", "protocol": "modbus", "modbus": patient},
@@ -49,6 +51,7 @@ func TestModbusPrograms(t *testing.T) {
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{at.Addr.String()}}})
 	consumer.WaitDevice("python")
 	consumer.WaitDevice("node")
+
 	first, second := filepath.Join(consumer.Dir, "first"), filepath.Join(consumer.Dir, "second")
 	for _, args := range [][]string{
 		{"python", "--modbus", "127.0.0.1:5020"}, {"python", "--tcp", "127.0.0.1:5021", "--busy", "share"}, {"python", "--pty", first},
@@ -57,6 +60,7 @@ func TestModbusPrograms(t *testing.T) {
 	} {
 		consumer.MustRun(append([]string{"attach", "--answer-within", "25s"}, args...)...)
 	}
+
 	monitor := lab.Run(t, nil, lab.Program(t), "monitor", "node", "--socket", consumer.Socket())
 	says := func(text string) {
 		t.Helper()
@@ -102,6 +106,7 @@ func TestModbusPrograms(t *testing.T) {
 	if out, err := node(ctx, host, modules, "page.cjs", "http://127.0.0.1:9646/", t.ArtifactDir(), "modbus", "CRC errors", "python").CombinedOutput(); err != nil {
 		t.Errorf("the web UI: %v\n%s", err, out)
 	}
+
 	metrics := metricsAt(t, at)
 	for _, want := range []string{`requests_total{device="node",unit="1"} 2`, `timeouts_total{device="python",unit="1"} 0`, `answer_seconds_count{device="node",unit="1"} 2`} {
 		if !strings.Contains(metrics, "serialspan_modbus_"+want) {

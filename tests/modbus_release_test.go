@@ -22,6 +22,7 @@ func TestModbusServerWithRelease(t *testing.T) {
 	server := startModbusServer(t, at, 502)
 	edge := lab.StartAgent(t, at, "edge", secret, nil)
 	old := lab.StartAgentBy(t, before, network.Host("old"), "old", secret, lab.Settings{"cluster": lab.Settings{"join": []string{at.Addr.String()}}})
+
 	edge.MustRun("publish", "modbus://"+server, "--name", "inverter")
 	edge.MustRun("publish", lab.NewTTY(t).Path, "--name", "first")
 	old.WaitDevice("inverter")

@@ -82,6 +82,7 @@ func TestModbusThroughCuts(t *testing.T) {
 			seconds[i]++
 		}
 	}
+
 	hosts := []string{"edge", "pty", "tcp", "modbus"}
 	network, secret := lab.NewNetwork(t, hosts...), lab.NewSecret(t)
 	rule := func(name, key, value string) lab.Settings {
@@ -89,6 +90,7 @@ func TestModbusThroughCuts(t *testing.T) {
 	}
 	rules := []lab.Settings{rule("bus", "protocol", "modbus"), rule("shared", "busy", "share")}
 	lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": rules}})
+
 	var with, without []*poller
 	for _, kind := range hosts[1:] {
 		a := lab.StartAgent(t, network.Host(kind), kind, secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("edge").Addr.String()}}})
@@ -100,6 +102,7 @@ func TestModbusThroughCuts(t *testing.T) {
 		with = append(with, &poller{ModbusMaster: modbusMaster(t, a, "bus", kind, 5020)})
 		without = append(without, &poller{ModbusMaster: modbusMaster(t, a, "shared", strings.Replace(kind, "modbus", "tcp", 1), 5021)})
 	}
+
 	ctx, stop := context.WithCancel(t.Context())
 	var polling sync.WaitGroup
 	defer polling.Wait()
@@ -108,6 +111,7 @@ func TestModbusThroughCuts(t *testing.T) {
 		polling.Go(func() { with[i].poll(ctx, uint16(20_000*i)) })
 		polling.Go(func() { without[i].poll(ctx, uint16(20_000*i)) })
 	}
+
 	eachGets := func(more int64) {
 		var want []int64
 		for _, p := range with {
@@ -122,6 +126,7 @@ func TestModbusThroughCuts(t *testing.T) {
 			return nil
 		})
 	}
+
 	share := answers/int64(len(with)*len(seconds)) + 1
 	eachGets(1)
 	for i, s := range seconds {
@@ -132,11 +137,13 @@ func TestModbusThroughCuts(t *testing.T) {
 		network.CutOff(t, network.Host(host), []lab.Cut{lab.Drop, lab.Unplug}[random.IntN(2)], time.Duration(s)*time.Second)
 		eachGets(share)
 	}
+
 	right, wrong, failed := totalsOf(with)
 	t.Logf("%d cuts; with protocol: modbus: %d right, %d wrong, %d without a value", len(seconds), right, wrong, failed)
 	if wrong > 0 || failed == 0 {
 		t.Errorf("got %d wrong values and %d failed reads, want no wrong values and some failures from the cuts", wrong, failed)
 	}
+
 	right, wrong, failed = totalsOf(without)
 	t.Logf("with busy: share only: %d right, %d wrong, %d without a value", right, wrong, failed)
 	if wrong == 0 {
@@ -157,6 +164,7 @@ func TestModbusWithRelease(t *testing.T) {
 	})
 	old.WaitDevice("bus")
 	now.WaitDevice("plain")
+
 	reads := func(m *lab.ModbusMaster, first uint16) {
 		t.Helper()
 		for i := range uint16(5) {
@@ -202,6 +210,7 @@ func TestPlainModbusNote(t *testing.T) {
 	a.WaitDevice("meter")
 	link := filepath.Join(a.Dir, "meter")
 	a.MustRun("attach", "meter", "--pty", link)
+
 	tty := lab.OpenTTY(t, link)
 	m := lab.ModbusMaster{Conn: tty}
 	for range 3 {

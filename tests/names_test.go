@@ -62,6 +62,7 @@ func TestSameNameElsewhere(t *testing.T) {
 	if have := ask(wait.Limit); have != "garage" {
 		t.Fatalf("the lock answers %q, want garage", have)
 	}
+
 	start("shed")
 	wait.For(t, "both locks at the server", func() error {
 		_, err := server.Run("resolve", "lock@shed")
@@ -77,6 +78,7 @@ func TestSameNameElsewhere(t *testing.T) {
 			t.Errorf("response after garage was killed = %q, want none", have)
 		}
 	}
+
 	// A host that has used neither lock must treat the name as ambiguous.
 	laptop := lab.StartAgent(t, network.Host("laptop"), "laptop", secret, lab.Settings{"cluster": join})
 	wait.For(t, "the refusal of a first open", func() error {

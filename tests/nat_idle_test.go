@@ -31,6 +31,7 @@ func natForgets(t *testing.T, limit time.Duration) {
 			near := lab.NewTTY(t)
 			go echo(near)
 			s.publish(t, "near-stick", near)
+
 			for range 2 {
 				for _, c := range []struct {
 					from   *lab.Agent
@@ -44,6 +45,7 @@ func natForgets(t *testing.T, limit time.Duration) {
 					one(t, stream)
 					hung.Stop()
 					first := time.Since(start)
+
 					t.Logf("the router of %s forgot everybody: first echo of %s after %v, %s",
 						c.to, c.device, first.Round(time.Millisecond), s.path(t))
 					if first > limit {
@@ -129,6 +131,7 @@ func narrowLinks(t *testing.T, limit time.Duration) {
 			stream := s.open(t)
 			defer closeIfHung(stream).Stop()
 			one(t, stream)
+
 			start := time.Now()
 			const size = 512 << 10
 			sent := make(chan error, 1)
@@ -140,6 +143,7 @@ func narrowLinks(t *testing.T, limit time.Duration) {
 				_, err := stream.Write(block)
 				sent <- err
 			}()
+
 			back := make([]byte, size)
 			if _, err := io.ReadFull(stream, back); err != nil {
 				t.Fatal(err)
@@ -150,6 +154,7 @@ func narrowLinks(t *testing.T, limit time.Duration) {
 			if string(back) != string(block) {
 				t.Error("the echoed data differs from the data sent")
 			}
+
 			took := time.Since(start)
 			t.Logf("%d KiB there and back in %v, %s", size>>10, took.Round(time.Millisecond), s.path(t))
 			if took > limit {
@@ -178,6 +183,7 @@ func TestRebootBehindNAT(t *testing.T) {
 			consumer.WaitDevice("far-stick")
 			stream := openRaw(t, consumer, "far-stick")
 			one(t, stream)
+
 			for i := range 3 {
 				if err := stream.Close(); err != nil {
 					t.Error(err)
@@ -185,6 +191,7 @@ func TestRebootBehindNAT(t *testing.T) {
 				edge.kill(t)
 				start := time.Now()
 				edge.start(t, time.Duration(-10-i)*year)
+
 				// Open right away, while the consumer may still be connected to the killed agent.
 				stream = openRaw(t, consumer, "far-stick")
 				one(t, stream)

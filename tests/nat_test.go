@@ -101,6 +101,7 @@ func exchange(t *testing.T, stream io.ReadWriter, during time.Duration, at time.
 			done = true
 			then()
 		}
+
 		line := fmt.Sprintf("%08d", i)
 		sent := time.Now()
 		if _, err := io.WriteString(stream, line); err != nil {
@@ -146,6 +147,7 @@ func TestNATRelay(t *testing.T) {
 	exchange(t, stream, time.Second, 0, nil)
 	_, hints := doctorOn(t, s.consumer, router)
 	wantOne(t, "consumer", hints, "router of this host", "a different mapping for each member", "cloud sees it at "+s.hosts["consumer"].Outside.String())
+
 	before := s.path(t)
 	relay := map[string]*lab.Agent{"via cloud": s.cloud, "via spare": s.spare}[before]
 	if relay == nil {

@@ -32,6 +32,7 @@ func (m installedMachine) joinOwner(host *lab.Host, enable string) *restarted {
 	t.Helper()
 	s, secret := &restarted{t: t, device: lab.NewTTY(t), stop: make(chan struct{})}, lab.NewSecret(t)
 	s.edge = lab.StartAgent(t, host, "edge", secret, lab.Settings{"devices": lab.Device("stick", s.device.Path)})
+
 	m.Copy(secret, "/root/secret")
 	m.MustRun("chmod", "600", "/root/secret")
 	join := []string{"join", host.Addr.String(), "--name", "consumer", "--secret-file", "/root/secret"}
@@ -42,6 +43,7 @@ func (m installedMachine) joinOwner(host *lab.Host, enable string) *restarted {
 	if out := m.MustRun("serialspan", append(join, "--start")...); !strings.Contains(out, "consumer") {
 		t.Errorf("join --start shows no status:\n%s", out)
 	}
+
 	wait.For(t, "the device", func() error {
 		_, err := m.client().Resolve(t.Context(), "stick")
 		return err
@@ -52,6 +54,7 @@ func (m installedMachine) joinOwner(host *lab.Host, enable string) *restarted {
 	if s.node, err = os.Readlink(s.link); err != nil {
 		t.Fatal(err)
 	}
+
 	s.app = lab.OpenTTY(t, m.Path(s.node))
 	wait.For(t, "the application's session", func() error {
 		all, err := m.client().Attachments(t.Context())
@@ -82,6 +85,7 @@ func (m installedMachine) wantUpgraded(s *restarted) {
 			m.t.Errorf("%s: %s, want none torn", f.way, f)
 		}
 	}
+
 	if status, err := m.client().StatusAnswer(m.t.Context()); err != nil || status.Version != "99.0.0" || len(status.Problems) > 0 {
 		m.t.Errorf("after the upgrade: version %q, problems %q, %v; want 99.0.0 and no problems", status.Version, status.Problems, err)
 	}
@@ -98,6 +102,7 @@ func TestAlpinePackage(t *testing.T) {
 		m.MustRun("sh", "-ec", "rm -rf /root/apk; mkdir /root/apk; tar --ignore-zeros --warning=none -C /root/apk -xzf "+m.copyPackage(dist, "apk"))
 	}
 	const copyFiles = "cp -a --remove-destination /root/apk/etc /root/apk/usr /"
+
 	unpack(first)
 	if info := m.MustRun("cat", "/root/apk/.PKGINFO"); strings.Contains(info, "systemd") || strings.Count(info, "\n") != strings.Count(info, " = ") {
 		t.Errorf("want no systemd, and a key in each line of\n%s", info)
@@ -105,6 +110,7 @@ func TestAlpinePackage(t *testing.T) {
 	if out := m.MustRun("find", "/root/apk", "-path", "*systemd*", "-o", "-path", "*sysusers*"); out != "" {
 		t.Errorf("the package contains systemd files, want none:\n%s", out)
 	}
+
 	m.MustRun("sh", "-ec", "/root/apk/.pre-install; "+copyFiles+"; /root/apk/.post-install")
 	for _, command := range [][]string{{"serialspan", "status"}, {"rc-service", "serialspan", "start"}} {
 		if out, err := m.Run(command[0], command[1:]...); err == nil || !strings.Contains(out, `create one with "serialspan init"`) {
@@ -117,6 +123,7 @@ func TestAlpinePackage(t *testing.T) {
 	m.MustRun("setpriv", "--reuid=member", "--regid=member", "--init-groups", "serialspan", "devices")
 	t.Logf("restart: %v without data", s.restart(func() { m.MustRun("rc-service", "serialspan", "restart") }))
 	s.restart(func() { m.MustRun("rc-service", "serialspan", "reload") })
+
 	unpack(second)
 	t.Logf("upgrade: %v without data", s.restart(func() { m.MustRun("sh", "-ec", copyFiles+"; /root/apk/.post-upgrade") }))
 	m.wantUpgraded(s)
@@ -135,6 +142,7 @@ func TestAlpinePackage(t *testing.T) {
 	if out, err := m.Run("serialspan", "status"); err == nil || !strings.Contains(out, `"rc-service serialspan start"`) || !strings.Contains(out, `"tail /var/log/serialspan.log"`) {
 		t.Errorf("status after a stop = %q, %v; want an error with the OpenRC start and log commands", out, err)
 	}
+
 	// Each stop ends the keeper, and its supervisor must respawn it every time.
 	for start := 1; start <= 12; start++ {
 		status := m.MustRun("sh", "-ec", "rc-service serialspan start; serialspan status --json; rc-service serialspan stop")
@@ -146,6 +154,7 @@ func TestAlpinePackage(t *testing.T) {
 	m.PowerOff()
 	m.PowerOn()
 	m.MustRun("test", "-c", "/run/serialspan/stick")
+
 	m.MustRun("/root/apk/.pre-deinstall")
 	if out, err := m.Run("pgrep", "--full", "serialspan"); err == nil {
 		t.Errorf("processes still running after the removal: %s", out)
@@ -169,6 +178,7 @@ func TestRPM(t *testing.T) {
 	if out := m.MustRun("rpm", "--query", "--requires", "serialspan"); !strings.Contains(out, "systemd >= 246") {
 		t.Errorf("the package's requirements lack systemd >= 246:\n%s", out)
 	}
+
 	s := m.joinOwner(network.Host("edge"), "systemctl enable --now serialspan")
 	t.Logf("upgrade: %v without data", s.restart(func() { install(second) }))
 	m.wantUpgraded(s)

@@ -61,6 +61,7 @@ func TestPackage(t *testing.T) {
 	edge.Write("/etc/serialspan/serialspan.yaml", "node: {name: edge}\ncluster: {secret_file: cluster.secret}\n"+
 		"devices: {publish: listed, rules: [{match: {path: /dev/ttyS9}, name: stick, line: 115200n81}]}\n")
 	edge.MustRun("systemctl", "start", "serialspan")
+
 	consumer.Copy(edge.Path("/etc/serialspan/cluster.secret"), "/etc/serialspan/cluster.secret")
 	consumer.MustRun("chmod", "600", "/etc/serialspan/cluster.secret")
 	consumer.Write("/etc/serialspan/serialspan.yaml", fmt.Sprintf("node: {name: consumer}\ncluster: {secret_file: cluster.secret, join: [%s]}\n", network.Host("edge").Addr))
@@ -85,6 +86,7 @@ func TestPackage(t *testing.T) {
 	if exposure, err := strconv.ParseFloat(score[1], 64); err != nil || exposure > 5 {
 		t.Errorf("exposure is %s, want at most 5", score[1])
 	}
+
 	testRemoval(t, edge)
 }
 
@@ -124,6 +126,7 @@ func testLockedPort(t *testing.T, m installedMachine, stick *lab.TTY) {
 	}
 	defer port.Close()
 	_ = port.SetReadTimeout(time.Minute) // fails only for an invalid timeout
+
 	for _, command := range []string{"is-active", "restart", "kill --signal=KILL"} {
 		m.MustRun("systemctl", append(strings.Fields(command), "serialspan")...)
 		wait.For(t, "the session after systemctl "+command, func() error {
@@ -133,6 +136,7 @@ func testLockedPort(t *testing.T, m installedMachine, stick *lab.TTY) {
 			}
 			return nil
 		})
+
 		got := make([]byte, 1)
 		_ = stick.SetDeadline(time.Now().Add(wait.Limit))
 		_, err1 := port.Write([]byte(command[:1]))
@@ -161,6 +165,7 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 		}
 		return nil
 	})
+
 	for _, step := range []struct {
 		what string
 		do   func()
@@ -178,6 +183,7 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 		var took time.Duration
 		silent := s.restart(func() { step.do(); took = time.Since(began) })
 		s.finish()
+
 		all, err := consumer.client().Attachments(t.Context())
 		if err != nil || len(all) != 1 {
 			t.Fatalf("attachments = %+v, %v; want one", all, err)
@@ -199,6 +205,7 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 			}
 		}
 	}
+
 	for _, m := range []installedMachine{edge, consumer} {
 		if out := m.MustRun("serialspan", "version"); !strings.Contains(out, "99.0.0") {
 			t.Errorf("version after the upgrade = %q, want 99.0.0", out)

@@ -38,12 +38,14 @@ func TestPageMonitor(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	const token = "0123456789abcdef-admin"
 	modules, dir := nodeModules(t), t.TempDir()
 	must(os.WriteFile(filepath.Join(dir, "token"), []byte(token), 0o600))
 	must(os.WriteFile(filepath.Join(dir, "login"), []byte(loginScript), 0o600))
 	network, secret := lab.NewNetwork(t, "garage", "server"), lab.NewSecret(t)
 	lab.Run(t, network.Host("garage"), "socat", "PTY,rawer,link="+dir+"/shell", "EXEC:sh "+dir+"/login,pty,setsid,ctty,stderr")
+
 	zwave, board, logger, shared := lab.NewTTY(t), lab.NewTTY(t), lab.NewTTY(t), lab.NewTTY(t)
 	rule := func(name, path string, keys lab.Settings) lab.Settings {
 		keys["name"], keys["match"], keys["line"] = name, lab.Settings{"path": path}, "115200n81"
@@ -63,6 +65,7 @@ func TestPageMonitor(t *testing.T) {
 		"cluster": lab.Settings{"join": []string{garage.Host().Addr.String()}},
 		"http":    lab.Settings{"admin_token_file": filepath.Join(dir, "token")},
 	})
+
 	server.WaitDevice("shell")
 	programs := map[string]*client.Port{}
 	for _, device := range []string{"zwave", "logger", "shared", "bus"} {
@@ -99,6 +102,7 @@ func TestPageMonitor(t *testing.T) {
 		}
 		return true
 	}
+
 	var mend func()
 	steps := map[string]func(){
 		"nobody watches": func() { wait.Until(t, "no monitor", func() bool { return hasNoSession("monitor") }) },
@@ -164,6 +168,7 @@ func TestPageMonitor(t *testing.T) {
 		responses.Close()
 		must(browser.Wait())
 	}()
+
 	for lines := bufio.NewScanner(requests); lines.Scan(); {
 		steps[lines.Text()]()
 		fmt.Fprintln(responses)

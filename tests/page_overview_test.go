@@ -21,6 +21,7 @@ func TestPageOfManyDevices(t *testing.T) {
 	shed := s.startShed(lab.Settings{"rules": rules})
 	app := s.startApp("", lab.Settings{"esphome_devices": []string{"port20"}})
 	app.WaitDevice("port20")
+
 	s.browse("rows port1 port2 port3", "follow port20", "see Host "+s.address("home")+", port 6060", "screenshot esphome", "back",
 		"follow port25", "see All devices", "lack port 6060", "back",
 		"filter SHED t3", "rows port3 port30", "follow port30", "see All devices", "back", "rows port3 port30", "filter attic", "see No host or device matches")

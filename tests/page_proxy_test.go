@@ -37,6 +37,7 @@ func TestPageBehindProxy(t *testing.T) {
 	for _, b := range manual.Parse(manual.WebUIPage, pageSections(t, manual.WebUIPage)["Behind a reverse proxy"]).Blocks {
 		examples[b.Label] = b.Text
 	}
+
 	for proxy, start := range map[string]func(*testing.T, *lab.Host, string){"nginx": startNginxWithUser, "caddyfile": startCaddy} {
 		for _, key := range []string{"hosts", "proxies"} {
 			t.Run(proxy+" with "+key, func(t *testing.T) {
@@ -48,6 +49,7 @@ func TestPageBehindProxy(t *testing.T) {
 					delete(config.HTTP, "hosts")
 					config.HTTP["proxies"], config.HTTP["token_file"] = []string{"127.0.0.1"}, "http.token"
 				}
+
 				host := lab.NewNetwork(t, "server").Host("server")
 				agent := lab.StartAgent(t, host, "server", lab.NewSecret(t), lab.Settings{"http": config.HTTP})
 				start(t, host, examples[proxy])
@@ -96,6 +98,7 @@ func newProxyUser(t *testing.T, agent *lab.Agent) proxyUser {
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}}
 	t.Cleanup(client.CloseIdleConnections)
+
 	agent.WaitControl()
 	for _, url := range []string{"http://127.0.0.1:9646/livez", proxiedURL} {
 		wait.For(t, url, func() error {
@@ -106,6 +109,7 @@ func newProxyUser(t *testing.T, agent *lab.Agent) proxyUser {
 			return response.Body.Close()
 		})
 	}
+
 	token, err := os.ReadFile(filepath.Join(agent.Dir, "admin.token"))
 	if err != nil {
 		t.Fatal(err)

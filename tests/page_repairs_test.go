@@ -44,6 +44,7 @@ func (s ingressScene) startApp(machineID string, options lab.Settings) *lab.Agen
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	how := lab.AgentOptions{Host: s.network.Host("home"), MachineID: machineID, Env: []string{"SERIALSPAN_OPTIONS=" + file}}
 	app := lab.StartAgentWith(s.t, how, "home", s.secret, lab.Settings{
 		"node":    lab.Settings{"state_dir": filepath.Join(s.dir, "state")},
@@ -109,6 +110,7 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 		}
 	}
 	wantWorking()
+
 	old := runningID(t, shed.Client())
 	shed.Kill()
 	now := runningID(t, s.startShed(devices).Client())
@@ -120,11 +122,13 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 	if app.CheckDevice("lock")() == nil {
 		t.Fatal("the new stick is used without confirmation")
 	}
+
 	s.browse("follow free, duplicate", "see All devices", "press Use this stick", "enter "+s.token(), "dialog Use this stick", "see "+now.String(), "see 1209:0001", "screenshot accept",
 		"press Use this stick", "see Accepted the stick lock", "press Close", "key Escape", "lack All devices",
 		"press Remove host", "see "+old.String(), "enter "+now.Short(), "see Removal is permanent", "screenshot remove",
 		"key Control+a", "enter "+old.Short(), "see Removed the host shed", "see secret rotate", "screenshot removed", "press Close",
 		"see 2 hosts online, 1 device", "see a web UI admin accepted the stick", "see a web UI admin removed the host", "screenshot repaired")
+
 	wantWorking()
 	nodes, err := app.Client().Nodes(t.Context())
 	if err != nil || slices.ContainsFunc(nodes, func(n client.Node) bool { return (n.State == client.NodeRemoved) != (n.ID == old) }) {
@@ -146,10 +150,12 @@ func TestPageRepairsOwnOldIdentity(t *testing.T) {
 		nodes, _ := on.Client().Nodes(t.Context())
 		return slices.ContainsFunc(nodes, func(n client.Node) bool { return n.ID == old && n.State == state })
 	}
+
 	app.Kill()
 	wait.Until(t, "the old host to be offline", func() bool { return isOld(shed, client.NodeDead) })
 	s.dir = t.TempDir()
 	app = s.startApp("", options)
+
 	s.browse("see device-name-twice", "see known only from its devices", "screenshot old-identity", "press Remove host", "enter "+s.token(), "dialog Remove host",
 		"enter "+old.Short(), "see Removed the host", "press Close", "lack device-name-twice", "see 2 hosts online, 1 device")
 	if !isOld(app, client.NodeRemoved) {
@@ -168,9 +174,11 @@ func TestPageRepairsRestoredHost(t *testing.T) {
 	app := s.startApp("first system", lab.Settings{})
 	app.WaitDevice("lock")
 	original := runningID(t, app.Client())
+
 	app.Stop()
 	sys.SetBoard(secondBoard)
 	app = s.startApp("second system", lab.Settings{})
+
 	s.browse("press Accept this board", "enter "+s.token(), "dialog Accept this board", "see "+original.String(), "screenshot board",
 		"press Accept this board", "see is restarting", "press Close", "lack identity-replaced", "screenshot restored")
 	app.WaitControl()
@@ -190,6 +198,7 @@ func TestPageRepairsDevices(t *testing.T) {
 	s.network.Host("home").NewSysfs(t).Plug(lab.NewTTY(t), "1-2", "K7Q2M9XA")
 	app := s.startApp("", lab.Settings{})
 	home := runningID(t, app.Client()).String()
+
 	var gateways [2]*net.TCPListener
 	for i := range gateways {
 		if err := s.network.Host("shed").Do(func() (err error) {
@@ -205,6 +214,7 @@ func TestPageRepairsDevices(t *testing.T) {
 		{"connect": "tcp://" + gateways[1].Addr().String(), "name": "furnace", "allow": "none", "allow_read": []string{home}},
 	}})
 	app.WaitDevice("meter")
+
 	rule := s.browse("see Unpublished ports on home", "see devices.publish", "print .command", "screenshot ports", "press Sign in", "enter "+s.token(), "closed",
 		"follow furnace", "press Replug", "press Replug", "see allow", "screenshot replug-refused", "press Close", "key Escape",
 		"follow meter", "press Replug", "screenshot replug", "press Replug", "see Replugged meter", "press Close", "see a web UI admin replugged meter",

@@ -29,6 +29,7 @@ func TestPage(t *testing.T) {
 	if err := os.Symlink(stick.Path, plugged); err != nil {
 		t.Fatal(err)
 	}
+
 	device := func(name, kind, path string) lab.Settings {
 		devices := lab.Device(name, path)
 		devices["rules"].([]lab.Settings)[0]["kind"] = kind
@@ -43,6 +44,7 @@ func TestPage(t *testing.T) {
 	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{"cluster": join, "devices": closed})
 	server.WaitDevice("garage-zwave")
 	server.WaitDevice("attic-zigbee")
+
 	link := filepath.Join(server.Dir, "zwave")
 	server.MustRun("attach", "garage-zwave", "--pty", link)
 	app := lab.OpenTTY(t, link)
@@ -70,6 +72,7 @@ func TestPage(t *testing.T) {
 	browse("traffic", "via a PTY\n"+link+"\nPTY · in use", "garage-zwave")
 	browse("idle", "serialspan attach attic-zigbee\nPeak: 5 B in 30 s", "attic-zigbee")
 	browse("access", "Read and write\ndevices.rules[0].allow", "server-ups")
+
 	unblock := network.Block(t, network.Host("garage").Addr, server.Host().Addr)
 	wait.For(t, "the server to reach garage through attic", func() error {
 		if nodes := server.MustRun("nodes"); !strings.Contains(nodes, "via attic") {
@@ -79,11 +82,13 @@ func TestPage(t *testing.T) {
 	})
 	browse("relay", "via attic")
 	unblock()
+
 	if err := os.Remove(plugged); err != nil {
 		t.Fatal(err)
 	}
 	browse("unplugged", "garage-zwave => it is unplugged from host garage\nis waiting for garage-zwave")
 	browse("story", "garage-zwave was unplugged from garage\nit is unplugged from host garage\nSee the web UI on garage", "garage-zwave")
+
 	server.MustRun("detach", link)
 	browse("unused", "1 device unplugged")
 	host = network.Host("garage")
@@ -115,6 +120,7 @@ func chatter(t *testing.T, app, stick lab.End) {
 			}
 		}
 	})
+
 	t.Cleanup(func() {
 		_ = app.SetDeadline(time.Unix(1, 0))
 		_ = stick.SetDeadline(time.Unix(1, 0))

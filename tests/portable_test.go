@@ -29,6 +29,7 @@ func TestPortable(t *testing.T) {
 	program := lab.Built(t, "serialspan-portable", func(path string) *exec.Cmd {
 		return lab.Go(t, "build", "-tags", "portable", "-o", path, "./cmd/serialspan")
 	})
+
 	t.Run("owner", func(t *testing.T) { t.Parallel(); portableOwner(t, program) })
 	t.Run("consumer", func(t *testing.T) { t.Parallel(); portableConsumer(t, program) })
 	t.Run("demo", func(t *testing.T) {
@@ -59,6 +60,7 @@ func portableOwner(t *testing.T, program string) {
 	}
 	network.Route(second, host)
 	site := network.AddSite(t, "consumer", lab.Symmetric)
+
 	uart := lab.NewUART(t, unix.TIOCM_CTS, echoUART)
 	devices := lab.Device("meter", uart.Path)
 	devices["rules"].([]lab.Settings)[0]["hold"] = "5m"
@@ -76,6 +78,7 @@ func portableOwner(t *testing.T, program string) {
 	if err := errors.Join(port.SetMode(mode), port.SetDTR(true), port.SetRTS(false)); err != nil {
 		t.Fatal(err)
 	}
+
 	mend := network.Cut(t, host, lab.Drop)
 	const text = "written during an outage"
 	_, err = port.Write([]byte(text))
@@ -90,6 +93,7 @@ func portableOwner(t *testing.T, program string) {
 			t.Errorf("the UART sent %q at %v with %v, want 250000e71 and only DTR", e.Bytes, e.Line, e.Modem)
 		}
 	}
+
 	wait.For(t, "CTS", func() error {
 		inputs, err := port.GetModemStatusBits()
 		if err == nil && *inputs != (serial.ModemStatusBits{CTS: true}) {
@@ -119,6 +123,7 @@ func portableConsumer(t *testing.T, program string) {
 	if url == nil {
 		t.Fatalf("attach printed %q, want an rfc2217:// URL on 127.0.0.1", said)
 	}
+
 	consumer.Stop()
 	consumer.Start()
 	consumer.WaitControl()
@@ -145,6 +150,7 @@ func portableConsumer(t *testing.T, program string) {
 		}
 		return nil
 	})
+
 	wait.For(t, "an answer by mDNS", func() error {
 		return network.Host("owner").Do(func() error {
 			found, err := mdns.Browse(t.Context(), "_esphomelib._tcp")

@@ -22,6 +22,7 @@ func TestArchManualPrograms(t *testing.T) {
 		}
 		want += "| " + strings.Join(cells, " | ") + " |\n"
 	}
+
 	page, err := os.ReadFile("../docs/programs.md")
 	if err != nil {
 		t.Fatal(err)

@@ -114,10 +114,12 @@ func TestRunStandsInForItsProgram(t *testing.T) {
 	}, []*lab.UART{a, b})}
 	wait.Within(t, "the device to be available", sceneTime, r.CheckDevice("a"))
 	wait.Within(t, "the device to be available", sceneTime, r.CheckDevice("b"))
+
 	t.Run("results", r.results)
 	t.Run("signals", r.signals)
 	t.Run("terminal", r.terminal)
 	t.Run("daemon", r.daemon)
+
 	t.Run("root gives the port to the serial group", func(t *testing.T) {
 		const open = `import grp, os, serial, sys
 os.setgroups([grp.getgrnam("dialout").gr_gid]); os.setgid(65534); os.setuid(65534)
@@ -131,6 +133,7 @@ port = serial.Serial(sys.argv[1]); port.write(b"x"); print(port.read().decode(),
 			t.Errorf("run = %q, %v; want an echo, mode 0660, and the link's directory to be removed (stat: %v)", out, err, left)
 		}
 	})
+
 	t.Run("/dev/tty of a login", func(t *testing.T) {
 		login := r.command(t, "a", "--", "setsid", "-w", "sh", "-c", "exec 3<>{}; stty 1200 cs7 parenb </dev/tty; echo x >&3")
 		if out, err := login.CombinedOutput(); err != nil {
@@ -140,6 +143,7 @@ port = serial.Serial(sys.argv[1]); port.write(b"x"); print(port.read().decode(),
 			t.Errorf("the UART saw %+v, want a change to 1200e71", a.History())
 		}
 	})
+
 	t.Run("fixed lines", func(t *testing.T) {
 		if out, err := r.command(t, "b", "--", "sh", "-c", ": <{}; : <{}").CombinedOutput(); err != nil {
 			t.Fatalf("open the port twice under run: %v: %s", err, out)
@@ -162,6 +166,7 @@ func (r runner) results(t *testing.T) {
 	if err := os.WriteFile(foreign, []byte("\x7fELF\x02\x02\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\x16"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	// forbid runs its arguments under a policy that makes one system call fail.
 	forbid := func(call uintptr) []string {
 		return []string{scenePython, "-c", `import ctypes as c, os, struct, sys
@@ -170,6 +175,7 @@ libc = c.CDLL(None)
 assert libc.prctl(38, 1, 0, 0, 0) == libc.prctl(22, 2, struct.pack("HP", 4, c.addressof(code)), 0, 0) == 0
 os.execv(sys.argv[2], sys.argv[2:])`, strconv.Itoa(int(call))}
 	}
+
 	for _, row := range []struct {
 		under, args []string
 		code        int
@@ -251,6 +257,7 @@ while True:
         os.kill(os.getpid(), signal.SIGSTOP)
         print("continued")
         exit(5)`)
+
 	cmd.Args = append([]string{scenePython, "-uc", `import os, signal, sys
 signal.signal(signal.SIGTTOU, signal.SIG_IGN)
 job = os.fork()
@@ -261,6 +268,7 @@ if job == 0:
 print("stopped" if os.WIFSTOPPED(os.waitpid(job, os.WUNTRACED)[1]) else "ended")
 os.killpg(job, signal.SIGCONT)
 sys.exit(os.WEXITSTATUS(os.waitpid(job, 0)[1]))`}, cmd.Args...)
+
 	tty := lab.NewTTY(t)
 	slave, err := os.OpenFile(tty.Path, os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
@@ -272,6 +280,7 @@ sys.exit(os.WEXITSTATUS(os.waitpid(job, 0)[1]))`}, cmd.Args...)
 		modes.Lflag |= unix.ISIG
 		err = unix.IoctlSetTermios(int(slave.Fd()), unix.TCSETS, modes)
 	}
+
 	out, _ := cmd.StdoutPipe()
 	cmd.Path, cmd.Stdin, cmd.Stderr, cmd.SysProcAttr = scenePython, slave, cmd.Stdout, &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err == nil {
@@ -280,6 +289,7 @@ sys.exit(os.WEXITSTATUS(os.waitpid(job, 0)[1]))`}, cmd.Args...)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := running{cmd, t, tty, boundedReader(out)}
 	run, err := strconv.Atoi(p.line())
 	if err != nil {
@@ -290,12 +300,14 @@ sys.exit(os.WEXITSTATUS(os.waitpid(job, 0)[1]))`}, cmd.Args...)
 			_ = unix.Kill(run, unix.SIGKILL)
 		}
 	}()
+
 	_, _ = p.in.Write([]byte("\x03"))
 	p.expect("SIGINT from the terminal")
 	_ = unix.Kill(run, unix.SIGUSR1) // a duplicate SIGINT would be reported before this signal
 	p.expect("SIGUSR1 from run")
 	_ = unix.Kill(run, unix.SIGINT)
 	p.expect("SIGINT from run")
+
 	_, _ = p.in.Write([]byte("\x1a"))
 	p.expect("SIGTSTP from the terminal")
 	p.expect("stopped")

@@ -59,6 +59,7 @@ func startSceneOwner(t *testing.T, secretFile string) *sceneOwner {
 		}
 		o.uarts[s.name], uarts, rules = uart, append(uarts, uart), append(rules, rule)
 	}
+
 	o.Agent = lab.StartAgentWithUARTs(t, "owner", secretFile, lab.Settings{
 		"mesh": lab.Settings{"listen": "127.0.0.1:0"}, "devices": lab.Settings{"rules": rules},
 	}, uarts)
@@ -90,6 +91,7 @@ func playScenes(t *testing.T, owner *sceneOwner, w way, prepare func(t *testing.
 					t.Logf("the program printed:\n%sthe UART saw: %+v", outputs, uart.History())
 				}
 			}()
+
 			want := s.outcome(w)
 			if works == want.programFails || !strings.Contains(outputs, want.complaint) {
 				t.Fatalf("the program succeeded: %v; want %+v", works, want)

@@ -52,6 +52,7 @@ func newMonitoredSites(t *testing.T, isHub bool) *monitoredSites {
 	s := &monitoredSites{agents: map[string]*lab.Agent{}, lock: lab.NewTTY(t)}
 	cloud := network.AddHostAt(t, "cloud", netip.MustParseAddr("203.0.113.2"))
 	s.agents["cloud"] = lab.StartAgent(t, cloud, "cloud", secret, lab.Settings{"mesh": lab.Settings{"hub": isHub}})
+
 	rule := func(name string) lab.Settings {
 		return lab.Settings{"match": lab.Settings{"path": lab.NewTTY(t).Path}, "name": name}
 	}
@@ -62,6 +63,7 @@ func newMonitoredSites(t *testing.T, isHub bool) *monitoredSites {
 			{"match": lab.Settings{"path": meter.Path}, "name": "meter", "expect": "5s", "history": "8kB"},
 		},
 	}
+
 	for i, name := range []string{"shed", "barn", "mill", "office", "laptop"} {
 		// With private outside addresses, the sites would count as one local network.
 		host := network.AddSiteAt(t, name, lab.Cone, netip.AddrFrom4([4]byte{198, 18, byte(i), 2}))
@@ -73,6 +75,7 @@ func newMonitoredSites(t *testing.T, isHub bool) *monitoredSites {
 			"cluster": lab.Settings{"join": []string{cloud.Addr.String()}}, "devices": lab.Settings{"rules": rules[name]},
 		})
 	}
+
 	go func() {
 		for ; t.Context().Err() == nil; lab.Pass(t, time.Second) {
 			if !s.isSilent.Load() {
@@ -164,6 +167,7 @@ func (p *prometheusServer) await(query string, describe func(prometheusSample) s
 		if err := json.NewDecoder(response.Body).Decode(&body); err != nil || response.StatusCode != http.StatusOK {
 			return fmt.Errorf("%s, %v", response.Status, err)
 		}
+
 		var have []string
 		for _, sample := range body.Data.Result {
 			have = append(have, describe(sample))

@@ -52,12 +52,14 @@ func commandRunner(t *testing.T, program string) func(command string) (code int,
 	if out, err := host.Command(t.Context(), "ip", "route", "flush", "table", "main").CombinedOutput(); err != nil {
 		t.Fatalf("flush the routes: %v: %s", err, out)
 	}
+
 	agent := lab.StartAgentBy(t, program, host, "home", lab.NewSecretBy(t, program), lab.Settings{"devices": lab.Settings{"rules": []lab.Settings{
 		{"match": lab.Settings{"path": lab.NewTTY(t).Path}, "name": "stick"},
 		{"match": lab.Settings{"path": lab.NewTTY(t).Path}, "name": "lock", "allow": "none"},
 	}}})
 	agent.WaitDevice("stick")
 	agent.WaitDevice("lock")
+
 	token, err := identity.NewInvitation([]netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:51821")})
 	if err != nil {
 		t.Fatal(err)

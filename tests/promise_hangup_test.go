@@ -23,6 +23,7 @@ func TestPromiseWayBackFromHangup(t *testing.T) {
 		"attachments": []lab.Settings{{"device": "gps", "hangup": "replug", "tcp": filed}},
 	})
 	agent.WaitDevice("gps")
+
 	agent.MustRun("attach", "gps", "--tcp", changed, "--read-only", "--hangup", "never")
 	agent.MustRun("attach", "gps", "--tcp", plain, "--hangup", "outage")
 	if listed := agent.MustRun("attachments", "--json"); strings.Count(listed, `"hangup"`) != 2 {
@@ -36,6 +37,7 @@ func TestPromiseWayBackFromHangup(t *testing.T) {
 	if printed, err := check(); err == nil || !strings.Contains(string(printed), "hangup") {
 		t.Errorf("0.6.0 printed %q and returned %v, want an error that names the key", printed, err)
 	}
+
 	text, err := os.ReadFile(config)
 	if err == nil {
 		err = os.WriteFile(config, []byte(strings.Replace(string(text), `"hangup": "replug",`, "", 1)), 0o600)
@@ -64,6 +66,7 @@ func TestPromiseWayBackFromHangup(t *testing.T) {
 		}
 		return nil
 	})
+
 	// The current CLI omits the default value, so the old agent accepts the request.
 	agent.Program = lab.Program(t)
 	agent.MustRun("attach", "gps", "--tcp", plain, "--hangup", "outage")

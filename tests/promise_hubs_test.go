@@ -46,6 +46,7 @@ func testMixedSites(t *testing.T, serverProgram, siteProgram string, serverMesh 
 			"cluster": lab.Settings{"join": []string{host.Addr.String()}},
 		}))
 	}
+
 	hasHub := serverMesh["hub"] == true
 	waitMember(t, sites[1], sites[0], "be online", func(n client.Node) bool { return n.State == client.NodeAlive && n.Distant == hasHub })
 	exchanges := []func(){useNewDevice(t, sites[0], sites[1]), useNewDevice(t, sites[2], sites[0])}

@@ -33,6 +33,7 @@ func testMembers030(t *testing.T, near, far string) {
 			"mesh":    lab.Settings{"relay": "off"}, "devices": lab.Settings{"rules": append([]lab.Settings{}, rules...)},
 		})
 	}
+
 	attic := start(far, "attic")
 	edge := start(far, "edge", radio.rule(), gateway, lab.Settings{"match": lab.Settings{"path": lab.NewTTY(t).Path}, "name": "printer", "hold": "10m"})
 	waitDialler(t, attic, "zwave", "edge", 1)
@@ -45,6 +46,7 @@ func testMembers030(t *testing.T, near, far string) {
 	for _, a := range []*lab.Agent{edge, desk, attic} {
 		waitDialler(t, a, "zwave", "edge", 2)
 	}
+
 	link := filepath.Join(attic.Dir, "zwave")
 	attic.MustRun("attach", "zwave", "--pty", link)
 	app := lab.OpenTTY(t, link)

@@ -40,6 +40,7 @@ func testMembers040(t *testing.T, near, far string) {
 		t.Fatal(err)
 	}
 	defer app.Close()
+
 	const willComPort = "\xff\xfb\x2c" // RFC 2217: IAC WILL COM-PORT-OPTION
 	if _, err := io.WriteString(app, willComPort+"x"); err != nil {
 		t.Fatal(err)
@@ -50,6 +51,7 @@ func testMembers040(t *testing.T, near, far string) {
 		}
 		return nil
 	})
+
 	// hupcl applies only to an orderly close. Closing with unread data would reset the connection.
 	err = errors.Join(app.SetDeadline(time.Now().Add(wait.Limit)), app.(*net.TCPConn).CloseWrite())
 	if _, readErr := io.Copy(io.Discard, app); err != nil || readErr != nil {

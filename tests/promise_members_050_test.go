@@ -32,6 +32,7 @@ func testMembers050(t *testing.T, near, far string) {
 		"cluster": lab.Settings{"join": []string{owner.Host().Addr.String()}},
 	})
 	consumer.WaitDevice("inverter")
+
 	master := modbusMaster(t, consumer, "inverter", "modbus", 5020)
 	if err := master.Read(0, 1); err == nil {
 		t.Error("a request succeeded during the wait")

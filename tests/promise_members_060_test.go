@@ -30,6 +30,7 @@ func testMembers060(t *testing.T, near, far string) {
 		}},
 	})
 	server.WaitDevice("stick")
+
 	wait.For(t, "the site's problem and port on the server", func() error {
 		var report client.HostReport
 		if err := askJSON(server, &report, "status", "site"); err != nil {
@@ -59,6 +60,7 @@ func testMembers060(t *testing.T, near, far string) {
 		t.Fatal(err)
 	}
 	wantText(t, board, "flash")
+
 	_ = port.Close()
 	job.Stop()
 	waitMember(t, server, job, "disappear", func(n client.Node) bool { return n.ID.IsZero() })

@@ -26,6 +26,7 @@ func TestPromiseMembers(t *testing.T) {
 				scene(t, near, far)
 			})
 		}
+
 		play("as hub and consumer", testMembers020, before, now)
 		play("as owner and guest", testMembers020, now, before)
 		if r.isAtLeast("0.3.0") {
@@ -75,6 +76,7 @@ func testMembers020(t *testing.T, near, far string) {
 		{"match": lab.Settings{"path": lab.NewModbusBus(t, 115200).Path}, "name": "bus", "protocol": "modbus"},
 	}}})
 	consumer := lab.StartAgentBy(t, near, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": join})
+
 	consumer.WaitDevice("stick")
 	link := filepath.Join(consumer.Dir, "stick")
 	consumer.MustRun("attach", "stick", "--pty", link)
@@ -96,6 +98,7 @@ func testMembers020(t *testing.T, near, far string) {
 	}
 
 	wantModbusBus(t, consumer, edge)
+
 	consumer.MustRun("attach", "mute", "--pty", filepath.Join(consumer.Dir, "mute"))
 	lab.OpenTTY(t, filepath.Join(consumer.Dir, "mute"))
 	wait.For(t, "the new fields of a device", func() error {
@@ -109,6 +112,7 @@ func testMembers020(t *testing.T, near, far string) {
 		}
 		return nil
 	})
+
 	speedOf(t, app, 57600)
 	wait.For(t, "the rule's line beside the program's", func() error {
 		found, err := consumer.Client().Resolve(t.Context(), "stick")

@@ -53,6 +53,7 @@ func TestPromisePrograms(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs the history and a second build")
 	}
+
 	today := loadTree(t, lab.Root(t))
 	surface := today.surface(t)
 	for _, release := range promisedReleases {
@@ -64,12 +65,14 @@ func TestPromisePrograms(t *testing.T) {
 			for _, change := range incompatibleChanges(t, released, today) {
 				t.Errorf("breaks Go programs of %s: %s", release.version, change)
 			}
+
 			want := released.surface(t)
 			if *update {
 				if err := os.WriteFile(promiseFile(release.version), []byte(strings.Join(want, "\n")+"\n"), 0o644); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			list := promised(t, release.version)
 			for _, line := range missingFrom(list, want) {
 				t.Errorf("%s lacks this line from release %s: %s", promiseFile(release.version), release.version, line)
@@ -145,6 +148,7 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 	if got := run(export, "list", "raw", "port", "monitor"); !regexp.MustCompile("^" + list + "raw" + tooOld + "port" + tooOld + "monitor" + tooOld + "$").MatchString(got) {
 		t.Errorf("the old build must list the device and then be told three times that it is too old, got:\n%s", got)
 	}
+
 	want := "status: promise publishes 1\n" + list + "missing: true true\nraw: hello\nport: hello\nmonitor: open\nattach: tcp\n"
 	if got := run(root, "status", "list", "missing", "raw", "port", "monitor", "attach"); got != want {
 		t.Errorf("the new build prints\n%swant\n%s", got, want)
@@ -241,6 +245,7 @@ func incompatibleChanges(t *testing.T, old, today *sourceTree) (changes []string
 			}
 		}
 	}
+
 	reached := map[*types.TypeName]bool{}
 	for _, name := range old.public() {
 		compare(name, func(string) bool { return true })
@@ -251,6 +256,7 @@ func incompatibleChanges(t *testing.T, old, today *sourceTree) (changes []string
 			}
 		}
 	}
+
 	internal := map[string][]string{}
 	for named := range reached {
 		if name := strings.TrimPrefix(named.Pkg().Path(), gosource.Module+"/"); isInternal(name) {
@@ -260,6 +266,7 @@ func incompatibleChanges(t *testing.T, old, today *sourceTree) (changes []string
 	for name, names := range internal {
 		compare(name, regexp.MustCompile(`^(\(\*)?(`+strings.Join(names, "|")+`)\b`).MatchString)
 	}
+
 	slices.Sort(changes)
 	return changes
 }

@@ -20,6 +20,7 @@ func (s *sourceTree) webRoutes(t *testing.T) (lines []string) {
 	if _, ok := s.packages[gosource.Module+"/"+web]; !ok {
 		return nil
 	}
+
 	p := s.typed(t, web)
 	for name, message := range map[string]string{
 		"repairTarget": "repair request", "repairResult": "repair answer", "tabRequest": "monitor request", "tabMessage": "monitor answer",
@@ -31,6 +32,7 @@ func (s *sourceTree) webRoutes(t *testing.T) (lines []string) {
 	if len(lines) == 0 {
 		return nil
 	}
+
 	p.Each(func(n ast.Node) bool {
 		if name, args := gosource.CallOf(n); strings.HasSuffix(name, ".HandleFunc") && p.Text(args[0]) != "" {
 			lines = append(lines, "web "+p.Text(args[0]))
@@ -49,6 +51,7 @@ func TestArchRoutesAreDocumented(t *testing.T) {
 		}
 		return slices.Compact(all)
 	}
+
 	page, err := os.ReadFile("../docs/reference/control-api.md")
 	if err != nil {
 		t.Fatal(err)
@@ -56,6 +59,7 @@ func TestArchRoutesAreDocumented(t *testing.T) {
 	retired := []string{"POST /v1/console", "POST /v1/monitor", "GET /v1/console/{id}"} // these only respond that the client is too old
 	server := newTree(lab.Root(t), gosource.Packages(t)).typed(t, "cmd/serialspan/internal/control")
 	served, documented := routesIn(strings.Join(controlRoutes(server), "\n")), append(routesIn(string(page)), retired...)
+
 	for _, route := range notIn(documented, served) {
 		t.Errorf("the reference lacks %s; add it to the package comment of bridge/client", route)
 	}

@@ -61,6 +61,7 @@ func serveEcho(t *testing.T, host *lab.Host, address string) {
 	if err := host.Do(func() (err error) { listener, err = net.Listen("tcp", address); return err }); err != nil {
 		t.Fatal(err)
 	}
+
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		for {
@@ -105,6 +106,7 @@ func (s *state020) make(home *lab.Agent) (attached int) {
 	} {
 		home.MustRun(append([]string{"publish"}, args...)...)
 	}
+
 	attach := [][]string{
 		{"echo", "--tcp", sharedPort, "--busy", "share", "--max-clients", "2", "--from", "127.0.0.1,10.0.0.0/8", "--gather", "5ms"},
 		{"bus", "--modbus", modbusPort, "--answer-within", "800ms"},
@@ -178,6 +180,7 @@ func (s *state020) wantOptions(r release, home *lab.Agent) {
 			t.Errorf("%s on the state of %s: %s does not close a client: %v", r.name, s.maker.name, option, err)
 		}
 	}
+
 	home.WaitDevice("echo")
 	wantClosed(s.dial("127.0.0.9", sharedPort), "from")
 	var clients []net.Conn
@@ -194,6 +197,7 @@ func (s *state020) wantOptions(r release, home *lab.Agent) {
 		}
 	}
 	wantClosed(s.dial("127.0.0.1", sharedPort), "max_clients")
+
 	master := lab.ModbusMaster{Conn: s.dial("127.0.0.1", modbusPort), TCP: true}
 	wait.For(t, "a value by Modbus TCP", func() error { return master.Read(100, 3) })
 
@@ -228,11 +232,13 @@ func (s *state020) wantRecovery(reader release) {
 	if _, err := os.Lstat(s.path("left behind")); err != nil {
 		s.t.Fatal(err)
 	}
+
 	damaged := append([]string{"identity", "terminals.json"}, unchangingFiles...)
 	for _, file := range damaged {
 		s.write("home/"+file, make([]byte, 100))
 	}
 	s.sysfs.SetBoard(strings.Replace(homeBoard, "a7", "b8", 1))
+
 	home = s.startHome(reader)
 	s.wantFacts(reader, home, func(subject string) bool { return subject == "identity" || strings.HasPrefix(subject, "attachment ") })
 	waitProblem(s.t, home, "its disk comes from another board")

@@ -60,6 +60,7 @@ func makeState030(t *testing.T, maker release) *state030 {
 	waitDialler(t, home, "zwave", "attic", 1)
 	waitDialler(t, home, "boiler", "attic", 1)
 	s.shed = s.startMember("shed", lab.Settings{"connect": s.gateway("tcp", 23), "name": "zwave", "standby": true})
+
 	for _, args := range [][]string{
 		{"publish", s.heating.Path, "--name", "heating", "--protocol", "modbus"},
 		{"publish", s.router.Path, "--name", "router", "--profile", "none", "--busy", "share", "--hold", "2m", "--history", "64kB", "--keep-history", "--expect", "1h"},
@@ -69,6 +70,7 @@ func makeState030(t *testing.T, maker release) *state030 {
 	} {
 		home.MustRun(args...)
 	}
+
 	s.radio.open(s.shed)
 	waitDialler(t, s.shed, "zwave", "attic", 2)
 	s.wantOpens(home, "zwave")
@@ -79,6 +81,7 @@ func makeState030(t *testing.T, maker release) *state030 {
 	}
 	s.wantPublished(maker, home)
 	s.makeEvents(home)
+
 	s.stop(home)
 	attic.Stop()
 	s.sysfs.Unplug("1-1")
@@ -131,6 +134,7 @@ func (s *state030) start(r release, at stage) *lab.Agent {
 	if at != cellarGone {
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": s.cellar.Path}, "name": "cellar", "allow": allow})
 	}
+
 	home := lab.StartAgentBy(s.t, r.program, s.network.Host("home"), "home", s.path("cluster.secret"), lab.Settings{
 		"node":        lab.Settings{"state_dir": s.path("home")},
 		"mesh":        lab.Settings{"metered_budget": "10MB"},
@@ -162,6 +166,7 @@ func (s *state030) makeEvents(home *lab.Agent) {
 		}
 		ports = append(ports, port)
 	}
+
 	for _, kind := range []client.EventKind{"started", "stopped", "joined", "taken"} {
 		wait.For(s.t, fmt.Sprintf("an event %q of %s", kind, s.maker.name), func() error {
 			answer, err := home.Client().Events(s.t.Context(), "")
@@ -249,6 +254,7 @@ func (s *state030) wantPublished(r release, home *lab.Agent) {
 				return fmt.Errorf("ports and history lack %s:\n%s%s", want, ports, history)
 			}
 		}
+
 		for _, bus := range []string{"heating", "inverter", "filed-inverter"} {
 			found, err := home.Client().Resolve(s.t.Context(), bus)
 			if err != nil || !slices.Contains(found.Device.Capabilities, session.CapabilityModbus) {
@@ -257,6 +263,7 @@ func (s *state030) wantPublished(r release, home *lab.Agent) {
 		}
 		return nil
 	})
+
 	for _, link := range []string{"assisted", "filed"} {
 		if a := attachmentAt(s.t, home, s.path(link)); a.Assist == "" {
 			s.t.Errorf("%s on the state of %s: the attachment has no assist: %+v", r.name, s.maker.name, a)
@@ -294,6 +301,7 @@ func (s *state030) wantRecovered(home *lab.Agent, reader release) {
 	for _, file := range []string{"opened.json", "published-options.json", "restrictions.json", "standby.json"} {
 		s.write("home/"+file, make([]byte, 100))
 	}
+
 	home = s.start(reader, listsEmptied)
 	s.wantKept(reader, home)
 	s.stop(home)

@@ -60,6 +60,7 @@ func makeState040(t *testing.T, maker release) *state040 {
 	if s.standIn = s.idOf(home); s.standIn == s.original {
 		t.Fatalf("%s kept its identity on different hardware", maker.name)
 	}
+
 	home.WaitDevice("inverter")
 	wait.For(t, "modbus.running", func() error { _, err := os.Stat(s.path("home/modbus.running")); return err })
 	home.MustRun("publish", spare.Path, "--name", "lock")
@@ -141,6 +142,7 @@ func (s *state040) wantKept(r release, home *lab.Agent) {
 	if id := s.idOf(home); id != s.standIn {
 		s.t.Fatalf("%s on the state of %s runs as %s, want %s", r.name, s.maker.name, id, s.standIn)
 	}
+
 	// This note expires, so it has its own wait. Otherwise its absence would hide the cause of any other failure.
 	wait.For(s.t, fmt.Sprintf("%s to wait for the late Modbus responses of %s", r.name, s.maker.name), func() error {
 		status, err := home.Run("status", "--json")
@@ -149,6 +151,7 @@ func (s *state040) wantKept(r release, home *lab.Agent) {
 		}
 		return err
 	})
+
 	wait.For(s.t, fmt.Sprintf("%s to show the state of %s", r.name, s.maker.name), func() error {
 		var listed struct{ Ports []client.SerialPort }
 		if err := askJSON(home, &listed, "ports"); err != nil {

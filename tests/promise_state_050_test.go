@@ -41,6 +41,7 @@ func makeState050(t *testing.T, maker release) *state050 {
 		t.Fatal(err)
 	}
 	s.write("cluster.secret", secret)
+
 	gone := lab.StartAgentBy(t, maker.program, s.network.Host("gone"), "gone", s.path("cluster.secret"), nil)
 	s.boot(s.ruleTTY, s.otherTTY, "1-1", "2-1")
 	home := s.start(maker, lab.Settings{"match": lab.Settings{"path": s.otherTTY.Path}, "name": "lock"})
@@ -52,6 +53,7 @@ func makeState050(t *testing.T, maker release) *state050 {
 		_, err := os.Stat(s.path("home/join-addresses.json"))
 		return err
 	})
+
 	gone.Stop()
 	home.MustRun("nodes", "remove", "gone", "--yes")
 	home.Stop()

@@ -106,6 +106,7 @@ func makeForgottenState(t *testing.T, maker release) forgottenState {
 			t.Fatal(err)
 		}
 	}
+
 	home = s.startMember(maker, "home", lab.Settings{})
 	home.MustRun("nodes", "remove", removedID, "--yes")
 	home.Stop()

@@ -27,11 +27,13 @@ func (f storedFacts) complete(maker release, attached int, more map[string]strin
 		})
 	}
 	maps.Copy(want, more)
+
 	for subject, part := range want {
 		if !strings.Contains(f[subject], part) {
 			return fmt.Errorf("%s is %q, want %q in it", subject, f[subject], part)
 		}
 	}
+
 	for subject := range f {
 		if strings.HasPrefix(subject, "attachment ") {
 			attached--
@@ -67,6 +69,7 @@ func (h *storingHome) facts(home *lab.Agent) (storedFacts, error) {
 			return nil, err
 		}
 	}
+
 	f := storedFacts{
 		"identity": status.ID, "secret": status.Cluster, "secret key": fmt.Sprintf("%d, accepts %d", status.Key.Number, status.Key.Oldest),
 	}
@@ -81,6 +84,7 @@ func (h *storingHome) facts(home *lab.Agent) (storedFacts, error) {
 			f["device "+d.Name+"@home"] = fmt.Sprintf("%+v", d)
 		}
 	}
+
 	for _, a := range lists.Attachments {
 		a.Where = strings.Replace(a.Where, "0.0.0.0:", "[::]:", 1) // older releases bind 0.0.0.0 as dual-stack and display it as [::]
 		fact := fmt.Sprintf("%s %s by %s", a.Device, a.Kind, a.Origin)
@@ -106,6 +110,7 @@ func (h *storingHome) facts(home *lab.Agent) (storedFacts, error) {
 		}
 		f["attachment "+a.Where] = fact
 	}
+
 	if h.maker.isFirst {
 		return f, nil
 	}

@@ -34,6 +34,7 @@ func (h *storingHome) startHome(r release) *lab.Agent {
 		"control":     lab.Settings{"mode": "0600", "group": "0"},
 		"log":         lab.Settings{"format": "text"},
 	}
+
 	if !h.maker.isFirst {
 		settings["esphome"] = lab.Settings{"devices": h.offered, "mdns": false}
 	}

@@ -23,6 +23,7 @@ func TestPromiseStoredData(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	today := release{name: "this tree", program: lab.Program(t)}
+
 	if isTested(firstRelease) {
 		t.Run("f90d25b", func(t *testing.T) {
 			t.Parallel()
@@ -34,12 +35,14 @@ func TestPromiseStoredData(t *testing.T) {
 			h.wantCommandsForDropped(stored, next, today)
 		})
 	}
+
 	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
 		old := release{name: r.version, program: lab.ProgramOf(t, r.revision)}
 		later := slices.DeleteFunc(slices.Clone(laterStates), func(s laterState) bool { return !r.isAtLeast(s.since) })
 		// Index 0 holds the shapes from makeState, and index 1+i those from later[i].
 		released, present := make([]fileShapes, 1+len(later)), make([]fileShapes, 1+len(later))
 		t.Cleanup(func() { wantShapesKept(t, r, released, present) })
+
 		play := func(maker, reader release, name string, shapes []fileShapes) {
 			t.Run("made by "+name, func(t *testing.T) {
 				t.Parallel()
@@ -147,6 +150,7 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 		h.ttys = append(h.ttys, lab.NewTTY(t))
 	}
 	slices.SortFunc(h.ttys, func(a, b *lab.TTY) int { return strings.Compare(a.Path, b.Path) })
+
 	secret, err := os.ReadFile(lab.NewSecretBy(t, maker.program))
 	if err != nil {
 		t.Fatal(err)
@@ -170,12 +174,14 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 		}
 		return err
 	})
+
 	gone.Stop()
 	remove := []string{"nodes", "remove", "gone"}
 	if !maker.isFirst {
 		remove = append(remove, "--yes")
 	}
 	home.MustRun(remove...)
+
 	rotate := []string{"secret", "rotate", "--drop-old"} // only the keys file records that key 1 is revoked
 	if maker.isAtLeast("0.4.0") {
 		rotate = append(rotate, "--force") // needed because shed has not applied the removal
@@ -206,12 +212,14 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 	if h.of020 != nil {
 		attached, more = attached+h.of020.make(home), h.of020.wanted()
 	}
+
 	wait.For(t, "all state of "+maker.name, func() (err error) {
 		if h.made, err = h.facts(home); err == nil {
 			err = h.made.complete(maker, attached, more)
 		}
 		return err
 	})
+
 	home.Stop()
 	shed.Stop()
 	if h.of020 != nil {
@@ -241,6 +249,7 @@ func (h *storingHome) wantWhole(r release) {
 	if h.of020 != nil {
 		h.of020.wantRuleSpeed(r)
 	}
+
 	shed := h.startOther(r, "shed")
 	h.wantFacts(r, home, func(string) bool { return true })
 	if h.of020 != nil {
@@ -248,6 +257,7 @@ func (h *storingHome) wantWhole(r release) {
 		h.of020.waitUnused(home, shed)
 	}
 	h.wantBytes(home, shed)
+
 	status, err := home.Client().Status(h.t.Context())
 	if err != nil {
 		h.t.Fatal(err)
@@ -257,6 +267,7 @@ func (h *storingHome) wantWhole(r release) {
 			h.t.Errorf("%s on the state of %s reports an unexpected problem: %s", r.name, h.maker.name, problem)
 		}
 	}
+
 	home.Stop()
 	shed.Stop()
 }
@@ -306,6 +317,7 @@ func (h *storingHome) wantCommandsForDropped(stored []byte, v010, today release)
 	if all, err := home.Client().Attachments(h.t.Context()); err != nil || len(all) != 1 {
 		h.t.Fatalf("want only the attachment of the configuration, have %+v, %v", all, err)
 	}
+
 	commands := regexp.MustCompile(`(?m)run: serialspan (attach .*)$`).FindAllStringSubmatch(home.MustRun("status"), -1)
 	for _, command := range commands {
 		line := fmt.Sprintf(`"$0" %s --socket "$1"`, command[1])
@@ -313,6 +325,7 @@ func (h *storingHome) wantCommandsForDropped(stored []byte, v010, today release)
 			h.t.Errorf("run serialspan %s: %v: %s", command[1], err, out)
 		}
 	}
+
 	h.wantFacts(today, home, func(subject string) bool { return strings.HasPrefix(subject, "attachment ") })
 	if have := h.attachmentRows(); !reflect.DeepEqual(have, migrated) {
 		h.t.Errorf("attachments after the suggested commands = %v, want %v", have, migrated)

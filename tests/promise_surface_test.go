@@ -53,6 +53,7 @@ func (s *sourceTree) surface(t *testing.T) []string {
 	if err != nil {
 		t.Fatalf("list the commands of %s: %v", s.dir, err)
 	}
+
 	declared := s.declared(t)
 	lines := slices.Concat(strings.Split(strings.TrimSpace(string(out)), "\n"), servedMetrics(t, program, declared), declared)
 	for _, line := range lines {
@@ -109,6 +110,7 @@ func scrapeMetrics(t *testing.T, program string, hasModbus, hasCodes bool) strin
 	}
 	agent, _ := promiseAgent(t, program, rules...)
 	defer agent.Stop()
+
 	if hasModbus {
 		agent.WaitDevice("bus")
 		master := modbusMaster(t, agent, "bus", "pty", 0)
@@ -118,6 +120,7 @@ func scrapeMetrics(t *testing.T, program string, hasModbus, hasCodes bool) strin
 		waitProblemCode(t, agent, "rule-path-missing", "missing")
 	}
 	agent.MustRun("attach", "stick", "--tcp", "127.0.0.1:0")
+
 	var address []string
 	wait.For(t, "the address of the metrics", func() error {
 		if address = regexp.MustCompile(`served by HTTP.* address=(127\.0\.0\.1:\d+)`).FindStringSubmatch(agent.Log()); address == nil {
@@ -125,6 +128,7 @@ func scrapeMetrics(t *testing.T, program string, hasModbus, hasCodes bool) strin
 		}
 		return nil
 	})
+
 	web := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: wait.Limit}
 	response, err := web.Get("http://" + address[1] + "/metrics")
 	if err != nil {
@@ -182,6 +186,7 @@ func fields(path, tag string, t types.Type, outer ...*types.Struct) []string {
 	case has("MarshalText"), has("UnmarshalYAML"), tag != "json" && t.String() == "time.Duration":
 		return []string{path + " string"}
 	}
+
 	switch t := t.Underlying().(type) {
 	case *types.Pointer:
 		return fields(path, tag, t.Elem(), outer...)
@@ -215,6 +220,7 @@ func fields(path, tag string, t types.Type, outer ...*types.Struct) []string {
 			case key == "":
 				key = field.Name()
 			}
+
 			inside := fields(path+"."+key, tag, field.Type(), outer...)
 			if strings.Contains(options, "string") {
 				inside = []string{path + "." + key + " string"}
@@ -244,6 +250,7 @@ func follow(p *gosource.Typed, root ast.Node, visit func(ast.Node)) {
 			}
 		}
 	}
+
 	var inspect func(ast.Node) bool
 	inspect = func(n ast.Node) bool {
 		if name, ok := n.(*ast.Ident); ok {
@@ -297,6 +304,7 @@ func jsonOfCommands(p *gosource.Typed) (lines []string) {
 				lines = append(lines, fields("json "+commandIn(p, d)+" ", "json", t)...)
 			}
 		}
+
 		follow(p, d, func(n ast.Node) {
 			if name, args := gosource.CallOf(n); strings.HasSuffix(name, ".printJSON") || strings.HasPrefix(name, "json.Marshal") {
 				add(p.Info.TypeOf(args[0]))
@@ -318,6 +326,7 @@ func controlRoutes(p *gosource.Typed) (lines []string) {
 			lines = append(lines, fields("route "+route+" answer ", "json", t)...)
 		}
 	}
+
 	add := func(route string, handler ast.Node) {
 		lines = append(lines, "route "+route)
 		follow(p, handler, func(n ast.Node) {
@@ -336,6 +345,7 @@ func controlRoutes(p *gosource.Typed) (lines []string) {
 			}
 		})
 	}
+
 	var lists []ast.Expr // entries of the map literal that the enclosing loop ranges over
 	p.Each(func(n ast.Node) bool {
 		if loop, ok := n.(*ast.RangeStmt); ok {
@@ -347,6 +357,7 @@ func controlRoutes(p *gosource.Typed) (lines []string) {
 		if !strings.HasSuffix(name, ".HandleFunc") && !strings.HasSuffix(name, ".Handle") || len(args) != 2 {
 			return true
 		}
+
 		if route := p.Text(args[0]); route != "" {
 			add(route, args[1])
 		} else if sum, ok := args[0].(*ast.BinaryExpr); ok {
@@ -375,6 +386,7 @@ func (s *sourceTree) kubeCommands(t *testing.T) (lines []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for n := range ast.Preorder(file) {
 		clause, ok := n.(*ast.CaseClause)
 		if !ok {
@@ -409,6 +421,7 @@ func (s *sourceTree) chartValues(t *testing.T) (lines []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var add func(path string, s schema)
 	add = func(path string, s schema) {
 		for key, value := range s.Properties {
@@ -439,6 +452,7 @@ func (s *sourceTree) objectFields(t *testing.T) (lines []string) {
 			}
 		}
 	}
+
 	text, err := os.ReadFile(filepath.Join(s.dir, "deploy/helm/serialspan/templates/crd.yaml"))
 	if err == nil {
 		err = yaml.Unmarshal(text, &crd)
@@ -446,6 +460,7 @@ func (s *sourceTree) objectFields(t *testing.T) (lines []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var add func(path string, s schema)
 	add = func(path string, s schema) {
 		for key, value := range s.Properties {

@@ -26,6 +26,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	if out, err := attach.CombinedOutput(); err != nil || !strings.Contains(string(out), "run on that host: serialspan publish heating --protocol modbus") {
 		t.Errorf("attach --modbus without a bus: %v; want the command that makes one:\n%s", err, out)
 	}
+
 	edge.MustRun("publish", "heating", "--protocol", "modbus",
 		"--profile", "none", "--busy", "Share", "--hold", "2m", "--history", "64kB", "--keep-history", "--expect", "1h")
 	edge.MustRun("publish", "tcp://127.0.0.1:4196", "--name", "gateway", "--line", "9600n81", "--protocol", "modbus")
@@ -69,6 +70,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	if err := manual.LoadConfig(t, "devices:\n  rules:\n"+rules); err != nil || !strings.Contains(rules, rule) {
 		t.Errorf("load the rules printed by ports: %v; want valid rules including %s:\n%s", err, rule, out)
 	}
+
 	master := modbusMaster(t, edge, "heating", "modbus", 5020)
 	wait.For(t, "a value by Modbus TCP", func() error { return master.Read(200, 3) })
 }
@@ -84,6 +86,7 @@ func TestPublishStandby(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = gateway.Close() }()
+
 	var agent *lab.Agent
 	for _, name := range []string{"a", "b"} {
 		agent = lab.StartAgent(t, network.Host(name), name, secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("a").Addr.String()}}})
@@ -93,6 +96,7 @@ func TestPublishStandby(t *testing.T) {
 		agent.MustRun("publish", "tcp://"+gateway.Addr().String(), "--name", "zwave", "--standby")
 		agent.WaitDevice("zwave")
 	}
+
 	wait.For(t, "one device with a host that stands by", func() error {
 		devices, err := agent.Client().Devices(t.Context())
 		out, _ := agent.Run("status")

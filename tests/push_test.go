@@ -62,6 +62,7 @@ func TestPush(t *testing.T) {
 	if err := os.CopyFS(dist, os.DirFS(releaseHere(t, ""))); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, wrong := range []struct{ dist, to, password, want string }{
 		{t.TempDir(), registry, "password", `run "make release" first`},
 		{dist, address + "/Fork", "password", "in lower case"},
@@ -71,6 +72,7 @@ func TestPush(t *testing.T) {
 			t.Errorf("push to %s says %q, %v, want a failure with %q", wrong.to, out, err, wrong.want)
 		}
 	}
+
 	if out, err := push(dist, "http://"+registry+"/", "password"); err != nil {
 		t.Fatalf("push: %v\n%s", err, out)
 	}

@@ -69,6 +69,7 @@ func TestReadme(t *testing.T) {
 		"server": debian.Start(t, network.Host("server"), nil),
 	}
 	machines["shed"].MustRun("sh", "-c", plugIn)
+
 	packages, err := filepath.Glob(filepath.Join(releaseHere(t, "0.0.1"), "*.deb"))
 	if err != nil || len(packages) != 1 {
 		t.Fatalf("Debian packages = %v, %v; want one", packages, err)
@@ -93,6 +94,7 @@ func TestReadme(t *testing.T) {
 		if found := invitation.FindString(have); found != "" {
 			word = found
 		}
+
 		plain := func(text string) string {
 			text = strings.ReplaceAll(regexp.MustCompile(`\x1b\[[0-9;]*m`).ReplaceAllString(text, ""), " \n", "\n")
 			return strings.TrimSpace(fingerprint.ReplaceAllLiteralString(invitation.ReplaceAllLiteralString(text, "ssi1…"), "…"))
@@ -101,6 +103,7 @@ func TestReadme(t *testing.T) {
 			t.Errorf("%s printed\n%s\nbut docs/getting-started.md shows\n%s", command, have, s.output)
 		}
 	}
+
 	server := machines["server"]
 	node, err := os.Readlink(server.Path("/dev/serialspan/shed-zwave"))
 	if err != nil {
@@ -113,6 +116,7 @@ func TestReadme(t *testing.T) {
 	if _, err := io.ReadFull(stick, make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
+
 	took := time.Since(begun)
 	lab.Exchange(t, app, stick, 1<<10)
 	t.Logf("%d commands, %.1f s from the first command to the first byte", len(steps), took.Seconds())

@@ -47,6 +47,7 @@ func playCompose(t *testing.T, r *recipe) {
 	shed.plug("ttyACM0", startStick(t, shed.host, modules, 5555).Path, "0658:0200", "")
 	shed.plug("ttyUSB0", new(zigbeeBed).plug(t, zigbeeWay{chip: zigbeestick.SiliconLabs, rate: 1}), "10c4:ea60", "Sonoff Zigbee 3.0 USB Dongle Plus V2")
 	shed.start()
+
 	server := debian.Start(t, r.network.Host("server"), map[string]string{
 		"/clients": filepath.Join(lab.Root(t), "tests", "clients"), "/modules/zwave/node_modules": modules, "/modules/zigbee/node_modules": zigbeeModules(t),
 	})
@@ -65,6 +66,7 @@ systemctl start docker; tar -C / -c bin $(cd /; ls -d lib*) | docker import - em
 	server.Write("/root/compose.yaml", r.file("yaml compose", new(any)))
 	server.Write("/root/compose.override.yaml", standIns)
 	r.run("docker compose up")
+
 	for service, want := range map[string]string{"zigbee2mqtt": "0 report ", "zwave-js-ui": "write 0"} {
 		file := server.Path(strings.TrimSpace(server.MustRun("docker", "inspect", "--format={{.LogPath}}", "root-"+service+"-1")))
 		wait.Within(t, service, 3*time.Minute, func() error { // allow time for Compose to restart a script that fails

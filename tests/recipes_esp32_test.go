@@ -25,12 +25,14 @@ func playESP32(t *testing.T, r *recipe) {
 	shed.start(port)
 	server := r.newHost("server").start()
 	server.install("esptool", cmp.Or(os.Getenv("SERIALSPAN_TEST_ESPTOOL"), "/usr/bin/python3 '"+filepath.Join(lab.Root(t), "tests/clients/esp_flash.py")+"'"))
+
 	firmware := make([]byte, 64<<10)
 	rand.Read(firmware)
 	copy(firmware, "hello from the new firmware\r\n\x00")
 	if err := os.WriteFile(filepath.Join(server.home, "firmware.bin"), firmware, 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	r.run("publish")
 	server.WaitDevice("esp32")
 	r.run("attach")
@@ -91,6 +93,7 @@ func (b *esp32) serve(command byte, data []byte) []byte {
 	reply := func(value uint32, body ...byte) []byte {
 		return frame(append(binary.LittleEndian.AppendUint32([]byte{1, command, byte(len(body)), 0}, value), body...))
 	}
+
 	switch command {
 	case sync:
 		return bytes.Repeat(reply(1, 0, 0, 0, 0), 8)

@@ -40,6 +40,7 @@ func playFurnace(t *testing.T, r *recipe) {
 			lab.Pass(t, 100*time.Millisecond)
 		}
 	})
+
 	running.Go(func() {
 		for frames := bufio.NewScanner(bus); frames.Scan() && t.Context().Err() == nil; {
 			var written time.Duration
@@ -56,6 +57,7 @@ func playFurnace(t *testing.T, r *recipe) {
 		_ = program.SetDeadline(time.Now())
 		running.Wait()
 	})
+
 	awaitNewFrame := func() {
 		now := time.Since(began)
 		wait.Until(t, "a new frame reaches the bus", func() bool { return time.Duration(newest.Load()) > now })
@@ -64,6 +66,7 @@ func playFurnace(t *testing.T, r *recipe) {
 	awaitNewFrame()
 	r.network.CutOff(t, shed.host, lab.Drop, 12*time.Second)
 	awaitNewFrame()
+
 	mend := r.network.Cut(t, shed.host, lab.Drop)
 	server.WaitAttachment(link, client.AttachmentWaiting) // the hold time has expired
 	mend()

@@ -53,6 +53,7 @@ func newSection(t *testing.T, page, section string, hosts ...string) *recipe {
 			}
 		}
 	}
+
 	t.Cleanup(func() {
 		if len(r.steps) > 0 && !t.Failed() {
 			t.Errorf("the test did not run the manual's command %q", r.steps[0].command)
@@ -276,6 +277,7 @@ func (r *recipe) console(answer string) {
 	if err := cmd.Start(); err != nil {
 		r.t.Fatal(err)
 	}
+
 	wait.For(r.t, "the device's answer", wait.Every(250*time.Millisecond, func() error {
 		if strings.Contains(screen.String(), answer) {
 			return s.compare(screen.String())
@@ -283,6 +285,7 @@ func (r *recipe) console(answer string) {
 		_, err := terminal.Write([]byte("\r"))
 		return fmt.Errorf("the console shows %q (%v)", screen, err)
 	}))
+
 	if _, err := terminal.Write([]byte("\x01\x18")); err != nil {
 		r.t.Fatal(err)
 	}

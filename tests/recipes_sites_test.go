@@ -36,6 +36,7 @@ func playManySites(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	server, spare := newServer(r, "server", serverAddress, port), newServer(r, "spare", spareAddress, port)
 	shed, garage, barn := newSite(r, "shed", "192.0.2.10"), newSite(r, "garage", "198.51.100.10"), newSite(r, "barn", "198.18.0.10")
 	shed.plugNumbered("ttyUSB0", newSiteMeter(t), ftdi, "P1 cable", "BG00Q7KD")
@@ -139,12 +140,14 @@ mkdir /var/lib/serialspan; umask 077; printf %s "$1" >/var/lib/serialspan/identi
 	for _, site := range sites {
 		site.resolveHubTo(spareAddress)
 	}
+
 	readAll := func() {
 		for _, site := range sites {
 			spare.awaits("serialspan run "+site.hostname+"-meter -- head -n2 {}", siteReading)
 		}
 	}
 	readAll()
+
 	spare.must("serialspan nodes remove --yes " + oldID)
 	for _, site := range sites {
 		spare.awaits("serialspan status "+site.hostname, "config-removed-node")
@@ -165,6 +168,7 @@ func playJob(r *recipe, server, garage *serviceHost) {
 	})
 	defer answering.Wait()
 	defer func() { _ = board.SetDeadline(time.Now()) }()
+
 	garage.plug("ttyUSB1", board.Path, "1a86:7523", "USB Serial")
 	garage.awaits("serialspan ports", "ttyUSB1")
 	r.run("publish")
@@ -181,6 +185,7 @@ cat log; echo "the job has exited with $code, and left: $(ls tmp)"
 test $code = $3; test -z "$(find tmp -name cluster.secret)"`, program, secret, r.texts("sh job")[0], strconv.Itoa(wantCode))
 		server.awaits(`serialspan nodes >nodes && ! grep -w ci nodes && echo is-unlisted`, "is-unlisted")
 	}
+
 	runJob(program, 0)
 	runJob("#!/bin/sh\nexit 7", 7)
 	for _, signal := range []string{"INT", "TERM"} { // a CI system cancels the job

@@ -23,6 +23,7 @@ func TestRecipeWhyItStopped(t *testing.T) {
 	server := r.newHost("server").start()
 	server.WaitDevice("shed-zwave")
 	server.MustRun("attach", "shed-zwave")
+
 	use := func() *os.File {
 		program := server.open(link)
 		server.WaitAttachment(link, client.AttachmentConnected)
@@ -34,6 +35,7 @@ func TestRecipeWhyItStopped(t *testing.T) {
 		seen.WriteString(printed)
 		return printed
 	}
+
 	use()
 	shed.must("rm /sys/class/tty/ttyACM0; umount --lazy /dev/ttyACM0; rm /dev/ttyACM0")
 	stick.Unplug()
@@ -50,17 +52,20 @@ func TestRecipeWhyItStopped(t *testing.T) {
 		_, _ = program.Write([]byte{0x01, 0x03, 0x00, 0x15, 0xe9}) // a version request that gets no response
 		return events()
 	}, "is silent")
+
 	port, err := shed.Client().OpenPort(t.Context(), "shed-zwave", client.PortOptions{Take: client.TakeForce})
 	if err != nil {
 		t.Fatal(err)
 	}
 	awaitPrinted(t, "the takeover", events, "took the device from")
 	_ = port.Close()
+
 	shed.Kill()
 	awaitPrinted(t, "the loss of the host", func() string { return server.MustRun("events") }, "stopped responding")
 	shed.Start()
 	shed.WaitControl()
 	awaitPrinted(t, "the crash", events, "crashed")
+
 	rows := regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllStringSubmatch(r.Prose, -1)
 	if len(rows) == 0 {
 		t.Error("the recipe has no table of causes")

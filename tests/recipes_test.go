@@ -44,6 +44,7 @@ func TestRecipes(t *testing.T) {
 	if have, want := slices.Sorted(maps.Keys(sections)), slices.Sorted(maps.Keys(players)); !slices.Equal(have, want) {
 		t.Fatalf("the page has the recipes %q, and the test plays %q", have, want)
 	}
+
 	t.Run("Many sites", playManySites)
 	for title, play := range players {
 		t.Run(title, func(t *testing.T) {
@@ -117,6 +118,7 @@ func playMeter(t *testing.T, r *recipe) {
 	shed.start()
 	server := r.newHost("server").start()
 	r.run("publish")
+
 	var sending sync.WaitGroup
 	sending.Go(func() {
 		for n := 0; t.Context().Err() == nil; n++ {
@@ -128,6 +130,7 @@ func playMeter(t *testing.T, r *recipe) {
 		_ = meter.SetDeadline(time.Now())
 		sending.Wait()
 	})
+
 	server.WaitDevice("meter")
 	r.run("attach")
 	r.run("attach")
@@ -148,6 +151,7 @@ func playMeter(t *testing.T, r *recipe) {
 		defer conn.Close()
 		programs = append(programs, conn)
 	}
+
 	for i, program := range programs {
 		_ = program.SetDeadline(time.Now().Add(wait.Limit))
 		var readings []int
@@ -191,6 +195,7 @@ func playInverter(t *testing.T, r *recipe) {
 	}
 	r.file("yaml evcc", &evcc)
 	r.file("yaml hass", &home)
+
 	meter, hub := evcc.Meters[0], home.Modbus[0]
 	for _, program := range []*lab.Process{
 		lab.Run(t, server.host, "/usr/bin/python3", "clients/modbus_poll.py", "mbpoll", meter.Host+":"+meter.Port, "1000", meter.ID),
@@ -204,6 +209,7 @@ func playInverter(t *testing.T, r *recipe) {
 			return nil
 		})
 	}
+
 	if n := connections.Load(); n != 1 {
 		t.Errorf("the inverter accepted %d connections, want 1", n)
 	}
@@ -236,6 +242,7 @@ func serveInverter(t *testing.T, host *lab.Host, address string) *atomic.Int32 {
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	answer := func(request []byte) []byte {
 		first, n := binary.BigEndian.Uint16(request[8:]), request[11]
 		reply := append(slices.Clone(request[:5]), 3+2*n, 1, 3, 2*n)
@@ -248,6 +255,7 @@ func serveInverter(t *testing.T, host *lab.Host, address string) *atomic.Int32 {
 		}
 		return reply
 	}
+
 	var connections atomic.Int32
 	var serving sync.WaitGroup
 	serving.Go(func() {
@@ -289,11 +297,13 @@ func playConsole(t *testing.T, r *recipe) {
 	shed.start(port)
 	server := r.newHost("server").start()
 	r.run("publish")
+
 	awaitPrinted(t, "the open port", shed.Log, "port opened")
 	if _, err := port.Write([]byte("port 7: link down\r\nfan 2 has failed\r\n")); err != nil {
 		t.Fatal(err)
 	}
 	awaitPrinted(t, "the history", func() string { return shed.MustRun("history", "switch", "--text") }, "fan 2 has failed")
+
 	shed.Stop()
 	shed.Start()
 	shed.WaitControl()

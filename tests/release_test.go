@@ -60,6 +60,7 @@ func TestRelease(t *testing.T) {
 	if out, err := releaseCommand(t, copySource(t), second, "").CombinedOutput(); err != nil {
 		t.Fatalf("make a release: %v\n%s", err, out)
 	}
+
 	read := func(dir, name string) string {
 		text, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
@@ -71,6 +72,7 @@ func TestRelease(t *testing.T) {
 	if again := read(second, "SHA256SUMS"); sums != again {
 		t.Errorf("two builds of the same source have different checksums:\n%s\nand\n%s", sums, again)
 	}
+
 	if notes := read(first, "RELEASE_NOTES.md"); strings.Contains(notes, "](docs/") {
 		t.Errorf("the notes have links that lead nowhere outside of the repository:\n%s", notes)
 	}
@@ -112,6 +114,7 @@ func filesBesideProgram(archive []byte) map[string][]byte {
 	if unpacked, err := gzip.NewReader(bytes.NewReader(archive)); err == nil {
 		packed = unpacked
 	}
+
 	files := map[string][]byte{}
 	for reader := tar.NewReader(packed); ; {
 		header, err := reader.Next()
@@ -122,6 +125,7 @@ func filesBesideProgram(archive []byte) map[string][]byte {
 			files[filepath.Base(header.Name)], _ = io.ReadAll(reader)
 		}
 	}
+
 	if files["serialspan"] != nil {
 		return files
 	}
@@ -156,6 +160,7 @@ func TestBuildIsReproducible(t *testing.T) {
 			t.Errorf("the program has no build ID: %v", err)
 		}
 	}
+
 	if !bytes.Equal(programs[0], programs[1]) {
 		t.Error("two builds of the same source differ")
 	}

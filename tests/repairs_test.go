@@ -47,6 +47,7 @@ func TestRepairs(t *testing.T) {
 	if have, want := slices.Sorted(maps.Keys(sections)), slices.Sorted(maps.Keys(players)); !slices.Equal(have, want) {
 		t.Fatalf("the page has the repairs %q, and the test plays %q", have, want)
 	}
+
 	for title, play := range players {
 		t.Run(title, func(t *testing.T) {
 			t.Parallel()
@@ -349,6 +350,7 @@ func playRestore(t *testing.T, r repair) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	steps := r.steps
 	restore := func(board string) identity.NodeID {
 		shed.die(server)
@@ -371,6 +373,7 @@ func playRestore(t *testing.T, r repair) {
 			t.Errorf("ports does not show the stored hold time of 1m17s:\n%s", ports)
 		}
 	}
+
 	restore(firstBoard)
 	wantRestored()
 

@@ -89,11 +89,13 @@ func TestLastCloseOverRestarts(t *testing.T) {
 			if kept := manager.Kept(); len(kept) != 2 {
 				t.Fatalf("the service manager holds %v, want a PTY master and a record", kept)
 			}
+
 			step.end()
 			s.consumer.Program = step.program
 			s.consumer.Start()
 			s.passes(first)
 			session := s.wantSessions(1)[0].ID
+
 			_ = first.Close()
 			s.passes(second)
 			s.passes(second)
@@ -103,6 +105,7 @@ func TestLastCloseOverRestarts(t *testing.T) {
 			_ = second.Close()
 			s.wantSessions(0)
 		}
+
 		t.Log("the last close while no agent runs")
 		for _, program := range []string{now, now, before} {
 			app := lab.OpenTTY(t, s.link)
@@ -149,6 +152,7 @@ func TestManyPTYs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.passes(last)
 	status, err := consumer.StatusAnswer(t.Context())
 	if err != nil || len(status.Problems) != 1 || !strings.Contains(status.Problems[0], last.Name()+": bytes may have been sent at the wrong baud rate") {

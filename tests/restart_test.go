@@ -26,12 +26,14 @@ import (
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	s := newRestarted(t, lab.NewManager(t))
+
 	there, back := s.traffic()
 	var silent []time.Duration
 	for range 5 {
 		silent = append(silent, s.restart(s.consumer.Restart))
 	}
 	s.finish()
+
 	for _, f := range []*numbers{there, back} {
 		if f.missing() != 0 {
 			t.Errorf("%s: %s, want none missing", f.way, f)
@@ -49,6 +51,7 @@ func TestRestart(t *testing.T) {
 	}
 	slices.Sort(silent)
 	t.Logf("time without data over a restart: %v", silent)
+
 	a := s.attachment()
 	if a.Gaps != 0 || a.Lost != 0 || a.Resumed != len(silent) {
 		t.Errorf("attachment has %d gaps, %d bytes lost, %d resumes; want %d resumes and nothing lost", a.Gaps, a.Lost, a.Resumed, len(silent))
@@ -63,11 +66,13 @@ func TestRestart(t *testing.T) {
 func TestRestartAfterKill(t *testing.T) {
 	t.Parallel()
 	s := newRestarted(t, lab.NewManager(t))
+
 	there, back := s.traffic()
 	for range 5 {
 		t.Logf("time without data: %v", s.restart(s.consumer.KillAndRestart))
 	}
 	s.finish()
+
 	for _, f := range []*numbers{there, back} {
 		if f.doubled != 0 || f.reordered != 0 {
 			t.Errorf("%s: %s, want none doubled or reordered", f.way, f)
@@ -77,6 +82,7 @@ func TestRestartAfterKill(t *testing.T) {
 	if there.missing()+back.missing()+there.torn+back.torn == 0 {
 		t.Error("no data was lost, want enough traffic that a kill loses some")
 	}
+
 	// Each agent counts only the kill just before it, so the attachment shows only the last one.
 	if a := s.attachment(); a.Gaps == 0 {
 		t.Errorf("attachment %+v has no gap", a)
@@ -103,6 +109,7 @@ func (p pipes) SetReadDeadline(late time.Time) error { return p.out.SetReadDeadl
 func TestConsoleOutlivesItsAgent(t *testing.T) {
 	t.Parallel()
 	s := newConsumer(t, lab.NewManager(t))
+
 	console := exec.Command(lab.Program(t), "console", "stick", "--socket", s.consumer.Socket())
 	in, err := console.StdinPipe()
 	if err != nil {
@@ -125,12 +132,14 @@ func TestConsoleOutlivesItsAgent(t *testing.T) {
 		}
 		return nil
 	})
+
 	there, back := s.traffic()
 	for range 3 {
 		t.Logf("time without data over a restart: %v", s.restart(s.consumer.Restart))
 		t.Logf("time without data over a crash: %v", s.restart(s.consumer.KillAndRestart))
 	}
 	s.finish()
+
 	for _, f := range []*numbers{there, back} {
 		if f.missing() != 0 {
 			t.Errorf("%s: %s, want none missing", f.way, f)
@@ -146,6 +155,7 @@ func TestConsoleOutlivesItsAgent(t *testing.T) {
 		}
 		t.Logf("%s: %s", f.way, f)
 	}
+
 	in.Close()
 	if err := console.Wait(); err != nil || said.Len() > 0 {
 		t.Errorf("the console exited with %v and stderr %q, want a clean exit", err, &said)
@@ -161,10 +171,12 @@ func TestRestartWithoutAttachment(t *testing.T) {
 	if kept := manager.Kept(); len(kept) != 2 {
 		t.Fatalf("the service manager holds %v, want a PTY master and a record", kept)
 	}
+
 	s.consumer.Stop()
 	if target, err := os.Readlink(s.link); err != nil || target != s.node {
 		t.Errorf("while no agent runs the link points to %q, %v, want %s", target, err, s.node)
 	}
+
 	if err := os.Remove(filepath.Join(s.consumer.Dir, "state", "attachments.json")); err != nil {
 		t.Fatal(err)
 	}
@@ -176,6 +188,7 @@ func TestRestartWithoutAttachment(t *testing.T) {
 		}
 		return nil
 	})
+
 	_ = s.app.SetReadDeadline(time.Now().Add(wait.Limit))
 	if n, err := s.app.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 		t.Errorf("the application reads %d bytes, %v, want to be hung up", n, err)
@@ -366,10 +379,12 @@ func (f *numbers) receive(t *testing.T, r io.Reader) {
 			}
 			return
 		}
+
 		if pause := time.Since(before); int64(pause) > f.longest.Load() {
 			f.longest.Store(int64(pause))
 		}
 		before = time.Now()
+
 		// If a gap cut off the end of a line, the fragment may be followed by a complete line.
 		const size = len("0000000000 00000000\n")
 		whole := text[max(0, len(text)-size):]
@@ -381,6 +396,7 @@ func (f *numbers) receive(t *testing.T, r io.Reader) {
 		if len(text) > size {
 			f.torn++
 		}
+
 		f.came++
 		switch {
 		case f.seen[n]:

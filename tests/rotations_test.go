@@ -69,6 +69,7 @@ func TestNineRotationsWithOlderSites(t *testing.T) {
 		waitKey(t, b, number, "edge", "consumer")
 		lab.Exchange(t, app, device, 4<<10)
 	}
+
 	cabin.Start()
 	waitKey(t, b, 10, "cabin")
 	waitMembers(t, hub, 4)
@@ -83,6 +84,7 @@ func TestNineRotationsWithOlderSites(t *testing.T) {
 	waitMembers(t, hub, 4)
 	consumer.WaitDevice("garage-stick")
 	lab.Exchange(t, openAttached(t, consumer, link), device, 4<<10)
+
 	hub.MustRun("secret", "rotate")
 	waitKey(t, b, 11, "third", "edge", "cabin", "consumer")
 	for _, a := range []*lab.Agent{hub, edge, cabin, consumer} {
@@ -118,6 +120,7 @@ func TestRotationWithOlderMemberWithoutAdmins(t *testing.T) {
 	b.admins = nil
 	laptop := b.start("laptop", secret, nil)
 	waitMembers(t, hub, 3)
+
 	hub.MustRun("nodes", "remove", "barn", "--yes")
 	_, err := hub.Run("secret", "rotate")
 	for _, want := range []string{"the removal of barn is ignored on laptop", "0.6.0", "admins: [" + admins[0] + "]", "--force"} {

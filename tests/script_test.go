@@ -33,6 +33,7 @@ func TestScripts(t *testing.T) {
 	if signal.Ignored(os.Interrupt) {
 		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	}
+
 	program := lab.Program(t)
 	testscript.Run(t, testscript.Params{
 		Dir:                "scripts",

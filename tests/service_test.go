@@ -23,6 +23,7 @@ func TestServiceInstall(t *testing.T) {
 	m.MustRun("useradd", "owner")
 	m.MustRun("chown", "owner", program)
 	m.MustRun("chmod", "755", program)
+
 	if out, err := m.Run("su", "owner", "-c", program+" service install"); err == nil || !strings.Contains(out, "sudo") {
 		t.Errorf("service install as a normal user = %q, %v; want an error that suggests sudo", out, err)
 	}
@@ -30,6 +31,7 @@ func TestServiceInstall(t *testing.T) {
 	if have := m.MustRun("stat", "--format=%U %a", copied); have != "root 755\n" {
 		t.Errorf("owner and mode of the installed copy = %q, want root 755", have)
 	}
+
 	m.MustRun(program, "init", "--name", "edge")
 	m.Write("/etc/serialspan/serialspan.yaml", "node: {name: edge}\ncluster: {secret_file: cluster.secret}\n"+
 		"devices: {publish: listed, rules: [{match: {path: /dev/ttyS9}, name: stick, line: 115200n81}]}\n")
@@ -44,6 +46,7 @@ func TestServiceInstall(t *testing.T) {
 	t.Log(m.MustRun(program, "service", "install"))
 	first := process()
 	m.MustRun("systemctl", "is-enabled", "serialspan")
+
 	m.MustRun(program, "attach", "stick", "--pty", "/run/serialspan/stick")
 	app := lab.OpenTTY(t, m.Path(strings.TrimSpace(m.MustRun("readlink", "/run/serialspan/stick"))))
 	exchange := func() {
@@ -57,6 +60,7 @@ func TestServiceInstall(t *testing.T) {
 		lab.Exchange(t, app, stick, 256)
 	}
 	exchange()
+
 	m.MustRun(program, "service", "install")
 	if process() == first {
 		t.Error("the agent was not restarted")

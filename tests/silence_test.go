@@ -20,6 +20,7 @@ func TestSilenceIsSaid(t *testing.T) {
 	if _, problems, _ := strings.Cut(said, "\nproblem "); !strings.Contains(problems, "shed-generator") || strings.Contains(problems, "garage-lock") {
 		t.Errorf("want a problem for shed-generator and none for garage-lock, got:\n%s", said)
 	}
+
 	c.edge.Kill()
 	lab.Pass(t, 3*time.Second) // let the host's last responses expire
 	for command, want := range map[string]string{"status": "edge: no response", "devices": "away", "nodes": "silent"} {

@@ -51,6 +51,7 @@ func testSpeed(t *testing.T, owner string) {
 		if have := speedOf(t, app, sets); have != shows {
 			t.Errorf("the PTY shows %d, want %d", have, shows)
 		}
+
 		if edge.Exited() {
 			edge.Start()
 		}
@@ -61,6 +62,7 @@ func testSpeed(t *testing.T, owner string) {
 		if have := speedOf(t, port, 0); err != nil || have != runs {
 			t.Errorf("a program has set %d, and the device runs at %d, want %d; %v", sets, have, runs, err)
 		}
+
 		_ = app.Close()
 		server.WaitAttachment(link, client.AttachmentReady)
 		wait.For(t, "the device to be available", func() error {
@@ -82,6 +84,7 @@ func testSpeed(t *testing.T, owner string) {
 		use(57600, 0, 57600)
 		server.MustRun("detach", link)
 	}
+
 	server.MustRun("attach", "gps", "--pty", link)
 	use(9600, 0, 9600)
 	restart()

@@ -59,6 +59,7 @@ func (s standbyScene) play(t *testing.T) {
 	}
 	killGateway, others := gateway(), acceptedAt(t, box)
 	connections := func() int { return acceptedAt(t, box) - others }
+
 	join := lab.Settings{"join": []string{network.Host("a").Addr.String()}}
 	rule := lab.Settings{"connect": fmt.Sprintf("tcp://%s:23", box.Addr), "name": "zwave", "kind": "zwave", "standby": true}
 	devices := lab.Settings{"publish": "listed", "rules": []lab.Settings{rule}}
@@ -73,6 +74,7 @@ func (s standbyScene) play(t *testing.T) {
 	if out := c.MustRun("status"); !strings.Contains(out, "dialled by a; standing by: ") {
 		t.Errorf("status does not show host a as connected, with others on standby:\n%s", out)
 	}
+
 	link := filepath.Join(c.Dir, "zwave")
 	attach := []string{"attach", "zwave", "--pty", link}
 	if s.assist {
@@ -104,9 +106,11 @@ func (s standbyScene) play(t *testing.T) {
 		gateway()
 		began = time.Now()
 	}
+
 	failed := switchOnce(t, driver)
 	again, before := time.Since(began), connections()
 	second := awaitHosts(t, c, "", 1)
+
 	mend()
 	awaitHosts(t, c, second, 2)
 	awaitOneDevice(t, old)
@@ -120,6 +124,7 @@ func (s standbyScene) play(t *testing.T) {
 		t.Errorf("the gateway had accepted %d connections after the takeover, want 2", before)
 	}
 	t.Logf("%v: %scommands work after %.1f s, %d failed; %d connections in all", s, note, again.Seconds(), failed, connections())
+
 	all, err := c.Client().Attachments(t.Context())
 	if err != nil || len(all) != 1 || all[0].Gaps == 0 {
 		t.Errorf("the attachments are %+v, %v; want one with a gap", all, err)

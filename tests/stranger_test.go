@@ -56,6 +56,7 @@ func TestWrongSecret(t *testing.T) {
 	if len(first) != joinFirstLen {
 		t.Errorf("first join message has %d bytes, want %d", len(first), joinFirstLen)
 	}
+
 	told := fmt.Sprintf("no response from %s: unreachable, or it has a different secret (compare `serialspan secret id`)", netip.AddrPortFrom(edgeHost.Addr, meshPort))
 	wait.For(t, "the stranger to say so", func() error {
 		out, err := stranger.Run("status")
@@ -113,6 +114,7 @@ func TestJunk(t *testing.T) {
 		}
 		waitUncarried(t, edge, before+batch)
 	}
+
 	before := uncarriedBy(t, edge)
 	for range batch { // forge join messages with the invitation's ID, which an eavesdropper could learn
 		forged := append([]byte{5}, invitation.Key.Cluster[:4]...)
@@ -122,6 +124,7 @@ func TestJunk(t *testing.T) {
 		sendUDP(t, conn, edgeHost, forged)
 	}
 	waitUncarried(t, edge, before+batch)
+
 	wantSilence(t, edge, conn, sentBefore)
 	if grown := residentMemory(t, edge) - memoryBefore; grown > 8<<20 {
 		t.Errorf("memory grew by %d bytes, want at most 8 MiB", grown)

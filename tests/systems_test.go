@@ -30,6 +30,7 @@ func TestReleaseForWindows(t *testing.T) {
 	if text, err := exec.Command(releaseProgram(t), "-root", lab.Root(t), "-out", out, "-only", "windows_amd64").CombinedOutput(); err != nil {
 		t.Fatalf("make a release: %v\n%s", err, text)
 	}
+
 	archive, err := zip.OpenReader(filepath.Join(out, "serialspan_"+version+"_windows_amd64.zip"))
 	if err != nil {
 		t.Fatal(err)
@@ -42,10 +43,12 @@ func TestReleaseForWindows(t *testing.T) {
 		}
 		return data
 	}
+
 	program := bytes.NewReader(read("serialspan.exe"))
 	if file, err := pe.NewFile(program); err != nil || file.Machine != pe.IMAGE_FILE_MACHINE_AMD64 {
 		t.Fatalf("serialspan.exe is not a Windows amd64 executable: %v", err)
 	}
+
 	info, err := buildinfo.Read(program)
 	if err != nil {
 		t.Fatal(err)
@@ -71,6 +74,7 @@ func TestTypesOfOtherSystems(t *testing.T) {
 			if err != nil {
 				t.Fatalf("go list: %v", err)
 			}
+
 			checked := sourceImporter{fset: token.NewFileSet(), packages: map[string]*types.Package{"unsafe": types.Unsafe}}
 			for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
 				var p struct {

@@ -56,6 +56,7 @@ func unpackExtension(tb testing.TB) talosExtension {
 			tb.Fatalf("unpack %s: %v: %s", file, err, out)
 		}
 	}
+
 	untar(filepath.Join(releaseHere(tb, ""), "serialspan_"+newestVersion(tb)+"_talos.tar"), layout)
 	file := filepath.Join(layout, "index.json")
 	for range 3 { // follow the layout index, the multi-arch index and the manifest
@@ -67,6 +68,7 @@ func unpackExtension(tb testing.TB) talosExtension {
 		file = filepath.Join(layout, "blobs", strings.Replace(append(list.Manifests, list.Layers...)[0].Digest, ":", "/", 1))
 	}
 	untar(file, e.dir)
+
 	text, err := os.ReadFile(filepath.Join(e.dir, "rootfs/usr/local/etc/containers/serialspan.yaml"))
 	if err := errors.Join(err, yaml.Unmarshal(text, &e.talosService)); err != nil {
 		tb.Fatal(err)
@@ -132,11 +134,13 @@ func checkRemovedVariable(t *testing.T, program string) {
 		}
 		return string(out)
 	}
+
 	withoutAdmin := strings.NewReplacer("- "+admin+"\n", "").Replace
 	patch, deletion := manualTalosPatch(t, "SERIALSPAN_SECRET="), manualTalosPatch(t, "$patch: delete")
 	if strings.Contains(patch, "$patch") {
 		t.Error("the first patch has a deletion, which crashes the patcher of Talos 1.13")
 	}
+
 	first := environment(patch)
 	if !strings.Contains(first, admin) {
 		t.Errorf("the first patch gives\n%swant %s in it", first, admin)
@@ -157,10 +161,12 @@ func TestTalosValidators(t *testing.T) {
 		out, err := exec.Command(program, kind, path).CombinedOutput()
 		return strings.Join(strings.Fields(string(out)), " "), err
 	}
+
 	if out, err := check("extension", unpackExtension(t).dir); err != nil || out != "serialspan "+newestVersion(t) {
 		t.Errorf("validate the extension: got %q, %v; want its name and version", out, err)
 	}
 	checkRemovedVariable(t, program)
+
 	var installers []string // the versions that accept a patch with the installer's image
 	for _, b := range manual.Blocks(t, "yaml talos") {
 		out, err := check("patch", lab.WriteTemp(t, b.Text))
@@ -174,6 +180,7 @@ func TestTalosValidators(t *testing.T) {
 	if !slices.Contains(installers, "v1.13") || !slices.Contains(installers, "v1.14") {
 		t.Errorf("the manual names the installer for the configurations of %v, want v1.13 and v1.14", installers)
 	}
+
 	for _, wrong := range []string{"machine: {network: {kubespan: {on: true}}}", "{apiVersion: v1alpha1, kind: NetworkRuleConfig, name: web}"} {
 		if out, err := check("patch", lab.WriteTemp(t, wrong)); err == nil {
 			t.Errorf("the invalid patch %s was accepted for %s, want an error", wrong, out)
@@ -250,6 +257,7 @@ func TestTalosExtension(t *testing.T) {
 			t.Errorf("the service depends on %+v, want no dependency on time sync or on services other than cri", d)
 		}
 	}
+
 	server, stick := lab.StartAgent(t, network.Host("server"), "server", secret, nil), lab.NewTTY(t)
 	node, err := os.MkdirTemp("", "ssptalos") // t.TempDir may be too long for a socket path
 	if err != nil {
@@ -278,6 +286,7 @@ func TestTalosExtension(t *testing.T) {
 	for i := range environment {
 		environment[i] = strings.Replace(environment[i], "/dev/ttyS9", stick.Path, 1)
 	}
+
 	log := &lab.Buffer{}
 	service := &exec.Cmd{
 		Path: e.Container.Entrypoint, Args: append([]string{e.Container.Entrypoint}, e.Container.Args...), Dir: "/",
@@ -307,6 +316,7 @@ func TestTalosExtension(t *testing.T) {
 	app := lab.OpenTTY(t, link)
 	server.WaitAttachment(link, client.AttachmentConnected)
 	talk(t, app, stick, 100*time.Millisecond)
+
 	if !strings.Contains(log.String(), "time=2016-") {
 		t.Error("the service's clock is not in 2016")
 	}
@@ -317,6 +327,7 @@ func TestTalosExtension(t *testing.T) {
 	if _, err := os.Stat(node + "/var/lib/serialspan/secret/cluster.secret"); err != nil {
 		t.Errorf("the chart's controller would not find the secret: %v", err)
 	}
+
 	// The chart's containers run as user 65532, which must be able to use the control socket.
 	user := exec.Command("/serialspan", "devices", "--socket=/run/serialspan/agent.sock")
 	user.Dir, user.SysProcAttr = "/", &syscall.SysProcAttr{Chroot: service.SysProcAttr.Chroot, Credential: &syscall.Credential{Uid: 65532}}

@@ -24,10 +24,12 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 	ways := slices.Concat(zigbeeWays(zigbeestick.SiliconLabs, 5, "pty"), zigbeeWays(zigbeestick.TI, 5, "pty"))
 	bed := newZigbeeBed(t, before, before, ways, lab.Settings{"match": lab.Settings{"path": bus.Path}, "name": "bus", "line": "38400n81", "protocol": "modbus"})
 	agents := map[string]*lab.Agent{"owner": bed.owner, "consumer": bed.consumer}
+
 	s := &restarted{t: t, device: lab.NewTTY(t), edge: bed.owner, consumer: bed.consumer}
 	bed.owner.MustRun("publish", s.device.Path, "--name", "stick", "--line", "115200n81")
 	bed.consumer.WaitDevice("stick")
 	s.open()
+
 	rtu, tcp := filepath.Join(bed.consumer.Dir, "bus"), "127.0.0.1:5020"
 	bed.consumer.MustRun("attach", "bus", "--pty", rtu)
 	bed.consumer.MustRun("attach", "bus", "--modbus", tcp)
@@ -35,6 +37,7 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 		"libmodbus on a PTY":     lab.Run(t, bed.consumer.Host(), "/usr/bin/python3", "clients/modbus_poll.py", "libmodbus", rtu, "1000", "1"),
 		"pymodbus by Modbus TCP": lab.Run(t, bed.consumer.Host(), "/usr/bin/python3", "clients/modbus_poll.py", "pymodbus", tcp, "2000", "1"),
 	}
+
 	// settle waits until each program has received new responses.
 	settle := func() time.Duration {
 		for name, master := range masters {
@@ -58,6 +61,7 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 		for who, master := range masters {
 			printed[who] = len(master.Output())
 		}
+
 		there, back := s.traffic() // fails if the application is hung up
 		agents[name].Program = program
 		silent := s.restart(agents[name].Restart)
@@ -75,12 +79,14 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 				t.Errorf("%s: %s: %s, with %d gaps; want loss only when the owner restarts, and reported as a gap", step, f.way, f, gaps)
 			}
 		}
+
 		for who, master := range masters {
 			polls := countPolls(master.Output()[printed[who]:])
 			if t.Logf("%s: %s: %+v", step, who, polls); polls.wrong > 0 {
 				t.Errorf("%s: %s read %d wrong values, want none", step, who, polls.wrong)
 			}
 		}
+
 		for i, way := range ways {
 			var cost zigbeeCost
 			cost.add(bed.story(i), from, until)
@@ -96,6 +102,7 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 			}
 		}
 	}
+
 	for _, to := range []struct{ name, program string }{{"this tree", now}, {newest.version, before}} {
 		for _, name := range order {
 			replace(fmt.Sprintf("the %s goes to %s", name, to.name), name, to.program)

@@ -43,10 +43,12 @@ func testUpdate(t *testing.T, before, now string, order []string) {
 		}[name]
 		agents[name] = lab.NewManager(t).StartAgentBy(t, before, network.Host(name), name, secret, settings)
 	}
+
 	s.edge, s.consumer = agents["edge"], agents["consumer"]
 	s.consumer.WaitDevice("stick")
 	s.open()
 	waitPath(t, s.consumer, "edge", "via relay")
+
 	state := map[string][]string{}
 	for name, a := range agents {
 		wait.For(t, "all of the cluster on "+name, func() error {
@@ -65,6 +67,7 @@ func testUpdate(t *testing.T, before, now string, order []string) {
 		agents[name].Program = now
 		silent := s.restart(agents[name].Restart)
 		s.finish()
+
 		gaps = s.attachment().Gaps - gaps
 		t.Logf("update of %s: %v without data, %d gaps; %s: %s; %s: %s", name, silent, gaps, there.way, there, back.way, back)
 		if (name == "edge") != (gaps > 0) {
@@ -76,6 +79,7 @@ func testUpdate(t *testing.T, before, now string, order []string) {
 			}
 		}
 	}
+
 	for name, a := range agents {
 		awaitState(t, a, state[name])
 	}

@@ -40,6 +40,7 @@ func openFarStick(t *testing.T, network *lab.Network, o farOptions) *farStick {
 	if o.seed == "" {
 		o.seed = network.Host("cloud").Addr.String()
 	}
+
 	secret, join, f := lab.NewSecret(t), lab.Settings{"join": []string{o.seed}}, &farStick{device: lab.NewTTY(t)}
 	lab.StartAgentBy(t, o.cloud, network.Host("cloud"), "cloud", secret, nil)
 	if o.spare {
@@ -51,6 +52,7 @@ func openFarStick(t *testing.T, network *lab.Network, o farOptions) *farStick {
 		"cluster": join, "devices": lab.Device("far-stick", f.device.Path), "mesh": lab.Settings{"listen": ":51821", "lan": false, "metered": o.metered},
 	})
 	f.consumer = lab.StartAgentBy(t, o.sites, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": join})
+
 	f.consumer.WaitDevice("far-stick")
 	link := filepath.Join(f.consumer.Dir, "stick")
 	f.consumer.MustRun("attach", "far-stick", "--pty", link)
@@ -115,6 +117,7 @@ func TestSmallMTU(t *testing.T) {
 				if !c.late {
 					network.Squeeze(t, network.Host("edge"), c.mtu)
 				}
+
 				// With an MTU of 1280, 0.1.0 can relay but cannot send its member list. See TestOldSeedOnSmallMTU.
 				f := openFarStick(t, network, farOptions{cloud: way.cloud, spare: way.cloud != "" && c.mtu == 1280 && !c.late})
 				f.wantPath(t, way.path)
@@ -215,6 +218,7 @@ func TestSilenceIsCheap(t *testing.T) {
 			count := network.Count(t, network.Host("edge"))
 			f := openFarStick(t, network, farOptions{metered: c.metered})
 			f.wantPath(t, c.path)
+
 			const step = 5 * time.Second
 			var counts []int
 			wait.Within(t, "the traffic to settle", 5*time.Minute, wait.Every(step, func() error {
@@ -230,6 +234,7 @@ func TestSilenceIsCheap(t *testing.T) {
 				t.Logf("%.1f MB a day", perDay)
 				return nil
 			}))
+
 			status, err := f.edge.Client().Status(t.Context())
 			// Allow 25% for probes that are sent but never arrive.
 			if own, all := int(status.Traffic.Sent+status.Traffic.Received), count(); err != nil || own > all*5/4 || own < all*3/4 {

@@ -61,6 +61,7 @@ func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 	if s := sessionOf(t, consumer.Client(), "garage-stick"); s.Resumed == 0 || s.Gaps > 0 {
 		t.Errorf("after a cut, the session has %d resumes and %d gaps; want at least 1 and 0", s.Resumed, s.Gaps)
 	}
+
 	unblock := b.network.Block(t, b.network.Host("edge").Addr, b.network.Host("consumer").Addr)
 	waitPath(t, consumer, "edge", "via third")
 	lab.Exchange(t, app, device, 64<<10)
@@ -145,12 +146,14 @@ func testTerminalOverUpdate(t *testing.T, before, now string) {
 	s.consumer.Restart()
 	s.consumer.WaitDevice("stick")
 	s.open()
+
 	there, back := s.traffic()
 	for _, program := range []string{now, before} {
 		s.consumer.Program = program
 		t.Logf("time without data over the restart: %v", s.restart(s.consumer.Restart))
 	}
 	s.finish()
+
 	for _, f := range []*numbers{there, back} {
 		if f.missing() != 0 {
 			t.Errorf("%s: %s, want none missing", f.way, f)
@@ -182,6 +185,7 @@ func TestOutdatedMember(t *testing.T) {
 	third := b.start("third", secret, nil)
 	b.start("attic", secret, lab.Settings{"devices": lab.Device("meter", lab.NewTTY(t).Path)})
 	third.WaitDevice("meter")
+
 	shed := b.start("shed", secret, lab.Settings{"devices": lab.Device("lock", lab.NewTTY(t).Path)})
 	waitProblem(t, third, "host shed: its SerialSpan "+firstRelease[:10]+" is older than 0.1.0")
 	if out := third.MustRun("status"); !strings.Contains(out, "update SerialSpan on shed") || strings.Contains(out, "host attic:") {
@@ -222,6 +226,7 @@ func changedProgram(t *testing.T, file, text, replacement string) string {
 	if err != nil || strings.Count(string(code), text) != 1 {
 		t.Fatalf("want %s to contain %q exactly once (read error: %v)", file, text, err)
 	}
+
 	changed, overlay, program := filepath.Join(dir, "changed.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "serialspan")
 	if err := os.WriteFile(changed, []byte(strings.Replace(string(code), text, replacement, 1)), 0o600); err != nil {
 		t.Fatal(err)
@@ -233,6 +238,7 @@ func changedProgram(t *testing.T, file, text, replacement string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	build := lab.Go(t, "build", "-overlay", overlay, "-ldflags", "-s -w -X main.release=9.0.0", "-o", program, "./cmd/serialspan")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build with a modified %s: %v\n%s", file, err, out)

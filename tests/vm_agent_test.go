@@ -100,6 +100,7 @@ func spawnGuestAgent(t *testing.T, v *vm.VM, name string, more lab.Settings) *gu
 	if err := v.WriteFile(guestConfig, config, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	a := &guestAgent{
 		name: name, Client: client.New(client.Config{Socket: v.Forward(guestSocket)}), Started: time.Now(),
 		Process: v.Spawn("/bin/serialspan", "agent", "--config", guestConfig),
@@ -155,6 +156,7 @@ func agentConfig(t *testing.T, name string, settings ...lab.Settings) []byte {
 			all[key] = value
 		}
 	}
+
 	text, err := json.MarshalIndent(all, "", "  ")
 	if err != nil {
 		t.Fatalf("write configuration of %s: %v", name, err)
@@ -209,6 +211,7 @@ func talk(t testing.TB, app, device lab.End, during time.Duration) (trips int, w
 				t.Fatalf("set deadline: %v", err)
 			}
 		}
+
 		for _, way := range []struct {
 			name     string
 			from, to lab.End

@@ -54,6 +54,7 @@ func TestWhichPort(t *testing.T) {
 	})
 	c.unplug = c.v.PlugUSB(c.board)
 	waitTTY(t, c.v, "ttyACM0")
+
 	rules := []lab.Settings{
 		// A busy emulated machine can take longer than the default hold to enumerate these sticks again.
 		{"match": lab.Settings{"vid": "0403"}, "name": "twin", "hold": "5m"},
@@ -67,6 +68,7 @@ func TestWhichPort(t *testing.T) {
 		rules = append(rules, lab.Settings{"match": lab.Settings{"serial": how}, "name": how, "dtr": "on", "rts": "on"})
 	}
 	c.edge = startGuestAgent(t, c.v, "bench", lab.Settings{"cluster": join, "devices": lab.Settings{"rules": rules}})
+
 	t.Run("left alone", c.leftAlone)
 	t.Run("held", c.heldByOthers)
 	t.Run("twins", c.twins)
@@ -115,6 +117,7 @@ func (c *crowd) heldByOthers(t *testing.T) {
 		if changes := h.chip.History()[h.calls:]; len(changes) > 0 {
 			t.Errorf("%s: the chip saw %+v while another program had it", how, changes)
 		}
+
 		if err := h.holder.Signal(unix.SIGKILL); err != nil {
 			t.Error(err)
 		}
@@ -122,6 +125,7 @@ func (c *crowd) heldByOthers(t *testing.T) {
 		// lock for 30 s.
 		took := wait.Within(t, "the device to be available", 20*time.Second, checkDeviceState(t, c.consumer.Client(), how, client.DeviceAvailable))
 		t.Logf("%s: available %v after the other program ended", how, took.Round(time.Millisecond))
+
 		// The process's exit drops DTR and RTS, and a new open would raise both.
 		opened := func() bool {
 			return slices.ContainsFunc(h.chip.History()[h.calls:], func(c usbip.Change) bool { return c.Modem.Has(line.ModemOutputs) })
@@ -147,6 +151,7 @@ func (c *crowd) twins(t *testing.T) {
 		apps[name] = lab.OpenTTY(t, link)
 		c.consumer.WaitAttachment(link, client.AttachmentConnected)
 	}
+
 	for name, id := range sticks {
 		talk(t, apps[name], c.v.Stick(id), 0)
 		c.v.Unplug(id)
@@ -154,6 +159,7 @@ func (c *crowd) twins(t *testing.T) {
 	for name := range sticks {
 		waitDeviceState(t, c.edge.Client, name, client.DeviceAway)
 	}
+
 	c.v.Plug("right", "2")
 	waitTTY(t, c.v, "ttyUSB0")
 	c.v.Plug("left", "1")
@@ -161,6 +167,7 @@ func (c *crowd) twins(t *testing.T) {
 		waitDeviceState(t, c.edge.Client, name, client.DeviceInUse)
 		talk(t, apps[name], c.v.Stick(id), 0)
 	}
+
 	all, err := c.edge.Client.Devices(t.Context())
 	for _, d := range all {
 		if strings.HasPrefix(d.Name, "twin") && sticks[d.Name] == "" {
@@ -192,6 +199,7 @@ func (c *crowd) softReset(t *testing.T) {
 	if _, err := io.WriteString(app, text); err != nil {
 		t.Fatal(err)
 	}
+
 	c.v.PlugUSB(c.board)
 	waitTTY(t, c.v, "ttyACM3")
 	got := make([]byte, len(text))

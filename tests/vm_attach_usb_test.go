@@ -46,6 +46,7 @@ func TestProgramsOnUSB(t *testing.T) {
 		t.Fatal(err)
 	}
 	g := startUSBGuest(t, secret, "10.0.2.2:"+owner.port, strings.Replace(status.Listen, "127.0.0.1", "10.0.2.2", 1))
+
 	t.Run("programs", func(t *testing.T) {
 		playScenes(t, owner, wayUSB, func(t *testing.T, device string) sceneRunner {
 			link := g.attach(t, device)
@@ -59,6 +60,7 @@ func TestProgramsOnUSB(t *testing.T) {
 			}
 		})
 	})
+
 	t.Run("tty", func(t *testing.T) { g.checkTTY(t) })
 	t.Run("traffic", func(t *testing.T) {
 		length := 6 * time.Second
@@ -106,12 +108,14 @@ func newUSBGuest(t *testing.T, v *vm.VM, more lab.Settings) *usbGuest {
 	if err := g.WriteFile(guestConfig, config, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	g.agent = &guestAgent{name: "desk", Client: client.New(client.Config{Socket: g.Forward(guestSocket)})}
 	t.Cleanup(func() {
 		if _, log := g.agent.Output(); t.Failed() {
 			t.Logf("log of agent desk:\n%s", log[max(0, len(log)-16<<10):])
 		}
 	})
+
 	unit, err := os.ReadFile("../deploy/systemd/serialspan.service")
 	if err != nil {
 		t.Fatal(err)
@@ -158,11 +162,13 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	command := func(args ...string) string {
 		return g.MustRun(append([]string{"serialspan"}, args...)...)
 	}
+
 	command("attach", "adapter", "--usb=/tmp/tty", "--mode", "0640", "--group", "dialout", "--line", "4800e71")
 	have := g.MustRun("sh", "-c", "readlink /tmp/tty; readlink -f /tmp/tty; stat -Lc '%a %U %G' /tmp/tty")
 	if !regexp.MustCompile(`^/dev/serial/by-id/usb-SerialSpan_adapter_\w{8}-if00-port0\n/dev/ttyUSB\d+\n640 root dialout\n$`).MatchString(have) {
 		t.Errorf("want a by-id link to a ttyUSB with mode 640 and owner root:dialout, got:\n%s", have)
 	}
+
 	attached := len(adapter.History())
 	if have := g.MustRun("stty", "-F", "/tmp/tty", "-a"); !regexp.MustCompile(`(?s)speed 4800 .*\sparenb -parodd -cmspar cs7 .* -echo `).MatchString(have) {
 		t.Errorf("want a new tty to have 4800e71 and no echo, got:\n%s", have)
@@ -174,6 +180,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 		}
 		return nil
 	})
+
 	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable))
 	before := len(adapter.History())
 	g.MustRun("stty", "-F", "/tmp/tty")
@@ -196,6 +203,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 		}
 		_, _ = adapter.Write([]byte("."))
 	}
+
 	inputs := line.DSR
 	wait.Within(t, "TIOCMIWAIT to end", sceneTime, func() error {
 		if inputs ^= line.CTS; program.Running() {
@@ -215,6 +223,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	if _, err := g.Run("serialspan", "publish", "/tmp/tty"); err == nil || !strings.Contains(err.Error(), "virtual stick") {
 		t.Errorf("publishing a virtual stick returned %v, want a refusal", err)
 	}
+
 	command("detach", "/tmp/tty")
 	if have := g.MustRun("sh", "-c", "ls /tmp /dev/serial/by-id; cat /sys/bus/usb/devices/*/product"); strings.Contains(have, "adapter") || strings.Contains(have, "tty") {
 		t.Errorf("the link or the virtual stick still exists after detach:\n%s", have)
@@ -241,6 +250,7 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 			return err
 		})
 	}
+
 	await(client.AttachmentReady)
 	program := g.Spawn("sh", "-c", "exec 3<>$0; exec cat <&3 >&3", link)
 	await(client.AttachmentConnected)
@@ -251,6 +261,7 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 	var running sync.WaitGroup
 	running.Go(func() { errs[0] = stream.Send(device, parts, released) })
 	running.Go(func() { errs[1] = stream.Receive(device) })
+
 	random, cuts, cutUntil := rand.New(rand.NewPCG(seed, 0)), 0, 0
 	pace := time.NewTicker(tick)
 	defer pace.Stop()
@@ -268,6 +279,7 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 			g.SetLink("eth0", true)
 		}
 	}
+
 	running.Wait()
 	a, err := status()
 	t.Logf("%v: %d of %d bytes came back in order; %d cuts, 2 restarts, %d resumes, %d gaps", length, stream.Total(), parts*perTick, cuts, a.Resumed, a.Gaps)

@@ -53,6 +53,7 @@ func TestClients(t *testing.T) {
 			{"match": lab.Settings{"vid": "10c4"}, "name": "cp2102", "line": "9600n81"},
 		}},
 	})
+
 	for _, s := range sticks {
 		t.Run(s.name, func(t *testing.T) {
 			waitDeviceState(t, consumer.Client(), s.name, client.DeviceAvailable)
@@ -65,6 +66,7 @@ func TestClients(t *testing.T) {
 			consumer.MustRun("detach", link)
 		})
 	}
+
 	edge.stop(t)
 }
 
@@ -79,6 +81,7 @@ func echoingSticks(t *testing.T, v *vm.VM) []clientStick {
 		{"cp2102", cp2102, func() ([]usbip.Change, error) { return cp2102.History(), nil }},
 		{"ftdi", ftdi, ftdi.History},
 	}
+
 	var all sync.WaitGroup
 	for _, s := range sticks {
 		all.Go(func() { _, _ = io.Copy(s.end, s.end) })
@@ -103,6 +106,7 @@ func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) 
 	address := freeTCP(t)
 	consumer.MustRun("attach", s.name, "--rfc2217", address)
 	modules, interpreter := nodeModules(t), pythonWithSerial(t)
+
 	for _, c := range []struct {
 		name string
 		args []string
@@ -117,6 +121,7 @@ func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) 
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 			defer cancel()
 			args := append(append(c.args, fmt.Sprint(clientBlock)), bauds...)
@@ -127,6 +132,7 @@ func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) 
 				t.Errorf("run %v: %v\n%s", args, err, out)
 			}
 			t.Logf("it took %v", time.Since(start).Round(time.Millisecond))
+
 			history, err := s.history()
 			if err != nil {
 				t.Fatal(err)
@@ -169,10 +175,12 @@ func wantInOrder(t *testing.T, history []usbip.Change, after int, want []string)
 			heard = append(heard, now)
 		}
 	}
+
 	var got []string
 	for _, h := range heard {
 		got = append(got, fmt.Sprintf("%s from byte %d", h.line, h.from))
 	}
+
 	// Ignore the settings before the first block and after the last.
 	base := uint64(0)
 	for i, h := range heard {
@@ -182,6 +190,7 @@ func wantInOrder(t *testing.T, history []usbip.Change, after int, want []string)
 			break
 		}
 	}
+
 	for i, w := range want {
 		if i >= len(heard) || heard[i].line != w || heard[i].from != base+uint64(i)*clientBlock {
 			t.Errorf("the device received %q; want blocks of %d bytes at %q", got, clientBlock, want)
@@ -229,11 +238,13 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 		}
 		_ = app.Close()
 	})
+
 	t.Run("picocom", func(t *testing.T) {
 		before, err := stty(link, "-g")
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		terminal := lab.NewTTY(t)
 		slave := lab.OpenTTY(t, terminal.Path)
 		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
@@ -243,6 +254,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
+
 		waitLine(t, s, "picocom", "38400n81")
 		talkEcho(t, terminal, "typed in picocom")
 		const exit = "\x01\x18" // Ctrl-A Ctrl-X
@@ -252,6 +264,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 		if err := cmd.Wait(); err != nil {
 			t.Errorf("picocom: %v", err)
 		}
+
 		// picocom leaves HUPCL set on any tty, but must restore all other settings.
 		if _, err := stty(link, "-hupcl"); err != nil {
 			t.Error(err)
@@ -260,6 +273,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 			t.Errorf("termios after picocom = %q, %v; want %q", after, err, before)
 		}
 	})
+
 	t.Run("socat", func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 		defer cancel()
@@ -274,6 +288,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		waitLine(t, s, "socat", "115200n81")
 		const said = "through socat\x00\x11\x13\xff\r\n"
 		if _, err := io.WriteString(stdin, said); err != nil {
@@ -285,11 +300,13 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 			}
 			return nil
 		})
+
 		_ = stdin.Close()
 		if err := cmd.Wait(); err != nil {
 			t.Errorf("socat: %v\n%s", err, output)
 		}
 	})
+
 	// Setting changes must still reach the device after all these programs.
 	app := lab.OpenTTY(t, link)
 	if out, err := stty(link, "4800"); err != nil {

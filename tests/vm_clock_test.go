@@ -38,6 +38,7 @@ func TestPowerFailureIn2016(t *testing.T) {
 	edge := startGuestAgent(t, v, "edge", settings)
 	waitDeviceState(t, consumer.Client(), "garage-stick", client.DeviceAvailable)
 	t.Logf("device usable %v after the start of the agent", time.Since(edge.Started).Round(time.Millisecond))
+
 	link := filepath.Join(consumer.Dir, "stick")
 	consumer.MustRun("attach", "garage-stick", "--pty", link)
 	app := lab.OpenTTY(t, link)
@@ -58,6 +59,7 @@ func TestPowerFailureIn2016(t *testing.T) {
 		talk(t, app, v.Stick("stick"), 0)
 		back := time.Since(edge.Started)
 		idle = v.Idle() - idle
+
 		t.Logf("failure %d: back %v after the start of the agent, %v of them idle", failure, back.Round(time.Millisecond), idle)
 		if idle > backIdleTime {
 			t.Errorf("failure %d: the machine was idle for %v before it was back, want %v at most", failure, idle, backIdleTime)
@@ -68,6 +70,7 @@ func TestPowerFailureIn2016(t *testing.T) {
 		}
 		talk(t, app, v.Stick("stick"), time.Second)
 	}
+
 	cutAndStep(t, v, edge, consumer, app, link)
 	wantLink(t, link, pts)
 	edge.stop(t)
@@ -89,6 +92,7 @@ func cutAndStep(t *testing.T, v *vm.VM, edge *guestAgent, consumer *lab.Agent, a
 	// The manual promises that an agent notices an outage within 15 s.
 	took := wait.Within(t, "the attachment to be holding", 20*time.Second, consumer.CheckAttachment(link, client.AttachmentHolding))
 	t.Logf("cut noticed after %v", took.Round(time.Millisecond))
+
 	v.MustRun("date", "-u", "-s", "2006-01-01")
 	v.SetLink("eth0", true)
 	start := time.Now()
@@ -100,6 +104,7 @@ func cutAndStep(t *testing.T, v *vm.VM, edge *guestAgent, consumer *lab.Agent, a
 		}
 	}
 	t.Logf("resumed %v after the cut", time.Since(start).Round(time.Millisecond))
+
 	talk(t, app, v.Stick("stick"), time.Second)
 	if now := sessionOf(t, edge.Client, "garage-stick").ID; now != before {
 		t.Errorf("session ID after the cut = %s, want %s", now, before)

@@ -32,11 +32,13 @@ func TestUSBDrivers(t *testing.T) {
 		"ch9102": usbip.New(usbip.Config{VID: 0x1a86, PID: 0x55d4}), // a CDC-ACM chip used on ESP boards
 	}}
 	d.v = vm.Start(t, vm.Config{Name: "bench", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t)})
+
 	d.v.PlugUSB(d.chips["ftdi"])
 	waitTTY(t, d.v, "ttyUSB0")
 	if timer := d.chips["ftdi"].Latency(); timer != 16*time.Millisecond {
 		t.Errorf("without an agent the latency timer is %v, want 16 ms", timer)
 	}
+
 	d.v.PlugUSB(d.chips["cp210x"])
 	d.v.PlugUSB(d.chips["ch9102"])
 	var rules []lab.Settings
@@ -47,6 +49,7 @@ func TestUSBDrivers(t *testing.T) {
 	for name := range d.chips {
 		waitDeviceState(t, consumer.Client(), name, client.DeviceAvailable)
 	}
+
 	t.Run("latency timer", d.latency)
 	t.Run("reset", d.recipe)
 	t.Run("break", d.breaks)

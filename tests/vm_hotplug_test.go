@@ -32,6 +32,7 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 			{"match": lab.Settings{"vid": "0403"}, "name": "meter", "line": "57600n81", "dtr": "off", "rts": "on"},
 		}},
 	})
+
 	meter := v.Stick("a")
 	s := &usbStick{device: "meter", modem: line.RTS, end: meter, state: meter.State}
 	waitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable)
@@ -41,10 +42,12 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	talk(t, app, meter, time.Second)
 	before := sessionOf(t, edge.Client, s.device)
+
 	timer := "/sys/bus/usb-serial/devices/ttyUSB0/latency_timer"
 	if text, err := v.ReadFile(timer); err != nil || strings.TrimSpace(string(text)) != "1" {
 		t.Errorf("the latency timer is %q, %v; want 1", text, err)
 	}
+
 	var idle []time.Duration
 	for _, place := range []string{"3", "2", "1", "3", "2", "1"} {
 		idle = append(idle, replug(t, v, edge, app, place))
@@ -56,6 +59,7 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	if after.ID != before.ID {
 		t.Errorf("session after the replugs = %+v, want the same ID as %+v", after, before)
 	}
+
 	// The adapter loses its settings when unplugged, so the agent must have restored them.
 	state, err := meter.State()
 	if err == nil && (state.Modem != s.modem || state.Line.Baud == 0) {
@@ -64,6 +68,7 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	if err != nil {
 		t.Errorf("adapter state = %+v (%v), want modem lines %v and a baud rate", state, err, s.modem)
 	}
+
 	_ = app.Close()
 	edge.stop(t)
 }
@@ -86,6 +91,7 @@ func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string)
 	if _, err := io.WriteString(app, want); err != nil {
 		t.Fatal(err)
 	}
+
 	idle, start := v.Idle(), time.Now()
 	v.Plug("a", place)
 	got := make([]byte, len(want))
@@ -97,6 +103,7 @@ func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string)
 	}
 	took := time.Since(start)
 	idle = v.Idle() - idle
+
 	transfers, err := meter.Transfers()
 	if err != nil {
 		t.Fatal(err)
@@ -146,6 +153,7 @@ func TestModemLines(t *testing.T) {
 			_, err := v.ReadFile("/sys/class/tty/" + filepath.Base(d.tty) + "/dev")
 			return err
 		})
+
 		p := v.Spawn("/bin/port.test", "-test.run", "TestRealModem", "-test.timeout", "60s", "-tty", d.tty, "-changes", "3")
 		seen := func(text string) time.Duration {
 			return wait.For(t, d.tty+" to show "+text, func() error {
@@ -159,6 +167,7 @@ func TestModemLines(t *testing.T) {
 				return err
 			})
 		}
+
 		all := "modem " + d.always.String() + "\n"
 		seen(all)
 		for _, on := range []line.ModemLines{line.DCD, line.DCD | line.DSR, line.DSR} {
@@ -170,6 +179,7 @@ func TestModemLines(t *testing.T) {
 				t.Logf("%s: %v was told after %v", d.tty, on, took.Round(time.Millisecond))
 			}
 		}
+
 		if out, err := p.Wait(); err != nil {
 			t.Errorf("run TestRealModem on %s: %v\n%s", d.tty, err, out)
 		}

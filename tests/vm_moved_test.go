@@ -33,6 +33,7 @@ func TestStickMoves(t *testing.T) {
 		machines[i] = vm.Start(t, vm.Config{Name: name, Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t)})
 		edges[i] = startGuestAgent(t, machines[i], name, lab.Settings{"cluster": join, "devices": devices})
 	}
+
 	unplug := machines[0].PlugUSB(stick)
 	waitDeviceState(t, consumer.Client(), "stick", client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, "stick")
@@ -53,6 +54,7 @@ func TestStickMoves(t *testing.T) {
 		wait.For(t, "traffic", func() error { return errors.Join(there.since(5), back.since(5)) })
 		unplug()
 		waitDeviceState(t, edges[from].Client, "stick", client.DeviceAway)
+
 		there.mark()
 		back.mark()
 		plugged := time.Now()
@@ -60,6 +62,7 @@ func TestStickMoves(t *testing.T) {
 		wait.For(t, "traffic on the other node", func() error { return errors.Join(there.since(1), back.since(1)) })
 		took = append(took, max(there.began().Sub(plugged), back.began().Sub(plugged)))
 		t.Logf("to %s: %s, data after %v", names[to], stages(stick.Transfers(), plugged), took[move-1].Round(time.Millisecond))
+
 		if d, err := deviceOf(t, consumer.Client(), "stick"); err != nil || d.Node != names[to] {
 			t.Errorf("the device is %+v, %v; want it at %s", d, err, names[to])
 		}
@@ -67,12 +70,14 @@ func TestStickMoves(t *testing.T) {
 			t.Errorf("sessions on the previous owner = %+v, %v; want none", all, err)
 		}
 	}
+
 	lostThere, lostBack := there.end(t, "to the stick"), back.end(t, "from the stick")
 	t.Logf("data both ways %v after it was plugged in at another node (median of %d)", median(took).Round(time.Millisecond), moves)
 	if slices.Min(took) > movedTime { // use the minimum, since load on the test host can only add delay
 		t.Errorf("times from plug-in to data = %v, want the fastest to be at most %v", took, movedTime)
 	}
 	wantLink(t, link, leads)
+
 	// Each move causes one gap of unknown size from the stick, and up to two towards it: the owner reports bytes
 	// that the driver may not have sent, and the consumer those that the owner had not accepted. The stick is
 	// unplugged again right after its backlog is written, so nearly all bytes may be reported as lost, but none
@@ -85,6 +90,7 @@ func TestStickMoves(t *testing.T) {
 	if int(s.Lost) < lostThere || s.Lost > s.Sent {
 		t.Errorf("the session counts %d lost bytes, want %d to %d", s.Lost, lostThere, s.Sent)
 	}
+
 	_, _ = app.Close(), stick.Close()
 	there.done.Wait()
 	back.done.Wait()
@@ -157,10 +163,12 @@ func (c *count) receive() {
 			c.fail(fmt.Errorf("receive: %w", err))
 			return
 		}
+
 		var number, again uint64
 		if n, _ := fmt.Sscanf(text, string(c.letter)+"%06x.%07x\n", &number, &again); n != 2 || len(text) != 16 || number != again {
 			continue
 		}
+
 		c.mu.Lock()
 		if number <= c.last && c.wrong == nil {
 			c.wrong = fmt.Errorf("to %T came %d after %d", c.to, number, c.last)
@@ -220,6 +228,7 @@ func (c *count) end(t *testing.T, way string) (lost int) {
 		}
 		return nil
 	}))
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.wrong != nil {

@@ -41,6 +41,7 @@ func (d *drivers) recipe(t *testing.T) {
 		modem line.ModemLines
 		wait  time.Duration // delay before the next step
 	}{{line.DTR | line.RTS, 0}, {line.RTS, 100 * time.Millisecond}, {line.DTR, 50 * time.Millisecond}, {0, 0}}
+
 	for name, chip := range d.chips {
 		d.consumer.MustRun("signal", name, "dtr=off", "rts=off")
 		took := make([][]time.Duration, len(steps))
@@ -60,6 +61,7 @@ func (d *drivers) recipe(t *testing.T) {
 				}
 			}
 		}
+
 		for i, s := range steps[:len(steps)-1] {
 			checkPulses(t, fmt.Sprintf("%s: %v", name, s.modem), took[i], s.wait)
 		}
@@ -95,6 +97,7 @@ func (d *drivers) framing(t *testing.T) {
 		// where a UART would send 1.5.
 		longer = "invalid(300,5,1,2,0)"
 	)
+
 	for _, row := range []struct {
 		settings string
 		told     map[string]string // settings that the chip receives, if they differ
@@ -142,12 +145,14 @@ func (d *drivers) frame(t *testing.T, name string, chip *usbip.Device, settings,
 			t.Error(err)
 		}
 	}()
+
 	conn, err := net.Dial("tcp", at.Where)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
 	d.consumer.WaitAttachment(at.Where, client.AttachmentConnected)
+
 	wait.For(t, "the settings", func() error {
 		if have := chip.State().Line.String(); have != told {
 			return fmt.Errorf("%s was told %s, want %s", name, have, told)

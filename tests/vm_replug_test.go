@@ -30,6 +30,7 @@ func TestReplug(t *testing.T) {
 			{"match": lab.Settings{"serial": "LAB-B1"}, "name": "at-machine"},
 		}},
 	})
+
 	for _, stick := range []struct {
 		device, id, place string
 		powered           bool // the stick keeps its power during the replug
@@ -60,17 +61,20 @@ func TestReplug(t *testing.T) {
 			if same := usbNumber(t, v, stick.place) == number; same != stick.powered {
 				t.Errorf("USB device number changed = %t, want %t", !same, !stick.powered)
 			}
+
 			consumer.WaitAttachment(link, client.AttachmentConnected)
 			talk(t, app, v.Stick(stick.id), time.Second)
 			if after := sessionOf(t, edge.Client, stick.device); after.ID != before.ID {
 				t.Errorf("session after the replug = %+v, want the same ID as %+v", after, before)
 			}
+
 			_ = app.Close()
 			consumer.MustRun("detach", link)
 			// Time out before the 15 s hold expires, to prove that the close freed the device.
 			wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable))
 		})
 	}
+
 	edge.stop(t)
 }
 

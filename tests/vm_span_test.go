@@ -69,6 +69,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	devices := lab.NewKubeSpan(t, lab.KubeSpanLeastMTU, hosts[0].Addr, hosts[1].Addr)
 	edgeVM := talosGuest(t, hosts[0], secret, devices[0], vm.Stick{ID: "stick", Serial: "Z1", Port: "1"})
 	consumerVM := talosGuest(t, hosts[1], secret, devices[1])
+
 	var before string
 	wait.For(t, "the guest's kernel to be done with addresses", func() error {
 		before = guestSettings(consumerVM)
@@ -96,6 +97,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	go func() { // the stick echoes
 		_, _ = io.Copy(edgeVM.Stick("stick"), edgeVM.Stick("stick"))
 	}()
+
 	path := func(want string, deadline time.Duration) {
 		t.Helper()
 		for from, to := range map[*guestAgent]string{consumer: "edge", edge: "consumer"} {
@@ -110,6 +112,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 			})
 		}
 	}
+
 	path("kubespan", wait.Limit)
 	status, err := consumer.Client.Status(t.Context())
 	if err != nil || status.KubeSpan == nil {
@@ -130,6 +133,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 		}
 	}
 	exchange(t, stream, time.Second, 0, nil)
+
 	// Drop KubeSpan's packets. The agent must not change the network settings to cope.
 	var heal func()
 	silent := exchange(t, stream, 4*time.Second, time.Second, func() { heal = network.SilenceKubeSpan(t) })
@@ -139,12 +143,14 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	if now := guestSettings(consumerVM); now != before {
 		t.Errorf("the consumer's network settings changed; before:\n%s\nafter:\n%s", onlyIn(before, now), onlyIn(now, before))
 	}
+
 	// Delete the KubeSpan interface, and then recreate it.
 	removed := exchange(t, stream, 3*time.Second, time.Second, func() { consumerVM.MustRun("/bin/ip", "link", "del", "kubespan") })
 	path("direct", 2*time.Second)
 	startGuestSpan(consumerVM, devices[1])
 	path("kubespan", wait.Limit)
 	exchange(t, stream, time.Second, 0, nil)
+
 	t.Logf("without data, no byte lost: peers dead %v, device removed %v", silent, removed)
 	// TestKubeSpan enforces 1 s in network namespaces. Emulated VMs on a busy host are about three times slower.
 	if max(silent, removed) > 3*time.Second {

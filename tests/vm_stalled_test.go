@@ -45,6 +45,7 @@ func TestStalledAdapter(t *testing.T) {
 	waitDeviceState(t, consumer.Client(), device, client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, device)
 	consumer.MustRun("attach", device, "--pty", link)
+
 	// With HUPCL, which node-serialport sets by default, each restart also moves DTR and RTS.
 	for _, flag := range []string{"-hupcl", "hupcl"} {
 		t.Run("PTY with "+flag, func(t *testing.T) {
@@ -64,6 +65,7 @@ func TestStalledAdapter(t *testing.T) {
 	if opens := edge.opened(device); opens != 3 {
 		t.Errorf("the agent opened the port %d times, want once and once more for each stall", opens)
 	}
+
 	t.Run("close_unused", func(t *testing.T) { stallWithCloseUnused(t, v, consumer, edge) })
 	edge.stop(t)
 }
@@ -98,9 +100,11 @@ func stallAndRestart(t *testing.T, stick *usbip.Device, start func() (app lab.En
 		readThrough(t, stick, "request")
 		sendText(t, stick, response)
 	}
+
 	app, stop := start()
 	talk(t, app, stick, 0)
 	before := stick.State()
+
 	stick.StallReads()
 	for range 3 {
 		request(app, "unheard")

@@ -29,6 +29,7 @@ func TestStoppedUART(t *testing.T) {
 	if d, err := deviceOf(t, consumer.Client(), "hat"); err != nil || d.Profile != "zigbee" {
 		t.Errorf("device = %+v, %v; want the profile zigbee", d, err)
 	}
+
 	at, err := consumer.Client().Attach(t.Context(), client.AttachmentSpec{Device: "hat", TCP: "127.0.0.1:0", Line: line.Settings{Baud: 115200, DataBits: 8, Flow: line.FlowXONXOFF}, Ephemeral: true})
 	if err != nil {
 		t.Fatal(err)
@@ -51,6 +52,7 @@ func TestStoppedUART(t *testing.T) {
 			t.Fatalf("send %q: %v", text, err)
 		}
 	}
+
 	first := begin()
 	say(first, "hello", radio)
 	if _, err := radio.Write([]byte{0x13}); err != nil {
@@ -63,6 +65,7 @@ func TestStoppedUART(t *testing.T) {
 	_ = first.Close()
 	// Time out before the 15 s hold expires, to prove that the close freed the device.
 	wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable))
+
 	second := begin()
 	say(second, "LOCK", radio)
 	_ = second.Close()

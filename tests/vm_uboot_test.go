@@ -33,6 +33,7 @@ func TestUBootLoady(t *testing.T) {
 	if err := os.WriteFile(file, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	uart := lab.NewTTY(t)
 	c := newThreeHosts(t, "board", uart.Path)
 	link := c.attachPTY(t, "board")
@@ -59,6 +60,7 @@ func TestUBootLoady(t *testing.T) {
 	if err := sender.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	wait.Receive(t, "half of the file", half.reached)
 	mend := c.network.Cut(t, c.network.Host("edge"), lab.Drop)
 	proceed()

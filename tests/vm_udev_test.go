@@ -28,6 +28,7 @@ func TestByIDRuleOutlivesReplug(t *testing.T) {
 		_, err := v.Run("udevadm", "info", byID)
 		return err == nil
 	}
+
 	unplug := v.PlugUSB(stick)
 	wait.Until(t, "udev to create the link", hasLink)
 	edge := startGuestAgent(t, v, "garage", lab.Settings{
@@ -36,6 +37,7 @@ func TestByIDRuleOutlivesReplug(t *testing.T) {
 			{"match": lab.Settings{"path": byID}, "name": "lock", "history": "64kB", "hold": "2m"},
 		}},
 	})
+
 	waitDeviceState(t, consumer.Client(), "lock", client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, "lock")
 	consumer.MustRun("attach", "lock", "--pty", link)
@@ -50,6 +52,7 @@ func TestByIDRuleOutlivesReplug(t *testing.T) {
 		unplug()
 		waitDeviceState(t, edge.Client, "lock", client.DeviceAway)
 		wait.Until(t, "udev to remove the link", func() bool { return !hasLink() })
+
 		opened := edge.opened("lock")
 		if delay == 0 {
 			unplug = v.PlugUSB(stick)
@@ -60,6 +63,7 @@ func TestByIDRuleOutlivesReplug(t *testing.T) {
 			lab.Pass(t, delay)
 			resume()
 		}
+
 		wait.Until(t, "the agent to reopen the port", func() bool { return edge.opened("lock") > opened })
 		if _, log := edge.Output(); strings.Contains(log, "device withdrawn") || strings.Contains(log, "garage-zwave") {
 			t.Fatalf("with udev delayed by %v, the device was withdrawn or published under its default name", delay)
@@ -67,6 +71,7 @@ func TestByIDRuleOutlivesReplug(t *testing.T) {
 		consumer.WaitAttachment(link, client.AttachmentConnected)
 		talk(t, app, stick, 0)
 	}
+
 	if after := sessionOf(t, edge.Client, "lock"); after.ID != before.ID {
 		t.Errorf("session after the replugs = %+v, want the same ID as %+v", after, before)
 	}

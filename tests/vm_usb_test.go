@@ -52,6 +52,7 @@ func TestUSBSticks(t *testing.T) {
 		t.Run(s.device, func(t *testing.T) { useStick(t, consumer, s) })
 	}
 	edge.wantNoFalseAlarm(t)
+
 	edge.stop(t)
 	// DTR and RTS must be unchanged after the agent exits. Closing a port with HUPCL would drop them.
 	for _, s := range sticks {
@@ -69,6 +70,7 @@ func plugSticks(t *testing.T, v *vm.VM) []*usbStick {
 	}
 	zwave.plug = func() { zwave.unplug = v.PlugUSB(uzb) }
 	zwave.unplug = v.PlugUSB(uzb)
+
 	meter, furnace := v.Stick("a"), v.Stick("b")
 	return []*usbStick{
 		{
@@ -99,6 +101,7 @@ func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
 	if d.Node != "garage" || d.Hardware != want || d.Hardware.Port == "" {
 		t.Errorf("device is %+v, want one of garage with hardware %+v", d, want)
 	}
+
 	link := filepath.Join(consumer.Dir, s.device)
 	consumer.MustRun("attach", s.device, "--pty", link)
 	app := lab.OpenTTY(t, link)
@@ -112,12 +115,14 @@ func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
 	// Time out before the 30 s port scan and registry sync, to prove that the unplug is announced immediately.
 	took := wait.Within(t, "the device to be away", 10*time.Second, checkDeviceState(t, consumer.Client(), s.device, client.DeviceAway))
 	t.Logf("away %v after the plug was pulled", took.Round(time.Millisecond))
+
 	start := time.Now()
 	s.plug()
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	wantState(t, s)
 	talk(t, app, s.end, time.Second)
 	t.Logf("in use again by the same application %v after it was plugged in", time.Since(start).Round(time.Millisecond)-time.Second)
+
 	_ = app.Close()
 	consumer.MustRun("detach", link)
 	// Time out before the 15 s hold expires, to prove that the close freed the device.

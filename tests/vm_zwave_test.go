@@ -32,17 +32,20 @@ func TestZWaveStickMoves(t *testing.T) {
 			"cluster": lab.Settings{"join": []string{network.Host("server").Addr.String()}}, "devices": devices,
 		})
 	}
+
 	stick := usbip.New(usbip.Config{VID: 0x0658, PID: 0x0200, Serial: "MOVES1"})
 	runStick(t, network.Host("stick"), modules, 5555, pulledOut{stick})
 	unplug := machines[0].PlugUSB(stick)
 	before := waitOffered(t, server)
 	driver := startZWaveDriver(t, network.Host("server"), modules, before.URL, writesAlways)
+
 	for _, to := range []int{1, 0} {
 		driver.await(t, 5)
 		unplug()
 		waitDeviceState(t, edges[1-to].Client, "house-zwave", client.DeviceAway)
 		plugged := time.Now()
 		unplug = machines[to].PlugUSB(stick)
+
 		// Time out before the 30 s port scan and registry sync, which would hide a missed move.
 		driver.awaitWithin(t, 5, 20*time.Second)
 		t.Logf("5 good commands %v after the stick was plugged in at %s", time.Since(plugged).Round(10*time.Millisecond), edges[to].name)
@@ -53,6 +56,7 @@ func TestZWaveStickMoves(t *testing.T) {
 			t.Errorf("offer after the move = %+v, want the same URL, MAC and host as %+v", after, before)
 		}
 	}
+
 	driver.stop(t)
 	for _, e := range edges {
 		e.stop(t)

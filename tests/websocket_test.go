@@ -51,6 +51,7 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	if config, err := os.ReadFile(filepath.Join(dir, "serialspan.yaml")); err != nil || !strings.Contains(string(config), url) {
 		t.Fatalf("join wrote no URL: %v\n%s", err, config)
 	}
+
 	stick := startStick(t, edgeHost, modules, 5555)
 	edge := startClocked(t, edgeHost, "edge", filepath.Join(dir, "cluster.secret"), time.Until(time.Date(2016, 6, 1, 0, 0, 0, 0, time.UTC)), lab.Settings{
 		"mesh": lab.Settings{"listen": ":51821"}, "cluster": lab.Settings{"join": []string{url}}, "devices": lab.Device("garage-zwave", stick.Path),
@@ -64,6 +65,7 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	driver := startZWaveDriver(t, consumer.Host(), modules, link, writesAlways)
 	driver.await(t, 10)
 	session := sessionOf(t, consumer.Client(), "garage-zwave")
+
 	hasPaths := func(want map[string]string) error {
 		nodes, err := edge.Nodes(t.Context())
 		for _, n := range nodes {
@@ -88,6 +90,7 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 		}
 		return hasPaths(map[string]string{"hub": "direct", "consumer": "direct"})
 	}))
+
 	driver.await(t, 5)
 	for _, c := range []*client.Client{consumer.Client(), edge.Client} {
 		s := sessionOf(t, c, "garage-zwave")
@@ -111,6 +114,7 @@ func startNginx(t *testing.T, host *lab.Host, example string) {
 	if err := errors.Join(err, keyErr); err != nil {
 		t.Fatal(err)
 	}
+
 	config := "daemon off; master_process off; pid nginx.pid; events {}\nhttp {\naccess_log off;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		config += kind + "_temp_path " + dir + ";\n"
@@ -125,6 +129,7 @@ func startNginx(t *testing.T, host *lab.Host, example string) {
 			t.Fatal(err)
 		}
 	}
+
 	lab.Run(t, host, "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
 	wait.For(t, "nginx", func() error {
 		return host.Do(func() error {

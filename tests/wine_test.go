@@ -47,6 +47,7 @@ func TestWindows(t *testing.T) {
 	w.network.AddLink(t, "eth1", map[string]netip.Prefix{"desk": netip.MustParsePrefix("10.94.0.1/24"), "neighbour": netip.MustParsePrefix("10.94.0.2/24")})
 	w.wine = lab.StartWine(t, w.network.Host("desk"), w.meter)
 	w.linux = lab.StartAgent(t, w.network.Host("linux"), "linux", w.secret, lab.Settings{"devices": lab.Device("esp", w.esp.Path)})
+
 	for _, scene := range []struct {
 		name string
 		play func(*testing.T)
@@ -191,6 +192,7 @@ func (w windowsLab) pyserialOnCOM(t *testing.T) {
 	w.says(t, "publish com5 --name meter", "COM5")
 	w.sees(t, "meter", client.DeviceAvailable)
 	w.says(t, "devices", "identified only by COM number (no unique serial number): meter")
+
 	w.linux.MustRun("attach", "meter", "--rfc2217", "127.0.0.1:7000")
 	program := lab.Run(t, w.network.Host("linux"), pythonWithSerial(t), "-c", pyserialSteps, "rfc2217://127.0.0.1:7000")
 	wait.For(t, "pyserial to finish", func() error {
@@ -202,6 +204,7 @@ func (w windowsLab) pyserialOnCOM(t *testing.T) {
 		}
 		return errors.New(program.Output())
 	})
+
 	want := line.Settings{Baud: 19200, DataBits: 7, Parity: line.ParityEven}
 	lines := receivedBy(w.meter)
 	for text, outputs := range map[string]line.ModemLines{"dtr=0 rts=1": line.RTS, "dtr=1 rts=0": line.DTR, "dtr=0 rts=0": 0, "dtr=1 rts=1": line.DTR | line.RTS} {
@@ -210,6 +213,7 @@ func (w windowsLab) pyserialOnCOM(t *testing.T) {
 			t.Errorf("%q (received: %t) had settings %v and outputs %v, want %v and %v", text, ok, e.Line, e.Modem, want, outputs)
 		}
 	}
+
 	hasBreak := false
 	for _, e := range w.meter.History() {
 		hasBreak = hasBreak || e.Break
@@ -238,6 +242,7 @@ func (w windowsLab) outageAndReplug(t *testing.T) {
 	w.addRule(t, `{match: {serial: AB0K7Q2M}, name: lock, hold: 3m}`)
 	w.sees(t, "lock", client.DeviceAvailable)
 	w.says(t, "resolve lock", "0403:6001 AB0K7Q2M 00 COM12")
+
 	w.linux.MustRun("attach", "lock", "--tcp", "127.0.0.1:7001")
 	program := w.dial(t, "linux", "127.0.0.1:7001")
 	greet := func(device *lab.TTY) {
@@ -269,6 +274,7 @@ func (w windowsLab) outageAndReplug(t *testing.T) {
 			lab.Pass(t, 100*time.Millisecond)
 		}
 	}
+
 	release(10)
 	mend, began := w.network.Cut(t, w.network.Host("desk"), lab.Drop), time.Now()
 	release(80)
@@ -320,6 +326,7 @@ func (w windowsLab) console(t *testing.T) {
 	if err := unix.IoctlSetWinsize(int(terminal.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 30, Col: 120}); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	console := w.wine.Command(ctx, w.wine.Program, "console", "esp")
@@ -327,6 +334,7 @@ func (w windowsLab) console(t *testing.T) {
 	if err := console.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	shown := awaitText(t, screen, "connected")
 	fmt.Fprint(screen, "typed ä\x1a.") // Ctrl-Z must be passed on, not treated as EOF
 	awaitText(t, w.esp, "typed ä\x1a.")
@@ -402,10 +410,12 @@ func (w windowsLab) commands(t *testing.T) {
 	w.awaits(t, "doctor", `COM7 does not exist`)
 	w.says(t, "attachments")
 	w.says(t, "sessions")
+
 	w.refuses(t, "agent --set control.mode=0666", "has no effect on Windows")
 	w.awaits(t, "agent", "is already running on this host") // retry, because this message needs a response from the first agent within 1 s
 	w.refuses(t, `agent --set devices.rules=[{"match":{"manufacturer":"acme"}}]`, "match.manufacturer: is not available on this system")
 	w.refuses(t, "agent --socket other --set mesh.listen=:0", "another agent is using it")
+
 	page := w.dial(t, "desk", "127.0.0.1:9646")
 	fmt.Fprint(page, "GET / HTTP/1.0\r\nHost: localhost\r\n\r\n")
 	awaitText(t, page, "</html>")
@@ -419,6 +429,7 @@ func (w windowsLab) commands(t *testing.T) {
 	}
 	defer monitor.Wait()
 	defer cancel()
+
 	wait.For(t, "the monitor's session", func() error {
 		all, err := w.linux.Client().Sessions(t.Context())
 		if !slices.ContainsFunc(all, func(s client.Session) bool { return s.Kind == "monitor" }) {
@@ -446,8 +457,10 @@ func (w windowsLab) service(t *testing.T) {
 		}
 		t.Logf("after \"net %s serialspan\" the Linux host has meter as %s", verb, state)
 	}
+
 	sc("stop", client.DeviceAway)
 	w.refuses(t, "status", "Start-Service serialspan")
+
 	secret := w.wine.Path("ProgramData/SerialSpan/cluster.secret")
 	if err := os.Chmod(secret, 0o644); err != nil {
 		t.Fatal(err)
@@ -456,11 +469,13 @@ func (w windowsLab) service(t *testing.T) {
 	if err := os.Chmod(secret, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	sc("start", client.DeviceAvailable)
 	w.says(t, "service install", "the service is running") // reinstalling acts as an update
 	w.sees(t, "meter", client.DeviceAvailable)
 	w.says(t, "separate --force --name study", "now a separate member: study") // restarts the agent within the same process
 	w.awaits(t, "devices", `esp +linux .*available`)
+
 	w.says(t, "service uninstall", "removed the service")
 	w.refuses(t, "status", `start it with "serialspan agent"`)
 	if _, err := os.Stat(w.wine.Path("Program Files/SerialSpan")); !errors.Is(err, os.ErrNotExist) {

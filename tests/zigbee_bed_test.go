@@ -80,6 +80,7 @@ func newZigbeeBed(t *testing.T, owner, consumer string, ways []zigbeeWay, rules 
 	t.Helper()
 	b := &zigbeeBed{network: lab.NewNetwork(t, "edge", "server"), ways: ways, host: make([][]zigbeestick.Event, len(ways))}
 	edge, server, links := b.network.Host("edge"), b.network.Host("server"), t.TempDir()
+
 	var attachments []lab.Settings
 	var ports []string
 	for i, way := range ways {
@@ -98,6 +99,7 @@ func newZigbeeBed(t *testing.T, owner, consumer string, ways []zigbeeWay, rules 
 		if way.via == "ser2net" {
 			continue
 		}
+
 		profile, _ := way.profile()
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": tty}, "name": name, "kind": "zigbee", "profile": profile})
 		attachment := lab.Settings{"device": name, way.via: where}
@@ -106,6 +108,7 @@ func newZigbeeBed(t *testing.T, owner, consumer string, ways []zigbeeWay, rules 
 		}
 		attachments = append(attachments, attachment)
 	}
+
 	secret, log := lab.NewSecret(t), lab.Settings{"level": "info"}
 	b.owner = lab.NewManager(t).StartAgentBy(t, owner, edge, "edge", secret, lab.Settings{"devices": lab.Settings{"rules": rules}, "log": log})
 	b.consumer = lab.NewManager(t).StartAgentBy(t, consumer, server, "server", secret, lab.Settings{
@@ -114,6 +117,7 @@ func newZigbeeBed(t *testing.T, owner, consumer string, ways []zigbeeWay, rules 
 	for _, rule := range rules {
 		b.consumer.WaitDevice(rule["name"].(string))
 	}
+
 	b.startHost(t, ports)
 	b.settle(t)
 	return b
@@ -150,6 +154,7 @@ func (b *zigbeeBed) startHost(t *testing.T, ports []string) {
 		t.Fatal(err)
 	}
 	b.input = input
+
 	var running sync.WaitGroup
 	running.Go(func() {
 		for lines := bufio.NewScanner(output); lines.Scan(); {
@@ -159,12 +164,14 @@ func (b *zigbeeBed) startHost(t *testing.T, ports []string) {
 			t.Errorf("host.cjs has ended: %v", err)
 		}
 	})
+
 	running.Go(func() {
 		for t.Context().Err() == nil {
 			b.ask()
 			lab.Pass(t, time.Second)
 		}
 	})
+
 	t.Cleanup(func() {
 		running.Wait()
 		if t.Failed() {

@@ -71,6 +71,7 @@ type zigbeeCost struct {
 func (c *zigbeeCost) add(s zigbeeStory, from, until time.Duration) {
 	c.resets += len(s.begun(zigbeestick.Reset, from, until))
 	c.restarts += len(s.begun(hostExited, from, until))
+
 	for _, n := range s.begun(zigbeestick.Reported, from, until) {
 		c.reports++
 		if times := len(s[hostReport][n]); times == 0 {
@@ -79,6 +80,7 @@ func (c *zigbeeCost) add(s zigbeeStory, from, until time.Duration) {
 			c.doubled += times - 1
 		}
 	}
+
 	for _, n := range s.begun(hostAsked, from, until) {
 		c.commands++
 		failed, unlocked := s[hostFailed][n], s[zigbeestick.Unlocked][n]
@@ -117,6 +119,7 @@ func TestZigbeeCost(t *testing.T) {
 			events = append(events, zigbeestick.Event{What: what, N: n, At: second * time.Second})
 		}
 	}
+
 	note(0, 0, zigbeestick.Reset) // before the measured interval
 	note(1, 1, zigbeestick.Reported, hostAsked, hostWritten, zigbeestick.Unlocked)
 	note(2, 2, zigbeestick.Reported, hostReport, hostReport, hostAsked)
@@ -125,6 +128,7 @@ func TestZigbeeCost(t *testing.T) {
 	note(4, 2, hostFailed)
 	note(5, 0, hostExited, zigbeestick.Reset)
 	note(12, 2, zigbeestick.Unlocked)
+
 	var c zigbeeCost
 	c.add(newZigbeeStory(events), time.Second, 10*time.Second)
 	if want := "1 | 1 | 1 of 2 | 2 of 2 | 1, 9.0 to 9.0 s old | 9.0 s | 10.0 s |"; c.String() != want || c.doubled != 1 {

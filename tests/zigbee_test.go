@@ -48,6 +48,7 @@ func TestZigbee(t *testing.T) {
 	if seeds.IsFresh(t) {
 		scenes = zigbeeTable()
 	}
+
 	tables := make([]string, len(scenes))
 	var starting, playing sync.WaitGroup
 	starting.Add(len(scenes))
@@ -91,12 +92,14 @@ func zigbeeTable() (scenes []zigbeeScene) {
 		scenes = append(scenes, zigbeeCut(seconds, times,
 			zigbeeWays(silabs, 0, all...), zigbeeWays(silabs, 5, all...), zigbeeWays(ti, 0, plain...), zigbeeWays(ti, 5, plain...)))
 	}
+
 	oldOwner := zigbeeCut(5, times, zigbeeWays(silabs, 0, plain...))
 	oldOwner.name, oldOwner.owner, oldOwner.harmless = oldOwner.name+", owner of 0.2.0", release020, true
 	oldConsumer := zigbeeCut(5, times, zigbeeWays(silabs, 0, plain...))
 	oldConsumer.name, oldConsumer.consumer, oldConsumer.harmless = oldConsumer.name+", consumer of 0.2.0", release020, true
 	oldHold := zigbeeCut(20, times, zigbeeWays(ti, 5, plain...))
 	oldHold.name, oldHold.consumer = oldHold.name+", consumer of 0.2.0", release020
+
 	kept := zigbeeWays(silabs, 5, "pty", "pty+") // PTYs only, because a TCP connection closes when its agent exits
 	return append(scenes, oldOwner, oldConsumer, oldHold,
 		zigbeeScene{name: "25 reports a second, 200 ms, 5 % loss", ways: zigbeeWays(silabs, 5, all...), times: 1, disturb: zigbeeBadLine},
@@ -146,6 +149,7 @@ func (s zigbeeScene) play(t *testing.T, b *zigbeeBed) (rows string) {
 		s.disturb(t, b)
 		until = b.settle(t)
 	}
+
 	for i := range costs {
 		costs[i].add(b.story(i), from, until)
 	}

@@ -29,9 +29,11 @@ func TestZWaveAssist(t *testing.T) {
 	if os.Getenv("SERIALSPAN_ZWAVE_TABLE") != "" {
 		cuts, times, ways = []time.Duration{time.Second, 5 * time.Second, 20 * time.Second, 30 * time.Second}, 3, append(ways, zwaveWays(false)...)
 	}
+
 	t.Setenv("STICK_SPOILS_ACK", "1")
 	network := openZWaveWays(t, modules, ways)
 	driveZWaveWays(t, modules, ways, writesAlways)
+
 	table := make([]string, len(ways))
 	for _, length := range cuts {
 		sums := make([]zwaveCut, len(ways))
@@ -56,6 +58,7 @@ func TestZWaveAssist(t *testing.T) {
 			table[i] += fmt.Sprintf(" %d, %d, %.1f s |", sum.failed, sum.resets, sum.back.Seconds())
 		}
 	}
+
 	t.Logf("%d cuts each of %v: commands failed, resets of the stick, the longest time to a good command", times, cuts)
 	for i, way := range ways {
 		t.Logf("| %v |%s", way, table[i])
@@ -75,11 +78,13 @@ func cutZWaveWays(t *testing.T, network *lab.Network, ways []*zwaveWay, length t
 	for i, way := range ways {
 		seen[i], said[i] = len(way.stick.output.String()), len(way.driver.output.String())
 	}
+
 	mending := network.CutOff(t, network.Host("edge"), lab.Drop, length)
 	written := make([]int, len(ways))
 	for i, way := range ways {
 		written[i] = strings.Count(way.driver.output.String(), "write ")
 	}
+
 	wait.For(t, "a good command of each program", func() error {
 		var missing error
 		for i, way := range ways {

@@ -46,10 +46,12 @@ func TestZWaveCuts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	driver := startZWaveDriver(t, c.network.Host("consumer"), modules, link, writesAlways)
 	if driver.patience != 4800*time.Millisecond {
 		t.Errorf("the driver's total ACK timeout = %v, but this test assumes 4.8s", driver.patience)
 	}
+
 	seed := seeds.One(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for _, row := range []struct {
@@ -74,6 +76,7 @@ func TestZWaveCuts(t *testing.T) {
 				got := cutZWave(t, c.network, driver, stick, row.length)
 				gaps = gapsAt(t, c.consumer, link) - gaps
 				t.Logf("%v; %d gaps", got, gaps)
+
 				if row.unseen && (got.repeated != 0 || gaps != 0) {
 					t.Errorf("the cut caused %d retransmissions and %d gaps, want none", got.repeated, gaps)
 				}
@@ -86,6 +89,7 @@ func TestZWaveCuts(t *testing.T) {
 			}
 		})
 	}
+
 	wantLink(t, link, pts)
 	if log := c.consumer.Log(); strings.Contains(log, "application was hung up") {
 		t.Error("the agent has hung the driver up")
@@ -130,6 +134,7 @@ func cutZWave(t *testing.T, network *lab.Network, driver *zwaveDriver, stick *zw
 	mending := network.CutOff(t, network.Host("edge"), lab.Drop, length)
 	// Wait for two writes, because the first response may already have been in flight.
 	driver.await(t, 2)
+
 	got := zwaveCut{length: length, back: time.Since(mending)}
 	got.failed = strings.Count(driver.output.String(), "failed ") - strings.Count(said, "failed ")
 	last := ""
@@ -186,6 +191,7 @@ func startZWaveDriver(t *testing.T, host *lab.Host, modules, path string, writes
 		t.Fatal(err)
 	}
 	d.stdin = stdin
+
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -198,6 +204,7 @@ func startZWaveDriver(t *testing.T, host *lab.Host, modules, path string, writes
 			t.Logf("zwave_driver.cjs: %s\n%s", stderr.Bytes(), driverLog(d.dir))
 		}
 	})
+
 	var timeout, attempts int
 	wait.For(t, "the Z-Wave driver", func() error {
 		for line := range strings.Lines(d.output.String()) {

@@ -24,6 +24,7 @@ func TestZWaveLate(t *testing.T) {
 		way.driver.ask(t, "on")
 		way.driver.await(t, 1)
 	}
+
 	mend := network.Cut(t, network.Host("edge"), lab.Drop)
 	seen := make([]int, len(ways))
 	for i, way := range ways {
@@ -32,6 +33,7 @@ func TestZWaveLate(t *testing.T) {
 	}
 	lab.Pass(t, time.Minute)
 	mend()
+
 	for i, way := range ways {
 		wait.For(t, "the fate of the command through "+way.String(), func() error {
 			if strings.Contains(way.driver.output.String(), "failed 1: ") {
@@ -39,6 +41,7 @@ func TestZWaveLate(t *testing.T) {
 			}
 			return way.driver.alive()
 		})
+
 		asked := 2 // commands sent so far; a driver whose port was closed needs several attempts
 		wait.For(t, "a good command through "+way.String(), func() error {
 			switch output := way.driver.output.String(); {
@@ -50,6 +53,7 @@ func TestZWaveLate(t *testing.T) {
 			}
 			return fmt.Errorf("%d were asked for: %w", asked, way.driver.alive())
 		})
+
 		since := way.stick.output.String()[seen[i]:]
 		if strings.Contains(since, switchOff) || !strings.Contains(since, switchOn) {
 			t.Errorf("%v: want the stick to receive the new on command and not the stale off command, got:\n%s", way, since)

@@ -39,6 +39,7 @@ func TestZWave(t *testing.T) {
 	if !t.Run("without us", func(t *testing.T) { driveStick(t, edge, modules, stick.Path, 5) }) {
 		return
 	}
+
 	c.start(t, "garage-zwave", stick.Path)
 	t.Run("PTY", func(t *testing.T) {
 		link := c.attachPTY(t, "garage-zwave")
@@ -79,6 +80,7 @@ func driveStick(t *testing.T, host *lab.Host, modules, path string, writes int) 
 	if err != nil {
 		t.Fatalf("zwave_driver.cjs %s: %v\n%s\n%s", path, err, stderr.Bytes(), driverLog(dir))
 	}
+
 	got := driverResult(t, string(out))
 	if got.Writes != writes || got.InterviewStage != "Complete" || len(got.Errors) > 0 {
 		t.Errorf("zwave_driver.cjs %s: %+v; want %d writes, interview Complete, no errors\n%s", path, got, writes, driverLog(dir))
@@ -142,6 +144,7 @@ func runStick(t *testing.T, host *lab.Host, modules string, port int, to lab.End
 			t.Logf("the end of what zwave_stick.cjs said:\n%s", text[max(0, len(text)-8<<10):])
 		}
 	})
+
 	var conn net.Conn
 	wait.For(t, "the stick at "+address, func() error {
 		if !strings.Contains(output.String(), "stick ready") {

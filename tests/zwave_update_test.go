@@ -20,6 +20,7 @@ func TestZWaveUpdate(t *testing.T) {
 	modules := nodeModules(t)
 	ways := zwaveWays(true)
 	openZWaveWays(t, modules, ways)
+
 	for i, way := range ways {
 		t.Run(way.String(), func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
@@ -32,6 +33,7 @@ func TestZWaveUpdate(t *testing.T) {
 			if err != nil {
 				t.Fatalf("run zwave_update.cjs: %v\n%s%s\n%s", err, out, &stderr, driverLog(dir))
 			}
+
 			for _, what := range []string{"memory", "firmware"} {
 				if have, want := lineOf(string(out), what), lineOf(way.stick.output.String(), what); have != want || have == "" {
 					t.Errorf("%s: the program reports %q and the stick %q, want them equal and non-empty", what, have, want)
@@ -40,6 +42,7 @@ func TestZWaveUpdate(t *testing.T) {
 			if n := strings.Count(way.agent.Log(), "assist is off until the next open"); n != i+1 {
 				t.Errorf("the agent has said %d times that assist is off, want %d", n, i+1)
 			}
+
 			driveStick(t, way.agent.Host(), modules, way.path, 5)
 		})
 	}

@@ -61,8 +61,10 @@ func openZWaveWaysBy(t *testing.T, program, modules string, ways []*zwaveWay) *l
 			offered[way.assist] = append(offered[way.assist], way.device)
 		}
 	}
+
 	join := lab.Settings{"join": []string{network.Host("edge").Addr.String()}}
 	lab.StartAgentBy(t, program, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": rules}})
+
 	agents := map[bool]*lab.Agent{}
 	for i, way := range ways {
 		if agents[way.assist] == nil {
@@ -72,12 +74,14 @@ func openZWaveWaysBy(t *testing.T, program, modules string, ways []*zwaveWay) *l
 			}
 			agents[way.assist] = lab.StartAgentBy(t, program, network.Host(name), name, secret, withOffers(join, offers))
 		}
+
 		way.agent = agents[way.assist]
 		way.agent.WaitDevice(way.device)
 		if way.kind == client.KindESPHome {
 			way.path = waitOffered(t, way.agent).URL
 			continue
 		}
+
 		where := filepath.Join(way.agent.Dir, way.device)
 		way.path = where
 		if way.kind == client.KindTCP {
