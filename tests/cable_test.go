@@ -69,8 +69,8 @@ func cableHistories(t *testing.T, count int) map[string]cable.History {
 
 // TestCable runs fixed and random histories with each access method. Two variables help to debug a failure:
 //
-//	SERIALSPAN_CABLE='open; write a'   this history alone
-//	SERIALSPAN_CABLE_REVISION=v0.2.0   the agents and the run command of another revision
+//	SERIALSPAN_CABLE='open; write a'   run only this history
+//	SERIALSPAN_CABLE_REVISION=v0.2.0   use the binary of a different revision
 func TestCable(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)

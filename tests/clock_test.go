@@ -266,7 +266,7 @@ func makeBothInitiate(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wi
 	// Time out before WireGuard's regular rekey after two minutes.
 	took := wait.Within(t, "the larger NodeID to initiate a handshake", 40*time.Second, func() error {
 		if seen.count(messageInitiation, larger, smaller) == 0 {
-			return errors.New("it has not")
+			return errors.New("no initiation was captured")
 		}
 		return nil
 	})
@@ -283,7 +283,7 @@ func makeHandshake(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wireg
 	// Time out before WireGuard's regular rekey after two minutes.
 	took := wait.Within(t, "a handshake", 60*time.Second, func() error {
 		if answers() == before {
-			return errors.New("none was answered")
+			return errors.New("no handshake response was captured")
 		}
 		return nil
 	})

@@ -87,7 +87,7 @@ func TestContainers(t *testing.T) {
 	wait.For(t, "the application's session", func() error {
 		out, err := m.Run("docker", "exec", "root-serialspan-1", "/serialspan", "attachments")
 		if !strings.Contains(out, "connected") {
-			return fmt.Errorf("%s, %w", out, err)
+			return fmt.Errorf("attachments printed %q (%w), want connected", out, err)
 		}
 		return nil
 	})

@@ -161,7 +161,7 @@ func (x *transfer) await(t *testing.T, bytes int) {
 		default:
 		}
 		if a, b := x.streams[0].Total(), x.streams[1].Total(); min(a, b) < bytes {
-			return fmt.Errorf("%d and %d bytes have come", a, b)
+			return fmt.Errorf("received %d and %d bytes", a, b)
 		}
 		return nil
 	})

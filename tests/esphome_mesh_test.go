@@ -55,7 +55,7 @@ func TestESPHomeMesh(t *testing.T) {
 		}
 		for _, d := range answer.Devices {
 			if len(d.Records) == 0 {
-				return errors.New(d.Device + " is not")
+				return errors.New(d.Device + " is not announced")
 			}
 		}
 		return nil

@@ -42,7 +42,7 @@ func TestESPHome(t *testing.T) {
 	))
 	wait.For(t, "the second agent to stay silent", func() error {
 		if d := offeredBy(t, second); d.State != client.ESPHomeSilent || !strings.Contains(d.Why, "consumer offers it") {
-			return fmt.Errorf("%+v", d)
+			return fmt.Errorf("offer = %+v, want it silent because the consumer offers it", d)
 		}
 		return nil
 	})

@@ -76,7 +76,7 @@ func TestZWaveBehindGateway(t *testing.T) {
 		}
 		wait.For(t, fmt.Sprint(written, " writes"), func() error {
 			if strings.Count(driver.output.String(), "write ") < written {
-				return fmt.Errorf("%w: %s", driver.alive(), driver.output)
+				return fmt.Errorf("%w; driver output: %s", driver.alive(), driver.output)
 			}
 			return nil
 		})

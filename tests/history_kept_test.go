@@ -64,7 +64,7 @@ func TestKeptHistory(t *testing.T) {
 		t.Helper()
 		wait.For(t, "the history on "+on.Name, func() error {
 			if out, err := on.Run("history", "router", "--text", "--since", "1h"); !regexp.MustCompile(want).MatchString(fmt.Sprint(out, err)) {
-				return fmt.Errorf("%s, %v", out, err)
+				return fmt.Errorf("history = %q, %v; want a match for %q", out, err, want)
 			}
 			return nil
 		})

@@ -32,7 +32,7 @@ func TestHostileIsMember(t *testing.T) {
 	wait.For(t, "the target to have it as a member", func() error {
 		nodes, err := target.Client().Nodes(t.Context())
 		if err == nil && !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Name == "mallory" && n.State == client.NodeAlive }) {
-			err = errors.New("it is none")
+			err = errors.New("mallory is not a live member")
 		}
 		return err
 	})
@@ -82,7 +82,7 @@ func TestHostileFarewell(t *testing.T) {
 			t.Fatalf("device state = %s (%s), %v; want available", resolved.Device.State, resolved.Device.Detail, err)
 		}
 		if slices.ContainsFunc(attackers, func(p *lab.Process) bool { return !strings.Contains(p.Output(), "attack over") }) {
-			return errors.New("they go on")
+			return errors.New("an attack is still running")
 		}
 		return nil
 	})

@@ -65,7 +65,7 @@ func waitMember(t *testing.T, viewer, member *lab.Agent, what string, check func
 	viewer.WaitControl()
 	wait.For(t, fmt.Sprintf("%s to %s at %s", member.Name, what, viewer.Name), func() error {
 		if n := nodeOf(t, viewer, member.Name); !check(n) {
-			return fmt.Errorf("it is %+v", n)
+			return fmt.Errorf("member = %+v", n)
 		}
 		return nil
 	})

@@ -43,9 +43,9 @@ func newSpanned(t *testing.T, mtu int, prepare func(*spanned), more map[string]l
 		wait.For(t, "the kernel to be done with addresses of "+name, func() error {
 			switch s.before[name] = s.net.Host(name).Settings(); {
 			case !linkLocal.MatchString(s.before[name]):
-				return errors.New("eth0 has none of its own") // the address appears only after the carrier is up
+				return errors.New("eth0 has no link-local address yet") // the address appears only after the carrier is up
 			case strings.Contains(s.before[name], "tentative"):
-				return errors.New("one is tentative")
+				return errors.New("an address is still tentative")
 			}
 			return nil
 		})

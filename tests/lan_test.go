@@ -27,7 +27,7 @@ func TestLAN(t *testing.T) {
 	wait.For(t, "the server to see two members", func() error {
 		status, err := server.Client().Status(t.Context())
 		if err == nil && status.Members != 2 {
-			err = errors.New("other number of members")
+			err = errors.New("the member count is not 2")
 		}
 		return err
 	})

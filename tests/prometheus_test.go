@@ -165,7 +165,7 @@ func (p *prometheusServer) await(query string, describe func(prometheusSample) s
 			Data struct{ Result []prometheusSample }
 		}
 		if err := json.NewDecoder(response.Body).Decode(&body); err != nil || response.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s, %v", response.Status, err)
+			return fmt.Errorf("the query returned %s, %v; want 200 with JSON", response.Status, err)
 		}
 
 		var have []string

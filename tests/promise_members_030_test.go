@@ -19,9 +19,9 @@ import (
 // testMembers030 exercises the protocol features added in 0.3.0: the Zigbee assist, standby, long hold times, an
 // owner's stored events, and witnesses. desk runs the binary near, and edge and attic run far.
 //
-//	edge   has a Zigbee stick, and dials the gateway until it stops
+//	edge   has a Zigbee stick, and is connected to the gateway until it stops
 //	desk   uses the stick, and takes the gateway over
-//	attic  uses the gateway, and tells desk that it hears edge
+//	attic  uses the gateway, and confirms to desk that edge is online
 func testMembers030(t *testing.T, near, far string) {
 	network, secret := lab.NewNetwork(t, "edge", "desk", "attic", "gateway"), lab.NewSecretBy(t, near)
 	address := network.Host("gateway").Addr.String() + ":23"

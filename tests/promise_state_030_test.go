@@ -23,7 +23,7 @@ import (
 // cluster, because a program on shed keeps a Zigbee stick open while home restarts.
 //
 //	home   has the state; it opens the gateway zwave, and may not take the gateway boiler over
-//	attic  dials both gateways, and stops for good with the maker
+//	attic  connects to both gateways, and stays off once the state is created
 //	shed   stands by for zwave, and uses the devices of home
 type state030 struct {
 	*storingHome

@@ -19,7 +19,7 @@ import (
 // state050 is the state that is new in 0.5.0:
 //
 //   - usb-buses.json, for two identical sticks on different controllers
-//   - tty-rules.json, with a rule that has caught a different stick, and a removed rule
+//   - tty-rules.json, with a rule that now matches a different stick, and a removed rule
 //   - join-addresses.json, with the address of a removed member
 //   - access.json
 //   - the Home Assistant app's web-admin.token, which sets the key http.admin_token_file

@@ -286,7 +286,7 @@ func (h *storingHome) wantFacts(r release, home *lab.Agent, counts func(subject 
 			}
 		}
 		if wrong != "" {
-			return fmt.Errorf("%s", wrong)
+			return fmt.Errorf("the state differs:%s", wrong)
 		}
 		return nil
 	})

@@ -184,7 +184,7 @@ func TestRestartWithoutAttachment(t *testing.T) {
 	// The short limit proves that the agent releases the PTY at startup, not after a timeout.
 	wait.Within(t, "the terminal to be released", 10*time.Second, func() error {
 		if kept := manager.Kept(); len(kept) > 0 {
-			return fmt.Errorf("kept are %v", kept)
+			return fmt.Errorf("the service manager still holds %v", kept)
 		}
 		return nil
 	})

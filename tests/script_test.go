@@ -22,7 +22,7 @@ import (
 // TestScripts runs scripts/*.txtar against the real binary. It adds these commands to testscript:
 //
 //	exits N command…      the exit code is N
-//	eventually command…   the command succeeds within wait.Limit, asked again and again
+//	eventually command…   the command is retried until it succeeds, for up to wait.Limit
 //	mode OCTAL file       permission bits
 //
 // It also adds three conditions: [mounts] if a mount namespace can be created, [hostpids] in the initial PID

@@ -154,7 +154,7 @@ func switchOnce(t *testing.T, driver *zwaveDriver) (failed int) {
 		driver.ask(t, []string{"on", "off"}[written%2])
 		wait.Within(t, "the end of a command", 3*time.Minute, func() error {
 			if failed = count("failed ") - failedBefore; count("write ") == written && failed == asked {
-				return fmt.Errorf("%w: %s", driver.alive(), driver.output)
+				return fmt.Errorf("%w; driver output: %s", driver.alive(), driver.output)
 			}
 			return nil
 		})

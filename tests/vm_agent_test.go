@@ -234,7 +234,7 @@ func pass(from, to lab.End, text string) error {
 		return fmt.Errorf("after %q of %q: %w", got[:n], text, err)
 	}
 	if string(got) != text {
-		return fmt.Errorf("%q came, %q was sent", got, text)
+		return fmt.Errorf("read %q, want %q", got, text)
 	}
 	return nil
 }

@@ -245,7 +245,7 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 		wait.Within(t, "the attachment to be "+string(state), sceneTime, func() error {
 			a, err := status()
 			if _, missing := g.Run("test", "-c", link); err == nil && (missing != nil || a.State != state) {
-				err = fmt.Errorf("%+v, %v", a, missing)
+				err = fmt.Errorf("attachment = %+v; check of its tty: %v", a, missing)
 			}
 			return err
 		})

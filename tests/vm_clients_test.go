@@ -296,7 +296,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 		}
 		wait.For(t, "the echo in socat", func() error {
 			if got := output.String(); got != said {
-				return fmt.Errorf("%q came", got)
+				return fmt.Errorf("socat printed %q, want %q", got, said)
 			}
 			return nil
 		})

@@ -171,7 +171,7 @@ func (c *count) receive() {
 
 		c.mu.Lock()
 		if number <= c.last && c.wrong == nil {
-			c.wrong = fmt.Errorf("to %T came %d after %d", c.to, number, c.last)
+			c.wrong = fmt.Errorf("%T received line %d after line %d, want increasing numbers", c.to, number, c.last)
 		}
 		c.last = number
 		if c.news++; c.news == 1 {
@@ -201,7 +201,7 @@ func (c *count) since(numbers int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.wrong == nil && c.news < numbers {
-		return fmt.Errorf("%d of %d came", c.news, numbers)
+		return fmt.Errorf("received %d of %d lines", c.news, numbers)
 	}
 	return c.wrong
 }
@@ -224,7 +224,7 @@ func (c *count) end(t *testing.T, way string) (lost int) {
 		defer c.mu.Unlock()
 		if now := c.received; now != before {
 			before = now
-			return fmt.Errorf("they still come: %d", now)
+			return fmt.Errorf("data is still arriving: %d bytes so far", now)
 		}
 		return nil
 	}))

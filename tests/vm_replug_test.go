@@ -54,7 +54,7 @@ func TestReplug(t *testing.T) {
 			}
 			wait.For(t, "the agent to open the port again", func() error {
 				if now := edge.opened(stick.device); now == opened {
-					return fmt.Errorf("it did so %d times", now)
+					return fmt.Errorf("the port was opened %d times, as before", now)
 				}
 				return nil
 			})

@@ -74,7 +74,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	wait.For(t, "the guest's kernel to be done with addresses", func() error {
 		before = guestSettings(consumerVM)
 		if !strings.Contains(before, "inet6 fe80::") || strings.Contains(before, "tentative") {
-			return errors.New("the one of eth0 is not ready")
+			return errors.New("eth0 has no usable link-local address yet")
 		}
 		return nil
 	})
@@ -105,7 +105,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 				nodes, err := from.Client.Nodes(t.Context())
 				for _, n := range nodes {
 					if n.Name == to && n.Path != want {
-						err = fmt.Errorf("it is %q", n.Path)
+						err = fmt.Errorf("path = %q", n.Path)
 					}
 				}
 				return err
@@ -151,7 +151,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	path("kubespan", wait.Limit)
 	exchange(t, stream, time.Second, 0, nil)
 
-	t.Logf("without data, no byte lost: peers dead %v, device removed %v", silent, removed)
+	t.Logf("failover took %v with packets dropped, and %v with the interface deleted", silent, removed)
 	// TestKubeSpan enforces 1 s in network namespaces. Emulated VMs on a busy host are about three times slower.
 	if max(silent, removed) > 3*time.Second {
 		t.Errorf("the longest failover took %v, want at most 3s", max(silent, removed))

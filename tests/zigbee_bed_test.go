@@ -231,7 +231,7 @@ func (b *zigbeeBed) await(t *testing.T, what string, holds func(i int, s zigbeeS
 	wait.For(t, what, wait.Every(250*time.Millisecond, func() error {
 		for ; next < len(b.ways); next++ {
 			if !holds(next, b.story(next)) {
-				return fmt.Errorf("not on the way %q", b.ways[next])
+				return fmt.Errorf("still waiting on route %q", b.ways[next])
 			}
 		}
 		return nil

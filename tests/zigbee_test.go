@@ -171,7 +171,7 @@ func (s zigbeeScene) judge(way zigbeeWay, c zigbeeCost, ser2netSurvives bool) st
 		return "there was no traffic"
 	case way.via == "ser2net":
 		if s.fatal && way.chip == zigbeestick.SiliconLabs && way.rate > 0 && c.resets < s.times {
-			return "the stick has outlasted a cut that no real one does"
+			return "control: the simulated stick survived a cut that a real one would not"
 		}
 	case c.doubled > 0:
 		return fmt.Sprint(c.doubled, " reports or commands came twice")
@@ -181,14 +181,14 @@ func (s zigbeeScene) judge(way zigbeeWay, c zigbeeCost, ser2netSurvives bool) st
 		return "a command was late"
 	case s.crash:
 		if max(c.resets, c.restarts) > s.times || c.lost > 0 && c.restarts == 0 {
-			return "a crash may cost one reset, and no report without it"
+			return "want at most one reset per crash, and no lost report without a restart"
 		}
 	case !way.assist && way.chip == zigbeestick.SiliconLabs && way.rate == 0 && s.cut > limit:
 		// This is the only case where ser2net does better; see docs/zigbee.md. SerialSpan drops the stale command,
 		// and Zigbee2MQTT exits when it gets no response. ser2net survives up to 14 s by delivering the command
 		// late.
 		if c.restarts > s.times {
-			return "a dropped command may cost one restart"
+			return "want at most one restart per dropped command"
 		}
 	case !c.isSurvived() && cmp.Or(way.assist, way.chip == zigbeestick.TI, s.harmless, ser2netSurvives):
 		return "want no reset, no restart and no lost report"

@@ -91,7 +91,7 @@ func cutZWaveWays(t *testing.T, network *lab.Network, ways []*zwaveWay, length t
 			switch output := way.driver.output.String(); {
 			case all[i].length != 0:
 			case strings.Count(output, "write ") == written[i]:
-				missing = fmt.Errorf("%v: %w", way, way.driver.alive())
+				missing = fmt.Errorf("no successful write on %v: %w", way, way.driver.alive())
 			default:
 				all[i] = zwaveCut{
 					length: length, back: time.Since(mending),

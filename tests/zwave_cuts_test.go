@@ -232,9 +232,9 @@ func (d *zwaveDriver) alive() error {
 	select {
 	case err := <-d.done:
 		d.done <- err
-		return fmt.Errorf("it has ended: %w", err)
+		return fmt.Errorf("the driver has exited: %w", err)
 	default:
-		return errors.New("it has not said so")
+		return errors.New("the driver is running, but has not printed the expected output")
 	}
 }
 

@@ -148,7 +148,7 @@ func runStick(t *testing.T, host *lab.Host, modules string, port int, to lab.End
 	var conn net.Conn
 	wait.For(t, "the stick at "+address, func() error {
 		if !strings.Contains(output.String(), "stick ready") {
-			return errors.New("it has not said so")
+			return errors.New("zwave_stick.cjs is not ready yet")
 		}
 		return host.Do(func() (err error) {
 			conn, err = net.DialTimeout("tcp", address, time.Second)
