@@ -78,8 +78,8 @@ func TestGoldenBytesAreChecked(t *testing.T) {
 	}
 }
 
-// TestArchMap checks that docs/development/protocols.md mentions every golden file.
-func TestArchMap(t *testing.T) {
+// TestArchGoldenFilesAreDocumented checks that docs/development/protocols.md mentions every golden file.
+func TestArchGoldenFilesAreDocumented(t *testing.T) {
 	text, err := os.ReadFile("../docs/development/protocols.md")
 	if err != nil {
 		t.Fatal(err)

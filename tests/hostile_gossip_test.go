@@ -92,9 +92,9 @@ func TestHostileFarewell(t *testing.T) {
 // allows for a few datagrams.
 const sentToUninvolved = 64 << 10
 
-// TestHostileInvented lets a member announce thousands of fake members at a third party's address. The agents must
+// TestHostileFakeMembers lets a member announce thousands of fake members at a third party's address. The agents must
 // not flood that address, and a new host must still be able to join and find a device.
-func TestHostileInvented(t *testing.T) {
+func TestHostileFakeMembers(t *testing.T) {
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)
 	hub := lab.StartAgent(t, nil, "hub", secret, lab.Settings{"mesh": loopback})
 	status, err := hub.Client().Status(t.Context())

@@ -90,8 +90,8 @@ func pageSections(t *testing.T, path string) map[string]string {
 	return sections
 }
 
-// TestArchRecipeOutputBites checks that step.compare rejects output that differs from the page.
-func TestArchRecipeOutputBites(t *testing.T) {
+// TestArchRecipeOutputMismatch checks that step.compare rejects output that differs from the page.
+func TestArchRecipeOutputMismatch(t *testing.T) {
 	t.Parallel()
 	s := step{output: "Jan  1 03:00:00  shed  gone\n   for 15 s\n…\nback\n"}
 	for printed, isSame := range map[string]bool{

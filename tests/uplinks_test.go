@@ -248,8 +248,8 @@ func TestSilenceIsCheap(t *testing.T) {
 	}
 }
 
-// TestMeteredNamesOldMembers checks that a metered host reports a 0.1.0 member, which does not limit its traffic.
-func TestMeteredNamesOldMembers(t *testing.T) {
+// TestMeteredReportsOldMembers checks that a metered host reports a 0.1.0 member, which does not limit its traffic.
+func TestMeteredReportsOldMembers(t *testing.T) {
 	t.Parallel()
 	f := openFarStick(t, behindRouters(t, lab.Symmetric), farOptions{cloud: lab.ProgramOf(t, release010), metered: true})
 	f.carries(t, 16<<10)

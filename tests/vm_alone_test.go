@@ -39,9 +39,9 @@ type heldPort struct {
 	calls  int // length of the chip's history once the port was locked
 }
 
-// TestWhichPort checks that the agent picks the right ports. It covers two sticks without serial numbers, a stick
+// TestPortSelection checks that the agent picks the right ports. It covers two sticks without serial numbers, a stick
 // that reappears as a different tty, and ports that the agent must leave alone.
-func TestWhichPort(t *testing.T) {
+func TestPortSelection(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
