@@ -135,13 +135,13 @@ func (a *soloAgent) begin(t *testing.T) {
 	t.Cleanup(func() {
 		a.stop(t)
 		if t.Failed() {
-			t.Logf("log of the agent:\n%s", withoutQuestions(a.output.String()))
+			t.Logf("log of the agent:\n%s", withoutGETRequests(a.output.String()))
 		}
 	})
 }
 
-// withoutQuestions removes the lines about GET requests from a log.
-func withoutQuestions(log string) string {
+// withoutGETRequests removes the lines about GET requests from a log.
+func withoutGETRequests(log string) string {
 	var kept strings.Builder
 	for line := range strings.Lines(log) {
 		if !strings.Contains(line, `request="GET `) {
@@ -494,17 +494,17 @@ func TestReplayAndOversize(t *testing.T) {
 	joiner.Kill() // from here on, only the test sends datagrams
 
 	const again = 20
-	before := uncarriedBy(t, edge)
+	before := discardedBy(t, edge)
 	for range again {
 		sendUDP(t, stranger, edgeHost, first)
 	}
-	waitUncarried(t, edge, before+again-1)
+	waitDiscarded(t, edge, before+again-1)
 	if answers := answersFrom(t, stranger, edgeHost, joinFirstLen); answers > 1 {
 		t.Errorf("got %d responses to a replayed message, want at most 1", answers)
 	}
 
 	sentBefore, memoryBefore := datagramsSent(t, edgeHost), residentMemory(t, edge)
-	before = uncarriedBy(t, edge)
+	before = discardedBy(t, edge)
 	sent := uint64(0)
 	for kind := range 12 {
 		for _, size := range []int{joinFirstLen + 1, 1473, 2049, 9000, 65_507} {
@@ -513,7 +513,7 @@ func TestReplayAndOversize(t *testing.T) {
 			datagram[0] = byte(kind)
 			sendUDP(t, stranger, edgeHost, datagram)
 			sent++
-			waitUncarried(t, edge, before+sent)
+			waitDiscarded(t, edge, before+sent)
 		}
 	}
 	wantSilence(t, edge, stranger, sentBefore)

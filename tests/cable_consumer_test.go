@@ -24,7 +24,7 @@ type cableConsumer interface {
 	Client() *client.Client
 	// attach creates the attachment. The agent must already know the device.
 	attach()
-	// start implements cableRig.start.
+	// start implements cableFixture.start.
 	start() (conn net.Conn, wait func() error)
 	// restart stops the agent with a signal, starts it again and waits until it responds.
 	restart(by unix.Signal)
@@ -36,20 +36,20 @@ type cableConsumer interface {
 type cableHost struct {
 	*lab.Agent
 	t       *testing.T
-	kit     *cableKit
+	cfg     *cableConfig
 	way     cable.Way
 	network *lab.Network
 	address string // listen address for RFC 2217 and ESPHome
 }
 
-func startCableHost(t *testing.T, kit *cableKit, way cable.Way, network *lab.Network, asUnit bool) *cableHost {
+func startCableHost(t *testing.T, cfg *cableConfig, way cable.Way, network *lab.Network, asUnit bool) *cableHost {
 	settings := lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("owner").Addr.String() + ":51821"}}}
 	if way == cable.ESPHome {
 		settings["esphome"] = lab.Settings{"devices": []string{cableDevice}, "key": "none"}
 	}
-	options := lab.AgentOptions{Program: kit.serialspan, Host: network.Host("consumer"), Manager: lab.NewManager(t), AsUnit: asUnit}
-	agent := lab.StartAgentWith(t, options, "consumer", kit.secret, settings)
-	return &cableHost{Agent: agent, t: t, kit: kit, way: way, network: network, address: "127.0.0.1:2217"}
+	options := lab.AgentOptions{Program: cfg.serialspan, Host: network.Host("consumer"), Manager: lab.NewManager(t), AsUnit: asUnit}
+	agent := lab.StartAgentWith(t, options, "consumer", cfg.secret, settings)
+	return &cableHost{Agent: agent, t: t, cfg: cfg, way: way, network: network, address: "127.0.0.1:2217"}
 }
 
 func (c *cableHost) link() string { return filepath.Join(c.Dir, "port") }
@@ -67,12 +67,12 @@ func (c *cableHost) attach() {
 
 func (c *cableHost) start() (net.Conn, func() error) {
 	socket := filepath.Join(c.Dir, "program.sock")
-	args := []string{"setpriv", "--bounding-set", "-sys_admin", c.kit.program, socket} // with CAP_SYS_ADMIN, open ignores TIOCEXCL
+	args := []string{"setpriv", "--bounding-set", "-sys_admin", c.cfg.program, socket} // with CAP_SYS_ADMIN, open ignores TIOCEXCL
 	switch c.way {
 	case cable.PTY:
 		args = append(args, "tty", c.link())
 	case cable.Run:
-		args = slices.Concat([]string{c.kit.serialspan, "run", "--socket", c.Socket(), cableDevice, "--"}, args, []string{"tty", "{}"})
+		args = slices.Concat([]string{c.cfg.serialspan, "run", "--socket", c.Socket(), cableDevice, "--"}, args, []string{"tty", "{}"})
 	case cable.RFC2217:
 		args = append(args, "rfc2217", c.address)
 	case cable.ESPHome:

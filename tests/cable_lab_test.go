@@ -23,14 +23,14 @@ import (
 
 const cableDevice = "far"
 
-// cableKit holds the binaries and settings that all histories share.
-type cableKit struct {
+// cableConfig holds the binaries and settings that all histories share.
+type cableConfig struct {
 	serialspan, program, secret string
 	device                      func(lab.UARTEvent) []byte // simulates the device behind each UART; silent by default
 }
 
-func newCableKit(t *testing.T) *cableKit {
-	k := &cableKit{serialspan: lab.Program(t), program: cableProgram(t), device: func(lab.UARTEvent) []byte { return nil }}
+func newCableConfig(t *testing.T) *cableConfig {
+	k := &cableConfig{serialspan: lab.Program(t), program: cableProgram(t), device: func(lab.UARTEvent) []byte { return nil }}
 	if revision := os.Getenv("SERIALSPAN_CABLE_REVISION"); revision != "" {
 		k.serialspan = lab.ProgramOf(t, revision)
 	}
@@ -38,12 +38,12 @@ func newCableKit(t *testing.T) *cableKit {
 	return k
 }
 
-// cableLab is a cableRig with two agents on two hosts. Each history gets its own.
+// cableLab is a cableFixture with two agents on two hosts. Each history gets its own.
 //
 //	program ─ way ─ consumer ═══ router ═══ owner ─ lab.UART
 type cableLab struct {
 	t        *testing.T
-	kit      *cableKit
+	cfg      *cableConfig
 	way      cable.Way
 	owner    *lab.Agent
 	consumer cableConsumer
@@ -55,20 +55,20 @@ type cableLab struct {
 }
 
 // newCableLab returns a fixture whose hosts are network namespaces.
-func newCableLab(t *testing.T, kit *cableKit, way cable.Way, h cable.History) (*cableLab, *cableHost) {
+func newCableLab(t *testing.T, cfg *cableConfig, way cable.Way, h cable.History) (*cableLab, *cableHost) {
 	network := lab.NewNetwork(t, "owner", "consumer")
-	l := startCableOwner(t, kit, way, h, network.Host("owner"), lab.Settings{})
-	host := startCableHost(t, kit, way, network, !h.Has("root"))
+	l := startCableOwner(t, cfg, way, h, network.Host("owner"), lab.Settings{})
+	host := startCableHost(t, cfg, way, network, !h.Has("root"))
 	l.connect(host)
 	return l, host
 }
 
 // startCableOwner starts only the owner. Call connect to add the consumer.
-func startCableOwner(t *testing.T, kit *cableKit, way cable.Way, h cable.History, host *lab.Host, mesh lab.Settings) *cableLab {
-	l := &cableLab{t: t, kit: kit, way: way, path: filepath.Join(t.TempDir(), "tty")}
+func startCableOwner(t *testing.T, cfg *cableConfig, way cable.Way, h cable.History, host *lab.Host, mesh lab.Settings) *cableLab {
+	l := &cableLab{t: t, cfg: cfg, way: way, path: filepath.Join(t.TempDir(), "tty")}
 	for _, b := range slices.Concat(cable.NewHistory("replug"), h) {
 		if b[0].Verb == "replug" {
-			uart := lab.NewUART(t, unix.TIOCM_CD, kit.device)
+			uart := lab.NewUART(t, unix.TIOCM_CD, cfg.device)
 			uart.RoundBy(cable.CP2102N)
 			l.uarts = append(l.uarts, uart)
 		}
@@ -82,8 +82,8 @@ func startCableOwner(t *testing.T, kit *cableKit, way cable.Way, h cable.History
 	if h.Has("other") {
 		rule["busy"] = "share"
 	}
-	options := lab.AgentOptions{Program: kit.serialspan, Host: host, UARTs: l.uarts, AsUnit: !h.Has("root")}
-	l.owner = lab.StartAgentWith(t, options, "owner", kit.secret, lab.Settings{"mesh": mesh, "devices": lab.Settings{"rules": []lab.Settings{rule}}})
+	options := lab.AgentOptions{Program: cfg.serialspan, Host: host, UARTs: l.uarts, AsUnit: !h.Has("root")}
+	l.owner = lab.StartAgentWith(t, options, "owner", cfg.secret, lab.Settings{"mesh": mesh, "devices": lab.Settings{"rules": []lab.Settings{rule}}})
 	return l
 }
 
@@ -135,7 +135,7 @@ func (l *cableLab) far() (seen cable.Trace, inForce line.Settings, isBreaking bo
 	return seen, inForce, isBreaking
 }
 
-func (l *cableLab) rests(m *cable.Model) error {
+func (l *cableLab) checkIdle(m *cable.Model) error {
 	if m.IsOpen() {
 		l.isStale = false
 		return l.hasSessions(1)

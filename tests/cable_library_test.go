@@ -14,9 +14,9 @@ import (
 // restarts of an agent that has only the privileges of the systemd unit.
 func TestCableGoLibrary(t *testing.T) {
 	t.Parallel()
-	kit := newCableKit(t)
-	kit.device = func(e lab.UARTEvent) []byte { return []byte(e.Bytes) }
-	l, host := newCableLab(t, kit, cable.PTY, nil)
+	cfg := newCableConfig(t)
+	cfg.device = func(e lab.UARTEvent) []byte { return []byte(e.Bytes) }
+	l, host := newCableLab(t, cfg, cable.PTY, nil)
 
 	port, err := serial.Open(host.link(), &serial.Mode{BaudRate: 115200})
 	if err != nil {

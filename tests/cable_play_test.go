@@ -16,22 +16,22 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// cableRig connects the test program to a UART.
-type cableRig interface {
+// cableFixture connects the test program to a UART.
+type cableFixture interface {
 	// start starts the program and connects to it. wait returns when it has ended.
 	start() (conn net.Conn, wait func() error)
 	// disturb performs a step that happens outside the program, such as a replug or an outage.
 	disturb(s cable.Step, p *cablePlayer)
 	// far returns what the UART has seen, and its state.
 	far() (seen cable.Trace, inForce line.Settings, isBreaking bool)
-	// rests returns an error while the agents are still busy with the last open or close.
-	rests(m *cable.Model) error
+	// checkIdle returns an error while the agents are still busy with the last open or close.
+	checkIdle(m *cable.Model) error
 }
 
 // cablePlayer runs one history against both a fixture and the model, one burst of steps at a time.
 type cablePlayer struct {
 	t       *testing.T
-	rig     cableRig
+	fixture cableFixture
 	model   *cable.Model
 	played  cable.History
 	conn    net.Conn // to the program; nil while none runs
@@ -55,13 +55,13 @@ func cableProgram(t *testing.T) string {
 
 // playCable runs a history, and checks that the fixture differs from a local port exactly as the given rows of
 // docs/reference/cable.md describe.
-func playCable(t *testing.T, rig cableRig, rows []string, h cable.History) {
-	p := &cablePlayer{t: t, rig: rig, model: cable.NewModel(rows)}
+func playCable(t *testing.T, fixture cableFixture, rows []string, h cable.History) {
+	p := &cablePlayer{t: t, fixture: fixture, model: cable.NewModel(rows)}
 	defer func() {
 		if p.conn != nil {
 			_ = p.conn.Close() // makes the program exit
 		}
-		if seen, _, _ := rig.far(); t.Failed() {
+		if seen, _, _ := fixture.far(); t.Failed() {
 			t.Logf("played:       %v\nthe UART saw: %v\nit must see:  %v\nrows of docs/reference/cable.md in effect: %v", p.played, seen, p.model.Trace, p.model.Used)
 		}
 	}()
@@ -75,10 +75,10 @@ func (p *cablePlayer) play(b cable.Burst) {
 
 	switch first := b[0]; {
 	case first.Verb == "start":
-		p.conn, p.wait = p.rig.start()
+		p.conn, p.wait = p.fixture.start()
 		p.answers = bufio.NewReader(p.conn)
 	case !first.IsCall():
-		p.rig.disturb(first, p)
+		p.fixture.disturb(first, p)
 	}
 
 	if mayFail {
@@ -119,7 +119,7 @@ func (p *cablePlayer) beginCalls() {
 	go func() {
 		var a cableAnswer
 		a.results, a.err = p.ask(calls.String())
-		a.seen, _, _ = p.rig.far()
+		a.seen, _, _ = p.fixture.far()
 		pending <- a
 	}()
 }
@@ -138,7 +138,7 @@ func (p *cablePlayer) ask(calls string) ([]string, error) {
 func (p *cablePlayer) pause() {
 	what := fmt.Sprintf("the effects of %q", p.played[len(p.played)-1])
 	wait.For(p.t, what, wait.Every(10*time.Millisecond, func() error {
-		seen, inForce, isBreaking := p.rig.far()
+		seen, inForce, isBreaking := p.fixture.far()
 		complete, possible := p.model.Trace.Allows(seen)
 		switch want := p.model.Line(); {
 		case !possible:
@@ -156,7 +156,7 @@ func (p *cablePlayer) pause() {
 		if err := p.checkView(); err != nil {
 			return err
 		}
-		return p.rig.rests(p.model)
+		return p.fixture.checkIdle(p.model)
 	}))
 }
 

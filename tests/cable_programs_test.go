@@ -65,9 +65,9 @@ func TestCableDigitemp(t *testing.T) {
 	control := lab.NewUART(t, 0, new(oneWireBus).answer)
 	found(lab.RunWithUARTs(t, nil, []*lab.UART{control}, "digitemp_DS9097", "-w", "-s", control.Path))
 
-	kit := newCableKit(t)
-	kit.device = new(oneWireBus).answer
-	_, host := newCableLab(t, kit, cable.PTY, nil)
+	cfg := newCableConfig(t)
+	cfg.device = new(oneWireBus).answer
+	_, host := newCableLab(t, cfg, cable.PTY, nil)
 	host.MustRun("accept", cableDevice) // otherwise the first session waits for a disk write
 	found(lab.Run(t, nil, "digitemp_DS9097", "-w", "-s", host.link()))
 }
@@ -77,19 +77,19 @@ func TestCableDigitemp(t *testing.T) {
 func TestCableGpsd(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "gpsd")
-	l, host := newCableLab(t, newCableKit(t), cable.Run, nil)
+	l, host := newCableLab(t, newCableConfig(t), cable.Run, nil)
 	group, err := user.LookupGroup("dialout")
 	if err != nil {
 		t.Fatal(err)
 	}
 	gid, _ := strconv.Atoi(group.Gid)
-	control := lab.NewUART(t, 0, l.kit.device)
+	control := lab.NewUART(t, 0, l.cfg.device)
 	if err := os.Chown(control.Path, 0, gid); err != nil { // as udev does
 		t.Fatal(err)
 	}
 	lab.RunWithUARTs(t, l.owner.Host(), []*lab.UART{control}, "gpsd", "-N", control.Path)
 	awaitGpsdFix(t, l.owner.Host(), control)
-	lab.Run(t, host.Host(), l.kit.serialspan, "run", "--socket", host.Socket(), cableDevice, "--", "gpsd", "-N", "{}")
+	lab.Run(t, host.Host(), l.cfg.serialspan, "run", "--socket", host.Socket(), cableDevice, "--", "gpsd", "-N", "{}")
 	awaitGpsdFix(t, host.Host(), l.uart())
 }
 

@@ -23,8 +23,8 @@ const (
 	cableAtOnce = 8
 )
 
-// cableScenes are the fixed histories. Together they cover every row of the table in docs/reference/cable.md.
-var cableScenes = map[string]string{
+// cableFixedHistories are the fixed histories. Together they cover every row of the table in docs/reference/cable.md.
+var cableFixedHistories = map[string]string{
 	"order": "open; write a; set 19200n82, write b; write c, drain, set 300n81; write d; flush, set 1200n81, write e; " +
 		"flush, write f, drain, set 9600n81; write g; write h, set 19200n81, write i; write j, drain, flush, write k; exit",
 	"speeds": "open; set 19200e71; write a; speed 4000000; write b; set 1200n81; write c; close; open; write d; exit; open; write e; " +
@@ -58,7 +58,7 @@ func cableHistories(t *testing.T, count int) map[string]cable.History {
 		return map[string]cable.History{"given": cable.NewHistory(text)}
 	}
 	histories := map[string]cable.History{}
-	for name, text := range cableScenes {
+	for name, text := range cableFixedHistories {
 		histories[name] = cable.NewHistory(text)
 	}
 	for seed := range seeds.Few(t, count) {
@@ -79,7 +79,7 @@ func TestCable(t *testing.T) {
 		count = cableSoakSeeds
 	}
 	histories := cableHistories(t, count)
-	table, kit := cableTable(t), newCableKit(t)
+	table, cfg := cableTable(t), newCableConfig(t)
 
 	var all sync.WaitGroup
 	turns := make(chan struct{}, cableAtOnce)
@@ -92,8 +92,8 @@ func TestCable(t *testing.T) {
 			all.Go(func() {
 				defer func() { <-turns }()
 				t.Run(name+"/"+string(way), func(t *testing.T) {
-					rig, _ := newCableLab(t, kit, way, history)
-					playCable(t, rig, table[way], history)
+					fixture, _ := newCableLab(t, cfg, way, history)
+					playCable(t, fixture, table[way], history)
 				})
 			})
 		}
@@ -106,7 +106,7 @@ func TestCableRowsAreMet(t *testing.T) {
 	t.Parallel()
 	for way, rows := range cableTable(t) {
 		var met []string
-		for _, text := range cableScenes {
+		for _, text := range cableFixedHistories {
 			m := cable.NewModel(rows)
 			m.Walk(cable.NewHistory(text), func(b cable.Burst) {
 				m.Do(b)
@@ -115,7 +115,7 @@ func TestCableRowsAreMet(t *testing.T) {
 			met = append(met, m.Used...)
 		}
 		if unmet := slices.DeleteFunc(rows, func(row string) bool { return slices.Contains(met, row) }); len(unmet) > 0 {
-			t.Errorf("docs/reference/cable.md: no history covers rows %s for %s; add one to cableScenes, or correct the table", strings.Join(unmet, ", "), way)
+			t.Errorf("docs/reference/cable.md: no history covers rows %s for %s; add one to cableFixedHistories, or correct the table", strings.Join(unmet, ", "), way)
 		}
 	}
 }

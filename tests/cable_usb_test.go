@@ -18,8 +18,8 @@ import (
 
 // playCableOnUSB is TestCable for --usb attachments, which need a VM. The histories run sequentially.
 func playCableOnUSB(t *testing.T, v *vm.VM, secret string) {
-	kit, rows := newCableKit(t), cableTable(t)[cable.USB]
-	kit.secret = secret
+	cfg, rows := newCableConfig(t), cableTable(t)[cable.USB]
+	cfg.secret = secret
 	startGuestKeeper(t, v)
 	count := 1
 	if seeds.IsFresh(t) {
@@ -28,7 +28,7 @@ func playCableOnUSB(t *testing.T, v *vm.VM, secret string) {
 	for name, h := range cableHistories(t, count) {
 		t.Run(name, func(t *testing.T) {
 			listen := freeUDP(t)
-			l := startCableOwner(t, kit, cable.USB, h, nil, lab.Settings{"listen": listen})
+			l := startCableOwner(t, cfg, cable.USB, h, nil, lab.Settings{"listen": listen})
 			guest := startCableGuest(t, v, strings.Replace(listen, "127.0.0.1", "10.0.2.2", 1), !h.Has("root"))
 			defer guest.end()
 			l.connect(guest)

@@ -35,10 +35,10 @@ func TestCableOnRealDrivers(t *testing.T) {
 		t.Run("control/"+name, func(t *testing.T) { playCable(t, newCableControl(t, v, kind), nil, h) })
 	}
 	for _, name := range []string{"order", "speeds", "lock"} {
-		control(name, usbip.CP2102N, cable.NewHistory(cableScenes[name]))
+		control(name, usbip.CP2102N, cable.NewHistory(cableFixedHistories[name]))
 	}
 	// The cp210x driver does not report carrier changes, and does not support B0 in Linux 6.1.
-	control("signals", usbip.FT232B, cable.NewHistory(cableScenes["signals"]))
+	control("signals", usbip.FT232B, cable.NewHistory(cableFixedHistories["signals"]))
 	control("B0", usbip.FT232B, cable.NewHistory("open; rts off; write a; speed 0; set 1200n81; write b; exit"))
 	for seed := range seeds.Few(t, 3) {
 		control(fmt.Sprint("SERIALSPAN_SEED=", seed), usbip.CP2102N, cable.GenerateCalls(seed))
@@ -161,7 +161,7 @@ func (c *cableControl) start() (net.Conn, func() error) {
 	return startInGuest(c.t, c.v, "/dev/ttyUSB0")
 }
 
-// startInGuest is cableRig.start for a tty of a virtual machine.
+// startInGuest is cableFixture.start for a tty of a virtual machine.
 func startInGuest(t *testing.T, v *vm.VM, path string) (net.Conn, func() error) {
 	const socket = "/run/program.sock"
 	p := v.Spawn("setpriv", "--bounding-set", "-sys_admin", "cable-program", socket, "tty", path)
@@ -226,4 +226,4 @@ func (c *cableControl) far() (seen cable.Trace, inForce line.Settings, isBreakin
 	return seen, now.Line, now.Break
 }
 
-func (c *cableControl) rests(*cable.Model) error { return nil }
+func (c *cableControl) checkIdle(*cable.Model) error { return nil }

@@ -262,7 +262,7 @@ func makeBothInitiate(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wi
 		t.Fatal("the smaller NodeID has initiated no handshake")
 	}
 
-	hear := deafen(t, host, smaller, larger, messageInitiation, messageData)
+	restore := dropWireGuard(t, host, smaller, larger, messageInitiation, messageData)
 	// Time out before WireGuard's regular rekey after two minutes.
 	took := wait.Within(t, "the larger NodeID to initiate a handshake", 40*time.Second, func() error {
 		if seen.count(messageInitiation, larger, smaller) == 0 {
@@ -270,7 +270,7 @@ func makeBothInitiate(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wi
 		}
 		return nil
 	})
-	hear()
+	restore()
 	t.Logf("the larger NodeID, %s, initiated a handshake after %v", larger.name, took.Round(10*time.Millisecond))
 }
 
@@ -279,7 +279,7 @@ func makeHandshake(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wireg
 	t.Helper()
 	answers := func() int { return seen.count(messageResponse, a, b) + seen.count(messageResponse, b, a) }
 	before := answers()
-	hearThere, hearBack := deafen(t, host, a, b, messageData), deafen(t, host, b, a, messageData)
+	restoreThere, restoreBack := dropWireGuard(t, host, a, b, messageData), dropWireGuard(t, host, b, a, messageData)
 	// Time out before WireGuard's regular rekey after two minutes.
 	took := wait.Within(t, "a handshake", 60*time.Second, func() error {
 		if answers() == before {
@@ -287,14 +287,14 @@ func makeHandshake(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wireg
 		}
 		return nil
 	})
-	hearThere()
-	hearBack()
+	restoreThere()
+	restoreBack()
 	t.Logf("a handshake was answered after %v", took.Round(10*time.Millisecond))
 }
 
-// deafen drops the given types of WireGuard message from one agent to another, until the returned function is
+// dropWireGuard drops the given types of WireGuard message from one agent to another, until the returned function is
 // called.
-func deafen(t *testing.T, host *lab.Host, from, to *clockedAgent, kinds ...uint32) (hear func()) {
+func dropWireGuard(t *testing.T, host *lab.Host, from, to *clockedAgent, kinds ...uint32) (restore func()) {
 	t.Helper()
 	lab.NeedTools(t, "nft")
 	nft := func(script string) {

@@ -50,7 +50,7 @@ func TestCuts(t *testing.T) {
 
 	there, back := lab.NewStream("to the device", seed, cutBytes), lab.NewStream("to the application", seed+1, cutBytes)
 	transfer := startTransfer(t, app, device, there, back)
-	var menders []mended
+	var outageEnds []outageEnd
 	for k, length := range cutLengths(random) {
 		part := cutBytes / (cuts + 1)
 		transfer.await(t, k*part+part/2)
@@ -58,7 +58,7 @@ func TestCuts(t *testing.T) {
 		host := c.network.Host([]string{"edge", "consumer"}[random.IntN(2)])
 		way := []lab.Cut{lab.Drop, lab.Unplug}[random.IntN(2)]
 		at := c.network.CutOff(t, host, way, length)
-		menders = append(menders, mended{what: fmt.Sprintf("%s %s for %v", host.Name, way, length.Round(time.Millisecond)), at: at})
+		outageEnds = append(outageEnds, outageEnd{what: fmt.Sprintf("%s %s for %v", host.Name, way, length.Round(time.Millisecond)), at: at})
 	}
 	transfer.end(t)
 
@@ -68,7 +68,7 @@ func TestCuts(t *testing.T) {
 	if after.ID != before.ID || after.Gaps != 0 || after.Lost != 0 {
 		t.Errorf("session after the cuts = %+v, want ID %s, no gaps and no lost bytes", after, before.ID)
 	}
-	reportResumes(t, menders, after.Resumed, there, back)
+	reportResumes(t, outageEnds, after.Resumed, there, back)
 }
 
 // cutLengths returns the durations of the cuts in random order. It divides the range into 40 intervals on a
@@ -176,8 +176,8 @@ func (x *transfer) end(t *testing.T) {
 	}
 }
 
-// mended records the end of a network cut.
-type mended struct {
+// outageEnd records the end of a network cut.
+type outageEnd struct {
 	what string
 	at   time.Time // when the test began to restore the network
 }
@@ -188,7 +188,7 @@ const stalled = 30 * time.Millisecond
 
 // reportResumes logs how long each stream took to resume after a cut, and fails the test if the median exceeds
 // resumeBudget. It leaves out cuts that were too short to stall the stream.
-func reportResumes(t *testing.T, cuts []mended, resumed int, streams ...*lab.Stream) {
+func reportResumes(t *testing.T, cuts []outageEnd, resumed int, streams ...*lab.Stream) {
 	t.Helper()
 	var waits []time.Duration
 	for _, cut := range cuts {

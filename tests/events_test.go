@@ -29,14 +29,14 @@ func TestEventsOutliveAKill(t *testing.T) {
 	desk.WaitAttachment(link, client.AttachmentConnected)
 
 	var want []string
-	wantStory := func(more ...string) {
+	wantEvents := func(more ...string) {
 		t.Helper()
 		want = append(want, more...)
 		wait.For(t, "the events", func() error {
-			story := desk.MustRun("events", "lock", "--since", "1h")
+			events := desk.MustRun("events", "lock", "--since", "1h")
 			for _, text := range want {
-				if !strings.Contains(story, text) {
-					return fmt.Errorf("they lack %q:\n%s", text, story)
+				if !strings.Contains(events, text) {
+					return fmt.Errorf("they lack %q:\n%s", text, events)
 				}
 			}
 			return nil
@@ -51,9 +51,9 @@ func TestEventsOutliveAKill(t *testing.T) {
 	}
 
 	take()
-	wantStory("shed  lock: desk (port of user 0) took the device from desk (pty)", "desk  lock: the program at "+link+" was hung up after")
+	wantEvents("shed  lock: desk (port of user 0) took the device from desk (pty)", "desk  lock: the program at "+link+" was hung up after")
 	take()
-	wantStory("desk  lock: a program of user 0 was hung up after", "the device was taken by desk (port of user 0)")
+	wantEvents("desk  lock: a program of user 0 was hung up after", "the device was taken by desk (port of user 0)")
 
 	// Events are saved asynchronously, so wait until they are on disk.
 	for agent, text := range map[*lab.Agent]string{shed: "took the device from desk (port", desk: "a program of user 0 was hung up"} {
@@ -70,7 +70,7 @@ func TestEventsOutliveAKill(t *testing.T) {
 		agent.Start()
 		agent.WaitControl()
 	}
-	wantStory("the agent on shed crashed or was killed", "the agent on desk crashed or was killed")
+	wantEvents("the agent on shed crashed or was killed", "the agent on desk crashed or was killed")
 	t.Log(desk.MustRun("events", "lock"))
 
 	if out := desk.MustRun("events", "lock", "--since", "1ns", "--json"); strings.Contains(out, "hangup") {

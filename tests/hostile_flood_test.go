@@ -13,7 +13,7 @@ import (
 // must stay within their memory limit, and a device must still open within a second.
 func TestHostileFlood(t *testing.T) {
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
-	owner, user := lockOf(t, secret, device, nil)
+	owner, user := startLockCluster(t, secret, device, nil)
 	path := user.Dir + "/lock"
 	user.MustRun("attach", "garage-lock", "--pty", path)
 	says(t, device, path, "before")
@@ -32,7 +32,7 @@ func TestHostileFlood(t *testing.T) {
 	if longest > time.Second {
 		t.Errorf("the slowest open took %v, want at most 1s", longest)
 	}
-	if most := max(memory[0], memory[1]); most > attackedMemory {
-		t.Errorf("resident memory of an agent is %d MB, want at most %d", most>>20, attackedMemory>>20)
+	if most := max(memory[0], memory[1]); most > maxMemoryUnderAttack {
+		t.Errorf("resident memory of an agent is %d MB, want at most %d", most>>20, maxMemoryUnderAttack>>20)
 	}
 }

@@ -19,8 +19,8 @@ import (
 // loopback makes an agent listen on a random loopback port.
 var loopback = lab.Settings{"listen": "127.0.0.1:0"}
 
-// attackedMemory is the limit for an agent's resident memory under attack, in bytes.
-const attackedMemory = 60 << 20
+// maxMemoryUnderAttack is the limit for an agent's resident memory under attack, in bytes.
+const maxMemoryUnderAttack = 60 << 20
 
 // TestHostileIsMember checks that the attacker program is accepted as a normal member. Otherwise the other
 // TestHostile tests would prove nothing.
@@ -50,8 +50,8 @@ func TestHostileSizes(t *testing.T) {
 			lab.AttackOver(t, lab.Attack(t, nil, secret, target, attack.name, "-n", attack.streams))
 			after := residentMemory(t, target)
 			t.Logf("resident memory: %d MB before, %d MB after", before>>20, after>>20)
-			if after > attackedMemory {
-				t.Errorf("resident memory is %d MB, want at most %d", after>>20, attackedMemory>>20)
+			if after > maxMemoryUnderAttack {
+				t.Errorf("resident memory is %d MB, want at most %d", after>>20, maxMemoryUnderAttack>>20)
 			}
 		})
 	}
@@ -88,9 +88,9 @@ func TestHostileFarewell(t *testing.T) {
 	})
 }
 
-// sentToUninvolved limits the bytes that agents may send to a third party whose address fake members advertise. It
+// maxThirdPartyBytes limits the bytes that agents may send to a third party whose address fake members advertise. It
 // allows for a few datagrams.
-const sentToUninvolved = 64 << 10
+const maxThirdPartyBytes = 64 << 10
 
 // TestHostileFakeMembers lets a member announce thousands of fake members at a third party's address. The agents must
 // not flood that address, and a new host must still be able to join and find a device.
@@ -114,11 +114,11 @@ func TestHostileFakeMembers(t *testing.T) {
 	agents := []*lab.Agent{hub, garage, newcomer}
 	memory := watchMemory(t, agents, 15*time.Second)
 	t.Logf("%d bytes to somebody uninvolved; resident memory at most %d MB", received.Load(), memory>>20)
-	if received.Load() > sentToUninvolved {
-		t.Errorf("the agents sent %d bytes to the third party, want at most %d", received.Load(), sentToUninvolved)
+	if received.Load() > maxThirdPartyBytes {
+		t.Errorf("the agents sent %d bytes to the third party, want at most %d", received.Load(), maxThirdPartyBytes)
 	}
-	if memory > attackedMemory {
-		t.Errorf("resident memory of an agent is %d MB, want at most %d", memory>>20, attackedMemory>>20)
+	if memory > maxMemoryUnderAttack {
+		t.Errorf("resident memory of an agent is %d MB, want at most %d", memory>>20, maxMemoryUnderAttack>>20)
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// lockOf starts an owner that publishes the device "garage-lock" with the extra settings in rule, and a consumer.
-func lockOf(t *testing.T, secret string, device *lab.TTY, rule lab.Settings) (owner, user *lab.Agent) {
+// startLockCluster starts an owner that publishes the device "garage-lock" with the extra settings in rule, and a consumer.
+func startLockCluster(t *testing.T, secret string, device *lab.TTY, rule lab.Settings) (owner, user *lab.Agent) {
 	t.Helper()
 	settings := lab.Device("garage-lock", device.Path)
 	for key, value := range rule {
@@ -61,7 +61,7 @@ func says(t *testing.T, device *lab.TTY, path, text string) time.Duration {
 func TestHostileStrand(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
-	owner, user := lockOf(t, secret, device, lab.Settings{"busy": "refuse", "hold": "2s"})
+	owner, user := startLockCluster(t, secret, device, lab.Settings{"busy": "refuse", "hold": "2s"})
 
 	lab.AttackOver(t, lab.Attack(t, nil, secret, owner, "strand", "-device", "garage-lock", "-n", "20"))
 	sessions := func(want int) func() error {
@@ -86,7 +86,7 @@ func TestHostileStrand(t *testing.T) {
 // TestHostileReaders checks that a member cannot block a writer by opening many read-only sessions.
 func TestHostileReaders(t *testing.T) {
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
-	owner, user := lockOf(t, secret, device, nil)
+	owner, user := startLockCluster(t, secret, device, nil)
 	path := user.Dir + "/lock"
 	user.MustRun("attach", "garage-lock", "--pty", path)
 
@@ -114,7 +114,7 @@ func TestHostileReaders(t *testing.T) {
 func TestHostileControls(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
-	owner, user := lockOf(t, secret, device, nil)
+	owner, user := startLockCluster(t, secret, device, nil)
 	before, err := owner.ResidentMemory()
 	if err != nil {
 		t.Fatal(err)
@@ -141,7 +141,7 @@ func TestHostileControls(t *testing.T) {
 func TestHostileFrames(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
-	owner, user := lockOf(t, secret, device, lab.Settings{"hold": "1s"})
+	owner, user := startLockCluster(t, secret, device, lab.Settings{"hold": "1s"})
 	pid := owner.PID
 
 	lab.AttackOver(t, lab.Attack(t, nil, secret, owner, "frames", "-device", "garage-lock", "-n", "2000"))

@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// belongingHosts starts agents whose secret files and state directories persist across restarts.
-type belongingHosts struct {
+// membershipFixture starts agents whose secret files and state directories persist across restarts.
+type membershipFixture struct {
 	t       *testing.T
 	network *lab.Network
 	dir     string
@@ -27,7 +27,7 @@ type belongingHosts struct {
 }
 
 // start starts a host's agent, reusing its state and secret file if they exist.
-func (b *belongingHosts) start(name, secret string, more lab.Settings) *lab.Agent {
+func (b *membershipFixture) start(name, secret string, more lab.Settings) *lab.Agent {
 	b.t.Helper()
 	dir := filepath.Join(b.dir, name)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -59,7 +59,7 @@ func (b *belongingHosts) start(name, secret string, more lab.Settings) *lab.Agen
 	return lab.StartAgentBy(b.t, program, b.network.Host(name), name, b.secret(name), settings)
 }
 
-func (b *belongingHosts) secret(name string) string {
+func (b *membershipFixture) secret(name string) string {
 	return filepath.Join(b.dir, name, "cluster.secret")
 }
 
@@ -68,7 +68,7 @@ func (b *belongingHosts) secret(name string) string {
 // must lose its session and miss the next rotation.
 func TestRotateAndRemove(t *testing.T) {
 	t.Parallel()
-	b := &belongingHosts{t: t, network: lab.NewNetwork(t, "third", "edge", "consumer", "shed", "thief"), dir: t.TempDir()}
+	b := &membershipFixture{t: t, network: lab.NewNetwork(t, "third", "edge", "consumer", "shed", "thief"), dir: t.TempDir()}
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	third := b.start("third", secret, nil)
 	status, err := third.Client().Status(t.Context())

@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// spanned is a fixture with an edge and a consumer in one KubeSpan network, and a third host outside it.
-type spanned struct {
+// kubeSpanFixture is a fixture with an edge and a consumer in one KubeSpan network, and a third host outside it.
+type kubeSpanFixture struct {
 	net            *lab.Network
 	span           *lab.KubeSpan
 	edge, consumer *lab.Agent
@@ -29,10 +29,10 @@ type spanned struct {
 // linkLocal matches the route to eth0's link-local IPv6 address.
 var linkLocal = regexp.MustCompile(`(?m)^local fe80::\S+ dev eth0 `)
 
-// newSpanned starts both agents without a join address. more holds extra settings by host name.
-func newSpanned(t *testing.T, mtu int, prepare func(*spanned), more map[string]lab.Settings) *spanned {
+// newKubeSpanFixture starts both agents without a join address. more holds extra settings by host name.
+func newKubeSpanFixture(t *testing.T, mtu int, prepare func(*kubeSpanFixture), more map[string]lab.Settings) *kubeSpanFixture {
 	t.Helper()
-	s := &spanned{net: lab.NewNetwork(t, "edge", "consumer", "plain"), device: lab.NewTTY(t), secret: lab.NewSecret(t), before: map[string]string{}}
+	s := &kubeSpanFixture{net: lab.NewNetwork(t, "edge", "consumer", "plain"), device: lab.NewTTY(t), secret: lab.NewSecret(t), before: map[string]string{}}
 	s.span = s.net.AddKubeSpan(t, mtu, s.net.Host("edge"), s.net.Host("consumer"))
 	s.net.SetMTU(t, "consumer", 1420)
 	if prepare != nil {
@@ -99,7 +99,7 @@ func checkPath(t *testing.T, a *lab.Agent, name, path string) func() error {
 	}
 }
 
-func (s *spanned) open(t *testing.T) io.ReadWriteCloser {
+func (s *kubeSpanFixture) open(t *testing.T) io.ReadWriteCloser {
 	t.Helper()
 	s.consumer.WaitDevice("far-stick")
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
@@ -116,7 +116,7 @@ func (s *spanned) open(t *testing.T) io.ReadWriteCloser {
 // goes silent or its interface is removed, the agents must fail over to their own tunnel within a second, and
 // later switch back. They must not change Talos's network settings.
 func TestKubeSpan(t *testing.T) {
-	s := newSpanned(t, lab.KubeSpanLeastMTU, nil, nil)
+	s := newKubeSpanFixture(t, lab.KubeSpanLeastMTU, nil, nil)
 	stream := s.open(t)
 	waitPath(t, s.consumer, "edge", "kubespan")
 	waitPath(t, s.edge, "consumer", "kubespan")
@@ -181,7 +181,7 @@ func TestKubeSpanBehindFirewall(t *testing.T) {
 		{"only 51820", []int{51820}, wait.Limit},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			s := newSpanned(t, lab.KubeSpanDefaultMTU, func(s *spanned) { s.span.Firewall(0, test.ports...) }, nil)
+			s := newKubeSpanFixture(t, lab.KubeSpanDefaultMTU, func(s *kubeSpanFixture) { s.span.Firewall(0, test.ports...) }, nil)
 			stream := s.open(t)
 			waitPath(t, s.consumer, "edge", "kubespan")
 			waitPath(t, s.edge, "consumer", "kubespan")
@@ -225,7 +225,7 @@ func statusOf(t *testing.T, a *lab.Agent) client.KubeSpan {
 // it, so when KubeSpan fails they must fall back to a relay outside it.
 func TestKubeSpanWithoutRights(t *testing.T) {
 	join := lab.Settings{}
-	s := newSpanned(t, lab.KubeSpanLeastMTU, func(s *spanned) {
+	s := newKubeSpanFixture(t, lab.KubeSpanLeastMTU, func(s *kubeSpanFixture) {
 		s.span.WithoutNetAdmin(0)
 		s.span.WithoutNetAdmin(1)
 		join["cluster"] = lab.Settings{"join": []string{s.net.Host("plain").Addr.String()}}
@@ -265,7 +265,7 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 // TestKubeSpanAddress removes, changes and restores a host's KubeSpan address during a session. The other host
 // must see each change, and no data may be lost.
 func TestKubeSpanAddress(t *testing.T) {
-	s := newSpanned(t, lab.KubeSpanLeastMTU, nil, nil)
+	s := newKubeSpanFixture(t, lab.KubeSpanLeastMTU, nil, nil)
 	stream := s.open(t)
 	waitPath(t, s.consumer, "edge", "kubespan")
 	host, address, other := s.net.Host("consumer"), s.span.Devices[1].Address, s.span.Devices[1].Address.Next()

@@ -47,7 +47,7 @@ func startMaster(t *testing.T, host *lab.Host, i int, where string) realMaster {
 	kind := masterKinds[i]
 	units := slices.Insert(slices.Repeat([]string{healthyUnit}, 30-len(kind.units)), 3+2*i, kind.units...)
 	args := append([]string{"clients/modbus_poll.py", kind.library, where, fmt.Sprint(1000 * i)}, units...)
-	return realMaster{kind.library + " " + kind.framing, kind.units, lab.Run(t, host, scenePython, args...)}
+	return realMaster{kind.library + " " + kind.framing, kind.units, lab.Run(t, host, systemPython, args...)}
 }
 
 // startMasters starts all masterKinds on a device: each RTU master on its own PTY, the others on one port.
@@ -142,7 +142,7 @@ func mastersTable(masters []realMaster) string {
 func TestModbusRealMasters(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	lab.NeedTools(t, "mbpoll", scenePython)
+	lab.NeedTools(t, "mbpoll", systemPython)
 	network, secret := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t)
 	newBus := func() string {
 		return lab.NewModbusBusOf(t, 38400, map[byte]time.Duration{1: 0, 2: slowUnitTakes}).Path
@@ -177,7 +177,7 @@ func TestModbusRealMasters(t *testing.T) {
 func startModbusServer(t *testing.T, host *lab.Host, port int) (address string) {
 	t.Helper()
 	inner := fmt.Sprint(10_000 + port)
-	lab.Run(t, host, scenePython, "clients/modbus_server.py", "serve", inner)
+	lab.Run(t, host, systemPython, "clients/modbus_server.py", "serve", inner)
 	lab.Run(t, host, "socat", fmt.Sprintf("TCP-LISTEN:%d,reuseaddr,nodelay,fork,max-children=1", port), "TCP:127.0.0.1:"+inner+",nodelay")
 	address = fmt.Sprintf("%v:%d", host.Addr, port)
 	wait.For(t, "the Modbus TCP server", wait.Every(200*time.Millisecond, func() error {
@@ -198,7 +198,7 @@ func startModbusServer(t *testing.T, host *lab.Host, port int) (address string) 
 func TestModbusServerRealMasters(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	lab.NeedTools(t, "mbpoll", "socat", scenePython)
+	lab.NeedTools(t, "mbpoll", "socat", systemPython)
 	network, secret := lab.NewNetwork(t, "inverter", "edge", "consumer"), lab.NewSecret(t)
 	server, other := startModbusServer(t, network.Host("inverter"), 502), startModbusServer(t, network.Host("inverter"), 503)
 	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, nil)
@@ -209,7 +209,7 @@ func TestModbusServerRealMasters(t *testing.T) {
 	consumer.MustRun("attach", "inverter", "--modbus", "127.0.0.1:5021", "--answer-within", "25s")
 	consumer.MustRun("attach", "inverter", "--modbus", "127.0.0.1:5022", "--answer-within", "25s", "--read-only")
 	for want, command := range map[string][]string{
-		"all right": {scenePython, "clients/modbus_server.py", "check", "5021", "5022"},
+		"all right": {systemPython, "clients/modbus_server.py", "check", "5021", "5022"},
 		// mbpoll sets 19200e81, but line settings do not apply to a TCP server.
 		"[44]: \t44": {lab.Program(t), "--socket", consumer.Socket(), "run", "inverter", "--answer-within", "25s", "--", "mbpoll", "-m", "rtu", "-0", "-1", "-o", "10", "-r", "44", "{}"},
 	} {

@@ -20,13 +20,13 @@ import (
 func TestModbusPrograms(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	lab.NeedTools(t, "mbpoll", "socat", scenePython, "node", "npm", "chromium")
+	lab.NeedTools(t, "mbpoll", "socat", systemPython, "node", "npm", "chromium")
 	modules := nodeModules(t)
 	network, secret := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t)
 	at, dir := network.Host("edge"), t.TempDir()
 	wire, far := filepath.Join(dir, "wire"), filepath.Join(dir, "far")
 
-	lab.Run(t, at, scenePython, "clients/modbus.py", "unit", "4001")
+	lab.Run(t, at, systemPython, "clients/modbus.py", "unit", "4001")
 	lab.Run(t, at, "socat", "PTY,rawer,ignoreeof,link="+far, "PTY,rawer,ignoreeof,link="+wire)
 	wait.For(t, "the wire", func() error { _, err := filepath.EvalSymlinks(wire); return err })
 	unit := lab.Run(t, at, "env", "NODE_PATH="+modules, "node", "clients/modbus.cjs", "unit", far)
@@ -77,9 +77,9 @@ func TestModbusPrograms(t *testing.T) {
 	var running sync.WaitGroup
 	for want, commands := range map[string][]*exec.Cmd{
 		"all right": {
-			host.Command(ctx, scenePython, "clients/modbus.py", "rtu", "5021"),
-			host.Command(ctx, scenePython, "clients/modbus.py", "tcp", "5020"),
-			host.Command(ctx, scenePython, "clients/modbus.py", "rfc2217", "5023"),
+			host.Command(ctx, systemPython, "clients/modbus.py", "rtu", "5021"),
+			host.Command(ctx, systemPython, "clients/modbus.py", "tcp", "5020"),
+			host.Command(ctx, systemPython, "clients/modbus.py", "rfc2217", "5023"),
 			node(ctx, host, modules, "modbus.cjs", "master", first),
 		},
 		"[42]: \t42": {host.Command(ctx, "mbpoll", "-m", "rtu", "-b", "115200", "-P", "none", "-0", "-1", "-o", "10", "-r", "42", second)},

@@ -16,7 +16,7 @@ import (
 func TestModbusServerWithRelease(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	lab.NeedTools(t, "socat", scenePython)
+	lab.NeedTools(t, "socat", systemPython)
 	network, secret, before := lab.NewNetwork(t, "edge", "old"), lab.NewSecret(t), lab.ProgramOf(t, release020)
 	at := network.Host("edge")
 	server := startModbusServer(t, at, 502)

@@ -10,7 +10,7 @@ import (
 // or a refused request. HTML from a malicious member must be shown as text and create no button.
 func TestPageHostReport(t *testing.T) {
 	t.Parallel()
-	s := newIngressScene(t)
+	s := newIngressFixture(t)
 	app := s.startApp("", lab.Settings{})
 	id, join := runningID(t, app.Client()).String(), []string{s.address("home")}
 	s.network.Host("shed").NewSysfs(t).Plug(lab.NewTTY(t), "1-2", "A1B2")

@@ -13,7 +13,7 @@ import (
 // an ESPHome offer and an unopened PTY.
 func TestPageOfManyDevices(t *testing.T) {
 	t.Parallel()
-	s := newIngressScene(t)
+	s := newIngressFixture(t)
 	var rules []lab.Settings
 	for i := 1; i <= 30; i++ {
 		rules = append(rules, lab.Settings{"name": fmt.Sprint("port", i), "match": lab.Settings{"path": lab.NewTTY(t).Path}})
@@ -38,7 +38,7 @@ func TestPageOfManyDevices(t *testing.T) {
 // stalls.
 func TestPageOfDeadHost(t *testing.T) {
 	t.Parallel()
-	s := newIngressScene(t)
+	s := newIngressFixture(t)
 	s.startApp("", lab.Settings{})
 	s.browse("idle", "freeze", "see No connection to home", "see Disconnected for", "screenshot dead", "thaw", "lack No connection", "lack Disconnected for")
 }

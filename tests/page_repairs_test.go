@@ -17,24 +17,24 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// ingressScene runs the Home Assistant app, and drives its web UI from a browser through ingress. `go test
+// ingressFixture runs the Home Assistant app, and drives its web UI from a browser through ingress. `go test
 // -artifacts` keeps the screenshots.
-type ingressScene struct {
+type ingressFixture struct {
 	t                    *testing.T
 	network              *lab.Network
 	secret, dir, modules string
 }
 
-func newIngressScene(t *testing.T) ingressScene {
+func newIngressFixture(t *testing.T) ingressFixture {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm", "chromium")
-	return ingressScene{t, lab.NewNetwork(t, "home", "shed", "supervisor"), lab.NewSecret(t), t.TempDir(), nodeModules(t)}
+	return ingressFixture{t, lab.NewNetwork(t, "home", "shed", "supervisor"), lab.NewSecret(t), t.TempDir(), nodeModules(t)}
 }
 
-func (s ingressScene) address(host string) string { return s.network.Host(host).Addr.String() }
+func (s ingressFixture) address(host string) string { return s.network.Host(host).Addr.String() }
 
 // startApp starts the app with the state of its last run.
-func (s ingressScene) startApp(machineID string, options lab.Settings) *lab.Agent {
+func (s ingressFixture) startApp(machineID string, options lab.Settings) *lab.Agent {
 	s.t.Helper()
 	file := filepath.Join(s.dir, "options.json")
 	text, err := json.Marshal(options)
@@ -60,12 +60,12 @@ func (s ingressScene) startApp(machineID string, options lab.Settings) *lab.Agen
 	return app
 }
 
-func (s ingressScene) startShed(devices lab.Settings) *lab.Agent {
+func (s ingressFixture) startShed(devices lab.Settings) *lab.Agent {
 	s.t.Helper()
 	return lab.StartAgent(s.t, s.network.Host("shed"), "shed", s.secret, lab.Settings{"devices": devices, "cluster": lab.Settings{"join": []string{s.address("home")}}})
 }
 
-func (s ingressScene) token() string {
+func (s ingressFixture) token() string {
 	s.t.Helper()
 	token, err := os.ReadFile(filepath.Join(s.dir, "admin.token"))
 	if err != nil {
@@ -75,7 +75,7 @@ func (s ingressScene) token() string {
 }
 
 // browse runs steps of clients/ingress.cjs in a new browser, and returns what they print.
-func (s ingressScene) browse(steps ...string) string {
+func (s ingressFixture) browse(steps ...string) string {
 	s.t.Helper()
 	args := append([]string{s.address("supervisor"), s.address("home"), s.t.ArtifactDir()}, steps...)
 	cmd := node(s.t.Context(), s.network.Host("supervisor"), s.modules, "ingress.cjs", args...)
@@ -91,7 +91,7 @@ func (s ingressScene) browse(steps ...string) string {
 // old identity.
 func TestPageRepairsReinstalledHost(t *testing.T) {
 	t.Parallel()
-	s, stick := newIngressScene(t), lab.NewTTY(t)
+	s, stick := newIngressFixture(t), lab.NewTTY(t)
 	s.network.Host("shed").NewSysfs(t).Plug(stick, "1-2", "")
 	devices := lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"vid": "1209"}, "name": "lock"}}}
 	shed, link := s.startShed(devices), filepath.Join(s.dir, "lock")
@@ -140,7 +140,7 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 // never seen it online.
 func TestPageRepairsOwnOldIdentity(t *testing.T) {
 	t.Parallel()
-	s := newIngressScene(t)
+	s := newIngressFixture(t)
 	shed := s.startShed(lab.Settings{})
 	options := lab.Settings{"devices_rules": []lab.Settings{{"match": "{path: " + lab.NewTTY(t).Path + "}", "name": "lock"}}}
 	app := s.startApp("", options)
@@ -167,7 +167,7 @@ func TestPageRepairsOwnOldIdentity(t *testing.T) {
 // restore the original identity.
 func TestPageRepairsRestoredHost(t *testing.T) {
 	t.Parallel()
-	s := newIngressScene(t)
+	s := newIngressFixture(t)
 	s.startShed(lab.Device("lock", lab.NewTTY(t).Path))
 	sys := s.network.Host("home").NewSysfs(t)
 	sys.SetBoard(firstBoard)
@@ -194,7 +194,7 @@ func TestPageRepairsRestoredHost(t *testing.T) {
 // requires write access.
 func TestPageRepairsDevices(t *testing.T) {
 	t.Parallel()
-	s := newIngressScene(t)
+	s := newIngressFixture(t)
 	s.network.Host("home").NewSysfs(t).Plug(lab.NewTTY(t), "1-2", "K7Q2M9XA")
 	app := s.startApp("", lab.Settings{})
 	home := runningID(t, app.Client()).String()

@@ -11,14 +11,14 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// scenePython is Debian's interpreter, which has Debian's pyserial and pymodbus.
-const scenePython = "/usr/bin/python3"
+// systemPython is Debian's interpreter, which has Debian's pyserial and pymodbus.
+const systemPython = "/usr/bin/python3"
 
-// scenePrograms are the tools that the test cases need.
-var scenePrograms = []string{"sh", "stty", "head", "mktemp", "rm", "mbpoll", "avrdude", "stm32flash", "rigctl", "picocom", "/lib/nut/genericups", scenePython}
+// programTools are the tools that the test cases need.
+var programTools = []string{"sh", "stty", "head", "mktemp", "rm", "mbpoll", "avrdude", "stm32flash", "rigctl", "picocom", "/lib/nut/genericups", systemPython}
 
-// scene is a test case, and a row of the table in docs/programs.md.
-type scene struct {
+// programCase is a test case, and a row of the table in docs/programs.md.
+type programCase struct {
 	name    string       // name of the subtest and the device
 	title   string       // first column of the table
 	rule    lab.Settings // extra settings for the device's rule
@@ -39,25 +39,25 @@ type outcome struct {
 	complaint    string // expected error output
 }
 
-func (s scene) outcome(w way) outcome {
+func (s programCase) outcome(w way) outcome {
 	if o, fails := s.fails[w]; fails {
 		return o
 	}
 	return outcome{saw: s.want}
 }
 
-// scenes returns the test cases, each with a fresh simulated device.
-func scenes() []scene {
+// programCases returns the test cases, each with a fresh simulated device.
+func programCases() []programCase {
 	const noIoctl = "Inappropriate ioctl"
 	unlisted := outcome{saw: "no bytes", programFails: true, complaint: "not listed"}
-	return []scene{{
+	return []programCase{{
 		name: "mbpoll", title: "mbpoll, 8E1",
 		device: modbusSlave(), command: []string{"mbpoll", "-m", "rtu", "-1", "-o", "10", "{}"}, prints: "4242",
 		saw: sawBytes, want: "bytes at 19200e81",
 		fails: map[way]outcome{wayPTY: {"bytes at 19200n81", true, "Invalid CRC"}},
 	}, {
 		name: "pymodbus", title: "pymodbus, 8E1",
-		device: modbusSlave(), prints: "[4242]", command: pythonScene(`from pymodbus.client import ModbusSerialClient
+		device: modbusSlave(), prints: "[4242]", command: pythonCommand(`from pymodbus.client import ModbusSerialClient
 c = ModbusSerialClient(sys.argv[1], baudrate=19200, parity="E", timeout=30)
 c.connect()
 print(c.read_holding_registers(0, 1, slave=1).registers)`),
@@ -66,7 +66,7 @@ print(c.read_holding_registers(0, 1, slave=1).registers)`),
 	}, {
 		name: "pyserial", title: "pyserial, 7E1, three times (`line: 9600e71`)", rule: lab.Settings{"line": "9600e71"},
 		device: answeringDevice("9600e71", map[string]string{"?": "1.8.1(00185*kWh)!"}), times: 3, prints: "00185*kWh",
-		command: pythonScene(`import serial, time
+		command: pythonCommand(`import serial, time
 time.sleep(0.2) # a PTY is ready 100 ms after the last close
 s = serial.Serial(sys.argv[1], 9600, 7, "E", timeout=30)
 s.write(b"?")
@@ -92,7 +92,7 @@ print(s.read_until(b"!"))`),
 		// With the cable 940-0095A, DTR powers the contacts, RI means "on battery", and RTS turns the UPS off.
 		name: "genericups", title: "NUT genericups, on battery", inputs: unix.TIOCM_RI,
 		device: silentDevice, prints: "ups.status: OB",
-		command: shellScene(`export NUT_STATEPATH=$(mktemp -d); trap 'rm -r $NUT_STATEPATH' EXIT; /lib/nut/genericups -s ups -u root -d 1 -i 1 -x upstype=1 -x port=$0`),
+		command: shellCommand(`export NUT_STATEPATH=$(mktemp -d); trap 'rm -r $NUT_STATEPATH' EXIT; /lib/nut/genericups -s ups -u root -d 1 -i 1 -x upstype=1 -x port=$0`),
 		saw:     sawOutputs(line.DTR, "DTR on, RTS off"), want: "DTR on, RTS off",
 		fails: map[way]outcome{wayPTY: {"no change of DTR or RTS", true, noIoctl}},
 	}, {
@@ -102,17 +102,17 @@ print(s.read_until(b"!"))`),
 		fails: map[way]outcome{wayPTY: {"no change of DTR or RTS", true, noIoctl}},
 	}, {
 		name: "picocom", title: "picocom, a break",
-		device: silentDevice, command: shellScene(`printf '\001\034x' | picocom $0`), prints: "break sent", // Ctrl-A Ctrl-\
+		device: silentDevice, command: shellCommand(`printf '\001\034x' | picocom $0`), prints: "break sent", // Ctrl-A Ctrl-\
 		saw: sawBreak, want: "a break, then a byte",
 		fails: map[way]outcome{wayPTY: {saw: "a byte"}},
 	}, {
 		name: "linemode", title: "line mode, `head -n1` (`line: 9600n81`)", rule: lab.Settings{"line": "9600n81"},
 		device: answeringDevice("9600n81", map[string]string{"P": "+0012.50 kg\r"}), prints: "+0012.50 kg\n",
-		command: shellScene(`exec 3<>$0; stty 9600 icanon icrnl -echo <&3; printf P >&3; head -n1 <&3`),
+		command: shellCommand(`exec 3<>$0; stty 9600 icanon icrnl -echo <&3; printf P >&3; head -n1 <&3`),
 		saw:     sawBytes, want: "bytes at 9600n81",
 	}, {
 		name: "libserialport", title: "libserialport's list",
-		device: silentDevice, command: pythonScene(`import ctypes as c, itertools, os
+		device: silentDevice, command: pythonCommand(`import ctypes as c, itertools, os
 sp, ports = c.CDLL("libserialport.so.0"), c.POINTER(c.c_void_p)()
 sp.sp_get_port_name.restype = c.c_char_p
 sp.sp_list_ports(c.byref(ports))
@@ -125,7 +125,7 @@ sys.exit("not listed")`),
 		fails: map[way]outcome{wayPTY: unlisted, wayRun: unlisted},
 	}, {
 		name: "comports", title: "pyserial's list",
-		device: silentDevice, command: pythonScene(`import os, serial, serial.tools.list_ports
+		device: silentDevice, command: pythonCommand(`import os, serial, serial.tools.list_ports
 for p in serial.tools.list_ports.comports():
     if p.device == os.path.realpath(sys.argv[1]):
         with serial.Serial(p.device, 38400) as s:
@@ -138,13 +138,13 @@ sys.exit("not listed")`),
 	}}
 }
 
-// pythonScene returns a command that runs the script with the port as sys.argv[1].
-func pythonScene(script string) []string {
-	return []string{scenePython, "-c", "import sys\n" + script, "{}"}
+// pythonCommand returns a command that runs the script with the port as sys.argv[1].
+func pythonCommand(script string) []string {
+	return []string{systemPython, "-c", "import sys\n" + script, "{}"}
 }
 
-// shellScene returns a command that runs the script with the port as $0.
-func shellScene(script string) []string { return []string{"sh", "-c", script, "{}"} }
+// shellCommand returns a command that runs the script with the port as $0.
+func shellCommand(script string) []string { return []string{"sh", "-c", script, "{}"} }
 
 func silentDevice(lab.UARTEvent) []byte { return nil }
 

@@ -11,7 +11,7 @@ import (
 // tests.
 func TestArchManualPrograms(t *testing.T) {
 	want := fmt.Sprintf("| program | the UART sees | %s | %s | %s |\n|---|---|---|---|---|\n", wayPTY, wayUSB, wayRun)
-	for _, s := range scenes() {
+	for _, s := range programCases() {
 		cells := []string{s.title, s.want}
 		for _, w := range []way{wayPTY, wayUSB, wayRun} {
 			cell := "yes"

@@ -30,28 +30,28 @@ const (
 	wayRun way = "`run`"
 )
 
-// sceneTime is the timeout for a program and for each wait. It is long because VMs are slow on a loaded host.
-const sceneTime = 3 * time.Minute
+// programTimeout is the timeout for a program and for each wait. It is long because VMs are slow on a loaded host.
+const programTimeout = 3 * time.Minute
 
-// sceneRunner runs a program to its end, and returns its standard output and standard error. It
+// programRunner runs a program to its end, and returns its standard output and standard error. It
 // replaces each argument "{}" by the path of the port.
-type sceneRunner func(args ...string) (output string, err error)
+type programRunner func(args ...string) (output string, err error)
 
-// sceneOwner is an agent that publishes one device per test case, named after the case.
-type sceneOwner struct {
+// programOwner is an agent that publishes one device per test case, named after the case.
+type programOwner struct {
 	*lab.Agent
 	port  string // the agent's UDP port on 127.0.0.1
 	uarts map[string]*lab.UART
 }
 
-// startSceneOwner starts an owner for one call of playScenes.
-func startSceneOwner(t *testing.T, secretFile string) *sceneOwner {
+// startProgramOwner starts an owner for one call of runProgramCases.
+func startProgramOwner(t *testing.T, secretFile string) *programOwner {
 	t.Helper()
-	lab.NeedTools(t, scenePrograms...)
-	o := &sceneOwner{uarts: map[string]*lab.UART{}}
+	lab.NeedTools(t, programTools...)
+	o := &programOwner{uarts: map[string]*lab.UART{}}
 	var rules []lab.Settings
 	var uarts []*lab.UART
-	for _, s := range scenes() {
+	for _, s := range programCases() {
 		uart := lab.NewUART(t, s.inputs, s.device)
 		rule := lab.Settings{"match": lab.Settings{"path": uart.Path}, "name": s.name}
 		for key, value := range s.rule {
@@ -73,10 +73,10 @@ func startSceneOwner(t *testing.T, secretFile string) *sceneOwner {
 	return o
 }
 
-// playScenes runs each case as a subtest, and checks the outcome expected for the access method w. prepare sets up
+// runProgramCases runs each case as a subtest, and checks the outcome expected for the access method w. prepare sets up
 // access to the device.
-func playScenes(t *testing.T, owner *sceneOwner, w way, prepare func(t *testing.T, device string) sceneRunner) {
-	for _, s := range scenes() {
+func runProgramCases(t *testing.T, owner *programOwner, w way, prepare func(t *testing.T, device string) programRunner) {
+	for _, s := range programCases() {
 		t.Run(s.name, func(t *testing.T) {
 			run, uart := prepare(t, s.name), owner.uarts[s.name]
 			works, outputs := true, ""
@@ -84,7 +84,7 @@ func playScenes(t *testing.T, owner *sceneOwner, w way, prepare func(t *testing.
 				out, err := run(s.command...)
 				works = works && err == nil && strings.Contains(out, s.prints)
 				outputs += fmt.Sprintf("%s(%v)\n", out, err)
-				wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, owner.Client(), s.name, client.DeviceAvailable))
+				wait.Within(t, "the device to be available", programTimeout, checkDeviceState(t, owner.Client(), s.name, client.DeviceAvailable))
 			}
 			defer func() {
 				if t.Failed() {
@@ -106,8 +106,8 @@ func playScenes(t *testing.T, owner *sceneOwner, w way, prepare func(t *testing.
 	}
 }
 
-// startSceneConsumer starts an agent that joins the owner.
-func startSceneConsumer(t *testing.T, owner *sceneOwner, secretFile string) *lab.Agent {
+// startProgramConsumer starts an agent that joins the owner.
+func startProgramConsumer(t *testing.T, owner *programOwner, secretFile string) *lab.Agent {
 	t.Helper()
 	return lab.StartAgent(t, nil, "consumer", secretFile, lab.Settings{
 		"mesh": lab.Settings{"listen": "127.0.0.1:0"}, "cluster": lab.Settings{"join": []string{"127.0.0.1:" + owner.port}},
@@ -116,7 +116,7 @@ func startSceneConsumer(t *testing.T, owner *sceneOwner, secretFile string) *lab
 
 // runHere runs a program on the test host, and returns its combined output.
 func runHere(t *testing.T, args []string) (string, error) {
-	ctx, cancel := context.WithTimeout(t.Context(), sceneTime)
+	ctx, cancel := context.WithTimeout(t.Context(), programTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.WaitDelay = time.Second
@@ -127,10 +127,10 @@ func runHere(t *testing.T, args []string) (string, error) {
 func TestProgramsOnPTY(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
-	owner := startSceneOwner(t, secret)
-	consumer := startSceneConsumer(t, owner, secret)
-	playScenes(t, owner, wayPTY, func(t *testing.T, device string) sceneRunner {
-		wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, consumer.Client(), device, client.DeviceAvailable))
+	owner := startProgramOwner(t, secret)
+	consumer := startProgramConsumer(t, owner, secret)
+	runProgramCases(t, owner, wayPTY, func(t *testing.T, device string) programRunner {
+		wait.Within(t, "the device to be available", programTimeout, checkDeviceState(t, consumer.Client(), device, client.DeviceAvailable))
 		link := filepath.Join(consumer.Dir, device)
 		if _, err := consumer.Run("attach", device, "--pty", link); err != nil {
 			t.Fatal(err)

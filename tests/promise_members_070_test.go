@@ -19,7 +19,7 @@ import (
 // admin can rotate without --force. More than two old secrets stay valid, so cabin can rejoin through the laptop
 // after three rotations.
 func testMembers070(t *testing.T, near, far string) {
-	b := &belongingHosts{
+	b := &membershipFixture{
 		t: t, network: lab.NewNetwork(t, "third", "barn", "cabin", "laptop"), dir: t.TempDir(),
 		programs: map[string]string{"third": near, "barn": far, "cabin": far, "laptop": far},
 	}

@@ -20,10 +20,10 @@ func TestPromiseMembers(t *testing.T) {
 	lab.NeedRoot(t)
 	forReleases(t, "0.2.0", func(t *testing.T, r promisedRelease) {
 		before, now := lab.ProgramOf(t, r.revision), lab.Program(t)
-		play := func(name string, scene func(t *testing.T, near, far string), near, far string) {
+		play := func(name string, scenario func(t *testing.T, near, far string), near, far string) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				scene(t, near, far)
+				scenario(t, near, far)
 			})
 		}
 

@@ -22,7 +22,7 @@ import (
 // state020 is the state added in 0.2.0: gateways, sticks with the same serial number, the options in
 // attachments-v2.json, terminals.json, board.json, esphome-identities.json and the .copy backups.
 type state020 struct {
-	*storingHome
+	*stateFixture
 	sysfs                 *lab.Sysfs
 	left, right, bus, gps *lab.TTY
 	stored                map[string]any // original content of unchangingFiles
@@ -40,9 +40,9 @@ const (
 var unchangingFiles = []string{"attachments-v2.json", "board.json", "esphome-identities.json"}
 
 // newState020 gives home a board, a gateway, a Modbus bus and two sticks with one serial number.
-func newState020(h *storingHome) *state020 {
+func newState020(h *stateFixture) *state020 {
 	t, host := h.t, h.network.Host("home")
-	s := &state020{storingHome: h, sysfs: host.NewSysfs(t), left: lab.NewTTY(t), right: lab.NewTTY(t), bus: lab.NewModbusBus(t, 115200), gps: lab.NewTTY(t)}
+	s := &state020{stateFixture: h, sysfs: host.NewSysfs(t), left: lab.NewTTY(t), right: lab.NewTTY(t), bus: lab.NewModbusBus(t, 115200), gps: lab.NewTTY(t)}
 	s.sysfs.SetBoard(homeBoard)
 	s.sysfs.Plug(s.left, "1-1", "K7Q2M9XA")
 	s.sysfs.Plug(s.right, "1-2", "K7Q2M9XA")

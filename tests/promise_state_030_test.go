@@ -26,7 +26,7 @@ import (
 //	attic  connects to both gateways, and stays off once the state is created
 //	shed   stands by for zwave, and uses the devices of home
 type state030 struct {
-	*storingHome
+	*stateFixture
 	shed                                *lab.Agent
 	radio                               *assistedRadio
 	sysfs                               *lab.Sysfs
@@ -34,13 +34,13 @@ type state030 struct {
 	events                              []client.Event // the events that home listed before its last stop
 }
 
-// A stage is a version of home's configuration.
-type stage int
+// A configVersion is a version of home's configuration.
+type configVersion int
 
 const (
-	allListed    stage = iota // the rules of door and cellar list a host
-	cellarGone                // the rule of cellar is deleted
-	listsEmptied              // both rules are there, with empty lists
+	allListed    configVersion = iota // the rules of door and cellar list a host
+	cellarGone                        // the rule of cellar is deleted
+	listsEmptied                      // both rules are there, with empty lists
 )
 
 const (
@@ -90,9 +90,9 @@ func makeState030(t *testing.T, maker release) *state030 {
 }
 
 func newState030(t *testing.T, maker release) *state030 {
-	h := &storingHome{t: t, network: lab.NewNetwork(t, "home", "shed", "attic", "gateway"), dir: t.TempDir(), maker: maker}
+	h := &stateFixture{t: t, network: lab.NewNetwork(t, "home", "shed", "attic", "gateway"), dir: t.TempDir(), maker: maker}
 	s := &state030{
-		storingHome: h, radio: newAssistedRadio(t), sysfs: h.network.Host("home").NewSysfs(t),
+		stateFixture: h, radio: newAssistedRadio(t), sysfs: h.network.Host("home").NewSysfs(t),
 		safe: lab.NewTTY(t), door: lab.NewTTY(t), cellar: lab.NewTTY(t), router: lab.NewTTY(t), heating: lab.NewModbusBus(t, 115200),
 	}
 	s.sysfs.Plug(s.safe, "1-1", "K7Q2M9XA")
@@ -116,7 +116,7 @@ func (s *state030) gateway(scheme string, port int) string {
 
 // start starts home with every configuration key and value added in 0.3.0, except standby, which attic and shed
 // use.
-func (s *state030) start(r release, at stage) *lab.Agent {
+func (s *state030) start(r release, at configVersion) *lab.Agent {
 	s.t.Helper()
 	allow := []string{absentFriend}
 	if at == listsEmptied {
@@ -317,10 +317,10 @@ func (s *state030) wantRecovered(home *lab.Agent, reader release) {
 	}
 }
 
-// shapes extends storingHome.shapes with the history file, and masks tty paths, which differ between runs.
+// shapes extends stateFixture.shapes with the history file, and masks tty paths, which differ between runs.
 func (s *state030) shapes() fileShapes {
 	s.t.Helper()
-	all := s.storingHome.shapes()
+	all := s.stateFixture.shapes()
 	if bytes.Contains(s.readState("history/router.history"), []byte(routerSaid)) {
 		all["history/NAME.history"] = nil
 	}

@@ -25,7 +25,7 @@ import (
 //   - modbus.running after a clean stop during a server's wait
 //   - the keys devices.default_allow and, in a profile, bootloader
 type state040 struct {
-	*storingHome
+	*stateFixture
 	router            *lab.TTY
 	machineID         string
 	original, standIn identity.NodeID
@@ -33,7 +33,7 @@ type state040 struct {
 
 // makeState040 creates the state with the given release, and stops the agent.
 func makeState040(t *testing.T, maker release) *state040 {
-	s := &state040{storingHome: &storingHome{t: t, network: lab.NewNetwork(t, "home", "gateway"), dir: t.TempDir(), maker: maker}, router: lab.NewTTY(t)}
+	s := &state040{stateFixture: &stateFixture{t: t, network: lab.NewNetwork(t, "home", "gateway"), dir: t.TempDir(), maker: maker}, router: lab.NewTTY(t)}
 	secret, err := os.ReadFile(lab.NewSecretBy(t, maker.program))
 	if err != nil {
 		t.Fatal(err)

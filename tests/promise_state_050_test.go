@@ -24,7 +24,7 @@ import (
 //   - access.json
 //   - the Home Assistant app's web-admin.token, which sets the key http.admin_token_file
 type state050 struct {
-	*storingHome
+	*stateFixture
 	ruleTTY, otherTTY, boiler, pump *lab.TTY
 	app                             labApp
 	token                           string
@@ -33,8 +33,8 @@ type state050 struct {
 // makeState050 creates the state with the given release, and stops the agents.
 func makeState050(t *testing.T, maker release) *state050 {
 	s := &state050{
-		storingHome: &storingHome{t: t, network: lab.NewNetwork(t, "home", "gone"), dir: t.TempDir(), maker: maker},
-		ruleTTY:     lab.NewTTY(t), otherTTY: lab.NewTTY(t), boiler: lab.NewTTY(t), pump: lab.NewTTY(t), app: newLabApp(t),
+		stateFixture: &stateFixture{t: t, network: lab.NewNetwork(t, "home", "gone"), dir: t.TempDir(), maker: maker},
+		ruleTTY:      lab.NewTTY(t), otherTTY: lab.NewTTY(t), boiler: lab.NewTTY(t), pump: lab.NewTTY(t), app: newLabApp(t),
 	}
 	secret, err := os.ReadFile(lab.NewSecretBy(t, maker.program))
 	if err != nil {
@@ -102,7 +102,7 @@ func (s *state050) signIn(r release) string {
 
 func (s *state050) shapes() fileShapes {
 	const name = "web-admin.token"
-	all := s.storingHome.shapes()
+	all := s.stateFixture.shapes()
 	if data, err := os.ReadFile(filepath.Join(s.app.data, name)); err == nil {
 		all[name] = shapeOf(name, data)
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// newPublicHome returns a storingHome with a cluster secret, whose hosts have public addresses. Members at
+// newPublicHome returns a stateFixture with a cluster secret, whose hosts have public addresses. Members at
 // private addresses count as local, so these come from RFC 2544.
-func newPublicHome(t *testing.T, maker release, hosts ...string) *storingHome {
-	h := &storingHome{t: t, network: lab.NewNetwork(t), dir: t.TempDir(), maker: maker}
+func newPublicHome(t *testing.T, maker release, hosts ...string) *stateFixture {
+	h := &stateFixture{t: t, network: lab.NewNetwork(t), dir: t.TempDir(), maker: maker}
 	for i, name := range hosts {
 		h.network.AddHostAt(t, name, netip.AddrFrom4([4]byte{198, 18, byte(i), 2}))
 	}
@@ -27,7 +27,7 @@ func newPublicHome(t *testing.T, maker release, hosts ...string) *storingHome {
 }
 
 // startMember starts the agent of one of newPublicHome's hosts. It joins through the hosts in join.
-func (h *storingHome) startMember(r release, name string, mesh lab.Settings, join ...string) *lab.Agent {
+func (h *stateFixture) startMember(r release, name string, mesh lab.Settings, join ...string) *lab.Agent {
 	h.t.Helper()
 	addresses := []string{}
 	for _, host := range join {
@@ -40,7 +40,7 @@ func (h *storingHome) startMember(r release, name string, mesh lab.Settings, joi
 
 // followerState is the state of a site that follows a hub, added in 0.6.0: hubs.json, and the file "distant",
 // which lists a site that was never contacted.
-type followerState struct{ *storingHome }
+type followerState struct{ *stateFixture }
 
 // makeFollowerState creates the state with the given release, and stops all agents.
 func makeFollowerState(t *testing.T, maker release) followerState {
@@ -78,13 +78,13 @@ func (s followerState) wantOpenedBy(other release) {
 // forgottenState is the state of a host that has been cut off for over a week. The file "forgotten" was added in
 // 0.6.0.
 type forgottenState struct {
-	*storingHome
+	*stateFixture
 	keptID string // the NodeID of the member in the file
 }
 
 // makeForgottenState creates the state with the given release, and stops all agents.
 func makeForgottenState(t *testing.T, maker release) forgottenState {
-	s := forgottenState{storingHome: newPublicHome(t, maker, "home", "kept", "removed")}
+	s := forgottenState{stateFixture: newPublicHome(t, maker, "home", "kept", "removed")}
 	kept := s.startMember(maker, "kept", lab.Settings{"relay": "on"})
 	removed := s.startMember(maker, "removed", lab.Settings{"relay": "on"})
 	home := s.startMember(maker, "home", lab.Settings{}, "kept", "removed")

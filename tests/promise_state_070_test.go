@@ -16,7 +16,7 @@ import (
 
 // dormantState is the state of a hub whose site has been offline for over a week. The file "dormant" was added in
 // 0.7.0.
-type dormantState struct{ *storingHome }
+type dormantState struct{ *stateFixture }
 
 // makeDormantState creates the state with the given release, and stops all agents.
 func makeDormantState(t *testing.T, maker release) dormantState {
@@ -62,7 +62,7 @@ func (s dormantState) wantOpenedBy(other release) {
 // adminState is the admin's state added in 0.7.0: removal-audit.json with a member that ignores a removal, more
 // than two old secrets, attachments with the hangup option, and restricting-file.json.
 type adminState struct {
-	*storingHome
+	*stateFixture
 	admins   []string
 	laptopID string
 }
@@ -72,7 +72,7 @@ var storedHangups = map[string]client.Hangup{"127.0.0.1:2001": "never", "127.0.0
 
 // makeAdminState creates the state with the given release, and stops all agents.
 func makeAdminState(t *testing.T, maker release) adminState {
-	s := adminState{storingHome: newPublicHome(t, maker, "home", "laptop", "barn")}
+	s := adminState{stateFixture: newPublicHome(t, maker, "home", "laptop", "barn")}
 	secret, err := os.ReadFile(s.path("cluster.secret"))
 	if err != nil {
 		t.Fatal(err)
@@ -104,7 +104,7 @@ func makeAdminState(t *testing.T, maker release) adminState {
 
 // shapes hides the laptop's NodeID, which is a key in removal-audit.json and differs in each run.
 func (s adminState) shapes() fileShapes {
-	all := s.storingHome.shapes()
+	all := s.stateFixture.shapes()
 	audit := all["removal-audit.json"]
 	for i := range audit {
 		audit[i] = strings.ReplaceAll(audit[i], s.laptopID, "NODE")

@@ -46,7 +46,7 @@ func (f storedFacts) complete(maker release, attached int, more map[string]strin
 }
 
 // facts collects an agent's state, using the CLI of the same release.
-func (h *storingHome) facts(home *lab.Agent) (storedFacts, error) {
+func (h *stateFixture) facts(home *lab.Agent) (storedFacts, error) {
 	var status struct {
 		ID, Cluster string
 		Key         struct{ Number, Oldest int }
@@ -135,7 +135,7 @@ func askJSON(a *lab.Agent, answer any, args ...string) error {
 	return json.Unmarshal([]byte(out), answer)
 }
 
-func (h *storingHome) waitResolves(a *lab.Agent, name string) {
+func (h *stateFixture) waitResolves(a *lab.Agent, name string) {
 	h.t.Helper()
 	wait.For(h.t, name+" on "+a.Name, func() error { _, err := a.Run("resolve", name); return err })
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // startHome starts home with every configuration section and rule key that the first release supports.
-func (h *storingHome) startHome(r release) *lab.Agent {
+func (h *stateFixture) startHome(r release) *lab.Agent {
 	h.t.Helper()
 	settings := lab.Settings{
 		"node":    lab.Settings{"state_dir": h.path("home"), "labels": lab.Settings{"zone": "home"}},
@@ -46,7 +46,7 @@ func (h *storingHome) startHome(r release) *lab.Agent {
 }
 
 // startOther starts a member that joins through home.
-func (h *storingHome) startOther(r release, name string) *lab.Agent {
+func (h *stateFixture) startOther(r release, name string) *lab.Agent {
 	h.t.Helper()
 	settings := lab.Settings{
 		"node":    lab.Settings{"state_dir": h.path(name), "labels": lab.Settings{"zone": name}},
@@ -65,9 +65,9 @@ func (h *storingHome) startOther(r release, name string) *lab.Agent {
 	return lab.StartAgentBy(h.t, r.program, h.network.Host(name), name, h.path(name+".secret"), settings)
 }
 
-func (h *storingHome) path(name string) string { return filepath.Join(h.dir, name) }
+func (h *stateFixture) path(name string) string { return filepath.Join(h.dir, name) }
 
-func (h *storingHome) write(name string, data []byte) {
+func (h *stateFixture) write(name string, data []byte) {
 	h.t.Helper()
 	err := os.MkdirAll(filepath.Dir(h.path(name)), 0o700)
 	if err == nil {
@@ -78,7 +78,7 @@ func (h *storingHome) write(name string, data []byte) {
 	}
 }
 
-func (h *storingHome) readState(name string) []byte {
+func (h *stateFixture) readState(name string) []byte {
 	h.t.Helper()
 	data, err := os.ReadFile(h.path("home/" + name))
 	if err != nil {
@@ -93,7 +93,7 @@ type fileShapes map[string][]string
 func isSecondCopy(name string) bool { return strings.HasSuffix(name, ".copy") }
 
 // shapes returns the shape of each file in home's state directory.
-func (h *storingHome) shapes() fileShapes {
+func (h *stateFixture) shapes() fileShapes {
 	h.t.Helper()
 	files, err := os.ReadDir(h.path("home"))
 	if err != nil {

@@ -131,8 +131,8 @@ func (r release) isAtLeast(version string) bool {
 	return r.name == "this tree" || promisedRelease{version: r.name}.isAtLeast(version)
 }
 
-// storingHome is the fixture for the stored state of the host "home". maker is the release that writes the state.
-type storingHome struct {
+// stateFixture is the fixture for the stored state of the host "home". maker is the release that writes the state.
+type stateFixture struct {
 	t       *testing.T
 	network *lab.Network
 	dir     string
@@ -144,8 +144,8 @@ type storingHome struct {
 }
 
 // makeState uses maker to create state with the features of the given release, and stops all agents.
-func makeState(t *testing.T, maker release, features promisedRelease) *storingHome {
-	h := &storingHome{t: t, network: lab.NewNetwork(t, "home", "shed", "gone"), dir: t.TempDir(), maker: maker, offered: []string{"meter", "lock@home"}}
+func makeState(t *testing.T, maker release, features promisedRelease) *stateFixture {
+	h := &stateFixture{t: t, network: lab.NewNetwork(t, "home", "shed", "gone"), dir: t.TempDir(), maker: maker, offered: []string{"meter", "lock@home"}}
 	for range 5 {
 		h.ttys = append(h.ttys, lab.NewTTY(t))
 	}
@@ -230,7 +230,7 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 }
 
 // wantOpenedBy checks that the other release can load the state, and that the original one still can afterwards.
-func (h *storingHome) wantOpenedBy(other release) {
+func (h *stateFixture) wantOpenedBy(other release) {
 	h.t.Helper()
 	h.wantWhole(other)
 	h.wantWhole(h.maker)
@@ -241,7 +241,7 @@ func (h *storingHome) wantOpenedBy(other release) {
 
 // wantWhole starts a release on the stored state, and checks that it reports the same facts as the release that
 // wrote it.
-func (h *storingHome) wantWhole(r release) {
+func (h *stateFixture) wantWhole(r release) {
 	h.t.Helper()
 	home := h.startHome(r)
 	// Check before starting shed, so that lost state cannot be relearned from another member.
@@ -272,7 +272,7 @@ func (h *storingHome) wantWhole(r release) {
 	shed.Stop()
 }
 
-func (h *storingHome) wantFacts(r release, home *lab.Agent, counts func(subject string) bool) {
+func (h *stateFixture) wantFacts(r release, home *lab.Agent, counts func(subject string) bool) {
 	h.t.Helper()
 	wait.For(h.t, fmt.Sprintf("%s to show the state of %s", r.name, h.maker.name), func() error {
 		have, err := h.facts(home)
@@ -293,7 +293,7 @@ func (h *storingHome) wantFacts(r release, home *lab.Agent, counts func(subject 
 }
 
 // wantBytes sends data through the attachment that has its own line settings, and checks that they apply.
-func (h *storingHome) wantBytes(home, shed *lab.Agent) {
+func (h *stateFixture) wantBytes(home, shed *lab.Agent) {
 	h.t.Helper()
 	h.waitResolves(home, "meter@shed")
 	app := lab.OpenTTY(h.t, h.path("it's shared"))
@@ -308,7 +308,7 @@ func (h *storingHome) wantBytes(home, shed *lab.Agent) {
 
 // wantCommandsForDropped lets 0.1.0 drop the attachments stored by the first release. The current build must not
 // restore them by itself, but the commands that status suggests must recreate them all.
-func (h *storingHome) wantCommandsForDropped(stored []byte, v010, today release) {
+func (h *stateFixture) wantCommandsForDropped(stored []byte, v010, today release) {
 	h.t.Helper()
 	migrated := h.attachmentRows()
 	h.write("home/attachments.json", stored)
@@ -337,7 +337,7 @@ func (h *storingHome) wantCommandsForDropped(stored []byte, v010, today release)
 
 // wantRestrictionsKept creates an attachment with restrictions that 0.1.0 does not support. 0.1.0 must not start
 // it unrestricted, and must preserve it for the current build.
-func (h *storingHome) wantRestrictionsKept(v010, today release) {
+func (h *stateFixture) wantRestrictionsKept(v010, today release) {
 	h.t.Helper()
 	const where = "127.0.0.1:4001" // another attachment has a random port, which may begin with these digits
 	home := h.startHome(today)
@@ -357,7 +357,7 @@ func (h *storingHome) wantRestrictionsKept(v010, today release) {
 
 // wantNothingRevived removes an exposed attachment with 0.1.0, and then corrupts attachments.json. The current
 // build must not restore the outdated backup, which still contains that attachment.
-func (h *storingHome) wantNothingRevived(v010, today release) {
+func (h *stateFixture) wantNothingRevived(v010, today release) {
 	h.t.Helper()
 	home := h.startHome(v010)
 	home.MustRun("detach", "[::]:4000")
@@ -371,7 +371,7 @@ func (h *storingHome) wantNothingRevived(v010, today release) {
 }
 
 // attachmentRows returns the options in attachments.json that storedFacts does not cover.
-func (h *storingHome) attachmentRows() (rows []struct {
+func (h *stateFixture) attachmentRows() (rows []struct {
 	Device, Line string
 	Expose       bool
 }) {

@@ -45,7 +45,7 @@ services:
 func playCompose(t *testing.T, r *recipe) {
 	shed, modules := r.newHost("shed"), nodeModules(t)
 	shed.plug("ttyACM0", startStick(t, shed.host, modules, 5555).Path, "0658:0200", "")
-	shed.plug("ttyUSB0", new(zigbeeBed).plug(t, zigbeeWay{chip: zigbeestick.SiliconLabs, rate: 1}), "10c4:ea60", "Sonoff Zigbee 3.0 USB Dongle Plus V2")
+	shed.plug("ttyUSB0", new(zigbeeFixture).plug(t, zigbeeWay{chip: zigbeestick.SiliconLabs, rate: 1}), "10c4:ea60", "Sonoff Zigbee 3.0 USB Dongle Plus V2")
 	shed.start()
 
 	server := debian.Start(t, r.network.Host("server"), map[string]string{

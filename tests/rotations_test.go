@@ -18,7 +18,7 @@ import (
 const lastWithTwoOldKeys = release060
 
 // startAdminHub starts "third" as the hub, and makes it the admin of the hosts that start later.
-func startAdminHub(t *testing.T, b *belongingHosts, secret string) *lab.Agent {
+func startAdminHub(t *testing.T, b *membershipFixture, secret string) *lab.Agent {
 	t.Helper()
 	hub := b.start("third", secret, nil)
 	status, err := hub.Client().Status(t.Context())
@@ -30,7 +30,7 @@ func startAdminHub(t *testing.T, b *belongingHosts, secret string) *lab.Agent {
 	return b.start("third", secret, lab.Settings{"mesh": lab.Settings{"hub": true}})
 }
 
-func waitKey(t *testing.T, b *belongingHosts, number uint32, hosts ...string) {
+func waitKey(t *testing.T, b *membershipFixture, number uint32, hosts ...string) {
 	t.Helper()
 	for _, host := range hosts {
 		wait.For(t, fmt.Sprintf("%s to have key %d", host, number), func() error {
@@ -49,7 +49,7 @@ func waitKey(t *testing.T, b *belongingHosts, number uint32, hosts ...string) {
 func TestNineRotationsWithOlderSites(t *testing.T) {
 	t.Parallel()
 	network, before := lab.NewNetwork(t, "third", "edge", "cabin", "consumer"), lab.ProgramOf(t, lastWithTwoOldKeys)
-	b := &belongingHosts{t: t, network: network, dir: t.TempDir(), programs: map[string]string{"edge": before, "cabin": before}}
+	b := &membershipFixture{t: t, network: network, dir: t.TempDir(), programs: map[string]string{"edge": before, "cabin": before}}
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	hub := startAdminHub(t, b, secret)
 	edge := b.start("edge", secret, lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
@@ -112,7 +112,7 @@ func openAttached(t *testing.T, consumer *lab.Agent, link string) *os.File {
 func TestRotationWithOlderMemberWithoutAdmins(t *testing.T) {
 	t.Parallel()
 	network, before := lab.NewNetwork(t, "third", "barn", "laptop"), lab.ProgramOf(t, lastWithTwoOldKeys)
-	b := &belongingHosts{t: t, network: network, dir: t.TempDir(), programs: map[string]string{"laptop": before}}
+	b := &membershipFixture{t: t, network: network, dir: t.TempDir(), programs: map[string]string{"laptop": before}}
 	secret := lab.NewSecret(t)
 	hub := startAdminHub(t, b, secret)
 	admins := b.admins

@@ -18,14 +18,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// standbyScene describes a failure of the host that is connected to the gateway.
-type standbyScene struct {
+// standbyScenario describes a failure of the host that is connected to the gateway.
+type standbyScenario struct {
 	isCut  bool // cut the host's network instead of killing its agent
 	kicks  bool // ser2net has kickolduser
 	assist bool
 }
 
-func (s standbyScene) String() string {
+func (s standbyScenario) String() string {
 	return map[bool]string{true: "cut", false: "killed"}[s.isCut] + map[bool]string{true: ",kickolduser"}[s.kicks] + map[bool]string{true: ",assist"}[s.assist]
 }
 
@@ -38,19 +38,19 @@ func TestStandby(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm", "nft", "ser2net")
-	scenes := []standbyScene{{kicks: true, assist: true}}
+	scenarios := []standbyScenario{{kicks: true, assist: true}}
 	if seeds.IsFresh(t) {
-		scenes = nil
+		scenarios = nil
 		for n := range 8 {
-			scenes = append(scenes, standbyScene{isCut: n&4 != 0, kicks: n&2 == 0, assist: n&1 == 0})
+			scenarios = append(scenarios, standbyScenario{isCut: n&4 != 0, kicks: n&2 == 0, assist: n&1 == 0})
 		}
 	}
-	for _, scene := range scenes {
-		t.Run(scene.String(), scene.play)
+	for _, scenario := range scenarios {
+		t.Run(scenario.String(), scenario.play)
 	}
 }
 
-func (s standbyScene) play(t *testing.T) {
+func (s standbyScenario) play(t *testing.T) {
 	modules, network, secret := nodeModules(t), lab.NewNetwork(t, "gateway", "a", "b", "c", "old"), lab.NewSecret(t)
 	box := network.Host("gateway")
 	stick := startStick(t, box, modules, 5555)

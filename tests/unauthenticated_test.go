@@ -27,8 +27,8 @@ const (
 	junkPackets  = 10_000
 )
 
-// uncarried matches the names of the counters for discarded datagrams.
-var uncarried = regexp.MustCompile(`junk|stray|limited|dropped|refused`)
+// discardCounters matches the names of the counters for discarded datagrams.
+var discardCounters = regexp.MustCompile(`junk|stray|limited|dropped|refused`)
 
 // TestWrongSecret lets an agent try to join with a different cluster's secret. The target must count the attempt,
 // but send nothing and leave its state unchanged. The joining agent must tell its user what to check.
@@ -68,12 +68,12 @@ func TestWrongSecret(t *testing.T) {
 		}
 		return err
 	})
-	waitUncarried(t, edge, 1)
+	waitDiscarded(t, edge, 1)
 
 	// Replay the captured message from a different address.
-	before := uncarriedBy(t, edge)
+	before := discardedBy(t, edge)
 	sendUDP(t, decoy, edgeHost, first)
-	waitUncarried(t, edge, before+1)
+	waitDiscarded(t, edge, before+1)
 
 	wantSilence(t, edge, decoy, sentBefore)
 	nodes, err := edge.Client().Nodes(t.Context())
@@ -108,14 +108,14 @@ func TestJunk(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	const batch = 100 // small enough to fit in the socket's receive buffer
 	for sent := 0; sent < junkPackets; sent += batch {
-		before := uncarriedBy(t, edge)
+		before := discardedBy(t, edge)
 		for range batch {
 			sendUDP(t, conn, edgeHost, junk(random))
 		}
-		waitUncarried(t, edge, before+batch)
+		waitDiscarded(t, edge, before+batch)
 	}
 
-	before := uncarriedBy(t, edge)
+	before := discardedBy(t, edge)
 	for range batch { // forge join messages with the invitation's ID, which an eavesdropper could learn
 		forged := append([]byte{5}, invitation.Key.Cluster[:4]...)
 		for len(forged) < joinFirstLen {
@@ -123,7 +123,7 @@ func TestJunk(t *testing.T) {
 		}
 		sendUDP(t, conn, edgeHost, forged)
 	}
-	waitUncarried(t, edge, before+batch)
+	waitDiscarded(t, edge, before+batch)
 
 	wantSilence(t, edge, conn, sentBefore)
 	if grown := residentMemory(t, edge) - memoryBefore; grown > 8<<20 {
@@ -216,8 +216,8 @@ func counter(text, group, field string) (uint64, error) {
 	return 0, fmt.Errorf("no %s%s", group, field)
 }
 
-// uncarriedBy returns the number of datagrams that the agent has discarded.
-func uncarriedBy(t *testing.T, agent *lab.Agent) uint64 {
+// discardedBy returns the number of datagrams that the agent has discarded.
+func discardedBy(t *testing.T, agent *lab.Agent) uint64 {
 	t.Helper()
 	status, err := agent.Client().Status(t.Context())
 	if err != nil {
@@ -225,17 +225,17 @@ func uncarriedBy(t *testing.T, agent *lab.Agent) uint64 {
 	}
 	var sum uint64
 	for name, count := range status.Counters {
-		if uncarried.MatchString(name) {
+		if discardCounters.MatchString(name) {
 			sum += count
 		}
 	}
 	return sum
 }
 
-func waitUncarried(t *testing.T, agent *lab.Agent, atLeast uint64) {
+func waitDiscarded(t *testing.T, agent *lab.Agent, atLeast uint64) {
 	t.Helper()
 	wait.For(t, fmt.Sprintf("%s to count %d junk datagrams", agent.Name, atLeast), func() error {
-		if n := uncarriedBy(t, agent); n < atLeast {
+		if n := discardedBy(t, agent); n < atLeast {
 			status, err := agent.Client().Status(t.Context())
 			return fmt.Errorf("it has %d: %v, %v", n, status.Counters, err)
 		}

@@ -22,20 +22,20 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 	newest := newestRelease()
 	before, now, bus := lab.ProgramOf(t, newest.revision), lab.Program(t), lab.NewModbusBus(t, 38400)
 	ways := slices.Concat(zigbeeWays(zigbeestick.SiliconLabs, 5, "pty"), zigbeeWays(zigbeestick.TI, 5, "pty"))
-	bed := newZigbeeBed(t, before, before, ways, lab.Settings{"match": lab.Settings{"path": bus.Path}, "name": "bus", "line": "38400n81", "protocol": "modbus"})
-	agents := map[string]*lab.Agent{"owner": bed.owner, "consumer": bed.consumer}
+	fixture := newZigbeeFixture(t, before, before, ways, lab.Settings{"match": lab.Settings{"path": bus.Path}, "name": "bus", "line": "38400n81", "protocol": "modbus"})
+	agents := map[string]*lab.Agent{"owner": fixture.owner, "consumer": fixture.consumer}
 
-	s := &restarted{t: t, device: lab.NewTTY(t), edge: bed.owner, consumer: bed.consumer}
-	bed.owner.MustRun("publish", s.device.Path, "--name", "stick", "--line", "115200n81")
-	bed.consumer.WaitDevice("stick")
+	s := &restarted{t: t, device: lab.NewTTY(t), edge: fixture.owner, consumer: fixture.consumer}
+	fixture.owner.MustRun("publish", s.device.Path, "--name", "stick", "--line", "115200n81")
+	fixture.consumer.WaitDevice("stick")
 	s.open()
 
-	rtu, tcp := filepath.Join(bed.consumer.Dir, "bus"), "127.0.0.1:5020"
-	bed.consumer.MustRun("attach", "bus", "--pty", rtu)
-	bed.consumer.MustRun("attach", "bus", "--modbus", tcp)
+	rtu, tcp := filepath.Join(fixture.consumer.Dir, "bus"), "127.0.0.1:5020"
+	fixture.consumer.MustRun("attach", "bus", "--pty", rtu)
+	fixture.consumer.MustRun("attach", "bus", "--modbus", tcp)
 	masters := map[string]*lab.Process{
-		"libmodbus on a PTY":     lab.Run(t, bed.consumer.Host(), "/usr/bin/python3", "clients/modbus_poll.py", "libmodbus", rtu, "1000", "1"),
-		"pymodbus by Modbus TCP": lab.Run(t, bed.consumer.Host(), "/usr/bin/python3", "clients/modbus_poll.py", "pymodbus", tcp, "2000", "1"),
+		"libmodbus on a PTY":     lab.Run(t, fixture.consumer.Host(), "/usr/bin/python3", "clients/modbus_poll.py", "libmodbus", rtu, "1000", "1"),
+		"pymodbus by Modbus TCP": lab.Run(t, fixture.consumer.Host(), "/usr/bin/python3", "clients/modbus_poll.py", "pymodbus", tcp, "2000", "1"),
 	}
 
 	// settle waits until each program has received new responses.
@@ -49,15 +49,15 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 				return nil
 			})
 		}
-		return bed.settle(t)
+		return fixture.settle(t)
 	}
 	settle()
-	state := map[string][]string{"owner": updatedState(t, bed.owner), "consumer": updatedState(t, bed.consumer)}
+	state := map[string][]string{"owner": updatedState(t, fixture.owner), "consumer": updatedState(t, fixture.consumer)}
 
 	replace := func(step, name, program string) {
 		_, _ = s.app.SetReadDeadline(time.Time{}), s.device.SetDeadline(time.Time{})
 		s.stop = make(chan struct{})
-		from, gaps, printed := zigbeestick.Now(), attachmentAt(t, bed.consumer, s.link).Gaps, map[string]int{}
+		from, gaps, printed := zigbeestick.Now(), attachmentAt(t, fixture.consumer, s.link).Gaps, map[string]int{}
 		for who, master := range masters {
 			printed[who] = len(master.Output())
 		}
@@ -68,7 +68,7 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 		until := settle()
 		s.finish()
 
-		gaps = attachmentAt(t, bed.consumer, s.link).Gaps - gaps
+		gaps = attachmentAt(t, fixture.consumer, s.link).Gaps - gaps
 		t.Logf("%s: PTY: %v without data, %d gaps; %s: %s; %s: %s", step, silent, gaps, there.way, there, back.way, back)
 		for _, f := range []*numbers{there, back} {
 			if f.doubled+f.reordered != 0 {
@@ -89,7 +89,7 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 
 		for i, way := range ways {
 			var cost zigbeeCost
-			cost.add(bed.story(i), from, until)
+			cost.add(fixture.timeline(i), from, until)
 			t.Logf("%s: %v:\n%s\n%v", step, way, zigbeeColumns, cost)
 			if cost.doubled > 0 {
 				t.Errorf("%s: %v: %d duplicates, want none", step, way, cost.doubled)

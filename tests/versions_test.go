@@ -36,7 +36,7 @@ func TestVersions(t *testing.T) {
 // current build.
 func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 	before, now := lab.ProgramOf(t, r.revision), lab.Program(t)
-	b := &belongingHosts{t: t, network: lab.NewNetwork(t, "third", "edge", "consumer"), dir: t.TempDir(), programs: programs}
+	b := &membershipFixture{t: t, network: lab.NewNetwork(t, "third", "edge", "consumer"), dir: t.TempDir(), programs: programs}
 	secret, device := lab.NewSecretBy(t, programs["third"]), lab.NewTTY(t)
 	third := b.start("third", secret, nil)
 	edge := b.start("edge", secret, lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
@@ -178,7 +178,7 @@ func testTerminalOverUpdate(t *testing.T, before, now string) {
 func TestOutdatedMember(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "third", "shed", "attic")
-	b := &belongingHosts{t: t, network: network, dir: t.TempDir(), programs: map[string]string{
+	b := &membershipFixture{t: t, network: network, dir: t.TempDir(), programs: map[string]string{
 		"shed": lab.ProgramOf(t, firstRelease), "attic": lab.ProgramOf(t, release010),
 	}}
 	secret := lab.NewSecret(t)

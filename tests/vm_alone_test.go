@@ -21,9 +21,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// crowd is a VM with ports that are hard to tell apart or that the agent must not use, and a consumer on the test
+// portSelectionFixture is a VM with ports that are hard to tell apart or that the agent must not use, and a consumer on the test
 // host.
-type crowd struct {
+type portSelectionFixture struct {
 	consumer *lab.Agent
 	v        *vm.VM
 	edge     *guestAgent
@@ -47,7 +47,7 @@ func TestPortSelection(t *testing.T) {
 	consumer, join := startConsumer(t, secret)
 	files := guestFiles(t, secret)
 	maps.Copy(files, portTest(t))
-	c := &crowd{consumer: consumer, held: map[string]*heldPort{}, board: usbip.New(usbip.Config{Serial: "BOARD"})}
+	c := &portSelectionFixture{consumer: consumer, held: map[string]*heldPort{}, board: usbip.New(usbip.Config{Serial: "BOARD"})}
 	c.v = vm.Start(t, vm.Config{
 		Name: "bench", Files: files, NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Udev: true, Disk: vm.NewDisk(t),
 		Sticks: []vm.Stick{{ID: "left", Port: "1"}, {ID: "right", Port: "2"}},
@@ -77,7 +77,7 @@ func TestPortSelection(t *testing.T) {
 }
 
 // hold plugs in a device, and starts a process that locks it.
-func (c *crowd) hold(t *testing.T, how, tty string) *heldPort {
+func (c *portSelectionFixture) hold(t *testing.T, how, tty string) *heldPort {
 	t.Helper()
 	h := &heldPort{chip: usbip.New(usbip.Config{Serial: how})}
 	c.v.PlugUSB(h.chip)
@@ -94,7 +94,7 @@ func (c *crowd) hold(t *testing.T, how, tty string) *heldPort {
 }
 
 // leftAlone checks that the consumer sees why the system console and a port without hardware are skipped.
-func (c *crowd) leftAlone(t *testing.T) {
+func (c *portSelectionFixture) leftAlone(t *testing.T) {
 	for name, why := range map[string]string{"console": "skipped: console", "phantom": "skipped: no hardware"} {
 		waitDeviceState(t, c.consumer.Client(), name, client.DeviceFault)
 		if d, err := deviceOf(t, c.consumer.Client(), name); err != nil || d.Detail != why {
@@ -105,7 +105,7 @@ func (c *crowd) leftAlone(t *testing.T) {
 
 // heldByOthers checks ports that another process has locked. The agent must name that process and not touch the
 // port. Once the lock is released, it must open the port only on request.
-func (c *crowd) heldByOthers(t *testing.T) {
+func (c *portSelectionFixture) heldByOthers(t *testing.T) {
 	for how, h := range c.held {
 		waitDeviceState(t, c.consumer.Client(), how, client.DeviceInUse)
 		if d, err := deviceOf(t, c.consumer.Client(), how); err != nil || !strings.Contains(d.Detail, "is in use by port.test (pid ") {
@@ -141,7 +141,7 @@ func (c *crowd) heldByOthers(t *testing.T) {
 
 // twins checks that identical sticks are named by USB port, regardless of the order in which the kernel finds
 // them.
-func (c *crowd) twins(t *testing.T) {
+func (c *portSelectionFixture) twins(t *testing.T) {
 	sticks := map[string]string{"twin": "left", "twin-2": "right"}
 	apps := map[string]lab.End{}
 	for name := range sticks {
@@ -181,7 +181,7 @@ func (c *crowd) twins(t *testing.T) {
 
 // softReset replugs the board so that it gets a different tty. The session must continue, and data written in the
 // meantime must arrive exactly once.
-func (c *crowd) softReset(t *testing.T) {
+func (c *portSelectionFixture) softReset(t *testing.T) {
 	waitDeviceState(t, c.consumer.Client(), "board", client.DeviceAvailable)
 	link := filepath.Join(c.consumer.Dir, "board")
 	c.consumer.MustRun("attach", "board", "--pty", link)

@@ -35,7 +35,7 @@ const guestKeeper = "SERIALSPAN_KEEPER=/run/keeper.sock"
 // the VM is emulated, and avrdude and stm32flash have short timeouts.
 func TestProgramsOnUSB(t *testing.T) {
 	secret := lab.NewSecret(t)
-	owner := startSceneOwner(t, secret)
+	owner := startProgramOwner(t, secret)
 	join := lab.Settings{"join": []string{"127.0.0.1:" + owner.port}}
 	furnace := lab.NewTTY(t)
 	cellar := lab.StartAgent(t, nil, "cellar", secret, lab.Settings{"mesh": lab.Settings{"listen": "127.0.0.1:0"}, "cluster": join, "devices": lab.Settings{
@@ -48,12 +48,12 @@ func TestProgramsOnUSB(t *testing.T) {
 	g := startUSBGuest(t, secret, "10.0.2.2:"+owner.port, strings.Replace(status.Listen, "127.0.0.1", "10.0.2.2", 1))
 
 	t.Run("programs", func(t *testing.T) {
-		playScenes(t, owner, wayUSB, func(t *testing.T, device string) sceneRunner {
+		runProgramCases(t, owner, wayUSB, func(t *testing.T, device string) programRunner {
 			link := g.attach(t, device)
 			return func(args ...string) (string, error) {
 				args = slices.Clone(args)
 				args[slices.Index(args, "{}")] = link
-				p := g.Spawn(append([]string{"timeout", fmt.Sprint(sceneTime.Seconds())}, args...)...)
+				p := g.Spawn(append([]string{"timeout", fmt.Sprint(programTimeout.Seconds())}, args...)...)
 				_, err := p.Wait()
 				stdout, stderr := p.Output()
 				return stdout + stderr, err
@@ -92,7 +92,7 @@ func startUSBGuest(t *testing.T, secret string, join ...string) *usbGuest {
 
 func startGuestKeeper(t *testing.T, v *vm.VM) {
 	v.Spawn("env", guestKeeper, "serialspan", "keep")
-	wait.Within(t, "the keeper", sceneTime, func() error {
+	wait.Within(t, "the keeper", programTimeout, func() error {
 		_, err := v.Run("test", "-S", "/run/keeper.sock")
 		return err
 	})
@@ -132,7 +132,7 @@ func (g *usbGuest) startAgent() {
 // attach creates a virtual stick for a device, and returns its link.
 func (g *usbGuest) attach(t *testing.T, device string) string {
 	t.Helper()
-	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, g.agent.Client, device, client.DeviceAvailable))
+	wait.Within(t, "the device to be available", programTimeout, checkDeviceState(t, g.agent.Client, device, client.DeviceAvailable))
 	a, err := g.agent.Client.Attach(t.Context(), client.AttachmentSpec{Device: device, USB: client.File{Link: client.UsualLink}})
 	if err != nil {
 		t.Fatal(err)
@@ -158,7 +158,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	adapter := usbip.New(usbip.Config{Kind: usbip.FT232B, Manufacturer: "FTDI", Serial: "A1"})
 	adapter.SetModem(line.DSR)
 	defer g.PlugUSB(adapter)()
-	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable))
+	wait.Within(t, "the device to be available", programTimeout, checkDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable))
 	command := func(args ...string) string {
 		return g.MustRun(append([]string{"serialspan"}, args...)...)
 	}
@@ -173,7 +173,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	if have := g.MustRun("stty", "-F", "/tmp/tty", "-a"); !regexp.MustCompile(`(?s)speed 4800 .*\sparenb -parodd -cmspar cs7 .* -echo `).MatchString(have) {
 		t.Errorf("want a new tty to have 4800e71 and no echo, got:\n%s", have)
 	}
-	wait.Within(t, "that open and close to reach the adapter", sceneTime, func() error { // the registry may not show the open yet
+	wait.Within(t, "that open and close to reach the adapter", programTimeout, func() error { // the registry may not show the open yet
 		since := adapter.History()[attached:]
 		if !slices.ContainsFunc(since, func(c usbip.Change) bool { return c.Modem == line.DTR }) || since[len(since)-1].Modem != 0 {
 			return fmt.Errorf("it has seen %+v", since)
@@ -181,7 +181,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 		return nil
 	})
 
-	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable))
+	wait.Within(t, "the device to be available", programTimeout, checkDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable))
 	before := len(adapter.History())
 	g.MustRun("stty", "-F", "/tmp/tty")
 	wait.For(t, "an open and a close to move DTR, and not the fixed RTS", func() error {
@@ -195,8 +195,8 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 		return nil
 	})
 
-	program := g.Spawn("timeout", "180", scenePython, "-c", ttyScript, "/tmp/tty")
-	_ = adapter.SetDeadline(time.Now().Add(sceneTime))
+	program := g.Spawn("timeout", "180", systemPython, "-c", ttyScript, "/tmp/tty")
+	_ = adapter.SetDeadline(time.Now().Add(programTimeout))
 	for i, want := range []string{"300o72", "3000000n81/rtscts", "250000n81/rtscts"} {
 		if _, err := adapter.Read(make([]byte, 1)); err != nil || adapter.State().Line.String() != want {
 			t.Errorf("step %d: the adapter has %v, want %s; %v", i, adapter.State().Line, want, err)
@@ -205,7 +205,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	}
 
 	inputs := line.DSR
-	wait.Within(t, "TIOCMIWAIT to end", sceneTime, func() error {
+	wait.Within(t, "TIOCMIWAIT to end", programTimeout, func() error {
 		if inputs ^= line.CTS; program.Running() {
 			adapter.SetModem(inputs)
 			return errors.New("the program waits")
@@ -242,7 +242,7 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 		return client.Attachment{}, fmt.Errorf("attachments are %+v, %v", all, err)
 	}
 	await := func(state client.AttachmentState) {
-		wait.Within(t, "the attachment to be "+string(state), sceneTime, func() error {
+		wait.Within(t, "the attachment to be "+string(state), programTimeout, func() error {
 			a, err := status()
 			if _, missing := g.Run("test", "-c", link); err == nil && (missing != nil || a.State != state) {
 				err = fmt.Errorf("attachment = %+v; check of its tty: %v", a, missing)
@@ -257,7 +257,7 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 
 	parts := int(length / tick)
 	stream, released, errs := lab.NewStream("the echo", seed, parts*perTick), make(chan struct{}, parts), make([]error, 2)
-	_ = device.SetDeadline(time.Now().Add(length + sceneTime))
+	_ = device.SetDeadline(time.Now().Add(length + programTimeout))
 	var running sync.WaitGroup
 	running.Go(func() { errs[0] = stream.Send(device, parts, released) })
 	running.Go(func() { errs[1] = stream.Receive(device) })

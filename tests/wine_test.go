@@ -48,7 +48,7 @@ func TestWindows(t *testing.T) {
 	w.wine = lab.StartWine(t, w.network.Host("desk"), w.meter)
 	w.linux = lab.StartAgent(t, w.network.Host("linux"), "linux", w.secret, lab.Settings{"devices": lab.Device("esp", w.esp.Path)})
 
-	for _, scene := range []struct {
+	for _, scenario := range []struct {
 		name string
 		play func(*testing.T)
 	}{
@@ -56,7 +56,7 @@ func TestWindows(t *testing.T) {
 		{"console", w.console}, {"gateway", w.gateway}, {"Modbus", w.modbus}, {"commands", w.commands}, {"LAN", w.lan}, {"service", w.service},
 		{"demo", func(t *testing.T) { w.says(t, "demo --once", demoByTCP) }},
 	} {
-		if !t.Run(scene.name, scene.play) && scene.name == "join" {
+		if !t.Run(scenario.name, scenario.play) && scenario.name == "join" {
 			return
 		}
 	}

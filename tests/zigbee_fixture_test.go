@@ -55,12 +55,12 @@ const (
 	hostExited   zigbeestick.What = "exited"
 )
 
-// zigbeeBed runs simulated sticks on the host "edge", and zigbee-herdsman on the host "server". It sends one
+// zigbeeFixture runs simulated sticks on the host "edge", and zigbee-herdsman on the host "server". It sends one
 // command per second on each route.
 //
 //	host.cjs ─ PTY or TCP ─ agent server ═══ agent edge ─ PTY ─ zigbeestick
 //	host.cjs ───────────────── TCP ───────── ser2net ──── PTY ─ zigbeestick
-type zigbeeBed struct {
+type zigbeeFixture struct {
 	network         *lab.Network
 	owner, consumer *lab.Agent
 	ways            []zigbeeWay
@@ -74,11 +74,11 @@ type zigbeeBed struct {
 	paused   bool // suspends commands on routes without the assist
 }
 
-// newZigbeeBed starts the sticks, the agents and zigbee-herdsman, and waits until a command has succeeded on each
+// newZigbeeFixture starts the sticks, the agents and zigbee-herdsman, and waits until a command has succeeded on each
 // route. owner and consumer are the agents' binaries, and rules are extra device rules for the owner.
-func newZigbeeBed(t *testing.T, owner, consumer string, ways []zigbeeWay, rules ...lab.Settings) *zigbeeBed {
+func newZigbeeFixture(t *testing.T, owner, consumer string, ways []zigbeeWay, rules ...lab.Settings) *zigbeeFixture {
 	t.Helper()
-	b := &zigbeeBed{network: lab.NewNetwork(t, "edge", "server"), ways: ways, host: make([][]zigbeestick.Event, len(ways))}
+	b := &zigbeeFixture{network: lab.NewNetwork(t, "edge", "server"), ways: ways, host: make([][]zigbeestick.Event, len(ways))}
 	edge, server, links := b.network.Host("edge"), b.network.Host("server"), t.TempDir()
 
 	var attachments []lab.Settings
@@ -124,7 +124,7 @@ func newZigbeeBed(t *testing.T, owner, consumer string, ways []zigbeeWay, rules 
 }
 
 // plug starts a route's stick, and returns the path of its tty.
-func (b *zigbeeBed) plug(t *testing.T, way zigbeeWay) string {
+func (b *zigbeeFixture) plug(t *testing.T, way zigbeeWay) string {
 	stick, tty := zigbeestick.New(way.chip), lab.NewTTY(t)
 	stick.SetRate(way.rate)
 	b.sticks = append(b.sticks, stick)
@@ -143,7 +143,7 @@ func (b *zigbeeBed) plug(t *testing.T, way zigbeeWay) string {
 	return tty.Path
 }
 
-func (b *zigbeeBed) startHost(t *testing.T, ports []string) {
+func (b *zigbeeFixture) startHost(t *testing.T, ports []string) {
 	t.Helper()
 	cmd := node(t.Context(), b.network.Host("server"), zigbeeModules(t), "zigbee/host.cjs", ports...)
 	var stderr lab.Buffer
@@ -158,7 +158,7 @@ func (b *zigbeeBed) startHost(t *testing.T, ports []string) {
 	var running sync.WaitGroup
 	running.Go(func() {
 		for lines := bufio.NewScanner(output); lines.Scan(); {
-			b.hear(t, lines.Text())
+			b.recordLine(t, lines.Text())
 		}
 		if err := cmd.Wait(); t.Context().Err() == nil {
 			t.Errorf("host.cjs has ended: %v", err)
@@ -180,8 +180,8 @@ func (b *zigbeeBed) startHost(t *testing.T, ports []string) {
 	})
 }
 
-// hear parses and records a line of host.cjs's output.
-func (b *zigbeeBed) hear(t *testing.T, line string) {
+// recordLine parses and records a line of host.cjs's output.
+func (b *zigbeeFixture) recordLine(t *testing.T, line string) {
 	var i int
 	var e zigbeestick.Event
 	if _, err := fmt.Sscan(line, &i, &e.What, &e.N, &e.At); err != nil {
@@ -197,7 +197,7 @@ func (b *zigbeeBed) hear(t *testing.T, line string) {
 }
 
 // ask sends the next command on each route.
-func (b *zigbeeBed) ask() {
+func (b *zigbeeFixture) ask() {
 	b.mu.Lock()
 	b.commands++
 	var lines []byte
@@ -211,26 +211,26 @@ func (b *zigbeeBed) ask() {
 	_, _ = b.input.Write(lines) // startHost reports it if host.cjs has exited
 }
 
-func (b *zigbeeBed) setPaused(paused bool) {
+func (b *zigbeeFixture) setPaused(paused bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.paused = paused
 }
 
-// story returns the events recorded on route i.
-func (b *zigbeeBed) story(i int) zigbeeStory {
+// timeline returns the events recorded on route i.
+func (b *zigbeeFixture) timeline(i int) zigbeeTimeline {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return newZigbeeStory(slices.Concat(b.host[i], b.sticks[i].Events()))
+	return newZigbeeTimeline(slices.Concat(b.host[i], b.sticks[i].Events()))
 }
 
 // await waits until a condition holds on each route.
-func (b *zigbeeBed) await(t *testing.T, what string, holds func(i int, s zigbeeStory) bool) {
+func (b *zigbeeFixture) await(t *testing.T, what string, holds func(i int, s zigbeeTimeline) bool) {
 	t.Helper()
 	next := 0
 	wait.For(t, what, wait.Every(250*time.Millisecond, func() error {
 		for ; next < len(b.ways); next++ {
-			if !holds(next, b.story(next)) {
+			if !holds(next, b.timeline(next)) {
 				return fmt.Errorf("still waiting on route %q", b.ways[next])
 			}
 		}
@@ -240,12 +240,12 @@ func (b *zigbeeBed) await(t *testing.T, what string, holds func(i int, s zigbeeS
 
 // settle waits until each route has carried a new command and a new report, and returns that time. It then waits
 // another round, so that the outcome of all earlier traffic is known.
-func (b *zigbeeBed) settle(t *testing.T) time.Duration {
+func (b *zigbeeFixture) settle(t *testing.T) time.Duration {
 	t.Helper()
 	var since time.Duration
 	for range 2 {
 		since = zigbeestick.Now()
-		b.await(t, "a new command and a new report", func(i int, s zigbeeStory) bool {
+		b.await(t, "a new command and a new report", func(i int, s zigbeeTimeline) bool {
 			return s.hasSince(hostAsked, hostAnswered, since) && !s.hasOpenCommand(since) &&
 				(b.ways[i].rate == 0 || s.hasSince(zigbeestick.Reported, hostReport, since))
 		})
@@ -255,10 +255,10 @@ func (b *zigbeeBed) settle(t *testing.T) time.Duration {
 
 // cut breaks the network and immediately sends a command. It first waits until the quiet routes without the assist
 // are idle, because a frame in flight would make the stick time out, and the result would depend on chance.
-func (b *zigbeeBed) cut(t *testing.T, length time.Duration) {
+func (b *zigbeeFixture) cut(t *testing.T, length time.Duration) {
 	t.Helper()
 	b.setPaused(true)
-	b.await(t, "the quiet ways to rest", func(i int, s zigbeeStory) bool {
+	b.await(t, "the quiet ways to rest", func(i int, s zigbeeTimeline) bool {
 		return b.ways[i].assist || b.ways[i].rate > 0 || !s.hasOpenCommand(zigbeestick.Now()) && b.sticks[i].IsIdle()
 	})
 	mend := b.network.Cut(t, b.network.Host("edge"), lab.Drop)

@@ -14,14 +14,14 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// zigbeeScene is a fault that is applied to several routes at once.
-type zigbeeScene struct {
+// zigbeeScenario is a fault that is applied to several routes at once.
+type zigbeeScenario struct {
 	name            string
 	ways            []zigbeeWay
 	times           int
 	owner, consumer string        // Git revisions; empty means the current build
 	cut             time.Duration // duration of each network cut
-	disturb         func(t *testing.T, b *zigbeeBed)
+	disturb         func(t *testing.T, b *zigbeeFixture)
 	// harmless forbids resets, restarts and lost reports on SerialSpan's routes, even if ser2net has them.
 	harmless bool
 	// fatal is a control: a Silicon Labs stick that sends reports through ser2net must need a reset.
@@ -41,26 +41,26 @@ func TestZigbee(t *testing.T) {
 	lab.NeedTools(t, "node", "npm", "nft", "ser2net")
 	zigbeeModules(t)
 	const silabs, ti = zigbeestick.SiliconLabs, zigbeestick.TI
-	scenes := []zigbeeScene{
+	scenarios := []zigbeeScenario{
 		zigbeeCut(3, 1, zigbeeWays(silabs, 0, "ser2net", "pty")),
 		zigbeeCut(20, 1, zigbeeWays(silabs, 5, "ser2net", "pty+", "tcp+"), zigbeeWays(silabs, 0, "pty+"), zigbeeWays(ti, 5, "ser2net", "pty")),
 	}
 	if seeds.IsFresh(t) {
-		scenes = zigbeeTable()
+		scenarios = zigbeeTable()
 	}
 
-	tables := make([]string, len(scenes))
+	tables := make([]string, len(scenarios))
 	var starting, playing sync.WaitGroup
-	starting.Add(len(scenes))
-	for i, scene := range scenes {
+	starting.Add(len(scenarios))
+	for i, scenario := range scenarios {
 		playing.Go(func() { // t.Parallel would limit how many run at once
 			started := sync.OnceFunc(starting.Done)
 			defer started()
-			t.Run(scene.name, func(t *testing.T) {
-				bed := newZigbeeBed(t, zigbeeProgram(t, scene.owner), zigbeeProgram(t, scene.consumer), scene.ways)
+			t.Run(scenario.name, func(t *testing.T) {
+				fixture := newZigbeeFixture(t, zigbeeProgram(t, scenario.owner), zigbeeProgram(t, scenario.consumer), scenario.ways)
 				started()
 				starting.Wait() // startup is CPU-heavy, and would prolong the other subtests' outages
-				tables[i] = scene.play(t, bed)
+				tables[i] = scenario.play(t, fixture)
 			})
 		})
 	}
@@ -77,19 +77,19 @@ func zigbeeWays(chip zigbeestick.Chip, rate int, vias ...string) (ways []zigbeeW
 	return ways
 }
 
-func zigbeeCut(seconds, times int, ways ...[]zigbeeWay) zigbeeScene {
+func zigbeeCut(seconds, times int, ways ...[]zigbeeWay) zigbeeScenario {
 	length := time.Duration(seconds) * time.Second
-	return zigbeeScene{
+	return zigbeeScenario{
 		name: fmt.Sprintf("cut of %d s", seconds), cut: length, ways: slices.Concat(ways...), times: times, harmless: seconds <= 3, fatal: seconds >= 20,
-		disturb: func(t *testing.T, b *zigbeeBed) { b.cut(t, length) },
+		disturb: func(t *testing.T, b *zigbeeFixture) { b.cut(t, length) },
 	}
 }
 
-func zigbeeTable() (scenes []zigbeeScene) {
+func zigbeeTable() (scenarios []zigbeeScenario) {
 	const silabs, ti, times = zigbeestick.SiliconLabs, zigbeestick.TI, 3
 	plain, all := []string{"ser2net", "pty", "tcp"}, []string{"ser2net", "pty", "tcp", "pty+", "tcp+"}
 	for _, seconds := range []int{3, 8, 12, 20, 45} {
-		scenes = append(scenes, zigbeeCut(seconds, times,
+		scenarios = append(scenarios, zigbeeCut(seconds, times,
 			zigbeeWays(silabs, 0, all...), zigbeeWays(silabs, 5, all...), zigbeeWays(ti, 0, plain...), zigbeeWays(ti, 5, plain...)))
 	}
 
@@ -101,22 +101,22 @@ func zigbeeTable() (scenes []zigbeeScene) {
 	oldHold.name, oldHold.consumer = oldHold.name+", consumer of 0.2.0", release020
 
 	kept := zigbeeWays(silabs, 5, "pty", "pty+") // PTYs only, because a TCP connection closes when its agent exits
-	return append(scenes, oldOwner, oldConsumer, oldHold,
-		zigbeeScene{name: "25 reports a second, 200 ms, 5 % loss", ways: zigbeeWays(silabs, 5, all...), times: 1, disturb: zigbeeBadLine},
-		zigbeeScene{name: "restart of the owner", ways: zigbeeWays(silabs, 5, all[1:]...), times: 10, harmless: true,
-			disturb: func(_ *testing.T, b *zigbeeBed) { b.owner.Restart() }},
-		zigbeeScene{name: "restart of the consumer", ways: kept, times: 10, harmless: true,
-			disturb: func(_ *testing.T, b *zigbeeBed) { b.consumer.Restart() }},
-		zigbeeScene{name: "crash of the owner", ways: kept, times: times, crash: true,
-			disturb: func(_ *testing.T, b *zigbeeBed) { b.owner.KillAndRestart() }},
-		zigbeeScene{name: "crash of the consumer", ways: kept, times: times, crash: true,
-			disturb: func(_ *testing.T, b *zigbeeBed) { b.consumer.KillAndRestart() }},
+	return append(scenarios, oldOwner, oldConsumer, oldHold,
+		zigbeeScenario{name: "25 reports a second, 200 ms, 5 % loss", ways: zigbeeWays(silabs, 5, all...), times: 1, disturb: zigbeeBadLine},
+		zigbeeScenario{name: "restart of the owner", ways: zigbeeWays(silabs, 5, all[1:]...), times: 10, harmless: true,
+			disturb: func(_ *testing.T, b *zigbeeFixture) { b.owner.Restart() }},
+		zigbeeScenario{name: "restart of the consumer", ways: kept, times: 10, harmless: true,
+			disturb: func(_ *testing.T, b *zigbeeFixture) { b.consumer.Restart() }},
+		zigbeeScenario{name: "crash of the owner", ways: kept, times: times, crash: true,
+			disturb: func(_ *testing.T, b *zigbeeFixture) { b.owner.KillAndRestart() }},
+		zigbeeScenario{name: "crash of the consumer", ways: kept, times: times, crash: true,
+			disturb: func(_ *testing.T, b *zigbeeFixture) { b.consumer.KillAndRestart() }},
 	)
 }
 
 // zigbeeBadLine sends 25 reports per second for a minute, over a link with a 200 ms round trip and 5% loss in each
 // direction.
-func zigbeeBadLine(t *testing.T, b *zigbeeBed) {
+func zigbeeBadLine(t *testing.T, b *zigbeeFixture) {
 	b.network.Delay(t, b.network.Host("edge"), 200*time.Millisecond)
 	lost, end := b.network.Lose(t, 39) // a delayed packet passes the router twice
 	for _, stick := range b.sticks {
@@ -141,7 +141,7 @@ func zigbeeProgram(t *testing.T, revision string) string {
 }
 
 // play runs the scenario, checks each route, and returns its rows for the results table.
-func (s zigbeeScene) play(t *testing.T, b *zigbeeBed) (rows string) {
+func (s zigbeeScenario) play(t *testing.T, b *zigbeeFixture) (rows string) {
 	costs := make([]zigbeeCost, len(s.ways))
 	from, until := zigbeestick.Now(), time.Duration(0)
 	for range s.times {
@@ -151,7 +151,7 @@ func (s zigbeeScene) play(t *testing.T, b *zigbeeBed) (rows string) {
 	}
 
 	for i := range costs {
-		costs[i].add(b.story(i), from, until)
+		costs[i].add(b.timeline(i), from, until)
 	}
 	for i, way := range s.ways {
 		rows += fmt.Sprintf("| %s, %d × | %v | %v\n", s.name, s.times, way, costs[i])
@@ -164,7 +164,7 @@ func (s zigbeeScene) play(t *testing.T, b *zigbeeBed) (rows string) {
 }
 
 // judge returns why a route's result is unacceptable, or "" if it is acceptable.
-func (s zigbeeScene) judge(way zigbeeWay, c zigbeeCost, ser2netSurvives bool) string {
+func (s zigbeeScenario) judge(way zigbeeWay, c zigbeeCost, ser2netSurvives bool) string {
 	_, limit := way.profile()
 	switch {
 	case c.commands == 0 || way.rate > 0 && c.reports == 0:

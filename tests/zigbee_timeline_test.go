@@ -10,11 +10,11 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/zigbeestick"
 )
 
-// zigbeeStory holds the times of the events on one route, keyed by kind and sequence number.
-type zigbeeStory map[zigbeestick.What]map[int][]time.Duration
+// zigbeeTimeline holds the times of the events on one route, keyed by kind and sequence number.
+type zigbeeTimeline map[zigbeestick.What]map[int][]time.Duration
 
-func newZigbeeStory(events []zigbeestick.Event) zigbeeStory {
-	s := zigbeeStory{}
+func newZigbeeTimeline(events []zigbeestick.Event) zigbeeTimeline {
+	s := zigbeeTimeline{}
 	for _, e := range events {
 		if s[e.What] == nil {
 			s[e.What] = map[int][]time.Duration{}
@@ -25,7 +25,7 @@ func newZigbeeStory(events []zigbeestick.Event) zigbeeStory {
 }
 
 // begun returns the sequence numbers of the events of one kind in the interval [from, until).
-func (s zigbeeStory) begun(what zigbeestick.What, from, until time.Duration) (numbers []int) {
+func (s zigbeeTimeline) begun(what zigbeestick.What, from, until time.Duration) (numbers []int) {
 	for n, times := range s[what] {
 		for _, at := range times {
 			if from <= at && at < until {
@@ -37,7 +37,7 @@ func (s zigbeeStory) begun(what zigbeestick.What, from, until time.Duration) (nu
 }
 
 // hasSince reports whether a beginning event since the given time has a matching end event.
-func (s zigbeeStory) hasSince(beginning, end zigbeestick.What, since time.Duration) bool {
+func (s zigbeeTimeline) hasSince(beginning, end zigbeestick.What, since time.Duration) bool {
 	for _, n := range s.begun(beginning, since, math.MaxInt64) {
 		if s[end][n] != nil {
 			return true
@@ -47,7 +47,7 @@ func (s zigbeeStory) hasSince(beginning, end zigbeestick.What, since time.Durati
 }
 
 // hasOpenCommand reports whether a command issued before the given time is still pending.
-func (s zigbeeStory) hasOpenCommand(before time.Duration) bool {
+func (s zigbeeTimeline) hasOpenCommand(before time.Duration) bool {
 	for _, n := range s.begun(hostAsked, 0, before) {
 		if s[hostAnswered][n] == nil && s[hostFailed][n] == nil {
 			return true
@@ -64,11 +64,11 @@ type zigbeeCost struct {
 	doubled          int             // duplicated reports and commands
 	late             []time.Duration // ages of commands executed after the host had reported them as failed
 	oldest           time.Duration   // highest age of an executed command, measured from the host's write
-	oldestWish       time.Duration   // like oldest, but including time in the host's queue
+	oldestWithQueue  time.Duration   // like oldest, but including time in the host's queue
 }
 
 // add counts the events that began in the interval [from, until).
-func (c *zigbeeCost) add(s zigbeeStory, from, until time.Duration) {
+func (c *zigbeeCost) add(s zigbeeTimeline, from, until time.Duration) {
 	c.resets += len(s.begun(zigbeestick.Reset, from, until))
 	c.restarts += len(s.begun(hostExited, from, until))
 
@@ -88,7 +88,7 @@ func (c *zigbeeCost) add(s zigbeeStory, from, until time.Duration) {
 		c.doubled += max(len(unlocked)-1, 0)
 		for _, at := range unlocked {
 			age := at - s[hostWritten][n][0]
-			c.oldest, c.oldestWish = max(c.oldest, age), max(c.oldestWish, at-s[hostAsked][n][0])
+			c.oldest, c.oldestWithQueue = max(c.oldest, age), max(c.oldestWithQueue, at-s[hostAsked][n][0])
 			if failed != nil && failed[0] < at {
 				c.late = append(c.late, age)
 			}
@@ -107,7 +107,7 @@ func (c zigbeeCost) String() string {
 		late = fmt.Sprintf("%d, %.1f to %.1f s old", len(c.late), slices.Min(c.late).Seconds(), slices.Max(c.late).Seconds())
 	}
 	return fmt.Sprintf("%d | %d | %d of %d | %d of %d | %s | %.1f s | %.1f s |",
-		c.resets, c.restarts, c.lost, c.reports, c.failed, c.commands, late, c.oldest.Seconds(), c.oldestWish.Seconds())
+		c.resets, c.restarts, c.lost, c.reports, c.failed, c.commands, late, c.oldest.Seconds(), c.oldestWithQueue.Seconds())
 }
 
 // TestZigbeeCost checks that zigbeeCost.add detects each kind of failure.
@@ -130,7 +130,7 @@ func TestZigbeeCost(t *testing.T) {
 	note(12, 2, zigbeestick.Unlocked)
 
 	var c zigbeeCost
-	c.add(newZigbeeStory(events), time.Second, 10*time.Second)
+	c.add(newZigbeeTimeline(events), time.Second, 10*time.Second)
 	if want := "1 | 1 | 1 of 2 | 2 of 2 | 1, 9.0 to 9.0 s old | 9.0 s | 10.0 s |"; c.String() != want || c.doubled != 1 {
 		t.Errorf("cost = %v with %d duplicates, want %s with 1", c, c.doubled, want)
 	}
