@@ -156,6 +156,7 @@ func decode(wire []byte) (*message, error) {
 	if len(wire) < 1+ed25519.SignatureSize {
 		return nil, fmt.Errorf("%w: %d bytes", ErrMessage, len(wire))
 	}
+
 	m := &message{kind: messageKind(wire[0])}
 	encoded := wire[1 : len(wire)-ed25519.SignatureSize]
 	var err error
@@ -175,6 +176,7 @@ func decode(wire []byte) (*message, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrMessage, err)
 	}
+
 	m.wire = bytes.Clone(wire)
 	m.hash = sha256.Sum256(wire)
 	return m, nil
@@ -213,6 +215,7 @@ func (m *message) decodeList(encoded []byte) error {
 	if err := m.setOwner(b.Key, b.Epoch, b.Sequence); err != nil {
 		return err
 	}
+
 	m.listed = make(map[string]Version, len(b.Names))
 	for i, item := range b.Names {
 		v := Version{item.Epoch, item.Sequence}
@@ -226,6 +229,7 @@ func (m *message) decodeList(encoded []byte) error {
 		}
 		m.listed[item.Name] = v
 	}
+
 	for _, s := range b.Standby {
 		// Skip an invalid item, but keep the list. Older members keep a list whatever this field
 		// contains, so if this member refused the list, the registries would never become equal.

@@ -152,6 +152,7 @@ func (d Device) check() error {
 	if err := naming.Check(d.Name); err != nil {
 		return err
 	}
+
 	for _, f := range []struct {
 		what, text string
 		limit      int
@@ -167,6 +168,7 @@ func (d Device) check() error {
 			return err
 		}
 	}
+
 	if len(d.Capabilities) > maxCapabilities {
 		return fmt.Errorf("%d capabilities, want at most %d", len(d.Capabilities), maxCapabilities)
 	}
@@ -175,6 +177,7 @@ func (d Device) check() error {
 			return err
 		}
 	}
+
 	if len(d.Labels) > maxLabels {
 		return fmt.Errorf("%d labels, want at most %d", len(d.Labels), maxLabels)
 	}

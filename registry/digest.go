@@ -101,6 +101,7 @@ func (r *Registry) Answer(digest []byte) (messages [][]byte, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("answer registry digest: %w", err)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, id := range slices.SortedFunc(maps.Keys(r.owners), identity.NodeID.Compare) {
@@ -108,6 +109,7 @@ func (r *Registry) Answer(digest []byte) (messages [][]byte, err error) {
 		if sum, ok := theirs[id]; o.isEmpty() || (ok && sum == o.digest()) {
 			continue
 		}
+
 		if o.list != nil {
 			messages = append(messages, o.list.wire)
 		}
@@ -129,6 +131,7 @@ func decodeDigest(digest []byte) (map[identity.NodeID][8]byte, error) {
 	if len(b.Rows)%rowLen != 0 || len(b.Rows) > (maxOwners+1)*rowLen {
 		return nil, fmt.Errorf("%w: digest with rows of %d bytes", ErrMessage, len(b.Rows))
 	}
+
 	theirs := make(map[identity.NodeID][8]byte, len(b.Rows)/rowLen)
 	var last []byte
 	for row := range slices.Chunk(b.Rows, rowLen) {

@@ -91,6 +91,7 @@ func (r *Registry) matching(query string) (matches []Status, err error) {
 	if len(matches) == 0 {
 		return nil, err
 	}
+
 	slices.SortFunc(matches, func(a, b Status) int {
 		return cmp.Or(cmp.Compare(a.Device.Name, b.Device.Name), a.Owner.Compare(b.Owner))
 	})
@@ -131,6 +132,7 @@ func (r *Registry) openAgain(query string, matches []Status, opened Opened) ([]S
 	if len(atKnownHost) == 0 && len(moved) > 1 {
 		return nil, r.ambiguousError(query, moved)
 	}
+
 	isPluggedIn := len(atKnownHost) == 1 && !atKnownHost[0].unplugged
 	switch {
 	case isPluggedIn && len(moved) == 1 && atKnownHost[0].Device.Hardware.IsSameStick(opened.Hardware):
@@ -248,6 +250,7 @@ func (r *Registry) uniqueQueries(matches []Status) (queries []string) {
 		}
 		return 1
 	})
+
 	for _, s := range matches[:min(len(matches), maxPlaces)] {
 		node := s.OwnerName
 		if node == "" || len(r.nodesNamed(node)) != 1 {

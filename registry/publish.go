@@ -49,6 +49,7 @@ func (r *Registry) SetEpoch(epoch uint64) ([]Message, error) {
 func (r *Registry) Publish(devices []Device) ([]Message, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	wanted := make([]Device, 0, len(devices))
 	seen := make(map[string]bool, len(devices))
 	var errs []error
@@ -79,9 +80,11 @@ func (r *Registry) Publish(devices []Device) ([]Message, error) {
 			errs = append(errs, fmt.Errorf("publish device %q: %w", d.Name, err))
 			continue
 		}
+
 		seen[d.Name] = true
 		wanted = append(wanted, d)
 	}
+
 	r.own.wanted = wanted
 	messages, err := r.publish()
 	return messages, errors.Join(append(errs, err)...)
@@ -95,6 +98,7 @@ func (r *Registry) publish() ([]Message, error) {
 		if bytes.Equal(plain, r.own.bodies[d.Name]) {
 			continue
 		}
+
 		v := r.nextVersion()
 		b.Key = r.cfg.Identity.Public()
 		b.Epoch = v.Epoch
@@ -106,6 +110,7 @@ func (r *Registry) publish() ([]Message, error) {
 		r.own.bodies[d.Name] = plain
 		messages = append(messages, Message{m.topic(), m.wire})
 	}
+
 	gone := false
 	for name := range r.own.bodies {
 		if !slices.ContainsFunc(r.own.wanted, func(d Device) bool { return d.Name == name }) {
@@ -113,6 +118,7 @@ func (r *Registry) publish() ([]Message, error) {
 			gone = true
 		}
 	}
+
 	if gone || !r.own.listPublished {
 		m, err := r.putOwnList()
 		if err != nil {

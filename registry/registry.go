@@ -138,6 +138,7 @@ func (r *Registry) Merge(wire []byte) (Merged, error) {
 		}
 		return Merged{}, err
 	}
+
 	result := Merged{Owner: m.owner, Topic: m.topic()}
 	// Most broadcasts arrive several times, and verifying a signature is slow. So first check whether
 	// the message is new.
@@ -147,6 +148,7 @@ func (r *Registry) Merge(wire []byte) (Merged, error) {
 	if err := m.verify(r.cfg.Cluster); err != nil {
 		return result, fmt.Errorf("merge registry message: %w", err)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.isNewLocked(m) {
@@ -156,10 +158,12 @@ func (r *Registry) Merge(wire []byte) (Merged, error) {
 		result.Outcome = Foreign
 		return result, nil
 	}
+
 	o, err := r.makeRoom(m)
 	if err != nil {
 		return result, fmt.Errorf("merge %s of %s: %w", m.topic(), m.owner.Short(), err)
 	}
+
 	result.Outcome = Changed
 	switch m.kind {
 	case kindEntry:
@@ -194,6 +198,7 @@ func (r *Registry) isNewLocked(m *message) bool {
 	if m.owner == r.self {
 		return m.version.Compare(r.own.version) > 0
 	}
+
 	o := r.owners[m.owner]
 	if o == nil {
 		return true
@@ -226,6 +231,7 @@ func (r *Registry) makeRoom(m *message) (*owner, error) {
 	if o != nil && adds && len(o.entries) >= maxOwnerEntries {
 		return nil, fmt.Errorf("%w: %d devices of one owner", ErrFull, len(o.entries))
 	}
+
 	full := func() bool {
 		hasNoRoomForOwner := o == nil && len(r.owners) >= maxOwners
 		hasNoRoomForEntry := adds && r.entries >= maxEntries
@@ -237,6 +243,7 @@ func (r *Registry) makeRoom(m *message) (*owner, error) {
 	if full() && m.owner != r.self { // this host's own devices are always accepted
 		return nil, fmt.Errorf("%w: %d owners, %d devices", ErrFull, len(r.owners), r.entries)
 	}
+
 	if o == nil {
 		o = &owner{entries: make(map[string]*storedEntry)}
 		r.owners[m.owner] = o
@@ -282,12 +289,14 @@ func (r *Registry) putEntry(o *owner, m *message) {
 	} else {
 		h.lastUsable = lastUsableAfter(previous, m)
 	}
+
 	for _, other := range o.entries { // share the map to save memory: most devices of a host have the same labels
 		if maps.Equal(other.device.Labels, m.device.Labels) {
 			m.device.Labels = other.device.Labels
 			break
 		}
 	}
+
 	o.entries[name] = h
 	if r.names[name] == nil {
 		r.names[name] = make(map[identity.NodeID]*storedEntry)

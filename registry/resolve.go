@@ -180,6 +180,7 @@ func (r *Registry) nodesNamed(node string) []identity.NodeID {
 		}
 		return len(node) >= shortest && strings.HasPrefix(id.String(), prefix)
 	}
+
 	var nodes []identity.NodeID
 	if is(r.self) {
 		nodes = append(nodes, r.self)
@@ -194,6 +195,7 @@ func (r *Registry) nodesNamed(node string) []identity.NodeID {
 			nodes = append(nodes, id)
 		}
 	}
+
 	slices.SortFunc(nodes, identity.NodeID.Compare)
 	return slices.Compact(nodes)
 }
@@ -218,11 +220,13 @@ func nearest(want string, names func(yield func(string) bool)) []string {
 		name     string
 		distance int
 	}
+
 	var guesses []guess
 	want = strings.ToLower(want)
 	if want == "" || len(want) > 2*maxName {
 		return nil
 	}
+
 	for name := range names {
 		lower := strings.ToLower(name)
 		d := naming.Distance(want, lower)
@@ -231,10 +235,12 @@ func nearest(want string, names func(yield func(string) bool)) []string {
 			guesses = append(guesses, guess{name, d})
 		}
 	}
+
 	slices.SortFunc(guesses, func(a, b guess) int {
 		return cmp.Or(cmp.Compare(a.distance, b.distance), cmp.Compare(a.name, b.name))
 	})
 	guesses = slices.Compact(guesses)
+
 	var out []string
 	for _, g := range guesses[:min(3, len(guesses))] {
 		out = append(out, g.name)
@@ -263,12 +269,14 @@ func (r *Registry) offlineError(query string, place Status) error {
 		}
 		return s.Device.IsSameStick(place.Device) && !NamesNodeID(query)
 	})
+
 	// Prefer hosts with the same name as the owner. A reinstalled host keeps its name, and a
 	// reinstallation is more likely than a moved stick.
 	isElsewhere := func(s Status) bool { return s.OwnerName != place.OwnerName }
 	if namesakes := slices.DeleteFunc(slices.Clone(others), isElsewhere); len(namesakes) > 0 || NamesNodeID(query) {
 		others = namesakes
 	}
+
 	slices.SortFunc(others, func(a, b Status) int { return strings.Compare(a.byNodeID(), b.byNodeID()) })
 	return &AwayError{Query: query, Device: place, Online: others[:min(len(others), maxPlaces)]}
 }
@@ -284,6 +292,7 @@ func (e *AwayError) offlineText() string {
 	if len(e.Online) == 0 {
 		return text + "; " + check
 	}
+
 	var online, steps []string
 	for _, s := range e.Online {
 		online = append(online, fmt.Sprintf("%s on host %s is online", s.Device.Name, nodeText(s.OwnerName, s.Owner)))
@@ -293,6 +302,7 @@ func (e *AwayError) offlineText() string {
 		}
 		steps = append(steps, step)
 	}
+
 	condition := check + ", or, only if you reinstalled it, or moved the stick"
 	if e.Online[0].OwnerName == e.Device.OwnerName {
 		text = fmt.Sprintf("device %q is away: its host %s is offline", e.Query, node)

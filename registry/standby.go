@@ -142,6 +142,7 @@ type StandbyHost struct {
 func (r *Registry) SetStandby(all []Standby) ([]Message, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	var kept []Standby
 	var errs []error
 	for _, s := range all {
@@ -153,11 +154,13 @@ func (r *Registry) SetStandby(all []Standby) ([]Message, error) {
 			kept = append(kept, s.clone())
 		}
 	}
+
 	isSame := bytes.Equal(encode(kept), encode(r.own.standby))
 	r.own.standby = kept
 	if isSame || !r.own.listPublished {
 		return nil, errors.Join(errs...)
 	}
+
 	m, err := r.putOwnList()
 	if err != nil {
 		return nil, fmt.Errorf("publish the gateways with standby: %w", err)

@@ -52,6 +52,7 @@ func (r *Registry) followTakeover(query string, matches []Status, opened Opened)
 	if trusts == nil {
 		return nil, false, nil
 	}
+
 	hosts := slices.DeleteFunc(slices.Clone(matches), func(s Status) bool {
 		isSameGateway := s.Standby != nil && s.Standby.Name == opened.Name && s.Standby.Address == address
 		isTrusted := s.Owner == opened.Owner || trusts.Has(s.Owner)
@@ -60,6 +61,7 @@ func (r *Registry) followTakeover(query string, matches []Status, opened Opened)
 	if len(hosts) == 0 {
 		return nil, false, nil
 	}
+
 	slices.SortFunc(hosts, compareHosts)
 	for _, s := range hosts {
 		switch {

@@ -83,17 +83,21 @@ func (a *Attacher) Run(ctx context.Context) error {
 		a.mu.Unlock()
 		return errors.New("run attacher: already running")
 	}
+
 	ctx, end := shutdownContext(ctx)
 	defer end()
 	a.newContext = func() (context.Context, context.CancelFunc) { return context.WithCancel(ctx) }
 	a.workers = &workers
+
 	a.system.cleanUp(a.attachments)
 	for _, id := range slices.Sorted(maps.Keys(a.attachments)) {
 		a.startLocked(a.attachments[id])
 	}
 	a.mu.Unlock()
+
 	a.first.Do(func() { close(a.started) })
 	<-ctx.Done()
+
 	a.mu.Lock()
 	a.newContext = nil
 	a.workers = nil
@@ -129,6 +133,7 @@ func (a *Attacher) Attach(s client.AttachmentSpec, by Requester) (use.Status, er
 	if err := a.system.check(s); err != nil {
 		return use.Status{}, err
 	}
+
 	a.mu.Lock()
 	if other := a.byPlace[s.Where()]; other != nil && !s.HasFreePort() {
 		a.mu.Unlock()
@@ -137,6 +142,7 @@ func (a *Attacher) Attach(s client.AttachmentSpec, by Requester) (use.Status, er
 		}
 		return use.Status{}, fmt.Errorf("attach %q at %s: %w: %s", s.Device, s.Where(), ErrPlaceTaken, other.ID)
 	}
+
 	id := a.freeID(s.Where())
 	t := a.newAttachment(id, s, by)
 	a.attachments[id] = t
@@ -147,9 +153,11 @@ func (a *Attacher) Attach(s client.AttachmentSpec, by Requester) (use.Status, er
 	}
 	stopped := t.stopped
 	a.mu.Unlock()
+
 	if !running {
 		return t.side.Status(), nil
 	}
+
 	select {
 	case <-t.Ready():
 	case <-stopped:

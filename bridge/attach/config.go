@@ -92,12 +92,14 @@ func (c Config) withDefaults() Config {
 	if c.Devpts == nil {
 		c.Devpts = func(string) string { return "" }
 	}
+
 	if c.Hold <= 0 {
 		c.Hold = session.DefaultHold
 	}
 	if c.Window <= 0 {
 		c.Window = session.DefaultWindow
 	}
+
 	if c.OnMemory == nil {
 		c.OnMemory = func(Memory) {}
 	}

@@ -77,10 +77,12 @@ func (s *system) link(spec client.AttachmentSpec, by Requester) pty.Link {
 // the number or path of an old one.
 func (s *system) cleanUp(all map[string]*attachment) {
 	s.usb.RemoveStale()
+
 	var stored []string
 	if s.config.Files != nil {
 		stored = s.config.Files.Names()
 	}
+
 	paths, names := map[string]bool{}, map[string]bool{}
 	for _, t := range all {
 		if !isTerminal(t.Spec) {
@@ -94,11 +96,13 @@ func (s *system) cleanUp(all map[string]*attachment) {
 			_ = s.link(t.Spec, t.requester).RemoveStale("")
 		}
 	}
+
 	for path, made := range s.memory.links() {
 		if !paths[path] {
 			s.removeLink(path, made)
 		}
 	}
+
 	for _, name := range stored {
 		if !names[name] && strings.HasPrefix(name, tty.Prefix) {
 			s.release(name)

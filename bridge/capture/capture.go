@@ -161,6 +161,7 @@ func decodePayload(k Kind, p []byte) (Event, error) {
 	if lacksPortState || hasWrongSize {
 		return Event{}, fmt.Errorf("decode record: %w: %v of %d bytes", ErrFormat, k, len(p))
 	}
+
 	switch k {
 	case FromDevice, ToDevice:
 		e.Data = p

@@ -36,6 +36,7 @@ func (c *Client) Attached(device string) (config use.Config, leave func()) {
 func (c *Client) useConfig(w *agentDialer) (config use.Config, leave func()) {
 	w.client = c
 	w.changes = make(chan struct{}, 1)
+
 	incidents := &incidentPoster{client: c}
 	config = use.Config{
 		Resolve: w.resolve, Look: c.lookup, Dial: w.dial, Report: incidents.add,
@@ -45,10 +46,12 @@ func (c *Client) useConfig(w *agentDialer) (config use.Config, leave func()) {
 		w.leave()
 		incidents.wait()
 	}
+
 	if c.sessions != nil {
 		config = *c.sessions
 		leave = func() {}
 	}
+
 	if config.Opened == nil {
 		config.Opened = func(string, use.Target) {}
 	}
@@ -158,6 +161,7 @@ func (w *agentDialer) sendRequest(ctx context.Context, query url.Values) (*pendi
 	if w.refused != nil {
 		w.refused.Close()
 	}
+
 	if w.keep {
 		query.Set("keep", "1")
 	}
@@ -168,6 +172,7 @@ func (w *agentDialer) sendRequest(ctx context.Context, query url.Values) (*pendi
 		query.Set("first", "1")
 		w.isFirst = false
 	}
+
 	conn, err := w.client.dial(ctx)
 	if err != nil {
 		time.AfterFunc(agentRetryDelay, w.signalRetry)
@@ -175,6 +180,7 @@ func (w *agentDialer) sendRequest(ctx context.Context, query url.Values) (*pendi
 	}
 	conn = quickConn(conn)
 	r := &pendingRequest{conn, bufio.NewReader(conn)}
+
 	post, err := http.NewRequest(http.MethodPost, "http://agent/v1/sessions?"+query.Encode(), nil)
 	if err == nil {
 		post.Header.Set("Connection", "Upgrade")
@@ -185,10 +191,12 @@ func (w *agentDialer) sendRequest(ctx context.Context, query url.Values) (*pendi
 		conn.Close()
 		return nil, device, w.client.connectionError(err)
 	}
+
 	header, err := w.awaitResponse(ctx, r, http.StatusEarlyHints)
 	if err != nil {
 		return nil, device, err
 	}
+
 	if err := json.Unmarshal([]byte(header.Get(DeviceHeader)), &device); err != nil {
 		conn.Close()
 		return nil, device, fmt.Errorf("read resolved device: %w", err)
@@ -207,6 +215,7 @@ func (w *agentDialer) awaitResponse(ctx context.Context, r *pendingRequest, stat
 	if err == nil && response.StatusCode != status {
 		refusal = errorOf(response.StatusCode, response.Body)
 	}
+
 	if !stop() {
 		r.conn.Close()
 		w.signalRetry() // retry without a delay, since this attempt has already waited
@@ -219,6 +228,7 @@ func (w *agentDialer) awaitResponse(ctx context.Context, r *pendingRequest, stat
 	if refusal == nil {
 		return response.Header, nil
 	}
+
 	w.refused = r.conn
 	w.readers.Go(func() {
 		defer r.conn.Close()

@@ -254,17 +254,20 @@ func (s AttachmentSpec) Check() (all []*Error) {
 		err.Key = key
 		all = append(all, err)
 	}
+
 	name, node, at := strings.Cut(s.Device, "@")
 	hasValidParts := naming.Valid(name) && (!at || naming.Valid(node))
 	named := deviceOrQuery.MatchString(s.Device) && hasValidParts
 	if !named && !labelQuery.MatchString(s.Device) {
 		addError(Invalid, "device", "use NAME, NAME@NODE or LABEL=VALUE,...", "%q is not a valid device name", s.Device)
 	}
+
 	for key := range strings.SplitSeq(s.Reset, ",") {
 		if key != "" && !slices.Contains(ResettableKeys(), key) {
 			addError(Invalid, "reset", "choose from "+strings.Join(ResettableKeys(), ","), "%q cannot be reset", key)
 		}
 	}
+
 	kind, ok := s.kind()
 	if !ok {
 		var names []string
@@ -276,6 +279,7 @@ func (s AttachmentSpec) Check() (all []*Error) {
 		return all
 	}
 	key, where := string(kind.Kind), *kind.Where(&s)
+
 	const shareTTY = "remove it, and give each program its own attachment, with read_only or with busy: share in the device's rule"
 	switch {
 	case s.Busy == "":
@@ -284,9 +288,11 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	case s.Busy != profile.BusyKick && s.Busy != profile.BusyRefuse && s.Busy != profile.BusyWait && s.Busy != profile.BusyShare:
 		addError(Invalid, "busy", "use kick, refuse, wait or share", "%q is not supported", s.Busy)
 	}
+
 	s.checkClients(kind, addError)
 	s.checkModbus(addError)
 	s.checkHangup(addError)
+
 	switch zwave := line.Default(); {
 	case s.Assist == "", s.Assist == AssistZigbee:
 	case s.Assist != AssistZWave:
@@ -294,6 +300,7 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	case !s.Line.IsZero() && s.Line != zwave:
 		addError(Invalid, "assist", "remove line or assist", "a Z-Wave stick uses %v, not %v", zwave, s.Line)
 	}
+
 	if kind.file == nil {
 		switch exposed, err := isExposed(where); {
 		case err != nil && s.Expose && spelling.IsPort(where):
@@ -305,9 +312,11 @@ func (s AttachmentSpec) Check() (all []*Error) {
 		}
 		return all
 	}
+
 	if kind.Kind == KindUSB && !s.Line.IsZero() && !isUSBLine(s.Line) {
 		addError(Invalid, "line", "use 300 to 3000000 baud and 7 or 8 data bits, or use a pty", "a virtual USB stick does not support %v", s.Line)
 	}
+
 	key += ".link"
 	if !filepath.IsAbs(where) && s.USB.Link != UsualLink {
 		addError(Invalid, key, "use a path such as /run/serialspan/zwave", "%q is not an absolute path", where)
@@ -315,6 +324,7 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	if kind.Kind == KindUnix && len(where) > maxSocketPath {
 		addError(Invalid, key, "use a shorter path", "the socket path is %d bytes long, but the limit is %d", len(where), maxSocketPath)
 	}
+
 	where = filepath.Clean(where)
 	for _, dir := range [...]string{"/proc", "/sys", "/dev/pts"} {
 		if where == dir || strings.HasPrefix(where, dir+"/") {
@@ -412,6 +422,7 @@ func (s AttachmentSpec) checkClients(kind AttachmentKind, addError func(code Cod
 	case !s.hasManyClients():
 		addError(Invalid, "max_clients", "remove it, or use a port or socket with busy: share (--busy share)", "requires an attachment that accepts multiple clients")
 	}
+
 	switch _, err := s.From.prefixes(); {
 	case s.From == "":
 	case kind.address == nil:
@@ -419,12 +430,14 @@ func (s AttachmentSpec) checkClients(kind AttachmentKind, addError func(code Cod
 	case err != nil:
 		addError(Invalid, "from", "use addresses such as 192.168.1.7 or prefixes such as 192.168.1.0/24", "%v", err)
 	}
+
 	if s.Gather < 0 || time.Duration(s.Gather) > MaxGather {
 		addError(Invalid, "gather", fmt.Sprintf("use up to %v, such as 5ms", MaxGather), "%v is not supported", s.Gather)
 	}
 	if s.Assist != "" && s.Busy == profile.BusyShare {
 		addError(Invalid, "assist", "remove assist or busy", "supports only one program, but busy is set to share")
 	}
+
 	switch {
 	case !s.ReadOnly:
 	case s.Assist != "":

@@ -139,10 +139,12 @@ func AsError(err error) *Error {
 	if found, ok := errors.AsType[*Error](err); ok {
 		return found
 	}
+
 	device := "NAME"
 	if closed, ok := errors.AsType[*session.CloseError](err); ok && closed.Device != "" {
 		device = closed.Device
 	}
+
 	for _, row := range []struct {
 		is   error
 		code Code
@@ -167,6 +169,7 @@ func AsError(err error) *Error {
 			return &Error{Code: row.code, Text: err.Error(), Next: row.next}
 		}
 	}
+
 	if code, ok := errors.AsType[Code](err); ok {
 		return &Error{Code: code, Text: err.Error()}
 	}

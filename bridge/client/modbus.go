@@ -58,6 +58,7 @@ func (s AttachmentSpec) checkModbus(addError func(code Code, key, next, format s
 	if s.Kind() != KindModbus {
 		return
 	}
+
 	for _, option := range []struct {
 		key   string
 		isSet bool

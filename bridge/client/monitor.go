@@ -92,11 +92,13 @@ func (m *Monitor) Next() (capture.Event, error) {
 			m.last = e.At
 			return e, nil
 		}
+
 		m.buf = m.buf[:copy(m.buf, m.buf[m.decoded:])]
 		m.decoded = 0
 		if len(m.buf) == cap(m.buf) {
 			m.buf = append(m.buf, 0)[:len(m.buf)]
 		}
+
 		n, err := m.read(m.buf[len(m.buf):cap(m.buf)], -1)
 		m.buf = m.buf[:len(m.buf)+n]
 		if err != nil {
@@ -152,6 +154,7 @@ func (s *monitorSink) add(p []byte) {
 			whole = len(s.partial)
 			break
 		}
+
 		if e.Kind == capture.Live {
 			s.inHistory = false
 		}
@@ -159,6 +162,7 @@ func (s *monitorSink) add(p []byte) {
 		s.buf = capture.Append(s.buf, e)
 		whole += size
 	}
+
 	s.partial = s.partial[:copy(s.partial, s.partial[whole:])]
 	s.changed.Broadcast()
 }
@@ -206,6 +210,7 @@ func (s *monitorSink) Apply(_ context.Context, c session.Control) {
 	if e.Kind == 0 || (e.Kind == capture.Line && e.Text == "") {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.inHistory { // a control describes the current state, so it must not appear before the history

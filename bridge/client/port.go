@@ -141,12 +141,14 @@ func (c *Client) openPort(ctx context.Context, p *Port, device string, o PortOpt
 		}
 		device += "@" + o.Owner
 	}
+
 	if o.Wait && o.Take == TakeForce {
 		return Errorf(Invalid, "set only one of them", "open port %q: Wait and TakeForce cannot be combined", device)
 	}
 	if !isValidAnswerWithin(o.AnswerWithin) {
 		return Errorf(Invalid, answerWithinAdvice(), "open port %q: an AnswerWithin of %v is not supported", device, o.AnswerWithin)
 	}
+
 	var settings line.Settings
 	if o.Mode != nil {
 		if o.ReadOnly {
@@ -165,6 +167,7 @@ func (c *Client) openPort(ctx context.Context, p *Port, device string, o PortOpt
 	if p.event == nil {
 		p.event = func(PortEvent) {}
 	}
+
 	options := use.Options{Kind: string(cmp.Or(o.Kind, KindPort)), Line: settings.String(), ReadOnly: o.ReadOnly, Assist: o.Assist, AnswerWithin: o.AnswerWithin}
 	if o.Wait {
 		options.OnBusy = func(reason string) {
@@ -173,9 +176,11 @@ func (c *Client) openPort(ctx context.Context, p *Port, device string, o PortOpt
 			p.event(PortEvent{Kind: PortWaiting, Text: reason})
 		}
 	}
+
 	if err := c.open(ctx, &p.stream, portSink{sink{&p.stream}, p}, o.Take, options, p.setTarget); err != nil {
 		return portError(err)
 	}
+
 	p.reportState()
 	if err := p.applyMode(o.Mode, settings); err != nil {
 		p.Close()
@@ -515,6 +520,7 @@ func portError(err error) error {
 	if _, is := errors.AsType[*PortError](err); is {
 		return err
 	}
+
 	for _, row := range []struct {
 		codes []Code
 		code  serial.PortErrorCode

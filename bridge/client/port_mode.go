@@ -74,8 +74,10 @@ func modeSettings(m serial.Mode, flow line.Flow) (line.Settings, error) {
 	refuse := func(code serial.PortErrorCode, what string, value any) (line.Settings, error) {
 		return line.Settings{}, &PortError{code: code, err: Errorf(Invalid, "", "set mode: %s %v", what, value)}
 	}
+
 	m.BaudRate = cmp.Or(m.BaudRate, 9600)
 	m.DataBits = cmp.Or(m.DataBits, 8)
+
 	parities := map[serial.Parity]line.Parity{
 		serial.NoParity: line.ParityNone, serial.OddParity: line.ParityOdd, serial.EvenParity: line.ParityEven,
 		serial.MarkParity: line.ParityMark, serial.SpaceParity: line.ParitySpace,
@@ -85,6 +87,7 @@ func modeSettings(m serial.Mode, flow line.Flow) (line.Settings, error) {
 	}
 	parity, parityOK := parities[m.Parity]
 	stop, stopOK := stops[m.StopBits]
+
 	switch {
 	case m.BaudRate < 0 || int64(m.BaudRate) > math.MaxUint32:
 		return refuse(serial.InvalidSpeed, "baud rate", m.BaudRate)
@@ -95,6 +98,7 @@ func modeSettings(m serial.Mode, flow line.Flow) (line.Settings, error) {
 	case !stopOK:
 		return refuse(serial.InvalidStopBits, "stop bits", int(m.StopBits))
 	}
+
 	s := line.Settings{Baud: uint32(m.BaudRate), DataBits: uint8(m.DataBits), Parity: parity, StopBits: stop, Flow: flow}
 	if err := s.Check(); err != nil {
 		return refuse(serial.InvalidStopBits, "stop bits", fmt.Sprintf("with %d data bits: %v", m.DataBits, err))

@@ -10,6 +10,7 @@ func hostService() (service Service, ok bool) {
 		_, err := os.Stat(path)
 		return err == nil
 	}
+
 	switch {
 	case exists("/etc/init.d/serialspan") && exists("/sbin/openrc-run"):
 		return Service{

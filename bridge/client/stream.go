@@ -56,29 +56,34 @@ func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o
 	case take > TakeForce:
 		return Errorf(Invalid, "", "open %q: %v is not a valid Take value", s.device, take)
 	}
+
 	config, leave := c.useConfig(&agentDialer{query: s.device, isFirst: true, history: o.Since > 0})
 	remember := config.Opened
 	config.Opened = func(query string, t use.Target) {
 		opened(t)
 		remember(query, t)
 	}
+
 	s.use = use.New(&config, slog.New(slog.DiscardHandler), to, use.NewRight(take), o)
 	s.use.Start(context.WithoutCancel(ctx), &s.workers, func(err error) {
 		if s.onEnd != nil {
 			s.onEnd()
 		}
 		leave()
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.useEnded = true
 		s.endReason = err
 		s.changed.Broadcast()
 	})
+
 	stop := context.AfterFunc(ctx, func() { s.use.Cancel(context.Cause(ctx)) })
 	err := s.use.Await()
 	if stop() && err == nil {
 		return nil
 	}
+
 	s.use.Cancel(context.Cause(ctx))
 	s.workers.Wait()
 	if ctx.Err() != nil {

@@ -67,6 +67,7 @@ type Client struct {
 func (c *Client) Input(data []byte) []Request {
 	c.requests = nil
 	c.in = append(c.in, data...)
+
 	for !c.ended && len(c.in) > 0 {
 		m, ok, err := c.next()
 		if err != nil {
@@ -80,6 +81,7 @@ func (c *Client) Input(data []byte) []Request {
 			c.handle(m)
 		}
 	}
+
 	if c.ended {
 		c.in = nil
 	} else {
@@ -107,10 +109,12 @@ func (c *Client) next() (m message, ok bool, err error) {
 		}
 		c.begun = true
 	}
+
 	if c.encryption == nil {
 		m, c.in, ok, err = cutPlain(c.in)
 		return m, ok, err
 	}
+
 	body, rest, ok, err := cutFrame(c.in)
 	if !ok || err != nil {
 		return m, false, err
@@ -120,6 +124,7 @@ func (c *Client) next() (m message, ok bool, err error) {
 		m, err = c.encryption.decrypt(body)
 		return m, true, err
 	}
+
 	response, err := c.encryption.handshake(&c.server.device, c.server.random, body)
 	if err != nil {
 		response = append([]byte{1}, err.Error()...)

@@ -152,6 +152,7 @@ func (e Entity) list() message {
 	b.text(1, e.ID)
 	b.fixed(2, e.key())
 	b.text(3, e.Name)
+
 	switch e.Kind {
 	case EntityBinary:
 		b.text(5, e.Class)
@@ -169,6 +170,7 @@ func (e Entity) list() message {
 		b.text(8, e.Class)
 		return message{msgListText, b}
 	}
+
 	b.number(7, diagnostic)
 	b.text(8, e.Class)
 	return message{msgListButton, b}
@@ -179,6 +181,7 @@ func (e Entity) state(value any) message {
 	var b builder
 	b.fixed(1, e.key())
 	missing := func() { b.flag(3, true) }
+
 	switch e.Kind {
 	case EntityBinary:
 		if v, ok := value.(bool); ok {
@@ -195,6 +198,7 @@ func (e Entity) state(value any) message {
 		}
 		return message{msgSensorState, b}
 	}
+
 	if v, ok := value.(string); ok {
 		b.text(2, v)
 	} else {
@@ -282,6 +286,7 @@ func (u USB) message() message {
 	id.number(4, uint64(u.Interface))
 	id.number(5, uint64(u.Class))
 	id.number(6, uint64(u.Port))
+
 	if u.VID != 0 {
 		b.number(2, fromUSB)
 	}

@@ -45,6 +45,7 @@ func (s *encryption) handshake(d *Device, random io.Reader, body []byte) (respon
 		response = append(append([]byte{1}, d.Name...), 0)
 		return append(hex.AppendEncode(response, d.MAC[:]), 0), err
 	}
+
 	if len(body) < 1 || body[0] != 0 {
 		return nil, refusal("Bad handshake error byte")
 	}
@@ -54,6 +55,7 @@ func (s *encryption) handshake(d *Device, random io.Reader, body []byte) (respon
 		}
 		return nil, wrongKey
 	}
+
 	response, s.receive, s.send, err = s.state.WriteMessage([]byte{0}, nil)
 	s.state = nil
 	return response, err

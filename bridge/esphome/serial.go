@@ -34,6 +34,7 @@ func (c *Client) handleSerial(m message) {
 			value, data = f.value, f.data
 		}
 	}
+
 	ask, hasResponse := uint64(0), true
 	switch m.number {
 	case msgSerialRequest:
@@ -47,6 +48,7 @@ func (c *Client) handleSerial(m message) {
 	default:
 		hasResponse = false
 	}
+
 	respond := func(status Status, text string) {
 		switch {
 		case hasResponse:
@@ -55,6 +57,7 @@ func (c *Client) handleSerial(m message) {
 			c.sendPins(instance, status)
 		}
 	}
+
 	switch {
 	case instance != 0 || s.device.IsZWave:
 		respond(StatusInvalid, "there is no such port")
@@ -66,6 +69,7 @@ func (c *Client) handleSerial(m message) {
 		if s.holder == c && len(data) > 0 {
 			c.addRequest(Request{Kind: KindData, Data: data})
 		}
+
 	case m.number == msgConfigure:
 		set, ok := parseSettings(m.body)
 		switch {
@@ -80,6 +84,7 @@ func (c *Client) handleSerial(m message) {
 			s.line.request(set)
 			c.addRequest(Request{Kind: KindLine, Line: set})
 		}
+
 	case m.number == msgSetPins:
 		wanted := linesOf(value)
 		mask := s.device.Outputs & line.ModemOutputs
@@ -94,6 +99,7 @@ func (c *Client) handleSerial(m message) {
 			s.outputs.request(wanted)
 			c.addRequest(Request{Kind: KindOutputs, Mask: mask, Outputs: wanted})
 		}
+
 	case m.number == msgGetPins:
 		c.sendPins(instance, StatusDone)
 	case m.number == msgSetMode && value == 0:
@@ -146,6 +152,7 @@ func (c *Client) handleZWave(m message) {
 			ask, data = f.value, f.data
 		}
 	}
+
 	switch {
 	case m.number == msgZWaveFrame:
 		if s.holder == c && len(data) > 0 {

@@ -76,6 +76,7 @@ func (s *Server) Answer(kind Kind, status Status, text string) {
 	if c == nil {
 		return
 	}
+
 	switch kind {
 	case KindOpen:
 		s.opening = false
@@ -87,6 +88,7 @@ func (s *Server) Answer(kind Kind, status Status, text string) {
 	case KindOutputs:
 		s.outputs.complete(status)
 	}
+
 	if !s.device.IsZWave {
 		c.send(serialResponse(0, requestCodes[kind], status, text))
 		return

@@ -31,6 +31,7 @@ func cutPlain(buf []byte) (m message, rest []byte, ok bool, err error) {
 	if buf[0] != 0 {
 		return m, nil, false, fmt.Errorf("message begins with %#x", buf[0])
 	}
+
 	length, n := binary.Uvarint(buf[1:])
 	if n < 0 || n > 4 || length > maxMessage {
 		return m, nil, false, errTooLong
@@ -38,10 +39,12 @@ func cutPlain(buf []byte) (m message, rest []byte, ok bool, err error) {
 	if n == 0 {
 		return m, buf, false, nil
 	}
+
 	number, k := binary.Uvarint(buf[1+n:])
 	if k < 0 || k > 3 || number > 1<<16-1 {
 		return m, nil, false, errors.New("message number exceeds 16 bits")
 	}
+
 	if head := 1 + n + k; k > 0 && len(buf)-head >= int(length) {
 		return message{uint16(number), buf[head : head+int(length)]}, buf[head+int(length):], true, nil
 	}
@@ -81,6 +84,7 @@ func fields(body []byte) iter.Seq2[protowire.Number, field] {
 				return
 			}
 			body = body[n:]
+
 			var f field
 			switch kind {
 			case protowire.VarintType:
@@ -94,6 +98,7 @@ func fields(body []byte) iter.Seq2[protowire.Number, field] {
 			default:
 				n = protowire.ConsumeFieldValue(number, kind, body)
 			}
+
 			if n < 0 || !yield(number, f) {
 				return
 			}

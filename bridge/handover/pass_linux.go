@@ -26,12 +26,14 @@ func (s *Store) send(to *net.UnixConn) error {
 	for name := range s.files {
 		s.available[name] = true // if the handover fails, this process's attachments need the files again
 	}
+
 	_ = to.SetDeadline(time.Now().Add(sendTimeout))
 	for name, fds := range s.files {
 		if _, _, err := to.WriteMsgUnix([]byte(name), unix.UnixRights(fds...), nil); err != nil {
 			return err
 		}
 	}
+
 	socket, err := rawio.Duplicate(s.socket)
 	if err != nil {
 		return err
@@ -40,6 +42,7 @@ func (s *Store) send(to *net.UnixConn) error {
 	if _, _, err := to.WriteMsgUnix([]byte(socketName), unix.UnixRights(socket), nil); err != nil {
 		return err
 	}
+
 	if err := expect(to, "taken"); err != nil {
 		return err
 	}
@@ -55,6 +58,7 @@ func (s *Store) receive(ctx context.Context, from *net.UnixConn) error {
 	if err := checkPeer(from); err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for text := make([]byte, maxName); ; {
@@ -63,6 +67,7 @@ func (s *Store) receive(ctx context.Context, from *net.UnixConn) error {
 		if err != nil {
 			return err
 		}
+
 		name := string(text[:n])
 		switch {
 		case len(fds) == 0:
@@ -85,6 +90,7 @@ func (s *Store) confirm(from *net.UnixConn, fds []int) error {
 	if err != nil {
 		return err
 	}
+
 	socket, ok := l.(*net.UnixListener)
 	if !ok {
 		err = fmt.Errorf("it is listening on %v", l.Addr())
@@ -95,6 +101,7 @@ func (s *Store) confirm(from *net.UnixConn, fds []int) error {
 		_ = l.Close() // otherwise the next attempt would connect to this process
 		return err
 	}
+
 	s.socket = socket
 	return nil
 }

@@ -58,12 +58,14 @@ func Open(ctx context.Context, path string, log *slog.Logger) (*Store, error) {
 			s.close()
 			return nil, fmt.Errorf("open terminal store: %w", err)
 		}
+
 		s.close() // drop any files from a failed attempt, since the predecessor is using them again
 		err = s.receive(ctx, conn.(*net.UnixConn))
 		if err == nil {
 			log.Info("terminals taken over from the previous program", "path", path)
 			return s, nil
 		}
+
 		log.Warn("the previous program has not handed over its terminals; retrying", "path", path, "err", err)
 		chans.Sleep(ctx, retryPause)
 	}
@@ -98,16 +100,19 @@ func (s *Store) Run(ctx context.Context, run func(context.Context) error) error 
 			end()
 			successors <- conn
 		}()
+
 		err := run(runCtx)
 		_ = s.socket.SetDeadline(time.Unix(1, 0)) // a deadline in the past makes awaitSuccessor return
 		successor := <-successors
 		if successor == nil {
 			return err
 		}
+
 		if err = s.send(successor); err == nil {
 			s.log.Info("terminals handed over to the next program")
 			return nil
 		}
+
 		s.log.Warn("the next program did not take over the terminals; continuing to serve them", "err", err)
 		_ = s.socket.SetDeadline(time.Time{})
 	}

@@ -131,10 +131,12 @@ func New(config Config) *Server {
 func (s *Server) Set(offers []Offer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	wanted := map[string]Offer{}
 	for _, o := range offers {
 		wanted[o.Device] = o
 	}
+
 	for name, d := range s.devices {
 		if !reflect.DeepEqual(d.offer, wanted[name]) {
 			if d.cancel != nil {
@@ -145,6 +147,7 @@ func (s *Server) Set(offers []Offer) {
 			chans.Signal(s.announcementsChanged)
 		}
 	}
+
 	for name, o := range wanted {
 		if s.devices[name] == nil {
 			s.devices[name] = &running{device: newDevice(&s.config, o, s.announcementsChanged)}
@@ -163,6 +166,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.mu.Unlock()
 		return errors.New("run server for Home Assistant: already running")
 	}
+
 	s.start = func(d *running) {
 		ctx, cancel := context.WithCancel(ctx)
 		d.cancel = cancel
@@ -177,8 +181,10 @@ func (s *Server) Run(ctx context.Context) error {
 		s.start(d)
 	}
 	s.mu.Unlock()
+
 	workers.Go(func() { s.announce(ctx) })
 	<-ctx.Done()
+
 	s.mu.Lock()
 	s.start = nil
 	s.mu.Unlock()

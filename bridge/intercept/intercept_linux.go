@@ -45,10 +45,12 @@ func Open(ctx context.Context, agent *client.Client, devices []Device, note func
 			return nil, err
 		}
 	}
+
 	order, err := openOrder(ctx, agent, devices)
 	if err != nil {
 		return nil, err
 	}
+
 	listener, err := seccomp.Listen(seccomp.Config{Requests: ptyuart.Requests()})
 	if err != nil {
 		next := "use \"serialspan attach\" instead"
@@ -57,6 +59,7 @@ func Open(ctx context.Context, agent *client.Client, devices []Device, note func
 		}
 		return nil, client.Errorf(client.Failed, next, "intercept the program's ioctls: %v", err)
 	}
+
 	p := &Ports{note: note, listener: listener, Paths: make([]string, len(devices))}
 	for _, i := range order {
 		if p.Paths[i], err = p.open(ctx, agent, devices[i]); err != nil {
@@ -64,6 +67,7 @@ func Open(ctx context.Context, agent *client.Client, devices []Device, note func
 			return nil, err
 		}
 	}
+
 	p.serving.Go(p.serve)
 	return p, nil
 }
@@ -102,6 +106,7 @@ func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) (strin
 	if path == "" {
 		path = p.links.path(d.Name)
 	}
+
 	port, err := ptyuart.Open(ctx, ptyuart.Config{
 		Uses:    func() (use.Config, func()) { return agent.UseConfig(d.Name) },
 		Options: options, Take: d.Take,
@@ -114,6 +119,7 @@ func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) (strin
 	if err != nil {
 		return "", fmt.Errorf("open %q: %w", d.Name, client.AsError(err))
 	}
+
 	if d.AnswerWithin != 0 && !port.IsModbus() {
 		p.note(fmt.Errorf("%s: --answer-within has no effect, since the device is not a Modbus bus; set protocol: modbus in its rule", d.Name))
 	}
@@ -151,6 +157,7 @@ func (p *Ports) serve() {
 			}
 			return
 		}
+
 		file, err := call.File()
 		switch {
 		case errors.Is(err, fs.ErrPermission):

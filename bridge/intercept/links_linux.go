@@ -32,6 +32,7 @@ func (d *linkDir) path(device string) string {
 	if d.dir == nil {
 		return ""
 	}
+
 	// Programs name their lock files after the last element of the path, so each device needs a distinct name.
 	name := "tty-" + strings.Map(func(r rune) rune {
 		isLower := r >= 'a' && r <= 'z'
@@ -41,6 +42,7 @@ func (d *linkDir) path(device string) string {
 		}
 		return '-'
 	}, device[:min(len(device), 32)])
+
 	d.links++
 	if d.links > 1 {
 		name += fmt.Sprintf(".%d", d.links)
@@ -97,11 +99,13 @@ func removeIfLeft(path string) {
 		return
 	}
 	defer dir.Close()
+
 	var stat unix.Stat_t
 	fd := int(dir.Fd())
 	if unix.Fstat(fd, &stat) != nil || int(stat.Uid) != os.Geteuid() || unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB) != nil {
 		return
 	}
+
 	links, _ := dir.ReadDir(-1)
 	for _, link := range links {
 		if link.Type() == os.ModeSymlink {

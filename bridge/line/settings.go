@@ -68,16 +68,19 @@ func Parse(text string) (Settings, error) {
 	if number == "" || len(rest) < 3 {
 		return Settings{}, refuse(text, `expected a value such as "115200n81"`)
 	}
+
 	baud, err := strconv.ParseUint(number, 10, 32)
 	if err != nil || number[0] == '0' {
 		return Settings{}, refuse(text, "the baud rate must be a whole number from 1 to 4294967295")
 	}
 	s := Settings{Baud: uint32(baud), DataBits: rest[1] - '0'}
+
 	letter := strings.IndexByte(parityLetters, rest[0])
 	if letter < 0 {
 		return Settings{}, refuse(text, "the parity must be one of n, o, e, m, s")
 	}
 	s.Parity = Parity(letter)
+
 	switch rest[2:] {
 	case "1":
 		s.StopBits = StopOne
@@ -88,6 +91,7 @@ func Parse(text string) (Settings, error) {
 	default:
 		return Settings{}, refuse(text, "the stop bits must be 1, 1.5 or 2")
 	}
+
 	switch {
 	case !hasFlow:
 	case flow == "rtscts":
@@ -97,6 +101,7 @@ func Parse(text string) (Settings, error) {
 	default:
 		return Settings{}, refuse(text, "the flow control must be rtscts or xonxoff")
 	}
+
 	if err := s.Check(); err != nil {
 		return Settings{}, fmt.Errorf("parse line settings %.32q: %w", text, err)
 	}
@@ -234,10 +239,12 @@ func parseSpelling(text string) (Settings, error) {
 	if err == nil || len(text) > maxSpelling {
 		return s, err
 	}
+
 	match := spellings.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
 	if match == nil {
 		return Settings{}, refuse(text, `expected a value such as "115200n81", "9600 8N1" or "9600e71/rtscts"`)
 	}
+
 	part := map[string]string{"parity": "n", "data": "8", "stop": "1"}
 	for i, name := range spellings.SubexpNames() {
 		if match[i] != "" {
@@ -247,6 +254,7 @@ func parseSpelling(text string) (Settings, error) {
 	if part["kilo"] != "" {
 		part["baud"] = part["kilo"] + (part["rest"] + "000")[:3]
 	}
+
 	clean := part["baud"] + part["parity"][:1] + part["data"] + part["stop"]
 	switch {
 	case part["hard"] != "":

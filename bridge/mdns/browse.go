@@ -62,6 +62,7 @@ func collect(ctx context.Context, h *recordSet, missing func() []question) error
 	if len(links) == 0 {
 		return nil
 	}
+
 	socket, err := net.ListenUDP("udp4", nil)
 	if err != nil {
 		return fmt.Errorf("open socket for mDNS: %w", err)
@@ -71,6 +72,7 @@ func collect(ctx context.Context, h *recordSet, missing func() []question) error
 	if shared, err := joinGroup(ctx, links); err == nil {
 		sockets = append(sockets, shared)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	var readers sync.WaitGroup
 	defer readers.Wait()
@@ -80,6 +82,7 @@ func collect(ctx context.Context, h *recordSet, missing func() []question) error
 		context.AfterFunc(ctx, func() { _ = s.Close() })
 		readers.Go(func() { readResponses(ctx, s, links, responses) })
 	}
+
 	conn := ipv4.NewPacketConn(socket)
 	for range queryRounds {
 		for _, q := range missing() {
@@ -87,6 +90,7 @@ func collect(ctx context.Context, h *recordSet, missing func() []question) error
 				_ = writeOn(conn, q.pack(), l.index, &net.UDPAddr{IP: group.AsSlice(), Port: port})
 			}
 		}
+
 		for over := time.After(roundDuration); over != nil; {
 			select {
 			case message := <-responses:
@@ -169,6 +173,7 @@ func (h *recordSet) add(message []byte) {
 	if header, err := p.Start(message); err != nil || !header.Response || p.SkipAllQuestions() != nil {
 		return
 	}
+
 	for _, next := range []func() (dnsmessage.Resource, error){p.Answer, p.Authority, p.Additional} {
 		for r, err := next(); err == nil; r, err = next() {
 			if r.Header.TTL == 0 {

@@ -87,6 +87,7 @@ func parse(message []byte) (q query, ok bool) {
 	if q.questions, err = p.AllQuestions(); err != nil {
 		return q, false
 	}
+
 	for {
 		answer, err := p.AnswerHeader()
 		if err != nil {
@@ -98,6 +99,7 @@ func parse(message []byte) (q query, ok bool) {
 			}
 			continue
 		}
+
 		pointer, err := p.PTRResource()
 		if err != nil {
 			return q, true
@@ -154,6 +156,7 @@ func pack(all []Service, address netip.Addr, maxTTL uint32, to query) []byte {
 			m.Answers = append(m.Answers, dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: n, Class: class, TTL: min(ttl, maxTTL)}, Body: body})
 		}
 	}
+
 	hosts := map[string]bool{}
 	for _, s := range all {
 		instance, err := dnsmessage.NewName(s.instanceName())
@@ -164,6 +167,7 @@ func pack(all []Service, address netip.Addr, maxTTL uint32, to query) []byte {
 		if hasInvalidName || isOnOtherNetwork {
 			continue
 		}
+
 		add(s.typeName(), dnsmessage.ClassINET, lifetimeOther, &dnsmessage.PTRResource{PTR: instance})
 		add(s.instanceName(), class, lifetime, &dnsmessage.SRVResource{Port: s.Port, Target: host})
 		add(s.instanceName(), class, lifetimeOther, &dnsmessage.TXTResource{TXT: s.Text})
@@ -175,6 +179,7 @@ func pack(all []Service, address netip.Addr, maxTTL uint32, to query) []byte {
 			add(s.hostName(), class, lifetime, &dnsmessage.AResource{A: address.As4()})
 		}
 	}
+
 	message, err := m.Pack()
 	if err != nil || len(m.Answers) == 0 {
 		return nil

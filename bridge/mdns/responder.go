@@ -80,12 +80,14 @@ func (r *Responder) Run(ctx context.Context) {
 	defer poll.Stop()
 	repeat := time.NewTimer(repeatAfter)
 	defer repeat.Stop()
+
 	lastLogged := ""
 	for {
 		err := r.open(ctx, &reading)
 		r.mu.Lock()
 		r.err = err
 		r.mu.Unlock()
+
 		if err != nil && err.Error() != lastLogged {
 			r.log.Warn("mDNS announcements failed, retrying", "err", err)
 		}
@@ -93,9 +95,11 @@ func (r *Responder) Run(ctx context.Context) {
 		if err != nil {
 			lastLogged = err.Error()
 		}
+
 		if r.update() {
 			repeat.Reset(repeatAfter)
 		}
+
 		select {
 		case <-r.changed:
 		case <-poll.C:
@@ -122,6 +126,7 @@ func (r *Responder) open(ctx context.Context, reading *sync.WaitGroup) error {
 	if len(r.wanted) == 0 && r.conn == nil {
 		return nil
 	}
+
 	if r.conn == nil {
 		config := net.ListenConfig{} // for a multicast address, Go shares the port with other programs
 		conn, err := config.ListenPacket(ctx, "udp4", netip.AddrPortFrom(group, port).String())
@@ -136,6 +141,7 @@ func (r *Responder) open(ctx context.Context, reading *sync.WaitGroup) error {
 		r.conn = p
 		reading.Go(func() { r.read(p) })
 	}
+
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return fmt.Errorf("list network interfaces: %w", err)
@@ -147,6 +153,7 @@ func (r *Responder) open(ctx context.Context, reading *sync.WaitGroup) error {
 			links = append(links, l)
 		}
 	}
+
 	before, mainBefore := r.links, r.main.index
 	r.links = links
 	if len(links) > 0 {
@@ -221,6 +228,7 @@ func (r *Responder) respond(message []byte, about *ipv4.ControlMessage, from *ne
 	if !ok {
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	at := slices.IndexFunc(r.links, func(l link) bool { return l.hasCarried(about, from) })
@@ -228,6 +236,7 @@ func (r *Responder) respond(message []byte, about *ipv4.ControlMessage, from *ne
 	if at < 0 || len(wanted) == 0 {
 		return
 	}
+
 	if time.Since(r.windowStart) > time.Second {
 		r.windowStart = time.Now()
 		r.windowResponses = 0
@@ -236,6 +245,7 @@ func (r *Responder) respond(message []byte, about *ipv4.ControlMessage, from *ne
 	if r.windowResponses > maxResponses {
 		return // the network is being flooded with queries
 	}
+
 	l := r.links[at]
 	isLocal := l.has(from.AddrPort().Addr().Unmap())
 	if from.Port == port {
@@ -245,6 +255,7 @@ func (r *Responder) respond(message []byte, about *ipv4.ControlMessage, from *ne
 		}
 		return
 	}
+
 	batches := l.batches(wanted, r.main)
 	if isLocal {
 		batches[0].address = r.main.prefixes[0].Addr()

@@ -50,15 +50,18 @@ func trail(path string) map[string]map[string]bool {
 			dir = filepath.Dir(dir)
 			continue
 		}
+
 		if steps[dir] == nil {
 			steps[dir] = map[string]bool{}
 		}
 		steps[dir][name] = true
+
 		target, err := os.Readlink(filepath.Join(dir, name))
 		if err != nil {
 			dir = filepath.Join(dir, name)
 			continue
 		}
+
 		links++
 		if links > maxLinks {
 			return steps
@@ -68,6 +71,7 @@ func trail(path string) map[string]map[string]bool {
 		}
 		left = append(strings.Split(target, "/"), left...)
 	}
+
 	if steps[dir] == nil {
 		steps[dir] = map[string]bool{}
 	}

@@ -72,6 +72,7 @@ func (o Choice) Problems() []problem.Problem {
 	}
 	f.checkLine(r.Line)
 	f.checkSilence(r)
+
 	// A configuration file cannot express the following values: its decoder rejects them.
 	if r.Protocol != "" && r.Protocol != ProtocolModbus {
 		f.add(invalid, "protocol", "use modbus, or set --kind instead for a Z-Wave or Zigbee stick", "%.70q is not supported", r.Protocol)
@@ -154,6 +155,7 @@ func (f *findings) checkUsable(r Rule) {
 	}
 	f.checkGateway(r)
 	f.checkStandby(r)
+
 	if r.CloseUnused && r.History > 0 {
 		f.add(conflict, "close_unused", "remove close_unused or history", "history keeps the port open")
 	}
@@ -161,6 +163,7 @@ func (f *findings) checkUsable(r Rule) {
 		f.add(conflict, "keep_history", "add one, such as history: 1MB (--history 1MB)", "requires a history size")
 	}
 	f.checkLine(r.Line)
+
 	checkDelay := func(key string, delay time.Duration) {
 		if delay < 0 || delay > maxRS485Delay || delay%time.Millisecond != 0 {
 			f.add(invalid, key, "use whole milliseconds, up to "+maxRS485Delay.String(), "%v is not supported", delay)
@@ -168,6 +171,7 @@ func (f *findings) checkUsable(r Rule) {
 	}
 	checkDelay("rs485.before_send", r.RS485.BeforeSend)
 	checkDelay("rs485.after_send", r.RS485.AfterSend)
+
 	_, err := r.Expand("node", "kind")
 	f.addError("name", `use a template such as "{{.Node}}-zwave"`, err)
 }
@@ -177,10 +181,12 @@ func (f *findings) checkGateway(r Rule) {
 	if !IsGateway(r.Match.Path) || f.addError("connect", "", err) {
 		return
 	}
+
 	const onGateway = "set it on the gateway itself and remove it here"
 	if r.RS485 != (line.RS485{}) {
 		f.add(conflict, "rs485", onGateway, "%s cannot set rs485", g)
 	}
+
 	needsRFC2217 := func(isSet bool, key, what, advice string) {
 		switch {
 		case !isSet || g.RFC2217:
@@ -224,12 +230,14 @@ func (f *findings) checkModbus(r Rule) {
 		}
 		return
 	}
+
 	if cmp.Or(r.Busy, BusyShare) != BusyShare {
 		f.add(conflict, "busy", "use busy: share (--busy share)", "%s is not possible on a Modbus bus, which all programs share", r.Busy)
 	}
 	if r.HUPCL == line.DriveOn {
 		f.add(conflict, "hupcl", "remove hupcl", "is not possible on a Modbus bus, where programs cannot change DTR or RTS")
 	}
+
 	checkWait := func(key string, wait time.Duration) {
 		if wait > maxModbusWait {
 			f.add(invalid, key, "use at most "+maxModbusWait.String(), "%v would block the bus for too long", wait)
@@ -238,6 +246,7 @@ func (f *findings) checkModbus(r Rule) {
 	checkWait("modbus.timeout", r.Modbus.Timeout)
 	checkWait("modbus.pause", r.Modbus.Pause)
 	checkWait("modbus.connect_pause", r.Modbus.ConnectPause)
+
 	if !isTCP && r.Modbus.ConnectPause != 0 {
 		f.add(ignored, "modbus.connect_pause", "remove it, or use connect: modbus://HOST:PORT", "is only for a Modbus TCP server")
 	}

@@ -70,6 +70,7 @@ func ParseGateway(text string) (Gateway, error) {
 	default:
 		err = errors.New("use tcp://HOST:PORT for raw bytes, rfc2217://HOST:PORT, modbus://HOST:PORT for Modbus TCP, or unix:PATH")
 	}
+
 	if err == nil && len(g.String()) > maxGateway {
 		err = fmt.Errorf("shorten it to %d bytes, for example by using the IP address", maxGateway)
 	}
@@ -88,10 +89,12 @@ func hostAndPort(text string) (string, error) {
 	if err != nil {
 		return "", errors.New("use HOST:PORT after the scheme, with IPv6 addresses in brackets")
 	}
+
 	number, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || number == 0 {
 		return "", errors.New("use a port from 1 to 65535")
 	}
+
 	if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() && !ip.IsMulticast() {
 		host = ip.Unmap().String()
 	} else {

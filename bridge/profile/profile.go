@@ -107,12 +107,14 @@ func (p Profile) Check() error {
 	wrong := func(format string, args ...any) {
 		all = append(all, fmt.Errorf("check profile %.70q: %w: %s", p.Name, ErrProfile, fmt.Sprintf(format, args...)))
 	}
+
 	if !validName(p.Name, maxName) {
 		wrong("the name must be 1 to %d lower-case letters, digits and '-'", maxName)
 	}
 	if p.Disabled {
 		return errors.Join(all...)
 	}
+
 	if !validName(p.Kind, maxKind) {
 		wrong("the kind must be 1 to %d lower-case letters, digits and '-', such as zwave, zigbee, thread, board or serial", maxKind)
 	}
@@ -122,6 +124,7 @@ func (p Profile) Check() error {
 	if len(p.Title) > maxTitle {
 		wrong("the title must be at most %d bytes", maxTitle)
 	}
+
 	if len(p.Matches) == 0 && p.Name != p.Kind {
 		wrong("it has no match; add at least one, or make its name the same as its kind")
 	}
@@ -135,6 +138,7 @@ func (p Profile) Check() error {
 			wrong("bootloader %d: set its vid and pid, each as four hexadecimal digits in quotes", i+1)
 		}
 	}
+
 	if !p.Line.IsZero() {
 		if err := p.Line.Check(); err != nil {
 			wrong("line: %v", err)
@@ -152,6 +156,7 @@ func (p Profile) Check() error {
 	if !p.Busy.isValid() {
 		wrong("busy must be kick, refuse, wait or share, not %q", p.Busy)
 	}
+
 	for i, r := range p.Recipes {
 		if err := r.Check(); err != nil {
 			wrong("%v", err)
@@ -160,6 +165,7 @@ func (p Profile) Check() error {
 			wrong("two recipes are named %q", r.Name)
 		}
 	}
+
 	if p.Radio != "" && !slices.Contains(Radios(), p.Radio) {
 		wrong("radio must be one of %s, not %q", strings.Join(Radios(), ", "), p.Radio)
 	}

@@ -73,6 +73,7 @@ func (r Recipe) Check() error {
 	wrong := func(format string, args ...any) error {
 		return fmt.Errorf("check recipe %.70q: %w: %s", r.Name, ErrProfile, fmt.Sprintf(format, args...))
 	}
+
 	if !validName(r.Name, maxName) {
 		return wrong("the name must be 1 to %d lower-case letters, digits and '-'", maxName)
 	}
@@ -82,6 +83,7 @@ func (r Recipe) Check() error {
 	if len(r.Steps) == 0 || len(r.Steps) > MaxSteps {
 		return wrong("it must have 1 to %d steps, not %d", MaxSteps, len(r.Steps))
 	}
+
 	breaking := false
 	for i, s := range r.Steps {
 		switch {
@@ -96,6 +98,7 @@ func (r Recipe) Check() error {
 			breaking = s.Break == line.DriveOn
 		}
 	}
+
 	if run := r.Run(); run > MaxRun {
 		return wrong("its waits add up to %v, but the limit is %v", run, MaxRun)
 	}
@@ -116,6 +119,7 @@ func ParseSignal(words []string) (steps []Step, recipe string, err error) {
 	if len(words) == 0 {
 		return wrong("", "expected dtr=on|off, rts=on|off, break=TIME or reset=RECIPE")
 	}
+
 	fresh := true // the next dtr or rts begins a new step
 	for _, word := range words {
 		name, value, _ := strings.Cut(word, "=")
@@ -125,6 +129,7 @@ func ParseSignal(words []string) (steps []Step, recipe string, err error) {
 				return wrong(word, "reset requires a recipe name and cannot be combined with other signals")
 			}
 			return nil, value, nil
+
 		case "break":
 			length, ok := spelling.Duration(value)
 			if !ok || length < time.Millisecond || length > MaxRun {
@@ -132,11 +137,13 @@ func ParseSignal(words []string) (steps []Step, recipe string, err error) {
 			}
 			steps = append(steps, Step{Break: line.DriveOn, Wait: length}, Step{Break: line.DriveOff})
 			fresh = true
+
 		case "dtr", "rts":
 			to, err := line.ParseDrive(spelling.OnOff(value))
 			if err != nil || to == line.DriveUnchanged {
 				return wrong(word, "expected on or off")
 			}
+
 			last := len(steps) - 1
 			if fresh || steps[last].setsOutput(name) {
 				steps = append(steps, Step{})
@@ -148,10 +155,12 @@ func ParseSignal(words []string) (steps []Step, recipe string, err error) {
 				steps[last].RTS = to
 			}
 			fresh = false
+
 		default:
 			return wrong(word, "expected dtr=on|off, rts=on|off, break=TIME or reset=RECIPE")
 		}
 	}
+
 	if err := (Recipe{Name: "signal", Steps: steps}).Check(); err != nil {
 		return nil, "", err
 	}

@@ -92,6 +92,7 @@ func (r Rule) Over(p Profile, hold time.Duration) Rule {
 	r.DTR = cmp.Or(r.DTR, p.DTR)
 	r.RTS = cmp.Or(r.RTS, p.RTS)
 	r.Busy = cmp.Or(r.Busy, p.Busy, BusyKick)
+
 	if IsModbusTCP(r.Match.Path) {
 		r.Protocol = ProtocolModbus
 		r.Line = line.Settings{}
@@ -99,10 +100,12 @@ func (r Rule) Over(p Profile, hold time.Duration) Rule {
 	if r.Protocol == ProtocolModbus {
 		r.Busy = BusyShare
 	}
+
 	r.Hold = cmp.Or(max(r.Hold, 0), p.Hold, hold)
 	if r.Standby {
 		r.Hold = max(r.Hold, StandbyHold)
 	}
+
 	switch {
 	case r.MaxStale < 0:
 		r.MaxStale = 0
@@ -164,12 +167,14 @@ func (r Rule) Within(limit Rule) Rule {
 	if !limit.IsRestricted() {
 		return r
 	}
+
 	mayRead := func(by Rule, node identity.NodeID) bool { return by.Allows(node) || by.AllowsRead(node) }
 	both := r
 	both.Access = AccessOnly
 	both.Allow = nil
 	both.AllowRead = nil
 	both.AllMayRead = limit.AllMayRead && (r.AllMayRead || !r.IsRestricted())
+
 	listed := slices.Concat(r.Allow, r.AllowRead, limit.Allow, limit.AllowRead)
 	slices.SortFunc(listed, identity.NodeID.Compare)
 	for _, node := range slices.Compact(listed) {

@@ -45,17 +45,20 @@ func (v *inventory) recordRestricted(include func(*stick) bool) {
 	if len(v.restrictions.all) == 0 {
 		return
 	}
+
 	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
 		s := v.sticks[k]
 		at := v.ruleOf(s)
 		if at < 0 || !include(s) {
 			continue
 		}
+
 		rule := v.restrictions.rule(at)
 		isOnlyMatch := v.selectsOnly(rule.Match, s.Candidate)
 		if !s.isPluggedIn() && rule.Match.Path != s.RulePath && !isOnlyMatch {
 			continue // its path rule was edited, and the stick may not match the next rule when it returns
 		}
+
 		v.restrictions.add(at, s.Candidate)
 		mayAppear := s.unseen && !v.isSettled() // the stick may still appear at a tty that an earlier rule matches
 		decidesAccess := rule.IsRestricted() || rule.Access == profile.AccessAll
@@ -164,6 +167,7 @@ func accessUnder(v *inventory, own int, s *stick) (a access) {
 			a.lists.Access = profile.AccessOnly
 		}
 	}
+
 	a.limit.Listed = a.lists
 	for _, at := range v.restrictions.restrictingRules(s.Candidate) {
 		a.lists = a.lists.Within(v.restrictions.rule(at))
@@ -172,6 +176,7 @@ func accessUnder(v *inventory, own int, s *stick) (a access) {
 			a.limit.Cause = "a rule that matched the stick before still restricts it with its allow list"
 		}
 	}
+
 	if v.policy.RulesLost {
 		a.limit = device.Limit{Cause: "its agent started with an empty or missing configuration file"}
 	}
@@ -223,6 +228,7 @@ func (v *inventory) accessProblems() (all []problem.Problem) {
 			all = append(all, problem.New(problem.NoteEmptyAllow, key, "the list has always been empty, so every member may open "+v.devicesOf(at)+"; set allow: all or allow: none"))
 		}
 	}
+
 	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
 		s := v.sticks[k]
 		if !s.isPluggedIn() {
@@ -263,6 +269,7 @@ func (v *inventory) strayProblem(s *stick) problem.Problem {
 	if !s.isPublished && (s.Hardware.VID == "" || v.choiceOf(s.Candidate) >= 0) {
 		return problem.Problem{}
 	}
+
 	restrictingRule := v.restrictions.rule(restricting[0])
 	var own profile.Rule
 	cause := "no longer matches it"
@@ -276,6 +283,7 @@ func (v *inventory) strayProblem(s *stick) problem.Problem {
 		}
 		cause = "an earlier rule now matches it"
 	}
+
 	return problem.Problem{
 		Code: problem.RuleLostStick, Object: "port " + s.Path, Subject: problem.OfRule(restricting[0]),
 		Cause: ruleKey(restricting[0]) + " restricted this stick, but " + cause + ", so the rule's allow list still applies to it",
@@ -316,6 +324,7 @@ func (v *inventory) kindProblem(s *stick) problem.Problem {
 	if !rule.Match.OnlyPath() || strings.HasPrefix(rule.Match.Path, byIDFolder) {
 		return problem.Problem{}
 	}
+
 	known, ok := profile.Find(v.policy.Profiles, s.Candidate)
 	if !ok || !slices.Contains(radioKinds, known.Kind) {
 		return problem.Problem{}
@@ -324,6 +333,7 @@ func (v *inventory) kindProblem(s *stick) problem.Problem {
 	if meant == known.Kind {
 		return problem.Problem{}
 	}
+
 	return problem.Problem{
 		Code: problem.RuleWrongKind, Object: ruleKey(at),
 		Cause: "the rule is for a " + meant + " device, but " + rule.Match.Path + " is a " + known.Kind + " stick (" + cmp.Or(known.Title, known.Name) + ")",

@@ -36,6 +36,7 @@ func boardOf(v *inventory, c profile.Candidate) *stick {
 	if c.Hardware.Port == "" || !slices.ContainsFunc(v.policy.Profiles, lists) || slices.ContainsFunc(v.policy.Rules, isOwnRule) {
 		return nil
 	}
+
 	var last *stick
 	isTie := false
 	for _, s := range v.sticks {
@@ -48,6 +49,7 @@ func boardOf(v *inventory, c profile.Candidate) *stick {
 			isTie = true
 		}
 	}
+
 	if last == nil || isTie || last.elsewhere {
 		return nil
 	}

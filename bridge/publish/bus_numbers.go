@@ -43,6 +43,7 @@ func (m busMap) translate(portPath string) (string, bool) {
 func (b *busNumbers) current() (toStable, toKernel busMap) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	present := b.present()
 	toStable = busMap{}
 	toKernel = busMap{}
@@ -60,6 +61,7 @@ func (b *busNumbers) current() (toStable, toKernel busMap) {
 		}
 		known = append(known, old)
 	}
+
 	for _, hub := range present {
 		kernel := hub.Number
 		if toStable[kernel] != 0 {
@@ -72,6 +74,7 @@ func (b *busNumbers) current() (toStable, toKernel busMap) {
 		toKernel[hub.Number] = kernel
 		known = append(known, hub)
 	}
+
 	if !slices.Equal(known, b.known) {
 		b.known = known
 		b.save(slices.Clone(known))

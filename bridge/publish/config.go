@@ -116,8 +116,10 @@ func (c Config) withDefaults(system *discovery) Config {
 	if c.WhyNoDial == nil {
 		c.WhyNoDial = func(context.Context) problem.Problem { return problem.Problem{} }
 	}
+
 	c.Ports = c.Ports.withDefaults(c.Logger, c.OwnAddresses, system)
 	c.OnlyAsked = c.OnlyAsked && c.Ports.WhyUsersUnseen() != ""
+
 	if c.OnRestrictions == nil {
 		c.OnRestrictions = func([]Restriction) {}
 	}
@@ -142,6 +144,7 @@ func (c Config) withDefaults(system *discovery) Config {
 	if c.NameOf == nil {
 		c.NameOf = identity.NodeID.Short
 	}
+
 	if c.Hold <= 0 {
 		c.Hold = session.DefaultHold
 	}

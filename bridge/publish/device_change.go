@@ -28,15 +28,18 @@ func (c deviceChange) apply(ctx context.Context, devices map[string]*device.Devi
 			delete(devices, name)
 		}
 	}
+
 	if c.config.Histories != nil {
 		c.config.Histories.Retain(c.histories)
 	}
+
 	added = map[string]context.Context{}
 	for name, w := range c.wanted {
 		if d, ok := devices[name]; ok {
 			d.Update(w, c.isEventful)
 			continue
 		}
+
 		c.config.Logger.Info("device published", "device", name, "path", w.Candidate.Path)
 		deviceCtx, cancel := context.WithCancelCause(ctx)
 		if at := slices.IndexFunc(withdrawn, func(old *device.Device) bool { return old.HasStick(w.Stick) }); at >= 0 {

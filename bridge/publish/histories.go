@@ -53,6 +53,7 @@ func (o *historyOwners) update(wanted map[string]device.Spec, v *inventory) map[
 	if o.files == nil {
 		return nil
 	}
+
 	sticks, keeping := map[int]*stick{}, map[int]string{} // keeping holds the names of sticks that have keep_history
 	for _, s := range v.sticks {
 		sticks[s.id] = s
@@ -60,18 +61,21 @@ func (o *historyOwners) update(wanted map[string]device.Spec, v *inventory) map[
 			keeping[s.id] = s.Name
 		}
 	}
+
 	kept := map[string]string{}
 	for name, owner := range o.owners {
 		if now, ok := keeping[owner.stick]; ok {
 			kept[name] = now
 		}
 	}
+
 	// A rule with a literal name keeps that name's file even while it matches nothing, for example
 	// because of a typo.
 	for _, rule := range v.policy.Rules {
 		if _, isKept := kept[rule.Name]; isKept || !rule.KeepHistory {
 			continue
 		}
+
 		w, isWanted := wanted[rule.Name]
 		owner, isKnown := o.owners[rule.Name]
 		// A stick without a serial number counts as a new stick in each USB port, so compare the models.
@@ -81,6 +85,7 @@ func (o *historyOwners) update(wanted map[string]device.Spec, v *inventory) map[
 			kept[rule.Name] = rule.Name
 		}
 	}
+
 	maps.DeleteFunc(o.owners, func(name string, _ historyOwner) bool { return kept[name] != name })
 	for id, name := range keeping {
 		o.owners[name] = ownerOf(sticks[id])

@@ -70,12 +70,14 @@ func (v *inventory) updateRivals() (changed bool, again time.Duration) {
 	for _, s := range v.starts {
 		again = sooner(again, s.remaining())
 	}
+
 	for _, s := range v.sticks {
 		now := map[identity.NodeID]rival{}
 		for _, o := range v.others {
 			if !o.OwnerAlive || !o.Device.Hardware.IsSameStick(s.Hardware) {
 				continue
 			}
+
 			r, known := s.rivals[o.Owner]
 			switch {
 			case r.isTwin:
@@ -88,6 +90,7 @@ func (v *inventory) updateRivals() (changed bool, again time.Duration) {
 			case !known:
 				r.since = time.Now()
 			}
+
 			if left := twinTime - time.Since(r.since); left > 0 {
 				again = sooner(again, left)
 			} else {
@@ -95,6 +98,7 @@ func (v *inventory) updateRivals() (changed bool, again time.Duration) {
 			}
 			now[o.Owner] = r
 		}
+
 		changed = changed || !maps.Equal(now, s.rivals)
 		s.rivals = now
 	}
@@ -218,9 +222,11 @@ func (v *inventory) updateOthers(devices []registry.Status) (moved map[int]ident
 	v.others = slices.DeleteFunc(slices.Clone(devices), func(s registry.Status) bool {
 		return !s.Device.Hardware.HasOwnSerial() && !s.Device.Hardware.HasListedSerial()
 	})
+
 	isNew := v.updateStarts()
 	renames, _ = v.updateRivals()
 	renames = renames || isNew
+
 	for _, s := range v.sticks {
 		switch {
 		case s.elsewhere:
@@ -330,6 +336,7 @@ func (v *inventory) separateTTYs(candidates []profile.Candidate) map[registry.Ha
 		}
 		byInterface[c.Hardware] = append(byInterface[c.Hardware], c)
 	}
+
 	found := map[registry.Hardware]multiport{}
 	for _, c := range interfaces {
 		var saved Named
@@ -340,6 +347,7 @@ func (v *inventory) separateTTYs(candidates []profile.Candidate) map[registry.Ha
 			found[c.Hardware] = m
 		}
 	}
+
 	for i, c := range candidates {
 		if m, ok := found[c.Hardware]; ok && c.PortNumber != m.main {
 			candidates[i].Hardware.Interface = c.TTYInterface()
@@ -356,12 +364,14 @@ func multiportOf(ttys []profile.Candidate, saved Named) multiport {
 	if saved.TTYs > count { // some ttys are already gone while the adapter is being unplugged
 		return multiport{ttys: saved.TTYs, main: saved.TTY}
 	}
+
 	isWhole := len(ttys) == count
 	if inDev := slices.DeleteFunc(slices.Clone(ttys), func(c profile.Candidate) bool { return c.Skip == SkipNotInDev }); len(inDev) > 0 {
 		ttys = inDev
 	}
 	last := slices.MaxFunc(ttys, func(a, b profile.Candidate) int { return strings.Compare(a.Path, b.Path) })
 	m := multiport{ttys: count, main: last.PortNumber, isWhole: isWhole, last: last.PortNumber}
+
 	isSavedWithoutCount := saved.TTYs == 0 && saved.Path != ""
 	switch {
 	case saved.TTYs == count:
@@ -403,6 +413,7 @@ func (v *inventory) loadFences() {
 		if _, err := fmt.Sscanf(o.Name, fenceName, &main, &ttys); err != nil || !o.Unpublished {
 			return false
 		}
+
 		isFenced := o.Match.Path == ""
 		o.Match.Path = ""
 		for _, s := range v.sticks {

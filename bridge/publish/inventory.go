@@ -114,6 +114,7 @@ type Named struct {
 // yet.
 func newInventory(config Config) *inventory {
 	v := &inventory{config: config, policy: config.Policy.Clone(), began: time.Now(), sticks: map[string]*stick{}, twins: map[string]bool{}}
+
 	given := map[string]bool{}
 	for _, n := range config.Names {
 		n.PortNumber = cmp.Or(n.PortNumber, ttyOf(n.Hardware))
@@ -125,12 +126,14 @@ func newInventory(config Config) *inventory {
 		if n.ByPort {
 			v.twins[key(n.Candidate)] = true
 		}
+
 		s := v.newStick()
 		s.Named = n
 		s.unpluggedAt = v.began
 		s.unseen = true
 		v.sticks[v.keyOf(n.Candidate)] = s
 	}
+
 	v.loadFences()
 	v.restrictions = newRestrictions(config.Restrictions)
 	v.ttyGuard = newTTYGuard(config.TTYRules)
@@ -194,6 +197,7 @@ func updateHardware(v *inventory, candidates []profile.Candidate) []profile.Cand
 	candidates = slices.Clone(candidates)
 	bootloaders := standInForBoards(v, candidates)
 	multiports := v.separateTTYs(candidates)
+
 	candidates = slices.DeleteFunc(candidates, func(c profile.Candidate) bool {
 		if c.Skip != SkipNotInDev {
 			return false
@@ -204,6 +208,7 @@ func updateHardware(v *inventory, candidates []profile.Candidate) []profile.Cand
 	slices.SortFunc(candidates, func(a, b profile.Candidate) int {
 		return strings.Compare(a.Hardware.Port+"\x00"+a.Path, b.Hardware.Port+"\x00"+b.Path)
 	})
+
 	v.paths = v.paths[:0]
 	for _, path := range v.rulePaths() {
 		if !v.exists(path) {
@@ -215,6 +220,7 @@ func updateHardware(v *inventory, candidates []profile.Candidate) []profile.Cand
 			candidates = append(candidates, profile.Candidate{Path: path})
 		}
 	}
+
 	// Do this after checking the paths, so that a link that appears at this moment does not become a
 	// separate port.
 	candidates = v.linkWaits.holdBack(v, candidates, bootloaders)
@@ -233,6 +239,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 	} else {
 		v.restrictions.updateRules(v.policy.Rules)
 	}
+
 	v.dropConfigured()
 	v.updateRestrictions(v.pluggedIn)
 	v.ttyGuard.update(v)
@@ -241,6 +248,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 	if len(v.linkWaits) > 0 && v.listErr == nil {
 		again = sooner(again, linkPoll)
 	}
+
 	waits := false
 	v.dropOldest()
 	chosen := map[string]device.Spec{} // by key
@@ -259,12 +267,14 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 			s.RulePath = w.Rule.Match.Path
 		}
 	}
+
 	wanted = map[string]device.Spec{}
 	for _, k := range v.inOrder(chosen) {
 		s, w := v.sticks[k], chosen[k]
 		if s == nil { // giveName has given its name to another stick
 			continue
 		}
+
 		named, err := v.giveName(k, s, w)
 		if err != nil {
 			v.config.Logger.Warn("device without a name is not published", "path", s.Path, "err", err)
@@ -275,11 +285,13 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 			waits = true
 			continue
 		}
+
 		s.isNew = false
 		v.logUnasked(s)
 		if s.elsewhere || v.isUnasked(s) {
 			continue
 		}
+
 		w.Name = s.Name
 		w.Stick = s.id
 		w.Candidate = s.Candidate
@@ -287,6 +299,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 		w.Bootloader = s.bootloader
 		wanted[s.Name] = w
 	}
+
 	if waits {
 		again = sooner(again, max(settleTime-time.Since(v.began), time.Millisecond))
 	}
@@ -309,6 +322,7 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 			}
 		}
 	}
+
 	here := map[string]bool{}
 	for _, c := range candidates {
 		here[v.keyOf(c)] = true
@@ -319,6 +333,7 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 			s.unpluggedAt = now
 		}
 	}
+
 	for _, c := range candidates {
 		k := v.keyOf(c)
 		s := v.sticks[k]
@@ -334,6 +349,7 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 			delete(v.sticks, from)
 			v.sticks[k] = s
 		}
+
 		s.Candidate = c
 		s.unpluggedAt = time.Time{}
 		s.unseen = false
@@ -342,6 +358,7 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 		s.TTYs = multiports[c.Hardware].ttys
 		s.bootloader = bootloaders[c.Path]
 	}
+
 	for _, s := range v.sticks {
 		if m := multiports[s.Hardware]; m.isWhole {
 			s.wasWhole = true
@@ -395,12 +412,14 @@ func (v *inventory) movedFrom(c profile.Candidate, candidates []profile.Candidat
 	if !v.byPort(c) {
 		return ""
 	}
+
 	newcomers := 0
 	for _, o := range candidates {
 		if modelOf(o) == modelOf(c) && v.sticks[v.keyOf(o)] == nil {
 			newcomers++
 		}
 	}
+
 	for k, s := range v.sticks {
 		vanishedRecently := !s.isPluggedIn() && !s.unseen && time.Since(s.unpluggedAt) <= v.config.Hold
 		if modelOf(s.Candidate) != modelOf(c) || !vanishedRecently {
@@ -411,6 +430,7 @@ func (v *inventory) movedFrom(c profile.Candidate, candidates []profile.Candidat
 		}
 		from = k
 	}
+
 	if newcomers != 1 {
 		return ""
 	}
@@ -557,6 +577,7 @@ func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 	if err != nil {
 		return false, err
 	}
+
 	s.hasLiteralName = w.Rule.Name != "" && !strings.Contains(w.Rule.Name, "{{")
 	if s.Name != "" {
 		if name := v.nameFromOtherNode(s); name != "" && !s.hasLiteralName && !s.Opened {
@@ -565,6 +586,7 @@ func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 		}
 		return true, nil
 	}
+
 	s.Opened = false
 	s.isReplacement = false
 	name := base
@@ -589,6 +611,7 @@ func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 		v.config.Logger.Info("device name moved to a different stick by its rule", "device", base, "path", s.Path)
 		delete(v.sticks, holder)
 	}
+
 	for n := 2; v.holder(name) != "" && v.holder(name) != k; n++ {
 		name = fmt.Sprintf("%s-%d", base, n)
 	}

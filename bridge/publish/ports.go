@@ -57,6 +57,7 @@ func (p *Publisher) inspect(one *client.SerialPort, d *device.Device) {
 	if d != nil {
 		seen = d.View()
 	}
+
 	switch {
 	case d != nil && gatewayText(d) != "":
 		one.Why = gatewayText(d)
@@ -147,6 +148,7 @@ func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choi
 	if err := p.rescanAndWait(ctx); err != nil { // the port may just have been plugged in
 		return client.SerialPort{}, fmt.Errorf("look for port %s: nothing was changed: %w", port, err)
 	}
+
 	p.mu.Lock()
 	before := slices.Concat(p.inventory.ports())
 	c, err := p.inventory.decide(port, choice)
@@ -158,10 +160,12 @@ func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choi
 	if err != nil {
 		return client.SerialPort{}, err
 	}
+
 	if err := p.rescanAndWait(ctx); err != nil {
 		return client.SerialPort{}, fmt.Errorf("the change to %s was accepted and may already be in effect, but a restart could undo it until it is saved: %w", port, err)
 	}
 	p.awaitDial(ctx, c)
+
 	now := portOf(slices.Concat(p.ports()), c)
 	now.Changes = p.changes(before, now, sessions)
 	return now, nil
@@ -188,6 +192,7 @@ func (p *Publisher) changes(before []client.SerialPort, now client.SerialPort, s
 		slices.Sort(hosts)
 		changes.OldName = was.Device
 		changes.Sessions = strings.Join(slices.Compact(hosts), ", ")
+
 		if at := slices.IndexFunc(before, func(one client.SerialPort) bool { return one.Device == now.Device }); at >= 0 && now.Device != "" {
 			here, _ := p.ports()
 			changes.OtherRenamed = portOf(here, before[at].Candidate).Device
@@ -195,6 +200,7 @@ func (p *Publisher) changes(before []client.SerialPort, now client.SerialPort, s
 			changes.HistoryDeleted = changes.Replaced && before[at].Settings.History.Value != ""
 		}
 	}
+
 	p.mu.Lock()
 	_, isStored := p.histories.owners[was.Device] // a rule may keep the file
 	p.mu.Unlock()
@@ -214,6 +220,7 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 	p.mu.Lock()
 	p.waiting = append(p.waiting, done)
 	p.mu.Unlock()
+
 	chans.Signal(p.rescan)
 	select {
 	case <-done:
@@ -222,6 +229,7 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 		return ctx.Err()
 	case <-time.After(rescanTimeout):
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.inventory.listErr; err != nil {
@@ -254,17 +262,20 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 		if at := v.choiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
 			one.Rule, one.RuleEdit = asConfiguration(v, s, v.policy.Choices[at])
 		}
+
 		if s.isPluggedIn() {
 			here = append(here, one)
 		} else {
 			away = append(away, one)
 		}
 	}
+
 	for _, c := range v.notInDev {
 		one := client.SerialPort{Candidate: c}
 		one.Why, one.Next = whyUnusable(c)
 		here = append(here, one)
 	}
+
 	sortPorts(here)
 	return here, away
 }
@@ -365,10 +376,12 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 	if profile.IsGateway(what) {
 		return v.gatewayNamed(what, publish)
 	}
+
 	verb := "unpublish"
 	if publish {
 		verb = "publish"
 	}
+
 	path := filepath.Clean(what)
 	if !strings.Contains(what, "/") {
 		path = "/dev/" + what
@@ -376,6 +389,7 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 	if runtime.GOOS == "windows" {
 		path, _ = spelling.COMPort(what)
 	}
+
 	for _, s := range v.sticks {
 		if s.isPluggedIn() && (profile.Match{Path: path}).Matches(s.Candidate) {
 			c = s.Candidate
@@ -393,6 +407,7 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 			c = absent
 		}
 	}
+
 	if c.Path == "" && publish && v.config.Ports.Exists(path) {
 		err := v.config.Ports.Look(path)
 		if errors.Is(err, port.ErrNotTTY) || errors.Is(err, fs.ErrNotExist) {
@@ -400,6 +415,7 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 		}
 		return profile.Candidate{Path: path}, nil
 	}
+
 	if _, _, err := net.SplitHostPort(what); c.Path == "" && err == nil && !strings.Contains(what, "/") {
 		return c, client.Errorf(client.NotFound, "for a gateway, put tcp://, rfc2217:// or modbus:// before its address", "%s %q: this host has no such serial port", verb, what)
 	}
@@ -433,6 +449,7 @@ func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others [
 	if at := v.choiceOf(c); at >= 0 && previous[at].Unpublished {
 		return nil // keep the existing choice, or a rule that was added later would publish the port
 	}
+
 	v.policy.Choices = others
 	s := v.sticks[v.keyOf(c)]
 	switch _, by := v.choose(c); {
@@ -502,12 +519,14 @@ func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, 
 	if err != nil {
 		return profile.Candidate{}, client.Errorf(client.Invalid, "", "%v", err)
 	}
+
 	c := profile.Candidate{Path: g.String()}
 	known := v.sticks[key(c)]
 	isListed := known != nil && (known.isPluggedIn() || known.isPublished)
 	if !publish && !isListed {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists the published gateways", "unpublish %s: this host does not publish that gateway", c.Path)
 	}
+
 	for _, s := range v.sticks {
 		other, err := profile.ParseGateway(s.Path)
 		hasOtherScheme := err == nil && other != g && other.Address == g.Address

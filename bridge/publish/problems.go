@@ -49,6 +49,7 @@ const nextNotListed = "check that /sys is mounted, and that the agent can read i
 func (p *Publisher) Diagnose() []problem.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	var all []problem.Problem
 	if err := p.inventory.listErr; err != nil {
 		all = append(all, problem.Newf(problem.PortNotListed, "serial ports", "they cannot be listed, so new sticks will not be published: %v; %s", err, nextNotListed))
@@ -61,6 +62,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	all = append(all, p.inventory.consoleProblems()...)
 	all = append(all, p.predecessorProblemsLocked()...)
 	all = append(all, p.gatewayProblemsLocked()...)
+
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		if text := p.devices[name].HUPCLProblem(); text != "" {
 			all = append(all, problem.New(problem.VersionHUPCL, "device "+name, text))
@@ -72,6 +74,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 			all = append(all, problem.New(problem.PathThin, "device "+name, text))
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(p.absent)) {
 		a := p.absent[name]
 		if lasts := time.Since(a.since); lasts >= awayLimit {
@@ -81,6 +84,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 			}
 		}
 	}
+
 	return append(all, p.silentProblemsLocked()...)
 }
 

@@ -57,6 +57,7 @@ func newOnHost(host port.Host, config Config) *Publisher {
 	isDisplaced := func(stick profile.Candidate) bool { return given.isDisplaced(system, stick) }
 	config = config.withDefaults(system)
 	config.Handovers = maps.Clone(config.Handovers)
+
 	p := &Publisher{
 		config: config, log: config.Logger,
 		viewsChanged: make(chan struct{}, 1), rescan: make(chan struct{}, 1),
@@ -72,6 +73,7 @@ func newOnHost(host port.Host, config Config) *Publisher {
 		p.system = system
 	}
 	p.histories = newHistoryOwners(config.Histories, p.inventory)
+
 	p.deviceConfig = device.Config{
 		Slept:     config.Slept,
 		Histories: config.Histories,
@@ -132,9 +134,11 @@ func (p *Publisher) Run(ctx context.Context) error {
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	hardware := &watching{rescan: p.rescan, failureMessage: "no hot-plug events, polling for ports every second", log: p.log}
 	running.Go(func() { hardware.run(ctx, p.config.Ports.Watch) })
 	paths := &pathWatching{watch: p.config.Ports.WatchPaths, rescan: p.rescan, log: p.log}
+
 	var reported []registry.Device
 	report := func(first bool) {
 		now := p.view()
@@ -145,6 +149,7 @@ func (p *Publisher) Run(ctx context.Context) error {
 			p.config.OnDevices(slices.Clone(now))
 		}
 	}
+
 	lastFailure, eventful := "", false
 	for first := true; ctx.Err() == nil; first = false {
 		waiting, failure := p.reconcile(ctx, &running, eventful)
@@ -152,14 +157,17 @@ func (p *Publisher) Run(ctx context.Context) error {
 			p.log.Warn("devices cannot be discovered", "err", failure)
 		}
 		lastFailure = failure
+
 		p.config.OnStandby()
 		report(first)
 		for _, done := range waiting {
 			close(done)
 		}
+
 		paths.setPaths(ctx, &running, p.rulePaths())
 		eventful = p.untilDue(ctx, hardware, paths, func() { report(false) })
 	}
+
 	p.save() // the pace limit may have delayed the last report, and with it the last save
 	return nil
 }
@@ -174,6 +182,7 @@ func (p *Publisher) untilDue(ctx context.Context, hardware *watching, paths *pat
 	defer timer.Stop()
 	viewsChanged := p.viewsChanged
 	var reportLater <-chan time.Time // replaces viewsChanged while the pace limit delays a report
+
 	for {
 		due := reconciled.Add(p.interval(hardware.active()))
 		if checkDue := p.checkDue(); !checkDue.IsZero() && checkDue.Before(due) {
@@ -184,6 +193,7 @@ func (p *Publisher) untilDue(ctx context.Context, hardware *watching, paths *pat
 			wake = check
 		}
 		timer.Reset(time.Until(wake))
+
 		select {
 		case <-ctx.Done():
 			return false
@@ -236,6 +246,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		eventful = true
 		candidates, err = p.config.Ports.Discover()
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.inventory.listErr = err
@@ -248,6 +259,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 			return nil, failure // there may never have been a successful listing
 		}
 	}
+
 	wanted, again := p.inventory.wanted(candidates)
 	if p.system != nil && hasLeftoverNode(p.inventory) {
 		again = sooner(again, pollUnwatched)
@@ -256,6 +268,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	if again > 0 {
 		p.nextCheck = time.Now().Add(again)
 	}
+
 	change := deviceChange{config: p.deviceConfig, wanted: wanted, histories: p.histories.update(wanted, p.inventory), isEventful: eventful}
 	devices := maps.Clone(p.devices)
 	p.mu.Unlock() // operations on history files can block on the disk, and every open needs mu
@@ -265,6 +278,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	if hasWithdrawn {
 		chans.Signal(p.viewsChanged)
 	}
+
 	for name, deviceCtx := range added {
 		d := devices[name]
 		p.takeOverLocked(name, d)
@@ -341,18 +355,21 @@ func (p *Publisher) save() {
 	restricted := p.inventory.restrictions.saved()
 	ttyRules := p.inventory.ttyGuard.saved()
 	p.mu.Unlock()
+
 	// Save the tty rules first. If they were missing, the next start would derive them from the
 	// restrictions and the names.
 	if !reflect.DeepEqual(ttyRules, p.savedTTYRules) {
 		p.savedTTYRules = ttyRules
 		p.config.OnTTYRules(ttyRules)
 	}
+
 	// Save the restrictions before the names. If they were missing, the next start would rely on the
 	// names instead.
 	if !reflect.DeepEqual(restricted, p.savedRestrictions) {
 		p.savedRestrictions = restricted
 		p.config.OnRestrictions(restricted)
 	}
+
 	if !slices.Equal(chosen, p.savedChoices) {
 		p.savedChoices = chosen
 		p.config.OnChoices(slices.Clone(chosen))

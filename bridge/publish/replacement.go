@@ -40,10 +40,12 @@ func refuseReplacement(v *inventory, old *stick, c profile.Candidate) error {
 		r.Match = profile.Match{}
 		return access{}.over(given.Over(r))
 	}
+
 	at := v.ruleOf(old)
 	if had := settingsUnder(at); reflect.DeepEqual(had, settingsUnder(-1)) || reflect.DeepEqual(had, settingsUnder(v.ruleFor(c))) {
 		return nil
 	}
+
 	match := "match: " + profile.MatchOf(c, v.byPort(c)).YAML()
 	if profile.IsGateway(c.Path) {
 		match = "connect: " + strconv.Quote(c.Path)
@@ -64,6 +66,7 @@ func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *st
 	if !s.isNew || s.Hardware.Port == "" || !namesOnePurpose(rule) {
 		return nil
 	}
+
 	at := v.ruleOf(s)
 	var old []*stick
 	for _, other := range v.sticks {
@@ -73,6 +76,7 @@ func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *st
 			old = append(old, other)
 		}
 	}
+
 	var counterpart *stick
 	for _, other := range old {
 		if !isInSamePlace(other, s) || other.Hardware.Serial != old[0].Hardware.Serial {
@@ -82,6 +86,7 @@ func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *st
 			counterpart = other
 		}
 	}
+
 	// A stick that has moved to another host keeps its name there. A rule must not pass on a name that a
 	// command assigned.
 	if counterpart == nil || counterpart.elsewhere || counterpart.Base != base {
@@ -137,8 +142,10 @@ func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 		if !s.hasLiteralName && !s.isReplacement {
 			continue
 		}
+
 		passed = true
 		extend(had.restrictions, s.Candidate)
+
 		given := chosenSettings(v, old.Candidate)
 		given.Name = ""
 		// If a known stick appears at the tty of a rule, it is not a replacement. The ttys have only
@@ -150,6 +157,7 @@ func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 		if given == (profile.Choice{}) || isRenumbered {
 			continue
 		}
+
 		setChosenSettings(v, s.Candidate, chosenSettings(v, s.Candidate).Or(given))
 		if !old.hasLiteralName { // otherwise its choice would keep it listed as an unplugged device
 			delete(v.sticks, v.keyOf(old.Candidate))

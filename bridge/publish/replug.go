@@ -29,6 +29,7 @@ func (p *Publisher) Replug(name string) (switched bool, err error) {
 	if d == nil {
 		return false, fmt.Errorf("replug device %q: %w", name, session.CodeNotFound)
 	}
+
 	d.NoteReplug()
 	if d.IsGateway() {
 		if err := d.Redial(context.Background()); err != nil {
@@ -38,6 +39,7 @@ func (p *Publisher) Replug(name string) (switched bool, err error) {
 		p.log.Info("reconnecting to gateway", "device", name)
 		return true, nil
 	}
+
 	seen := d.View()
 	stick := cmp.Or(d.Bootloader().Hardware, seen.Hardware)
 	if stick.VID == "" || stick.Port == "" {
@@ -46,10 +48,12 @@ func (p *Publisher) Replug(name string) (switched bool, err error) {
 	if err := p.checkOtherPorts(d, wholeInterface(stick), seen.USB.Port); err != nil {
 		return false, fmt.Errorf("replug device %q: %w", name, err)
 	}
+
 	switched, err = p.config.Ports.Replug(stick.Port, stick.VID+":"+stick.PID)
 	if err != nil {
 		return false, fmt.Errorf("replug device %q: %w", name, err)
 	}
+
 	d.ReportReplug()
 	p.log.Info("device replugged", "device", name)
 	return switched, nil

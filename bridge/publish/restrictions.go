@@ -109,6 +109,7 @@ var successorTests = []func(was *restriction, now profile.Rule) bool{
 func (m *restrictions) updateRules(rules []profile.Rule) {
 	m.rules = rules
 	m.byRule = map[int]*restriction{}
+
 	byMatch := map[profile.Match]int{}
 	for i, now := range slices.Backward(rules) {
 		byMatch[now.Match] = i
@@ -120,6 +121,7 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 			m.byRule[i] = r
 		}
 	}
+
 	withItem := slices.DeleteFunc(slices.Clone(m.all), func(r *restriction) bool { return !r.HadItem })
 	for _, isSuccessor := range successorTests {
 		for _, r := range slices.Concat(withItem, m.all) { // if two restrictions fit a rule, the stricter one gets it
@@ -131,16 +133,19 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 			}
 		}
 	}
+
 	removed := slices.DeleteFunc(m.all, func(r *restriction) bool { return r.rule >= 0 || !r.HadItem })
 	for _, r := range removed {
 		r.Removed = true
 	}
+
 	m.all = nil
 	for i, now := range rules {
 		if !now.HasAllow() {
 			delete(m.byRule, i)
 			continue
 		}
+
 		r := cmp.Or(m.byRule[i], &restriction{rule: i})
 		r.Match = now.Match
 		r.Name = now.Name
@@ -150,6 +155,7 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 		m.all = append(m.all, r)
 		m.byRule[i] = r
 	}
+
 	m.all = append(m.all, removed[:min(len(removed), maxRemoved)]...) // the most recently removed rules come first
 }
 
@@ -210,6 +216,7 @@ func (m *restrictions) locate(here []profile.Candidate, byPort func(profile.Cand
 		model := restrictedStickOf(c).Model
 		byModel[model] = append(byModel[model], c)
 	}
+
 	for _, r := range m.all {
 		for i := 0; i < len(r.Sticks); i++ {
 			was := r.Sticks[i]
@@ -227,6 +234,7 @@ func (m *restrictions) locate(here []profile.Candidate, byPort func(profile.Cand
 				}
 			}
 		}
+
 		// A test bench sees a new board every few minutes. A rule without a path or a port would match
 		// each of them again, so it is safe to forget the oldest.
 		if r.Match.Path == "" && r.Match.Port == "" {

@@ -23,6 +23,7 @@ func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 	if c.Skip == string(port.SkipVirtual) {
 		return device.Spec{}, "" // not even if a rule has its path, which may have belonged to a real stick
 	}
+
 	var chosen profile.Rule
 	if at := v.ruleFor(c); at >= 0 {
 		chosen = v.policy.Rules[at]
@@ -39,6 +40,7 @@ func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 		chosen.CloseUnused = chosen.CloseUnused && chosen.History == 0 && !chosen.Standby
 		chosen.KeepHistory = chosen.KeepHistory && chosen.History > 0
 	}
+
 	known, ok := v.profileFor(chosen, c)
 	isKnown := ok && !known.Generic
 	kind := profile.KindSerial
@@ -48,6 +50,7 @@ func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 	case isKnown:
 		kind = known.Kind
 	}
+
 	switch {
 	case by != "" || c.Skip != "":
 	case v.policy.Publish == profile.PublishAll:
@@ -55,6 +58,7 @@ func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 	case v.policy.Publish != profile.PublishListed && isKnown:
 		by = client.ByProfile
 	}
+
 	return device.Spec{Kind: kind, Rule: chosen.Over(known, v.config.Hold), Profile: known, Labels: v.policy.Labels}, by
 }
 
@@ -106,6 +110,7 @@ func (v *inventory) profileFor(chosen profile.Rule, c profile.Candidate) (profil
 		}
 		return known, ok
 	}
+
 	at := slices.IndexFunc(v.policy.Profiles, func(p profile.Profile) bool { return p.Name == chosen.Profile })
 	if at < 0 {
 		v.config.Logger.Warn("rule names an unknown profile", "profile", chosen.Profile)
@@ -216,8 +221,10 @@ func (v *inventory) originsOf(s *stick) origins {
 		}
 		o.rule = valuesOf(rule)
 	}
+
 	p := w.Profile
 	o.profile = valuesOf(profile.Rule{Kind: p.Kind, Profile: p.Name, Line: p.Line, Busy: p.Busy, Hold: p.Hold, MaxStale: p.MaxStale})
+
 	w.Rule.Name = s.Name
 	w.Rule.Kind = w.Kind
 	w.Rule.Profile = cmp.Or(w.Rule.Profile, p.Name)
@@ -277,6 +284,7 @@ func (o origins) overrideProblem(port string) problem.Problem {
 	if len(differences) == 0 {
 		return problem.Problem{}
 	}
+
 	command := "serialspan unpublish " + naming.ShellWord(port)
 	if isOnlyInCommand { // unpublish would drop these settings too
 		command = "serialspan publish " + naming.ShellWord(port) + " " + strings.Join(flags, " ")

@@ -23,11 +23,13 @@ import (
 func (p *Publisher) Serve(ctx context.Context, conn net.Conn, peer identity.NodeID) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	defer func() { _ = conn.Close() }()
+
 	pending, err := p.pendingOpens.enter(ctx, peer)
 	if err != nil {
 		return err
 	}
 	defer pending.Done()
+
 	frames := link.NewFrameReader(conn)
 	_ = conn.SetReadDeadline(time.Now().Add(link.HandshakeTimeout + link.LostRoundTrips*link.RoundTripOf(conn)))
 	open, err := readOpen(frames)
@@ -35,6 +37,7 @@ func (p *Publisher) Serve(ctx context.Context, conn net.Conn, peer identity.Node
 		return link.Refuse(conn, session.CloseError{Code: session.CodeProtocol, Text: err.Error()}, err)
 	}
 	_ = conn.SetReadDeadline(time.Time{})
+
 	d := p.device(open.Device)
 	if d == nil {
 		why := session.CloseError{Code: session.CodeNotFound, Text: fmt.Sprintf("%q is not published here", open.Device)}

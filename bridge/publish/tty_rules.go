@@ -74,6 +74,7 @@ func (g *ttyGuard) updateRules(rules []profile.Rule) {
 		hasMoved := func(r profile.Rule) bool { return r.Name != "" && r.Name == was.Name && r.Match.Path != "" }
 		return was.Name == now.Name || !slices.ContainsFunc(rules, hasMoved)
 	}
+
 	left := g.saved().Rules
 	g.rules = map[int]ttyRule{}
 	for _, isSame := range []func(ttyRule, profile.Rule) bool{isUnchanged, isEdited} {
@@ -85,6 +86,7 @@ func (g *ttyGuard) updateRules(rules []profile.Rule) {
 			}
 		}
 	}
+
 	for i := range left {
 		left[i].Removed = true
 	}
@@ -143,12 +145,14 @@ func (g *ttyGuard) update(v *inventory) {
 	for _, s := range sticks {
 		here[idOf(v, s)] = true
 	}
+
 	for _, s := range sticks {
 		at, id := v.ruleOf(s), idOf(v, s)
 		if g.isNewRule(v, at, s) {
 			now := v.policy.Rules[at]
 			g.rules[at] = ttyRule{Match: now.Match, Name: now.Name, First: asFirst(v, now.Match, s)}
 		}
+
 		rule := g.rules[at] // zero for any other kind of rule
 		// Without a unique serial number, a new stick may be a missing one that was moved to a different USB port.
 		mayHaveMoved := func(k knownStick) bool {
@@ -165,6 +169,7 @@ func (g *ttyGuard) update(v *inventory) {
 			known.OnlyAt = ""
 		}
 	}
+
 	for _, s := range sticks {
 		known := g.find(idOf(v, s))
 		isStillMoved := func(r ttyRule) bool { return r.Match.Path == known.MovedAt && g.mayBeMovedFirst(v, r, s, here) }
@@ -172,6 +177,7 @@ func (g *ttyGuard) update(v *inventory) {
 			known.MovedAt = ""
 		}
 	}
+
 	for _, rule := range g.rules {
 		for i, k := range g.sticks {
 			if k.MovedAt == rule.Match.Path && here[rule.First] { // the first stick is plugged in, so k may be a separate stick
@@ -179,6 +185,7 @@ func (g *ttyGuard) update(v *inventory) {
 			}
 		}
 	}
+
 	g.dropOldest(v)
 }
 

@@ -126,6 +126,7 @@ func (c *Client) handleCommand(cmd command, value []byte) {
 	if len(value) == 0 {
 		return
 	}
+
 	now, first := c.line, value[0]
 	switch cmd {
 	case commandBaud:
@@ -155,6 +156,7 @@ func (c *Client) handleCommand(cmd command, value []byte) {
 	default:
 		return
 	}
+
 	if now.Check() == nil {
 		c.line = now
 		c.awaited &^= 1 << cmd

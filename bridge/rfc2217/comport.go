@@ -13,11 +13,13 @@ func (m *Machine) subnegotiation() Request {
 	if !hasValidLength || m.value[0] != optionComPort || !m.active {
 		return Request{}
 	}
+
 	value := m.value[2:m.valueLen]
 	first := byte(0)
 	if len(value) > 0 {
 		first = value[0]
 	}
+
 	switch c := command(m.value[1]); c {
 	case commandSignature:
 		if len(value) > 0 {

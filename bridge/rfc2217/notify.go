@@ -59,6 +59,7 @@ func (m *Machine) Correct(actual State) {
 	if !m.active {
 		return
 	}
+
 	was, is := before.Line, m.state.Line
 	for _, field := range [...]struct {
 		differs bool
@@ -74,6 +75,7 @@ func (m *Machine) Correct(actual State) {
 			m.sendSetting(field.command)
 		}
 	}
+
 	if before.Break != m.state.Break {
 		m.sendBreakState()
 	}

@@ -81,6 +81,7 @@ func (o *options) negotiate(verb, code byte) byte {
 	if us == nil {
 		us, them = &unknown, &unknown
 	}
+
 	switch verb {
 	case will:
 		return them.enable(do, dont)

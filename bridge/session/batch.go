@@ -106,10 +106,12 @@ func (e *End) write(now time.Duration, p []byte, ageLimit, waited time.Duration)
 	if isIdle && now-e.meter.sampledAt >= sampleInterval {
 		e.restartSample(now) // an idle period says nothing about the link's capacity
 	}
+
 	n := s.append(now, p, ageLimit, waited)
 	if n == 0 {
 		return 0
 	}
+
 	changesDirection := isIdle && b.lastPeerData >= b.lastWrite // a request follows a response, or the reverse
 	isAfterPause := now-b.lastWrite >= streamPause
 	if changesDirection && isAfterPause && b.lastPeerData > 0 { // without a pause, both sides are sending continuously
@@ -121,11 +123,13 @@ func (e *End) write(now time.Duration, p []byte, ageLimit, waited time.Duration)
 	if now-b.lastWrite > BurstPause {
 		b.burstSince = now
 	}
+
 	continuesBurst := now-b.lastWrite <= BurstPause && now-b.burstSince <= MaxBurst
 	// Once the start of a command has been sent, its rest is never dropped as stale. So send the rest
 	// immediately. If it waited and the stream broke, it would arrive late after the resume.
 	continuesCommand := s.maxStale > 0 && isFirst && continuesBurst
 	b.lastWrite = now
+
 	switch {
 	case ageLimit > 0 || continuesCommand || s.end-s.next >= fullPacket:
 		b.sendAt = 0
@@ -175,6 +179,7 @@ func (e *End) noteFrame(now time.Duration, t Type) {
 		e.in.isMeteredStream = b.pace.Metered && now-b.peerStreamSince >= streamAfter
 		b.lastPeerData = now
 	}
+
 	isSpaced := now-b.lastSent >= b.pace.Gap/2 || e.out.base == e.out.next
 	// If both sides send continuously, each packet would trigger an immediate packet from the other
 	// side, and nothing would be batched.

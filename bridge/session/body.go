@@ -414,6 +414,7 @@ func (a Accept) check() error {
 	case max(a.HoldMillis, a.StaleMillis) > uint64(maxAge.Milliseconds()):
 		return fmt.Errorf("hold of %d ms and max_stale of %d ms, want at most %v", a.HoldMillis, a.StaleMillis, maxAge)
 	}
+
 	for _, word := range a.Capabilities {
 		if len(word) > 32 || !validText(word) {
 			return fmt.Errorf("capability of %d bytes, want text of at most 32", len(word))

@@ -73,11 +73,13 @@ func Restore(window int, saved []byte) (*End, error) {
 	if err := body.check(); err != nil {
 		return nil, fmt.Errorf("restore session: %w", err)
 	}
+
 	e := NewEnd(window)
 	e.dropped = body.Dropped
 	e.in.acked = body.Delivered
 	e.in.delivered = body.Delivered
 	e.in.next = body.Delivered
+
 	s := &e.out
 	s.base = body.Base
 	s.next = body.Base
@@ -88,6 +90,7 @@ func Restore(window int, saved []byte) (*End, error) {
 		rest = rest[n:]
 		s.end += uint64(n)
 	}
+
 	s.controls = body.Controls
 	s.writeEnds = body.Writes
 	s.maxStale = body.Stale
@@ -105,6 +108,7 @@ func (b *savedEnd) check() error {
 	if len(b.Controls) > 2*MaxControls || len(b.Bursts) > maxBursts {
 		return fmt.Errorf("%d controls, %d bursts", len(b.Controls), len(b.Bursts))
 	}
+
 	last := b.Base
 	for _, at := range b.Writes {
 		if at <= last || at > end {
@@ -112,6 +116,7 @@ func (b *savedEnd) check() error {
 		}
 		last = at
 	}
+
 	at := b.Base
 	for _, c := range b.Controls {
 		if c.Offset < at || c.Offset >= end || len(c.Body) > maxBody {
@@ -122,6 +127,7 @@ func (b *savedEnd) check() error {
 		}
 		at = c.Offset + 1
 	}
+
 	spans := make([]offsetRange, 0, len(b.Bursts))
 	for _, burst := range b.Bursts {
 		spans = append(spans, burst.offsetRange)

@@ -124,10 +124,12 @@ func (e *End) sampleBacklog(now time.Duration) {
 	if lasted < sampleInterval {
 		return
 	}
+
 	written, dropped := s.end-m.end, e.dropped-m.dropped
 	carried := s.base - m.base - min(dropped, s.base-m.base)
 	e.flight.update(written, carried, lasted, e.trips.allowed, e.IsLineFull())
 	e.restartSample(now)
+
 	unsent := s.sendLimit() - min(s.next, s.sendLimit())
 	if dropped == 0 && unsent < max(minBacklog, carried/2) {
 		m.written = rate{}
@@ -136,12 +138,14 @@ func (e *End) sampleBacklog(now time.Duration) {
 		m.own = timedShortfall{}
 		return
 	}
+
 	// A nearly full window slows the writer down, so such samples would understate its rate.
 	if m.written.time == 0 || s.room() > s.limit/4 {
 		m.written.add(written, lasted)
 	}
 	m.carried.add(carried, lasted)
 	m.backlogSamples = m.backlogSamples + 1
+
 	m.own = timedShortfall{}
 	short := Shortfall{Written: m.written.perSecond(), Carried: m.carried.perSecond()}
 	hasLasted := m.backlogSamples >= minShortfallSamples && m.carried.time >= minShortfallTime

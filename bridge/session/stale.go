@@ -151,6 +151,7 @@ func (s *sender) alignBursts(offset uint64) {
 	if s.framing.Rest == nil || len(s.bursts) == 0 {
 		return
 	}
+
 	p := s.appendBuffered(slices.Clone(s.lastAcked), s.end)
 	aligned := s.bursts[:0]
 	for _, b := range s.bursts {
@@ -161,6 +162,7 @@ func (s *sender) alignBursts(offset uint64) {
 			aligned = append(aligned, b)
 			continue
 		}
+
 		if rest, found := s.framing.Rest(p, len(s.lastAcked)+int(from-s.base)); found {
 			border := min(from+uint64(rest), b.Until)
 			if i := len(aligned) - 1; i >= 0 && aligned[i].Until == b.From {
@@ -229,6 +231,7 @@ func (s *sender) pruneAcked() {
 	if n > 0 {
 		s.writeEnds = append(s.writeEnds[:0], s.writeEnds[n:]...)
 	}
+
 	n = 0
 	for n < len(s.bursts) && s.bursts[n].Until <= s.base {
 		n++
@@ -236,6 +239,7 @@ func (s *sender) pruneAcked() {
 	if n > 0 {
 		s.bursts = append(s.bursts[:0], s.bursts[n:]...)
 	}
+
 	n = 0
 	for n < len(s.skips) && s.skips[n].Until <= s.base {
 		n++

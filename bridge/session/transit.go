@@ -81,10 +81,12 @@ func (e *End) handleStamp(now time.Duration, payload []byte) {
 	if len(payload) < stampSize {
 		return
 	}
+
 	t := &e.transit
 	// The conversion to int32 keeps the difference correct when a clock wraps around.
 	delay := time.Duration(int32(t.clock(now)-binary.BigEndian.Uint32(payload))) * time.Millisecond
 	limit := time.Duration(binary.BigEndian.Uint32(payload[4:])) * time.Millisecond
+
 	// The first STAMP may itself be late, and there is no earlier one to compare it with. So start from
 	// the longest normal delay. The peer's clock started when ACCEPT arrived, so that delay includes the
 	// ACCEPT's travel time.
@@ -92,10 +94,12 @@ func (e *End) handleStamp(now time.Duration, payload []byte) {
 		t.minDelay = acceptRoundTrips * e.trips.allowed
 		t.minDelayAt = now
 	}
+
 	// Let minDelay rise as fast as the clocks can drift, so that drift is not mistaken for a delay.
 	drift := (now - t.minDelayAt) / maxDrift
 	t.minDelay = min(delay, t.minDelay+drift)
 	t.minDelayAt = now
+
 	extraDelay := delay - t.minDelay
 	t.deadline = max(1, now+limit-extraDelay) // at least 1, because 0 means no deadline
 }

@@ -22,6 +22,7 @@ func (u *Use) YieldTo(next <-chan struct{}) (stop func()) {
 		HasAssist:   u.assist != nil,
 		IsListening: u.listening.Load(),
 	})
+
 	stopped := make(chan struct{})
 	var watching sync.WaitGroup
 	watching.Go(func() {

@@ -279,6 +279,7 @@ func (r *reporter) reportEnd(err error, isHungUp bool) {
 		cause = describe(err, r.target)
 		r.mu.Unlock()
 	}
+
 	i := Incident{Kind: incident.Hangup, Lasted: lasted, Wrong: true}
 	what := "was hung up"
 	staysConnected := r.kind == session.ModbusKind || (r.kind == "esphome" && !errors.Is(err, ErrStickRestarted))
@@ -286,6 +287,7 @@ func (r *reporter) reportEnd(err error, isHungUp bool) {
 		i.Kind = incident.Outage
 		what = "lost its session"
 	}
+
 	hasClosed := r.hasClosed.Load()
 	isHungUp = isHungUp && (!hasClosed || !hadDevice)
 	losesOpenPort := !hasClosed && i.Kind == incident.Hangup
@@ -307,6 +309,7 @@ func (r *reporter) reportEnd(err error, isHungUp bool) {
 	default:
 		return
 	}
+
 	r.add(i)
 }
 
@@ -332,6 +335,7 @@ func describe(err error, t Target) string {
 	if !t.Owner.IsZero() {
 		node = t.node()
 	}
+
 	if missing, ok := errors.AsType[*TargetError](err); ok {
 		return missing.Error()
 	}

@@ -213,16 +213,19 @@ func (s consumerSink) Apply(ctx context.Context, c session.Control) {
 		s.use.problems.check()
 		return
 	}
+
 	if c.Kind == session.KindGap {
 		if s.use.assist != nil && s.use.assist.handlesGap() {
 			return
 		}
 		s.use.noteControl(c)
 	}
+
 	if s.use.assist != nil {
 		s.use.assist.apply(c)
 	}
 	s.Sink.Apply(ctx, c)
+
 	if c.Kind == session.KindPort && c.Bits == session.PortAway {
 		s.use.notePower(lifecycle.DeviceAway{})
 	} else if c.Kind == session.KindPort { // comes after the gap is applied, because a hang-up would hide the gap
@@ -275,6 +278,7 @@ func (u *Use) noteControl(c session.Control) {
 		u.log.Warn("device did not carry out a request", "line", c.Line, "err", c.Text)
 	}
 	u.mu.Unlock()
+
 	u.notifyEvent(event)
 }
 

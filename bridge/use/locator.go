@@ -66,9 +66,11 @@ func (f *locator) lookUpInBackground(ctx context.Context) (stop func()) {
 	if f.isFound || u.config.Look == nil {
 		return func() {}
 	}
+
 	u.mu.Lock()
 	inUse := u.target
 	u.mu.Unlock()
+
 	ctx, cancel := context.WithCancel(ctx)
 	var looking sync.WaitGroup
 	looking.Go(func() {
@@ -83,6 +85,7 @@ func (f *locator) lookUpInBackground(ctx context.Context) (stop func()) {
 			pause.Wait(ctx, 0, changes)
 		}
 	})
+
 	return func() {
 		cancel()
 		looking.Wait()

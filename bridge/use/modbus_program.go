@@ -165,6 +165,7 @@ func (p *Program) noteWriteLocked(now time.Duration, b []byte) {
 	if p.handover != nil {
 		p.handover.NoteWrite(now)
 	}
+
 	previous := p.latest.request
 	isUnansweredRead := previous != nil && !p.latest.gotResponse && modbus.IsRead(previous.frame)
 	givesUpRead := isUnansweredRead && !p.latest.wroteAfterRequest
@@ -173,6 +174,7 @@ func (p *Program) noteWriteLocked(now time.Duration, b []byte) {
 	if !givesUpRead || !p.use.IsModbus() {
 		return
 	}
+
 	q := p.use.requests
 	waited := time.Since(previous.writtenAt)
 	_, deadline := q.currentBus().Deadlines(previous.way, previous.frame)
@@ -203,6 +205,7 @@ func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped
 	hasInvalidBytes := dropped > 0 || (len(frames) == 0 && p.splitter.IsStuck())
 	sentTCP := p.sentTCP && hasInvalidBytes
 	p.mu.Unlock()
+
 	if !p.use.IsModbus() {
 		return
 	}
@@ -265,6 +268,7 @@ func (p *Program) handleResult(r *request, ended result) {
 	defer p.use.problems.check()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	q := p.use.requests
 	took := time.Since(r.writtenAt)
 	if p.latest.request == r {
@@ -274,6 +278,7 @@ func (p *Program) handleResult(r *request, ended result) {
 		q.count(ended)
 		return
 	}
+
 	done := func(isDelivered bool) {
 		if isDelivered {
 			p.latest.gotResponse = true
@@ -285,6 +290,7 @@ func (p *Program) handleResult(r *request, ended result) {
 		}
 		q.count(ended)
 	}
+
 	_, deadline := ended.bus.Deadlines(r.way, r.frame)
 	switch asked := r.writtenAt.Sub(p.began); {
 	case !p.latest.isWaiting || p.latest.request != r || took >= deadline:

@@ -118,12 +118,14 @@ func (q *requests) currentBus() consumer.Bus {
 func (q *requests) submit(r *request) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	q.last++
 	r.number = q.last
 	r.mayResend = true
 	if !modbus.IsRead(r.frame) {
 		r.slept = q.slept()
 	}
+
 	if r.followsTimeout {
 		r.retries = q.retriedByLocked(r)
 	}
@@ -131,11 +133,13 @@ func (q *requests) submit(r *request) {
 	if at := slices.IndexFunc(q.waiting, func(r *request) bool { return r.isGivenUp }); at >= 0 && len(q.waiting) >= maxRequests {
 		q.endSoonLocked(q.waiting[at], consumer.Unanswered) // an owner with version 0.2.0 does not confirm cancellations
 	}
+
 	r.timer = time.AfterFunc(q.nextCheckLocked(r), func() { q.check(r) })
 	q.waiting = append(q.waiting, r)
 	if q.isClosed || q.mode.Load() == modePlain || len(q.waiting) > maxRequests {
 		q.endSoonLocked(r, consumer.Unsent)
 	}
+
 	q.withdrawLocked()
 	q.sendIfConnectedLocked()
 }
@@ -207,6 +211,7 @@ func (q *requests) check(r *request) {
 		q.mu.Unlock()
 		return
 	}
+
 	send, response := q.bus.Deadlines(r.way, r.frame)
 	age := time.Since(r.writtenAt)
 	isTooLateToSend := r.link == nil && age >= q.bus.Arrival(r.way, r.frame)
@@ -225,6 +230,7 @@ func (q *requests) check(r *request) {
 		q.mu.Unlock()
 		return
 	}
+
 	q.removeLocked(r)
 	if isInOutage {
 		q.lastEndedInOutage = max(q.lastEndedInOutage, r.number)
@@ -295,6 +301,7 @@ func (q *requests) sendLocked() {
 		if r.link != nil {
 			continue
 		}
+
 		send, _ := q.bus.Deadlines(r.way, r.frame)
 		arrival := q.bus.Arrival(r.way, r.frame)
 		until := q.arriveByLocked(r)
@@ -302,6 +309,7 @@ func (q *requests) sendLocked() {
 		if left <= 0 {
 			continue
 		}
+
 		var bits uint64
 		if r.way == consumer.Numbered && q.bus.AnswerWithin == 0 {
 			bits = session.RequestHurry
@@ -323,6 +331,7 @@ func (q *requests) sendLocked() {
 func (q *requests) handleAccept(l *link.Link, a session.Accept) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	q.noteWait(a.WaitMillis)
 	if !a.Modbus {
 		q.mode.Store(modePlain)
@@ -337,11 +346,13 @@ func (q *requests) handleAccept(l *link.Link, a session.Accept) {
 		q.link = nil
 		return
 	}
+
 	q.mode.Store(modeModbus)
 	settings, _ := line.Parse(a.Line) // zero if the port has none
 	q.link = l
 	q.bus.Baud = int(settings.Baud)
 	q.noteOwnerLocked(a.ClockMillis, a.BusMillis, a.BusBits)
+
 	q.withdrawLocked()
 	q.sendLocked()
 }
@@ -391,6 +402,7 @@ func (q *requests) handleResponse(c session.Control) {
 	q.mu.Lock()
 	q.noteOwnerLocked(c.ClockMillis, c.Millis, c.Mask)
 	q.noteWait(c.WaitMillis)
+
 	r := q.findLocked(c.Number)
 	isOwn := c.Number >= q.first && c.Number <= q.last
 	endedInOutage := c.Number <= q.lastEndedInOutage
@@ -398,6 +410,7 @@ func (q *requests) handleResponse(c session.Control) {
 	if len(response) > 0 {
 		q.lastResponseWasFast = r != nil && time.Since(r.writtenAt) < consumer.TypicalTimeout
 	}
+
 	switch {
 	case r == nil:
 	case c.Bits&^session.AnswerDown == session.AnswerUnsent && q.mayResendLocked(r):
@@ -416,12 +429,14 @@ func (q *requests) handleResponse(c session.Control) {
 	default:
 		ended.isExcused = true // the unit did not respond, which the owner reports itself
 	}
+
 	if r != nil {
 		q.removeLocked(r)
 	}
 	q.withdrawLocked()
 	q.sendIfConnectedLocked()
 	q.mu.Unlock()
+
 	switch {
 	case r != nil:
 		r.done(ended)

@@ -64,6 +64,7 @@ func (q *requests) withdrawLocked() {
 	if !q.bus.Server {
 		return
 	}
+
 	for _, r := range slices.Clone(q.waiting) {
 		if r.retries != 0 && r.link == nil {
 			r.replaces = r.retries
@@ -71,6 +72,7 @@ func (q *requests) withdrawLocked() {
 			q.replaceLocked(r)
 		}
 	}
+
 	// The owner may send a write between two cancellations. The latest write is cancelled first, so that the server
 	// never receives a write without the writes that came before it.
 	for _, r := range slices.Backward(slices.Clone(q.waiting)) {

@@ -44,6 +44,7 @@ func (u *Use) run(ctx context.Context) error {
 	defer u.requests.close()
 	defer u.problems.stop()
 	defer u.shutDown()
+
 	l := loop{use: u, changes: changes, backoff: backoff.Backoff{First: firstRedialPause, Max: link.MaxRedialPause, Min: minRedialPause}}
 	for {
 		if err := l.step(ctx); err != nil {
@@ -88,6 +89,7 @@ func (l *loop) step(ctx context.Context) error {
 	if next.KeepsFailure {
 		return nil
 	}
+
 	if next.IsQueued {
 		l.reportBusy(err)
 	}
@@ -101,6 +103,7 @@ func (l *loop) step(ctx context.Context) error {
 	if next.Action == lifecycle.StartOver {
 		u.startOver()
 	}
+
 	l.noteRetry(ended, err)
 	l.pause(attemptCtx, next, time.Since(began))
 	if next.Yields {
@@ -122,9 +125,11 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 		}
 		return 0, err
 	}
+
 	u.setFailure(nil)
 	defer u.locator.lookUpInBackground(ctx)()
 	began, slept := time.Now(), u.slept()
+
 	// When ctx ends, closeOrSuspend also ends the stream, which makes Serve return.
 	dropped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
@@ -136,10 +141,12 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 			<-dropped
 		}
 	}()
+
 	err = l.Serve(conn, frames)
 	stalled := l.Stalled()
 	u.outages.streamEnded(stalled, ctx.Err() == nil)
 	u.lastStream = lastStream{began: began, slept: slept, lastFrameAt: time.Now().Add(-l.Silence()), wasStalled: stalled > 0, deviceAway: u.UART().Away != ""}
+
 	if ctx.Err() == nil || stalled > 0 {
 		u.reporter.noteFailure(err, stalled)
 	}

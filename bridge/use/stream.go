@@ -25,14 +25,17 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 	if err != nil {
 		return nil, nil, nil, err
 	}
+
 	u.roundTrip = min(target.RoundTrip, session.MaxRoundTrip)
 	ctx, cancel = context.WithDeadline(ctx, deadline.Add(dialRoundTrips*u.roundTrip))
 	defer cancel()
+
 	if moved {
 		u.log.Info("device has moved to a different host", "node", target.Owner)
 		noteUnreportedLoss(u)
 		u.endSession(session.CloseError{Code: session.CodeNormal})
 	}
+
 	conn, err := u.config.Dial(ctx, target.Owner)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -40,6 +43,7 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 		}
 		return nil, nil, nil, fmt.Errorf("connect to host %s: %w", target.node(), err)
 	}
+
 	roundTrip := max(link.RoundTripOf(conn), u.roundTrip) // the stream's own measurement may not include queueing yet
 	// A restarted owner queues a resume if the device is busy. A use with OnBusy must wait for the refusal that
 	// follows, so it does not get the shorter timeout.
@@ -50,12 +54,14 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 		ctx, cancel = context.WithTimeoutCause(ctx, session.UnackedDeadAfter+link.LostRoundTrips*roundTrip, session.ErrSilent)
 		defer cancel()
 	}
+
 	stop := context.AfterFunc(ctx, func() { u.interrupt(ctx, conn, roundTrip) })
 	frames := link.NewFrameReader(conn)
 	l, err := u.handshake(conn, frames, target, isPolite)
 	if !stop() && !isClose(err) {
 		err = fmt.Errorf("host %s %w: %v", target.node(), ErrNoAnswer, context.Cause(ctx))
 	}
+
 	if l != nil && errors.Is(context.Cause(ctx), ErrLocalClosed) {
 		u.endSession(session.CloseError{Code: session.CodeNormal}) // sends CLOSE to the owner, and closes the stream
 		return nil, nil, nil, ctx.Err()
@@ -113,10 +119,12 @@ func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target, 
 	if _, err := conn.Write(frame); err != nil {
 		return nil, fmt.Errorf("write OPEN: %w", err)
 	}
+
 	f, err := frames.Next()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errBroke, err)
 	}
+
 	switch f.Type {
 	case session.TypeClose:
 		closed, err := session.ParseClose(f.Payload)
@@ -139,6 +147,7 @@ func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target, 
 func (u *Use) nextOpen(conn net.Conn, device string, isPolite bool) session.Open {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	u.attempts++
 	o := session.Open{
 		Protocol: session.Protocol, Device: device, ID: u.link.ID, Take: u.right.nextTake(),
@@ -146,6 +155,7 @@ func (u *Use) nextOpen(conn net.Conn, device string, isPolite bool) session.Open
 		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist,
 		PingMillis: uint64(session.MeteredPing.Milliseconds()), Modbus: true,
 	}
+
 	if isPolite && o.Take != session.TakeForce { // a user's explicit request to force takes priority
 		o.Take = session.TakePolite
 	}
@@ -181,10 +191,12 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	if !isAcceptFor(open, accept) {
 		return nil, fmt.Errorf("read ACCEPT: %w: it is for a different session", session.ErrProtocol)
 	}
+
 	offer := u.offerOf(accept)
 	if u.decider.handle(offer).Action == lifecycle.Decline {
 		return nil, link.Refuse(conn, session.CloseError{Code: session.CodeNormal}, errDeclined)
 	}
+
 	u.right.markGranted(open.ID)
 	if open.Resume && !accept.Resumed {
 		u.close(session.CloseError{Code: session.CodeCannotResume}, open.ID)
@@ -194,6 +206,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 		u.assist.accepted(accept, target)
 		assistHandlesGap = !open.Resume && u.assist.handlesGap()
 	}
+
 	u.mu.Lock()
 	l := u.link
 	hadSession := u.hadSession
@@ -207,15 +220,18 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 		u.target = target
 		u.log.Info("session started", "session", open.ID, "node", target.Owner)
 	}
+
 	if hasGap {
 		u.counters.countGap(0)
 		u.log.Warn("new session started; bytes that the device sent since the last session were lost", "unknown", true)
 	}
+
 	u.endLongWaitLocked()
 	_, acked := l.Offsets()
 	u.uart.Accepted(accept, acked)
 	u.sendPendingControlsLocked()
 	acceptEvent := Event{Kind: uart.Answered, Status: u.uart.Status()}
+
 	if hold := time.Duration(accept.HoldMillis) * time.Millisecond; hold > 0 {
 		u.hold = hold
 	}
@@ -227,6 +243,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	u.outages.accepted(accept, isAway)
 	u.changed.Broadcast()
 	u.mu.Unlock()
+
 	u.notePower(lifecycle.Accepted{
 		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.outageLength(), Silence: offer.Silence,
 		WasStalled: u.lastStream.wasStalled, Program: u.programFacts(),
@@ -239,6 +256,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	if hasGap {
 		u.Report(incident.Lost(direction, 0, "it was temporarily without a session"))
 	}
+
 	u.requests.handleAccept(l, accept)
 	u.plain.updateNote()
 	u.notifyEvent(acceptEvent)
@@ -250,6 +268,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 		u.config.Opened(u.Device, withRuleLine(target, open, accept))
 	}
 	u.notifyChange()
+
 	if err := u.startStream(l, conn, accept, target); err != nil {
 		return nil, err
 	}
@@ -267,6 +286,7 @@ func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, ta
 	l.SetKind(target.Kind)
 	l.SetRoundTrip(u.roundTrip)
 	l.SetPingAfter(session.AgreedPing(accept.PingMillis, session.MeteredPing))
+
 	before, _ := l.View()
 	if err := l.Connect(conn, accept.Next, accept.Window); err != nil {
 		u.endSession(session.CloseError{Code: session.CodeCannotResume})
@@ -275,6 +295,7 @@ func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, ta
 	if now, _ := l.View(); now.Stale > before.Stale {
 		reportStale(u, now.Stale-before.Stale, incident.TooOld)
 	}
+
 	u.requests.connected()
 	return nil
 }

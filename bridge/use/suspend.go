@@ -106,9 +106,11 @@ func (u *Use) Save() *Saved {
 		u.assist.save(&assist)
 	}
 	state := u.decider.state()
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.sendPendingControlsLocked()
+
 	settings, signals := u.uart.Save()
 	r := &Saved{
 		Session: u.link.ID, Owner: u.target.Owner, Device: u.target.Device, Hold: u.hold,
@@ -135,6 +137,7 @@ func (u *Use) Resume(from *Saved) error {
 		return err
 	}
 	link.WatchSleep(l, standstill.SleepSteps(u.slept))
+
 	u.link = l
 	u.target = Target{Owner: from.Owner, Device: from.Device}
 	u.hasSession = from.Owner != identity.NodeID{}
@@ -149,6 +152,7 @@ func (u *Use) Resume(from *Saved) error {
 		u.reporter.restore(past, from.Device, l.Age())
 		u.decider = newDecider(u.Options, lifecycle.State{HadSession: true, Owner: past.Owner, MayHaveLostPower: past.WasOff})
 	}
+
 	settings := uart.SavedLine{Displaced: from.Displaced, End: from.LineUntil}
 	settings.Opening, _ = line.Parse(from.Opening) // zero if it is empty
 	settings.Wanted, _ = line.Parse(from.Line)
@@ -156,6 +160,7 @@ func (u *Use) Resume(from *Saved) error {
 	if u.StartsInLongWait {
 		u.uart.NewSession() // the saved link has none of the settings
 	}
+
 	if from.Hold > 0 {
 		u.hold = from.Hold
 	}
@@ -163,6 +168,7 @@ func (u *Use) Resume(from *Saved) error {
 		u.staleLimit = *from.StaleLimit
 		u.knowsStaleLimit = true
 	}
+
 	u.restoreAssist(from)
 	u.NoteUnread(unknownPause)
 	return nil

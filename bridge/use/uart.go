@@ -75,6 +75,7 @@ func (u *Use) begin(ctx context.Context, c session.Control, isAwaited bool) Call
 		if _, err := u.linkAfter(closed); err != nil {
 			return Call{err: err}
 		}
+
 		call := u.place(c, isAwaited)
 		if call.err == errNoRoom {
 			call.err = call.link.AwaitRoom(ctx, c.Kind)
@@ -86,6 +87,7 @@ func (u *Use) begin(ctx context.Context, c session.Control, isAwaited bool) Call
 			closed = call.link
 			continue
 		}
+
 		if call.request != nil {
 			call.link.Flush()
 		}
@@ -100,6 +102,7 @@ var errNoRoom = errors.New("the session has no room for a control")
 func (u *Use) place(c session.Control, isAwaited bool) Call {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	call := Call{use: u, link: u.link}
 	u.sendPendingControlsLocked()
 	c, call.err = u.uart.Prepare(c)
@@ -110,6 +113,7 @@ func (u *Use) place(c session.Control, isAwaited bool) Call {
 		call.err = u.deferLocked(c)
 		return call
 	}
+
 	// A session has room for only a few controls. In an outage it would fill up if a program sets the same line
 	// settings repeatedly, or switches RTS for each Modbus request.
 	_, acked := u.link.Offsets()
@@ -120,6 +124,7 @@ func (u *Use) place(c session.Control, isAwaited bool) Call {
 		u.uart.Sent(c, 0, acked)
 		return call
 	}
+
 	end, err := u.link.Place(c)
 	call.err = err
 	if end != 0 {
@@ -152,6 +157,7 @@ func (c Call) Wait(ctx context.Context) error {
 	if c.request == nil {
 		return c.err
 	}
+
 	u := c.use
 	err := c.link.AwaitAcknowledged(ctx, c.request.End)
 	isRestated := errors.Is(err, link.ErrClosed) && uart.IsLasting(c.request.Control)
@@ -164,6 +170,7 @@ func (c Call) Wait(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if isRestated && c.request.Err == nil {

@@ -207,6 +207,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 		o.Waited = 0
 		o.StartsInLongWait = false
 	}
+
 	u := &Use{Options: o, config: config, log: log, programSink: to, observers: observersOf(to), right: r, hold: config.Hold, done: make(chan struct{})}
 	u.Previous = nil // otherwise a long outage would keep a chain of ended uses in memory
 	u.slept = config.Slept
@@ -235,6 +236,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	if o.Gather > 0 {
 		u.gather = newGatherer(to, o.Gather)
 	}
+
 	u.link = link.New(newID(), config.Window, u.sink(), log)
 	link.WatchSleep(u.link, standstill.SleepSteps(u.slept))
 	return u
@@ -324,6 +326,7 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	lost := l.Close(why)
 	u.closedLinks.Go(l.Wait)
 	stats, _ := l.View()
+
 	u.mu.Lock()
 	u.users = ""
 	u.uart.NewSession()
@@ -332,6 +335,7 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	}
 	u.counters.countLoss(uint64(lost))
 	whyLost := u.whyLostLocked()
+
 	if next != (session.ID{}) {
 		u.counters.totals.Add(totalsOf(stats))
 		u.link = link.New(next, u.config.Window, u.sink(), u.log)
@@ -341,6 +345,7 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 		u.changed.Broadcast()
 	}
 	u.mu.Unlock()
+
 	if u.assist != nil {
 		u.assist.sessionEnds()
 	}

@@ -123,6 +123,7 @@ func (u *Use) Status() Status {
 	if u.assist != nil {
 		s.Assist, s.AssistReason = u.assist.status()
 	}
+
 	switch {
 	case view.Connected && view.Failure == nil:
 		s.State = Connected
@@ -134,6 +135,7 @@ func (u *Use) Status() Status {
 		s.State = Waiting
 	}
 	s.Session, s.Owner = u.current()
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	s.SuggestedHangup = u.advice.suggestion(view.Received)

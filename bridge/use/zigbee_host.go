@@ -64,10 +64,12 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 	if err != nil {
 		return err
 	}
+
 	now := time.Since(h.began)
 	view := h.use.View()
 	h.near.IsConnected = view.Connected && view.Failure == nil
 	h.near.AddSleep(now, h.sleepStep())
+
 	f(now)
 	h.near.Flush(now, l)
 	h.settleGap(now)
@@ -75,6 +77,7 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 	if h.stopped {
 		return nil
 	}
+
 	if h.near.IsOverdue(now) {
 		l.Verify()
 	}
@@ -85,6 +88,7 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 			h.retry.Reset()
 		}
 	}
+
 	wake := h.near.Wake(now)
 	hasBytesToWrite := len(h.near.ToHost()) > 0 && !h.writing
 	if h.near.IsBlocked() || hasBytesToWrite {

@@ -71,14 +71,17 @@ func (s *Stick) Unplugged(now time.Duration) (answers []byte) {
 	if s.off {
 		return nil
 	}
+
 	answer := func(frame []byte, accepted bool) {
 		answers = append(answers, failure(frame, accepted)...)
 		s.acksToDrop++
 	}
+
 	if s.sending.isAwaited(now) {
 		answer(s.sending.frame, s.sending.accepted)
 	}
 	s.sending.frame = nil
+
 	first := len(s.queue) > 0 && isSend(s.queue[0])
 	s.queue = slices.DeleteFunc(s.queue, func(frame []byte) bool {
 		if isSend(frame) {

@@ -45,6 +45,7 @@ func (s *splitter) split(now time.Duration, data []byte) (pieces []piece) {
 	}
 	data = append(s.buf, data...)
 	s.buf = nil
+
 	for len(data) > 0 {
 		switch data[0] {
 		case ack, nak, can:
@@ -55,6 +56,7 @@ func (s *splitter) split(now time.Duration, data []byte) (pieces []piece) {
 		default:
 			return append(pieces, piece{foreign, data})
 		}
+
 		// 01 | length of what follows without the checksum | type | command … | checksum
 		if len(data) > 1 && data[1] < 3 {
 			return append(pieces, piece{foreign, data})
@@ -63,6 +65,7 @@ func (s *splitter) split(now time.Duration, data []byte) (pieces []piece) {
 			s.buf = data
 			return pieces
 		}
+
 		frame := data[: int(data[1])+2 : int(data[1])+2]
 		data = data[len(frame):]
 		if checksum(frame) != 0 {

@@ -82,6 +82,7 @@ func (h *Host) FromProgram(now time.Duration, data []byte, reach Reach) (answer 
 	if h.off {
 		return nil, [][]byte{h.program.flush(data)}
 	}
+
 	for _, p := range h.program.split(now, data) {
 		switch p.kind {
 		case sof:
@@ -94,6 +95,7 @@ func (h *Host) FromProgram(now time.Duration, data []byte, reach Reach) (answer 
 				h.sending = pendingSend{}
 				h.isSessionLost = false
 			}
+
 			if reach == Near || (reach == Cut && command(p.data) != softReset) {
 				answer = append(answer, ack)
 				forward = append(forward, p.data)

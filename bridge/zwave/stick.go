@@ -98,6 +98,7 @@ func (s *Stick) handlePiece(now time.Duration, p piece) (answer, forward []byte)
 		}
 		return nil, nil
 	}
+
 	s.strays.drain()
 	switch p.kind {
 	case sof:
@@ -108,6 +109,7 @@ func (s *Stick) handlePiece(now time.Duration, p piece) (answer, forward []byte)
 	case damaged:
 		return []byte{nak}, nil
 	}
+
 	s.resetting = false
 	if !s.Repeats {
 		return nil, []byte{p.kind}
@@ -120,6 +122,7 @@ func (s *Stick) FromNode(now time.Duration, data []byte) (forward []byte) {
 	if s.off {
 		return s.node.flush(data)
 	}
+
 	for _, p := range s.node.split(s.node.begun, data) {
 		switch {
 		case p.kind == foreign:
@@ -200,6 +203,7 @@ func (s *Stick) handleAck(now time.Duration, kind byte) (forward []byte) {
 		s.deadline = now + pauseFirst + time.Duration(s.tries-1)*pauseMore
 		return nil
 	}
+
 	if kind != ack {
 		s.lost += len(s.queue[0])
 	} else if isSend(s.queue[0]) {

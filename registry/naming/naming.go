@@ -54,6 +54,7 @@ func Expand(template, node, kind string) (string, error) {
 		if !found {
 			break
 		}
+
 		field, tail, closed := strings.Cut(after, "}}")
 		if !closed {
 			return "", fmt.Errorf("expand name %q: %w: \"{{\" without \"}}\"", template, ErrTemplate)
@@ -68,6 +69,7 @@ func Expand(template, node, kind string) (string, error) {
 		}
 		rest = tail
 	}
+
 	if out.Len() == 0 {
 		return "", fmt.Errorf("expand name %q: %w: the result is empty", template, ErrTemplate)
 	}

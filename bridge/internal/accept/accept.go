@@ -33,6 +33,7 @@ func (l *Loop) Run(ctx context.Context, from net.Listener, serve func(net.Conn))
 	defer func() { _ = from.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = from.Close() })()
 	defer l.note(nil)
+
 	pause := backoff.Backoff{First: firstPause, Max: maxPause}
 	for {
 		conn, err := from.Accept()

@@ -119,6 +119,7 @@ func (c *core) openAccount(l *lease, open session.Open) {
 	if !open.Resume {
 		return
 	}
+
 	l.predecessor = &predecessor{next: open.Next}
 	past, _ := c.config.EndedSessions.find(l.peer, open.ID)
 	lostInReopen := past.opens != l.opens.Load() && !c.spec().isModbusServer()
@@ -133,6 +134,7 @@ func (c *core) openAccount(l *lease, open session.Open) {
 		gap.Lost += l.deliveredUpTo.Load() - past.deliveredUpTo
 		l.isContinued = !gap.Unknown
 	}
+
 	if gap.Lost > 0 || gap.Unknown {
 		l.notifyLoss(gap)
 	}
@@ -152,6 +154,7 @@ func (c *core) closeAccount(l *lease, why session.CloseError) (unconfirmed uint6
 		unconfirmed = 0 // the consumer reports a gap if the next agent process does not send these bytes
 	}
 	e.fromDevice = unconfirmed + l.missed.Load()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, acked := l.link.Offsets()

@@ -39,6 +39,7 @@ type arbiter struct {
 func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID, pending PendingOpen) (*lease, session.Accept, error) {
 	timeout := time.NewTimer(openWaitTimeout)
 	defer timeout.Stop()
+
 	arrived := time.Now()
 	for isQueued := false; ; isQueued = true {
 		select {
@@ -46,6 +47,7 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 		case <-ctx.Done():
 			return nil, session.Accept{}, ctx.Err()
 		}
+
 		_, changed := a.leases.watch()
 		l, resumed, err := a.arbitrate(ctx, open, peer)
 		if err == nil {
@@ -58,12 +60,14 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 			return l, accept, nil
 		}
 		<-a.leases.gate
+
 		if errors.Is(err, session.CodeBusy) {
 			a.verifyConsumers()
 		}
 		if !errors.Is(err, session.CodeBusy) || a.spec().Rule.Busy != profile.BusyWait {
 			return nil, session.Accept{}, err
 		}
+
 		if !a.queue.enter(open.ID, peer, link.RoundTripOf(conn), isMetered(conn)) {
 			return nil, session.Accept{}, err
 		}
@@ -74,6 +78,7 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 		if !pending.Queue() {
 			return nil, session.Accept{}, err // the consumer keeps its place in the queue by retrying
 		}
+
 		select {
 		case <-changed:
 		case <-timeout.C:
@@ -107,6 +112,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 	if open.Kind == session.ModbusKind && rule.Protocol != profile.ProtocolModbus {
 		return nil, false, &session.CloseError{Code: session.CodeRefused, Text: fmt.Sprintf("%q is not a Modbus bus; set protocol: modbus in the device's rule", a.name)}
 	}
+
 	leases = a.endReplaced(leases, slices.Concat(open.Replaces, orphansOf(leases, open, peer)), peer)
 	if l := leaseOf(leases, open.ID, peer); l != nil && open.Attempt != 0 && open.Attempt <= l.attempt {
 		return nil, false, &session.CloseError{Code: session.CodeKicked, Text: "the same program has since reopened it"}
@@ -118,16 +124,19 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 	} else if why := a.config.EndedSessions.checkReopen(peer, open.ID); why != nil {
 		return nil, false, why
 	}
+
 	// A replay of the history works without a port. The last bytes may show why the port is gone.
 	needsPort := !isReplay(open) || rule.History == 0
 	if err := a.portManager.request(ctx); err != nil && (ctx.Err() != nil || needsPort) {
 		return nil, false, err
 	}
+
 	leases = a.endListeners(leases, open, rule.Busy)
 	writers, _ := splitByAccess(leases)
 	first := a.queue.firstOther(open, peer, len(writers) > 0)
 	isReserved := len(writers) == 0 && first != nil && rule.Busy == profile.BusyWait
 	name := a.config.NameOf
+
 	switch {
 	case open.ReadOnly, rule.Busy == profile.BusyShare:
 		if err := a.checkLimits(leases, open.ReadOnly, peer); err != nil {
@@ -145,12 +154,14 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 			a.end(l, session.CloseError{Code: session.CodeKicked, Text: clip(session.TakenBy + taker)})
 		}
 	}
+
 	isNewWriter := !open.ReadOnly && !open.Resume // on a resume, the program has not reopened its port
 	if others, _ := splitByAccess(a.leases.all()); isNewWriter && len(others) == 0 {
 		if err := a.portManager.reopenIfStalled(ctx); err != nil {
 			return nil, false, err
 		}
 	}
+
 	l, err := a.begin(open, peer)
 	return l, false, err
 }
@@ -282,6 +293,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 	if l.claimed {
 		l.user = "claim " + open.Claim
 	}
+
 	l.role = a.roleFor(l, open)
 	l.link = link.New(open.ID, a.config.Window, l.role, log)
 	link.WatchSleep(l.link, standstill.SleepSteps(a.config.Slept))
@@ -293,20 +305,24 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 	}
 	l.link.SetMaxStale(a.spec().Rule.MaxStale)
 	l.link.SetKind(a.spec().Kind)
+
 	a.openAccount(l, open)
 	a.noteHUPCL(open, peer)
 	l.role.start(open, log)
 	a.startHoldTimer(l)
+
 	if closed := a.leases.add(l); closed != nil {
 		l.link.Close(*closed)
 		l.role.stop(closed.Code)
 		return nil, closed
 	}
+
 	if port, ok := a.slot.Current().(readAwaiter); ok {
 		// A read that started before l was added does not deliver to l. Wait for that read, so that it cannot
 		// consume the response to l's first request.
 		port.AwaitTake()
 	}
+
 	if !l.readOnly {
 		a.history.Add(capture.Event{Kind: capture.Note, Text: a.config.NameOf(peer) + l.usedBy() + " begins"})
 	}
@@ -351,6 +367,7 @@ func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameRe
 		}
 		return link.Refuse(conn, *why, err)
 	}
+
 	defer l.link.Wait()
 	err = l.link.Serve(conn, frames)
 	var closed *session.CloseError
@@ -411,6 +428,7 @@ func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, p
 	if err != nil {
 		return nil, err
 	}
+
 	frame, err := session.AppendAccept(nil, accept)
 	if err != nil {
 		return nil, err
@@ -421,6 +439,7 @@ func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, p
 	if err != nil {
 		return nil, fmt.Errorf("write ACCEPT: %w", err)
 	}
+
 	next := open.Next
 	if !accept.Resumed {
 		next = 0
@@ -431,6 +450,7 @@ func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, p
 	if now, _ := l.link.View(); now.Stale > before.Stale {
 		l.report(incident.Lost(incident.FromDevice, now.Stale-before.Stale, incident.TooOld))
 	}
+
 	if errors.Is(err, session.CodeCannotResume) {
 		why := session.CloseError{Code: session.CodeCannotResume, Text: err.Error()}
 		a.end(l, why)
@@ -439,6 +459,7 @@ func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, p
 	if err != nil {
 		return nil, err
 	}
+
 	a.config.Changed()
 	return l, nil
 }
@@ -501,6 +522,7 @@ func (a *arbiter) checkLimits(leases []*lease, readOnly bool, peer identity.Node
 			ofPeer++
 		}
 	}
+
 	access := "write"
 	if readOnly {
 		access = "only read"

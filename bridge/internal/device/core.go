@@ -107,6 +107,7 @@ func (c *core) end(l *lease, why session.CloseError) {
 	if !c.leases.remove(l) {
 		return
 	}
+
 	lost, ended := c.closeAccount(l, why)
 	stats, _ := l.link.View()
 	attributes := []any{"session", l.link.ID, "node", l.peer, "reason", why.Code.Error(), "sent", stats.Sent, "received", stats.Received}
@@ -117,6 +118,7 @@ func (c *core) end(l *lease, why session.CloseError) {
 	} else {
 		c.log.Info("session ended", attributes...)
 	}
+
 	if !l.readOnly {
 		c.history.Add(capture.Event{Kind: capture.Note, Text: c.config.NameOf(l.peer) + l.usedBy() + " ends"})
 	}

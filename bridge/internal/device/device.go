@@ -286,12 +286,14 @@ func (d *Device) Moved(owner identity.NodeID, gone func()) {
 	if d.leases.closeReason() != nil || d.hasMoved.Swap(true) {
 		return
 	}
+
 	why := session.CloseError{Code: session.CodeMoved, Text: fmt.Sprintf("now at %s", d.config.NameOf(owner))}
 	d.log.Info("device is plugged in elsewhere", "node", owner)
 	leases := d.leases.all()
 	d.leases.spawn(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), movedDeliveryTimeout)
 		defer cancel()
+
 		var ending sync.WaitGroup
 		for _, l := range leases {
 			ending.Go(func() {

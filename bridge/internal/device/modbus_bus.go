@@ -110,12 +110,14 @@ func (b *bus) step(change func(now time.Duration)) {
 	if b.stopped {
 		return
 	}
+
 	now := time.Since(b.began)
 	b.configure(b.spec())
 	opened := b.seenOpens
 	b.addSleep()
 	b.syncPort(now)
 	change(now)
+
 	switch {
 	case b.settling:
 		b.queue.Expire(now, modbus.Never)
@@ -125,6 +127,7 @@ func (b *bus) step(change func(now time.Duration)) {
 	case !b.queue.Config.Server || now >= b.lastPortAt+portWaitTimeout:
 		b.queue.Expire(now, now-portWaitTimeout)
 	}
+
 	report, wake := b.queue.Step(now, b.write)
 	if r := report.Sent; r != nil {
 		b.requestInPort = true
@@ -136,6 +139,7 @@ func (b *bus) step(change func(now time.Duration)) {
 			}
 		}
 	}
+
 	for _, r := range report.Ended {
 		if r.From != nil {
 			r.From.respond(r)
@@ -145,6 +149,7 @@ func (b *bus) step(change func(now time.Duration)) {
 	b.recordReport(report)
 	b.mode.noteReport(now, report, opened != b.seenOpens)
 	b.redialIfStuck()
+
 	if b.requestInPort || (b.slot.Current() == nil && wake != modbus.Never) {
 		wake = min(wake, now+portPoll)
 	}
@@ -312,6 +317,7 @@ func (c unitCounts) add(report modbus.Report[*master]) {
 			c.of(h.Frame[0]).Late++
 		}
 	}
+
 	for _, r := range report.Ended {
 		switch unit := c.of(r.Frame[0]); r.Outcome {
 		case modbus.Answered:
@@ -355,6 +361,7 @@ func (b *bus) recordReport(report modbus.Report[*master]) {
 		}
 		b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf(text, change.Unit)})
 	}
+
 	hasMonitorRole := func(l *lease) bool {
 		_, ok := l.role.(*monitor)
 		return ok
@@ -362,6 +369,7 @@ func (b *bus) recordReport(report modbus.Report[*master]) {
 	if b.spec().Rule.History == 0 && !slices.ContainsFunc(b.leases.all(), hasMonitorRole) {
 		return
 	}
+
 	note := func(text string) {
 		if text != "" {
 			b.record(capture.Event{Kind: capture.Note, Text: text})

@@ -58,6 +58,7 @@ func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master
 		wasDiscarded := h.Why != ""
 		m.isConfirmed = m.isConfirmed || isResponse || wasDiscarded
 	}
+
 	for _, r := range report.Ended {
 		if r.Outcome != modbus.TimedOut && r.Outcome != modbus.Damaged {
 			continue
@@ -71,6 +72,7 @@ func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master
 			m.closes = 0
 		}
 	}
+
 	if report.Sent != nil {
 		m.request = report.Sent.Frame
 		m.received = m.received[:0]
@@ -84,6 +86,7 @@ func (m *gatewayMode) problem(now time.Duration) string {
 	if !isPlainTCP || m.isConfirmed || now >= m.evidenceUntil {
 		return ""
 	}
+
 	asRTU := fmt.Sprintf(`set connect: "tcp://%s" and protocol: modbus in a rule`, g.Address)
 	asTCP := fmt.Sprintf(`set connect: "modbus://%s" in its rule, without line`, g.Address)
 	switch {

@@ -88,6 +88,7 @@ func (m *modem) capabilities() (list []string) {
 	m.mu.Lock()
 	spec, exists := m.spec(), m.hasLines
 	m.mu.Unlock()
+
 	if exists {
 		list = append(list, session.CapabilityModem)
 		for _, r := range spec.Profile.Recipes {
@@ -96,6 +97,7 @@ func (m *modem) capabilities() (list []string) {
 			}
 		}
 	}
+
 	if spec.isModbus() {
 		list = append(list, session.CapabilityModbus)
 	}
@@ -178,6 +180,7 @@ func (m *modem) watch(ctx context.Context, port modemWatcher) {
 func (m *modem) watchUsed(ctx context.Context, port modemWatcher) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	updated := make(chan struct{}, 1)
 	ended := make(chan error, 1)
 	go func() {
@@ -186,6 +189,7 @@ func (m *modem) watchUsed(ctx context.Context, port modemWatcher) error {
 			chans.Signal(updated)
 		})
 	}()
+
 	retry := time.NewTimer(time.Hour)
 	defer retry.Stop()
 	for {
@@ -195,6 +199,7 @@ func (m *modem) watchUsed(ctx context.Context, port modemWatcher) error {
 		} else if !m.sendState() {
 			retry.Reset(modemRetryInterval)
 		}
+
 		select {
 		case <-updated:
 		case <-changed:
@@ -232,6 +237,7 @@ func (m *modem) read() {
 func (m *modem) sendState() bool {
 	m.sending.Lock()
 	defer m.sending.Unlock()
+
 	leases := m.leases.all()
 	on, known := m.state()
 	all := true
@@ -242,6 +248,7 @@ func (m *modem) sendState() bool {
 		if l.sentModem == 0 && len(m.outputsChanged) > 0 {
 			continue // the state may predate this session, and a new read is already pending
 		}
+
 		if l.link.OfferControl(modemControl(on)) {
 			l.sentModem = int(on) + 1
 		} else {

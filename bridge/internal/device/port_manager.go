@@ -77,12 +77,14 @@ type fault struct {
 func (m *portManager) applySpec(spec Spec, hardwareChanged bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	old, lineBefore := m.spec(), m.settings.inForce()
 	m.currentSpec.Store(&spec)
 	if !spec.Present { // needed even if the port is not open
 		m.zigbeeRun.portLost(&spec)
 	}
 	chans.Signal(m.useChanged)
+
 	if old.Rule.Standby != spec.Rule.Standby {
 		m.orders = orders{}
 		chans.Signal(m.recheck)
@@ -91,6 +93,7 @@ func (m *portManager) applySpec(spec Spec, hardwareChanged bool) {
 	if old.Rule.Line != spec.Rule.Line {
 		m.settings.applyRule(lineBefore)
 	}
+
 	if old.Openable() == spec.Openable() && old.port() == spec.port() {
 		if hardwareChanged && m.release == nil {
 			chans.Signal(m.recheck)
@@ -100,6 +103,7 @@ func (m *portManager) applySpec(spec Spec, hardwareChanged bool) {
 		}
 		return
 	}
+
 	if m.release != nil {
 		m.release(errUnwanted)
 	}
@@ -114,6 +118,7 @@ func (m *portManager) run(ctx context.Context) {
 	pause := backoff.Backoff{First: reopenFirst, Max: reopenMax}
 	hold := time.NewTimer(time.Hour)
 	hold.Stop()
+
 	for ctx.Err() == nil {
 		var retry <-chan time.Time
 		switch isWanted, openable := m.wantsOpen(); {
@@ -138,6 +143,7 @@ func (m *portManager) run(ctx context.Context) {
 				retry = time.After(pause.Next())
 			}
 		}
+
 		select {
 		case <-retry:
 		case <-m.recheck:
@@ -162,17 +168,20 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	wanted := m.spec().port()
 	portSpec := m.settings.over(wanted)
 	m.mu.Unlock()
+
 	port, err := m.open(ctx, portSpec)
 	if err != nil {
 		return false, err
 	}
 	m.modem.probe(port)
+
 	inner, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if !m.install(ctx, wanted, portSpec, port, cancel) {
 		_ = port.Close()
 		return false, errUnwanted
 	}
+
 	hold.Stop()
 	m.silence.portOpened()
 	defer m.silence.portClosed()
@@ -180,6 +189,7 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	if watcher, ok := port.(modemWatcher); ok {
 		m.leases.spawn(func() { m.modem.watch(inner, watcher) })
 	}
+
 	m.awaitRelease(inner, port)
 	m.removePort(ctx, port, context.Cause(inner))
 	m.mu.Lock()
@@ -200,6 +210,7 @@ func (m *portManager) removePort(ctx context.Context, port slot.Port, why error)
 		m.pump.bus.settle()
 		m.settings.drainEarlierSessions()
 	}
+
 	isOrderly := (isEnding || errors.Is(why, errUnused)) && !m.slot.IsDead()
 	if unsent := queued(port); (!isOrderly || unsent > 0) && !m.spec().isModbusServer() {
 		for _, l := range m.leases.all() {
@@ -209,9 +220,11 @@ func (m *portManager) removePort(ctx context.Context, port slot.Port, why error)
 			m.notifyWritersOfLoss(uint64(unsent))
 		}
 	}
+
 	if isEnding {
 		m.endAll(endReason(ctx)) // end the sessions while they still have the port
 	}
+
 	isDrained := errors.Is(why, errStalled)
 	if uncertain := m.slot.Remove(); !isOrderly && !isDrained {
 		m.notifyWritersOfLoss(uncertain)
@@ -265,6 +278,7 @@ func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 	if m.fault.busy && len(users) == 0 {
 		m.isRequested = false // do not retry until the next request
 	}
+
 	m.busyUntil = time.Time{}
 	if busyErr, ok := errors.AsType[*port.BusyError](err); ok {
 		if busyErr.MovedLines {
@@ -274,15 +288,18 @@ func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 			m.busyUntil = time.Now().Add(unseenUserTime)
 		}
 	}
+
 	if !wasOpen && !errors.Is(err, errUnwanted) {
 		m.completeRequestsLocked()
 	}
 	m.mu.Unlock()
+
 	if wasOpen && len(users) > 0 {
 		m.log.Warn("device is unavailable, its sessions are held", "hold", m.portHoldTime(), "err", text)
 	} else if wasOpen || (openable && isNew) {
 		m.log.Warn("port is not open", "err", text)
 	}
+
 	if wasOpen {
 		m.history.Add(capture.Event{Kind: capture.Port, Text: text})
 		m.config.Lost()
@@ -450,6 +467,7 @@ func (m *portManager) inspect() error {
 	if isBusy {
 		return port.ErrBusy
 	}
+
 	var err error
 	if !profile.IsGateway(path) {
 		err = m.config.Look(path)
@@ -457,6 +475,7 @@ func (m *portManager) inspect() error {
 	m.mu.Lock()
 	changed := m.setFaultLocked(err)
 	m.mu.Unlock()
+
 	if changed && err != nil {
 		m.log.Warn("port cannot be opened now", "err", err)
 	}
@@ -543,16 +562,19 @@ func (m *portManager) open(ctx context.Context, portSpec PortSpec) (slot.Port, e
 	if !profile.IsGateway(portSpec.Path) {
 		return m.openTTY(portSpec)
 	}
+
 	g, err := profile.ParseGateway(portSpec.Path)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := m.dialContext(ctx)
 	defer cancel()
 	m.dialer.Dial = m.config.Dial
 	port, err := m.dialer.Open(ctx, gateway.Spec{
 		Gateway: g, Line: portSpec.Line, DTR: portSpec.DTR, RTS: portSpec.RTS, Timeout: m.dialTimeout, LimitOf: m.limitOf, OnStall: m.noteStall,
 	})
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.dialError, _ = errors.AsType[*gateway.AwayError](err)
@@ -597,6 +619,7 @@ func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool
 	if !wasOpen || !m.spec().isGateway() {
 		return wasOpen, err
 	}
+
 	defer func() { m.dialTimeout = 0 }()
 	pause := backoff.Backoff{First: redialFirst, Max: redialMax}
 	for lost := time.Now(); ctx.Err() == nil && m.mayRedialAfter(err) && time.Since(lost) < redialGrace; {
@@ -662,6 +685,7 @@ func (m *portManager) gatewayProblem() (problem.Code, string) {
 	port := m.slot.Current()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if kept := m.keptFaultLocked(); kept != nil {
 		return problem.GatewayKept, kept.Cause + "; " + kept.Next
 	}
@@ -675,6 +699,7 @@ func (m *portManager) gatewayProblem() (problem.Code, string) {
 	if at := m.unsteadyAt; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
 		return problem.GatewayUnsteady, "the gateway keeps closing the connection, so bytes are lost; disconnect its other client, and check its log"
 	}
+
 	if c, ok := port.(*gateway.ComPort); ok {
 		if writers, _ := splitByAccess(m.leases.all()); len(writers) > 0 {
 			return problem.GatewaySettings, c.Problem(m.settings.requested())

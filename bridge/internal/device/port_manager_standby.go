@@ -90,12 +90,14 @@ func (d *Device) Obey(o Order) {
 	if !m.spec().Rule.Standby || (s.hasOrder && s.Order == o) {
 		return
 	}
+
 	mayHavePublished := s.Publishes || !s.hasOrder
 	if mayHavePublished && !o.Publishes {
 		s.isHandedOver = true
 	}
 	s.Order = o
 	s.hasOrder = true
+
 	switch {
 	case o.Dial != 0 && m.release != nil:
 		s.startedDial = o.Dial // the connection may have been opened before the rule had Standby
@@ -106,6 +108,7 @@ func (d *Device) Obey(o Order) {
 	case s.cancelDial != nil:
 		s.cancelDial()
 	}
+
 	chans.Signal(m.recheck)
 	m.config.Changed()
 }
@@ -149,6 +152,7 @@ func (m *portManager) serveOrder(ctx context.Context, hold *time.Timer) <-chan t
 		s.startedDial = dial
 	}
 	m.mu.Unlock()
+
 	if isNew {
 		wasOpen, err := m.openAndServe(ctx, hold)
 		if ctx.Err() != nil {
@@ -170,6 +174,7 @@ func (m *portManager) serveOrder(ctx context.Context, hold *time.Timer) <-chan t
 		m.dialError = nil
 	}
 	m.mu.Unlock()
+
 	if left > 0 {
 		return time.After(left)
 	}
@@ -196,9 +201,11 @@ func (m *portManager) noteDialEnded(dial uint64, wasOpen bool, err error) {
 	}
 	notifyNow := !isCancelled && s.lostAt.IsZero()
 	m.mu.Unlock()
+
 	if notifyNow {
 		m.noteNotOpen(false, err)
 	}
+
 	m.mu.Lock()
 	s.failedDial = dial // set last, so that the fault is already recorded when the device is published
 	m.mu.Unlock()

@@ -30,10 +30,12 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	m.notifyReopened()
 	if m.spec().isModbus() {
 		m.bus.step(func(time.Duration) {}) // ends any request from the previous connection, and starts connect_pause
 	}
+
 	var recipients []*lease
 	snapshotLeases := func() { recipients = m.leases.all() }
 	read := func(p []byte) (int, error) {
@@ -44,6 +46,7 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 	if r, ok := port.(hookedReader); ok {
 		read = func(p []byte) (int, error) { return r.ReadTaking(p, snapshotLeases) }
 	}
+
 	buf := make([]byte, session.MaxData) // the maximum payload of a DATA frame
 	for {
 		n, err := read(buf)
@@ -73,16 +76,19 @@ func (m *pump) notifyReopened() {
 	leases := m.leases.all()
 	shared := m.spec().isShared()
 	isGap := !m.spec().isModbusServer() // a server only sends responses, and the outcome of each request is counted
+
 	if opens > 1 {
 		if isGap {
 			m.history.Add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true})
 		}
 		m.history.Add(capture.Event{Kind: capture.Port, Open: true})
 	}
+
 	for _, l := range leases {
 		if l.opens.Load() == opens {
 			continue
 		}
+
 		mayBlock := !l.readOnly && !shared
 		if mayBlock {
 			_ = l.link.AwaitRoom(context.Background(), session.KindGap) // fails only if the session has just ended
@@ -92,6 +98,7 @@ func (m *pump) notifyReopened() {
 			l.notifyLoss(session.Control{Kind: session.KindGap, Unknown: true})
 			m.log.Warn("device is back, its session continues", "session", l.link.ID, "node", l.peer, "unknown", true)
 		}
+
 		l.opens.Store(opens)
 		back := session.Control{Kind: session.KindPort, Bits: session.PortOpen}
 		if mayBlock {

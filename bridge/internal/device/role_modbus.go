@@ -197,6 +197,7 @@ func (m *master) respond(r modbus.Result[*master]) {
 			c.Bits |= session.AnswerDown
 		}
 		to.OfferControl(c)
+
 	case r.Outcome == modbus.Unsent:
 		m.notifyLostWrite(len(r.Frame))
 	case len(r.Response) <= to.Room():
@@ -211,9 +212,11 @@ func (m *master) Apply(ctx context.Context, c session.Control) {
 	refused := session.Control{Kind: session.KindFailed, Cause: session.CauseRefused, Text: "the device is a Modbus bus, and only its rule can configure the port"}
 	on, known := m.modem.state()
 	on &= line.ModemOutputs
+
 	switch c.Kind {
 	case session.KindGap:
 		m.reader.Apply(ctx, c)
+
 	case session.KindLine:
 		m.bus.noteLine(c.Line)
 		now := m.settings.inForce()
@@ -225,6 +228,7 @@ func (m *master) Apply(ctx context.Context, c session.Control) {
 		if wanted != now && !now.IsZero() {
 			m.lease.sendResult(refused)
 		}
+
 	case session.KindModem:
 		refused.Mask, refused.Bits = uint64(line.ModemOutputs), uint64(on)
 		isExplicit := !c.AtClose && !c.AtOpen
@@ -232,6 +236,7 @@ func (m *master) Apply(ctx context.Context, c session.Control) {
 		if known && isExplicit && changesOutput {
 			m.lease.sendResult(refused)
 		}
+
 	case session.KindBreak, session.KindReset:
 		m.lease.sendResult(refused)
 	}

@@ -70,6 +70,7 @@ func (w *writer) Write(p []byte) (n int, err error) {
 		n, err = w.out.WriteWithin(p, w.spec().Rule.StaleLimitToDevice())
 		w.recordWritten(p[:n])
 	}
+
 	if errors.Is(err, slot.ErrStuck) {
 		w.dropPending(len(p) - n)
 		n, err = len(p), nil
@@ -78,6 +79,7 @@ func (w *writer) Write(p []byte) (n int, err error) {
 		w.lease.notifyLostWrite(uint64(len(p) - n + w.lease.link.Discard()))
 		n, err = len(p), nil
 	}
+
 	switch l := w.lease.link; {
 	case l.Waiting() == 0:
 		w.out.Leave()
@@ -156,12 +158,14 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 		w.settings.noteInForce(wanted, w.lease)
 		return
 	}
+
 	if err == nil {
 		w.drain(ctx, whileSending)
 	}
 	if ctx.Err() != nil {
 		return // the session has ended, and its last bytes may still need the current settings
 	}
+
 	before := w.settings.inForce()
 	if err == nil {
 		err = w.settings.setLine(wanted, w.lease)
@@ -171,6 +175,7 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 	if cause == session.CauseAway {
 		now = wanted // the next open applies the wanted settings
 	}
+
 	failed := session.Control{Kind: session.KindFailed, Cause: cause, Line: now.String()}
 	if err != nil {
 		w.log.Warn("line settings not applied", "line", text, "err", err)
@@ -179,10 +184,12 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 	if now != wanted || cause == session.CauseAway {
 		w.lease.sendResult(failed)
 	}
+
 	defer w.config.Changed()
 	if now == before {
 		return
 	}
+
 	// A frameless consumer assumes that data bits and parity stay the same, so report the change.
 	if w.lease.frameless && now.WithFrameOf(before) != now {
 		w.lease.link.OfferControl(changedBy("the device's rule", now))
@@ -217,6 +224,7 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 		if ctx.Err() != nil && !c.AtClose {
 			return
 		}
+
 		if w.isEarlyClose(c) {
 			return
 		}
@@ -225,12 +233,14 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 		}
 		err = w.signals.run(ctx, steps, &w.inBreak, session.CodeGone)
 	}
+
 	if c.AtOpen || c.AtClose {
 		w.settings.noteRaisedByOpen(err == nil && !c.AtClose)
 		if errors.Is(err, line.ErrNoSignals) || errors.Is(err, session.CodeGone) {
 			return // a program's open or close must not fail just because there are no modem lines to set
 		}
 	}
+
 	if err == nil {
 		if c.Kind == session.KindModem && c.Mask != 0 { // lets the program read back the outputs that it has just set
 			w.modem.sendState()
@@ -238,6 +248,7 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 		}
 		return
 	}
+
 	w.log.Warn("signal failed", "node", w.lease.peer, "err", err)
 	failed := session.Control{Kind: session.KindFailed, Cause: causeOf(err), Text: clip(err.Error())}
 	if failed.Cause == session.CauseRefused {

@@ -82,6 +82,7 @@ func (a *zigbeeAssistant) step(f func(now time.Duration)) {
 	if a.stopped {
 		return
 	}
+
 	now := a.now()
 	f(now)
 	a.far.IsAway = a.slot.Current() == nil
@@ -89,6 +90,7 @@ func (a *zigbeeAssistant) step(f func(now time.Duration)) {
 		a.recordWritten(p[:a.out.TryWrite(p)])
 		a.out.Leave()
 	}
+
 	wake := a.far.Wake(now)
 	if a.far.IsBlocked() {
 		wake = min(wake, now+roomPollInterval)

@@ -137,6 +137,7 @@ func (a *zwaveAssistant) addSleepLocked() { a.stick.AddSleep(a.sleepStep()) }
 func (a *zwaveAssistant) sendLocked(p []byte) {
 	a.setTimerLocked()
 	a.notifyLostWrite(a.stick.Lost())
+
 	if !a.flushing {
 		n := a.responseOut.TryWrite(p)
 		a.recordWritten(p[:n])
@@ -145,10 +146,12 @@ func (a *zwaveAssistant) sendLocked(p []byte) {
 	if len(p) == 0 {
 		return
 	}
+
 	isOverLimit := len(a.responses)+len(p) > maxPendingResponses && !a.stick.IsOff()
 	if isOverLimit || a.slot.Current() == nil {
 		return
 	}
+
 	a.responses = append(a.responses, p...)
 	if !a.flushing {
 		a.flushing = true

@@ -114,10 +114,12 @@ func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
 		}
 	}
 	settings := cmp.Or(chosen, rule)
+
 	if s.inForce() != settings {
 		s.drainEarlierSessions()
 	}
 	s.clearXOFF(log)
+
 	if now := s.inForce(); now != settings && (!now.IsZero() || open.Line != "") {
 		if err := s.setLine(settings, nil); err != nil {
 			log.Warn("line settings not applied", "line", settings, "err", err)
@@ -238,6 +240,7 @@ func (s *settings) initialPortSpec() PortSpec {
 func (s *settings) beginOutputs(open session.Open, atClose line.ModemLines) (before, after PortSpec) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	leave, off := line.ModemLines(open.Restates), line.ModemLines(0)
 	if open.Unopened {
 		off = atClose
@@ -246,6 +249,7 @@ func (s *settings) beginOutputs(open session.Open, atClose line.ModemLines) (bef
 	if s.raisedByOpen {
 		leave |= off // the previous program cleared HUPCL to avoid resetting the board
 	}
+
 	atBegin := func(output line.ModemLines, now, manual line.Drive) line.Drive {
 		switch {
 		case leave.Has(output):
@@ -255,6 +259,7 @@ func (s *settings) beginOutputs(open session.Open, atClose line.ModemLines) (bef
 		}
 		return manual
 	}
+
 	rule := s.spec().port()
 	before = s.override.over(rule)
 	s.override.dtr = atBegin(line.DTR, s.override.dtr, s.manual.dtr)
@@ -317,6 +322,7 @@ func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, oth
 	if chip == whileSending && sent == written && s.hadTimeFor(written-s.drainedAt.Load()) {
 		return nil
 	}
+
 	for {
 		part, cancel := context.WithTimeout(ctx, s.stuckAfter())
 		err := port.Drain(part)
@@ -327,6 +333,7 @@ func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, oth
 		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return err
 		}
+
 		left := queued(port)
 		switch now := int64(s.toPort.Load()) - int64(left); {
 		case left > 0 && now >= written, now >= written+driverChunk:
@@ -427,6 +434,7 @@ func (s *settings) endTrial(l *lease) {
 	if port := s.slot.Current(); port != nil {
 		_ = s.drain(context.Background(), port, whileSending, func() bool { return false }) // drain gives up if the port is stalled
 	}
+
 	s.leases.gate <- struct{}{} // a starting session relies on the settings that it has already read
 	defer func() { <-s.leases.gate }()
 	defer s.config.Changed()
@@ -435,6 +443,7 @@ func (s *settings) endTrial(l *lease) {
 	if !s.dropTrialLocked(l) {
 		return
 	}
+
 	earlier := cmp.Or(s.keptLocked().line, s.spec().ruleLine())
 	if port := s.slot.Current(); port != nil {
 		if err := s.apply(port, earlier, nil); err != nil {
@@ -442,6 +451,7 @@ func (s *settings) endTrial(l *lease) {
 			return
 		}
 	}
+
 	for _, other := range s.leases.all() {
 		other.link.OfferControl(changedBy(s.config.NameOf(l.peer), earlier))
 	}

@@ -43,6 +43,7 @@ func (g *signals) stepsOf(c session.Control) ([]profile.Step, error) {
 		s.DTR = drive(c, line.DTR)
 		s.RTS = drive(c, line.RTS)
 		return []profile.Step{s}, nil
+
 	case session.KindBreak:
 		if c.Millis == 0 && c.Bits != 0 {
 			return []profile.Step{{Break: line.DriveOn}}, nil
@@ -52,6 +53,7 @@ func (g *signals) stepsOf(c session.Control) ([]profile.Step, error) {
 		}
 		length := min(time.Duration(min(c.Millis, uint64(maxBreak.Milliseconds())))*time.Millisecond, maxBreak)
 		return []profile.Step{{Break: line.DriveOn, Wait: length}, {Break: line.DriveOff}}, nil
+
 	case session.KindReset:
 		return g.spec().recipe(c.Text)
 	}
@@ -98,9 +100,11 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 		return ctx.Err()
 	}
 	defer func() { <-g.running }()
+
 	if g.changesState(steps) {
 		g.silence.disturb()
 	}
+
 	open := g.slot.Current()
 	if open == nil {
 		g.settings.keepOutputs(steps, inBreak == nil)
@@ -113,6 +117,7 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 	if !ok {
 		return line.ErrNoSignals
 	}
+
 	before := open.Line()
 	breaking := inBreak != nil && inBreak.Load() // a break continues across a change of the outputs
 	baudChanged := false
@@ -125,6 +130,7 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 			break
 		}
 	}
+
 	if inBreak != nil && err == nil {
 		inBreak.Store(breaking)
 	} else if breaking {
@@ -133,6 +139,7 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 	if baudChanged {
 		err = errors.Join(err, open.SetLine(before))
 	}
+
 	err = wrapPortError(err)
 	if err == nil || errors.Is(err, session.CodeGone) {
 		g.settings.keepOutputs(steps, inBreak == nil)
@@ -167,17 +174,20 @@ func runStep(ctx context.Context, open slot.Port, to signaller, s profile.Step) 
 			return err
 		}
 	}
+
 	mask, on := outputs(s)
 	if mask != 0 {
 		if err := to.SetModem(mask, on); err != nil {
 			return err
 		}
 	}
+
 	if s.Break != line.DriveUnchanged {
 		if err := to.SetBreak(s.Break); err != nil {
 			return err
 		}
 	}
+
 	if s.Wait != 0 && !chans.Sleep(ctx, s.Wait) {
 		return ctx.Err()
 	}

@@ -216,6 +216,7 @@ func (s *silence) noteReplug() {
 func (s *silence) evaluate() (changed, replug bool, next time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now, why := time.Now(), ""
 	isDue := func(at time.Time) bool {
 		if at.After(now) && (next.IsZero() || at.Before(next)) {
@@ -223,6 +224,7 @@ func (s *silence) evaluate() (changed, replug bool, next time.Time) {
 		}
 		return !at.After(now)
 	}
+
 	if s.delivering {
 		s.lastByteAt = now
 	}
@@ -236,6 +238,7 @@ func (s *silence) evaluate() (changed, replug bool, next time.Time) {
 	}
 	changed = why != s.why
 	s.why = why
+
 	wantsReplug := why != "" && s.mayReplug && s.expect > 0
 	if wantsReplug && isDue(s.nextReplugLocked()) {
 		s.replugged = append(s.replugged[max(0, len(s.replugged)+1-replugsPerHour):], now)
@@ -268,6 +271,7 @@ func (s *silence) watch(ctx context.Context, onChange func(), doReplug func() er
 		if changed {
 			onChange()
 		}
+
 		if replug {
 			err := doReplug()
 			s.mu.Lock()
@@ -276,6 +280,7 @@ func (s *silence) watch(ctx context.Context, onChange func(), doReplug func() er
 			s.mu.Unlock()
 			continue
 		}
+
 		var due <-chan time.Time
 		if !next.IsZero() {
 			due = time.After(time.Until(next))

@@ -65,6 +65,7 @@ func joinOthers(names []string, self int) string {
 			}
 			return clip(fmt.Sprintf("%s and %d more", text, left))
 		}
+
 		if len(text) > 0 {
 			text = append(text, ", "...)
 		}

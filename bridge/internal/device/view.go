@@ -31,6 +31,7 @@ func (d *Device) View() registry.Device {
 	if spec.Rule.Hold > session.ClaimHold {
 		v.LongHold = uint32(spec.Rule.Hold / time.Second)
 	}
+
 	held := ""
 	writers, readers := splitByAccess(d.leases.all())
 	if len(writers) > 0 {
@@ -58,14 +59,17 @@ func (d *Device) View() registry.Device {
 			v.Detail = fmt.Sprint(registry.DetailShared, len(writers))
 		}
 	}
+
 	isOpen := port != nil || (spec.isGateway() && !unused)
 	isUsable := v.State == registry.StateAvailable || v.State == registry.StateInUse
 	if isOpen && !isStalled(port) && isUsable {
 		v.Silent = d.silence.whySilent()
 	}
+
 	if len(readers) > 0 && v.Detail == "" {
 		v.Detail = fmt.Sprintf("monitored by %d", len(readers))
 	}
+
 	note := "" // warns of line settings that may not be in force
 	if c, ok := port.(*gateway.ComPort); ok && c.IsUnconfirmed() {
 		note = "the gateway has not confirmed its line settings"

@@ -79,6 +79,7 @@ func (c *ComPort) SetLine(s line.Settings) error {
 	if err := s.Check(); err != nil {
 		return err
 	}
+
 	if err := c.sendCommands(func(t *rfc2217.Client) {
 		_, confirmed := t.Line()
 		// The responses to the previous settings may have arrived after the timeout.
@@ -88,11 +89,13 @@ func (c *ComPort) SetLine(s line.Settings) error {
 	}); err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.isUnresponsive {
 		c.waitLocked(responseTimeout, func() bool { _, confirmed := c.telnet.Line(); return confirmed })
 	}
+
 	now, confirmed := c.telnet.Line()
 	c.isUnresponsive = !confirmed
 	if !now.Near(s) {

@@ -64,6 +64,7 @@ func (d *Dialer) Open(ctx context.Context, spec Spec) (slot.Port, error) {
 	if err != nil {
 		return nil, dialError(err)
 	}
+
 	wait := probation
 	if d.last != nil {
 		isBrief, isCut := d.last.howEnded()
@@ -75,6 +76,7 @@ func (d *Dialer) Open(ctx context.Context, spec Spec) (slot.Port, error) {
 			d.cuts = 0
 		}
 	}
+
 	spec.Line = cmp.Or(spec.Line, line.Default())
 	if spec.Gateway.Modbus {
 		spec.Line = line.Settings{} // so that any line settings of a program are accepted
@@ -86,6 +88,7 @@ func (d *Dialer) Open(ctx context.Context, spec Spec) (slot.Port, error) {
 	if spec.Gateway.RFC2217 {
 		opened = negotiate(p, spec)
 	}
+
 	p.mu.Lock()
 	p.waitLocked(wait-time.Since(p.began), func() bool { return false })
 	ended, received := p.err != nil, p.in

@@ -48,6 +48,7 @@ func dialError(err error) error {
 		}
 		return &AwayError{Cause: "the gateway's host name cannot be resolved", Next: "check this host's DNS server, or use the IP address"}
 	}
+
 	switch {
 	case errors.Is(err, ErrLoop):
 		return fmt.Errorf("%w; use the gateway's own address", ErrLoop)

@@ -90,6 +90,7 @@ func (n Network) isOwn(address string) bool {
 			return err == nil && os.SameFile(own, socket)
 		})
 	}
+
 	ip := to.Addr().Unmap().WithZone("")
 	return slices.ContainsFunc(n.Own(), func(own string) bool {
 		if strings.HasPrefix(own, ":") {

@@ -88,6 +88,7 @@ func (p *Port) receive() error {
 			p.wire = p.telnet.Output(p.wire)
 		}
 		p.changed.Broadcast()
+
 		for err == nil && p.err == nil && p.isBackloggedLocked() {
 			p.changed.Wait()
 		}
@@ -114,6 +115,7 @@ func (p *Port) send() {
 			p.mu.Unlock()
 			return
 		}
+
 		if !p.isSuspendedLocked() {
 			p.encodeLocked()
 		}
@@ -121,11 +123,13 @@ func (p *Port) send() {
 		p.writing = len(buf)
 		p.changed.Broadcast()
 		p.mu.Unlock()
+
 		n, err := p.conn.Write(buf)
 		if err != nil {
 			p.end(endError(err))
 			return
 		}
+
 		p.mu.Lock()
 		p.writing = 0
 		p.sent = p.sent + uint64(n)
@@ -162,9 +166,11 @@ func (p *Port) end(why error) {
 		p.err = why
 		p.isBrief = byGateway && time.Since(p.began) < longProbation
 		p.isCut = byGateway && time.Since(p.began) < SteadyTime && time.Since(p.lastActive) < minIdleTimeout
+
 		waitingSince := p.waitingSince // restored below, so that checkProgress reports a stall that ends here
 		p.pollAcksLocked()
 		p.waitingSince = waitingSince
+
 		if why == error(errReset) {
 			setLinger(p.conn, 0)
 		} else if len(p.commands) == 0 {
@@ -174,6 +180,7 @@ func (p *Port) end(why error) {
 	}
 	p.changed.Broadcast()
 	p.mu.Unlock()
+
 	_ = p.conn.Close()
 }
 

@@ -105,6 +105,7 @@ func (p *Port) checkProgress() bool {
 	case <-time.After(watchInterval):
 	case <-p.ended:
 	}
+
 	p.mu.Lock()
 	var waited time.Duration
 	if p.err == nil {
@@ -119,6 +120,7 @@ func (p *Port) checkProgress() bool {
 	isBusy := len(p.out)+len(p.wire)+p.writing > 0 || p.acked < p.sent
 	p.changed.Broadcast()
 	p.mu.Unlock()
+
 	isStall := waited >= stallAfter || (isOverdue && waited > 0)
 	if p.onStall != nil && isStall {
 		p.onStall(waited, isOverdue)

@@ -20,12 +20,14 @@ func (h *Buffer) Replay(since time.Duration, done <-chan struct{}, send func(cap
 				}
 			}
 		}
+
 		if !isLive && at >= end {
 			isLive = true
 			if !send(capture.Event{Kind: capture.Live, At: since}) {
 				return
 			}
 		}
+
 		records, after, lost, added := h.next(at, runs[0].end)
 		if lost && !send(capture.Event{Kind: capture.Gap, At: since, Direction: capture.FromDevice, Unknown: true}) {
 			return
@@ -37,6 +39,7 @@ func (h *Buffer) Replay(since time.Duration, done <-chan struct{}, send func(cap
 				return
 			}
 		}
+
 		for at = after; len(records) > 0; {
 			e, n, err := capture.Decode(records)
 			if n == 0 || err != nil {

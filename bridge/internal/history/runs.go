@@ -105,6 +105,7 @@ func (h *Buffer) stored(from, to uint64) iter.Seq[storedPiece] {
 			records, after, lost, _ := h.next(from, limit)
 			from = after
 			afterGap = afterGap || lost
+
 			for len(records) > 0 {
 				e, n, _ := capture.Decode(records) // cannot fail, because this package encoded the records
 				if afterGap {
@@ -116,6 +117,7 @@ func (h *Buffer) stored(from, to uint64) iter.Seq[storedPiece] {
 				}
 				records = records[n:]
 			}
+
 			piece.records = coalesce(piece.records)
 			if len(piece.records) > 0 && !yield(piece) {
 				return

@@ -200,6 +200,7 @@ func (f *Store) batches(from uint64, skip int) iter.Seq[[]byte] {
 	_, end := f.buffer.bounds()
 	f.written = end
 	began := f.buffer.wallBegin()
+
 	return func(yield func([]byte) bool) {
 		for piece := range f.buffer.stored(from, end) {
 			for skip > 0 && len(piece.records) > 0 {
@@ -210,6 +211,7 @@ func (f *Store) batches(from uint64, skip int) iter.Seq[[]byte] {
 			if len(piece.records) == 0 {
 				continue
 			}
+
 			if piece.run == (pastRun{}) {
 				piece.run.id = f.run
 				piece.run.began = began
@@ -219,6 +221,7 @@ func (f *Store) batches(from uint64, skip int) iter.Seq[[]byte] {
 				return
 			}
 		}
+
 		if f.clockWasSet(began) {
 			f.storedBegin.Store(began)
 			yield(f.batch(pastRun{id: f.run, began: began}, nil))
@@ -254,6 +257,7 @@ func (l *batchLoader) load(batch []byte) {
 	if len(batch) < batchHeader || batch[0] != batchVersion {
 		return // the next batch's number reveals the gap
 	}
+
 	id := binary.BigEndian.Uint64(batch[1:])
 	number := binary.BigEndian.Uint32(batch[9:])
 	var records []byte
@@ -265,6 +269,7 @@ func (l *batchLoader) load(batch []byte) {
 	l.hasRun = true
 	l.number = number
 	l.run.began = int64(binary.BigEndian.Uint64(batch[13:]))
+
 	for rest := batch[batchHeader:]; len(rest) > 0; {
 		e, n, err := capture.Decode(rest)
 		isDamaged := n == 0 || err != nil
@@ -277,5 +282,6 @@ func (l *batchLoader) load(batch []byte) {
 		records = capture.Append(records, e)
 		rest = rest[n:]
 	}
+
 	l.buffer.addPast(l.run, records)
 }

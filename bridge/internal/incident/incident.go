@@ -93,6 +93,7 @@ func Lost(d Direction, n uint64, why string) Incident {
 	if n == 0 {
 		text = "an unknown number of bytes "
 	}
+
 	switch d {
 	case ToDevice:
 		text += "from {program} to the device"
@@ -101,6 +102,7 @@ func Lost(d Direction, n uint64, why string) Incident {
 	default:
 		text += "in both directions between {program} and the device"
 	}
+
 	if n == 0 {
 		text += " may have been lost"
 	} else {

@@ -78,6 +78,7 @@ func (l *Link) await(ctx context.Context, isDone func() bool) error {
 	if isDone() {
 		return nil
 	}
+
 	defer context.AfterFunc(ctx, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -162,6 +163,7 @@ func (l *Link) Record(e capture.Event) {
 	if l.closed {
 		return
 	}
+
 	t := &l.dropped
 	t.buf = t.buf[:0]
 	for direction := capture.FromDevice; direction <= capture.ToDevice; direction++ {
@@ -170,6 +172,7 @@ func (l *Link) Record(e capture.Event) {
 		}
 	}
 	t.buf = capture.Append(t.buf, e)
+
 	if l.end.Room() < len(t.buf) {
 		if e.Kind <= capture.ToDevice {
 			t.lost[e.Kind] += uint64(len(e.Data))
@@ -178,6 +181,7 @@ func (l *Link) Record(e capture.Event) {
 		}
 		return
 	}
+
 	t.lost = [3]uint64{}
 	t.otherMissing = false
 	l.stats.Sent += uint64(l.end.Write(l.now(), t.buf))

@@ -25,6 +25,7 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 		l.mu.Unlock()
 		return 0
 	}
+
 	lost = l.end.UnacknowledgedBytes()
 	conn := l.conn
 	if conn != nil {
@@ -34,6 +35,7 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 		}
 		l.workers.Go(func() { l.sendClose(conn, last, why) })
 	}
+
 	l.closed = true
 	l.closeReason = why
 	l.setStream(nil)
@@ -42,6 +44,7 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 	}
 	l.changed.Broadcast()
 	l.mu.Unlock()
+
 	l.out.stop()
 	return lost
 }
@@ -100,6 +103,7 @@ func finish(l *Link, timeout time.Duration, next <-chan struct{}, isUnhurried bo
 	defer waiting.Wait()
 	settled := make(chan struct{})
 	defer close(settled)
+
 	othersWait := false
 	sentBits := -1
 	hadStream := false
@@ -113,6 +117,7 @@ func finish(l *Link, timeout time.Duration, next <-chan struct{}, isUnhurried bo
 		case <-settled:
 		}
 	})
+
 	return l.waitDelivered(context.Background(), timeout, func() (isEndless bool) {
 		bits := 0
 		if othersWait {
@@ -124,6 +129,7 @@ func finish(l *Link, timeout time.Duration, next <-chan struct{}, isUnhurried bo
 				l.flushSoonLocked()
 			}
 		}
+
 		hadStream = hadStream || l.conn != nil
 		isUrgent := l.maxStale != 0 || othersWait
 		return isUnhurried && hadStream && !isUrgent
@@ -149,6 +155,7 @@ func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeW
 	defer context.AfterFunc(ctx, wake)()
 	timer := time.AfterFunc(timeout, wake)
 	defer timer.Stop()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	confirmed, since := l.end.Acknowledged(), time.Now()
@@ -159,6 +166,7 @@ func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeW
 			since = time.Now()
 			continue
 		}
+
 		left := timeout - time.Since(since)
 		if l.conn != nil {
 			stuckFor := min(time.Since(since), l.now()-l.connectedAt) // an outage says nothing about the device
@@ -167,6 +175,7 @@ func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeW
 		if left <= 0 {
 			return false
 		}
+
 		timer.Reset(left)
 		l.changed.Wait()
 		if now := l.end.Acknowledged(); now > confirmed {
@@ -272,14 +281,17 @@ func (l *Link) Suspend() {
 	if conn != nil {
 		_ = conn.Close()
 	}
+
 	l.readLock <- struct{}{}
 	defer func() { <-l.readLock }()
 	controls := l.out.suspend()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.suspended {
 		return
 	}
+
 	l.suspended = true
 	l.stats.Received -= uint64(l.end.Undelivered() - controls) // the peer will send them again
 	l.end.PrepareSave()

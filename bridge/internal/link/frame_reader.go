@@ -34,12 +34,14 @@ func (r *FrameReader) Next() (session.Frame, error) {
 			r.start += size
 			return f, nil
 		}
+
 		if r.start == r.end {
 			r.start, r.end = 0, 0
 		} else if len(r.buf)-r.start < session.MaxFrame {
 			r.end = copy(r.buf, r.buf[r.start:r.end])
 			r.start = 0
 		}
+
 		n, err := r.from.Read(r.buf[r.end:])
 		r.end += n
 		if n == 0 && err != nil {

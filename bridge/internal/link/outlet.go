@@ -110,6 +110,7 @@ func (o *outlet) deliver(p []byte, acknowledged uint64) {
 		o.discardAndUnlock()
 		return
 	}
+
 	n := 0
 	if !o.draining {
 		var err error
@@ -123,6 +124,7 @@ func (o *outlet) deliver(p []byte, acknowledged uint64) {
 		o.startDrainer()
 	}
 	o.mu.Unlock()
+
 	if n > 0 {
 		o.delivered(n)
 	}
@@ -149,6 +151,7 @@ func (o *outlet) queue(c queuedControl) error {
 	if o.stopped || o.failed {
 		return nil
 	}
+
 	c.at = o.pushed
 	o.controlSpan += c.span
 	if c.skipped && len(o.controls) > 0 {
@@ -159,12 +162,14 @@ func (o *outlet) queue(c queuedControl) error {
 			return nil
 		}
 	}
+
 	if !c.skipped {
 		o.unapplied++
 	}
 	if o.unapplied > session.MaxControls || len(o.controls) >= maxQueued {
 		return errFlood
 	}
+
 	o.controls = append(o.controls, c)
 	o.startDrainer()
 	return nil
@@ -235,17 +240,20 @@ func (o *outlet) discardAndUnlock() int {
 		last = c.at
 		c.at = start
 	}
+
 	dropped := int(last - start)
 	if o.applying {
 		o.droppedAfter += dropped
 		o.controlSpan += dropped
 		dropped = 0
 	}
+
 	o.bytes = o.bytes[:0]
 	o.head = 0
 	o.writeEnds = o.writeEnds[:0]
 	o.pushed = start
 	o.mu.Unlock()
+
 	if dropped > 0 {
 		o.delivered(dropped)
 	}
@@ -293,6 +301,7 @@ func (o *outlet) run(ctx context.Context) {
 		if !ok {
 			return
 		}
+
 		if n == 0 {
 			o.sink.Apply(ctx, c.c)
 			o.mu.Lock()
@@ -307,8 +316,10 @@ func (o *outlet) run(ctx context.Context) {
 			o.applied(span)
 			continue
 		}
+
 		wanted := n
 		n, err := o.sink.Write(chunk[:n])
+
 		o.mu.Lock()
 		o.writing = false
 		count := o.delivered
@@ -327,6 +338,7 @@ func (o *outlet) run(ctx context.Context) {
 			o.failed = true
 		}
 		o.mu.Unlock()
+
 		if n > 0 {
 			count(n)
 		}
@@ -338,6 +350,7 @@ func (o *outlet) run(ctx context.Context) {
 func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	waiting := len(o.bytes) - o.head
 	bytesFirst := waiting > 0 && (len(o.controls) == 0 || o.controls[0].at > o.pushed-uint64(waiting))
 	isEmpty := waiting == 0 && len(o.controls) == 0
@@ -350,6 +363,7 @@ func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 		o.writeEnds = nil
 		return 0, queuedControl{}, false
 	}
+
 	if len(o.controls) > 0 {
 		until := int(o.controls[0].at - (o.pushed - uint64(waiting)))
 		if until == 0 {
@@ -360,6 +374,7 @@ func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 		}
 		waiting = min(waiting, until)
 	}
+
 	from := o.pushed - uint64(len(o.bytes)-o.head)
 	o.atWriteEnd = false
 	limit := from + uint64(min(waiting, len(chunk)))
@@ -368,6 +383,7 @@ func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 		waiting = int(o.writeEnds[0] - from)
 		o.writeEnds = o.writeEnds[1:]
 	}
+
 	n := copy(chunk, o.bytes[o.head:o.head+waiting])
 	o.head += n
 	o.writing = true

@@ -228,6 +228,7 @@ func (b *Bus[C]) Step(now time.Duration, send func(p []byte) bool) (_ Report[C],
 	if b.current == nil {
 		b.skipIgnored(now)
 	}
+
 	wake = Never
 	if b.current == nil && len(b.schedule.waiting) > 0 {
 		wake = b.sendNext(now, send)
@@ -239,6 +240,7 @@ func (b *Bus[C]) Step(now time.Duration, send func(p []byte) bool) (_ Report[C],
 	for _, e := range b.schedule.waiting {
 		wake = min(wake, b.schedule.expiresAt(e))
 	}
+
 	report := b.report
 	b.report = Report[C]{}
 	return report, wake
@@ -283,6 +285,7 @@ func (b *Bus[C]) sendNext(now time.Duration, send func(p []byte) bool) (wake tim
 	if now < b.notBefore {
 		return b.notBefore
 	}
+
 	e, wake := b.schedule.next(now, b.Config, w)
 	if e == nil {
 		return wake
@@ -290,6 +293,7 @@ func (b *Bus[C]) sendNext(now time.Duration, send func(p []byte) bool) (wake tim
 	if !send(w.Encode(e.Frame)) {
 		return now
 	}
+
 	w.Begin(now, e.Frame)
 	b.schedule.remove(func(other *entry[C]) bool { return other == e })
 	b.current = e
@@ -300,6 +304,7 @@ func (b *Bus[C]) sendNext(now time.Duration, send func(p []byte) bool) (wake tim
 	if !b.Config.IsBroadcast(e.Frame) {
 		return Never
 	}
+
 	b.endCurrent(now, Broadcast, nil)
 	_, wake = b.schedule.next(now, b.Config, w) // the bus must stay silent for a while after a broadcast
 	return wake
@@ -313,6 +318,7 @@ func (b *Bus[C]) pollWire(now time.Duration) time.Duration {
 		if h.Why != "" && b.current != nil {
 			b.current.rejected = h
 		}
+
 		switch {
 		case (h.Kind == HeardUnsure || h.Kind == HeardClose) && b.current != nil:
 			b.resend(now, h.Kind)
@@ -326,6 +332,7 @@ func (b *Bus[C]) pollWire(now time.Duration) time.Duration {
 			b.updateUnit(h.Frame[0], func() { b.schedule.units.noteResponse(h.Frame[0], h.Took) })
 		}
 	}
+
 	b.report.Heard = append(b.report.Heard, all...)
 	return wake
 }
@@ -350,6 +357,7 @@ func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte)
 	if outcome != Answered && e.rejected.Why != "" {
 		b.evidence.noteMisfit(now, e.Frame, e.rejected)
 	}
+
 	address := e.Frame[0]
 	u := s.unitOf(e)
 	took := now - b.transmittedAt
@@ -372,6 +380,7 @@ func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte)
 			s.units.noteNoise(now)
 		}
 	})
+
 	result := Result[C]{Request: e.Request, Outcome: outcome, Response: slices.Clone(response), Took: now - b.sentAt}
 	// If the program has repeated this read, the repeat gets the response to the first attempt, as it would on a
 	// cable.

@@ -134,6 +134,7 @@ func (e *evidence) noteResult(now time.Duration, address byte, outcome Outcome, 
 			u.cause = Starved
 		}
 	}
+
 	isCancelAfterPause := outcome == Cancelled && !u.failed.isRecent(now)
 	if !u.isFailing || isCancelAfterPause {
 		u.isFailing = true
@@ -149,10 +150,12 @@ func (e *evidence) faults(now time.Duration, units *units) (all []Fault) {
 	if e.echo.isRecent(now) {
 		all = append(all, Fault{Kind: Echoes})
 	}
+
 	isBusSilent := !e.hasResponded && e.unanswered >= unansweredLimit
 	if isBusSilent && e.failed.isRecent(now) && !e.anyMisfit.isRecent(now) {
 		return append(all, Fault{Kind: NeverAnswered, Count: e.unanswered, Noise: e.noise.isRecent(now)})
 	}
+
 	for i := range e.units {
 		switch u, address := &e.units[i], byte(i); {
 		case u.atZero.isRecent(now):

@@ -69,6 +69,7 @@ func requestSize(p []byte) int {
 	if len(p) < minFrame {
 		return sizeIncomplete
 	}
+
 	switch p[1] {
 	case 7, 11, 12, 17:
 		return 4
@@ -100,6 +101,7 @@ func responseSize(p []byte) int {
 	if p[1]&exceptionBit != 0 {
 		return 5
 	}
+
 	switch p[1] {
 	case 7:
 		return 5
@@ -275,6 +277,7 @@ func matchOf(request, p []byte) match {
 	case p[1] != function, requestSize(request) != len(request):
 		return exactMatch
 	}
+
 	switch function {
 	case 1, 2, 3, 4, 23:
 		if int(p[2]) != byteCount(request) {

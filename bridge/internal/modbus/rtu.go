@@ -97,6 +97,7 @@ func (r *rtu) Listen(now time.Duration) (heard []Heard, wake time.Duration) {
 	if !r.inFlight && now >= r.input.lastByteAt+max(settleTime, r.config.frameEndSilence()) {
 		r.reportNoise(r.input.consumeAll())
 	}
+
 	wake = Never
 	if r.tentative != nil {
 		wake = r.tentativeUntil
@@ -106,6 +107,7 @@ func (r *rtu) Listen(now time.Duration) (heard []Heard, wake time.Duration) {
 	} else if len(r.input.bytes) > 0 && !r.inFlight {
 		wake = r.input.lastByteAt + max(settleTime, r.config.frameEndSilence())
 	}
+
 	heard = r.heard
 	r.heard = nil
 	return heard, wake
@@ -183,8 +185,10 @@ func (r *rtu) handleOtherRequest(now time.Duration, request []byte) {
 		r.unanswered.add(now, r.withDeadlines(unansweredRequest{request: request, sentAt: now, isFromOtherMaster: true}, now))
 		return
 	}
+
 	r.heard = append(r.heard, Heard{Kind: HeardOtherRequest, Frame: request})
 	r.hasOtherMaster = true
+
 	// If both requests have the same unit and function, there is no way to know which the unit received first.
 	if r.inFlight && r.unanswered.hasSameTarget(r.last.request, request) {
 		r.inFlight = false
@@ -192,6 +196,7 @@ func (r *rtu) handleOtherRequest(now time.Duration, request []byte) {
 		r.unanswered.add(now, r.lastAsUnanswered())
 		r.heard = append(r.heard, Heard{Kind: HeardDamage})
 	}
+
 	wait := r.config.ResponseTimeout()
 	if r.config.IsBroadcast(request) {
 		r.keepQuiet(now, settleTime)
@@ -215,10 +220,12 @@ func (r *rtu) matchInFlight(p []byte) match {
 	if ownMatch == noMatch {
 		return noMatch
 	}
+
 	hasOtherUnit := p[0] != sent[0] && sent[0] != broadcast
 	if !hasOtherUnit && !hasOtherAddress(sent, p) {
 		return ownMatch
 	}
+
 	if size := responseSize(p); size > 0 && size <= len(p) {
 		p = p[:size]
 	}
@@ -256,6 +263,7 @@ func (r *rtu) handleResponse(now time.Duration, response []byte) {
 			return
 		}
 	}
+
 	ownMatch := r.matchInFlight(response)
 	c := r.unanswered.candidatesFor(now, response, r.last.request, exactMatch)
 	lacksExactMatch := c.oldest < 0 && ownMatch != exactMatch
@@ -265,6 +273,7 @@ func (r *rtu) handleResponse(now time.Duration, response []byte) {
 	case ownMatch == partialMatch:
 		ownMatch = noMatch // the response is an exact match for an earlier, unanswered request
 	}
+
 	switch {
 	case ownMatch == noMatch && c.oldest < 0:
 		r.handleStray(response)
@@ -329,6 +338,7 @@ func (r *rtu) accept(now time.Duration, response []byte, mayRespondAgain bool) {
 	} else {
 		r.unanswered.removeSkipped(r.last, response)
 	}
+
 	if r.tentative == nil {
 		r.responseTime[response[0]] = decayingMax(r.responseTime[response[0]], now-r.transmittedAt)
 	}
@@ -338,6 +348,7 @@ func (r *rtu) accept(now time.Duration, response []byte, mayRespondAgain bool) {
 	}
 	r.noteSize(r.last.request, response)
 	r.unanswered.noteRespondingUnit(r.last.request, response)
+
 	r.inFlight = false
 	r.tentative = nil
 	r.lastResponse = response
@@ -385,6 +396,7 @@ func (r *rtu) scanInput(now time.Duration) {
 		case noFrame:
 			continue
 		}
+
 		r.reportNoise(r.input.consume(at))
 		switch frame := r.input.consumeFrame(size); kind {
 		case echoFrame:
@@ -397,6 +409,7 @@ func (r *rtu) scanInput(now time.Duration) {
 		at = -1
 		damaged = nil
 	}
+
 	if damaged != nil && silent && r.tentative == nil {
 		r.handleDamage(now, slices.Clone(damaged))
 	}
@@ -420,6 +433,7 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 	} else if r.mayBeEcho(now) && bytes.HasPrefix(sent, p) && !(silent && IsFrame(p)) {
 		return unfinished, 0
 	}
+
 	ownMatch := r.matchInFlight(p)
 	size = responseSize(p)
 	request := BeginsWithRequest(p)
@@ -428,6 +442,7 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 	isOwnOddResponse := ownMatch == partialMatch && !r.hasOtherMaster
 	prefersResponse := isExpected || request == 0 || isOwnOddResponse
 	mayBecomeResponse := isExpected && !isWhole && !silent
+
 	switch {
 	case isWhole && IsFrame(p[:size]) && prefersResponse:
 		return responseFrame, size
@@ -443,6 +458,7 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 	case !silent:
 		return unfinished, 0
 	}
+
 	// The size of a response with an unknown function or a wrong byte count can only be found from its CRC. Note
 	// that a frame that ends with a zero byte also has a valid CRC without that byte.
 	switch found := r.input.sizeByCRC(p, r.last.request); {

@@ -48,6 +48,7 @@ func (s *schedule[C]) next(now time.Duration, c Config, w Wire) (_ *entry[C], wa
 		if !e.isRead || !s.unitOf(e).isDown() {
 			return at
 		}
+
 		share := s.units.readAt(e.Frame[0])
 		other := s.served[0]
 		if other.client == e.client() {
@@ -58,11 +59,13 @@ func (s *schedule[C]) next(now time.Duration, c Config, w Wire) (_ *entry[C], wa
 		}
 		return max(at, share)
 	})
+
 	read := nextRead(ready)
 	for i, write := range ready {
 		if write.isRead {
 			continue
 		}
+
 		own := slices.IndexFunc(ready[:i], func(e *entry[C]) bool { return e.client() == write.client() })
 		switch {
 		case own >= 0 && s.hasTimeFor(now, c, write, ready[own]):
@@ -134,6 +137,7 @@ func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], transmittedA
 	if mayHurry && (u.isDown() || wasSentPromptly) {
 		at = min(at, max(expected, current.Hurry))
 	}
+
 	yieldsToWrites := u.isDown() || (u.misses > 0 && !c.Server)
 	for _, e := range s.waiting {
 		switch {

@@ -175,6 +175,7 @@ func (w *ServerWire) handleFrame(now time.Duration, frame []byte) {
 		w.unnumbered.bus.tentative = nil
 		w.handleResponse(now, t, response)
 	}
+
 	if why != "" {
 		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: frame, Why: why})
 	}
@@ -201,6 +202,7 @@ func (w *ServerWire) handleResponse(now time.Duration, t *transaction, response 
 	if t != w.current {
 		h.Kind = HeardLate
 	}
+
 	switch earlier := w.pendingMatches(now, t, response, partialMatch); {
 	case len(earlier) == 0 && IsRead(t.request) && w.mayBeBuffered(now, t, response):
 		if t != w.current {
@@ -229,6 +231,7 @@ func (w *ServerWire) handleResponse(now time.Duration, t *transaction, response 
 	case !isException(response):
 		t.knownSize = len(response)
 	}
+
 	w.responseTime[t.request[0]] = decayingMax(w.responseTime[t.request[0]], h.Took)
 	w.connection.noteResponse(now)
 	w.deliver(now, t, h)
@@ -255,6 +258,7 @@ func (w *ServerWire) resolveAmbiguous(now time.Duration, t *transaction, earlier
 	if len(earlier) > 1 && !t.isCausedByClose {
 		w.connection.needsRedial = true
 	}
+
 	// A slow response after the wait may mean that the gateway stalled again before it caught up.
 	isStillBehind := earlier[0].othersMayComeFirst && !isPrompt && !t.isCausedByClose
 	t.othersMayComeFirst = len(earlier) > 1 || isStillBehind
@@ -270,6 +274,7 @@ func (w *ServerWire) resolveAmbiguous(now time.Duration, t *transaction, earlier
 	if isStillBehind { // the number of responses to come is unknown, so none of them ends the wait
 		earlier[0].holdUntil = t.holdUntil
 	}
+
 	// After a long pause, even the response to an identical read is too old.
 	isAfterPause := w.isAfterPause(t, earlier)
 	t.followsPause = isAfterPause || earlier[0].followsPause
@@ -281,6 +286,7 @@ func (w *ServerWire) resolveAmbiguous(now time.Duration, t *transaction, earlier
 		mayBeEvenOlder := old.othersMayComeFirst && !isPrompt
 		isValid = isValid && bytes.Equal(old.request, t.request) && !mayBeEvenOlder
 	}
+
 	earlier[0].pendingUntil = 0
 	isPromptAfterClose := isPrompt && t.isCausedByClose
 	isSettled := isValid && isPromptAfterClose && !t.othersMayComeFirst
@@ -407,10 +413,12 @@ func (w *ServerWire) Receive(now time.Duration, p []byte) {
 			w.isOutOfSync = true
 			continue
 		}
+
 		w.handleFrame(now, p[:size])
 		p = p[size:]
 		w.isOutOfSync = false
 	}
+
 	w.partial = slices.Clone(p)
 	if len(noise) > 0 {
 		w.heard = append(w.heard, Heard{Kind: HeardNoise, Frame: noise})
@@ -426,6 +434,7 @@ func (w *ServerWire) frameSize(p []byte) int {
 	if len(p) <= tcpHeader+2 && len(p) != tcpHeader+word(p, 4) {
 		return sizeIncomplete
 	}
+
 	_, _, _, err := ParseTCP(p)
 	own := w.find(uint16(word(p, 0)))
 	acceptsUnknownNumber := !w.isOutOfSync || w.numbering == numberingUnknown
@@ -437,6 +446,7 @@ func (w *ServerWire) frameSize(p []byte) int {
 			}
 		}
 	}
+
 	if err != nil || (w.isOutOfSync && own == nil) {
 		return sizeUnknown
 	}

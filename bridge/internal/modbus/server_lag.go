@@ -47,21 +47,25 @@ func (w *ServerWire) trackLag(now time.Duration, t, old *transaction, response [
 		since: first.since, inSync: first.inSync, response: response, arrivedAt: now,
 		followsOther: !bytes.Equal(old.request, t.request), hasChanged: !bytes.Equal(first.response, response),
 	}
+
 	isRepeat := first.followsOther && !t.lag.followsOther && !w.isLaterPoll(t, first.arrivedAt)
 	if !isRepeat || first.hasChanged == t.lag.hasChanged {
 		return
 	}
+
 	looksBehind := t.lag.hasChanged
 	t.lag.inSync++
 	if looksBehind {
 		t.lag.inSync = 0
 	}
+
 	isInSync := t.lag.inSync >= inSyncReads
 	isDue := now >= first.since+w.config.LateLimit() && now <= t.sentAt+w.promptLimit(t)
 	isConclusive := isInSync || looksBehind
 	if !isDue || !isConclusive {
 		return
 	}
+
 	// A lagging gateway seems faster than it is, because it has a head start. Only the interval between two
 	// responses shows its real response time.
 	pause := max(2*(now-first.arrivedAt), min(w.promptLimit(t), MinClientTimeout))

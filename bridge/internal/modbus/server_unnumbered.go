@@ -92,6 +92,7 @@ func (u *unnumbered) handleResponse(r received) (why string) {
 	if !matches && late < 0 && isVendorFunction(r.frame[1]) {
 		return ""
 	}
+
 	isDuplicate := u.mayBeDuplicate(r)
 	if isDuplicate || matches || late >= 0 {
 		u.recent = append(u.recent, r)
@@ -100,6 +101,7 @@ func (u *unnumbered) handleResponse(r received) (why string) {
 		u.dropDuplicate(r, matches, late >= 0)
 		return ""
 	}
+
 	u.number = r.number
 	u.duplicateUntil = now + duplicateWindow
 	if !isDuplicate {
@@ -110,6 +112,7 @@ func (u *unnumbered) handleResponse(r received) (why string) {
 			u.trial = nil
 		}
 	}
+
 	switch {
 	case now < u.distrustUntil:
 		u.held = nil

@@ -40,17 +40,20 @@ func (s *Splitter) Split(now time.Duration, p []byte) (requests [][]byte, droppe
 	if len(p) == 0 {
 		return requests, dropped
 	}
+
 	if s.isSearched {
 		s.burstStart = len(s.pending)
 	}
 	s.lastByteAt = now
 	s.isSearched = false
+
 	all := slices.Concat(s.pending, p)
 	rest := all
 	for size := requestSize(rest); size > 0 && size <= len(rest) && IsFrame(rest[:size]); size = requestSize(rest) {
 		requests = append(requests, rest[:size:size])
 		rest = rest[size:]
 	}
+
 	surplus := max(len(rest)-maxFrame, 0)
 	s.pending = slices.Clone(rest[surplus:])
 	s.burstStart = max(s.burstStart-(len(all)-len(s.pending)), 0)

@@ -112,12 +112,14 @@ func (s *unansweredRequests) add(now time.Duration, d unansweredRequest) {
 	if d.request[0] == directUnit {
 		s.directMisses = min(s.directMisses+1, maxDirectMisses)
 	}
+
 	for _, old := range s.entries {
 		if old.liveUntil > now && bytes.Equal(old.request, d.request) {
 			d.isRepeat = true
 			d.hasBlockedRead = d.hasBlockedRead || old.hasBlockedRead
 		}
 	}
+
 	s.entries = slices.DeleteFunc(s.entries, func(old unansweredRequest) bool {
 		liveTime := old.liveUntil - old.sentAt
 		isLongOverdue := old.liveUntil <= now && now > old.liveUntil+liveTime
@@ -127,6 +129,7 @@ func (s *unansweredRequests) add(now time.Duration, d unansweredRequest) {
 		at := max(slices.IndexFunc(s.entries, func(old unansweredRequest) bool { return old.liveUntil <= now }), 0)
 		s.entries = slices.Delete(s.entries, at, at+1)
 	}
+
 	s.entries = append(s.entries, d)
 }
 

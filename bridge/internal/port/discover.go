@@ -96,6 +96,7 @@ func candidate(dir, name string) (Candidate, bool) {
 	if _, err := os.Readlink(filepath.Join(dir, "device")); err != nil {
 		return Candidate{}, false
 	}
+
 	tty, err := filepath.EvalSymlinks(dir)
 	if err != nil {
 		return Candidate{}, false
@@ -104,6 +105,7 @@ func candidate(dir, name string) (Candidate, bool) {
 	if err != nil {
 		return Candidate{}, false // virtual, or gone
 	}
+
 	c := Candidate{Name: name, Path: "/dev/" + name, Number: attribute(tty, "dev"), PortNumber: attribute(device, "port_number")}
 	for line := range strings.Lines(attribute(tty, "uevent")) {
 		if node, ok := strings.CutPrefix(strings.TrimSpace(line), "DEVNAME="); ok {
@@ -113,6 +115,7 @@ func candidate(dir, name string) (Candidate, bool) {
 	if attribute(tty, "type") == "0" {
 		c.Skip = SkipNoHardware
 	}
+
 	// Go up the tree of devices: from the port to its USB interface and to the USB
 	// device, or from the serial core's port to the chip. Stop at Bluetooth: such a port
 	// belongs to a remote device, not to the USB dongle with the radio.
@@ -131,11 +134,13 @@ func candidate(dir, name string) (Candidate, bool) {
 		attribute(up, "bConfigurationValue") // this read blocks while a driver is probing the device
 		c.readUSB(up)
 	}
+
 	// The controller does not identify a virtual stick, because real sticks imported from other hosts
 	// are on vhci-hcd too.
 	if ftdi.IsVirtual(c.VID, c.PID, c.Manufacturer, c.Serial) {
 		c.Skip = SkipVirtual
 	}
+
 	// When a stick is unplugged, the kernel removes the interface's attributes before the tty. Without
 	// them the stick would look like a different one, so it is left out.
 	return c, c.VID == "" || c.Interface != ""
@@ -186,11 +191,13 @@ func attribute(dir, name string) string {
 		return ""
 	}
 	defer func() { _ = file.Close() }()
+
 	buf := make([]byte, 4096)
 	n, err := file.Read(buf)
 	if err != nil {
 		return ""
 	}
+
 	text := strings.ToValidUTF8(string(buf[:n]), "")
 	return strings.TrimSpace(strings.Map(func(r rune) rune {
 		isUeventLineEnd := r == '\n' && name == "uevent"

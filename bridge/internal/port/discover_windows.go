@@ -57,6 +57,7 @@ func comPorts(above map[string]wincom.Node) (map[string]wincom.Node, error) {
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
+
 	ports, isUnplugged := map[string]wincom.Node{}, map[string]bool{}
 	for _, class := range portClasses {
 		err = errors.Join(err, eachDevice(&class, func(d device) {
@@ -72,6 +73,7 @@ func comPorts(above map[string]wincom.Node) (map[string]wincom.Node, error) {
 			}
 		}))
 	}
+
 	for _, name := range names {
 		// The name of an unplugged stick stays registered while its port is open. It must not be listed
 		// as a different port.

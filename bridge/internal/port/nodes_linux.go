@@ -24,6 +24,7 @@ func (h Host) List(extraPaths []string) ([]Candidate, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
+
 	nodes := sync.OnceValue(func() map[string]string { return h.nodes(extraPaths) })
 	var all []Candidate
 	for _, c := range found {

@@ -70,9 +70,11 @@ func open(c Config) (*Port, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Port{path: c.Path, closeWait: c.CloseWait, log: c.Logger, closing: make(chan struct{})}
 	p.tryOnce = func(fd uintptr) { p.tryN, p.tryErr = write(fd, p.tryBytes) }
 	p.readPark = p.readAttempt
+
 	fd, err := openTTY(c.Path)
 	if err != nil {
 		return nil, err
@@ -81,6 +83,7 @@ func open(c Config) (*Port, error) {
 	if p.file, err = newFile(fd, c.Path); err != nil {
 		return nil, err
 	}
+
 	if err := p.prepare(c); err != nil {
 		p.closeWait = -1
 		_ = p.Close()
@@ -100,6 +103,7 @@ func openTTY(path string) (int, error) {
 	if err := usedByOther(path); err != nil {
 		return -1, err
 	}
+
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	switch {
 	case errors.Is(err, unix.EBUSY):
@@ -109,6 +113,7 @@ func openTTY(path string) (int, error) {
 	case err != nil:
 		return -1, err
 	}
+
 	t, err := getModes(fd)
 	if err != nil {
 		err = ErrNotTTY
@@ -145,6 +150,7 @@ func (p *Port) prepare(c Config) error {
 		return libraryError(err)
 	}
 	p.library = library
+
 	if err := p.setRest(c.Line); err != nil {
 		return err
 	}
@@ -152,6 +158,7 @@ func (p *Port) prepare(c Config) error {
 	if err := p.purge(unix.TCIFLUSH); err != nil {
 		return err
 	}
+
 	if p.pty { // the library's TIOCEXCL would last as long as the master
 		_ = p.control(func(fd int) error { return unix.IoctlSetInt(fd, unix.TIOCNXCL, 0) })
 	}
@@ -175,12 +182,14 @@ func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
+
 	for {
 		p.readBytes = b
 		p.readTaking = taking
 		err := p.file.Read(p.readPark)
 		p.readBytes = nil
 		p.readTaking = nil
+
 		switch {
 		case err != nil:
 			return 0, p.failed("read", err)
@@ -291,10 +300,12 @@ func (p *Port) Close() error {
 		_ = p.file.SetReadDeadline(time.Unix(1, 0))
 		_ = p.file.SetWriteDeadline(time.Unix(1, 0))
 		p.waitSent()
+
 		p.setMu.Lock()
 		library := p.library
 		p.library = nil
 		p.setMu.Unlock()
+
 		if library != nil {
 			p.closeErr = library.Close()
 		}

@@ -61,12 +61,14 @@ func open(c Config) (*Port, error) {
 	if !ok {
 		return nil, ErrNotTTY
 	}
+
 	h, err := windows.CreateFile(windows.StringToUTF16Ptr(`\\.\`+name), windows.GENERIC_READ|windows.GENERIC_WRITE, 0, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_OVERLAPPED, 0)
 	if err == windows.ERROR_ACCESS_DENIED || err == windows.ERROR_SHARING_VIOLATION {
 		return nil, &BusyError{Path: c.Path}
 	} else if err != nil {
 		return nil, err
 	}
+
 	mask, on := outputsToSet(c.DTR, c.RTS)
 	p := &Port{path: c.Path, closeWait: c.CloseWait, log: c.Logger, closing: make(chan struct{}), handle: h, outputs: line.ModemOutputs&^mask | on}
 	p.out.changed = make(chan struct{})
@@ -74,6 +76,7 @@ func open(c Config) (*Port, error) {
 		_ = p.Close()
 		return nil, err
 	}
+
 	p.out.running.Go(p.send)
 	return p, nil
 }

@@ -65,6 +65,7 @@ func (r *receiver) take(p *Port, b []byte, taking func()) (n int, isWaiting bool
 	if taking != nil {
 		taking()
 	}
+
 	for { // the handle is open until stop has returned
 		copied := copy(b[n:], r.arrived)
 		n += copied
@@ -72,6 +73,7 @@ func (r *receiver) take(p *Port, b []byte, taking func()) (n int, isWaiting bool
 		if n == len(b) {
 			return n, false, nil
 		}
+
 		if !r.call.isRunning || !r.call.await(0) {
 			status, err := p.status()
 			if err != nil || r.call.isRunning {
@@ -84,6 +86,7 @@ func (r *receiver) take(p *Port, b []byte, taking func()) (n int, isWaiting bool
 				return n, true, nil
 			}
 		}
+
 		size, err := r.call.end(p.handle)
 		if err != nil {
 			return n, false, fmt.Errorf("%w (%v)", ErrGone, err)

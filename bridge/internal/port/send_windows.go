@@ -40,11 +40,13 @@ func (p *Port) send() {
 		defer s.mu.Lock()
 		wait()
 	}
+
 	for s.err == nil {
 		if changed := s.changed; s.queue.Len() == 0 {
 			unlocked(func() { <-changed })
 			continue
 		}
+
 		settings := p.Line()
 		batch := s.queue.Begin(s.call.buffer[:], settings, time.Now())
 		n, err := 0, s.call.begin(p.handle, windows.WriteFile, len(batch))
@@ -55,6 +57,7 @@ func (p *Port) send() {
 			})
 			n, err = s.call.end(p.handle)
 		}
+
 		s.queue.End(batch[n:], settings, time.Now())
 		if err != nil && s.err == nil {
 			s.err = fmt.Errorf("%w (%v)", ErrGone, err)
@@ -81,11 +84,13 @@ func (s *sender) stop(p *Port) {
 			break
 		}
 	}
+
 	s.mu.Lock()
 	s.err = ErrClosed
 	s.call.cancel(p.handle)
 	s.wakeLocked()
 	s.mu.Unlock()
+
 	s.running.Wait()
 	s.call.close()
 }

@@ -84,6 +84,7 @@ func (p *Port) setRest(s line.Settings) error {
 		if err != nil {
 			return err
 		}
+
 		wanted := *t
 		setRaw(&wanted, s.Flow)
 		if wanted != *t {
@@ -94,6 +95,7 @@ func (p *Port) setRest(s line.Settings) error {
 				return err
 			}
 		}
+
 		p.line = SettingsOf(t)
 		return nil
 	})
@@ -136,6 +138,7 @@ func SettingsOf(t *unix.Termios) line.Settings {
 	case unix.CS8:
 		s.DataBits = 8
 	}
+
 	switch isOdd, isFixed := t.Cflag&unix.PARODD != 0, t.Cflag&fixedParity != 0; {
 	case t.Cflag&unix.PARENB == 0:
 	case isFixed && isOdd:
@@ -147,12 +150,14 @@ func SettingsOf(t *unix.Termios) line.Settings {
 	default:
 		s.Parity = line.ParityEven
 	}
+
 	if t.Cflag&unix.CSTOPB != 0 {
 		s.StopBits = line.StopTwo
 		if s.DataBits == 5 {
 			s.StopBits = line.StopOneAndHalf
 		}
 	}
+
 	switch {
 	case t.Cflag&unix.CRTSCTS != 0:
 		s.Flow = line.FlowRTSCTS

@@ -22,6 +22,7 @@ func (p *Port) SetLine(s line.Settings) error {
 	if err := s.Check(); err != nil {
 		return fmt.Errorf("configure port %q: %w", p.path, err)
 	}
+
 	p.setMu.Lock()
 	defer p.setMu.Unlock()
 	return p.failed("set", p.control(func(h windows.Handle) error {
@@ -34,6 +35,7 @@ func (p *Port) SetLine(s line.Settings) error {
 			// The last program may have left flags that change or drop bytes.
 			_ = setState(h, wincom.StateOf(lineOf(h), p.outputs))
 		}
+
 		p.line = lineOf(h)
 		if p.line.IsZero() && refused == nil { // the driver accepts settings, but does not report them
 			p.line = s
@@ -74,6 +76,7 @@ func (p *Port) SetModem(mask, on line.ModemLines) error {
 	defer p.setMu.Unlock()
 	mask &= line.ModemOutputs
 	wanted := p.outputs&^mask | on&mask
+
 	return p.modem(func(h windows.Handle) error {
 		for _, output := range wincom.Steps(wanted^mask, wanted) { // set every output in the mask, regardless of p.outputs
 			function := functions[output][0]
@@ -121,6 +124,7 @@ func (p *Port) modem(f func(h windows.Handle) error) error {
 func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines)) error {
 	ticker := time.NewTicker(inputsPoll)
 	defer ticker.Stop()
+
 	p.modemRead.Store(true)
 	var on line.ModemLines
 	for {
@@ -133,6 +137,7 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 			on = now
 			changed(on)
 		}
+
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():

@@ -38,6 +38,7 @@ func (p *Port) drainChip(ctx context.Context) error {
 	if !p.written.Swap(false) {
 		return nil
 	}
+
 	waiter, err := startInterruptible(func() error {
 		if err := p.control(drain); err != nil {
 			return err
@@ -48,6 +49,7 @@ func (p *Port) drainChip(ctx context.Context) error {
 		return nil // don't start a wait that cannot be interrupted, since flow control could block it forever
 	}
 	defer waiter.stop()
+
 	select {
 	case <-waiter.ended:
 		if errors.Is(waiter.err, errDrained) {

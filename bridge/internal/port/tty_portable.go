@@ -69,6 +69,7 @@ func (p *Port) drainChip(ctx context.Context) error {
 	if !p.written.Swap(false) {
 		return nil
 	}
+
 	drained := make(chan error, 1)
 	p.file.drains.Add(1)
 	go func() {
@@ -79,6 +80,7 @@ func (p *Port) drainChip(ctx context.Context) error {
 		p.file.drains.Add(-1)
 		drained <- err
 	}()
+
 	select {
 	case err := <-drained:
 		if err != nil {

@@ -36,6 +36,7 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 	}
 	changed(on)
 	report := func() error { return p.reportModem(&on, changed) }
+
 	edges := make(chan struct{}, 1)
 	waiter, err := startInterruptible(func() error {
 		err := p.control(func(fd int) error {
@@ -50,6 +51,7 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 		return p.pollModem(ctx, report)
 	}
 	defer waiter.stop()
+
 	check := time.NewTimer(modemCheck)
 	defer check.Stop()
 	// slow is true while the timer check is set to modemSlow. missed is true if such a check found a
@@ -81,6 +83,7 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 			}
 			return p.pollModem(ctx, report) // ENOTTY, EINVAL: the driver has no such wait
 		}
+
 		if err := report(); err != nil {
 			return ignoreClosed(err)
 		}

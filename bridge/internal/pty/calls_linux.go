@@ -119,8 +119,10 @@ func newRecorder(master int, path string) (*recorder, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r := &recorder{inotify: inotify, watch: -1}
 	r.forgetWrites() // discard events of the terminal that used this instance before
+
 	if r.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err == nil {
 		r.watch, err = unix.InotifyAddWatch(inotify, path, unix.IN_MODIFY)
 		if errors.Is(err, unix.ENOSPC) {

@@ -26,6 +26,7 @@ func (r credentials) use(f func() error) error {
 	if r.user == 0 || os.Geteuid() != 0 {
 		return f()
 	}
+
 	done := make(chan error, 1)
 	go func() {
 		// On Linux each thread has its own credentials (setfsuid(2), credentials(7)). If the old
@@ -38,6 +39,7 @@ func (r credentials) use(f func() error) error {
 		if err == nil {
 			err = f()
 		}
+
 		if (credentials{0, own}).apply() == nil {
 			runtime.UnlockOSThread()
 		}
@@ -55,9 +57,11 @@ func (r credentials) apply() error {
 	} else if len(r.groups) > 0 {
 		group = r.groups[0]
 	}
+
 	err := unix.Setgroups(r.groups)
 	_, _ = unix.SetfsgidRetGid(group)
 	_, _ = unix.SetfsuidRetUid(r.user)
+
 	// setfsuid and setfsgid do not report errors. So verify the result: a call with -1 changes nothing
 	// and returns the current ID.
 	if now, _ := unix.SetfsuidRetUid(-1); err == nil && now != r.user {
@@ -87,11 +91,13 @@ func followAsRoot(dir string, makeDirs bool) (at int, rest string, creds credent
 	if at, err = unix.Open("/", unix.O_PATH|unix.O_CLOEXEC, 0); err != nil {
 		return -1, "", credentials{}, err
 	}
+
 	for links := 0; ; {
 		name, after, _ := strings.Cut(strings.TrimLeft(dir, "/"), "/")
 		if name == "" {
 			return at, "", credentials{}, nil
 		}
+
 		next, info, err := openStep(at, name)
 		if errors.Is(err, unix.ENOENT) && makeDirs && links < maxLinks {
 			links++ // limits the retries if another process keeps removing the directory
@@ -102,6 +108,7 @@ func followAsRoot(dir string, makeDirs bool) (at int, rest string, creds credent
 		if err != nil {
 			return at, "", credentials{}, fmt.Errorf("open directory %q along the path: %w", name, err)
 		}
+
 		dir = strings.TrimLeft(after, "/")
 		if info.Mode&unix.S_IFMT != unix.S_IFLNK {
 			_ = unix.Close(at)
@@ -111,6 +118,7 @@ func followAsRoot(dir string, makeDirs bool) (at int, rest string, creds credent
 			}
 			continue
 		}
+
 		target, err := readLink(next, "")
 		_ = unix.Close(next)
 		links++
@@ -120,6 +128,7 @@ func followAsRoot(dir string, makeDirs bool) (at int, rest string, creds credent
 		if err != nil {
 			return at, "", credentials{}, fmt.Errorf("follow link %q along the path: %w", name, err)
 		}
+
 		dir = target + "/" + dir
 		if isForeign(info.Uid) {
 			return at, dir, credentials{user: int(info.Uid)}, nil

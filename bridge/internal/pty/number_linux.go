@@ -57,6 +57,7 @@ func (m *masterPool) acquire(ptmx string, wanted int) (fd int, err error) {
 	m.users.Add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	best := m.nearest(wanted)
 	for best < wanted {
 		var number int
@@ -69,6 +70,7 @@ func (m *masterPool) acquire(ptmx string, wanted int) (fd int, err error) {
 		fd, err = m.byNumber[best], nil
 		delete(m.byNumber, best)
 	}
+
 	if m.users.Add(-1) == 0 {
 		for _, spare := range m.byNumber {
 			_ = unix.Close(spare)

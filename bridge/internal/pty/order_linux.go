@@ -80,6 +80,7 @@ func (o *order) collect(master int) {
 	if isHeld, _ := o.slave.state(); isHeld {
 		return
 	}
+
 	o.since.mayMissSets = true
 	isOpened := o.slave.openIfSafe(collected[callWrite] != 0, before, func() (int, error) {
 		slave, err := o.openSlave(master)
@@ -104,6 +105,7 @@ func (o *order) afterBytes(master int) (isDrained bool) {
 	if o.recorder == nil {
 		return false
 	}
+
 	if isHeld, closes := o.slave.state(); isHeld && o.recorder.forgetWrites() {
 		if o.recorder.isQuiet(master) { // the usual case, which saves one system call
 			o.closes = closes
@@ -113,6 +115,7 @@ func (o *order) afterBytes(master int) (isDrained bool) {
 		}
 		o.since.calls.add(calls{callWrite: 1})
 	}
+
 	o.collect(master)
 	ready := pollNow(master)
 	switch {
@@ -127,6 +130,7 @@ func (o *order) afterBytes(master int) (isDrained bool) {
 	default:
 		o.writesUnrecorded = true
 	}
+
 	o.since = history{hasOlderBytes: ready&unix.POLLIN != 0}
 	return ready == 0
 }
@@ -155,6 +159,7 @@ func (o *order) cameFirst(master int) (first call, reason error) {
 	if o.recorder == nil {
 		return callNone, o.recorderErr
 	}
+
 	o.collect(master)
 	switch h, c := o.since, o.since.calls; {
 	case h.hasOlderBytes:
@@ -172,6 +177,7 @@ func (o *order) cameFirst(master int) (first call, reason error) {
 	case c[callReport] != 0 && !h.flushed:
 		return callSet, nil
 	}
+
 	if o.slaveErr != nil {
 		reason = fmt.Errorf("%w, for example because a program sets TIOCEXCL; turn that off in the program, or use --usb or serialspan run", o.slaveErr)
 	}

@@ -50,6 +50,7 @@ func (p *PTY) Read(b []byte) (n int, event Event, err error) {
 	if len(b) < MinRead {
 		return 0, Event{}, io.ErrShortBuffer
 	}
+
 	p.isFlushed.Store(false)
 	r := &p.reader
 	for {
@@ -110,6 +111,7 @@ func (r *reader) readOnce(fd uintptr, b []byte) (int, error) {
 	n, err := rawio.Read(fd, b)
 	r.pty.unconfirmed.Add(dataBytes(n) - 1)
 	r.pty.isFlushed.Store(err == nil && n > 0 && purges(b[0]).Has(PurgeInput))
+
 	switch {
 	case err != nil || n == 0:
 	case b[0] == unix.TIOCPKT_DATA:
@@ -138,6 +140,7 @@ func (r *reader) readChecked(b []byte) (int, Event, error) {
 			return 0, event, err
 		}
 	}
+
 	n := 0
 	err = r.pty.control(func(fd int) (err error) {
 		if needsRepair(&r.modes) && time.Since(r.modesSince) >= repairDelay {
@@ -192,6 +195,7 @@ func (r *reader) awaitOpen() (Event, error) {
 	if err := r.pty.watch.reason(); err != nil {
 		return Event{}, err // after Interrupt, the process that adopts the terminal handles any open
 	}
+
 	var events int16
 	current := r.last
 	// Lock out prepareOpen. It causes a report, which would be mistaken for the activity of a program.
@@ -209,15 +213,18 @@ func (r *reader) awaitOpen() (Event, error) {
 	if err != nil {
 		return Event{}, err
 	}
+
 	if !isIdle(events) || current != r.last {
 		return r.attach()
 	}
+
 	if err := r.pty.control(r.pty.checkExclusive); err != nil {
 		return Event{}, err
 	}
 	if s := r.pty.toShow.Load(); s != nil && !r.touched && *s != r.last.Line {
 		return r.refresh(*s)
 	}
+
 	// The watch has been active since Open, so it also reports an open that happens right after the poll
 	// above. But it reports the package's own opens too, and those of additional programs. So the loop
 	// in Read polls again after each watch event, and only the poll decides whether the terminal is
@@ -236,10 +243,12 @@ func (r *reader) attach() (Event, error) {
 	}); err != nil {
 		return Event{}, err
 	}
+
 	if event != r.last {
 		r.touched = true
 		r.pty.skipNextReport.Store(true)
 	}
+
 	r.last = event
 	r.attached = true
 	r.modesSince = time.Now() // delays the repair: programs set their modes right after they open
@@ -340,12 +349,14 @@ func (r *reader) checkSettings(isReported bool) (Event, error) {
 		if !changed && !isReported {
 			return err
 		}
+
 		defer r.pty.order.forgetHandled(fd, &r.modes)
 		first, reason := r.pty.order.cameFirst(fd)
 		isLaterLineChange := !r.noBytesYet && r.last.Line != event.Line
 		if reason != nil && isLaterLineChange && pollNow(fd)&unix.POLLIN != 0 {
 			r.pty.order.guessReason.Store(&reason)
 		}
+
 		switch {
 		case changed && cmp.Or(first, r.guessFirst()) == callWrite:
 			what, err = r.readQueued(fd)
@@ -355,6 +366,7 @@ func (r *reader) checkSettings(isReported bool) (Event, error) {
 		}
 		return err
 	})
+
 	event.What = what
 	return event, err
 }
@@ -435,6 +447,7 @@ func (r *reader) noteSettings(fd int, byProgram bool) (bool, error) {
 func (r *reader) refresh(s line.Settings) (event Event, err error) {
 	modes := r.modes
 	makeInitial(&modes, s)
+
 	r.pty.mu.Lock()
 	defer r.pty.mu.Unlock()
 	err = r.pty.control(func(fd int) error {
@@ -444,6 +457,7 @@ func (r *reader) refresh(s line.Settings) (event Event, err error) {
 		if err := unix.IoctlSetTermios(fd, unix.TCSETS2, &modes); err != nil {
 			return fmt.Errorf("configure terminal: %w", err)
 		}
+
 		discardReport(fd)
 		r.framing = s
 		r.describe(&modes, &r.last)
@@ -472,6 +486,7 @@ func (r *reader) describe(t *unix.Termios, event *Event) {
 	if event.LinesOff || s.Baud == 0 {
 		s.Baud = event.Line.Baud
 	}
+
 	if t.Cflag&unix.CSTOPB != 0 {
 		s.StopBits = line.StopTwo
 		if s.DataBits == 5 {
@@ -484,6 +499,7 @@ func (r *reader) describe(t *unix.Termios, event *Event) {
 	case t.Iflag&(unix.IXON|unix.IXOFF) != 0:
 		s.Flow = line.FlowXONXOFF
 	}
+
 	event.Line = s
 	event.HangUpOnClose = t.Cflag&unix.HUPCL != 0
 	event.WantedParity = wantedParity(t)

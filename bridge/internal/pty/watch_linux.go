@@ -56,6 +56,7 @@ func openWatch(path string, onEvent func(mask uint32)) (*watch, error) {
 func (s *sharedInotify) add(w *watch) error {
 	s.lifecycleMu.Lock()
 	defer s.lifecycleMu.Unlock()
+
 	if s.file == nil {
 		fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 		if err != nil {
@@ -66,6 +67,7 @@ func (s *sharedInotify) add(w *watch) error {
 		s.watches = map[int32]*watch{}
 		go s.read(s.file, s.ended)
 	}
+
 	err := controlFile(s.file, func(fd int) error {
 		// Holding mu keeps the reader goroutine from handling an event before the watch is in the map.
 		s.mu.Lock()
@@ -158,11 +160,13 @@ func (w *watch) catchUp() {
 func (s *sharedInotify) dispatchPending(fd uintptr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for {
 		n, err := rawio.Read(fd, s.events[:])
 		if err != nil {
 			return
 		}
+
 		for rest := s.events[:n]; len(rest) >= unix.SizeofInotifyEvent; {
 			event := (*unix.InotifyEvent)(unsafe.Pointer(&rest[0]))
 			rest = rest[unix.SizeofInotifyEvent+int(event.Len):]

@@ -44,6 +44,7 @@ func filter(requests []uint32) []unix.SockFilter {
 		arch    = uint32(unsafe.Offsetof(data{}.arch))
 		request = uint32(unsafe.Offsetof(data{}.args)) + 8 // the low half of the second argument
 	)
+
 	var program []unix.SockFilter
 	load := func(offset uint32) {
 		program = append(program, unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: offset})
@@ -55,8 +56,10 @@ func filter(requests []uint32) []unix.SockFilter {
 	finish := func(action uint32) {
 		program = append(program, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: action})
 	}
+
 	isIoctl := 1 + 3*len(abis) + 1
 	allow := isIoctl + 1 + len(requests)
+
 	load(arch)
 	for _, a := range abis {
 		jump(a.arch, len(program)+1, len(program)+3)
@@ -64,6 +67,7 @@ func filter(requests []uint32) []unix.SockFilter {
 		jump(a.ioctl, isIoctl, allow)
 	}
 	finish(unix.SECCOMP_RET_ALLOW)
+
 	load(request)
 	for _, r := range requests {
 		jump(r, allow+1, len(program)+1)
@@ -79,6 +83,7 @@ func install(requests []uint32, mayKillable bool) (fd int, killable bool, err er
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return 0, false, fmt.Errorf("a policy forbids no_new_privs: %w", err)
 	}
+
 	code := filter(requests)
 	program := unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}
 	// Without SPEC_ALLOW, kernels before 5.16 enable a speculation mitigation for sandboxes, which slows
@@ -88,6 +93,7 @@ func install(requests []uint32, mayKillable bool) (fd int, killable bool, err er
 		fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, uintptr(unsafe.Pointer(&program)))
 		return int(fd), errno
 	}
+
 	errno := unix.EINVAL
 	if mayKillable {
 		fd, errno = set(flags | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV)
@@ -98,6 +104,7 @@ func install(requests []uint32, mayKillable bool) (fd int, killable bool, err er
 	if errno == unix.EINVAL {
 		fd, errno = set(flags)
 	}
+
 	switch errno {
 	case 0:
 		return fd, false, nil

@@ -55,6 +55,7 @@ func Listen(c Config) (*Listener, error) {
 	if ownArch() == 0 {
 		return nil, fmt.Errorf("it is not supported on %s", runtime.GOARCH)
 	}
+
 	l := &Listener{work: make(chan func())}
 	l.thread.Go(func() {
 		runtime.LockOSThread() // never unlocked, so that the thread and its filter end with this goroutine
@@ -62,6 +63,7 @@ func Listen(c Config) (*Listener, error) {
 			f()
 		}
 	})
+
 	var fd int
 	var err error
 	l.Do(func() { fd, l.killable, err = install(c.Requests, !c.Interruptible) })
@@ -119,6 +121,7 @@ func (l *Listener) Receive() (*Call, error) {
 	case errno != 0:
 		return nil, fmt.Errorf("receive a system call: %w", errno)
 	}
+
 	return &Call{
 		Thread: int(n.thread), IsForeign: n.data.arch != ownArch(), listener: l, id: n.id,
 		Ioctl: Ioctl{FD: int32(n.data.args[0]), Request: uint32(n.data.args[1]), Argument: uintptr(n.data.args[2])},

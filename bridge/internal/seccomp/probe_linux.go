@@ -27,6 +27,7 @@ func (l *Listener) probe(request uint32) error {
 		return err
 	}
 	defer root.Close()
+
 	var pid uintptr
 	var errno unix.Errno
 	l.Do(func() { pid, errno = forkCaller(root.Fd(), uintptr(request)) })
@@ -39,12 +40,14 @@ func (l *Listener) probe(request uint32) error {
 			_, err = unix.Wait4(int(pid), nil, unix.WALL, nil)
 		}
 	}()
+
 	_ = l.file.SetReadDeadline(time.Now().Add(probeTimeout))
 	defer func() { _ = l.file.SetReadDeadline(time.Time{}) }()
 	call, err := l.Receive()
 	if err != nil {
 		return fmt.Errorf("a policy prevents intercepting system calls: %w", err)
 	}
+
 	want, _ := FileAt("/")
 	switch file, err := call.File(); {
 	case errors.Is(err, unix.ENOENT), err == nil && file != want:
@@ -52,6 +55,7 @@ func (l *Listener) probe(request uint32) error {
 	case err != nil:
 		return fmt.Errorf("a policy forbids access to the program's open files: %w", err)
 	}
+
 	var word [len(probeWord)]byte
 	if err = call.Read(word[:]); err == nil {
 		err = call.Write(word[:])
@@ -59,6 +63,7 @@ func (l *Listener) probe(request uint32) error {
 	if err != nil {
 		return memoryError(err)
 	}
+
 	if call.send(response{flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}) == unix.EINVAL {
 		return errOldKernel
 	}

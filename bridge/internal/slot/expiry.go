@@ -36,6 +36,7 @@ func (e *expiry) deadline() time.Time {
 func (e *expiry) set(t time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	e.at = t
 	if e.timer != nil {
 		e.timer.Stop()
@@ -47,6 +48,7 @@ func (e *expiry) set(t time.Time) {
 	if t.IsZero() {
 		return
 	}
+
 	expired := e.expired
 	if wait := time.Until(t); wait <= 0 {
 		close(expired)

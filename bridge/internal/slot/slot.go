@@ -97,6 +97,7 @@ func (s *Slot) Remove() (uncertain uint64) {
 	if s.port == nil {
 		return 0
 	}
+
 	s.settleLocked()
 	s.port = nil
 	if s.timer != nil {
@@ -104,6 +105,7 @@ func (s *Slot) Remove() (uncertain uint64) {
 		s.ticking = false
 	}
 	s.wakeLocked()
+
 	for s.writing != nil {
 		_ = s.writing.SetWriteDeadline(time.Now())
 		changed := s.changed
@@ -228,6 +230,7 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 			s.finish(w, port, 0, expired, nil)
 			return done, ErrStuck
 		}
+
 		var stale <-chan time.Time
 		if now := s.Current(); limit > 0 && (now == nil || now != first) {
 			if age() >= limit {
@@ -236,6 +239,7 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 			}
 			stale = time.After(limit - age())
 		}
+
 		if port == nil {
 			select {
 			case <-changed:
@@ -245,6 +249,7 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 			}
 			continue
 		}
+
 		n, err := port.Write(p[done:])
 		done += n
 		s.finish(w, port, n, expired, err)
@@ -254,6 +259,7 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 		if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			continue // the next pass checks the deadline and the stuck timeout
 		}
+
 		select { // wait until the failed port is removed
 		case <-changed:
 		case <-expired:
@@ -297,17 +303,20 @@ func (s *Slot) begin(w *Writer) (port Port, changed <-chan struct{}, check <-cha
 	if w.stuckTimeout > 0 {
 		check = time.After(w.stuckTimeout / checksPerTimeout)
 	}
+
 	if !s.isTurn(w) {
 		if s.turn != w && !slices.Contains(s.waiting, w) {
 			s.waiting = append(s.waiting, w)
 		}
 		return nil, s.changed, check
 	}
+
 	if len(s.waiting) > 0 && s.waiting[0] == w {
 		s.waiting = slices.Delete(s.waiting, 0, 1)
 	}
 	s.turn = w
 	s.writing = s.port
+
 	until := w.expiry.deadline()
 	soon := time.Now().Add(w.stuckTimeout / checksPerTimeout)
 	if check != nil && (until.IsZero() || until.After(soon)) {
@@ -330,14 +339,17 @@ func (s *Slot) finish(w *Writer, port Port, n int, expired <-chan struct{}, err 
 	if port == nil {
 		return
 	}
+
 	s.writing = nil
 	if s.turn != w || s.port != port {
 		s.wakeLocked() // w has called Leave in the meantime, or Remove is waiting for this write
 	}
+
 	late := chans.IsClosed(expired) || errors.Is(err, os.ErrDeadlineExceeded)
 	if late || w.stuckTimeout > 0 || !w.expiry.deadline().IsZero() {
 		_ = port.SetWriteDeadline(time.Time{})
 	}
+
 	if s.port != port {
 		s.written += uint64(max(n, 0))
 		return

@@ -43,12 +43,14 @@ func (w *Watch) Run(ctx context.Context, isNeeded func() bool, report func(time.
 	defer tick.Stop()
 	w.note(time.Now())
 	defer w.note(time.Time{})
+
 	for isNeeded() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
+
 		if hold != nil {
 			hold()
 		}

@@ -51,6 +51,7 @@ func (d *device) mayMoveOutputs() bool { return d.hasSignals() && !d.isBus }
 // has Kind 0 if there is nothing to report.
 func (s *State) Received(c session.Control, acked uint64) Event {
 	s.applyAcked(acked)
+
 	var e Event
 	switch {
 	case c.Kind == session.KindModem:
@@ -70,6 +71,7 @@ func (s *State) Received(c session.Control, acked uint64) Event {
 	default:
 		e = s.noteSignalFailure(c)
 	}
+
 	if e.Kind != 0 {
 		e.Status = s.Status()
 	}
@@ -127,16 +129,19 @@ func (s *State) noteLineFailure(c session.Control) Event {
 	if c.Failure() == session.CauseAway {
 		return Event{}
 	}
+
 	r := &Request{Control: SetLine(s.line)}
 	if at := s.indexOfFailed(true); at >= 0 {
 		r = s.unacked[at]
 		s.unacked = slices.Delete(s.unacked, at, at+1)
 	}
+
 	now, _ := line.Parse(c.Line)
 	wanted, parseErr := line.Parse(r.Control.Line)
 	if s.noteLine(now, wanted) {
 		return Event{} // an older owner reports a rounded baud rate as a failure
 	}
+
 	r.Err = &Refusal{Control: r.Control, InForce: now, Text: c.Text, IsBus: s.device.isBus}
 	if s.unackedLineEnd() != 0 {
 		return Event{} // the program has since requested other settings
@@ -149,12 +154,14 @@ func (s *State) noteLineFailure(c session.Control) Event {
 func (s *State) noteSignalFailure(c session.Control) Event {
 	mask := line.ModemLines(c.Mask) & s.device.known
 	s.device.on = s.device.on&^mask | line.ModemLines(c.Bits)&mask
+
 	isAway := c.Failure() == session.CauseAway
 	at := s.indexOfFailed(false)
 	r := &Request{Control: session.Control{Kind: session.KindModem, Mask: c.Mask}, restated: true}
 	if at >= 0 {
 		r = s.unacked[at]
 	}
+
 	switch {
 	case isDrain(r.Control) && at >= 0, r.Control.AtOpen, r.Control.AtClose:
 		return Event{} // on a local port, modem lines never make a drain, open or close fail
@@ -168,6 +175,7 @@ func (s *State) noteSignalFailure(c session.Control) Event {
 		s.signalErr = r.Err
 		s.ackedSignals.breaking = false // the owner ends any break when a signal fails
 	}
+
 	if at >= 0 {
 		s.unacked = slices.Delete(s.unacked, at, at+1)
 	}

@@ -95,6 +95,7 @@ func (s *State) Accepted(a session.Accept, acked uint64) {
 	s.start.openedDuringResume = false
 	isFirst := !s.device.isAccepted && !a.Resumed
 	s.device.accepted(a)
+
 	now, _ := line.Parse(a.Line) // zero if it is empty
 	hasLine := s.noteLine(now, s.line)
 	// The settings need not be restated if the device already has them. The first session is an
@@ -103,6 +104,7 @@ func (s *State) Accepted(a session.Accept, acked uint64) {
 	if hasLine && (!isFirst || s.line.WithFrameOf(now) == s.line) {
 		s.pending &^= pendingLine
 	}
+
 	if a.Resumed {
 		return
 	}
@@ -142,6 +144,7 @@ func (s *State) Due() session.Control {
 		w := s.wanted()
 		return Drive(w.driven, w.levels)
 	}
+
 	if !s.wanted().breaking { // the device has refused the break in the meantime
 		return EndBreak()
 	}

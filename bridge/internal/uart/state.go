@@ -120,6 +120,7 @@ func (s *State) Sent(c session.Control, end, acked uint64) *Request {
 	case !c.AtClose && !isDrain(c):
 		s.signalErr = nil
 	}
+
 	s.applyAcked(acked)
 	if end == 0 {
 		s.ackedSignals = s.ackedSignals.after(c, s.device.raisedByOpen)
@@ -259,6 +260,7 @@ func (w signals) after(c session.Control, raisedByOpen line.ModemLines) signals 
 		w.driven = w.driven | mask
 		w.levels = w.levels&^mask | line.ModemLines(c.Bits)&mask
 	}
+
 	w.levels &= w.driven
 	return w
 }

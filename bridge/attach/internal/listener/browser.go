@@ -73,6 +73,7 @@ func (b *browserCheck) scanRequestLine(c byte) bool {
 	isMethodByte := isLetter || isDigit || strings.IndexByte(marks, c) >= 0
 	isVisible := ' ' < c && c < 0x7f
 	isPathByte := c == '/' || (b.n > 0 && isVisible)
+
 	switch {
 	case c == ' ' && b.n > 0 && b.part < httpVersion:
 		b.part++
@@ -85,6 +86,7 @@ func (b *browserCheck) scanRequestLine(c byte) bool {
 		b.part = noHTTP
 		return false
 	}
+
 	b.n++
 	isLongPath := b.part == httpPath && b.n == longPath
 	hasVersion := b.part == httpVersion && b.n == len(version)

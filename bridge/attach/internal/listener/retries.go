@@ -100,6 +100,7 @@ func (t *refusalTracker) note(from net.Addr, why *Refusal) {
 func (t *refusalTracker) problem() problem.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	lasting := slices.DeleteFunc(slices.Collect(maps.Keys(t.clients)), func(c refusedClient) bool {
 		_, ok := t.clients[c].Lasting(refusalGap)
 		return !ok || t.clients[c].count < minRefusals
@@ -107,6 +108,7 @@ func (t *refusalTracker) problem() problem.Problem {
 	if len(lasting) == 0 {
 		return problem.Problem{}
 	}
+
 	c := slices.MinFunc(lasting, func(a, b refusedClient) int {
 		return cmp.Or(t.clients[a].since.Compare(t.clients[b].since), strings.Compare(a.host, b.host))
 	})
@@ -114,6 +116,7 @@ func (t *refusalTracker) problem() problem.Problem {
 	if c.host != "" {
 		who += " at " + c.host
 	}
+
 	return problem.Problem{
 		Code: problem.ClientTurnedAway, Since: r.since, Next: c.why.Next,
 		Cause: fmt.Sprintf("%s has waited %v and was refused %d times: %s", who, time.Since(r.since).Round(time.Second), r.count, c.why.Cause),

@@ -61,6 +61,7 @@ func (s *socket) readAhead() {
 	buf := make([]byte, readSize)
 	for isOpen := true; isOpen; {
 		err := s.raw.Read(readable.Descriptor)
+
 		// This read does not block. mu is held during it, so that check finds each byte either in ahead
 		// or still in the kernel.
 		s.mu.Lock()
@@ -72,6 +73,7 @@ func (s *socket) readAhead() {
 		}
 		s.ended = cmp.Or(s.ended, err)
 		s.changed.Broadcast()
+
 		for s.ended == nil && s.ahead.Len() >= maxAhead {
 			s.changed.Wait()
 		}

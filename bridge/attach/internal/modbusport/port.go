@@ -105,6 +105,7 @@ type server struct {
 func (s *server) serve(conn net.Conn) error {
 	s.addClients(+1)
 	defer s.addClients(-1)
+
 	responses, slots := make(chan []byte, maxPipelined), make(chan struct{}, maxPipelined)
 	s.workers.Go(func() {
 		for response := range responses {
@@ -114,6 +115,7 @@ func (s *server) serve(conn net.Conn) error {
 			<-slots
 		}
 	})
+
 	var requester use.ModbusConnection
 	var latest atomic.Int64 // the time of the client's latest request, as a duration since began
 	began := time.Now()
@@ -123,11 +125,13 @@ func (s *server) serve(conn net.Conn) error {
 			wait = 0
 		}
 		defer time.AfterFunc(wait, func() { s.withUse(requester.Leave) }).Stop()
+
 		for range maxPipelined {
 			slots <- struct{}{}
 		}
 		close(responses)
 	}()
+
 	buf := make([]byte, 0, 1024)
 	for isFirst := true; ; {
 		transaction, request, size, err := modbus.ParseTCP(buf)
@@ -137,6 +141,7 @@ func (s *server) serve(conn net.Conn) error {
 		if err != nil {
 			return err
 		}
+
 		if size == 0 {
 			n, err := conn.Read(buf[len(buf):cap(buf)])
 			buf = buf[:len(buf)+n]
@@ -146,8 +151,10 @@ func (s *server) serve(conn net.Conn) error {
 			}
 			continue
 		}
+
 		buf = buf[:copy(buf, buf[size:])]
 		isFirst = false
+
 		slots <- struct{}{}
 		requestedAt := time.Since(began)
 		latest.Store(int64(requestedAt))

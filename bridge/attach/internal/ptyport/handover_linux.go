@@ -49,6 +49,7 @@ func masterAndMemory(files []*os.File) (master, memory *os.File, err error) {
 			_ = f.Close()
 		}
 	}
+
 	if master == nil || memory == nil {
 		for _, f := range []*os.File{master, memory} {
 			if f != nil {
@@ -66,12 +67,14 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*reader, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r, readErr := record.Read(memory)
 	if r.Untouched {
 		r.Wanted = line.Settings{}
 	}
 	known := cmp.Or(r.Wanted, r.Initial) // the terminal's settings, as last recorded by the previous process
 	c.Line = cmp.Or(known, c.Line).WithFrameOf(p.attachment.Spec.Line)
+
 	var state *pty.State
 	var backlog []record.Input
 	if r.Left != nil {
@@ -79,11 +82,13 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*reader, error) {
 		state = &r.Left.Terminal
 	}
 	r.InUse = r.InUse || readErr != nil // if the record is unreadable, assume that the terminal was in use
+
 	adopted, err := pty.Adopt(c, master, state)
 	if err != nil {
 		_ = memory.Close()
 		return nil, err
 	}
+
 	// A killed process may not have recorded the latest settings. Treat the current settings as a
 	// program's only if a program had the terminal open. Otherwise the kernel still holds the report of
 	// any change, and Read will return it.
@@ -97,6 +102,7 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*reader, error) {
 	if r.Wanted.IsZero() || r.Initial.IsZero() {
 		r.Initial = now
 	}
+
 	// A long wait ends when its program closes the PTY. A later program gets a new hold time.
 	r.IsInLongWait = r.IsInLongWait && (r.Left != nil || isOpen(adopted))
 	p.Terminal.Adopt(tty.Adopted{Memory: memory, Record: r, ReadErr: readErr, IsContinued: r.InUse && !missed && isOpen(adopted)})

@@ -36,6 +36,7 @@ type parityRequest struct {
 func (w *parityRequest) note(e pty.Event, changed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	switch {
 	case e.WantedParity != line.ParityNone:
 		w.line = e.Line
@@ -47,6 +48,7 @@ func (w *parityRequest) note(e pty.Event, changed bool) {
 	case w.withdrawn.IsZero():
 		w.withdrawn = time.Now()
 	}
+
 	if e.What.Has(pty.Closed) && w.closed.IsZero() {
 		w.closed = time.Now()
 		if !w.withdrawn.IsZero() && w.closed.Sub(w.withdrawn) > restoreTime {

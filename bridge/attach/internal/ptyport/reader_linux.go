@@ -137,6 +137,7 @@ func (r *reader) handle(e pty.Event) {
 		r.port.Terminal.SetInitial(e.Line)
 		return
 	}
+
 	// If a program configures the PTY immediately after opening it, the event may lack LineChanged.
 	changed := e.What&(pty.LineChanged|pty.LineRepeated) != 0 || e.Line != r.eventLine
 	r.eventLine = e.Line
@@ -144,9 +145,11 @@ func (r *reader) handle(e pty.Event) {
 	if r.use == nil {
 		return
 	}
+
 	if changed {
 		r.forwardLine(e)
 	}
+
 	// PurgeOutput is ignored. Some programs write, drain and then flush; node-serialport does so at each
 	// change of the baud rate. On a real port the drain waits until the bytes have been sent, so the
 	// flush drops nothing. On a PTY the drain returns immediately, so forwarding the flush would drop
@@ -154,6 +157,7 @@ func (r *reader) handle(e pty.Event) {
 	if e.What.Has(pty.PurgeInput) {
 		r.sink.handleFlush(r.use)
 	}
+
 	if e.What.Has(pty.Closed) {
 		if e.HangUpOnClose && !e.LinesOff {
 			r.use.LowerOutputs()

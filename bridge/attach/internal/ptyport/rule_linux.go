@@ -38,14 +38,17 @@ func (p *Port) followRule(ctx context.Context, master *pty.PTY) {
 	a := p.attachment
 	changes, stop := a.Devices.Watch()
 	defer stop()
+
 	pause := backoff.Backoff{First: firstLookupPause, Max: maxLookupPause}
 	if changes == nil {
 		pause.Max = maxPollPause
 	}
+
 	for ctx.Err() == nil {
 		_, _ = a.Devices.Lookup(ctx, a.Spec.Device, local.LookupTimeout) // on failure, the remembered settings are kept
 		master.Show(p.untouchedLine())
 		pause.Wait(ctx, 0, nil)
+
 		var poll <-chan time.Time
 		if changes == nil {
 			if p.Terminal.Wanted().IsZero() {
@@ -53,6 +56,7 @@ func (p *Port) followRule(ctx context.Context, master *pty.PTY) {
 			}
 			poll = time.After(touchedPollPause)
 		}
+
 		since := time.Now()
 		select {
 		case <-changes:

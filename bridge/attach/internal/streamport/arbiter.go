@@ -60,6 +60,7 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 		}
 		return errTaken
 	}
+
 	silent := silentWhenFree
 	if before != nil && kicks {
 		silent = silentWhenBusy
@@ -67,6 +68,7 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	if err := c.Await(silent); err != nil {
 		return err
 	}
+
 	if err := a.queue(ctx, c, a.next); err != nil {
 		return err
 	}
@@ -76,6 +78,7 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	}
 	defer func() { <-a.next }()
 	c.Pass()
+
 	switch before = a.holderNow(); {
 	case before != nil && a.busy == profile.BusyRefuse:
 		return errTaken
@@ -85,10 +88,12 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 		c.replaces = true
 		before.evict()
 	}
+
 	a.notifyHolder()
 	if err := a.queue(ctx, c, a.turn); err != nil {
 		return err
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.holder = c
@@ -153,6 +158,7 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 			a.noteContest(c, false)
 		}
 		c.hasWaited = c.hasWaited || a.holderNow() != nil
+
 		got := false
 		ahead := c.Ahead()
 		mine := turn
@@ -167,6 +173,7 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+
 		left := a.hasLeft(c)
 		switch {
 		case got && left:

@@ -132,12 +132,14 @@ func (a clientAccess) awaitReply() {
 	began, received := time.Now(), a.use.View().Received
 	heard := began
 	isReplyExpected := func() bool { return time.Since(heard) < replySilence && time.Since(began) < replyTime }
+
 	for isReplyExpected() && !a.conn.IsSlotNeeded() && !a.conn.IsGone() {
 		select {
 		case <-tick:
 		case <-a.conn.next:
 			return
 		}
+
 		_, delivered := l.Offsets()
 		now := a.use.View().Received
 		isStillSending := a.member != nil && delivered < written

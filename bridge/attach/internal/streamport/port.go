@@ -80,6 +80,7 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	c.end = end
+
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() }) // closing the connection ends the wait below
 	var err error
 	if c.sharing != nil {
@@ -88,6 +89,7 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 		defer p.arbiter.release()
 	}
 	stop()
+
 	switch {
 	case errors.Is(err, errTaken):
 		return err

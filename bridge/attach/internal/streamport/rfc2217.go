@@ -133,12 +133,14 @@ func (c *rfcClient) start() {
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()
 	now := c.use.UART()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.readLine = now.Line
 	if !c.modemKnown {
 		c.modem = now.Reported
 	}
+
 	// A new connection does not change DTR and RTS; the device's rule sets them. The owner will soon
 	// report their state. Until then, queries get the response "on", as they would after an open on
 	// Linux.
@@ -168,9 +170,11 @@ func (c *rfcClient) update() {
 	if c.isRequestPending {
 		return
 	}
+
 	now := c.use.UART()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	// The client's settings are ignored on a Modbus bus, where the rule's settings apply, and on a
 	// read-only attachment. Do not correct them there, because the client would give up.
 	isIgnored := c.use.IsModbus() || c.use.ReadOnly
@@ -179,12 +183,14 @@ func (c *rfcClient) update() {
 	if !isOthersChange && (isIgnored || now.Line == now.Wanted) {
 		c.machine.SetLine(now.Line)
 	}
+
 	known, refused := (now.Known|now.Driven)&line.ModemOutputs, line.ModemLines(0)
 	actual := c.machine.State()
 	if now.Problem != nil && !isIgnored {
 		refused = known & c.set
 		actual.Break = actual.Break && now.IsBreaking
 	}
+
 	c.machine.Outputs(known&^refused, now.On)
 	actual.Line = now.Line
 	actual.Outputs = actual.Outputs&^known | now.On&known
@@ -235,11 +241,13 @@ func (c *rfcClient) next(p []byte) (rfc2217.Request, int, bool) {
 		c.changed.Wait()
 	}
 	c.mu.Unlock()
+
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()
 	// Update first, because the state machine produces no request for settings that it believes are
 	// already in force.
 	c.update()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	request, n := c.machine.Next(p)
@@ -248,6 +256,7 @@ func (c *rfcClient) next(p []byte) (rfc2217.Request, int, bool) {
 	if request.Kind == rfc2217.KindPurge && request.Purge&rfc2217.PurgeReceive != 0 {
 		c.data = c.data[:0]
 	}
+
 	c.flush()
 	return request, n, !c.isClosed
 }
@@ -307,11 +316,13 @@ func (c *rfcClient) write() {
 			c.mu.Unlock()
 			return
 		}
+
 		out = append(append(out[:0], c.responses...), c.data...)
 		c.responses = c.responses[:0]
 		c.data = c.data[:0]
 		c.changed.Broadcast()
 		c.mu.Unlock()
+
 		if _, err := c.conn.Write(out); err != nil {
 			c.close()
 			return
@@ -388,10 +399,12 @@ func (c *rfcClient) Apply(ctx context.Context, control session.Control) {
 		defer c.mu.Unlock()
 		c.changed.Broadcast()
 	})()
+
 	c.mu.Lock()
 	for len(c.responses) > rfcMaxResponses && !c.isClosed && ctx.Err() == nil {
 		c.changed.Wait()
 	}
+
 	isStarted := c.machine != nil
 	if control.Kind == session.KindModem {
 		c.modem, c.modemKnown = line.ModemLines(control.Bits), true
@@ -401,6 +414,7 @@ func (c *rfcClient) Apply(ctx context.Context, control session.Control) {
 		}
 	}
 	c.mu.Unlock()
+
 	if isStarted && control.Kind != session.KindModem {
 		c.updateMu.Lock()
 		defer c.updateMu.Unlock()

@@ -140,19 +140,23 @@ func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 		c.waitFor(g.done)
 		s.mu.Lock()
 	}
+
 	if s.group == nil {
 		g := &group{sharing: s, next: make(chan struct{}), done: make(chan struct{})}
 		g.use = s.start(c, g, g.end)
 		s.group = g
 	}
+
 	g := s.group
 	m := &member{group: g, address: c.RemoteAddr().String(), to: to, ended: ended}
 	g.members = append(g.members, m)
 	g.senders++
 	isFirst := g.senders == 1
+
 	s.endWaitLocked(c)
 	others := slices.Collect(maps.Values(s.waiting))
 	s.mu.Unlock()
+
 	for _, w := range others {
 		w.wake()
 		<-w.done
@@ -262,6 +266,7 @@ func (m *member) putLocked(p piece) {
 			return
 		}
 	}
+
 	s, last := m.group.sharing, len(m.backlog)-1
 	m.size += p.size()
 	switch {
@@ -279,6 +284,7 @@ func (m *member) putLocked(p piece) {
 	default:
 		m.backlog = append(m.backlog, piece{data: slices.Clone(p.data), control: p.control})
 	}
+
 	if !m.draining {
 		m.draining = true
 		s.workers.Go(m.drain)
@@ -291,20 +297,24 @@ func (m *member) drain() {
 	mu := &m.group.sharing.mu
 	mu.Lock()
 	defer mu.Unlock()
+
 	for len(m.backlog) > 0 && !m.isDiscarding {
 		p := m.backlog[0]
 		m.backlog = slices.Delete(m.backlog, 0, 1)
 		mu.Unlock()
+
 		var err error
 		if len(p.data) > 0 {
 			_, err = m.to.Write(p.data)
 		} else {
 			m.to.Apply(context.Background(), p.control)
 		}
+
 		mu.Lock()
 		m.size -= p.size()
 		m.isDiscarding = m.isDiscarding || err != nil
 	}
+
 	m.backlog = nil
 	m.draining = false
 }

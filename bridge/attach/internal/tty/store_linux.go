@@ -91,6 +91,7 @@ func (t *Terminal) Adopt(from Adopted) {
 	if r.Kicked {
 		a.Right.MarkKicked()
 	}
+
 	switch {
 	case r.Left != nil:
 		a.Count(r.Left.Totals)
@@ -101,6 +102,7 @@ func (t *Terminal) Adopt(from Adopted) {
 		a.Count(use.Totals{Gaps: 1})
 		a.Log.Warn("terminal taken over from a process that was killed; bytes in flight were lost in both directions", "session", r.Session, "unknown", true, "err", from.ReadErr)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.memory = from.Memory
@@ -108,6 +110,7 @@ func (t *Terminal) Adopt(from Adopted) {
 	t.continued = from.IsContinued
 	t.wanted = r.Wanted
 	t.initial = r.Initial
+
 	running := t.recordLocked()
 	running.InUse = r.InUse
 	running.Session = r.Session
@@ -151,6 +154,7 @@ func (t *Terminal) Keep(file syscall.Conn, initial line.Settings) {
 	if t.Store == nil {
 		return
 	}
+
 	memory, err := record.NewMemory()
 	if err == nil {
 		t.mu.Lock()
@@ -158,11 +162,13 @@ func (t *Terminal) Keep(file syscall.Conn, initial line.Settings) {
 		t.initial = initial
 		t.saveLocked()
 		t.mu.Unlock()
+
 		if err = t.Store.Keep(Name(t.Attachment.Spec), file, memory); err == nil {
 			return
 		}
 		t.closeMemory()
 	}
+
 	t.mu.Lock()
 	t.storeErr = err
 	t.mu.Unlock()
@@ -205,6 +211,7 @@ func (t *Terminal) Leave(final record.Final, u *use.Use) {
 			final.Stick.UART = *final.Use.UART // 0.2.0 reads the UART state from this field
 		}
 	}
+
 	t.mu.Lock()
 	r := t.recordLocked()
 	r.Left = &final
@@ -215,6 +222,7 @@ func (t *Terminal) Leave(final record.Final, u *use.Use) {
 	}
 	t.writeLocked(r)
 	t.mu.Unlock()
+
 	t.closeMemory()
 	t.Attachment.Log.Info("terminal is kept for the next process", "session", r.Session)
 }

@@ -107,6 +107,7 @@ func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, spec l
 	o.Line = t.SessionLine().String()
 	o.OnChange = t.save
 	o.IsKept = t.IsKept
+
 	t.mu.Lock()
 	previous := t.previous
 	o.SetsLine = !t.continued
@@ -115,6 +116,7 @@ func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, spec l
 	t.previous = nil
 	t.continued = false
 	t.mu.Unlock()
+
 	var started *use.Use
 	return t.Attachment.StartUse(ctx, workers, local.UseSpec{
 		Sink: spec.Sink, Options: o, Queued: spec.Queued,

@@ -62,11 +62,13 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 		return err
 	}
 	defer func() { _ = unix.Unlinkat(dir, own, unix.AT_REMOVEDIR) }()
+
 	at, err := unix.Openat(dir, own, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = unix.Close(at) }()
+
 	var info unix.Stat_t
 	if err := unix.Fstat(at, &info); err != nil {
 		return err
@@ -74,9 +76,11 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 	if me, _ := unix.SetfsuidRetUid(-1); int(info.Uid) != me { // with -1, setfsuid only returns the current ID
 		return fmt.Errorf("another user can replace files in that directory: %w; choose a different directory", fs.ErrPermission)
 	}
+
 	if s.UnixListener, err = listenIn(at); err != nil {
 		return err
 	}
+
 	if mode == 0 {
 		mode = 0o600
 		if gid != 0 {
@@ -86,6 +90,7 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 	const same = -1
 	uid = cmp.Or(uid, same)
 	gid = cmp.Or(gid, same)
+
 	err = unix.Fchownat(at, socketName, uid, gid, unix.AT_SYMLINK_NOFOLLOW)
 	if err == nil {
 		err = unix.Fchmodat(at, socketName, uint32(mode), 0)
@@ -96,6 +101,7 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 	if err == nil {
 		err = unix.Renameat2(at, socketName, dir, name, renameFlags)
 	}
+
 	if err != nil {
 		_ = s.UnixListener.Close()
 		_ = unix.Unlinkat(at, socketName, 0)
@@ -144,11 +150,13 @@ func probe(dir int, name string) error {
 	if existing.Mode&unix.S_IFMT != unix.S_IFSOCK {
 		return fmt.Errorf("%w: it is not a socket; move it or choose a different path", pty.ErrLinkTaken)
 	}
+
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = unix.Close(fd) }()
+
 	err = unix.Connect(fd, socketIn(dir, name))
 	// EAGAIN means that the listener's queue is full, and EPROTOTYPE that the socket is of another type,
 	// such as a datagram socket.

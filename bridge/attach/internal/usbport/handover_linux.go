@@ -73,10 +73,12 @@ func (p *Port) restoreStick(socket Socket, memory *os.File) (*stick, error) {
 		}
 		return nil, errors.New("the process was killed, and a virtual USB stick only survives a clean shutdown")
 	}
+
 	chip, err := ftdi.Restore(p.identity, r.Left.Stick.Chip)
 	if err != nil {
 		return nil, err
 	}
+
 	if r.Untouched {
 		r.Wanted = line.Settings{}
 	}
@@ -84,9 +86,11 @@ func (p *Port) restoreStick(socket Socket, memory *os.File) (*stick, error) {
 	if r.Left.Use != nil && r.Left.Use.UART == nil { // the record was written by 0.2.0
 		r.Left.Use.UART = &signals
 	}
+
 	p.mu.Lock()
 	p.problem = cmp.Or(signals.LineProblem, signals.SignalProblem)
 	p.mu.Unlock()
+
 	p.terminal.Adopt(tty.Adopted{Memory: memory, Record: r, IsContinued: r.InUse})
 	return newStick(p, socket, r.Left.Stick.Port, chip, p.terminal.UnreadStamp(r)), nil
 }

@@ -129,6 +129,7 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	s := p.adoptStick()
 	isNew := s == nil
 	if isNew {
@@ -138,6 +139,7 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 		}
 		s = newStick(p, socket, port, ftdi.New(p.identity), p.attachment.Clock.Now())
 	}
+
 	serving, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	s.end = end
@@ -147,6 +149,7 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 		<-serving.Done()
 		s.interrupt()
 	})
+
 	node := vhci.TTY{Entry: p.identity.Entry(), Mode: p.attachment.Spec.USB.Mode.Perm(), UID: uid, GID: gid}
 	if isNew {
 		first := cmp.Or(p.terminal.FirstLine(serving), line.Default())
@@ -162,6 +165,7 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 	} else {
 		workers.Go(func() { s.forward(serving, &workers) })
 	}
+
 	path, err := p.kernel.Prepare(serving, s.number, node)
 	if err == nil {
 		err = p.linkStick()
@@ -171,6 +175,7 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 		p.attachment.Log.Info("virtual USB stick is plugged in", "path", path)
 		err = s.watchDevice(serving)
 	}
+
 	end(err)
 	workers.Wait()
 	return p.leaveStick(context.Cause(serving), s), context.Cause(serving)
@@ -205,6 +210,7 @@ func (s *stick) watchDevice(ctx context.Context) error {
 	p := s.port
 	changes, stop := p.attachment.Devices.Watch()
 	defer stop()
+
 	var missing time.Time // when the device went missing; zero while it is present
 	for ctx.Err() == nil {
 		var again <-chan time.Time
@@ -223,6 +229,7 @@ func (s *stick) watchDevice(ctx context.Context) error {
 		if changes == nil && again == nil {
 			again = time.After(pollPause)
 		}
+
 		(&backoff.Backoff{First: lookupPause, Max: lookupPause}).Wait(ctx, 0, nil) // limit the rate of lookups
 		select {
 		case <-changes:

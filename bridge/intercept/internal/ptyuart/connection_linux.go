@@ -42,16 +42,19 @@ func connect(ctx context.Context, config Config, right *use.Right, workers *sync
 			carrierDropped()
 		}
 	}
+
 	uses, leave := config.Uses()
 	c.sink = sink{&c.input, c.note, new(atomic.Uint64)}
 	c.use = use.New(&uses, slog.New(slog.DiscardHandler), c.sink, right, config.Options)
 	c.input.use = c.use
+
 	var ended context.CancelCauseFunc
 	c.ctx, ended = context.WithCancelCause(context.WithoutCancel(ctx))
 	c.use.Start(context.WithoutCancel(ctx), workers, func(err error) {
 		leave()
 		ended(err)
 	})
+
 	stop := context.AfterFunc(ctx, func() { c.use.Cancel(context.Cause(ctx)) })
 	err := c.use.Await()
 	if err == nil {

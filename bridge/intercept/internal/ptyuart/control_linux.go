@@ -47,6 +47,7 @@ func (t *terminal) sendAndWaitUnlessStalled(c session.Control) error {
 			}
 		}
 	})
+
 	for {
 		l := t.use.Link()
 		_, before := l.Offsets()
@@ -55,6 +56,7 @@ func (t *terminal) sendAndWaitUnlessStalled(c session.Control) error {
 			return err
 		case <-time.After(t.stallTime()):
 		}
+
 		_, now := l.Offsets()
 		seen := t.use.View()
 		isStalled := now == before && seen.Connected && seen.Failure == nil

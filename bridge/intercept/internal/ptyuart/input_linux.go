@@ -99,6 +99,7 @@ func (in *input) Write(b []byte) (int, error) {
 	flushes := in.flushes
 	done := in.writeLocked(b)
 	in.mu.Unlock()
+
 	for done < len(b) {
 		err := tty.Master.Write(isWritable)
 		in.mu.Lock()

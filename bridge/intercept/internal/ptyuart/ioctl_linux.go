@@ -123,10 +123,12 @@ func (t *terminal) purge(bits uint64) {
 			t.use.Purge(bits)
 		}
 	}
+
 	if !t.isJammed() {
 		t.inOrder(func() { send(true) })
 		return
 	}
+
 	if bits&session.PurgeTransmit != 0 {
 		_ = t.tty.Slave.Control(func(fd uintptr) { _ = unix.IoctlSetInt(int(fd), unix.TCFLSH, unix.TCOFLUSH) })
 		_ = t.tty.Master.Control(func(fd uintptr) { _ = unix.IoctlSetInt(int(fd), unix.TCFLSH, unix.TCIFLUSH) })
@@ -188,6 +190,7 @@ func (t *terminal) awaitInputs(c *seccomp.Call, before uart.Changes, changed <-c
 		c.Respond(unix.ENOTTY)
 		return
 	}
+
 	wanted := linesOf(uint32(c.Argument))
 	poll := time.NewTicker(signalPoll)
 	defer poll.Stop()
@@ -196,6 +199,7 @@ func (t *terminal) awaitInputs(c *seccomp.Call, before uart.Changes, changed <-c
 			c.Respond(0)
 			return
 		}
+
 		select {
 		case <-changed:
 			changed = t.nextChange()

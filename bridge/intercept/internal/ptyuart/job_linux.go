@@ -55,6 +55,7 @@ func (t *terminal) serve(c *seccomp.Call) {
 		c.Continue()
 		return
 	}
+
 	r := request{Ioctl: c.Ioctl}
 	if h.reads > 0 {
 		if err := c.Read(r.memory[:h.reads]); err != nil {
@@ -62,6 +63,7 @@ func (t *terminal) serve(c *seccomp.Call) {
 			return
 		}
 	}
+
 	switch {
 	case h.query != nil:
 		result, err := h.query(t, &r)

@@ -105,6 +105,7 @@ func (t *terminal) changeModes(request uint32, b []byte) error {
 	if !t.isJammed() {
 		t.inOrder(nil) // handle an earlier close first, while the old modes are still in force
 	}
+
 	before, err := t.modes()
 	if err == nil {
 		err = t.writeModes(request, b)
@@ -112,10 +113,12 @@ func (t *terminal) changeModes(request uint32, b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	after, err := t.modes() // read the modes back, because the kernel calculates the baud rate
 	if err != nil {
 		return err
 	}
+
 	err = t.apply(before, after)
 	if err == unix.EINVAL {
 		_ = t.writeModes(unix.TCSETS2, bytesOf(before))

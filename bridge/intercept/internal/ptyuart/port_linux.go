@@ -66,10 +66,12 @@ func Open(ctx context.Context, config Config) (*Port, error) {
 		p.workers.Wait()
 		return nil, err
 	}
+
 	p.isModbus = c.isModbus()
 	if p.path == "" {
 		p.path = p.current().tty.Node
 	}
+
 	ctx, p.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	p.running.Go(func() { p.run(ctx) })
 	return p, nil
@@ -160,6 +162,7 @@ func (p *Port) run(ctx context.Context) {
 				}
 			}
 		}
+
 		p.unplug(why)
 		t.end()
 		if p.config.Terminal.Link.Path != "" && !p.takesTurns() {
@@ -179,6 +182,7 @@ func (p *Port) plug(c *connection, earlier *terminal) error {
 	if err != nil {
 		return err
 	}
+
 	t.orderMu.Lock() // an open of t must be forwarded after the close of earlier
 	p.swap(t)
 	if err := t.tty.MakeLink(); err != nil {
@@ -188,12 +192,14 @@ func (p *Port) plug(c *connection, earlier *terminal) error {
 		_ = t.tty.Close()
 		return err
 	}
+
 	if earlier != nil {
 		earlier.hangUp()
 		p.release(earlier.tty)
 	}
 	p.release(p.reserved)
 	p.reserved = nil
+
 	t.start()
 	t.orderMu.Unlock()
 	return nil
@@ -210,11 +216,13 @@ func (p *Port) unplug(why error) {
 		p.reserved = t.tty // Linux does not reuse the PTY's number while the slave is open
 		return
 	}
+
 	until := "the device is back"
 	if p.takesTurns() {
 		until = "you start the job again"
 	}
 	p.config.Note(fmt.Errorf("the port is hung up until %s: %w", until, why))
+
 	config.Line = line.Default()
 	config.IsLocked = true
 	var err error
@@ -224,6 +232,7 @@ func (p *Port) unplug(why error) {
 	if err != nil {
 		p.config.Note(err) // the link is then removed together with the terminal
 	}
+
 	t := p.swap(nil)
 	t.hangUp()
 	p.release(t.tty)

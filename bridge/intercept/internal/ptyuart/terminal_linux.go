@@ -62,11 +62,13 @@ func newTerminal(c *connection, config pty.BareConfig, earlier *terminal) (_ *te
 	if t.tty, err = pty.OpenBare(config); err != nil {
 		return nil, err
 	}
+
 	if earlier != nil {
 		if modes, err := earlier.modes(); err == nil && t.writeModes(unix.TCSETS2, bytesOf(modes)) == nil {
 			t.speed.Store(earlier.speed.Load())
 		}
 	}
+
 	if t.file, err = seccomp.FileAt(t.tty.Node); err == nil {
 		t.opens, err = watchOpens(t.tty.Node)
 	}
@@ -74,6 +76,7 @@ func newTerminal(c *connection, config pty.BareConfig, earlier *terminal) (_ *te
 		_ = t.tty.Close()
 		return nil, fmt.Errorf("watch terminal %q: %w", t.tty.Node, err)
 	}
+
 	t.source = age.NewSource(c.use.Clock.Now(), age.PTYCapacity, t.tty.IsDrained)
 	t.ctx, t.cancel = context.WithCancel(c.ctx)
 	return t, nil
@@ -170,6 +173,7 @@ func (t *terminal) catchUp() {
 	if !maySend {
 		_, maySend, _ = t.tty.Unread()
 	}
+
 	for _, change := range t.opens.changes() {
 		switch t.openFiles = max(0, t.openFiles+change); {
 		case t.openFiles == 1 && change > 0:
@@ -181,6 +185,7 @@ func (t *terminal) catchUp() {
 		}
 		maySend = t.openFiles > 0
 	}
+
 	if maySend {
 		t.sendBytes()
 	}

@@ -58,6 +58,7 @@ func (b Bus) Deadlines(way Way, request []byte) (send, response time.Duration) {
 	default:
 		send = tcpReadLimit
 	}
+
 	if b.Server { // the request in flight may need a whole timeout
 		send += b.ResponseTimeout()
 	}

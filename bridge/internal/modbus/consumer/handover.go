@@ -167,6 +167,7 @@ func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 	if h.state == idle {
 		return modbus.Never
 	}
+
 	unread, isBusy, isVisible := h.Terminal.Unread()
 	mayTakeBackProbe := h.isPrompt() || (h.hadStrayByte && h.isSlow)
 	switch {
@@ -198,12 +199,14 @@ func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 		if h.Terminal.TakeBack() == 0 { // the program has just read the byte
 			return now + minPollInterval
 		}
+
 		// The program may have started to sleep before it reads. If so, the next first byte must wait for it.
 		h.promptReads = min(h.promptReads, habitCount-1)
 		h.hadStrayByte = false
 		h.end(false)
 		return modbus.Never
 	}
+
 	h.unreadAt = now
 	return now + min(max((now-h.offeredAt)/2, minPollInterval), maxPollInterval)
 }

@@ -148,6 +148,7 @@ func isRecent(t time.Time) bool { return !t.IsZero() && time.Since(t) < modbus.F
 func (r *Record) Problem() problem.Problem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	failsLong := !r.failingSince.IsZero() && isRecent(r.failedAt) && r.failedAt.Sub(r.failingSince) >= modbus.FailingLimit
 	switch {
 	case isRecent(r.wrongWayAt) && r.isRTU:

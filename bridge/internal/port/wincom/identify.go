@@ -52,6 +52,7 @@ func Identify(ports map[string]Node, usb map[string]Node) map[string]Port {
 
 func identify(name string, node Node, usb map[string]Node) Port {
 	p := Port{Name: name, Driver: driverName(node.Driver)}
+
 	// The port is the USB device or interface itself, or a child that a driver has created. FTDI's
 	// driver creates one child. Other drivers may create several, and report nothing that distinguishes
 	// them.
@@ -68,6 +69,7 @@ func identify(name string, node Node, usb map[string]Node) Port {
 	if id == nil {
 		return p
 	}
+
 	p.VID = strings.ToLower(id[1])
 	p.PID = strings.ToLower(id[2])
 	p.Interface = "00"
@@ -79,6 +81,7 @@ func identify(name string, node Node, usb map[string]Node) Port {
 			return p
 		}
 	}
+
 	p.Product = printable(node.Product)
 	if isAlone && !strings.Contains(id[4], "&") {
 		p.Serial = printable(id[4])

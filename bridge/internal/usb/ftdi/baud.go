@@ -49,6 +49,7 @@ func baudOf(code uint32) uint32 {
 			return rate
 		}
 	}
+
 	divisor := max(code&0x3fff*8+eighths[code>>14&7], 8)
 	exact := (clock + divisor/2) / divisor
 	if !isCodeOf(code, exact) { // no integer rate has this divisor, so try the low rates whose divisor overflows
@@ -58,6 +59,7 @@ func baudOf(code uint32) uint32 {
 			}
 		}
 	}
+
 	for step := uint32(100_000); step > 1; step /= 10 {
 		if rate := (exact + step/2) / step * step; rate > 0 && nearestDivisor(rate) == divisor {
 			return rate

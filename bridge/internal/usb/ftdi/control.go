@@ -84,6 +84,7 @@ func (c *Chip) control(now time.Duration, cmd command) {
 		kind == vendorOut && c.set(now, r):
 		data = []byte{}
 	}
+
 	c.completeControl(cmd.urb, data)
 }
 
@@ -109,6 +110,7 @@ func (c *Chip) set(now time.Duration, r setup) bool {
 	if c.isKernelStep(now, r) {
 		return true
 	}
+
 	c.endSteps()
 	switch r.request {
 	case requestReset:
@@ -200,6 +202,7 @@ func (c *Chip) setData(value uint16) bool {
 	if next.Check() != nil {
 		return false
 	}
+
 	s.IsStaged = s.IsStaged || next != s.Line
 	s.Line = next
 	if isBreak := value&(1<<14) != 0; isBreak != s.IsBreak {

@@ -59,6 +59,7 @@ func decode(b []byte) (c command, size int, err error) {
 	if len(b) < headerSize {
 		return command{}, 0, nil
 	}
+
 	word := func(i int) uint32 { return binary.BigEndian.Uint32(b[4*i:]) }
 	c.Number = word(1)
 	switch kind, direction := word(0), word(3); {
@@ -69,6 +70,7 @@ func decode(b []byte) (c command, size int, err error) {
 	case kind != cmdSubmit || direction > 1:
 		return command{}, 0, fmt.Errorf("decode command %d with direction %d: %w", kind, direction, ErrProtocol)
 	}
+
 	c.isIn = word(3) == 1
 	c.endpoint = word(4)
 	c.Length = word(6)
@@ -76,6 +78,7 @@ func decode(b []byte) (c command, size int, err error) {
 	if c.isIn {
 		return c, headerSize, nil
 	}
+
 	if c.Length > maxTransfer {
 		return command{}, 0, fmt.Errorf("decode transfer of %d bytes: %w: the limit is %d", c.Length, ErrProtocol, maxTransfer)
 	}

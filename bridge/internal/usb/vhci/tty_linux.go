@@ -54,11 +54,13 @@ func (c *Controller) Prepare(ctx context.Context, port int, tty TTY) (path strin
 	case err != nil:
 		return "", fmt.Errorf(`the kernel did not create a tty within %v; "dmesg" may say why, for example that the USB device is not authorized`, ttyTimeout)
 	}
+
 	if tty.Found != nil {
 		if err := tty.Found(c.path(node)); err != nil {
 			return "", err
 		}
 	}
+
 	if c.exists("run/udev/control") {
 		// udev sets the tty's group and mode, and then creates the entry. Wait for the entry, so that
 		// udev does not overwrite the group and mode that are set below.

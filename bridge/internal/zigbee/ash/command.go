@@ -107,6 +107,7 @@ func (h *Near) serveCommand(now time.Duration) {
 	canSend := s.Framed && h.clock.isKnown
 	isReachable := canSend && h.IsConnected
 	c.Refusing = c.Refusing && !isReachable
+
 	switch {
 	case w == nil:
 	case !w.Sent && now >= w.deadline(), !w.Sent && c.Refusing && hasPlainHeader(w.Frame):

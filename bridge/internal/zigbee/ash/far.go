@@ -74,6 +74,7 @@ func (h *Far) FromStick(now time.Duration, p []byte) {
 		raw, rest := h.fromStick.cut(p)
 		piece := p[:len(p)-len(rest)]
 		p = rest
+
 		f, ok := parse(raw)
 		isResetAck := ok && f.control == controlRSTACK
 		switch {
@@ -146,11 +147,13 @@ func (h *Far) FromHost(p []byte) (forward []byte) {
 	if !h.on {
 		forward = p
 	}
+
 	for len(p) > 0 {
 		var raw []byte
 		raw, p = h.fromHost.cut(p)
 		f, ok := parse(raw)
 		isReset := ok && f.control == controlRST
+
 		// Bytes that arrive during a run were sent before the host received the RSTACK. On a cable they
 		// would have reached the stick while it was booting, so everything except another RST is
 		// dropped.
@@ -158,6 +161,7 @@ func (h *Far) FromHost(p []byte) (forward []byte) {
 			h.switchOff(session.Control{Kind: session.KindZigbeeOff})
 			forward = append(f.appendTo([]byte{cancel}), p...)
 		}
+
 		isStray := !ok && len(content(raw)) > 0
 		if !h.on && (isReset || isStray) {
 			h.resetRequested = isReset
@@ -212,6 +216,7 @@ func (h *Far) Flush(now time.Duration, l Link) (toStick []byte) {
 	if h.on {
 		h.serveStick(now)
 	}
+
 	h.outbox.flush(func(m *message) bool {
 		if m.record == nil {
 			m.control.ClockMillis = millis(now)
@@ -223,10 +228,12 @@ func (h *Far) Flush(now time.Duration, l Link) (toStick []byte) {
 		}
 		return end != 0
 	})
+
 	_, acknowledged := l.Offsets()
 	for len(h.unacknowledged) > 0 && h.unacknowledged[0].end <= acknowledged {
 		h.unacknowledged = h.unacknowledged[1:]
 	}
+
 	toStick, h.toStick = h.toStick, nil
 	return toStick
 }
@@ -244,6 +251,7 @@ func (h *Far) serveStick(now time.Duration) {
 	case now >= r.End.wake():
 		r.End.RepeatAt = Never
 	}
+
 	for len(h.commands) > 0 {
 		c := h.commands[0]
 		switch deadline := fromMillis(c.ClockMillis); {

@@ -139,11 +139,13 @@ func (h *Near) FromHost(now time.Duration, p []byte) (passes bool) {
 	s := &h.s
 	passes = s.Mode == modeOff && len(h.outbox) == 0
 	s.Heard = now
+
 	for len(p) > 0 && s.Mode != modeOff {
 		if bytes.IndexByte(p, flag) < 0 && len(s.FromHost.Held)+len(p) > maxHeld {
 			h.leaveRun(s.FromHost.drain())
 			break
 		}
+
 		var raw []byte
 		raw, p = s.FromHost.cut(p)
 		switch f, ok := parse(raw); {
@@ -158,9 +160,11 @@ func (h *Near) FromHost(now time.Duration, p []byte) (passes bool) {
 			s.Parted = !isReset
 		}
 	}
+
 	if !passes {
 		h.outbox.addPlain(p)
 	}
+
 	// A RST resynchronises the frame numbers. Frames that the stick sent just before it do no harm.
 	for len(p) > 0 && s.Parted {
 		var raw []byte
@@ -181,12 +185,14 @@ func (h *Near) handleNumbered(now time.Duration, f frame) {
 	if len(s.End.Flight) < inFlight {
 		s.EndBy = now + endingTimeout
 	}
+
 	if f.isData() {
 		if s.End.handleData(&s.ToHost, f) && s.Mode == modeOn {
 			h.handleCommand(now, f.data)
 		}
 		return
 	}
+
 	s.NotReadyUntil = 0
 	if f.control&bitNotReady != 0 {
 		s.NotReadyUntil = now + notReadyTime
@@ -271,6 +277,7 @@ func (h *Near) Control(now time.Duration, c session.Control) {
 	default:
 		return
 	}
+
 	h.clock.note(now, c.ClockMillis)
 	if c.Kind == session.KindZigbeeDropped {
 		h.handleDropped(now, c.Number)
@@ -283,6 +290,7 @@ func (h *Near) Flush(now time.Duration, l Link) {
 	if s.Mode == modeOn {
 		h.serveCommand(now)
 	}
+
 	if now >= s.End.wake() {
 		pending := len(s.ToHost)
 		s.End.repeat(now, &s.ToHost)
@@ -291,6 +299,7 @@ func (h *Near) Flush(now time.Duration, l Link) {
 		}
 	}
 	h.fillWindow(now)
+
 	if s.Mode == modeEnding && (now >= s.EndBy || len(s.Backlog)+len(s.End.Flight) == 0) {
 		h.finishEnding(now)
 	}
@@ -300,6 +309,7 @@ func (h *Near) Flush(now time.Duration, l Link) {
 	if s.Mode == modeOff {
 		h.passTail(now)
 	}
+
 	h.outbox.flush(func(m *message) bool { return m.offer(l) })
 }
 
@@ -331,6 +341,7 @@ func (h *Near) strayAt() time.Duration {
 	if s.Mode == modeOff || len(held) == 0 {
 		return Never
 	}
+
 	f := frame{control: held[0]}
 	_, isInRange := s.End.acknowledges(f)
 	isRepeat := f.control&bitRepeated != 0 && (f.number()+1)%numbers == s.End.Expected
@@ -339,6 +350,7 @@ func (h *Near) strayAt() time.Duration {
 		isNext = f.number() == s.End.Expected || isRepeat
 	}
 	isExpected := isInRange && isNext
+
 	// In modeFailed the host's frame numbers are not known.
 	mayBeExpected := s.Mode == modeFailed && f.isNumbered()
 	if isExpected || mayBeExpected || f.control == escape {
@@ -401,6 +413,7 @@ func (h *Near) passPlain(now time.Duration, p []byte) {
 		raw, rest := s.FromOwner.cut(p)
 		piece := p[:len(p)-len(rest)]
 		p = rest
+
 		f, ok := parse(raw)
 		switch {
 		case !ok || !f.isNumbered():
@@ -411,6 +424,7 @@ func (h *Near) passPlain(now time.Duration, p []byte) {
 			}
 			h.sendError()
 		}
+
 		if ok && f.control == controlRSTACK {
 			if s.Mode == modeFailed {
 				h.leaveRun(s.FromHost.drain())
@@ -418,6 +432,7 @@ func (h *Near) passPlain(now time.Duration, p []byte) {
 			s.Parted = false
 		}
 	}
+
 	s.ToHost = append(s.ToHost, p...)
 }
 

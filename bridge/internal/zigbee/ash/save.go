@@ -105,6 +105,7 @@ func (h *Far) Adopt(now time.Duration, c session.Control, saved []byte) {
 	if h.on || hasNothingToAdopt || len(h.outbox) >= 2*maxOutbox {
 		return
 	}
+
 	var from handover
 	err := decode(saved, &from)
 	lacking, ok := from.since(c.Bits)
@@ -113,6 +114,7 @@ func (h *Far) Adopt(now time.Duration, c session.Control, saved []byte) {
 		h.sendControl(session.Control{Kind: session.KindZigbeeLost})
 		return
 	}
+
 	h.on = true
 	h.resetRequested = false
 	h.run = from.Run
@@ -121,6 +123,7 @@ func (h *Far) Adopt(now time.Duration, c session.Control, saved []byte) {
 	for _, r := range lacking {
 		h.outbox = append(h.outbox, message{record: &r})
 	}
+
 	// The deadline of a command in flight was on a different clock, so the command is not
 	// retransmitted. The NAK makes the stick retransmit its own frames now, and they acknowledge that
 	// command.

@@ -39,6 +39,7 @@ func ashLength(p []byte) int {
 	if end < 3 {
 		return 0
 	}
+
 	crc := uint16(0xffff)
 	for i := 0; i < end; i++ {
 		b := p[i]
@@ -51,6 +52,7 @@ func ashLength(p []byte) int {
 			crc = crc<<1 ^ (crc>>15)*polynomial
 		}
 	}
+
 	if crc != 0 { // the CRC over a valid frame, including its own CRC, is 0
 		return 0
 	}
@@ -83,6 +85,7 @@ func deconzLength(p []byte) int {
 	if end <= shortest {
 		return 0
 	}
+
 	var sum, low, high uint16 // low and high are the last two bytes, which sum does not include
 	for i := 1; i < end; i++ {
 		b := p[i]
@@ -94,6 +97,7 @@ func deconzLength(p []byte) int {
 		}
 		sum, low, high = sum+low, high, uint16(b)
 	}
+
 	if sum+(high<<8|low) != 0 {
 		return 0
 	}

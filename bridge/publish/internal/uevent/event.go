@@ -27,6 +27,7 @@ func Parse(message []byte) (Event, error) {
 	if !ok || !at || len(action) == 0 || len(path) == 0 || path[0] != '/' {
 		return Event{}, fmt.Errorf("parse %d bytes: %w: they start with %.20q", len(message), ErrMessage, header)
 	}
+
 	e := Event{Action: string(action), Path: string(path)}
 	for len(rest) > 0 {
 		var field []byte

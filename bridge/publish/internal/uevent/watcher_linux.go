@@ -46,6 +46,7 @@ func listen(ctx context.Context, socket *os.File, log *slog.Logger, changed func
 	if err != nil {
 		return fmt.Errorf("listen to uevents: %w", err)
 	}
+
 	changed()
 	buf := make([]byte, maxMessage)
 	for {
