@@ -72,6 +72,7 @@ func JoinAddress(s string) (string, error) {
 		}
 		return s, nil
 	}
+
 	host, port := s, strconv.Itoa(DefaultPort)
 	if addr, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		host = addr.String() // an IPv6 address has colons but no port
@@ -81,6 +82,7 @@ func JoinAddress(s string) (string, error) {
 			return "", fmt.Errorf("parse address %q: expected HOST or HOST:PORT, with IPv6 addresses in brackets", s)
 		}
 	}
+
 	n, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || n == 0 || host == "" || strings.ContainsAny(host, "/@[] \t\n") {
 		return "", fmt.Errorf("parse address %q: expected HOST or HOST:PORT", s)
@@ -104,17 +106,21 @@ func (c *Config) check(p *places) {
 	if len(c.Node.Labels) > maxLabels {
 		p.report("node.labels", "has %d labels", len(c.Node.Labels)).advise("use at most %d", maxLabels)
 	}
+
 	required(p, "node.state_dir", c.Node.StateDir)
 	required(p, "cluster.secret_file", c.Cluster.SecretFile)
 	required(p, "control.socket", c.Control.Socket)
+
 	c.checkMesh(p)
 	c.checkWebSocket(p)
 	c.checkNodes(p)
 	c.checkAdmission(p)
+
 	first := firstRules{}
 	for i := 0; i < len(c.Devices.Rules) && !p.isFull(); i++ {
 		c.checkRule(p, i, first)
 	}
+
 	c.checkAttachments(p)
 	c.checkESPHome(p)
 	c.checkControl(p)
@@ -147,6 +153,7 @@ func (c *Config) checkMesh(p *places) {
 			p.reportError(fmt.Sprintf("cluster.join[%d]", i), err)
 		}
 	}
+
 	host, port, err := net.SplitHostPort(c.Mesh.Listen)
 	n, portErr := strconv.ParseUint(port, 10, 16)
 	isValid := err == nil && portErr == nil && isEmptyOrIP(host)
@@ -155,6 +162,7 @@ func (c *Config) checkMesh(p *places) {
 	} else if n == kubeSpanPort {
 		p.report("mesh.listen", "port %d is reserved for KubeSpan", n).advise("use a different port, such as the default \":%d\"", DefaultPort)
 	}
+
 	c.checkRoles(p)
 	for i, addr := range c.Mesh.Advertise {
 		key := fmt.Sprintf("mesh.advertise[%d]", i)
@@ -226,6 +234,7 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 			p.report(key+".connect", "uses the same gateway as devices.rules[%d]", j).advise("remove one")
 		}
 	}
+
 	for _, field := range []struct {
 		key, value string
 		pattern    *regexp.Regexp
@@ -248,6 +257,7 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 	} else if path != "" && !isPortPath(path) {
 		p.report(key+".match.path", "%q must be %s", path, portPathForm)
 	}
+
 	parsed := c.parseRule(p, key, rule)
 	if len(rule.AllowRead) > 0 && rule.Allow == nil && c.Devices.DefaultAllow == nil {
 		p.report(key+".allow_read", "has no effect without allow, because every member can already open the device").advise("add allow, or remove this key")
@@ -284,12 +294,14 @@ func (c *Config) parseRule(p *places, key string, r Rule) profile.Rule {
 			ReceiveDuringSend: r.RS485.ReceiveDuringSend, Terminate: r.RS485.Terminate,
 		},
 	}
+
 	if g, err := profile.ParseGateway(r.Connect); err == nil {
 		result.Match.Path = g.String()
 	} else if r.Connect != "" {
 		p.reportError(key+".connect", err)
 	}
 	p.reportError(key+".line", result.Line.UnmarshalText([]byte(r.Line)))
+
 	result.Allow, result.Access = c.checkRuleList(p, key+".allow", r.Allow)
 	readers, access := c.checkRuleList(p, key+".allow_read", r.AllowRead)
 	result.AllowRead = readers
@@ -358,6 +370,7 @@ func (c *Config) checkAttachments(p *places) {
 		for _, err := range a.Check() {
 			p.report(strings.TrimSuffix(key+"."+err.Key, "."), "%s", err.Text).advise("%s", err.Next)
 		}
+
 		where := a.Where()
 		if where == "" || a.HasFreePort() {
 			continue

@@ -50,6 +50,7 @@ func (c *Config) checkESPHome(p *places) {
 	if _, err := e.PSK(e.Key); e.Key != "" && err != nil {
 		p.reportError("esphome.key", err) // the error never quotes the key
 	}
+
 	for i, device := range e.Devices {
 		key := fmt.Sprintf("esphome.devices[%d]", i)
 		name, node, at := strings.Cut(device, "@")

@@ -26,10 +26,12 @@ func (c *Config) normalize() {
 	if spelling.Word(c.ESPHome.Key) == NoKey {
 		c.ESPHome.Key = NoKey
 	}
+
 	if spelling.OnOff(c.HTTP.Listen) == "off" {
 		c.HTTP.Listen = "off"
 	}
 	c.HTTP.Listen = strings.Replace(spelling.Listen(c.HTTP.Listen, "127.0.0.1", "http"), "localhost:", "127.0.0.1:", 1)
+
 	for i, host := range c.Cluster.Join {
 		if withPort, err := JoinAddress(host); err == nil {
 			c.Cluster.Join[i] = withPort
@@ -139,6 +141,7 @@ func pairs(n *yaml.Node) []*yaml.Node {
 	if merged == nil {
 		return own
 	}
+
 	has := map[string]bool{}
 	for i := 0; i < len(own); i += 2 {
 		has[own[i].Value] = true

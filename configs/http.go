@@ -24,12 +24,14 @@ func (c *Config) checkHTTP(p *places) {
 			p.report(fmt.Sprintf("http.proxies[%d]", i), "%q is not a valid IP address", proxy).advise("use an address such as 172.30.32.2")
 		}
 	}
+
 	if !h.IsOn() {
 		return
 	}
 	if h.AdminTokenFile != "" && h.AdminTokenFile == h.TokenFile {
 		p.report("http.admin_token_file", "this is the same file as http.token_file").advise("use a separate file for the admin token")
 	}
+
 	host, _, err := net.SplitHostPort(h.Listen)
 	address, _ := netip.ParseAddr(host)
 	switch {

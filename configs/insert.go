@@ -31,6 +31,7 @@ func Insert(file string, all ...Items) error {
 	if err != nil {
 		return fmt.Errorf("change configuration: %w", err)
 	}
+
 	for _, items := range all {
 		if data, err = insert(data, items); err != nil {
 			return fmt.Errorf("change configuration %q: %w", file, err)
@@ -39,6 +40,7 @@ func Insert(file string, all ...Items) error {
 	if _, err := merge(data, file, nil); err != nil {
 		return fmt.Errorf("change configuration %q: the result would be invalid, so nothing was changed: %w", file, err)
 	}
+
 	if err := identity.ReplaceFile(file, restore(data)); err != nil {
 		return fmt.Errorf("change configuration: %w", err)
 	}
@@ -57,6 +59,7 @@ func insert(data []byte, items Items) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	lines := strings.SplitAfter(strings.TrimSuffix(string(data), "\n")+"\n", "\n")
 	lines = lines[:len(lines)-1]
 	at, indent := len(lines), 0 // where the next key would go
@@ -64,12 +67,14 @@ func insert(data []byte, items Items) ([]byte, error) {
 	if isEmptyMapping && node.Line <= len(lines) {
 		lines[node.Line-1] = emptyBraces.ReplaceAllString(lines[node.Line-1], "$1") // YAML allows no keys after {}
 	}
+
 	words := strings.Split(items.Key, ".")
 	for node != nil && len(words) > 0 {
 		isInlineAndNotEmpty := node.Style&yaml.FlowStyle != 0 && len(node.Content) > 0
 		if node.Kind != yaml.MappingNode || isInlineAndNotEmpty {
 			return nil, fmt.Errorf("line %d is not in block style (one key per line); add %s there by hand", node.Line, items.Key)
 		}
+
 		key, value := entryOf(node, words[0])
 		if key == nil {
 			if len(node.Content) > 0 && len(words) < strings.Count(items.Key, ".")+1 {
@@ -80,6 +85,7 @@ func insert(data []byte, items Items) ([]byte, error) {
 		if value.Line > len(lines)+1 || key.Line > len(lines) { // YAML has other line breaks besides "\n"
 			return nil, fmt.Errorf("the file has unusual line breaks; add %s by hand", items.Key)
 		}
+
 		at, indent = key.Line, key.Column+1
 		words = words[1:]
 		switch {
@@ -93,12 +99,14 @@ func insert(data []byte, items Items) ([]byte, error) {
 		}
 		node = value
 	}
+
 	if len(words) == 0 && node != nil {
 		if node.Kind != yaml.SequenceNode || node.Style&yaml.FlowStyle != 0 {
 			return nil, fmt.Errorf("the list on line %d does not start each item with \"- \"; add to %s there by hand", node.Line, items.Key)
 		}
 		at, indent = node.Line-1, node.Column-1
 	}
+
 	var b strings.Builder
 	for _, word := range words {
 		b.WriteString(strings.Repeat(" ", indent) + word + ":\n")

@@ -51,6 +51,7 @@ func Find(path string) (string, error) {
 	if path != "" {
 		return OrYML(path), nil
 	}
+
 	candidates := []string{FileName, filepath.Join(DefaultDir(), FileName)}
 	if DefaultDir() != system.ConfigDir() {
 		candidates = append(candidates, filepath.Join(system.ConfigDir(), FileName))
@@ -59,6 +60,7 @@ func Find(path string) (string, error) {
 	for _, candidate := range candidates {
 		all = append(all, asYML(candidate))
 	}
+
 	for _, candidate := range all {
 		_, err := os.Stat(candidate)
 		isHere := filepath.Dir(candidate) == "."
@@ -73,6 +75,7 @@ func Find(path string) (string, error) {
 		}
 		return candidate, nil
 	}
+
 	return "", fmt.Errorf("find configuration: %w at %s; create one with \"serialspan init\" or \"serialspan join\", or specify one with --config",
 		ErrNoConfig, strings.Join(candidates, ", "))
 }
@@ -119,6 +122,7 @@ func Load(path string, settings ...Setting) (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
+
 	file, err = filepath.Abs(file)
 	if err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
@@ -130,6 +134,7 @@ func Load(path string, settings ...Setting) (Config, error) {
 	if err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
 	}
+
 	return merge(data, file, settings)
 }
 
@@ -147,10 +152,12 @@ func SocketIn(path string) string {
 	if err != nil {
 		return ""
 	}
+
 	data, err := readTrusted(file)
 	if err != nil {
 		return ""
 	}
+
 	root, _ := parse(data, file) // nil after an error
 	w := newWalker(newPlaces(), file)
 	var socket string
@@ -182,8 +189,10 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 			err = withoutSecrets(err, data, settings)
 		}
 	}()
+
 	where := newPlaces()
 	where.at[""] = place{source: file}
+
 	// The delimiter cannot be ".", which occurs in labels such as app.kubernetes.io/name. No key contains "::".
 	v := viper.NewWithOptions(viper.KeyDelimiter("::"))
 	for _, l := range leaves(Default()) {
@@ -192,6 +201,7 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 			v.SetDefault(viperKey(l.key), l.value.Interface())
 		}
 	}
+
 	root, err := parse(data, file)
 	if err != nil {
 		return Config{}, err
@@ -205,6 +215,7 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 			}
 		}
 	}
+
 	for _, l := range leaves(Config{}) {
 		if text := variableText(l); text != "" {
 			// The Home Assistant app sets the _SOURCE variable to the name of its option.
@@ -214,6 +225,7 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 			}
 		}
 	}
+
 	for _, s := range settings {
 		l, ok := leafOf(where, s)
 		if !ok {
@@ -226,6 +238,7 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 	if where.isFull() {
 		return Config{}, where.err()
 	}
+
 	var config Config
 	if err := v.UnmarshalExact(&config, viper.DecodeHook(mapstructure.TextUnmarshallerHookFunc())); err != nil {
 		return Config{}, fmt.Errorf("read configuration %q: %w", file, err)
@@ -233,6 +246,7 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 	config.File = file
 	config.At = where.texts()
 	config.MisplacedSecrets = where.notes
+
 	config.normalize()
 	config.fillDefaults()
 	config.check(where)
@@ -280,6 +294,7 @@ func fromText(where *places, l leaf, source, text string) any {
 	_, addressErr := JoinAddress(commaList(text, 0).Content[0].Value)
 	isIPv6List := addressErr == nil && strings.Contains(trimmed, "]:")
 	hasPairs := strings.Contains(text, "=") && !strings.Contains(text, ":")
+
 	switch {
 	case kind == reflect.Slice && (!isYAML || isIPv6List): // [2001:db8::1]:51821 begins like YAML, but is an address
 		node = commaList(text, 0)
@@ -306,6 +321,7 @@ func fromText(where *places, l leaf, source, text string) any {
 		}
 		node = parsed
 	}
+
 	return newWalker(where, source).value(node, l.field.Type, l.key, l.field.Tag.Get("oneof"))
 }
 

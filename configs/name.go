@@ -23,6 +23,7 @@ func SetNodeName(file, name string) error {
 	if err != nil {
 		return fmt.Errorf("set node.name: %w", err)
 	}
+
 	data = []byte(withNodeName(string(data), root, strconv.Quote(name)))
 	config, err := merge(data, file, nil)
 	if err != nil {
@@ -31,6 +32,7 @@ func SetNodeName(file, name string) error {
 	if config.Node.Name != name {
 		return fmt.Errorf("set node.name in %q: %s takes precedence", file, config.Place("node.name"))
 	}
+
 	if err := identity.ReplaceFile(file, restore(data)); err != nil {
 		return fmt.Errorf("set node.name: %w", err)
 	}
@@ -43,6 +45,7 @@ func withNodeName(text string, root *yaml.Node, quoted string) string {
 	if node == nil || len(node.Content) == 0 {
 		return strings.TrimSuffix(text, "\n") + "\nnode:\n  name: " + quoted + "\n"
 	}
+
 	// If the section has no name yet, insert it before the first key.
 	at := node.Content[0]
 	length := 0
@@ -57,6 +60,7 @@ func withNodeName(text string, root *yaml.Node, quoted string) string {
 	} else if node.Style&yaml.FlowStyle == 0 {
 		put = "name: " + quoted + "\n" + strings.Repeat(" ", at.Column-1)
 	}
+
 	lines := strings.Split(text, "\n")
 	if at.Line > len(lines) { // YAML has other line breaks besides "\n"
 		return text

@@ -95,6 +95,7 @@ func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	if yamlfile.IsNull(n) {
 		return nil
 	}
+
 	if t != durationType && !isText(t) {
 		switch t.Kind() {
 		case reflect.Struct:
@@ -111,6 +112,7 @@ func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 			return w.list(n, t.Elem(), key, oneof)
 		}
 	}
+
 	switch {
 	case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Kind == yaml.MappingNode:
 		w.add(w.place(n), key, "YAML reads an unquoted template as a mapping").advise("put it in quotes, such as \"{{.Node}}\"")
@@ -149,6 +151,7 @@ func (w *walker) mapping(n *yaml.Node, t reflect.Type, key string) any {
 	if n == nil {
 		return nil
 	}
+
 	k, all := w.keysOf(t), pairs(n)
 	out := map[string]any{}
 	seen := map[string]int{} // index in all
@@ -158,6 +161,7 @@ func (w *walker) mapping(n *yaml.Node, t reflect.Type, key string) any {
 		if word == "true" && t == reflect.TypeFor[RS485]() {
 			word = "on" // a YAML 1.1 tool has rewritten the key "on" as "true"
 		}
+
 		full := joinKey(key, word)
 		field, ok := k.fields[word]
 		first, twice := seen[word]
@@ -205,6 +209,7 @@ func (w *walker) words(n *yaml.Node, key string) any {
 		w.add(w.place(n), key, "has %d keys", len(all)/2).advise("use at most %d", maxItems)
 		return nil
 	}
+
 	out := map[string]any{}
 	for i := 0; i+1 < len(all); i += 2 {
 		name, value := all[i], all[i+1]
@@ -237,6 +242,7 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 	case isWord && !hasKeys, hasKeys && (n.Kind == yaml.MappingNode || strings.HasPrefix(strings.TrimSpace(n.Value), "{")):
 		n = &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{n}}
 	}
+
 	if n.Kind != yaml.SequenceNode {
 		w.add(w.place(n), key, "expected a list, got %s", kindName(n)).advise("use [ … ] or lines that begin with \"- \"")
 		return nil
@@ -245,6 +251,7 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 		w.add(w.place(n), key, "has %d items", len(n.Content)).advise("use at most %d", maxItemsAt(key))
 		return nil
 	}
+
 	out := []any{}
 	for i, item := range n.Content {
 		if w.isFull() {
@@ -259,6 +266,7 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 		}
 		out = append(out, v)
 	}
+
 	if slices.Contains(out, nil) {
 		return nil // an item was invalid, and dropping it would shift the indices of the others
 	}
@@ -334,6 +342,7 @@ func (w *walker) scalar(n *yaml.Node, t reflect.Type, key, oneof string) any {
 		}
 		return number
 	}
+
 	return text
 }
 
@@ -361,6 +370,7 @@ func duplicateKeyAdvice(first, firstValue, secondValue *yaml.Node) string {
 	second, target := first.Value, first
 	firstValue = resolved(firstValue)
 	secondValue = resolved(secondValue)
+
 	// If the second "devices:" contains only "rules:", its items belong under the first "rules:".
 	for secondValue.Kind == yaml.MappingNode && len(secondValue.Content) == 2 && secondValue.Content[1].Kind != yaml.ScalarNode {
 		key, value := entryOf(firstValue, secondValue.Content[0].Value)
@@ -371,6 +381,7 @@ func duplicateKeyAdvice(first, firstValue, secondValue *yaml.Node) string {
 		firstValue = resolved(value)
 		secondValue = secondValue.Content[1]
 	}
+
 	what := "keys"
 	switch secondValue.Kind {
 	case yaml.SequenceNode:

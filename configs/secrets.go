@@ -39,6 +39,7 @@ func withoutSecrets(err error, data []byte, settings []Setting) error {
 	for _, s := range settings {
 		set.Learn(s.Key + "=" + s.Value)
 	}
+
 	all := []error{err}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		all = joined.Unwrap()
@@ -84,6 +85,7 @@ func (w *walker) withoutMisplacedSecret(n *yaml.Node, key string) (text string, 
 	default:
 		return n.Value, true
 	}
+
 	switch {
 	case keptKeys.MatchString(key):
 		text = n.Value
@@ -93,6 +95,7 @@ func (w *walker) withoutMisplacedSecret(n *yaml.Node, key string) (text string, 
 		w.add(w.place(n), key, "%s", cause).advise("%s", advice)
 		return "", false
 	}
+
 	if at := w.place(n); len(w.notes) < maxProblems {
 		w.notes = append(w.notes, *at.problem(key, cause).advise("%s", advice))
 	}

@@ -73,6 +73,7 @@ func nodeOf(v reflect.Value, key string) *yaml.Node {
 		}
 		return n
 	}
+
 	switch {
 	case v.Kind() == reflect.Slice:
 		n := &yaml.Node{Kind: yaml.SequenceNode}
@@ -83,6 +84,7 @@ func nodeOf(v reflect.Value, key string) *yaml.Node {
 	case v.Kind() != reflect.Struct || isText(v.Type()):
 		return textNode(new(secrets.Set).Hide(fmt.Sprint(v.Interface())))
 	}
+
 	n := &yaml.Node{Kind: yaml.MappingNode}
 	for i := range v.NumField() {
 		field := v.Field(i)
@@ -93,6 +95,7 @@ func nodeOf(v reflect.Value, key string) *yaml.Node {
 		if field.IsZero() && (isInList || zeroMeansUnset) {
 			continue
 		}
+
 		name := fieldKey(v.Type().Field(i))
 		if field.IsZero() && joinKey(key, name) == defaultAllowKey {
 			continue // an empty list would deny access to every device
@@ -140,6 +143,7 @@ func appendJSON(out []byte, n *yaml.Node) []byte {
 		}
 		return out
 	}
+
 	brackets, between := "[]", ",,"
 	if n.Kind == yaml.MappingNode {
 		brackets, between = "{}", ",:"

@@ -18,10 +18,12 @@ func (s Starter) File() []byte {
 	var b strings.Builder
 	b.WriteString(starterHead)
 	b.WriteString("# SerialSpan configuration for this host. Validate it with \"serialspan config check\".\n")
+
 	b.WriteString("node:\n  name: " + strconv.Quote(s.Name) + "\n")
 	if s.StateDir != "" {
 		b.WriteString("  state_dir: " + strconv.Quote(s.StateDir) + "\n")
 	}
+
 	b.WriteString("cluster:\n  secret_file: " + SecretFileName + "   # relative to this file; " + starterSecret + "\n")
 	if len(s.Join) > 0 {
 		b.WriteString("  join:\n")
@@ -29,6 +31,7 @@ func (s Starter) File() []byte {
 			b.WriteString("    - " + strconv.Quote(host) + "\n")
 		}
 	}
+
 	fmt.Fprintf(&b, "mesh:\n  listen: \":%d\"   # UDP\n", DefaultPort)
 	b.WriteString(`devices:
   publish: known      # known | all | listed

@@ -62,15 +62,18 @@ func meantVariable(name string, known []string) string {
 	if len(name) > naming.MaxLen || generatedVariable.MatchString(name) || !beginsLikeOurs(name) {
 		return ""
 	}
+
 	distance := func(word string) int { return naming.Distance(name, variablePrefix+word) }
 	closest := slices.MinFunc(known, func(a, b string) int { return distance(a) - distance(b) })
 	if distance(closest) <= typoDistance {
 		return closest
 	}
+
 	rest, hasPrefix := strings.CutPrefix(name, variablePrefix)
 	if !hasPrefix {
 		return ""
 	}
+
 	// Prefer a name that differs only by a missing or extra section to one with a larger edit distance.
 	// For example, CLUSTER_SECRET means SECRET, not CLUSTER_SECRET_FILE.
 	for _, word := range known {

@@ -148,6 +148,7 @@ func (c Config) withDefaults() Config {
 	if c.ForgetAfter <= 0 {
 		c.ForgetAfter = DefaultForgetAfter
 	}
+
 	if c.Admit == nil {
 		c.Admit = func(identity.NodeID) bool { return true }
 	}
@@ -166,6 +167,7 @@ func (c Config) withDefaults() Config {
 	if c.OnBroadcast == nil {
 		c.OnBroadcast = func([]byte) {}
 	}
+
 	if c.Wall == nil {
 		c.Wall = time.Now
 	}

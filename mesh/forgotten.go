@@ -30,6 +30,7 @@ func withDormant(m *Mesh, all []Member) []Member {
 		if isListed {
 			continue
 		}
+
 		record := d.Record()
 		member := Member{
 			ID: d.ID(), Name: record.Name, State: Dead, Dormant: true, Verified: true, Heard: -1, Version: record.Version, Epoch: record.Epoch,

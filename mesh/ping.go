@@ -41,6 +41,7 @@ func (m *Mesh) Ping(ctx context.Context, id identity.NodeID, n int, gap time.Dur
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
 	defer m.paths.InUse(id)()
+
 	for i := range n {
 		pong, err := m.ping(conn, uint64(i))
 		if ctx.Err() != nil {
@@ -49,10 +50,12 @@ func (m *Mesh) Ping(ctx context.Context, id identity.NodeID, n int, gap time.Dur
 		if err != nil {
 			return fmt.Errorf("ping host %s: %w", id, err)
 		}
+
 		path := m.paths.Status(id)
 		pong.Path = path.Path
 		pong.Endpoint = path.Endpoint
 		pong.Lost = path.Lost
+
 		if !each(pong) || i == n-1 {
 			return nil
 		}

@@ -82,6 +82,7 @@ func (f *StateFile) Read() ([]byte, error) {
 	f.checkBrokenFile()
 	f.writing.Lock()
 	defer f.endWrite()
+
 	content, second, err := f.inspect()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -214,6 +215,7 @@ func (f *StateFile) Diagnose() (all []problem.Problem) {
 	if status.notice != "" {
 		all = append(all, problem.New(problem.StateDamaged, "state file "+f.name, status.notice))
 	}
+
 	for _, suffix := range []string{brokenSuffix, brokenSuffix2, healedSuffix} {
 		isFalseAlarm := suffix == brokenSuffix && status.isBrokenFileValid
 		if !exists(f.path(suffix)) || isFalseAlarm {
@@ -225,6 +227,7 @@ func (f *StateFile) Diagnose() (all []problem.Problem) {
 		}
 		all = append(all, problem.Problem{Code: problem.StateDamaged, Object: "state file " + f.name, Cause: cause, Next: "check the disk, then dismiss this notice by removing " + f.path(suffix)})
 	}
+
 	switch {
 	case status.fileErr != nil && !f.ownerReports:
 		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "after a restart %s: %v; free up space or repair the disk", f.loss, status.fileErr))

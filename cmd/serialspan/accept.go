@@ -22,6 +22,7 @@ func (a *app) acceptCommand() *cobra.Command {
 			"the sticks it recognises by a unique serial number. Restoring a backup on different or unknown hardware gives the " +
 			"host a new identity. In that case, accept --board restores the identity from the backup and restarts the agent.",
 	}
+
 	board := c.Flags().Bool("board", false, "accept the hardware this host is running on; takes no NAME")
 	c.Args = func(c *cobra.Command, args []string) error {
 		if *board {
@@ -30,20 +31,24 @@ func (a *app) acceptCommand() *cobra.Command {
 		return oneArg("NAME, NAME@NODE or LABEL=VALUE,...")(c, args)
 	}
 	asJSON := jsonFlag(c)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *board {
 			return a.acceptBoard(c.Context(), *asJSON)
 		}
+
 		resolution, err := a.client().Accept(c.Context(), args[0])
 		if err != nil {
 			return err
 		}
+
 		if *asJSON {
 			return a.printJSON(client.ResolveAnswer{API: client.Version, Resolution: resolution})
 		}
 		fmt.Fprintf(a.out, "accepted %s\n", naming.Printable(view.StickText(resolution.Device)))
 		return nil
 	}
+
 	return a.complete(c, deviceNames)
 }
 
@@ -54,6 +59,7 @@ func (a *app) acceptBoard(ctx context.Context, asJSON bool) error {
 	if err == nil && !answer.StoodIn.IsZero() {
 		now, err = restartWithNewIdentity(ctx, agent, answer.StoodIn)
 	}
+
 	switch {
 	case err != nil:
 		return err

@@ -25,10 +25,12 @@ func (a *app) bugreportCommand() *cobra.Command {
 			if len(args) == 1 {
 				path = args[0]
 			}
+
 			data, err := doctor.BugReport(c.Context(), a.doctorConfig())
 			if err != nil {
 				return fmt.Errorf("write bug report: %w", err)
 			}
+
 			f, err := system.CreatePrivate(path)
 			if err != nil {
 				return fmt.Errorf("write bug report: %w", err)
@@ -37,6 +39,7 @@ func (a *app) bugreportCommand() *cobra.Command {
 			if err = errors.Join(err, f.Close()); err != nil {
 				return fmt.Errorf("write bug report: %w", err)
 			}
+
 			p := output.NewPage(a.out)
 			p.Say("wrote %s", path)
 			p.Say("Secrets and public addresses were removed. The archive includes host names, device names and serial numbers, so review it before sharing it.")

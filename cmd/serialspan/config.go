@@ -36,8 +36,10 @@ func (a *app) configCheckCommand() *cobra.Command {
 			"nothing, and exits with 0 if the configuration is valid or 1 if not. It does not check that devices exist or ports are free.",
 		Args: cobra.NoArgs,
 	}
+
 	load := a.configLoader(c)
 	skipFiles := c.Flags().Bool("skip-files", false, "skip the cluster secret, token files and devices.profiles_dir; useful for checking another host's configuration")
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		config, err := load()
 		if err == nil && *skipFiles {
@@ -54,12 +56,14 @@ func (a *app) configCheckCommand() *cobra.Command {
 			}
 			return errors.Join(lines...)
 		}
+
 		if config.IsFileEmpty() {
 			a.note("%s is empty, which locks the devices if the last valid file restricted access; restore it, or put {} in it to use the defaults", config.File)
 		}
 		for _, note := range settings.Notes(config) {
 			a.note("%s", note)
 		}
+
 		var histories int64
 		for _, rule := range config.Devices.Rules {
 			histories += int64(rule.History)
@@ -67,9 +71,11 @@ func (a *app) configCheckCommand() *cobra.Command {
 		if text := settings.HistoryWarning(c.Context(), histories); text != "" {
 			a.note("%s: %s", config.Place("devices.rules"), text)
 		}
+
 		_, err = fmt.Fprintf(a.out, "%s is valid\n", naming.Printable(cmp.Or(config.File, "the configuration in the environment")))
 		return err
 	}
+
 	return c
 }
 
@@ -94,13 +100,16 @@ func (a *app) configShowCommand() *cobra.Command {
 			"has not applied yet. \"serialspan ports\" and \"serialspan attachments\" list what was added from the command line.",
 		Args: cobra.NoArgs,
 	}
+
 	load := a.configLoader(c)
 	asJSON := c.Flags().Bool("json", false, "print JSON with the same structure as the file")
+
 	c.RunE = func(*cobra.Command, []string) error {
 		config, err := load()
 		if err != nil {
 			return err
 		}
+
 		show := config.ShowYAML
 		if *asJSON {
 			show = config.ShowJSON
@@ -111,6 +120,7 @@ func (a *app) configShowCommand() *cobra.Command {
 		}
 		return err
 	}
+
 	return c
 }
 

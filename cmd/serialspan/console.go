@@ -24,6 +24,7 @@ func (a *app) consoleCommand() *cobra.Command {
 			"the device has been idle for the --linger time.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
+
 	config := console.Config{Streams: a.streams()}
 	c.Flags().BoolVar(&config.Take, "take", false, "take the device from its current user")
 	c.Flags().BoolVar(&config.Wait, "wait", false, waitUsage)
@@ -36,6 +37,7 @@ func (a *app) consoleCommand() *cobra.Command {
 	c.Flags().Var(&config.OutputMap, "omap", "map characters you type; crcrlf makes Enter send CR LF")
 	c.Flags().DurationVar(&config.CharDelay, "char-delay", 0, "delay between sent characters, such as 5ms")
 	c.Flags().DurationVar(&config.LineDelay, "line-delay", 0, "delay between sent lines, such as 200ms")
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if config.Take && config.Wait {
 			return wrongUsage(takeAndWait)
@@ -45,5 +47,6 @@ func (a *app) consoleCommand() *cobra.Command {
 		}
 		return console.Run(c.Context(), a.client(), args[0], config)
 	}
+
 	return a.complete(c, deviceNames)
 }

@@ -24,9 +24,11 @@ func (a *app) demoCommand() *cobra.Command {
 			"sign in with. It needs no root, hardware or network. Press Ctrl-C to stop it and remove its files.",
 		Args: cobra.NoArgs,
 	}
+
 	once := c.Flags().Bool("once", false, "test a round trip through each of the stick's attachments, then exit")
 	outage := c.Flags().Bool("outage", false, "first read the meter during two network faults; with --once, fail if a reading is lost or duplicated")
 	verbose := c.Flags().Bool("verbose", false, "show the agents' logs")
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		level := "error"
 		if *verbose {
@@ -36,6 +38,7 @@ func (a *app) demoCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		noRealPorts := publish.Ports{Discover: func() ([]profile.Candidate, error) { return nil, nil }}
 		return demo.Run(c.Context(), demo.Config{
 			Streams: a.streams(), Logger: logger, Once: *once, Outage: *outage, OpenStick: a.openStick,
@@ -44,5 +47,6 @@ func (a *app) demoCommand() *cobra.Command {
 			},
 		})
 	}
+
 	return c
 }

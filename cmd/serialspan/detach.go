@@ -17,12 +17,14 @@ func (a *app) detachCommand() *cobra.Command {
 			"in the configuration file return when their entry changes or the agent restarts.",
 		Args: oneArg("the link, address, device or ID of an attachment"),
 	}
+
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		attachment, err := a.client().Detach(c.Context(), args[0])
 		if err != nil {
 			return err
 		}
+
 		if *asJSON {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
@@ -32,5 +34,6 @@ func (a *app) detachCommand() *cobra.Command {
 		}
 		return nil
 	}
+
 	return a.complete(c, attachmentPlaces)
 }

@@ -21,6 +21,7 @@ func (a *app) doctorCommand() *cobra.Command {
 			"Exit codes: 0 no problems, 1 problems found.",
 		Args: cobra.NoArgs,
 	}
+
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		answer := doctor.Examine(c.Context(), a.doctorConfig())
@@ -30,12 +31,14 @@ func (a *app) doctorCommand() *cobra.Command {
 				problemCount++
 			}
 		}
+
 		err := printAnswer(a, *asJSON, answer, func(p *output.Page, answer doctor.Answer) { doctor.Print(p, answer.Findings) })
 		if problemCount == 0 || err != nil {
 			return err
 		}
 		return fmt.Errorf("doctor: problems found: %d", problemCount)
 	}
+
 	return c
 }
 

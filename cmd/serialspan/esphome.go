@@ -25,6 +25,7 @@ func (a *app) esphomeCommand() *cobra.Command {
 		},
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		answer, err := a.client().ESPHome(c.Context())
@@ -33,6 +34,7 @@ func (a *app) esphomeCommand() *cobra.Command {
 		}
 		return printAnswer(a, *asJSON, answer, view.ESPHome)
 	}
+
 	return c
 }
 

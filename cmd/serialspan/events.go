@@ -22,20 +22,24 @@ func (a *app) eventsCommand() *cobra.Command {
 			"host and the device's host. All times use this host's clock.",
 		Args: cobra.MaximumNArgs(1),
 	}
+
 	asJSON := jsonFlag(c)
 	follow := c.Flags().BoolP("follow", "f", false, "keep printing this host's new events until Ctrl-C; with --json, one object per line")
 	var ago view.SinceFlag
 	c.Flags().Var(&ago, "since", view.SinceUsage)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		device := ""
 		if len(args) > 0 {
 			device = args[0]
 		}
+
 		if !*follow {
 			answer, err := a.client().Events(c.Context(), device)
 			if err != nil {
 				return err
 			}
+
 			answer.Events = eventsSince(answer.Events, ago)
 			if *asJSON {
 				return a.printJSON(answer)
@@ -45,17 +49,20 @@ func (a *app) eventsCommand() *cobra.Command {
 			}
 			return a.printEvents(answer)
 		}
+
 		return a.client().FollowEvents(c.Context(), device, func(line []byte) error {
 			var answer client.EventsAnswer
 			err := json.Unmarshal(line, &answer)
 			if err != nil {
 				return fmt.Errorf("read agent response: %w", err)
 			}
+
 			if ago > 0 { // only the first response contains old events
 				answer.Events = eventsSince(answer.Events, ago)
 				ago = 0
 				line, _ = json.Marshal(answer) // cannot fail: the value was just decoded from JSON
 			}
+
 			if !*asJSON {
 				return a.printEvents(answer)
 			}
@@ -63,6 +70,7 @@ func (a *app) eventsCommand() *cobra.Command {
 			return err
 		})
 	}
+
 	return a.complete(c, deviceNames)
 }
 

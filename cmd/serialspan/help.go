@@ -27,6 +27,7 @@ func (a *app) printHelp(c *cobra.Command, groups []group) {
 		addParagraph(p, paragraph)
 		fmt.Fprintln(&p.Out)
 	}
+
 	fmt.Fprintln(&p.Out, "Usage")
 	if c.Runnable() {
 		p.Entry(0, "", "", c.UseLine())
@@ -37,9 +38,11 @@ func (a *app) printHelp(c *cobra.Command, groups []group) {
 	if len(c.Aliases) > 0 {
 		p.Entry(0, "", "", "aliases: "+strings.Join(c.Aliases, ", "))
 	}
+
 	if c.HasExample() {
 		fmt.Fprintf(&p.Out, "\nExamples\n%s\n", c.Example)
 	}
+
 	if c.HasParent() {
 		groups = []group{{"Commands", c.Commands()}}
 	}
@@ -47,6 +50,7 @@ func (a *app) printHelp(c *cobra.Command, groups []group) {
 		addCommands(p, g)
 	}
 	addFlags(p, "Options", c.LocalFlags().FlagUsages())
+
 	fmt.Fprintln(&p.Out)
 	if c.HasParent() {
 		p.Say("Use --config or --socket to select the agent; see \"%s --help\".", c.Root().Name())

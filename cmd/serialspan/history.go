@@ -22,19 +22,23 @@ func (a *app) historyCommand() *cobra.Command {
 			"--follow, each line appears once it is complete.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
+
 	var ago view.SinceFlag
 	c.Flags().Var(&ago, "since", view.SinceUsage)
 	follow := c.Flags().BoolP("follow", "f", false, "keep printing new data until Ctrl-C")
 	hex := c.Flags().Bool("hex", false, "print bytes in hexadecimal and as text")
 	text := c.Flags().Bool("text", false, "print the device's output as plain text, with a timestamp on each line")
+
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		if *hex && *text {
 			return wrongUsage("history: --hex and --text cannot be used together; choose one")
 		}
+
 		history, err := a.client().OpenHistory(c.Context(), args[0], time.Duration(ago))
 		if err != nil {
 			return view.Reason(args[0], err)
 		}
+
 		timeOf := func(at time.Duration) string { return history.Began().Add(at).Format(time.StampMilli) }
 		show := view.Records(a.out, *hex, func(e capture.Event) string { return timeOf(e.At) })
 		if *text {
@@ -42,6 +46,7 @@ func (a *app) historyCommand() *cobra.Command {
 			defer func() { err = cmp.Or(err, transcript.Flush()) }()
 			show = transcript.Show
 		}
+
 		return view.ReadAlong(c.Context(), history, func(e capture.Event) error {
 			if e.Kind == capture.Live && !*follow {
 				return io.EOF
@@ -49,5 +54,6 @@ func (a *app) historyCommand() *cobra.Command {
 			return show(e)
 		})
 	}
+
 	return a.complete(c, deviceNames)
 }

@@ -20,6 +20,7 @@ func withHost(a *app, c *cobra.Command, show func(*output.Page, client.HostRepor
 	c.Long += "\n\nWith HOST, a member's name, alias or NodeID, it asks that member instead. HOST must list this host in its " +
 		"cluster.admins, and you must be root or the agent's user."
 	c.Args = cobra.MaximumNArgs(1)
+
 	local := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if len(args) == 0 {
@@ -30,6 +31,7 @@ func withHost(a *app, c *cobra.Command, show func(*output.Page, client.HostRepor
 				return wrongUsage("%s %q: --%s works only for this host; omit the flag or the host", c.Name(), args[0], flag)
 			}
 		}
+
 		report, err := a.client().HostReport(c.Context(), args[0])
 		// The agent checks the user's permission before the name, so Refused can also hide an unknown name.
 		mayBeDevice := errors.Is(err, client.NotFound) || errors.Is(err, client.Refused)
@@ -39,9 +41,11 @@ func withHost(a *app, c *cobra.Command, show func(*output.Page, client.HostRepor
 		if err != nil {
 			return err
 		}
+
 		asJSON, _ := c.Flags().GetBool("json")
 		return printAnswer(a, asJSON, report, show)
 	}
+
 	return a.complete(c, nodeNames)
 }
 

@@ -42,12 +42,14 @@ func (a *app) importCommand() *cobra.Command {
 			return nil
 		},
 	}
+
 	write := c.Flags().Bool("write", false, "add the result to this host's configuration")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		path, err := findSer2net(args)
 		if err != nil {
 			return err
 		}
+
 		config, err := configs.Load(a.configPath)
 		if err == nil && *write {
 			err = setup.RefuseEmptied(c.Context(), "import", config)
@@ -57,10 +59,12 @@ func (a *app) importCommand() *cobra.Command {
 		} else if err != nil {
 			config = configs.Default()
 		}
+
 		imported, err := readSer2net(c.Context(), path, config)
 		if err != nil {
 			return fmt.Errorf("import %q: %w", path, err)
 		}
+
 		if !*write {
 			fmt.Fprint(a.out, imported.Document())
 		}
@@ -75,12 +79,14 @@ func (a *app) importCommand() *cobra.Command {
 		default:
 			fmt.Fprintf(a.err, "to add this to the host's configuration: serialspan import --write %s\n", naming.ShellWord(path))
 		}
+
 		problems := []error{err}
 		for _, text := range imported.LeftOut {
 			problems = append(problems, errors.New("left out: "+text))
 		}
 		return errors.Join(problems...)
 	}
+
 	return c
 }
 
@@ -157,11 +163,13 @@ func checkOldRules(config configs.Config, ports []client.SerialPort, imported *s
 			names[name] = i
 		}
 	}
+
 	hasLimit := slices.ContainsFunc(rules, func(r configs.Rule) bool { return r.Allow != nil && r.Connect == "" })
 	for _, m := range imported.Moves {
 		if m.Now == "" {
 			continue
 		}
+
 		c := portAt(ports, m.Path)
 		_, err := os.Stat(m.Path)
 		isAbsent := err != nil && !profile.IsGateway(m.Path)
@@ -172,6 +180,7 @@ func checkOldRules(config configs.Config, ports []client.SerialPort, imported *s
 		if i, ok := names[m.Device]; ok {
 			return fmt.Errorf("import: devices.rules[%d] already uses the name %q, so nothing was changed; rename that device or the connection", i, m.Device)
 		}
+
 		if isAbsent && hasLimit {
 			imported.Differences = append(imported.Differences, m.Device+": there is no device at "+m.Path+` now; if an existing rule restricts that device with "allow", copy the restriction to the new rule`)
 		}
@@ -189,16 +198,19 @@ func (a *app) writeImport(imported ser2net.Import) error {
 	if err := configs.Insert(file, configs.Items{Key: "attachments", Text: imported.Attachments}, configs.Items{Key: "devices.rules", Text: imported.Rules}); err != nil {
 		return err
 	}
+
 	t := output.Table{Header: []string{"SER2NET", "ITS PORT", "DEVICE", "NOW AT"}}
 	for _, m := range imported.Moves {
 		t.Add(m.Was, m.Port, output.Dash(m.Device), output.Dash(m.Now))
 	}
 	p := output.NewPage(a.out)
 	t.Write(p)
+
 	fmt.Fprintln(&p.Out, "\ndifferences from ser2net:")
 	for _, text := range slices.Concat(imported.Differences, imported.Notes) {
 		fmt.Fprintln(&p.Out, "  "+naming.Printable(text))
 	}
+
 	stop := "systemctl disable --now ser2net"
 	if service, _ := client.FindService(client.FindSocket()); service.Manager == "OpenRC" {
 		stop = "rc-service ser2net stop && rc-update del ser2net default"

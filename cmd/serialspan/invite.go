@@ -20,6 +20,7 @@ func (a *app) inviteCommand() *cobra.Command {
 			"addresses and a one-time key, which the new host exchanges for the cluster secret.",
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		invitation, err := a.client().Invite(c.Context())
@@ -29,6 +30,7 @@ func (a *app) inviteCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(client.InvitationAnswer{API: client.Version, Invitation: invitation})
 		}
+
 		p := output.NewPage(a.out)
 		p.Say("run this as root on the other host within %d minutes:", int(time.Duration(invitation.Lifetime).Minutes()))
 		if invitation.Via == "" {
@@ -36,6 +38,7 @@ func (a *app) inviteCommand() *cobra.Command {
 		} else {
 			fmt.Fprintf(&p.Out, "\n  serialspan join %s --via %s\n\n", naming.ShellWord(invitation.Code), naming.ShellWord(invitation.Via))
 		}
+
 		if !invitation.Public {
 			p.Say("This host has no known public IPv4 address. If the other host is on a different network, add this host's cloud, port forward or VPN address:")
 			// The token is printed only once, because scripts search the output for it.
@@ -47,5 +50,6 @@ func (a *app) inviteCommand() *cobra.Command {
 		}
 		return p.Write(a.out, a.err)
 	}
+
 	return c
 }

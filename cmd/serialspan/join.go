@@ -24,15 +24,18 @@ func (a *app) joinCommand() *cobra.Command {
 			"agent is restarted. If join fails, you can retry on this host with the same token.",
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	config := a.setupFlags(c)
 	var join setup.JoinConfig
 	c.Flags().StringVar(&join.SecretFrom, "secret-file", "", "`file` containing the cluster secret (mode 0600)")
 	c.Flags().StringVar(&join.Via, "via", "", "`address` of the inviting host: HOST[:PORT] or its WebSocket URL")
 	c.Flags().BoolVar(&join.Leave, "leave", false, "leave the current cluster without asking")
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		join.Config = *config
 		join.Named = c.Flags().Changed("name")
 		return setup.Join(c.Context(), strings.Join(args, " "), join)
 	}
+
 	return c
 }

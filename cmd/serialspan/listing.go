@@ -59,10 +59,12 @@ func (l listing[A]) watch(ctx context.Context, a *app, asJSON bool) error {
 			_, err := fmt.Fprintf(output.Escaping(a.out), "%s\n", line)
 			return err
 		}
+
 		var answer A
 		if err := json.Unmarshal(line, &answer); err != nil {
 			return fmt.Errorf("read agent response: %w", err)
 		}
+
 		out := output.NewPage(a.out)
 		l.print(out, answer)
 		if out.Rows > 0 {
@@ -73,6 +75,7 @@ func (l listing[A]) watch(ctx context.Context, a *app, asJSON bool) error {
 		}
 		return out.Write(a.out, a.err)
 	})
+
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		return nil // the user pressed Ctrl-C
 	}

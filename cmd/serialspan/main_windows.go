@@ -22,6 +22,7 @@ func startAgain() error { return errStartAgain }
 func (a *app) adaptAgent(c *cobra.Command) {
 	isService := c.Flags().Bool(service.Flag, false, "")
 	_ = c.Flags().MarkHidden(service.Flag) // the flag exists
+
 	once := c.RunE
 	run := func(ctx context.Context) error {
 		for c.SetContext(ctx); ; {
@@ -30,6 +31,7 @@ func (a *app) adaptAgent(c *cobra.Command) {
 			}
 		}
 	}
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if !*isService {
 			return run(c.Context())
@@ -42,6 +44,7 @@ func (a *app) adaptAgent(c *cobra.Command) {
 			a.err = log // the command's final error goes to the log too
 			queueLog(a)
 			defer a.logQueue.Flush() // Windows may end the process once the service has stopped
+
 			if err = run(ctx); errors.Is(err, configs.ErrNoConfig) {
 				a.note("%v", err)
 				return nil // report success, because a restart by Windows would not help

@@ -24,8 +24,10 @@ func (a *app) monitorCommand() *cobra.Command {
 			"Press Ctrl-C to stop.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
+
 	hex := c.Flags().Bool("hex", false, "print the data as a hex dump")
 	file := c.Flags().String("capture", "", "also save the traffic to a new pcap `file` for Wireshark")
+
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		show := view.Records(a.out, *hex, view.SinceBegin)
 		if *file != "" {
@@ -37,6 +39,7 @@ func (a *app) monitorCommand() *cobra.Command {
 				return fmt.Errorf("write capture: %w", err)
 			}
 			defer f.Close()
+
 			write, err := capture.NewWriter(f)
 			if err != nil {
 				return fmt.Errorf("write capture: %w", err)
@@ -44,6 +47,7 @@ func (a *app) monitorCommand() *cobra.Command {
 			shown := show
 			show = func(e capture.Event) error { return errors.Join(write.Write(e), shown(e)) }
 		}
+
 		monitor, err := a.client().OpenMonitor(c.Context(), args[0])
 		if err != nil {
 			if *file != "" {
@@ -53,5 +57,6 @@ func (a *app) monitorCommand() *cobra.Command {
 		}
 		return view.ReadAlong(c.Context(), monitor, show)
 	}
+
 	return a.complete(c, deviceNames)
 }

@@ -28,12 +28,15 @@ func (a *app) pingCommand() *cobra.Command {
 		Short: "Show the round-trip time, path and clock offset to a member",
 		Args:  oneArg("the name, alias or NodeID of a member"),
 	}
+
 	asJSON := c.Flags().Bool("json", false, "print JSON ("+client.Version+") for scripts, one object per line")
 	count := c.Flags().IntP("count", "c", 4, "number of pings; 0 runs until Ctrl-C")
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *count < 0 {
 			return wrongUsage("ping %q: --count %d is negative; use 0 or more", args[0], *count)
 		}
+
 		agent := a.client()
 		pause := time.Tick(pingInterval)
 		for n := 1; ; n++ {
@@ -52,6 +55,7 @@ func (a *app) pingCommand() *cobra.Command {
 			}
 		}
 	}
+
 	return a.complete(c, nodeNames)
 }
 

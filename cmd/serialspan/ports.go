@@ -43,6 +43,7 @@ func (a *app) portsCommand() *cobra.Command {
 		},
 		print: view.Ports,
 	}.command(a)
+
 	c.Long = "ports lists every serial port on this host, with its name in the cluster, its current user and its hardware. For an " +
 		"unpublished or unusable port, it explains why and what to do. For a published port, it shows where each setting comes " +
 		"from (a command, rule, profile or default) and which keys restrict access. It never opens a port. If the agent is not " +
@@ -91,12 +92,15 @@ func (a *app) publishCommand() *cobra.Command {
 			"\"serialspan ports\" lists the ports and prints the equivalent rules for the configuration file.",
 		Args: oneArg("a serial port"),
 	}
+
 	publishFlags(c, &request)
 	asJSON := jsonFlag(c)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if err := refuseEmptyOptions(c, args[0]); err != nil {
 			return err
 		}
+
 		request.Port = args[0]
 		request.Protocol = profile.Protocol(spelling.Word(string(request.Protocol)))
 		request.Busy = profile.Busy(spelling.Word(string(request.Busy)))
@@ -104,6 +108,7 @@ func (a *app) publishCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		if port.Device != "" && strings.EqualFold(request.Kind, "modbus") && port.Settings.Protocol.Value == "" {
 			a.note("--kind modbus is only a label and does not enable Modbus; to share the bus between programs, run: serialspan publish %s --protocol modbus", naming.ShellWord(port.Device))
 		}
@@ -115,6 +120,7 @@ func (a *app) publishCommand() *cobra.Command {
 				}
 			}
 		}
+
 		defer noteChanges(a, port)
 		if *asJSON {
 			return a.printJSON(client.PortAnswer{API: client.Version, SerialPort: port})
@@ -122,6 +128,7 @@ func (a *app) publishCommand() *cobra.Command {
 		if port.Device == "" {
 			return client.Errorf(client.Failed, port.Next, "publish %s: %s", port.Path, port.Why)
 		}
+
 		fmt.Fprintf(a.out, "published %s as %s\n", naming.Printable(port.Path), naming.Printable(port.Device))
 		if port.Why != "" {
 			a.note("%s", view.WhyAndNext(port))
@@ -139,6 +146,7 @@ func (a *app) publishCommand() *cobra.Command {
 		}
 		return nil
 	}
+
 	return a.complete(c, serialPorts)
 }
 
@@ -155,6 +163,7 @@ func noteChanges(a *app, port client.SerialPort) {
 	if changes.Sessions != "" {
 		a.note("closed the sessions of %s on: %s", changes.OldName, changes.Sessions)
 	}
+
 	if changes.Replaced {
 		a.note("it replaces the unplugged stick of that name and inherits its options and restrictions; \"serialspan ports\" shows them")
 	}
@@ -223,12 +232,14 @@ func (a *app) unpublishCommand() *cobra.Command {
 			"unpublish forgets the stick, but the rule publishes it again when it is plugged back in.",
 		Args: oneArg("a device of this host, or its port"),
 	}
+
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		port, err := a.client().Unpublish(c.Context(), args[0])
 		if err != nil {
 			return err
 		}
+
 		defer noteChanges(a, port)
 		if *asJSON {
 			return a.printJSON(client.PortAnswer{API: client.Version, SerialPort: port})
@@ -241,5 +252,6 @@ func (a *app) unpublishCommand() *cobra.Command {
 		a.note("attachments of this device wait until you run \"serialspan publish %s\"", naming.ShellWord(port.ShortPath()))
 		return nil
 	}
+
 	return a.complete(c, serialPorts)
 }

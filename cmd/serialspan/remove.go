@@ -27,12 +27,15 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 			"NODE is a name, alias or ID from \"serialspan nodes\". If two members have the same name, use the ID.",
 		Args: oneArg("the name, alias or NodeID of a host"),
 	}
+
 	asJSON := jsonFlag(c)
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if !*yes && !terminal.Is(a.in) {
 			return wrongUsage("remove %q: you cannot undo this; add --yes if you are sure", args[0])
 		}
+
 		agent := a.client()
 		node := args[0]
 		var err error
@@ -45,10 +48,12 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 		if err != nil || wasDeclined {
 			return err
 		}
+
 		removal, err := agent.RemoveNode(c.Context(), node)
 		if err != nil {
 			return err
 		}
+
 		if *asJSON {
 			return a.printJSON(client.RemovalAnswer{API: client.Version, Removal: removal})
 		}
@@ -61,6 +66,7 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 		}
 		return nil
 	}
+
 	return a.complete(c, nodeNames)
 }
 
@@ -91,11 +97,13 @@ func (a *app) confirmRemoval(ctx context.Context, agent *client.Client, word str
 	if err != nil {
 		return "", err
 	}
+
 	config, _ := configs.Load(a.configPath) // on error, no aliases are known
 	found, err := cluster.Finder{Nodes: status.Nodes, Aliases: config.Cluster.Nodes}.Exactly(word)
 	if err != nil || found.Self { // the agent refuses to remove itself, and says what to do
 		return found.ID.String(), err
 	}
+
 	var devices []string
 	for _, d := range status.Devices {
 		if d.NodeID == found.ID {
@@ -106,6 +114,7 @@ func (a *app) confirmRemoval(ctx context.Context, agent *client.Client, word str
 	if len(devices) > 0 {
 		who += " with its " + output.Few(devices)
 	}
+
 	if sure, err := a.streams().Confirm(ctx, "remove "+who+" from the cluster permanently? [y/N] ", false); !sure || err != nil {
 		return "", err
 	}

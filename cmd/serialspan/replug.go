@@ -17,16 +17,19 @@ func (a *app) replugCommand() *cobra.Command {
 			"replug only reconnects. Applications keep the device open. Anyone allowed to open the device can replug it.",
 		Args: oneArg("NAME or NAME@NODE"),
 	}
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		note, err := a.client().Replug(c.Context(), args[0])
 		if err != nil {
 			return err
 		}
+
 		fmt.Fprintf(a.out, "replugged %s\n", naming.Printable(args[0]))
 		if note != "" {
 			a.note("%s", note)
 		}
 		return nil
 	}
+
 	return a.complete(c, deviceNames)
 }

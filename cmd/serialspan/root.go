@@ -63,12 +63,14 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if err == nil {
 		return exitDone
 	}
+
 	if exit, ok := errors.AsType[*run.Exit](err); ok {
 		if exit.Err != nil {
 			a.note("%v", exit)
 		}
 		return exit.Code
 	}
+
 	if !a.isUsageValid {
 		err = withCommandSuggestion(err)
 	}
@@ -117,11 +119,13 @@ func (a *app) root() *cobra.Command {
 		SilenceUsage:     true,
 		PersistentPreRun: a.begin,
 	}
+
 	root.SetIn(a.in)
 	root.SetOut(a.out)
 	root.SetErr(a.err)
 	root.PersistentFlags().StringVar(&a.configPath, "config", "", "configuration `file` (default: $SERIALSPAN_CONFIG, ./serialspan.yaml, "+configs.DefaultDir()+"/serialspan.yaml)")
 	root.PersistentFlags().StringVar(&a.socket, "socket", "", "the agent's control `socket` (default: from the configuration)")
+
 	groups := []group{
 		{"Set up", []*cobra.Command{a.initCommand(), a.inviteCommand(), a.joinCommand(), a.importCommand(), a.demoCommand()}},
 		{"Show", []*cobra.Command{a.statusCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(), a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand()}},
@@ -132,6 +136,7 @@ func (a *app) root() *cobra.Command {
 	for _, g := range groups {
 		root.AddCommand(g.commands...)
 	}
+
 	addExamples(root)
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) { a.printHelp(c, groups) })
 	return root
@@ -217,6 +222,7 @@ func (s spellingFlag) Set(text string) error {
 	} else if on, ok := spelling.Bool(text); ok {
 		text = strconv.FormatBool(on)
 	}
+
 	if s.Value.Set(text) != nil {
 		return errors.New("use true or false")
 	}

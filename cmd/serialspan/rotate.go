@@ -28,10 +28,12 @@ func (a *app) secretRotateCommand() *cobra.Command {
 			"With it, rotate names the members that ignore a removal, and refuses to start if one of them could pass the new secret on.",
 		Args: cobra.NoArgs,
 	}
+
 	asJSON := jsonFlag(c)
 	var request client.RotateRequest
 	c.Flags().BoolVar(&request.DropOld, "drop-old", false, "reject older keys immediately; you must then copy the new secret to members that are offline")
 	c.Flags().BoolVar(&request.Force, "force", false, "rotate even if a member could pass the new secret to a removed host")
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		agent := a.client()
 		number, err := agent.RotateSecret(c.Context(), request)
@@ -41,6 +43,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 		if !*asJSON {
 			fmt.Fprintf(a.out, "distributing key %d to the members\n", number)
 		}
+
 		status, err := a.followRotation(c.Context(), agent, number, *asJSON)
 		switch {
 		case c.Context().Err() != nil:
@@ -49,6 +52,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 		case err != nil:
 			return err
 		}
+
 		defer noteAfterRotation(a, status)
 		if *asJSON {
 			return a.printJSON(client.KeyAnswer{API: client.Version, Key: *status.Key})
@@ -56,6 +60,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 		a.printRotated(*status.Key)
 		return nil
 	}
+
 	return c
 }
 
@@ -83,6 +88,7 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 		if status.Key == nil || status.Key.Rotation == nil || status.Key.Rotation.Number != number {
 			return client.Status{}, client.Errorf(client.Stopping, "\"serialspan status\" shows the key in use", "follow rotation: the agent was restarted, or another rotation began")
 		}
+
 		r := status.Key.Rotation
 		for _, node := range r.Has {
 			if !printed[node] && !quiet {
@@ -90,6 +96,7 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 			}
 			printed[node] = true
 		}
+
 		if r.Phase == "done" || r.Phase == "overtaken" {
 			return status, nil
 		}

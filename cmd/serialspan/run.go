@@ -23,6 +23,7 @@ func (a *app) runCommand() *cobra.Command {
 			"Signals, the terminal and the exit code are passed through. If the program starts a daemon, run waits for it to exit. " +
 			"run requires Linux 5.5 or later. It is not a security boundary, and setuid has no effect under it.",
 	}
+
 	links := c.Flags().StringArray("link", nil, "create the link to the PTY at `PATH`; with several devices, use NAME=PATH")
 	var mode client.FileMode
 	c.Flags().TextVar(&mode, "mode", mode, "permissions of the PTY in `octal` (default: 0660 if it has a group, otherwise 0600)")
@@ -30,10 +31,12 @@ func (a *app) runCommand() *cobra.Command {
 	force := c.Flags().Bool("take", false, "take the device from its current user, regardless of its busy policy")
 	waits := c.Flags().Bool("wait", false, waitUsage)
 	within := c.Flags().Duration("answer-within", 0, "drop Modbus responses that take longer than this `time`; set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *force && *waits {
 			return wrongUsage(takeAndWait)
 		}
+
 		dash := max(c.ArgsLenAtDash(), 0)
 		command, err := run.NewCommand(args[:dash], *links, args[dash:], takeOf(*force))
 		if err == nil {
@@ -46,11 +49,14 @@ func (a *app) runCommand() *cobra.Command {
 			command.Devices[i].AnswerWithin = *within
 			command.Devices[i].Wait = *waits
 		}
+
 		governing, stop := context.WithCancel(context.Background())
 		defer stop()
 		go governor.Run(governing, nil)
+
 		agent := a.client()
 		return withClusterFault(c.Context(), agent, run.Run(c.Context(), agent, command, run.Notes(a.note)))
 	}
+
 	return a.complete(c, deviceNames)
 }

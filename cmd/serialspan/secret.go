@@ -72,6 +72,7 @@ func (a *app) secretShowCommand() *cobra.Command {
 			case err != nil:
 				return err
 			}
+
 			warnIfOutdated(c.Context(), a, config.Cluster.SecretFile, secret)
 			_, err = fmt.Fprintln(a.out, secret.Text())
 			return err
@@ -105,6 +106,7 @@ func (a *app) secretIDCommand() *cobra.Command {
 				}
 				file = config.Cluster.SecretFile
 			}
+
 			secret, err := identity.ReadSecretFile(file)
 			if err != nil {
 				return err

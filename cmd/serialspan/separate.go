@@ -22,16 +22,19 @@ func (a *app) separateCommand() *cobra.Command {
 			"its rules and attachments. The agent is restarted.",
 		Args: cobra.NoArgs,
 	}
+
 	asJSON := jsonFlag(c)
 	var request client.SeparateRequest
 	c.Flags().StringVar(&request.Name, "name", "", "`name` of the new member (default: the old name plus a number)")
 	c.Flags().BoolVar(&request.Force, "force", false, "proceed even if this host does not appear to be a copy")
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		agent := a.client()
 		before, err := agent.Status(c.Context())
 		if err != nil {
 			return err
 		}
+
 		done, err := agent.Separate(c.Context(), request)
 		if err != nil {
 			return err
@@ -41,6 +44,7 @@ func (a *app) separateCommand() *cobra.Command {
 			return err
 		}
 		done.Node = now.Node
+
 		if *asJSON {
 			return a.printJSON(done)
 		}
@@ -50,6 +54,7 @@ func (a *app) separateCommand() *cobra.Command {
 		}
 		return nil
 	}
+
 	return c
 }
 

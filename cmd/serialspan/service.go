@@ -22,6 +22,7 @@ func (a *app) serviceCommand() *cobra.Command {
 			return wrongUsage("service: use \"service install\" or \"service uninstall\"")
 		},
 	}
+
 	c.AddCommand(&cobra.Command{
 		Use:   "install",
 		Short: "Start the agent now and at every boot",

@@ -25,6 +25,7 @@ func (a *app) signalCommand() *cobra.Command {
 			return nil
 		},
 	}
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if err := a.client().Signal(c.Context(), client.SignalRequest{Device: args[0], Words: args[1:]}); err != nil {
 			return err
@@ -32,5 +33,6 @@ func (a *app) signalCommand() *cobra.Command {
 		fmt.Fprintf(a.out, "signalled %s: %s\n", naming.Printable(args[0]), naming.Printable(strings.Join(args[1:], " ")))
 		return nil
 	}
+
 	return a.complete(c, deviceNames)
 }

@@ -35,6 +35,7 @@ func waitCommand(a *app) *cobra.Command {
 			"neither access nor whether a device is in use. To wait for a busy device, use \"serialspan run --wait\".\n\n" +
 			"On a timeout, it prints the cause. The exit code is then 5 if the agent is not running, and 3 if a device is missing.",
 	}
+
 	timeout := c.Flags().Duration("timeout", time.Minute, "give up after this `time`; 0 waits indefinitely")
 	c.RunE = func(c *cobra.Command, names []string) error {
 		if *timeout < 0 {
@@ -43,6 +44,7 @@ func waitCommand(a *app) *cobra.Command {
 		if slices.Contains(names, "") {
 			return wrongUsage("wait: a device name is empty; specify NAME or NAME@NODE")
 		}
+
 		for began := time.Now(); ; {
 			// Create the client each time: the default socket path depends on which socket exists.
 			agent := a.client()
@@ -57,6 +59,7 @@ func waitCommand(a *app) *cobra.Command {
 			}
 		}
 	}
+
 	return a.complete(c, deviceNames)
 }
 

@@ -220,6 +220,7 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 		}
 		p.Matches = matchesOf(e.Match)
 		p.Bootloaders = matchesOf(e.Bootloader)
+
 		for _, name := range slices.Sorted(maps.Keys(e.Recipes)) {
 			reference := e.Recipes[name]
 			recipe, ok := known[reference.value]
@@ -230,6 +231,7 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 			recipe.Name = name
 			p.Recipes = append(p.Recipes, recipe)
 		}
+
 		if err := p.Check(); err != nil {
 			r.report(e.Name.line, err.Error())
 		}

@@ -65,6 +65,7 @@ func Parse(name string, data []byte) ([]profile.Profile, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	known, err := f.recipes()
 	if err != nil {
 		return nil, err
@@ -77,6 +78,7 @@ func Parse(name string, data []byte) ([]profile.Profile, error) {
 		maps.Copy(all, known)
 		known = all
 	}
+
 	profiles, err := f.profiles(known)
 	if err != nil {
 		return nil, err
@@ -93,6 +95,7 @@ func embedded() ([]file, map[string]profile.Recipe, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("read profiles: %w", err)
 	}
+
 	var all []file
 	known := map[string]profile.Recipe{}
 	for _, entry := range entries {
@@ -108,6 +111,7 @@ func embedded() ([]file, map[string]profile.Recipe, error) {
 		if err != nil {
 			return nil, nil, err
 		}
+
 		maps.Copy(known, recipes)
 		all = append(all, f)
 	}

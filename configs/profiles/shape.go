@@ -63,6 +63,7 @@ func (r *reader) shape(n *yaml.Node, t reflect.Type) *yaml.Node {
 	if yamlfile.IsNull(n) || t == reflect.TypeFor[text]() || len(r.problems) >= maxProblems {
 		return n
 	}
+
 	switch t.Kind() {
 	case reflect.Bool:
 		on, ok := spelling.Bool(n.Value)
@@ -98,6 +99,7 @@ func (r *reader) shapeMapping(written *yaml.Node, t reflect.Type) *yaml.Node {
 		r.report(n.Line, "more than "+strconv.Itoa(maxKeys)+" keys; split them over several files")
 		return n
 	}
+
 	mapping := &yaml.Node{Kind: yaml.MappingNode, Line: n.Line}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]

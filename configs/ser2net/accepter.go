@@ -52,6 +52,7 @@ func (p *port) readAccepter(h *host) error {
 	if err != nil {
 		return err
 	}
+
 	end := layers[len(layers)-1]
 	p.kind = "tcp"
 	for _, l := range layers[:len(layers)-1] {
@@ -61,6 +62,7 @@ func (p *port) readAccepter(h *host) error {
 		case l.kind != "telnet" || end.kind != "tcp" || p.kind != "tcp":
 			return fmt.Errorf("%s over %s has no equivalent", l.kind, end.kind)
 		}
+
 		has, err := l.hasRFC2217(p.defaults)
 		if err != nil {
 			return err
@@ -70,6 +72,7 @@ func (p *port) readAccepter(h *host) error {
 			p.note("telnet: the port offers RFC 2217 too, so clients can change line settings and modem lines")
 		}
 	}
+
 	switch end.kind {
 	case "unix":
 		return p.readSocket(end, rest)
@@ -80,6 +83,7 @@ func (p *port) readAccepter(h *host) error {
 		if err := p.readAddresses(rest, end.family); err != nil {
 			return err
 		}
+
 		s, found := end.arg("tcpd")
 		wrappersAreOff := s.value == "off" || (!found && p.defaults["tcpd"] == "off")
 		if h == nil || wrappersAreOff {
@@ -100,11 +104,13 @@ func (p *port) readAddresses(text, family string) error {
 	if len(all) == 0 || len(all) > maxAddresses {
 		return fmt.Errorf("the accepter needs 1 to %d addresses, such as tcp,3333", maxAddresses)
 	}
+
 	for _, e := range all {
 		number, err := strconv.ParseUint(e.port, 10, 16)
 		if err != nil || number == 0 {
 			return fmt.Errorf("%.40q is not a valid port number; use [HOST,]PORT", e.port)
 		}
+
 		e.family = cmp.Or(e.family, family)
 		ips, err := p.addresses(e)
 		if err != nil {
@@ -116,6 +122,7 @@ func (p *port) readAddresses(text, family string) error {
 			p.addListener(listener{address: netip.AddrPortFrom(ip, uint16(number)), only6: only6})
 		}
 	}
+
 	for i, l := range p.listeners {
 		for _, other := range p.listeners[:i] {
 			if l.address.Port() == other.address.Port() && l.overlaps(other) {
@@ -159,6 +166,7 @@ func (p *port) addresses(e endpoint) ([]netip.Addr, error) {
 		p.note("localhost: imported as 127.0.0.1, not ::1")
 		return []netip.Addr{loopback4}, nil
 	}
+
 	ip, err := netip.ParseAddr(e.host)
 	switch {
 	case err != nil || ip.Zone() != "":
@@ -183,6 +191,7 @@ func (p *port) readSocket(l layer, name string) error {
 	if !isPlainPath(name) || len(spec.Check()) > 0 {
 		return fmt.Errorf("%.120q is not a valid socket path; use a short absolute path", name)
 	}
+
 	mode, rights := "600", ""
 	if s, found := l.arg("perm"); !found {
 		p.note("unix: only the socket's owner can connect; \"mode\" changes that")
@@ -195,6 +204,7 @@ func (p *port) readSocket(l layer, name string) error {
 			return errors.New("perm=000 has no equivalent; use a mode such as 600")
 		}
 	}
+
 	for _, key := range []string{"owner", "group"} {
 		if s, found := l.arg(key); found {
 			if !accountName.MatchString(s.value) {
@@ -203,6 +213,7 @@ func (p *port) readSocket(l layer, name string) error {
 			rights += fmt.Sprintf(", %s: %q", key, s.value)
 		}
 	}
+
 	p.kind = "unix"
 	p.listeners = []listener{{socket: path.Clean(name), accessKeys: fmt.Sprintf(", mode: \"0%s\"%s", mode[len(mode)-3:], rights)}}
 	return nil
@@ -220,6 +231,7 @@ func (p *port) addSources(text string) error {
 		if strings.HasPrefix(item, "!") {
 			return errConnectBack
 		}
+
 		family := leadingFamily(item)
 		item = strings.Replace(strings.TrimPrefix(item, "tcp,"), ",tcp,", ",", 1)
 		for _, e := range endpoints(item) {
@@ -234,6 +246,7 @@ func (p *port) addSources(text string) error {
 			}
 		}
 	}
+
 	if text != "" && len(p.sources) == before {
 		return fmt.Errorf("remaddr: %.80q has no address; use ADDRESS,0", text)
 	}
@@ -249,6 +262,7 @@ func (p *port) prefixes(e endpoint) (prefixes []netip.Prefix, err error) {
 	case !isNumber(e.port) || strings.Trim(e.port, "0") != "":
 		return nil, fmt.Errorf("a client's port (%.40s) cannot be checked by SerialSpan; use 0 for any port", e.port)
 	}
+
 	whole := e.host
 	host, length, hasLength := strings.Cut(whole, "/")
 	e.host = host
@@ -256,6 +270,7 @@ func (p *port) prefixes(e endpoint) (prefixes []netip.Prefix, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, ip := range ips {
 		prefix := netip.PrefixFrom(ip, ip.BitLen())
 		// /0 is rejected, because gensio reads it as a single address.

@@ -33,11 +33,13 @@ func (r *reader) readConf(text string) error {
 		if joined.Len() == 0 && strings.HasPrefix(strings.TrimSpace(line), "#") {
 			continue
 		}
+
 		part, continues := strings.CutSuffix(strings.TrimSuffix(line, "\n"), `\`)
 		joined.WriteString(part)
 		if continues {
 			continue
 		}
+
 		if whole := strings.TrimSpace(joined.String()); whole != "" && !c.readLine(whole) {
 			r.leftOut = append(r.leftOut, fmt.Sprintf("line %d: expected PORT:STATE:TIMEOUT:DEVICE:OPTIONS or another ser2net statement", number))
 		}
@@ -53,6 +55,7 @@ func (r *reader) readConf(text string) error {
 func (c conf) readLine(line string) bool {
 	keyword, rest, _ := strings.Cut(line, ":")
 	name, value, _ := strings.Cut(rest, ":")
+
 	switch keyword {
 	case "BANNER", "SIGNATURE", "OPENSTR", "CLOSESTR", "CLOSEON", "DEVICE":
 		c.named[name] = namedText{strings.ToLower(keyword), value}
@@ -100,6 +103,7 @@ func (c conf) setDefault(name, text string) {
 	if isTranslated(name) && !className.MatchString(class) {
 		c.defaults.refuse(fmt.Errorf("the default %s is %.80q, and %.40q is not a class; use DEFAULT:%[1]s:VALUE without an extra colon", name, text, class))
 	}
+
 	switch name {
 	case "databits":
 		c.frame[name] = value + "DATABITS"
@@ -131,6 +135,7 @@ func (c conf) readPort(port, state, timeout, device, options string) {
 	if state == "rawlp" {
 		conn.refuse(errors.New("rawlp has no equivalent: a printer port is not a serial device"))
 	}
+
 	words, err := fields(options, "")
 	conn.refuse(err)
 	path, inDevice, _ := strings.Cut(device, ",")
@@ -138,6 +143,7 @@ func (c conf) readPort(port, state, timeout, device, options string) {
 	if strings.HasPrefix(path, "/") {
 		settings = slices.Concat([]string{path}, slices.Sorted(maps.Values(c.frame)), []string{inDevice})
 	}
+
 	telnet := "telnet,"
 	for _, word := range splitAtCommas(words) {
 		c.nodes++
@@ -168,6 +174,7 @@ func (c conf) readPort(port, state, timeout, device, options string) {
 			return // the caller reports it
 		}
 	}
+
 	if state == "telnet" {
 		conn.accepter = telnet + port
 	}

@@ -33,6 +33,7 @@ func (p *port) readConnector() error {
 	if err != nil {
 		return err
 	}
+
 	end, scheme := layers[len(layers)-1], "tcp://"
 	for _, l := range layers[:len(layers)-1] {
 		switch {
@@ -51,6 +52,7 @@ func (p *port) readConnector() error {
 			return err
 		}
 	}
+
 	switch end.kind {
 	case "serialdev", "sdev":
 		return cmp.Or(end.check("readbuf drain_time char_drain_wait nouucplock uucplock flock custspeed"), p.readTTY(rest))
@@ -61,6 +63,7 @@ func (p *port) readConnector() error {
 		if len(all) != 1 || !isNumber(all[0].port) {
 			return errors.New("the connector is neither a tty path nor a single HOST,PORT")
 		}
+
 		if all[0].family != "" || p.defaults["laddr"] != "" {
 			p.note("the agent chooses the address family and the local address for the gateway itself")
 		}
@@ -104,6 +107,7 @@ func (p *port) readTTY(text string) error {
 	if err != nil {
 		return err
 	}
+
 	var preset []string
 	for _, name := range []string{"speed", "xonxoff", "rtscts", "local", "hangup-when-done", "rs485"} {
 		if value := p.defaults[name]; value != "" {
@@ -113,12 +117,14 @@ func (p *port) readTTY(text string) error {
 	if m := speedWord.FindStringSubmatch(p.defaults["speed"]); m != nil && m[4] == "" {
 		p.note("the default speed %.40s: settings that it and the connector omit are taken from n81; ser2net 4.3 cannot open such a tty", m[0])
 	}
+
 	t := tty{Settings: line.Settings{Baud: 9600, DataBits: 8}, flags: map[string]bool{}}
 	for _, word := range append(preset, words...) {
 		if err := t.set(settingOf(word)); err != nil {
 			return err
 		}
 	}
+
 	if t.DataBits == 5 && t.StopBits == line.StopTwo {
 		t.StopBits = line.StopOneAndHalf // with 5 data bits, a UART sends 1.5 stop bits for CSTOPB
 	}
@@ -131,6 +137,7 @@ func (p *port) readTTY(text string) error {
 	case t.flags["xonxoff"]:
 		t.Flow = line.FlowXONXOFF
 	}
+
 	if !t.flags["local"] {
 		p.note("without \"local\" ser2net watched the carrier (DCD); SerialSpan ignores it")
 	}
@@ -140,6 +147,7 @@ func (p *port) readTTY(text string) error {
 	if t.rs485Off {
 		p.note("rs485=off: the driver keeps its current RS-485 mode")
 	}
+
 	p.device = device{path: path, settings: t.Settings, wiring: t.wiring}
 	return nil
 }
@@ -172,6 +180,7 @@ func (t *tty) set(s setting) error {
 		t.DataBits = word[0] - '0'
 		return nil
 	}
+
 	on, err := s.bool()
 	switch s.name {
 	case "xonxoff", "rtscts", "local", "hangup-when-done", "nobreak":
@@ -209,6 +218,7 @@ func (t *tty) setSpeed(word string) error {
 		return fmt.Errorf("%.40q is not a ser2net line setting; use a setting such as 9600n81, rtscts or local", word)
 	}
 	t.Baud = uint32(baud)
+
 	for name, parity := range parityWords {
 		if strings.EqualFold(m[2], name[:1]) {
 			t.Parity = parity
@@ -246,6 +256,7 @@ func rs485Text(value string) (string, error) {
 	if len(words) < 2 {
 		return "", wrong
 	}
+
 	text := "{on: true"
 	for i, key := range []string{"before_send", "after_send"} {
 		delay, err := strconv.ParseUint(words[i], 10, 16)
@@ -256,6 +267,7 @@ func rs485Text(value string) (string, error) {
 			text += fmt.Sprintf(", %s: %dms", key, delay)
 		}
 	}
+
 	flags := map[string]bool{"rts_on_send": false, "rts_after_send": false, "rx_during_tx": false, "terminate_bus": false}
 	for _, word := range words[2:] {
 		if _, known := flags[word]; !known {

@@ -55,6 +55,7 @@ func (d *defaults) set(class, name, value string) {
 	if slices.Contains(ignoredDefaults, name) {
 		return
 	}
+
 	if slices.Contains(boolDefaults, name) {
 		n, err := strconv.Atoi(value)
 		switch {
@@ -68,6 +69,7 @@ func (d *defaults) set(class, name, value string) {
 			d.refuse(fmt.Errorf("the default %s is %.40q; use true or false", name, value))
 		}
 	}
+
 	switch {
 	case defaultClasses[name] == "":
 		d.refuse(fmt.Errorf("the default %.40q is unknown; correct or remove it", name))

@@ -87,6 +87,7 @@ func (r *reader) include(patterns string) error {
 		r.leftOut = append(r.leftOut, fmt.Sprintf("include %.200s: import those files too", patterns))
 		return nil
 	}
+
 	r.depth++
 	if r.depth > maxDepth {
 		return errIncludeCycle
@@ -95,11 +96,13 @@ func (r *reader) include(patterns string) error {
 		r.depth--
 		r.isAfterInclude = true
 	}()
+
 	isLate := r.isAfterInclude
 	words, err := fields(patterns, "")
 	if err != nil || strings.ContainsAny(patterns, "$~`") {
 		return fmt.Errorf("include %.200q: it depends on ser2net's environment; use plain absolute paths", patterns)
 	}
+
 	for _, pattern := range words {
 		paths, err := glob(pattern)
 		if err != nil {
@@ -112,6 +115,7 @@ func (r *reader) include(patterns string) error {
 		if len(paths) == 0 {
 			r.notes = append(r.notes, fmt.Sprintf("include %.200s: no file matches", pattern))
 		}
+
 		for _, path := range paths {
 			r.isAfterInclude = isLate
 			if err := r.includeFile(path); errors.Is(err, errIncludeCycle) {
@@ -152,6 +156,7 @@ func glob(pattern string) ([]string, error) {
 	if len(wild) > maxWildcards {
 		return nil, fmt.Errorf("more than %d of its path components have wildcards; spell out the directories", maxWildcards)
 	}
+
 	paths, err := filepath.Glob(strings.ReplaceAll(pattern, "[!", "[^"))
 	if err != nil {
 		return nil, err
@@ -162,6 +167,7 @@ func glob(pattern string) ([]string, error) {
 	if len(paths) > 0 {
 		return paths, nil
 	}
+
 	if !filepath.IsAbs(pattern) {
 		return nil, errors.New("no file matches; run import in ser2net's working directory, or use an absolute path")
 	}

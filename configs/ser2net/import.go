@@ -52,6 +52,7 @@ func (r *reader) translate(data []byte, node string, match func(path string) str
 	if err := r.read(data); err != nil {
 		return Import{}, err
 	}
+
 	w := writer{node: node, match: match, rules: map[string]*rule{}, names: map[string]int{}, known: map[string]bool{}, listeners: map[string][]usedListener{}}
 	ports, rules := make([]port, len(r.connections)), make([]*rule, len(r.connections))
 	for i, c := range r.connections {
@@ -61,6 +62,7 @@ func (r *reader) translate(data []byte, node string, match func(path string) str
 			return Import{}, fmt.Errorf("it has more than %d listen addresses or %d client addresses; import it in parts", maxAttachments, maxNodes)
 		}
 	}
+
 	var ruleItems, attachmentItems strings.Builder
 	for _, rule := range w.order {
 		rule.write(&ruleItems)
@@ -70,6 +72,7 @@ func (r *reader) translate(data []byte, node string, match func(path string) str
 	}
 	w.out.Rules = ruleItems.String()
 	w.out.Attachments = attachmentItems.String()
+
 	if len(w.order) > maxPublished {
 		r.notes = append(r.notes, fmt.Sprintf("there are %d devices, but a host can publish at most %d at a time", len(w.order), maxPublished))
 	}

@@ -93,6 +93,7 @@ func (p *port) readOptions() error {
 			words = append(words, name+"="+p.defaults[name])
 		}
 	}
+
 	o := options{map[string]bool{}, map[string]int{}, map[string]string{}}
 	for _, word := range append(words, p.options...) {
 		if err := p.setOption(o, settingOf(word)); err != nil {
@@ -107,11 +108,13 @@ func (p *port) readOptions() error {
 	if o.flags["no-con-to-acc"] {
 		return errors.New("no-con-to-acc has no equivalent: every client gets the device's bytes")
 	}
+
 	p.kick = o.flags["kickolduser"]
 	p.readOnly = o.flags["no-acc-to-con"]
 	p.maxClients = max(1, o.numbers["max-connections"])
 	p.setGather(o)
 	p.noteOptions(o)
+
 	if p.timeout == "" {
 		return nil
 	}
@@ -163,6 +166,7 @@ func (p *port) noteOptions(o options) {
 	if p.readOnly && p.kind == "rfc2217" {
 		p.note("no-acc-to-con: clients cannot change line settings either")
 	}
+
 	if p.maxClients > maxClientsLimit {
 		p.maxClients = maxClientsLimit
 		p.note("max-connections: at most %d clients", maxClientsLimit)
@@ -180,6 +184,7 @@ func (p *port) setGather(o options) {
 	if named && !on {
 		return
 	}
+
 	value := func(name string, preset int) time.Duration {
 		if n, ok := o.numbers[name]; ok {
 			named = true
@@ -193,6 +198,7 @@ func (p *port) setGather(o options) {
 	if !named {
 		return
 	}
+
 	if s := p.device.settings; !s.IsZero() {
 		bits := 2 + time.Duration(s.DataBits) // with a start and a stop bit
 		if s.Parity != line.ParityNone {
@@ -203,6 +209,7 @@ func (p *port) setGather(o options) {
 		}
 		pause = max(pause, scale*bits*100_000/time.Duration(s.Baud)*time.Microsecond)
 	}
+
 	p.gather = min(pause, maxWait, client.MaxGather)
 	if p.gather > 0 && maxWait != client.MaxGather {
 		p.note("chardelay-max: bytes wait for a pause for at most %v, not %v", client.MaxGather, maxWait)

@@ -41,6 +41,7 @@ func split(text string) (layers []layer, rest string, err error) {
 		case !slices.Contains(transports, l.kind) && !slices.Contains(filters, l.kind):
 			return append(layers, layer{kind: "tcp", family: leadingFamily(text)}), text, nil
 		}
+
 		text = text[n:]
 		if strings.HasPrefix(text, "(") {
 			args, after, closed := strings.Cut(text[1:], ")")
@@ -51,6 +52,7 @@ func split(text string) (layers []layer, rest string, err error) {
 			}
 			text = after
 		}
+
 		layers = append(layers, l)
 		text = strings.TrimPrefix(text, ",")
 		if slices.Contains(transports, l.kind) {
@@ -87,6 +89,7 @@ func fields(text, separators string) (words []string, err error) {
 			word.Reset()
 		}
 	}
+
 	if quote != 0 {
 		return nil, errors.New("a quote is not closed")
 	}

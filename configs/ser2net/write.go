@@ -79,9 +79,11 @@ func (w *writer) admit(p *port, h *host) (*rule, error) {
 	case isTwice:
 		return nil, errors.New("an earlier connection has the same name or port, and ser2net uses only that one")
 	}
+
 	if err := p.translate(h); err != nil {
 		return nil, err
 	}
+
 	for _, l := range p.listeners {
 		if len(w.listeners[l.key()]) >= maxListenersPerPort {
 			return nil, fmt.Errorf("more than %d addresses use port %s", maxListenersPerPort, l.key())
@@ -92,6 +94,7 @@ func (w *writer) admit(p *port, h *host) (*rule, error) {
 			}
 		}
 	}
+
 	r, err := w.join(p)
 	if err != nil {
 		return nil, err
@@ -111,6 +114,7 @@ func (w *writer) join(p *port) (*rule, error) {
 	if !d.isGateway {
 		target = "match: " + w.match(d.path)
 	}
+
 	r := w.rules[target]
 	switch {
 	case r == nil:
@@ -122,6 +126,7 @@ func (w *writer) join(p *port) (*rule, error) {
 	case p.readOnly && r.hasReader && d.settings != r.settings:
 		return nil, fmt.Errorf("another read-only port of the device uses %v, and read-only ports share their line settings; use the same settings", r.settings)
 	}
+
 	r.isMixed = r.isMixed || d.settings != r.settings
 	if p.readOnly { // a read-only attachment cannot change the line settings
 		r.settings = d.settings
@@ -188,6 +193,7 @@ func (r *rule) write(b *strings.Builder) {
 func (w *writer) writePort(b *strings.Builder, p *port, r *rule) {
 	move := Move{Was: oneLine(fmt.Sprintf("%.80s", p.name)), Port: p.shown(), Path: p.device.path}
 	defer func() { w.out.Moves = append(w.out.Moves, move) }()
+
 	b.WriteString("# " + strings.TrimSpace("ser2net "+move.Was) + ": " + move.Port + "\n")
 	switch {
 	case errors.Is(p.err, errDisabled):
@@ -198,6 +204,7 @@ func (w *writer) writePort(b *strings.Builder, p *port, r *rule) {
 		w.out.LeftOut = append(w.out.LeftOut, p.label()+": "+oneLine(p.err.Error()))
 		return
 	}
+
 	hasOtherPorts := len(r.ports) > 1
 	hasSeveralAddresses := len(p.listeners) > 1
 	if hasOtherPorts && p.readOnly {
@@ -215,6 +222,7 @@ func (w *writer) writePort(b *strings.Builder, p *port, r *rule) {
 		b.WriteString("#   " + note + "\n")
 		w.out.Differences = append(w.out.Differences, p.label()+": "+note)
 	}
+
 	var places []string
 	for _, l := range p.listeners {
 		writeAttachment(b, p, r, l)
@@ -235,6 +243,7 @@ func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {
 			fmt.Fprintf(b, "#   serialspan attach %s --%s %s\n", naming.ShellWord(r.name), p.kind, netip.AddrPortFrom(loopback4, l.address.Port()))
 		}
 	}
+
 	if len(l.from) > 0 {
 		var items []string
 		for _, prefix := range l.from {
@@ -242,6 +251,7 @@ func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {
 		}
 		keys += ", from: [" + strings.Join(items, ", ") + "]"
 	}
+
 	if p.readOnly {
 		keys += ", read_only: true"
 	} else if r.isMixed {
@@ -259,6 +269,7 @@ func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {
 	if !p.readOnly {
 		keys += ", hangup: replug" // ser2net disconnects its clients when their device is unplugged
 	}
+
 	fmt.Fprintf(b, "- {device: %s, %s: %s}\n", yamlWord(r.name), p.kind, keys)
 }
 

@@ -59,6 +59,7 @@ func (r *reader) readDocument(text string, first int) error {
 	if strings.TrimSpace(text) == "" {
 		return nil
 	}
+
 	// In ser2net, an alias may refer to an anchor in a different document or file, which the YAML parser
 	// would reject. So the document is parsed as the second item of a list. The first item defines a
 	// placeholder anchor for each alias.
@@ -70,6 +71,7 @@ func (r *reader) readDocument(text string, first int) error {
 			anchors.WriteString("&" + alias[1:] + " x,")
 		}
 	}
+
 	offset := first - 3
 	root, err := yamlfile.Parse([]byte("- [" + anchors.String() + "]\n-\n" + text))
 	if e, ok := errors.AsType[*yamlfile.Error](err); ok && e.Line > 0 {
@@ -78,10 +80,12 @@ func (r *reader) readDocument(text string, first int) error {
 	if err != nil {
 		return err
 	}
+
 	r.nodes += documentNodes + count(root)
 	if err := r.checkLimits(); err != nil {
 		return err
 	}
+
 	top := root.Content[len(root.Content)-1]
 	if top.Kind != yaml.MappingNode && !yamlfile.IsNull(top) {
 		return errNoConnections
@@ -131,6 +135,7 @@ func (r *reader) readStatement(key string, value *yaml.Node) error {
 	default:
 		return fmt.Errorf("%.40q is not a ser2net key; check its spelling and indentation", key)
 	}
+
 	if !isPlural {
 		if kind == "connection" && value.Kind != yaml.MappingNode {
 			return errors.New("the connection has no keys; indent its accepter and connector below it")
@@ -139,6 +144,7 @@ func (r *reader) readStatement(key string, value *yaml.Node) error {
 		r.readItem(kind, value.Anchor, value)
 		return nil
 	}
+
 	r.marker = '='
 	if value.Kind != yaml.MappingNode && !yamlfile.IsNull(value) {
 		return fmt.Errorf("%s is not a mapping; add NAME: before each item", key)
@@ -184,6 +190,7 @@ func (r *reader) readDefault(kind, name string, n *yaml.Node) {
 			problem = err
 		}
 	}
+
 	name = fields["name"]
 	switch {
 	case errors.Is(problem, errExternal) && name != "" && defaultClasses[name] == "":
@@ -215,6 +222,7 @@ func (r *reader) readConnection(name string, n *yaml.Node) {
 			r.readOptions(&c, value)
 			continue
 		}
+
 		text, err := r.scalar(value)
 		if err != nil {
 			c.refuse(fmt.Errorf("%.40s: %w", field, err))
@@ -234,11 +242,13 @@ func (r *reader) readConnection(name string, n *yaml.Node) {
 		default:
 			c.refuse(fmt.Errorf("%.40q is not a connection key; check its spelling and indentation", key.Value))
 		}
+
 		if seen[field] && (field == "accepter" || field == "connector") {
 			c.refuse(fmt.Errorf("it has %s twice; remove one", field))
 		}
 		seen[field] = true
 	}
+
 	r.add(c)
 }
 
@@ -288,6 +298,7 @@ func (r *reader) fill(text string) (string, error) {
 	if r.marker == '*' {
 		marker = "*"
 	}
+
 	var b strings.Builder
 	for {
 		before, after, found := strings.Cut(text, marker)

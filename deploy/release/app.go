@@ -34,10 +34,12 @@ func (r *release) app(programs []program) error {
 	if err := errors.Join(err1, err2, err3, err4); err != nil {
 		return err
 	}
+
 	var out bytes.Buffer
 	packed := gzip.NewWriter(&out)
 	folder := tar.NewWriter(packed)
 	put := func(name string, data []byte) error { return add(folder, "serialspan/"+name, 0o644, r.date, data) }
+
 	err := errors.Join(
 		put("config.yaml", appVersion.ReplaceAll(config, fmt.Appendf(nil, "version: %q", r.version))),
 		put("DOCS.md", page), put("LICENSE", license), put("Dockerfile", []byte(localDockerfile)))
@@ -49,6 +51,7 @@ func (r *release) app(programs []program) error {
 			add(files, "LICENSE", 0o644, r.date, license), add(files, "licenses.txt", 0o644, r.date, licenses), files.Close())
 		err = errors.Join(err, put(appArch[p.arch]+".tar", root.Bytes()))
 	}
+
 	if err := errors.Join(err, folder.Close(), packed.Close()); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ func check(o options) error {
 	if err != nil {
 		return err
 	}
+
 	wanted := []string{"_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md", "_talos.tar", "_home-assistant.tar.gz", "_amd64.rpm", "_arm64.rpm", "_armv7.apk"}
 	for _, arch := range []string{"amd64", "arm64", "armhf"} {
 		wanted = append(wanted, "_"+arch+".deb", "_"+arch+".apk", "_linux_"+arch+".tar.gz")
@@ -27,6 +28,7 @@ func check(o options) error {
 			return fmt.Errorf("check %s: no file ends in %s; don't publish this release", out, name)
 		}
 	}
+
 	dir, err := os.MkdirTemp("", "serialspan-release-")
 	if err != nil {
 		return err
@@ -37,6 +39,7 @@ func check(o options) error {
 	if err := run(o, (*release).make); err != nil {
 		return err
 	}
+
 	again, err := os.ReadFile(filepath.Join(o.out, "SHA256SUMS"))
 	if err != nil {
 		return err

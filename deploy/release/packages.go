@@ -37,6 +37,7 @@ func (r *release) files() ([]file, error) {
 		{repository("configs/REFERENCE.md"), "/usr/share/doc/serialspan/REFERENCE.md", 0o644},
 		{repository("configs/serialspan.schema.json"), "/usr/share/serialspan/serialspan.schema.json", 0o644},
 	}
+
 	for _, folder := range []file{
 		{from: filepath.Join(r.work, "man"), to: "/usr/share/man/man1"},
 		{from: repository("configs/examples"), to: "/usr/share/doc/serialspan/examples"},
@@ -66,6 +67,7 @@ func (r *release) packages(p program) error {
 			return err
 		}
 	}
+
 	if p.arm == "" {
 		return nil
 	}
@@ -93,6 +95,7 @@ func (r *release) description(p program, format string) (*nfpm.Info, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	deploy := func(name string) string { return filepath.Join(r.root, "deploy", name) }
 	info := &nfpm.Info{
 		Name: "serialspan", Version: r.version, Arch: p.arch + p.arm, Platform: "linux", MTime: r.date,
@@ -105,6 +108,7 @@ func (r *release) description(p program, format string) (*nfpm.Info, error) {
 			"in, such as Z-Wave and Zigbee sticks, and attaches those of other hosts.",
 		DisableGlobbing: true,
 	}
+
 	// Versions of systemd before 246 don't keep the PTYs of applications open during a restart.
 	switch format {
 	case "deb":
@@ -118,6 +122,7 @@ func (r *release) description(p program, format string) (*nfpm.Info, error) {
 	case "apk":
 		info.Release = "0"
 		info.Description, _, _ = strings.Cut(info.Description, "\n") // apk allows only one line
+
 		// nfpm uses the modification times of the script files, so copy them and set the release date.
 		for name, script := range map[string]*string{
 			"pre-install": &info.Scripts.PreInstall, "post-install": &info.Scripts.PostInstall,
@@ -129,6 +134,7 @@ func (r *release) description(p program, format string) (*nfpm.Info, error) {
 				return nil, err
 			}
 		}
+
 		all = slices.DeleteFunc(all, func(f file) bool {
 			return strings.HasPrefix(f.to, "/usr/lib/systemd/") || strings.HasPrefix(f.to, "/usr/lib/sysusers.d/")
 		})
@@ -137,6 +143,7 @@ func (r *release) description(p program, format string) (*nfpm.Info, error) {
 			file{deploy("alpine/serialspan-keeper.initd"), "/etc/init.d/serialspan-keeper", 0o755},
 			file{deploy("alpine/logrotate"), "/etc/logrotate.d/serialspan", 0o644})
 	}
+
 	info.Contents = files.Contents{{Destination: "/etc/serialspan", Type: files.TypeDir}}
 	for _, f := range append(all, file{p.path, "/usr/bin/serialspan", 0o755}) {
 		if format != "deb" {

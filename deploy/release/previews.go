@@ -73,6 +73,7 @@ func (r *release) packPreview(p program) error {
 			return add(writer, name, int64(mode), r.date, data)
 		}
 	}
+
 	for _, f := range []file{
 		{p.path, name, 0o755},
 		{r.ownLicenseFile(), "LICENSE.txt", 0o644},
@@ -87,6 +88,7 @@ func (r *release) packPreview(p program) error {
 			return err
 		}
 	}
+
 	if err := finish(); err != nil {
 		return err
 	}

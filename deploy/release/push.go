@@ -106,6 +106,7 @@ func (p *pushing) image(archive string) error {
 	if err := unpack(archive, dir); err != nil {
 		return err
 	}
+
 	top, err := layout.ImageIndexFromPath(dir)
 	if err != nil {
 		return err
@@ -114,6 +115,7 @@ func (p *pushing) image(archive string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, entry := range listed.Manifests {
 		repository, _, _ := strings.Cut(path.Base(entry.Annotations[nameAnnotation]), ":")
 		tag, err := p.imageTag(repository)
@@ -138,6 +140,7 @@ func unpack(archive, dir string) error {
 		return err
 	}
 	defer in.Close()
+
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
@@ -146,6 +149,7 @@ func unpack(archive, dir string) error {
 		return err
 	}
 	defer root.Close()
+
 	for files := tar.NewReader(in); ; {
 		header, err := files.Next()
 		if errors.Is(err, io.EOF) {
@@ -154,6 +158,7 @@ func unpack(archive, dir string) error {
 		if err != nil {
 			return err
 		}
+
 		data, err := io.ReadAll(files)
 		if err == nil {
 			err = errors.Join(root.MkdirAll(path.Dir(header.Name), 0o755), root.WriteFile(header.Name, data, 0o644))
@@ -170,10 +175,12 @@ func (p *pushing) chart() error {
 	if err != nil {
 		return err
 	}
+
 	var content bytes.Buffer
 	if err := p.packChart(&content); err != nil {
 		return err
 	}
+
 	text, err := p.deployed("helm/serialspan/Chart.yaml")
 	if err != nil {
 		return err
@@ -186,6 +193,7 @@ func (p *pushing) chart() error {
 	if err != nil {
 		return err
 	}
+
 	var blobs []v1.Descriptor
 	for _, blob := range []struct {
 		kind types.MediaType
@@ -200,6 +208,7 @@ func (p *pushing) chart() error {
 		}
 		blobs = append(blobs, v1.Descriptor{MediaType: blob.kind, Digest: digest, Size: size})
 	}
+
 	return p.put(tag, uploaded{v1.Manifest{
 		SchemaVersion: 2, MediaType: types.OCIManifestSchema1, Config: blobs[0], Layers: blobs[1:],
 		Annotations: map[string]string{"org.opencontainers.image.source": p.homepage()},

@@ -20,6 +20,7 @@ func (r *release) extensionFor(p program) (v1.Image, error) {
 	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
 		return nil, err
 	}
+
 	const local = "rootfs/usr/local/"
 	var files bytes.Buffer
 	writer := tar.NewWriter(&files)
@@ -37,5 +38,6 @@ func (r *release) extensionFor(p program) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return r.imageOf(p, files.Bytes(), v1.Config{})
 }

@@ -102,6 +102,7 @@ func Load(dir, machineID string) (*Identity, Origin, error) {
 	case err != nil:
 		return nil, 0, fmt.Errorf("read identity %q: %w", path, err)
 	}
+
 	id, isForeign, err := ParseFile(data, machineID)
 	if err != nil {
 		return nil, 0, fmt.Errorf("read identity %q: %w; restore the file, or remove it to make this host a new member", path, err)
@@ -109,6 +110,7 @@ func Load(dir, machineID string) (*Identity, Origin, error) {
 	if !isForeign {
 		return id, Kept, nil
 	}
+
 	if err := os.Rename(path, path+".from-another-machine"); err != nil {
 		return nil, 0, fmt.Errorf("rename identity %q, a copy from another host: %w", path, err)
 	}
@@ -152,6 +154,7 @@ func parseIdentityFile(text string) (id *Identity, machine string, err error) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
+
 		word, value, _ := strings.Cut(line, " ")
 		switch word {
 		case "seed":
@@ -170,6 +173,7 @@ func parseIdentityFile(text string) (id *Identity, machine string, err error) {
 			return nil, "", errors.New("it has a line that is neither \"seed\" nor \"machine\"")
 		}
 	}
+
 	if id == nil {
 		return nil, "", errors.New("it has no \"seed\" line")
 	}

@@ -89,6 +89,7 @@ func ParseInvitation(text string) (Invitation, error) {
 	if !ok {
 		return Invitation{}, fmt.Errorf("read invitation: %w: %w", ErrInvitation, wrongPrefix(text, invitationPrefix))
 	}
+
 	// This base32 has no 0, 1 and 8: people type them for o, l and b.
 	encoded = strings.NewReplacer("0", "o", "1", "l", "8", "b").Replace(encoded)
 	const maxLen = 1 + invitationKeyLen + MaxInvitationAddrs*(1+16+2) + invitationCheckLen
@@ -97,6 +98,7 @@ func ParseInvitation(text string) (Invitation, error) {
 	if i := strings.IndexFunc(encoded[:end], isForeign); i >= 0 {
 		end = i
 	}
+
 	i, err := decodeInvitation(encoded[:end])
 	if err != nil {
 		return Invitation{}, fmt.Errorf("read invitation: %w: %w", ErrInvitation, err)
@@ -117,6 +119,7 @@ func decodeInvitation(letters string) (i Invitation, err error) {
 	if err != nil {
 		return Invitation{}, errMistyped
 	}
+
 	rest := raw
 	// take sets err and returns zeros if the text is too short. err is checked after all fields have
 	// been read.
@@ -129,6 +132,7 @@ func decodeInvitation(letters string) (i Invitation, err error) {
 		rest = rest[n:]
 		return taken
 	}
+
 	count := int(take(1)[0])
 	if count > MaxInvitationAddrs {
 		return Invitation{}, errMistyped
@@ -147,6 +151,7 @@ func decodeInvitation(letters string) (i Invitation, err error) {
 		}
 		i.Addrs = append(i.Addrs, netip.AddrPortFrom(addr.Unmap(), port))
 	}
+
 	sum := labelled("serialspan invitation checksum v1", raw[:len(raw)-len(rest)])
 	if subtle.ConstantTimeCompare(sum[:invitationCheckLen], take(invitationCheckLen)) != 1 {
 		err = errMistyped

@@ -119,6 +119,7 @@ func ParseSecret(text string) (Secret, error) {
 	if !ok {
 		return Secret{}, fmt.Errorf("parse cluster secret: %w: %w", ErrSecret, wrongPrefix(text, secretPrefix))
 	}
+
 	if want := lowerBase32.EncodedLen(secretBodyLen + secretCheckLen); len(encoded) != want {
 		return Secret{}, fmt.Errorf("parse cluster secret: %w: want %d characters after %q, have %d", ErrSecret, want, secretPrefix, len(encoded))
 	}
@@ -126,6 +127,7 @@ func ParseSecret(text string) (Secret, error) {
 	if err != nil || len(raw) != secretBodyLen+secretCheckLen {
 		return Secret{}, fmt.Errorf("parse cluster secret: %w: only the letters a-z and digits 2-7 are allowed", ErrSecret)
 	}
+
 	body := raw[:secretBodyLen]
 	sum := labelled("serialspan secret checksum v1", body)
 	if subtle.ConstantTimeCompare(sum[:secretCheckLen], raw[secretBodyLen:]) != 1 || lowerBase32.EncodeToString(raw) != encoded {

@@ -48,6 +48,7 @@ func detect(l link, kind string, addrs []netip.Prefix) State {
 		s.Why = fmt.Sprintf("link %s is not up (operational state %d)", l.name, l.oper)
 		return s
 	}
+
 	for _, p := range addrs {
 		if p.Bits() == 64 && IsULA(p.Addr()) {
 			s.Present = true

@@ -57,6 +57,7 @@ func parseLink(data []byte) (link, error) {
 	if err != nil {
 		return link{}, err
 	}
+
 	l.index = int(binary.NativeEndian.Uint32(data[4:]))
 	return l, nil
 }

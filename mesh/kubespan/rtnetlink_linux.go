@@ -181,6 +181,7 @@ func (n *rtnetlink) request(kind netlink.HeaderType, flags netlink.HeaderFlags, 
 	if err != nil {
 		return nil, err
 	}
+
 	_ = n.conn.SetReadDeadline(time.Now().Add(responseTimeout)) // fails only on a closed socket, and then Execute fails too
 	response, err := n.conn.Execute(netlink.Message{
 		Header: netlink.Header{Type: kind, Flags: netlink.Request | flags},

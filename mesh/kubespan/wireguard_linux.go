@@ -69,6 +69,7 @@ func samplesOf(device *wgtypes.Device) []sample {
 	for i := range device.Peers {
 		p := &device.Peers[i] // use a pointer, because a copy would duplicate the pre-shared key
 		clear(p.PresharedKey[:])
+
 		s := &samples[i]
 		s.key = identity.WireGuardKey(p.PublicKey)
 		s.rx, s.tx = uint64(p.ReceiveBytes), uint64(p.TransmitBytes)

@@ -103,12 +103,14 @@ func (m *Machine) SetKubeSpan(now time.Duration, id identity.NodeID, addrs []net
 		return r.KubeSpan && !slices.ContainsFunc(addrs, func(a netip.AddrPort) bool { return a.Addr() == r.Remote.Addr() })
 	}
 	p.candidates = slices.DeleteFunc(p.candidates, func(c candidate) bool { return isGone(c.route) })
+
 	added := false
 	for _, a := range addrs {
 		r := Route{Remote: a, KubeSpan: true}
 		added = added || !slices.ContainsFunc(p.candidates, func(c candidate) bool { return c.route.same(r) })
 		p.addCandidate(r, true)
 	}
+
 	switch {
 	case isGone(p.path):
 		last := now // the path worked until now

@@ -61,11 +61,13 @@ func (m *Machine) refreshRelays(now time.Duration, p *peer) (effects []Effect) {
 	if via := m.peers[p.path.Via]; via != nil && p.latestRoundTrip > p.probeGap() {
 		via.latestRoundTrip = max(via.latestRoundTrip, p.latestRoundTrip)
 	}
+
 	for _, id := range m.relays {
 		relay := m.peers[id]
 		if relay == nil || relay.path.IsZero() {
 			continue
 		}
+
 		// A probe that was sent before the unacknowledged data may have used the old port, even if it is
 		// very recent.
 		isDue := now-relay.lastPathProbe >= minRecheckGap || relay.lastPathProbe < p.unackedSince

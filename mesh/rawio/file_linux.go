@@ -121,6 +121,7 @@ func (f *File) writer() (*waiter, error) {
 	if f.out != nil {
 		return f.out, nil
 	}
+
 	var out *waiter
 	var err error
 	if closed := f.Control(func(fd uintptr) { out, err = newWaiter(int(fd), 0) }); closed != nil {
@@ -133,6 +134,7 @@ func (f *File) writer() (*waiter, error) {
 		out.close()
 		return nil, fmt.Errorf("watch %s: %w", f.name, err)
 	}
+
 	f.out = out
 	return out, nil
 }

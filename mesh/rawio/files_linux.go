@@ -28,6 +28,7 @@ func ReceiveFiles(from *net.UnixConn, text []byte, most int) (n int, fds []int, 
 	if err != nil {
 		return 0, nil, err
 	}
+
 	messages, err := unix.ParseSocketControlMessage(rights[:size])
 	for _, m := range messages {
 		more, failed := unix.ParseUnixRights(&m)
@@ -37,6 +38,7 @@ func ReceiveFiles(from *net.UnixConn, text []byte, most int) (n int, fds []int, 
 	if err == nil && flags&(unix.MSG_TRUNC|unix.MSG_CTRUNC) != 0 {
 		err = fmt.Errorf("a packet of more than %d bytes or %d files", len(text), most)
 	}
+
 	if err != nil {
 		for _, fd := range fds {
 			_ = unix.Close(fd)

@@ -34,6 +34,7 @@ func newWaiter(fd int, events uint32) (*waiter, error) {
 		_ = unix.Close(epoll)
 		return nil, os.NewSyscallError("epoll_ctl", err)
 	}
+
 	// os.NewFile registers a descriptor with the runtime's poller only if it is non-blocking.
 	if err := unix.SetNonblock(epoll, true); err != nil {
 		_ = unix.Close(epoll)
@@ -44,6 +45,7 @@ func newWaiter(fd int, events uint32) (*waiter, error) {
 		w.close()
 		return nil, err
 	}
+
 	w.attempt = func(uintptr) (done bool) {
 		w.tries++
 		done, w.closed = w.file.tryOnce(w.try)

@@ -71,6 +71,7 @@ func decodeBody(data []byte) (Record, error) {
 	if err := checkCanonical(data, &b); err != nil {
 		return Record{}, err
 	}
+
 	r := Record{Name: b.Name, Key: b.Key, Epoch: b.Epoch, Sequence: b.Sequence, Version: b.Version, Relay: b.Relay, Leaving: b.Leaving, Requires: b.Requires, Metered: b.Metered}
 	if len(b.WireGuard) != len(r.WireGuard) || len(b.Start) != len(r.Start) {
 		return Record{}, fmt.Errorf("%w: a key or start of the wrong length", ErrRecord)
@@ -80,12 +81,14 @@ func decodeBody(data []byte) (Record, error) {
 	r.Ephemeral = b.Ephemeral
 	r.WireGuard = identity.WireGuardKey(b.WireGuard)
 	r.Start = Start(b.Start)
+
 	if b.KubeSpan != nil {
 		if len(b.KubeSpan) != 16 {
 			return Record{}, fmt.Errorf("%w: KubeSpan address of %d bytes", ErrRecord, len(b.KubeSpan))
 		}
 		r.KubeSpan = netip.AddrFrom16([16]byte(b.KubeSpan))
 	}
+
 	for _, e := range b.Endpoints {
 		if len(e) != 4+2 && len(e) != 16+2 {
 			return Record{}, fmt.Errorf("%w: endpoint of %d bytes", ErrRecord, len(e))
@@ -93,12 +96,14 @@ func decodeBody(data []byte) (Record, error) {
 		addr, _ := netip.AddrFromSlice(e[:len(e)-2])
 		r.Endpoints = append(r.Endpoints, netip.AddrPortFrom(addr, binary.BigEndian.Uint16(e[len(e)-2:])))
 	}
+
 	if len(b.HomeRelays)%len(RelayHint{}) != 0 {
 		return Record{}, fmt.Errorf("%w: home relays of %d bytes", ErrRecord, len(b.HomeRelays))
 	}
 	for hint := range slices.Chunk(b.HomeRelays, len(RelayHint{})) {
 		r.HomeRelays = append(r.HomeRelays, RelayHint(hint))
 	}
+
 	var err error
 	if r.Claim, err = decodeClaim(b.Claim); err != nil {
 		return Record{}, err
@@ -118,6 +123,7 @@ func checkCanonical(data []byte, b *body) error {
 	if err != nil || !bytes.Equal(again, data) {
 		return fmt.Errorf("%w: the encoding is not canonical", ErrRecord)
 	}
+
 	known, err := encoder.Marshal(b)
 	if err != nil {
 		return fmt.Errorf("%w: %v", ErrRecord, err)

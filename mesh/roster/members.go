@@ -46,6 +46,7 @@ func Unmarshal(cluster identity.ClusterID, data []byte) ([]Signed, error) {
 	if !strings.HasPrefix(string(data[:min(len(data), len(membersHeader))]), membersHeader) {
 		return nil, fmt.Errorf("read members: %w: unknown format", ErrMembers)
 	}
+
 	var (
 		records []Signed
 		bad     int
@@ -58,6 +59,7 @@ func Unmarshal(cluster identity.ClusterID, data []byte) ([]Signed, error) {
 		if len(records)+bad == MaxRecords {
 			return records, fmt.Errorf("read members: %w: more than %d records", ErrMembers, MaxRecords)
 		}
+
 		size := int(binary.BigEndian.Uint16(rest))
 		s, err := Parse(cluster, rest[2:2+size])
 		rest = rest[2+size:]
@@ -70,6 +72,7 @@ func Unmarshal(cluster identity.ClusterID, data []byte) ([]Signed, error) {
 		}
 		records = append(records, s)
 	}
+
 	if bad > 0 {
 		return records, fmt.Errorf("read members: %w: %d of %d records skipped, the first because: %v", ErrMembers, bad, bad+len(records), first)
 	}

@@ -112,6 +112,7 @@ func (r *Record) check() error {
 	case len(r.Version) > MaxVersion || !printable(r.Version):
 		return fmt.Errorf("%w: %q is not a valid software version (at most %d printable ASCII bytes)", ErrRecord, r.Version, MaxVersion)
 	}
+
 	if len(r.WebSocket) > MaxURL || !printable(r.WebSocket) {
 		return fmt.Errorf("%w: %q is not a valid WebSocket URL (at most %d printable ASCII bytes)", ErrRecord, r.WebSocket, MaxURL)
 	}
@@ -121,6 +122,7 @@ func (r *Record) check() error {
 	if len(r.Claim.Rivals) > MaxRivals || r.Claim.Age < 0 {
 		return fmt.Errorf("%w: a claim of age %v with %d rivals, want at most %d", ErrRecord, r.Claim.Age, len(r.Claim.Rivals), MaxRivals)
 	}
+
 	for _, e := range r.Endpoints {
 		if err := checkEndpoint(e); err != nil {
 			return err

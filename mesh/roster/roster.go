@@ -76,6 +76,7 @@ func (r *Roster) Self() Signed {
 func (r *Roster) Merge(s Signed) Outcome {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	id := s.ID()
 	if s.IsZero() {
 		return Older
@@ -83,6 +84,7 @@ func (r *Roster) Merge(s Signed) Outcome {
 	if id == r.self.ID() {
 		return r.mergeOwn(s)
 	}
+
 	held, known := r.records[id]
 	order := Compare(s, held)
 	switch {
@@ -93,6 +95,7 @@ func (r *Roster) Merge(s Signed) Outcome {
 	case !known && len(r.records) >= MaxRecords:
 		return Full
 	}
+
 	r.records[id] = s
 	if known {
 		return Newer

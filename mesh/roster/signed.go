@@ -41,12 +41,14 @@ func Sign(id *identity.Identity, cluster identity.ClusterID, r Record) (Signed, 
 	for i, e := range r.Endpoints {
 		r.Endpoints[i] = netip.AddrPortFrom(e.Addr().Unmap(), e.Port())
 	}
+
 	if err := r.check(); err != nil {
 		return Signed{}, fmt.Errorf("sign node record: %w", err)
 	}
 	if !r.Key.Equal(id.Public()) {
 		return Signed{}, fmt.Errorf("sign node record: %w: the identity key belongs to another host", ErrRecord)
 	}
+
 	body, err := encodeBody(&r)
 	for err == nil && len(body)+ed25519.SignatureSize > MaxWire {
 		r.Endpoints = r.Endpoints[:len(r.Endpoints)-1] // the loop ends, because a record without endpoints always fits
@@ -55,6 +57,7 @@ func Sign(id *identity.Identity, cluster identity.ClusterID, r Record) (Signed, 
 	if err != nil {
 		return Signed{}, fmt.Errorf("sign node record: %w", err)
 	}
+
 	wire := append(body, id.Sign(signatureContext, message(cluster, body))...)
 	return newSigned(r, wire), nil
 }

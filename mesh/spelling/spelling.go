@@ -120,6 +120,7 @@ func Duration(text string) (time.Duration, bool) {
 	if d, err := time.ParseDuration(rest); err == nil {
 		return d, true
 	}
+
 	var clean strings.Builder
 	for rest != "" {
 		number, word, after, ok := cutQuantity(rest)
@@ -133,6 +134,7 @@ func Duration(text string) (time.Duration, bool) {
 		clean.WriteString(number + unit)
 		rest = after
 	}
+
 	d, err := time.ParseDuration(clean.String())
 	return d, err == nil
 }

@@ -26,10 +26,12 @@ func readAccess(h windows.Handle) (winrights.Access, error) {
 	if err != nil {
 		return winrights.Access{}, fmt.Errorf("read its access list: %w", err)
 	}
+
 	var access winrights.Access
 	if owner, _, err := descriptor.Owner(); err == nil && owner != nil {
 		access.Owner = owner.String()
 	}
+
 	list, _, err := descriptor.DACL()
 	if err != nil || list == nil { // there is no access list, as on a FAT disk
 		access.Entries = winrights.NoList()

@@ -46,6 +46,7 @@ func makeDir(dir, sddl string) error {
 			return err
 		}
 	}
+
 	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
 		name, nameErr := windows.UTF16PtrFromString(dir)
 		access, err := attributes(sddl)
@@ -56,6 +57,7 @@ func makeDir(dir, sddl string) error {
 			return &fs.PathError{Op: "mkdir", Path: dir, Err: err}
 		}
 	}
+
 	if strings.EqualFold(dir, ConfigDir()) || strings.EqualFold(dir, ProgramDir()) {
 		return CheckTrusted(dir)
 	}

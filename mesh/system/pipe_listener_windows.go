@@ -48,11 +48,13 @@ func ListenPipe(path string, accounts ...string) (net.Listener, error) {
 		}
 		sids[i] = sid.String()
 	}
+
 	name, nameErr := pipeName(path)
 	access, err := attributes(self().Pipe(sids))
 	if err = errors.Join(nameErr, err); err != nil {
 		return nil, err
 	}
+
 	l := &pipeListener{path: path, name: name, access: access}
 	l.next, err = l.instance(windows.FILE_FLAG_FIRST_PIPE_INSTANCE)
 	for began := time.Now(); isTaken(err) && time.Since(began) < lingerTime; {
@@ -65,6 +67,7 @@ func ListenPipe(path string, accounts ...string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var closingErr error
 	l.closing, closingErr = windows.CreateEvent(nil, 1, 0, nil)
 	l.connect.HEvent, err = windows.CreateEvent(nil, 1, 0, nil)

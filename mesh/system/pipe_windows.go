@@ -126,6 +126,7 @@ func DialPipe(ctx context.Context, path string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	const flags = windows.FILE_FLAG_OVERLAPPED | windows.SECURITY_SQOS_PRESENT | windows.SECURITY_IDENTIFICATION
 	for {
 		h, err := windows.CreateFile(name, winrights.UsePipe, 0, nil, windows.OPEN_EXISTING, flags, 0)
@@ -135,6 +136,7 @@ func DialPipe(ctx context.Context, path string) (net.Conn, error) {
 		if !errors.Is(err, windows.ERROR_PIPE_BUSY) {
 			return nil, &os.PathError{Op: "open", Path: path, Err: err}
 		}
+
 		select { // the server will create the next pipe instance in a moment
 		case <-ctx.Done():
 			return nil, ctx.Err()

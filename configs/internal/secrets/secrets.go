@@ -62,6 +62,7 @@ func (s *Set) Learn(text string) string {
 	for _, found := range slices.Concat(code.FindAllString(text, maxPieces), key.FindAllString(text, maxPieces)) {
 		s.add(found)
 	}
+
 	var out strings.Builder
 	keyColumn := -1 // the column of a secret's key while its value may continue, or -1
 	for line := range strings.Lines(text) {
@@ -78,6 +79,7 @@ func (s *Set) Learn(text string) string {
 			}
 		}
 	}
+
 	return password.ReplaceAllStringFunc(out.String(), func(url string) string {
 		user, _, _ := strings.Cut(url[len("://"):], ":")
 		return "://" + user + ":" + Hidden + "@"
@@ -109,6 +111,7 @@ func (s *Set) learnLine(out *strings.Builder, line string) (column int) {
 			at++
 			continue
 		}
+
 		if !isSecretName(line[begin:at]) {
 			continue
 		}
@@ -116,6 +119,7 @@ func (s *Set) learnLine(out *strings.Builder, line string) (column int) {
 		if !ok {
 			continue
 		}
+
 		if !isComment && strings.TrimSpace(line[to:]) == "" {
 			column = begin
 		}
@@ -128,6 +132,7 @@ func (s *Set) learnLine(out *strings.Builder, line string) (column int) {
 		}
 		at = to
 	}
+
 	out.WriteString(line[done:])
 	return column
 }
@@ -145,6 +150,7 @@ func valueAfter(line string, at int, isFlow bool) (from, to int, ok bool) {
 			return 0, 0, false
 		}
 	}
+
 	var quote byte
 	for to = from; to < len(line); to++ {
 		switch c := line[to]; {
@@ -226,6 +232,7 @@ func (s *Set) Hide(text string) string {
 	if len(s.pieces) == 0 {
 		return text
 	}
+
 	var out strings.Builder
 	until := -1 // the end of what is hidden so far
 	for at := range len(text) {

@@ -75,12 +75,14 @@ func explain(data []byte, read int, err error) error {
 		if budget < 0 {
 			break
 		}
+
 		if _, again := decode(bytes.NewReader(start)); again != nil && again.Error() == err.Error() {
 			high = middle
 		} else {
 			low = middle + 1
 		}
 	}
+
 	before := firstLines(data, high-1)
 	line := string(firstLines(data[len(before):], 1))
 	return &Error{Line: high, Text: "not valid YAML: " + cause(before, line, m[2])}
@@ -115,6 +117,7 @@ func cause(before []byte, line, problem string) string {
 	if strings.HasPrefix(content, "```") {
 		return "the line is a Markdown code fence; remove it"
 	}
+
 	for _, bare := range []*regexp.Regexp{bareTemplate, bareAddress} {
 		if m := bare.FindStringSubmatch(line); m != nil {
 			return fmt.Sprintf("YAML treats the brackets in %.80s as syntax; put it in quotes: %.80[1]q", m[1])
@@ -125,6 +128,7 @@ func cause(before []byte, line, problem string) string {
 			return fmt.Sprintf("%.80q on line %d declares an empty list; remove the [] there", m[1], number)
 		}
 	}
+
 	for _, known := range [][2]string{
 		{"escape", "use single quotes around values that contain a backslash"},
 		{"hexdecimal", "use single quotes around values that contain a backslash"},

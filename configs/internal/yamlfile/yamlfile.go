@@ -54,6 +54,7 @@ func Parse(data []byte) (*yaml.Node, error) {
 	if estimate(data) > MaxNodes {
 		return nil, tooMany(0)
 	}
+
 	in := &lineReader{rest: data}
 	root, err := decode(in)
 	if _, ours := errors.AsType[*Error](err); err != nil && !ours {
@@ -62,6 +63,7 @@ func Parse(data []byte) (*yaml.Node, error) {
 	if err != nil || root == nil {
 		return nil, err
 	}
+
 	if _, err := (counter{}).count(root); err != nil {
 		return nil, err
 	}
@@ -144,6 +146,7 @@ func estimate(data []byte) (nodes int) {
 		if bytes.HasPrefix(bytes.TrimLeft(line, " \t"), []byte("#")) {
 			continue
 		}
+
 		keyed := false // the item after the last comma has been counted
 		for i, c := range line {
 			isAlone := i+1 == len(line) || line[i+1] <= ' '
@@ -175,6 +178,7 @@ func (c counter) count(n *yaml.Node) (int, error) {
 		}
 		return c[n.Alias], nil
 	}
+
 	total := 1 + len(n.Value)/nodeBytes
 	if holdsMapping(n) {
 		total += estimate(bytes.ReplaceAll([]byte(n.Value), []byte("#"), nil))
@@ -189,6 +193,7 @@ func (c counter) count(n *yaml.Node) (int, error) {
 			return 0, tooMany(child.Line)
 		}
 	}
+
 	if n.Anchor != "" {
 		c[n] = total
 	}

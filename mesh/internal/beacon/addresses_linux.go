@@ -27,6 +27,7 @@ func linkAddresses() (map[int][]netip.Prefix, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := make(map[int][]netip.Prefix)
 	for _, m := range messages {
 		if m.Header.Type != unix.RTM_NEWADDR {
@@ -36,6 +37,7 @@ func linkAddresses() (map[int][]netip.Prefix, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		index := int(binary.NativeEndian.Uint32(m.Data[4:]))
 		for _, a := range attributes {
 			if address, ok := netip.AddrFromSlice(a.Value); ok && a.Attr.Type == unix.IFA_ADDRESS {

@@ -148,6 +148,7 @@ func (b *Beacon) Run(ctx context.Context) error {
 	defer b.medium.close()
 	b.start = time.Now()
 	b.machine = NewMachine(b.own, func(d time.Duration) time.Duration { return mathrand.N(d) })
+
 	heard := make(chan received, backlog)
 	deliver := func(r received) {
 		select {
@@ -156,10 +157,12 @@ func (b *Beacon) Run(ctx context.Context) error {
 		}
 	}
 	b.poll(deliver)
+
 	poll := time.NewTicker(pollEvery)
 	defer poll.Stop()
 	due := time.NewTimer(b.machine.Next() - b.now())
 	defer due.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -183,15 +186,18 @@ func (b *Beacon) poll(deliver func(received)) {
 		b.fail(errors.Join(err, linksErr))
 		return // keep using the current links
 	}
+
 	links = slices.DeleteFunc(links, func(l link) bool { return b.cfg.Skip(l.name) })
 	if len(links) > maxLinks {
 		b.cfg.Logger.Debug("more links than beacons use", "limit", maxLinks, "unused", len(links)-maxLinks)
 		links = links[:maxLinks]
 	}
+
 	again := b.now()-b.rejoined >= rejoinEvery
 	if again {
 		b.rejoined = b.now()
 	}
+
 	changed := false
 	for _, old := range b.links {
 		if again || !slices.ContainsFunc(links, old.equal) {
@@ -207,6 +213,7 @@ func (b *Beacon) poll(deliver func(received)) {
 		changed = changed || isNew
 		names = append(names, l.name)
 	}
+
 	b.links = links
 	slices.Sort(names)
 	b.fail(err)
@@ -254,6 +261,7 @@ func (b *Beacon) receive(r received) {
 	if i < 0 || !b.links[i].onLink(r.from) {
 		return
 	}
+
 	hello, err := b.open(r.data)
 	if err != nil {
 		b.cfg.Logger.Debug("beacon refused", "address", r.from, "err", err)
@@ -262,6 +270,7 @@ func (b *Beacon) receive(r received) {
 	if hello.Start == b.own || b.machine.IsReplay(r.data) {
 		return
 	}
+
 	from := r.from
 	if from.Is6() {
 		from = from.WithZone(b.links[i].name)

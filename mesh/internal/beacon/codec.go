@@ -65,6 +65,7 @@ func Open(key [32]byte, datagram []byte) (Hello, error) {
 	if len(datagram) != Len {
 		return Hello{}, ErrMalformed
 	}
+
 	aead, err := chacha20poly1305.NewX(key[:])
 	if err != nil {
 		return Hello{}, fmt.Errorf("open beacon: %w", err)
@@ -75,6 +76,7 @@ func Open(key [32]byte, datagram []byte) (Hello, error) {
 	if err != nil {
 		return Hello{}, ErrForeign
 	}
+
 	h := Hello{Port: binary.BigEndian.Uint16(body[2:]), Start: Start(body[4:20])}
 	switch {
 	case body[0] != version:

@@ -124,6 +124,7 @@ func (m *Machine) Heard(now time.Duration, from netip.Addr, h Hello) (netip.Addr
 	if h.Start == m.own {
 		return netip.AddrPort{}, false
 	}
+
 	where := netip.AddrPortFrom(from, h.Port)
 	p, known := m.peers[where]
 	started := !known || p.start != h.Start
@@ -131,10 +132,12 @@ func (m *Machine) Heard(now time.Duration, from netip.Addr, h Hello) (netip.Addr
 		p.heard = now
 		m.peers[where] = p
 	}
+
 	wasJustSuggested := !started && now-p.suggested < suggestAgain
 	if wasJustSuggested || !m.suggestions.Take(now, 1, suggestRate, suggestBurst) {
 		return netip.AddrPort{}, false
 	}
+
 	if started {
 		m.scheduleResponse(now)
 	}

@@ -39,6 +39,7 @@ func (c *climb) update(now, base time.Duration, rate float64, t tally) float64 {
 	if now-c.since < max(minInterval, intervalTrips*base) || allowed < intervalPackets*longPacket {
 		return rate
 	}
+
 	c.since = now
 	c.from = t
 	passed, measurements := float64(t.passed-from.passed), float64(t.measurements-from.measurements)
@@ -49,6 +50,7 @@ func (c *climb) update(now, base time.Duration, rate float64, t tally) float64 {
 	if loss > lightLoss {
 		c.steadySince = now
 	}
+
 	isRateUsed := isAcknowledged && passed >= usedShare*allowed
 	isBurstStepDue := passed >= longPacket && now-c.steadySince >= burstStepEvery
 	isStepDue := isRateUsed || isBurstStepDue

@@ -230,12 +230,14 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 	if g.policer.expire(now) {
 		g.rate = linkRate{}
 	}
+
 	isNew := s.RoundTrip != g.last.RoundTrip || (s.Received != g.last.Received && now-g.lastAt >= sameAfter)
 	if isNew && s.RoundTrip > 0 {
 		g.last, g.lastAt = s, now
 		g.losses.shortest = min(cmp.Or(g.losses.shortest, s.RoundTrip), s.RoundTrip)
 		found = g.measure(now, s.RoundTrip)
 	}
+
 	g.counter.add(now, s)
 	found = cmp.Or(g.countLosses(now, s), found)
 	g.rate.update(now, s.RoundTrip, g.base.value(), g.counter.tally)
@@ -258,17 +260,20 @@ func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 	} else {
 		g.base.add(now, roundTrip, baseLifetime)
 	}
+
 	r := &g.round
 	if !g.isSlow() && roundTrip-g.base.value() < fullQueue {
 		*r = round{previous: now, sent: g.last.Sent} // the next round begins with the first delayed packet
 		return Nothing
 	}
+
 	if r.samples == 0 {
 		r.first = now
 		r.shortest = roundTrip
 	}
 	r.samples++
 	r.shortest = min(r.shortest, roundTrip)
+
 	if r.samples < roundSamples || now-r.first < roundTime {
 		return Nothing
 	}
@@ -276,6 +281,7 @@ func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 	if needsLongRound && (r.samples < lanSamples || now-r.first < lanRoundTime) {
 		return Nothing
 	}
+
 	ended := *r
 	*r = round{previous: now, sent: g.last.Sent}
 	return g.endRound(now, ended)
@@ -289,20 +295,24 @@ func (g *Gauge) endRound(now time.Duration, r round) Finding {
 		g.trial = trial{}
 		return Free
 	}
+
 	wasFree := !g.isSlow()
 	queue := max(0, r.shortest-g.base.value())
 	isBusy := !wasFree || time.Duration(g.last.Sent-r.sent)*max(busyEvery, queue/2) >= now-r.previous
 	g.rate.noteQueueDelay(now, r.shortest, queue)
+
 	halfLife := max(minHalfLife, halfLifeTrips*r.shortest)
 	g.gap = time.Duration(float64(g.gap) * math.Exp2(-float64(now-r.previous)/float64(halfLife)))
 	if g.gap < minGap {
 		g.gap = 0
 	}
+
 	becameFull := isBusy && queue >= fullQueue
 	isStillFull := g.isSlow() && queue >= emptyQueue
 	if !becameFull && !isStillFull {
 		return Nothing
 	}
+
 	if wasFree {
 		g.trial = trial{level: r.shortest, ceiling: r.shortest + queue + emptyQueue, since: now}
 	}
@@ -318,6 +328,7 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 	if s.Sent < l.from.Sent || sent < lossPackets || now-l.since < max(lossTime, s.RoundTrip) {
 		return Nothing
 	}
+
 	lost := float64(s.Lost) - float64(l.from.Lost) // can be negative, because QUIC corrects spurious losses
 	counted := *l
 	l.since = now
@@ -327,6 +338,7 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 	if counted.carried(now, s) > maxRate {
 		l.fastUntil = now + fastFor
 	}
+
 	linkLost := float64(l.linkLost - counted.linkLost)
 	if g.policer.refute(now, counted.offered(now, s), float64(sent), linkLost) {
 		g.rate = linkRate{}
@@ -334,16 +346,19 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 		l.heavyIntervals = 0
 		return Free
 	}
+
 	if lost < heavyLoss*float64(sent) {
 		l.heavyIntervals = 0
 		g.policer.noteLightLoss()
 		return Nothing
 	}
+
 	l.heavyIntervals++
 	g.trial = trial{}
 	if l.heavyIntervals >= lossesForGap || g.gap > 0 {
 		g.gap = min(max(2*g.gap, firstLossGap), MaxGap)
 	}
+
 	isShort := g.rate.bytes > 0 || s.RoundTrip-g.base.value() < longQueue
 	isOverflow := linkLost >= heavyLoss*float64(sent) && now >= l.fastUntil
 	hasQueue := counted.shortest-g.base.value() >= shortQueue
@@ -356,6 +371,7 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 	if isPoliced {
 		g.gap = max(g.gap, policedGap)
 	}
+
 	hasShortQueue := g.isSlow() && isShort && hasQueue
 	if (isOverflow && hasShortQueue) || isPoliced {
 		if g.rate.bytes == 0 {
@@ -363,6 +379,7 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 		}
 		g.rate.noteOverflow(now, s.RoundTrip, counted.carried(now, s))
 	}
+
 	if l.heavyIntervals == lossesForFull || (isPoliced && g.policer.hasEased) {
 		return Full
 	}

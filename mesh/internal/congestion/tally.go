@@ -29,6 +29,7 @@ func (c *counter) add(now time.Duration, s Sample) {
 	if s.Passed > last.Passed { // Passed restarts at 0 if the tunnel adds the peer again
 		c.passed += s.Passed - last.Passed
 	}
+
 	if s.Dropped > last.Dropped {
 		c.pendingDrops += s.Dropped - last.Dropped
 		c.dropAt = now
@@ -36,6 +37,7 @@ func (c *counter) add(now time.Duration, s Sample) {
 	if now-c.dropAt >= dropDetectionTime || s.Connection != last.Connection {
 		c.pendingDrops = 0
 	}
+
 	if s.Connection != last.Connection {
 		return
 	}

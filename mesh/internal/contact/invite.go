@@ -91,6 +91,7 @@ func AskSecret(ctx context.Context, socket GuestSocket, i identity.Invitation, n
 // handle, until handle returns true or ctx ends.
 func presentInvitation(ctx context.Context, socket GuestSocket, addrs []netip.AddrPort, datagram []byte, handle func(netip.AddrPort, []byte) (done bool)) (err error) {
 	defer context.AfterFunc(ctx, func() { _ = socket.SetReadDeadline(time.Unix(1, 0)) })()
+
 	buf := make([]byte, join.FirstLen+1)
 	for ctx.Err() == nil {
 		var sent bool
@@ -102,6 +103,7 @@ func presentInvitation(ctx context.Context, socket GuestSocket, addrs []netip.Ad
 		if !sent && err != nil {
 			return err
 		}
+
 		_ = socket.SetReadDeadline(time.Now().Add(guestPause))
 		for {
 			n, from, _, _, err := socket.ReadFrom(buf)

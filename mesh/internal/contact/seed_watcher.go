@@ -50,6 +50,7 @@ func (w *SeedWatcher) Run(ctx context.Context) error {
 		case <-w.wake:
 		case <-due:
 		}
+
 		if due == nil {
 			began = time.Now()
 		}
@@ -58,10 +59,12 @@ func (w *SeedWatcher) Run(ctx context.Context) error {
 		if late && !waiting {
 			continue
 		}
+
 		isSilent, roundTrip := w.trySilent(ctx, waiting)
 		if !isSilent {
 			continue
 		}
+
 		least, most := seedRetryFast, seedRetrySlow
 		if late {
 			least = seedRetrySlow
@@ -84,6 +87,7 @@ func (w *SeedWatcher) trySilent(ctx context.Context, waiting bool) (silent bool,
 	c.mu.Lock()
 	seeds := slices.Clone(c.seeds)
 	c.mu.Unlock()
+
 	view := c.cfg.Paths.Hubs.View()
 	var trying sync.WaitGroup
 	defer trying.Wait()
@@ -91,6 +95,7 @@ func (w *SeedWatcher) trySilent(ctx context.Context, waiting bool) (silent bool,
 		if s.Node.IsZero() || c.cfg.Trust.IsRemoved(s.Node) || !c.cfg.Paths.Status(s.Node).Route.IsZero() {
 			continue
 		}
+
 		silent = true
 		roundTrip = max(roundTrip, c.cfg.Paths.Quality.RoundTrip(s.Node))
 		isOnlyHub := view.Follows(s.Node) && view.Uplink != topology.Connected

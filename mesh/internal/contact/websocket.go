@@ -55,6 +55,7 @@ func AskSecretVia(ctx context.Context, socket GuestSocket, i identity.Invitation
 	if err != nil {
 		return identity.Secret{}, "", err
 	}
+
 	ctx, answered := context.WithCancel(ctx)
 	defer answered()
 	var (
@@ -69,6 +70,7 @@ func AskSecretVia(ctx context.Context, socket GuestSocket, i identity.Invitation
 		if address != "" {
 			return true
 		}
+
 		secret, refusal = guest.Open(from, answer)
 		if errors.Is(refusal, join.ErrStray) {
 			return false
@@ -80,6 +82,7 @@ func AskSecretVia(ctx context.Context, socket GuestSocket, i identity.Invitation
 		answered()
 		return true
 	}
+
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		// UDP is expected to fail.
@@ -87,6 +90,7 @@ func AskSecretVia(ctx context.Context, socket GuestSocket, i identity.Invitation
 	})
 	err = websocket.Exchange(ctx, url, i.Key.JoinKey(), datagram, func(answer []byte) bool { return open(netip.AddrPort{}, url, answer) })
 	asking.Wait()
+
 	if address == "" {
 		return identity.Secret{}, "", fmt.Errorf("present invitation: no response over UDP, and %w", err)
 	}

@@ -109,6 +109,7 @@ func (s *seen) add(now time.Time, name string, body []byte) bool {
 	h.Write([]byte(name))
 	h.Write(body)
 	key := [16]byte(h.Sum(nil))
+
 	switch age := now.Sub(s.since); {
 	case age >= 2*seenFor:
 		s.previous = nil
@@ -119,12 +120,14 @@ func (s *seen) add(now time.Time, name string, body []byte) bool {
 		s.current = nil
 		s.since = now
 	}
+
 	if _, ok := s.current[key]; ok {
 		return false
 	}
 	if _, ok := s.previous[key]; ok {
 		return false
 	}
+
 	if len(s.current) >= seenLimit {
 		s.previous = s.current
 		s.current = nil

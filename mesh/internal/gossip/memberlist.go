@@ -61,6 +61,7 @@ func messagesIn(packet []byte) [][]byte {
 	if packet[0] != typeCompound {
 		return [][]byte{packet}
 	}
+
 	if len(packet) < 2 {
 		return nil
 	}
@@ -69,6 +70,7 @@ func messagesIn(packet []byte) [][]byte {
 	if n == 0 || len(lengths) < 2*n {
 		return nil
 	}
+
 	rest := lengths[2*n:]
 	all := make([][]byte, 0, n)
 	for i := range n {
@@ -96,6 +98,7 @@ func packets(messages [][]byte) [][]byte {
 			size += 2 + len(messages[n])
 			n++
 		}
+
 		if n == 1 {
 			all = append(all, messages[0])
 		} else {
@@ -128,9 +131,11 @@ func readStatement(message []byte) (s statement, err error) {
 	if err != nil {
 		return s, err
 	}
+
 	s.kind = message[0]
 	s.order = f.get("Incarnation").number
 	s.record = f.get("Meta").text
+
 	by := ""
 	switch s.kind {
 	case typeAck, typeNack:
@@ -143,6 +148,7 @@ func readStatement(message []byte) (s statement, err error) {
 	default:
 		return s, fmt.Errorf("%w of type %d", errMessage, s.kind)
 	}
+
 	if by != "" {
 		if s.author, err = identity.ParseNodeID(f.text(by)); err != nil {
 			return s, err

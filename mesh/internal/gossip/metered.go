@@ -31,6 +31,7 @@ func (g *Gossip) ackLocally(to identity.NodeID, packet []byte) (rest []byte) {
 	if !mayAck || mustFail {
 		return packet
 	}
+
 	var acks [][]byte
 	others := slices.DeleteFunc(messagesIn(packet), func(m []byte) bool {
 		if m[0] != typePing {
@@ -45,6 +46,7 @@ func (g *Gossip) ackLocally(to identity.NodeID, packet []byte) (rest []byte) {
 	if len(acks) == 0 {
 		return packet
 	}
+
 	g.transport.tryDeliver(acks)
 	if !mayOmitPing {
 		return packet // a slow member still gets the ping, so that a missing response casts suspicion on its path
@@ -136,6 +138,7 @@ func (g *Gossip) isDigestDue(now time.Time, to identity.NodeID, own digest) bool
 	if g.cfg.IsLeftToRelay(to) {
 		repeat = relayedRepeat
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m := g.members[to]
@@ -148,6 +151,7 @@ func (g *Gossip) isDigestDue(now time.Time, to identity.NodeID, own digest) bool
 	case now.Sub(m.sentDigest.first) > meteredFresh && now.Sub(m.sentDigest.last) < repeat:
 		return false
 	}
+
 	m.sentDigest.last = now
 	m.digestDiffers = false
 	return true

@@ -72,6 +72,7 @@ func readFields(r source) (fields, error) {
 	if first&0xf0 != 0x80 || first&0x0f > maxFields {
 		return nil, fmt.Errorf("%w: no map of at most %d fields", errMessage, maxFields)
 	}
+
 	all := make(fields, 0, first&0x0f)
 	for range first & 0x0f {
 		name, err := readValue(r)
@@ -82,6 +83,7 @@ func readFields(r source) (fields, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		value.name = string(name.text)
 		if name.kind != isText || slices.ContainsFunc(all, func(f field) bool { return f.name == value.name }) {
 			return nil, fmt.Errorf("%w: a field without a name of its own", errMessage)
@@ -97,12 +99,14 @@ func readValue(r source) (field, error) {
 	if err != nil {
 		return field{}, err
 	}
+
 	switch {
 	case first < 0x80:
 		return field{kind: isNumber, number: uint64(first)}, nil
 	case first&0xe0 == 0xa0:
 		return readText(r, uint64(first&0x1f))
 	}
+
 	switch first {
 	case 0xc0:
 		return field{}, nil

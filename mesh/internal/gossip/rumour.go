@@ -54,6 +54,7 @@ func (r *rumours) get(now time.Time, message []byte) *rumour {
 			r.previous = nil
 		}
 	}
+
 	key := maphash.Bytes(hashSeed, message)
 	if r.current == nil {
 		r.current = make(map[uint64]*rumour)
@@ -61,6 +62,7 @@ func (r *rumours) get(now time.Time, message []byte) *rumour {
 	if one := r.current[key]; one != nil {
 		return one
 	}
+
 	one := r.previous[key]
 	if one == nil {
 		one = &rumour{}
@@ -99,6 +101,7 @@ func (g *Gossip) divertRumours(to identity.NodeID, packet []byte) (rest []byte) 
 	if len(messages) == 0 {
 		return nil
 	}
+
 	now := time.Now()
 	var fresh, others [][]byte
 	g.mu.Lock()
@@ -113,6 +116,7 @@ func (g *Gossip) divertRumours(to identity.NodeID, packet []byte) (rest []byte) 
 			fresh = append(fresh, slices.Clone(m))
 		}
 	}
+
 	// Keep the rumours in the packet if the cluster is small, or if the recipient is not alive. A dead member
 	// has no neighbours, but must learn that it was declared dead.
 	m, known := g.members[to]
@@ -124,6 +128,7 @@ func (g *Gossip) divertRumours(to identity.NodeID, packet []byte) (rest []byte) 
 	if len(fresh) > 0 {
 		chans.Signal(g.floodWake)
 	}
+
 	switch {
 	case keep:
 		return packets(messages)[0] // the messages came from one packet, so they fit into one

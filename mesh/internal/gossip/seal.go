@@ -139,6 +139,7 @@ func (c *sealedConn) Read(b []byte) (int, error) {
 		if size < sealOverhead || size > maxChunk+sealOverhead {
 			return 0, fmt.Errorf("read gossip stream: chunk of %d bytes", size)
 		}
+
 		chunk := make([]byte, size)
 		if _, err := io.ReadFull(c.Conn, chunk); err != nil {
 			return 0, err
@@ -148,6 +149,7 @@ func (c *sealedConn) Read(b []byte) (int, error) {
 			return 0, fmt.Errorf("read gossip stream: %w", err)
 		}
 	}
+
 	n := copy(b, c.pending)
 	c.pending = c.pending[n:]
 	return n, nil

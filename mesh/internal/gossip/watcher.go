@@ -52,8 +52,10 @@ func (w *watcher) round(view *topology.View) {
 	if !view.HasHub() {
 		return
 	}
+
 	w.lostRounds = make(map[watched]int)
 	w.reconnect(view)
+
 	var accusations [][]byte
 	for m, isSuspect := range w.targets(view) {
 		// A hub does not probe unverified members, because a search for thousands of invented ones would
@@ -65,6 +67,7 @@ func (w *watcher) round(view *topology.View) {
 			}
 			continue
 		}
+
 		w.lostRounds[m] = before[m] + 1
 		if w.lostRounds[m] >= deadRounds {
 			accusations = append(accusations, deadMessage(m.id, uint64(m.order), g.cfg.Self))
@@ -72,6 +75,7 @@ func (w *watcher) round(view *topology.View) {
 			accusations = append(accusations, suspectMessage(m.id, uint64(m.order), g.cfg.Self))
 		}
 	}
+
 	g.transport.deliver(accusations)
 }
 
@@ -80,11 +84,13 @@ func (w *watcher) targets(view *topology.View) map[watched]bool {
 	g := w.gossip
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	all, recipients := make(map[watched]bool), g.recipients(view)
 	for id, m := range g.members {
 		if m.state != Alive || id == g.cfg.Self {
 			continue
 		}
+
 		facts, isSuspect := view.Members[id], m.suspectedOrder == m.record.Order
 		var isWatched bool
 		switch {

@@ -86,10 +86,12 @@ func (m *Machine) respondToGuest(from netip.AddrPort, id handshakeID, ephemeral 
 	case i.reply != nil:
 		return m.respondWithRefusal(h, id, refusalUsed, &RefusedError{Addr: from, Err: ErrUsed})
 	}
+
 	reply, err := secondMessage(h, id, handshakeID{}, &payload{Version: protocolVersion, SeenAs: encodeAddr(from), Secret: []byte(m.config.Current().Text())})
 	if err != nil {
 		return m.refuse(nil, &RefusedError{Addr: from, Err: ErrRecord}) // the guest's ephemeral key is a low-order point
 	}
+
 	i.used = ephemeral
 	i.reply = reply
 	m.stats.Answered++
@@ -109,6 +111,7 @@ func NewGuest(key identity.Secret, name string, random io.Reader) (*Guest, []byt
 	fail := func(err error) (*Guest, []byte, error) {
 		return nil, nil, fmt.Errorf("present invitation: %w", err)
 	}
+
 	g := Guest{id: guestID(key)}
 	var ephemeral, static [keyLen]byte
 	for _, b := range [][]byte{ephemeral[:], static[:]} {
@@ -120,6 +123,7 @@ func NewGuest(key identity.Secret, name string, random io.Reader) (*Guest, []byt
 	if err != nil {
 		return fail(err)
 	}
+
 	if g.handshake, err = newHandshake(key.Cluster, key.JoinKey(), private, true, ephemeral); err != nil {
 		return fail(err)
 	}
@@ -144,6 +148,7 @@ func (g *Guest) Open(from netip.AddrPort, datagram []byte) (identity.Secret, err
 	if err != nil {
 		return identity.Secret{}, ErrStray
 	}
+
 	p, err := decodeVersioned(plain)
 	switch {
 	case err != nil:

@@ -43,6 +43,7 @@ func (m *Machine) BeginWith(now time.Duration, to netip.AddrPort, key int) ([]by
 	if key >= len(m.keys) || m.keys[key].Use == UseTooOld {
 		return nil, nil
 	}
+
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 	own, ok := m.ownRecord()
 	if !ok {
@@ -52,6 +53,7 @@ func (m *Machine) BeginWith(now time.Duration, to netip.AddrPort, key int) ([]by
 	if err != nil {
 		return nil, fmt.Errorf("begin join with %s: %w", to, err)
 	}
+
 	out.at = now
 	out.to = to
 	if len(m.outgoing) >= maxOutgoing {
@@ -126,6 +128,7 @@ func (m *Machine) handleSecond(now time.Duration, from netip.AddrPort, src *sour
 	if len(datagram) < minSecond {
 		return m.junk(src)
 	}
+
 	id := handshakeID(datagram[1:5])
 	out, ok := m.outgoing[id]
 	switch {
@@ -139,6 +142,7 @@ func (m *Machine) handleSecond(now time.Duration, from netip.AddrPort, src *sour
 	case !m.mayOpen(now, src):
 		return m.limited()
 	}
+
 	plain, alive, err := out.handshake.open(datagram[9:])
 	if err != nil {
 		if !alive {
@@ -146,17 +150,20 @@ func (m *Machine) handleSecond(now time.Duration, from netip.AddrPort, src *sour
 		}
 		return m.junk(src)
 	}
+
 	peer, refused := m.checkSecond(out, from, plain)
 	if refused != nil {
 		delete(m.outgoing, id)
 		return m.refuse(nil, refused)
 	}
+
 	p := payload{SeenAs: encodeAddr(from)}
 	reply, err := out.finish(handshakeID(datagram[5:9]), &p)
 	if err != nil {
 		delete(m.outgoing, id)
 		return m.junk(src) // one of the peer's keys is a low-order point
 	}
+
 	out.second = bytes.Clone(datagram)
 	out.from = from
 	m.dropUnanswered(out.to)
@@ -176,6 +183,7 @@ func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) 
 	case p.Version != protocolVersion:
 		return nil, &RefusedError{Addr: from, Version: p.Version, Err: ErrVersion}
 	}
+
 	record, err := roster.Parse(m.config.Secret.Cluster, p.Record)
 	if err != nil {
 		return nil, &RefusedError{Addr: from, Err: ErrRecord}
@@ -186,6 +194,7 @@ func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) 
 	if _, cause := m.checkNode(record, out.key); cause != nil {
 		return nil, &RefusedError{Addr: from, Node: record.ID(), Name: record.Record().Name, Err: cause, Key: out.key.Number, Newest: m.keys[0].Number}
 	}
+
 	peer := &Peer{Record: record, Addr: from, SeenAs: decodeAddr(p.SeenAs), Initiator: true, Old: out.key.Use != UseCurrent}
 	held, err := roster.Parse(m.config.Secret.Cluster, p.Held)
 	if err == nil && held.ID() == m.config.Record().ID() && held.Hash() != out.sentRecord {

@@ -154,6 +154,7 @@ func New(config Config) *Machine {
 	if config.Record == nil {
 		panic("join: Config.Record is required")
 	}
+
 	if config.Held == nil {
 		config.Held = func(identity.NodeID) (roster.Signed, bool) { return roster.Signed{}, false }
 	}
@@ -178,6 +179,7 @@ func New(config Config) *Machine {
 	if config.Rand == nil {
 		config.Rand = rand.Reader
 	}
+
 	return &Machine{
 		config:       config,
 		keys:         []Key{{Number: config.Secret.KeyNumber, PSK: config.Secret.JoinKey()}},
@@ -226,8 +228,10 @@ func (m *Machine) Handle(now time.Duration, from netip.AddrPort, datagram []byte
 func (m *Machine) Expire(now time.Duration) []netip.AddrPort {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.lastExpire = now
 	m.expireIncoming(now)
+
 	var silent []netip.AddrPort
 	for id, out := range m.outgoing {
 		if now-out.at < Lifetime {
@@ -238,6 +242,7 @@ func (m *Machine) Expire(now time.Duration) []netip.AddrPort {
 			silent = append(silent, out.to)
 		}
 	}
+
 	for _, out := range m.outgoing {
 		if out.third != nil {
 			silent = slices.DeleteFunc(silent, func(a netip.AddrPort) bool { return a == out.to })

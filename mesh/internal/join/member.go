@@ -28,6 +28,7 @@ func (m *Machine) handleFirst(now time.Duration, from netip.AddrPort, src *sourc
 	if len(datagram) != FirstLen {
 		return m.junk(src)
 	}
+
 	id := handshakeID(datagram[1:5])
 	// Replays are detected by the ephemeral key, because altering that key makes the message
 	// undecryptable. Half of the key (128 bits) is enough to recognise it.
@@ -39,6 +40,7 @@ func (m *Machine) handleFirst(now time.Duration, from netip.AddrPort, src *sourc
 	case !m.mayOpen(now, src):
 		return m.limited()
 	}
+
 	h, key, plain, err := m.openFirst(datagram[5:])
 	var shown *invitation
 	if err != nil {
@@ -50,6 +52,7 @@ func (m *Machine) handleFirst(now time.Duration, from netip.AddrPort, src *sourc
 	case !m.mayRespond(now, src):
 		return m.limited()
 	}
+
 	if shown != nil {
 		return m.respondToGuest(from, id, ephemeral, shown, h, plain)
 	}
@@ -66,6 +69,7 @@ func (m *Machine) respondToFirst(now time.Duration, from netip.AddrPort, src *so
 	if p.Version != protocolVersion {
 		return m.respondWithRefusal(h, id, refusalVersion, &RefusedError{Addr: from, Version: p.Version, Err: ErrVersion})
 	}
+
 	record, err := roster.Parse(m.config.Secret.Cluster, p.Record)
 	if err != nil {
 		return m.refuse(nil, &RefusedError{Addr: from, Err: ErrRecord})
@@ -76,6 +80,7 @@ func (m *Machine) respondToFirst(now time.Duration, from netip.AddrPort, src *so
 	if code, cause := m.checkNode(record, key); cause != nil {
 		return m.respondWithRefusal(h, id, code, &RefusedError{Addr: from, Node: record.ID(), Name: record.Record().Name, Err: cause, Key: key.Number, Newest: m.keys[0].Number})
 	}
+
 	own, ok := m.ownRecord()
 	if !ok {
 		return m.refuse(nil, &RefusedError{Addr: from, Node: record.ID(), Err: ErrOwnRecord})
@@ -84,6 +89,7 @@ func (m *Machine) respondToFirst(now time.Duration, from netip.AddrPort, src *so
 	if len(m.incoming) >= maxIncoming {
 		return m.limited()
 	}
+
 	var ourID handshakeID
 	for {
 		if m.random(ourID[:]) != nil {
@@ -93,6 +99,7 @@ func (m *Machine) respondToFirst(now time.Duration, from netip.AddrPort, src *so
 			break
 		}
 	}
+
 	response := payload{
 		Version: protocolVersion,
 		Record:  own.Wire(),
@@ -106,6 +113,7 @@ func (m *Machine) respondToFirst(now time.Duration, from netip.AddrPort, src *so
 	if err != nil {
 		return m.junk(src) // the joiner's ephemeral key is a low-order point
 	}
+
 	m.incoming[ourID] = &incoming{at: now, record: record, key: key, handshake: h}
 	m.stats.Answered++
 	return Result{Reply: reply, Joiner: &Joiner{Record: record, Starting: p.Starting, Old: key.Use != UseCurrent}}
@@ -145,6 +153,7 @@ func (m *Machine) handleThird(now time.Duration, from netip.AddrPort, src *sourc
 	if len(datagram) < minThird {
 		return m.junk(src)
 	}
+
 	id := handshakeID(datagram[1:5])
 	p, ok := m.incoming[id]
 	switch {
@@ -158,6 +167,7 @@ func (m *Machine) handleThird(now time.Duration, from netip.AddrPort, src *sourc
 	case !m.mayOpen(now, src):
 		return m.limited()
 	}
+
 	plain, alive, err := p.handshake.open(datagram[5:])
 	if err != nil {
 		if !alive {
@@ -165,6 +175,7 @@ func (m *Machine) handleThird(now time.Duration, from netip.AddrPort, src *sourc
 		}
 		return m.junk(src)
 	}
+
 	payload, err := decodePayload(plain)
 	refused := m.checkProof(p.handshake, from, p.record)
 	if err != nil {
@@ -174,6 +185,7 @@ func (m *Machine) handleThird(now time.Duration, from netip.AddrPort, src *sourc
 		delete(m.incoming, id)
 		return m.refuse(nil, refused)
 	}
+
 	p.handshake = nil
 	p.third = sha256.Sum256(datagram)
 	m.stats.Completed++

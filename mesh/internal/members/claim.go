@@ -141,12 +141,14 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 	}
 	other.respondedToHandshake = other.respondedToHandshake || s.isFromHandshake
 	c.isForwarded = c.isForwarded || s.isForwarded
+
 	// Anybody can replay an old record. Only a new record that names this process proves that the rival is
 	// running. A rival's challenge counts as a response too.
 	isResponse := isNewer && !s.record.Leaving && s.record.Claim.Names(c.start)
 	if isResponse {
 		other.responses++
 	}
+
 	isPending := other.isChallenged && !s.hasEnded
 	rivalLosesByBoard := s.isHeld && s.record.Claim.OtherBoard && !c.otherBoard
 	switch {
@@ -174,6 +176,7 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 			c.nextChallenge = now + challengeInterval
 			c.isForwarded = s.isForwarded
 		}
+
 		other.isChallenged = true
 		other.respondedToHandshake = false
 		c.nameRival(other)
@@ -185,6 +188,7 @@ func (c *claim) observe(now time.Duration, own roster.Record, s sighting) (r rea
 		r.sign = true
 		r.send = true
 	}
+
 	if c.state == challenging && !slices.ContainsFunc(c.rivals, (*rival).hasOpenChallenge) {
 		return c.endChallenge(own)
 	}
@@ -365,6 +369,7 @@ func (c *claim) trackRival(record roster.Record) (other *rival, isNewer bool) {
 			return other, isNewer
 		}
 	}
+
 	if len(c.rivals) == maxRivals {
 		// Prefer to drop a rival that has never responded. If we forgot a rival that has responded, replays
 		// of its old responses would count as new.
@@ -376,6 +381,7 @@ func (c *claim) trackRival(record roster.Record) (other *rival, isNewer bool) {
 		}
 		c.rivals = slices.Delete(c.rivals, drop, drop+1)
 	}
+
 	other = &rival{record: record}
 	c.rivals = append(c.rivals, other)
 	return other, true
@@ -408,6 +414,7 @@ func hadSameAddress(earlier, own roster.Record, seenAs netip.AddrPort) bool {
 	if slices.Contains(earlier.Endpoints, seenAs) || isSameKubeSpanAddr {
 		return true
 	}
+
 	// A NAT router may have chosen a different port, and the host may have a new IPv6 address. In that case
 	// the earlier record must contain all of our IPv4 addresses. It must also be from the same network,
 	// because two sites may use the same private addresses.
@@ -421,6 +428,7 @@ func hadSameAddress(earlier, own roster.Record, seenAs netip.AddrPort) bool {
 			same++
 		}
 	}
+
 	network, _ := seen.Prefix(min(seen.BitLen(), 64))
 	isSeenLocally := seen.IsLinkLocalUnicast() || seen.IsLoopback()
 	isSameNetwork := slices.ContainsFunc(earlier.Endpoints, func(e netip.AddrPort) bool { return network.Contains(e.Addr()) })

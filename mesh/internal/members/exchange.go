@@ -67,6 +67,7 @@ func (m *Members) exchangeWith(id identity.NodeID) {
 func (m *Members) exchangeLoop(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
+
 	slots, ended := make(chan struct{}, exchangeSlots), make(chan *exchange)
 	active := make(map[identity.NodeID]*exchange)
 	start := func(e *exchange) {
@@ -79,6 +80,7 @@ func (m *Members) exchangeLoop(ctx context.Context) {
 			}
 		})
 	}
+
 	for {
 		select {
 		case <-ctx.Done():

@@ -70,6 +70,7 @@ func (m *Members) merge(s roster.Signed, verified bool) {
 		m.log.Debug("record refused, its WireGuard key is another member's", "node", id.Short())
 		return
 	}
+
 	result := m.cfg.Roster.Merge(s)
 	if result == roster.Full {
 		if !m.makeRoom(verified) {
@@ -78,6 +79,7 @@ func (m *Members) merge(s roster.Signed, verified bool) {
 		}
 		result = m.cfg.Roster.Merge(s)
 	}
+
 	if result == roster.Added || result == roster.Newer {
 		record := s.Record()
 		m.cfg.Paths.Follow(id, record)
@@ -118,6 +120,7 @@ func (m *Members) makeRoom(verified bool) bool {
 		if id == m.self || path.InUse {
 			continue
 		}
+
 		rank := 0
 		if m.liveness[id].gossipAlive {
 			rank++
@@ -128,6 +131,7 @@ func (m *Members) makeRoom(verified bool) bool {
 		if rank > 0 && !verified {
 			continue
 		}
+
 		// Among members of equal rank, choose the one that has been silent longest.
 		silent := path.Heard
 		if silent < 0 {
@@ -139,6 +143,7 @@ func (m *Members) makeRoom(verified bool) bool {
 			longest = silent
 		}
 	}
+
 	if chosen.IsZero() {
 		return false
 	}
@@ -190,6 +195,7 @@ func (m *Members) forgetGone() {
 				gone = append(gone, s)
 			}
 		}
+
 		for _, s := range gone {
 			id := s.ID()
 			path, since := m.cfg.Paths.Status(id), m.now()-m.liveness[id].goneSince

@@ -63,6 +63,7 @@ func (m *Members) react(previous claimState, r reaction) {
 		m.own.isStateOutdated = true
 		m.log.Warn("state directory is older than the mesh remembers, continuing in a later epoch", "epoch", r.epoch, "was", m.own.Epoch)
 	}
+
 	if r.epoch > 0 {
 		m.setEpoch(r.epoch)
 	}
@@ -79,6 +80,7 @@ func (m *Members) react(previous claimState, r reaction) {
 	if r.reconnect {
 		m.afterUnlock(m.cfg.OnOutdated)
 	}
+
 	if c.state != previous {
 		m.Changed()
 		chans.Signal(m.claimChanged)

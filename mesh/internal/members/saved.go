@@ -48,6 +48,7 @@ func (m *Members) Load() {
 	if m.cfg.Own.Hub {
 		m.saved.dormant = m.saved.read(&m.cfg, DormantFile)
 	}
+
 	m.withLock(func() {
 		for _, r := range records {
 			m.merge(r, false)

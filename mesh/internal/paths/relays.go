@@ -132,9 +132,11 @@ func (rs *relays) chooseRelays() {
 			candidates = append(candidates, relayCandidate{id: id, roundTrip: s.RoundTrip, isHub: rs.view.Load().Follows(id)})
 		}
 	}
+
 	slices.SortFunc(candidates, compareRelays)
 	rs.core.apply(rs.core.peering.SetRelays(rs.now(), idsOf(candidates)))
 	rs.chooseHomeRelays(candidates)
+
 	if rs.cfg.Relay == RelayAuto && direct >= 2 && !rs.self.own.Relay {
 		rs.self.own.Relay = true
 		rs.forwarder.offered.Store(true)
@@ -174,18 +176,21 @@ func (rs *relays) chooseHomeRelays(candidates []relayCandidate) {
 	if rs.cfg.Hub {
 		return // a hub is reachable, even behind the 1:1 NAT of a cloud
 	}
+
 	hasHub := slices.ContainsFunc(candidates, func(r relayCandidate) bool { return r.isHub })
 	var all []relayCandidate
 	for _, r := range candidates {
 		if hasHub && !r.isHub {
 			continue
 		}
+
 		// We cannot tell whether a member in our KubeSpan is outside our NAT. Assume that it is, if this
 		// host is behind a NAT at all.
 		mayBeAcrossNAT := rs.core.peering.Status(r.id).Route.KubeSpan && len(rs.self.observed) > 0
 		if !rs.core.peers[r.id].isAcrossNAT && !mayBeAcrossNAT {
 			continue
 		}
+
 		if signed, ok := rs.cfg.Roster.Get(r.id); ok {
 			r.isBehindNAT = len(signed.Record().HomeRelays) > 0
 		}
@@ -195,12 +200,14 @@ func (rs *relays) chooseHomeRelays(candidates []relayCandidate) {
 		}
 		all = append(all, r)
 	}
+
 	slices.SortFunc(all, compareRelays)
 	limit := roster.MaxHomeRelays
 	if rs.cfg.Metered {
 		limit = 1
 	}
 	rs.self.homeRelays = idsOf(all[:min(len(all), limit)])
+
 	// Send keepalives to our hubs even without a NAT. They keep firewalls open, and show that this host
 	// is alive.
 	rs.core.peering.SetKeepalive(slices.Concat(rs.self.homeRelays, rs.view.Load().Hubs))

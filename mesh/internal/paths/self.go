@@ -104,12 +104,14 @@ func (s *Self) findAddresses() []netip.AddrPort {
 		s.log.Warn("own addresses unknown", "err", err)
 	}
 	s.addrs = addrs
+
 	var all []netip.AddrPort
 	add := func(e netip.AddrPort, limit int) {
 		if e.IsValid() && !slices.Contains(all, e) && len(all) < limit {
 			all = append(all, e)
 		}
 	}
+
 	for _, e := range s.cfg.Advertise {
 		add(e, roster.MaxEndpoints)
 	}
@@ -156,17 +158,20 @@ func (s *Self) publishHomeRelays() {
 		// make every site gossip two new records.
 		return
 	}
+
 	hints := make([]roster.RelayHint, 0, roster.MaxHomeRelays)
 	added := false
 	for _, id := range s.homeRelays {
 		hints = append(hints, roster.HintOf(id))
 		added = added || !slices.Contains(s.own.HomeRelays, roster.HintOf(id))
 	}
+
 	same := !added && len(hints) == len(s.own.HomeRelays) // their order does not matter
 	isTooSoon := s.homeRelaysPublished > 0 && s.now()-s.homeRelaysPublished < minHomeRelaysInterval
 	if same || isTooSoon {
 		return
 	}
+
 	s.homeRelaysPublished = s.now()
 	s.own.HomeRelays = hints
 	s.callLater(s.cfg.OnOwn)
@@ -213,11 +218,13 @@ func InterfaceAddresses() ([]netip.Addr, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all []netip.Addr
 	for _, i := range interfaces {
 		if i.Flags&net.FlagUp == 0 || i.Flags&(net.FlagLoopback|net.FlagPointToPoint) != 0 || IsVirtual(i.Name) {
 			continue
 		}
+
 		addrs, err := i.Addrs()
 		if err != nil {
 			continue // the interface has just been removed

@@ -213,11 +213,13 @@ func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, requests
 		if !slices.ContainsFunc(requests, missing) {
 			return
 		}
+
 		for _, request := range requests {
 			if missing(request) {
 				t.send(request)
 			}
 		}
+
 		timer := time.NewTimer(gap)
 		for waiting := true; waiting && slices.ContainsFunc(requests, missing); {
 			select {

@@ -65,6 +65,7 @@ func (p *Paths) status(id identity.NodeID) Status {
 		InUse:        p.core.openStreams[id] > 0,
 		WebSocketErr: p.WebSocketHosts.hostErr(id),
 	}
+
 	switch {
 	case s.Route.IsRelay():
 		s.Path = "via " + p.cfg.Roster.NameOf(s.Route.Via)
@@ -80,6 +81,7 @@ func (p *Paths) status(id identity.NodeID) Status {
 		s.Path = "direct"
 		s.Endpoint = s.Route.String()
 	}
+
 	s.Distant = p.Hubs.View().IsDistant(id)
 	s.Lost.From, s.Lost.To = p.core.plane.Loss(id)
 	if _, heard := p.core.tunnel.Activity(id); heard > 0 {
@@ -148,10 +150,12 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 		defer p.mu.Unlock()
 		delete(p.askWaiters, responses)
 	}()
+
 	for _, id := range ids {
 		defer p.InUse(id)()
 		p.core.tunnel.Await(id) // makes the path suspect if it has died while idle
 	}
+
 	silent = slices.Clone(ids)
 	for {
 		p.mu.Lock()

@@ -39,6 +39,7 @@ func (p *Paths) openWebSockets() {
 	if cfg.DialKeys == nil {
 		cfg.DialKeys = func() [][32]byte { return nil }
 	}
+
 	p.WebSocketHosts.webSockets = websocket.New(websocket.Config{
 		Listener: cfg.Listener, Dial: cfg.Dial, DialKeys: cfg.DialKeys, AcceptKeys: cfg.AcceptKeys, Logger: p.log,
 		OnClose: p.WebSocketHosts.webSocketClosed,
@@ -56,6 +57,7 @@ func (p *Paths) openWebSockets() {
 			}
 		},
 	})
+
 	p.cfg.Socket = dualSocket{udp, p.WebSocketHosts.webSockets, p.base}
 }
 

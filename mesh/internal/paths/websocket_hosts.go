@@ -148,6 +148,7 @@ func (hs *WebSocketHosts) reconcile() {
 	waiting := len(hs.byID) > 0 && hs.core.peering.IsWaiting(now)
 	hs.forgetExpected()
 	defer hs.dialSeeds()
+
 	for id, h := range hs.byID {
 		isVerified := hs.core.peers[id] != nil && hs.core.peers[id].verified
 		path := hs.core.peering.Status(id)
@@ -156,6 +157,7 @@ func (hs *WebSocketHosts) reconcile() {
 		if isUrgent && hs.urlOf(h) != "" {
 			hs.inbox.wantPath(id) // the host may be the only route to the other end of the session
 		}
+
 		if needed := hs.needsWebSocket(id, h); needed != h.needed {
 			h.needed = needed
 			h.neededChanged = now
@@ -163,8 +165,10 @@ func (hs *WebSocketHosts) reconcile() {
 		if hs.webSockets.State(websocket.AddrOf(hs.urlOf(h))).Open {
 			open++
 		}
+
 		roundTrip := hs.core.roundTrip(id)
 		hs.webSockets.SetNeed(hs.urlOf(h), websocket.Need{IsUrgent: isUrgent, RoundTrip: roundTrip})
+
 		switch {
 		case !h.needed:
 			if now-h.neededChanged >= closeAfter+2*roundTrip {
@@ -184,6 +188,7 @@ func (hs *WebSocketHosts) reconcile() {
 			others = append(others, id)
 		}
 	}
+
 	for _, id := range slices.Concat(verified, others) {
 		if hs.dialHost(hs.byID[id], open < maxWebSocketHosts) {
 			open++
@@ -208,6 +213,7 @@ func (hs *WebSocketHosts) dialHost(h *webSocketHost, hasRoom bool) (dialled bool
 		h.nextJoin = now
 		h.joinGap = 0
 	}
+
 	if !hs.webSockets.Dial(url) {
 		return false
 	}
@@ -218,6 +224,7 @@ func (hs *WebSocketHosts) dialHost(h *webSocketHost, hasRoom bool) (dialled bool
 		h.joinGap = 0
 		return false
 	}
+
 	if now >= h.nextJoin {
 		h.joinGap = min(cmp.Or(2*h.joinGap, firstJoinGap), maxJoinGap)
 		h.nextJoin = now + h.joinGap

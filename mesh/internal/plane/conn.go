@@ -83,6 +83,7 @@ func (c *Conn) deliver(from identity.NodeID, payload []byte) {
 func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for {
 		switch d := c.first; {
 		case c.closed.Load():
@@ -99,6 +100,7 @@ func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 			c.pool.Put(d)
 			return n, c.lastSender, nil
 		}
+
 		c.changed.Wait()
 	}
 }
@@ -138,10 +140,12 @@ func (c *Conn) SetWriteDeadline(time.Time) error { return nil }
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.timer != nil {
 		c.timer.Stop()
 		c.timer = nil
 	}
+
 	wait := time.Until(t)
 	c.deadlinePassed = !t.IsZero() && wait <= 0
 	if !t.IsZero() && wait > 0 {
@@ -154,6 +158,7 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 		})
 		c.timer = timer
 	}
+
 	c.changed.Broadcast()
 	return nil
 }

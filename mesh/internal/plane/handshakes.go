@@ -75,6 +75,7 @@ func (m *member) shouldDropFlight(now time.Duration, packet []byte, isSlow bool)
 	if !isFlight(packet) || wait < firstRetransmit {
 		return false
 	}
+
 	kind, source, rest := parseLongHeader(packet)
 	known, isNew := h.find(source)
 	isLossless := m.received.lost == 0 && m.received.sinceLoss >= losslessRun
@@ -85,6 +86,7 @@ func (m *member) shouldDropFlight(now time.Duration, packet []byte, isSlow bool)
 		known.isPastInitial = true
 		isNew = true
 	}
+
 	isResponse := now < h.responseUntil && h.responsesAllowed > 0
 	isTooEarly := now-known.sentAt[kind] < wait
 	isLongAndLossless := isLossless && h.roundTrip >= longRoundTrip

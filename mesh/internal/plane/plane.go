@@ -147,6 +147,7 @@ func (p *Plane) Deliver(from identity.NodeID, kind Kind, payload []byte) {
 			}
 		})
 	}
+
 	switch kind {
 	case Gossip:
 		p.gossip.deliver(from, payload)

@@ -76,6 +76,7 @@ func (l *probeLoop) noteArrival(clock *memberTable) {
 	if !isRound {
 		return
 	}
+
 	now := clock.now()
 	if now-l.lastRoundAt > loopRoundGap {
 		l.rounds = 0
@@ -85,6 +86,7 @@ func (l *probeLoop) noteArrival(clock *memberTable) {
 	if l.rounds < loopRounds {
 		return
 	}
+
 	if now-l.silentUntil > loopRecursWithin {
 		l.silence = 0
 	}

@@ -45,6 +45,7 @@ func (p *pair[C]) add(connection C, key connectionKey) (replaced []C) {
 		p.established = 0
 	}
 	p.established = max(p.established, key.round)
+
 	kept, outdated := p.connections[:0:0], false
 	for _, e := range p.connections {
 		restarted := e.key.instance != key.instance
@@ -58,6 +59,7 @@ func (p *pair[C]) add(connection C, key connectionKey) (replaced []C) {
 		outdated = outdated || e.key.dialer == key.dialer
 	}
 	p.connections = kept
+
 	if outdated {
 		return append(replaced, connection)
 	}

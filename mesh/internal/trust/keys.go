@@ -20,6 +20,7 @@ func (t *Trust) loadKeys() error {
 	}
 	configured := keyring.Key{Secret: t.cfg.Secret, Statement: statement, InUse: true}
 	t.ring = keyring.New(configured)
+
 	text, err := t.cfg.Files.Read(KeysFile)
 	if err == nil {
 		var saved *keyring.Ring
@@ -57,12 +58,14 @@ func (t *Trust) cloneRing() *keyring.Ring {
 func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed bool) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
+
 	ring := t.cloneRing()
 	before := ring.Current().Secret
 	if !edit(ring) {
 		return false
 	}
 	t.saveKeys(ring)
+
 	now := ring.Current().Secret
 	t.mu.Lock()
 	t.ring = ring
@@ -72,6 +75,7 @@ func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed boo
 		delete(t.problems, secretRefused) // the next comparison reports it again if that key is still newer
 	}
 	t.mu.Unlock()
+
 	t.cfg.OnKeys()
 	if now != before {
 		t.log.Info("cluster secret changed", "key", now.KeyNumber, "fingerprint", now.Fingerprint())
@@ -207,6 +211,7 @@ func (t *Trust) Keys() Keys {
 	alive := t.cfg.Alive()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	current := t.ring.Current().Secret
 	k := Keys{Number: current.KeyNumber, Fingerprint: current.Fingerprint(), Oldest: oldestHeld(t.ring), Rotation: t.rotationLocked()}
 	if next, ok := t.ring.Next(); ok {
@@ -217,6 +222,7 @@ func (t *Trust) Keys() Keys {
 			k.Behind = append(k.Behind, id)
 		}
 	}
+
 	if s, removed := t.removals.Find(t.self, t.honours); removed && t.problems[selfRemoved].IsZero() {
 		k.Diagnosis = append(k.Diagnosis, problem.Newf(problem.IdentityRemoved, "identity "+t.self.Short(), "this host was removed from the cluster by %s; to rejoin as a new member, remove the file \"identity\" in node.state_dir and restart the agent", s.Issuer().Short()))
 	}
@@ -225,6 +231,7 @@ func (t *Trust) Keys() Keys {
 			k.Diagnosis = append(k.Diagnosis, p)
 		}
 	}
+
 	for i, p := range k.Diagnosis {
 		if p.Code == problem.IdentityRemoved || p.Code == problem.SecretOutdated {
 			k.Diagnosis[i].Subject = problem.Membership

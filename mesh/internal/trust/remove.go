@@ -79,6 +79,7 @@ func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 	if len(statements) == 0 {
 		return false
 	}
+
 	t.mu.Lock()
 	for _, s := range statements {
 		added, err := t.removals.Add(s, t.honours)
@@ -94,6 +95,7 @@ func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 	if !changed {
 		return false
 	}
+
 	chans.Signal(t.compareWake)
 	t.changing.Lock()
 	defer t.changing.Unlock()
@@ -134,12 +136,14 @@ func (t *Trust) disconnectRemoved(saving *sync.WaitGroup) {
 		if id == t.self || !t.cfg.IsMember(id) || !t.IsRemoved(id) {
 			continue
 		}
+
 		step := disconnecting{nextStep: now + stepTime}
 		var toNotify []identity.NodeID
 		if s.Issuer() == t.self && t.cfg.IsHub(id) { // a hub cannot be trusted to flood its own removal
 			toNotify = t.cfg.Alive()
 			step.relayUntil = now + handOutTime
 		}
+
 		t.mu.Lock()
 		_, begun := t.disconnecting[id]
 		if !begun {
@@ -155,6 +159,7 @@ func (t *Trust) disconnectRemoved(saving *sync.WaitGroup) {
 			t.cfg.EndSessions(id)
 		}
 	}
+
 	var disconnect, forget []identity.NodeID
 	t.mu.Lock()
 	for id, p := range t.disconnecting {
@@ -172,6 +177,7 @@ func (t *Trust) disconnectRemoved(saving *sync.WaitGroup) {
 		}
 	}
 	t.mu.Unlock()
+
 	for _, id := range disconnect {
 		t.cfg.Disconnect(id)
 	}

@@ -82,6 +82,7 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 	if !t.mayRotate(t.self) {
 		return 0, fmt.Errorf("rotate cluster secret: %w; other members would refuse the new secret, so run the command on an admin host", ErrNotAdmin)
 	}
+
 	t.changeKeys(func(ring *keyring.Ring) bool {
 		// The number must exceed all known ones, including that of a secret which another member is offering
 		// now.
@@ -90,6 +91,7 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 		if next, err = t.nextKey(ring, number, options); err != nil {
 			return false
 		}
+
 		var added bool
 		if added, err = ring.Add(next); added {
 			// Set the first phase before rotateLoop sees the key. The loop sets the later phases.
@@ -179,12 +181,14 @@ func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
 		t.log.Warn("another member's rotation of the cluster secret takes precedence", "key", t.cloneRing().Keys()[0].Secret.KeyNumber)
 		return
 	}
+
 	next.InUse = true
 	t.changeKeys(func(ring *keyring.Ring) bool { return t.addKeys(ring, []keyring.Key{next}) })
 	r.Phase = PhaseSwitch
 	t.setRotation(r)
 	t.distribute(ctx, next, &r, switchTime, func() bool { return false })
 	t.planHint()
+
 	r.Phase = PhaseDone
 	t.setRotation(r)
 	t.log.Info("cluster secret rotated", "key", r.Number, "members", len(r.Has), "missing", len(r.Missing))
@@ -210,6 +214,7 @@ func (t *Trust) distribute(ctx context.Context, key keyring.Key, r *Rotation, ti
 		}
 		alone := len(has) == 0 && expectsOthers
 		t.setRotation(*r)
+
 		if ctx.Err() != nil || stop() {
 			return
 		}
@@ -242,11 +247,13 @@ func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[ide
 		limit   = make(chan struct{}, maxCompares)
 	)
 	missing = make(map[identity.NodeID]string)
+
 	for _, id := range slices.DeleteFunc(t.cfg.Alive(), func(id identity.NodeID) bool { return has[id] }) {
 		running.Go(func() {
 			limit <- struct{}{}
 			defer func() { <-limit }()
 			err := t.sendKey(ctx, id, key)
+
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
@@ -256,6 +263,7 @@ func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[ide
 			}
 		})
 	}
+
 	running.Wait()
 	return missing
 }

@@ -140,10 +140,12 @@ func (t *Tunnel) sendBare(peer *peer, r *peering.Route, kind byte, head, payload
 	if len(head)+len(payload) > MaxPayload {
 		return ErrTooLong
 	}
+
 	buf := t.bare.pool.Get().(*[bareHeader + MaxPayload]byte)
 	buf[0], buf[1] = TypeBare, kind
 	n := bareHeader + copy(buf[bareHeader:], head)
 	n += copy(buf[n:], payload)
+
 	peer.lastSent.Store(int64(t.now()))
 	// Send only from our KubeSpan address. If the KubeSpan is gone, the kernel may have another route
 	// to the remote address, which is not protected by WireGuard.

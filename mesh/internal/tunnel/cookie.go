@@ -86,6 +86,7 @@ func (c *cookies) note(now time.Duration, message []byte, source conn.Endpoint) 
 func (c *cookies) resolve(now time.Duration, reply []byte) (message []byte, source conn.Endpoint, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	loaded := c.seen[c.next].n > 0 && now-c.seen[c.next].at < loadWindow // c.next is the oldest entry
 	for i := range c.seen {
 		h := &c.seen[i]
@@ -96,6 +97,7 @@ func (c *cookies) resolve(now time.Duration, reply []byte) (message []byte, sour
 		if loaded && h.source != conn.Endpoint(relaySource) {
 			return nil, nil, false
 		}
+
 		message = append(message, h.message[:h.n]...)
 		if !c.addMAC2(message, reply) {
 			continue // this is another member's message with the same index

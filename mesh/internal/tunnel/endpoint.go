@@ -80,6 +80,7 @@ func (e *endpoint) build(to netip.Addr, kind byte, head, payload []byte) *packet
 	p := e.pool.Get().(*packet)
 	udpLen := udpHeaderLen + 1 + len(head) + len(payload)
 	p.n = ipv6HeaderLen + udpLen
+
 	h := p.buf[:innerHeader+1]
 	clear(h)
 	h[0] = 6 << 4
@@ -89,9 +90,11 @@ func (e *endpoint) build(to netip.Addr, kind byte, head, payload []byte) *packet
 	src, dst := e.self.As16(), to.As16()
 	copy(h[8:24], src[:])
 	copy(h[24:40], dst[:])
+
 	binary.BigEndian.PutUint16(h[40:], innerPort)
 	binary.BigEndian.PutUint16(h[42:], innerPort)
 	binary.BigEndian.PutUint16(h[44:], uint16(udpLen))
+
 	h[innerHeader] = kind
 	n := copy(p.buf[innerHeader+1:], head)
 	copy(p.buf[innerHeader+1+n:], payload)

@@ -113,9 +113,11 @@ func (j *reassembler) join(now time.Duration, payload, dst []byte) (whole []byte
 	if payload[0] != firstHalf && payload[0] != secondHalf {
 		return nil, false
 	}
+
 	part := payload[0]
 	number := binary.BigEndian.Uint32(payload[1:])
 	data := payload[halfHeader:]
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	var slot *half // where to store this half: a free slot, or else the oldest
@@ -135,6 +137,7 @@ func (j *reassembler) join(now time.Duration, payload, dst []byte) (whole []byte
 			slot = h
 		}
 	}
+
 	if slot == nil || (slot.part != 0 && len(j.waiting) < maxHalves) {
 		slot = new(half)
 		j.waiting = append(j.waiting, slot)

@@ -193,6 +193,7 @@ const (
 func (r *responseCache) handleInitiation(now time.Duration, initiation []byte) (deliver bool, peer *peer, response []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for i := range r.answered {
 		d := &r.answered[i]
 		if !d.used || !bytes.Equal(d.initiation[:], initiation) {
@@ -205,6 +206,7 @@ func (r *responseCache) handleInitiation(now time.Duration, initiation []byte) (
 		d.repeats++
 		return false, d.peer, bytes.Clone(d.response[:])
 	}
+
 	for i := range r.unanswered {
 		if s := &r.unanswered[i]; s.used && bytes.Equal(s.initiation[:], initiation) {
 			if now-s.at < duplicateWithin {
@@ -214,6 +216,7 @@ func (r *responseCache) handleInitiation(now time.Duration, initiation []byte) (
 			return true, nil, nil
 		}
 	}
+
 	s := &r.unanswered[r.nextUnanswered%len(r.unanswered)]
 	r.nextUnanswered++
 	*s = exchange{used: true, at: now}
@@ -266,11 +269,13 @@ func (t *Tunnel) sendDue() time.Duration {
 		if peer.route.Load() == nil {
 			continue // SetRoute will send the initiation and wake the loop
 		}
+
 		peer.mu.Lock()
 		repeat := peer.initiation.sendCount > 0
 		out := peer.initiation.dueMessage(t.now(), false)
 		due := peer.initiation.due
 		peer.mu.Unlock()
+
 		if out != nil {
 			if repeat {
 				t.stats.Repeats.Add(1)

@@ -58,6 +58,7 @@ func (t *Tunnel) SetPeer(id identity.NodeID, key identity.WireGuardKey) error {
 	if had && old == key {
 		return nil
 	}
+
 	p := t.peer(id)
 	if p == nil {
 		if clash := t.table.Load().byIID[[8]byte(id[:8])]; clash != nil {
@@ -74,6 +75,7 @@ func (t *Tunnel) SetPeer(id identity.NodeID, key identity.WireGuardKey) error {
 			next.byIID[[8]byte(id[:8])] = p
 		})
 	}
+
 	if had {
 		p.forgetKeys()
 	}
@@ -82,6 +84,7 @@ func (t *Tunnel) SetPeer(id identity.NodeID, key identity.WireGuardKey) error {
 	if t.device == nil {
 		return nil
 	}
+
 	err := t.setPeer(id, key)
 	if err == nil && had {
 		err = t.device.RemovePeer(old)
@@ -129,6 +132,7 @@ func (t *Tunnel) RemovePeer(id identity.NodeID) {
 		return
 	}
 	delete(t.keys, id)
+
 	if peer := t.peer(id); peer != nil {
 		peer.mu.Lock()
 		if !peer.initiatedAt.IsZero() {
@@ -142,6 +146,7 @@ func (t *Tunnel) RemovePeer(id identity.NodeID) {
 		}
 		peer.mu.Unlock()
 	}
+
 	t.change(func(next *table) {
 		delete(next.byID, id)
 		delete(next.byIID, [8]byte(id[:8]))

@@ -62,6 +62,7 @@ func (b *bind) receiveRelayed(stop <-chan struct{}, packets [][]byte, sizes []in
 				sizes[0], eps[0] = n, again
 				return 1, nil
 			}
+
 			if n < messageHeader || !b.strangers.wellFormed(packets[0][:n]) {
 				b.t.stats.Strangers.Add(1)
 				continue

@@ -83,6 +83,7 @@ func (t *Tunnel) sendPaced(to *peer, packets [2]*packet) {
 	s, now := &to.pacer, t.now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	wait := s.nextSendAt - now
 	for _, p := range s.waiting {
 		wait += s.transmitTime(sizeOnLink(to, p))
@@ -90,6 +91,7 @@ func (t *Tunnel) sendPaced(to *peer, packets [2]*packet) {
 	if wait > maxPacingDelay {
 		s.dropped.Add(1)
 	}
+
 	for _, p := range packets {
 		switch {
 		case p == nil:

@@ -46,6 +46,7 @@ func (in *inbound) receive(file *rawio.File, b []byte) (m *message, n, oobn int,
 		in.got = 0
 		return &in.messages[1], copy(b, in.spare[:second.n]), int(second.Controllen), nil
 	}
+
 	in.wanted = 0
 	in.addBuffer(b)
 	if in.isDedicated.Load() {
@@ -54,6 +55,7 @@ func (in *inbound) receive(file *rawio.File, b []byte) (m *message, n, oobn int,
 		}
 		in.addBuffer(in.spare)
 	}
+
 	err = file.Read(in.try)
 	in.messages[0].release()
 	switch {

@@ -102,16 +102,19 @@ func (l *Links) Dial(url string) (open bool) {
 	addr := AddrOf(url)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if k := l.byAddr[addr]; k != nil {
 		if since := time.Duration(k.unansweredSince.Load()); since > 0 && l.now()-since >= stuckAfter+l.targets[addr].roundTrip {
 			k.close()
 		}
 		return true
 	}
+
 	t := l.target(addr, url)
 	if t == nil || l.now() < t.notBefore {
 		return false
 	}
+
 	k := l.newLink(addr, url)
 	l.byAddr[addr] = k
 	t.dialledAt = l.now()
@@ -160,6 +163,7 @@ func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onP
 	if u, err := url.Parse(to); err != nil || !IsURL(to) || u.User != nil {
 		return nil, errors.New("not a URL of the form wss://HOST/PATH")
 	}
+
 	transport := &http.Transport{
 		DialContext:            dial,
 		TLSClientConfig:        &tls.Config{InsecureSkipVerify: true}, // see Trust in the package comment
@@ -171,6 +175,7 @@ func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onP
 		transport.Proxy = http.ProxyFromEnvironment
 		transport.DialContext = dialTCP
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	began, dialContext := time.Now(), transport.DialContext
@@ -183,6 +188,7 @@ func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onP
 		}
 		return conn, err
 	}
+
 	conn, response, err := ws.Dial(ctx, to, &ws.DialOptions{
 		HTTPClient:     &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 		HTTPHeader:     http.Header{keyHeader: {newHeader(keys)}},
@@ -231,6 +237,7 @@ func explain(url string, cause error) error {
 	case errors.Is(cause, context.DeadlineExceeded):
 		cause = errors.New("no response")
 	}
+
 	return fmt.Errorf("WebSocket %s: %w; %s", url, cause, next)
 }
 

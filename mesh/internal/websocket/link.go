@@ -148,12 +148,14 @@ func (l *Links) watch(ctx context.Context, k *link, conn *ws.Conn) error {
 		pingAfter = dialledPingAfter
 		unproven = min(dialledProveWithin+l.now()-k.began, proveWithin)
 	}
+
 	timer := time.NewTimer(unproven)
 	defer timer.Stop()
 	for chans.Wait(ctx, timer.C) {
 		if !k.proven.Load() {
 			return errUnproven
 		}
+
 		if l.now()-time.Duration(k.lastReceived.Load()) >= pingAfter {
 			ping, cancel := context.WithTimeout(ctx, pongWithin)
 			err := conn.Ping(ping)
@@ -163,6 +165,7 @@ func (l *Links) watch(ctx context.Context, k *link, conn *ws.Conn) error {
 			}
 			l.noteReceived(k)
 		}
+
 		timer.Reset(time.Duration(k.lastReceived.Load()) + pingAfter - l.now())
 	}
 	return nil

@@ -103,22 +103,26 @@ func (s *server) trackConn(conn net.Conn, state http.ConnState) {
 func (s *server) upgrade(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	s.running.Add(1)
 	defer s.running.Done()
+
 	l := s.links
 	w.Header().Set("Connection", "close")
 	if !headerMatches(r.Header.Get(keyHeader), l.cfg.AcceptKeys()) {
 		http.NotFound(w, r)
 		return
 	}
+
 	k := l.newLink(address(rand.Text(), acceptedPort), r.RemoteAddr)
 	conn, err := ws.Accept(w, r, &ws.AcceptOptions{OnPingReceived: l.onPing(k)})
 	if err != nil {
 		return // ws.Accept has already sent an error response
 	}
+
 	l.mu.Lock()
 	l.byAddr[k.addr] = k
 	l.accepted = append(l.accepted, k)
 	l.makeRoom(maxUnproven, func(o *link) bool { return !o.proven.Load() })
 	l.mu.Unlock()
+
 	l.remove(k, l.carry(ctx, k, conn))
 }
 

@@ -58,10 +58,12 @@ func (l *Links) race(ctx context.Context, k *link) (*ws.Conn, error) {
 		took time.Duration
 		err  error
 	}
+
 	var dials sync.WaitGroup
 	defer dials.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	results, last := make(chan result), l.now()
 	dial := func() {
 		began := l.now()
@@ -74,6 +76,7 @@ func (l *Links) race(ctx context.Context, k *link) (*ws.Conn, error) {
 			}
 		}
 	}
+
 	dials.Go(dial)
 	ticker := time.NewTicker(urgentEvery / 4)
 	defer ticker.Stop()

@@ -68,11 +68,13 @@ func (d SerialDevice) fits(e client.Device, hadTwin bool) bool {
 	if d.hasTakenOver(e) {
 		return true
 	}
+
 	want := d.Spec.Hardware
 	node, id := d.LastNode()
 	if given, ok := nodeIDIn(want); ok {
 		return e.NodeID == given && strings.HasPrefix(want, placeOf(e))
 	}
+
 	// A stick can report any text as its serial number, even "port 1-1 at garage".
 	bySerial := want == serialOf(e) && !strings.Contains(want, " at ")
 	switch {
@@ -145,6 +147,7 @@ func (s Store) Query(agent *client.Client) func(ctx context.Context, name string
 		if len(named) == 0 {
 			return "", fmt.Errorf("no member of the cluster publishes device %q; see: kubectl describe serialdevice %s", name, name)
 		}
+
 		d, known, err := s.Get(name)
 		switch {
 		case err != nil:
@@ -154,6 +157,7 @@ func (s Store) Query(agent *client.Client) func(ctx context.Context, name string
 		case !known:
 			return named[0].Name, nil
 		}
+
 		stick, ok := d.Choose(named)
 		if !ok {
 			return "", fmt.Errorf("a different stick has the name %q; to accept it, see: kubectl describe serialdevice %s", name, name)

@@ -47,6 +47,7 @@ func (a *Agent) maintain(ctx context.Context) {
 		defer waiter.Wait()
 		waiter.Go(func() { a.settings.WatchFile(ctx, changed) })
 	}
+
 	quiet := time.NewTimer(reloadDelay) // the file may have changed since it was read
 	defer quiet.Stop()
 	retry := time.Tick(retryPause)
@@ -79,6 +80,7 @@ func (a *Agent) followCluster(ctx context.Context) {
 	defer stopMembers()
 	devices, stopDevices := a.cluster.Registry.Watch()
 	defer stopDevices()
+
 	deviceChanges := devices
 	var resume <-chan time.Time
 	throttle := cluster.Throttle{Factor: 9, Longest: maxThrottlePause} // limits this work to a tenth of a core, even if a member changes thousands of devices

@@ -45,6 +45,7 @@ func (a *Agent) serveWeb(ctx context.Context) {
 	if !config.HTTP.IsOn() {
 		return
 	}
+
 	for ctx.Err() == nil {
 		err := a.runWeb(ctx)
 		if err == nil {
@@ -55,6 +56,7 @@ func (a *Agent) serveWeb(ctx context.Context) {
 			a.log.Info("web UI and metrics are unavailable, the address is in use", "address", config.HTTP.Listen)
 			return
 		}
+
 		before := a.webProblem.Swap(new(problem.New(problem.AgentHTTP, config.Place("http"), err.Error())))
 		if before == nil {
 			a.log.Warn("web UI and metrics are unavailable, retrying", "err", err)
@@ -69,22 +71,26 @@ func (a *Agent) runWeb(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	// A bad admin token only disables sign-in: a supervisor still needs /livez.
 	var signInProblem *problem.Problem
 	adminToken, err := config.HTTP.AdminToken()
 	if err != nil {
 		signInProblem = new(problem.New(problem.AgentHTTP, config.Place("http.admin_token_file"), "sign-in is disabled until you fix this and restart the agent: "+err.Error()))
 	}
+
 	var proxies []netip.Addr
 	for _, text := range config.HTTP.Proxies {
 		if proxy, err := netip.ParseAddr(text); err == nil { // the configuration has already been validated
 			proxies = append(proxies, proxy)
 		}
 	}
+
 	hosts := append([]string{config.Node.Name, config.Node.Name + ".local"}, config.HTTP.Hosts...)
 	if name, err := os.Hostname(); err == nil {
 		hosts = append(hosts, name)
 	}
+
 	return web.Run(ctx, web.Config{
 		Agent: a, Listen: config.HTTP.Listen, Token: token, Proxies: proxies, Hosts: hosts, Logger: a.log,
 		AdminToken: adminToken, ControlSocket: config.Control.Socket, IsApp: a.options.IsApp,

@@ -146,6 +146,7 @@ func APIError(err error) error {
 	if coded, ok := errors.AsType[*client.Error](err); ok {
 		return coded
 	}
+
 	for _, row := range []struct {
 		is   error
 		code client.Code

@@ -70,6 +70,7 @@ func findAttachment(all []client.Attachment, which string) (client.Attachment, e
 			byDevice = append(byDevice, a)
 		}
 	}
+
 	for _, found := range [][]client.Attachment{byWhere, byDevice} {
 		switch len(found) {
 		case 0:

@@ -18,6 +18,7 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 	if n := len(next.Events); n > 0 {
 		last = next.Events[n-1].Number
 	}
+
 	host := "" // value for Event.Host of new events; set only for a single device
 	isWanted := func(client.Event) bool { return true }
 	if device := r.URL.Query().Get("device"); device != "" {
@@ -33,6 +34,7 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 			host = s.config.Agent.Status().Node
 		}
 	}
+
 	switch r.URL.Query().Get("watch") {
 	case "", "0":
 		answer(w, next)

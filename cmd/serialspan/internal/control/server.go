@@ -80,6 +80,7 @@ func (s *server) run(ctx context.Context) error {
 		return err
 	}
 	defer listener.remove()
+
 	web := &http.Server{
 		Handler:           onlyKnown(s.handler(ctx)),
 		ReadHeaderTimeout: headerTimeout,
@@ -88,6 +89,7 @@ func (s *server) run(ctx context.Context) error {
 		ConnContext:       withCaller,
 		ErrorLog:          slog.NewLogLogger(s.logger.Handler(), slog.LevelDebug),
 	}
+
 	if s.config.OnListening != nil {
 		s.config.OnListening()
 	}
@@ -120,6 +122,7 @@ func Serve(ctx context.Context, server *http.Server, listener net.Listener, grac
 func (s *server) handler(ctx context.Context) http.Handler {
 	mux := http.NewServeMux()
 	agent := s.config.Agent
+
 	for list, get := range map[client.List]func() any{
 		client.ListStatus: func() any {
 			status := agent.Status()
@@ -144,6 +147,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 			if list == client.ListStatus || list == client.ListNodes || list == client.ListDevices {
 				fresh = func() any { ask(r.Context()); return get() }
 			}
+
 			switch r.URL.Query().Get("watch") {
 			case "", "0":
 				answer(w, fresh())
@@ -163,6 +167,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 			}
 		})
 	}
+
 	mux.HandleFunc("GET /v1/esphome", func(w http.ResponseWriter, _ *http.Request) { answer(w, agent.ESPHome()) })
 	mux.HandleFunc("GET /v1/gateways", s.gateways)
 	mux.HandleFunc("GET /v1/nodes/report", s.hostReport)
@@ -185,10 +190,12 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("POST /v1/attachments", withBody("attach", s.attach))
 	mux.HandleFunc("DELETE /v1/attachments/{id}", s.detach)
 	mux.HandleFunc("POST /v1/sessions", func(w http.ResponseWriter, r *http.Request) { s.session(ctx, w, r) })
+
 	refuseOldRoutes(mux)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		refuse(w, client.Errorf(client.Invalid, adviceIfOlder, "handle %s %s: this agent does not support the request", r.Method, r.URL.Path))
 	})
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.logger.Debug("control request", "request", r.Method+" "+r.URL.Path)
 		r.Body = http.MaxBytesReader(w, r.Body, maxRequest)

@@ -88,12 +88,14 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 		refuse(w, client.Errorf(client.Invalid, "", "open session: expected ?device=NAME and the header Upgrade: %s", client.Upgrade))
 		return
 	}
+
 	if !s.config.Programs.streams.acquire(p.caller) {
 		limit, next := streamLimit(p.caller)
 		refuse(w, client.Errorf(client.Busy, next, "user %d has reached the limit of %d open ports and monitors", p.caller.User, limit))
 		return
 	}
 	defer s.config.Programs.streams.release(p.caller)
+
 	if s.config.Observe != nil {
 		p.uses = s.config.Observe(p.caller, p.query, p.uses)
 	}
@@ -102,6 +104,7 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 		s.config.Agent.AwaitDevice(soon, p.query)
 		cancel()
 	}
+
 	changes, unwatch := p.uses.Watch() // before resolveAndDial, so that no change is missed
 	defer unwatch()
 	err := p.resolveAndDial(w, r)
@@ -115,6 +118,7 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 		}
 		return
 	}
+
 	s.running.Add(1)
 	defer s.running.Done()
 	program, reader, err := hijack(w)
@@ -125,16 +129,19 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 		return // the program has disconnected
 	}
 	defer program.Close()
+
 	if isEnded {
 		_, _ = program.Write(session.AppendClose(nil, *ended))
 		return
 	}
+
 	defer p.ownerConn.Close()
 	stop := context.AfterFunc(ctx, func() {
 		program.Close()
 		p.ownerConn.Close()
 	})
 	defer stop()
+
 	s.logger.Debug("session stream begins", "device", p.query, "user", p.caller.User)
 	err = p.serve(ctx, program, bufio.NewReaderSize(reader, session.MaxFrame))
 	s.logger.Debug("session stream ended", "device", p.query, "user", p.caller.User, "err", err)
@@ -152,6 +159,7 @@ func (p *programStream) resolveAndDial(w http.ResponseWriter, r *http.Request) (
 	} else if p.target, err = p.uses.Resolve(r.Context(), p.query); err != nil {
 		return err
 	}
+
 	t := p.target
 	device := registry.Device{Name: t.Device, Line: t.Line.String(), RuleLine: t.RuleLine.String(), Hardware: t.Stick, Kind: t.Kind, Profile: t.Profile}
 	if t.InUse {
@@ -161,9 +169,11 @@ func (p *programStream) resolveAndDial(w http.ResponseWriter, r *http.Request) (
 	if err != nil {
 		return err
 	}
+
 	w.Header().Set(client.DeviceHeader, string(found))
 	w.Header().Set(client.RoundTripHeader, t.RoundTrip.Round(time.Millisecond).String())
 	w.WriteHeader(http.StatusEarlyHints)
+
 	p.ownerConn, err = p.uses.Dial(r.Context(), t.Owner)
 	return err
 }
@@ -209,6 +219,7 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 		return err
 	}
 	program.SetReadDeadline(time.Time{})
+
 	id := open.ID
 	open.ID = p.ownerSessionID(id)
 	for i := range open.Replaces {
@@ -221,6 +232,7 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 	if _, err := p.ownerConn.Write(frame); err != nil {
 		return err
 	}
+
 	var accepted atomic.Bool
 	var sending sync.WaitGroup
 	defer sending.Wait()
@@ -237,6 +249,7 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 			_, _ = p.ownerConn.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
 		}
 	})
+
 	fromOwner := bufio.NewReaderSize(p.ownerConn, session.MaxFrame)
 	first, err := p.readFirstResponse(fromOwner, open.ID, id, &accepted)
 	if err != nil {
@@ -259,6 +272,7 @@ func (p *programStream) readOpen(from *bufio.Reader) (session.Open, error) {
 	if f.Type != session.TypeOpen {
 		return session.Open{}, fmt.Errorf("read OPEN: %w: got %v", session.ErrProtocol, f.Type)
 	}
+
 	open, err := session.ParseOpen(f.Payload)
 	open.User = fmt.Sprintf("user %d", p.caller.User)
 	switch {
@@ -285,6 +299,7 @@ func (p *programStream) readFirstResponse(from *bufio.Reader, id, programID sess
 		frame, _ := from.Peek(size)
 		return append([]byte(nil), frame...), nil
 	}
+
 	accept, err := session.ParseAccept(f.Payload)
 	if err != nil {
 		return nil, err
@@ -292,6 +307,7 @@ func (p *programStream) readFirstResponse(from *bufio.Reader, id, programID sess
 	if accept.ID != id {
 		return nil, fmt.Errorf("read ACCEPT: %w: it is for a different session", session.ErrProtocol)
 	}
+
 	accepted.Store(true)
 	if !accept.Resumed && !p.resume {
 		p.uses.Opened(p.query, p.target)
@@ -333,6 +349,7 @@ func copyFrames(to net.Conn, from *bufio.Reader) (last session.Type, err error) 
 		if _, _, err := nextFrame(from); err != nil {
 			return last, err
 		}
+
 		have, _ := from.Peek(from.Buffered())
 		whole := 0
 		for {
@@ -343,6 +360,7 @@ func copyFrames(to net.Conn, from *bufio.Reader) (last session.Type, err error) 
 			last = f.Type
 			whole += size
 		}
+
 		if _, err := to.Write(have[:whole]); err != nil {
 			return last, net.ErrClosed
 		}

@@ -39,12 +39,14 @@ func listen(path string, mode fs.FileMode, group string) (*socketListener, error
 	fail := func(err error) (*socketListener, error) {
 		return nil, fmt.Errorf("create control socket %q: %w", path, err)
 	}
+
 	// Nobody may connect before the mode is set, so create the socket under a temporary name.
 	temporary := fmt.Sprintf("%s.%d", path, os.Getpid())
 	gid, err := groupID(group)
 	if err != nil {
 		return fail(err)
 	}
+
 	if err := makeSocketDir(filepath.Dir(path), gid); err != nil {
 		return fail(err)
 	}
@@ -54,6 +56,7 @@ func listen(path string, mode fs.FileMode, group string) (*socketListener, error
 	if err := os.Remove(temporary); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fail(err)
 	}
+
 	short, done, err := client.ShortSocketPath(temporary)
 	if err != nil {
 		return fail(err)
@@ -64,6 +67,7 @@ func listen(path string, mode fs.FileMode, group string) (*socketListener, error
 		return fail(err)
 	}
 	listener.SetUnlinkOnClose(false)
+
 	info, err := os.Lstat(temporary)
 	if gid < 0 && runtime.GOOS != "linux" { // on these systems a new file inherits the group of its directory
 		gid = os.Getegid()
@@ -84,6 +88,7 @@ func listen(path string, mode fs.FileMode, group string) (*socketListener, error
 		os.Remove(temporary)
 		return fail(err)
 	}
+
 	return &socketListener{UnixListener: listener, path: path, info: info}, nil
 }
 
@@ -116,10 +121,12 @@ func CheckGroup(path, group string) error {
 	if err != nil {
 		return err
 	}
+
 	var dir syscall.Stat_t
 	if syscall.Stat(filepath.Dir(path), &dir) == nil && int(dir.Gid) == gid {
 		return nil // the socket may inherit the group, which needs no permission
 	}
+
 	// Linux applies the same rules to a pipe as to a file, including capabilities.
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -156,6 +163,7 @@ func makeSocketDir(dir string, gid int) error {
 	if os.Geteuid() == 0 {
 		mode = 0o755
 	}
+
 	_, err := os.Stat(dir)
 	made := errors.Is(err, fs.ErrNotExist)
 	if err := os.MkdirAll(dir, mode); err != nil {
@@ -166,6 +174,7 @@ func makeSocketDir(dir string, gid int) error {
 			return fmt.Errorf("%w; set control.group to a group that the agent's user belongs to", err)
 		}
 	}
+
 	info, err := os.Stat(dir)
 	if err != nil {
 		return err
@@ -187,6 +196,7 @@ func clearStale(path string) error {
 	if info.Mode().Type() != fs.ModeSocket {
 		return errors.New("the path exists and is not a socket; remove it, or set control.socket to a different path")
 	}
+
 	short, done, err := client.ShortSocketPath(path)
 	if err != nil {
 		return err

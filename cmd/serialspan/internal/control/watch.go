@@ -27,6 +27,7 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 	poll := time.Tick(watchPoll)
 	flush := http.NewResponseController(w).Flush
 	w.Header().Set("Content-Type", "application/x-ndjson")
+
 	var written []byte
 	for {
 		value := get()
@@ -34,6 +35,7 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 		if err != nil {
 			return // cannot happen: all API types can be encoded
 		}
+
 		if value != nil && !bytes.Equal(now, written) {
 			line, err := json.Marshal(value)
 			if err != nil {
@@ -44,6 +46,7 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 			}
 			written = now
 		}
+
 		if !chans.Sleep(r.Context(), watchPause) {
 			return
 		}

@@ -24,10 +24,12 @@ func (c *Config) guard(pages http.Handler) http.Handler {
 		header.Set("Referrer-Policy", "no-referrer")
 		header.Set("Cross-Origin-Resource-Policy", "same-origin")
 		header.Set("Cache-Control", "no-store")
+
 		if r.Method == http.MethodGet && (r.URL.Path == "/livez" || r.URL.Path == "/readyz") {
 			c.probe(w, r)
 			return
 		}
+
 		if status, why := c.refusal(r); status != 0 {
 			if status == http.StatusUnauthorized {
 				header.Set("WWW-Authenticate", `Basic realm="SerialSpan: use the token as the password", charset="UTF-8"`)

@@ -65,18 +65,21 @@ func newLive(agent Agent) *live {
 func (l *live) run(ctx context.Context) {
 	changes, stop := l.agent.Watch()
 	defer stop()
+
 	for ctx.Err() == nil {
 		pages, devices := l.openPages()
 		every := maxRefreshInterval
 		if len(devices) > 0 {
 			every = deviceRefreshInterval
 		}
+
 		if pages == 0 {
 			if chans.Wait(ctx, l.opened) {
 				l.refresh(ctx, nil, false)
 			}
 			continue
 		}
+
 		l.refresh(ctx, devices, true)
 		chans.Sleep(ctx, minRefreshInterval)
 		select {
@@ -103,6 +106,7 @@ func (l *live) refresh(ctx context.Context, devices []string, askMembers bool) {
 		defer cancel()
 		l.agent.FollowNodes(ctx)
 		all["reports"] = l.agent.Reports(ctx)
+
 		var mu sync.Mutex
 		var asking sync.WaitGroup
 		for _, device := range devices {
@@ -115,6 +119,7 @@ func (l *live) refresh(ctx context.Context, devices []string, askMembers bool) {
 		}
 		asking.Wait()
 	}
+
 	status := l.agent.Status()
 	nodes := hosts(l.agent)
 	events := l.agent.Events(0)
@@ -125,6 +130,7 @@ func (l *live) refresh(ctx context.Context, devices []string, askMembers bool) {
 			nodes[i].Heard = new(client.Seconds(time.Duration(*n.Heard).Truncate(time.Minute)))
 		}
 	}
+
 	all["about"] = about{
 		status.Node, status.ID, status.Version, status.Listen, status.Problems, status.Details(), status.Notes, status.Starting,
 		l.hasSignIn, l.isApp, l.agent.FormerIdentity(), removable(l.agent, nodes),
@@ -235,6 +241,7 @@ var ages = regexp.MustCompile(`"(ago_s|since_s)":[0-9.]+`)
 func (l *live) set(all map[string]any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.revision++
 	hasChanged := false
 	for name, value := range all {
@@ -251,6 +258,7 @@ func (l *live) set(all map[string]any) {
 			hasChanged = true
 		}
 	}
+
 	if hasChanged {
 		close(l.changed)
 		l.changed = make(chan struct{})
@@ -267,6 +275,7 @@ func (l *live) addPage(device string) (leave func()) {
 		l.watched[device]++
 	}
 	chans.Signal(l.opened)
+
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -310,6 +319,7 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the device name is too long", http.StatusBadRequest)
 		return
 	}
+
 	defer l.addPage(device)()
 	stream := http.NewResponseController(w)
 	if err := stream.SetReadDeadline(time.Time{}); err != nil {
@@ -319,8 +329,10 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	if device != "" { // fetch the report now, since the next refresh may be seconds away
 		l.set(map[string]any{devicePart + device: l.devicePage(r.Context(), device, l.agent.Report)})
 	}
+
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx buffers the events
+
 	var message bytes.Buffer
 	for revision, changed := uint64(0), (<-chan struct{})(nil); ; {
 		message.Reset()
@@ -328,12 +340,14 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 		if message.Len() == 0 {
 			message.WriteString("event: alive\ndata: {}\n\n")
 		}
+
 		if stream.SetWriteDeadline(time.Now().Add(responseTimeout)) != nil {
 			return
 		}
 		if _, err := w.Write(message.Bytes()); err != nil || stream.Flush() != nil {
 			return
 		}
+
 		select {
 		case <-r.Context().Done():
 			return

@@ -59,6 +59,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	count := func(name, help string, value uint64, labels ...string) {
 		send(prometheus.CounterValue, name, help, float64(value), labels...)
 	}
+
 	status := c.agent.Status()
 	gauge("info", "Software version and name of this agent.", 1, "version", status.Version, "node", status.Node)
 	gauge("problems", "Current problems; serialspan status lists them.", float64(len(status.Problems)))
@@ -69,12 +70,14 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	for code, n := range codes {
 		gauge("problems_by_code", "Current problems with this code; the troubleshooting page explains it.", n, "code", code)
 	}
+
 	gauge("wire_bytes_per_day", "Bytes sent and received in the last day, with IP and UDP headers; extrapolated in the first day.", float64(status.Traffic.PerDay))
 	count("wire_sent_bytes_total", "Bytes sent to members, with IP and UDP headers.", status.Traffic.Sent)
 	count("wire_received_bytes_total", "Bytes received on the mesh's port, with IP and UDP headers.", status.Traffic.Received)
 	for name, value := range status.Counters {
 		count(name+"_total", "The counter "+name+" of serialspan status -v.", value)
 	}
+
 	c.nodes(gauge)
 	c.cluster(gauge)
 	c.devices(status, gauge, count)
@@ -134,6 +137,7 @@ func (c collector) attachments(gauge gauges, count counters) {
 		} else {
 			seen[key] = true
 		}
+
 		gauge("attachment_up", "1 if the attachment is connected to the device or can connect, else 0.", flag(a.State == client.AttachmentConnected || a.State == client.AttachmentReady), labels...)
 		gauge("attachment_round_trip_seconds", "Round-trip time to the device's host, or 0 if it has not been measured.", a.RTT/1000, labels...)
 		count("attachment_received_bytes_total", "Bytes received from the device.", a.Received, labels...)

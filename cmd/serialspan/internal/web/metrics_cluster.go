@@ -16,10 +16,12 @@ func (c collector) cluster(gauge gauges) {
 	for _, d := range c.agent.Devices() {
 		devices[d.NodeID] = append(devices[d.NodeID], d)
 	}
+
 	for _, n := range c.agent.Nodes() {
 		if n.Ephemeral || n.Uncertain || n.State == client.NodeRemoved {
 			continue
 		}
+
 		isOnline := n.State == client.NodeAlive || n.HeardBy != ""
 		gauge("cluster_member_online", "1 if the member is online, else 0.", flag(isOnline), "member", n.Name, "node_id", n.ID.String())
 		if n.State != client.NodeAlive {

@@ -71,12 +71,14 @@ func (m *monitors) serve(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the serial monitor is disabled on this host; set http.admin_token_file to enable it", http.StatusForbidden)
 		return
 	}
+
 	// An Origin check breaks behind proxies, and adds nothing: browsers never send the token by themselves.
 	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
 	if err != nil {
 		return // Accept has responded
 	}
 	defer conn.CloseNow()
+
 	ctx, t := r.Context(), &tab{conn: conn, acked: make(chan struct{}, 1)}
 	conn.SetReadLimit(maxSignIn)
 	first, err := t.read(ctx, tokenTimeout)
@@ -84,6 +86,7 @@ func (m *monitors) serve(w http.ResponseWriter, r *http.Request) {
 		t.end(ctx, statusForbidden, "the admin token was not accepted; sign in again")
 		return
 	}
+
 	select {
 	case m.slots <- struct{}{}:
 		defer func() { <-m.slots }()
@@ -91,6 +94,7 @@ func (m *monitors) serve(w http.ResponseWriter, r *http.Request) {
 		t.end(ctx, websocket.StatusTryAgainLater, "too many serial monitors are open on this host; stop one of them")
 		return
 	}
+
 	conn.SetReadLimit(2 * maxChunk) // allows for base64
 	t.run(ctx, &sender{monitors: m, tab: t, device: first.Device}, first.History)
 }
@@ -108,6 +112,7 @@ func (t *tab) run(ctx context.Context, s *sender, history bool) {
 	defer t.workers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	t.workers.Go(func() { t.sendHeartbeats(ctx) })
 	t.workers.Go(func() {
 		err, status := t.watch(ctx, s, history), websocket.StatusTryAgainLater
@@ -116,6 +121,7 @@ func (t *tab) run(ctx context.Context, s *sender, history bool) {
 		}
 		t.end(ctx, status, s.explain(err))
 	})
+
 	for {
 		request, err := t.read(ctx, heartbeatTimeout)
 		if err != nil {
@@ -183,6 +189,7 @@ func (t *tab) watch(ctx context.Context, s *sender, history bool) (err error) {
 		return err
 	}
 	t.send(ctx, "watching", s.explain(s.checkDevice()))
+
 	var text strings.Builder
 	format := view.Records(&text, true, view.SinceBegin)
 	return view.ReadAlong(ctx, monitor, func(e capture.Event) error {

@@ -76,11 +76,13 @@ func (s *sender) do(ctx context.Context, request tabRequest) error {
 		s.release(err)
 		return err
 	}
+
 	if request.Op == "open" && s.port.Load() == nil {
 		if err := s.open(ctx, request.Shared); err != nil {
 			return err
 		}
 	}
+
 	port := s.port.Load()
 	if port == nil || port.Status().State != use.Connected {
 		return errors.New("nothing was sent, because sending is not enabled")
@@ -89,6 +91,7 @@ func (s *sender) do(ctx context.Context, request tabRequest) error {
 		s.release(err)
 		return err
 	}
+
 	port.idle.Reset(inputTimeout)
 	switch request.Op {
 	case "write":
@@ -114,6 +117,7 @@ func (s *sender) checkDevice() error {
 	if i < 0 {
 		return errors.New("this device is no longer published")
 	}
+
 	namesOurs := func(name string) bool {
 		found, _ := s.agent.Resolve(name) // Resolve fails for an ambiguous name, so also compare the name itself
 		return isOurs(found.Device) || name == devices[i].Name
@@ -163,17 +167,20 @@ func (s *sender) open(ctx context.Context, mayShare bool) error {
 		}
 		return dial(ctx, owner)
 	}
+
 	control := client.New(client.Config{Socket: s.control.Socket(), Sessions: &config})
 	opened, err := control.OpenPort(ctx, s.device, client.PortOptions{Take: client.TakePolite, Kind: "browser"})
 	if err != nil {
 		leave()
 		return err
 	}
+
 	held, release := context.WithCancelCause(ctx)
 	port := &heldPort{Port: opened, release: release, mayShare: mayShare}
 	port.idle = time.AfterFunc(inputTimeout, func() { release(errIdle) })
 	s.port.Store(port)
 	s.tab.send(ctx, "opened", "")
+
 	s.tab.workers.Go(func() {
 		port.hold(held)
 		leave()

@@ -87,6 +87,7 @@ func (r repairs) acceptBoard(ctx context.Context, target repairTarget) (repairRe
 	if target.Node != self.ID {
 		return repairResult{}, changedError("this host's identity")
 	}
+
 	board, err := r.control.AcceptBoard(ctx)
 	if err != nil {
 		return repairResult{}, err
@@ -94,6 +95,7 @@ func (r repairs) acceptBoard(ctx context.Context, target repairTarget) (repairRe
 	if !board.Changed {
 		return repairResult{Done: "there is no new board to accept"}, nil
 	}
+
 	result := r.record(self.Node, "", "accepted the board of "+self.Node)
 	if !board.StoodIn.IsZero() {
 		restart := "the agent is restarting with its restored identity"

@@ -100,11 +100,13 @@ func Run(ctx context.Context, config Config) error {
 	if err != nil {
 		return fmt.Errorf("serve HTTP: %w; set http.listen to a free port on one of this host's addresses", err)
 	}
+
 	live, admin := newLive(config.Agent), newAdmin(&config)
 	live.hasSignIn = admin.isOn()
 	live.isApp = config.IsApp
 	monitors := &monitors{admin: admin, agent: config.Agent, slots: make(chan struct{}, maxMonitors)}
 	defer monitors.wait()
+
 	server := &http.Server{
 		Handler:           config.guard(config.pages(live, admin, monitors)),
 		ReadHeaderTimeout: headerTimeout, ReadTimeout: headerTimeout, WriteTimeout: responseTimeout, IdleTimeout: idleTimeout,
@@ -112,11 +114,13 @@ func Run(ctx context.Context, config Config) error {
 		BaseContext:    func(net.Listener) context.Context { return ctx },
 		ErrorLog:       slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
 	}
+
 	var refreshing sync.WaitGroup
 	defer refreshing.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	refreshing.Go(func() { live.run(ctx) })
+
 	if config.OnListening != nil {
 		config.OnListening(listener.Addr())
 	}
@@ -150,6 +154,7 @@ func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.Serve
 			w.Write(text)
 		})
 	}
+
 	addRepairs(mux, c.Agent, admin)
 	mux.HandleFunc("POST /admin/sign-in", admin.only(signIn))
 	mux.HandleFunc("POST /admin/host-report", admin.only(admin.hostReport))

@@ -43,6 +43,7 @@ func Unmarshal(text []byte) (*Ring, error) {
 	if len(text) > MaxFile {
 		return nil, fmt.Errorf("read cluster keys: %w: %d bytes", ErrFile, len(text))
 	}
+
 	number := 0
 	for line := range strings.Lines(string(text)) {
 		number++
@@ -57,6 +58,7 @@ func Unmarshal(text []byte) (*Ring, error) {
 	if !slices.ContainsFunc(r.keys, func(k Key) bool { return k.InUse }) {
 		return nil, fmt.Errorf("read cluster keys: %w: no key is in use", ErrFile)
 	}
+
 	slices.SortFunc(r.keys, func(a, b Key) int { return b.Secret.Compare(a.Secret) })
 	r.trim()
 	return r, nil
@@ -97,6 +99,7 @@ func (r *Ring) unmarshalKey(words []string) bool {
 	if len(r.keys) > 0 && secret.Cluster != r.cluster {
 		return false
 	}
+
 	r.cluster = secret.Cluster
 	statement, err := ParseStatement(secret.Cluster, wire)
 	if err != nil || !statement.Matches(secret) {
@@ -105,6 +108,7 @@ func (r *Ring) unmarshalKey(words []string) bool {
 	if slices.ContainsFunc(r.keys, func(k Key) bool { return k.Secret == secret }) {
 		return false
 	}
+
 	r.keys = append(r.keys, Key{Secret: secret, Statement: statement, InUse: words[1] == "in-use"})
 	return true
 }

@@ -190,6 +190,7 @@ func (r *Ring) trim() {
 		isOutdatedOffer := !k.InUse && k.Secret.Compare(current) < 0
 		return isOutdatedOffer || perNumber[n] > maxPerNumber
 	})
+
 	slices.SortStableFunc(r.tooOld, func(a, b TooOldKey) int { return cmp.Compare(b.Number, a.Number) })
 	r.tooOld = slices.Compact(r.tooOld)
 	clear(perNumber)
@@ -199,6 +200,7 @@ func (r *Ring) trim() {
 		isAnswered := k.Number < current.KeyNumber && current.KeyNumber-k.Number <= AnsweredAge
 		return isAccepted || !isAnswered || perNumber[k.Number] > maxPerNumber
 	})
+
 	maps.DeleteFunc(r.known, func(_ identity.NodeID, n uint32) bool { return n < oldest })
 }
 

@@ -64,6 +64,7 @@ func ParseStatement(cluster identity.ClusterID, wire []byte) (Statement, error) 
 	fail := func(why string) (Statement, error) {
 		return Statement{}, fmt.Errorf("parse key statement: %w: %s", ErrStatement, why)
 	}
+
 	if len(wire) > MaxStatement || len(wire) <= ed25519.SignatureSize {
 		return fail(fmt.Sprintf("%d bytes", len(wire)))
 	}
@@ -72,6 +73,7 @@ func ParseStatement(cluster identity.ClusterID, wire []byte) (Statement, error) 
 	if err := decoder.Unmarshal(text, &body); err != nil {
 		return fail(err.Error())
 	}
+
 	switch {
 	case body.Version != statementVersion:
 		return fail(fmt.Sprintf("version %d", body.Version))
@@ -82,6 +84,7 @@ func ParseStatement(cluster identity.ClusterID, wire []byte) (Statement, error) 
 	case !identity.Verify(body.Issuer, signatureContext, slices.Concat(cluster[:], text), signature):
 		return fail("the signature is invalid")
 	}
+
 	return Statement{
 		number: body.Number, oldest: body.Oldest, hash: [32]byte(body.Hash),
 		issuer: identity.NodeIDOf(body.Issuer), wire: string(bytes.Clone(wire)),

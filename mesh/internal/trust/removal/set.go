@@ -47,6 +47,7 @@ func (s *Set) Add(statement Statement, honours func(issuer identity.NodeID) bool
 		}
 		return added, nil
 	}
+
 	limit := MaxStatements
 	if !honours(statement.issuer) {
 		limit = maxUnhonoured
@@ -54,6 +55,7 @@ func (s *Set) Add(statement Statement, honours func(issuer identity.NodeID) bool
 	if len(s.statements) >= limit {
 		return false, fmt.Errorf("store removal of %s: %w: %d", statement.node, ErrFull, len(s.statements))
 	}
+
 	if s.statements == nil {
 		s.statements = make(map[key]Statement)
 		s.nodes = make(map[identity.NodeID][]identity.NodeID)
@@ -114,6 +116,7 @@ func (s *Set) Unmarshal(cluster identity.ClusterID, text []byte, honours func(is
 		if line == "" || line[0] == '#' {
 			continue
 		}
+
 		wire, err := hex.DecodeString(line)
 		if err == nil {
 			var statement Statement
@@ -125,6 +128,7 @@ func (s *Set) Unmarshal(cluster identity.ClusterID, text []byte, honours func(is
 			bad++
 		}
 	}
+
 	if bad > 0 {
 		return fmt.Errorf("read removals: %w: %d of them", ErrStatement, bad)
 	}

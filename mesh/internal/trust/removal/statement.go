@@ -67,6 +67,7 @@ func Parse(cluster identity.ClusterID, wire []byte) (Statement, error) {
 	fail := func(why string) (Statement, error) {
 		return Statement{}, fmt.Errorf("parse removal: %w: %s", ErrStatement, why)
 	}
+
 	if len(wire) > MaxWire || len(wire) <= ed25519.SignatureSize {
 		return fail(fmt.Sprintf("%d bytes", len(wire)))
 	}
@@ -75,6 +76,7 @@ func Parse(cluster identity.ClusterID, wire []byte) (Statement, error) {
 	if err := decoder.Unmarshal(text, &b); err != nil {
 		return fail(err.Error())
 	}
+
 	switch {
 	case b.Version != version:
 		return fail(fmt.Sprintf("version %d", b.Version))
@@ -83,6 +85,7 @@ func Parse(cluster identity.ClusterID, wire []byte) (Statement, error) {
 	case !identity.Verify(b.Issuer, signatureContext, slices.Concat(cluster[:], text), signature):
 		return fail("the signature is invalid")
 	}
+
 	s := Statement{node: identity.NodeID(b.Node), issuer: identity.NodeIDOf(b.Issuer), name: b.Name, wire: string(wire)}
 	if s.node == s.issuer || s.node.IsZero() {
 		return fail("a host cannot remove itself")

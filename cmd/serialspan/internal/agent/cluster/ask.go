@@ -73,21 +73,25 @@ func ServeRequests[R any](ctx context.Context, c *Cluster, protocol string, time
 	defer running.Wait()
 	slots := make(chan struct{}, maxServed)
 	c.AwaitPorts(ctx) // most requests are about this host's devices
+
 	for {
 		conn, from, err := c.Mesh.Accept(ctx, protocol)
 		if err != nil {
 			return err
 		}
+
 		running.Go(func() {
 			defer conn.Close()
 			stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 			defer stop()
+
 			select {
 			case slots <- struct{}{}:
 				defer func() { <-slots }()
 			case <-ctx.Done():
 				return
 			}
+
 			if err := serveRequest(ctx, conn, from, timeout+askRoundTrips*c.Mesh.RoundTrip(from), serve); err != nil {
 				c.log.Debug("request not answered", "protocol", protocol, "node", from.Short(), "err", err)
 			}

@@ -28,15 +28,18 @@ func (c *Cluster) CopyProblems(members []mesh.Member) (all []problem.Problem) {
 		withheld = "its disk comes from another board, so it publishes only known sticks with unique serial numbers"
 		choose   = "if you moved the disk to a replacement board: serialspan accept --board, or if it is a copy: serialspan separate"
 	)
+
 	if c.separated.Load() {
 		return []problem.Problem{problem.New(problem.IdentitySeparated, "identity", "this host has discarded its identity; restart the agent to join as a new member")}
 	}
+
 	all = c.standInProblems()
 	if at, yielded := c.Mesh.YieldedTo(); yielded {
 		all = append(all, problem.Newf(problem.IdentityIsCopy, "identity "+c.Mesh.Self().Short(), "another host%s is using the same identity, so this host is treated as the copy and stays out of the cluster while the other is online; to make this host a separate member: serialspan separate", atText(at)).About(problem.Membership))
 	} else if c.Board.IsOther() {
 		all = append(all, problem.Problem{Code: problem.IdentityOtherBoard, Object: "this host", Cause: withheld, Next: choose, Actions: []problem.Action{control.AcceptBoardAction()}})
 	}
+
 	for _, clone := range c.Mesh.Copies() {
 		all = append(all, problem.Newf(problem.IdentityHasCopy, "host "+c.NameOf(clone.Of), "a copy%s is using its identity %s, and stays out of the cluster while the original is online; switch the copy off, or make it a separate member by running this on it: serialspan separate", atText(clone.Addresses), clone.Of.Short()))
 	}

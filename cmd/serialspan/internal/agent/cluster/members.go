@@ -19,6 +19,7 @@ import (
 func (c *Cluster) watchMembers(ctx context.Context) {
 	changes, stop := c.Mesh.Watch()
 	defer stop()
+
 	epoch := c.Store.Epoch()
 	c.applyMembers(c.Mesh.Members())
 	for seen := uint64(0); ; {
@@ -29,15 +30,18 @@ func (c *Cluster) watchMembers(ctx context.Context) {
 				c.publishErr.Store(&err)
 			}
 		}
+
 		if now := c.Mesh.Membership(); now != seen {
 			seen = now
 			c.applyMembers(c.Mesh.Members())
 		}
 		c.forgetRemovedOwners()
+
 		refreshed := time.Now()
 		if !chans.Wait(ctx, changes) {
 			return
 		}
+
 		// Limit the rate of refreshes, so that many hosts starting together do not cause one refresh each.
 		interval := max(minRefreshInterval, time.Duration(len(c.Peers()))*refreshIntervalPerMember)
 		if !chans.Sleep(ctx, max(0, interval-time.Since(refreshed))) {
@@ -69,9 +73,11 @@ func (c *Cluster) applyMembers(members []mesh.Member) {
 			near = append(near, m.ID)
 		}
 	}
+
 	c.names.Store(&names)
 	c.peers.Store(&peers)
 	c.near.Store(&near)
+
 	c.hubs.update(c.Mesh.Joins(), members)
 	c.standIn.clearIfFormerIsOnline(near)
 	c.Registry.SetMembers(views)
@@ -159,10 +165,12 @@ func (c *Cluster) Ping(ctx context.Context, node string) (client.Pong, error) {
 	if err != nil {
 		return client.Pong{}, err
 	}
+
 	pong := client.Pong{Node: m.Name, ID: m.ID, Path: "self"}
 	if m.Self {
 		return pong, nil
 	}
+
 	err = c.Mesh.Ping(ctx, m.ID, 1, 0, func(p mesh.Pong) bool {
 		pong.RTT = Milliseconds(p.RoundTrip)
 		pong.Skew = client.Seconds(p.Skew)
@@ -188,6 +196,7 @@ func (c *Cluster) NodeOf(m mesh.Member) client.Node {
 		Metered: c.IsMetered(m.ID), Hub: m.Hub, Ephemeral: m.Ephemeral,
 	}
 	n.Distant = m.Distant
+
 	if m.Uncertain && (m.State == mesh.Alive || m.State == mesh.Known) {
 		n.State = client.NodeKnown
 		n.Uncertain = true
@@ -214,6 +223,7 @@ func (c *Cluster) KubeSpan(s mesh.KubeSpanStatus) *client.KubeSpan {
 	if s.Link == 0 {
 		return nil
 	}
+
 	k := &client.KubeSpan{
 		Present: s.Present, Address: s.Address, Link: s.Link, MTU: s.MTU, Rights: "address only", Bypass: "relay",
 		Rule: s.Rule, Forced: s.Forced, Detail: s.Why,
@@ -224,12 +234,14 @@ func (c *Cluster) KubeSpan(s mesh.KubeSpanStatus) *client.KubeSpan {
 	if s.Marked {
 		k.Bypass = "mark"
 	}
+
 	names := make(map[netip.Addr]string)
 	for _, m := range c.Mesh.Members() {
 		if !m.Self && m.KubeSpan.IsValid() {
 			names[m.KubeSpan] = m.Name
 		}
 	}
+
 	own := c.Mesh.Address(c.Mesh.Self())
 	for _, p := range s.Peers {
 		peer := client.KubeSpanPeer{

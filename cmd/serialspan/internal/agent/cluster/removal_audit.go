@@ -162,6 +162,7 @@ func (a *removalAudit) ask(ctx context.Context, mayAsk func(identity.NodeID) boo
 		asking  errgroup.Group
 	)
 	asking.SetLimit(maxAudited)
+
 	for _, m := range a.cluster.Mesh.Members() {
 		isReachable := m.State == mesh.Alive && !m.Uncertain
 		if !isReachable || !before.needsAsking(m.ID) || !mayAsk(m.ID) {
@@ -170,18 +171,21 @@ func (a *removalAudit) ask(ctx context.Context, mayAsk func(identity.NodeID) boo
 		if len(unsignedBy(m.ID, removals)) == 0 {
 			continue
 		}
+
 		asking.Go(func() error {
 			result, err := a.askMember(ctx, m.ID)
 			if err != nil {
 				a.cluster.log.Debug("member not asked whether it honours removals", "node", m.ID.Short(), "err", err)
 				return nil
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			results[m.ID] = result
 			return nil
 		})
 	}
+
 	_ = asking.Wait() // the goroutines never return an error
 	a.store(results)
 }
@@ -219,15 +223,18 @@ func (a *removalAudit) store(results map[identity.NodeID]*auditResult) {
 			}
 		}
 		maps.DeleteFunc(ignoring, func(id identity.NodeID, _ auditResult) bool { return a.cluster.Mesh.IsRemoved(id) })
+
 		unasked := slices.DeleteFunc(slices.Clone(s.Unasked), func(id identity.NodeID) bool {
 			_, hasResponded := results[id]
 			return hasResponded || a.cluster.Mesh.IsRemoved(id)
 		})
+
 		changed := !maps.Equal(ignoring, s.Ignoring) || len(unasked) != len(s.Unasked)
 		s.Ignoring = ignoring
 		s.Unasked = unasked
 		return s, changed
 	})
+
 	a.recordExposure()
 	if len(results) > 0 {
 		a.cluster.Changes.Notify()
@@ -343,6 +350,7 @@ func (a *removalAudit) describe(members []ignoringMember) (all []problem.Problem
 			refusing = append(refusing, m)
 		}
 	}
+
 	if len(refusing) > 0 {
 		var admins []string
 		for _, id := range a.cluster.settings.Admins() {
@@ -355,6 +363,7 @@ func (a *removalAudit) describe(members []ignoringMember) (all []problem.Problem
 			Next:  fmt.Sprintf(`add "admins: [%s]" under "cluster:" in the configuration on %s, or extend the existing list`, strings.Join(admins, ", "), hosts),
 		})
 	}
+
 	if len(tooOld) > 0 {
 		hosts, removed := namesIn(tooOld)
 		all = append(all, problem.Problem{

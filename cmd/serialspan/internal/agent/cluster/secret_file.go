@@ -79,15 +79,18 @@ func (s *SecretFile) writeLocked() {
 		s.markWritten()
 		return
 	}
+
 	if err = identity.ReplaceSecretFile(s.path, s.want); err == nil {
 		s.log.Info("cluster secret written", "path", s.path, "fingerprint", s.want.Fingerprint())
 		s.markWritten()
 		return
 	}
+
 	if s.err == nil {
 		s.log.Warn("cluster secret cannot be written where the configuration says", "err", err)
 	}
 	s.err = err
+
 	s.copyErr = nil
 	if have, readErr := identity.ReadSecretFile(s.copyPath()); readErr == nil && have == s.want {
 		return

@@ -132,6 +132,7 @@ func (c *Cluster) TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID
 	case !s.canRestore(c.Mesh):
 		return stoodIn, nil
 	}
+
 	c.AwaitStart(ctx) // the original may be running, although this host has not heard from it yet
 	if err := ctx.Err(); err != nil {
 		return stoodIn, err
@@ -141,9 +142,11 @@ func (c *Cluster) TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID
 		return stoodIn, client.Errorf(client.Refused, "if this host replaces that one, switch the other host off and wait 30 seconds",
 			"accept board: another host is running as member %s (%s)", c.NameOf(former), former.Short())
 	}
+
 	if err := c.Store.SetNextIdentity(s.former); err != nil {
 		return stoodIn, fmt.Errorf("accept board: %w; free up space or repair the disk", err)
 	}
+
 	s.isRestored.Store(true)
 	_ = os.Remove(s.path) // a leftover file is harmless, because standInFile does not name the restored identity
 	c.Changes.Notify()

@@ -57,6 +57,7 @@ func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest
 			return 0, err
 		}
 	}
+
 	number, err := c.Mesh.Rotate(mesh.RotateOptions{DropOld: request.DropOld})
 	switch {
 	case errors.Is(err, mesh.ErrNotAdmin), errors.Is(err, mesh.ErrEphemeral):
@@ -64,6 +65,7 @@ func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest
 	case err != nil:
 		return 0, control.APIError(err)
 	}
+
 	c.audit.recordRotation(removed)
 	c.log.Info("cluster secret is rotated on request", "user", control.CallerOf(ctx).User, "key", number)
 	return number, nil
@@ -137,10 +139,12 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 	if err := ctx.Err(); err != nil {
 		return client.Removal{}, err
 	}
+
 	found, err := c.finder().Exactly(node)
 	if err != nil {
 		return client.Removal{}, err
 	}
+
 	id, name := found.ID, found.Name
 	if _, err := c.Mesh.Remove(id, name); err != nil {
 		if errors.Is(err, mesh.ErrRemoveSelf) {
@@ -150,11 +154,13 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 	}
 	defer c.Changes.Notify()
 	c.log.Info("host is removed on request", "user", control.CallerOf(ctx).User, "node", id.String())
+
 	config := c.settings.Current()
 	r := client.Removal{
 		Node: name, ID: id, Everywhere: slices.Contains(c.settings.Admins(), c.Mesh.Self()),
 		RotateSecret: config.Cluster.Admission == "secret",
 	}
+
 	elsewhere := c.remainingRemovalHosts(id)
 	if elsewhere != "" {
 		r.Notes = append(r.Notes, fmt.Sprintf("other members will ignore this removal, because this host is not in cluster.admins; run on %s: serialspan nodes remove %s", elsewhere, id))
@@ -189,17 +195,20 @@ func configMentions(config configs.Config, id identity.NodeID, adminAdvice strin
 	report := func(key, next string) {
 		all = append(all, problem.Problem{Code: problem.ConfigRemovedNode, Object: config.Place(key), Cause: "refers to the removed host " + id.Short(), Next: next})
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(config.Cluster.Nodes)) {
 		if parsed, err := identity.ParseNodeID(config.Cluster.Nodes[name]); err == nil && parsed == id {
 			report("cluster.nodes."+name, adminAdvice)
 		}
 	}
+
 	lists := map[string][]string{"cluster.allow": config.Cluster.Allow, "cluster.admins": config.Cluster.Admins, "devices.default_allow": config.Devices.DefaultAllow}
 	for i, rule := range config.Devices.Rules {
 		lists[fmt.Sprintf("devices.rules[%d].allow", i)] = rule.Allow
 		lists[fmt.Sprintf("devices.rules[%d].allow_read", i)] = rule.AllowRead
 		lists[fmt.Sprintf("devices.rules[%d].standby", i)] = rule.Standby
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(lists)) {
 		next := deleteEntry
 		if key == "cluster.admins" {
@@ -260,6 +269,7 @@ func (c *Cluster) TrustProblems() []problem.Problem {
 	for _, n := range c.RemovedNodes() {
 		all = append(all, configMentions(config, n.ID, c.adminEntryAdvice(n.ID))...)
 	}
+
 	// An ignored removal matters only while the removed host is in this host's member list. A host that joined
 	// later has never met the removed host.
 	var ignored []identity.NodeID
@@ -272,6 +282,7 @@ func (c *Cluster) TrustProblems() []problem.Problem {
 		if isObsolete || slices.Contains(ignored, r.ID) || len(ignored) == maxShown {
 			continue
 		}
+
 		ignored = append(ignored, r.ID)
 		p := problem.Newf(problem.RemovalIgnored, "host "+c.NameOf(r.ID), "%s has removed it, but is not in cluster.admins here; to remove it here too: serialspan nodes remove %s", c.NameOf(r.By), r.ID)
 		p.Actions = []problem.Action{control.RemoveNodeAction(r.ID)}

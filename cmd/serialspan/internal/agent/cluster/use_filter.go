@@ -71,6 +71,7 @@ func (u *useFilter) update(hidesPolls bool) {
 			d = &filteredDevice{published: present, polls: newPollTracker()}
 		}
 		devices[present.Name] = d
+
 		d.polls.update(now, u.sessions[present.Name])
 		until := u.delayOpen(now, d, present)
 		pollEnd := d.polls.hiddenUntil()
@@ -78,6 +79,7 @@ func (u *useFilter) update(hidesPolls bool) {
 		if pollWaitsLonger && differsOnlyInUse(d.published, present) {
 			until = pollEnd
 		}
+
 		if now.Before(until) {
 			unpublished = append(unpublished, present)
 			delayEnds = append(delayEnds, until)
@@ -89,10 +91,12 @@ func (u *useFilter) update(hidesPolls bool) {
 		published = append(published, d.published)
 	}
 	u.devices = devices
+
 	u.stopTimer()
 	if len(delayEnds) > 0 {
 		u.timer = time.AfterFunc(slices.MinFunc(delayEnds, time.Time.Compare).Sub(now), u.publishDue)
 	}
+
 	u.publish(published, unpublished)
 }
 

@@ -84,6 +84,7 @@ func Open(config Config) *Consumer {
 	dir := config.Cluster.Store.Dir()
 	log := config.Logger
 	c := &Consumer{cluster: cl, mesh: cl.Mesh, registry: cl.Registry, events: config.Events, monitor: config.Monitor, Waits: waits.New()}
+
 	c.Refusals = metered.NewRefusals(metered.RefusalsConfig{Dial: cl.DialSession, Entry: cl.Entry})
 	c.longWaits = metered.NewLongWaits(cl.IsMetered)
 	c.Resolver = resolver.Open(resolver.Config{
@@ -91,6 +92,7 @@ func Open(config Config) *Consumer {
 		NodeID: config.Settings.NodeID, SilentFor: c.monitor.Silence.Of, ReportWaiting: config.Owner.Standby.Doubt,
 		HasSession: c.Waits.HasSession, Refuses: c.Refusals.Refuses, MayPing: c.longWaits.MayPing,
 	})
+
 	c.terminals = state.Open[attach.Memory](dir, terminalsFile, "PTYs show 115200n81 until their devices are found", log)
 	c.Attacher = attach.New(attach.Config{
 		Resolve:  c.target,
@@ -104,6 +106,7 @@ func Open(config Config) *Consumer {
 		OnMemory: c.saveTerminals,
 		Logger:   log,
 	})
+
 	c.openOffers(config.Settings, log)
 	start := config.Settings.AtStart()
 	c.AttachmentSet = attachments.Open(attachments.Config{Dir: dir, Attacher: c.Attacher, Resolve: c.Resolver.Resolve, Logger: log}, start)

@@ -20,6 +20,7 @@ func withAppAdvice(p problem.Problem) problem.Problem {
 	if p.Code == problem.DeviceReplaced {
 		p.Next = "(for an adapter on this host, add the right serial to its match in the app option devices_rules) " + p.Next
 	}
+
 	var buttons []string
 	for _, button := range appButtons {
 		if slices.ContainsFunc(p.Actions, func(a problem.Action) bool { return a.Kind == button.kind }) {

@@ -89,15 +89,18 @@ func (h *Checker) findProblems() []problem.Problem {
 		h.config.Consumer.AttachmentSet.WithHangupAdvice(h.config.Events.Problems()),
 		h.config.AgentProblems(),
 	)
+
 	for i, p := range all {
 		if p.Code == problem.DeviceNotFound { // a host that is not in the cluster knows only its own devices
 			all[i] = p.HiddenBy(problem.Membership).HiddenBy(h.config.Monitor.Unmet()...)
 		}
 	}
+
 	// Put a host's own problem before the problems that are only its effects, so that it hides them.
 	effects := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code != problem.NodeOffline })
 	causes := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code == problem.NodeOffline })
 	all = h.config.Cluster.SpareFormer(slices.Concat(causes, h.config.Monitor.Silence.Problems(all), effects))
+
 	if h.config.IsApp {
 		for i, p := range all {
 			all[i] = withAppAdvice(p)
@@ -118,6 +121,7 @@ func (h *Checker) deviceProblems() []problem.Problem {
 	devices := h.config.Consumer.Devices()
 	all := h.config.Consumer.AttachmentSet.SilentProblems(devices, self, h.config.Consumer.Waits.Used())
 	all = append(all, predecessorProblems(devices, self)...)
+
 	for _, d := range devices {
 		if d.State != client.DeviceFault {
 			continue
@@ -136,6 +140,7 @@ func (h *Checker) deviceProblems() []problem.Problem {
 		}
 		all = append(all, p.About(resolver.Subject(d.NodeID, d.Name, self)).HiddenBy(problem.OfNode(d.NodeID)))
 	}
+
 	if slices.ContainsFunc(devices, func(d client.Device) bool { return d.Conflict }) { // saves a second copy of the registry
 		all = append(all, h.config.Consumer.Resolver.Conflicts()...)
 	}
@@ -158,6 +163,7 @@ func (h *Checker) FollowNodes(ctx context.Context) {
 func (h *Checker) pingDeadMembers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reachability.ResponseTimeout)
 	defer cancel()
+
 	named := map[identity.NodeID]bool{}
 	for _, j := range h.mesh.Joins() {
 		named[j.Node] = named[j.Node] || j.Err != nil
@@ -171,6 +177,7 @@ func (h *Checker) pingDeadMembers(ctx context.Context) {
 	for _, d := range h.config.Cluster.Registry.Devices() {
 		named[d.Owner] = true
 	}
+
 	var dead []identity.NodeID
 	for _, m := range h.mesh.Members() {
 		isSpared := m.Distant || m.Dormant || h.config.Monitor.Silence.IsSkipped(m.ID)
@@ -182,6 +189,7 @@ func (h *Checker) pingDeadMembers(ctx context.Context) {
 	if len(dead) == 0 {
 		return
 	}
+
 	changes, stop := h.config.Cluster.Registry.Watch()
 	defer stop()
 	h.mesh.Ask(ctx, dead)

@@ -28,6 +28,7 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 		if !w.IsProblem {
 			continue
 		}
+
 		object := "program"
 		who := programName(w)
 		affects := programName(w)
@@ -44,6 +45,7 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 			object = w.Consumer
 			who = "its program"
 		}
+
 		var p problem.Problem
 		if _, ok := errors.AsType[*waits.LineError](w.Cause); ok {
 			p = problem.Newf(problem.DeviceSpeed, "", "%s uses %q at a different speed: %v; set a speed that the device supports, and use it in all programs that share it", who, w.Device, w.Cause)
@@ -51,6 +53,7 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 			p = h.explain(w)
 			p.Cause = fmt.Sprintf("%s has waited %v for %q: %s", who, w.For.Round(time.Second), w.Device, p.Cause)
 		}
+
 		p.Object = object
 		p.Device = w.Device
 		p.Affects = affects
@@ -79,10 +82,12 @@ func (h *Checker) explain(w waits.Wait) problem.Problem {
 	if target, ok := errors.AsType[*use.TargetError](w.Cause); ok {
 		return resolver.Problem(target.Err, self)
 	}
+
 	found, err := h.config.Consumer.Resolver.Resolve(w.Device)
 	if away, ok := errors.AsType[*registry.AwayError](err); ok {
 		found = away.Device
 	}
+
 	p := h.causeOf(w, found.Device)
 	device := resolver.Subject(w.Owner, cmp.Or(found.Device.Name, w.Device), self)
 	switch p.Code {
@@ -105,12 +110,14 @@ func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem 
 		}
 		return goneProblem(node, cmp.Or(h.config.Cluster.Entry(w.Owner, away.Device).Device.Detail, away.Text)) // prefer the registry, because the session knows only the first reason
 	}
+
 	if closed, ok := errors.AsType[*session.CloseError](w.Cause); ok {
 		if closed.Code == session.CodeBusy || closed.Code == session.CodeKicked {
 			return h.busyProblem(w, device, cmp.Or(closed.Text, "busy"))
 		}
 		return closeProblem(node, closed)
 	}
+
 	switch {
 	case h.config.Monitor.Narrow.Cause(w.Owner) != "":
 		return problem.New(problem.PathNarrow, "", h.config.Monitor.Narrow.Cause(w.Owner))

@@ -43,6 +43,7 @@ func (h *Checker) followWaits(ctx context.Context) {
 			if w.For >= suspectAfter && (isSilence(w.Cause) || errors.Is(w.Cause, waits.ErrStuck)) {
 				h.config.Monitor.Narrow.Suspect(w.Owner, time.Now().Add(-w.For))
 			}
+
 			if queued := h.queuedBehind(w); queued != nil {
 				checks.Go(func() error {
 					if h.ownerResponds(ctx, w.Owner, w) {
@@ -54,10 +55,12 @@ func (h *Checker) followWaits(ctx context.Context) {
 				checks.Go(func() error { h.config.Consumer.Waits.Checked(w, h.causeNow(ctx, w)); return nil })
 			}
 		}
+
 		if problems != before {
 			h.config.Cluster.Changes.Notify()
 		}
 		_ = checks.Wait() // the checks never return an error
+
 		began := h.config.Consumer.Waits.Began()
 		var again <-chan time.Time
 		if len(all) > 0 {
@@ -113,6 +116,7 @@ func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
 	if err != nil {
 		return &use.TargetError{Err: err}
 	}
+
 	device := h.config.Cluster.Entry(target.Owner, target.Device).Device
 	inUse := device.State == registry.StateInUse
 	switch {

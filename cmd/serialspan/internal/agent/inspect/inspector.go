@@ -66,6 +66,7 @@ func (in *Inspector) HostReport(ctx context.Context, node string) (client.HostRe
 	if err != nil {
 		return client.HostReport{}, err
 	}
+
 	fail := func(code client.Code, cause, next string) (client.HostReport, error) {
 		return client.HostReport{}, client.Errorf(code, next, "ask host %s: %s", host.Name, cause)
 	}
@@ -73,6 +74,7 @@ func (in *Inspector) HostReport(ctx context.Context, node string) (client.HostRe
 	if host.State == client.NodeDead || host.State == client.NodeLeft {
 		return fail(client.Away, "it is offline", checkHost)
 	}
+
 	ctx, cancel := in.cluster.WithTimeoutFor(ctx, host.ID, timeout)
 	defer cancel()
 	var r response
@@ -92,5 +94,6 @@ func (in *Inspector) HostReport(ctx context.Context, node string) (client.HostRe
 	case r.Error != 0:
 		return fail(client.Failed, "it could not create a report", "run the command on that host")
 	}
+
 	return r.report(host), nil
 }

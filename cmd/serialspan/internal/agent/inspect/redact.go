@@ -29,6 +29,7 @@ func findings(all []problem.Problem) (found []finding) {
 		case problem.ModbusMisfit: // the problem quotes the device's data, which the allow list may deny to an admin
 			p.Cause, p.Next = "a response did not match its request, and was discarded", seeStatus
 		}
+
 		found = append(found, finding{
 			Code: p.Code, Object: p.Object, Cause: p.Cause, Next: p.Next, Summary: p.Summary(), Since: client.Seconds(time.Since(p.Since)),
 			IsRemoteDevice: isRemoteDevice(p.Subject) || isRemoteDevice(problem.Subject(p.Object)),

@@ -155,6 +155,7 @@ var lastingCodes = []session.Code{session.CodeRefused, session.CodeBusy, session
 func (r *Refusals) recordResponse(q request, version registry.Version, response session.Frame, waited time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	var reason *session.CloseError
 	if response.Type == session.TypeClose {
 		reason, _ = session.ParseClose(response.Payload) // the consumer reports a malformed CLOSE
@@ -163,12 +164,14 @@ func (r *Refusals) recordResponse(q request, version registry.Version, response 
 		delete(r.cached, q)
 		return
 	}
+
 	maps.DeleteFunc(r.cached, func(_ request, old refusal) bool { return time.Since(old.last) > 2*maxRefusedPause })
 	now := time.Now()
 	cached, isCached := r.cached[q]
 	if !isCached && len(r.cached) >= maxRefusals {
 		return
 	}
+
 	if !isCached || cached.reason.Code != reason.Code {
 		cached.first = now
 	}

@@ -70,9 +70,11 @@ func (r *Reports) Follow(ctx context.Context, device registry.Status, ask Ask) (
 func (r *Reports) get(ctx context.Context, device registry.Status, ask Ask, maxAge time.Duration) (client.DeviceReport, error) {
 	r.lock <- struct{}{}
 	defer func() { <-r.lock }()
+
 	maps.DeleteFunc(r.last, func(_ deviceKey, k cachedReport) bool { return time.Since(k.shownAt) > reportEvery })
 	key := deviceKey{device.Owner, device.Device.Name}
 	cached, isCached := r.last[key]
+
 	isOutdated := time.Since(cached.fetchedAt) >= maxAge || cached.state != device.Device.State || cached.Traffic == nil
 	mayRespond := device.OwnerAlive && time.Since(cached.failedAt) >= min(maxAge, retryPause)
 	wantsRefresh := isOutdated && mayRespond
@@ -88,6 +90,7 @@ func (r *Reports) get(ctx context.Context, device registry.Status, ask Ask, maxA
 			cached.failedAt = time.Now()
 		}
 	}
+
 	cached.shownAt = time.Now()
 	r.last[key] = cached
 	cached.Age = new(client.Seconds(time.Since(cached.fetchedAt).Truncate(ageStep)))

@@ -78,6 +78,7 @@ func (d *HistoryDir) Open(device string, source publish.HistorySource, each func
 func (d *HistoryDir) Retain(devices map[string]string) {
 	d.writing.Lock()
 	defer d.endWrite()
+
 	if !d.isListed {
 		entries, err := os.ReadDir(d.path)
 		d.isListed = err == nil || errors.Is(err, fs.ErrNotExist)
@@ -91,6 +92,7 @@ func (d *HistoryDir) Retain(devices map[string]string) {
 		}
 		d.deleteLocked()
 	}
+
 	moves := map[string]string{}
 	hasMoved := false
 	for device, f := range d.files {
@@ -98,6 +100,7 @@ func (d *HistoryDir) Retain(devices map[string]string) {
 		if isKept && name == device {
 			continue
 		}
+
 		hasMoved = true
 		_, isStale := d.stale[device+historySuffix]
 		switch {
@@ -112,6 +115,7 @@ func (d *HistoryDir) Retain(devices map[string]string) {
 		delete(d.files, device)
 		d.stale[device+historySuffix] = nil
 	}
+
 	// Rename each file to a temporary name first, because two devices may swap their names. A file that
 	// cannot be renamed is deleted.
 	for device, name := range moves {
@@ -122,6 +126,7 @@ func (d *HistoryDir) Retain(devices map[string]string) {
 			delete(moves, device)
 		}
 	}
+
 	d.deleteLocked()
 	for _, name := range moves {
 		if path := filepath.Join(d.path, name+historySuffix); os.Rename(path+".new", path) == nil {
@@ -130,6 +135,7 @@ func (d *HistoryDir) Retain(devices map[string]string) {
 			d.stale[name+historySuffix+".new"] = nil
 		}
 	}
+
 	if hasMoved {
 		_ = system.SyncDir(d.path) // before the new names are saved; if the disk has failed, that write reports it
 		d.hasMoved.Store(true)

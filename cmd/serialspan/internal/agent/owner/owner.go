@@ -92,6 +92,7 @@ func Open(config Config) *Owner {
 		onPeerRulesChanged: config.OnPeerRulesChanged, began: time.Now(), newRules: make(chan struct{}, 1),
 	}
 	o.openStandby()
+
 	o.names = state.Open[[]publish.Named](dir, namesFile, "the names of this host's sticks may change", log)
 	o.replaced = openReplacedAdapters(dir, log)
 	o.usbBuses = state.Open[[]publish.USBBus](dir, usbBusesFile, "sticks without a unique serial number may lose or swap their names", log)
@@ -103,6 +104,7 @@ func Open(config Config) *Owner {
 	mark, mayHaveCrashed := openBusMark(dir)
 	o.busMark = mark
 	o.zigbee = openZigbeeState(c.Store, config.Clock, log)
+
 	policy := o.settings.Policy()
 	if !o.settings.AtStart().Node.Ephemeral {
 		policy.Choices = o.choices.get()
@@ -149,6 +151,7 @@ func (o *Owner) Run(ctx context.Context) error {
 		defer func() { o.busMark.stop(o.Publisher.LeavesAnswers()) }()
 		return o.Publisher.Run(ctx)
 	})
+
 	running.Go(func() error { return o.serveSessions(ctx, publisherStopped) })
 	running.Go(func() error {
 		return cluster.ServeRequests(ctx, o.cluster, SignalProtocol, profile.MaxRun+SignalMargin, o.serveSignal)
@@ -159,6 +162,7 @@ func (o *Owner) Run(ctx context.Context) error {
 	running.Go(func() error {
 		return cluster.ServeRequests(ctx, o.cluster, standby.Protocol, cluster.RequestTimeout, o.serveStandby)
 	})
+
 	running.Go(func() error { o.Standby.Run(ctx); return nil })
 	running.Go(func() error { o.leaveGateways(ctx); return nil })
 	running.Go(func() error { o.notifyRefused(ctx); return nil })

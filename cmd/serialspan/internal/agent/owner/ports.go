@@ -65,12 +65,14 @@ func (o *Owner) withLocations(port client.SerialPort) client.SerialPort {
 			s.By = o.settings.Current().Place(s.By)
 		}
 	}
+
 	if access, config := &port.Access, o.settings.Current(); access.By != "" {
 		keys := strings.Split(access.By, ", ")
 		for i, key := range keys {
 			keys[i] = config.Place(key)
 		}
 		access.By = strings.Join(keys, ", ")
+
 		for _, name := range slices.Sorted(maps.Keys(config.Cluster.Nodes)) {
 			id := config.Cluster.Nodes[name]
 			access.Allow = strings.ReplaceAll(access.Allow, id, name)

@@ -44,10 +44,12 @@ func (o *Owner) ruleProblems() []problem.Problem {
 	if len(config.Devices.Rules) == 0 || o.cluster.Uptime() < ruleGrace {
 		return nil
 	}
+
 	names := map[string]bool{}
 	for _, d := range o.registry.Devices() {
 		names[d.Device.Name] = true
 	}
+
 	var all []problem.Problem
 	var ports []client.SerialPort
 	for i, rule := range config.Devices.Rules {
@@ -55,6 +57,7 @@ func (o *Owner) ruleProblems() []problem.Problem {
 		if !hasLiteralName(rule) || names[rule.Name] || isPathMissing || rule.Connect != "" {
 			continue
 		}
+
 		if ports == nil {
 			ports = o.Publisher.Ports()
 		}
@@ -106,6 +109,7 @@ func pathProblem(path string) string {
 	if runtime.GOOS == "windows" { // on Windows, os.Stat would open the port
 		return path + ` does not exist; plug the device in, or use a port listed by "serialspan ports"`
 	}
+
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

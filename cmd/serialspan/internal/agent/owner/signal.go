@@ -44,6 +44,7 @@ func (o *Owner) signalHere(ctx context.Context, request SignalRequest, from iden
 	if err != nil {
 		return "", err
 	}
+
 	if !o.Publisher.Allows(request.Device, from) {
 		if _, err := o.registry.Resolve(request.Device+"@"+o.mesh.Self().String(), nil); errors.Is(err, registry.ErrNotFound) {
 			return "", err
@@ -51,6 +52,7 @@ func (o *Owner) signalHere(ctx context.Context, request SignalRequest, from iden
 		const next = "add its NodeID to allow in the device's rule, or if it is already listed, run `serialspan status` on the device's host"
 		return "", client.Errorf(client.Refused, next, "signal %q: %s may not open it", request.Device, o.cluster.NameOf(from))
 	}
+
 	switch recipe {
 	case "":
 		return "", o.Publisher.Signal(ctx, request.Device, steps)

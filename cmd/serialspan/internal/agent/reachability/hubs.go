@@ -18,6 +18,7 @@ func hubNotes(members []mesh.Member) []problem.Problem {
 	if slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Followed || (m.Self && m.Hub) }) {
 		return nil
 	}
+
 	relayed := 0
 	for _, m := range members {
 		if m.State == mesh.Alive && m.RelayedHere {
@@ -31,6 +32,7 @@ func hubNotes(members []mesh.Member) []problem.Problem {
 			Next:  "if they join through this host, set mesh.hub: true here and restart the agent",
 		}}
 	}
+
 	for _, m := range members {
 		if m.Hub && m.State == mesh.Alive && m.Endpoint != "" {
 			return []problem.Problem{{

@@ -34,11 +34,13 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 			all = append(all, seedProblems(s, seeds, members, alive)...)
 		}
 	}
+
 	if !slices.ContainsFunc(all, func(p problem.Problem) bool { return p.Code == problem.JoinNoAnswer }) {
 		if m, addr := blockedMember(seeds, members, alive); addr.IsValid() {
 			all = append(all, problem.New(problem.JoinNoAnswer, "host "+m.Name, "no response from "+addr.String()+openUDP+noWebSocket).About(joinSubject(m.ID, false, alive)))
 		}
 	}
+
 	for _, m := range members {
 		// If this host reaches others, a member that is not alive is most likely switched off.
 		isProbablyOff := len(alive) > 0 && !slices.Contains(alive, m.ID)
@@ -53,12 +55,14 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 			all = append(all, p)
 		}
 	}
+
 	// Only the first problem of each subject is shown. Put errors first, because they say more than a missing
 	// response.
 	order := []problem.Code{problem.JoinFailed, problem.JoinWebSocket, problem.JoinNoAnswer}
 	slices.SortStableFunc(all, func(a, b problem.Problem) int {
 		return cmp.Compare(slices.Index(order, a.Code), slices.Index(order, b.Code))
 	})
+
 	for i := range all {
 		all[i] = all[i].HiddenBy(problem.Membership)
 	}
@@ -85,6 +89,7 @@ func seedProblems(s Seed, seeds []Seed, members []mesh.Member, alive []identity.
 		return []problem.Problem{{Code: code, Object: object, Cause: cause, Next: "delete it from cluster.join, or replace it with a member's current address"}}
 	}
 	const removed = "it belonged to a member that was removed"
+
 	isOnline := len(alive) > 0
 	isUnreached := !mesh.IsURL(s.Address) && !mesh.IsRefusal(s.Err)
 	isDown := !slices.Contains(alive, s.Member) && slices.ContainsFunc(members, func(m mesh.Member) bool { return !m.Self && m.ID == s.Member })
@@ -119,6 +124,7 @@ func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.Nod
 	id, text := s.Member, naming.Printable(s.Err.Error())
 	_, isLookup := errors.AsType[*net.DNSError](s.Err)
 	p := problem.Parse(problem.JoinFailed, text).OrNext("check cluster.join, and run `serialspan status` on that host").About(joinSubject(id, !s.Node.IsZero(), alive))
+
 	switch isURL := mesh.IsURL(s.Address); {
 	case errors.Is(s.Err, mesh.ErrNoAnswer) && !s.Node.IsZero(): // the seed has responded before, so the secret is right and no firewall blocks it
 		p = problem.New(problem.NodeOffline, "join address "+s.Address, "it has stopped responding; check that its host is on"+orEditJoin).About(p.Subject)
@@ -141,6 +147,7 @@ func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.Nod
 	case isLookup && s.Node.IsZero():
 		p.Subject = ""
 	}
+
 	if s.Node.IsZero() {
 		p.Affects = "join address " + s.Address
 		isHeard := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.ID == id && m.Heard >= 0 })

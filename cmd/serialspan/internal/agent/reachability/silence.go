@@ -141,10 +141,12 @@ func (s *Silence) probeAndRecord(ctx context.Context) bool {
 	for _, m := range members {
 		ids = append(ids, m.ID)
 	}
+
 	unanswered := s.allowForRoundTrips(ctx, s.probe(ctx, ids))
 	if ctx.Err() != nil {
 		return false
 	}
+
 	silent := s.stillSilent()
 	for _, m := range members {
 		mayNeedFirstContact := isStarting && m.Heard < 0
@@ -152,6 +154,7 @@ func (s *Silence) probeAndRecord(ctx context.Context) bool {
 			silent[m.ID] = m.Heard + ResponseTimeout
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.silentFor = silent
@@ -168,6 +171,7 @@ func (s *Silence) allowForRoundTrips(ctx context.Context, unanswered []identity.
 	if len(unanswered) == 0 {
 		return nil
 	}
+
 	var distant []identity.NodeID
 	var longest time.Duration
 	for _, m := range s.config.Mesh.Members() {
@@ -184,6 +188,7 @@ func (s *Silence) allowForRoundTrips(ctx context.Context, unanswered []identity.
 	if len(distant) == 0 {
 		return silent
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
 	return append(silent, s.config.Mesh.Ask(ctx, distant)...) // a response to the first probes still counts
@@ -201,6 +206,7 @@ func (s *Silence) probe(ctx context.Context, ids []identity.NodeID) (silent []id
 	if s.config.AskWitness == nil {
 		return s.config.Mesh.Ask(ctx, ids)
 	}
+
 	half, cancel := context.WithTimeout(ctx, ResponseTimeout/2)
 	defer cancel()
 	var asking sync.WaitGroup
@@ -211,12 +217,14 @@ func (s *Silence) probe(ctx context.Context, ids []identity.NodeID) (silent []id
 			})
 		}
 	}
+
 	pathless := s.pathless(ids)
 	askWitnesses(pathless)
 	if late := s.config.Mesh.Ask(half, ids); len(late) > 0 {
 		askWitnesses(slices.DeleteFunc(slices.Clone(late), func(id identity.NodeID) bool { return slices.Contains(pathless, id) }))
 		silent = s.config.Mesh.Ask(ctx, late) // a response to the first probes still counts
 	}
+
 	asking.Wait()
 	s.witnesses.keep(func(id identity.NodeID) bool { return slices.Contains(silent, id) || s.IsSkipped(id) })
 	return silent
@@ -245,6 +253,7 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 	relays := s.relays
 	skipped := s.skipped
 	s.mu.Unlock()
+
 	needed := map[identity.NodeID]bool{}
 	for _, d := range s.config.Devices() {
 		needed[d.Owner] = true
@@ -254,6 +263,7 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 		needed[id] = true
 		needed[relays[id]] = true
 	}
+
 	all := slices.DeleteFunc(s.config.Mesh.Members(), func(m mesh.Member) bool {
 		_, isMissing := missing[m.ID]
 		isGone := m.State == mesh.Left || (m.State != mesh.Alive && !isMissing)
@@ -262,6 +272,7 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 		wasJustHeard := m.Heard >= 0 && m.Heard < recentlyHeard
 		return isLeftOut || isGone || isUnused || wasJustHeard
 	})
+
 	slices.SortFunc(all, func(x, y mesh.Member) int {
 		switch {
 		case needed[x.ID] == needed[y.ID]:
@@ -304,6 +315,7 @@ func (s *Silence) Confirm(ctx context.Context) bool {
 		isDue = isDue || sinceLastProbe >= pause
 	}
 	s.mu.Unlock()
+
 	if isDue {
 		s.asking <- struct{}{}
 		defer func() { <-s.asking }()

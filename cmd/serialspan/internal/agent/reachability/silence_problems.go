@@ -27,6 +27,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 	isHub := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Hub })
 	members = slices.DeleteFunc(members, func(m mesh.Member) bool { return m.Self })
 	s.lastSeen.update(members)
+
 	devices := map[identity.NodeID][]string{}
 	for _, d := range s.config.Devices() {
 		devices[d.Owner] = append(devices[d.Owner], d.Device.Name)
@@ -34,6 +35,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 	symptoms, explained := classifyProblems(others)
 	isStarting := s.config.IsStarting != nil && s.config.IsStarting()
 	relayOf := s.updateRelays(members)
+
 	missing, lost := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
 	for _, m := range members {
 		_, hasSymptom := symptoms[problem.OfNode(m.ID)]
@@ -48,15 +50,18 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 			missing[m.ID] = missing[m.ID] || isFailed || m.Stopped
 		}
 	}
+
 	hub := lostHub(members, lost)
 	for id, relay := range relayOf {
 		missing[relay] = missing[relay] || (missing[id] && lost[relay])
 	}
+
 	var unexplained []string
 	for _, m := range members {
 		if !missing[m.ID] {
 			continue
 		}
+
 		p := s.nodeProblem(m, members, devices[m.ID], symptoms[problem.OfNode(m.ID)])
 		relay, isRelayed := relayOf[m.ID]
 		if m.Uncertain && !hub.IsZero() {
@@ -67,6 +72,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 		} else if isHub && m.Hub {
 			p.Cause += ", and the sites have one hub fewer"
 		}
+
 		if isRelayed {
 			p = p.HiddenBy(problem.OfNode(relay))
 		}
@@ -74,6 +80,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 			p = p.HiddenBy(Joining)
 		}
 		p = p.HiddenBy(problem.Membership)
+
 		isExplained := explained[p.Subject] || slices.ContainsFunc(p.DependsOn, func(by problem.Subject) bool { return explained[by] })
 		isRelayMissing := isRelayed && missing[relay]
 		if !isExplained && !isRelayMissing && m.State != mesh.Left {
@@ -83,12 +90,14 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 		all = append(all, p)
 	}
 	slices.SortFunc(all, func(a, b problem.Problem) int { return strings.Compare(a.Object, b.Object) })
+
 	if len(unexplained) > 1 && !slices.ContainsFunc(members, func(m mesh.Member) bool { return !lost[m.ID] && m.Path != "" }) {
 		all = append(all, problem.Problem{
 			Code: problem.NodeIsolated, Object: "this host", Subject: network, Cause: "no other member is responding",
 			Next: "check this host's network first, and then whether the others are on",
 		})
 	}
+
 	s.setMissing(missing, members)
 	return all
 }
@@ -131,6 +140,7 @@ func (s *Silence) updateRelays(members []mesh.Member) map[identity.NodeID]identi
 			byName[m.Name] = m.ID
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	relays := map[identity.NodeID]identity.NodeID{}
@@ -152,6 +162,7 @@ func (s *Silence) updateRelays(members []mesh.Member) map[identity.NodeID]identi
 func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []string, waited time.Duration) problem.Problem {
 	p := problem.Problem{Code: problem.NodeOffline, Object: "host " + m.Name, Subject: problem.OfNode(m.ID), Next: "check that it is on and connected to the network"}
 	p.Affects = p.Object
+
 	lasted := max(waited, s.lastSeen.heard(m), s.Of(m.ID))
 	p.Cause = "no response"
 	if m.State != mesh.Alive {
@@ -165,6 +176,7 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 		p.Since = time.Now().Add(-lasted)
 		p.Cause += " for " + duration
 	}
+
 	namesake := slices.IndexFunc(members, func(o mesh.Member) bool {
 		isNamesake := o.ID != m.ID && o.Name == m.Name
 		return isNamesake && o.State == mesh.Alive && s.Of(o.ID) == 0
@@ -183,6 +195,7 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 	case m.State == mesh.Left:
 		p.Next = "its agent was stopped, so start it, or switch that host on"
 	}
+
 	if len(devices) > 0 {
 		p.Cause += ", so " + joinNames(devices) + " cannot be used"
 	}

@@ -95,6 +95,7 @@ func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isSuspect func(mes
 	})
 	slices.SortStableFunc(asked, func(a, b mesh.Member) int { return cmp.Compare(reachRank(b), reachRank(a)) })
 	asked = asked[:min(len(asked), maxWitnesses)]
+
 	isMetered := slices.ContainsFunc(asked, func(m mesh.Member) bool { return m.Metered }) || slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Metered })
 	var suspects []identity.NodeID
 	w.mu.Lock()
@@ -113,6 +114,7 @@ func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isSuspect func(mes
 		}
 	}
 	w.mu.Unlock()
+
 	began := time.Now()
 	responded := make(chan struct{}, len(suspects)*len(asked))
 	for _, id := range suspects {
@@ -126,6 +128,7 @@ func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isSuspect func(mes
 			})
 		}
 	}
+
 	for range cap(responded) {
 		if !chans.Wait(ctx, responded) {
 			w.dropOverdue(suspects)

@@ -58,6 +58,7 @@ func (rep *Reporter) Reports(ctx context.Context) map[identity.NodeID][]client.D
 			delete(owners, m.ID)
 		}
 	}
+
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	all := map[identity.NodeID][]client.DeviceReport{}
@@ -68,11 +69,13 @@ func (rep *Reporter) Reports(ctx context.Context) map[identity.NodeID][]client.D
 				rep.log.Debug("host does not report on its devices", "node", owner.Short(), "err", err)
 				return
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			all[owner] = reports
 		})
 	}
+
 	asking.Wait()
 	return all
 }
@@ -92,12 +95,14 @@ func (rep *Reporter) localReports(request reportRequest, from identity.NodeID) [
 			sessions[s.Device] = append(sessions[s.Device], s)
 		}
 	}
+
 	traffic := rep.Traffic()
 	all := []client.DeviceReport{}
 	for _, name := range slices.Sorted(maps.Keys(traffic)) {
 		if (device != "" && device != name) || len(all) == maxReports {
 			continue
 		}
+
 		r := client.DeviceReport{
 			API: client.Version, Device: name, Node: rep.config.Settings.AtStart().Node.Name,
 			Traffic: new(traffic[name]), Hour: new(rep.config.Events.Hour(name)), Sessions: sessions[name],
@@ -108,6 +113,7 @@ func (rep *Reporter) localReports(request reportRequest, from identity.NodeID) [
 				r.Sessions[i].User = ""
 			}
 		}
+
 		if device != "" {
 			rep.addEvents(&r, request)
 			r.Modbus = slices.DeleteFunc(rep.config.Owner.Publisher.ModbusUnits(), func(u client.ModbusUnit) bool { return u.Device != name })

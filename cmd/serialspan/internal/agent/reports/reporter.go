@@ -74,11 +74,13 @@ func (rep *Reporter) Sessions() []client.Session {
 	for _, m := range rep.mesh.Members() {
 		paths[m.ID] = m.Path
 	}
+
 	all := rep.config.Consumer.Waits.ProgramSessions(rep.mesh.Self())
 	for i, s := range all {
 		all[i].Peer = rep.config.Cluster.NameOf(s.PeerID)
 		all[i].Path = paths[s.PeerID]
 	}
+
 	for _, s := range rep.config.Owner.Publisher.Sessions() {
 		all = append(all, client.Session{
 			ID: s.ID.String(), Device: s.Device, Role: "owner", Peer: rep.config.Cluster.NameOf(s.Peer), PeerID: s.Peer,
@@ -86,6 +88,7 @@ func (rep *Reporter) Sessions() []client.Session {
 			Kind: client.Kind(s.Kind), User: s.User, ReadOnly: s.ReadOnly, RTT: cluster.Milliseconds(s.RoundTrip), Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost,
 		})
 	}
+
 	for _, s := range rep.config.Consumer.Attacher.Statuses() {
 		if s.Session == (session.ID{}) {
 			continue
@@ -98,6 +101,7 @@ func (rep *Reporter) Sessions() []client.Session {
 		use.Line = s.Line.String()
 		all = append(all, use)
 	}
+
 	slices.SortFunc(all, func(x, y client.Session) int {
 		return cmp.Or(strings.Compare(x.Device, y.Device), strings.Compare(x.ID, y.ID))
 	})

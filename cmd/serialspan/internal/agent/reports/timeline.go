@@ -61,11 +61,13 @@ func (rep *Reporter) timeline(ctx context.Context, device string, limit int) (cl
 	if err != nil {
 		return client.DeviceReport{}, err
 	}
+
 	report := client.DeviceReport{API: client.Version, Device: subject.Device, Node: subject.Node}
 	var all []client.DeviceReport
 	if !owner.IsZero() {
 		all, err = rep.reportsOf(ctx, owner, reportRequest{Device: subject.Device, Timeline: limit})
 	}
+
 	self := rep.config.Settings.AtStart().Node.Name
 	switch {
 	case owner.IsZero():
@@ -81,6 +83,7 @@ func (rep *Reporter) timeline(ctx context.Context, device string, limit int) (cl
 			report.Note = fmt.Sprintf("%s is not in the device's allow list, so %s omits program details and stored events", self, subject.Node)
 		}
 	}
+
 	if owner == rep.mesh.Self() {
 		// The merge below adds this host's events, which would otherwise appear twice.
 		report.Events = nil

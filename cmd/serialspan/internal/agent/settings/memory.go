@@ -62,7 +62,9 @@ func memoryLimits(root fs.FS, unit string) (all []memoryLimit) {
 		text, _ := fs.ReadFile(root, name) // other systems have none of these files
 		return string(text)
 	}
+
 	add(unit, 1, "the service is limited to", `, or raise MemoryMax with "systemctl edit serialspan"`)
+
 	// In a container, the root of the cgroup tree is the container's own group. A privileged container
 	// sees the host's tree instead.
 	groups := []string{"memory.max", "memory/memory.limit_in_bytes"}
@@ -74,6 +76,7 @@ func memoryLimits(root fs.FS, unit string) (all []memoryLimit) {
 	for _, name := range groups {
 		add(read(path.Join("sys/fs/cgroup", name)), 1, "its container is limited to", ", or raise the container's limit, which is agent.resources in the chart")
 	}
+
 	if _, rest, ok := strings.Cut(read("proc/meminfo"), "MemTotal:"); ok {
 		kibibytes, _, _ := strings.Cut(rest, "kB")
 		add(kibibytes, 1024, "this host has", "")

@@ -32,6 +32,7 @@ func profilesSum(dir string) (sum [sha256.Size]byte) {
 	if dir == "" {
 		return sum
 	}
+
 	hash := sha256.New()
 	entries, err := os.ReadDir(dir)
 	fmt.Fprintln(hash, err)
@@ -39,6 +40,7 @@ func profilesSum(dir string) (sum [sha256.Size]byte) {
 		if !isProfileFile(dir, entry.Name()) {
 			continue
 		}
+
 		path := filepath.Join(dir, entry.Name())
 		fmt.Fprintln(hash, path)
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
@@ -49,6 +51,7 @@ func profilesSum(dir string) (sum [sha256.Size]byte) {
 			file.Close()
 		}
 	}
+
 	hash.Sum(sum[:0])
 	return sum
 }

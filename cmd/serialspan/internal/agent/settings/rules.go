@@ -22,6 +22,7 @@ func bridgePolicy(config configs.Config) (profile.Policy, error) {
 	if err != nil {
 		return profile.Policy{}, err
 	}
+
 	var rules []profile.Rule
 	for i, r := range config.Devices.Rules {
 		place := config.Place(fmt.Sprintf("devices.rules[%d]", i))
@@ -34,6 +35,7 @@ func bridgePolicy(config configs.Config) (profile.Policy, error) {
 		}
 		rules = append(rules, result)
 	}
+
 	allowed, access, err := config.Cluster.RuleMembers(config.Devices.DefaultAllow)
 	if err != nil {
 		return profile.Policy{}, fmt.Errorf("%s: %w", config.Place("devices.default_allow"), err)
@@ -41,6 +43,7 @@ func bridgePolicy(config configs.Config) (profile.Policy, error) {
 	if config.Node.Ephemeral {
 		config.Devices.Publish = "listed" // an ephemeral host has no rules either, so it publishes nothing
 	}
+
 	return profile.Policy{
 		DefaultAllow: allowed, DefaultAccess: access,
 		Rules: rules, Profiles: known, Labels: config.Node.Labels,
@@ -70,16 +73,19 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 	if err != nil || config.Devices.ProfilesDir == "" {
 		return all, err
 	}
+
 	entries, err := os.ReadDir(config.Devices.ProfilesDir)
 	if err != nil {
 		return nil, fmt.Errorf("%s: read profiles: %w", config.Place("devices.profiles_dir"), err)
 	}
+
 	var own []profile.Profile
 	var errs []error
 	for _, entry := range entries {
 		if !isProfileFile(config.Devices.ProfilesDir, entry.Name()) {
 			continue
 		}
+
 		file := filepath.Join(config.Devices.ProfilesDir, entry.Name())
 		info, err := os.Stat(file)
 		if err == nil && info.Size() > maxProfileFile {
@@ -88,6 +94,7 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 		if err == nil && info.Mode()&fs.ModeNamedPipe != 0 { // opening it would block
 			err = fmt.Errorf("%s: it is a named pipe; remove it, or replace it with a regular file", file)
 		}
+
 		var data []byte
 		if err == nil {
 			data, err = os.ReadFile(file)
@@ -99,6 +106,7 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 		own = append(own, some...)
 		errs = append(errs, err)
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}

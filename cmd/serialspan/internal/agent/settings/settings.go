@@ -139,6 +139,7 @@ func invalidProblems(err error, file string) (all []problem.Problem) {
 	if errors.Is(err, errEmptied) || errors.Is(err, configs.ErrNoConfig) { // the agent could start, but without its rules
 		kept = " (the last valid configuration stays in use only until the agent restarts)"
 	}
+
 	switch err := err.(type) {
 	case *configs.Problem:
 		place := configs.Problem{Source: err.Source, Line: err.Line, Key: err.Key}
@@ -191,6 +192,7 @@ func (s *Settings) Reload() {
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
 	config, err := s.options.Reload()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil && config.IsFileEmpty() && !s.config.IsFileEmpty() {
@@ -210,6 +212,7 @@ func (s *Settings) Reload() {
 		s.fileErr = err
 		return
 	}
+
 	wasLocked := s.isLocked
 	if !config.IsFileEmpty() {
 		s.mu.Unlock() // readers get the old configuration during the write
@@ -222,6 +225,7 @@ func (s *Settings) Reload() {
 	if s.isLocked {
 		policy = locked(policy)
 	}
+
 	wasInvalid := s.fileErr != nil
 	s.fileErr = nil
 	changes := s.config.Differences(config)
@@ -234,24 +238,28 @@ func (s *Settings) Reload() {
 		}
 		s.options.OnPolicy(policy)
 	}
+
 	if len(changes) == 0 {
 		if wasInvalid {
 			s.log.Info("configuration is valid again", "path", config.File)
 		}
 		return
 	}
+
 	if s.options.Level != nil && slices.Contains(changes, "log.level") {
 		_ = s.options.Level.UnmarshalText([]byte(config.Log.Level)) // an invalid level changes nothing
 	}
 	if slices.Contains(changes, "cluster.join") {
 		s.options.OnJoin(config.Cluster.Join)
 	}
+
 	s.restartKeys = nil
 	for _, key := range s.options.Start.Differences(config) {
 		if !s.isLive(key, config) {
 			s.restartKeys = append(s.restartKeys, key)
 		}
 	}
+
 	s.log.Info("configuration changed", "path", config.File)
 	if len(s.restartKeys) > 0 {
 		s.log.Warn("configuration changed, restart the agent to apply "+strings.Join(s.restartKeys, ", "), "path", config.File)

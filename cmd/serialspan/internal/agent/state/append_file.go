@@ -209,12 +209,14 @@ func (f *AppendFile) replace() error {
 	if err != nil {
 		return err
 	}
+
 	f.size = 0
 	err = f.writeRecords(file, f.config.All())
 	if err == errFull {
 		err = file.Sync()
 	}
 	err = cmp.Or(err, file.Close())
+
 	if err == nil {
 		err = system.Rename(next, f.config.Path)
 	}
@@ -222,6 +224,7 @@ func (f *AppendFile) replace() error {
 		_ = os.Remove(next)
 		return err
 	}
+
 	return system.SyncDir(filepath.Dir(next))
 }
 

@@ -57,6 +57,7 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 	c.inputMap = config.InputMap
 	c.outputMap = config.OutputMap
 	c.messages = &messageWriter{to: config.Err, terminal: config.In}
+
 	var logStamps stamper
 	if config.Timestamps {
 		c.stamper.layout = screenLayout
@@ -71,31 +72,37 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 		}
 		defer func() { err = errors.Join(err, c.log.close()) }()
 	}
+
 	right := client.TakePolite // by default, opening a console must not interrupt the device's current user
 	if config.Take {
 		right = client.TakeForce
 	}
 	c.device = &device{agent: agent, name: name, waits: terminal.Is(config.In), options: client.PortOptions{Take: right, Wait: config.Wait, Kind: client.KindConsole, Event: c.note}}
 	c.pacer = &pacer{port: c.device, charDelay: config.CharDelay, lineDelay: config.LineDelay}
+
 	past := c.inputMap.apply(recentOutput(ctx, config.In, agent, name))
 	if err := c.device.open(ctx); err != nil {
 		return view.Reason(name, err)
 	}
 	defer c.device.close()
+
 	if c.device.waits {
 		// Restore the terminal also after a signal and a panic.
 		var stop func()
 		ctx, stop = signal.NotifyContext(ctx, syscall.SIGQUIT)
 		defer stop()
+
 		// SIGPIPE also arrives when the agent's socket breaks, so discard it and rely on the errors of writes.
 		brokenPipes := make(chan os.Signal, 1)
 		signal.Notify(brokenPipes, syscall.SIGPIPE)
 		defer signal.Stop(brokenPipes)
 		defer ignoreSuspend()()
+
 		if c.restore, err = terminal.MakeRaw(config.In.(*os.File)); err != nil {
 			return err
 		}
 		defer c.restore()
+
 		c.in = terminal.Keys(config.In.(*os.File))
 		if c.pacer.hasDelays() {
 			c.backlog = &backlog{pacer: c.pacer, show: c.messages.show, sent: c.count, lost: c.countDiscarded, added: make(chan struct{}, 1)}
@@ -105,6 +112,7 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 			status: func() string { return c.status(ctx) },
 			file:   &consoleFile{port: c.device, pacer: c.pacer, messages: c.messages, sent: c.count, restoreOnPanic: c.restoreOnPanic},
 		}
+
 		if len(past) > 0 {
 			fmt.Fprintf(config.Out, "%s\r\n", past)
 		}
@@ -114,6 +122,7 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 		fmt.Fprint(c.messages, config.Escape.rename("Ctrl-A Ctrl-X quits, Ctrl-A Ctrl-H shows help\r\n"))
 		defer fmt.Fprint(c.messages, "\r\n")
 	}
+
 	return view.Reason(name, c.run(ctx))
 }
 
@@ -134,6 +143,7 @@ func (c *console) status(ctx context.Context) string {
 			text += " by " + d.User
 		}
 	}
+
 	known, on := c.device.Modem()
 	text += fmt.Sprintf("; %s, %s; open for %s, %s sent, %s received", output.Dash(c.device.Line().String()), modemText(known, on),
 		output.Since(time.Since(c.opened)), output.Size(c.sent.Load()), output.Size(c.received.Load()))
@@ -184,11 +194,13 @@ const joinTimeout = time.Second
 func (c *console) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	typed := make(chan error, 1) // receives the result of send
 	go func() {
 		defer c.restoreOnPanic()
 		typed <- c.send(ctx)
 	}()
+
 	received := make(chan error, 1)
 	activity := make(chan struct{}, 1)
 	go func() {
@@ -196,6 +208,7 @@ func (c *console) run(ctx context.Context) error {
 		defer close(received)
 		received <- c.receive(ctx, activity)
 	}()
+
 	over, shown := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer c.restoreOnPanic()
@@ -203,6 +216,7 @@ func (c *console) run(ctx context.Context) error {
 		c.showNotes(over)
 		c.backlog.stop()
 	}()
+
 	var pacing sync.WaitGroup
 	if c.backlog != nil {
 		pacing.Go(func() {
@@ -210,7 +224,9 @@ func (c *console) run(ctx context.Context) error {
 			c.backlog.run(ctx)
 		})
 	}
+
 	err := c.wait(ctx, typed, received, activity)
+
 	cancel()
 	close(over)
 	c.device.close()
@@ -245,6 +261,7 @@ func (c *console) wait(ctx context.Context, typed, received <-chan error, activi
 		}
 		return err
 	}
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -285,6 +302,7 @@ func (c *console) send(ctx context.Context) error {
 			if c.keys != nil {
 				send, action, rest = c.keys.feed(p)
 			}
+
 			if err := c.write(ctx, send, typedAt); err != nil {
 				return err
 			}
@@ -296,6 +314,7 @@ func (c *console) send(ctx context.Context) error {
 			}
 			p = rest
 		}
+
 		if readErr != nil {
 			return nil // any read error counts as the end of the input
 		}
@@ -307,6 +326,7 @@ func (c *console) write(ctx context.Context, typed []byte, typedAt time.Time) er
 	if len(typed) == 0 {
 		return nil
 	}
+
 	p := c.outputMap.apply(typed)
 	taken := 0
 	err := c.device.withPort(func(*client.Port) (err error) {
@@ -322,6 +342,7 @@ func (c *console) write(ctx context.Context, typed []byte, typedAt time.Time) er
 		c.count(taken)
 		return err
 	})
+
 	if c.device.waits { // the goroutine that reads the device decides whether the console ends
 		c.countDiscarded(len(p) - taken)
 		return nil
@@ -367,16 +388,19 @@ func recentOutput(ctx context.Context, in io.Reader, agent *client.Client, devic
 	if f, ok := in.(*os.File); !ok || !terminal.Is(f) {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	found, err := agent.Resolve(ctx, device)
 	if err != nil || !slices.Contains(found.Device.Capabilities, session.CapabilityHistory) {
 		return nil // opening the device will report the error
 	}
+
 	history, err := agent.OpenHistory(ctx, device, historyAge)
 	if err != nil {
 		return nil
 	}
+
 	var last []byte
 	err = view.ReadAlong(ctx, history, func(e capture.Event) error {
 		if e.Kind == capture.Live {
@@ -388,6 +412,7 @@ func recentOutput(ctx context.Context, in io.Reader, agent *client.Client, devic
 		}
 		return nil
 	})
+
 	if i := bytes.IndexByte(last, '\n'); i >= 0 && len(last) == historyBytes {
 		last = last[i+1:]
 	}

@@ -153,6 +153,7 @@ func (d *device) reopen(ctx context.Context) error {
 		if !chans.Sleep(ctx, pause) {
 			return net.ErrClosed
 		}
+
 		err = d.attempt(ctx)
 		switch {
 		case ctx.Err() != nil:

@@ -63,6 +63,7 @@ func (f *consoleFile) start(path string) error {
 			path = filepath.Join(home, rest)
 		}
 	}
+
 	info, err := os.Stat(path) // check before opening, because opening a FIFO would block
 	if err == nil && !info.Mode().IsRegular() {
 		err = errors.New("not a regular file")
@@ -74,6 +75,7 @@ func (f *consoleFile) start(path string) error {
 	if err != nil {
 		return fmt.Errorf("send file %q: %w", path, err)
 	}
+
 	ended := make(chan struct{})
 	ctx, stop := context.WithCancel(context.Background())
 	f.mu.Lock()
@@ -82,11 +84,13 @@ func (f *consoleFile) start(path string) error {
 	f.ended = ended
 	f.stop = stop
 	f.mu.Unlock()
+
 	go func() {
 		defer f.restoreOnPanic()
 		defer close(ended)
 		defer file.Close()
 		defer stop()
+
 		if before != nil {
 			<-before
 		}
@@ -136,6 +140,7 @@ func (f *consoleFile) send(ctx context.Context, file io.Reader, name string, tot
 		buf = buf[:pacedPiece]
 		most = pacedPiece
 	}
+
 	for {
 		step, err := f.step(ctx, file, buf, most)
 		done += uint64(step)
@@ -148,6 +153,7 @@ func (f *consoleFile) send(ctx context.Context, file io.Reader, name string, tot
 		case err != nil:
 			return fmt.Sprintf("\r\n*** send file %s: %s after %s\r\n", naming.Printable(name), naming.Printable(err.Error()), output.Size(done))
 		}
+
 		if time.Since(shown) >= progressGap {
 			shown = time.Now()
 			fmt.Fprintf(f.messages, "\r*** %s: %s of %s, %d %% ", naming.Printable(name), output.Size(done), output.Size(uint64(total)), done*100/uint64(max(total, 1)))
@@ -166,6 +172,7 @@ func (f *consoleFile) step(ctx context.Context, file io.Reader, buf []byte, most
 		if n, err = file.Read(buf); n == 0 {
 			continue
 		}
+
 		wrote, failed := f.pacer.write(ctx, buf[:n], time.Now())
 		done += wrote
 		f.sent(wrote)
@@ -176,6 +183,7 @@ func (f *consoleFile) step(ctx context.Context, file io.Reader, buf []byte, most
 			return 0, failed
 		}
 	}
+
 	if failed := f.port.Drain(); failed != nil {
 		return 0, failed
 	}

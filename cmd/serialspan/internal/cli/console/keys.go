@@ -134,6 +134,7 @@ func (k *consoleKeys) feed(p []byte) (send []byte, do action, rest []byte) {
 			send = append(send, b)
 		}
 	}
+
 	return send, sendOnly, nil
 }
 
@@ -195,6 +196,7 @@ func (k *consoleKeys) do(a action) {
 			k.messages.show("what you typed is still being sent, so nothing was done; Ctrl-C stops it")
 			return
 		}
+
 		k.command(a)
 	}
 }

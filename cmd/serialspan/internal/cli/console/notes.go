@@ -44,11 +44,13 @@ func (c *console) showNotes(over <-chan struct{}) {
 					c.countDiscarded(c.backlog.discard())
 				}
 			}
+
 			mayShow := c.keys != nil || e.Kind == client.PortGap
 			if text != "" && mayShow && !c.keys.wasRequested(e) {
 				c.showLogError(c.log.note(naming.Printable(text)))
 				c.show(text)
 			}
+
 			if before.state == interrupted { // the session would buffer the rest, and later deliver it without the pauses
 				c.backlog.stop()
 			}
@@ -82,6 +84,7 @@ func (c *console) describeChange(seen *shownState) string {
 	if now == interrupted && was == away { // do not report a broken connection while the device is unavailable anyway
 		return ""
 	}
+
 	seen.state = now
 	seen.note = note
 	isAwayWithoutReason := now == away && note == unknownReason
@@ -100,6 +103,7 @@ func (c *console) describeChange(seen *shownState) string {
 	case was == connected:
 		return note
 	}
+
 	text := "connected"
 	if port, _ := c.device.current(); port != nil {
 		text = connectedText(port)

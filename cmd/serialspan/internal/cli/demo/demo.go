@@ -88,6 +88,7 @@ func Run(ctx context.Context, config Config) error {
 	if err != nil {
 		return fmt.Errorf("run demo: %w", err)
 	}
+
 	d := &demo{Config: config, dir: dir}
 	// The totals are printed after the files are removed. If the output is a pipe, Ctrl-C also ends the
 	// program at its other end, and the next write then kills this process with SIGPIPE.
@@ -98,20 +99,24 @@ func Run(ctx context.Context, config Config) error {
 			config.Note("could not remove the demo's files: %v; delete %s yourself", err, dir)
 		}
 	}()
+
 	running, stop := context.WithCancel(ctx)
 	d.group, running = errgroup.WithContext(running)
 	start := time.Now()
 	plugged, unplug := context.WithCancel(context.WithoutCancel(ctx))
 	defer unplug()
+
 	err = d.start(running, plugged)
 	if err == nil {
 		d.printHosts(time.Since(start))
 		err = d.show(running)
 	}
+
 	stop()
 	runErr := d.group.Wait()
 	unplug()
 	runErr = errors.Join(runErr, d.devices.Wait())
+
 	if ctx.Err() != nil {
 		return nil // the user pressed Ctrl-C
 	}
@@ -143,6 +148,7 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	if err := identity.WriteSecretFile(filepath.Join(d.dir, configs.SecretFileName), secret); err != nil {
 		return err
 	}
+
 	serveStick := func(ctx context.Context, port io.ReadWriteCloser) error { return ServeStick(ctx, port) }
 	stickRule, err := d.plug(plugged, configs.Rule{Name: demoDevice, Busy: "kick"}, serveStick)
 	if err != nil {
@@ -152,11 +158,13 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	if err != nil {
 		return fmt.Errorf("create simulated meter: %w", err)
 	}
+
 	cloud := d.hostConfig("cloud", "")
 	d.cloud, err = d.startAgent(ctx, cloud, nil)
 	if err != nil {
 		return err
 	}
+
 	startup, cancel := context.WithTimeoutCause(ctx, demoTimeout, errTimeout)
 	defer cancel()
 	var joinAddress string
@@ -167,6 +175,7 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	edge := d.hostConfig("edge", joinAddress)
 	edge.Devices.Rules = []configs.Rule{stickRule, meterRule}
 	var socket mesh.Socket
@@ -181,6 +190,7 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	consumer := d.hostConfig("consumer", joinAddress)
 	if attach.HasPTYs {
 		consumer.Attachments = []client.AttachmentSpec{{Device: demoDevice, PTY: client.File{Link: filepath.Join(d.dir, "consumer", demoDevice)}}}
@@ -191,6 +201,7 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return d.waitUntilReady(startup)
 }
 

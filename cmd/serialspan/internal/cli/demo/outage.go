@@ -42,6 +42,7 @@ func (d *demo) showOutages(ctx context.Context) error {
 func (d *demo) measure(ctx context.Context, path string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, demoTimeout, errTimeout)
 	defer cancel()
+
 	err := poll.Until(ctx, "the path is "+path, func() bool {
 		sessions := d.edge.Sessions()
 		return len(sessions) > 0 && sessions[0].Path == path
@@ -49,6 +50,7 @@ func (d *demo) measure(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
+
 	var t tally
 	last := d.meter.sent.Load() + freshReadings
 	err = poll.Until(ctx, "new readings arrive", func() (ok bool) {
@@ -58,6 +60,7 @@ func (d *demo) measure(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprintf(d.Out, "  path %-9s  longest pause %.1f s  %d readings received, %d lost, %d duplicated\n",
 		naming.Printable(path), t.longestPause.Seconds(), t.received, t.lost, t.duplicated)
 	if d.Once && t.lost+t.duplicated > 0 {

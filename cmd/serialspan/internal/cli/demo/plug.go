@@ -26,6 +26,7 @@ func (d *demo) plug(ctx context.Context, rule configs.Rule, serve device) (confi
 		d.devices.Go(func() error { return serveGateway(ctx, listener, serve) })
 		return rule, nil
 	}
+
 	master, slave, err := d.OpenStick()
 	if err != nil {
 		return rule, err

@@ -31,11 +31,13 @@ func (d *demo) checkRoundTrips(ctx context.Context) error {
 		if attachment.where == "" {
 			continue // this system has no PTYs
 		}
+
 		start := time.Now()
 		conn, err := attachment.open()
 		if err != nil {
 			return fmt.Errorf("test round trip: open %s: %w", attachment.name, err)
 		}
+
 		stop := context.AfterFunc(ctx, func() { conn.Close() })
 		times, err := roundTrips(conn, start)
 		stop()
@@ -43,6 +45,7 @@ func (d *demo) checkRoundTrips(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("test round trip: %s: %w", attachment.name, err)
 		}
+
 		first := times[0]
 		slices.Sort(times)
 		fmt.Fprintf(d.Out, "round trip through the %s: PING answered %d times; first %s (including the open); median %s\n",
@@ -57,6 +60,7 @@ func roundTrips(conn lineConn, start time.Time) ([]time.Duration, error) {
 	if err := conn.SetDeadline(start.Add(demoTimeout)); err != nil {
 		return nil, err
 	}
+
 	lines := bufio.NewScanner(conn)
 	var times []time.Duration
 	for i := range roundTripCount {
@@ -66,6 +70,7 @@ func roundTrips(conn lineConn, start time.Time) ([]time.Duration, error) {
 		if _, err := fmt.Fprintf(conn, "PING %d\n", i); err != nil {
 			return nil, err
 		}
+
 		want := fmt.Sprintf("PONG %d", i)
 		if !lines.Scan() {
 			if err := lines.Err(); err != nil {

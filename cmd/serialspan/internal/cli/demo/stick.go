@@ -37,6 +37,7 @@ func ServeStick(ctx context.Context, rw io.ReadWriter) error {
 		stop := context.AfterFunc(ctx, func() { closer.Close() })
 		defer stop()
 	}
+
 	var s simulatedStick
 	buf := make([]byte, 4096)
 	for {
@@ -87,6 +88,7 @@ func (s *simulatedStick) respond() string {
 	if len(s.line) == 0 {
 		return ""
 	}
+
 	word, rest, hasRest := strings.Cut(string(s.line), " ")
 	switch strings.ToUpper(word) {
 	case "PING":

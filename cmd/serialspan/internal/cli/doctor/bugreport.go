@@ -44,6 +44,7 @@ func report(ctx context.Context, c Config) []part {
 	ctx, cancel := context.WithTimeout(ctx, 3*doctorTimeout)
 	defer cancel()
 	agent := c.Agent
+
 	asJSON := func(value any, err error) []byte {
 		if err != nil {
 			return []byte(err.Error() + "\n")
@@ -54,6 +55,7 @@ func report(ctx context.Context, c Config) []part {
 		}
 		return append(data, '\n')
 	}
+
 	file := func(path string, err error) []byte {
 		var data []byte
 		if err == nil {
@@ -64,10 +66,12 @@ func report(ctx context.Context, c Config) []part {
 		}
 		return spelling.Text(data) // convert UTF-16, or the redaction would miss secrets
 	}
+
 	about := []byte("serialspan " + c.Version + "\n")
 	if runtime.GOOS == "linux" {
 		about = slices.Concat(about, file("/proc/version", nil), file("/etc/os-release", nil))
 	}
+
 	configuration, hide := configs.HideSecrets(string(file(configs.Find(c.File))))
 	all := []part{
 		{"system.txt", about},
@@ -79,11 +83,13 @@ func report(ctx context.Context, c Config) []part {
 		{"events.json", asJSON(agent.Events(ctx, ""))},
 		{"doctor.json", asJSON(Answer{API: client.Version, Findings: diagnose(gatherFacts(ctx, c))}, nil)},
 	}
+
 	log, err := serviceLog(ctx, agent.Socket())
 	if err != nil {
 		log = append(log, err.Error()+"\n"...)
 	}
 	all = append(all, part{"log.txt", log})
+
 	for i, p := range all {
 		all[i].data = []byte(hide(string(p.data)))
 	}

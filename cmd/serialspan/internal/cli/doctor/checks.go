@@ -125,6 +125,7 @@ func checkAgent(p facts) []Finding {
 		}
 		all = append(all, f)
 	}
+
 	if p.listenErr != nil {
 		evidence := p.listenErr.Error()
 		if p.listenHolder != "" {
@@ -132,6 +133,7 @@ func checkAgent(p facts) []Finding {
 		}
 		all = append(all, Finding{What: "UDP port", Evidence: evidence, Do: "stop the program that is using it (\"" + listUDP() + "\" shows which), or set mesh.listen to a free port"})
 	}
+
 	if p.secretErr != nil {
 		all = append(all, Finding{What: "cluster secret", Evidence: p.secretErr.Error(), Do: "create a cluster with \"serialspan init\", join one with \"serialspan join\", or correct cluster.secret_file"})
 	}
@@ -180,6 +182,7 @@ func checkNodes(p facts) []Finding {
 		}
 		what := "host " + cmp.Or(n.Name, n.ID.Short())
 		isUnused := !slices.ContainsFunc(p.devices, func(d client.Device) bool { return d.NodeID == n.ID })
+
 		switch {
 		case n.Self, n.Distant && n.State == client.NodeAlive: // a distant member gets a path only when one is needed
 			continue
@@ -207,6 +210,7 @@ func checkNodes(p facts) []Finding {
 				Do: "nothing; for a direct path, allow UDP between the two hosts, or forward a port and add it to mesh.advertise", Hint: true,
 			})
 		}
+
 		if n.Skew != nil && time.Duration(*n.Skew).Abs() >= minReportedSkew {
 			all = append(all, Finding{
 				What: "clock of " + cmp.Or(n.Name, n.ID.Short()), Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan is unaffected, but other programs need the correct time for TLS and logs",

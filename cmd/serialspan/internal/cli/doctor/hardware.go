@@ -27,9 +27,11 @@ func readHardwareClock(sys, proc, built string) (c hardwareClock) {
 	if _, err := os.Stat(filepath.Join(sys, "class")); err != nil {
 		return c
 	}
+
 	c.known = true
 	flags, _ := os.ReadFile(filepath.Join(proc, "cpuinfo"))
 	c.virtual = strings.Contains(string(flags), " hypervisor")
+
 	clocks, _ := filepath.Glob(filepath.Join(sys, "class/rtc/rtc*"))
 	c.present = len(clocks) > 0
 	for _, clock := range clocks {
@@ -50,6 +52,7 @@ func checkHardwareClock(p facts) []Finding {
 	const after = "after a power failure, the clock is wrong until NTP sets it; SerialSpan still works, but TLS fails in other programs"
 	c := p.host.clock
 	f := Finding{What: "hardware clock", Hint: true}
+
 	switch {
 	case !c.known, !c.present && c.virtual:
 		return nil
@@ -107,6 +110,7 @@ func holderOf(proc, sys string, inode uint64) string {
 	if inode == 0 {
 		return ""
 	}
+
 	target := fmt.Sprintf("socket:[%d]", inode)
 	sawAllProcesses := true
 	processes, _ := filepath.Glob(filepath.Join(proc, "[0-9]*"))
@@ -123,6 +127,7 @@ func holderOf(proc, sys string, inode uint64) string {
 			}
 		}
 	}
+
 	if !sawAllProcesses || len(processes) == 0 {
 		return ""
 	}

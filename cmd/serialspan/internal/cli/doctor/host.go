@@ -24,6 +24,7 @@ func inspectHost(built string) hostFacts {
 	m := hostFacts{early: timeBeforeBuild(time.Now(), built), isMac: runtime.GOOS == "darwin"}
 	_, err := net.InterfaceByName("kubespan")
 	m.kubeSpan = err == nil
+
 	for _, path := range []string{"/proc/self/net/udp", "/proc/self/net/udp6"} {
 		if f, err := os.Open(path); err == nil {
 			m.sockets = append(m.sockets, readSockets(f)...)
@@ -35,6 +36,7 @@ func inspectHost(built string) hostFacts {
 			m.sockets[i].holder = holderOf("/proc", "/sys", s.inode)
 		}
 	}
+
 	m.clock = readHardwareClock("/sys", "/proc", built)
 	if text, err := os.ReadFile("/proc/self/uid_map"); err == nil {
 		m.userNamespace = inUserNamespace(string(text))
@@ -73,6 +75,7 @@ func readSockets(r io.Reader) []udpSocket {
 		if len(fields) < 3 {
 			continue
 		}
+
 		_, hex, _ := strings.Cut(fields[1], ":")
 		port, err := strconv.ParseUint(hex, 16, 16)
 		if err != nil {
@@ -82,6 +85,7 @@ func readSockets(r io.Reader) []udpSocket {
 		if err != nil {
 			continue
 		}
+
 		s := udpSocket{port: uint16(port), drops: drops}
 		if len(fields) > inodeField {
 			s.inode, _ = strconv.ParseUint(fields[inodeField], 10, 64)

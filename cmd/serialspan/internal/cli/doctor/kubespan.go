@@ -72,18 +72,21 @@ func checkKubeSpanPeers(k *client.KubeSpan) []Finding {
 		if peer.Endpoint != "" {
 			where = fmt.Sprintf("endpoint %s (%s), %s received, %s sent", peer.Endpoint, peer.Class, output.Size(peer.Received), output.Size(peer.Sent))
 		}
+
 		if peer.State == "silent" {
 			all = append(all, Finding{
 				What: what, Evidence: "not seen for 275 s or longer: " + where,
 				Do: "check that the node is on; open UDP 51820 to one of the two; if the endpoint is wrong, set kubespan filters.endpoints or extraAnnouncedEndpoints in Talos. Until then SerialSpan reaches members there by tunnel or relay",
 			})
 		}
+
 		if peer.Tunnel != "" {
 			all = append(all, Finding{
 				What: what, Evidence: fmt.Sprintf("its endpoint %s is reached through the tunnel %s: nested tunnels drop large packets", peer.Endpoint, peer.Tunnel),
 				Do: "exclude that network with kubespan filters.endpoints in Talos (\"!NETWORK\"), or remove the route",
 			})
 		}
+
 		if peer.Mesh {
 			all = append(all, Finding{
 				What: what, Evidence: "it claims this mesh's addresses: another program on that node has assigned one of them to a network interface",

@@ -45,12 +45,15 @@ func networkSizeLimitFinding(s client.PathSize, direction string, maxSize int, a
 		lost, lostMeaning = s.Full, "the largest that a relay sends"
 	}
 	f.Evidence = fmt.Sprintf("%s: datagrams of up to %d bytes %s, but not those of %d bytes, %s", describePath(s), maxSize, arrive, lost, lostMeaning)
+
 	if s.Headers == 0 {
 		f.Do = fmt.Sprintf("run \"serialspan doctor\" on %s and on %s to see which side of the relay drops large packets", cmp.Or(client.RelayOf(s.Path), s.Path), s.Node)
 		return f
 	}
+
 	packet := maxSize + s.Headers
 	f.Evidence += fmt.Sprintf("; IP packets of more than %d bytes are silently dropped along the path", packet)
+
 	sender := "here"
 	if direction == "from" {
 		sender = "on " + s.Node
@@ -106,11 +109,13 @@ func checkNAT(p facts) []Finding {
 			addrs = append(addrs, s.Seen)
 		}
 	}
+
 	const most = 3
 	evidence := strings.Join(seen[:min(len(seen), most)], ", ")
 	kinds := slices.Clone(addrs)
 	slices.SortFunc(kinds, netip.AddrPort.Compare)
 	kinds = slices.Compact(kinds)
+
 	switch {
 	case len(addrs) == 0:
 		return nil

@@ -57,6 +57,7 @@ func SignedSkew(skew time.Duration) string {
 	if skew < 0 {
 		sign = "-"
 	}
+
 	const day, year = 24 * time.Hour, 8766 * time.Hour
 	switch d := skew.Abs(); {
 	case d < 50*time.Millisecond:

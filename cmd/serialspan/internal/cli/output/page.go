@@ -91,6 +91,7 @@ func wrapped(text string, width int) (lines []string) {
 		begin := strings.IndexFunc(whole, func(r rune) bool { return r != ':' && r != ' ' })
 		return whole[:begin] + strings.ReplaceAll(whole[begin:], " ", glue)
 	})
+
 	for width >= 20 && utf8.RuneCountInString(text) > width {
 		line := string([]rune(text)[:width+1])
 		i := strings.LastIndexByte(line, ' ')
@@ -105,6 +106,7 @@ func wrapped(text string, width int) (lines []string) {
 				break // one long word, such as a path
 			}
 		}
+
 		lines = append(lines, strings.ReplaceAll(text[:i], glue, " "))
 		text = text[i+1:]
 	}
@@ -154,11 +156,13 @@ func (p *Page) Redraw(w io.Writer, first bool) error {
 		restOfRow = "\x1b[K"
 		below     = "\x1b[J"
 	)
+
 	var screen bytes.Buffer
 	if first {
 		screen.WriteString(clear)
 	}
 	screen.WriteString(home)
+
 	lines := bytes.Split(bytes.TrimSuffix(append(p.Out.Bytes(), p.Notes.Bytes()...), []byte("\n")), []byte("\n"))
 	if most := p.Rows - 1; len(lines) > most {
 		lines = append(lines[:max(most-1, 0)], fmt.Appendf(nil, "… %d more lines", len(lines)-most+1))
@@ -167,6 +171,7 @@ func (p *Page) Redraw(w io.Writer, first bool) error {
 		screen.Write(line)
 		screen.WriteString(restOfRow + "\n")
 	}
+
 	screen.WriteString(below)
 	_, err := w.Write(screen.Bytes())
 	return err

@@ -30,12 +30,14 @@ func (t *Table) Write(p *Page) {
 	for _, row := range t.rows {
 		all = append(all, slices.Clone(row))
 	}
+
 	widths := make([]int, len(t.Header))
 	for _, row := range all {
 		for i, cell := range row {
 			widths[i] = max(widths[i], utf8.RuneCountInString(naming.Printable(cell)))
 		}
 	}
+
 	hidden := t.hidden(widths, p.Columns)
 	for _, name := range hidden {
 		i := slices.Index(all[0], name)
@@ -50,6 +52,7 @@ func (t *Table) Write(p *Page) {
 	if p.Columns > 0 {
 		shrink(widths, p.Columns)
 	}
+
 	for n, row := range all {
 		var line strings.Builder
 		for i, cell := range row {

@@ -29,6 +29,7 @@ func (c *Command) SetAccess(mode client.FileMode, group string) error {
 	} else if name, id := publish.SerialGroup(); os.Geteuid() == 0 && name != "" && canChownTo(id) {
 		gid, hasGID = id, true
 	}
+
 	if mode == 0 && hasGID {
 		mode = 0o660
 	}

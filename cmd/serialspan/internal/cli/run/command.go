@@ -35,6 +35,7 @@ func NewCommand(names, links, program []string, take client.Take) (Command, erro
 	if len(names) == 0 || len(program) == 0 || slices.Contains(names, "") {
 		return invalid("usage: serialspan run NAME -- PROGRAM ARGS...", "a device or the program is missing")
 	}
+
 	c := Command{Program: program}
 	for i, name := range names {
 		if slices.Contains(names[:i], name) {
@@ -42,6 +43,7 @@ func NewCommand(names, links, program []string, take client.Take) (Command, erro
 		}
 		c.Devices = append(c.Devices, intercept.Device{Name: name, Take: take})
 	}
+
 	for _, link := range links {
 		d, path := c.deviceOfLink(link)
 		if d == nil {
@@ -58,6 +60,7 @@ func NewCommand(names, links, program []string, take client.Take) (Command, erro
 		}
 		d.Link = absolute
 	}
+
 	if len(names) > 1 && slices.ContainsFunc(program[1:], func(a string) bool { return a == "{}" || strings.HasSuffix(a, "={}") }) {
 		return invalid("write {"+names[0]+"} or {"+names[1]+"}", "{} is ambiguous with several devices")
 	}

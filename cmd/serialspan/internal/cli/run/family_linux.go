@@ -138,6 +138,7 @@ func (f *family) forward(s unix.Signal) {
 	case unix.SIGCONT:
 		f.stopping = false
 	}
+
 	receivers := []int{f.pid}
 	if f.pid == 0 {
 		receivers = children()

@@ -38,12 +38,14 @@ func Run(ctx context.Context, agent *client.Client, c Command, note func(error))
 	if err != nil {
 		return err
 	}
+
 	witness := startWitness() // start it first, so that it inherits no PTY and no socket
 	defer witness.stop()
 	ports, err := intercept.Open(ctx, agent, c.Devices, note)
 	if err != nil {
 		return err
 	}
+
 	f := newFamily(witness)
 	defer f.release()
 	if err = ctx.Err(); err == nil { // do not start the program after a signal that it would never receive
@@ -52,12 +54,14 @@ func Run(ctx context.Context, agent *client.Client, c Command, note func(error))
 	if err == nil {
 		f.wait()
 	}
+
 	closing, stop := signal.NotifyContext(context.WithoutCancel(ctx), unix.SIGINT, unix.SIGTERM)
 	defer stop()
 	if f.status.Signaled() {
 		defer time.AfterFunc(killedDrainTimeout, stop).Stop()
 	}
 	ports.Close(closing)
+
 	switch {
 	case err != nil:
 		return err

@@ -29,11 +29,13 @@ func startWitness() *witness {
 		return &witness{}
 	}
 	_ = unix.Close(tty)
+
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return &witness{}
 	}
 	defer unix.Close(pair[1])
+
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	pid, errno := forkWitness(uintptr(pair[0]), uintptr(pair[1]), new(witnessMemory))
@@ -41,6 +43,7 @@ func startWitness() *witness {
 		_ = unix.Close(pair[0])
 		return &witness{}
 	}
+
 	_ = unix.SetsockoptTimeval(pair[0], unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 5}) // the witness does not respond if somebody stops it
 	return &witness{pid: int(pid), socket: pair[0]}
 }
@@ -98,14 +101,17 @@ func forkWitness(parentSocket, childSocket uintptr, m *witnessMemory) (pid uintp
 		_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, uintptr(unsafe.Pointer(&m.before)), 0, sigsetSize, 0, 0)
 		return pid, errno
 	}
+
 	_, _, _ = syscall.RawSyscall6(unix.SYS_CLOSE, parentSocket, 0, 0, 0, 0, 0)
 	for {
 		if n, _, _ := syscall.RawSyscall6(unix.SYS_READ, childSocket, uintptr(unsafe.Pointer(&m.message)), 1, 0, 0, 0); n != 1 {
 			_, _, _ = syscall.RawSyscall6(unix.SYS_EXIT_GROUP, 0, 0, 0, 0, 0, 0)
 		}
+
 		m.set = 1 << ((m.message - 1) & 63)
 		m.info.Code = 0
 		_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGTIMEDWAIT, uintptr(unsafe.Pointer(&m.set)), uintptr(unsafe.Pointer(&m.info)), uintptr(unsafe.Pointer(&m.noWait)), sigsetSize, 0, 0)
+
 		m.message = 0
 		if m.info.Code == sentByKernel {
 			m.message = 1

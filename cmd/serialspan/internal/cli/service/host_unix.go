@@ -127,6 +127,7 @@ func (h host) checkOnlyRootCanWrite(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, at := range []string{dir, target} {
 		for ; len(at) >= len(h.root); at = filepath.Dir(at) {
 			var info unix.Stat_t

@@ -55,6 +55,7 @@ func (h host) installDaemon(ctx context.Context, o Options) error {
 	if !h.isConfigured() { // launchd would start the agent every 10 s, only to see it fail
 		return errors.New("there is no " + configFile + `; run "sudo serialspan init" or "sudo serialspan join" first`)
 	}
+
 	// Write the files before stopping the old agent, so that it keeps running if a write fails.
 	if err := h.copyProgram(o.Program, daemonProgram); err != nil {
 		return err
@@ -62,6 +63,7 @@ func (h host) installDaemon(ctx context.Context, o Options) error {
 	if err := h.writeFile(daemonFile, []byte(daemonText), 0o644); err != nil {
 		return err
 	}
+
 	if err := h.unload(ctx); err != nil {
 		return err
 	}
@@ -71,6 +73,7 @@ func (h host) installDaemon(ctx context.Context, o Options) error {
 	if err := h.run(ctx, launchctl, "bootstrap", "system", daemonFile); err != nil {
 		return err
 	}
+
 	_, err := fmt.Fprintf(o.Out, "the agent is starting, and will start at every boot\nprogram: %s\nlog:     %s\nAdministrators can use its devices without sudo.\n", daemonProgram, daemonLog)
 	return err
 }

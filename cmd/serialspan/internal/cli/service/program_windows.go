@@ -34,11 +34,13 @@ func copyProgram(original string) error {
 	if strings.EqualFold(original, target) {
 		return system.CheckTrusted(target)
 	}
+
 	from, err := os.Open(original)
 	if err != nil {
 		return err
 	}
 	defer from.Close()
+
 	_ = os.Remove(target + ".new") // a failed install may have left this file
 	to, err := os.OpenFile(target+".new", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o755)
 	if err != nil {
@@ -49,6 +51,7 @@ func copyProgram(original string) error {
 	if err = errors.Join(err, to.Sync(), to.Close()); err != nil {
 		return err
 	}
+
 	if err := system.Rename(target, target+oldSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w; stop all running serialspan commands and try again", err)
 	}

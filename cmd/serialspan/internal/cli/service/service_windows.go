@@ -46,29 +46,35 @@ func install(ctx context.Context, manager *mgr.Mgr, o Options, config string) er
 	if err := errors.Join(system.MakeSharedDir(system.ConfigDir()), system.MakeSharedDir(system.ProgramDir())); err != nil {
 		return err
 	}
+
 	_, err := configs.Load(config)
 	isConfigured := !errors.Is(err, configs.ErrNoConfig)
 	if err != nil && isConfigured { // fail now, before a running agent is stopped
 		return err
 	}
+
 	if err := copyProgram(o.Program); err != nil {
 		return err
 	}
 	fmt.Fprintf(o.Out, "copied the program to %s\n", programPath())
+
 	if err := allowInFirewall(ctx); err != nil { // a third-party firewall may have replaced that of Windows
 		fmt.Fprintf(o.Out, "could not add firewall rules: %v; allow incoming UDP for the program\n", err)
 	} else {
 		fmt.Fprintln(o.Out, "added firewall rules: UDP on all networks, TCP on private and domain networks")
 	}
+
 	s, err := register(manager, config)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+
 	if err := stop(ctx, s); err != nil {
 		return err
 	}
 	_ = os.Remove(programPath() + oldSuffix) // the file may not exist, or may still be running
+
 	if !isConfigured {
 		fmt.Fprintln(o.Out, `installed the service; it starts after "serialspan init" or "serialspan join"`)
 		return nil
@@ -88,6 +94,7 @@ func Uninstall(ctx context.Context, o Options) error {
 		return err
 	}
 	defer manager.Disconnect()
+
 	s, err := manager.OpenService(system.ServiceName)
 	if errors.Is(err, windows.ERROR_SERVICE_DOES_NOT_EXIST) {
 		return client.Errorf(client.NotFound, "", "uninstall service: it is not installed")
@@ -102,9 +109,11 @@ func Uninstall(ctx context.Context, o Options) error {
 		return fmt.Errorf("uninstall service: %w", err)
 	}
 	fmt.Fprintf(o.Out, "removed the service; its configuration, secret and state remain in %s\n", system.ConfigDir())
+
 	if err := removeFromFirewall(ctx); err != nil {
 		fmt.Fprintf(o.Out, "could not remove the firewall rules %q: %v\n", ruleName, err)
 	}
+
 	_ = os.Remove(programPath() + oldSuffix) // the file may not exist
 	if err := os.Remove(programPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		fmt.Fprintf(o.Out, "%s is in use, perhaps by this command; delete it afterwards\n", programPath())
@@ -131,6 +140,7 @@ func register(manager *mgr.Mgr, configFile string) (*mgr.Service, error) {
 		DisplayName: "SerialSpan", Description: "Shares serial devices with other hosts.",
 	}
 	args := []string{"agent", "--" + Flag, "--config", configFile}
+
 	s, err := manager.OpenService(system.ServiceName)
 	if errors.Is(err, windows.ERROR_SERVICE_DOES_NOT_EXIST) {
 		s, err = manager.CreateService(system.ServiceName, programPath(), config, args...)
@@ -138,6 +148,7 @@ func register(manager *mgr.Mgr, configFile string) (*mgr.Service, error) {
 		command := windows.StringToUTF16Ptr(windows.ComposeCommandLine(append([]string{programPath()}, args...)))
 		err = windows.ChangeServiceConfig(s.Handle, config.ServiceType, config.StartType, config.ErrorControl, command, nil, nil, nil, nil, nil, nil)
 	}
+
 	if err == nil {
 		const forgetAfter = 24 * 60 * 60 // seconds
 		err = s.SetRecoveryActions([]mgr.RecoveryAction{
@@ -147,6 +158,7 @@ func register(manager *mgr.Mgr, configFile string) (*mgr.Service, error) {
 	if err == nil && system.Installer() == "" {
 		err = recordInstaller()
 	}
+
 	if err != nil && s != nil {
 		_ = s.Close()
 	}
@@ -171,6 +183,7 @@ func start(ctx context.Context, s *mgr.Service) error {
 		}
 		return true, err
 	})
+
 	if err == nil {
 		err = await(ctx, s, func(state svc.State) (bool, error) {
 			if state == svc.Stopped {
@@ -205,6 +218,7 @@ func stop(ctx context.Context, s *mgr.Service) error {
 			return state != uint32(windows.WAIT_TIMEOUT)
 		}
 	}
+
 	err := await(ctx, s, func(state svc.State) (bool, error) {
 		if state == svc.Running {
 			_, _ = s.Control(svc.Stop) // the next poll shows whether this worked

@@ -37,6 +37,7 @@ func (h host) installUnit(ctx context.Context, o Options) error {
 	case h.has(unitFile) && !h.hasOurUnit():
 		return client.Errorf(client.Exists, "remove it, or "+enable, "%s already exists", unitFile)
 	}
+
 	if err := h.copyProgram(o.Program, unitProgram); err != nil {
 		return err
 	}
@@ -47,12 +48,14 @@ func (h host) installUnit(ctx context.Context, o Options) error {
 	if err := h.writeFile(unitFile, []byte(unit), 0o644); err != nil {
 		return err
 	}
+
 	// During a restart, applications keep their PTYs. Without a configuration systemd skips the start.
 	for _, args := range [][]string{{"daemon-reload"}, {"enable", "serialspan"}, {"restart", "serialspan"}} {
 		if err := h.run(ctx, append([]string{"systemctl"}, args...)...); err != nil {
 			return err
 		}
 	}
+
 	state := "the agent is running, and will start at every boot"
 	if !h.isConfigured() {
 		state = `the service is installed; "sudo serialspan init" or "sudo serialspan join" will offer to start it`
@@ -73,6 +76,7 @@ func (h host) removeUnit(ctx context.Context, o Options) error {
 	default:
 		return notInstalled("if you started an agent manually, stop it")
 	}
+
 	if err := h.run(ctx, "systemctl", "disable", "--now", "serialspan"); err != nil {
 		return err
 	}
@@ -82,6 +86,7 @@ func (h host) removeUnit(ctx context.Context, o Options) error {
 	if err := h.run(ctx, "systemctl", "daemon-reload"); err != nil {
 		return err
 	}
+
 	_, err := fmt.Fprintf(o.Out, removedMessage, "/var/lib/serialspan")
 	return err
 }

@@ -26,6 +26,7 @@ func Init(ctx context.Context, config Config) error {
 				"init: this host is already in a cluster: %s exists", path)
 		}
 	}
+
 	secret, err := identity.NewSecret()
 	if err != nil {
 		return err
@@ -33,6 +34,7 @@ func Init(ctx context.Context, config Config) error {
 	if err := s.write(secret, nil); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(s.Out, `created a cluster; this host is its first member, %q
   configuration  %s
   secret         %s (%s)
@@ -45,10 +47,12 @@ func Init(ctx context.Context, config Config) error {
 			return err
 		}
 	}
+
 	sticksFound := func(s client.StatusAnswer) bool { return len(s.Devices) > 0 || time.Duration(s.Uptime) > time.Second }
 	if err := s.run(ctx, sticksFound); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(s.Out, "\nto add another host:\n\n  serialspan invite%s\n", s.flags())
 	return nil
 }

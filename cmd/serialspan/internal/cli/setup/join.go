@@ -63,6 +63,7 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 	if err := j.check("join"); err != nil {
 		return err
 	}
+
 	if to == "" {
 		var err error
 		if to, err = terminal.Ask(ctx, j.In, j.Err, "paste the invitation that \"serialspan invite\" printed on a host in the cluster: "); err != nil {
@@ -72,6 +73,7 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 			return wrongUsage("join: no invitation; run \"serialspan invite\" on a host in the cluster, and paste its output here")
 		}
 	}
+
 	if token, via, pasted := strings.Cut(to, " --via "); pasted { // the user pasted the whole command at the prompt
 		to = token
 		config.Via = strings.Trim(via, " '\"")
@@ -79,6 +81,7 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 	if err := j.setVia(config.Via); err != nil {
 		return err
 	}
+
 	// Check this before the invitation is used up. If the file is invalid, joinWithExistingConfig reports the
 	// error.
 	if existing, err := configs.Load(j.configFile()); err == nil {
@@ -86,6 +89,7 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 			return err
 		}
 	}
+
 	secret, address, err := j.secretAndAddress(ctx, to)
 	if err != nil {
 		return err
@@ -93,13 +97,16 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 	if mesh.IsURL(address) && os.Getenv("HTTPS_PROXY")+os.Getenv("https_proxy") != "" {
 		j.Note("the agent needs HTTPS_PROXY too; if it runs as a service, set the variable there")
 	}
+
 	if _, err := os.Lstat(j.configFile()); err == nil {
 		return j.joinWithExistingConfig(ctx, secret, address)
 	}
+
 	if err := j.write(secret, []string{address}); err != nil {
 		return err
 	}
 	j.removeResponseFile()
+
 	fmt.Fprintf(j.Out, `this host joined the cluster as %q
   configuration  %s
   secret         %s (%s)
@@ -133,6 +140,7 @@ func (j *joining) secretAndAddress(ctx context.Context, to string) (secret ident
 		i, err = whole, nil
 		to = "ssi1" + to
 	}
+
 	switch {
 	case err == nil && hasExtraLetter(to):
 		return secret, "", wrongUsage("read invitation: %v: it has an extra character; copy the whole invitation again", identity.ErrInvitation)
@@ -146,6 +154,7 @@ func (j *joining) secretAndAddress(ctx context.Context, to string) (secret ident
 	case errors.Is(err, identity.ErrLater): // check this last: a secret can contain "ssi2" by chance
 		return secret, "", wrongUsage("%v", err)
 	}
+
 	if j.viaURL != "" || j.viaHost != "" {
 		return secret, "", wrongUsage("join: --via requires an invitation; with the cluster secret, run \"serialspan join HOST\" or \"serialspan join URL\"")
 	}
@@ -155,10 +164,12 @@ func (j *joining) secretAndAddress(ctx context.Context, to string) (secret ident
 	if address, err = configs.JoinAddress(to); err != nil {
 		return secret, "", wrongUsage("%v", err)
 	}
+
 	host, _, _ := mesh.SplitAddress(address)
 	if ip, err := netip.ParseAddr(host); err == nil && isInOtherPrivateNetwork(ip, hostnet.Addresses()) {
 		j.Note("%s is on a different private network. If this host can't reach it, use that host's cloud, port forward or VPN address", ip)
 	}
+
 	if _, err := os.Lstat(j.configFile()); err == nil && j.secretFrom == "" && os.Getenv(SecretVariable) == "" {
 		return secret, address, nil
 	}
@@ -193,11 +204,13 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 		}
 		i.Addrs = addrs
 	}
+
 	socket, err := mesh.ListenUDP(":0")
 	if err != nil {
 		return fail(err)
 	}
 	defer socket.Close()
+
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	secret, address, err := j.requestSecret(ctx, socket, i)
@@ -327,6 +340,7 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 			return secret, cmp.Or(j.viaHost, stored.Address), nil
 		}
 	}
+
 	// Create the file first, so that join does not use up the invitation if it cannot write to the directory.
 	_, dirErr := os.Lstat(j.Dir)
 	var file *os.File
@@ -336,6 +350,7 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 	if err != nil {
 		return secret, "", fmt.Errorf("join: %w; run it as the owner of that directory (the invitation is still unused)", err)
 	}
+
 	if secret, address, err = j.exchange(ctx, i); err != nil {
 		file.Close()
 		os.Remove(file.Name())
@@ -344,6 +359,7 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 		}
 		return secret, "", err
 	}
+
 	err = errors.Join(json.NewEncoder(file).Encode(invitationResponse{1, sum, secret.Text(), address}), file.Close())
 	if err == nil {
 		err = system.Rename(file.Name(), j.responseFile())

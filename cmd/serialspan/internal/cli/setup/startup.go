@@ -37,6 +37,7 @@ func ReadAppOptions() error {
 	if file == "" {
 		return nil
 	}
+
 	f, err := os.Open(file)
 	if err != nil {
 		return fmt.Errorf("read options: %w", err)
@@ -46,6 +47,7 @@ func ReadAppOptions() error {
 	if err != nil {
 		return fmt.Errorf("read options: %w", err)
 	}
+
 	variables, err := variablesOfOptions(text)
 	if err != nil {
 		return fmt.Errorf("read options %q: %w", file, err)
@@ -67,6 +69,7 @@ func variablesOfOptions(text []byte) (map[string]string, error) {
 	if err := json.Unmarshal(spelling.Text(text), &options); err != nil {
 		return nil, err
 	}
+
 	variables := map[string]string{}
 	for name, value := range options {
 		text := string(value) // a JSON list is also a valid YAML list
@@ -76,6 +79,7 @@ func variablesOfOptions(text []byte) (map[string]string, error) {
 		variables["SERIALSPAN_"+strings.ToUpper(name)] = text
 		variables["SERIALSPAN_"+strings.ToUpper(name)+"_SOURCE"] = "option " + name // configs.Load names this source in its messages
 	}
+
 	if string(options["web_admin"]) == "true" {
 		variables["SERIALSPAN_HTTP_ADMIN_TOKEN_FILE"] = appTokenFile()
 	}
@@ -144,16 +148,19 @@ func environmentSecret(config configs.Config) (secret identity.Secret, file stri
 	if file == "" {
 		return secret, "", nil
 	}
+
 	if text == "" {
 		return secret, "", refuseEmptySecret(config.Cluster.SecretFile)
 	}
 	if secret, err = identity.ParseSecret(text); err != nil {
 		return secret, "", fmt.Errorf("read %s: %w", sourceOf(SecretVariable), err)
 	}
+
 	mayLeave, ok := spelling.Bool(cmp.Or(strings.TrimSpace(os.Getenv(leaveVariable)), "false"))
 	if !ok {
 		return secret, "", fmt.Errorf("read $%s: invalid value; use true or false", leaveVariable)
 	}
+
 	const next = "to use that secret, set " + leaveVariable + "=true or remove the file; with the Helm chart, name the Secret in agent.secretName"
 	stored, err := identity.ReadSecretFile(file)
 	isDamaged := errors.Is(err, identity.ErrSecret)

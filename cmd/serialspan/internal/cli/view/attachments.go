@@ -15,6 +15,7 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 	if len(answer.Attachments) == 0 {
 		p.Note("nothing is attached here; attach a device with \"serialspan attach NAME\"")
 	}
+
 	t := output.Table{Header: []string{"DEVICE", "WHERE", output.StateColumn, "SINCE", "SENT", "RECEIVED"}}
 	t.Optional = []string{"SINCE", "SENT", "RECEIVED", "ASSIST"}
 	hasGaps := slices.ContainsFunc(answer.Attachments, func(x client.Attachment) bool { return x.Gaps > 0 })
@@ -25,6 +26,7 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 	if assisted {
 		t.Header = append(t.Header, "ASSIST")
 	}
+
 	for _, x := range answer.Attachments {
 		cells := []string{x.Device, x.Where, string(x.State), output.Since(time.Duration(x.Since)), output.Size(x.Sent), output.Size(x.Received)}
 		if x.ReadOnly {
@@ -39,6 +41,7 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 		t.Add(cells...)
 	}
 	t.Write(p)
+
 	for _, x := range answer.Attachments {
 		if x.Error != "" {
 			p.Note("%s: %s", x.Where, x.Error)
@@ -50,6 +53,7 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 			p.Note("%s: Modbus requests: answered %d%s", x.Where, m.Answered,
 				unlessZero("unanswered", m.Unanswered)+unlessZero("not sent", m.Unsent)+unlessZero("cancelled", m.Cancelled)+unlessZero("answered too late", m.Late))
 		}
+
 		if x.Refusals > 0 {
 			p.Note("%s: commands refused by the assist because the stick did not respond in time: %d", x.Where, x.Refusals)
 		}

@@ -20,6 +20,7 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 	} else if len(answer.Devices) == 0 {
 		p.Note("no devices are published; \"serialspan nodes\" shows whether the other hosts are online")
 	}
+
 	t := output.Table{Header: []string{"NAME", "HOST", "KIND", "PROFILE", output.StateColumn, "USER", "PRODUCT"}}
 	t.Optional = []string{"PROFILE", "PRODUCT", "KIND"}
 	conflict := false
@@ -32,6 +33,7 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 		t.Add(name, d.Node, output.Dash(d.Kind), output.Dash(d.Profile), d.State.String(), output.Dash(d.User), output.Dash(d.Product))
 	}
 	t.Write(p)
+
 	for _, d := range answer.Devices {
 		isUsedByOtherProgram := d.State == client.DeviceInUse && d.User == ""
 		if (d.State == client.DeviceFault || isUsedByOtherProgram) && d.Detail != "" {
@@ -44,6 +46,7 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 			p.Note("%s@%s is silent: %s", d.Name, d.Node, d.Silent)
 		}
 	}
+
 	var unpublished, byCommand []string
 	for _, one := range answer.Ports {
 		switch {
@@ -59,9 +62,11 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 	if len(byCommand) > 0 {
 		p.Note("published from the command line on this host: %s; \"serialspan ports\" shows their rules", output.Few(byCommand))
 	}
+
 	if conflict {
 		p.Note("a device listed as NAME@NODE has the same name as another stick; open it as NAME@NODE, or rename it on its host: serialspan publish NAME --name OTHER")
 	}
+
 	var byNumber []string
 	for _, d := range answer.Devices {
 		if isKnownByCOMNumber(d) {
@@ -121,6 +126,7 @@ func Device(w io.Writer, d client.Device) {
 	if d.User != "" {
 		state += " by " + d.User
 	}
+
 	for _, line := range [][2]string{
 		{"device", d.Name}, {"host", d.Node + " (" + d.NodeID.Short() + ")"}, {"kind", d.Kind}, {"state", state},
 		{"line", d.Line}, {"hardware", hardware}, {"profile", d.Profile}, {"resets", resets(d)}, {"detail", d.Detail}, {"silent", d.Silent},
@@ -181,6 +187,7 @@ func standbyText(d client.Device) string {
 	if len(d.Standby) == 0 {
 		return ""
 	}
+
 	var dial, standBy, barred, offline []string
 	for _, h := range d.Standby {
 		switch name := cmp.Or(h.NodeName, h.Node.Short()); {
@@ -194,6 +201,7 @@ func standbyText(d client.Device) string {
 			standBy = append(standBy, name)
 		}
 	}
+
 	parts := []string{"dialled by " + cmp.Or(output.Few(dial), "no host"), "standing by: " + cmp.Or(output.Few(standBy), "no host")}
 	if len(barred) > 0 {
 		parts = append(parts, "may not take over: "+output.Few(barred))

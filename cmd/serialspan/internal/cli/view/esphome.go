@@ -16,6 +16,7 @@ func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 		p.Note("no devices are offered to Home Assistant; add them to the configuration: esphome: {devices: [NAME]}; \"serialspan devices\" lists the names")
 		return
 	}
+
 	t := output.Table{Header: []string{"DEVICE", "KIND", output.StateColumn, "HOST", "PORT", "CLIENTS"}}
 	var offered []client.ESPHomeDevice
 	for _, d := range answer.Devices {
@@ -29,6 +30,7 @@ func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 		if d.State == client.ESPHomeOffered {
 			offered = append(offered, d)
 		}
+
 		t.Add(d.Device, output.Dash(d.Kind), string(d.State), host, port, output.Dash(strings.Join(d.Clients, ", ")))
 		switch {
 		case d.Why != "":
@@ -40,6 +42,7 @@ func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 		}
 	}
 	t.Write(p)
+
 	if len(offered) == 0 {
 		return
 	}
@@ -49,6 +52,7 @@ func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 	if answer.Key != "" {
 		fmt.Fprintf(&p.Out, "When it asks for the encryption key, paste:\n\n    %s\n", naming.Printable(answer.Key))
 	}
+
 	for _, kind := range [][2]string{
 		{"zwave", "In Z-Wave JS UI, use this as the serial port:"},
 		{"zigbee", "ZHA in Home Assistant lists the port automatically. Elsewhere, use this as the serial port:"},

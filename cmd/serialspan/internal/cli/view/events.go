@@ -21,6 +21,7 @@ func Events(p *output.Page, answer client.EventsAnswer, now time.Time) {
 			width = max(width, len(time.Stamp)+2+min(len(e.Host), maxHost))
 		}
 	}
+
 	for _, e := range answer.Events {
 		at := now.Add(-time.Duration(e.Ago))
 		head := stamp(at, now)
@@ -35,12 +36,14 @@ func Events(p *output.Page, answer client.EventsAnswer, now time.Time) {
 			head = "?"
 			text = "between " + stamp(earliest, now) + " and " + stampBeside(at, earliest, now) + ": " + text
 		}
+
 		switch {
 		case e.Times > 1 && e.Over > 0 && head != "?":
 			text += fmt.Sprintf(" (%d times since %s)", e.Times, stampBeside(at.Add(-time.Duration(e.Over)), at, now))
 		case e.Times > 1:
 			text += fmt.Sprintf(" (%d times)", e.Times)
 		}
+
 		if e.Wrong {
 			state = string(client.NodeDead)
 		}
@@ -49,6 +52,7 @@ func Events(p *output.Page, answer client.EventsAnswer, now time.Time) {
 		}
 		p.Entry(width, head, state, text)
 	}
+
 	if answer.Note != "" {
 		p.Note("%s", answer.Note)
 	}

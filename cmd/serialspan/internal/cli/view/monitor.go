@@ -64,6 +64,7 @@ func Records(to io.Writer, hex bool, timeOf func(capture.Event) string) func(cap
 				fmt.Fprintf(out, "%s %s %-*s  %s\n", at, sign, 3*hexRow-1, fmt.Sprintf("% x", part), dots(part))
 			}
 		}
+
 		return out.Flush()
 	}
 }

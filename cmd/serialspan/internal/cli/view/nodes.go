@@ -18,6 +18,7 @@ func Nodes(p *output.Page, answer client.NodesAnswer) {
 	if lossy {
 		t.Header = append(t.Header, "LOST")
 	}
+
 	for _, n := range answer.Nodes {
 		skew, heard := "-", "-"
 		if n.Skew != nil {
@@ -30,6 +31,7 @@ func Nodes(p *output.Page, answer client.NodesAnswer) {
 		if n.Self {
 			path = "self"
 		}
+
 		row := []string{n.Name, n.ID.Short(), string(n.State), path, output.Dash(n.Endpoint), rtt(n.RTT), skew, output.Dash(n.Version), heard}
 		if lossy {
 			row = append(row, lost(n.Lost))

@@ -134,6 +134,7 @@ func (d *TextDecoder) decodeByte(b byte) {
 	if b < utf8.RuneSelf {
 		d.dropPartial()
 	}
+
 	switch {
 	case b == escape:
 		d.state = inEscape
@@ -326,6 +327,7 @@ func (d *TextDecoder) applySequence(final byte) {
 func (d *TextDecoder) edit(final byte, n int) {
 	at := min(d.column, len(d.cells))
 	end := min(at+n, len(d.cells))
+
 	switch final {
 	case 'J':
 		if d.params[0] == 0 {

@@ -30,10 +30,12 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 		}
 	}
 	t.Write(p)
+
 	serialNumbers(p, answer.Ports)
 	gateways(p, answer.Gateways)
 	portSettings(p, answer.Ports)
 	ruleEdits(p, answer.Ports)
+
 	if len(rules) > 0 {
 		fmt.Fprintln(&p.Out)
 		p.Say("published from the command line; to use the configuration file instead, add this under devices.rules:")
@@ -41,6 +43,7 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 			fmt.Fprintf(&p.Out, "    %s\n", naming.Printable(rule))
 		}
 	}
+
 	for _, one := range answer.Ports {
 		switch {
 		case one.Why == "" || isPlaceholder(one):
@@ -103,6 +106,7 @@ func portSettings(p *output.Page, ports []client.SerialPort) {
 			}
 			settings[s.By] = append(settings[s.By], text)
 		}
+
 		if access := one.Access; access.By != "" {
 			places = append(places, access.By)
 			settings[access.By] = []string{"allow [" + access.Allow + "]"}
@@ -110,6 +114,7 @@ func portSettings(p *output.Page, ports []client.SerialPort) {
 				settings[access.By] = append(settings[access.By], "allow_read ["+access.AllowRead+"]")
 			}
 		}
+
 		if len(places) > 0 {
 			fmt.Fprintln(&p.Out)
 			p.Say("settings of %s", one.Device)

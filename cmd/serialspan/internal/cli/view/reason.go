@@ -25,6 +25,7 @@ func Reason(device string, err error) error {
 	if away, ok := errors.AsType[*use.AwayError](err); ok {
 		return awayError(device, away.Text)
 	}
+
 	closed, ok := errors.AsType[*session.CloseError](err)
 	switch {
 	case ok && closed.Code == session.CodeGone:
@@ -40,6 +41,7 @@ func Reason(device string, err error) error {
 	case errors.Is(err, use.ErrNoAnswer):
 		return client.Errorf(clientErr.Code, clientErr.Next, "device %q is away: its host is not responding", device)
 	}
+
 	if cause := innermost(err); cause != nil && cause != clientErr {
 		return client.Errorf(clientErr.Code, clientErr.Next, "device %q: %s", device, cause.Text)
 	}

@@ -91,9 +91,11 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 		hour, minute, second := clock.Clock()
 		return time.Date(y, m, d, hour, minute, second, 0, zone)
 	}
+
 	if t, ok := parse(text, time.RFC3339, time.DateTime, time.DateOnly, "2006-01-02 15:04", "2006-01-02T15:04:05", "2006-01-02T15:04"); ok {
 		return t, true
 	}
+
 	if t, ok := parse(text, "Jan 2 15:04:05", "Jan 2 15:04", "Jan 2"); ok {
 		year, _, _ := now.Date()
 		if t.AddDate(year, 0, 0).After(now) {
@@ -101,11 +103,13 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 		}
 		return on(t.AddDate(year, 0, 0), t), true
 	}
+
 	word, clock, hasClock := strings.Cut(text, " ")
 	if back, ok := map[string]int{"today": 0, "yesterday": -1}[word]; ok {
 		t, ok := parse(clock, time.TimeOnly, "15:04")
 		return on(now.AddDate(0, 0, back), t), ok || !hasClock
 	}
+
 	t, ok := parse(text, time.TimeOnly, "15:04")
 	if on(now, t).After(now) {
 		return on(now.AddDate(0, 0, -1), t), ok

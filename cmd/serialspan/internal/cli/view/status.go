@@ -40,6 +40,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	for _, n := range nodes {
 		width = max(width, len(n.Name))
 	}
+
 	slices.SortStableFunc(nodes, func(x, y client.Node) int {
 		switch {
 		case x.Self:
@@ -49,6 +50,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 		}
 		return 0
 	})
+
 	for _, n := range nodes {
 		if s.Starting && isNotSeenYet(n) {
 			p.Entry(width, n.Name, string(n.State), "not seen yet")
@@ -67,15 +69,18 @@ func Status(p *output.Page, s client.StatusAnswer) {
 			}
 		}
 	}
+
 	if k := s.Key; k != nil && isRotationIncomplete(*k) {
 		fmt.Fprintln(&p.Out)
 		p.Entry(width, "cluster secret", "", "key "+keyText(*k))
 	}
+
 	fmt.Fprintln(&p.Out)
 	if len(s.Problems) == 0 {
 		printNoProblem(p, s.Devices)
 	}
 	printProblems(p, s.Status)
+
 	if s.Starting {
 		p.Note(startingNote)
 	} else if len(s.Devices) == 0 && slices.ContainsFunc(nodes, func(n client.Node) bool { return n.State == client.NodeKnown }) {
@@ -83,6 +88,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	} else if len(s.Devices) == 0 {
 		p.Note("no serial devices are published; run \"serialspan ports\" on a host that has one")
 	}
+
 	isCloneOrRemoved := slices.ContainsFunc(s.ProblemDetails, func(f client.Problem) bool {
 		return f.Code == problem.IdentityIsCopy || f.Code == problem.IdentityRemoved
 	})
@@ -183,6 +189,7 @@ func deviceText(d client.Device, owner client.Node, here string) string {
 		d.Silent = ""
 		return deviceText(d, owner, here) + ", but silent: " + why
 	}
+
 	switch {
 	case d.State == client.DeviceInUse && d.User == here:
 		return "used by this host" + note
@@ -212,6 +219,7 @@ func Agent(p *output.Page, s client.Status) {
 	if k := s.KubeSpan; k != nil {
 		printKubeSpan(p, k)
 	}
+
 	p.Line("members", "%d alive", s.Members)
 	p.Line("up", "%s, start %d", output.Since(time.Duration(s.Uptime)), s.Epoch)
 	if t := s.Traffic; t != (client.WireTraffic{}) {
@@ -222,6 +230,7 @@ func Agent(p *output.Page, s client.Status) {
 		p.Line("traffic", "%s a day%s; %s sent and %s received since startup", output.Size(t.PerDay), metered, output.Size(t.Sent), output.Size(t.Received))
 	}
 	p.Line("version", "%s", s.Version)
+
 	printModbus(p, s.Modbus)
 	for _, name := range slices.Sorted(maps.Keys(s.Counters)) {
 		if s.Counters[name] > 0 {
@@ -258,6 +267,7 @@ func printKubeSpan(p *output.Page, k *client.KubeSpan) {
 		p.Line("kubespan", "not used: %s", k.Detail)
 		return
 	}
+
 	p.Line("kubespan", "%s, link %d, MTU %d", k.Address, k.Link, k.MTU)
 	if k.Rights != AddressOnly {
 		alive := 0
@@ -270,6 +280,7 @@ func printKubeSpan(p *output.Page, k *client.KubeSpan) {
 	} else {
 		p.Line("span rights", "%s: %s", k.Rights, cmp.Or(k.Detail, "its peers are not known"))
 	}
+
 	p.Line("span bypass", "%s", map[string]string{
 		"mark":  "mark 0x20: if KubeSpan fails, the tunnel goes around it",
 		"relay": "no permission to mark packets: if KubeSpan fails, a relay outside it is used",

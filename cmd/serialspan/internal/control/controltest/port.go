@@ -51,6 +51,7 @@ func (p *Port) pass() {
 	defer close(p.ended)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for {
 		for len(p.out) == 0 && !p.closed {
 			p.changed.Wait()
@@ -58,12 +59,15 @@ func (p *Port) pass() {
 		if p.closed {
 			return
 		}
+
 		piece := p.out
 		p.out, p.sending = nil, true
 		p.changed.Broadcast()
+
 		p.mu.Unlock()
 		_, _ = p.stream.Write(piece) // its reader finds out
 		p.mu.Lock()
+
 		p.sending = false
 		p.changed.Broadcast()
 	}
@@ -225,10 +229,12 @@ func (a *Agent) newOwner() *owner {
 	ctx, cancel := context.WithCancel(context.Background())
 	o := &owner{stop: cancel, ctx: func() context.Context { return ctx }, there: make(chan struct{})}
 	there := sync.OnceFunc(func() { close(o.there) })
+
 	one := profile.Rule{Match: profile.Match{Path: "/dev/" + deviceName}, Name: deviceName, History: a.History, Hold: a.Hold}
 	if a.Share {
 		one.Busy = profile.BusyShare
 	}
+
 	o.publisher = publish.New(publish.Config{
 		Policy: profile.Policy{Rules: []profile.Rule{one}},
 		Ports: publish.Ports{
@@ -253,6 +259,7 @@ func (a *Agent) newOwner() *owner {
 		},
 		NameOf: func(identity.NodeID) string { return "server" },
 	})
+
 	o.running.Go(func() { _ = o.publisher.Run(ctx) })
 	return o
 }
@@ -272,6 +279,7 @@ func (a *Agent) Uses() use.Config {
 		a.owner = a.newOwner()
 	}
 	o := a.owner
+
 	return use.Config{
 		Resolve: func(_ context.Context, query string) (use.Target, error) {
 			a.mu.Lock()

@@ -97,9 +97,11 @@ func run(ctx context.Context, used func() time.Duration, setUseAll func(useAll b
 	var g Governor
 	useAll := false
 	ticker := time.Tick(Period)
+
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	limit := int64(minMemoryLimit)
 	setMemoryLimit(limit)
+
 	at, before := time.Now(), used()
 	for {
 		select {
@@ -110,16 +112,19 @@ func run(ctx context.Context, used func() time.Duration, setUseAll func(useAll b
 			load := float64(cpu-before) / float64(now.Sub(at)) // Sub uses the monotonic clock
 			at = now
 			before = cpu
+
 			if load > idleLoad { // also catches a limit that is too low, since collections then cause load
 				if want := MemoryLimit(memoryInUse()); want != limit {
 					limit = want
 					setMemoryLimit(limit) // stops all goroutines for a moment
 				}
 			}
+
 			if want := g.UseAll(load); want != useAll {
 				useAll = want
 				setUseAll(useAll)
 			}
+
 			if g.StayedIdle() {
 				debug.FreeOSMemory()
 			}

@@ -51,11 +51,13 @@ func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Log
 	}
 	listener.SetUnlinkOnClose(false) // by then, the path may belong to the keeper that replaces this one
 	defer listener.Close()
+
 	_ = os.Remove(path + readySuffix) // a keeper that was killed may have left it behind
 	if err := os.Chmod(path, 0o600); err != nil {
 		return fmt.Errorf("create keeper socket: %w", err)
 	}
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
+
 	var files []keptFile
 	defer func() { closeAll(files) }()
 	for {
@@ -72,6 +74,7 @@ func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Log
 		case err != nil:
 			return fmt.Errorf("wait for an agent: %w", err)
 		}
+
 		files, err = serve(ctx, conn, files, path+readySuffix)
 		if err != nil && ctx.Err() == nil {
 			log.Warn("invalid message from agent", "err", err)
@@ -92,6 +95,7 @@ func serve(ctx context.Context, conn *net.UnixConn, files []keptFile, readyFile 
 	defer os.Remove(readyFile)
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
 	for _, k := range files {
 		if _, _, err := conn.WriteMsgUnix([]byte(k.name), unix.UnixRights(int(k.file.Fd())), nil); err != nil {
 			return files, err
@@ -100,6 +104,7 @@ func serve(ctx context.Context, conn *net.UnixConn, files []keptFile, readyFile 
 	if _, err := conn.Write([]byte(endOfFiles)); err != nil {
 		return files, err
 	}
+
 	for {
 		text, received, err := receive(conn)
 		if errors.Is(err, io.EOF) {
@@ -108,14 +113,17 @@ func serve(ctx context.Context, conn *net.UnixConn, files []keptFile, readyFile 
 		if err != nil {
 			return files, err
 		}
+
 		values := map[string]string{}
 		for line := range strings.Lines(text) {
 			key, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "=")
 			values[key] = value
 		}
+
 		if values["READY"] == "1" {
 			_ = os.WriteFile(readyFile, nil, 0o600) // if this fails, the init script only waits longer
 		}
+
 		name := values["FDNAME"]
 		for _, f := range received {
 			if values["FDSTORE"] == "1" && validName(name) && len(files) < maxKept {

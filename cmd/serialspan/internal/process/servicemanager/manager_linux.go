@@ -80,6 +80,7 @@ func (m *Manager) inherit(pid, count, names string) error {
 		err = fmt.Errorf("find service manager: NOTIFY_SOCKET=%q is neither a path nor an abstract socket name", m.socket)
 		m.socket = ""
 	}
+
 	if pid != strconv.Itoa(os.Getpid()) {
 		return err // the files are for another process
 	}
@@ -87,6 +88,7 @@ func (m *Manager) inherit(pid, count, names string) error {
 	if parseErr != nil || n < 0 || n > maxFDs {
 		return errors.Join(err, fmt.Errorf("take over files: LISTEN_FDS=%q is not a valid count", count))
 	}
+
 	labels := strings.Split(names, ":")
 	for i := range n {
 		name := "" // sd_listen_fds_with_names(3) would use "unknown" for a missing name
@@ -217,8 +219,10 @@ func (m *Manager) send(text string, rights []byte) error {
 	if m.socket == "" {
 		return nil
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("notify service manager: %w", err)
@@ -228,6 +232,7 @@ func (m *Manager) send(text string, rights []byte) error {
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &timeout); err != nil {
 		return fmt.Errorf("notify service manager: %w", err)
 	}
+
 	to := &unix.SockaddrUnix{Name: m.socket} // a leading "@" means an abstract socket
 	for {
 		err := unix.Sendmsg(fd, []byte(text), rights, to, unix.MSG_NOSIGNAL)

@@ -57,12 +57,14 @@ func (s *Set) missingProblems(self identity.NodeID) []problem.Problem {
 		if err == nil || resolver.IsEarly(err) {
 			continue
 		}
+
 		p := resolver.Problem(err, self)
 		p.Object = "attachment " + w.Where
 		p.Device = w.Device
 		p.Since = since[w.Device]
 		p.Affects = p.Object
 		p.Cause = fmt.Sprintf("for %v, %s", time.Since(p.Since).Round(time.Second), p.Cause)
+
 		if renamed, ok := errors.AsType[*resolver.RenamedError](err); ok {
 			p.Next = s.renameStepAt(w, renamed.Now)
 			p.Actions = nil
@@ -161,6 +163,7 @@ func ModbusProblem(spec client.AttachmentSpec, device registry.Device, owner str
 	default:
 		return ""
 	}
+
 	command := "serialspan publish " + naming.ShellWord(device.Name) + " --protocol modbus"
 	next := `set "protocol: modbus" in the device's rule there, or run on that host: ` + command
 	if strings.HasPrefix(device.Hardware.Path, "tcp://") {

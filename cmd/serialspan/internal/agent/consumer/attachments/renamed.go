@@ -30,6 +30,7 @@ func (s *Set) renameStep(w *wantedAttachment, name string) string {
 		}
 		return step
 	}
+
 	separator := " "
 	if isUSB {
 		separator = "=" // the value of --usb is optional

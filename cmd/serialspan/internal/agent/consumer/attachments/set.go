@@ -123,6 +123,7 @@ func (s *Set) SetFile(config *configs.Config) {
 	who := control.Caller{User: config.Owner()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var before []*wantedAttachment
 	unchanged := map[client.AttachmentSpec][]*wantedAttachment{} // a list, because specs with a free port may be equal
 	s.all = slices.DeleteFunc(s.all, func(w *wantedAttachment) bool {
@@ -135,6 +136,7 @@ func (s *Set) SetFile(config *configs.Config) {
 		}
 		return true
 	})
+
 	var next []*wantedAttachment
 	stays := map[*wantedAttachment]bool{}
 	for i, a := range config.Attachments {
@@ -149,6 +151,7 @@ func (s *Set) SetFile(config *configs.Config) {
 		w.configPlace = config.Place(key)
 		next = append(next, w)
 	}
+
 	for _, w := range before {
 		if !stays[w] {
 			s.destroy(w)
@@ -178,6 +181,7 @@ func (s *Set) create(w *wantedAttachment) error {
 	if err := cmp.Or(w.mayListen(), w.mayPlug()); err != nil {
 		return err
 	}
+
 	spec, by := w.spec, attach.Requester{User: w.who.User, Groups: w.who.Groups}
 	if file := spec.File(); file != nil {
 		if s.control.IsShared(file.Link) || filepath.Dir(file.Link) == s.defaultDir() {
@@ -187,6 +191,7 @@ func (s *Set) create(w *wantedAttachment) error {
 			file.Owner = strconv.Itoa(w.who.User) // so that this user can open it
 		}
 	}
+
 	if other := s.conflictWith(w); other != nil {
 		return client.Errorf(client.Exists, "choose a different path or address, or remove that attachment: serialspan detach "+naming.ShellWord(other.id),
 			"attach %q at %s: %v, for %s", spec.Device, spec.Where(), attach.ErrPlaceTaken, other.source())
@@ -195,6 +200,7 @@ func (s *Set) create(w *wantedAttachment) error {
 	if err != nil {
 		return err
 	}
+
 	w.id = status.ID
 	w.err = nil
 	s.registerPlace(w)
@@ -257,6 +263,7 @@ func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	spec = withoutDefaultHangup(s.withLink(spec))
 	w := s.find(spec)
 	isNew := w == nil
@@ -267,6 +274,7 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 			_, f.Group = defaultAccess(who)
 		}
 	}
+
 	if isNew {
 		spec.Reset = ""
 		w = &wantedAttachment{spec: spec, who: who, origin: client.OriginCommand}
@@ -285,6 +293,7 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 		if err := s.change(w, spec); err != nil {
 			return client.Attachment{}, err
 		}
+
 		if w.origin == client.OriginEphemeral && !spec.Ephemeral {
 			w.origin = client.OriginCommand
 		}
@@ -296,6 +305,7 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 		w.spec.Take = spec.Take
 		w.isDetached = false
 	}
+
 	if w.id == "" {
 		if err := s.create(w); err != nil {
 			if spec.File() != nil && errors.Is(err, fs.ErrPermission) {
@@ -304,6 +314,7 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 			return client.Attachment{}, err
 		}
 	}
+
 	status := s.status(w)
 	if spec.Take == client.TakeForce && s.keepsProgramWaiting(w) {
 		status.Error = "" // the error is left over from the last polite attempt
@@ -334,6 +345,7 @@ func (s *Set) change(w *wantedAttachment, spec client.AttachmentSpec) error {
 	case w.id != "" && !s.isIdle(w) && next.Device == w.spec.Device: // after a rename, the program has already lost the device
 		return client.Errorf(client.Busy, "stop that application, and run this again", "attach %q at %s: an application is using it, and changing its options would disconnect that application", spec.Device, w.spec.Where())
 	}
+
 	s.destroy(w)
 	before := w.spec
 	w.spec = next
@@ -392,6 +404,7 @@ func (s *Set) Detach(id string, who control.Caller) error {
 func (s *Set) detach(id string, who control.Caller) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	i := slices.IndexFunc(s.all, func(w *wantedAttachment) bool { return w.listedID() == id })
 	if i < 0 {
 		return fmt.Errorf("detach %q: %w", id, attach.ErrNoAttachment)
@@ -400,6 +413,7 @@ func (s *Set) detach(id string, who control.Caller) error {
 	if err := w.mayChange("detach", who); err != nil {
 		return err
 	}
+
 	s.destroy(w)
 	w.err = nil
 	if w.origin == client.OriginFile {
@@ -533,15 +547,18 @@ func (w *wantedAttachment) listedID() string {
 func (s *Set) List() []client.Attachment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	made := map[string]client.Attachment{}
 	for _, status := range s.attacher.Statuses() {
 		made[status.ID] = attachment(status)
 	}
+
 	var all []client.Attachment
 	for _, w := range s.all {
 		if w.isDetached {
 			continue
 		}
+
 		a, ok := made[w.id]
 		if !ok {
 			a = w.failed()

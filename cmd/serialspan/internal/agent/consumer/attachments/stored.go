@@ -58,6 +58,7 @@ func (s *Set) load() bool {
 func (s *Set) save() error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
+
 	s.mu.Lock()
 	var older, newer []kept
 	for _, w := range s.all {
@@ -75,6 +76,7 @@ func (s *Set) save() error {
 		}
 	}
 	s.mu.Unlock()
+
 	err := s.keptV2.Put(keptV2{rows: newer, foreign: s.keptV2.Get().foreign})
 	return cmp.Or(err, s.kept.Put(keptList{rows: older}))
 }
@@ -192,6 +194,7 @@ func (s *Set) droppedProblems() (all []problem.Problem) {
 	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &dropped) != nil || !dropped.isV1 {
 		return nil
 	}
+
 	places := s.Places()
 	for _, row := range dropped.rows {
 		if row.Err() != nil || slices.ContainsFunc(places, func(a client.Attachment) bool { return a.Where == row.Where() }) {
@@ -203,6 +206,7 @@ func (s *Set) droppedProblems() (all []problem.Problem) {
 		}
 		all = append(all, problem.Newf(problem.AttachmentDropped, "attachment "+row.Where(), "the update to 0.1.0 dropped it; if you still want it, run%s: %s", as, attachCommand(row.AttachmentSpec)))
 	}
+
 	if len(all) > 0 {
 		all = append(all, problem.Newf(problem.AttachmentDropped, "state directory", "%s lists the attachments that the update to 0.1.0 dropped; to dismiss these notices: rm %s",
 			droppedFile, naming.ShellWord(path)))
@@ -229,6 +233,7 @@ func attachCommand(spec client.AttachmentSpec) string {
 	if !spec.Line.IsZero() {
 		words = append(words, "--line", spec.Line.String())
 	}
+
 	for i, word := range words {
 		words[i] = naming.ShellWord(word)
 	}

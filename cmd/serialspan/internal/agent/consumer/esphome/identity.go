@@ -81,10 +81,12 @@ func (o *Set) assignIdentity(entry string, stick registry.Device) {
 	for _, other := range o.others {
 		known = append(known, other.identity)
 	}
+
 	if at := slices.IndexFunc(known, func(id offerIdentity) bool { return id.isOf(stick) }); at >= 0 {
 		o.storeIdentity(entry, known[at])
 		return
 	}
+
 	id := o.identityByName(stick, stick.Name)
 	if stick.HasUniqueSerial() {
 		id.MAC = homeassistant.IdentityOf(o.config.Cluster.Label(), stick).MAC
@@ -107,6 +109,7 @@ func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refu
 	kept := o.identities.Get().Entries
 	entries = slices.Clone(entries)
 	slices.SortStableFunc(entries, func(x, y string) int { return cmp.Compare(kept[x].Rank, kept[y].Rank) })
+
 	all = map[string]offerIdentity{}
 	refused = map[string]string{}
 	taken := map[[6]byte]string{}
@@ -118,12 +121,14 @@ func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refu
 				refused[entry] = fmt.Sprintf("%q is the same stick; remove one of them from esphome.devices", first)
 				continue
 			}
+
 			id = o.identityByName(twin.Device, twin.Device.Name)
 			if taken[id.MAC] != "" {
 				id = o.identityByName(twin.Device, twin.Device.Name+"@"+twin.Owner.String())
 			}
 			o.storeIdentity(entry, id)
 		}
+
 		all[entry] = id
 		taken[id.MAC] = entry
 	}

@@ -64,6 +64,7 @@ func (a *meteredCache) responseOf(node identity.NodeID, ask func() (offersRespon
 	if k == nil {
 		return ask()
 	}
+
 	maxPause := maxOtherPause
 	if len(k.Offers) > 0 || k.failed {
 		maxPause = maxOfferingPause
@@ -75,10 +76,12 @@ func (a *meteredCache) responseOf(node identity.NodeID, ask func() (offersRespon
 		}
 		return offersResponse{aged}, nil
 	}
+
 	response, err := ask()
 	if err != nil {
 		response = offersResponse{}
 	}
+
 	k.asked = time.Now()
 	if !maps.Equal(response.macs(), k.macs()) {
 		k.changed = k.asked

@@ -72,6 +72,7 @@ func yields(mine, theirs time.Duration, self, other identity.NodeID) bool {
 func (o *Set) pollOffers(ctx context.Context) {
 	members, stop := o.config.Mesh.Watch()
 	defer stop()
+
 	for {
 		pause := queryInterval
 		switch {
@@ -88,6 +89,7 @@ func (o *Set) pollOffers(ctx context.Context) {
 			o.mu.Unlock()
 			o.Update()
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -110,6 +112,7 @@ func (o *Set) queryOffers(ctx context.Context) map[[6]byte]otherOffer {
 	for _, m := range members {
 		timeouts[m.ID] = queryRoundTrips * m.LatestRoundTrip
 	}
+
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	all := map[[6]byte]otherOffer{}
@@ -123,6 +126,7 @@ func (o *Set) queryOffers(ctx context.Context) map[[6]byte]otherOffer {
 				o.config.Logger.Debug("host does not say what it offers to Home Assistant", "node", node.Short(), "err", err)
 				return
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			for _, one := range response.Offers {
@@ -132,6 +136,7 @@ func (o *Set) queryOffers(ctx context.Context) map[[6]byte]otherOffer {
 			}
 		})
 	}
+
 	asking.Wait()
 	return all
 }
@@ -165,6 +170,7 @@ func (o *Set) serveOffers(ctx context.Context) error {
 
 func (o *Set) sendOffers(conn net.Conn) error {
 	defer conn.Close()
+
 	var response offersResponse
 	o.mu.Lock()
 	for mac, since := range o.offeredSince {
@@ -177,6 +183,7 @@ func (o *Set) sendOffers(conn net.Conn) error {
 		response.Offers = append(response.Offers, offerRecord{id, client.Seconds(time.Since(since))})
 	}
 	o.mu.Unlock()
+
 	if err := conn.SetDeadline(time.Now().Add(queryTimeout)); err != nil {
 		return err
 	}

@@ -144,6 +144,7 @@ func (o *Set) Files() []state.AnyFile { return []state.AnyFile{o.state, o.identi
 func (o *Set) Update() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	config := o.config.Settings().ESPHome // read under mu, so that an older configuration cannot replace a newer one
 	if len(config.Devices) == 0 {
 		o.hasQueried = false // pollOffers stops querying, so its results become stale
@@ -152,15 +153,18 @@ func (o *Set) Update() {
 		chans.Signal(o.pollNow)
 		return
 	}
+
 	host, basePort, err := config.Port()
 	key, keyErr := config.PSK(o.offerKey(config))
 	if err = errors.Join(err, keyErr); err != nil {
 		return // unreachable: the configuration was validated when it was loaded
 	}
+
 	var all []homeassistant.Offer
 	why := map[string]offerProblem{}
 	since := map[[6]byte]time.Time{}
 	known := map[string]offeredStick{}
+
 	o.migrateIdentities(config.Devices)
 	var found []string
 	for _, entry := range config.Devices {
@@ -177,6 +181,7 @@ func (o *Set) Update() {
 			found = append(found, entry)
 		}
 	}
+
 	identities, refused := o.identitiesOf(found)
 	_, isClone := o.config.Mesh.YieldedTo()
 	for _, entry := range found {
@@ -184,16 +189,19 @@ func (o *Set) Update() {
 			why[entry] = offerProblem{isOfferedElsewhere: true, text: "this host is treated as a copy of the host that offers it; to make it a separate member: serialspan separate"}
 			continue
 		}
+
 		stick, id := known[entry], identities[entry]
 		if text := refused[entry]; text != "" {
 			why[entry] = offerProblem{text: text}
 			continue
 		}
+
 		stick.Stick.USB = id.USB
 		if other, is := o.others[id.MAC]; is && yields(age(o.offeredSince[id.MAC]), other.age, o.config.Mesh.Self(), other.node) {
 			why[entry] = offerProblem{isOfferedElsewhere: true, text: fmt.Sprintf("%s offers it; this agent will take over if that host stops", o.config.Members.NameOf(other.node))}
 			continue
 		}
+
 		since[id.MAC] = cmp.Or(o.offeredSince[id.MAC], time.Now())
 		coordinator, radio := o.coordinator(entry, stick.Stick)
 		all = append(all, homeassistant.Offer{
@@ -201,6 +209,7 @@ func (o *Set) Update() {
 			Device: entry, Listen: host, Port: stick.Port, Key: string(key), Assist: assistFor(stick.Stick.Kind, config.Assist), Announce: config.MDNS, Identity: homeassistant.Identity{MAC: id.MAC}, Stick: stick.Stick,
 		})
 	}
+
 	if !maps.Equal(why, o.notOffered) {
 		defer o.config.OnChange()
 	}
@@ -240,6 +249,7 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 	if err != nil && !ok {
 		return stick, fmt.Errorf("waiting for the device: %w", err)
 	}
+
 	now, isOffered := o.known[entry]
 	fresh, d := stick, status.Device
 	switch before := stick.Stick; {
@@ -261,6 +271,7 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 	if !isOffered || now.Stick.Kind != fresh.Stick.Kind {
 		now.Stick = fresh.Stick
 	}
+
 	cannotListen := func(s homeassistant.Status) bool { return s.Offer.Device == entry && s.Err != nil }
 	if !isOffered {
 		now.basePort = basePort
@@ -268,19 +279,23 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 		now.basePort = basePort
 		fresh.Port = 0
 	}
+
 	o.state.Set(func(s offeredState) (offeredState, bool) {
 		before := s.Devices[entry]
 		s.Devices = maps.Clone(s.Devices)
 		if s.Devices == nil {
 			s.Devices = map[string]offeredStick{}
 		}
+
 		place := now.basePort + uint16(slices.Index(listed, entry)) // independent of the order in which the devices are seen
 		for port := place; fresh.Port < now.basePort || fresh.Port == homeAssistantPort || isPortTaken(s.Devices, listed, entry, fresh.Port); port++ {
 			fresh.Port = port
 		}
+
 		s.Devices[entry] = fresh
 		return s, !reflect.DeepEqual(before, fresh)
 	})
+
 	now.Port = fresh.Port
 	return now, nil
 }
@@ -319,6 +334,7 @@ func (o *Set) coordinator(entry string, stick registry.Device) (at netip.AddrPor
 			at = address
 		}
 	}
+
 	for _, known := range policy.Profiles {
 		if known.Name == stick.Profile {
 			radio = known.Radio
@@ -348,6 +364,7 @@ func (o *Set) deviceState(entry string) homeassistant.DeviceState {
 	} else if err != nil {
 		return seen
 	}
+
 	seen.HasModemLines = slices.Contains(status.Device.Capabilities, session.CapabilityModem)
 	if d := status.Device; status.OwnerAlive {
 		seen.Connected = d.State == registry.StateAvailable || d.State == registry.StateInUse
@@ -360,6 +377,7 @@ func (o *Set) deviceState(entry string) homeassistant.DeviceState {
 			}
 		}
 	}
+
 	for _, m := range o.config.Mesh.Members() {
 		if m.ID != status.Owner || !status.OwnerAlive {
 			continue

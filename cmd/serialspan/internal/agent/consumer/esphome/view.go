@@ -27,6 +27,7 @@ func (o *Set) Answer() client.ESPHomeAnswer {
 	if answer.Key == configs.NoKey {
 		answer.Key = ""
 	}
+
 	o.mu.Lock()
 	why := o.notOffered
 	o.mu.Unlock()
@@ -34,6 +35,7 @@ func (o *Set) Answer() client.ESPHomeAnswer {
 	for _, s := range o.Statuses() {
 		offered[s.Offer.Device] = s
 	}
+
 	for _, entry := range config.Devices {
 		if s, ok := offered[entry]; ok {
 			answer.Devices = append(answer.Devices, esphomeDevice(s, answer.Key))
@@ -45,6 +47,7 @@ func (o *Set) Answer() client.ESPHomeAnswer {
 		}
 		answer.Devices = append(answer.Devices, d)
 	}
+
 	for i := range answer.Devices {
 		d := &answer.Devices[i]
 		d.Clients = append([]string{}, d.Clients...)
@@ -63,6 +66,7 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 		Device: o.Device, State: client.ESPHomeOffered, Kind: o.Stick.Kind, Title: o.Stick.Name, Host: o.Host(), MAC: net.HardwareAddr(o.MAC[:]).String(),
 		Port: o.Port, Hidden: s.Hidden, Clients: s.Clients,
 	}
+
 	if s.Problem != "" {
 		d.State = client.ESPHomeFailed
 		d.Why = s.Problem
@@ -74,6 +78,7 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 			d.Why = fmt.Sprintf("another program is using TCP port %d; stop it, or set esphome.listen to a port above %[1]d", o.Port)
 		}
 	}
+
 	for _, ip := range reachableAddresses(o.Listen) {
 		d.Addresses = append(d.Addresses, net.JoinHostPort(ip, strconv.Itoa(int(o.Port))))
 	}
@@ -90,6 +95,7 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 		at.RawQuery = query.Encode()
 		d.URL = at.String()
 	}
+
 	if s.HomeID != 0 {
 		d.Network = fmt.Sprintf("%08x", s.HomeID)
 	}
@@ -117,6 +123,7 @@ func reachableAddresses(listen string) []string {
 			return []string{listen}
 		}
 	}
+
 	var first, four, six []string
 	out := outgoingAddress()
 	addresses, _ := net.InterfaceAddrs() // empty if they cannot be listed
@@ -154,6 +161,7 @@ func (o *Set) Problems() []problem.Problem {
 	o.mu.Lock()
 	why, known := o.notOffered, o.known
 	o.mu.Unlock()
+
 	for i, d := range o.Answer().Devices {
 		if d.State != client.ESPHomeOffered && d.Why != "" {
 			p := problem.Newf(problem.ESPHomeNotOffered, config.Place(fmt.Sprintf("esphome.devices[%d]", i)), "%q is not offered to Home Assistant here: %s", d.Device, d.Why)
@@ -166,10 +174,12 @@ func (o *Set) Problems() []problem.Problem {
 			all = append(all, p)
 		}
 	}
+
 	for _, s := range o.Statuses() {
 		if stick, ok := known[s.Offer.Device]; ok && stick.basePort != first {
 			all = append(all, problem.Newf(problem.NoteESPHomePort, config.Place("esphome.listen"), "%q stays on port %d, which still works; if that is below the new port, it will move when the agent restarts, so update its clients then", s.Offer.Device, stick.Port))
 		}
+
 		// A stick that must be accepted stays unusable until someone acts, so report it even if no client is waiting.
 		if _, err := o.config.Resolve(s.Offer.Device); err != nil && !resolver.IsEarly(err) {
 			if p := resolver.Problem(err, o.config.Mesh.Self()); len(p.Actions) > 0 {
@@ -179,10 +189,12 @@ func (o *Set) Problems() []problem.Problem {
 				all = append(all, p)
 			}
 		}
+
 		if s.Silent {
 			all = append(all, problem.Newf(problem.ESPHomeNoZWave, "device "+s.Offer.Device, "it is not responding to Z-Wave requests, so Home Assistant cannot see it; check its kind and line settings, or try: serialspan replug %s", naming.ShellWord(s.Offer.Device)))
 		}
 	}
+
 	if err := o.mdns.Err(); err != nil {
 		all = append(all, problem.Newf(problem.ESPHomeNoMDNS, config.Place("esphome.mdns"), "Home Assistant cannot discover the devices: %v; free UDP port 5353, or add them by address and set esphome.mdns to false", err))
 	}

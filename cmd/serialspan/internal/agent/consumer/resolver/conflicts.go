@@ -41,6 +41,7 @@ func (r *Resolver) Conflicts() (all []problem.Problem) {
 func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Problem {
 	p := problem.Problem{Code: problem.DeviceNameTwice, Object: fmt.Sprintf("device name %q", name), Device: name, Subject: problem.OfName(name)}
 	p.Cause = fmt.Sprintf("%d sticks share this name, so hosts that have not used it before cannot open it", len(sticks))
+
 	var online, offline []registry.Status
 	sticksByHostName := map[string]int{}
 	for _, s := range sticks {
@@ -51,6 +52,7 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 			offline = append(offline, s)
 		}
 	}
+
 	var places, accepts, removes []string
 	reinstalled := false
 	for _, s := range slices.Concat(online, offline)[:min(len(sticks), maxListed)] {
@@ -60,6 +62,7 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 			place = name + "@" + s.Owner.String()
 			remarks = append(remarks, "host "+r.config.Cluster.NameOf(s.Owner))
 		}
+
 		switch known := r.known(name); {
 		case !r.isOnline(s):
 			remarks = append(remarks, "offline")
@@ -76,11 +79,13 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 		default:
 			remarks = append(remarks, "online")
 		}
+
 		if len(remarks) > 0 {
 			place += " (" + strings.Join(remarks, ", ") + ")"
 		}
 		places = append(places, place)
 	}
+
 	// The advice mentions a restored backup first, because removing a member cannot be undone.
 	const ifReinstalled = "if you restored its backup, run there: serialspan accept --board, or else, only if you reinstalled it"
 	list, remove := strings.Join(places, ", "), strings.Join(removes, " and ")

@@ -29,6 +29,7 @@ func Problem(err error, self identity.NodeID) problem.Problem {
 			p.Actions = []problem.Action{control.AcceptAction(changed.Query, changed.Devices[0].Owner)}
 		}
 	}
+
 	switch away, isAway := errors.AsType[*registry.AwayError](err); {
 	case !isAway:
 	case away.Device.OwnerAlive:

@@ -194,6 +194,7 @@ func (r *Resolver) Accept(query string) (registry.Status, error) {
 	if err != nil || !strings.Contains(name, "=") {
 		name = query
 	}
+
 	status, err := r.config.Registry.Resolve(r.withNodeID(name), nil)
 	if err == nil && name != query && status.Owner != owner {
 		err = &registry.NotFoundError{Query: query}
@@ -201,6 +202,7 @@ func (r *Resolver) Accept(query string) (registry.Status, error) {
 	if err != nil {
 		return registry.Status{}, err
 	}
+
 	r.Remember(name, targetOf(status))
 	if bare, _, at := strings.Cut(name, "@"); at {
 		r.Remember(bare, targetOf(status))

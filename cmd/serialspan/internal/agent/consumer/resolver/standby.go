@@ -42,6 +42,7 @@ func standbyIn(places []registry.Status, err error) *registry.Standby {
 func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.Target, error) {
 	ctx, cancel := context.WithTimeout(ctx, takeoverWait)
 	defer cancel()
+
 	var unresponsive []identity.NodeID
 	for {
 		pause := time.After(pollInterval)
@@ -54,6 +55,7 @@ func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.T
 				at = 0
 				unresponsive = nil
 			}
+
 			skipPing := places[at].OwnerAlive && r.config.Refuses(places[at].Owner) && !r.config.HasSession(query)
 			if skipPing || r.pingOrReportWaiting(ctx, places[at].Owner, name) {
 				return targetOf(places[at]), nil
@@ -67,6 +69,7 @@ func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.T
 		case !away.Device.IsUnpublished() || strings.Contains(query, "@"):
 			return use.Target{}, err
 		}
+
 		if !chans.Wait(ctx, pause) {
 			return use.Target{}, err
 		}

@@ -144,6 +144,7 @@ func (s *stream) end(since time.Time, cause error) {
 	if r == nil {
 		return
 	}
+
 	if !s.acceptedAt.IsZero() {
 		s.tracker.noteClosedLocked(Device{s.owner, s.open.Device})
 	}
@@ -159,6 +160,7 @@ func (s *stream) end(since time.Time, cause error) {
 	} else if s.isAway(r) {
 		r.lastFailure = time.Now()
 	}
+
 	delete(r.streams, s)
 	if r.isOver(time.Now()) {
 		delete(s.tracker.records, s.key)
@@ -192,6 +194,7 @@ func (s *stream) fromConsumer(f session.Frame) {
 	if s.record == nil {
 		return
 	}
+
 	s.record.thinOut.update(f)
 	switch f.Type {
 	case session.TypeData:
@@ -233,6 +236,7 @@ func (s *stream) fromOwner(f session.Frame) {
 	if s.record == nil {
 		return
 	}
+
 	s.lastHeard = time.Now()
 	s.record.thinIn.update(f)
 	switch f.Type {
@@ -265,6 +269,7 @@ func (s *stream) fromOwner(f session.Frame) {
 		}
 		return
 	}
+
 	s.confirmFlow()
 }
 
@@ -305,6 +310,7 @@ func (s *stream) handleAccept(a session.Accept) {
 		s.received = s.open.Next
 	}
 	s.slack = max(0, session.AgreedPing(a.PingMillis, session.MeteredPing)-session.PingAfter)
+
 	if r := s.record; r.hasStuckBytes && !r.dismissed {
 		s.stuckSince = r.since
 	}
@@ -313,6 +319,7 @@ func (s *stream) handleAccept(a session.Accept) {
 	} else if s.isAway(r) {
 		r.away.cause = nil
 	}
+
 	s.wantedLine = s.open.Line
 	if !s.open.ReadOnly {
 		s.compareLine(a.Line)

@@ -133,6 +133,7 @@ func (t *Tracker) Began() <-chan struct{} { return t.began }
 func (t *Tracker) Observe(key Key, config use.Config) use.Config {
 	key.Device = strings.Clone(key.Device[:min(len(key.Device), maxDeviceLen)])
 	resolve, dial := config.Resolve, config.Dial
+
 	config.Resolve = func(ctx context.Context, query string) (use.Target, error) {
 		began := t.noteAttempt(key)
 		target, err := resolve(ctx, query)
@@ -141,6 +142,7 @@ func (t *Tracker) Observe(key Key, config use.Config) use.Config {
 		}
 		return target, err
 	}
+
 	config.Dial = func(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
 		began := t.noteAttempt(key)
 		conn, err := dial(ctx, owner)
@@ -154,6 +156,7 @@ func (t *Tracker) Observe(key Key, config use.Config) use.Config {
 		}
 		return nil, err
 	}
+
 	return config
 }
 
@@ -241,6 +244,7 @@ func (r *record) isOver(now time.Time) bool {
 func (t *Tracker) Waits() []Wait {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	now := time.Now()
 	var all []Wait
 	for key, r := range t.records {
@@ -254,6 +258,7 @@ func (t *Tracker) Waits() []Wait {
 			all = append(all, w)
 		}
 	}
+
 	slices.SortFunc(all, func(a, b Wait) int {
 		return cmp.Or(strings.Compare(a.Consumer, b.Consumer), strings.Compare(a.Device, b.Device))
 	})
@@ -276,12 +281,14 @@ func (r *record) wait(now time.Time) Wait {
 			r.lastFailure = now
 		}
 	}
+
 	if now.Sub(r.lastFailure) > linger { // the wait has expired; only a stream of the same user's other program keeps the record
 		r.since = time.Time{}
 	}
 	if r.since.IsZero() || r.dismissed {
 		return Wait{}
 	}
+
 	return Wait{
 		For: now.Sub(r.since), Cause: r.cause, Idle: r.canBeChecked() && min(now.Sub(r.lastFailure), now.Sub(r.lastAttempt)) > idleAfter, lastAttempt: r.lastAttempt,
 		IsProblem: now.Sub(r.since) >= Limit && r.lastFailure.Sub(r.since) >= minSpan,

@@ -109,6 +109,7 @@ func (j *Journal) markStates(now View, at time.Time) {
 	if now.Starting {
 		return // during startup, a device may seem to be away although it is not
 	}
+
 	cell, s := j.cellOf(at), &j.days
 	if s.current == nil {
 		s.current = map[[2]string]*day{}
@@ -119,6 +120,7 @@ func (j *Journal) markStates(now View, at time.Time) {
 			s.all = slices.DeleteFunc(s.all, func(o *day) bool { return o == d })
 		}
 	}
+
 	for _, d := range now.Devices {
 		key := [2]string{d.Device.Name, nodeOf(d)}
 		isOwn := d.Owner == j.host.ID
@@ -159,6 +161,7 @@ func (j *Journal) markOutage(device, node string, lasted time.Duration, at time.
 func (j *Journal) Day(device, node string, now time.Time) client.Day {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	cells, starts := bytes.Repeat([]byte{client.DayUnknown}, dayCells), j.runs.startTimes()
 	begin := time.Duration(j.cellOf(now)+1-dayCells) * dayStep // the start time of cells[0]
 	for _, d := range j.days.all {
@@ -166,6 +169,7 @@ func (j *Journal) Day(device, node string, now time.Time) client.Day {
 		if d.Device != device || d.Node != node || s.earliest != s.latest {
 			continue
 		}
+
 		r, _ := j.runs.search(d.Run)
 		for i, state := range d.Cells {
 			from := time.Duration(d.First+i) * dayStep

@@ -24,6 +24,7 @@ func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event
 	s.addMissedStates(now)
 	wasUnconfirmed := s.unconfirmedFaults
 	s.unconfirmedFaults = map[place]bool{}
+
 	for _, d := range now.Devices {
 		p := place{d.Owner, d.Device.Name}
 		names[p] = true
@@ -34,12 +35,14 @@ func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event
 			}
 			continue // compareNodes reports an offline owner
 		}
+
 		before, known := s.devices[p]
 		isBackWithFault := known && before.Device.State == registry.StateAway && d.Device.State == registry.StateFault
 		if isBackWithFault && !wasUnconfirmed[p] {
 			s.unconfirmedFaults[p] = true // a device that has returned shows its old fault until its port is open
 			continue
 		}
+
 		s.devices[p] = d
 		e := client.Event{Node: nodeOf(d), Device: d.Device.Name}
 		if from := moved[p]; from != "" {
@@ -55,6 +58,7 @@ func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event
 			events = append(events, e)
 		}
 	}
+
 	for p, d := range s.devices {
 		if names[p] {
 			continue
@@ -129,6 +133,7 @@ func (s *snapshot) detectMoves(now View) (moved map[place]string) {
 			at[h] = nil
 		}
 	}
+
 	moved = map[place]string{}
 	sticks := map[registry.Hardware]identity.NodeID{}
 	for h, places := range at {
@@ -139,6 +144,7 @@ func (s *snapshot) detectMoves(now View) (moved map[place]string) {
 		if len(places) != 1 { // unplugged, or two sticks have the same serial number
 			continue
 		}
+
 		d := places[0]
 		sticks[h] = d.Owner
 		if known && before != d.Owner {
@@ -149,6 +155,7 @@ func (s *snapshot) detectMoves(now View) (moved map[place]string) {
 			moved[place{d.Owner, d.Device.Name}] = from
 		}
 	}
+
 	s.sticks = sticks
 	return moved
 }
@@ -163,6 +170,7 @@ func describeChange(before, now registry.Status) (kind client.EventKind, text st
 	isGateway := profile.IsGateway(now.Device.Hardware.Path)
 	isUsable := is != registry.StateAway && is != registry.StateFault
 	hasOtherUser := !now.Device.User.IsZero() && !before.Device.User.IsZero() && now.Device.User != before.Device.User
+
 	switch {
 	case isGateway && is == registry.StateAway && was != registry.StateAway:
 		cause := strings.TrimSuffix(now.Device.Detail, registry.DetailHeld)
@@ -223,12 +231,14 @@ func (s *snapshot) detectTakeovers(now View) (events []client.Event) {
 		if d.Device.State == registry.StateAway {
 			continue
 		}
+
 		activeHosts[key] = d
 		if known && before.Owner != d.Owner {
 			text := fmt.Sprintf("%s took over the gateway for %s from %s", nodeOf(d), d.Device.Name, nodeOf(before))
 			events = append(events, client.Event{Kind: client.EventMoved, Node: nodeOf(d), Device: d.Device.Name, Text: text})
 		}
 	}
+
 	for key, before := range s.activeHosts { // keep old entries: during a takeover, there may be no host that publishes the device
 		if _, has := activeHosts[key]; !has && len(activeHosts) < maxDevices {
 			activeHosts[key] = before

@@ -87,6 +87,7 @@ func New(host Host, at time.Time) *Journal {
 func (j *Journal) Start() (added []client.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	j.dropOrphans()
 	now := run{Number: j.lastRun + 1, Node: j.host.ID, Boot: j.host.Boot, Uptime: j.host.Uptime}
 	var before *run
@@ -94,6 +95,7 @@ func (j *Journal) Start() (added []client.Event) {
 		before = j.runs.current()
 	}
 	j.runs = append(j.runs, &now)
+
 	name := j.host.Name
 	if before != nil && !before.HasStopped {
 		crash := entry{Kind: client.EventCrashed, Node: name, Wrong: true, Group: agentGroup, IsBeforeRun: true}
@@ -107,6 +109,7 @@ func (j *Journal) Start() (added []client.Event) {
 		}
 		added = append(added, j.add(crash, j.began))
 	}
+
 	return append(added, j.add(entry{Kind: client.EventStarted, Node: name, Text: "the agent on " + name + " started", Group: agentGroup}, j.began))
 }
 
@@ -149,6 +152,7 @@ func (j *Journal) add(e entry, at time.Time) client.Event {
 	e.truncate()
 	present := j.runs.current()
 	present.Last = max(present.Last, at.Sub(j.began)) // callers read the clock before they acquire mu
+
 	j.number++
 	e.ID = j.number
 	e.Number = j.number
@@ -156,6 +160,7 @@ func (j *Journal) add(e entry, at time.Time) client.Event {
 	e.First = present.Last
 	e.At = present.Last
 	e.Times = 1
+
 	for i, before := range slices.Backward(j.entries) {
 		if before.Run != e.Run || e.At-before.At >= repeatWindow {
 			break
@@ -166,6 +171,7 @@ func (j *Journal) add(e entry, at time.Time) client.Event {
 			break
 		}
 	}
+
 	j.insert(&e)
 	return e.event()
 }
@@ -179,6 +185,7 @@ func (j *Journal) Events(after uint64, now time.Time) []client.Event {
 func (j *Journal) list(now time.Time, isChosen func(*entry) bool) []client.Event {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	events, elapsed := []client.Event{}, now.Sub(j.began)
 	var starts map[uint64]start
 	for _, e := range j.entries {
@@ -188,6 +195,7 @@ func (j *Journal) list(now time.Time, isChosen func(*entry) bool) []client.Event
 		if starts == nil {
 			starts = j.runs.startTimes()
 		}
+
 		s, event := starts[e.Run], e.event()
 		if e.IsBeforeRun {
 			s.earliest = s.lastBefore

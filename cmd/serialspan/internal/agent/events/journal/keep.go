@@ -54,6 +54,7 @@ func (j *Journal) evictionIndex(group string) int {
 			later[e.fingerprint]++
 		}
 	}
+
 	for i, e := range j.entries {
 		if e.Group != group {
 			continue
@@ -66,6 +67,7 @@ func (j *Journal) evictionIndex(group string) int {
 		}
 		before[e.fingerprint] = e
 	}
+
 	return slices.IndexFunc(j.entries, func(e *entry) bool { return e.Group == group })
 }
 

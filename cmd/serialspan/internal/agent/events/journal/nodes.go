@@ -40,12 +40,14 @@ func (s *snapshot) compareNodes(now View, at time.Time) (events []client.Event) 
 		if n.Self {
 			continue
 		}
+
 		before := s.nodes[n.ID]
 		if before == nil {
 			before = &node{removed: s.began.Equal(at) && n.State == client.NodeRemoved}
 			s.nodes[n.ID] = before
 		}
 		before.name = n.Name
+
 		if e, ok := before.compare(n, at); ok {
 			if e.Wrong {
 				e.Text = s.withDevices(e.Text, n.ID)
@@ -56,6 +58,7 @@ func (s *snapshot) compareNodes(now View, at time.Time) (events []client.Event) 
 			events = append(events, e)
 		}
 	}
+
 	maps.DeleteFunc(s.nodes, func(id identity.NodeID, _ *node) bool { return !present[id] })
 	return combineMassEvents(events)
 }
@@ -70,6 +73,7 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 	hasLeft := n.State == client.NodeLeft
 	// This agent has received data from the member, so the member was online between two updates.
 	hasLeftUnseen := hasLeft && !b.hasLeft && b.since.IsZero() && n.Heard != nil
+
 	e.Node = n.Name
 	switch {
 	case removed && !b.removed:
@@ -93,6 +97,7 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 		e.Text = n.Name + " stopped responding"
 		e.Wrong = true
 	}
+
 	b.removed = removed
 	b.hasLeft = hasLeft
 	if online != b.online || hasLeftUnseen {
@@ -141,6 +146,7 @@ func combineMassEvents(events []client.Event) []client.Event {
 	for _, e := range events {
 		names[e.Kind] = append(names[e.Kind], e.Node)
 	}
+
 	var all []client.Event
 	for _, e := range events {
 		switch many := names[e.Kind]; {

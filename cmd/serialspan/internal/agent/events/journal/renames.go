@@ -29,6 +29,7 @@ func (h nameHolders) detectRenames(devices []registry.Status) (all []rename) {
 	for i, d := range devices {
 		listed[place{d.Owner, d.Device.Name}] = &devices[i].Device
 	}
+
 	for p, hardware := range h {
 		if d := listed[p]; d != nil && d.HasHardware(hardware) {
 			continue
@@ -42,9 +43,11 @@ func (h nameHolders) detectRenames(devices []registry.Status) (all []rename) {
 			delete(h, p)
 		}
 	}
+
 	for p, d := range listed {
 		h[p] = d.Hardware
 	}
+
 	slices.SortFunc(all, func(a, b rename) int {
 		return cmp.Or(strings.Compare(a.from.name, b.from.name), a.from.owner.Compare(b.from.owner))
 	})

@@ -62,6 +62,7 @@ func (all runs) startTimes() map[uint64]start {
 					s.earliest = s.latest
 				}
 			}
+
 			if s.earliest == never && r.Wall != 0 && dated >= 0 {
 				byWall := starts[dated].latest - time.Duration(all[dated].Wall-r.Wall)*time.Millisecond
 				if byWall <= s.latest+clockSlack {
@@ -70,10 +71,12 @@ func (all runs) startTimes() map[uint64]start {
 				}
 			}
 		}
+
 		if s.earliest != never && r.Wall != 0 {
 			dated = i
 		}
 	}
+
 	byNumber, lastBefore := make(map[uint64]start, len(all)), never
 	for i, s := range starts {
 		s.lastBefore = min(lastBefore, s.latest)
@@ -94,6 +97,7 @@ func (all runs) startTimes() map[uint64]start {
 func (j *Journal) SetClock(wall int64, skews []time.Duration, at time.Time) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	present, elapsed := j.runs.current(), at.Sub(j.began).Milliseconds()
 	start := wall - elapsed
 	if !isPlausibleWall(start) {
@@ -109,6 +113,7 @@ func (j *Journal) SetClock(wall int64, skews []time.Duration, at time.Time) bool
 		slices.Sort(others)
 		start = others[len(others)/2]
 	}
+
 	if max(start-present.Wall, present.Wall-start) <= clockSlack.Milliseconds() {
 		return false
 	}

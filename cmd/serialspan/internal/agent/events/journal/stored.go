@@ -150,17 +150,20 @@ func (j *Journal) records(of runs, now time.Time) (all [][]byte) {
 		data, _ := cbor.Marshal(r) // cannot fail for these types
 		all = append(all, data)
 	}
+
 	present := j.runs.current()
 	present.Last = max(present.Last, now.Sub(j.began))
 	for _, r := range of {
 		add(record{Run: r})
 	}
+
 	for _, e := range j.entries {
 		if e.Number > j.stored {
 			add(record{Entry: e})
 		}
 	}
 	j.stored = j.number
+
 	for _, d := range j.days.all {
 		if part := d.flushUnstored(); part != nil {
 			add(record{Day: part})

@@ -84,6 +84,7 @@ func Merge(self string, own []client.Event, owner string, fromOwner []client.Eve
 	own = slices.DeleteFunc(own, func(e client.Event) bool {
 		return e.Kind != client.EventGap && e.Node == owner && isSeenByAll(e.Kind) && hasDuplicate(fromOwner, e)
 	})
+
 	all := make([]client.Event, 0, len(own)+len(fromOwner))
 	for len(own)+len(fromOwner) > 0 {
 		var e client.Event
@@ -136,6 +137,7 @@ func (j *Journal) Recent(now time.Time) (all []Trouble) {
 	kinds := []client.EventKind{client.EventHangup, client.EventGap, client.EventReset, client.EventAssist, client.EventModbus}
 	words := []string{"hang-up", "gap", "reset", "assist fault", "bus fault"}
 	plurals := []string{"hang-ups", "gaps", "resets", "assist faults", "bus faults"}
+
 	counts, rank := map[string][]int{}, map[string]int{}
 	for _, e := range j.list(now, func(e *entry) bool {
 		if e.Group == deviceGroup(e.Device) {
@@ -151,6 +153,7 @@ func (j *Journal) Recent(now time.Time) (all []Trouble) {
 			counts[e.Device][slices.Index(kinds, e.Kind)] += max(1, e.Times)
 		}
 	}
+
 	devices := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(rank[a]-rank[b], cmp.Compare(a, b)) })
 	for _, device := range devices[:min(len(devices), maxRecent)] {
 		var parts []string

@@ -80,8 +80,10 @@ func (l *List) Current() (shown, notes []problem.Problem) {
 func (l *List) refresh() (all []entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	found := slices.DeleteFunc(slices.Clone(l.config.Find()), problem.Problem.IsZero)
 	slices.SortStableFunc(found, func(a, b problem.Problem) int { return cmp.Compare(a.Code.Rank(), b.Code.Rank()) })
+
 	now := time.Now()
 	since := map[key]time.Time{}
 	repeats := map[key]int{}
@@ -94,6 +96,7 @@ func (l *List) refresh() (all []entry) {
 		since[k] = p.Since
 		all = append(all, entry{Problem: p, key: k})
 	}
+
 	l.since = since
 	hide(all)
 	return all
@@ -108,6 +111,7 @@ func hide(all []entry) {
 			first[e.Subject] = i
 		}
 	}
+
 	parent := func(i int) int {
 		for _, subject := range append([]problem.Subject{all[i].Subject}, all[i].DependsOn...) {
 			if at, ok := first[subject]; ok && at != i {
@@ -116,6 +120,7 @@ func hide(all []entry) {
 		}
 		return i
 	}
+
 	for i := range all {
 		root := i
 		for steps := 0; parent(root) != root && steps <= len(first); steps++ {
@@ -150,6 +155,7 @@ func (l *List) report(begun, all []entry) (lasting []entry) {
 	for _, e := range all {
 		others[e.key] = e
 	}
+
 	for _, before := range begun {
 		if e, lasts := others[before.key]; lasts {
 			delete(others, e.key)
@@ -158,6 +164,7 @@ func (l *List) report(begun, all []entry) (lasting []entry) {
 			l.config.OnEnd(before.Problem, time.Since(before.Since))
 		}
 	}
+
 	for _, e := range all {
 		_, isNew := others[e.key]
 		isReportable := !e.isHidden && !e.Code.IsNote()

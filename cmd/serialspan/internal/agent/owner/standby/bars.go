@@ -56,6 +56,7 @@ func (b bars) save(o takeover.Orders) {
 	if !isBarred && (!was || o.Own.Role == registry.RoleListening) {
 		return
 	}
+
 	next := savedBars{Version: 1, By: map[string]registry.StandbyHost{}}
 	maps.Copy(next.By, saved)
 	delete(next.By, o.Own.Name)
@@ -67,6 +68,7 @@ func (b bars) save(o takeover.Orders) {
 		by.Turn = 0
 		next.By[o.Own.Name] = registry.StandbyHost{Standby: by.Standby, Node: by.Node, NodeName: by.NodeName}
 	}
+
 	if !reflect.DeepEqual(next.By, saved) {
 		_ = b.file.Put(next) // the status reports an error
 	}

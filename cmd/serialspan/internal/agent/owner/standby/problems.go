@@ -56,6 +56,7 @@ func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 	case o.IsContested:
 		return problem.New(problem.GatewayUnsteady, "", "the gateway closed the connection, and an unreachable host may be connecting to it too, so this host is backing off; check the network between the hosts: serialspan nodes")
 	}
+
 	for _, h := range g.config.Registry.StandbyHosts(o.Own.Name) {
 		if h.Node == o.Dialler && h.Role == registry.RolePlain {
 			return problem.Newf(problem.GatewayNoTakeover, "", "host %s connects to it without standby, so programs will not follow a takeover; add standby to the rule there (update that host first if it runs 0.2.0 or older)", g.config.Cluster.NameOf(h.Node))
@@ -100,11 +101,13 @@ func dialledTwice(devices []registry.Status) (all []problem.Problem) {
 			}
 		}
 	}
+
 	for _, address := range slices.Sorted(maps.Keys(byAddress)) {
 		some := byAddress[address]
 		if !slices.ContainsFunc(some, func(s registry.Status) bool { return s.Owner != some[0].Owner }) {
 			continue
 		}
+
 		var places []string
 		for _, s := range some[:min(len(some), maxNamed)] {
 			places = append(places, s.Device.Name+"@"+cmp.Or(s.OwnerName, s.Owner.Short()))

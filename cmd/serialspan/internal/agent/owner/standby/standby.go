@@ -108,14 +108,17 @@ func (g *Gateways) Update() {
 func (g *Gateways) step() (again time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	rules := g.config.Gateways()
 	if len(rules) == 0 && len(g.all) == 0 {
 		return 0
 	}
+
 	isStarting := g.config.Cluster.IsStarting()
 	isOut := g.config.IsOut()
 	now := time.Since(g.began)
 	metered := g.config.Cluster.LivingMetered()
+
 	all := map[string]*gateway{}
 	var records []registry.Standby
 	for _, s := range rules {
@@ -123,11 +126,13 @@ func (g *Gateways) step() (again time.Duration) {
 		if one == nil || one.orders.Own.Address != s.Rule.Address {
 			one = &gateway{machine: takeover.New(g.config.Self, now)}
 		}
+
 		hosts := g.bars.addSaved(s.Rule, g.config.Registry.StandbyHosts(s.Rule.Name))
 		o := one.machine.Step(now, takeover.Facts{Rule: s.Rule, Hosts: hosts, IsStarting: isStarting, IsOut: isOut, Failed: s.Failed, IsUp: s.IsUp, InUse: s.InUse, Cost: costOf(metered, hosts)})
 		if o.Own.Role != one.orders.Own.Role {
 			g.config.Logger.Debug("standby role changed", "device", s.Rule.Name, "reason", o.Own.Role.String())
 		}
+
 		if !o.Ping.IsZero() {
 			one.ping = o.Ping
 		}
@@ -135,11 +140,13 @@ func (g *Gateways) step() (again time.Duration) {
 		all[s.Rule.Name] = one
 		records = append(records, o.Own)
 		g.bars.save(o)
+
 		if left := max(o.Wake-now, time.Millisecond); again == 0 || left < again {
 			again = left
 		}
 	}
 	g.all = all
+
 	result := &outcome{orders: map[string]takeover.Orders{}, publishErr: g.config.Publish(records)}
 	for name, one := range all {
 		o := one.orders
@@ -147,6 +154,7 @@ func (g *Gateways) step() (again time.Duration) {
 		g.config.Obey(name, publish.Order{Dial: o.Dial, Publishes: o.Publishes, Dialler: o.Dialler, Silent: o.Silent})
 	}
 	g.outcome.Store(result)
+
 	if isStarting {
 		return min(again, startPoll)
 	}
@@ -173,10 +181,12 @@ func (g *Gateways) Run(ctx context.Context) {
 	asking := map[roundRequest]context.CancelFunc{}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for {
 		if again := g.step(); again > 0 {
 			timer.Reset(again)
 		}
+
 		wanted := g.applyOrders(ctx, &running)
 		maps.DeleteFunc(asking, func(q roundRequest, cancel context.CancelFunc) bool {
 			if !slices.Contains(wanted, q) {
@@ -191,9 +201,11 @@ func (g *Gateways) Run(ctx context.Context) {
 				running.Go(func() { g.ask(until, q) })
 			}
 		}
+
 		for _, name := range g.suspicions.drain() {
 			g.sendSuspicion(ctx, &running, name)
 		}
+
 		select {
 		case <-ctx.Done():
 			return

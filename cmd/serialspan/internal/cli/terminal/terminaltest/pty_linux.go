@@ -18,6 +18,7 @@ func Open(t testing.TB) (person, program *os.File) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { person.Close() })
+
 	number := 0
 	control(t, person, func(fd int) (err error) {
 		if err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err == nil {
@@ -25,6 +26,7 @@ func Open(t testing.TB) (person, program *os.File) {
 		}
 		return err
 	})
+
 	program, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -127,6 +127,7 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 		m.stableSince = now
 	}
 	m.round.updateSilent(now, m.hosts)
+
 	var o Orders
 	for range maxChanges {
 		before, number := m.role, m.round.number
@@ -135,11 +136,13 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 			break
 		}
 	}
+
 	if h, ok := m.find(hasGateway); ok {
 		o.Dialler = h.Node
 		m.hasFailed = false
 	}
 	m.handOver()
+
 	for _, h := range m.hosts {
 		if hasGateway(h) && m.round.isSilent(h.Node) && h.Term >= max(m.term, m.nextAbove(termOf)-1) {
 			o.Silent = h.Node
@@ -148,6 +151,7 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 			o.DiffersFrom = h
 		}
 	}
+
 	isOpen := !m.isDue(m.round.ends)
 	if isOpen || m.role == registry.RoleTrying || m.role == registry.RoleRedialling {
 		// A host without a connection keeps asking, so that it notices as soon as a silent host is back.
@@ -156,6 +160,7 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 			o.Ask = nil
 		}
 	}
+
 	o.Own = m.own().Standby
 	o.Publishes = m.publishes
 	o.Dial = m.dial
@@ -176,11 +181,13 @@ func (m *Machine) decide(o *Orders) {
 		m.setRole(registry.RoleListening)
 		return
 	}
+
 	if m.facts.IsUp && m.lastDial == 0 { // the connection was opened before standby was added to the rule
 		m.lastDial = 1
 		m.dial = 1
 		m.onConnected()
 	}
+
 	by, isBarred := m.barredBy()
 	ownsGateway := m.role == registry.RoleConnected || m.role == registry.RoleRedialling
 	if isBarred && !ownsGateway && m.role != registry.RoleListening {
@@ -188,6 +195,7 @@ func (m *Machine) decide(o *Orders) {
 		o.BarredBy = by
 		return
 	}
+
 	switch m.role {
 	case registry.RoleListening:
 		m.stepListening()
@@ -346,6 +354,7 @@ func (m *Machine) stepTrying() {
 		mayInterrupt := !m.isDialling() || hasGateway(h)
 		return dials(h) && mayInterrupt && beats(h, own)
 	}
+
 	switch {
 	case m.isDialling() && m.facts.IsUp:
 		m.onConnected()
@@ -381,11 +390,13 @@ func (m *Machine) onDialFailed() {
 		m.hasFailed = true
 		m.failedAt = m.now
 	}
+
 	if m.now >= m.turnEnds && m.has(canTry) && !m.keepsTurn() {
 		m.turn = m.nextAbove(func(h registry.StandbyHost) uint64 { return h.Turn })
 		m.setRole(registry.RoleReady)
 		return
 	}
+
 	pause := firstPause
 	if m.hasFailed {
 		pause = laterPause

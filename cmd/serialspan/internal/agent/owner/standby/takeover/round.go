@@ -38,6 +38,7 @@ func (r *round) begin(now, limit time.Duration, hosts []registry.StandbyHost) {
 	r.asked = nil
 	r.responded = nil
 	r.hasTimedOut = false
+
 	rank := func(h registry.StandbyHost) int {
 		switch {
 		case dials(h) && !r.isSilent(h.Node):
