@@ -86,7 +86,8 @@ func TestClientRefusedAndSuspended(t *testing.T) {
 	}
 }
 
-// FuzzClient: however the server's bytes are cut, the result is the same, and it is bounded.
+// FuzzClient checks that the result does not depend on how the server's bytes are split, and is never larger than
+// the input.
 func FuzzClient(f *testing.F) {
 	f.Add([]byte("\xff\xfd\x2cab\xff\xff\xff\xfa\x2c\x65\x00\x00\xff\xff\xff\xff\xff\xf0"), uint8(1))
 	f.Add([]byte("\xff\xfa\x2c\x66\x09\xff\xf0\xff\xfa\x2c\x6b\xb0\xff\xfb\x01\xff\xfa\x2c\x69\x09\xff\xf0"), uint8(3))

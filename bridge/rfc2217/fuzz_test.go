@@ -45,7 +45,8 @@ func binaryMachine(t testing.TB, binary bool) *rfc2217.Machine {
 	return m
 }
 
-// FuzzData: data pass unchanged in both directions, in any pieces, and without an answer.
+// FuzzData checks that data passes unchanged in both directions, however it is split, and triggers no Telnet
+// reply.
 func FuzzData(f *testing.F) {
 	f.Add([]byte("hello\r\n\r\x00\xff\xff\xf0\xff"), 3, true)
 	f.Add([]byte("\r\r\n\xff\r\x00\x00"), 1, false)
@@ -86,9 +87,8 @@ func FuzzData(f *testing.F) {
 	})
 }
 
-// FuzzNext: for any bytes, Next does not panic and always makes progress. Answers are
-// bounded and whole sequences. Settings are always valid. The result does not depend on the
-// pieces in which the bytes arrive.
+// FuzzNext checks that Next always makes progress and keeps the settings valid. Replies must be complete Telnet
+// sequences of bounded size, and must not depend on how the input is split.
 func FuzzNext(f *testing.F) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil {
@@ -144,8 +144,7 @@ func FuzzNext(f *testing.F) {
 	})
 }
 
-// sequences checks, as a client would read it, that out has only whole Telnet sequences and
-// no data.
+// sequences checks that out consists only of complete Telnet sequences, without data.
 func sequences(t *testing.T, out []byte) {
 	t.Helper()
 	for rest := out; len(rest) > 0; {

@@ -29,8 +29,8 @@ func expect(t testing.TB, m *rfc2217.Machine, what, want string) {
 	}
 }
 
-// TestGrant: if the device can't do what the client wants, the answer is the state in
-// force, and there is no request.
+// TestGrant checks that when the device cannot apply a setting, the server replies with the current value and
+// produces no request.
 func TestGrant(t *testing.T) {
 	stick := func(inForce, wanted rfc2217.State) rfc2217.State {
 		if wanted.Line.Baud > 921600 || wanted.Line.Parity == line.ParityMark || wanted.Line.DataBits == 5 {
@@ -70,8 +70,8 @@ func TestGrant(t *testing.T) {
 	})
 }
 
-// TestOutputs: a query of an output gets its state, and a request has only the output that
-// the client has set.
+// TestOutputs checks that querying DTR or RTS returns its current state, and that a request's mask contains only
+// the output that the client set.
 func TestOutputs(t *testing.T) {
 	m := active(t, rfc2217.Config{State: rfc2217.State{Outputs: line.ModemOutputs}})
 	m.Outputs(line.ModemOutputs, line.RTS|line.CTS)
@@ -85,8 +85,8 @@ func TestOutputs(t *testing.T) {
 	}
 }
 
-// TestCorrect: after a failure at the device the client is notified once of each value that
-// differs.
+// TestCorrect checks that when the device fails to apply a setting, the client is notified once for each value
+// that differs.
 func TestCorrect(t *testing.T) {
 	m := active(t, rfc2217.Config{})
 	feed(m, wire(t, "IAC SB 44 1 0 14 16 0 IAC SE IAC SB 44 5 8 IAC SE IAC SB 44 5 5 IAC SE"))
@@ -123,8 +123,8 @@ func TestCorrect(t *testing.T) {
 	expect(t, plain, "asked later", "IAC SB 44 107 0 IAC SE IAC SB 44 101 0 0 37 128 IAC SE")
 }
 
-// TestModem: the client is notified at once of levels and of bits that mark a change, if
-// they are in its mask.
+// TestModem checks that modem line levels and their delta bits are reported immediately, subject to the client's
+// mask.
 func TestModem(t *testing.T) {
 	m := rfc2217.New(rfc2217.Config{})
 	m.Output(nil)
@@ -172,7 +172,7 @@ func TestSuspend(t *testing.T) {
 	}
 }
 
-// TestBinary: until BINARY is agreed for a direction, CR is followed by NUL or LF there.
+// TestBinary checks that a bare CR is encoded as CR NUL in each direction until BINARY is negotiated for it.
 func TestBinary(t *testing.T) {
 	m := rfc2217.New(rfc2217.Config{})
 	m.Output(nil)
@@ -200,7 +200,7 @@ func TestBinary(t *testing.T) {
 	}
 }
 
-// TestBounds: a very long subnegotiation uses no memory, and what follows it is read.
+// TestBounds checks that an oversized subnegotiation is discarded, and that parsing continues after it.
 func TestBounds(t *testing.T) {
 	m := active(t, rfc2217.Config{Signature: strings.Repeat("x", 100)})
 	long := append(wire(t, "IAC SB 44 0"), bytes.Repeat([]byte("s"), 1<<20)...)
@@ -236,7 +236,7 @@ func TestUnknownLine(t *testing.T) {
 	}
 }
 
-// TestConfig fails for a new field of Config until it has a test.
+// TestConfig checks that every Config field has a test, and that the zero Config uses the default line settings.
 func TestConfig(t *testing.T) {
 	exercised := []string{"Signature", "State", "IsLineUnknown", "Modem", "Grant", "BreakOnSync"}
 	var fields []string
@@ -252,7 +252,7 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// TestDataAllocates: data without IAC pass in both directions without an allocation.
+// TestDataAllocates checks that passing data in either direction does not allocate.
 func TestDataAllocates(t *testing.T) {
 	m := active(t, rfc2217.Config{})
 	data := bytes.Repeat([]byte("0123456789abcde\r"), 256)

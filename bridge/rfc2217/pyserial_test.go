@@ -26,8 +26,8 @@ func python(t *testing.T) string {
 	return ""
 }
 
-// loop is a port with a loopback plug: RTS is wired to CTS, DTR to DSR, and all data come
-// back. DCD is on.
+// loop returns the modem inputs of a port with a loopback plug: RTS is wired to CTS, DTR to DSR, and DCD is always
+// on.
 func loop(outputs line.ModemLines) line.ModemLines {
 	lines := line.DCD
 	if outputs.Has(line.RTS) {
@@ -46,7 +46,7 @@ func upTo3M(inForce, wanted rfc2217.State) rfc2217.State {
 	return wanted
 }
 
-// serve serves a connection with such a port. It returns all requests except data.
+// serve serves a loopback port on conn. It returns all requests other than data.
 func serve(conn net.Conn) ([]string, error) {
 	defer conn.Close()
 	m := rfc2217.New(rfc2217.Config{Modem: loop(0), Grant: upTo3M})

@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/rfc2217"
 )
 
-// names has the Telnet commands as transcripts write them. All other bytes are decimal
-// numbers, or text in quotes.
+// names maps the Telnet command names used in transcripts to bytes. Other bytes are written as decimal numbers or
+// quoted text.
 var names = map[string]byte{
 	"SE": 240, "NOP": 241, "DM": 242, "BRK": 243, "IP": 244, "AO": 245, "AYT": 246, "EC": 247, "EL": 248, "GA": 249,
 	"SB": 250, "WILL": 251, "WONT": 252, "DO": 253, "DONT": 254, "IAC": 255,
@@ -39,7 +39,7 @@ func wire(t testing.TB, text string) []byte {
 	return b
 }
 
-// describe returns a request as transcripts write it, after ">".
+// describe formats a request like a ">" line in a transcript.
 func describe(r rfc2217.Request) string {
 	switch r.Kind {
 	case rfc2217.KindData:
@@ -100,7 +100,7 @@ func feed(m *rfc2217.Machine, b []byte) []string {
 	return requests
 }
 
-// joined joins successive requests with data into one.
+// joined merges consecutive data requests.
 func joined(requests []string) []string {
 	var out []string
 	for _, r := range requests {
@@ -116,7 +116,7 @@ func joined(requests []string) []string {
 	return out
 }
 
-// stanza has bytes of the client, and the expected requests and answers.
+// stanza is one client line of a transcript, with the expected requests and replies.
 type stanza struct {
 	at       int
 	client   []byte
@@ -149,7 +149,7 @@ func transcript(t testing.TB, file string) []stanza {
 	return stanzas
 }
 
-// TestTranscripts plays each transcript twice: the client's lines as a whole, and byte by byte.
+// TestTranscripts replays each transcript three times: in whole lines, byte by byte, and in 3-byte chunks.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) < 4 {

@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestAckNow: AckNow sends a waiting ACK at once, and does nothing if none waits.
+// TestAckNow checks that AckNow sends a delayed ACK immediately, and does nothing if no ACK is pending.
 func TestAckNow(t *testing.T) {
 	connected := func() *peer {
 		p := &peer{end: session.NewEnd(0)}
@@ -43,8 +43,8 @@ func TestAckNow(t *testing.T) {
 	}
 }
 
-// TestAckAfterWritten: the ACK stands between the bytes from before the call and those after it. A later
-// report does not move it.
+// TestAckAfterWritten checks that the ACK is sent after the bytes written before the call, and before later ones.
+// A subsequent AckAfterReport must not move it.
 func TestAckAfterWritten(t *testing.T) {
 	a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
 	for _, p := range []*peer{a, b} {

@@ -35,8 +35,9 @@ func TestWriteAged(t *testing.T) {
 	}
 }
 
-// A program writes ten commands a second for five minutes of an outage, which is more than the session keeps times
-// for. No old command may become fresh by that. Fresh ones survive if the session knew the limit.
+// A program writes ten commands per second during a five-minute outage, more than the session can timestamp
+// individually. All stale commands must still be dropped. Fresh ones survive if the limit was known during the
+// outage.
 func TestManyCommandsInOutage(t *testing.T) {
 	const commands, fresh = 3000, 10
 	for limitInOutage, want := range map[time.Duration]uint64{time.Second: commands - fresh, 0: commands} {

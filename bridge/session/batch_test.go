@@ -12,7 +12,7 @@ import (
 
 const milli = time.Millisecond
 
-// wire joins two Ends by a line with a delay. It calls them as package link does, in steps of 1 ms.
+// wire connects two Ends with a fixed delay. It drives them as package link does, in steps of 1 ms.
 type wire struct {
 	t     *testing.T
 	now   time.Duration
@@ -23,15 +23,15 @@ type wire struct {
 
 type side struct {
 	*session.End
-	written []time.Duration // when each place was written
-	waits   []time.Duration // how long each place waited before it left
-	packets int             // with DATA
+	written []time.Duration // write time of each byte, by offset
+	waits   []time.Duration // how long each byte waited before it was sent
+	packets int             // number of packets that carried DATA
 	skipped int
 	flying  []packet
 
 	busyUntil time.Duration // a write to the stream blocks until then
-	rate      int           // bytes/s that the stream takes; 0: no limit
-	isStuck   bool          // the local side takes nothing
+	rate      int           // stream throughput in bytes/s, or 0 for unlimited
+	isStuck   bool          // the local side is not reading
 	onData    func(n int)
 }
 
@@ -96,7 +96,7 @@ func (w *wire) flush(s *side) {
 	}
 }
 
-// run lets time pass. Each of the writers writes piece bytes every 16 ms.
+// run advances the clock by d. Each writer writes piece bytes every 16 ms.
 func (w *wire) run(d time.Duration, piece int, writers ...*side) {
 	for until := w.now + d; w.now < until; w.now += milli {
 		for i, s := range w.sides {
@@ -138,8 +138,8 @@ func TestGatheringOfAStream(t *testing.T) {
 		pace        session.Pace
 		maxStale    time.Duration
 		duplex      bool
-		longest     time.Duration // wait
-		mostPackets int           // in 10 s
+		longest     time.Duration // maximum batching delay
+		mostPackets int           // maximum number of packets in 10 s
 	}{
 		{"a free line", session.Pace{}, 0, false, 0, 625},
 		{"a full line", session.Pace{Gap: 500 * milli}, 0, false, 500 * milli, 30},
@@ -170,7 +170,7 @@ func TestGatheringOfAStream(t *testing.T) {
 	}
 }
 
-// Polling has no pause of 50 ms, and is no stream all the same.
+// Request-response polling must not be batched like a stream, even though it never pauses for 50 ms.
 func TestRequestsAndAnswersDoNotWait(t *testing.T) {
 	for _, pace := range []session.Pace{{Metered: true}, {Gap: 500 * milli}} {
 		w, program, device := newWire(t, pace, 10*milli)
@@ -184,7 +184,8 @@ func TestRequestsAndAnswersDoNotWait(t *testing.T) {
 	}
 }
 
-// The line may be full of other traffic, and a program can take a pause for the end of the answer.
+// The first second of a response is not batched on a congested link. The congestion may come from other traffic,
+// and a program can mistake a pause for the end of the response.
 func TestFirstSecondOfAnAnswerDoesNotWaitOnAFullLine(t *testing.T) {
 	w, program, device := newWire(t, session.Pace{Gap: 500 * milli}, 250*milli)
 	w.write(program, 8)
@@ -229,14 +230,15 @@ func TestWhatEndsTheWait(t *testing.T) {
 	}
 }
 
-// A stream delivers its bytes when a cut ends, unless it was given up. Gathering must not let them get older.
+// Bytes in a stream are delivered after an outage unless the stream has timed out. Batching must not increase how
+// old they can be.
 func TestGatheredBytesAreNoOlderAfterACut(t *testing.T) {
 	for cutAfter := time.Second; cutAfter < 2*time.Second; cutAfter += 37 * milli {
 		w, a, b := newWire(t, session.Pace{Gap: 800 * milli}, 10*milli)
 		a.SetMaxStale(1600 * milli)
 		w.run(cutAfter, 16, a, b)
 		w.isCut = true
-		oldest := a.written[min(len(a.waits), len(a.written)-1)] // of the bytes that the cut holds up
+		oldest := a.written[min(len(a.waits), len(a.written)-1)] // write time of the oldest byte that the outage delays
 		for a.Check(w.now) == nil {
 			w.run(milli, 16, a, b)
 		}
@@ -255,7 +257,7 @@ func TestBytesBecomeStaleBehindAFullLine(t *testing.T) {
 		t.Errorf("the shortfall is %+v", own)
 	}
 	w.run(10*time.Second, 0)
-	// A burst lasts 250 ms, and its rest follows its start.
+	// The wait can exceed max_stale, because a 250 ms burst is always completed once it has started.
 	if wait := slices.Max(a.waits); wait > 4*time.Second || b.skipped == 0 || uint64(b.skipped) != a.Dropped() || b.skipped+len(a.waits) != len(a.written) {
 		t.Errorf("of %d bytes %d left, after up to %v; %d were dropped, and the peer counts %d", len(a.written), len(a.waits), wait, a.Dropped(), b.skipped)
 	}
@@ -318,7 +320,8 @@ func TestPaceOnTheWire(t *testing.T) {
 	}
 }
 
-// After an outage, the rest of a command is sent however old it is.
+// The rest of a partly sent command must not be batched, because after an outage it would be sent regardless of
+// its age.
 func TestRestOfACommandDoesNotWait(t *testing.T) {
 	w, a, _ := newWire(t, session.Pace{Gap: 500 * milli}, 90*milli)
 	a.SetMaxStale(1500 * milli)
@@ -328,7 +331,8 @@ func TestRestOfACommandDoesNotWait(t *testing.T) {
 	}
 }
 
-// One long write that takes a moment is no thin line, also after silence or with a pause of the process.
+// A brief backlog from one large write is not reported as a shortfall, even after idle time or a pause of the
+// process.
 func TestOneBacklogIsNoShortfall(t *testing.T) {
 	for name, write := range map[string]func(*wire, *side){
 		"after silence": func(w *wire, s *side) { w.run(20*time.Second, 0); w.write(s, 200000) },

@@ -45,8 +45,7 @@ func BenchmarkDecode(b *testing.B) {
 	}
 }
 
-// BenchmarkExchange sends bytes from each end to the other, up to their delivery and
-// acknowledgement.
+// BenchmarkExchange measures sending, delivering and acknowledging data in both directions.
 func BenchmarkExchange(b *testing.B) {
 	for _, size := range []int{16, 256, 16384} {
 		b.Run(fmt.Sprintf("%dB", size), func(b *testing.B) {
@@ -67,8 +66,8 @@ func BenchmarkExchange(b *testing.B) {
 	}
 }
 
-// hand moves all frames from one end to the other, which delivers them. It returns wire, its
-// buffer.
+// hand transfers all pending frames from one End to the other and marks them delivered. It returns the wire buffer
+// for reuse.
 func hand(tb testing.TB, now time.Duration, from, to *session.End, wire []byte) []byte {
 	wire = from.Output(now, wire[:0])
 	for rest := wire; len(rest) > 0; {

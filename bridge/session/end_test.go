@@ -12,13 +12,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// peer is one End, with the bytes that its local side wrote and got.
+// peer wraps an End and records what its local side has written and received.
 type peer struct {
 	end      *session.End
 	wrote    []byte // accepted by end
 	got      []byte // delivered to the local side
 	queue    []item // received, not yet delivered, because the local side reads slowly
-	controls int    // sent
+	controls int    // number of controls sent
 	seen     []placedControl
 	sent     []placedControl
 	wire     []byte // written to the stream, not yet arrived
@@ -33,7 +33,7 @@ type item struct {
 }
 
 type placedControl struct {
-	at   int // bytes of data before it
+	at   int // number of data bytes before the control
 	mark uint64
 }
 
@@ -118,8 +118,8 @@ func cut(ps ...*peer) {
 	}
 }
 
-// TestModel checks two Ends: the bytes and controls that one End accepts are exactly those
-// that the other delivers, although streams break between them.
+// TestModel runs random operations on two Ends. Each must deliver exactly the bytes and controls that the other
+// accepted, despite broken streams and restarts.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var now time.Duration
@@ -216,7 +216,8 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// settle reconnects, lets everything through and compares.
+// settle reconnects the peers, delivers everything that is pending, and checks that each received what the other
+// sent.
 func settle(t *rapid.T, now *time.Duration, a, b *peer, up bool) {
 	if !up {
 		connect(t, *now, a, b)
@@ -248,7 +249,8 @@ func settle(t *rapid.T, now *time.Duration, a, b *peer, up bool) {
 	}
 }
 
-// TestPingPongCostsNoACK: a request and its answer need one frame each, with no extra ACK.
+// TestPingPongCostsNoACK checks that ACKs are piggybacked, so that a request and its response need only one write
+// each.
 func TestPingPongCostsNoACK(t *testing.T) {
 	a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
 	connect(t, 0, a, b)
@@ -384,7 +386,7 @@ func TestNoAllocation(t *testing.T) {
 			wire = hand(t, now, b, a, wire)
 		}
 		for range 20 {
-			round() // the rings grow to what this load needs
+			round() // let the ring buffers grow to their final size
 		}
 		if n := testing.AllocsPerRun(1000, round); n != 0 {
 			t.Errorf("%v allocations per round of %d bytes", n, size)

@@ -65,7 +65,7 @@ func frames(t testing.TB) map[string][]byte {
 	all := map[string][]byte{
 		"open": open, "open-replaces": replaces, "open-assist": assist, "open-history": history, "accept": accept, "close": session.AppendClose(nil, closeAll),
 	}
-	// An End writes the others: DATA and ACK, CONTROL, PING, PONG.
+	// The remaining frames are produced by an End.
 	a, b := session.NewEnd(0), session.NewEnd(0)
 	if err := errors.Join(a.Connect(0, 0, 1<<18), b.Connect(0, 0, 1<<18)); err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestBodies(t *testing.T) {
 	}
 }
 
-// TestUnknownKey: a newer version may add keys.
+// TestUnknownKey checks that unknown CBOR keys are ignored, since a newer version may add some.
 func TestUnknownKey(t *testing.T) {
 	body := []byte{0xa3, 0x01, 0x03, 0x02, 0x61, 'x', 0x18, 0x63, 0xf5} // {1: 3, 2: "x", 99: true}
 	closed, err := session.ParseClose(body)
@@ -309,7 +309,8 @@ func TestAcceptRefuses(t *testing.T) {
 	}
 }
 
-// TestTextsArePrintable: a peer's texts cannot control the terminal on which they are shown.
+// TestTextsArePrintable checks that control characters in a peer's text are replaced, to prevent terminal escape
+// injection.
 func TestTextsArePrintable(t *testing.T) {
 	const text, want = "held by \x1b[2J\u202eeve\r\n", "held by  [2J eve  "
 	f, _, err := session.Decode(session.AppendClose(nil, session.CloseError{Code: session.CodeBusy, Text: text}))

@@ -9,8 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// FuzzDecode: Decode returns no frame beyond its input, and End.Input does not panic on any
-// frame.
+// FuzzDecode checks that Decode never reads past its input, and that End.Input does not panic on any frame.
 func FuzzDecode(f *testing.F) {
 	for _, frame := range frames(f) {
 		f.Add(frame)

@@ -7,7 +7,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestOutage: an End writes "abc" at 10 s and "def" at 12 s, and its peer resumes at 17 s.
+// TestOutage checks the reported outage length when an End writes "abc" at 10 s and "def" at 12 s, and its peer
+// resumes at 17 s.
 func TestOutage(t *testing.T) {
 	for _, test := range []struct {
 		name  string

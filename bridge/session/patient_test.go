@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestPatientWait has the time after which a sender gives up a stream on which no ACK comes.
+// TestPatientWait checks how long a sender waits for an ACK before it abandons the stream.
 func TestPatientWait(t *testing.T) {
 	const s = time.Second
 	full := session.Pace{Gap: 500 * milli}

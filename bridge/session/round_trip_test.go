@@ -7,8 +7,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestDeadlinesFollowRoundTrip: an End measures a round trip in which it sends several PINGs, waits just that
-// much longer for a silent peer, and stops doing so when bytes are acknowledged quickly again.
+// TestDeadlinesFollowRoundTrip checks that an End measures the round trip with several PINGs in flight, and
+// extends its timeouts by that time. The extension ends once ACKs arrive quickly again.
 func TestDeadlinesFollowRoundTrip(t *testing.T) {
 	const slow = 1900 * time.Millisecond
 	a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
@@ -33,7 +33,7 @@ func TestDeadlinesFollowRoundTrip(t *testing.T) {
 	a.end.Ping()
 	a.end.Write(0, []byte("x"))
 	pass(0, a, b)
-	a.flush(time.Second) // a second PING, which is still on its way
+	a.flush(time.Second) // a second PING, which stays in flight
 	wantDeadline(session.UnackedDeadAfter)
 	pass(slow, b, a)
 	if got := a.end.RoundTrip(); got != slow {

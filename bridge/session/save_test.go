@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// fullEnd returns an End to save that uses every field of the saved form.
+// fullEnd returns an End whose saved state uses every field.
 func fullEnd(t testing.TB) *session.End {
 	end := session.NewEnd(1000)
 	end.SetMaxStale(time.Second)
@@ -57,8 +57,7 @@ func fullEnd(t testing.TB) *session.End {
 	return end
 }
 
-// TestSaveGolden: the saved form does not change, because the next process may have a newer
-// version.
+// TestSaveGolden checks that the saved state format is stable, since a newer version may restore it.
 func TestSaveGolden(t *testing.T) {
 	const path = "testdata/rest.hex"
 	saved := fullEnd(t).Save()
@@ -113,8 +112,8 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 }
 
-// FuzzRestore: Restore does not panic. A restored End sends valid frames, ends sending, and
-// can be saved again.
+// FuzzRestore checks that Restore does not panic, and that a restored End can be saved again and sends a finite
+// number of valid frames.
 func FuzzRestore(f *testing.F) {
 	f.Add(fullEnd(f).Save())
 	f.Add(session.NewEnd(0).Save())

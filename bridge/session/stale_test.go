@@ -8,8 +8,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestMaxStale: at resume the sender drops old bursts as a whole. It completes a burst of
-// which the receiver already has a part.
+// TestMaxStale checks that on resume the sender drops stale bursts whole, but completes a burst that was partly
+// received.
 func TestMaxStale(t *testing.T) {
 	const old, limit = 100 * time.Second, 1500 * time.Millisecond
 	ms := func(n int) time.Duration { return old + time.Duration(n)*time.Millisecond }
@@ -101,12 +101,12 @@ func receive(t *testing.T, end *session.End, wire []byte, now time.Duration, n i
 	return len(event.Data)
 }
 
-// TestUnackedIsNoticedSooner: a stream is given up after 2 s of silence, not 6 s, while an
-// ACK is missing.
+// TestUnackedIsNoticedSooner checks that a silent stream times out after 2 s instead of 6 s while an ACK is
+// outstanding.
 func TestUnackedIsNoticedSooner(t *testing.T) {
 	a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
 	connect(t, 0, a, b)
-	const at = time.Second // silent so far
+	const at = time.Second // the peer has been silent until then
 	a.end.Write(at, []byte("?"))
 	a.flush(at)
 	if wake, want := a.end.Wake(), at+session.UnackedPingAfter; wake != want {
@@ -120,7 +120,7 @@ func TestUnackedIsNoticedSooner(t *testing.T) {
 	}
 }
 
-// TestRoundTrip: Ping sends a PING, and its answer gives the round trip.
+// TestRoundTrip checks that the round trip is measured from a PING to its PONG.
 func TestRoundTrip(t *testing.T) {
 	a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
 	connect(t, 0, a, b)
@@ -140,8 +140,8 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestPatience: bytes written with a patience are dropped at that age, in any order. For them
-// max_stale does not count.
+// TestPatience checks that bytes written with WriteWithin expire at their own age limit, regardless of their order
+// and of max_stale.
 func TestPatience(t *testing.T) {
 	a := session.NewEnd(0)
 	a.SetMaxStale(time.Second)

@@ -8,12 +8,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestHeldUpBytes: a consumer rests for a time, and then writes a command that the network holds up.
+// TestHeldUpBytes delays a command in the network after an idle period. The owner must reject it only if it is too
+// old, even when the clocks drift or wrap.
 func TestHeldUpBytes(t *testing.T) {
 	const way, zwave, days = 100 * milli, 1500 * milli, 24 * time.Hour
 	for name, c := range map[string]struct {
 		maxStale, rest, heldUp time.Duration
-		drift                  time.Duration // of the owner's clock, in each 10 s
+		drift                  time.Duration // drift of the owner's clock per 10 s
 		isLate                 bool
 	}{
 		"the consumer still waits":   {zwave, time.Minute, 2100 * milli, 0, false},
@@ -34,7 +35,7 @@ func TestHeldUpBytes(t *testing.T) {
 			consumer.SetMaxStale(c.maxStale)
 			consumer.SetRoundTrip(2 * way)
 			owner.SetRoundTrip(2 * way)
-			delay, data := 2*way, 0 // ACCEPT has taken one way
+			delay, data := 2*way, 0 // includes the one-way delay of ACCEPT
 			send := func() (err error) {
 				w.each(consumer.Output(w.now, nil), func(f session.Frame) {
 					var event session.Event

@@ -11,8 +11,8 @@ import (
 func TestFramesEndWithWrites(t *testing.T) {
 	for _, test := range []struct {
 		name   string
-		sent   int   // length of a write that was sent before; 0: none
-		writes []int // 0: a control
+		sent   int   // length of an earlier write that was already sent, if any
+		writes []int // write lengths; 0 sends a control
 		want   []int // lengths of DATA frames
 	}{
 		{"one", 0, []int{5}, []int{5}},

@@ -8,7 +8,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// An older owner refuses an unknown value of key 16, and ignores key 39.
+// The Zigbee assist is requested with key 39, which older owners ignore. They would reject a new value for the
+// assist key, 16.
 func TestZigbeeOnTheWire(t *testing.T) {
 	open := session.Open{Protocol: 1, Device: "radio", ID: session.ID{1}, Window: 1, Zigbee: true}
 	if frame, err := session.AppendOpen(nil, open); !bytes.HasSuffix(frame, []byte("\x18\x27\xf5")) {

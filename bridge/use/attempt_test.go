@@ -18,8 +18,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestReasonOutlastsTheHoldTime: the end of the hold time cuts the last attempt short. The program learns why
-// the attempts before it failed.
+// TestReasonOutlastsTheHoldTime lets the hold time expire during a connection attempt. The program must get the
+// error from the earlier attempts, not the timeout.
 func TestReasonOutlastsTheHoldTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const hold = 4 * time.Second
@@ -47,14 +47,14 @@ func TestReasonOutlastsTheHoldTime(t *testing.T) {
 		defer port.Close()
 		isAway.Store(true)
 		w.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeGone})
-		time.AfterFunc(hold-500*time.Millisecond, w.Changed) // makes it try once more
+		time.AfterFunc(hold-500*time.Millisecond, w.Changed) // triggers one more attempt
 		if _, err := port.Read(make([]byte, 1)); !errors.Is(err, errAway) {
 			t.Errorf("the read ends with %q, want %q", err, errAway)
 		}
 	})
 }
 
-// TestOpenReturnsConnected: however slowly the agent notes a new session, the port that a program gets is connected.
+// TestOpenReturnsConnected checks that OpenPort returns a connected port even if the Opened callback is slow.
 func TestOpenReturnsConnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -73,7 +73,8 @@ func TestOpenReturnsConnected(t *testing.T) {
 	})
 }
 
-// TestResumeWaitsForASlowPath: the stream has not measured the queue yet, so the round trip of the path counts.
+// TestResumeWaitsForASlowPath checks that the resume timeout uses the path's round trip, since a new stream has
+// not measured the queueing delay yet.
 func TestResumeWaitsForASlowPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip = 3 * time.Second
@@ -104,7 +105,7 @@ func TestResumeWaitsForASlowPath(t *testing.T) {
 	})
 }
 
-// lateConn delays its first write. Its round trip is that of the empty line.
+// lateConn delays its first write, but reports the round trip of an idle link.
 type lateConn struct {
 	net.Conn
 	late time.Duration

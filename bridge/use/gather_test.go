@@ -19,7 +19,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// pieces is a Sink that notes the size and time of each write.
+// pieces is a Sink that records the size and time of each write.
 type pieces struct {
 	mu    sync.Mutex
 	began time.Time
@@ -83,7 +83,7 @@ func TestGather(t *testing.T) {
 	}
 }
 
-// stalled is a Sink that takes nothing until resume is closed.
+// stalled is a Sink that blocks until resume is closed.
 type stalled struct {
 	pieces
 	resume chan struct{}
@@ -96,7 +96,8 @@ func (s *stalled) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestGatherFlushOfStalledApplication: an RFC 2217 client may suspend the flow, purge, and resume.
+// TestGatherFlushOfStalledApplication checks that Purge returns while the program is not reading. An RFC 2217
+// client may suspend the flow, purge, and only then resume.
 func TestGatherFlushOfStalledApplication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -106,12 +107,12 @@ func TestGatherFlushOfStalledApplication(t *testing.T) {
 		u := startUse(w, to, use.NewRight(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
 		_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, 10_000))
 		synctest.Wait()
-		u.Purge(session.PurgeReceive) // must return
+		u.Purge(session.PurgeReceive) // must not block
 	})
 }
 
-// TestListenerYields: a use that only waits for a reply is in no other consumer's way, whatever the
-// rule says. It does not count as kicked.
+// TestListenerYields checks that a Use that is only waiting for a response gives the device to another consumer
+// under the kick, refuse and wait policies, without counting as kicked.
 func TestListenerYields(t *testing.T) {
 	for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyRefuse, profile.BusyWait} {
 		synctest.Test(t, func(t *testing.T) {
@@ -130,7 +131,7 @@ func TestListenerYields(t *testing.T) {
 			if other() == nil {
 				t.Errorf("%s: a use that sends again has lost the device", busy)
 			}
-			time.Sleep(time.Minute) // the other's place in the queue expires
+			time.Sleep(time.Minute) // let the other consumer's place in the queue expire
 			u.SetListening(true)
 			if err := other(); err != nil {
 				t.Fatalf("%s: %v", busy, err)

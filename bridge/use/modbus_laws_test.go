@@ -20,7 +20,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// start returns a use of the bus that has a session, and its record.
+// start starts a Use of the bus and returns it with its ModbusRecord.
 func (w *busWorld) start(o use.Options) (*use.Use, *use.ModbusRecord) {
 	o.Device, o.ModbusRecord = busName, new(use.ModbusRecord)
 	u := use.New(new(w.Uses(1, time.Minute)), w.Logger("consumer"), new(heard), use.NewRight(session.TakeNormal), o)
@@ -29,14 +29,14 @@ func (w *busWorld) start(o use.Options) (*use.Use, *use.ModbusRecord) {
 	return u, o.ModbusRecord
 }
 
-// askTCP asks as a Modbus TCP client does.
+// askTCP sends a request as a Modbus TCP client and returns a channel for the response.
 func askTCP(u *use.Use, frame []byte) <-chan []byte {
 	got := make(chan []byte, 1)
 	u.AskModbus(frame, func(answer []byte) { got <- answer })
 	return got
 }
 
-// swallow lets the units read all requests, and answer none.
+// swallow discards all requests without responding.
 func (w *busWorld) swallow() {
 	w.Running.Go(func() {
 		for _, err := w.port.ToDevice.Read(make([]byte, 256)); err == nil; _, err = w.port.ToDevice.Read(make([]byte, 256)) {
@@ -70,7 +70,8 @@ func TestModbusExceptionSaysWhetherItWasSent(t *testing.T) {
 	}
 }
 
-// libmodbus fails for ever after an answer that comes later than its timeout, which is often 1 s.
+// A stall must be reported within a second. That is a common libmodbus timeout, and libmodbus never recovers from
+// a response that arrives later.
 func TestModbusClientHearsOfAStallWithinASecond(t *testing.T) {
 	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
 		u, record := w.start(use.Options{})
@@ -125,7 +126,7 @@ func TestModbusReadOnlyRefusesAHiddenWrite(t *testing.T) {
 	})
 }
 
-// A consumer of 0.2.0 sends a request again that the owner has returned as unsent.
+// A replaced write must not be reported as unsent, because a 0.2.0 consumer would send it again.
 func TestModbusReplacedWriteIsNotReturned(t *testing.T) {
 	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
 		old := w.DialOwner(session.Open{Device: busName, Modbus: true})

@@ -20,7 +20,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// TestModbusServerDeadlines has a Modbus TCP server that takes 8 s for each answer, and all defaults.
+// TestModbusServerDeadlines checks the default deadlines against a Modbus TCP server that takes 8 s per response.
 func TestModbusServerDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var writes atomic.Int32

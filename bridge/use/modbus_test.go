@@ -40,14 +40,14 @@ func value(address uint16) []byte {
 	return modbus.Seal([]byte{1, 3, 2, byte(address >> 8), byte(address)})
 }
 
-// busWorld has a Modbus bus. The test plays its unit, and can stall the owner's streams.
+// busWorld is a fixture with a Modbus bus. The test acts as the unit and can stall the owner's streams.
 type busWorld struct {
 	*bridgetest.World
 	port    *bridgetest.Port
-	stalled atomic.Pointer[time.Time] // until when the owner reads and writes nothing
+	stalled atomic.Pointer[time.Time] // the owner's streams are stalled until this time
 }
 
-// stalling is a stream that delays its bytes, and does not break.
+// stalling is a connection that can be stalled without breaking.
 type stalling struct {
 	net.Conn
 	w *busWorld
@@ -100,7 +100,7 @@ func (w *busWorld) wire(want ...[]byte) {
 	}
 }
 
-// says lets the unit send a frame, and the pause after it pass.
+// says sends a frame from the unit and waits for the inter-frame gap.
 func (w *busWorld) says(frame []byte) {
 	_, _ = w.port.FromDevice.Write(frame)
 	time.Sleep(5 * time.Millisecond)
@@ -175,7 +175,7 @@ func TestModbusAnswersOnlyWhoWaits(t *testing.T) {
 			}
 		},
 		"a write after a delayed answer": func(w *busWorld, p *client.Port) {
-			w.stall(1500 * time.Millisecond) // so the consumer's reading of the owner's clock is old
+			w.stall(1500 * time.Millisecond) // makes the consumer's estimate of the owner's clock lag
 			w.says(value(1))
 			time.Sleep(1500 * time.Millisecond)
 			_, _ = p.Write(request(6, 2))
@@ -210,7 +210,7 @@ func TestModbusAnswersOnlyWhoWaits(t *testing.T) {
 			time.Sleep(200 * time.Millisecond)
 			w.says(value(2))
 			w.gets(p, value(1))
-			time.Sleep(20 * time.Millisecond) // the silence after a frame that the bus did not wait for
+			time.Sleep(20 * time.Millisecond) // the bus waits for silence after an unexpected frame
 			w.wire(request(3, 3))
 		},
 		"settings": func(w *busWorld, p *client.Port) {
@@ -230,7 +230,7 @@ func TestModbusAnswersOnlyWhoWaits(t *testing.T) {
 	}
 }
 
-// The owner enforces allow_read, also for a consumer of an older version, which sends plain bytes.
+// The owner enforces allow_read even for an older consumer that sends requests as plain bytes.
 func TestModbusOlderConsumerThatMayOnlyRead(t *testing.T) {
 	rule := busRule()
 	rule.Allow, rule.AllowRead = []identity.NodeID{{9}}, []identity.NodeID{{1}}
@@ -276,8 +276,9 @@ func TestModbusFollowsTheRule(t *testing.T) {
 	})
 }
 
-// TestModbusThroughOutages has three programs that never flush read registers that hold their own
-// address. Streams break, fall silent or stall for up to 20 s.
+// TestModbusThroughOutages polls from three programs that never flush their input, while streams break, go silent
+// or stall for up to 20 s. No program may get a wrong value, and all must recover. Each register holds its own
+// address.
 func TestModbusThroughOutages(t *testing.T) {
 	for seed := range seeds.Few(t, 2) {
 		cryptotest.SetGlobalRandom(t, seed)
@@ -350,7 +351,7 @@ func (*heard) SetWriteDeadline(time.Time) error       { return nil }
 func (*heard) Apply(context.Context, session.Control) {}
 func (*heard) Purge(uint64)                           {}
 
-// A request that waited in the PTY while no agent ran may be of any age.
+// Requests that waited in the PTY while the agent was down must be dropped, because their age is unknown.
 func TestModbusAfterARestart(t *testing.T) {
 	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
 		config, program := w.Uses(1, time.Minute), new(heard)

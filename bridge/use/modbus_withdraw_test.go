@@ -25,7 +25,7 @@ import (
 // slowAddress is the register for which a slowServer takes 8 s.
 const slowAddress = 200
 
-// slowServer is a world with a Modbus TCP server that records the writes that it receives.
+// slowServer is a fixture with a Modbus TCP server that records the writes it receives.
 type slowServer struct {
 	*busWorld
 	mu     sync.Mutex
@@ -84,7 +84,7 @@ func (s *slowServer) startUse(ctx context.Context) *use.Use {
 	return u
 }
 
-// TestModbusWithdrawnWrites has the cases that TestLaws does not play.
+// TestModbusWithdrawnWrites checks which queued writes reach a slow server, in cases that TestLaws does not cover.
 func TestModbusWithdrawnWrites(t *testing.T) {
 	const timeout = 500 * time.Millisecond
 	one, two, slow := request(6, 1), request(6, 2), request(6, slowAddress)
@@ -204,7 +204,8 @@ func TestModbusWithdrawnWrites(t *testing.T) {
 	}
 }
 
-// The server gets each write whenever it becomes free, so the last one must be cancelled first.
+// Queued writes must be cancelled newest first. The server can become free at any moment, and must not get a later
+// write without the earlier one.
 func TestModbusWithdrawsTheLatestWriteFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlowServer(t)
@@ -227,7 +228,7 @@ func TestModbusWithdrawsTheLatestWriteFirst(t *testing.T) {
 	})
 }
 
-// On a serial bus, a write has a short deadline instead.
+// Writes are not withdrawn on a serial bus, where they have a short deadline instead.
 func TestModbusBusWithdrawsNoWrite(t *testing.T) {
 	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
 		u, _ := w.start(use.Options{AnswerWithin: 15 * time.Second})

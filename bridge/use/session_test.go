@@ -89,8 +89,8 @@ func TestResumeAfterRandomCuts(t *testing.T) {
 	}
 }
 
-// TestResumeUnanswered: if the owner does not answer OPEN, the consumer gives up the stream as
-// early as a silent stream of a session, not only when hold is over.
+// TestResumeUnanswered checks that an unanswered OPEN times out as quickly as a silent stream, so that the
+// consumer can retry within the hold time.
 func TestResumeUnanswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const hold = 5 * time.Second
@@ -103,7 +103,7 @@ func TestResumeUnanswered(t *testing.T) {
 		if _, err := io.WriteString(r, "kept"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second) // the resume waits for its answer
+		time.Sleep(time.Second) // the resume attempt is now waiting for a response
 		w.Set(func() { w.Serve = nil })
 		time.Sleep(hold)
 		if n := w.Port(bridgetest.Zwave.Path).ToDevice.Len(); n != len("kept") {

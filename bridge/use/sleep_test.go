@@ -72,7 +72,7 @@ func (s *sleepScene) duringOutage(f func()) {
 	s.Changed()
 }
 
-// Each scene runs twice. Without sleep its command reaches the device, and after a long sleep it does not.
+// Each scenario runs twice. Its command must reach the device without a suspend, and be dropped after a long one.
 func TestCommandsAgeDuringSuspend(t *testing.T) {
 	limited := profile.Rule{Match: profile.Match{VID: "0658"}, MaxStale: 2 * time.Second}
 	getVersion := []byte{0x01, 0x03, 0x00, 0x15, 0xe9}
@@ -119,7 +119,7 @@ func TestCommandsAgeDuringSuspend(t *testing.T) {
 					s := newSleepScene(t, test.rule, test.assist)
 					arrives := func() bool {
 						var got []byte
-						for range 150 { // a Modbus write that stays in the port is withdrawn
+						for range 150 { // keep reading, because a Modbus write left in the port is withdrawn
 							time.Sleep(100 * time.Millisecond)
 							more, _ := bridgetest.ReadExactly(s.port.ToDevice, s.port.ToDevice.Len())
 							got = append(got, more...)

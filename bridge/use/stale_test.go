@@ -14,22 +14,23 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestZigbeeOutage: what reaches a Zigbee stick and its program after an outage.
+// TestZigbeeOutage checks which frames reach a Zigbee stick and its program after an outage, and which are dropped
+// as stale.
 func TestZigbeeOutage(t *testing.T) {
 	const (
 		s, ms      = time.Second, time.Millisecond
-		ping, info = "\xfe\x00\x21\x01\x20", "\xfe\x00\x21\x02\x23" // frames of ZNP
-		ack        = "\x81\x60\x59\x7e"                             // of ASH
+		ping, info = "\xfe\x00\x21\x01\x20", "\xfe\x00\x21\x02\x23" // ZNP frames
+		ack        = "\x81\x60\x59\x7e"                             // ASH frame
 	)
 	type write struct {
-		pause time.Duration // before it
-		text  string        // empty: the outage begins
+		pause time.Duration // delay before the write
+		text  string        // an empty text starts the outage
 	}
 	for _, test := range []struct {
 		name     string
-		maxStale time.Duration // of the rule
-		writes   []write       // of the program, and the same of the stick
-		rest     time.Duration // of the outage
+		maxStale time.Duration // the rule's max_stale
+		writes   []write       // sent by both the program and the stick
+		rest     time.Duration // remaining outage time after the last write
 		toStick  string
 		toHost   string
 	}{

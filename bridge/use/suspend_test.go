@@ -23,7 +23,7 @@ type restartScene struct {
 	owner  publish.Config
 	use    *use.Use
 	stop   context.CancelCauseFunc
-	events []string // guarded by the world's lock
+	events []string // guarded by w.Set
 }
 
 func (s *restartScene) start(from *use.Saved, unknownFor time.Duration) {
@@ -48,7 +48,8 @@ func (s *restartScene) start(from *use.Saved, unknownFor time.Duration) {
 	time.Sleep(time.Second)
 }
 
-// TestRestartChangesNothingAfterwards: each fault has the same events with and without a restart of the consumer.
+// TestRestartChangesNothingAfterwards checks that each fault produces the same events whether or not the
+// consumer's agent is restarted.
 func TestRestartChangesNothingAfterwards(t *testing.T) {
 	stick := bridgetest.USB(zigbeePath, "1cf1", "0030", "", "1-1")
 	ownerAway := func(s *restartScene, meanwhile func()) {
@@ -111,7 +112,7 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 		}
 		for _, record := range []string{"this version", "0.3.0"} {
 			got := play(record)
-			if record == "0.3.0" { // such a record does not say why and how the last session has ended
+			if record == "0.3.0" { // state saved by 0.3.0 does not record how the last session ended
 				for i := range got {
 					got[i] = strings.Replace(got[i], "its session had ended", "the agent on garage was stopped", 1)
 					got[i] = strings.Replace(got[i], "in both directions between {program} and the device", "from the device to {program}", 1)
@@ -124,7 +125,8 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 	}
 }
 
-// TestReplugBeforeTheRegistryKnows: the hang-up follows as soon as the kind of the device is known.
+// TestReplugBeforeTheRegistryKnows replugs a stick while the restarted consumer's registry is still empty. The
+// program must be hung up once the device's kind is known.
 func TestReplugBeforeTheRegistryKnows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stick := bridgetest.USB(zigbeePath, "1cf1", "0030", "", "1-1")

@@ -43,7 +43,7 @@ func beginUse(w *bridgetest.World, o use.Options) *use.Use {
 	return u
 }
 
-// happened returns the changes of the outputs, and the breaks.
+// happened returns the port's history of modem output changes and breaks.
 func happened(w *bridgetest.World) string {
 	synctest.Wait()
 	var all []string
@@ -66,7 +66,7 @@ func TestFixedLinesIgnoreOpenAndClose(t *testing.T) {
 			defer w.Close()
 			u := beginUse(w, use.Options{})
 			port := w.Port(bridgetest.Pinned.Path)
-			port.Drive(line.DTR, rule.DTR != line.DriveOff) // as the driver's open
+			port.Drive(line.DTR, rule.DTR != line.DriveOff) // simulate the driver raising the lines on open
 			port.Drive(line.RTS, rule.RTS != line.DriveOff)
 			synctest.Wait()
 			u.Finish(time.Second, nil)
@@ -74,7 +74,7 @@ func TestFixedLinesIgnoreOpenAndClose(t *testing.T) {
 			synctest.Wait()
 			u.Control(uart.Closed())
 			u.Control(uart.Opened())
-			u.Drive(line.ModemOutputs, 0) // a program may move any line
+			u.Drive(line.ModemOutputs, 0) // a program can still change fixed lines explicitly
 			if got := happened(w); got != want {
 				t.Errorf("the outputs were %q, want %q", got, want)
 			}
@@ -112,7 +112,8 @@ func TestOpenRaisesAfterTheCloseOfAnEarlierSession(t *testing.T) {
 	})
 }
 
-// A board leaves the bus after the touch at 1200 baud, and its program opens the port meanwhile.
+// Settings made while a device is unplugged must be accepted, and applied when it returns. This happens when a
+// board re-enumerates after a 1200 baud touch.
 func TestDeviceThatIsAwayRefusesNoSetting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, pinnedWith(profile.Rule{}), bridgetest.Pinned)

@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestKickedWaitsPolitely: a kicked consumer does not kick back. It gets the device again when
-// the holder closes it.
+// TestKickedWaitsPolitely checks that a kicked consumer waits until the new holder closes the device, instead of
+// kicking it in turn.
 func TestKickedWaitsPolitely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Hold: time.Minute}, bridgetest.Zwave)
@@ -70,14 +70,14 @@ func TestHoldExpires(t *testing.T) {
 	})
 }
 
-// TestSilentPeer: a stream that carries nothing, but does not break, is given up. The session
-// goes on with another stream.
+// TestSilentPeer checks that a stream that goes silent without closing times out, and that the session resumes on
+// a new one.
 func TestSilentPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
 		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
-		time.Sleep(time.Hour) // an idle session lives on its pings
+		time.Sleep(time.Hour) // pings keep an idle session alive
 		if s := w.Publisher.Sessions(); len(s) != 1 || s[0].Resumed != 0 {
 			t.Errorf("after an idle hour: %+v", s)
 		}
@@ -97,8 +97,8 @@ func TestSilentPeer(t *testing.T) {
 	})
 }
 
-// TestPathIsBack: while the path to the owner is silent, an attempt waits for an answer. When
-// the path comes back, the attempt fails, and the next one follows at once.
+// TestPathIsBack restores a silent path while a connection attempt is pending. That attempt fails, and the
+// consumer must retry immediately.
 func TestPathIsBack(t *testing.T) {
 	for after := range 20 {
 		synctest.Test(t, func(t *testing.T) {
@@ -165,7 +165,7 @@ func TestConsumerNoticesFirst(t *testing.T) {
 	})
 }
 
-// TestProgramLearnsOfStaleBytes: a Go program or a console has the same count as the events.
+// TestProgramLearnsOfStaleBytes checks that Port.Losses counts the bytes that were dropped as stale.
 func TestProgramLearnsOfStaleBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: "0658"}, MaxStale: time.Second}
@@ -188,8 +188,8 @@ func TestProgramLearnsOfStaleBytes(t *testing.T) {
 	})
 }
 
-// TestOwnerRestart: the restarted owner does not know the session. Undelivered bytes are a gap
-// that both sides count, and are not sent again.
+// TestOwnerRestart checks that undelivered bytes are not resent to a restarted owner, which no longer knows the
+// session. Both sides must count them as lost.
 func TestOwnerRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)

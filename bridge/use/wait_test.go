@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// TestWaitsInBusyRegistry: while a use waits for its device, it does not resolve the name at
-// each change of the registry.
+// TestWaitsInBusyRegistry checks that a Use waiting for its device rate-limits name lookups when the registry
+// changes constantly.
 func TestWaitsInBusyRegistry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		changes, asked := make(chan struct{}, 1), 0

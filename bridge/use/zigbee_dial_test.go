@@ -38,7 +38,7 @@ func TestZigbeeLateGapEndsDial(t *testing.T) {
 			return err
 		}
 
-		_ = run() // an error would last
+		_ = run() // any error would be returned again below
 		z.restartOwner(false)
 		if err := run(); err != nil {
 			t.Fatalf("Write after a quick restart: got %v, want no error", err)

@@ -26,10 +26,10 @@ import (
 const (
 	zigbeePath = "/dev/ttyUSB0"
 	zigbeeTick = 100 * time.Millisecond
-	zigbeeGap  = "(gap)" // in the scene's events
+	zigbeeGap  = "(gap)" // marks a gap in the recorded events
 )
 
-// inbox is a Sink that keeps what an application has not read yet. It outlives uses, as a PTY does.
+// inbox is a Sink that buffers a program's unread bytes. Like a PTY, it survives agent restarts.
 type inbox struct {
 	mu    sync.Mutex
 	bytes []byte
@@ -54,23 +54,23 @@ func (*inbox) SetWriteDeadline(time.Time) error       { return nil }
 func (*inbox) Apply(context.Context, session.Control) {}
 func (*inbox) Purge(uint64)                           {}
 
-// zigbeeScene is a program and its stick on two nodes, whose agents may stop.
+// zigbeeScene connects a simulated Zigbee program and stick through two agents that can be restarted.
 type zigbeeScene struct {
 	t       *testing.T
 	w       *bridgetest.World
 	owner   publish.Config
 	assist  session.Assist
-	kind    string   // of the device, as the consumer finds it in the registry
-	use     *use.Use // nil: the consumer's agent does not run
+	kind    string   // device kind in the consumer's registry
+	use     *use.Use // nil while the consumer's agent is stopped
 	stop    context.CancelCauseFunc
 	inbox   inbox
 	stick   zigbeeStick
 	program zigbeeProgram
-	isQuiet bool // the stick makes no reports
-	isIdle  bool // the program has no wishes
+	isQuiet bool // the stick sends no reports
+	isIdle  bool // the program sends no commands
 	ticks   int
-	sleep   hostSleep      // of the consumer
-	gateway *zigbeeGateway // nil: the stick is on USB
+	sleep   hostSleep      // suspends the consumer's host
+	gateway *zigbeeGateway // nil if the stick is on USB
 
 	mu        sync.Mutex
 	handovers map[string][]byte
@@ -120,25 +120,25 @@ func (z *zigbeeScene) startConsumer(prepare func(*use.Use)) {
 	synctest.Wait()
 }
 
-// feedStick gives the stick what the owner has written, and returns the way back.
+// feedStick passes the owner's output to the stick, and returns a writer for the stick's replies.
 func (z *zigbeeScene) feedStick() io.Writer {
 	if z.gateway != nil {
 		synctest.Wait()
 		z.stick.step(z.gateway.toStick.read())
 		return z.gateway.connection()
 	}
-	port := cmp.Or(z.w.Port(zigbeePath), bridgetest.NewPort()) // an unplugged stick has a port that leads nowhere
+	port := cmp.Or(z.w.Port(zigbeePath), bridgetest.NewPort()) // use a dummy port while the stick is unplugged
 	toStick, _ := bridgetest.ReadExactly(port.ToDevice, port.ToDevice.Len())
 	z.stick.step(toStick)
 	return port.FromDevice
 }
 
-// exchange carries bytes between both peers and their nodes once. It reports whether there were any.
+// exchange runs one step of the stick and the program, and reports whether either sent any bytes.
 func (z *zigbeeScene) exchange() bool {
 	toOwner := z.feedStick()
 	z.program.step(z.inbox.read())
 	moved := len(z.stick.out) > 0
-	_, _ = toOwner.Write(z.stick.out) // a closed port loses them
+	_, _ = toOwner.Write(z.stick.out) // the bytes are lost if the port is closed
 	z.stick.out = nil
 	if z.use != nil && len(z.program.out) > 0 {
 		if err := z.use.Send(z.program.out); err != nil {
@@ -149,7 +149,7 @@ func (z *zigbeeScene) exchange() bool {
 	return moved
 }
 
-// run lets the time pass, with five reports and one command a second.
+// run advances the simulation by d, with five reports and one command per second.
 func (z *zigbeeScene) run(d time.Duration) {
 	for range d / zigbeeTick {
 		for z.exchange() {
@@ -164,7 +164,7 @@ func (z *zigbeeScene) run(d time.Duration) {
 	}
 }
 
-// cut runs f while the network carries nothing. Neither node is told of it, and no stream recovers.
+// cut runs f during a silent network outage. Existing streams drop all data and never recover.
 func (z *zigbeeScene) cut(f func()) {
 	z.w.Set(func() {
 		z.w.Down = true
@@ -190,7 +190,7 @@ func (z *zigbeeScene) restartOwner(isCrash bool) {
 	})
 }
 
-// restartConsumer runs meanwhile while the consumer's node has no agent.
+// restartConsumer stops the consumer's agent, calls meanwhile, and starts the agent again.
 func (z *zigbeeScene) restartConsumer(isCrash bool, meanwhile func()) {
 	z.stop(use.ErrShutdown)
 	z.use.Wait()
@@ -207,7 +207,8 @@ func (z *zigbeeScene) restartConsumer(isCrash bool, meanwhile func()) {
 	})
 }
 
-// settle lets everything arrive, and checks what must hold whatever has happened.
+// settle lets pending traffic arrive, then checks the number of resets and the invariants for commands and
+// reports.
 func (z *zigbeeScene) settle(what string, resets int) {
 	z.t.Helper()
 	z.run(5 * time.Second)
@@ -228,8 +229,8 @@ func (z *zigbeeScene) settle(what string, resets int) {
 	}
 }
 
-// TestZigbeeAssistOutlasts: cuts and clean restarts cost no reset and no report. A crash costs one reset.
-// No command runs late or twice, and each gets its own answer.
+// TestZigbeeAssistOutlasts checks that outages and clean restarts cause no reset and lose no reports, and that a
+// crash causes exactly one reset. No command may run late or twice, or get the wrong response.
 func TestZigbeeAssistOutlasts(t *testing.T) {
 	for seed := range seeds.Few(t, 6) {
 		cryptotest.SetGlobalRandom(t, seed)
@@ -250,7 +251,7 @@ func TestZigbeeAssistOutlasts(t *testing.T) {
 				{"a cut before an answer", 0, func() {
 					z.program.wish()
 					z.exchange()
-					time.Sleep(zigbeeTick) // the owner confirms the command, so the stream seems well
+					time.Sleep(zigbeeTick) // the owner acknowledges the command, so the stream looks healthy
 					z.cut(func() { z.run(8 * time.Second); upTo(12)() })
 				}},
 				{"a restart of the owner", 0, func() { z.restartOwner(false) }},
@@ -285,7 +286,8 @@ func TestZigbeeAssistOutlasts(t *testing.T) {
 	}
 }
 
-// TestZigbeeRefusalsAreCounted also shows that the session outlives the default hold time.
+// TestZigbeeRefusalsAreCounted checks that the status counts the commands refused during a long outage, and that
+// the session outlives the default hold time.
 func TestZigbeeRefusalsAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZigbeeScene(t, session.AssistZigbee, "", "")
@@ -304,7 +306,8 @@ func TestZigbeeRefusalsAreCounted(t *testing.T) {
 	})
 }
 
-// TestZigbeeFailureNamesAssist: without the assist the stick fails in a long outage, and an event says so once.
+// TestZigbeeFailureNamesAssist checks that an event recommends the assist when an outage makes the stick fail, but
+// not when the stick fails by itself.
 func TestZigbeeFailureNamesAssist(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZigbeeScene(t, session.AssistNone, "ezsp", "")
@@ -324,7 +327,8 @@ func TestZigbeeFailureNamesAssist(t *testing.T) {
 	})
 }
 
-// TestZigbeeAssistRefused: the status has the reason, and the bytes pass unchanged.
+// TestZigbeeAssistRefused checks that when the owner refuses the assist, the status gives the reason and all
+// reports still arrive.
 func TestZigbeeAssistRefused(t *testing.T) {
 	for reason, device := range map[string]profile.Profile{
 		"Texas Instruments": {Radio: "znp"}, "speaks deconz": {Radio: "deconz"}, "is shared": {Radio: "ezsp", Busy: profile.BusyShare},
@@ -340,7 +344,8 @@ func TestZigbeeAssistRefused(t *testing.T) {
 	}
 }
 
-// TestZigbeeOwnerRolledBack: an owner that knows no such assist takes the place of one in a run.
+// TestZigbeeOwnerRolledBack replaces the owner with an older version while the assist is active. The assist must
+// be reported as refused, and the program must reset the stick.
 func TestZigbeeOwnerRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "")

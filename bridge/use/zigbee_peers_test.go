@@ -50,7 +50,7 @@ func ashMask(data []byte) (masked []byte) {
 	return masked
 }
 
-// ashPeer is what stick and program have in common.
+// ashPeer implements the ASH link layer for both the stick and the program.
 type ashPeer struct {
 	in, out        []byte
 	next, oldest   byte
@@ -83,7 +83,7 @@ func (a *ashPeer) frames(p []byte, yield func(control byte, data []byte)) {
 	}
 }
 
-// take takes DATA, ACK or NAK, and reports whether it is the next DATA.
+// take handles a DATA, ACK or NAK frame, and reports whether it is the next DATA frame in sequence.
 func (a *ashPeer) take(control byte) (isNew bool) {
 	acknowledged := int((control - a.oldest) & 7)
 	isVoid := acknowledged > len(a.flight)
@@ -112,7 +112,8 @@ func (a *ashPeer) repeat() {
 	a.sentAt = time.Now()
 }
 
-// send fills the window, and repeats after 0.4, 0.8 and 1.6 s. It returns false 3.2 s later.
+// send fills the window, and retransmits after 0.4, 0.8 and 1.6 s. It returns false if there is still no ACK 3.2 s
+// later.
 func (a *ashPeer) send() bool {
 	if len(a.flight) > 0 && time.Since(a.sentAt) >= 400*time.Millisecond<<a.timeouts {
 		if a.timeouts++; a.timeouts == 4 {
@@ -168,12 +169,12 @@ func (s *zigbeeStick) report() {
 	s.queued = append(s.queued, ezsp(0, 0x90, 0x45, s.reports))
 }
 
-// zigbeeProgram has one command under way, and takes the next answer for that command's, as Zigbee2MQTT does.
+// zigbeeProgram sends one command at a time and assumes that the next response belongs to it, as Zigbee2MQTT does.
 type zigbeeProgram struct {
 	ashPeer
 	isUp            bool
-	resetAt         time.Time // of the last RST
-	wished, current int       // current: 0 if no command is under way
+	resetAt         time.Time // when the last RST was sent
+	wished, current int       // numbers of the last queued command and the one in flight (0 if none)
 	asked           int
 	askedAt         time.Time
 	wishes          map[int]time.Time

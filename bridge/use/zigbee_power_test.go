@@ -9,7 +9,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// TestZigbeeStickWithoutPower: on a cable the port of such a stick is hung up, and so its program sets it up again.
+// TestZigbeeStickWithoutPower checks that the program is hung up when its stick may have lost power, as on a
+// cable, so that it reinitialises the stick. An active assist makes this unnecessary.
 func TestZigbeeStickWithoutPower(t *testing.T) {
 	replug := func(z *zigbeeScene) {
 		present := z.w.Present
@@ -24,14 +25,14 @@ func TestZigbeeStickWithoutPower(t *testing.T) {
 		return func(z *zigbeeScene) {
 			z.isIdle = true
 			z.run(time.Second)
-			z.program.out = []byte("\r\n") // no frame, so the run ends
+			z.program.out = []byte("\r\n") // non-ASH bytes turn the assist off
 			z.run(time.Second)
 			then(z)
 		}
 	}
 	afterCrash := func(z *zigbeeScene) {
 		z.isIdle = true
-		z.cut(func() { z.restartConsumer(true, func() {}); z.restartOwner(true) }) // no owner knows of the run
+		z.cut(func() { z.restartConsumer(true, func() {}); z.restartOwner(true) }) // both agents lose the assist's state
 		time.Sleep(5 * time.Second)
 		replug(z)
 	}

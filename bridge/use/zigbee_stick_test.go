@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// zigbeeGateway is the far end of the owner's dials.
+// zigbeeGateway is an in-memory network gateway that the owner connects to.
 type zigbeeGateway struct {
 	toStick inbox
 
@@ -54,8 +54,8 @@ func (g *zigbeeGateway) setAway(isAway bool) {
 	}
 }
 
-// TestZigbeeStickAway: the owner loses its gateway, whose stick keeps its state. The program's queue must
-// not wait for it.
+// TestZigbeeStickAway disconnects a gateway for 30 s while its stick keeps its state. Commands must not pile up
+// and run late, and the stick must not be reset.
 func TestZigbeeStickAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "", func(z *zigbeeScene) {
@@ -68,13 +68,13 @@ func TestZigbeeStickAway(t *testing.T) {
 		z.gateway.setAway(true)
 		z.run(30 * time.Second)
 		z.gateway.setAway(false)
-		z.run(5 * time.Second) // the pause between two dials
+		z.run(5 * time.Second) // wait for the owner to reconnect
 		z.settle("30 s", 1)
 	})
 }
 
-// TestZigbeeStickStartsAnew: a stick that has lost its numbers reports nothing until its program sets it
-// up again. A program that sends no command must learn of that too.
+// TestZigbeeStickStartsAnew checks that even an idle program resets a stick that has lost its ASH state. Such a
+// stick sends no reports until it is reinitialised.
 func TestZigbeeStickStartsAnew(t *testing.T) {
 	replug := func(z *zigbeeScene) {
 		present := z.w.Present
@@ -123,7 +123,8 @@ func TestZigbeeStickStartsAnew(t *testing.T) {
 	}
 }
 
-// TestZigbeeSlowRestartIsAGap: the stick fails before the next owner takes over, which costs reports.
+// TestZigbeeSlowRestartIsAGap checks that a slow owner restart counts as a gap, because the stick times out and
+// loses reports. A quick restart does not.
 func TestZigbeeSlowRestartIsAGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "")

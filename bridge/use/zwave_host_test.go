@@ -12,10 +12,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Frames and answers of the Z-Wave Serial API.
+// Z-Wave Serial API frames and acknowledgements.
 const (
-	zwaveAsk  = "\x01\x03\x00\x20\xdc"                         // asks for the network's ID
-	zwaveHome = "\x01\x08\x01\x20\xc0\xff\xee\x01\x01\x07"     // the answer
+	zwaveAsk  = "\x01\x03\x00\x20\xdc"                         // requests the home ID
+	zwaveHome = "\x01\x08\x01\x20\xc0\xff\xee\x01\x01\x07"     // response with the home ID
 	zwaveOpen = "\x01\x09\x00\x13\x02\x02\x25\x02\x25\x01\xe6" // SendData: the program waits 40 s for it
 	zwaveACK  = "\x06"
 )
@@ -82,7 +82,7 @@ func (z *zwaveTalk) says(text string) {
 	synctest.Wait()
 }
 
-// reach connects the program's node with the owner, or cuts it off.
+// reach restores or cuts the network between the consumer and the owner.
 func (z *zwaveTalk) reach(there bool) {
 	z.w.Set(func() { z.w.Down = !there })
 	if there {
@@ -93,8 +93,8 @@ func (z *zwaveTalk) reach(there bool) {
 	}
 }
 
-// TestAssistOutage: an outage costs no command and no frame of the stick, if it ends while the
-// program still waits for the effect. A command that is older than that never reaches the stick.
+// TestAssistOutage checks that no commands or stick frames are lost in an outage that ends before the program
+// times out. Older commands must never reach the stick.
 func TestAssistOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZwaveTalk(t, publish.Config{})
@@ -115,7 +115,7 @@ func TestAssistOutage(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		z.reach(true)
 		time.Sleep(time.Second)
-		z.gets("after 30 s", zwaveOpen) // not the question: the program waits only 10 s for it
+		z.gets("after 30 s", zwaveOpen) // zwaveAsk has expired, since its timeout is only 10 s
 		z.says(zwaveACK)
 		z.wants("after 30 s", zwaveHome)
 
@@ -154,7 +154,7 @@ func TestAssistUnplugged(t *testing.T) {
 	})
 }
 
-// TestAssistBootLoader: XMODEM passes unchanged, also in a new session.
+// TestAssistBootLoader checks that XMODEM traffic passes unchanged, even after the owner restarts.
 func TestAssistBootLoader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZwaveTalk(t, publish.Config{})
@@ -179,8 +179,7 @@ func TestAssistBootLoader(t *testing.T) {
 	})
 }
 
-// TestAssistRefused: if the device's node does not grant its part, this node does not assist
-// either.
+// TestAssistRefused checks that the consumer does not assist if the owner refuses to.
 func TestAssistRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shared := bridgetest.Refusing()
@@ -198,8 +197,8 @@ func TestAssistRefused(t *testing.T) {
 	})
 }
 
-// TestAssistResetACK: a stick with SDK 7.19 damages the ACK of the soft reset with which Z-Wave JS
-// starts. The assist stays on, and the stick is not reset again.
+// TestAssistResetACK simulates a stick with SDK 7.19, which corrupts the ACK for the soft reset that Z-Wave JS
+// sends at startup. The assist must stay on and must not repeat the reset.
 func TestAssistResetACK(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZwaveTalk(t, publish.Config{})
@@ -220,8 +219,8 @@ func TestAssistResetACK(t *testing.T) {
 	})
 }
 
-// TestAssistGivenUp: the CommonJS build of Z-Wave JS fails a command when it aborts it, after 10 s.
-// Its next frame shows that, and the command does not reach the stick any more.
+// TestAssistGivenUp checks that an aborted command is dropped once the program sends another frame. The CommonJS
+// build of Z-Wave JS treats a command as failed when it aborts it after 10 s.
 func TestAssistGivenUp(t *testing.T) {
 	const abort = "\x01\x03\x00\x16\xea"
 	for what, row := range map[string]struct{ next, want string }{
@@ -246,8 +245,8 @@ func TestAssistGivenUp(t *testing.T) {
 	}
 }
 
-// TestAssistLostSession: a program learns at once that its command has ended with the owner's process, and
-// may repeat it. The agent does not.
+// TestAssistLostSession checks that a command lost in an owner restart is promptly reported as failed, so that the
+// program can retry. The agent itself must not resend it.
 func TestAssistLostSession(t *testing.T) {
 	const (
 		abort    = "\x01\x03\x00\x16\xea"
@@ -257,7 +256,7 @@ func TestAssistLostSession(t *testing.T) {
 		failed   = "\x01\x16\x00\x13\x01\x02\x00\x00\x00\x7f\x7f\x7f\x7f\x7f\x00\x00\x00\x00\x00\x00\x00\x00\x00\x86"
 	)
 	for what, row := range map[string]struct {
-		stick, program string // what they say after the command
+		stick, program string // sent by each side after the command
 		away           time.Duration
 		want           string
 	}{

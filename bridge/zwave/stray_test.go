@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/zwave"
 )
 
-// TestResetACK: the upper half of a soft reset's ACK may be anything. That holds for no other ACK.
+// TestResetACK checks that the high nibble is ignored in the ACK for a soft reset, but not in other ACKs.
 func TestResetACK(t *testing.T) {
 	reset, next := string(zwave.SoftReset()), frame(0x13, 1)
 	for half := range 16 {
@@ -31,8 +31,8 @@ func TestResetACK(t *testing.T) {
 	}
 }
 
-// TestStrayBytes: noise of the stick is skipped. Another protocol switches both machines off, and
-// loses no byte.
+// TestStrayBytes checks that noise from the stick is skipped, while a different protocol turns both state machines
+// off without losing any bytes.
 func TestStrayBytes(t *testing.T) {
 	report := frame(4, 1)
 	for _, row := range []struct {

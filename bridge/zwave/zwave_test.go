@@ -22,8 +22,8 @@ const (
 	ms            = time.Millisecond
 )
 
-// frame returns a request with this command. n makes it different from others; its low byte is the
-// callback of a command that sends.
+// frame returns a request for the given command, made unique by n. For send commands, the low byte of n is the
+// callback ID.
 func frame(command byte, n int) string { return summed(1, 5, 0, command, byte(n>>8), byte(n)) }
 
 // summed adds the checksum.
@@ -65,8 +65,8 @@ func TestAcknowledges(t *testing.T) {
 	want(t, "it comes again", answer, ack)
 }
 
-// TestOther: the menu of a boot loader switches a machine off. Then XMODEM passes, although
-// its blocks begin like frames.
+// TestOther checks that a boot loader's menu turns the assist off, so that XMODEM blocks pass unchanged although
+// they start like frames.
 func TestOther(t *testing.T) {
 	const menu, block = "\r\nGecko Bootloader v1.12.1\r\n1. upload gbl\r\n", "\x01\x01\xfe0123456789"
 	s, h := zwave.Stick{Repeats: true}, zwave.Host{}
@@ -86,7 +86,7 @@ func TestOther(t *testing.T) {
 	}
 	_, passed = h.FromProgram(5*ms, []byte(block), zwave.Near)
 	want(t, "a block", s.FromNode(6*ms, passed[0]), block)
-	s, h = zwave.Stick{}, zwave.Host{} // the begin of a frame in the other direction is not lost
+	s, h = zwave.Stick{}, zwave.Host{} // a partial frame in the other direction must not be lost
 	s.FromNode(0, []byte("\x01\x08"))
 	s.FromStick(0, []byte("menu"))
 	want(t, "what was kept", s.FromNode(0, []byte("x")), "\x01\x08x")
@@ -98,7 +98,8 @@ func TestOther(t *testing.T) {
 	}
 }
 
-// TestPieces: each piece has one frame or one byte, in whatever parts the stream arrives.
+// TestPieces checks that Cut reassembles fragmented input into whole frames and single acknowledgements. It also
+// checks the home ID helpers.
 func TestPieces(t *testing.T) {
 	const answer = "\x01\x08\x01\x20\xc0\xff\xee\x01\x01\x07"
 	var p zwave.Pieces
@@ -125,8 +126,8 @@ func TestPieces(t *testing.T) {
 	}
 }
 
-// TestRepeats: a frame that the stick refuses or does not answer is repeated, with the
-// pauses of the specification. Meanwhile the next frame waits.
+// TestRepeats checks that a rejected or unacknowledged frame is retransmitted with the delays from the
+// specification, while the next frame waits.
 func TestRepeats(t *testing.T) {
 	s := zwave.Stick{Repeats: true}
 	a, b := frame(0x13, 1), frame(0x13, 2)
@@ -138,9 +139,9 @@ func TestRepeats(t *testing.T) {
 		want string
 	}{
 		{109 * ms, ""}, {110 * ms, a}, // 100 ms after the refusal
-		{1709 * ms, ""}, {1710 * ms, ""}, {2809 * ms, ""}, {2810 * ms, a}, // 1.6 s without an answer and 1.1 s
+		{1709 * ms, ""}, {1710 * ms, ""}, {2809 * ms, ""}, {2810 * ms, a}, // 1.6 s ACK timeout, then a 1.1 s backoff
 		{4410 * ms, ""}, {6510 * ms, a}, // the last try
-		{8110 * ms, b}, // given up
+		{8110 * ms, b}, // a is dropped, and b is sent
 	} {
 		want(t, fmt.Sprint("at ", step.at), s.Tick(step.at), step.want)
 	}
@@ -170,8 +171,8 @@ func TestAbort(t *testing.T) {
 	}
 }
 
-// TestUnplugged: if the stick is pulled out, the program gets the answer that it waits for, and no
-// other.
+// TestUnplugged checks that unplugging the stick produces a failure response only if the program is still waiting
+// for one.
 func TestUnplugged(t *testing.T) {
 	var (
 		command  = frame(0x13, 7)
@@ -184,7 +185,7 @@ func TestUnplugged(t *testing.T) {
 		name, said string
 		after      time.Duration
 		want       string
-		frames     int // that the program has got
+		frames     int // number of frames that the program has received
 	}{
 		{"not taken", "", time.Second, cannot, 1},
 		{"taken", ack, time.Second, cannot, 1},
@@ -200,7 +201,7 @@ func TestUnplugged(t *testing.T) {
 				s.FromStick(0, []byte(row.said))
 				want(t, "to the program", s.Unplugged(row.after), row.want)
 				want(t, "once more", s.Unplugged(row.after), "")
-				if !repeats { // else Host keeps the program's ACKs
+				if !repeats { // otherwise Host filters out the program's ACKs
 					acks := strings.Repeat(ack, row.frames)
 					want(t, "the program's ACKs", s.FromNode(row.after, []byte(acks)), "")
 				}
@@ -215,7 +216,8 @@ func TestUnplugged(t *testing.T) {
 	want(t, "the other frame, 100 ms after the wait for its ACK", s.Tick(1701*ms), other)
 }
 
-// TestHost: the program's frames are acknowledged at once, unless the stick is known to be away.
+// TestHost checks that the program's frames are acknowledged immediately, unless the stick is known to be
+// unplugged.
 func TestHost(t *testing.T) {
 	var h zwave.Host
 	a, b := frame(0x13, 1), frame(4, 2)
@@ -236,12 +238,9 @@ func TestHost(t *testing.T) {
 	}
 }
 
-// TestOutages plays many random histories. A program sends a command and waits. The network
-// is silent for a while, and then delivers everything in order, except what is too old. The
-// stick refuses or misses some frames, and also sends reports. In each history the program
-// gets its ACK at once, and the stick never has to repeat a frame. The stick carries out
-// each command at most once, in order, and leaves out only those that the program has given
-// up.
+// TestOutages runs random simulations with a network outage, and a stick that sends reports and rejects or misses
+// some frames. The program and the stick must always get their ACKs immediately. Every report must arrive, and
+// each command must either run once, in order, or be counted as lost.
 func TestOutages(t *testing.T) {
 	for seed := range seeds.Few(t, 3000) {
 		if err := play(rand.New(rand.NewPCG(seed, 1))); err != nil {
@@ -260,8 +259,8 @@ func play(r *rand.Rand) error {
 	const step, total, commands = 20 * ms, 120 * time.Second, 20
 	h, s := zwave.Host{}, zwave.Stick{Repeats: true}
 	var toStick, toProgram []parcel
-	var done, heard []int // commands that the stick has carried out, reports that the program has got
-	var unanswered int    // reports that the stick has no ACK for
+	var done, heard []int // commands executed by the stick, and reports received by the program
+	var unanswered int    // number of unacknowledged reports
 	next, reports := 0, 0
 	silentFrom := time.Duration(r.IntN(60)) * time.Second
 	silentTo := silentFrom + time.Duration(r.IntN(35))*time.Second
@@ -279,7 +278,7 @@ func play(r *rand.Rand) error {
 			case 0:
 				answer, _ := s.FromStick(now, []byte(can))
 				data = append(data, answer...)
-			case 1: // missed
+			case 1: // the stick misses the frame
 			default:
 				done = append(done, n)
 				answer, _ := s.FromStick(now, []byte(ack))
@@ -339,8 +338,7 @@ func play(r *rand.Rand) error {
 	return nil
 }
 
-// FuzzStick: no bytes cause a panic, and the result does not depend on the pieces in which
-// they arrive.
+// FuzzStick checks that arbitrary input causes no panic, and gives the same result however it is split.
 func FuzzStick(f *testing.F) {
 	f.Add([]byte(frame(4, 1)+ack+frame(0x13, 2)+can+"\r\nmenu"), uint8(2), true)
 	f.Add([]byte("\x01\x02\x03"), uint8(0), false)

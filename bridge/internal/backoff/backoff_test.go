@@ -22,7 +22,7 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// TestLeast: a caller that is woken all the time still pauses for Min.
+// TestLeast checks that Wait still pauses for Min when the wake-up channel is always ready.
 func TestLeast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ready := make(chan struct{})

@@ -22,7 +22,7 @@ func TestArbitration(t *testing.T) {
 		name   string
 		config publish.Config
 		take   session.Take
-		want   error // nil: the second gets the device
+		want   error // nil if the second consumer gets the device
 	}{
 		{"kick, normal", publish.Config{}, session.TakeNormal, nil},
 		{"kick, polite", publish.Config{}, session.TakePolite, session.CodeBusy},
@@ -58,13 +58,13 @@ func TestArbitration(t *testing.T) {
 	}
 }
 
-// TestClaim: a device that a scheduler has given to a pod can be taken only by the next pod, not
-// by others, even by force. Without a stream the session is held for minutes.
+// TestClaim checks that only another pod can take a device that a pod has claimed. Other consumers cannot, even by
+// force. If the stream breaks, the session is held for ClaimHold.
 func TestClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
-		synctest.Wait() // the device is published
+		synctest.Wait() // wait until the device is published
 		open := func(peer byte, claim string, take session.Take) error {
 			_, err := w.TryOwner(identity.NodeID{peer}, session.Open{Device: "garage-zwave", Claim: claim, Take: take})
 			return err
@@ -84,7 +84,7 @@ func TestClaim(t *testing.T) {
 		if err := open(3, "home/second", session.TakeNormal); err != nil {
 			t.Errorf("the next pod has not got the device: %v", err)
 		}
-		if err := open(2, "home/first", session.TakePolite); !errors.Is(err, session.CodeBusy) { // a kicked consumer asks politely
+		if err := open(2, "home/first", session.TakePolite); !errors.Is(err, session.CodeBusy) { // a kicked consumer retries with TakePolite
 			t.Errorf("the pod before has taken it back: %v", err)
 		}
 		w.Cut()
@@ -135,8 +135,8 @@ func TestRefusals(t *testing.T) {
 	})
 }
 
-// TestHoldOfRule: both ends keep a session for as long as the device's rule says,
-// whatever the consumer was made with.
+// TestHoldOfRule checks that both ends use the hold time from the device's rule, regardless of the consumer's own
+// setting.
 func TestHoldOfRule(t *testing.T) {
 	for _, hold := range []time.Duration{3 * time.Second, 90 * time.Second} {
 		t.Run(hold.String(), func(t *testing.T) {
@@ -171,8 +171,8 @@ func TestHoldOfRule(t *testing.T) {
 	}
 }
 
-// TestWriterAfterReader: the first writer gets its line settings although another session reads
-// already.
+// TestWriterAfterReader checks that the first writer's line settings are applied even if a read-only session is
+// already open.
 func TestWriterAfterReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)

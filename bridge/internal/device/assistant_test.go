@@ -12,14 +12,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Frames and answers of the Z-Wave Serial API.
+// Z-Wave Serial API frames and acknowledgements.
 const (
 	askHome  = "\x01\x03\x00\x20\xdc"
 	home     = "\x01\x08\x01\x20\xc0\xff\xee\x01\x01\x07"
 	ack, can = "\x06", "\x18"
 )
 
-// assisted opens the stick for a consumer that wants an assistant.
+// assisted opens the stick with the given assist mode.
 func assisted(t *testing.T, w *bridgetest.World, as byte, assist session.Assist) *bridgetest.Peer {
 	t.Helper()
 	synctest.Wait()
@@ -50,8 +50,8 @@ func hears(t *testing.T, port *bridgetest.Port) string {
 	return string(text)
 }
 
-// TestAssistStick: the owner sends the ACK for the stick's frame at once. The program's own
-// ACK comes later and does not reach the stick.
+// TestAssistStick checks that the owner acknowledges the stick's frames immediately, and filters out the program's
+// own, later ACK.
 func TestAssistStick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -87,8 +87,8 @@ func TestAssistStick(t *testing.T) {
 	})
 }
 
-// TestAssistBoth: a frame that the stick refuses is repeated until the stick takes it, or until the
-// program closes.
+// TestAssistBoth checks that the owner retransmits a rejected frame until the stick acknowledges it or the program
+// closes the device.
 func TestAssistBoth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -141,8 +141,8 @@ func TestAssistAway(t *testing.T) {
 	})
 }
 
-// TestAssistUnplugged: a program whose command was on the way when the stick was pulled out is told
-// so, and also one that sends a command a moment later.
+// TestAssistUnplugged checks that a command in flight when the stick is unplugged gets a failure response, as does
+// a command sent just afterwards.
 func TestAssistUnplugged(t *testing.T) {
 	const command, cannot = "\x01\x05\x00\x13\x00\x07\xee", "\x01\x04\x01\x13\x00\xe9"
 	synctest.Test(t, func(t *testing.T) {
@@ -170,8 +170,8 @@ func TestAssistUnplugged(t *testing.T) {
 	})
 }
 
-// TestAssistShared: a shared device has no assistant, because two programs would
-// acknowledge the same frame.
+// TestAssistShared checks that the assist is refused on a shared device, where two programs would acknowledge the
+// same frame.
 func TestAssistShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, busy(profile.BusyShare), bridgetest.Zwave)

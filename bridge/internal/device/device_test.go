@@ -24,7 +24,7 @@ func TestSlowReader(t *testing.T) {
 		fast := w.OpenRaw(n, "garage-zigbee", session.TakeNormal)
 		data := bridgetest.Noise(1, 1<<20)
 		w.Running.Go(func() { _, _ = w.Ports[bridgetest.Zwave.Path].FromDevice.Write(data) })
-		synctest.Wait() // everything between is full
+		synctest.Wait() // wait until all buffers are full
 		other := bridgetest.Noise(2, 1<<20)
 		w.Running.Go(func() { _, _ = w.Ports[zigbee.Path].FromDevice.Write(other) })
 		began := time.Now()
@@ -34,7 +34,7 @@ func TestSlowReader(t *testing.T) {
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("the fast session took %v", took)
 		}
-		time.Sleep(time.Minute) // the slow session's stream lives all the time
+		time.Sleep(time.Minute) // the slow session's stream must stay up throughout
 		if have, err := bridgetest.ReadExactly(slow, len(data)); err != nil || string(have) != string(data) {
 			t.Error("the slow session lost bytes", err)
 		}
@@ -48,8 +48,8 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
-// TestNothingFromBefore: bytes of the device from before an open, or from the
-// session of somebody else, are not delivered.
+// TestNothingFromBefore checks that a session does not receive bytes that the device sent before the open, or
+// during another consumer's session.
 func TestNothingFromBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -78,9 +78,8 @@ func TestNothingFromBefore(t *testing.T) {
 	})
 }
 
-// TestNothingTakenBefore: the reader of the port has taken bytes from the driver and not
-// delivered them yet. Then a session begins. It does not get these bytes; an older session
-// does.
+// TestNothingTakenBefore starts a session after the port's reader has read bytes but before it delivers them. Only
+// the older session may receive those bytes.
 func TestNothingTakenBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -113,8 +112,8 @@ func TestNothingTakenBefore(t *testing.T) {
 	})
 }
 
-// TestNothingLostAfter: the reader of the port is held up right before its system call, and a session
-// begins. The session gets what the device sends after the open.
+// TestNothingLostAfter starts a session while the port's reader is stalled just before its read call. The session
+// must receive what the device sends after the open.
 func TestNothingLostAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)

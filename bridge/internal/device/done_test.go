@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestDone: an application has written and closed. The device still gets all its bytes, unless the
-// device takes none and others wait for it. Then the rest is a counted gap.
+// TestDone checks that the device still receives all bytes after the program has closed it. If the device stops
+// reading while another program is waiting, the remaining bytes are dropped and counted as lost.
 func TestDone(t *testing.T) {
 	const wrote = 20000
 	byNext := func(_ *bridgetest.World, p *bridgetest.Peer) {
@@ -25,10 +25,10 @@ func TestDone(t *testing.T) {
 	}
 	for _, test := range []struct {
 		name    string
-		waited  func(*bridgetest.World, *bridgetest.Peer) // nil: nobody waits
-		pause   time.Duration                             // between two reads of the device
+		waited  func(*bridgetest.World, *bridgetest.Peer) // makes another program wait for the device; may be nil
+		pause   time.Duration                             // delay before each read by the device
 		pieces  int                                       // how many times the device reads
-		replug  bool                                      // the device is away for the first 5 s
+		replug  bool                                      // the device is unplugged for the first 5 s
 		dropped bool
 	}{
 		{"nobody waits", nil, 10 * time.Second, 20, false, false},

@@ -12,14 +12,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestDrainEndsAtAStall: what follows a write waits as long as the driver sends, and not for ever.
+// TestDrainEndsAtAStall checks that a settings change or close waits for earlier bytes while the driver makes
+// progress, and stops waiting once the driver stalls.
 func TestDrainEndsAtAStall(t *testing.T) {
 	const wrote = 1024
 	for _, test := range []struct {
 		name        string
 		line        string
 		piece       int           // bytes that leave the driver at once
-		pause       time.Duration // before each piece
+		pause       time.Duration // delay before each piece
 		pieces      int
 		least, most time.Duration
 	}{
@@ -60,7 +61,8 @@ func TestDrainEndsAtAStall(t *testing.T) {
 	}
 }
 
-// TestDrainBesideAnotherWriter: on a shared device, settings wait only for the bytes before them.
+// TestDrainBesideAnotherWriter checks that a settings change on a shared device waits for earlier bytes, but not
+// for those that another consumer writes later.
 func TestDrainBesideAnotherWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Busy: profile.BusyShare}
@@ -85,8 +87,8 @@ func TestDrainBesideAnotherWriter(t *testing.T) {
 	})
 }
 
-// TestBytesInTheChip: the driver is empty, and the chip still has a command. If CTS holds that back for
-// good, a program must be able to reset the stick, or to open it again.
+// TestBytesInTheChip times controls while the driver's buffer is empty but the chip still holds data. Even if CTS
+// blocks that data forever, a program must be able to reset or reopen the stick.
 func TestBytesInTheChip(t *testing.T) {
 	const quick = 350 * time.Millisecond
 	rts := func(on line.ModemLines) session.Control {
@@ -128,8 +130,8 @@ func TestBytesInTheChip(t *testing.T) {
 	}
 }
 
-// TestSessionEndsDuringADrain: a consumer waits less long than a slow line can take. Its program's close
-// still switches the outputs off, and no other control takes effect.
+// TestSessionEndsDuringADrain ends a session while a control is waiting for the output to drain. A pending close
+// must still lower DTR and RTS, and any other pending control is discarded.
 func TestSessionEndsDuringADrain(t *testing.T) {
 	withBoard(t, profile.Rule{}, func(t *testing.T, w *bridgetest.World) {
 		for round := range 32 {

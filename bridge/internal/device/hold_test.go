@@ -23,11 +23,10 @@ func openFrame(t *testing.T, o session.Open) []byte {
 	return frame
 }
 
-// ping is a PING frame.
 var ping = binary.BigEndian.AppendUint64([]byte{byte(session.TypePing), 0, 8}, 1)
 
-// TestHoldEnds: however a consumer loses its stream, the device is free again
-// after the hold time.
+// TestHoldEnds checks that the device becomes available after the hold time, no matter how the consumer lost its
+// stream.
 func TestHoldEnds(t *testing.T) {
 	id := session.ID{1}
 	// stream opens a stream and sends frames. If room is 0, the stream breaks when the
@@ -92,13 +91,14 @@ func TestHoldEnds(t *testing.T) {
 	}
 }
 
-// TestLostAcceptAfterRestart: the owner does not know the session that a consumer resumes, and begins
-// another with its ID. If that ACCEPT is lost, the next OPEN still means the old session.
+// TestLostAcceptAfterRestart resumes a session that the owner does not know, so the owner starts a new one with
+// the same ID. If that ACCEPT is lost, the next OPEN still refers to the old session and must not be reported as
+// resumed.
 func TestLostAcceptAfterRestart(t *testing.T) {
 	for _, test := range []struct {
 		name        string
-		first, next uint64 // Next of the two OPENs
-		answers     bool   // a frame of the consumer arrives on the first stream
+		first, next uint64 // Open.Next in the first and second OPEN
+		answers     bool   // the consumer sends a frame on the first stream
 		pause       time.Duration
 		resumed     bool
 	}{

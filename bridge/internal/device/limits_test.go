@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestFull: a node can have 16 writers and 16 readers on a device, all nodes together 64 of
-// each. A session that ends makes room.
+// TestFull checks a device's session limits: 16 writers and 16 readers per node, and 64 of each in total. Closing
+// a session frees a slot.
 func TestFull(t *testing.T) {
 	const ofNode, inAll = 16, 64
 	for _, test := range []struct {
@@ -62,9 +62,8 @@ func TestFull(t *testing.T) {
 	}
 }
 
-// TestQuickReaders: a node opens and closes thousands of read-only sessions. The writer is told of
-// other users only now and then. And these sessions don't push out the memory of a kicked
-// session, which still can't take the device back.
+// TestQuickReaders opens and closes 1,000 read-only sessions. Notifications to the writer must be rate-limited,
+// and the owner must still remember a kicked session and refuse to resume it.
 func TestQuickReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)

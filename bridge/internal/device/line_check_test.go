@@ -22,7 +22,7 @@ type drivenPort struct {
 
 func (p drivenPort) Line() line.Settings { return p.driver(p.Port.Line()) }
 
-// drivenPorts returns a host with one port, which has that driver.
+// drivenPorts simulates a host with a single port that uses the given driver.
 func drivenPorts(found profile.Candidate, driver func(line.Settings) line.Settings) publish.Ports {
 	return publish.Ports{
 		Discover: func() ([]profile.Candidate, error) { return []profile.Candidate{found}, nil },
@@ -52,7 +52,7 @@ func TestPortLacksSettingsOfRule(t *testing.T) {
 		driver  func(line.Settings) line.Settings
 		rule    string
 		program string // the settings of the session
-		want    string // the end of the cause; empty: no problem
+		want    string // suffix of the problem's cause, or empty if none is expected
 	}{
 		"parity":                    {bridgetest.Pinned, miniUART, "9600e81", "", "9600n81 instead of 9600e81, because the driver does not support the rule's parity"},
 		"data bits and stop bits":   {bridgetest.Pinned, miniUART, "9600n62", "", "the rule's data bits and stop bits"},

@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestEarlierSessionKeepsItsLine: the driver still has bytes of a closed session when a session with
-// other line settings begins.
+// TestEarlierSessionKeepsItsLine opens a session with different line settings while bytes from a closed session
+// are still queued. Those bytes must be sent with the old settings.
 func TestEarlierSessionKeepsItsLine(t *testing.T) {
 	for name, taken := range map[string]int{"the device takes them slowly": 6, "the device stops": 2} {
 		t.Run(name, func(t *testing.T) {
@@ -45,7 +45,8 @@ func TestEarlierSessionKeepsItsLine(t *testing.T) {
 	}
 }
 
-// TestLineAfterChangeOfRule: the rule changes from 115200n81 to 9600e71 during a session.
+// TestLineAfterChangeOfRule changes the rule from 115200n81 to 9600e71 during a session. Settings that the program
+// chose must be kept.
 func TestLineAfterChangeOfRule(t *testing.T) {
 	for _, test := range []struct {
 		name string
@@ -81,7 +82,8 @@ func TestLineAfterChangeOfRule(t *testing.T) {
 	}
 }
 
-// TestSharedLineAfterChangeOfRule: a session that joins another asks for the settings in force.
+// TestSharedLineAfterChangeOfRule opens a second session that explicitly requests the current settings. A later
+// rule change must not override them.
 func TestSharedLineAfterChangeOfRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Busy: profile.BusyShare}
@@ -98,8 +100,8 @@ func TestSharedLineAfterChangeOfRule(t *testing.T) {
 	})
 }
 
-// TestRoundedRate: the chip divides 24 MHz, as a CP2102N does. Released consumers compare the owner's
-// answers with their requests exactly.
+// TestRoundedRate simulates a chip that derives its baud rate from 24 MHz, like a CP2102N. The owner must report a
+// slightly rounded rate as the requested one, because released consumers compare the two exactly.
 func TestRoundedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -119,7 +121,7 @@ func TestRoundedRate(t *testing.T) {
 			{"57600n81", 57553, "57600n81"},
 			{"921600e71", 923076, "921600e71"},
 			{"250000n81", 250000, "250000n81"},
-			{"256000n81", 255319, "256000n81"}, // near the rate before, and still another request
+			{"256000n81", 255319, "256000n81"}, // close to the previous rate, but must still be applied
 			{"2500000n81", 2400000, "2400000n81"},
 		} {
 			before := len(peer.Told(session.KindFailed))

@@ -25,8 +25,8 @@ func opensOf(w *bridgetest.World) (n int) {
 	return n
 }
 
-// TestFirstUse: a port is opened at its first use by an allowed node, with DTR and RTS as
-// the profile says. Then it stays open, and is opened again after a replug.
+// TestFirstUse checks that a port is not opened until an allowed node uses it, and then with the profile's DTR and
+// RTS. After that it stays open, and is reopened after a replug.
 func TestFirstUse(t *testing.T) {
 	me := identity.NodeID{1}
 	open := session.Open{Device: "garage-board", Take: session.TakeNormal}
@@ -98,8 +98,8 @@ func TestFirstUse(t *testing.T) {
 	}
 }
 
-// TestPortInUse: while another program has the port, an open fails at once and names that
-// program. The port is tried again only when somebody asks for it.
+// TestPortInUse checks that an open fails immediately while another program has the port, and that the error names
+// the program. The owner retries only on demand.
 func TestPortInUse(t *testing.T) {
 	const text = "port /dev/ttyACM0 is in use by zigbee2mqtt (pid 812)"
 	synctest.Test(t, func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestPortInUse(t *testing.T) {
 			t.Errorf("after the program ended: %v, %q, tried %d times", d.State, d.Detail, opensOf(w))
 		}
 		w.DialOwner(open).Close()
-		// Another program was faster after a replug, and nobody here uses the device.
+		// After a replug, another program opens the port first while the device has no session.
 		w.Unplug()
 		time.Sleep(time.Minute)
 		before := opensOf(w)
@@ -146,8 +146,8 @@ func TestPortInUse(t *testing.T) {
 	})
 }
 
-// TestBusyPortOpenedSeldom: only an open shows that another program has the port. Then the port is
-// opened seldom, although an application asks again and again.
+// TestBusyPortOpenedSeldom uses a port that must be opened to detect that it is busy. The owner must rate-limit
+// those opens, even if a consumer retries every second.
 func TestBusyPortOpenedSeldom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -172,14 +172,14 @@ func TestBusyPortOpenedSeldom(t *testing.T) {
 	})
 }
 
-// TestAskedWhileReplugged: a consumer that asks while the port is being opened again waits for it.
+// TestAskedWhileReplugged checks that a consumer's open waits while the owner is reopening the port.
 func TestAskedWhileReplugged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
 		open := session.Open{Device: "garage-zwave", Take: session.TakeNormal}
 		w.DialOwner(open).Close()
-		w.Port(bridgetest.Zwave.Path).Unplug(bridgetest.ErrUnplugged) // and back before anybody looked
+		w.Port(bridgetest.Zwave.Path).Unplug(bridgetest.ErrUnplugged) // replugged before discovery notices
 		w.DialOwner(open).Close()
 		w.Unplug()
 		time.Sleep(2 * time.Second)

@@ -26,8 +26,8 @@ func withBoard(t *testing.T, rule profile.Rule, test func(*testing.T, *bridgetes
 	})
 }
 
-// TestOutputsFollowThePrograms plays sessions one after the other, or beside each other on a shared
-// device. want has the outputs that are on after each step.
+// TestOutputsFollowThePrograms checks DTR and RTS across consecutive sessions, and across concurrent ones on a
+// shared device. want lists the outputs that are on after each step.
 func TestOutputsFollowThePrograms(t *testing.T) {
 	const both = uint64(line.ModemOutputs)
 	opens := map[string]session.Open{"begin": {}, "take": {Unopened: true}, "restate": {Restates: uint64(line.RTS)}}
@@ -56,12 +56,12 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 			withBoard(t, test.rule, func(t *testing.T, w *bridgetest.World) {
 				w.DialOwner(session.Open{Device: "board", ReadOnly: true})
 				pins := w.Port(bridgetest.Pinned.Path)
-				atOpen := line.ModemOutputs // as Linux and port.Open leave them
+				atOpen := line.ModemOutputs // the state after port.Open on Linux
 				if test.rule.RTS == line.DriveOff {
 					atOpen = line.DTR
 				}
 				_ = pins.SetModem(line.ModemOutputs, atOpen)
-				pins.Drive(line.DSR, true) // the owner reads all lines again
+				pins.Drive(line.DSR, true) // makes the owner reread all modem lines
 				var peer *bridgetest.Peer
 				var have []string
 				for step := range strings.FieldsSeq(test.steps) {
@@ -100,7 +100,8 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 	}
 }
 
-// TestUnopenedAfterReplug: the port comes back with the outputs of the program's last open or close.
+// TestUnopenedAfterReplug checks that a replugged port is reopened with DTR and RTS as the program's last open or
+// close left them.
 func TestUnopenedAfterReplug(t *testing.T) {
 	withBoard(t, profile.Rule{}, func(t *testing.T, w *bridgetest.World) {
 		peer := w.DialOwner(session.Open{Device: "board", Unopened: true})
@@ -109,7 +110,7 @@ func TestUnopenedAfterReplug(t *testing.T) {
 			time.Sleep(time.Second)
 			if want == line.DriveOn {
 				peer.Control(session.Control{Kind: session.KindModem, AtOpen: true})
-				synctest.Wait() // the owner has it while the device is away
+				synctest.Wait() // deliver the control while the device is unplugged
 			}
 			w.Plug(bridgetest.Pinned)
 			time.Sleep(3 * time.Second)
@@ -169,7 +170,8 @@ func TestCauseOfFailure(t *testing.T) {
 	})
 }
 
-// TestOutputsAreReportedFirst: when a call that sets an output returns, the program reads its new state.
+// TestOutputsAreReportedFirst checks that Modem shows an output's new state as soon as the call that set it
+// returns.
 func TestOutputsAreReportedFirst(t *testing.T) {
 	withBoard(t, profile.Rule{}, func(t *testing.T, w *bridgetest.World) {
 		synctest.Wait()
@@ -178,7 +180,7 @@ func TestOutputsAreReportedFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 		program.Modem()      // waits for the first report
-		for n := range 200 { // no time passes, and the window has room for only so many reports
+		for n := range 200 { // no time passes, and the window holds a limited number of reports
 			want := n%2 == 1
 			if err := program.SetDTR(want); err != nil {
 				t.Fatal(err)

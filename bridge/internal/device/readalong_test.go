@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestReadAlong: a read-only session gets the device's bytes too. It can't change anything,
-// and does not slow down the writer.
+// TestReadAlong checks that a read-only session receives the device's output, but cannot change anything or slow
+// down the writer.
 func TestReadAlong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := bridgetest.Refusing()
@@ -80,8 +80,7 @@ func TestReadAlong(t *testing.T) {
 	})
 }
 
-// TestCutWhileAway: the device and the path are lost together and come back one after the
-// other. The session survives.
+// TestCutWhileAway checks that a session survives a simultaneous unplug and network outage, whichever ends first.
 func TestCutWhileAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -117,7 +116,7 @@ func TestCutWhileAway(t *testing.T) {
 		}
 		_ = r.Close()
 		synctest.Wait()
-		want := device.Totals{ToDevice: 18, Gaps: 2} // of sessions that have ended too
+		want := device.Totals{ToDevice: 18, Gaps: 2} // totals include closed sessions
 		if have := w.Publisher.Totals()["garage-zwave"]; have != want {
 			t.Errorf("the device has carried %+v, want %+v", have, want)
 		}

@@ -18,8 +18,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestLoneReaderChangesNothing: a writer has left its line settings, its outputs, and bytes that an XOFF
-// holds back. All of it is the same after a reader has come, tried each control, and gone.
+// TestLoneReaderChangesNothing opens a read-only session and sends every control. The line settings, modem outputs
+// and XOFF-blocked bytes left by an earlier writer must not change.
 func TestLoneReaderChangesNothing(t *testing.T) {
 	for _, kind := range []string{"pty", capture.SessionKind} {
 		synctest.Test(t, func(t *testing.T) {
@@ -60,7 +60,8 @@ func TestLoneReaderChangesNothing(t *testing.T) {
 	}
 }
 
-// TestEmptiedAllowEndsSessions: the list has no node before and after, and only its meaning changes.
+// TestEmptiedAllowEndsSessions changes access from everyone to nobody. Sessions must end, although the list of
+// allowed nodes is empty in both cases.
 func TestEmptiedAllowEndsSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := bridgetest.Refusing()
@@ -80,8 +81,8 @@ func TestEmptiedAllowEndsSessions(t *testing.T) {
 	})
 }
 
-// TestUnseenLock: a program outside the agent's container has locked the port. The device does not look
-// available between the tries of a consumer.
+// TestUnseenLock simulates a port that is locked by a program outside the agent's container. The device must not
+// appear available between a consumer's attempts.
 func TestUnseenLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)

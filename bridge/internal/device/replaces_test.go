@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestKickedWhileAway: a consumer that was kicked while it was out of reach does not take
-// the device back when it returns.
+// TestKickedWhileAway checks that a consumer that was kicked while unreachable does not take the device back when
+// it reconnects.
 func TestKickedWhileAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Hold: time.Minute}, bridgetest.Zwave)
@@ -38,7 +38,8 @@ func TestKickedWhileAway(t *testing.T) {
 	})
 }
 
-// TestESPHomeAfterCrash: the session that a crashed agent has left does not keep out that agent's next client.
+// TestESPHomeAfterCrash checks that a session left behind by a crashed agent does not block that agent's next
+// ESPHome client.
 func TestESPHomeAfterCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
@@ -95,8 +96,8 @@ func TestDisconnectedBrowser(t *testing.T) {
 	})
 }
 
-// TestOvertakenOpen: an open ends the sessions that it replaces. An older open for one of them that
-// arrives later is refused.
+// TestOvertakenOpen checks that an OPEN ends the sessions listed in Replaces, and that a delayed OPEN for one of
+// them is refused.
 func TestOvertakenOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
@@ -114,7 +115,7 @@ func TestOvertakenOpen(t *testing.T) {
 		if _, err := w.TryOwner(me, session.Open{Device: "garage-zwave", ID: now, Replaces: []session.ID{old, late}}); err != nil {
 			t.Fatalf("not let in, in place of its own session: %v", err)
 		}
-		w.Update(profile.Policy{}) // the newest wins
+		w.Update(profile.Policy{}) // by default, a new session kicks the old one
 		synctest.Wait()
 		for _, open := range []session.Open{{ID: old, Resume: true}, {ID: old}, {ID: late}} {
 			open.Device, open.Take = "garage-zwave", session.TakeNormal

@@ -16,14 +16,14 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestSessionOutlivesPort: the session survives a replug. Bytes that the driver had taken
-// may be lost and are counted. All others arrive once.
+// TestSessionOutlivesPort checks that a session survives a replug. Bytes in the driver's buffer may be lost and
+// are counted. All other bytes arrive exactly once.
 func TestSessionOutlivesPort(t *testing.T) {
 	elsewhere := bridgetest.Zwave
 	elsewhere.Path, elsewhere.Hardware.Port = "/dev/ttyACM7", "1-4"
 	for _, test := range []struct {
 		name        string
-		taken, sent int // before the replug: bytes that the device took, and that the application wrote
+		taken, sent int // bytes read by the device and written by the program before the replug
 		back        profile.Candidate
 	}{
 		{"everything had arrived", 100, 100, bridgetest.Zwave},
@@ -45,7 +45,7 @@ func TestSessionOutlivesPort(t *testing.T) {
 				if err != nil || string(have) != string(data[:test.taken]) {
 					t.Fatal("the device did not get what was written", err)
 				}
-				time.Sleep(time.Second) // for the slot to ask the driver what it still has
+				time.Sleep(time.Second) // let the slot poll the driver's queue length
 				inDriver := port.ToDevice.Len()
 				w.Unplug()
 				time.Sleep(2 * time.Second)
@@ -63,8 +63,7 @@ func TestSessionOutlivesPort(t *testing.T) {
 					t.Error("the device did not get the rest, once", err)
 				}
 				s := w.Only()
-				// A blocked write tells only at its end how many bytes the
-				// driver took.
+				// A blocked write reports its progress only when it returns, so the loss may be overestimated.
 				atMost := uint64(inDriver)
 				if test.sent > 4096 {
 					atMost += uint64(test.taken)
@@ -84,8 +83,8 @@ func TestSessionOutlivesPort(t *testing.T) {
 	}
 }
 
-// TestLostPortIsOneGap: the consumer learns at once and in one notice what a lost port had taken, also of a
-// write that was still under way.
+// TestLostPortIsOneGap fails the port during a blocked write. The consumer must immediately get a single loss
+// report that covers all bytes the port had accepted.
 func TestLostPortIsOneGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -95,7 +94,7 @@ func TestLostPortIsOneGap(t *testing.T) {
 		port := w.Port(bridgetest.Zwave.Path)
 		p.Write(bridgetest.Noise(1, 20000))
 		synctest.Wait()
-		const sent = 64 // the blocked write fills the room that they leave
+		const sent = 64 // the blocked write refills the freed space
 		if _, err := bridgetest.ReadExactly(bridgetest.ReadFunc(port.ToDevice.Read), sent); err != nil {
 			t.Fatal(err)
 		}
@@ -114,8 +113,8 @@ func TestLostPortIsOneGap(t *testing.T) {
 	})
 }
 
-// TestReplugWhileNobodyReads: the consumer has not read all bytes of the old port. It still
-// gets them, before those of the new port.
+// TestReplugWhileNobodyReads checks that bytes buffered for a slow consumer survive a replug, and arrive before
+// data from the new port.
 func TestReplugWhileNobodyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Window: 1024}, bridgetest.Zwave)
@@ -124,7 +123,7 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 		data := bridgetest.Noise(1, 1<<20)
 		port := w.Port(bridgetest.Zwave.Path)
 		w.Running.Go(func() { _, _ = port.FromDevice.Write(data) })
-		synctest.Wait() // the reader of the port waits for the consumer
+		synctest.Wait() // the port's reader is now blocked on the consumer
 		lost := port.FromDevice.Len()
 		sent := uint64(0)
 		for _, s := range w.Publisher.Sessions() {
@@ -134,7 +133,7 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 			t.Fatalf("%d sent, %d in the driver", sent, lost)
 		}
 		w.Unplug()
-		w.Plug(bridgetest.Zwave) // before anybody looked
+		w.Plug(bridgetest.Zwave) // before discovery notices
 		time.Sleep(2 * time.Second)
 		back := w.Port(bridgetest.Zwave.Path)
 		w.Running.Go(func() { _, _ = back.FromDevice.Write([]byte("after")) })
@@ -160,8 +159,7 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 	})
 }
 
-// TestEverythingSetAgain: after a replug the port has the session's line settings and
-// outputs again.
+// TestEverythingSetAgain checks that the session's line settings and modem outputs are restored after a replug.
 func TestEverythingSetAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rules := []profile.Rule{{Match: profile.Match{VID: "303a"}, Name: "lab", DTR: line.DriveOff, RTS: line.DriveOff}}
@@ -190,7 +188,7 @@ func TestEverythingSetAgain(t *testing.T) {
 	})
 }
 
-// TestHoldOfAway: a session waits only for the hold time until the device is back.
+// TestHoldOfAway checks that a session ends once its device has been unplugged for the hold time.
 func TestHoldOfAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rules := []profile.Rule{{Match: profile.Match{VID: "0658"}, Hold: 4 * time.Second}}

@@ -20,7 +20,7 @@ type paidLine struct {
 	net.Conn
 	metered bool
 	writes  atomic.Int64
-	cut     atomic.Bool // nothing arrives any more, not even the end of the stream
+	cut     atomic.Bool // drops all traffic, including EOF
 	closed  chan struct{}
 	closing sync.Once
 }
@@ -48,7 +48,8 @@ func (c *paidLine) Close() error {
 	return c.Conn.Close()
 }
 
-// TestRest has a session in which nobody sends, and whose consumer vanishes after a PING.
+// TestRest checks the PING interval of an idle session. It then cuts the link just after a PING, and checks when
+// the owner drops the stream and the session.
 func TestRest(t *testing.T) {
 	for name, c := range map[string]struct {
 		metered, asked      bool
@@ -105,7 +106,8 @@ func TestRest(t *testing.T) {
 	}
 }
 
-// TestPlaceOnAMeteredLine: host 2 has asked once for a device in use. Later host 3 asks for the free device.
+// TestPlaceOnAMeteredLine checks how long a host keeps its place in the queue. Host 2 requests a busy device once,
+// and host 3 requests it after its release.
 func TestPlaceOnAMeteredLine(t *testing.T) {
 	for name, c := range map[string]struct {
 		metered    bool

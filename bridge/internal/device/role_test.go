@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// fromDeviceIn returns the bytes of the device in a monitor's records.
+// fromDeviceIn extracts the device's output from a monitor's capture records.
 func fromDeviceIn(t *testing.T, records []byte) (data string) {
 	t.Helper()
 	for len(records) > 0 {
@@ -28,8 +28,8 @@ func fromDeviceIn(t *testing.T, records []byte) (data string) {
 	return data
 }
 
-// TestAssistChangesNothingForOthers: readers and monitors get all that the stick sends, whether they came
-// before the program or after it.
+// TestAssistChangesNothingForOthers checks that readers and monitors receive the stick's unfiltered output,
+// whether they connect before or after the assisted program.
 func TestAssistChangesNothingForOthers(t *testing.T) {
 	const frame, damaged = "\x01\x03\x00\x20\xdc", "\x01\x03\x00\x20\x00"
 	for assist, programGets := range map[session.Assist]string{
@@ -75,7 +75,8 @@ func TestAssistChangesNothingForOthers(t *testing.T) {
 	}
 }
 
-// TestRoleAfterChangeOfRule: a session ends if it would get another role now, and its consumer begins anew.
+// TestRoleAfterChangeOfRule checks that a rule change ends a session with CodeCannotResume if the session would
+// now get a different role.
 func TestRoleAfterChangeOfRule(t *testing.T) {
 	plain, shared, bus := profile.Rule{}, profile.Rule{Busy: profile.BusyShare}, profile.Rule{Protocol: profile.ProtocolModbus}
 	assisted, monitor := session.Open{Assist: session.AssistBoth}, session.Open{ReadOnly: true, Kind: capture.SessionKind}

@@ -29,8 +29,8 @@ func last(all []session.Control) string {
 	return all[len(all)-1].Text
 }
 
-// TestShare: all consumers of a shared device get its bytes, and each is told of the
-// others. No write is cut by another's, even if the device is slow.
+// TestShare checks that every consumer of a shared device receives its output and is notified of the other users.
+// Writes are never interleaved, even if the device is slow.
 func TestShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, busy(profile.BusyShare), bridgetest.Zwave)
@@ -89,8 +89,8 @@ func TestShare(t *testing.T) {
 	})
 }
 
-// TestShareSlow: a consumer that does not read loses what does not fit into its window, is
-// told how much that was, and slows down nobody.
+// TestShareSlow checks that a consumer that stops reading does not slow down the others. Data that overflows its
+// window is dropped and reported as a gap.
 func TestShareSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := busy(profile.BusyShare)
@@ -131,15 +131,14 @@ func TestShareSlow(t *testing.T) {
 	})
 }
 
-// TestShareFair: several writers always have more than a slow device takes. All get the
-// same share, and each is slowed down by its own window. A short write of another waits for
-// a few writes, not for all. No write is cut by another's.
+// TestShareFair floods a slow device from several writers. Each must get an equal share and be throttled by its
+// own window. A short write from another consumer waits for only a few writes, and writes are never interleaved.
 func TestShareFair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const (
 			window, flooders = 16384, 3
-			longest          = 4510 // of the flooders' writes
-			drainedAtOnce    = 4096 // short ones in a turn
+			longest          = 4510 // upper bound on the size of a flooder's write
+			drainedAtOnce    = 4096 // bytes of short writes that are sent in one turn
 		)
 		config := busy(profile.BusyShare)
 		config.Window = window
@@ -161,7 +160,7 @@ func TestShareFair(t *testing.T) {
 		}
 		short := w.OpenRaw(w.Consumer(9, 0), "garage-zwave", session.TakeNormal)
 		defer short.Close()
-		stalled := w.As(10) // takes nothing, and has written
+		stalled := w.As(10) // writes once and never reads
 		stalled.Deafen()
 		stalled.Write([]byte("<s s>"))
 		port := w.Port(bridgetest.Zwave.Path)
@@ -183,7 +182,7 @@ func TestShareFair(t *testing.T) {
 			}
 			return all
 		}
-		drain(50) // the first writer had the driver's queue for itself
+		drain(50) // skip the start, when one writer filled the driver's queue alone
 		early := took()
 		drain(200)
 		for range 5 {
@@ -207,7 +206,7 @@ func TestShareFair(t *testing.T) {
 			}
 			shares[n] -= early[n]
 		}
-		// The shares may differ by one turn at the begin and one at the end.
+		// The shares may differ by one turn at the start and one at the end.
 		if slices.Max(shares[:])-slices.Min(shares[:]) > 2*(drainedAtOnce+longest) {
 			t.Errorf("the device took %v", shares)
 		}
@@ -222,14 +221,14 @@ func TestShareFair(t *testing.T) {
 	})
 }
 
-// TestShareTurn: a purge in the middle of a write lets the others go on.
+// TestShareTurn checks that a purge or close in the middle of a write unblocks the other writers.
 func TestShareTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, busy(profile.BusyShare), bridgetest.Zwave)
 		defer w.Close()
 		one, two := w.As(1), w.As(2)
 		port := w.Port(bridgetest.Zwave.Path)
-		one.Write(bridgetest.Noise(1, 10000)) // more than the driver takes
+		one.Write(bridgetest.Noise(1, 10000)) // more than the driver's buffer holds
 		synctest.Wait()
 		two.Write([]byte("after"))
 		synctest.Wait()

@@ -72,8 +72,8 @@ func TestSignal(t *testing.T) {
 	})
 }
 
-// TestSignalsOfSession: controls take effect at their place in the data, and the consumer
-// is told the state of the modem lines.
+// TestSignalsOfSession checks that controls are applied in order with the data, and that the state of the modem
+// lines is reported to the consumer.
 func TestSignalsOfSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards}}, bridgetest.Pinned)
@@ -122,14 +122,14 @@ func TestSignalsOfSession(t *testing.T) {
 	})
 }
 
-// TestOutputsAtBegin: a new session begins with DTR and RTS as after an open, whatever the
-// session before did to them, for example at the close of a PTY with HUPCL.
+// TestOutputsAtBegin checks that a new session starts with DTR and RTS in their initial state, even if the
+// previous session changed them, for example by closing a PTY with HUPCL.
 func TestOutputsAtBegin(t *testing.T) {
 	both := uint64(line.ModemOutputs)
 	for _, test := range []struct {
 		name string
 		rule profile.Rule
-		told []profile.Step // by a person, before
+		told []profile.Step // sent with Signal before the first session
 		did  session.Control
 		want []string
 	}{
@@ -219,7 +219,7 @@ func TestProfiles(t *testing.T) {
 	}
 }
 
-// TestProfilePolicy: busy and hold come from the profile too.
+// TestProfilePolicy checks that the profile's busy policy applies unless the rule overrides it.
 func TestProfilePolicy(t *testing.T) {
 	for _, test := range []struct {
 		name string

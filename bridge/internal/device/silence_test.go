@@ -21,7 +21,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// meter is a World with one device of that name, which notes when it is replugged.
+// meter is a fixture with a single device named "meter". It records each replug.
 type meter struct {
 	*bridgetest.World
 	replugs []string // times since the start
@@ -49,7 +49,7 @@ func (m *meter) sends(text string) {
 	_, _ = io.WriteString(m.Port(bridgetest.Pinned.Path).FromDevice, text)
 }
 
-// after checks registry and problems when the time has passed.
+// after waits, then checks that the registry and the problems report the given reason for silence.
 func (m *meter) after(wait time.Duration, silent string) {
 	m.T.Helper()
 	time.Sleep(wait)
@@ -77,7 +77,8 @@ const (
 
 var replugRule = profile.Rule{Expect: 30 * time.Second, WhenSilent: profile.Replug}
 
-// TestExpect: the time counts while the port is open. The device gets no probe, and no replug.
+// TestExpect checks that silence is measured only while the port is open, and that by default a silent device is
+// neither probed nor replugged.
 func TestExpect(t *testing.T) {
 	withMeter(t, profile.Rule{Expect: 30 * time.Second}, profile.Profile{}, func(m *meter) {
 		m.after(3*time.Minute, "")
@@ -100,10 +101,11 @@ func TestExpect(t *testing.T) {
 	})
 }
 
-// TestSlowConsumerIsNoSilence: the owner does not read the port while the writer's window is full.
+// TestSlowConsumerIsNoSilence checks that a device is not reported as silent while a full window keeps the owner
+// from reading the port.
 func TestSlowConsumerIsNoSilence(t *testing.T) {
 	withMeter(t, replugRule, profile.Profile{}, func(m *meter) {
-		m.OpenRaw(m.Consumer(1, 0), "meter", session.TakeNormal) // and never reads
+		m.OpenRaw(m.Consumer(1, 0), "meter", session.TakeNormal) // this consumer never reads
 		port := m.Port(bridgetest.Pinned.Path)
 		m.Running.Go(func() { _, _ = port.FromDevice.Write(make([]byte, 2<<20)) })
 		m.after(5*time.Minute, "")
@@ -114,8 +116,8 @@ func TestSlowConsumerIsNoSilence(t *testing.T) {
 	})
 }
 
-// TestAlwaysAnswers: several writes without an answer count, but not a quiet time or a split frame.
-// Without Expect the device is never replugged.
+// TestAlwaysAnswers checks that several unanswered writes mark a device as silent, but idle time or a single
+// fragmented frame does not. Without Expect, the device is never replugged.
 func TestAlwaysAnswers(t *testing.T) {
 	for _, answers := range []bool{true, false} {
 		withMeter(t, profile.Rule{WhenSilent: profile.Replug}, profile.Profile{AlwaysAnswers: answers}, func(m *meter) {
@@ -137,14 +139,15 @@ func TestAlwaysAnswers(t *testing.T) {
 	}
 }
 
-// TestAcknowledgementsNeedNoAnswer: those of Z-Wave and ASH do not count, unless a command follows.
+// TestAcknowledgementsNeedNoAnswer checks that Z-Wave and ASH acknowledgements do not count as unanswered writes
+// unless a command follows them.
 func TestAcknowledgementsNeedNoAnswer(t *testing.T) {
 	for write, want := range map[string]string{
 		"\x06": "", "\x15": "", "\x18\x06": "",
 		"\x81\x60\x59\x7e": "", "\xa6\x34\xdc\x7e": "", "\x83\x40\x1b\x7e\x84\x30\xfc\x7e": "", "\xa0\x54\x7d\x3a\x7e": "",
 		"\x06\x01\x03\x00\x15\xe9":     noAnswer, // an ACK and a request
 		"\x1a\xc0\x38\xbc\x7e":         noAnswer, // ASH's reset
-		"\x06\x42\x21\xa8\x56\x8d\x7e": noAnswer, // ASH's DATA may begin like an ACK of Z-Wave
+		"\x06\x42\x21\xa8\x56\x8d\x7e": noAnswer, // an ASH DATA frame can start with the Z-Wave ACK byte
 	} {
 		t.Run(fmt.Sprintf("%x", write), func(t *testing.T) {
 			withMeter(t, profile.Rule{}, profile.Profile{AlwaysAnswers: true}, func(m *meter) {
@@ -199,7 +202,8 @@ func TestReplugSparesBootloaders(t *testing.T) {
 	}
 }
 
-// TestReplugIsReportedWhenDone: an event for a replug that has failed would send people after a false cause.
+// TestReplugIsReportedWhenDone checks that only a successful replug produces a reset event. An event for a failed
+// one would be misleading.
 func TestReplugIsReportedWhenDone(t *testing.T) {
 	for failure, want := range map[error]int32{nil: 1, os.ErrPermission: 0} {
 		synctest.Test(t, func(t *testing.T) {
@@ -220,7 +224,8 @@ func TestReplugIsReportedWhenDone(t *testing.T) {
 	}
 }
 
-// TestNoReplugOfBoardsAndPrinters: the kind of the profile counts, also if the rule names another.
+// TestNoReplugOfBoardsAndPrinters checks that a device whose profile is a board or printer is never replugged,
+// even if its rule sets a different kind.
 func TestNoReplugOfBoardsAndPrinters(t *testing.T) {
 	for _, kind := range []string{"board", "printer"} {
 		rule := replugRule

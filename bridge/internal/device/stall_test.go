@@ -40,7 +40,8 @@ func wantReopens(w *bridgetest.World, want int) {
 	})
 }
 
-// TestStallConditions: a program writes without a response, and a second program takes the device.
+// TestStallConditions checks when the owner reopens a stalled port. A program writes without getting a response,
+// and then a second program takes the device.
 func TestStallConditions(t *testing.T) {
 	type action = func(*meter, *bridgetest.Peer)
 	control := func(c session.Control) action { return func(_ *meter, p *bridgetest.Peer) { p.Control(c) } }
@@ -92,7 +93,7 @@ func TestStallConditions(t *testing.T) {
 	}
 }
 
-// TestStallNeedsUSBSerial: the driver decides, whatever the node is called.
+// TestStallNeedsUSBSerial checks that reopening a stalled port depends on its driver, not on its path.
 func TestStallNeedsUSBSerial(t *testing.T) {
 	for _, c := range []struct {
 		path, driver string
@@ -114,7 +115,8 @@ func TestStallNeedsUSBSerial(t *testing.T) {
 	}
 }
 
-// TestStallReopenIsLikeFirstOpen: the new program notices nothing. A reader keeps its session, with a gap.
+// TestStallReopenIsLikeFirstOpen checks that reopening a stalled port is invisible to the new program. An existing
+// reader keeps its session and sees a gap.
 func TestStallReopenIsLikeFirstOpen(t *testing.T) {
 	withMeter(t, profile.Rule{DTR: line.DriveOff}, radioProfile, func(m *meter) {
 		first, reader := m.open(), m.DialOwner(session.Open{Device: "meter", ReadOnly: true})
@@ -146,7 +148,8 @@ func TestStallReopenIsLikeFirstOpen(t *testing.T) {
 	})
 }
 
-// TestStallOfDeadDevice: the device stays silent in status, and a repeated OPEN alone does not reopen the port.
+// TestStallOfDeadDevice checks that a dead device is still reported as silent after its port is reopened, and is
+// not reopened again without another unanswered write.
 func TestStallOfDeadDevice(t *testing.T) {
 	withMeter(t, profile.Rule{Expect: 30 * time.Second}, radioProfile, func(m *meter) {
 		writeUnanswered(m.open(), 3)
@@ -161,7 +164,8 @@ func TestStallOfDeadDevice(t *testing.T) {
 	})
 }
 
-// TestStallReopenFails: the program learns the cause, and the device recovers once the port opens again.
+// TestStallReopenFails checks that the program gets the error if a stalled port cannot be reopened, and that a
+// later open recovers.
 func TestStallReopenFails(t *testing.T) {
 	withMeter(t, profile.Rule{}, radioProfile, func(m *meter) {
 		writeUnanswered(m.open(), 3)

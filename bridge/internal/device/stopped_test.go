@@ -10,9 +10,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestStoppedPort: a device has stopped its port by an XOFF, and a program has closed. When
-// the next program begins, the old bytes are dropped. If the device still takes bytes, they
-// are kept.
+// TestStoppedPort closes a session whose bytes are blocked by an XOFF. The next session must discard those bytes,
+// unless the device is still reading them.
 func TestStoppedPort(t *testing.T) {
 	for _, test := range []struct {
 		name  string

@@ -13,7 +13,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestBrowserBaudRate: a tab's baud rate ends with its session. A logger shares the device at 115200 baud.
+// TestBrowserBaudRate checks that a baud rate set by a browser tab is reverted when its session ends. A logger
+// shares the device at 115200 baud.
 func TestBrowserBaudRate(t *testing.T) {
 	for script, want := range map[string]string{
 		"tab 9600":                                    "9600n81",
@@ -65,7 +66,7 @@ func TestBrowserBaudRate(t *testing.T) {
 	}
 }
 
-// TestBrowserBaudRateDrains: the last bytes of a tab leave at its own rate.
+// TestBrowserBaudRateDrains checks that a closed tab's queued bytes are sent before its baud rate is reverted.
 func TestBrowserBaudRateDrains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -90,7 +91,8 @@ func TestBrowserBaudRateDrains(t *testing.T) {
 	})
 }
 
-// TestBrowserBaudRateAfterOutage: a long hold does not keep the baud rate of a disconnected tab.
+// TestBrowserBaudRateAfterOutage checks that a disconnected tab's baud rate is reverted within the default hold
+// time, even if the rule sets a longer one.
 func TestBrowserBaudRateAfterOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Busy: profile.BusyShare, Hold: 10 * time.Minute}

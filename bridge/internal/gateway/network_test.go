@@ -18,7 +18,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestLoops dials listeners of the test, and says that they are the agent's own.
+// TestLoops checks that connecting to a gateway fails with ErrLoop if its address is one of the agent's own
+// listeners.
 func TestLoops(t *testing.T) {
 	socket, link := filepath.Join(t.TempDir(), "s"), filepath.Join(t.TempDir(), "link")
 	var port int

@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// loadHistory returns a history of a size with these batches.
+// loadHistory loads the batches into a new history of the given size.
 func loadHistory(size int, batches ...[]byte) *Buffer {
 	h := &Buffer{}
 	h.Resize(size)
@@ -63,7 +63,7 @@ func TestHistoryBatchGolden(t *testing.T) {
 	}
 }
 
-// TestHistoryDamage: what is missing from a file is a gap.
+// TestHistoryDamage checks that a missing or unreadable batch is loaded as a gap.
 func TestHistoryDamage(t *testing.T) {
 	var f Store
 	var b [][]byte
@@ -79,11 +79,11 @@ func TestHistoryDamage(t *testing.T) {
 	}
 }
 
-// TestHistoryTimes: runs keep their order, whatever the wall clock said.
+// TestHistoryTimes checks that past runs stay in order even if the wall clock was wrong.
 func TestHistoryTimes(t *testing.T) {
 	const now, year = 56 * 8766 * time.Hour, 8766 * time.Hour
 	for name, test := range map[string]struct {
-		ago  [2]time.Duration // begins of two runs of an hour each
+		ago  [2]time.Duration // start times of two one-hour runs
 		want string
 	}{
 		"right":                  {[2]time.Duration{9 * time.Hour, 3 * time.Hour}, "-9h0m0s -3h0m0s 0s"},
@@ -103,7 +103,8 @@ func TestHistoryTimes(t *testing.T) {
 	}
 }
 
-// TestHistoryClockIsSet: when the host learns the time, its next write dates the earlier bytes too.
+// TestHistoryClockIsSet checks that after the wall clock is set, the next write also corrects the timestamps of
+// earlier bytes.
 func TestHistoryClockIsSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := loadHistory(100)
@@ -113,7 +114,7 @@ func TestHistoryClockIsSet(t *testing.T) {
 		if more := slices.Collect(f.source().New()); len(batches) != 1 || len(more) != 0 {
 			t.Fatalf("%d batches, and %d without a change", len(batches), len(more))
 		}
-		h.began = h.began.Add(time.Hour) // as a step of the clock moves it
+		h.began = h.began.Add(time.Hour) // simulate a clock step
 		read := loadHistory(100, append(batches, slices.Collect(f.source().New())...)...)
 		if storedText(t, read) != "early" || len(read.past) != 1 || read.past[0].began != h.began.UnixNano() {
 			t.Errorf("read as %q, %+v", storedText(t, read), read.past)
@@ -121,7 +122,8 @@ func TestHistoryClockIsSet(t *testing.T) {
 	})
 }
 
-// TestHistoryOutrunsItsFile: bytes that were dropped before a write are a gap in the file.
+// TestHistoryOutrunsItsFile checks that bytes evicted from the buffer before they are saved appear as a gap in the
+// file.
 func TestHistoryOutrunsItsFile(t *testing.T) {
 	h := loadHistory(40)
 	f := &Store{buffer: h, run: 1}
@@ -137,7 +139,8 @@ func TestHistoryOutrunsItsFile(t *testing.T) {
 	}
 }
 
-// TestHistoryGathersBytes: a UART hands over each byte alone, and a header for each would wear the flash.
+// TestHistoryGathersBytes checks that single bytes from a UART are merged into larger records. A header per byte
+// would wear out flash storage.
 func TestHistoryGathersBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, text := loadHistory(1<<20), strings.Repeat("$GPRMC,123519,A\r\n", 60)
@@ -156,7 +159,8 @@ func TestHistoryGathersBytes(t *testing.T) {
 	})
 }
 
-// FuzzHistoryFile: any file gives a bounded history whose times are in order, and which can be stored again.
+// FuzzHistoryFile checks that any file loads as a history of bounded size with ordered timestamps, which can be
+// saved again.
 func FuzzHistoryFile(f *testing.F) {
 	f.Add(goldenBatch(f), goldenBatch(f)[:30])
 	f.Add([]byte("\x01runrunru\x00\x00\x00\x01\x80\x00\x00\x00\x00\x00\x00\x00\x01\x00\x7f\xff\xff\xff\xff\xff\xff\x00\x00"), goldenBatch(f))

@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// A scene is one rule of the specification: a program, the events of its use, and the decision for each.
+// A scene tests one rule of the specification. It lists a sequence of events and the expected decision for each.
 type scene struct {
 	rule   string
 	config Config
@@ -21,7 +21,7 @@ type scene struct {
 type step struct {
 	second float64 // when the event happens
 	event  Event
-	want   string // as describe writes it
+	want   string // the decision, formatted by describe
 }
 
 const hold = 15 * time.Second
@@ -395,7 +395,7 @@ var hangupValues = []scene{
 	}},
 }
 
-// TestSpecification has every rule of the Machine, with the decisions in plain words.
+// TestSpecification runs the scenario for each rule of the Machine.
 func TestSpecification(t *testing.T) {
 	for _, scenes := range [][]scene{outages, refusals, jobs, lastBytes, lossOfPower, hangupValues} {
 		for _, s := range scenes {

@@ -26,8 +26,8 @@ func frame(t *testing.T, do func(*session.End)) []byte {
 	return e.Output(0, nil)
 }
 
-// TestControlFlood: a peer sends controls of the greatest length until the window is full.
-// The session ends once session.MaxControls wait, although the local side accepts nothing.
+// TestControlFlood sends maximum-size controls while the local side is blocked. The session must end with a
+// protocol error once more than session.MaxControls are pending.
 func TestControlFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(newLocal(0))
@@ -81,8 +81,8 @@ func TestControlFlood(t *testing.T) {
 	})
 }
 
-// TestControlsWithinLimit: a correct peer that sends as many controls as it may is never
-// refused, whatever is purged and discarded meanwhile.
+// TestControlsWithinLimit checks that a well-behaved peer never exceeds the limit on pending controls, under
+// random purges and discards.
 func TestControlsWithinLimit(t *testing.T) {
 	for seed := range seeds.Few(t, 25) {
 		synctest.Test(t, func(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// local is a local side that accepts room bytes. let gives it more room.
+// local is a fake link.Sink that accepts a limited number of bytes. Call let to raise the limit.
 type local struct {
 	mu       sync.Mutex
 	changed  *sync.Cond
@@ -96,8 +96,8 @@ const window = 4096
 
 func newLink(to link.Sink) *link.Link { return link.New(id, window, to, slog.New(slog.DiscardHandler)) }
 
-// join connects both links by a new stream. cut closes it; ends waits for the end of both
-// Serves and returns their errors.
+// join connects two links over a new stream. cut closes the stream, and ends waits for both Serve calls and
+// returns their errors.
 func join(t *testing.T, a, b *link.Link) (cut func(), ends func() (a, b error)) {
 	t.Helper()
 	x, y := net.Pipe()
@@ -111,8 +111,8 @@ func join(t *testing.T, a, b *link.Link) (cut func(), ends func() (a, b error)) 
 	return func() { _ = x.Close() }, func() (error, error) { return <-endA, <-endB }
 }
 
-// TestLink: bytes and controls arrive once and in order, although the stream breaks. They
-// wait while the local side accepts nothing.
+// TestLink checks that bytes and controls arrive exactly once and in order across a broken stream, and are held
+// back while the local side is blocked.
 func TestLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		far := newLocal(4)
@@ -161,8 +161,8 @@ func TestLink(t *testing.T) {
 	})
 }
 
-// TestSuspend: a restored link goes on with the session of a suspended one. The peer sends
-// the bytes again that the local side had not accepted.
+// TestSuspend checks that a restored link continues the suspended session, and that the peer resends the bytes
+// that the local side had not accepted.
 func TestSuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := newLocal(4), newLocal(100)

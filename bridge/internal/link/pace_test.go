@@ -23,7 +23,7 @@ type pacedConn struct {
 func (c pacedConn) Gap() time.Duration { return c.pace.Gap }
 func (c pacedConn) IsMetered() bool    { return c.pace.Metered }
 
-// A device's last bytes arrive, though it is unplugged while they are gathered.
+// Bytes that are waiting to be batched are still sent when the link closes.
 func TestGatheredBytesLeaveBeforeClose(t *testing.T) {
 	for _, pace := range []session.Pace{{Metered: true}, {Gap: 500 * time.Millisecond}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -106,7 +106,7 @@ func TestOnlyARequestOnAFreeLANLeavesBeforeTheLineIsMeasured(t *testing.T) {
 	}
 }
 
-// congestedConn is a stream on a full line, whose peer is heard until a cut.
+// congestedConn is a stream on a congested link. The peer's host is reachable until the time cut.
 type congestedConn struct {
 	net.Conn
 	cut time.Time

@@ -10,7 +10,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestPurgeEndsOldBytes: wherever old bytes wait at a purge, none arrives after it, and all new ones do.
+// TestPurgeEndsOldBytes checks that a purge discards earlier bytes wherever they are buffered, and that all later
+// bytes arrive.
 func TestPurgeEndsOldBytes(t *testing.T) {
 	for name, c := range map[string]struct {
 		old   int

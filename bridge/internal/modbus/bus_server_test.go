@@ -24,13 +24,13 @@ func newServerBus() serverBus {
 	return serverBus{b, wire}
 }
 
-// says sends an answer with the number of the latest request.
+// says delivers a response with the transaction ID of the latest request.
 func (b serverBus) says(after time.Duration, answer []byte) {
 	b.pass(after)
 	b.hear(0, modbus.TCP(binary.BigEndian.Uint16(b.sent), answer))
 }
 
-// saysZero sends an answer with the number 0.
+// saysZero delivers a response with transaction ID 0.
 func (b serverBus) saysZero(after time.Duration, answer []byte) { b.hear(after, modbus.TCP(0, answer)) }
 
 func (b serverBus) reopen(after time.Duration) {
@@ -39,7 +39,7 @@ func (b serverBus) reopen(after time.Duration) {
 	b.step()
 }
 
-// meet lets the server answer a read, and begins the list anew at 10 s.
+// meet completes a first read, advances the clock to 10 s and clears the recorded events.
 func (b serverBus) meet(says func(time.Duration, []byte)) {
 	b.add("", 0, readOf(1, 0, 1))
 	says(10*ms, valueOf(1, 0))
@@ -60,7 +60,7 @@ func TestBusToAServer(t *testing.T) {
 	for name, test := range map[string]struct {
 		play   func(b serverBus)
 		events string
-		answer []byte // the last; nil: any
+		answer []byte // the last response, or nil to skip the check
 	}{
 		"the next frame does not complete one that was given up": {play: func(b serverBus) {
 			b.add("a", 1, one)
@@ -82,7 +82,7 @@ func TestBusToAServer(t *testing.T) {
 			b.add("a", 1, one)
 			b.leaves(time.Second, "a")
 			b.add("b", 1, two)
-			b.says(10*ms, valueOf(1, 1)) // a simple gateway's late answer
+			b.says(10*ms, valueOf(1, 1)) // late response from a simple gateway
 			b.says(110*ms, valueOf(1, 2))
 		}, events: "10s send a1, 11s timeout a1, 11s send b1, 11.01s send b1, 11.12s answered b1", answer: valueOf(1, 2)},
 		"the answer to the repeat counts, however slow it is": {play: func(b serverBus) {

@@ -13,14 +13,14 @@ import (
 
 type request = modbus.Request[string]
 
-// bus is a modbus.Bus with a clock, and with a list of what it did.
+// bus wraps a modbus.Bus with a fake clock and records its events.
 type bus struct {
 	modbus.Bus[string]
 	now, wake time.Duration
 	events    []string
-	answer    []byte // the last
+	answer    []byte // the last response
 	changes   []modbus.UnitChange
-	sent      []byte // the last bytes for the port
+	sent      []byte // the last bytes written to the port
 }
 
 func newBus(c modbus.Config) *bus {
@@ -71,7 +71,7 @@ func (b *bus) add(from string, number uint64, frame []byte) {
 	b.queue(request{From: from, Number: number, Frame: frame})
 }
 
-// next adds the next request of an RTU program.
+// next queues a request that replaces the previous one, as an RTU program's does.
 func (b *bus) next(from string, number uint64, frame []byte) {
 	b.queue(request{From: from, Number: number, Replaces: number - 1, Frame: frame})
 }
@@ -82,7 +82,8 @@ func (b *bus) hear(after time.Duration, p []byte) {
 	b.step()
 }
 
-// know lets units answer once, after 10 ms, and begins the clock and the list anew.
+// know makes each unit respond to one read after 10 ms. It then advances the clock to 10 s and clears the recorded
+// events.
 func (b *bus) know(units ...byte) {
 	for _, unit := range units {
 		b.add("", 0, readOf(unit, 0, 1))
@@ -107,7 +108,7 @@ func TestBus(t *testing.T) {
 		config modbus.Config
 		play   func(b *bus)
 		events string
-		answer []byte // the last; nil: any
+		answer []byte // the last response, or nil to skip the check
 	}{
 		"consumers take turns": {config: modbus.Config{Pause: 5 * ms}, play: func(b *bus) {
 			for n := range uint64(3) {
@@ -316,7 +317,7 @@ func TestBus(t *testing.T) {
 			b.add("b", 1, two)
 			b.hear(10*ms, raw("01 03 02 002a 0000"))
 		}, events: "0s send a1, 30ms damaged a1, 110ms send b1, 1.11s timeout b1"},
-		"a slow line has time for a long answer": {config: modbus.Config{Baud: 1100}, play: func(b *bus) { // 10 ms a byte
+		"a slow line has time for a long answer": {config: modbus.Config{Baud: 1100}, play: func(b *bus) { // 10 ms per byte
 			b.add("a", 1, frame("01 03 0000 007d"))
 			b.pass(time.Second)
 			for _, c := range modbus.Seal(append(raw("01 03 fa"), make([]byte, 250)...)) {
@@ -393,7 +394,8 @@ func TestStrayByteAfterAnAnswer(t *testing.T) {
 	}
 }
 
-// Five clients poll a dead unit each, and a sixth a healthy one, all without a pause.
+// Five clients continuously poll one dead unit each, and a sixth polls a healthy unit. The dead units must take
+// about a fifth of the bus time, and be served within 30 s of recovering.
 func TestShareOfUnitsThatAreDown(t *testing.T) {
 	for _, knows := range []bool{false, true} {
 		b := newBus(modbus.Config{})
@@ -401,7 +403,7 @@ func TestShareOfUnitsThatAreDown(t *testing.T) {
 			b.know(1, 2, 3, 4, 5)
 		}
 		start := b.now
-		var down time.Duration // from second 30 to second 90, when all wake up
+		var down time.Duration // time spent on timeouts from 30 s to 90 s, when all units recover
 		var answerAt time.Duration
 		var answer []byte
 		back := map[byte]time.Duration{}

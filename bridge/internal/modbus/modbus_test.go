@@ -24,7 +24,7 @@ func raw(text string) []byte {
 
 func frame(text string) []byte { return modbus.Seal(raw(text)) }
 
-// exchanges has a request and an answer of each kind.
+// exchanges holds a sample request and response for each Modbus function.
 var exchanges = []struct {
 	request, answer string
 	isRead          bool
@@ -53,11 +53,12 @@ var exchanges = []struct {
 	{"11 03 0000 0001 11 06 0000 0001", "11 03 02 0000", false},
 }
 
-// A unit that searches its input for a frame must find no write in a request that passes for a read.
+// A request with an embedded write must not be classified as a read, because a unit that scans its input for
+// frames could execute the write.
 func TestReadHidesNoWrite(t *testing.T) {
-	// Each part of function 20 begins with 06, which is also the function "write register".
+	// Each sub-request of function 20 starts with 06, which is also the function code for "write register".
 	var write, inParts []byte
-	for i := range 1 << 16 { // a write whose CRC has the form of a part's length
+	for i := range 1 << 16 { // find a write whose CRC is a valid record length
 		if write = frame(fmt.Sprintf("01 06 %04x 0003", i)); write[6] == 0 && write[7] < 0x7c {
 			inParts = slices.Concat(raw("09 14 0e 06 0001 0001 00"), write)
 			break
@@ -85,7 +86,7 @@ func TestCRC(t *testing.T) {
 	}
 }
 
-// split gives the pieces to a splitter, pause apart, and lets its time pass.
+// split feeds the pieces to a Splitter with the given pause between them, then runs its remaining deadlines.
 func split(pause time.Duration, pieces ...[]byte) (requests [][]byte, dropped int) {
 	var s modbus.Splitter
 	now := time.Hour
@@ -191,7 +192,7 @@ func TestDescribe(t *testing.T) {
 	}
 }
 
-// FuzzFrames gives any bytes to each decoder: as a program's, as a TCP client's, and as a bus's.
+// FuzzFrames feeds arbitrary bytes to the decoders for RTU requests, TCP requests and bus responses.
 func FuzzFrames(f *testing.F) {
 	for _, e := range exchanges {
 		f.Add(raw(e.request), frame(e.answer), uint8(3))

@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 )
 
-// pickyServer keeps to the standard, but ignores the reads of some addresses.
+// pickyServer is a standard-compliant server, except that it ignores reads of certain addresses.
 type pickyServer struct {
 	serverBus
 	ignores      []byte
@@ -39,7 +39,7 @@ func (s *pickyServer) tick() {
 	}
 }
 
-// poll reads five registers in turn, as a client that disconnects after a timeout of 3 s.
+// poll reads five registers in turn, like a client that disconnects after a 3 s timeout.
 func (s *pickyServer) poll(t *testing.T, lasts, pause time.Duration) (rounds int, values [5]int) {
 	for end := s.now + lasts; s.now < end; rounds++ {
 		for address := range byte(len(values)) {
@@ -62,7 +62,8 @@ func (s *pickyServer) poll(t *testing.T, lasts, pause time.Duration) (rounds int
 	return rounds, values
 }
 
-// The neighbours of an ignored register are read in most rounds, and the register itself once it works again.
+// When a server ignores one register, reads of the others must still succeed in most rounds. The ignored register
+// must be read again once the server recovers.
 func TestIgnoredRegister(t *testing.T) {
 	for name, test := range map[string]struct {
 		server pickyServer

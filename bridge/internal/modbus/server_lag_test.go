@@ -9,12 +9,12 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 )
 
-// lagGateway works through its requests in order, and gives each response the latest transaction number.
+// lagGateway is a gateway that handles requests in order, but labels each response with the latest transaction ID.
 type lagGateway struct {
 	serverBus
 	think    func() time.Duration
 	values   func(address byte) (high, low byte)
-	keeps    int // responses that stay in its buffer until the next request
+	keeps    int // number of responses held back until the next request
 	pending  []lagResponse
 	requests int
 	number   uint16
@@ -25,7 +25,7 @@ type lagResponse struct {
 	address byte
 }
 
-// tick lets 10 ms pass. It returns the address whose values it has sent; 0: none.
+// tick advances the clock by 10 ms. It returns the address whose response was sent, or 0 if there was none.
 func (g *lagGateway) tick() (address byte) {
 	if number, read, _, _ := modbus.ParseTCP(g.sent); number != g.number {
 		g.number, g.requests = number, g.requests+1
@@ -66,12 +66,13 @@ func (g *lagGateway) poll(t *testing.T, n int, gap, until time.Duration) (reads 
 	return reads
 }
 
-// After one read has timed out, no read fails or gets a wrong value, and the doubling of reads ends if that is safe.
+// After one read has timed out, no later read may fail or return a wrong value. The bus must stop sending each
+// read twice once that is safe.
 func TestLagEnds(t *testing.T) {
 	const late = 10100 * ms
 	for name, test := range map[string]struct {
 		first, think, gap time.Duration
-		hiccup            time.Duration // of one response, at about the first pause
+		hiccup            time.Duration // delay of one response, around the time when the bus first pauses
 		addresses, keeps  int
 	}{
 		"ignored":                      {first: modbus.Never, think: 50 * ms, addresses: 5},
@@ -115,7 +116,7 @@ func TestLagEnds(t *testing.T) {
 					}
 					g.meet(g.says)
 					g.add("b", 1, readOf(1, 1, 1))
-					g.poll(t, test.addresses, test.gap, 75*time.Second+80*test.think) // time for 40 doubled reads
+					g.poll(t, test.addresses, test.gap, 75*time.Second+80*test.think) // enough time for 40 reads that are sent twice
 					isSettled, before := g.SettledAt() <= g.now, g.requests
 					reads := g.poll(t, 5, 0, g.now+5*time.Second)
 					showsPattern := test.addresses > 1 && (values == "distinct" || values == "one changing")

@@ -13,8 +13,8 @@ import (
 type bufferingGateway struct {
 	serverBus
 	buffer          [][]byte
-	round           byte // part of each value, so that an old one shows
-	isLate, ignores bool // for the next request
+	round           byte // included in each value, to detect stale responses
+	isLate, ignores bool // delay or ignore the next request
 	refusesFor      time.Duration
 	redials, writes int
 }
@@ -71,7 +71,8 @@ func (g *bufferingGateway) ask(request []byte) []byte {
 	return nil
 }
 
-// One unanswered read before a long pause costs no value, and a connection only if the gateway is behind.
+// After an unanswered read and a long pause, every read must return the right value. The bus may reconnect once,
+// and only if the gateway is a response behind.
 func TestPauseAfterAnUnansweredRead(t *testing.T) {
 	one, two := readOf(1, 1, 1), readOf(1, 2, 1)
 	for name, test := range map[string]struct {
@@ -167,7 +168,8 @@ func TestWriteOvertakesAReadThatIsIgnoredAgain(t *testing.T) {
 	}
 }
 
-// A bus that is not settled begins with the waiting period after a restart, and rejects writes meanwhile.
+// The bus must count as settled once an ignored read is old enough. Otherwise a restart would begin with a waiting
+// period, during which writes are rejected.
 func TestOverdueReadCausesNoWaitingPeriod(t *testing.T) {
 	for pause, want := range map[time.Duration]bool{22 * time.Second: false, 30 * time.Second: true} {
 		g := &bufferingGateway{serverBus: newServerBus()}

@@ -18,10 +18,11 @@ func fromHex(text string) []byte {
 	return p
 }
 
-// serverBytes are what a server sends after the requests 1 and 2 for unit. The first was given up.
+// serverBytes lists what a server might send after two requests with transaction IDs 1 and 2, of which the first
+// has timed out.
 var serverBytes = []struct {
 	name, unit, bytes string
-	want              string // frames are without their CRC
+	want              string // frames are shown without their CRC
 }{
 	{"the answer", "01", "0002 0000 0005 01 03 02 002a", "answer 010302002a after 1s; "},
 	{"an exception", "01", "0002 0000 0003 01 83 02", "answer 018302 after 1s; "},
@@ -57,7 +58,7 @@ func askedTwice(request []byte) *ServerWire {
 	return w
 }
 
-// hearInPieces gives the wire the bytes at 11 s, and returns what it hears as text.
+// hearInPieces feeds the bytes to the wire in chunks at 11 s, and describes the decoded frames.
 func hearInPieces(w *ServerWire, all []byte, size int) (text string) {
 	noise := 0
 	for piece := range slices.Chunk(all, size) {
@@ -92,8 +93,8 @@ func TestServerWire(t *testing.T) {
 
 func TestServerWireNumbers(t *testing.T) {
 	w, request := NewServerWire(&Config{Server: true}, 0xfffd), Seal(fromHex("01 03 002a 0001"))
-	for _, number := range []string{"fffe", "0001"} { // ffff and 0000 look the same when they are swapped
-		w.Encode(request) // the port takes nothing
+	for _, number := range []string{"fffe", "0001"} { // ffff and 0000 are skipped, because swapping their bytes has no effect
+		w.Encode(request) // encoding without sending must not use up an ID
 		if got, want := w.Encode(request), fromHex(number+"0000 0006 01 03 002a 0001"); !bytes.Equal(got, want) {
 			t.Errorf("the request is % x, want % x", got, want)
 		}
@@ -101,7 +102,7 @@ func TestServerWireNumbers(t *testing.T) {
 		w.GiveUp(0)
 	}
 	w.Receive(0, fromHex("fffe 0000 0005 01"))
-	w.Reopen(0) // drops that half frame
+	w.Reopen(0) // discards the partial frame
 	if got, want := hearInPieces(w, fromHex("0001 0000 0003 01 83 02"), 9), "late 018302 after 11s; "; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port"
 )
 
-// sysfs makes a folder with files and links, from lines "path = contents" and "path -> target".
+// sysfs builds a fake sysfs tree. Each line is either "path = contents" for a file, or "path -> target" for a
+// symlink.
 func sysfs(t *testing.T, description string) string {
 	t.Helper()
 	root := t.TempDir()
@@ -33,8 +34,7 @@ func sysfs(t *testing.T, description string) string {
 		if isFile {
 			err = os.WriteFile(full, []byte(strings.ReplaceAll(value, `\n`, "\n")+"\n"), 0o600)
 		} else {
-			// The description has the target relative to the root, but a link
-			// needs it relative to its own folder.
+			// Targets are given relative to the root, but a symlink is relative to its own directory.
 			var relative string
 			if relative, err = filepath.Rel(filepath.Dir(full), filepath.Join(root, value)); err == nil {
 				err = os.Symlink(relative, full)

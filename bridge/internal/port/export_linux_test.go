@@ -9,10 +9,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// ProgramOf is for a test with a made-up /proc.
+// ProgramOf exposes programOf for tests with a fake /proc.
 var ProgramOf = programOf
 
-// Interruptible runs call on a thread until stop, which returns its error.
+// Interruptible runs call on its own thread. stop interrupts it and returns its error.
 func Interruptible(call func() error) (stop func() error, err error) {
 	i, err := startInterruptible(call)
 	if err != nil {
@@ -21,7 +21,7 @@ func Interruptible(call func() error) (stop func() error, err error) {
 	return func() error { i.stop(); return i.err }, nil
 }
 
-// Kernel returns struct serial_rs485 in memory, little endian.
+// Kernel encodes r as a little-endian struct serial_rs485.
 func Kernel(r line.RS485) []byte {
 	var b bytes.Buffer
 	if err := binary.Write(&b, binary.LittleEndian, flat(r)); err != nil {
@@ -35,7 +35,7 @@ func flat(r line.RS485) [8]uint32 {
 	return [8]uint32{s.flags, s.before, s.after}
 }
 
-// LowLatency does what Open does for low latency, with this root of sysfs.
+// LowLatency applies Open's low-latency setup, using the given sysfs root.
 func LowLatency(p *Port, root string) error {
 	real := Port{path: p.path, file: p.file}
 	return real.lowLatency(root)

@@ -1,6 +1,6 @@
 package port
 
-// These are for tests that a PTY can't replace.
+// These are exported for unit tests, because a PTY has no modem lines.
 var (
 	Drives      = outputsToSet
 	WithOutputs = withOutputs

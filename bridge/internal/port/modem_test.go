@@ -51,8 +51,8 @@ func TestWithOutputs(t *testing.T) {
 	}
 }
 
-// TestOutputsAtOnce: after an open both DTR and RTS are on. They change to the wanted state in one
-// step, without a state in between.
+// TestOutputsAtOnce checks that DTR and RTS, which are both on after an open, are set in a single call with no
+// intermediate state.
 func TestOutputsAtOnce(t *testing.T) {
 	const others = 0x2000 | 0x4000 | unix.TIOCM_CTS // OUT1, OUT2: asm-generic/termios.h
 	const both = unix.TIOCM_DTR | unix.TIOCM_RTS

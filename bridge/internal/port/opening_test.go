@@ -45,8 +45,8 @@ func TestSetBreakAndQueued(t *testing.T) {
 	}
 }
 
-// TestReadTaking: taking is called before bytes are taken from the driver. Here taking
-// itself makes the device send them.
+// TestReadTaking checks that ReadTaking runs its callback before reading from the driver. The device sends its
+// bytes only from within the callback.
 func TestReadTaking(t *testing.T) {
 	device, path := stick(t)
 	p := open(t, port.Config{Path: path})
@@ -67,7 +67,8 @@ func TestReadTaking(t *testing.T) {
 	}
 }
 
-// TestAwaitTake: it waits for a read that has called taking, but not for bytes.
+// TestAwaitTake checks that AwaitTake waits for a read whose callback has started, but does not wait for data to
+// arrive.
 func TestAwaitTake(t *testing.T) {
 	_, path := stick(t)
 	p := open(t, port.Config{Path: path})

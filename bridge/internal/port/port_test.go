@@ -24,7 +24,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// stick makes a pseudoterminal. The test plays the device by its master.
+// stick creates a PTY that stands in for a serial port. The test acts as the device through the master.
 func stick(t testing.TB) (device *os.File, path string) {
 	t.Helper()
 	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
@@ -87,7 +87,7 @@ func TestSetLine(t *testing.T) {
 	p := open(t, port.Config{Path: path, Line: line.Settings{Baud: 9600, DataBits: 8}})
 	for _, tt := range []struct {
 		text  string
-		force string // the settings in force on a PTY; empty: as wanted
+		force string // effective settings on a PTY, if they differ from text
 		cflag uint32 // bits that must be set
 	}{
 		{text: "57600n81", cflag: unix.B57600},
@@ -331,7 +331,7 @@ func TestPurgeInput(t *testing.T) {
 		t.Fatal(err)
 	}
 	buf := make([]byte, 16)
-	if _, err := p.Read(buf[:1]); err != nil { // the bytes have arrived
+	if _, err := p.Read(buf[:1]); err != nil { // wait until the bytes have arrived
 		t.Fatal(err)
 	}
 	if err := p.PurgeInput(); err != nil {
@@ -348,7 +348,8 @@ func TestPurgeInput(t *testing.T) {
 	}
 }
 
-// TestWithoutModemLines: on a PTY these calls either fail with the right error or have no effect.
+// TestWithoutModemLines checks that modem calls on a PTY return ErrNoModemLines, while break, drain and reads
+// still succeed.
 func TestWithoutModemLines(t *testing.T) {
 	device, path := stick(t)
 	p := open(t, port.Config{Path: path})
@@ -373,7 +374,8 @@ func TestWithoutModemLines(t *testing.T) {
 	}
 }
 
-// TestReadOutlivesVMIN0: after "stty min 0" by another program reads return no bytes. Read goes on.
+// TestReadOutlivesVMIN0 checks that Read keeps waiting for data after another program has run "stty min 0", which
+// makes read(2) return zero bytes.
 func TestReadOutlivesVMIN0(t *testing.T) {
 	device, path := stick(t)
 	p := open(t, port.Config{Path: path})
@@ -406,7 +408,8 @@ func TestReadOutlivesVMIN0(t *testing.T) {
 	<-done
 }
 
-// After stty by another program, a short read may leave bytes in the tty. They do not wait for further ones.
+// If another program changes the tty's modes, a short read can leave bytes behind. Read must return them without
+// waiting for more input.
 func TestShortReadsLeaveNothingBehind(t *testing.T) {
 	for name, test := range map[string]struct {
 		stty  func(*unix.Termios)
@@ -441,9 +444,8 @@ func TestShortReadsLeaveNothingBehind(t *testing.T) {
 	}
 }
 
-// TestConfigFields fails for a new field of Config until it has a test. Modem lines, and a
-// queue that drains slowly, can't be tested on a PTY: real_test.go tests them on real
-// drivers.
+// TestConfigFields checks that every Config field has a test. Modem lines and slow draining cannot be tested on a
+// PTY, so real_test.go covers them with real drivers.
 func TestConfigFields(t *testing.T) {
 	tested := map[string]string{
 		"Path": "TestOpenRefuses", "Line": "TestSetLine", "DTR": "TestDrives", "RTS": "TestDrives",

@@ -32,7 +32,7 @@ func TestListIn(t *testing.T) {
 	}
 }
 
-// The refusal comes before the open, which would move DTR and RTS.
+// RS-485 must be rejected before the port is opened, because opening it changes DTR and RTS.
 func TestRS485IsRefused(t *testing.T) {
 	_, err := Open(Config{Path: filepath.Join(t.TempDir(), "none"), RS485: line.RS485{On: true}})
 	if !errors.Is(err, ErrNoRS485) {

@@ -27,8 +27,8 @@ var (
 	realChanges = flag.Int("changes", 1, "how many changes of its modem lines TestRealModem waits for")
 )
 
-// TestRealModem prints the modem lines at the begin and after each change. Then it closes
-// the port while a thread waits in the kernel.
+// TestRealModem prints the modem lines at the start and after each change. It then closes the port while a thread
+// is blocked in the kernel.
 func TestRealModem(t *testing.T) {
 	if *realTTY == "" {
 		return // tests/vm_hotplug_test.go runs it in a guest with real drivers
@@ -54,8 +54,8 @@ func TestRealModem(t *testing.T) {
 	}
 }
 
-// TestRealHold plays another program that has a tty: it locks the tty by flock or by
-// TIOCEXCL, turns DTR and RTS off, prints a line, and keeps the tty until it is killed.
+// TestRealHold acts as another program that is using a tty. It locks the tty with flock or TIOCEXCL, lowers DTR
+// and RTS, prints "held", and waits to be killed.
 func TestRealHold(t *testing.T) {
 	if *realTTY == "" {
 		return // tests/vm_alone_test.go runs it in a guest with real drivers
@@ -70,14 +70,13 @@ func TestRealHold(t *testing.T) {
 	if err == nil {
 		err = unix.IoctlSetPointerInt(fd, unix.TIOCMBIC, unix.TIOCM_DTR|unix.TIOCM_RTS)
 	}
-	if errors.Is(err, unix.ENOTTY) { // a PTY, for TestLook
+	if errors.Is(err, unix.ENOTTY) { // TestLook passes a PTY, which has no modem lines
 		err = nil
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Go ends a program in which all goroutines wait for ever. A wait for a signal
-	// prevents that.
+	// Wait for a signal, because blocking forever would trigger Go's deadlock detector.
 	killed := make(chan os.Signal, 1)
 	signal.Notify(killed, unix.SIGTERM)
 	fmt.Fprintln(os.Stdout, "held")

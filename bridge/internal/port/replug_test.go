@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port"
 )
 
-// This machine has three sticks: one at its socket 1, which shares its power with a USB 3
-// port; one at port 2 of a hub; and one that is also a disk.
+// replugged is a sysfs tree with three sticks: one on root port 1, which shares its power with a USB 3 port; one
+// on port 2 of a hub; and one that is also a disk.
 const replugged = `
 bus/usb/devices/usb1 -> devices/usb1
 bus/usb/devices/1-1 -> devices/usb1/1-1
@@ -40,14 +40,14 @@ bus/usb/drivers/cdc_acm/bind = -
 bus/usb/drivers/usb-storage/bind = -
 `
 
-// TestReplug: the power of a port is switched if the hub can do that for this port alone.
-// Otherwise the kernel forgets the stick and finds it again.
+// TestReplug checks that Replug power-cycles a port if its hub has per-port switching, and otherwise makes the
+// kernel re-enumerate the stick.
 func TestReplug(t *testing.T) {
 	switches, ganged := []byte{9, 0x29, 4, 0x09, 0}, []byte{9, 0x29, 4, 0x08, 0}
 	for _, test := range []struct {
 		name, place, ids string
-		hub              []byte // its descriptor; nil: it does not answer
-		extra            string // more files of sysfs
+		hub              []byte // hub descriptor, or nil if the hub does not respond
+		extra            string // additional sysfs entries
 		off              string // ports whose power was switched off
 		err              error
 	}{

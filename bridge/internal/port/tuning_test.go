@@ -23,7 +23,7 @@ func TestRS485(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		mode line.RS485
-		want string // flags, before, after
+		want string // hex of the flags and the delays before and after sending
 	}{
 		{"plain", line.RS485{On: true}, "030000000000000000000000"},
 		{"inverted, delays", line.RS485{
@@ -47,7 +47,7 @@ func TestRS485(t *testing.T) {
 	open(t, port.Config{Path: path})
 }
 
-// TestLatencyTimer: if the driver does not accept the flag, the timer in sysfs is set.
+// TestLatencyTimer checks the fallback to latency_timer in sysfs when the driver rejects the low-latency flag.
 func TestLatencyTimer(t *testing.T) {
 	_, path := stick(t)
 	link := filepath.Join(t.TempDir(), "ttyUSB7")
@@ -72,8 +72,8 @@ func TestLatencyTimer(t *testing.T) {
 	}
 }
 
-// TestInterrupt: a thread that waits in the kernel can be interrupted, although Go makes the kernel
-// restart interrupted calls.
+// TestInterrupt checks that a thread blocked in a system call can be interrupted, even though Go installs its
+// signal handlers with SA_RESTART.
 func TestInterrupt(t *testing.T) {
 	for range 20 {
 		var pipe [2]int

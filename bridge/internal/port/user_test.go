@@ -90,8 +90,8 @@ func TestGroupToJoin(t *testing.T) {
 	}
 }
 
-// TestProgramOf: the name of a systemd service is preferred, because the name of an
-// interpreter says little.
+// TestProgramOf checks that a process is named after its systemd service if it has one, because an interpreter's
+// name such as "node" is not helpful.
 func TestProgramOf(t *testing.T) {
 	for name, test := range map[string]struct{ group, want string }{
 		"a service":          {"0::/system.slice/zigbee2mqtt.service\n", "zigbee2mqtt"},

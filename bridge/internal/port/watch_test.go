@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// The owner also reads the lines after it has set outputs. If DCD is on only between two polls, that
-// read has seen it, and the watch must report that it is off again.
+// The owner also calls Modem after setting outputs, and may see a DCD pulse that falls between two polls.
+// WatchModem must then report that DCD is off again.
 func TestWatchModemCorrectsAnotherRead(t *testing.T) {
 	_, path := stick(t)
 	p := open(t, port.Config{Path: path})
@@ -31,7 +31,7 @@ func TestWatchModemCorrectsAnotherRead(t *testing.T) {
 	defer driver.Close()
 	serving.Go(func() {
 		for call, err := driver.Receive(); err == nil; call, err = driver.Receive() {
-			_ = call.Write(binary.NativeEndian.AppendUint32(nil, bits.Load())) // a failure shows in seen
+			_ = call.Write(binary.NativeEndian.AppendUint32(nil, bits.Load())) // a failure would show up in seen
 			call.Respond(0)
 		}
 	})

@@ -112,8 +112,8 @@ func TestOpenAfterInterrupt(t *testing.T) {
 	}
 }
 
-// TestAdoptFromAnotherMountNamespace: a service had a mount namespace of its own, which
-// vanished with it. The next process has another one.
+// TestAdoptFromAnotherMountNamespace checks that a PTY can be adopted after the mount namespace in which it was
+// created is gone, as when a service restarts.
 func TestAdoptFromAnotherMountNamespace(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root for a mount namespace")
@@ -125,7 +125,7 @@ func TestAdoptFromAnotherMountNamespace(t *testing.T) {
 	}
 	done := make(chan left)
 	go func() {
-		runtime.LockOSThread() // without unlock: so the thread and its namespace end with the goroutine
+		runtime.LockOSThread() // never unlocked, so the thread and its namespace end with the goroutine
 		err := unix.Unshare(unix.CLONE_FS | unix.CLONE_NEWNS)
 		if err == nil {
 			err = unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, "")

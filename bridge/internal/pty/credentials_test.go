@@ -12,9 +12,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 )
 
-// TestLinkRights: an agent that runs as root makes a link with the rights of the user who
-// asked for it. If root asked, it uses the rights of any user who could make the path lead
-// elsewhere.
+// TestLinkRights checks that an agent running as root creates a symlink with the permissions of the requesting
+// user. For requests from root, it uses the permissions of any user who could redirect the path.
 func TestLinkRights(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to take the rights of others")
@@ -101,7 +100,7 @@ func TestLinkRights(t *testing.T) {
 			}
 		})
 	}
-	// All threads have root's rights again.
+	// The process must still have root's permissions.
 	if err := os.WriteFile(filepath.Join(t.TempDir(), "x"), nil, 0o600); err != nil {
 		t.Error(err)
 	}

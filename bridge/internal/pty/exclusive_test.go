@@ -12,9 +12,9 @@ import (
 	"github.com/serialspan/serialspan/tests/need"
 )
 
-// dropAdmin takes CAP_SYS_ADMIN from the calling goroutine, as the systemd unit does from the agent.
+// dropAdmin drops CAP_SYS_ADMIN on the calling thread, as the systemd unit does for the agent.
 func dropAdmin(t *testing.T) {
-	runtime.LockOSThread() // without unlock: so the thread ends with the goroutine
+	runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
 	header, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, [2]unix.CapUserData{}
 	err := unix.Capget(&header, &sets[0])
 	if sets[0].Effective &^= 1 << unix.CAP_SYS_ADMIN; err == nil {

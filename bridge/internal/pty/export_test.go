@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MaxRecorders is how many terminals record the order of calls at once.
+// MaxRecorders is the number of PTYs that can record the order of calls at the same time.
 const MaxRecorders = maxRecorders
 
 // HoldsSlave reports whether the terminal has its own slave open.
@@ -17,7 +17,8 @@ func (p *PTY) HoldsSlave() bool {
 	return is
 }
 
-// Record makes an open terminal record less: "nothing", or by the "master". Call it between two Reads.
+// Record restricts how an open PTY records the order of calls: "master" stops using the slave, and "nothing"
+// disables recording. Call it between two Reads.
 func (p *PTY) Record(what string) {
 	p.order.openSlave = func(int) (int, error) { return -1, unix.EBUSY }
 	if p.order.slave.release(); what == "nothing" {
@@ -25,8 +26,8 @@ func (p *PTY) Record(what string) {
 	}
 }
 
-// AwaitEvents returns when all terminals have been told of each open and close so far. The events come in
-// order, so it waits for that of a file of its own.
+// AwaitEvents waits until all pending inotify events have been delivered to the PTYs. Events arrive in order, so
+// it opens a marker file and waits for that event.
 func AwaitEvents(t *testing.T) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "mark")

@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestOpensFindsUnreportedApps: two apps have the terminal, and inotify has reported one open, as it does for two
-// at the same moment. The child of one app is no further app.
+// TestOpensFindsUnreportedApps checks that Opens counts two programs although inotify reported only one open, as
+// happens with simultaneous opens. A program's child process is not counted.
 func TestOpensFindsUnreportedApps(t *testing.T) {
 	p, err := pty.Open(pty.Config{})
 	if err != nil {
@@ -29,7 +29,7 @@ func TestOpensFindsUnreportedApps(t *testing.T) {
 		}
 		t.Cleanup(func() {
 			_ = stdin.Close()
-			_ = cmd.Wait() // read fails
+			_ = cmd.Wait() // the shell's read fails at EOF
 		})
 		if _, err := io.ReadFull(stdout, make([]byte, 1)); err != nil {
 			t.Fatal(err)

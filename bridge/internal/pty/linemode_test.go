@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// wantRead expects that one read of the app gives the text.
+// wantRead checks that the program's next read returns want.
 func wantRead(t *testing.T, f *os.File, want string) {
 	t.Helper()
 	buf := make([]byte, 100)
@@ -22,7 +22,7 @@ func wantRead(t *testing.T, f *os.File, want string) {
 	}
 }
 
-// awaitModes waits until the terminal's modes are as wanted. The kernel has no event for that.
+// awaitModes polls until the PTY's termios satisfies wanted, since the kernel has no event for this.
 func awaitModes(t *testing.T, p *pty.PTY, what string, wanted func(*unix.Termios) bool) {
 	t.Helper()
 	wait.Until(t, "a terminal with "+what, func() bool { return wanted(modesOf(t, p)) })
@@ -40,7 +40,8 @@ func modesOf(t *testing.T, p *pty.PTY) (modes *unix.Termios) {
 	return modes
 }
 
-// TestLineMode: stty keeps EXTPROC, and apps that set all of c_lflag clear it.
+// TestLineMode checks that line editing, echo and CR/NL translation work whether a program keeps EXTPROC, as stty
+// does, or clears it by overwriting c_lflag.
 func TestLineMode(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
@@ -73,7 +74,8 @@ func TestLineMode(t *testing.T) {
 	}
 }
 
-// TestChangesInLineMode: the kernel reports none of these changes.
+// TestChangesInLineMode checks that termios changes are detected in canonical mode, where the kernel does not
+// report them.
 func TestChangesInLineMode(t *testing.T) {
 	r := open(t, pty.Config{})
 	f := r.openApp()
@@ -116,8 +118,8 @@ func TestUnreadLinesDoNotReachTheNextApp(t *testing.T) {
 	}
 }
 
-// TestParityOpensAgain: each app finds CLOCAL clear, so its tcsetattr changes something. Nobody
-// calls Read meanwhile.
+// TestParityOpensAgain checks that a PTY with parity clears CLOCAL before each program, so that the program's
+// tcsetattr has something to change. This must work without calls to Read.
 func TestParityOpensAgain(t *testing.T) {
 	meter := line.Settings{Baud: 9600, DataBits: 7, Parity: line.ParityEven}
 	isClear := func(t *unix.Termios) bool { return t.Cflag&unix.CLOCAL == 0 }
@@ -143,7 +145,8 @@ func TestParityOpensAgain(t *testing.T) {
 	}
 }
 
-// TestClearedCLOCALIsNoApp: the kernel reports the package's change like that of an app.
+// TestClearedCLOCALIsNoApp checks that clearing CLOCAL produces no event, although the kernel reports it like a
+// change made by a program.
 func TestClearedCLOCALIsNoApp(t *testing.T) {
 	r := open(t, pty.Config{Line: line.Settings{Baud: 9600, DataBits: 8, Parity: line.ParityEven}})
 	f := r.openApp()
@@ -152,7 +155,7 @@ func TestClearedCLOCALIsNoApp(t *testing.T) {
 	_ = f.Close()
 	r.want(pty.Closed)
 	awaitModes(t, r.pty, "CLOCAL cleared", func(t *unix.Termios) bool { return t.Cflag&unix.CLOCAL == 0 })
-	r.pty.Show(line.Default()) // makes Read look
+	r.pty.Show(line.Default()) // wakes up Read
 	select {
 	case g := <-r.c:
 		t.Errorf("Read gives %+v", g)

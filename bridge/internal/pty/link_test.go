@@ -91,8 +91,8 @@ func TestCloseLeavesAnothersLink(t *testing.T) {
 	}
 }
 
-// TestOwnDevpts: a terminal in a devpts of its own, whose folder is also mounted at another
-// path, as in a container. There the link still works after the terminal was replaced.
+// TestOwnDevpts creates a PTY in a private devpts whose directory is bind-mounted elsewhere, as in a container.
+// The symlink must work there, even after the PTY is replaced.
 func TestOwnDevpts(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root mounts file systems")
@@ -123,7 +123,7 @@ func TestOwnDevpts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer app.Close() // so that the next terminal has another number
+		defer app.Close() // keep it open so that the next PTY gets a different number
 		if _, err := app.Write([]byte("x")); err != nil {
 			t.Error(err)
 		}

@@ -20,8 +20,8 @@ func openFiles(t *testing.T) int {
 	return len(all)
 }
 
-// TestLinkedTerminalsHaveHighNumbers: the kernel gives other programs the lowest free number, so a
-// link that a killed process has left does not lead to their terminals.
+// TestLinkedTerminalsHaveHighNumbers checks that PTYs with a symlink get high numbers. The kernel gives other
+// programs the lowest free number, so a stale link will not point to their terminals.
 func TestLinkedTerminalsHaveHighNumbers(t *testing.T) {
 	open(t, pty.Config{}) // opens the inotify instance
 	before, dir := openFiles(t), t.TempDir()

@@ -16,12 +16,12 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// late is a PTY that is read only when the test asks, as by an agent that wakes late.
+// late is a PTY that is read only on demand, to simulate an agent that is scheduled late.
 type late struct {
 	*pty.PTY
 	t    *testing.T
 	app  *os.File
-	baud uint32 // by the events so far
+	baud uint32 // baud rate in the latest event
 }
 
 func openLate(t *testing.T) *late {
@@ -50,7 +50,7 @@ func readLate(t *testing.T, p *pty.PTY) *late {
 	return &late{PTY: p, t: t, baud: p.Last().Line.Baud}
 }
 
-// until reads until a byte comes (what is 0), or that event.
+// until reads until the given event occurs, or until data arrives if what is 0.
 func (l *late) until(what pty.What) {
 	l.t.Helper()
 	for {
@@ -70,7 +70,7 @@ func (l *late) until(what pty.What) {
 	}
 }
 
-// begin opens the terminal as an app, and passes the first byte.
+// begin opens the PTY as a program and sends one byte through it.
 func (l *late) begin() {
 	l.t.Helper()
 	l.app = app(l.t, l.Path())
@@ -84,7 +84,7 @@ func (l *late) pass() {
 	l.until(0)
 }
 
-// awaitSlave passes bytes until the PTY has its slave.
+// awaitSlave sends bytes until the PTY has opened its own slave.
 func (l *late) awaitSlave() {
 	l.t.Helper()
 	for !l.HoldsSlave() {
@@ -92,7 +92,8 @@ func (l *late) awaitSlave() {
 	}
 }
 
-// plays makes the calls, reads what they did, and reports whether the byte had the rate of its write.
+// plays performs the listed calls as the program. It reports whether the byte was read with the baud rate that was
+// set when it was written.
 func (l *late) plays(calls string, edit func(*unix.Termios)) bool {
 	l.t.Helper()
 	rate, written := l.baud, uint32(0)
@@ -129,7 +130,7 @@ func keepModes(*unix.Termios) {}
 func TestBytesKeepTheirSpeed(t *testing.T) {
 	for name, edit := range map[string]func(*unix.Termios){
 		"with EXTPROC":      keepModes,
-		"c_lflag = 0":       func(s *unix.Termios) { s.Lflag = 0 }, // as digitemp: the kernel reports nothing
+		"c_lflag = 0":       func(s *unix.Termios) { s.Lflag = 0 }, // like digitemp; the kernel then reports no changes
 		"with line editing": func(s *unix.Termios) { s.Lflag = unix.ICANON },
 	} {
 		l := openLate(t)
@@ -153,7 +154,7 @@ func TestOrderWithoutTheSlave(t *testing.T) {
 	l := openLate(t)
 	l.begin()
 	l.Record("master")
-	pty.AwaitEvents(t) // a late report of that close would clear the refusal
+	pty.AwaitEvents(t) // a late event for closing the slave would clear the EBUSY error
 	for _, calls := range []string{"set write", "write drain set", "write drain flush set"} {
 		if !l.plays(calls, keepModes) || l.OrderProblem() != nil {
 			t.Errorf("%q: a byte has another speed, or %v", calls, l.OrderProblem())
@@ -183,7 +184,7 @@ func TestOrderOfTooManyTerminals(t *testing.T) {
 	}
 }
 
-// The PTY's own slave hides no last close, and makes none.
+// Holding the slave open must neither hide the program's last close nor cause a false one.
 func TestLastCloseWithTheSlave(t *testing.T) {
 	l := openLate(t)
 	for range 50 {
@@ -192,7 +193,7 @@ func TestLastCloseWithTheSlave(t *testing.T) {
 		first := l.app
 		l.app = app(t, l.Path())
 		_ = first.Close()
-		l.pass() // fails at a Closed
+		l.pass() // fails on a Closed event
 		l.awaitSlave()
 		write(t, l.app, []byte{1})
 		_ = l.app.Close()
@@ -226,7 +227,7 @@ func TestLastCloseAfterHangUp(t *testing.T) {
 	l.begin()
 }
 
-// A suspended terminal has no slave open, so a successor of any release sees the last close.
+// Suspend closes the PTY's own slave, so that the next agent sees the last close regardless of its version.
 func TestSuspendClosesTheSlave(t *testing.T) {
 	l := openLate(t)
 	l.begin()
@@ -243,8 +244,8 @@ func TestSuspendClosesTheSlave(t *testing.T) {
 	}
 }
 
-// BenchmarkOrder gives the processor time of a round trip, for app and PTY together, by what is recorded.
-// The kinds take turns, so that all meet the same load.
+// BenchmarkOrder measures the CPU time of a round trip, program included, for each recording mode. The modes are
+// interleaved so that they run under the same load.
 func BenchmarkOrder(b *testing.B) {
 	const turn = 200
 	kinds := []string{"nothing", "master", "slave"}
@@ -299,7 +300,7 @@ func BenchmarkOrder(b *testing.B) {
 	}
 }
 
-// One wake-up may stand for bytes and for what the app has done after them.
+// A single wake-up can cover both data and a later close. Read must deliver all of it.
 func TestNothingWaitsBehindBytes(t *testing.T) {
 	l := openLate(t)
 	l.begin()

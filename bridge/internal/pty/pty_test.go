@@ -55,7 +55,7 @@ func follow(t *testing.T, p *pty.PTY) *reader {
 		buf := make([]byte, 4096)
 		for {
 			n, event, err := p.Read(buf)
-			if event.What == pty.LineRepeated { // two quick changes may give one; see TestEqualSettings
+			if event.What == pty.LineRepeated { // two quick changes can cause this event; see TestEqualSettings
 				continue
 			}
 			event.What &^= pty.LineRepeated
@@ -177,7 +177,8 @@ func TestOpenCloseEvents(t *testing.T) {
 	}
 }
 
-// TestOpenWriteCloseAtOnce: a script's "echo x > path" has closed before Read runs.
+// TestOpenWriteCloseAtOnce simulates "echo x > path", which may close the PTY before Read runs. The open, the data
+// and the close must all be reported.
 func TestOpenWriteCloseAtOnce(t *testing.T) {
 	r := open(t, pty.Config{})
 	for range 50 {
@@ -241,8 +242,8 @@ func TestLineChange(t *testing.T) {
 	r.wantBytes([]byte("x"))
 }
 
-// TestBytesPassSignalsAndXON: outside of line mode, bytes pass unchanged although an app has set
-// modes that normally swallow bytes.
+// TestBytesPassSignalsAndXON checks that control characters pass unchanged in non-canonical mode, even with ISIG
+// and IXON set.
 func TestBytesPassSignalsAndXON(t *testing.T) {
 	r := open(t, pty.Config{})
 	f := r.openApp()
@@ -254,7 +255,7 @@ func TestBytesPassSignalsAndXON(t *testing.T) {
 		termios.Cc[unix.VINTR], termios.Cc[unix.VEOF], termios.Cc[unix.VERASE] = 0x03, 0x04, 0x7f
 	})
 	r.want(pty.LineChanged)
-	data := make([]byte, 64<<10) // more than the line discipline keeps: see repaired
+	data := make([]byte, 64<<10) // more than the line discipline buffers; see repaired
 	for i := range data {
 		data[i] = byte(i)
 	}
@@ -315,8 +316,8 @@ func TestLineChangeComesAfterBytesBefore(t *testing.T) {
 	}
 }
 
-// TestWriteThenChangeKeepsOrder: the kernel may report a change before it has moved the
-// earlier bytes to the master.
+// TestWriteThenChangeKeepsOrder checks that bytes are delivered before a later settings change, although the
+// kernel may report the change first.
 func TestWriteThenChangeKeepsOrder(t *testing.T) {
 	r := open(t, pty.Config{})
 	f := r.openApp()
@@ -334,8 +335,8 @@ func TestWriteThenChangeKeepsOrder(t *testing.T) {
 	}
 }
 
-// TestOpenSetWriteKeepsOrder: apps open, set, and write. The order is kept even if Read
-// runs only after that.
+// TestOpenSetWriteKeepsOrder checks that the first bytes get the new settings when a program opens, configures and
+// writes to the PTY before Read runs.
 func TestOpenSetWriteKeepsOrder(t *testing.T) {
 	r := open(t, pty.Config{})
 	for i := range 200 {
@@ -356,7 +357,7 @@ func TestOpenSetWriteKeepsOrder(t *testing.T) {
 	}
 }
 
-// TestStty: stty opens, sets and closes quickly. Read returns an event for each.
+// TestStty checks that Read reports the open, the new settings and the close of a real stty run.
 func TestStty(t *testing.T) {
 	stty, err := exec.LookPath("stty")
 	if err != nil {
@@ -600,7 +601,7 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-// TestConfigFields fails for a new field of Config until it has a test, here or in link_test.go.
+// TestConfigFields checks that every Config field has a test, here or in link_test.go.
 func TestConfigFields(t *testing.T) {
 	tested := map[string]bool{"Link": true, "Mode": true, "UID": true, "GID": true, "Line": true}
 	for field := range reflect.TypeFor[pty.Config]().Fields() {

@@ -17,8 +17,8 @@ func baudWithoutEXTPROC(rate uint32) func(*unix.Termios) {
 	return func(t *unix.Termios) { baud(unix.BOTHER, rate)(t); t.Lflag = 0 }
 }
 
-// TestSecondChangeIsKept: node-serialport clears EXTPROC by one call, and sets the baud rate by
-// the next. The test varies the pause, so that the second call comes at different steps of Read.
+// TestSecondChangeIsKept mimics node-serialport, which clears EXTPROC in one call and sets the baud rate in the
+// next. The second change must never be lost. The delay between the calls varies, to hit different stages of Read.
 func TestSecondChangeIsKept(t *testing.T) {
 	const rounds = 3000
 	r := open(t, pty.Config{})
@@ -48,7 +48,7 @@ func TestSecondChangeIsKept(t *testing.T) {
 	}
 }
 
-// TestChangesAroundARepair: Read notices changes before the repair and after it.
+// TestChangesAroundARepair checks that Read detects changes both before and after it restores EXTPROC.
 func TestChangesAroundARepair(t *testing.T) {
 	r := open(t, pty.Config{})
 	f := r.openApp()
@@ -85,8 +85,8 @@ func awaitRepair(t *testing.T, f *os.File) {
 	})
 }
 
-// TestBytesPassBeforeTheRepair: without EXTPROC, some modes alter bytes outside of line mode. The test
-// sets one at a time.
+// TestBytesPassBeforeTheRepair checks that bytes pass unchanged right after a program clears EXTPROC and sets a
+// mode that would otherwise alter them.
 func TestBytesPassBeforeTheRepair(t *testing.T) {
 	for name, modes := range map[string]unix.Termios{
 		"raw": {}, "isig": {Lflag: unix.ISIG}, "ixon": {Iflag: unix.IXON}, "parmrk": {Iflag: unix.PARMRK},
@@ -112,8 +112,8 @@ func TestBytesPassBeforeTheRepair(t *testing.T) {
 	}
 }
 
-// TestShortAppsBeforeTheRepair: each app has closed before Read runs. The kernel does not report
-// the change of the second one.
+// TestShortAppsBeforeTheRepair runs two programs that each close the PTY before Read runs. Both baud rates must be
+// reported, although the kernel sends no event for the second change.
 func TestShortAppsBeforeTheRepair(t *testing.T) {
 	p, err := pty.Open(pty.Config{})
 	if err != nil {
@@ -133,8 +133,8 @@ func TestShortAppsBeforeTheRepair(t *testing.T) {
 	}
 }
 
-// TestInterruptBeforeTheRepair: Read sets deadlines while it waits for the repair. These must not
-// undo Interrupt.
+// TestInterruptBeforeTheRepair checks that Interrupt is not undone by the deadlines that Read sets while waiting
+// to restore EXTPROC.
 func TestInterruptBeforeTheRepair(t *testing.T) {
 	for range 50 {
 		r := open(t, pty.Config{})

@@ -33,7 +33,8 @@ func openStepped(t *testing.T) stepped {
 	return stepped{p, t}
 }
 
-// want reads once, and expects an event with these settings, or else bytes.
+// want calls Read once and expects the given event with text as its line settings. If what is 0, it expects text
+// as data.
 func (s stepped) want(what pty.What, text string) {
 	s.t.Helper()
 	buf := make([]byte, 100)
@@ -63,8 +64,8 @@ func wantSpeed(t *testing.T, f *os.File, want uint32) {
 	}
 }
 
-// TestEqualSettings: Read reports each tcsetattr. The first one comes after earlier bytes, as a
-// change does. Later ones come at once.
+// TestEqualSettings checks that Read reports a tcsetattr that changes nothing. The first is ordered after earlier
+// bytes, like a real change. Later ones are reported immediately.
 func TestEqualSettings(t *testing.T) {
 	p := openStepped(t)
 	f := app(t, p.Path())
@@ -81,7 +82,8 @@ func TestEqualSettings(t *testing.T) {
 	p.want(0, "three")
 }
 
-// TestRepairIsNoSetting: the kernel reports a repair as it reports the tcsetattr of an app.
+// TestRepairIsNoSetting checks that restoring EXTPROC produces no event, although the kernel reports it like a
+// program's tcsetattr.
 func TestRepairIsNoSetting(t *testing.T) {
 	p := openStepped(t)
 	f := app(t, p.Path())
@@ -100,7 +102,7 @@ func TestShow(t *testing.T) {
 	p.show("9600e72/rtscts")
 	p.want(pty.LineShown, "9600e72/rtscts")
 
-	// The app that has the terminal open keeps what it saw.
+	// The settings do not change while a program has the PTY open.
 	f := app(t, p.Path())
 	p.show("250000n81/xonxoff")
 	write(t, f, []byte("x"))
@@ -111,7 +113,7 @@ func TestShow(t *testing.T) {
 	p.want(pty.Closed, "9600e72/rtscts")
 	p.want(pty.LineShown, "250000n81/xonxoff")
 
-	// An app has set the terminal and closed it before Read runs.
+	// A program configures and closes the PTY before Read runs.
 	f = app(t, p.Path())
 	change(t, f, unchanged)
 	_ = f.Close()
@@ -120,7 +122,7 @@ func TestShow(t *testing.T) {
 	p.want(pty.LineChanged, "250000n81/xonxoff")
 	p.want(pty.Closed, "250000n81/xonxoff")
 	opened := make(chan *os.File)
-	time.AfterFunc(10*time.Millisecond, func() { opened <- app(t, p.Path()) }) // Read finds it closed first
+	time.AfterFunc(10*time.Millisecond, func() { opened <- app(t, p.Path()) }) // delayed so that Read first sees a closed PTY
 	p.want(pty.Opened, "250000n81/xonxoff")
 	wantSpeed(t, <-opened, 250000)
 }

@@ -23,9 +23,8 @@ func instances(t *testing.T) (n int) {
 	return n
 }
 
-// TestManyShareOneInstance: a user can have 128 inotify instances, and an agent more
-// terminals. So all share one instance. Each terminal gets only the opens of its own apps,
-// also while others are made and closed. At the end the instance is closed.
+// TestManyShareOneInstance checks that all PTYs share one inotify instance, since the default limit is 128 per
+// user. Each PTY must get only its own events, and the instance must be closed with the last PTY.
 func TestManyShareOneInstance(t *testing.T) {
 	before := instances(t)
 	readers := make([]*reader, 150)

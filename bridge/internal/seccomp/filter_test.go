@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestStructures compares the sizes with those in the numbers of the kernel's ioctls.
+// TestStructures checks the struct sizes against the sizes encoded in the kernel's ioctl numbers.
 func TestStructures(t *testing.T) {
 	for request, size := range map[uint32]uintptr{
 		unix.SECCOMP_IOCTL_NOTIF_RECV: unsafe.Sizeof(notification{}), unix.SECCOMP_IOCTL_NOTIF_SEND: unsafe.Sizeof(response{}),
@@ -24,7 +24,7 @@ func TestStructures(t *testing.T) {
 	}
 }
 
-// TestFilter runs the filter for the calls of all ABIs, also those that this machine cannot make.
+// TestFilter runs the filter in a BPF interpreter, which also covers the ABIs that this host does not support.
 func TestFilter(t *testing.T) {
 	var program []bpf.Instruction
 	for _, f := range filter([]uint32{0x5401, 0x802c542a}) {

@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/slot"
 )
 
-// take returns the bytes that the device has got since the last call.
+// take returns the bytes that the device has received since the last call.
 func take(t *testing.T, p *bridgetest.Port) string {
 	t.Helper()
 	synctest.Wait()
@@ -26,8 +26,7 @@ func take(t *testing.T, p *bridgetest.Port) string {
 	return string(b[:n])
 }
 
-// TestWriteWaits: a write to an empty slot waits for a port. If the port is lost, the write
-// continues with the next port where it was interrupted.
+// TestWriteWaits checks that a write to an empty slot blocks until a port is added or the deadline passes.
 func TestWriteWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := slot.New()
@@ -62,7 +61,7 @@ func TestWriteWaits(t *testing.T) {
 	})
 }
 
-// TestTurns: a write is not cut by another's. After it the waiting writer has its turn.
+// TestTurns checks that a second writer cannot interrupt a partial write, and goes next once it is complete.
 func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := slot.New()
@@ -100,8 +99,8 @@ func TestTurns(t *testing.T) {
 	})
 }
 
-// TestUncertain: bytes that a driver had taken and may not have sent when its port was lost
-// are counted once.
+// TestUncertain checks that Remove counts the bytes that the driver accepted but may not have sent, and counts
+// them only once.
 func TestUncertain(t *testing.T) {
 	for _, test := range []struct {
 		name  string
@@ -134,7 +133,7 @@ func TestUncertain(t *testing.T) {
 	}
 }
 
-// latePort begins a Write only when begin is closed.
+// latePort blocks each Write until begin is closed.
 type latePort struct {
 	*bridgetest.Port
 	begin chan struct{}
@@ -145,8 +144,8 @@ func (p latePort) Write(b []byte) (int, error) {
 	return p.Port.Write(b)
 }
 
-// TestRemoveEndsAWrite: Remove ends a write that the driver blocks, also if its writer sets another deadline
-// meanwhile. The rest of the write goes to the next port.
+// TestRemoveEndsAWrite checks that Remove interrupts a blocked write, even if the writer resets its deadline at
+// the same time. The rest of the write goes to the next port.
 func TestRemoveEndsAWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := slot.New()

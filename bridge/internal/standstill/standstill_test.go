@@ -11,7 +11,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 )
 
-// TestWatchesWakeTogether: a second session costs the process no wakeups, and rest is no pause.
+// TestWatchesWakeTogether checks that two watches wake at the same times, so a second session adds no wake-ups.
+// Idle time must not be reported as a pause.
 func TestWatchesWakeTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5500*time.Millisecond)

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// pins are the outputs of a port. An open and a close leave the fixed ones alone.
+// pins models a port's modem outputs. Opening and closing do not affect the fixed ones.
 type pins struct {
 	on, fixed, fixedOn line.ModemLines
 	breaking           bool
@@ -34,32 +34,32 @@ func (p *pins) do(c session.Control) {
 	}
 }
 
-// message is on its way to the consumer. acked is the ACK before it.
+// message is a control in flight to the consumer, with the ACK that precedes it.
 type message struct {
-	c     session.Control // Kind 0: only the ACK
+	c     session.Control // a zero Kind means a bare ACK
 	acked uint64
 }
 
-// history plays a program on a cable and on a State at once. The owner is a model of the protocol,
-// whose chip rounds the baud rate and has no mark parity.
+// history applies the same program calls to a model of a local cable and to a State. The simulated owner's chip
+// rounds the baud rate and does not support mark parity.
 type history struct {
 	*testing.T
 	random *rand.Rand
-	log    [][]any // arguments, and last their format
+	log    [][]any // each entry holds the arguments, followed by the format string
 
 	cable     pins
-	cableLine line.Settings // zero: the last request was refused, or none was made
+	cableLine line.Settings // zero if no settings were requested or the last were refused
 	isOpen    bool
-	hasBegun  bool // the program runs
+	hasBegun  bool // the program has started
 
 	state       *uart.State
 	sent, acked uint64
 	hasSession  bool
-	requests    map[uint64]*uart.Request // of this session
+	requests    map[uint64]*uart.Request // requests in the current session, by offset
 	toOwner     []session.Control
 	toConsumer  []message
 
-	isOld   bool // the owner is of 0.2.0
+	isOld   bool // the owner behaves like version 0.2.0
 	isAway  bool
 	port    pins
 	line    line.Settings
@@ -104,7 +104,8 @@ func (h *history) someLine() line.Settings {
 	return line.Settings{Baud: []uint32{9600, 57600, 115200, 250000}[h.random.IntN(4)], DataBits: 8, Parity: line.Parity(h.random.IntN(2))}
 }
 
-// program makes one call. It never moves a fixed line, since a new session would undo that after a close.
+// program makes one random call. It never changes a fixed line, because a new session would revert that after a
+// close.
 func (h *history) program() {
 	switch n := h.random.IntN(12); {
 	case !h.isOpen:
@@ -155,7 +156,7 @@ func (h *history) setLine(s line.Settings) (isRefused bool) {
 	return isRefused
 }
 
-// owner carries out one control.
+// owner applies the next pending control.
 func (h *history) owner() {
 	c := h.toOwner[0]
 	h.toOwner = h.toOwner[1:]
@@ -181,7 +182,7 @@ func (h *history) owner() {
 	}
 }
 
-// consumer takes one message, and checks the result of each control that it acknowledges.
+// consumer handles the next message and checks the result of each control that it acknowledges.
 func (h *history) consumer() {
 	m := h.toConsumer[0]
 	h.toConsumer = h.toConsumer[1:]
@@ -207,7 +208,8 @@ func (h *history) endSession() {
 	h.isAway, h.port.breaking = false, false
 }
 
-// beginSession answers an OPEN with a new session. The program may go on while that OPEN travels.
+// beginSession responds to an OPEN with a new session. The program may make more calls while the OPEN is in
+// flight.
 func (h *history) beginSession() {
 	open := session.Open{Resume: h.hasSession}
 	h.state.Describe(&open)
@@ -253,7 +255,7 @@ func (h *history) replug() {
 	}
 }
 
-// rest lets all messages arrive, and compares the port and the Status with the cable.
+// rest delivers all pending messages, then checks that the port and the Status match the cable.
 func (h *history) rest() {
 	if !h.hasSession {
 		h.beginSession()
@@ -281,7 +283,7 @@ func (h *history) rest() {
 	}
 }
 
-// otherSetsLine is another consumer of a shared device.
+// otherSetsLine simulates another consumer changing the line settings of a shared device.
 func (h *history) otherSetsLine() {
 	h.rest()
 	h.setLine(h.someLine())
@@ -290,7 +292,7 @@ func (h *history) otherSetsLine() {
 	h.tell(session.Control{Kind: session.KindFailed, Cause: session.CauseChanged, Line: h.line.String(), Text: "set by attic"})
 }
 
-// restart passes the State to the next process.
+// restart saves and restores the State, as an agent restart does.
 func (h *history) restart() {
 	h.rest()
 	h.note("restart")
@@ -318,7 +320,7 @@ func TestHistoriesEndAsOnACable(t *testing.T) {
 		}
 		h.cable.on = h.cable.fixedOn
 		h.port = h.cable
-		h.rest() // a program starts when the owner has reported the modem lines
+		h.rest() // a program starts only after the owner has reported the modem lines
 		h.hasBegun = true
 		for range 60 {
 			switch n := random.IntN(40); {

@@ -80,7 +80,7 @@ func TestWhatIsNotSent(t *testing.T) {
 		{bare, uart.Opened(), 0, nil},
 		{bare, uart.Closed(), 0, nil},
 		{bare, uart.Drain(), session.KindMark, nil},
-		{bare, uart.BeginBreak(), session.KindBreak, nil}, // some ports without modem lines can send one
+		{bare, uart.BeginBreak(), session.KindBreak, nil}, // some ports without modem lines can still send a break
 		{bare, uart.Drive(line.RTS, 0), 0, line.ErrNoSignals},
 		{reader, uart.SetLine(line.Default()), 0, nil},
 		{reader, uart.Drive(line.RTS, 0), 0, nil},

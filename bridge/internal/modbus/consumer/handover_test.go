@@ -13,7 +13,7 @@ const (
 	answer = "1234567"
 )
 
-// scene is a Handover with a clock and a terminal.
+// scene wraps a Handover with a fake clock and a fake PTY.
 type scene struct {
 	consumer.Handover
 	t               *testing.T
@@ -38,7 +38,7 @@ func (s *scene) pass(d time.Duration) {
 	s.now = end
 }
 
-// exchange lets the program ask, and the answer come after took.
+// exchange simulates a request whose response arrives after the given delay.
 func (s *scene) exchange(took time.Duration) {
 	s.NoteWrite(s.now)
 	s.NoteRequest(s.now)
@@ -52,7 +52,7 @@ func (s *scene) exchange(took time.Duration) {
 	s.wake = s.Step(s.now)
 }
 
-// reads checks what the program finds after a time.
+// reads advances the clock and checks what the program can read.
 func (s *scene) reads(after time.Duration, want string) {
 	s.t.Helper()
 	if s.pass(after); string(s.input) != want {
@@ -61,7 +61,7 @@ func (s *scene) reads(after time.Duration, want string) {
 	s.input = nil
 }
 
-// bePrompt lets the program read two fast answers at once.
+// bePrompt runs two fast exchanges in which the program reads the response immediately.
 func (s *scene) bePrompt() {
 	for range 2 {
 		s.exchange(30 * ms)
@@ -99,9 +99,9 @@ func TestHandover(t *testing.T) {
 			s.reads(0, answer[:1])
 		}, 1},
 		"a stray byte makes no second one": {func(s *scene) {
-			s.exchange(1200 * ms) // the program has waited for a second
+			s.exchange(1200 * ms) // the program times out after a second
 			s.pass(800 * ms)
-			s.exchange(600 * ms) // it has read that first byte, and has waited 500 ms for the next
+			s.exchange(600 * ms) // the program reads the stray byte, then waits 500 ms for the next
 			s.reads(900*ms, "")
 			s.exchange(600 * ms)
 			s.reads(0, answer[:1])
@@ -116,7 +116,7 @@ func TestHandover(t *testing.T) {
 		"a script shows how long it sleeps": {func(s *scene) {
 			s.exchange(500 * ms)
 			s.reads(500*ms, answer[:1])
-			s.pass(time.Second) // it does not read again
+			s.pass(time.Second) // the script does not read the rest
 			s.exchange(500 * ms)
 			s.reads(500*ms, answer)
 		}, 0},
@@ -130,7 +130,7 @@ func TestHandover(t *testing.T) {
 			s.reads(970*ms, answer)
 		}, 1},
 		"a program that flushes before each request": {func(s *scene) {
-			for _, want := range []string{answer[:1], answer} { // any program may flush at its open
+			for _, want := range []string{answer[:1], answer} { // the first flush is ignored, because any program may flush on open
 				s.NoteFlush()
 				s.exchange(700 * ms)
 				s.reads(0, want)
@@ -165,7 +165,7 @@ func TestHandover(t *testing.T) {
 
 func TestDeadlines(t *testing.T) {
 	read, write := modbus.Seal([]byte{1, 3, 0, 0, 0, 1}), modbus.Seal([]byte{1, 6, 0, 0, 0, 1})
-	bus := consumer.Bus{Config: modbus.Config{Baud: 11_000, Timeout: 2 * time.Second}, RoundTrip: 100 * ms} // 1 ms a byte
+	bus := consumer.Bus{Config: modbus.Config{Baud: 11_000, Timeout: 2 * time.Second}, RoundTrip: 100 * ms} // 1 ms per byte
 	limited, old := bus, bus
 	limited.AnswerWithin, old.IsOldOwner = 300*ms, true
 	for name, test := range map[string]struct {

@@ -16,14 +16,16 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// score is what the worlds of one kind have shown. The worlds with a control have one program.
+// score accumulates the results of one kind of simulation. Only simulations with a single program have a control
+// run.
 type score struct {
 	worlds, controls   int
 	all, alone, direct tally
 }
 
-// TestLaws plays seeded worlds through an owner and its consumers, with default settings, and holds each
-// against the four guarantees of docs/modbus.md. A world with one program also runs without the agents.
+// TestLaws runs seeded simulations of an owner and its consumers with default settings, and checks the four
+// guarantees in docs/modbus.md. Simulations with a single program may be repeated without the agents, as a
+// control.
 func TestLaws(t *testing.T) {
 	scores, worlds := map[string]*score{}, 0
 	for seed := range seeds.Few(t, 48) {
@@ -56,7 +58,7 @@ func TestLaws(t *testing.T) {
 	}
 }
 
-// play plays a world, and its control if it has one.
+// play runs one simulation, followed by its control run if it has one.
 func (s *score) play(t *testing.T, pl *plan) {
 	var own []try
 	var through *wire
@@ -89,9 +91,9 @@ func (s *score) play(t *testing.T, pl *plan) {
 		s.direct.add(w.sum(p.tries, everything))
 		isHealthy := func(t try) bool { return pl.kindOf(t) == fast }
 		lost := 0
-		if pl.Programs[0].Sleeps { // such a script loses answers until the agent has seen how long it sleeps
+		if pl.Programs[0].Sleeps { // a sleeping script misses responses until the agent has learned its sleep time
 			lost = 2
-			for i, t := range own[:len(own)-1] { // the agent looks at the PTY every 20 ms, so it cannot see that in a shorter pause
+			for i, t := range own[:len(own)-1] { // the agent polls the PTY every 20 ms, so it cannot learn from a shorter pause
 				if isHealthy(t) && through.judge(t).failed > 0 && own[i+1].at.Sub(t.at) < p.Timeout+20*ms {
 					lost++
 				}
@@ -125,7 +127,7 @@ func (w *world) describe(p *program, t try) string {
 	return fmt.Sprintf("program %d at %v asks % x, and gets % x", p.number, t.at.Sub(w.wire.began), t.request, t.answer)
 }
 
-// checkAnswers: no program gets another request's answer.
+// checkAnswers checks that no program receives the response to a different request.
 func (w *world) checkAnswers(t *testing.T) (all tally) {
 	for _, p := range w.programs {
 		for _, try := range p.tries {
@@ -138,14 +140,15 @@ func (w *world) checkAnswers(t *testing.T) (all tally) {
 	return all
 }
 
-// checkWrites: each attempt of a write is performed at most once and in time, and never if it got exception 0A.
+// checkWrites checks that each write attempt is executed at most once, in order and on time, and never if it was
+// rejected with exception 0A.
 func (w *world) checkWrites(t *testing.T) {
 	limit := consumer.TypicalTimeout + ms
 	if w.plan.Gateway {
-		limit += 300 * ms // it gets a moment to acknowledge a write that was sent at its deadline
+		limit += 300 * ms // a gateway has extra time to acknowledge a write sent at its deadline
 	}
 	if w.server != nil {
-		limit += modbus.Config{Server: true}.ResponseTimeout() // for the request under way
+		limit += modbus.Config{Server: true}.ResponseTimeout() // the write may wait for the request in progress
 	}
 	for _, p := range w.programs {
 		var last time.Time
@@ -169,8 +172,8 @@ func (w *world) checkWrites(t *testing.T) {
 	}
 }
 
-// checkService: a healthy unit is served. In a calm world a patient program gets each answer of a fast unit,
-// and each write is sent. In any other it gets answers again after the storm, as from a unit that has slept.
+// checkService checks that healthy units are served. Without faults, a program with a long timeout gets every
+// response from a fast unit, and all its writes are sent. With faults, it must get responses again once they stop.
 func (w *world) checkService(t *testing.T) {
 	for _, p := range w.programs {
 		if p.Timeout < 5*time.Second || p.Way == consumer.Stream {
@@ -195,8 +198,8 @@ func (w *world) checkService(t *testing.T) {
 	}
 }
 
-// checkServer is checkService for a server. A patient program gets each answer of one that is served, and
-// values again from one that has slept or stalled.
+// checkServer is like checkService for a Modbus TCP server. A program with a long timeout must get every response
+// if IsServed is set, and must recover after the server has slept or stalled.
 func (w *world) checkServer(t *testing.T) {
 	for _, p := range w.programs {
 		if p.Timeout < 5*time.Second || p.Way == consumer.Stream || !w.plan.IsCalm {
@@ -206,7 +209,7 @@ func (w *world) checkServer(t *testing.T) {
 			if bytes.Equal(try.request, w.server.metFirstClose) {
 				continue // the agent cannot foresee that close, and never repeats a write
 			}
-			recovers := w.server.Sleeps || w.server.Stalls && !w.server.IgnoresAddress && !w.server.Rests // a rest postpones the refusal
+			recovers := w.server.Sleeps || w.server.Stalls && !w.server.IgnoresAddress && !w.server.Rests // a pause in polling postpones the refused connection
 			isAwake := recovers && try.at.Sub(w.wire.began) > stormEnd+time.Minute
 			if (w.server.IsServed || isAwake) && w.wire.judge(try).failed > 0 {
 				t.Errorf("a server's answer is lost: %s%s", w.describe(p, try), w.wire.before(try.at.Add(time.Second)))
@@ -216,14 +219,14 @@ func (w *world) checkServer(t *testing.T) {
 	}
 }
 
-// checkWaits: a request that the owner receives during a server's wait is never sent. So each request at the
-// server needs an attempt from after the wait.
+// checkWaits checks that requests received during the owner's waiting period never reach the server. Every later
+// request at the server must match an attempt made after that period.
 func (w *world) checkWaits(t *testing.T) {
 	if len(w.waits) == 0 {
 		return
 	}
 	last := w.waits[len(w.waits)-1]
-	if last.to.Sub(w.wire.began) < stormEnd+10*time.Second { // a restart cut it short
+	if last.to.Sub(w.wire.began) < stormEnd+10*time.Second { // a restart interrupted the waiting period
 		return
 	}
 	for _, got := range w.server.received {
@@ -249,7 +252,7 @@ func (w *world) checkSingleReads(t *testing.T) {
 		return
 	}
 	calm, unmatched := w.wire.began.Add(serverEnd-20*time.Second), map[string][]time.Time{}
-	for _, p := range w.programs { // each has addresses of its own
+	for _, p := range w.programs { // each program uses its own addresses
 		for _, attempt := range p.tries {
 			unmatched[string(attempt.request)] = append(unmatched[string(attempt.request)], attempt.at)
 		}
@@ -264,7 +267,8 @@ func (w *world) checkSingleReads(t *testing.T) {
 	}
 }
 
-// checkCounts: each request ends in one counted way, a lasting fault is a problem, and nothing else is.
+// checkCounts checks that each request is counted under exactly one outcome, that an unexpected echo is reported
+// as a problem, and that a healthy bus reports nothing else.
 func (w *world) checkCounts(t *testing.T) {
 	var codes []problem.Code
 	for _, found := range w.Publisher.Diagnose() {

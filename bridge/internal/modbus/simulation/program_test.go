@@ -14,22 +14,22 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// habits say how a simulated program behaves.
+// habits configures the behaviour of a simulated program.
 type habits struct {
 	Way     consumer.Way
 	Timeout time.Duration
-	Flushes bool          // it drops its input before each request
-	Repeats bool          // it tries a failed request once more
-	Sleeps  bool          // it sleeps for its timeout, and then reads what is there
+	Flushes bool          // discards its input before each request
+	Repeats bool          // retries a failed request once
+	Sleeps  bool          // sleeps for Timeout, then reads whatever has arrived
 	Writes  bool          // some of its requests are writes
-	Pause   time.Duration // between its requests, at most
+	Pause   time.Duration // maximum delay between requests
 }
 
-// inbox is the input of an RTU program, and a link.Sink.
+// inbox is an RTU program's input buffer. It implements link.Sink.
 type inbox struct {
 	mu      sync.Mutex
 	bytes   []byte
-	unseen  int // writes and flushes of the program that its agent has not got yet
+	unseen  int // number of writes and flushes that have not reached the agent yet
 	arrived chan struct{}
 }
 
@@ -63,7 +63,7 @@ func (in *inbox) countUnseen(change int) {
 	in.unseen += change
 }
 
-// readFrame reads as libmodbus does: as many bytes as the frame's head says, and the timeout for each part.
+// readFrame reads a frame like libmodbus: the header determines the length, and each read has its own timeout.
 func (in *inbox) readFrame(timeout time.Duration) (frame []byte) {
 	for size := 3; len(frame) < size; {
 		if more := in.take(size - len(frame)); len(more) == 0 {
@@ -83,7 +83,7 @@ func (in *inbox) readFrame(timeout time.Duration) (frame []byte) {
 	return frame
 }
 
-// simPTY is an inbox that the agent can see.
+// simPTY is an inbox whose unread bytes the agent can count and discard, as on a PTY.
 type simPTY struct{ *inbox }
 
 func (t simPTY) TakeBack() int { return len(t.take(1 << 20)) }
@@ -93,11 +93,11 @@ func (t simPTY) Unread() (n int, isBusy, isSeen bool) {
 	return len(t.bytes), t.unseen > 0, true
 }
 
-// try is one request of a program, and what it got.
+// try records one request and its response.
 type try struct {
 	request []byte
 	at      time.Time
-	answer  []byte // nil: nothing that passes a master's checks
+	answer  []byte // nil if no valid response arrived
 }
 
 // program is a simulated master.
@@ -119,7 +119,7 @@ func (p *program) current() *use.Use {
 	return p.use
 }
 
-// run sends requests by exchange, until the world's time is over.
+// run sends random requests through exchange until the simulation ends.
 func (p *program) run(pl *plan, exchange func(request []byte) (answer []byte)) {
 	random, began := rand.New(rand.NewPCG(pl.Seed, uint64(10+p.number))), time.Now()
 	for n := 0; time.Since(began) < pl.end(); n++ {
@@ -128,7 +128,7 @@ func (p *program) run(pl *plan, exchange func(request []byte) (answer []byte)) {
 		switch value := []byte{byte(p.number<<5 | n>>8), byte(n)}; { // each write is unique
 		case pl.Server != nil && pl.Server.Gapless:
 			request = readOf(1, address, 1)
-		case n == 0: // only a read shows the agent an echo
+		case n == 0: // start with a read, which the agent needs to detect an echo
 			request = readOf(1, address, 1)
 		case p.Writes && random.IntN(10) == 0:
 			request = modbus.Seal(append([]byte{unit, 6, 0, address % 2}, value...))
@@ -162,7 +162,8 @@ func (p *program) run(pl *plan, exchange func(request []byte) (answer []byte)) {
 	}
 }
 
-// byRTU returns an exchange that gives its flushes and requests to send; nil is a flush.
+// byRTU returns an exchange function for an RTU program. It calls send with each request, and with nil for a
+// flush.
 func (p *program) byRTU(send func(request []byte)) func([]byte) []byte {
 	return func(request []byte) []byte {
 		if p.Flushes {
@@ -181,7 +182,7 @@ func (p *program) byRTU(send func(request []byte)) func([]byte) []byte {
 	}
 }
 
-// runAtAgent runs the program on its use. The agent sees each call a moment after the program has gone on.
+// runAtAgent runs the program through its agent, which sees each RTU write or flush after a short delay.
 func (p *program) runAtAgent(pl *plan) {
 	if p.Way == consumer.Numbered {
 		p.run(pl, p.byTCP)
@@ -218,17 +219,17 @@ func (p *program) byTCP(request []byte) []byte {
 	}
 }
 
-// tally counts the tries of programs.
+// tally counts requests by outcome.
 type tally struct{ right, failed, wrong int }
 
-// judge says how a try has ended. A write is right only if its unit has carried it out.
+// judge classifies the outcome of a request. A confirmed write is correct only if the unit executed it.
 func (w *wire) judge(t try) (is tally) {
 	address := w.plan.addressOf(t.request)
 	if address == 0 {
 		return is
 	}
 	right := w.units[address-1].answerOf(address, t.request)
-	if w.plan.Server != nil { // a program gets the unit that it has asked
+	if w.plan.Server != nil { // the response must carry the unit ID from the request
 		right = modbus.Seal(append([]byte{t.request[0]}, right[1:len(right)-2]...))
 	}
 	switch {
@@ -236,7 +237,7 @@ func (w *wire) judge(t try) (is tally) {
 		is.failed++
 	case !bytes.Equal(t.answer, right):
 		if is.wrong++; len(t.answer) != modbus.ExpectedResponseSize(t.request) && t.answer[1] < 0x80 && w.plan.isControl {
-			return tally{failed: 1} // masters notice another size
+			return tally{failed: 1} // a real master would reject the wrong size
 		}
 	case !modbus.IsRead(t.request) && !w.done[string(t.request)] && (!w.plan.Echoes || w.plan.KnowsEcho):
 		is.wrong++

@@ -13,61 +13,63 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 )
 
-// serverEnd is worldEnd for a server, whose timeout is longer.
+// serverEnd replaces worldEnd in simulations of a server, which has a longer timeout.
 const serverEnd = 100 * time.Second
 
-// What a simulated server writes as the transaction number, if not that of the request.
+// Ways in which a simulated server gets the transaction ID wrong.
 const (
 	constant   = "constant"
 	swaps      = "swaps"
 	ownCounter = "own counter"
-	latest     = "latest" // that of the last request that it has got
+	latest     = "latest" // uses the ID of the most recent request
 )
 
-// quirks say how a Modbus TCP server differs from the standard.
+// quirks describes how a Modbus TCP server deviates from the standard.
 type quirks struct {
 	Name string
 
 	Number   string
-	Six      bool // each header has the length 6
-	Surplus  int  // bytes that the header of an exception claims too many
-	CutsByte bool // some answers lack their last byte
-	Names255 bool // each answer names that unit
-	Asked255 bool // programs ask unit 1 as 255, and it names itself
-	Moves    bool // it confirms writes with another address
+	Six      bool // the length field is always 6
+	Surplus  int  // added to the length field of exceptions
+	CutsByte bool // some responses lack their last byte
+	Names255 bool // responses carry unit ID 255
+	Asked255 bool // programs address unit 1 as 255, and it responds as 1
+	Moves    bool // write confirmations carry a different address
 
-	Ignores     bool // some requests
-	IgnoresOne  bool // a single read, early on
-	DelaysOne   bool // the same, but its response comes after the timeout
-	DelaysAgain bool // one more response, at about the time at which the agent probes
-	Hiccups     bool // some answers take up to 25 s
-	Slows       bool // for a while, each answer takes a little longer than many programs wait
-	Drops       bool // the requests that come while it is at work; others queue them
-	Sleeps      bool // for a while, and then serves only new connections
-	ClosesAfter int  // so many answers
+	Ignores     bool // ignores some requests
+	IgnoresOne  bool // ignores one early read
+	DelaysOne   bool // responds to one early read after the timeout
+	DelaysAgain bool // delays a second response, around the time of the agent's probe
+	Hiccups     bool // some responses take up to 25 s
+	Slows       bool // for a while, responses take just over the common 1 s timeout
+	Drops       bool // drops requests while busy instead of queueing them
+	Sleeps      bool // stops responding for a while, then serves only new connections
+	ClosesAfter int  // closes the connection after this many responses
 	ClosesIdle  bool
-	ClosesEarly bool // after it has carried out some requests, and before their answers
+	ClosesEarly bool // sometimes closes after executing a request, without responding
 
 	IsSlowAtAddress bool // a read of slowAddress takes slowRead
 
-	// Buffers: each connection keeps its responses in order, and a request fetches the oldest one within half a second.
+	// Buffers queues responses per connection. Each request releases the oldest one that is ready within 500 ms.
 	Buffers        bool
-	Stalls         bool // once, for up to three timeouts
-	Rests          bool // its program pauses for about three timeouts, soon after each failure
-	IgnoresAddress bool // all reads of ignoredAddress
-	Refuses        bool // connections, for 5 s after the agent has closed one
+	Stalls         bool // stalls once, for up to three timeouts
+	Rests          bool // the program may pause for about three timeouts after a failure
+	IgnoresAddress bool // ignores all reads of ignoredAddress
+	Refuses        bool // refuses connections for 5 s after the agent closes one
 
-	Doubles     int  // one of so many answers
-	ToNewest    bool // answers go to the newest connection
-	OtherClient bool // it passes on another client's answers
-	Neighbour   bool // before some answers comes one of another unit
+	Doubles     int  // duplicates one in this many responses
+	ToNewest    bool // sends responses on the newest connection
+	OtherClient bool // forwards responses meant for another client
+	Neighbour   bool // sometimes sends a response from another unit first
 
-	// Gapless: one program polls reads of one size without a pause, so nothing ends an ambiguity by chance.
+	// Gapless runs a single program that polls same-sized reads without pausing, so the agent cannot resynchronise
+	// by chance.
 	Gapless bool
-	// Crashes: the owner crashes, and all programs write and retry.
+	// Crashes makes the owner crash while all programs write and retry.
 	Crashes bool
 
-	// IsServed: without faults, a patient program gets each answer, and nothing is a problem.
+	// IsServed means that, without injected faults, a program with a long timeout must get every response and no
+	// problem may be reported.
 	IsServed bool
 }
 
@@ -114,7 +116,7 @@ var servers = []quirks{
 	{Name: "gapless: behind, and late again", Gapless: true, Number: latest, DelaysOne: true, DelaysAgain: true, ToNewest: true},
 }
 
-// ailingServers are played in addition to servers, whose length decides which worlds a seed gets.
+// ailingServers is a separate list because changing the length of servers would change what each seed simulates.
 var ailingServers = []quirks{
 	{Name: "gapless: buffers, and stalls", Gapless: true, Number: latest, Buffers: true, Stalls: true},
 	{Name: "gapless: buffers, stalls, and refuses connections", Gapless: true, Number: latest, Buffers: true, Stalls: true, Refuses: true},
@@ -128,7 +130,7 @@ var ailingServers = []quirks{
 
 const ignoredAddress = 4
 
-// newServerPlan returns a world whose device is a server with two units.
+// newServerPlan returns a plan whose device is a Modbus TCP server with two units.
 func newServerPlan(seed uint64, q quirks) *plan {
 	r := rand.New(rand.NewPCG(seed, 3))
 	p := &plan{Name: q.Name, Seed: seed, Baud: 9600, Gateway: true, Server: &q, IsCalm: r.IntN(3) > 0, Programs: newPlan(seed).Programs}
@@ -164,18 +166,18 @@ func newServerPlan(seed uint64, q quirks) *plan {
 	return p
 }
 
-// server is a Modbus TCP server in virtual time. It has the units, the lock and the records of a wire.
+// server simulates a Modbus TCP server in virtual time. It reuses the units, lock and records of a wire.
 type server struct {
 	*wire
 	quirks
 	newest          *serverConn
 	free            time.Time
 	latest, counter uint16
-	received        []try     // all requests, without answers
+	received        []try     // every request received; the answer field is unused
 	hasFailed       bool      // see IgnoresOne and DelaysOne
-	delayAt         time.Time // see DelaysAgain; zero: no delay is due
+	delayAt         time.Time // when DelaysAgain takes effect, or zero if no delay is due
 	firstClosed     *serverConn
-	metFirstClose   []byte // the write that was lost with firstClosed; nil: none
+	metFirstClose   []byte // the write that was lost when firstClosed closed, if any
 	refusesUntil    time.Time
 }
 
@@ -229,7 +231,7 @@ func (s *server) isRefusing() bool {
 	return s.Refuses && time.Now().Before(s.refusesUntil)
 }
 
-// fetch sends the oldest buffered response, if a request waits for one. mu is held.
+// fetch sends the oldest buffered response if a request is waiting for one. The caller must hold mu.
 func (s *server) fetch(c *serverConn) {
 	if len(c.buffer) > 0 && time.Now().Before(c.fetchUntil) {
 		s.send(c, s.frame(s.latest, c.buffer[0]))
@@ -237,7 +239,7 @@ func (s *server) fetch(c *serverConn) {
 	}
 }
 
-// close lets a connection take no more requests, and closes it a moment later. mu is held.
+// close stops serving a connection and closes it after a random delay. The caller must hold mu.
 func (s *server) close(c *serverConn, within time.Duration) {
 	c.isDeaf, s.firstClosed = true, cmp.Or(s.firstClosed, c)
 	s.after(s.upTo(within), func() { c.isClosed = c.Close() == nil })
@@ -290,7 +292,7 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 		s.delayAt, think = time.Time{}, 3*u.Think+s.upTo(2*time.Second)
 	}
 	if now.Before(s.free) {
-		if think += s.free.Sub(now); s.Drops || think > 28*time.Second { // the laws end at three timeouts
+		if think += s.free.Sub(now); s.Drops || think > 28*time.Second { // the guarantees only cover delays of up to three timeouts
 			return
 		}
 	}
@@ -308,7 +310,7 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	s.after(think, func() { s.answer(c, number, u.answerOf(address, request)) })
 }
 
-// answer sends an answer. mu is held.
+// answer sends a response, applying the server's quirks. The caller must hold mu.
 func (s *server) answer(c *serverConn, number uint16, answer []byte) {
 	if s.Buffers {
 		c.buffer = append(c.buffer, answer)
@@ -359,7 +361,8 @@ func (s *server) send(c *serverConn, frame []byte) {
 	_, _ = c.Write(frame) // fails after a close
 }
 
-// otherClient sends the answer to a read of another client, which counts its numbers or has only one. mu is held.
+// otherClient periodically sends a response meant for another client, with a constant or increasing transaction
+// ID. The caller must hold mu.
 func (s *server) otherClient() {
 	if s.newest != nil {
 		number := oneOf(s.random, 7, uint16(len(s.frames)))
@@ -376,9 +379,9 @@ func (s *server) otherClient() {
 // isNear reports whether two transaction numbers are at most 64 apart.
 func isNear(a, b uint16) bool { return min(a-b, b-a) <= 64 }
 
-// direct returns the exchange of a client that is connected to the server itself, and suits it: it ignores the
-// header's length and the unit, and the number unless the server repeats it. It connects again after a close or
-// an error.
+// direct returns an exchange function for a tolerant client that connects straight to the server. The client
+// ignores the length field and unit ID, and checks the transaction ID only if the server echoes it. It reconnects
+// after a close or an error.
 func (s *server) direct(timeout time.Duration) (exchange func(request []byte) []byte, hangUp func()) {
 	conn, far := s.accept()
 	number := uint16(0)

@@ -27,13 +27,14 @@ type step struct {
 type writer struct {
 	*program
 	Steps  []step
-	Closes bool // after its last pause
+	Closes bool // disconnects after its last pause
 
 	mu        sync.Mutex
-	responses [][]byte // by step; only for Modbus TCP
+	responses [][]byte // indexed by step; Modbus TCP only
 }
 
-// newWriter returns a writer that switches a register of its own. Its pauses are on both sides of MinClientTimeout.
+// newWriter returns a writer that switches its own register on and off, with pauses both shorter and longer than
+// MinClientTimeout.
 func newWriter(r *rand.Rand, p *program) *writer {
 	address := byte(p.number)
 	on, off := modbus.Seal([]byte{1, 6, 0, address, 0, 1}), modbus.Seal([]byte{1, 6, 0, address, 0, 0})
@@ -53,7 +54,7 @@ func (w *writer) run() {
 	u := w.current()
 	for i, s := range w.Steps {
 		if w.Way == consumer.PTY {
-			_ = u.Send(s.Request) // the counts show a failure
+			_ = u.Send(s.Request) // a failure would show up in the counts
 		} else {
 			w.client.Ask(u, s.Request, func(answer []byte) {
 				w.mu.Lock()
@@ -72,7 +73,7 @@ func (w *writer) run() {
 	}
 }
 
-// fate is what must become of a request.
+// fate is the expected outcome of a request.
 type fate int
 
 const (
@@ -81,7 +82,7 @@ const (
 	dropped
 )
 
-// fates applies the manual's rules to the writer's steps.
+// fates returns the expected outcome of each step, following the rules in the manual.
 func (w *writer) fates() []fate {
 	fates := make([]fate, len(w.Steps))
 	outstanding := 1
@@ -104,8 +105,8 @@ func (w *writer) fates() []fate {
 	return fates
 }
 
-// check compares the writes that the server has received, the responses and the counts with the fates. It returns
-// how many requests must count as cancelled.
+// check compares the writes at the server, the responses and the counts with the expected outcomes. It returns the
+// expected number of cancelled requests.
 func (w *writer) check(t *testing.T, received []try) (cancelled uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -141,8 +142,8 @@ func (w *writer) check(t *testing.T, received []try) (cancelled uint64) {
 	return cancelled
 }
 
-// playBehindSlowRead checks the writes that wait for a server's slow read. Those that their programs have given
-// up are never sent, and are counted. All others are sent once, in order, and right after the read.
+// playBehindSlowRead queues writes behind a slow read. Writes that their program abandons must be counted and
+// never sent. All others must be sent once, in order, right after the read.
 func playBehindSlowRead(t *testing.T, seed uint64) {
 	r := rand.New(rand.NewPCG(seed, 5))
 	pl := &plan{Seed: seed, Gateway: true, Server: &quirks{IsSlowAtAddress: true}, Units: []simUnit{{Kind: fast, Think: 20 * ms}}}

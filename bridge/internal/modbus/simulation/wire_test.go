@@ -16,26 +16,26 @@ import (
 // The kinds of simulated units.
 const (
 	fast     = "fast"
-	slow     = "slow"     // within the timeout
-	hiccups  = "hiccups"  // sometimes after the timeout
-	lossy    = "lossy"    // sometimes never
-	dead     = "dead"     // never
-	sleeping = "sleeping" // not in the middle of the world's time
-	odd      = "odd"      // with two registers for one
+	slow     = "slow"     // responds slowly, but within the timeout
+	hiccups  = "hiccups"  // sometimes responds after the timeout
+	lossy    = "lossy"    // sometimes does not respond
+	dead     = "dead"     // never responds
+	sleeping = "sleeping" // stops responding in the middle of the simulation
+	odd      = "odd"      // returns two registers when asked for one
 )
 
-// simUnit is a unit whose registers tell their unit and address.
+// simUnit is a simulated unit. Each register's value encodes its unit and address.
 type simUnit struct {
 	Kind   string
 	Think  time.Duration
-	Queues bool // it answers a request that comes while it is busy; others drop that
-	AtZero bool // it answers reads of unit 0
-	Moves  bool // it confirms writes with another address
+	Queues bool // queues requests while busy instead of dropping them
+	AtZero bool // responds to reads of unit 0
+	Moves  bool // write confirmations carry a different address
 
-	free, fellSilent time.Time // the latter: when it has slept through its first request
+	free, fellSilent time.Time // when it is next idle, and when it first slept through a request
 }
 
-// answerOf returns the right answer of a unit.
+// answerOf returns the unit's correct response to a request.
 func (u *simUnit) answerOf(address byte, request []byte) []byte {
 	at, count := binary.BigEndian.Uint16(request[2:]), uint16(request[5])
 	switch {
@@ -55,27 +55,27 @@ func (u *simUnit) answerOf(address byte, request []byte) []byte {
 	return modbus.Seal(answer)
 }
 
-// wire is an RS-485 bus in virtual time. Frames take their time, reach the master in pieces, and damage
-// each other if they overlap.
+// wire simulates an RS-485 bus in virtual time. Frames take time to transmit, reach the master in chunks, and are
+// corrupted if they collide.
 type wire struct {
 	plan  *plan
 	began time.Time
 
 	mu       sync.Mutex
 	random   *rand.Rand
-	units    []simUnit    // by address - 1
-	master   func([]byte) // gets what the master hears
-	driving  int          // frames on the wire
+	units    []simUnit    // indexed by address - 1
+	master   func([]byte) // delivers received bytes to the master
+	driving  int          // number of frames being transmitted
 	overlaps int
-	quiet    time.Time // since when no frame is on the wire
-	requests int       // of the master
+	quiet    time.Time // when the last frame ended
+	requests int       // number of requests from the master
 	writes   map[string][]time.Time
-	done     map[string]bool // writes that their units have carried out
-	frames   []try           // all that were on the wire, as request and at; answer is nil if it was damaged
+	done     map[string]bool // writes that were executed
+	frames   []try           // log of all frames; answer is nil for a corrupted frame
 	over     bool
 }
 
-// before returns the frames of the five seconds before a time, for people.
+// before formats the frames from the five seconds before end, for failure messages.
 func (w *wire) before(end time.Time) (text string) {
 	for _, f := range w.frames {
 		if f.at.Before(end) && end.Sub(f.at) < 5*time.Second {
@@ -102,7 +102,7 @@ func (w *wire) connect(master func([]byte)) {
 	w.master = master
 }
 
-// after calls f later with mu held, unless the world is over.
+// after calls f with mu held after the delay, unless the simulation has ended.
 func (w *wire) after(d time.Duration, f func()) {
 	time.AfterFunc(d, func() {
 		w.mu.Lock()
@@ -123,7 +123,7 @@ func (w *wire) fromMaster(request []byte) {
 	w.drive(request, w.plan.Echoes, w.serve)
 }
 
-// drive sends a frame, and calls arrived if it stays whole. mu is held.
+// drive transmits a frame and calls arrived unless it collides. The caller must hold mu.
 func (w *wire) drive(frame []byte, isHeard bool, arrived func([]byte)) {
 	overlaps, number := w.overlaps, len(w.frames)
 	w.frames = append(w.frames, try{request: frame, at: time.Now()})
@@ -132,7 +132,7 @@ func (w *wire) drive(frame []byte, isHeard bool, arrived func([]byte)) {
 	}
 	var send func(rest []byte)
 	send = func(rest []byte) {
-		piece := bytes.Clone(rest[:min(len(rest), w.plan.Baud*16/10_000)]) // an adapter passes bytes on every 16 ms
+		piece := bytes.Clone(rest[:min(len(rest), w.plan.Baud*16/10_000)]) // a USB adapter delivers bytes every 16 ms
 		w.after(w.time(len(piece)), func() {
 			if w.overlaps != overlaps {
 				piece[w.random.IntN(len(piece))] ^= byte(1 + w.random.IntN(255))
@@ -153,7 +153,7 @@ func (w *wire) drive(frame []byte, isHeard bool, arrived func([]byte)) {
 	send(frame)
 }
 
-// serve lets the units hear a request. mu is held.
+// serve delivers a request to the units. The caller must hold mu.
 func (w *wire) serve(request []byte) {
 	for i := range w.units {
 		u, address, now := &w.units[i], byte(i+1), time.Now()
@@ -170,7 +170,7 @@ func (w *wire) serve(request []byte) {
 			think = time.Duration(500+w.random.IntN(2200)) * ms
 		}
 		if now.Before(u.free) {
-			if think += u.free.Sub(now); !u.Queues || think > 2800*ms { // the laws end at three timeouts
+			if think += u.free.Sub(now); !u.Queues || think > 2800*ms { // the guarantees only cover delays of up to three timeouts
 				continue
 			}
 		}
@@ -183,8 +183,8 @@ func (w *wire) serve(request []byte) {
 	}
 }
 
-// meetsFirstSilence reports whether a write was due while the bus waited for a unit that had always answered. The
-// manual allows it to expire then.
+// meetsFirstSilence reports whether a write's deadline fell during the first timeout of a previously healthy unit.
+// The manual allows such a write to expire.
 func (w *wire) meetsFirstSilence(t try) bool {
 	due := t.at.Add(consumer.TypicalTimeout)
 	return slices.ContainsFunc(w.units, func(u simUnit) bool {
@@ -192,7 +192,7 @@ func (w *wire) meetsFirstSilence(t try) bool {
 	})
 }
 
-// otherMaster reads registers of its own now and then, whenever the wire is silent. mu is held.
+// otherMaster simulates a second master that occasionally reads while the bus is idle. The caller must hold mu.
 func (w *wire) otherMaster() {
 	if w.driving > 0 || time.Since(w.quiet) < 5*ms {
 		w.after(3*ms, w.otherMaster)
@@ -200,12 +200,12 @@ func (w *wire) otherMaster() {
 	}
 	unit := 1 + w.random.IntN(2)
 	w.drive(readOf(byte(unit), byte(240+w.random.IntN(8)), 1), true, w.serve)
-	if time.Since(w.began) < stormEnd { // it waits for the usual answer
+	if time.Since(w.began) < stormEnd { // leave time for the response before the next read
 		w.after(2*w.units[unit-1].Think+time.Duration(200_000+w.random.IntN(900_000))*time.Microsecond, w.otherMaster)
 	}
 }
 
-// push sends a frame of a vendor's function now and then, whenever the wire is silent. mu is held.
+// push occasionally sends an unsolicited vendor-specific frame while the bus is idle. The caller must hold mu.
 func (w *wire) push() {
 	if w.driving > 0 || time.Since(w.quiet) < 5*ms {
 		w.after(3*ms, w.push)
@@ -215,7 +215,7 @@ func (w *wire) push() {
 	w.after(time.Duration(1_000_000+w.random.IntN(2_000_000))*time.Microsecond, w.push)
 }
 
-// begin starts the world's time.
+// begin records the start time and starts any background traffic.
 func (w *wire) begin() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

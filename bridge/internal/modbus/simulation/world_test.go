@@ -29,7 +29,7 @@ const (
 	worldEnd = 45 * time.Second
 )
 
-// The faults of a world.
+// Faults that a simulation can inject.
 const (
 	cut             = "cut"
 	silence         = "silence"
@@ -40,20 +40,20 @@ const (
 	consumerRestart = "consumer restart"
 )
 
-// plan is a world before it is played.
+// plan describes one simulation.
 type plan struct {
 	Seed                                 uint64
 	Baud                                 int
-	Units                                []simUnit // the first is fast
+	Units                                []simUnit // the first unit is always fast
 	Programs                             []habits
 	Faults                               []string
 	Gateway, Echoes, KnowsEcho, AddsZero bool
 	OtherMaster                          bool
-	Pushes                               bool    // unit 1 sends frames of a vendor's function by itself
-	General                              byte    // the unit that answers for unit 255, with its own address; 0: none
-	Server                               *quirks // nil: the device is a bus
-	Name                                 string  // of the kind of world
-	// IsCalm: nothing disturbs an exchange with a fast unit, so each must succeed.
+	Pushes                               bool    // unit 1 sends unsolicited vendor-specific frames
+	General                              byte    // unit that responds to ID 255 with its own ID, or 0 for none
+	Server                               *quirks // nil if the device is a serial bus
+	Name                                 string  // kind of simulation, for grouping results
+	// IsCalm means that no faults affect fast units, so every request to them must succeed.
 	IsCalm bool
 
 	isControl bool
@@ -91,14 +91,14 @@ func newPlan(seed uint64) *plan {
 	}
 	for n := r.IntN(5); n > 0 && !p.IsCalm; n-- {
 		fault := oneOf(r, cut, silence, stall, gatewayStall, gatewayStall, ownerRestart, ownerCrash, consumerRestart)
-		if fault != ownerRestart || !p.OtherMaster { // the laws hold beside a master that the agent has heard
+		if fault != ownerRestart || !p.OtherMaster { // the guarantees only cover a second master that the agent has already seen
 			p.Faults = append(p.Faults, fault)
 		}
 	}
 	return p
 }
 
-// newOddBusPlan returns a bus with a unit that differs from the standard.
+// newOddBusPlan returns a plan for a bus with one non-standard unit.
 func newOddBusPlan(seed uint64) *plan {
 	p, r := newPlan(seed+1<<50), rand.New(rand.NewPCG(seed, 4))
 	switch unit := r.IntN(2); seed % 3 {
@@ -109,10 +109,10 @@ func newOddBusPlan(seed uint64) *plan {
 		}
 	case 1:
 		p.Name, p.General = "bus: answers for unit 255", byte(1+unit)
-		if p.Units[unit].Kind == odd { // with another name, only the usual size counts
+		if p.Units[unit].Kind == odd { // a response with a different unit ID must have the expected size
 			p.General = 1
 		}
-		p.IsCalm = p.IsCalm && p.Units[p.General-1].Kind == fast // a silent unit 255 holds back all units at first
+		p.IsCalm = p.IsCalm && p.Units[p.General-1].Kind == fast // an unresponsive unit 255 initially delays all units
 	default:
 		p.Name, p.Pushes, p.IsCalm = "bus: a vendor's frames", true, false
 	}
@@ -122,7 +122,7 @@ func newOddBusPlan(seed uint64) *plan {
 	return p
 }
 
-// addressOf returns the unit that a request is for; 0: all.
+// addressOf returns the unit that handles a request, or 0 for a broadcast.
 func (p *plan) addressOf(request []byte) byte {
 	if request[0] == 255 {
 		return p.General
@@ -137,7 +137,7 @@ func (p *plan) end() time.Duration {
 	return worldEnd
 }
 
-// hold delays whoever calls wait.
+// hold blocks callers of wait until a deadline.
 type hold struct{ until atomic.Int64 }
 
 func (h *hold) set(d time.Duration) { h.until.Store(time.Now().Add(d).UnixNano()) }
@@ -147,7 +147,7 @@ func (h *hold) wait() {
 	}
 }
 
-// heldConn is a stream that delays its bytes, and does not break.
+// heldConn is a connection that can be stalled without breaking.
 type heldConn struct {
 	net.Conn
 	*hold
@@ -163,19 +163,19 @@ func (c heldConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// world is a plan with agents.
+// world is a running simulation with an owner and its consumers.
 type world struct {
 	*bridgetest.World
 	plan     *plan
 	wire     *wire
-	server   *server // nil: there is a bus
+	server   *server // nil for a serial bus
 	programs []*program
-	port     *bridgetest.Port // nil: there is a gateway
+	port     *bridgetest.Port // nil when a gateway is used
 	network  hold
 	gateway  hold
-	ports    []*bridgetest.Port // all so far
+	ports    []*bridgetest.Port // every port created so far
 	far      net.Conn           // the gateway's end of its connection; guarded by World.Set
-	waits    []period           // in which a server gets no request
+	waits    []period           // waiting periods, during which a server must get no requests
 }
 
 type period struct{ from, to time.Time }
@@ -195,7 +195,7 @@ func (w *world) config() publish.Config {
 	return publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}, Ports: publish.Ports{Dial: w.dialGateway}}
 }
 
-// dialGateway connects to a gateway in memory. A write to it lasts until it is acknowledged.
+// dialGateway connects to an in-memory gateway or server. Writes to a gateway block until it reads them.
 func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
 	if w.server != nil {
 		if w.server.isRefusing() {
@@ -210,7 +210,7 @@ func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
 	w.wire.connect(func(p []byte) {
 		select {
 		case answers <- p:
-		default: // its connection has ended
+		default: // the connection is closed
 		}
 	})
 	w.Running.Go(func() {
@@ -240,7 +240,7 @@ func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
 	return near, nil
 }
 
-// plugPort puts the tty on the wire that the next owner opens.
+// plugPort connects a new port to the wire, for the next owner to open.
 func (w *world) plugPort() {
 	if w.plan.Gateway {
 		return
@@ -253,7 +253,7 @@ func (w *world) plugPort() {
 	w.wire.connect(func(p []byte) {
 		for _, port := range all {
 			if port.WasOpened() {
-				_, _ = port.FromDevice.Write(p) // fails after its close
+				_, _ = port.FromDevice.Write(p) // fails once the port is closed
 			}
 		}
 	})
@@ -268,8 +268,8 @@ func (w *world) plugPort() {
 	})
 }
 
-// attach gives a program a new use. An RTU program without a PTY that waits less than 900 ms needs
-// answer_within, as the manual says.
+// attach starts a new Use for a program. As the manual requires, it sets answer_within for an RTU-over-TCP program
+// whose timeout is under 900 ms.
 func (w *world) attach(p *program) {
 	config, options := w.Uses(byte(1+p.number), time.Minute), use.Options{Device: "bus", ModbusRecord: &p.record}
 	var sink link.Sink = p.in
@@ -288,7 +288,7 @@ func (w *world) attach(p *program) {
 	p.use = u
 }
 
-// suffer makes a fault happen, and returns when it is over.
+// suffer injects a fault and returns when it is over.
 func (w *world) suffer(fault string, r *rand.Rand) {
 	length := time.Duration(100_000+r.IntN(oneOf(r, 1_500_000, 4_500_000))) * time.Microsecond
 	switch fault {
@@ -322,7 +322,7 @@ func (w *world) suffer(fault string, r *rand.Rand) {
 }
 
 func (w *world) restartOwner(crashes bool) {
-	if crashes { // the agent loses its port and its streams at once, and so waits for nothing
+	if crashes { // drop the port and streams first, so the owner cannot shut down cleanly
 		w.Set(func() {
 			if w.Down, w.Broken = true, net.ErrClosed; w.far != nil {
 				_ = w.far.Close()
@@ -350,7 +350,7 @@ func (w *world) restartOwner(crashes bool) {
 	w.Set(func() { w.Down, w.Broken = false, nil })
 }
 
-// inWorld calls run with a world whose owner has started.
+// inWorld sets up a simulation, starts its owner and calls run.
 func inWorld(t *testing.T, pl *plan, run func(*world)) {
 	w := &world{plan: pl, wire: newWire(pl)}
 	if pl.Server != nil {
@@ -404,7 +404,7 @@ func (w *world) runPrograms() {
 	}
 	running.Wait()
 	time.Sleep(15 * time.Second)
-	if w.server != nil { // a read on a PTY may wait for five of its timeouts
+	if w.server != nil { // a read on a PTY may wait for five server timeouts
 		time.Sleep(40 * time.Second)
 	}
 	w.wire.end()
@@ -417,7 +417,8 @@ func programsOf(pl *plan) (all []*program) {
 	return all
 }
 
-// playOnCable runs the only program of a plan on the wire itself, or connected to the server itself.
+// playOnCable is the control run: it connects the plan's only program directly to the bus or server, without
+// agents.
 func playOnCable(pl plan) (*program, *wire) {
 	pl.isControl = true
 	w, p := newWire(&pl), programsOf(&pl)[0]

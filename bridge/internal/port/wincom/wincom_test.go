@@ -43,7 +43,7 @@ func TestIdentify(t *testing.T) {
 		"COM6":  {wincom.Node{ID: `FTDIBUS\VID_0403+PID_6001+AB0K1234A\0000`, Parent: ft232}, "0403|6001|00|AB0K1234|FT232R"},
 		"COM7":  {wincom.Node{ID: `FTDIBUS\VID_0403+PID_6010+FT5X7QRSA\0000`, Parent: ft2232A}, "0403|6010|00|FT5X7QRS|Dual"},
 		"COM8":  {wincom.Node{ID: `FTDIBUS\VID_0403+PID_6010+FT5X7QRSB\0000`, Parent: ft2232B}, "0403|6010|01|FT5X7QRS|Dual"},
-		"COM9":  {wincom.Node{ID: `MXUPORT\COM\7&1&0&0000`, Parent: moxa}, "110a|1250|00||"}, // its second port may come later
+		"COM9":  {wincom.Node{ID: `MXUPORT\COM\7&1&0&0000`, Parent: moxa}, "110a|1250|00||"}, // no serial number, because a second port may appear later
 		"COM10": {wincom.Node{ID: `BTHENUM\{00001101}\7&2`, Parent: radio}, "||||"},
 		"COM11": {wincom.Node{ID: `USB\VID_2341&PID_0043&MI_02\6&9&0&0002`, Parent: `USB\gone`}, "2341|0043|02||"},
 	}
@@ -92,7 +92,7 @@ func TestStepsResetNoBoard(t *testing.T) {
 	states := []line.ModemLines{0, line.DTR, line.RTS, line.DTR | line.RTS}
 	for _, from := range states {
 		for _, to := range states {
-			pins, usbser := from, from // the latter learns of RTS only with DTR
+			pins, usbser := from, from // usbser.sys applies RTS only when DTR is set
 			for _, step := range wincom.Steps(from, to) {
 				if pins = pins&^step | to&step; step == line.DTR {
 					usbser = pins
@@ -135,7 +135,7 @@ func TestQueueKeepsEveryByte(t *testing.T) {
 
 func TestQueueWaitsForTheChip(t *testing.T) {
 	var q wincom.Queue
-	s, now := line.Settings{Baud: 1200}, time.Unix(1, 0) // 10 ms for a character
+	s, now := line.Settings{Baud: 1200}, time.Unix(1, 0) // 10 ms per character
 	write := func(size int) {
 		for q.Add(make([]byte, size)); q.Len() > 0; q.End(nil, s, now) {
 			q.Begin(make([]byte, wincom.QueueSize), s, now)

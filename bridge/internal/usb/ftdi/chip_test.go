@@ -15,7 +15,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Package attach tests the chip with sessions and a simulated driver, and package tests with Linux's.
+// The chip is also tested in package attach, with a simulated driver, and under tests/, with the real Linux
+// driver.
 
 func message(tail []byte, words ...uint32) []byte {
 	b := make([]byte, 40)
@@ -89,7 +90,7 @@ func TestBaudRates(t *testing.T) {
 		t.Errorf("the rates %v became others, want only %v", lost, want)
 	}
 	for rate := uint32(300); rate <= 3_000_000; rate += rate/97 + 1 {
-		// Two rates with one divisor differ by at most one step of it.
+		// Rates that map to the same divisor differ by at most one divisor step.
 		if have := baudFor(t, c, rate); float64(max(have, rate))/float64(min(have, rate)) > 1.005+1.6*float64(rate)/24e6 {
 			t.Errorf("%d became %d", rate, have)
 		}
@@ -125,7 +126,7 @@ func TestUnlinkedWriteGetsNoReply(t *testing.T) {
 	}
 }
 
-// The driver may submit one of its URBs again while it unlinks the other.
+// The driver may resubmit one URB while it unlinks the other. That must not count as a new open.
 func TestLateReadIsNoOpen(t *testing.T) {
 	c := openChip(t)
 	c.Receive([]byte("x"))
@@ -152,7 +153,7 @@ func TestOutputsAfterALookAtTheInputsAreThePrograms(t *testing.T) {
 	}
 }
 
-// "stty -ixon" on a tty without HUPCL.
+// This is what "stty -ixon" sends on a tty without HUPCL. The flow control change must be reported.
 func TestFlowBeforeAQuietCloseIsThePrograms(t *testing.T) {
 	c := openChip(t)
 	input(t, c, request(2, 0x1311, 0x0400), request(2, 0, 0), unlink(3, 1))
@@ -187,7 +188,8 @@ func TestBounds(t *testing.T) {
 	}
 }
 
-// FuzzInput gives two chips the same bytes. One gets them in two pieces, with a restart between.
+// FuzzInput checks that a chip replies the same whether or not it is saved and restored in the middle of its
+// input.
 func FuzzInput(f *testing.F) {
 	f.Add(slices.Concat(request(0, 0, 0), read(1), read(2), request(1, 0x0303, 0), request(4, 0x4207, 0), request(3, 0x4138, 0), write(3, "text"),
 		request(2, 0, 0), request(1, 0x0300, 0), unlink(4, 1)), uint16(333))

@@ -22,7 +22,7 @@ const (
 	entry      = "usb-SerialSpan_lab_0123ABCD-if00-port0"
 )
 
-// machine makes files, by their paths from the root.
+// machine returns a Controller on a temporary root directory that contains the given files.
 func machine(t *testing.T, files map[string]string) *vhci.Controller {
 	c := &vhci.Controller{Root: t.TempDir()}
 	add(t, c, files)

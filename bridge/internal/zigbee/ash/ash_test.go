@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Frames of UG101.
+// ASH frames as defined in Silicon Labs UG101.
 const (
 	rst    = "\x1a\xc0\x38\xbc\x7e"
 	rstack = "\x1a\xc1\x02\x0b\x0a\x52\x7e"
@@ -65,16 +65,16 @@ func (p *pipe) take() (all []message) {
 	return all
 }
 
-// bench has both halves. The test plays host and stick.
+// bench connects the two halves of the assist. The test acts as both the host and the stick.
 type bench struct {
 	t               testing.TB
 	now, ownerAhead time.Duration
 	near            *Near
 	far             *Far
 	down, up        pipe
-	isHeld          bool // the network delivers nothing
+	isHeld          bool // the network is stalled
 	handover        []byte
-	host, stick     []byte // what they have got
+	host, stick     []byte // bytes received by the host and the stick
 }
 
 func newBench(t testing.TB) *bench {
@@ -83,7 +83,7 @@ func newBench(t testing.TB) *bench {
 	return b
 }
 
-// newRun returns a bench after a reset.
+// newRun returns a fixture that has completed an ASH reset, so the assist is active.
 func newRun(t testing.TB) *bench {
 	b := newBench(t)
 	b.reset()
@@ -135,7 +135,7 @@ func (b *bench) fromStick(p string) {
 	b.settle()
 }
 
-// wait calls the halves only when they ask for it.
+// wait advances the clock, running the two halves only at the wake-up times they request.
 func (b *bench) wait(d time.Duration) {
 	b.t.Helper()
 	for end := b.now + d; b.now < end; b.settle() {
@@ -155,7 +155,7 @@ func (b *bench) want(what, host, stick string) {
 	b.host, b.stick = nil, nil
 }
 
-// exchange makes one command and its answer, the first of a run.
+// exchange sends the first command after a reset and delivers its response.
 func (b *bench) exchange(command, answer string) {
 	b.t.Helper()
 	b.fromHost(wire(0x00, command))
@@ -179,7 +179,8 @@ func TestGoldenBytes(t *testing.T) {
 	}
 }
 
-// TestOtherProtocolsPass: before a run, and after one, nothing is held back or changed.
+// TestOtherProtocolsPass checks that non-ASH traffic passes unchanged and without delay, both before the assist
+// starts and after it stops.
 func TestOtherProtocolsPass(t *testing.T) {
 	const spinel = "\x7e\x81\x02\x02\x5e\x80\x7e"
 	block := "\x01\x01\xfe" + strings.Repeat("\x11\x7d\xff", 300) + "\x7e" + wire(0x00, unlock) + rst + ack1 + rstack + "\x1a\x1a"
@@ -188,7 +189,7 @@ func TestOtherProtocolsPass(t *testing.T) {
 		"after the command": func(b *bench) {
 			b.reset()
 			b.exchange("\x01\x00\x01\x8f\x00\x01", "\x01\x80\x01\x8f\x00\x00")
-			b.fromStick(wire(0x11, report)) // its last word
+			b.fromStick(wire(0x11, report)) // the stick's last ASH frame
 			b.want("the end of the run", "", "")
 		},
 		"after a button": func(b *bench) {
@@ -230,7 +231,8 @@ func TestOtherProtocolsPass(t *testing.T) {
 	}
 }
 
-// TestNoiseKeepsTheRun: flow control, damage on the stick's line and a slow client end no run.
+// TestNoiseKeepsTheRun checks that the assist stays active despite flow control bytes, corrupted frames from the
+// stick and a slow host.
 func TestNoiseKeepsTheRun(t *testing.T) {
 	b := newRun(t)
 	command := wire(0x00, unlock)
@@ -252,7 +254,8 @@ func TestNoiseKeepsTheRun(t *testing.T) {
 	b.want("its repeats", wire(0x01, answer), ack1+ack1)
 }
 
-// TestTextKeepsTheRun: a line that the stick prints costs one repeat, as on a cable.
+// TestTextKeepsTheRun checks that a line of text from the stick causes just one retransmission, as it would on a
+// cable.
 func TestTextKeepsTheRun(t *testing.T) {
 	b := newRun(t)
 	b.fromStick("\r\nassertion: the neighbour table is full\r\n")
@@ -263,7 +266,8 @@ func TestTextKeepsTheRun(t *testing.T) {
 	b.want("its repeat", wire(0x00, report), ack1)
 }
 
-// TestPartedNumbers: a stick that goes on with ASH after the end of a run gets a reset.
+// TestPartedNumbers has the stick keep sending ASH frames after the assist has stopped. The host must get ERROR
+// frames until it resets the stick.
 func TestPartedNumbers(t *testing.T) {
 	b := newRun(t)
 	b.exchange(unlock, answer)
@@ -282,7 +286,8 @@ func TestPartedNumbers(t *testing.T) {
 	b.reset()
 }
 
-// TestFramesGoBeforeTheReset: the host gets its frames five at a time, and then the stick's own RSTACK.
+// TestFramesGoBeforeTheReset checks that the host receives all queued frames, five at a time, before an
+// unsolicited RSTACK.
 func TestFramesGoBeforeTheReset(t *testing.T) {
 	b := newRun(t)
 	var frames []string
@@ -311,7 +316,8 @@ func TestAnswerPassesNotReady(t *testing.T) {
 	b.want("not ready", wire(0x01, answer), ack1+wire(controlACK|2, ""))
 }
 
-// TestBytesCrossTheRSTACK: an old ACK does not reach the stick's new run, and a second RST does.
+// TestBytesCrossTheRSTACK delays the host's bytes until after the stick's RSTACK. A stale ACK must be dropped, but
+// a second RST must reach the stick.
 func TestBytesCrossTheRSTACK(t *testing.T) {
 	for late, stick := range map[string]string{ack1: "", rst: rst} {
 		b := newBench(t)
@@ -330,8 +336,8 @@ func TestBytesCrossTheRSTACK(t *testing.T) {
 	}
 }
 
-// TestTwoRSTACKs: the RSTACK of the power-on comes before the answer to RST. One host skips it. Another one
-// takes it, and sends a command to a stick that is still booting.
+// TestTwoRSTACKs sends a power-on RSTACK before the response to RST. The assist must work whether the host skips
+// the first RSTACK, or accepts it and sends a command while the stick is still booting.
 func TestTwoRSTACKs(t *testing.T) {
 	powerOn := "\x1a" + wire(controlRSTACK, "\x02\x02")
 	for _, takesFirst := range []bool{false, true} {
@@ -360,7 +366,7 @@ func TestTwoRSTACKs(t *testing.T) {
 	}
 }
 
-// TestDeadline: a command that the network has held is refused. The owner's clock decides.
+// TestDeadline checks that a command delayed past its deadline is refused, even if the owner's clock has drifted.
 func TestDeadline(t *testing.T) {
 	command, refused := wire(0x00, unlock), wire(0x01, "\x07\x80\x01\x58\x00\x41")
 	for _, test := range []struct {
@@ -400,7 +406,7 @@ func TestDeafStick(t *testing.T) {
 	b.want("after it", failed, "")
 }
 
-// TestFullSession: the stick gets no acknowledgement for a frame that nobody could keep.
+// TestFullSession checks that the stick's frame is not acknowledged when there is no room to buffer it.
 func TestFullSession(t *testing.T) {
 	b := newRun(t)
 	b.up.isFull = true
@@ -416,7 +422,7 @@ func TestFullSession(t *testing.T) {
 	}
 }
 
-// TestMissingRecord: reports never vanish without a sign.
+// TestMissingRecord checks that the host gets an ERROR frame if a report is lost on the way to it.
 func TestMissingRecord(t *testing.T) {
 	b := newRun(t)
 	b.isHeld = true
@@ -426,7 +432,8 @@ func TestMissingRecord(t *testing.T) {
 	b.want("after a purge", failed, ack1+wire(controlACK|2, ""))
 }
 
-// TestOldCommandAfterRestart: a command that may have waited for the next process is as old as the pause.
+// TestOldCommandAfterRestart checks that the first command after a long agent restart is refused, because it may
+// have been waiting throughout.
 func TestOldCommandAfterRestart(t *testing.T) {
 	b := newRun(t)
 	var err error
@@ -439,7 +446,7 @@ func TestOldCommandAfterRestart(t *testing.T) {
 	b.want("the first command", ack1+wire(0x01, string(refusal([]byte(unlock)))), "")
 }
 
-// TestSavedStatesOpen: states of this release, in the middle of a run, go on in later ones.
+// TestSavedStatesOpen checks that state saved by a released version during an active assist can still be restored.
 func TestSavedStatesOpen(t *testing.T) {
 	saved := func(name string) []byte {
 		text, err := os.ReadFile("testdata/" + name + ".hex")
@@ -462,7 +469,7 @@ func TestSavedStatesOpen(t *testing.T) {
 	b.want("a repeat", wire(0x1a, report)+wire(0x2a, answer), "")
 }
 
-// TestFailures: a failed stick repeats its ERROR.
+// TestFailures checks that a stick's repeated ERROR frames count as one failure until it is reset.
 func TestFailures(t *testing.T) {
 	var w Failures
 	for i, p := range []string{ack1 + failed[:4], failed[4:], failed, rstack, failed} {
@@ -472,8 +479,8 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// FuzzHalves plays host, stick, network and restarts. Each step is a byte that chooses the action, a
-// length, and its bytes.
+// FuzzHalves runs a script of host, stick, network and restart actions. Each step consists of an action byte, a
+// length byte and a payload.
 func FuzzHalves(f *testing.F) {
 	step := func(action byte, p string) string { return string([]byte{action, byte(len(p))}) + p }
 	f.Add([]byte(step(0, wire(0, unlock)) + step(1, wire(1, answer)) + step(4, "") + step(5, "") + step(1, menu) + step(2, "xx")))
@@ -523,7 +530,7 @@ func FuzzHalves(f *testing.F) {
 	})
 }
 
-// FuzzDecoders: frames and records survive their round trip, and no saved state makes a half panic.
+// FuzzDecoders checks that frames and records round-trip, and that restoring arbitrary state does not panic.
 func FuzzDecoders(f *testing.F) {
 	b := newRun(f)
 	b.isHeld = true

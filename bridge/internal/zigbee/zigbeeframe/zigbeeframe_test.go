@@ -17,7 +17,7 @@ var frames = map[string]string{
 	"deCONZ, with escapes":          "c007dbdc000800dbdd000056fec0",
 }
 
-// TestRest puts the border at each place of three frames in a row.
+// TestRest calls Rest at every offset of three consecutive frames.
 func TestRest(t *testing.T) {
 	for name, text := range frames {
 		frame, err := hex.DecodeString(text)
