@@ -44,7 +44,7 @@ func TestClientWithServer(t *testing.T) {
 	}
 	converse(t, c, server)
 	if answered, agreed := c.ComPort(); !answered || !agreed {
-		t.Fatalf("COM-PORT: answered %v, agreed %v", answered, agreed)
+		t.Fatalf("ComPort = %v, %v, want answered and agreed", answered, agreed)
 	}
 	for _, row := range [][2]string{{"9600e71/rtscts", "9600e71/rtscts"}, {"65535n82", "65535n82"}, {"300m81", "300n81"}} {
 		asked, _ := line.Parse(row[0])
@@ -64,13 +64,13 @@ func TestClientWithServer(t *testing.T) {
 	all := []byte("\r\x00\r\n\xff\xff\xfa")
 	c.Send(all)
 	if got := converse(t, c, server); !bytes.Equal(got, all) || !server.State().Break {
-		t.Errorf("the device got % x, break %v", got, server.State().Break)
+		t.Errorf("the device got % x with break %v, want % x with break on", got, server.State().Break, all)
 	}
 	if on, refused := c.Modem(); on != line.RTS|line.DCD|line.RI || refused != line.RTS {
-		t.Errorf("modem lines %v, refused %v", on, refused)
+		t.Errorf("Modem = %v, refused %v; want RTS, DCD and RI, refused RTS", on, refused)
 	}
 	if got := c.Decode(nil, server.AppendData(nil, all)); !bytes.Equal(got, all) {
-		t.Errorf("the client got % x", got)
+		t.Errorf("the client got % x, want % x", got, all)
 	}
 }
 
@@ -105,11 +105,11 @@ func FuzzClient(f *testing.F) {
 		}
 		answers := whole.Output(nil)
 		if !bytes.Equal(got, want) || !bytes.Equal(cut.Output(nil), answers) || len(want)+len(answers) > len(p) {
-			t.Errorf("data % x and % x, answers % x", want, got, answers)
+			t.Errorf("decoded % x whole and % x in pieces, with replies % x; want equal results no larger than the input", want, got, answers)
 		}
 		one, _ := whole.Line()
 		if two, _ := cut.Line(); one != two || one.Check() != nil {
-			t.Errorf("line settings %v and %v", one, two)
+			t.Errorf("line = %v whole and %v in pieces, want equal and valid settings", one, two)
 		}
 		sender := rfc2217.NewClient()
 		sender.Output(nil)

@@ -62,7 +62,7 @@ func FuzzData(f *testing.F) {
 			for len(part) > 0 {
 				r, n := m.Next(part)
 				if n <= 0 {
-					t.Fatal("no progress")
+					t.Fatal("Next consumed no bytes")
 				}
 				part = part[n:]
 				got = append(got, r.Data...)
@@ -82,7 +82,7 @@ func FuzzData(f *testing.F) {
 			t.Fatalf("the client receives %q of %q", back, data)
 		}
 		if len(wireData) > 2*len(data) {
-			t.Fatalf("%d bytes become %d", len(data), len(wireData))
+			t.Fatalf("%d bytes were encoded as %d, want at most twice as many", len(data), len(wireData))
 		}
 	})
 }
@@ -109,11 +109,11 @@ func FuzzNext(f *testing.F) {
 		for rest := p; len(rest) > 0; {
 			r, n := whole.Next(rest)
 			if n <= 0 || n > len(rest) {
-				t.Fatalf("took %d of %d", n, len(rest))
+				t.Fatalf("Next consumed %d bytes, want 1 to %d", n, len(rest))
 			}
 			rest = rest[n:]
 			if err := r.State.Line.Check(); err != nil || r.State != whole.State() {
-				t.Fatalf("state %+v: %v", r.State, err)
+				t.Fatalf("request state = %+v (%v), want valid settings and %+v", r.State, err, whole.State())
 			}
 			if r.Kind != rfc2217.KindNone {
 				requests = append(requests, describe(r))
@@ -131,15 +131,15 @@ func FuzzNext(f *testing.F) {
 		again := append(feed(parts, p[:at]), feed(parts, p[at:])...)
 		a, b := joined(requests), joined(again)
 		if len(a) != len(b) {
-			t.Fatalf("requests %q, cut at %d %q", a, at, b)
+			t.Fatalf("split at %d: requests = %q, want %q", at, b, a)
 		}
 		for i := range a {
 			if a[i] != b[i] {
-				t.Fatalf("request %q, cut at %d %q", a[i], at, b[i])
+				t.Fatalf("split at %d: request = %q, want %q", at, b[i], a[i])
 			}
 		}
 		if got := parts.Output(nil); !bytes.Equal(got, out) {
-			t.Fatalf("answers %v, cut at %d %v", out, at, got)
+			t.Fatalf("split at %d: replies = %v, want %v", at, got, out)
 		}
 	})
 }
@@ -162,7 +162,7 @@ func sequences(t *testing.T, out []byte) {
 				end++
 			}
 			if end+1 >= len(rest) {
-				t.Fatalf("no end of %v", rest)
+				t.Fatalf("unterminated subnegotiation %v", rest)
 			}
 			rest = rest[end+2:]
 		default:

@@ -81,7 +81,7 @@ func TestOutputs(t *testing.T) {
 	m.Outputs(line.DTR, line.DTR)
 	request, _ := m.Next(wire(t, "IAC SB 44 5 12 IAC SE"))
 	if request.Kind != rfc2217.KindOutputs || request.Mask != line.RTS || request.State.Outputs != line.DTR {
-		t.Errorf("request %+v", request)
+		t.Errorf("request = %+v, want KindOutputs with mask RTS and only DTR on", request)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestCorrect(t *testing.T) {
 	expect(t, m, "all changed", "IAC SB 44 101 0 0 37 128 IAC SE IAC SB 44 102 7 IAC SE IAC SB 44 103 3 IAC SE IAC SB 44 104 2 IAC SE IAC SB 44 105 3 IAC SE"+
 		" IAC SB 44 105 5 IAC SE IAC SB 44 105 8 IAC SE IAC SB 44 105 11 IAC SE")
 	if got := m.State(); got.Line != other || got.Outputs != line.ModemOutputs || !got.Break {
-		t.Errorf("state %+v", got)
+		t.Errorf("state = %+v, want %v with both outputs and break on", got, other)
 	}
 	m.Correct(rfc2217.State{Outputs: line.ModemOutputs, Break: true})
 	expect(t, m, "line unknown", "")
@@ -160,15 +160,15 @@ func TestSuspend(t *testing.T) {
 	m := active(t, rfc2217.Config{})
 	feed(m, wire(t, "IAC SB 44 8 IAC SE"))
 	if !m.Suspended() {
-		t.Error("not suspended")
+		t.Error("Suspended = false after SUSPEND, want true")
 	}
 	feed(m, wire(t, "IAC SB 44 9 IAC SE"))
 	if m.Suspended() {
-		t.Error("suspended")
+		t.Error("Suspended = true after RESUME, want false")
 	}
 	feed(m, wire(t, "IAC SB 44 8 IAC SE IAC WONT 44"))
 	if m.Suspended() {
-		t.Error("suspended without COM-PORT")
+		t.Error("Suspended = true after WONT COM-PORT, want false")
 	}
 }
 
@@ -179,24 +179,24 @@ func TestBinary(t *testing.T) {
 	send := func(p string) string { return string(m.AppendData(nil, []byte(p))) }
 	receive := func(p string) string { return strings.Join(joined(feed(m, []byte(p))), ", ") }
 	if got := send("a\rb\r\nc\xff\r"); got != "a\r\x00b\r\nc\xff\xff\r\x00" {
-		t.Errorf("sent %q", got)
+		t.Errorf("sent %q, want NUL after each bare CR, and IAC doubled", got)
 	}
 	if got := receive("a\r\x00b\r\nc\r\r\x00\xff\xff\r"); got != "data 'a' 13 'b' 13 10 'c' 13 13 255 13" {
-		t.Errorf("received %s", got)
+		t.Errorf("received %s, want NUL after CR removed, and IAC unescaped", got)
 	}
 	if got := receive("\x00\x00d\r\xff\xf1\x00"); got != "data 0 'd' 13 0" {
-		t.Errorf("received %s", got)
+		t.Errorf("received %s, want data 0 'd' 13 0", got)
 	}
 	feed(m, wire(t, "IAC WILL 0"))
 	if got := receive("a\r\x00"); got != "data 'a' 13 0" {
-		t.Errorf("received with BINARY %s", got)
+		t.Errorf("received %s with BINARY, want data 'a' 13 0", got)
 	}
 	if got := send("\r"); got != "\r\x00" {
-		t.Errorf("sent before BINARY %q", got)
+		t.Errorf("sent %q before BINARY, want CR NUL", got)
 	}
 	feed(m, wire(t, "IAC DO 0"))
 	if got := send("\r\x00\xff\xff\r"); got != "\r\x00\xff\xff\xff\xff\r" {
-		t.Errorf("sent with BINARY %q", got)
+		t.Errorf("sent %q with BINARY, want only IAC doubled", got)
 	}
 }
 
@@ -205,25 +205,25 @@ func TestBounds(t *testing.T) {
 	m := active(t, rfc2217.Config{Signature: strings.Repeat("x", 100)})
 	long := append(wire(t, "IAC SB 44 0"), bytes.Repeat([]byte("s"), 1<<20)...)
 	if got := feed(m, long); got != nil {
-		t.Errorf("requests %q", got)
+		t.Errorf("requests = %q, want none", got)
 	}
 	feed(m, wire(t, "IAC SE IAC SB 44 0 IAC SE"))
 	if got, want := m.Output(nil), wire(t, "IAC SB 44 100 '"+strings.Repeat("x", 24)+"' IAC SE"); !bytes.Equal(got, want) {
-		t.Errorf("signature %q", got)
+		t.Errorf("signature = %q, want %q", got, want)
 	}
 	limit := append(append(wire(t, "IAC SB 44 0"), bytes.Repeat([]byte("s"), 78)...), wire(t, "IAC SE")...)
 	if got, want := feed(m, limit), []string{"signature '" + strings.Repeat("s", 78) + "'"}; !slices.Equal(got, want) {
-		t.Errorf("requests %q", got)
+		t.Errorf("requests = %q, want %q", got, want)
 	}
 	if got := feed(m, slices.Insert(limit, 4, 's')); got != nil {
-		t.Errorf("one more: %q", got)
+		t.Errorf("one byte over the limit: requests = %q, want none", got)
 	}
 }
 
 func TestBreakOnSync(t *testing.T) {
 	m := rfc2217.New(rfc2217.Config{BreakOnSync: true})
 	if got := feed(m, wire(t, "IAC DM IAC BRK")); !slices.Equal(got, []string{"timed break", "timed break"}) {
-		t.Errorf("requests %q", got)
+		t.Errorf("requests = %q, want two timed breaks", got)
 	}
 }
 
@@ -248,7 +248,7 @@ func TestConfig(t *testing.T) {
 	}
 	m := rfc2217.New(rfc2217.Config{})
 	if got := m.State(); got.Line != line.Default() {
-		t.Errorf("state at first %+v", got)
+		t.Errorf("initial state = %+v, want the default line", got)
 	}
 }
 
@@ -268,7 +268,7 @@ func TestDataAllocates(t *testing.T) {
 		}
 		out = m.Output(m.AppendData(out[:0], data))
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want 0", n)
 	}
 	if !bytes.Equal(out, data) {
 		t.Error("data is changed")

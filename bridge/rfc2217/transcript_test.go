@@ -153,7 +153,7 @@ func transcript(t testing.TB, file string) []stanza {
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) < 4 {
-		t.Fatalf("found %d transcripts, %v", len(files), err)
+		t.Fatalf("found %d transcripts (error %v), want at least 4", len(files), err)
 	}
 	for _, file := range files {
 		for _, size := range []int{1 << 16, 1, 3} {

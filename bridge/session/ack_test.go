@@ -23,7 +23,7 @@ func TestAckNow(t *testing.T) {
 		t.Error("an ACK is due and nothing was received")
 	}
 	if ok, err := a.end.Control(session.Control{Kind: session.KindMark}); !ok || err != nil {
-		t.Fatal(ok, err)
+		t.Fatalf("Control = %v, %v, want true, nil", ok, err)
 	}
 	a.flush(now)
 	if err := b.arrive(now, a, len(a.wire)); err != nil {
@@ -31,7 +31,7 @@ func TestAckNow(t *testing.T) {
 	}
 	b.end.Delivered(now, 1)
 	if b.end.Due(now) {
-		t.Error("the ACK does not wait for data to go along with")
+		t.Error("the ACK is due immediately, want it delayed")
 	}
 	b.end.AckNow(now)
 	if !b.end.Due(now) {
@@ -39,7 +39,7 @@ func TestAckNow(t *testing.T) {
 	}
 	b.flush(now)
 	if err := a.arrive(now, b, len(b.wire)); err != nil || a.end.Unacknowledged() != 0 {
-		t.Errorf("%d places are not acknowledged, %v", a.end.Unacknowledged(), err)
+		t.Errorf("Unacknowledged = %d with error %v, want 0 and nil", a.end.Unacknowledged(), err)
 	}
 }
 

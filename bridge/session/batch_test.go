@@ -63,7 +63,7 @@ func (w *wire) each(frames []byte, take func(session.Frame)) {
 	for len(frames) > 0 {
 		f, size, err := session.Decode(frames)
 		if err != nil || size == 0 {
-			w.t.Fatal(size, err)
+			w.t.Fatalf("Decode: size %d, error %v, want a complete frame", size, err)
 		}
 		take(f)
 		frames = frames[size:]
@@ -164,7 +164,7 @@ func TestGatheringOfAStream(t *testing.T) {
 			packets := a.packets
 			w.run(time.Second, 0)
 			if wait := slices.Max(a.waits); wait > test.longest || packets > test.mostPackets || len(a.waits) != len(a.written) {
-				t.Errorf("%d of %d bytes left in %d packets, and waited for up to %v", len(a.waits), len(a.written), packets, wait)
+				t.Errorf("sent %d of %d bytes in %d packets after up to %v, want all in at most %d packets and %v", len(a.waits), len(a.written), packets, wait, test.mostPackets, test.longest)
 			}
 		})
 	}
@@ -179,7 +179,7 @@ func TestRequestsAndAnswersDoNotWait(t *testing.T) {
 		w.write(program, 8)
 		w.run(5*time.Second, 0)
 		if wait := max(slices.Max(program.waits), slices.Max(device.waits)); wait > 0 || program.packets < 200 {
-			t.Errorf("%+v: %d requests, and a wait of %v", pace, program.packets, wait)
+			t.Errorf("%+v: %d requests with a delay of %v, want at least 200 without delay", pace, program.packets, wait)
 		}
 	}
 }
@@ -192,11 +192,11 @@ func TestFirstSecondOfAnAnswerDoesNotWaitOnAFullLine(t *testing.T) {
 	w.run(260*milli, 0)
 	w.run(time.Second, 16, device)
 	if wait := slices.Max(device.waits); wait > 0 || len(device.waits) != len(device.written) {
-		t.Errorf("%d of %d bytes have left, after up to %v", len(device.waits), len(device.written), wait)
+		t.Errorf("sent %d of %d bytes after up to %v, want all without delay", len(device.waits), len(device.written), wait)
 	}
 	device.packets = 0
 	if w.run(10*time.Second, 16, device); device.packets > 30 {
-		t.Errorf("the next 10 s take %d packets", device.packets)
+		t.Errorf("the next 10 s took %d packets, want at most 30", device.packets)
 	}
 }
 
@@ -207,7 +207,7 @@ func TestAnswerInAMeteredStreamDoesNotWait(t *testing.T) {
 	w.run(110*milli, 16, device)
 	w.write(device, 30)
 	if program.waits[0] > 0 || len(device.waits) != len(device.written) {
-		t.Errorf("the request waited for %v, and %d bytes of the device wait", program.waits[0], len(device.written)-len(device.waits))
+		t.Errorf("the request waited for %v and %d response bytes are unsent, want 0 and 0", program.waits[0], len(device.written)-len(device.waits))
 	}
 }
 
@@ -222,10 +222,10 @@ func TestWhatEndsTheWait(t *testing.T) {
 		w, a, _ := newWire(t, session.Pace{Gap: 500 * milli}, 90*milli)
 		w.run(50*milli, 16, a)
 		if a.Due(w.now) || a.packets != 1 {
-			t.Fatalf("nothing waits after %d packets", a.packets)
+			t.Fatalf("sent %d packets, want 1 with the remaining bytes held for batching", a.packets)
 		}
 		if end(w, a); !a.Due(w.now) || len(a.Output(w.now, nil)) < 2*16 {
-			t.Errorf("%s does not take the waiting bytes along", name)
+			t.Errorf("%s does not flush the batched bytes", name)
 		}
 	}
 }
@@ -243,7 +243,7 @@ func TestGatheredBytesAreNoOlderAfterACut(t *testing.T) {
 			w.run(milli, 16, a, b)
 		}
 		if age := w.now - oldest; age > session.UnackedDeadAfter+50*milli {
-			t.Errorf("cut after %v: the stream was given up with a byte of %v", cutAfter, age)
+			t.Errorf("outage after %v: the stream timed out with a byte aged %v, want at most about %v", cutAfter, age, session.UnackedDeadAfter)
 		}
 	}
 }
@@ -254,7 +254,7 @@ func TestBytesBecomeStaleBehindAFullLine(t *testing.T) {
 	a.rate = 1000
 	w.run(30*time.Second, 32, a)
 	if own, _ := a.Shortfalls(w.now); own.Written < 1900 || own.Carried > 1000 {
-		t.Errorf("the shortfall is %+v", own)
+		t.Errorf("shortfall = %+v, want at least 1900 written and at most 1000 carried", own)
 	}
 	w.run(10*time.Second, 0)
 	// The wait can exceed max_stale, because a 250 ms burst is always completed once it has started.
@@ -293,7 +293,7 @@ func TestShortfall(t *testing.T) {
 			w.run(8*time.Second, test.piece, a)
 			own, _ = a.Shortfalls(w.now)
 			if _, told = b.Shortfalls(w.now); own != told || own != (session.Shortfall{}) {
-				t.Errorf("on a free line the shortfall is %+v, and %+v at the peer", own, told)
+				t.Errorf("shortfall on an uncongested link = %+v, and %+v at the peer, want none", own, told)
 			}
 		})
 	}
@@ -302,7 +302,7 @@ func TestShortfall(t *testing.T) {
 func TestPaceOnTheWire(t *testing.T) {
 	frame := session.AppendPace(nil, session.Pace{Gap: 500 * milli, Metered: true})
 	if got := hex.EncodeToString(frame); got != "800005000001f401" {
-		t.Errorf("the frame is %s", got)
+		t.Errorf("frame = %s, want 800005000001f401", got)
 	}
 	w, a, _ := newWire(t, session.Pace{}, 0)
 	for _, payload := range [][]byte{nil, {1, 2, 3, 4}} {
@@ -310,13 +310,13 @@ func TestPaceOnTheWire(t *testing.T) {
 		w.input(a, session.Frame{Type: 129, Payload: payload})
 	}
 	if _, told := a.Shortfalls(w.now); a.IsLineFull() || told != (session.Shortfall{}) {
-		t.Error("a frame that is too short has counted")
+		t.Error("a truncated frame took effect, want it ignored")
 	}
 	w.input(a, session.Frame{Type: 128, Payload: []byte{255, 255, 255, 255, 0, 9}})
 	w.isCut = true
 	w.run(1500*milli, 1, a)
 	if wait := slices.Max(a.waits); wait < 900*milli || wait > time.Second {
-		t.Errorf("with the largest gap, bytes wait for %v", wait)
+		t.Errorf("with the largest gap, bytes waited for %v, want 900ms to 1s", wait)
 	}
 }
 
@@ -327,7 +327,7 @@ func TestRestOfACommandDoesNotWait(t *testing.T) {
 	a.SetMaxStale(1500 * milli)
 	w.run(60*milli, 4, a)
 	if len(a.written) < 12 || len(a.waits) != len(a.written) || slices.Max(a.waits) > 0 {
-		t.Errorf("of %d bytes, these have left after %v", len(a.written), a.waits)
+		t.Errorf("wrote %d bytes with waits %v, want at least 12, all sent without delay", len(a.written), a.waits)
 	}
 }
 
@@ -343,7 +343,7 @@ func TestOneBacklogIsNoShortfall(t *testing.T) {
 		write(w, a)
 		w.run(time.Second, 0)
 		if own, _ := a.Shortfalls(w.now); own != (session.Shortfall{}) || a.Unacknowledged() > 0 {
-			t.Errorf("%s: the shortfall is %+v, and %d bytes are left", name, own, a.Unacknowledged())
+			t.Errorf("%s: shortfall = %+v with %d bytes unacknowledged, want none", name, own, a.Unacknowledged())
 		}
 	}
 }

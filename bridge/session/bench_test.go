@@ -38,7 +38,7 @@ func BenchmarkDecode(b *testing.B) {
 			b.SetBytes(int64(size))
 			for b.Loop() {
 				if _, n, err := session.Decode(wire); n == 0 || err != nil {
-					b.Fatal(n, err)
+					b.Fatalf("Decode: size %d, error %v, want a complete frame", n, err)
 				}
 			}
 		})
@@ -57,7 +57,7 @@ func BenchmarkExchange(b *testing.B) {
 			for b.Loop() {
 				now += time.Millisecond
 				if one.Write(now, data) != size || other.Write(now, data) != size {
-					b.Fatal("no room")
+					b.Fatal("short Write: the window is full")
 				}
 				wire = hand(b, now, one, other, wire)
 				wire = hand(b, now, other, one, wire)
@@ -73,7 +73,7 @@ func hand(tb testing.TB, now time.Duration, from, to *session.End, wire []byte) 
 	for rest := wire; len(rest) > 0; {
 		f, n, err := session.Decode(rest)
 		if err != nil || n == 0 {
-			tb.Fatal(n, err)
+			tb.Fatalf("Decode: size %d, error %v, want a complete frame", n, err)
 		}
 		event, err := to.Input(now, f)
 		if err != nil {

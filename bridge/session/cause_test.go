@@ -29,7 +29,7 @@ func TestFailure(t *testing.T) {
 		}
 	}
 	if got := (session.Control{Kind: session.KindPort, Text: "device is gone"}).Failure(); got != 0 {
-		t.Errorf("another kind has the cause %d", got)
+		t.Errorf("Failure of a KindPort control = %d, want 0", got)
 	}
 }
 

@@ -204,10 +204,10 @@ func TestModel(t *testing.T) {
 				for _, pair := range [][2]*peer{{a, b}, {b, a}} {
 					p, q := pair[0], pair[1]
 					if !bytes.HasPrefix(p.wrote, q.got) {
-						t.Fatalf("delivered %x of %x", q.got, p.wrote)
+						t.Fatalf("delivered %x, want a prefix of %x", q.got, p.wrote)
 					}
 					if p.end.Unacknowledged() > window || q.end.Undelivered() > window {
-						t.Fatalf("%d unacknowledged, %d undelivered, window %d", p.end.Unacknowledged(), q.end.Undelivered(), window)
+						t.Fatalf("%d bytes unacknowledged and %d undelivered, want at most the window of %d", p.end.Unacknowledged(), q.end.Undelivered(), window)
 					}
 				}
 			},
@@ -238,10 +238,10 @@ func settle(t *rapid.T, now *time.Duration, a, b *peer, up bool) {
 	for _, pair := range [][2]*peer{{a, b}, {b, a}} {
 		p, q := pair[0], pair[1]
 		if !bytes.Equal(p.wrote, q.got) || p.end.Unacknowledged() != 0 || q.end.Undelivered() != 0 {
-			t.Fatalf("wrote %d, delivered %d, unacknowledged %d", len(p.wrote), len(q.got), p.end.Unacknowledged())
+			t.Fatalf("wrote %d bytes, delivered %d, %d unacknowledged; want all delivered intact and acknowledged", len(p.wrote), len(q.got), p.end.Unacknowledged())
 		}
 		if int(p.end.Dropped()) != q.lost {
-			t.Fatalf("%d bytes given up, %d skipped", p.end.Dropped(), q.lost)
+			t.Fatalf("the sender dropped %d bytes and the receiver skipped %d, want equal counts", p.end.Dropped(), q.lost)
 		}
 		if fmt.Sprint(p.sent) != fmt.Sprint(q.seen) {
 			t.Fatalf("controls: sent %v, seen %v", p.sent, q.seen)
@@ -261,7 +261,7 @@ func TestPingPongCostsNoACK(t *testing.T) {
 			p.end.Write(now, make([]byte, 16))
 			out := p.end.Output(now, nil)
 			if more := p.end.Output(now, nil); len(more) != 0 {
-				t.Fatalf("a second write of %x", more)
+				t.Fatalf("second Output = %x, want nothing", more)
 			}
 			p.wire = out
 			if err := q.arrive(now, p, len(out)); err != nil {
@@ -269,13 +269,13 @@ func TestPingPongCostsNoACK(t *testing.T) {
 			}
 			q.deliver(now, p, 16)
 			if q.end.Due(now) {
-				t.Fatal("an ACK of its own within the delay")
+				t.Fatal("a standalone ACK is due before the ACK delay")
 			}
 			now += 100 * time.Microsecond
 		}
 	}
 	if n := a.end.Unacknowledged(); n > 16 {
-		t.Fatalf("%d bytes unacknowledged although ACKs came along", n)
+		t.Fatalf("%d bytes unacknowledged, want at most 16", n)
 	}
 }
 
@@ -309,7 +309,7 @@ func TestAckAlone(t *testing.T) {
 			}
 			b.flush(200 * time.Millisecond)
 			if err := a.arrive(0, b, 1<<20); err != nil || a.end.Unacknowledged() != 0 {
-				t.Fatalf("%d unacknowledged, %v", a.end.Unacknowledged(), err)
+				t.Fatalf("Unacknowledged = %d with error %v, want 0 and nil", a.end.Unacknowledged(), err)
 			}
 		})
 	}
@@ -319,10 +319,10 @@ func TestLiveness(t *testing.T) {
 	a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
 	connect(t, 0, a, b)
 	if a.flush(session.PingAfter - 1); len(a.wire) != 0 {
-		t.Fatalf("sent %x before anything is late", a.wire)
+		t.Fatalf("sent %x before PingAfter, want nothing", a.wire)
 	}
 	if a.end.Wake() != session.PingAfter {
-		t.Fatalf("wake at %v", a.end.Wake())
+		t.Fatalf("Wake = %v, want %v", a.end.Wake(), session.PingAfter)
 	}
 	a.flush(session.PingAfter)
 	if err := b.arrive(session.PingAfter, a, 100); err != nil {
@@ -333,18 +333,18 @@ func TestLiveness(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := a.end.Check(session.DeadAfter); err != nil {
-		t.Fatalf("an answered peer: %v", err)
+		t.Fatalf("Check after a PONG = %v, want nil", err)
 	}
 	last := session.PingAfter + session.DeadAfter
 	if err := a.end.Check(last); !errors.Is(err, session.ErrSilent) {
-		t.Fatalf("a silent peer: %v", err)
+		t.Fatalf("Check with a silent peer = %v, want ErrSilent", err)
 	}
 	if a.end.Wake() > last {
-		t.Fatalf("wake at %v, after %v", a.end.Wake(), last)
+		t.Fatalf("Wake = %v, want at most %v", a.end.Wake(), last)
 	}
 	a.end.Disconnect()
 	if err := a.end.Check(last); err != nil {
-		t.Fatalf("without a stream: %v", err)
+		t.Fatalf("Check without a stream = %v, want nil", err)
 	}
 }
 
@@ -363,7 +363,7 @@ func TestCannotResume(t *testing.T) {
 	}
 	for _, next := range []uint64{0, 9, 11, 1 << 63} {
 		if err := a.end.Connect(0, next, 1); !errors.Is(err, session.CodeCannotResume) {
-			t.Errorf("resume at %d: %v", next, err)
+			t.Errorf("resume at %d: got %v, want CodeCannotResume", next, err)
 		}
 	}
 	if err := a.end.Connect(0, 10, 1); err != nil {
@@ -380,7 +380,7 @@ func TestNoAllocation(t *testing.T) {
 		round := func() {
 			now += time.Millisecond
 			if a.Write(now, buf) != size || b.Write(now, buf) != size {
-				t.Fatal("no room")
+				t.Fatal("short Write: the window is full")
 			}
 			wire = hand(t, now, a, b, wire)
 			wire = hand(t, now, b, a, wire)
@@ -389,7 +389,7 @@ func TestNoAllocation(t *testing.T) {
 			round() // let the ring buffers grow to their final size
 		}
 		if n := testing.AllocsPerRun(1000, round); n != 0 {
-			t.Errorf("%v allocations per round of %d bytes", n, size)
+			t.Errorf("%v allocations per round of %d bytes, want 0", n, size)
 		}
 	}
 }
@@ -402,16 +402,16 @@ func TestWrittenBeforeConnect(t *testing.T) {
 		a.wrote = append(a.wrote, byte(i))
 	}
 	if n := a.end.Write(0, a.wrote); n != 1000 {
-		t.Fatalf("%d bytes taken", n)
+		t.Fatalf("Write = %d, want 1000", n)
 	}
 	a.end.PrepareSave() // from now on End accepts more than its window
 	for range session.MaxControls + 10 {
 		if ok, err := a.end.Control(session.Control{Kind: session.KindMark}); !ok || err != nil {
-			t.Fatal(ok, err)
+			t.Fatalf("Control = %v, %v, want true, nil", ok, err)
 		}
 	}
 	if n := a.end.Write(0, a.wrote); n != 1000 {
-		t.Fatalf("%d bytes taken after PrepareSave", n)
+		t.Fatalf("Write after PrepareSave = %d, want 1000", n)
 	}
 	a.wrote = append(a.wrote, a.wrote...)
 	var err error
@@ -419,7 +419,7 @@ func TestWrittenBeforeConnect(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := a.end.Room(); n != 0 {
-		t.Errorf("room for %d bytes", n)
+		t.Errorf("Room = %d, want 0", n)
 	}
 	connect(t, 0, a, b)
 	var have []byte
@@ -444,7 +444,7 @@ func TestWrittenBeforeConnect(t *testing.T) {
 			}
 		}
 		if places == 0 || places > 100 {
-			t.Fatalf("%d places of a window of 100", places)
+			t.Fatalf("received %d bytes and controls in one window, want 1 to 100", places)
 		}
 		b.end.Delivered(now, places)
 		for ack := b.end.Output(now+time.Second/2, nil); len(ack) > 0; {
@@ -459,6 +459,6 @@ func TestWrittenBeforeConnect(t *testing.T) {
 		}
 	}
 	if !bytes.Equal(have, a.wrote) {
-		t.Error("the bytes differ")
+		t.Error("the received bytes differ from those written")
 	}
 }

@@ -74,7 +74,7 @@ func frames(t testing.TB) map[string][]byte {
 		for len(wire) > 0 {
 			f, n, err := session.Decode(wire)
 			if err != nil || n == 0 {
-				t.Fatal(n, err)
+				t.Fatalf("Decode: size %d, error %v, want a complete frame", n, err)
 			}
 			event, err := to.Input(0, f)
 			if err != nil {
@@ -103,7 +103,7 @@ func frames(t testing.TB) map[string][]byte {
 			t.Fatal(err)
 		}
 		if ok, err := c1.Control(c); !ok || err != nil {
-			t.Fatal(ok, err)
+			t.Fatalf("Control = %v, %v, want true, nil", ok, err)
 		}
 		all[name] = c1.Output(0, nil)
 	}
@@ -152,19 +152,19 @@ func TestBodies(t *testing.T) {
 		return f.Payload
 	}
 	if open, err := session.ParseOpen(payload("open")); err != nil || !reflect.DeepEqual(open, openAll) {
-		t.Errorf("OPEN: %+v, %v", open, err)
+		t.Errorf("ParseOpen = %+v, %v, want %+v", open, err, openAll)
 	}
 	if open, err := session.ParseOpen(payload("open-replaces")); err != nil || !reflect.DeepEqual(open, openReplaces) {
-		t.Errorf("OPEN: %+v, %v", open, err)
+		t.Errorf("ParseOpen = %+v, %v, want %+v", open, err, openReplaces)
 	}
 	if accept, err := session.ParseAccept(payload("accept")); err != nil || !reflect.DeepEqual(accept, acceptAll) {
-		t.Errorf("ACCEPT: %+v, %v", accept, err)
+		t.Errorf("ParseAccept = %+v, %v, want %+v", accept, err, acceptAll)
 	}
 	if closed, err := session.ParseClose(payload("close")); err != nil || !reflect.DeepEqual(*closed, closeAll) {
-		t.Errorf("CLOSE: %+v, %v", closed, err)
+		t.Errorf("ParseClose = %+v, %v, want %+v", closed, err, closeAll)
 	}
 	if _, c, err := session.ParseControl(payload("control-gap")); err != nil || c != (session.Control{Kind: session.KindGap, Lost: 17, Unknown: true}) {
-		t.Errorf("CONTROL: %+v, %v", c, err)
+		t.Errorf("ParseControl = %+v, %v, want a gap with Lost 17 and Unknown", c, err)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestUnknownKey(t *testing.T) {
 	body := []byte{0xa3, 0x01, 0x03, 0x02, 0x61, 'x', 0x18, 0x63, 0xf5} // {1: 3, 2: "x", 99: true}
 	closed, err := session.ParseClose(body)
 	if err != nil || closed.Code != session.CodeBusy || closed.Text != "x" {
-		t.Fatalf("%+v, %v", closed, err)
+		t.Fatalf("ParseClose = %+v, %v, want CodeBusy with the text x", closed, err)
 	}
 	frame, _, err := session.Decode(frames(t)["open"])
 	if err != nil {
@@ -182,7 +182,7 @@ func TestUnknownKey(t *testing.T) {
 	body = append(frame.Payload, 0x18, 0x63, 0xf5) // 99: true
 	body[0]++
 	if open, err := session.ParseOpen(body); err != nil || !reflect.DeepEqual(open, openAll) {
-		t.Errorf("OPEN: %+v, %v", open, err)
+		t.Errorf("ParseOpen = %+v, %v, want %+v", open, err, openAll)
 	}
 }
 
@@ -206,7 +206,7 @@ func TestDecodeRefuses(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			if _, _, err := session.Decode(test.frame); !errors.Is(err, session.ErrProtocol) {
-				t.Fatalf("%v", err)
+				t.Fatalf("Decode = %v, want ErrProtocol", err)
 			}
 		})
 	}
@@ -215,10 +215,10 @@ func TestDecodeRefuses(t *testing.T) {
 func TestIgnorableType(t *testing.T) {
 	f, n, err := session.Decode([]byte{128, 0, 2, 'a', 'b', 'c'})
 	if err != nil || n != 5 {
-		t.Fatal(n, err)
+		t.Fatalf("Decode: size %d, error %v, want 5 and nil", n, err)
 	}
 	if event, err := session.NewEnd(0).Input(0, f); err != nil || !reflect.DeepEqual(event, session.Event{}) {
-		t.Fatalf("%+v, %v", event, err)
+		t.Fatalf("Input = %+v, %v, want the frame ignored", event, err)
 	}
 }
 
@@ -248,7 +248,7 @@ func TestInputRefuses(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			if _, err := session.NewEnd(100).Input(0, test.frame); !errors.Is(err, session.ErrProtocol) {
-				t.Fatalf("%v", err)
+				t.Fatalf("Input = %v, want ErrProtocol", err)
 			}
 		})
 	}
@@ -275,7 +275,7 @@ func TestOpenRefuses(t *testing.T) {
 			o := openAll
 			test.change(&o)
 			if _, err := session.AppendOpen(nil, o); err == nil {
-				t.Fatalf("%+v was encoded", o)
+				t.Fatalf("AppendOpen accepted %+v, want an error", o)
 			}
 		})
 	}
@@ -318,7 +318,7 @@ func TestTextsArePrintable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if closed, err := session.ParseClose(f.Payload); err != nil || closed.Text != want {
-		t.Errorf("%q, %v", closed.Text, err)
+		t.Errorf("CLOSE text = %q, %v, want %q", closed.Text, err, want)
 	}
 	end := session.NewEnd(0)
 	if _, err := end.Control(session.Control{Kind: session.KindUsers, Text: text}); err != nil {
@@ -331,7 +331,7 @@ func TestTextsArePrintable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, c, err := session.ParseControl(f.Payload); err != nil || c.Text != want {
-		t.Errorf("%q, %v", c.Text, err)
+		t.Errorf("CONTROL text = %q, %v, want %q", c.Text, err, want)
 	}
 }
 
@@ -348,11 +348,11 @@ func TestCodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !errors.Is(closed, code) || !closed.Remote || len(closed.Text) != session.MaxText {
-			t.Errorf("code %d came back as %v, remote %v, %d bytes of text", code, closed.Code, closed.Remote, len(closed.Text))
+			t.Errorf("decoded code %v, remote %v, %d bytes of text; want %v, true, %d", closed.Code, closed.Remote, len(closed.Text), code, session.MaxText)
 		}
 		texts[code.Error()] = true
 	}
 	if len(texts) != 9 || fmt.Sprint(session.Code(77)) != "closed with code 77" {
-		t.Errorf("%d texts for 9 codes", len(texts))
+		t.Errorf("%d distinct texts, and %q for an unknown code; want 9 and %q", len(texts), fmt.Sprint(session.Code(77)), "closed with code 77")
 	}
 }

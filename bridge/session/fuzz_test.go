@@ -25,12 +25,12 @@ func FuzzDecode(f *testing.F) {
 			frame, n, err := session.Decode(b)
 			if err != nil || n == 0 {
 				if n != 0 {
-					t.Fatal("size with an error")
+					t.Fatalf("Decode returned size %d with error %v, want size 0", n, err)
 				}
 				return
 			}
 			if n != session.HeaderSize+len(frame.Payload) || n > len(b) || n > session.MaxFrame {
-				t.Fatalf("frame of %d bytes, payload %d, of %d", n, len(frame.Payload), len(b))
+				t.Fatalf("inconsistent frame size %d for a payload of %d and an input of %d bytes", n, len(frame.Payload), len(b))
 			}
 			event, err := end.Input(0, frame)
 			if err != nil {
@@ -44,7 +44,7 @@ func FuzzDecode(f *testing.F) {
 				end.Delivered(0, 1)
 			}
 			if end.Undelivered() != 0 {
-				t.Fatalf("%d bytes got lost", end.Undelivered())
+				t.Fatalf("Undelivered = %d, want 0", end.Undelivered())
 			}
 			b = b[n:]
 		}
@@ -122,7 +122,7 @@ func FuzzControl(f *testing.F) {
 			t.Fatal(err)
 		}
 		if ok, err := end.Control(c); !ok || err != nil {
-			t.Fatalf("%+v: %v, %v", c, ok, err)
+			t.Fatalf("Control(%+v) = %v, %v, want true, nil", c, ok, err)
 		}
 		again := end.Output(0, nil)
 		if offset, back, err := session.ParseControl(again[session.HeaderSize:]); err != nil || back != c || offset != 0 {

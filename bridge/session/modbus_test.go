@@ -22,6 +22,6 @@ func TestModbusRequestOnTheWire(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, golden)
 	}
 	if _, back, err := session.ParseControl(frame[session.HeaderSize:]); back != request {
-		t.Errorf("%+v, %v", back, err)
+		t.Errorf("ParseControl = %+v, %v, want %+v", back, err, request)
 	}
 }

@@ -35,7 +35,7 @@ func TestPatientWait(t *testing.T) {
 			w.isCut = true
 			w.write(owner, 16)
 			if before, at := owner.Check(w.now+c.want-milli), owner.Check(w.now+c.want); before != nil || at == nil {
-				t.Errorf("just before %v: %v; then: %v", c.want, before, at)
+				t.Errorf("Check = %v just before %v and %v at that time, want nil and then an error", before, c.want, at)
 			}
 		})
 	}

@@ -37,7 +37,7 @@ func fullEnd(t testing.TB) *session.End {
 		}
 		f, n, err := session.Decode(raw)
 		if err != nil || n != len(raw) {
-			t.Fatal(n, err)
+			t.Fatalf("Decode: size %d, error %v, want %d and nil", n, err, len(raw))
 		}
 		if _, err := end.Input(0, f); err != nil {
 			t.Fatal(err)
@@ -107,7 +107,7 @@ func TestRestoreRefuses(t *testing.T) {
 	good := fullEnd(t).Save()
 	for _, bad := range [][]byte{nil, {0xa0, 0}, good[:len(good)-1], append(bytes.Clone(good), 0), []byte("\xa1\x01\x20")} {
 		if _, err := session.Restore(1000, bad); err == nil {
-			t.Errorf("restored from %x", bad)
+			t.Errorf("Restore accepted %x, want an error", bad)
 		}
 	}
 }
@@ -140,14 +140,14 @@ func FuzzRestore(f *testing.F) {
 			for len(out) > 0 {
 				frame, n, err := session.Decode(out)
 				if err != nil || n == 0 {
-					t.Fatalf("puts %x on the stream: %v", out, err)
+					t.Fatalf("Output = %x, want valid frames: %v", out, err)
 				}
 				if frame.Type == session.TypeData && len(frame.Payload) <= 8 {
-					t.Fatal("sends no data")
+					t.Fatal("the End sent an empty DATA frame")
 				}
 				out = out[n:]
 			}
 		}
-		t.Fatal("does not stop sending")
+		t.Fatal("the End never stops sending")
 	})
 }

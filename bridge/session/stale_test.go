@@ -41,7 +41,7 @@ func TestMaxStale(t *testing.T) {
 			for _, w := range test.writes {
 				if w.text == "!" {
 					if ok, err := a.end.Control(session.Control{Kind: session.KindBreak, Millis: 1}); !ok || err != nil {
-						t.Fatal(ok, err)
+						t.Fatalf("Control = %v, %v, want true, nil", ok, err)
 					}
 				} else {
 					a.end.Write(w.at, []byte(w.text))
@@ -136,7 +136,7 @@ func TestRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	if trip := a.end.RoundTrip(); trip != 30*time.Millisecond {
-		t.Errorf("round trip %v", trip)
+		t.Errorf("RoundTrip = %v, want 30ms", trip)
 	}
 }
 

@@ -37,7 +37,7 @@ func TestFramesEndWithWrites(t *testing.T) {
 					for len(wire) > 0 {
 						f, size, err := session.Decode(wire)
 						if err != nil || size == 0 {
-							t.Fatal(size, err)
+							t.Fatalf("Decode: size %d, error %v, want a complete frame", size, err)
 						}
 						if f.Type == session.TypeData {
 							all = append(all, size-session.HeaderSize-8)
@@ -52,11 +52,11 @@ func TestFramesEndWithWrites(t *testing.T) {
 			}
 			for _, n := range test.writes {
 				if n > 0 && (!e.Fits(n) || e.Write(0, make([]byte, n)) != n) {
-					t.Fatal("no room")
+					t.Fatalf("a write of %d bytes does not fit in the window", n)
 				}
 				if n == 0 {
 					if ok, err := e.Control(session.Control{Kind: session.KindUsers}); !ok || err != nil {
-						t.Fatal(ok, err)
+						t.Fatalf("Control = %v, %v, want true, nil", ok, err)
 					}
 				}
 			}

@@ -13,18 +13,18 @@ import (
 func TestZigbeeOnTheWire(t *testing.T) {
 	open := session.Open{Protocol: 1, Device: "radio", ID: session.ID{1}, Window: 1, Zigbee: true}
 	if frame, err := session.AppendOpen(nil, open); !bytes.HasSuffix(frame, []byte("\x18\x27\xf5")) {
-		t.Errorf("OPEN %x, %v", frame, err)
+		t.Errorf("AppendOpen = %x, %v, want it to end with 1827f5", frame, err)
 	}
 	open.Assist = session.AssistZigbee
 	if _, err := session.AppendOpen(nil, open); err == nil {
-		t.Error("OPEN has AssistZigbee")
+		t.Error("AppendOpen accepted AssistZigbee, want an error")
 	}
 	frame, err := session.AppendAccept(nil, session.Accept{Protocol: 1, ID: open.ID, Window: 1, NoZigbee: "a\x1bb"})
 	if !bytes.HasSuffix(frame, []byte("\x18\x28\x63a\x1bb")) {
-		t.Fatalf("ACCEPT %x, %v", frame, err)
+		t.Fatalf("AppendAccept = %x, %v, want it to end with 182863611b62", frame, err)
 	}
 	if accept, err := session.ParseAccept(frame[session.HeaderSize:]); accept.NoZigbee != "a b" {
-		t.Errorf("%+v, %v", accept, err)
+		t.Errorf("ParseAccept = %+v, %v, want NoZigbee %q", accept, err, "a b")
 	}
 	end := session.NewEnd(0)
 	if err := end.Connect(0, 0, session.DefaultWindow); err != nil {

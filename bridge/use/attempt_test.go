@@ -68,7 +68,7 @@ func TestOpenReturnsConnected(t *testing.T) {
 		}
 		defer port.Close()
 		if state := port.Status().State; state != use.Connected {
-			t.Errorf("the port is %v", state)
+			t.Errorf("state = %v, want connected", state)
 		}
 	})
 }
@@ -100,7 +100,7 @@ func TestResumeWaitsForASlowPath(t *testing.T) {
 		w.Cut()
 		time.Sleep(2 * roundTrip)
 		if s := port.Status(); s.State != use.Connected || s.Resumed != 1 {
-			t.Errorf("%+v", s)
+			t.Errorf("status = %+v, want connected after one resume", s)
 		}
 	})
 }

@@ -76,7 +76,7 @@ func TestGather(t *testing.T) {
 				time.Sleep(time.Second)
 				synctest.Wait()
 				if !slices.Equal(to.all, c.want) {
-					t.Errorf("have %q, want %q", to.all, c.want)
+					t.Errorf("writes = %q, want %q", to.all, c.want)
 				}
 			})
 		})
@@ -134,10 +134,10 @@ func TestListenerYields(t *testing.T) {
 			time.Sleep(time.Minute) // let the other consumer's place in the queue expire
 			u.SetListening(true)
 			if err := other(); err != nil {
-				t.Fatalf("%s: %v", busy, err)
+				t.Fatalf("%s: open while the use is only listening: %v", busy, err)
 			}
 			if u.Wait(); right.IsKicked() {
-				t.Errorf("%s: it counts as kicked", busy)
+				t.Errorf("%s: IsKicked = true, want false", busy)
 			}
 		})
 	}

@@ -63,7 +63,7 @@ func TestModbusExceptionSaysWhetherItWasSent(t *testing.T) {
 				began, got := time.Now(), askTCP(u, write)
 				test.after(w)
 				if answer := <-got; !bytes.Equal(answer, modbus.Exception(write, test.code)) || time.Since(began) > time.Second {
-					t.Errorf("% x after %v", answer, time.Since(began))
+					t.Errorf("response = % x after %v, want exception %02x within 1s", answer, time.Since(began), test.code)
 				}
 			})
 		})
@@ -86,7 +86,7 @@ func TestModbusClientHearsOfAStallWithinASecond(t *testing.T) {
 			w.stall(stall)
 			began := time.Now()
 			if got := <-askTCP(u, request(3, 1)); !bytes.Equal(got, want) || time.Since(began) > within {
-				t.Errorf("%s: % x after %v", what, got, time.Since(began))
+				t.Errorf("%s: response = % x after %v, want % x within %v", what, got, time.Since(began), want, within)
 			}
 		}
 		wants("no stall", 0, value(1), time.Second)
@@ -94,7 +94,7 @@ func TestModbusClientHearsOfAStallWithinASecond(t *testing.T) {
 		wants("a long stall", 1500*time.Millisecond, modbus.Exception(request(3, 1), modbus.NoAnswer), time.Second)
 		wants("a path that stays slow", 1500*time.Millisecond, value(1), 2*time.Second)
 		if p := record.Problem(); !p.IsZero() {
-			t.Errorf("after the stalls: %v", p)
+			t.Errorf("problem after the stalls = %v, want none", p)
 		}
 	})
 }
@@ -118,10 +118,10 @@ func TestModbusReadOnlyRefusesAHiddenWrite(t *testing.T) {
 		u, _ := w.start(use.Options{ReadOnly: true})
 		hidden := modbus.Seal(append([]byte{9, 20, 8}, request(6, 1)...))
 		if answer := <-askTCP(u, hidden); !bytes.Equal(answer, modbus.Exception(hidden, modbus.IllegalFunction)) {
-			t.Errorf("% x", answer)
+			t.Errorf("response = % x, want an illegal function exception", answer)
 		}
 		if w.wire(); w.Publisher.ModbusUnits()[0].Refused != 1 {
-			t.Errorf("%+v", w.Publisher.ModbusUnits())
+			t.Errorf("unit counts = %+v, want one refused request", w.Publisher.ModbusUnits())
 		}
 	})
 }
@@ -140,7 +140,7 @@ func TestModbusReplacedWriteIsNotReturned(t *testing.T) {
 		w.says(request(6, 2))
 		w.wire()
 		if told := old.Told(session.KindAnswer); len(told) != 3 || slices.ContainsFunc(told, func(c session.Control) bool { return c.Bits&session.AnswerUnsent != 0 }) {
-			t.Errorf("%+v", told)
+			t.Errorf("responses = %+v, want 3, none of them marked as unsent", told)
 		}
 	})
 }
@@ -154,7 +154,7 @@ func TestModbusStopWaitsForTheRequest(t *testing.T) {
 		time.AfterFunc(700*time.Millisecond, func() { _, _ = w.port.FromDevice.Write(value(1)) })
 		w.RestartOwner(publish.Config{})
 		if took := time.Since(began); took < 700*time.Millisecond || took > 750*time.Millisecond {
-			t.Errorf("the stop took %v, and the answer 700 ms", took)
+			t.Errorf("the stop took %v, want it to end just after the response at 700ms", took)
 		}
 	})
 }
@@ -201,7 +201,7 @@ func TestModbusProblemsOfAProgram(t *testing.T) {
 				test.play(w, u)
 				now := record.Problem()
 				if time.Sleep(61 * time.Second); now.Code != test.want || !record.Problem().IsZero() {
-					t.Errorf("%v, and a minute later %v; want %s", now, record.Problem(), test.want)
+					t.Errorf("problem = %v, and %v a minute later; want %q and then none", now, record.Problem(), test.want)
 				}
 			})
 		})
@@ -218,7 +218,7 @@ func TestModbusBusThatNeverAnswers(t *testing.T) {
 			time.Sleep(1500 * time.Millisecond)
 		}
 		if all := w.Publisher.Diagnose(); len(all) != 1 || all[0].Code != problem.ModbusNoAnswers || !strings.Contains(all[0].Next, "line: 9600n81") {
-			t.Errorf("%+v", all)
+			t.Errorf("problems = %+v, want ModbusNoAnswers with the advice line: 9600n81", all)
 		}
 	})
 }

@@ -48,7 +48,7 @@ func TestPlainModbusIsANote(t *testing.T) {
 			time.Sleep(5 * time.Minute)
 			note := consumer.NotesOf(record).Current()
 			if (note.Code == problem.NoteModbusPlain) != test.hasNote || test.hasNote && !strings.Contains(note.Next, "line: 19200e81") {
-				t.Errorf("%s: the note is %+v", name, note)
+				t.Errorf("%s: note = %+v; want NoteModbusPlain with line: 19200e81: %v", name, note, test.hasNote)
 			}
 		})
 	}

@@ -94,7 +94,7 @@ func TestModbusServerWaitIsANote(t *testing.T) {
 		u, record := w.start(use.Options{})
 		for _, frame := range [][]byte{request(3, 1), request(6, 1)} {
 			if note := consumer.NotesOf(record).Current(); note.Code != problem.NoteModbusWaits {
-				t.Errorf("the consumer's note during the wait: %+v", note)
+				t.Errorf("consumer's note during the wait = %+v, want NoteModbusWaits", note)
 			}
 			asked := time.Now()
 			if got := <-askTCP(u, frame); !bytes.Equal(got, modbus.Exception(frame, modbus.PathUnavailable)) || time.Since(asked) > 0 {
@@ -102,15 +102,15 @@ func TestModbusServerWaitIsANote(t *testing.T) {
 			}
 			time.Sleep(14 * time.Second)
 			if all := w.Publisher.Diagnose(); len(all) != 1 || all[0].Code != problem.NoteModbusWaits {
-				t.Errorf("during the wait: %+v", all)
+				t.Errorf("owner's problems during the wait = %+v, want only NoteModbusWaits", all)
 			}
 		}
 		time.Sleep(2 * time.Second)
 		if all := w.Publisher.Diagnose(); len(all) != 0 {
-			t.Errorf("after the wait: %+v", all)
+			t.Errorf("owner's problems after the wait = %+v, want none", all)
 		}
 		if note, found := consumer.NotesOf(record).Current(), record.Problem(); !note.IsZero() || !found.IsZero() {
-			t.Errorf("the consumer after the wait: %+v, %+v", note, found)
+			t.Errorf("consumer's note and problem after the wait = %+v, %+v, want none", note, found)
 		}
 	})
 }

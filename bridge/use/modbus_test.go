@@ -156,7 +156,7 @@ func TestModbusAnswersOnlyWhoWaits(t *testing.T) {
 			w.gets(p, nil)
 			time.Sleep(2 * time.Second)
 			if lost := p.Losses(); lost.ToDevice != 3 {
-				w.T.Errorf("losses %+v", lost)
+				w.T.Errorf("losses = %+v, want 3 bytes to the device", lost)
 			}
 		},
 		"flush": func(w *busWorld, p *client.Port) {
@@ -171,7 +171,7 @@ func TestModbusAnswersOnlyWhoWaits(t *testing.T) {
 			time.Sleep(time.Minute)
 			w.wire()
 			if units := w.Publisher.ModbusUnits(); units[0].Expired != 1 || units[0].Requests != 1 {
-				w.T.Errorf("%+v", units)
+				w.T.Errorf("unit counts = %+v, want 1 expired and 1 request", units)
 			}
 		},
 		"a write after a delayed answer": func(w *busWorld, p *client.Port) {
@@ -215,7 +215,7 @@ func TestModbusAnswersOnlyWhoWaits(t *testing.T) {
 		},
 		"settings": func(w *busWorld, p *client.Port) {
 			if err := p.SetLine(line.Settings{Baud: 300, DataBits: 8}.WithFrameOf(line.Default())); err == nil || w.port.Line() != line.Default() {
-				w.T.Errorf("the port has %v, %v", w.port.Line(), err)
+				w.T.Errorf("line = %v and SetLine = %v, want the default line and an error", w.port.Line(), err)
 			}
 		},
 	} {
@@ -245,7 +245,7 @@ func TestModbusOlderConsumerThatMayOnlyRead(t *testing.T) {
 		}
 		want := bytes.Join([][]byte{modbus.Exception(request(6, 1), 1), value(2), value(3)}, nil)
 		if got := old.Got(); got != string(want) || len(w.Publisher.Problems()) != 1 {
-			t.Errorf("got % x, problems %q", got, w.Publisher.Problems())
+			t.Errorf("got % x with problems %q, want % x with one problem", got, w.Publisher.Problems(), want)
 		}
 	})
 }
@@ -298,7 +298,7 @@ func TestModbusThroughOutages(t *testing.T) {
 						if n, err := p.Read(buf); bytes.Equal(buf[:n], value(address)) {
 							right[i].Add(1)
 						} else if n > 0 || err != nil {
-							t.Errorf("register %d: % x, %v", address, buf[:n], err)
+							t.Errorf("register %d: read % x, %v, want % x or a timeout", address, buf[:n], err, value(address))
 							return
 						}
 					}
@@ -365,7 +365,7 @@ func TestModbusAfterARestart(t *testing.T) {
 		_ = u.Send(request(3, 2))
 		w.wire(request(3, 2))
 		if w.says(value(2)); program.Load() != int64(len(value(2))) {
-			t.Errorf("the program got %d bytes", program.Load())
+			t.Errorf("the program got %d bytes, want %d", program.Load(), len(value(2)))
 		}
 	})
 }

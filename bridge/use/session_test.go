@@ -39,7 +39,7 @@ func both(t *testing.T, seed uint64, w *bridgetest.World, stream interface {
 	receive := func(who string, read bridgetest.ReadFunc, want []byte) {
 		have, err := bridgetest.ReadExactly(read, len(want))
 		if err != nil || !bytes.Equal(have, want) {
-			t.Errorf("%s: %d bytes differ, %v", who, len(want), err)
+			t.Errorf("%s did not receive the %d bytes that were sent (error %v)", who, len(want), err)
 		}
 		done <- struct{}{}
 	}
@@ -77,12 +77,12 @@ func TestResumeAfterRandomCuts(t *testing.T) {
 					w.Set(func() { w.Down = false })
 					w.Changed()
 				case <-stuck:
-					t.Fatal("stuck")
+					t.Fatal("the transfer did not finish within an hour")
 				}
 			}
 			s := w.Publisher.Sessions()
 			if len(s) != 1 || s[0].Resumed == 0 || s[0].Lost != 0 {
-				t.Errorf("%d cuts, sessions %+v", cuts, s)
+				t.Errorf("sessions after %d outages = %+v, want one that resumed without loss", cuts, s)
 			}
 			_ = r.Close()
 		})
@@ -107,10 +107,10 @@ func TestResumeUnanswered(t *testing.T) {
 		w.Set(func() { w.Serve = nil })
 		time.Sleep(hold)
 		if n := w.Port(bridgetest.Zwave.Path).ToDevice.Len(); n != len("kept") {
-			t.Errorf("the device has %d bytes", n)
+			t.Errorf("the device got %d bytes, want %d", n, len("kept"))
 		}
 		if s := r.(interface{ Status() use.Status }).Status(); s.Gaps > 0 || s.Resumed != 1 {
-			t.Errorf("%+v", s)
+			t.Errorf("status = %+v, want one resume and no gaps", s)
 		}
 		_ = r.Close()
 	})

@@ -128,7 +128,7 @@ func TestCommandsAgeDuringSuspend(t *testing.T) {
 					}
 					test.play(s, test.command, d)
 					if got := arrives(); got != (d == 0) {
-						t.Errorf("the command has arrived: %v", got)
+						t.Errorf("command arrived = %v, want %v", got, d == 0)
 					}
 					s.send(test.command)
 					if !arrives() {
@@ -151,7 +151,7 @@ func TestBytesWrittenAfterSuspendAreFresh(t *testing.T) {
 		time.Sleep(time.Second)
 		s.wire([]byte("fresh"))
 		if stats, _ := s.use.Link().View(); stats.Stale != 3 || stats.Resumed != 1 {
-			t.Errorf("%+v", stats)
+			t.Errorf("stats = %+v, want 3 stale bytes and one resume", stats)
 		}
 	})
 }
@@ -170,7 +170,7 @@ func TestZigbeeCommandAgesDuringSuspend(t *testing.T) {
 			})
 			z.run(8 * time.Second)
 			if got := len(z.stick.carriedOut[z.program.wished]); got != want {
-				t.Errorf("after %v of sleep, the command ran %d times", slept, got)
+				t.Errorf("after %v of sleep, the command ran %d times, want %d", slept, got, want)
 			}
 			z.isIdle = false
 			z.settle("after the suspend", 1)

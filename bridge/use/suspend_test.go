@@ -108,7 +108,7 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 		}
 		want := play("")
 		if isHungUp := strings.Contains(strings.Join(want, "\n"), "lost power"); isHungUp != c.isHungUp {
-			t.Errorf("%s: events without a restart: %q", name, want)
+			t.Errorf("%s: events without a restart = %q; want a hang-up for lost power: %v", name, want, c.isHungUp)
 		}
 		for _, record := range []string{"this version", "0.3.0"} {
 			got := play(record)

@@ -129,20 +129,20 @@ func TestDeviceThatIsAwayRefusesNoSetting(t *testing.T) {
 		synctest.Wait()
 		settings := line.Settings{Baud: 57600, DataBits: 8}
 		if err := u.Do(t.Context(), uart.Break(time.Second)); !errors.Is(err, session.CodeGone) {
-			t.Errorf("a break without the device: %v", err)
+			t.Errorf("timed break while unplugged = %v, want CodeGone", err)
 		}
 		for _, c := range []session.Control{uart.Opened(), uart.SetLine(settings), uart.Drive(line.ModemOutputs, line.RTS), uart.BeginBreak()} {
 			if err := u.Do(t.Context(), c); err != nil {
-				t.Errorf("%+v: %v", c, err)
+				t.Errorf("Do(%+v) while unplugged = %v, want nil", c, err)
 			}
 		}
 		w.Plug(bridgetest.Pinned)
 		<-time.After(5 * time.Second)
 		if got, want := happened(w), "rts, break on"; got != want || w.Port(bridgetest.Pinned.Path).Line() != settings {
-			t.Errorf("the device is back with %q and %v", got, w.Port(bridgetest.Pinned.Path).Line())
+			t.Errorf("after the replug: outputs %q and line %v, want %q and %v", got, w.Port(bridgetest.Pinned.Path).Line(), want, settings)
 		}
 		if want := []uart.EventKind{uart.Answered, uart.Away, uart.Refused, uart.Back}; !slices.Equal(events, want) || u.UART().Problem != nil {
-			t.Errorf("the events are %v, the problem %v", events, u.UART().Problem)
+			t.Errorf("events = %v with problem %v, want %v and none", events, u.UART().Problem, want)
 		}
 	})
 }
@@ -161,7 +161,7 @@ func TestWishesReachARestartedOwner(t *testing.T) {
 		w.RestartOwner(pinnedWith(profile.Rule{}))
 		w.Set(func() { w.Down = false })
 		if err := lost.Wait(t.Context()); err != nil || happened(w) != "rts, break on" {
-			t.Errorf("the call returns %v after %q", err, happened(w))
+			t.Errorf("Wait = %v with outputs %q, want nil and %q", err, happened(w), "rts, break on")
 		}
 		if err := once.Wait(t.Context()); err == nil {
 			t.Error("a drain succeeds, though its session is lost")
@@ -203,16 +203,16 @@ func TestOutputsStayOffUntilTheOpen(t *testing.T) {
 				want = line.DTR
 			}
 			if u.Control(c); c.AtOpen && u.UART().On&line.ModemOutputs != want {
-				t.Errorf("right after the open the program reads %v", u.UART().On)
+				t.Errorf("lines right after the open = %v, want the outputs %v", u.UART().On, want)
 			}
 			synctest.Wait()
 			if on, _ := w.Port(bridgetest.Pinned.Path).Modem(); on&line.ModemOutputs != want {
-				t.Errorf("after %+v, %v are on", c, on)
+				t.Errorf("after %+v: lines = %v, want the outputs %v", c, on, want)
 			}
 			w.RestartOwner(config) // a driver raises DTR when the new owner opens the port
 			<-time.After(5 * time.Second)
 			if got := happened(w); (got == "none") != (want == 0) {
-				t.Errorf("after %+v, the next owner sets the outputs to %q", c, got)
+				t.Errorf("after %+v: the restarted owner set the outputs to %q, want %v", c, got, want)
 			}
 		}
 	})

@@ -26,18 +26,18 @@ func TestKickedWaitsPolitely(t *testing.T) {
 		two := w.OpenRaw(second, "garage-zwave", session.TakeNormal)
 		time.Sleep(30 * time.Second)
 		if d := w.Device("garage-zwave"); d.User != second.ID {
-			t.Errorf("used by %v", d.User)
+			t.Errorf("user = %v, want the second consumer", d.User)
 		}
 		_ = two.Close()
 		time.Sleep(3 * time.Second)
 		if d := w.Device("garage-zwave"); d.User != first.ID {
-			t.Errorf("after the release used by %v, %v", d.User, d.State)
+			t.Errorf("user after the release = %v (state %v), want the first consumer", d.User, d.State)
 		}
 		if _, err := one.Write([]byte("on")); err != nil {
 			t.Error(err)
 		}
 		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 2); err != nil || string(have) != "on" {
-			t.Errorf("%q, %v", have, err)
+			t.Errorf("the device read %q, %v, want on", have, err)
 		}
 		_ = one.Close()
 	})
@@ -54,17 +54,17 @@ func TestHoldExpires(t *testing.T) {
 		w.Cut()
 		time.Sleep(session.DefaultHold - time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
-			t.Errorf("released before hold: %v", d.State)
+			t.Errorf("state within the hold time = %v, want in use", d.State)
 		}
 		if _, err := r.Read(make([]byte, 1)); err == nil || errors.Is(err, io.EOF) {
-			t.Errorf("read after hold: %v", err)
+			t.Errorf("read after the hold time: got %v, want an error other than EOF", err)
 		}
 		if took := time.Since(began); took < session.DefaultHold || took > session.DefaultHold+time.Second {
-			t.Errorf("hung up after %v", took)
+			t.Errorf("hung up after %v, want about %v", took, session.DefaultHold)
 		}
 		time.Sleep(time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
-			t.Errorf("not released after hold: %v", d.State)
+			t.Errorf("state after the hold time = %v, want available", d.State)
 		}
 		_ = r.Close()
 	})
@@ -79,7 +79,7 @@ func TestSilentPeer(t *testing.T) {
 		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 		time.Sleep(time.Hour) // pings keep an idle session alive
 		if s := w.Publisher.Sessions(); len(s) != 1 || s[0].Resumed != 0 {
-			t.Errorf("after an idle hour: %+v", s)
+			t.Errorf("sessions after an idle hour = %+v, want one without a resume", s)
 		}
 		w.Freeze()
 		if _, err := r.Write([]byte("through")); err != nil {
@@ -88,10 +88,10 @@ func TestSilentPeer(t *testing.T) {
 		began := time.Now()
 		have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 7)
 		if err != nil || string(have) != "through" {
-			t.Errorf("%q, %v", have, err)
+			t.Errorf("the device read %q, %v, want through", have, err)
 		}
 		if took := time.Since(began); took > session.DeadAfter+time.Second {
-			t.Errorf("took %v", took)
+			t.Errorf("recovery took %v, want at most %v", took, session.DeadAfter+time.Second)
 		}
 		_ = r.Close()
 	})
@@ -116,10 +116,10 @@ func TestPathIsBack(t *testing.T) {
 			began := time.Now()
 			have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 7)
 			if err != nil || string(have) != "through" {
-				t.Errorf("%q, %v", have, err)
+				t.Errorf("the device read %q, %v, want through", have, err)
 			}
 			if took := time.Since(began); took > 250*time.Millisecond {
-				t.Errorf("after a silence of 20 s and %d ms it took %v", after*200, took)
+				t.Errorf("recovery after an outage of 20 s + %d ms took %v, want at most 250ms", after*200, took)
 			}
 		})
 	}
@@ -148,18 +148,18 @@ func TestConsumerNoticesFirst(t *testing.T) {
 			w.Set(func() { w.Streams[len(w.Streams)-1].In.Close(bridgetest.ErrCut, true) })
 			began := time.Now()
 			if have, err := bridgetest.ReadExactly(r, 2); err != nil || string(have) != "up" {
-				t.Errorf("application got %q, %v", have, err)
+				t.Errorf("the program read %q, %v, want up", have, err)
 			}
 			if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(port.ToDevice.Read), 4); err != nil || string(have) != "down" {
-				t.Errorf("device got %q, %v", have, err)
+				t.Errorf("the device read %q, %v, want down", have, err)
 			}
 			if took := time.Since(began); took > 100*time.Millisecond {
-				t.Errorf("took %v", took)
+				t.Errorf("the resume took %v, want at most 100ms", took)
 			}
 			time.Sleep(10 * time.Second)
 		}
 		if s := w.Publisher.Sessions(); len(s) != 1 || s[0].Resumed != 5 || s[0].Lost != 0 {
-			t.Errorf("%+v", s)
+			t.Errorf("sessions = %+v, want one with 5 resumes and no loss", s)
 		}
 		_ = r.Close()
 	})
@@ -183,7 +183,7 @@ func TestProgramLearnsOfStaleBytes(t *testing.T) {
 		w.Changed()
 		time.Sleep(3 * time.Second)
 		if lost, got := r.(*client.Port).Losses(), w.Port(bridgetest.Zwave.Path).ToDevice.Len(); lost != (client.Losses{Gaps: 1, ToDevice: 4}) || got != 0 {
-			t.Errorf("the device has got %d bytes, and the program knows of %+v", got, lost)
+			t.Errorf("the device got %d bytes and Losses = %+v, want 0 and one gap of 4 bytes", got, lost)
 		}
 	})
 }
@@ -210,7 +210,7 @@ func TestOwnerRestart(t *testing.T) {
 		}
 		have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 3)
 		if err != nil || string(have) != "new" {
-			t.Errorf("%q, %v", have, err)
+			t.Errorf("the device read %q, %v, want new", have, err)
 		}
 		if s := w.Publisher.Sessions(); len(s) != 1 || s[0].Lost != 23 {
 			t.Errorf("the owner was not told of 23 lost bytes: %+v", s)

@@ -44,7 +44,7 @@ func TestWaitsInBusyRegistry(t *testing.T) {
 		}
 		workers.Wait()
 		if asked < 50 || asked > 150 {
-			t.Errorf("asked %d times in 10 s", asked)
+			t.Errorf("Resolve was called %d times in 10 s, want 50 to 150", asked)
 		}
 	})
 }

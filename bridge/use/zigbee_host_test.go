@@ -276,11 +276,11 @@ func TestZigbeeAssistOutlasts(t *testing.T) {
 					t.Fatalf("%s: %d reports are lost", e.name, lost)
 				}
 				if n := z.eventsWith(zigbeeGap) - gaps; (n > 0) != (e.resets > 0) {
-					t.Fatalf("%s: %d gaps are reported: %q", e.name, n, z.events)
+					t.Fatalf("%s: %d gaps reported, want gaps only after a crash; events: %q", e.name, n, z.events)
 				}
 			}
 			if n := z.eventsWith("the assist lost sync"); n != 2 {
-				t.Errorf("%d events for 2 crashes", n)
+				t.Errorf("%d lost-sync events, want one for each of 2 crashes", n)
 			}
 		})
 	}
@@ -296,12 +296,12 @@ func TestZigbeeRefusalsAreCounted(t *testing.T) {
 		z.cut(func() { z.run(5 * time.Second) })
 		z.settle("5 s", 1)
 		if z.program.refusals != 0 {
-			t.Errorf("a cut of 5 s cost %d commands", z.program.refusals)
+			t.Errorf("a 5 s outage caused %d refusals, want 0", z.program.refusals)
 		}
 		z.cut(func() { z.run(110 * time.Second) })
 		z.settle("110 s", 1)
 		if n := z.use.Status().Refusals; n != z.program.refusals || n < 109 || z.eventsWith("the assist refused") == 0 {
-			t.Errorf("%d refusals are counted, the program got %d", n, z.program.refusals)
+			t.Errorf("the status has %d refusals and the program got %d, want equal counts of at least 109, and an event", n, z.program.refusals)
 		}
 	})
 }
@@ -316,13 +316,13 @@ func TestZigbeeFailureNamesAssist(t *testing.T) {
 		z.stick.out = append(z.stick.out, ashERROR...)
 		z.run(time.Second)
 		if z.stick.resets != 2 || z.eventsWith("assist: zigbee") != 0 {
-			t.Fatalf("a failure without an outage: %d resets, events %q", z.stick.resets, z.events)
+			t.Fatalf("failure without an outage: %d resets and events %q, want 2 and no advice to use the assist", z.stick.resets, z.events)
 		}
 		z.cut(func() { z.run(9 * time.Second) })
 		z.isIdle = false
 		z.run(5 * time.Second)
 		if z.stick.resets != 3 || z.eventsWith("assist: zigbee") != 1 {
-			t.Errorf("%d resets, events %q", z.stick.resets, z.events)
+			t.Errorf("after the outage: %d resets and events %q, want 3 and one advice to use the assist", z.stick.resets, z.events)
 		}
 	})
 }
@@ -338,7 +338,7 @@ func TestZigbeeAssistRefused(t *testing.T) {
 			z.run(3 * time.Second)
 			z.run(zigbeeTick)
 			if s := z.use.Status(); s.Assist != use.AssistRefused || !strings.Contains(s.AssistReason, reason) || len(z.program.reports) != z.stick.reports {
-				t.Errorf("%d of %d reports, %+v", len(z.program.reports), z.stick.reports, s)
+				t.Errorf("got %d of %d reports with status %+v, want all, and the assist refused with %q", len(z.program.reports), z.stick.reports, s, reason)
 			}
 		})
 	}
@@ -363,7 +363,7 @@ func TestZigbeeOwnerRolledBack(t *testing.T) {
 		defer peer.Close()
 		z.run(time.Second)
 		if s := z.use.Status(); s.Assist != use.AssistRefused || !strings.Contains(s.AssistReason, "older version") || peer.Got() != ashRST {
-			t.Errorf("the owner got %x; %+v", peer.Got(), s)
+			t.Errorf("the owner got %x with status %+v, want RST and the assist refused by an older version", peer.Got(), s)
 		}
 		z.w.Set(func() { z.w.Down = true })
 	})

@@ -132,12 +132,12 @@ func TestZigbeeSlowRestartIsAGap(t *testing.T) {
 		z.restartOwner(false)
 		z.settle("a quick restart", 1)
 		if s := z.use.Status(); s.Gaps != 0 {
-			t.Errorf("a quick restart: %+v", s)
+			t.Errorf("status after a quick restart = %+v, want no gaps", s)
 		}
 		z.cut(func() { z.restartOwner(false); z.run(10 * time.Second) })
 		z.settle("a slow restart", 2)
 		if s := z.use.Status(); s.Gaps != 1 {
-			t.Errorf("a slow restart: %+v", s)
+			t.Errorf("status after a slow restart = %+v, want one gap", s)
 		}
 	})
 }

@@ -45,7 +45,7 @@ func (z *zwaveTalk) wants(what, want string) {
 		_ = z.port.SetReadTimeout(time.Second)
 		n, err := z.port.Read(buf)
 		if err != nil {
-			z.t.Fatalf("%s: %v", what, err)
+			z.t.Fatalf("%s: Read failed: %v", what, err)
 		}
 		if n == 0 {
 			break
@@ -130,7 +130,7 @@ func TestAssistOutage(t *testing.T) {
 		z.gets("the next question", zwaveAsk)
 		z.wants("the next question", zwaveACK)
 		if s := z.port.Status(); s.Assist.String() != "on" || s.Resumed != 2 {
-			t.Errorf("%+v", s)
+			t.Errorf("status = %+v, want the assist on and 2 resumes", s)
 		}
 	})
 }
@@ -174,7 +174,7 @@ func TestAssistBootLoader(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		if s := z.port.Status(); s.Assist.String() != "off" {
-			t.Errorf("assist is %v", s.Assist)
+			t.Errorf("assist = %v, want off", s.Assist)
 		}
 	})
 }
@@ -192,7 +192,7 @@ func TestAssistRefused(t *testing.T) {
 		z.says(zwaveACK + zwaveHome)
 		z.wants("an answer", zwaveACK+zwaveHome)
 		if s := z.port.Status(); s.Assist.String() != "refused" {
-			t.Errorf("assist is %v", s.Assist)
+			t.Errorf("assist = %v, want refused", s.Assist)
 		}
 	})
 }
@@ -214,7 +214,7 @@ func TestAssistResetACK(t *testing.T) {
 		z.writes(zwaveOpen)
 		z.wants("in an outage", zwaveACK)
 		if s := z.port.Status(); s.Assist.String() != "on" {
-			t.Errorf("assist is %v", s.Assist)
+			t.Errorf("assist = %v, want on", s.Assist)
 		}
 	})
 }

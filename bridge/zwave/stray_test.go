@@ -57,7 +57,7 @@ func TestStrayBytes(t *testing.T) {
 					answers, have = append(answers, answer...), append(have, h.FromNode(forward)...)
 				}
 				if s.IsOff() != row.isOther || h.IsOff() != row.isOther {
-					t.Fatalf("off: %v and %v", s.IsOff(), h.IsOff())
+					t.Fatalf("IsOff = %v for Stick and %v for Host, want %v", s.IsOff(), h.IsOff(), row.isOther)
 				}
 				if row.isOther {
 					want(t, "to the program", have, strings.Repeat(row.data+report, 100))

@@ -38,7 +38,7 @@ func summed(b ...byte) string {
 func want(t *testing.T, what string, have []byte, want string) {
 	t.Helper()
 	if string(have) != want {
-		t.Errorf("%s: %x, want %x", what, have, want)
+		t.Errorf("%s: got %x, want %x", what, have, want)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestOther(t *testing.T) {
 	want(t, "the menu at the program", h.FromNode(forward), menu)
 	answer, passed := h.FromProgram(2*ms, []byte("1"), zwave.Near)
 	if len(answer) > 0 || len(passed) != 1 || string(passed[0]) != "1" {
-		t.Errorf("choice: %x, %x", answer, passed)
+		t.Errorf("menu choice: replied %x and forwarded %x, want only 31 forwarded", answer, passed)
 	}
 	want(t, "choice at the stick", s.FromNode(3*ms, passed[0]), "1")
 	for _, part := range []string{"C", ack, nak, can} {
@@ -110,18 +110,18 @@ func TestPieces(t *testing.T) {
 		}
 	}
 	if wanted := []string{ack, answer, can, "\r\nm", "enu"}; !slices.Equal(have, wanted) {
-		t.Errorf("%q, want %q", have, wanted)
+		t.Errorf("pieces = %q, want %q", have, wanted)
 	}
 	if home, ok := zwave.Home([]byte(answer)); !ok || home != 0xc0ffee01 {
-		t.Errorf("network %x, %v", home, ok)
+		t.Errorf("Home = %x, %v, want c0ffee01, true", home, ok)
 	}
 	if _, ok := zwave.Home(zwave.AskHome()); ok {
-		t.Error("a question was taken for the answer")
+		t.Error("Home accepted the request as a response")
 	}
 	for _, frame := range [][]byte{zwave.AskHome(), zwave.SoftReset()} {
 		var s zwave.Stick
 		if answer, _ := s.FromStick(0, frame); string(answer) != ack {
-			t.Errorf("%x is no frame", frame)
+			t.Errorf("%x was not acknowledged as a valid frame", frame)
 		}
 	}
 }
@@ -148,10 +148,10 @@ func TestRepeats(t *testing.T) {
 	answer, _ := s.FromStick(8111*ms, []byte(ack))
 	want(t, "nothing is left", answer, "")
 	if _, ok := s.Deadline(); ok || s.Waiting() != 0 {
-		t.Errorf("%d bytes wait, deadline %v", s.Waiting(), ok)
+		t.Errorf("%d bytes waiting, deadline set = %v, want 0 and false", s.Waiting(), ok)
 	}
 	if lost := s.Lost(); lost != len(a) || s.Lost() != 0 {
-		t.Errorf("%d bytes lost", lost)
+		t.Errorf("Lost = %d, want %d and then 0", lost, len(a))
 	}
 }
 
@@ -167,7 +167,7 @@ func TestAbort(t *testing.T) {
 	want(t, "an abort a little later", s.FromNode(time.Second, []byte(abort)), "")
 	want(t, "an abort after 10 s", s.FromNode(10*time.Second, []byte(abort)), abort)
 	if command, other := zwave.Patience([]byte(command)), zwave.Patience([]byte(abort)); command != 40*time.Second || other != 10*time.Second {
-		t.Errorf("patience %v, %v", command, other)
+		t.Errorf("Patience = %v for a command and %v for an abort, want 40s and 10s", command, other)
 	}
 }
 
@@ -223,10 +223,10 @@ func TestHost(t *testing.T) {
 	a, b := frame(0x13, 1), frame(4, 2)
 	answer, forward := h.FromProgram(0, []byte(a), zwave.Near)
 	if string(answer) != ack || len(forward) != 1 || string(forward[0]) != a {
-		t.Errorf("%x, %x", answer, forward)
+		t.Errorf("replied %x and forwarded %x, want an ACK and the frame", answer, forward)
 	}
 	if answer, forward = h.FromProgram(0, []byte(a), zwave.Missing); len(answer)+len(forward) > 0 {
-		t.Errorf("while the stick is away: %x, %x", answer, forward)
+		t.Errorf("while unplugged: replied %x and forwarded %x, want nothing", answer, forward)
 	}
 	if answer, forward = h.FromProgram(0, append([]byte(a), zwave.SoftReset()...), zwave.Cut); string(answer) != ack || len(forward) != 1 {
 		t.Errorf("while its node is out of reach: %x, %x; want a command taken, a reset not", answer, forward)

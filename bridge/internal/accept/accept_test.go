@@ -53,18 +53,18 @@ func TestLoopOutlastsErrors(t *testing.T) {
 			}
 			synctest.Wait()
 			if text := loop.Problem(); !strings.Contains(text, failure.Error()) || time.Since(began) < 5*time.Second {
-				t.Errorf("20 times %v in %v: the problem is %q", failure, time.Since(began), text)
+				t.Errorf("20 failures with %v took %v and the problem is %q, want at least 5s and that error", failure, time.Since(began), text)
 			}
 			from.results <- nil
 			<-served
 			if text := loop.Problem(); text != "" {
-				t.Errorf("after a client: %s", text)
+				t.Errorf("problem after a successful accept = %q, want none", text)
 			}
 		}
 		from.results <- syscall.EMFILE
 		time.Sleep(3 * time.Second)
 		if text := loop.Problem(); text != "" {
-			t.Errorf("while it waits for a client: %s", text)
+			t.Errorf("problem while waiting for a client = %q, want none", text)
 		}
 		cancel()
 		if err := <-ended; err != nil {

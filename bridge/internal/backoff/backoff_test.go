@@ -33,7 +33,7 @@ func TestLeast(t *testing.T) {
 			b.Wait(t.Context(), 0, ready)
 		}
 		if took := time.Since(began); took < 90*time.Second || took > 100*time.Second {
-			t.Errorf("100 pauses took %v", took)
+			t.Errorf("100 pauses took %v, want 90s to 100s", took)
 		}
 	})
 }
@@ -63,7 +63,7 @@ func TestWait(t *testing.T) {
 				b.Wait(ctx, test.spent, ready[test.sooner])
 				waits := !test.sooner && !test.done && test.spent == 0
 				if took := time.Since(began); (took >= 30*time.Second) != waits {
-					t.Errorf("took %v", took)
+					t.Errorf("Wait took %v; want a full pause: %v", took, waits)
 				}
 			})
 		})

@@ -41,7 +41,7 @@ func TestArbitration(t *testing.T) {
 				defer r.Close()
 				other, err := second.Open("garage-zwave", client.PortOptions{Take: test.take})
 				if !errors.Is(err, test.want) {
-					t.Fatalf("%v, want %v", err, test.want)
+					t.Fatalf("second open: got %v, want %v", err, test.want)
 				}
 				holder := first
 				if err == nil {
@@ -51,7 +51,7 @@ func TestArbitration(t *testing.T) {
 					t.Errorf("the refusal does not say who holds it: %v", err)
 				}
 				if d := w.Device("garage-zwave"); d.State != registry.StateInUse || d.User != holder.ID {
-					t.Errorf("%v, used by %v", d.State, d.User)
+					t.Errorf("device is %v and used by %v, want in use by %v", d.State, d.User, holder.ID)
 				}
 			})
 		})
@@ -74,27 +74,27 @@ func TestClaim(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := open(2, "home/first", session.TakeNormal); err != nil || user() != "claim home/first" {
-			t.Fatalf("a claim has not got the device: %v, %q has it", err, user())
+			t.Fatalf("open with a claim: error %v, user %q, want the claim to get the device", err, user())
 		}
 		for _, take := range []session.Take{session.TakeNormal, session.TakeForce} {
 			if err := open(1, "", take); !errors.Is(err, session.CodeBusy) || !strings.Contains(err.Error(), "(claim home/first, which must end first)") {
-				t.Errorf("take %v: %v", take, err)
+				t.Errorf("open with take %v: got %v, want a busy error that names the claim", take, err)
 			}
 		}
 		if err := open(3, "home/second", session.TakeNormal); err != nil {
 			t.Errorf("the next pod has not got the device: %v", err)
 		}
 		if err := open(2, "home/first", session.TakePolite); !errors.Is(err, session.CodeBusy) { // a kicked consumer retries with TakePolite
-			t.Errorf("the pod before has taken it back: %v", err)
+			t.Errorf("open by the previous pod: got %v, want busy", err)
 		}
 		w.Cut()
 		time.Sleep(session.ClaimHold - time.Second)
 		if len(w.Publisher.Sessions()) != 1 {
-			t.Error("it was not held")
+			t.Error("the session ended before ClaimHold")
 		}
 		time.Sleep(2 * time.Second)
 		if len(w.Publisher.Sessions()) != 0 {
-			t.Error("it is held for ever")
+			t.Error("the session is still held after ClaimHold")
 		}
 	})
 }
@@ -121,16 +121,16 @@ func TestRefusals(t *testing.T) {
 			_, err := w.TryOwner(stranger.ID, session.Open{Device: "garage-zwave", ReadOnly: read})
 			key := map[bool]string{false: "add it to allow in", true: "add it to allow_read in"}[read]
 			if !errors.Is(err, session.CodeRefused) || !strings.Contains(err.Error(), stranger.ID.String()) || !strings.Contains(err.Error(), key) {
-				t.Errorf("the stranger was told: %v", err)
+				t.Errorf("got %v, want a refusal with the node's ID and %q", err, key)
 			}
 		}
 		if said() != 1 {
-			t.Errorf("the owner's log says it %d times", said())
+			t.Errorf("the refusal was logged %d times, want 1", said())
 		}
 		w.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0658"}, Allow: []identity.NodeID{{3}}}}})
 		synctest.Wait()
 		if _, err := w.TryOwner(stranger.ID, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeRefused) || said() != 2 {
-			t.Errorf("under another rule: %v, said %d times", err, said())
+			t.Errorf("after the rule changed: got %v and %d log lines, want a refusal and 2", err, said())
 		}
 	})
 }
@@ -154,13 +154,13 @@ func TestHoldOfRule(t *testing.T) {
 					t.Fatal(err)
 				}
 				if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 1); err != nil || string(have) != "a" {
-					t.Fatalf("back before the end of hold: %q, %v", have, err)
+					t.Fatalf("after reconnecting within the hold time, the device read %q, %v, want a", have, err)
 				}
 				w.Set(func() { w.Down = true })
 				began := time.Now()
 				w.Cut()
 				if _, err := r.Read(make([]byte, 1)); err == nil || errors.Is(err, io.EOF) {
-					t.Errorf("read after hold: %v", err)
+					t.Errorf("read after the hold time: got %v, want an error other than EOF", err)
 				}
 				if took := time.Since(began); took < hold || took > hold+time.Second {
 					t.Errorf("hung up after %v, the rule says %v", took, hold)
@@ -184,11 +184,11 @@ func TestWriterAfterReader(t *testing.T) {
 		}
 		writer := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal, Line: "9600e71"})
 		if have := w.Port(bridgetest.Zwave.Path).Line().String(); have != "9600e71" || writer.Accept.Line != have {
-			t.Errorf("the port has %s, ACCEPT says %s", have, writer.Accept.Line)
+			t.Errorf("the port has %s and ACCEPT has %s, want 9600e71 in both", have, writer.Accept.Line)
 		}
 		second := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeForce})
 		if have := second.Accept.Line; have != "115200n81" {
-			t.Errorf("who took it began with %s", have)
+			t.Errorf("line after the takeover = %s, want 115200n81", have)
 		}
 		watcher.Close()
 		writer.Close()

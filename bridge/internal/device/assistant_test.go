@@ -58,30 +58,30 @@ func TestAssistStick(t *testing.T) {
 		defer w.Close()
 		p := assisted(t, w, 1, session.AssistStick)
 		if p.Accept.Assist != session.AssistStick {
-			t.Errorf("the owner assists with %d", p.Accept.Assist)
+			t.Errorf("assist mode = %d, want AssistStick", p.Accept.Assist)
 		}
 		port := w.Port(bridgetest.Zwave.Path)
 		p.Write([]byte(askHome))
 		if have := hears(t, port); have != askHome {
-			t.Errorf("the stick was sent %x", have)
+			t.Errorf("stick received %x, want %x", have, askHome)
 		}
 		if have := says(t, port, ack+home); have != ack {
-			t.Errorf("the stick was answered %x", have)
+			t.Errorf("stick received %x after its response, want an ACK", have)
 		}
 		p.Write([]byte(ack))
 		if have := hears(t, port); have != "" {
-			t.Errorf("the program's ACK came as %x", have)
+			t.Errorf("stick received %x after the program's ACK, want nothing", have)
 		}
 		if have := p.Got(); have != ack+home {
-			t.Errorf("the program has %x", have)
+			t.Errorf("program received %x, want %x", have, ack+home)
 		}
 		const menu = "\r\nGecko Bootloader"
 		if have := says(t, port, menu+ack); have != "" || p.Got() != ack+home+menu+ack {
-			t.Errorf("a boot loader was answered %x, the program has %x", have, p.Got())
+			t.Errorf("boot loader received %x and program %x, want nothing and %x", have, p.Got(), ack+home+menu+ack)
 		}
 		p.Write([]byte("1" + ack))
 		if have := hears(t, port); have != "1"+ack {
-			t.Errorf("the boot loader was sent %x", have)
+			t.Errorf("boot loader received %x, want %x", have, "1"+ack)
 		}
 		p.Close()
 	})
@@ -97,23 +97,23 @@ func TestAssistBoth(t *testing.T) {
 		port := w.Port(bridgetest.Zwave.Path)
 		p.Write([]byte(askHome))
 		if have := hears(t, port) + says(t, port, can); have != askHome {
-			t.Errorf("the stick was sent %x", have)
+			t.Errorf("stick received %x, want %x", have, askHome)
 		}
 		time.Sleep(100 * time.Millisecond)
 		if have := hears(t, port); have != askHome {
-			t.Errorf("after 100 ms the stick was sent %x", have)
+			t.Errorf("stick received %x after 100 ms, want the retransmission %x", have, askHome)
 		}
 		says(t, port, ack+home)
 		time.Sleep(time.Minute)
 		if have := hears(t, port); have != "" || p.Got() != home {
-			t.Errorf("after its ACK the stick was sent %x, the program has %x", have, p.Got())
+			t.Errorf("after its ACK, stick received %x and program %x, want nothing and %x", have, p.Got(), home)
 		}
 		p.Write([]byte(askHome))
 		synctest.Wait()
 		p.Close()
 		time.Sleep(time.Minute)
 		if have := hears(t, port); have != askHome {
-			t.Errorf("the stick was sent %x", have)
+			t.Errorf("stick received %x after the close, want %x once", have, askHome)
 		}
 	})
 }
@@ -132,10 +132,10 @@ func TestAssistAway(t *testing.T) {
 		w.Plug(bridgetest.Zwave)
 		time.Sleep(10 * time.Second)
 		if have := hears(t, w.Port(bridgetest.Zwave.Path)); have != "" {
-			t.Errorf("the stick was sent %x", have)
+			t.Errorf("stick received %x after the replug, want nothing", have)
 		}
 		if told := p.Told(session.KindLoss); len(told) != 1 || told[0].Lost != uint64(len(askHome)) {
-			t.Errorf("the program was told %+v", told)
+			t.Errorf("loss reports = %+v, want one of %d bytes", told, len(askHome))
 		}
 		p.Close()
 	})
@@ -154,17 +154,17 @@ func TestAssistUnplugged(t *testing.T) {
 		w.Unplug()
 		synctest.Wait()
 		if have := p.Got(); have != cannot {
-			t.Errorf("the program has %x", have)
+			t.Errorf("program received %x, want the failure response %x", have, cannot)
 		}
 		p.Write([]byte(command))
 		synctest.Wait()
 		if have := p.Got(); have != cannot+cannot {
-			t.Errorf("the program has %x", have)
+			t.Errorf("program received %x, want two failure responses", have)
 		}
 		w.Plug(bridgetest.Zwave)
 		time.Sleep(10 * time.Second)
 		if have := hears(t, w.Port(bridgetest.Zwave.Path)); have != "" {
-			t.Errorf("the stick was sent %x", have)
+			t.Errorf("stick received %x after the replug, want nothing", have)
 		}
 		p.Close()
 	})
@@ -178,7 +178,7 @@ func TestAssistShared(t *testing.T) {
 		defer w.Close()
 		p := assisted(t, w, 1, session.AssistStick)
 		if have := says(t, w.Port(bridgetest.Zwave.Path), home); p.Accept.Assist != session.AssistNone || have != "" {
-			t.Errorf("assist %d, the stick was answered %x", p.Accept.Assist, have)
+			t.Errorf("assist mode is %d and stick received %x, want AssistNone and nothing", p.Accept.Assist, have)
 		}
 		p.Close()
 	})

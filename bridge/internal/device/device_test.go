@@ -32,7 +32,7 @@ func TestSlowReader(t *testing.T) {
 			t.Error("the fast session lost bytes", err)
 		}
 		if took := time.Since(began); took > time.Second {
-			t.Errorf("the fast session took %v", took)
+			t.Errorf("the fast session took %v, want at most 1s", took)
 		}
 		time.Sleep(time.Minute) // the slow session's stream must stay up throughout
 		if have, err := bridgetest.ReadExactly(slow, len(data)); err != nil || string(have) != string(data) {
@@ -40,7 +40,7 @@ func TestSlowReader(t *testing.T) {
 		}
 		for _, s := range w.Publisher.Sessions() {
 			if s.Resumed != 0 {
-				t.Errorf("%+v", s)
+				t.Errorf("session was resumed, want an unbroken stream: %+v", s)
 			}
 		}
 		_ = slow.Close()
@@ -64,14 +64,14 @@ func TestNothingFromBefore(t *testing.T) {
 			t.Fatal(err)
 		}
 		if have, err := bridgetest.ReadExactly(one, 3); err != nil || string(have) != "one" {
-			t.Errorf("first got %q, %v", have, err)
+			t.Errorf("first consumer read %q, %v, want one", have, err)
 		}
 		two := w.OpenRaw(second, "garage-zwave", session.TakeNormal)
 		if _, err := port.FromDevice.Write([]byte("two")); err != nil {
 			t.Fatal(err)
 		}
 		if have, err := bridgetest.ReadExactly(two, 3); err != nil || string(have) != "two" {
-			t.Errorf("second got %q, %v", have, err)
+			t.Errorf("second consumer read %q, %v, want two", have, err)
 		}
 		_ = one.Close()
 		_ = two.Close()
@@ -101,11 +101,11 @@ func TestNothingTakenBefore(t *testing.T) {
 		close(letGo)
 		have, err := bridgetest.ReadExactly(r, 5)
 		if err != nil || string(have) != "fresh" {
-			t.Errorf("the new session got %q, %v", have, err)
+			t.Errorf("new session read %q, %v, want fresh", have, err)
 		}
 		synctest.Wait()
 		if have := watcher.Got(); have != "stale fresh" {
-			t.Errorf("who read along before got %q", have)
+			t.Errorf("older session read %q, want %q", have, "stale fresh")
 		}
 		_ = r.Close()
 		watcher.Close()
@@ -136,7 +136,7 @@ func TestNothingLostAfter(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if have := program.Got(); have != "fresh" {
-			t.Errorf("the new session got %q", have)
+			t.Errorf("new session read %q, want fresh", have)
 		}
 	})
 }

@@ -79,7 +79,7 @@ func TestDone(t *testing.T) {
 					lost += int(c.Lost)
 				}
 				if dropped := lost > 0; dropped != test.dropped || taken+lost != wrote {
-					t.Errorf("the device took %d bytes of %d, %d were lost", taken, wrote, lost)
+					t.Errorf("the device read %d of %d bytes and %d were lost; want all accounted for, and a loss: %v", taken, wrote, lost, test.dropped)
 				}
 				if left := p.Unconfirmed(); left > 0 {
 					t.Errorf("%d bytes and controls are not confirmed", left)

@@ -79,7 +79,7 @@ func TestHoldEnds(t *testing.T) {
 				}
 				time.Sleep(session.DefaultHold + session.DeadAfter)
 				if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
-					t.Errorf("after the hold time the device is %v: %s", d.State, d.Detail)
+					t.Errorf("after the hold time the device is %v (%s), want available", d.State, d.Detail)
 				}
 				p, err := w.TryOwner(identity.NodeID{2}, other)
 				if err != nil {

@@ -42,20 +42,20 @@ func TestFull(t *testing.T) {
 					}
 					_, err := w.TryOwner(identity.NodeID{node}, test.open)
 					if !errors.Is(err, session.CodeFull) || !strings.Contains(err.Error(), test.text) {
-						t.Errorf("one too many of node %d: %v", node, err)
+						t.Errorf("node %d over its limit: got %v, want CodeFull with %q", node, err, test.text)
 					}
 				}
 				if _, err := w.TryOwner(identity.NodeID{99}, test.open); !errors.Is(err, session.CodeFull) || !strings.Contains(err.Error(), "has 64 sessions") {
-					t.Errorf("one too many: %v", err)
+					t.Errorf("over the total limit: got %v, want CodeFull with the limit of 64", err)
 				}
 				other := test.open
 				other.ReadOnly = !other.ReadOnly
 				if _, err := w.TryOwner(identity.NodeID{1}, other); err != nil {
-					t.Errorf("one of the other sort: %v", err)
+					t.Errorf("open with the other access mode failed: %v", err)
 				}
 				last.Close()
 				if _, err := w.TryOwner(identity.NodeID{99}, test.open); err != nil {
-					t.Errorf("there is room again: %v", err)
+					t.Errorf("open failed after a session was closed: %v", err)
 				}
 			})
 		})
@@ -88,11 +88,11 @@ func TestQuickReaders(t *testing.T) {
 			}
 		}
 		if told := len(writer.Told(session.KindUsers)); told == 0 || told > 2*seconds+1 {
-			t.Errorf("the writer was told %d times in %d s who else uses the device", told, seconds)
+			t.Errorf("the writer got %d user notifications in %d s, want 1 to %d", told, seconds, 2*seconds+1)
 		}
 		away.Resume, away.Attempt = true, 1
 		if _, err := w.TryOwner(identity.NodeID{1}, away); !errors.Is(err, session.CodeKicked) {
-			t.Errorf("who lost the device while it was away came back: %v", err)
+			t.Errorf("resuming the kicked session: got %v, want CodeKicked", err)
 		}
 		writer.Close()
 	})

@@ -29,7 +29,7 @@ func TestEarlierSessionKeepsItsLine(t *testing.T) {
 					for i := range taken {
 						time.Sleep(101 * time.Millisecond)
 						if have := port.Line(); have.Baud != 57600 {
-							t.Errorf("byte %d leaves at %v", i, have)
+							t.Errorf("byte %d was sent at %v, want 57600 baud", i, have)
 						}
 						_, _ = port.ToDevice.Read(make([]byte, 1))
 					}
@@ -37,7 +37,7 @@ func TestEarlierSessionKeepsItsLine(t *testing.T) {
 				began := time.Now()
 				second := w.DialOwner(session.Open{Device: "garage-zwave", Line: "9600n81"})
 				if have, took := port.Line(), time.Since(began); have.Baud != 9600 || took > time.Second {
-					t.Errorf("after %v the next session has %v", took, have)
+					t.Errorf("the next session has %v after %v, want 9600 baud within 1s", have, took)
 				}
 				second.Close()
 			})
@@ -95,7 +95,7 @@ func TestSharedLineAfterChangeOfRule(t *testing.T) {
 		w.Update(profile.Policy{Rules: []profile.Rule{rule}})
 		time.Sleep(time.Second)
 		if d := w.Device("garage-zwave"); d.Line != "115200n81" {
-			t.Errorf("the device has %s", d.Line)
+			t.Errorf("line = %s, want 115200n81", d.Line)
 		}
 	})
 }
@@ -111,7 +111,7 @@ func TestRoundedRate(t *testing.T) {
 		peer := w.DialOwner(session.Open{Device: "garage-zwave", Line: "115200n81"})
 		defer peer.Close()
 		if peer.Accept.Line != "115200n81" || len(port.Settings()) != 0 {
-			t.Errorf("ACCEPT has %s, and the port was set to %v after its open", peer.Accept.Line, port.Settings())
+			t.Errorf("ACCEPT has %s and the port was set to %v, want 115200n81 and no change", peer.Accept.Line, port.Settings())
 		}
 		for _, test := range []struct {
 			asked   string
@@ -127,11 +127,11 @@ func TestRoundedRate(t *testing.T) {
 			before := len(peer.Told(session.KindFailed))
 			peer.Control(session.Control{Kind: session.KindLine, Line: test.asked})
 			if have := w.Device("garage-zwave").Line; have != test.inForce || port.Line().Baud != test.chip {
-				t.Errorf("%s: the device shows %s, and the chip has %v", test.asked, have, port.Line())
+				t.Errorf("%s: the device shows %s and the chip has %v, want %s and %d baud", test.asked, have, port.Line(), test.inForce, test.chip)
 			}
 			failed := peer.Told(session.KindFailed)[before:]
 			if refused := test.asked != test.inForce; refused != (len(failed) == 1) || refused && failed[0].Line != test.inForce {
-				t.Errorf("%s: the consumer is told %+v", test.asked, failed)
+				t.Errorf("%s: failures = %+v; want a refusal: %v, with line %s", test.asked, failed, refused, test.inForce)
 			}
 		}
 	})

@@ -60,7 +60,7 @@ func TestFirstUse(t *testing.T) {
 				defer w.Close()
 				time.Sleep(time.Hour)
 				if _, err := w.TryOwner(identity.NodeID{2}, open); !errors.Is(err, session.CodeRefused) {
-					t.Errorf("a stranger: %v", err)
+					t.Errorf("open by a node without access: got %v, want CodeRefused", err)
 				}
 				d := w.Device("garage-board")
 				if n := opensOf(w); n != 0 || d.State != registry.StateAvailable || len(d.Capabilities) != 2 || d.Line != "74880n81" {
@@ -69,22 +69,22 @@ func TestFirstUse(t *testing.T) {
 				w.Unplug()
 				time.Sleep(time.Minute)
 				if d := w.Device("garage-board"); d.State != registry.StateAway {
-					t.Errorf("unplugged: %v", d.State)
+					t.Errorf("state while unplugged = %v, want away", d.State)
 				}
 				w.Plug(bridgetest.Pinned)
 				time.Sleep(time.Minute)
 				if n := opensOf(w); n != 0 {
-					t.Errorf("opened %d times by a replug", n)
+					t.Errorf("a replug opened the unused port %d times, want 0", n)
 				}
 				if err := test.use(w); err != nil {
 					t.Fatal(err)
 				}
 				if spec := w.Port(bridgetest.Pinned.Path).Spec(); spec.DTR != line.DriveOff || spec.RTS != line.DriveOff {
-					t.Errorf("opened with %+v", spec)
+					t.Errorf("port opened with %+v, want DTR and RTS off", spec)
 				}
 				time.Sleep(time.Hour)
 				if err := test.use(w); err != nil || opensOf(w) != 1 {
-					t.Errorf("opened %d times for two uses, %v", opensOf(w), err)
+					t.Errorf("port opened %d times for two uses (error %v), want 1", opensOf(w), err)
 				}
 				w.Unplug()
 				time.Sleep(time.Minute)
@@ -113,15 +113,15 @@ func TestPortInUse(t *testing.T) {
 			began := time.Now()
 			_, err := w.TryOwner(identity.NodeID{1}, open)
 			if !errors.Is(err, session.CodeOccupied) || !strings.Contains(err.Error(), text) || time.Since(began) > 0 {
-				t.Errorf("told after %v: %v", time.Since(began), err)
+				t.Errorf("open returned after %v with %v, want an immediate CodeOccupied with %q", time.Since(began), err, text)
 			}
 			if d := w.Device("garage-zwave"); d.State != registry.StateInUse || d.Detail != text {
-				t.Errorf("%v, %q", d.State, d.Detail)
+				t.Errorf("device is %v with detail %q, want in use with %q", d.State, d.Detail, text)
 			}
 		}
 		err := w.Publisher.Signal(w.Ctx, "garage-zwave", []profile.Step{{DTR: line.DriveOff}})
 		if !errors.Is(err, session.CodeOccupied) || !strings.Contains(err.Error(), text) {
-			t.Errorf("a signal: %v", err)
+			t.Errorf("Signal: got %v, want CodeOccupied with %q", err, text)
 		}
 		time.Sleep(time.Hour)
 		if n := opensOf(w); n != 3 {
@@ -130,7 +130,7 @@ func TestPortInUse(t *testing.T) {
 		set(nil)
 		time.Sleep(10 * time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || opensOf(w) != 3 {
-			t.Errorf("after the program ended: %v, %q, tried %d times", d.State, d.Detail, opensOf(w))
+			t.Errorf("after the program ended, the device is %v (%q) with %d opens, want available with 3", d.State, d.Detail, opensOf(w))
 		}
 		w.DialOwner(open).Close()
 		// After a replug, another program opens the port first while the device has no session.
@@ -163,11 +163,11 @@ func TestBusyPortOpenedSeldom(t *testing.T) {
 				t.Fatal(err)
 			}
 			if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
-				t.Errorf("%v after %d tries", d.State, asked)
+				t.Errorf("state is %v after %d attempts, want in use", d.State, asked)
 			}
 		}
 		if n := opensOf(w); n > 7 {
-			t.Errorf("opened %d times while asked %d times in a minute", n, asked)
+			t.Errorf("port opened %d times for %d requests in a minute, want at most 7", n, asked)
 		}
 	})
 }
@@ -184,7 +184,7 @@ func TestAskedWhileReplugged(t *testing.T) {
 		w.Unplug()
 		time.Sleep(2 * time.Second)
 		if _, err := w.TryOwner(identity.NodeID{1}, open); !errors.Is(err, session.CodeGone) || !strings.Contains(err.Error(), "unplugged") {
-			t.Errorf("unplugged: %v", err)
+			t.Errorf("open while unplugged: got %v, want CodeGone with the detail unplugged", err)
 		}
 	})
 }

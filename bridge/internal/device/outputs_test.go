@@ -83,7 +83,7 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 						t.Errorf("%s: %v are on, and the session is told %+v", step, on, told)
 					}
 					if failed := peer.Told(session.KindFailed); len(failed) > 0 || len(pins.Happened()) > moves+1 || !peer.Accept.FollowsOpen {
-						t.Errorf("%s: failed %+v, outputs %q, %+v", step, failed, pins.Happened()[moves:], peer.Accept)
+						t.Errorf("%s: failures %+v, output changes %q, ACCEPT %+v; want no failure, at most one change, and FollowsOpen", step, failed, pins.Happened()[moves:], peer.Accept)
 					}
 				}
 				if test.rule.Protocol == profile.ProtocolModbus {
@@ -128,7 +128,7 @@ func TestCauseOfFailure(t *testing.T) {
 			synctest.Wait()
 			told := p.Told(session.KindFailed)[*seen:]
 			if *seen += len(told); len(told) > 1 {
-				t.Errorf("one control has caused %+v", told)
+				t.Errorf("one control caused the failures %+v, want at most one", told)
 			}
 			for _, c = range told {
 			}
@@ -160,12 +160,12 @@ func TestCauseOfFailure(t *testing.T) {
 		time.Sleep(time.Second)
 		peer.Control(session.Control{Kind: session.KindBreak, Millis: 10})
 		if c := last(peer, &seen); c.Cause != session.CauseAway {
-			t.Errorf("a break without a port: %+v", c)
+			t.Errorf("break while unplugged: got %+v, want CauseAway", c)
 		}
 		w.Plug(bridgetest.Pinned)
 		time.Sleep(3 * time.Second)
 		if spec := w.Port(bridgetest.Pinned.Path).Spec(); spec.Line.Baud != 4800 || spec.RTS != line.DriveOff || spec.DTR == line.DriveOff {
-			t.Errorf("the port is opened again with %+v", spec)
+			t.Errorf("port reopened with %+v, want 4800 baud, RTS off and DTR not off", spec)
 		}
 	})
 }

@@ -38,14 +38,14 @@ func TestReadAlong(t *testing.T) {
 		}
 		write := session.Open{Device: "garage-zwave", Take: session.TakeForce}
 		if _, err := w.TryOwner(identity.NodeID{2}, write); !errors.Is(err, session.CodeRefused) {
-			t.Errorf("who may read opens to write: %v", err)
+			t.Errorf("open for writing with read access only: got %v, want CodeRefused", err)
 		}
 		reader, err := w.TryOwner(identity.NodeID{2}, read)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || d.Detail != "monitored by 1" {
-			t.Errorf("%v, %q", d.State, d.Detail)
+			t.Errorf("device is %v with detail %q, want available and monitored by 1", d.State, d.Detail)
 		}
 		writer := w.As(1)
 		port := w.Port(bridgetest.Zwave.Path)
@@ -54,27 +54,27 @@ func TestReadAlong(t *testing.T) {
 		reader.Control(session.Control{Kind: session.KindPurge, Bits: session.PurgeReceive | session.PurgeTransmit})
 		writer.Write([]byte("for the device"))
 		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(port.ToDevice.Read), 14); err != nil || string(have) != "for the device" {
-			t.Errorf("the device got %q, %v", have, err)
+			t.Errorf("the device read %q, %v, want only the writer's bytes", have, err)
 		}
 		if have := port.Line().String(); have != "115200n81" {
-			t.Errorf("the line is %v", have)
+			t.Errorf("line = %v, want 115200n81", have)
 		}
 		if have := last(writer.Told(session.KindUsers)); !strings.HasSuffix(have, "(read-only)") {
-			t.Errorf("the writer was told of %q", have)
+			t.Errorf("users reported to the writer = %q, want a read-only user", have)
 		}
 		reader.Deafen()
 		data := bridgetest.Noise(1, 50000)
 		w.Running.Go(func() { _, _ = port.FromDevice.Write(data) })
 		time.Sleep(time.Second)
 		if writer.Got() != string(data) {
-			t.Error("the writer missed something")
+			t.Error("the writer did not receive all of the device's data")
 		}
 		if have := reader.Got(); have == "" || have != string(data[:len(have)]) || len(have) > 8192 {
-			t.Errorf("the reader got %d bytes", len(have))
+			t.Errorf("the reader got %d bytes, want the first 1 to 8192 bytes of the data", len(have))
 		}
 		writer.Close()
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
-			t.Errorf("%v", d.State)
+			t.Errorf("state after the writer closed = %v, want available", d.State)
 		}
 		reader.Close()
 	})
@@ -107,7 +107,7 @@ func TestCutWhileAway(t *testing.T) {
 			}
 			time.Sleep(3 * time.Second)
 			if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 9); err != nil || string(have) != "meanwhile" {
-				t.Errorf("%q, %v", have, err)
+				t.Errorf("the device read %q, %v, want meanwhile", have, err)
 			}
 			time.Sleep(time.Second)
 		}

@@ -76,7 +76,7 @@ func TestEmptiedAllowEndsSessions(t *testing.T) {
 		synctest.Wait()
 		_, err := w.TryOwner(identity.NodeID{1}, session.Open{Device: "garage-zwave", ReadOnly: true})
 		if left := w.Publisher.Sessions(); len(left) > 0 || !errors.Is(err, session.CodeRefused) || w.Publisher.Allows("garage-zwave", identity.NodeID{1}) {
-			t.Errorf("sessions %+v, a new one: %v", left, err)
+			t.Errorf("sessions = %+v and a new open returned %v, want no sessions and no access", left, err)
 		}
 	})
 }
@@ -95,13 +95,13 @@ func TestUnseenLock(t *testing.T) {
 			}
 			time.Sleep(25 * time.Second)
 			if d, user := w.Device("garage-zwave"), w.Publisher.Ports()[0].User; d.State != registry.StateInUse || user != "another program" {
-				t.Errorf("the device is %v, and its port is used by %q", d.State, user)
+				t.Errorf("device is %v and used by %q, want in use by another program", d.State, user)
 			}
 		}
 		w.Set(func() { w.Broken = nil })
 		time.Sleep(20 * time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || w.Opens != 3 {
-			t.Errorf("after the program has ended: %v, %d opens", d.State, w.Opens)
+			t.Errorf("after the program ended, the device is %v with %d opens, want available with 3", d.State, w.Opens)
 		}
 	})
 }

@@ -27,12 +27,12 @@ func TestKickedWhileAway(t *testing.T) {
 		two := w.OpenRaw(second, "garage-zwave", session.TakeNormal)
 		time.Sleep(30 * time.Second)
 		if d := w.Device("garage-zwave"); d.User != second.ID {
-			t.Errorf("used by %v", d.User)
+			t.Errorf("user = %v, want the second consumer", d.User)
 		}
 		_ = two.Close()
 		time.Sleep(3 * time.Second)
 		if d := w.Device("garage-zwave"); d.User != first.ID {
-			t.Errorf("after the release used by %v, %v", d.User, d.State)
+			t.Errorf("user after the release = %v (state %v), want the first consumer", d.User, d.State)
 		}
 		_ = one.Close()
 	})
@@ -110,17 +110,17 @@ func TestOvertakenOpen(t *testing.T) {
 		w.Cut()
 		synctest.Wait()
 		if _, err := w.TryOwner(other, session.Open{Device: "garage-zwave", ID: session.ID{4}, Replaces: []session.ID{old}}); !errors.Is(err, session.CodeBusy) {
-			t.Errorf("a session of somebody else was replaced: %v", err)
+			t.Errorf("replacing another node's session: got %v, want busy", err)
 		}
 		if _, err := w.TryOwner(me, session.Open{Device: "garage-zwave", ID: now, Replaces: []session.ID{old, late}}); err != nil {
-			t.Fatalf("not let in, in place of its own session: %v", err)
+			t.Fatalf("replacing the node's own session failed: %v", err)
 		}
 		w.Update(profile.Policy{}) // by default, a new session kicks the old one
 		synctest.Wait()
 		for _, open := range []session.Open{{ID: old, Resume: true}, {ID: old}, {ID: late}} {
 			open.Device, open.Take = "garage-zwave", session.TakeNormal
 			if _, err := w.TryOwner(me, open); !errors.Is(err, session.CodeKicked) {
-				t.Errorf("an open that was overtaken: %v", err)
+				t.Errorf("delayed OPEN of a replaced session: got %v, want CodeKicked", err)
 			}
 		}
 		// The live session accepts only a later attempt.
@@ -131,12 +131,12 @@ func TestOvertakenOpen(t *testing.T) {
 		for again.Attempt = 1; again.Attempt <= 3; again.Attempt++ {
 			for _, again.Resume = range []bool{true, false} {
 				if _, err := w.TryOwner(me, again); !errors.Is(err, session.CodeKicked) {
-					t.Errorf("attempt %d after 3: %v", again.Attempt, err)
+					t.Errorf("attempt %d after attempt 3: got %v, want CodeKicked", again.Attempt, err)
 				}
 			}
 		}
 		if all := w.Publisher.Sessions(); len(all) != 1 || all[0].ID != now {
-			t.Errorf("sessions: %+v", all)
+			t.Errorf("sessions = %+v, want only %v", all, now)
 		}
 	})
 }

@@ -50,7 +50,7 @@ func TestSessionOutlivesPort(t *testing.T) {
 				w.Unplug()
 				time.Sleep(2 * time.Second)
 				if d := w.Device("garage-zwave"); d.State != registry.StateAway || !strings.Contains(d.Detail, "held") {
-					t.Errorf("unplugged: %v, %q", d.State, d.Detail)
+					t.Errorf("while unplugged, the device is %v (%q), want away with a held session", d.State, d.Detail)
 				}
 				if _, err := r.Write(data[test.sent:]); err != nil {
 					t.Fatal(err)
@@ -75,7 +75,7 @@ func TestSessionOutlivesPort(t *testing.T) {
 					t.Fatal(err)
 				}
 				if have, err := bridgetest.ReadExactly(r, 5); err != nil || string(have) != "hello" {
-					t.Errorf("%q, %v", have, err)
+					t.Errorf("read %q, %v after the replug, want hello", have, err)
 				}
 				_ = r.Close()
 			})
@@ -130,7 +130,7 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 			sent = s.Sent
 		}
 		if sent == 0 || lost == 0 {
-			t.Fatalf("%d sent, %d in the driver", sent, lost)
+			t.Fatalf("%d bytes sent and %d in the driver, want some of each", sent, lost)
 		}
 		w.Unplug()
 		w.Plug(bridgetest.Zwave) // before discovery notices
@@ -141,7 +141,7 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 4); err != nil || string(have) != "down" {
-			t.Errorf("%q, %v", have, err)
+			t.Errorf("the new port read %q, %v, want down", have, err)
 		}
 		all := make([]byte, 0, len(data))
 		for !strings.HasSuffix(string(all), "after") {
@@ -176,13 +176,13 @@ func TestEverythingSetAgain(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		spec := w.Port(bridgetest.Pinned.Path).Spec()
 		if spec.Line.String() != "9600n82" || spec.DTR != line.DriveOff || spec.RTS != line.DriveOn {
-			t.Errorf("opened with %+v", spec)
+			t.Errorf("port reopened with %+v, want 9600n82, DTR off and RTS on", spec)
 		}
 		c.Close()
 		// The next session has the device's own settings again.
 		c = w.DialOwner(session.Open{Device: "lab", Take: session.TakeNormal})
 		if have := w.Port(bridgetest.Pinned.Path).Line().String(); have != "115200n81" {
-			t.Errorf("the next session has %v", have)
+			t.Errorf("line of the next session = %v, want 115200n81", have)
 		}
 		c.Close()
 	})
@@ -198,13 +198,13 @@ func TestHoldOfAway(t *testing.T) {
 		w.Unplug()
 		began := time.Now()
 		if err := <-c.Ended; !errors.Is(err, session.CodeGone) {
-			t.Errorf("ended with %v", err)
+			t.Errorf("session ended with %v, want CodeGone", err)
 		}
 		if took := time.Since(began); took < 4*time.Second || took > 5*time.Second {
-			t.Errorf("ended after %v", took)
+			t.Errorf("session ended after %v, want 4s to 5s", took)
 		}
 		if d := w.Device("garage-zwave"); d.State != registry.StateAway || d.Detail != "unplugged" {
-			t.Errorf("%v, %q", d.State, d.Detail)
+			t.Errorf("device is %v with detail %q, want away and unplugged", d.State, d.Detail)
 		}
 		c.Close()
 	})

@@ -98,7 +98,7 @@ func TestRest(t *testing.T) {
 				}{{c.givenUp - margin, true, true}, {2 * margin, true, false}, {c.hold - 2*margin, true, false}, {2 * margin, false, false}} {
 					time.Sleep(step.after)
 					if s := w.Publisher.Sessions(); len(s) == 1 != step.kept || step.kept && s[0].Connected != step.connected {
-						t.Fatalf("want %+v, have %+v", step, s)
+						t.Fatalf("sessions = %+v, want %+v", s, step)
 					}
 				}
 			})
@@ -141,13 +141,13 @@ func TestPlaceOnAMeteredLine(t *testing.T) {
 					return err
 				}
 				if busy, ok := errors.AsType[*session.CloseError](ask(2)); !ok || busy.KeepsPlace != c.metered {
-					t.Fatalf("the answer is %+v", busy)
+					t.Fatalf("refusal = %+v, want KeepsPlace %v", busy, c.metered)
 				}
 				time.Sleep(c.held)
 				holder.Close()
 				time.Sleep(c.free)
 				if err := ask(3); errors.Is(err, session.CodeBusy) != c.isKept {
-					t.Errorf("the later host gets %v", err)
+					t.Errorf("open by host 3 returned %v; want busy: %v", err, c.isKept)
 				}
 				if c.isKept && ask(2) != nil {
 					t.Error("another program of the first host does not get the device")

@@ -59,16 +59,16 @@ func TestAssistChangesNothingForOthers(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			if got := program.Got(); got != programGets {
-				t.Errorf("assist %v: the program got % x", assist, got)
+				t.Errorf("assist %v: the program got % x, want % x", assist, got, programGets)
 			}
 			for i, p := range readers {
 				if got := p.Got(); got != sent {
-					t.Errorf("assist %v: reader %d got % x", assist, i, got)
+					t.Errorf("assist %v: reader %d got % x, want % x", assist, i, got, sent)
 				}
 			}
 			for i, p := range monitors {
 				if got := fromDeviceIn(t, []byte(p.Got())); got != sent {
-					t.Errorf("assist %v: monitor %d got % x", assist, i, got)
+					t.Errorf("assist %v: monitor %d got % x, want % x", assist, i, got, sent)
 				}
 			}
 		})
@@ -99,7 +99,7 @@ func TestRoleAfterChangeOfRule(t *testing.T) {
 				test.open.Device, test.to.Name, test.to.Match.VID = "board", "board", bridgetest.Pinned.Hardware.VID
 				peer := w.DialOwner(test.open)
 				if test.from.Protocol == profile.ProtocolModbus && peer.Accept.Assist != session.AssistNone {
-					t.Errorf("a bus grants assist %v", peer.Accept.Assist)
+					t.Errorf("assist on a Modbus bus = %v, want none", peer.Accept.Assist)
 				}
 				w.Update(profile.Policy{Rules: []profile.Rule{test.to}})
 				var err error
@@ -108,7 +108,7 @@ func TestRoleAfterChangeOfRule(t *testing.T) {
 				case <-time.After(time.Second):
 				}
 				if (err != nil) != test.ends || test.ends && !errors.Is(err, session.CodeCannotResume) {
-					t.Errorf("the session ends with %v", err)
+					t.Errorf("session error = %v; want it to end with CodeCannotResume: %v", err, test.ends)
 				}
 			})
 		})

@@ -39,13 +39,13 @@ func TestShare(t *testing.T) {
 		short := func(n byte) string { return identity.NodeID{n}.Short() }
 		synctest.Wait()
 		if have := last(one.Told(session.KindUsers)); have != short(2) {
-			t.Errorf("the first was told of %q", have)
+			t.Errorf("users reported to the first consumer = %q, want %q", have, short(2))
 		}
 		if have := last(two.Told(session.KindUsers)); have != short(1) {
-			t.Errorf("the second was told of %q", have)
+			t.Errorf("users reported to the second consumer = %q, want %q", have, short(1))
 		}
 		if d := w.Device("garage-zwave"); d.State != registry.StateInUse || d.User != (identity.NodeID{1}) || d.Detail != "shared by 2" {
-			t.Errorf("%v by %v, %q", d.State, d.User, d.Detail)
+			t.Errorf("device is %v, user %v, detail %q; want in use by node 1 and shared by 2", d.State, d.User, d.Detail)
 		}
 		port := w.Port(bridgetest.Zwave.Path)
 		var want []string
@@ -66,24 +66,24 @@ func TestShare(t *testing.T) {
 		slices.Sort(writes)
 		slices.Sort(want)
 		if !slices.Equal(writes, want) {
-			t.Error("writes were cut")
+			t.Error("the device did not receive every write intact")
 		}
 		if _, err := port.FromDevice.Write([]byte("hello")); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		if one.Got() != "hello" || two.Got() != "hello" {
-			t.Errorf("got %q and %q", one.Got(), two.Got())
+			t.Errorf("the consumers got %q and %q, want hello for both", one.Got(), two.Got())
 		}
 		one.Control(session.Control{Kind: session.KindLine, Line: "9600n81"})
 		synctest.Wait()
 		if all := two.Told(session.KindFailed); len(all) != 1 || all[0].Line != "9600n81" || all[0].Text != "set by "+short(1) {
-			t.Errorf("the other was told %+v", all)
+			t.Errorf("the second consumer got %+v, want one notice that the first set 9600n81", all)
 		}
 		one.Close()
 		time.Sleep(time.Second)
 		if have := last(two.Told(session.KindUsers)); have != "" {
-			t.Errorf("alone, and told of %q", have)
+			t.Errorf("users reported to the last consumer = %q, want none", have)
 		}
 		two.Close()
 	})
@@ -119,7 +119,7 @@ func TestShareSlow(t *testing.T) {
 		synctest.Wait()
 		have, gaps := slow.Got(), slow.Told(session.KindGap)
 		if !strings.HasSuffix(have, "end") || len(gaps) != 1 || len(have)-3+int(gaps[0].Lost) != len(data) {
-			t.Errorf("the slow one got %d bytes and was told of %+v", len(have), gaps)
+			t.Errorf("the slow consumer got %d bytes and gaps %+v, want the final bytes and one gap for all missing ones", len(have), gaps)
 		}
 		for _, s := range w.Publisher.Sessions() {
 			if wrong := s.Peer == (identity.NodeID{1}) && len(gaps) == 1 && s.Lost != gaps[0].Lost || s.Peer == (identity.NodeID{2}) && s.Lost != 0; wrong {
@@ -208,7 +208,7 @@ func TestShareFair(t *testing.T) {
 		}
 		// The shares may differ by one turn at the start and one at the end.
 		if slices.Max(shares[:])-slices.Min(shares[:]) > 2*(drainedAtOnce+longest) {
-			t.Errorf("the device took %v", shares)
+			t.Errorf("bytes per writer = %v, want roughly equal shares", shares)
 		}
 		writes := strings.SplitAfter(string(have), ">")
 		for _, text := range writes[:len(writes)-1] {
@@ -292,7 +292,7 @@ func TestWait(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		for _, want := range []byte{2, 3} {
 			if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
-				t.Errorf("%v", d.State)
+				t.Errorf("state = %v, want in use", d.State)
 			}
 			holder.Close()
 			began := time.Now()
@@ -306,7 +306,7 @@ func TestWait(t *testing.T) {
 			holder = a.p
 		}
 		if _, err := w.TryOwner(identity.NodeID{4}, session.Open{Device: "garage-zwave", Take: session.TakeForce}); err != nil {
-			t.Errorf("a person's wish: %v", err)
+			t.Errorf("forced open failed: %v", err)
 		}
 		if err := <-holder.Ended; !errors.Is(err, session.CodeKicked) {
 			t.Error(err)

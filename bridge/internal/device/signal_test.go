@@ -47,7 +47,7 @@ func TestSignal(t *testing.T) {
 		defer cancel()
 		err := w.Publisher.Signal(ctx, "garage-board", []profile.Step{{Break: line.DriveOn, Wait: 5 * time.Second}, {Break: line.DriveOff}})
 		if have := port.Happened(); !errors.Is(err, context.DeadlineExceeded) || have[len(have)-1] != "1.4s break off" {
-			t.Errorf("a break that was ended early: %v, %q", err, have)
+			t.Errorf("interrupted break: got %v and %q, want a timeout and the break off at 1.4s", err, have)
 		}
 		for _, test := range []struct {
 			name string
@@ -67,7 +67,7 @@ func TestSignal(t *testing.T) {
 		w.Unplug()
 		time.Sleep(2 * time.Second)
 		if err := w.Publisher.Signal(w.Ctx, "garage-board", steps); !errors.Is(err, session.CodeGone) {
-			t.Errorf("unplugged: %v", err)
+			t.Errorf("Signal while unplugged: got %v, want CodeGone", err)
 		}
 	})
 }
@@ -80,7 +80,7 @@ func TestSignalsOfSession(t *testing.T) {
 		defer w.Close()
 		c := w.DialOwner(session.Open{Device: "garage-board", Take: session.TakeNormal})
 		if have := time.Duration(c.Accept.StaleMillis) * time.Millisecond; have != 1500*time.Millisecond || c.Accept.HoldMillis != 7000 || c.Accept.Line != "74880n81" {
-			t.Errorf("%+v", c.Accept)
+			t.Errorf("ACCEPT = %+v, want stale 1500 ms, hold 7000 ms and line 74880n81", c.Accept)
 		}
 		const all = uint64(line.DTR | line.RTS | line.CTS | line.DSR | line.DCD | line.RI)
 		expect := func(what string, on line.ModemLines) {
@@ -101,7 +101,7 @@ func TestSignalsOfSession(t *testing.T) {
 		c.Control(session.Control{Kind: session.KindReset, Text: "bootloader"})
 		c.Write([]byte("sync"))
 		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(port.ToDevice.Read), 4); err != nil || string(have) != "sync" {
-			t.Errorf("%q, %v", have, err)
+			t.Errorf("the device read %q, %v, want sync", have, err)
 		}
 		want := []string{"0s dtr", "0s break on", "20ms break off", "20ms rts", "120ms dtr", "170ms none"}
 		if have := port.Happened(); !reflect.DeepEqual(have, want) {
@@ -208,11 +208,11 @@ func TestProfiles(t *testing.T) {
 					t.Errorf("opened with %+v, want %+v", have, test.want)
 				}
 				if have := w.Published(); len(have) != 1 { // a generic profile publishes nothing
-					t.Errorf("published %q", have)
+					t.Errorf("published %q, want one device", have)
 				}
 				d := w.Device("garage-" + test.kind)
 				if d.Kind != test.kind || d.Profile != test.prof || d.State != registry.StateAvailable {
-					t.Errorf("%+v", d)
+					t.Errorf("device = %+v, want available with kind %q and profile %q", d, test.kind, test.prof)
 				}
 			})
 		})
@@ -239,7 +239,7 @@ func TestProfilePolicy(t *testing.T) {
 				first := w.DialOwner(open)
 				second, err := w.TryOwner([16]byte{2}, open)
 				if !errors.Is(err, test.want) {
-					t.Errorf("%v, want %v", err, test.want)
+					t.Errorf("second open: got %v, want %v", err, test.want)
 				}
 				if err == nil {
 					second.Close()

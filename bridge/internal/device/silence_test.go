@@ -96,7 +96,7 @@ func TestExpect(t *testing.T) {
 		m.after(3*time.Minute, sentNothing)
 		m.wasReplugged()
 		if n := m.Publisher.Totals()["meter"].ToDevice; n != 0 {
-			m.T.Errorf("the device got %d bytes", n)
+			m.T.Errorf("the device got %d bytes, want 0", n)
 		}
 	})
 }
@@ -167,7 +167,7 @@ func TestReplugThreeTimesAnHour(t *testing.T) {
 		m.open()
 		m.after(time.Hour, sentNothing)
 		if problems := fmt.Sprint(m.Publisher.Problems()); !strings.Contains(problems, "three times within an hour") {
-			m.T.Error(problems)
+			m.T.Errorf("problems = %s, want the limit of three replugs per hour", problems)
 		}
 		time.Sleep(5 * time.Minute)
 		m.wasReplugged("30s", "1m0s", "1m30s", "1h0m30s", "1h1m0s", "1h1m30s")
@@ -235,7 +235,7 @@ func TestNoReplugOfBoardsAndPrinters(t *testing.T) {
 			m.after(3*time.Minute, sentNothing)
 			m.wasReplugged()
 			if problems := fmt.Sprint(m.Publisher.Problems()); !strings.Contains(problems, "when_silent has no effect, since the agent never replugs a "+kind) {
-				m.T.Error(problems)
+				m.T.Errorf("problems = %s, want a warning that when_silent has no effect", problems)
 			}
 		})
 	}

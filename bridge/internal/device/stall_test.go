@@ -132,18 +132,18 @@ func TestStallReopenIsLikeFirstOpen(t *testing.T) {
 		m.sends("pong")
 		m.after(5*time.Minute, "")
 		if second.Got() != "pong" || reader.Got() != "pong" {
-			m.T.Errorf("the program got %q, the reader %q", second.Got(), reader.Got())
+			m.T.Errorf("the program got %q and the reader %q, want pong for both", second.Got(), reader.Got())
 		}
 		for _, kind := range []session.Kind{session.KindPort, session.KindGap, session.KindLoss} {
 			if told := second.Told(kind); len(told) > 0 {
-				m.T.Errorf("the program was told %+v", told)
+				m.T.Errorf("the program received the controls %+v, want none", told)
 			}
 		}
 		if gaps := reader.Told(session.KindGap); len(gaps) != 1 {
 			m.T.Errorf("the reader's gaps are %+v, want one", gaps)
 		}
 		if lost, sessions := m.Publisher.Totals()["meter"].Lost, m.Publisher.Sessions(); lost != 0 || len(sessions) != 2 {
-			m.T.Errorf("%d bytes count as lost, and the sessions are %+v", lost, sessions)
+			m.T.Errorf("lost %d bytes with sessions %+v, want no loss and 2 sessions", lost, sessions)
 		}
 	})
 }
@@ -172,13 +172,13 @@ func TestStallReopenFails(t *testing.T) {
 		m.Set(func() { m.Broken = os.ErrPermission })
 		_, err := m.TryOwner(identity.NodeID{2}, session.Open{Device: "meter"})
 		if !errors.Is(err, session.CodeGone) || !strings.Contains(err.Error(), os.ErrPermission.Error()) {
-			m.T.Errorf("the open returned %v", err)
+			m.T.Errorf("open returned %v, want CodeGone with the permission error", err)
 		}
 		m.Set(func() { m.Broken = nil })
 		next := m.open()
 		m.sends("pong")
 		if m.after(time.Second, ""); next.Got() != "pong" {
-			m.T.Errorf("the program got %q", next.Got())
+			m.T.Errorf("the program got %q, want pong", next.Got())
 		}
 	})
 }

@@ -80,13 +80,13 @@ func TestBrowserBaudRateDrains(t *testing.T) {
 		for range 10 {
 			time.Sleep(time.Second)
 			if have := port.Line(); have.Baud != 300 {
-				t.Fatalf("bytes leave at %v", have)
+				t.Fatalf("queued bytes are sent at %v, want 300 baud", have)
 			}
 			_, _ = port.ToDevice.Read(make([]byte, 30))
 		}
 		time.Sleep(time.Second)
 		if have := port.Line(); have.Baud != 115200 {
-			t.Errorf("the port is left at %v", have)
+			t.Errorf("line after draining = %v, want 115200 baud", have)
 		}
 	})
 }

@@ -56,10 +56,10 @@ func TestHistoryBatchGolden(t *testing.T) {
 	run := pastRun{id: 0x0102030405060708, began: 0x1800000000000000, last: time.Second, end: 34}
 	records := appendGap(capture.Append(nil, capture.Event{Kind: capture.FromDevice, At: time.Second, Data: []byte("ok")}), time.Second)
 	if have := new(Store).batch(run, records); !bytes.Equal(have, goldenBatch(t)) {
-		t.Errorf("written as %x", have)
+		t.Errorf("encoded batch = %x, want testdata/history.hex", have)
 	}
 	if h := loadHistory(100, goldenBatch(t)); storedText(t, h) != "ok?" || !slices.Equal(h.past, []pastRun{run}) {
-		t.Errorf("read as %q, %+v", storedText(t, h), h.past)
+		t.Errorf("decoded %q with runs %+v, want %q with %+v", storedText(t, h), h.past, "ok?", run)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestHistoryDamage(t *testing.T) {
 	typed[batchHeader] = byte(capture.ToDevice)
 	for name, middle := range map[string][]byte{"missing": nil, "cut": b[1][:len(b[1])-1], "newer": append([]byte{2}, b[1][1:]...), "of another kind": typed} {
 		if have := storedText(t, loadHistory(100, b[0], middle, b[2])); have != "a?c" {
-			t.Errorf("with a batch that is %s: %q", name, have)
+			t.Errorf("with a batch that is %s: loaded %q, want a?c", name, have)
 		}
 	}
 }
@@ -112,12 +112,12 @@ func TestHistoryClockIsSet(t *testing.T) {
 		h.Add(capture.Event{Kind: capture.FromDevice, Data: []byte("early")})
 		batches := slices.Collect(f.source().New())
 		if more := slices.Collect(f.source().New()); len(batches) != 1 || len(more) != 0 {
-			t.Fatalf("%d batches, and %d without a change", len(batches), len(more))
+			t.Fatalf("got %d batches, then %d without a change, want 1 and 0", len(batches), len(more))
 		}
 		h.began = h.began.Add(time.Hour) // simulate a clock step
 		read := loadHistory(100, append(batches, slices.Collect(f.source().New())...)...)
 		if storedText(t, read) != "early" || len(read.past) != 1 || read.past[0].began != h.began.UnixNano() {
-			t.Errorf("read as %q, %+v", storedText(t, read), read.past)
+			t.Errorf("loaded %q with runs %+v, want early in one run with the corrected start", storedText(t, read), read.past)
 		}
 	})
 }
@@ -135,7 +135,7 @@ func TestHistoryOutrunsItsFile(t *testing.T) {
 		batches = slices.AppendSeq(batches, f.source().New())
 	}
 	if have := storedText(t, loadHistory(100, batches...)); have != "a?ef" {
-		t.Errorf("have %q", have)
+		t.Errorf("loaded %q, want a?ef", have)
 	}
 }
 
@@ -151,7 +151,7 @@ func TestHistoryGathersBytes(t *testing.T) {
 		batches := slices.Collect((&Store{buffer: h, run: 1}).source().New())
 		read := loadHistory(1<<20, batches...)
 		if size := len(bytes.Join(batches, nil)); size > 2*len(text) || storedText(t, read) != text {
-			t.Errorf("%d bytes take %d, and are read as %q", len(text), size, storedText(t, read))
+			t.Errorf("%d bytes are stored in %d and loaded as %q, want the same text in at most twice the size", len(text), size, storedText(t, read))
 		}
 		if early := time.Duration(len(text))*time.Millisecond - read.past[0].last; early > coalesceTime {
 			t.Errorf("the last byte is %v early", early)
@@ -168,12 +168,12 @@ func FuzzHistoryFile(f *testing.F) {
 		const size = 200
 		h := loadHistory(size, first, second, first)
 		if len(h.records) > size {
-			t.Fatalf("%d bytes", len(h.records))
+			t.Fatalf("history has %d bytes, want at most %d", len(h.records), size)
 		}
 		_, _, runs := h.find(session.MaxSince)
 		for i, run := range h.past {
 			if run.end <= h.start || runs[i].end > runs[i+1].end || runs[i].shift > runs[i+1].shift {
-				t.Fatalf("%+v are placed as %+v", h.past, runs)
+				t.Fatalf("runs %+v are placed as %+v, want them in order and within the buffer", h.past, runs)
 			}
 		}
 		file := &Store{buffer: h, run: 1}

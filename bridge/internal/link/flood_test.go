@@ -74,7 +74,7 @@ func TestControlFlood(t *testing.T) {
 			t.Errorf("ended by %v after %d controls, at most %d may wait", err, sent, session.MaxControls)
 		}
 		if err := <-told; !errors.Is(err, session.CodeProtocol) || !strings.Contains(err.Error(), "more than 256 unacknowledged controls") {
-			t.Errorf("the peer was told %v", err)
+			t.Errorf("the peer received %v, want a protocol error about too many controls", err)
 		}
 		l.Close(session.CloseError{})
 		l.Wait()
@@ -118,7 +118,7 @@ func TestControlsWithinLimit(t *testing.T) {
 			}
 			a.Close(session.CloseError{Code: session.CodeNormal})
 			if _, err := ends(); !errors.Is(err, session.CodeNormal) {
-				t.Errorf("seed %d: %v", seed, err)
+				t.Errorf("seed %d: session ended with %v, want CodeNormal", seed, err)
 			}
 			b.Close(session.CloseError{})
 			a.Wait()

@@ -119,7 +119,7 @@ func TestLink(t *testing.T) {
 		a, b := newLink(newLocal(0)), newLink(far)
 		cut, ends := join(t, a, b)
 		if n, err := a.Send([]byte("one ")); n != 4 || err != nil {
-			t.Fatal(n, err)
+			t.Fatalf("Send = %d, %v, want 4, nil", n, err)
 		}
 		_, _ = a.Send([]byte("two "))
 		if err := a.Control(session.Control{Kind: session.KindLine, Line: "9600n81"}); err != nil {
@@ -131,7 +131,7 @@ func TestLink(t *testing.T) {
 		}
 		cut()
 		if errA, errB := ends(); errA == nil || errB == nil {
-			t.Errorf("a stream that broke: %v, %v", errA, errB)
+			t.Errorf("Serve returned %v and %v on a broken stream, want two errors", errA, errB)
 		}
 		_, _ = a.Send([]byte("three"))
 		if _, connected := a.View(); connected {
@@ -140,20 +140,20 @@ func TestLink(t *testing.T) {
 		_, ends = join(t, a, b)
 		far.let(100)
 		if !a.WaitDelivered(t.Context(), time.Minute) {
-			t.Error("not confirmed")
+			t.Error("delivery was not confirmed within a minute")
 		}
 		if have, controls := far.have(); have != "one two three" || controls != 1 {
-			t.Errorf("%q, %d controls", have, controls)
+			t.Errorf("received %q and %d controls, want %q and 1", have, controls, "one two three")
 		}
 		if lost := a.Close(session.CloseError{Code: session.CodeKicked}); lost != 0 {
-			t.Errorf("%d bytes lost", lost)
+			t.Errorf("Close lost %d bytes, want 0", lost)
 		}
 		errA, errB := ends()
 		if !errors.Is(errA, link.ErrClosed) || !errors.Is(errB, session.CodeKicked) {
-			t.Errorf("%v, %v", errA, errB)
+			t.Errorf("Serve returned %v and %v, want ErrClosed and CodeKicked", errA, errB)
 		}
 		if _, err := a.Send([]byte("more")); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("sent on a closed link: %v", err)
+			t.Errorf("Send on a closed link: got %v, want net.ErrClosed", err)
 		}
 		b.Close(session.CloseError{})
 		a.Wait()
@@ -181,7 +181,7 @@ func TestSuspend(t *testing.T) {
 		a.Suspend()
 		a.Suspend()
 		if err := <-sending; err != nil {
-			t.Errorf("sent while the link is suspended: %v", err)
+			t.Errorf("Send failed during the suspend: %v", err)
 		}
 		_, _ = ends()
 		a.Wait()
@@ -194,10 +194,10 @@ func TestSuspend(t *testing.T) {
 		far.let(len(words))
 		_, ends = join(t, a, b)
 		if !b.WaitDelivered(t.Context(), time.Minute) || !a.WaitDelivered(t.Context(), time.Minute) {
-			t.Error("not confirmed")
+			t.Error("delivery was not confirmed within a minute")
 		}
 		if have, _ := near.have(); have != "one two" {
-			t.Errorf("%q", have)
+			t.Errorf("restored link received %q, want %q", have, "one two")
 		}
 		if have, _ := far.have(); have != string(words) {
 			t.Errorf("%d of %d bytes sent", len(have), len(words))
@@ -237,7 +237,7 @@ func TestFrameReader(t *testing.T) {
 					return
 				}
 				if c, err := session.ParseClose(f.Payload); err != nil || c.Text != "because" {
-					t.Errorf("%+v, %v", c, err)
+					t.Errorf("ParseClose = %+v, %v, want the text because", c, err)
 				}
 			}
 		})

@@ -95,7 +95,7 @@ func TestOnlyARequestOnAFreeLANLeavesBeforeTheLineIsMeasured(t *testing.T) {
 			first := x.asked.Load()
 			time.Sleep(session.UnackedPingAfter + ms)
 			if (first > 0) != c.asksFirst || x.asked.Load() == 0 {
-				t.Errorf("%s: asked %d times with the bytes, and %d in all", name, first, x.asked.Load())
+				t.Errorf("%s: Gap was called %d times during Send and %d in total; want at least one call, and one during Send: %v", name, first, x.asked.Load(), c.asksFirst)
 			}
 			a.Close(session.CloseError{Code: session.CodeNormal})
 			b.Close(session.CloseError{Code: session.CodeNormal})

@@ -48,7 +48,7 @@ func TestPurgeEndsOldBytes(t *testing.T) {
 				_, _ = owner.Send([]byte("new"))
 				synctest.Wait()
 				if got, _ := program.have(); got != "new" {
-					t.Errorf("after the purge the program gets %d bytes: %.10q", len(got), got)
+					t.Errorf("after the purge the program got %d bytes, %.10q, want new", len(got), got)
 				}
 				for _, l := range []*link.Link{consumer, owner} {
 					l.Close(session.CloseError{Code: session.CodeNormal})

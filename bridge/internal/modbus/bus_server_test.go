@@ -334,7 +334,7 @@ func TestLateAnswerThatNames255(t *testing.T) {
 	b.hear(1100*ms, valueOf(255, 11))
 	b.hear(50*ms, valueOf(2, 21))
 	if !bytes.Equal(b.answer, valueOf(2, 21)) {
-		t.Errorf("%v, last answer % x", b.events, b.answer)
+		t.Errorf("last response = % x, want that of unit 2; events: %v", b.answer, b.events)
 	}
 }
 
@@ -345,6 +345,6 @@ func TestPartialFrameIsAFault(t *testing.T) {
 	b.hear(10*ms, slices.Clone(partial))
 	b.pass(11 * time.Second)
 	if all := b.Faults(b.now); len(all) != 1 || all[0].Kind != modbus.Misfit || !bytes.Equal(all[0].Response.Frame, partial) {
-		t.Errorf("%+v", all)
+		t.Errorf("faults = %+v, want one Misfit with the frame % x", all, partial)
 	}
 }

@@ -388,7 +388,7 @@ func TestStrayByteAfterAnAnswer(t *testing.T) {
 			b.add("a", 1, frame(e.request))
 			b.hear(10*ms, append(frame(e.answer), raw(stray)...))
 			if b.pass(time.Second); !bytes.Equal(b.answer, answer) {
-				t.Errorf("%s and %q: % x", e.answer, stray, b.answer)
+				t.Errorf("response %s followed by %q: got % x, want % x", e.answer, stray, b.answer, answer)
 			}
 		}
 	}
@@ -432,11 +432,11 @@ func TestShareOfUnitsThatAreDown(t *testing.T) {
 			}
 		}
 		if share := float64(down) / float64(time.Minute); share > 0.21 || share < 0.15 {
-			t.Errorf("known %v: the units that are down take %.2f of the bus", knows, share)
+			t.Errorf("known %v: dead units take %.2f of the bus time, want 0.15 to 0.21", knows, share)
 		}
 		for unit := byte(1); unit <= 5; unit++ {
 			if back[unit] <= 0 || back[unit] > 30*time.Second {
-				t.Errorf("known %v: unit %d is back after %v", knows, unit, back[unit])
+				t.Errorf("known %v: unit %d is served again after %v, want within 30s", knows, unit, back[unit])
 			}
 		}
 	}
@@ -500,6 +500,6 @@ func TestSleepIsReportedOnce(t *testing.T) {
 	b.add("a", 1, readOf(1, 1, 1))
 	b.hear(10*ms, valueOf(1, 1))
 	if want := []modbus.UnitChange{{Unit: 1, IsAsleep: true}, {Unit: 1}}; !slices.Equal(b.changes, want) {
-		t.Errorf("%v, want %v", b.changes, want)
+		t.Errorf("unit changes = %v, want %v", b.changes, want)
 	}
 }

@@ -75,14 +75,14 @@ func TestReadHidesNoWrite(t *testing.T) {
 		"a write after function 17":     modbus.Seal(slices.Concat(raw("09 11"), write)),
 	} {
 		if !modbus.IsFrame(request) || modbus.IsRead(request) {
-			t.Errorf("%s, % x, is no frame or passes for a read", name, request)
+			t.Errorf("%s: % x is invalid or classified as a read, want a valid frame that is not a read", name, request)
 		}
 	}
 }
 
 func TestCRC(t *testing.T) {
 	if got := frame("01 03 0000 000a"); !bytes.Equal(got, raw("01 03 0000 000a c5cd")) {
-		t.Errorf("% x", got)
+		t.Errorf("sealed frame = % x, want the CRC c5 cd", got)
 	}
 }
 
@@ -109,11 +109,11 @@ func TestEachFunctionInAnyPieces(t *testing.T) {
 	for _, e := range exchanges {
 		request, answer := frame(e.request), frame(e.answer)
 		if modbus.IsRead(request) != e.isRead {
-			t.Errorf("%s: IsRead is %v", e.request, !e.isRead)
+			t.Errorf("%s: IsRead = %v, want %v", e.request, !e.isRead, e.isRead)
 		}
 		for size := 1; size <= len(request); size++ {
 			if got, dropped := split(ms, slices.Collect(slices.Chunk(request, size))...); len(got) != 1 || !bytes.Equal(got[0], request) || dropped > 0 {
-				t.Errorf("%s in pieces of %d: % x, %d dropped", e.request, size, got, dropped)
+				t.Errorf("%s in pieces of %d: got % x with %d bytes dropped, want just the request", e.request, size, got, dropped)
 			}
 			for _, echo := range []bool{false, true} {
 				b := newBus(modbus.Config{Baud: 9600, Echo: echo})
@@ -126,7 +126,7 @@ func TestEachFunctionInAnyPieces(t *testing.T) {
 					b.hear(16*ms, p)
 				}
 				if b.pass(20 * ms); !bytes.Equal(b.answer, answer) {
-					t.Errorf("%s in pieces of %d, echo %v: % x, %v", e.answer, size, echo, b.answer, b.events)
+					t.Errorf("pieces of %d, echo %v: response = % x, want %s; events: %v", size, echo, b.answer, e.answer, b.events)
 				}
 			}
 		}
@@ -152,7 +152,7 @@ func TestSplitterFindsItsWayBack(t *testing.T) {
 		"text":                  {[][]byte{bytes.Repeat([]byte("hello"), 1000), read}, [][]byte{read}, 5000},
 	} {
 		if got, dropped := split(50*ms, c.pieces...); !slices.EqualFunc(got, c.want, bytes.Equal) || dropped != c.dropped {
-			t.Errorf("%s: % x, %d dropped", name, got, dropped)
+			t.Errorf("%s: got % x with %d bytes dropped, want % x with %d", name, got, dropped, c.want, c.dropped)
 		}
 	}
 }
@@ -161,7 +161,7 @@ func TestTCP(t *testing.T) {
 	request := raw("1234 0000 0006 01 03 0000 000a")
 	for n := range len(request) {
 		if _, _, size, err := modbus.ParseTCP(request[:n]); size != 0 || err != nil {
-			t.Errorf("%d bytes: size %d, %v", n, size, err)
+			t.Errorf("ParseTCP of the first %d bytes: size %d, error %v, want 0 and nil", n, size, err)
 		}
 	}
 	id, rtu, size, err := modbus.ParseTCP(append(request, 0xff))
@@ -169,11 +169,11 @@ func TestTCP(t *testing.T) {
 		t.Errorf("%x, % x, %d, %v", id, rtu, size, err)
 	}
 	if got := modbus.TCP(id, modbus.Exception(rtu, modbus.NoAnswer)); !bytes.Equal(got, raw("1234 0000 0003 01 83 0b")) {
-		t.Errorf("% x", got)
+		t.Errorf("exception = % x, want 12 34 00 00 00 03 01 83 0b", got)
 	}
 	for _, wrong := range []string{"0001 0001 0006", "0001 0000 0001", "0001 0000 00ff", "01 03 0000 0100"} {
 		if _, _, _, err := modbus.ParseTCP(raw(wrong)); err == nil {
-			t.Errorf("%s is accepted", wrong)
+			t.Errorf("ParseTCP accepted the invalid header %s", wrong)
 		}
 	}
 }
@@ -187,7 +187,7 @@ func TestDescribe(t *testing.T) {
 		{modbus.DescribeResponse(frame("01 83 02")), "exception 02 illegal data address"},
 	} {
 		if c[0] != c[1] {
-			t.Errorf("%q, want %q", c[0], c[1])
+			t.Errorf("description = %q, want %q", c[0], c[1])
 		}
 	}
 }
@@ -203,14 +203,14 @@ func FuzzFrames(f *testing.F) {
 		requests, total := split(time.Duration(piece%8)*ms, pieces...)
 		for _, r := range requests {
 			if total += len(r); !modbus.IsFrame(r) || !bytes.Contains(stream, r) {
-				t.Fatalf("request % x", r)
+				t.Fatalf("request % x is not a valid frame from the input", r)
 			}
 		}
 		if total != len(stream) {
 			t.Fatalf("%d of %d bytes are requests or dropped", total, len(stream))
 		}
 		if id, r, size, _ := modbus.ParseTCP(stream); size > 0 && (!modbus.IsFrame(r) || !bytes.Equal(modbus.TCP(id, r), stream[:size])) {
-			t.Fatalf("TCP request % x", r)
+			t.Fatalf("TCP request % x is invalid or does not encode back to the input", r)
 		}
 		request := modbus.Seal(slices.Clone(body))
 		if !modbus.IsFrame(request) {

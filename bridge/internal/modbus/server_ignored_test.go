@@ -51,7 +51,7 @@ func (s *pickyServer) poll(t *testing.T, lasts, pause time.Duration) (rounds int
 			if bytes.Equal(s.answer, s.value(address)) {
 				values[address]++
 			} else if s.answer != nil {
-				t.Fatalf("at %v, the read of %d gets % x", s.now, address, s.answer)
+				t.Fatalf("at %v, read of address %d = % x, want % x", s.now, address, s.answer, s.value(address))
 			}
 			s.leaves(0, "a")
 		}
@@ -83,16 +83,16 @@ func TestIgnoredRegister(t *testing.T) {
 			t.Logf("%d rounds, values by address: %v", rounds, values)
 			for address, n := range values {
 				if !slices.Contains(s.ignores, byte(address)) && n < rounds*3/4 {
-					t.Errorf("address %d is starved", address)
+					t.Errorf("address %d was read in %d of %d rounds, want at least 75%%", address, n, rounds)
 				}
 			}
 			if all := s.Faults(s.now); len(all) != 1 || all[0].Kind != modbus.Ignores || !slices.Contains(s.ignores, all[0].Request[3]) {
-				t.Errorf("faults: %+v", all)
+				t.Errorf("faults = %+v, want one Ignores fault for an ignored address", all)
 			}
 			s.ignores = nil
 			s.poll(t, 130*time.Second, test.pause)
 			if rounds, values = s.poll(t, time.Minute, test.pause); slices.Min(values[:]) != rounds || len(s.Faults(s.now)) > 0 {
-				t.Errorf("after the repair: %d rounds, values %v, faults %+v", rounds, values, s.Faults(s.now))
+				t.Errorf("after recovery: %d rounds, values %v, faults %+v; want every read to succeed and no faults", rounds, values, s.Faults(s.now))
 			}
 		})
 	}

@@ -102,7 +102,7 @@ func TestPauseAfterAnUnansweredRead(t *testing.T) {
 						}
 					}
 					if g.redials > 1 || !isLate && g.redials > 0 {
-						t.Errorf("%d redials", g.redials)
+						t.Errorf("reconnected %d times, want at most once, and only after a late response", g.redials)
 					}
 				})
 			}
@@ -121,7 +121,7 @@ func TestIgnoredReadCostsNoWrite(t *testing.T) {
 		for sent := 1; g.now < 80*time.Second; sent++ {
 			g.rest(interval)
 			if got := g.ask(writeOf(1, 1)); !bytes.Equal(got, writeOf(1, 1)) || g.redials > 0 || g.writes != sent {
-				t.Fatalf("every %v: write %d gets % x, after %d redials and %d writes", interval, sent, got, g.redials, g.writes)
+				t.Fatalf("every %v: write %d got % x after %d reconnects and %d writes, want each write sent once and confirmed without a reconnect", interval, sent, got, g.redials, g.writes)
 			}
 		}
 	}
@@ -147,11 +147,11 @@ func TestBufferedConfirmationIsNotDelivered(t *testing.T) {
 	g.ask(writeOf(1, 2))
 	g.rest(time.Minute)
 	if got := g.ask(writeOf(1, 3)); got != nil || g.redials > 0 {
-		t.Errorf("got % x, with %d redials during the write", got, g.redials)
+		t.Errorf("got % x and %d reconnects during the write, want no response and 0", got, g.redials)
 	}
 	g.rest(time.Minute)
 	if got := g.ask(writeOf(1, 4)); !bytes.Equal(got, writeOf(1, 4)) || g.redials != 1 || g.writes != 4 {
-		t.Errorf("got % x, after %d redials and %d writes", got, g.redials, g.writes)
+		t.Errorf("got % x after %d reconnects and %d writes, want the confirmation after 1 and 4", got, g.redials, g.writes)
 	}
 }
 
@@ -164,7 +164,7 @@ func TestWriteOvertakesAReadThatIsIgnoredAgain(t *testing.T) {
 		g.ask(readOf(1, 2, 1))
 	}
 	if got := g.ask(writeOf(1, 1)); !bytes.Equal(got, writeOf(1, 1)) || g.redials > 0 || g.writes != 1 {
-		t.Errorf("got % x, after %d redials and %d writes", got, g.redials, g.writes)
+		t.Errorf("got % x after %d reconnects and %d writes, want the confirmation after 0 and 1", got, g.redials, g.writes)
 	}
 }
 
@@ -179,7 +179,7 @@ func TestOverdueReadCausesNoWaitingPeriod(t *testing.T) {
 		g.rest(pause)
 		g.ask(readOf(1, 1, 1))
 		if isSettled := g.SettledAt() <= g.now; isSettled != want {
-			t.Errorf("after a pause of %v: settled is %v", pause, isSettled)
+			t.Errorf("after a pause of %v: settled = %v, want %v", pause, isSettled, want)
 		}
 	}
 }

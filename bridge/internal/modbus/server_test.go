@@ -104,14 +104,14 @@ func TestServerWireNumbers(t *testing.T) {
 	w.Receive(0, fromHex("fffe 0000 0005 01"))
 	w.Reopen(0) // discards the partial frame
 	if got, want := hearInPieces(w, fromHex("0001 0000 0003 01 83 02"), 9), "late 018302 after 11s; "; got != want {
-		t.Errorf("%q, want %q", got, want)
+		t.Errorf("decoded %q after the reopen, want %q", got, want)
 	}
 	for range 3 * maxTransactions {
 		w.Begin(0, request)
 		w.GiveUp(0)
 	}
 	if len(w.sent) != maxTransactions {
-		t.Errorf("the wire remembers %d requests", len(w.sent))
+		t.Errorf("the wire remembers %d requests, want %d", len(w.sent), maxTransactions)
 	}
 }
 
@@ -125,7 +125,7 @@ func FuzzServerWire(f *testing.F) {
 		for piece := range slices.Chunk(all, int(size)+1) {
 			now += 100 * time.Millisecond
 			if w.Receive(now, piece); len(w.partial) >= tcpHeader+maxFrame-crcSize || len(w.unnumbered.recent) > maxTransactions+1 {
-				t.Fatalf("the wire keeps %d bytes", len(w.partial))
+				t.Fatalf("the wire keeps %d bytes and %d recent entries, want both within their limits", len(w.partial), len(w.unnumbered.recent))
 			}
 			heard, _ := w.Listen(now)
 			for _, h := range heard {

@@ -161,11 +161,11 @@ func TestDiscover(t *testing.T) {
 
 func TestDiscoverWithoutTTYs(t *testing.T) {
 	if _, err := port.Discover(t.TempDir()); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("Discover of no sysfs = %v", err)
+		t.Errorf("Discover without sysfs = %v, want fs.ErrNotExist", err)
 	}
 	have, err := port.Discover(sysfs(t, "class/tty/console/active = tty0\n"))
 	if err != nil || len(have) != 0 {
-		t.Errorf("Discover of a machine without ports = %v, %v", have, err)
+		t.Errorf("Discover on a host without ports = %v, %v, want none", have, err)
 	}
 }
 
@@ -180,7 +180,7 @@ func TestDiscoverHere(t *testing.T) {
 	}
 	for _, c := range have {
 		if c.Name == "" || !strings.HasPrefix(c.Path, "/dev/") {
-			t.Errorf("candidate %+v", c)
+			t.Errorf("candidate = %+v, want a name and a path in /dev", c)
 		}
 	}
 }

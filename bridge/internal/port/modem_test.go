@@ -43,11 +43,11 @@ func TestWithOutputs(t *testing.T) {
 		{"inputs cannot be set", 0, line.CTS | line.DCD, line.CTS | line.DCD, 0},
 	} {
 		if got := port.WithOutputs(tt.bits, tt.mask, tt.on); got != tt.want {
-			t.Errorf("%s: %#x, want %#x", tt.name, got, tt.want)
+			t.Errorf("%s: WithOutputs = %#x, want %#x", tt.name, got, tt.want)
 		}
 	}
 	if got := port.LinesOf(inputs | unix.TIOCM_DSR | unix.TIOCM_RI | unix.TIOCM_RTS); got != line.CTS|line.DCD|line.DSR|line.RI|line.RTS {
-		t.Errorf("LinesOf = %v", got)
+		t.Errorf("LinesOf = %v, want CTS, DCD, DSR, RI and RTS", got)
 	}
 }
 
@@ -79,7 +79,7 @@ func TestOutputsAtOnce(t *testing.T) {
 		}
 	}
 	if err := port.SetOutputs(func() (int, error) { return 0, unix.ENOTTY }, nil, line.DTR, 0); err != unix.ENOTTY {
-		t.Errorf("a port without them: %v", err)
+		t.Errorf("SetOutputs without modem lines = %v, want ENOTTY", err)
 	}
 }
 

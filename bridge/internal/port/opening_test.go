@@ -17,11 +17,11 @@ func TestWatchModemWithout(t *testing.T) {
 	p := open(t, port.Config{Path: path})
 	err := p.WatchModem(context.Background(), func(on line.ModemLines) { t.Errorf("told %v", on) })
 	if !errors.Is(err, port.ErrNoModemLines) {
-		t.Errorf("a PTY: %v", err)
+		t.Errorf("WatchModem on a PTY = %v, want ErrNoModemLines", err)
 	}
 	_ = p.Close()
 	if err := p.WatchModem(context.Background(), func(on line.ModemLines) { t.Errorf("told %v", on) }); err != nil {
-		t.Errorf("a closed port: %v", err)
+		t.Errorf("WatchModem on a closed port = %v, want nil", err)
 	}
 }
 
@@ -34,14 +34,14 @@ func TestSetBreakAndQueued(t *testing.T) {
 		}
 	}
 	if n, err := p.Queued(); n != 0 || err != nil {
-		t.Errorf("queued %d, %v", n, err)
+		t.Errorf("Queued = %d, %v, want 0, nil", n, err)
 	}
 	_ = p.Close()
 	if err := p.SetBreak(line.DriveOn); !errors.Is(err, port.ErrClosed) {
-		t.Errorf("break of a closed port: %v", err)
+		t.Errorf("SetBreak on a closed port = %v, want ErrClosed", err)
 	}
 	if _, err := p.Queued(); !errors.Is(err, port.ErrClosed) {
-		t.Errorf("queued of a closed port: %v", err)
+		t.Errorf("Queued on a closed port = %v, want ErrClosed", err)
 	}
 }
 
@@ -62,7 +62,7 @@ func TestReadTaking(t *testing.T) {
 			}
 		})
 		if n != 5 || err != nil {
-			t.Errorf("read %d bytes, %v", n, err)
+			t.Errorf("ReadTaking = %d, %v, want 5, nil", n, err)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func termios(t *testing.T, device *os.File) *unix.Termios {
 	}
 	var got *unix.Termios
 	if controlErr := raw.Control(func(fd uintptr) { got, err = unix.IoctlGetTermios(int(fd), unix.TCGETS2) }); controlErr != nil || err != nil {
-		t.Fatal(controlErr, err)
+		t.Fatalf("get termios: %v", errors.Join(controlErr, err))
 	}
 	return got
 }
@@ -78,7 +78,7 @@ func TestOpenSettings(t *testing.T) {
 		t.Errorf("terminal is %+v", got)
 	}
 	if got.Cc[unix.VMIN] != 1 || got.Cc[unix.VTIME] != 0 {
-		t.Errorf("VMIN %d, VTIME %d", got.Cc[unix.VMIN], got.Cc[unix.VTIME])
+		t.Errorf("VMIN, VTIME = %d, %d, want 1, 0", got.Cc[unix.VMIN], got.Cc[unix.VTIME])
 	}
 }
 
@@ -118,14 +118,14 @@ func TestSetLine(t *testing.T) {
 		}
 		got := termios(t, device)
 		if got.Cflag&tt.cflag != tt.cflag || got.Ospeed != wanted.Baud || got.Cflag&unix.HUPCL != 0 {
-			t.Errorf("%s: terminal is %+v", tt.text, got)
+			t.Errorf("%s: termios = %+v, want that speed, cflag bits %#x and no HUPCL", tt.text, got, tt.cflag)
 		}
 		if xonxoff := got.Iflag&unix.IXON != 0; xonxoff != (wanted.Flow == line.FlowXONXOFF) || got.Iflag&unix.INPCK != 0 {
-			t.Errorf("%s: iflag is %#x", tt.text, got.Iflag)
+			t.Errorf("%s: iflag = %#x, want IXON only with xonxoff, and no INPCK", tt.text, got.Iflag)
 		}
 	}
 	if err := p.SetLine(line.Settings{}); !errors.Is(err, line.ErrSettings) {
-		t.Errorf("SetLine of nothing = %v", err)
+		t.Errorf("SetLine with zero settings = %v, want ErrSettings", err)
 	}
 }
 
@@ -144,13 +144,13 @@ func TestEveryByteBothWays(t *testing.T) {
 	}{{"device", device}, {"port", p}} {
 		group.Go(func() {
 			if n, err := end.Write(data); n != len(data) || err != nil {
-				t.Errorf("%s writes %d, %v", end.name, n, err)
+				t.Errorf("%s: Write = %d, %v, want %d, nil", end.name, n, err, len(data))
 			}
 		})
 		group.Go(func() {
 			have := make([]byte, len(data))
 			if _, err := io.ReadFull(end, have); err != nil || !bytes.Equal(have, data) {
-				t.Errorf("%s reads other bytes, %v", end.name, err)
+				t.Errorf("%s did not read the bytes that were written (error %v)", end.name, err)
 			}
 		})
 	}
@@ -214,7 +214,7 @@ func TestOpenRefuses(t *testing.T) {
 		}
 	}
 	if have, err := os.ReadFile(file); string(have) != "precious" || err != nil {
-		t.Errorf("the file has %q now, %v", have, err)
+		t.Errorf("file contents = %q, %v, want them unchanged", have, err)
 	}
 }
 
@@ -287,7 +287,7 @@ func TestClose(t *testing.T) {
 		"SetWriteDeadline": p.SetWriteDeadline(time.Time{}),
 	} {
 		if !errors.Is(err, port.ErrClosed) {
-			t.Errorf("%s after Close = %v", name, err)
+			t.Errorf("%s after Close = %v, want ErrClosed", name, err)
 		}
 	}
 	if err := p.Close(); err != nil {
@@ -304,7 +304,7 @@ func TestTryWriteAndDeadline(t *testing.T) {
 	}
 	total, err := p.TryWrite(block)
 	if total == 0 || total == len(block) || err != nil {
-		t.Fatalf("TryWrite of more than fits = %d, %v", total, err)
+		t.Fatalf("oversized TryWrite = %d, %v, want a partial write", total, err)
 	}
 	if err := p.SetWriteDeadline(time.Now().Add(-time.Second)); err != nil {
 		t.Fatal(err)
@@ -316,11 +316,11 @@ func TestTryWriteAndDeadline(t *testing.T) {
 		total += n
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("Write after the deadline = %v", err)
+		t.Fatalf("Write after the deadline = %v, want ErrDeadlineExceeded", err)
 	}
 	have := make([]byte, total)
 	if _, err := io.ReadFull(device, have); err != nil || !bytes.Equal(have, block[:total]) {
-		t.Errorf("the device reads other bytes, %v", err)
+		t.Errorf("the device did not read the bytes that were written (error %v)", err)
 	}
 }
 
@@ -341,7 +341,7 @@ func TestPurgeInput(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := p.Read(buf); string(buf[:n]) != "fresh" || err != nil {
-		t.Errorf("Read = %q, %v", buf[:n], err)
+		t.Errorf("Read = %q, %v, want fresh", buf[:n], err)
 	}
 	if err := p.PurgeOutput(); err != nil {
 		t.Error(err)
@@ -354,10 +354,10 @@ func TestWithoutModemLines(t *testing.T) {
 	device, path := stick(t)
 	p := open(t, port.Config{Path: path})
 	if _, err := p.Modem(); !errors.Is(err, port.ErrNoModemLines) {
-		t.Errorf("Modem = %v", err)
+		t.Errorf("Modem = %v, want ErrNoModemLines", err)
 	}
 	if err := p.SetModem(line.ModemOutputs, line.DTR); !errors.Is(err, port.ErrNoModemLines) {
-		t.Errorf("SetModem = %v", err)
+		t.Errorf("SetModem = %v, want ErrNoModemLines", err)
 	}
 	if err := p.SetBreak(line.DriveOn); err != nil {
 		t.Errorf("SetBreak = %v", err)
@@ -370,7 +370,7 @@ func TestWithoutModemLines(t *testing.T) {
 	}
 	buf := make([]byte, 16)
 	if n, err := p.Read(buf); string(buf[:n]) != "alive" || err != nil {
-		t.Errorf("Read = %q, %v", buf[:n], err)
+		t.Errorf("Read = %q, %v, want alive", buf[:n], err)
 	}
 }
 
@@ -386,20 +386,20 @@ func TestReadOutlivesVMIN0(t *testing.T) {
 		t.Fatal(err)
 	}
 	if controlErr := raw.Control(func(fd uintptr) { err = unix.IoctlSetTermios(int(fd), unix.TCSETS2, changed) }); controlErr != nil || err != nil {
-		t.Fatal(controlErr, err)
+		t.Fatalf("set termios: %v", errors.Join(controlErr, err))
 	}
 	if _, err := device.Write([]byte("a")); err != nil {
 		t.Fatal(err)
 	}
 	buf := make([]byte, 16)
 	if n, err := p.Read(buf); string(buf[:n]) != "a" || err != nil {
-		t.Fatalf("Read = %q, %v", buf[:n], err)
+		t.Fatalf("Read = %q, %v, want a", buf[:n], err)
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		if n, err := p.Read(buf); string(buf[:n]) != "b" || err != nil {
-			t.Errorf("Read = %q, %v", buf[:n], err)
+			t.Errorf("Read = %q, %v, want b", buf[:n], err)
 		}
 	}()
 	if _, err := device.Write([]byte("b")); err != nil {
@@ -431,7 +431,7 @@ func TestShortReadsLeaveNothingBehind(t *testing.T) {
 				t.Fatal(err)
 			}
 			if controlErr := raw.Control(func(fd uintptr) { err = unix.IoctlSetTermios(int(fd), unix.TCSETS2, changed) }); controlErr != nil || err != nil {
-				t.Fatal(controlErr, err)
+				t.Fatalf("set termios: %v", errors.Join(controlErr, err))
 			}
 			if _, err := device.WriteString(test.burst); err != nil {
 				t.Fatal(err)
@@ -464,7 +464,7 @@ func TestNoAllocations(t *testing.T) {
 	message, buf := []byte("0123456789abcdef"), make([]byte, 4096)
 	allocations := testing.AllocsPerRun(200, func() {
 		if n, err := p.TryWrite(message); n != 16 || err != nil {
-			t.Fatalf("TryWrite = %d, %v", n, err)
+			t.Fatalf("TryWrite = %d, %v, want 16, nil", n, err)
 		}
 		if _, err := io.ReadFull(device, buf[:16]); err != nil {
 			t.Fatal(err)
@@ -477,7 +477,7 @@ func TestNoAllocations(t *testing.T) {
 		}
 	})
 	if allocations != 0 {
-		t.Errorf("%v allocations per round trip", allocations)
+		t.Errorf("%v allocations per round trip, want 0", allocations)
 	}
 }
 

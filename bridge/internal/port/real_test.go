@@ -50,7 +50,7 @@ func TestRealModem(t *testing.T) {
 		t.Error(err)
 	}
 	if took := time.Since(began); took > 2*time.Second {
-		t.Errorf("closing took %v", took)
+		t.Errorf("Close took %v, want at most 2s", took)
 	}
 }
 

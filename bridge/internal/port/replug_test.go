@@ -85,10 +85,10 @@ func TestReplug(t *testing.T) {
 				t.Errorf("switched: %v, off: %q, %v; want %q, %v", switched, off, err, test.off, test.err)
 			}
 			if left := disabled(); left != "" {
-				t.Errorf("without power now: %s", left)
+				t.Errorf("ports left without power: %s, want none", left)
 			}
 			if text, err := os.ReadFile(filepath.Join(root, "devices/usb1/1-1/authorized")); err != nil || text[0] != '1' {
-				t.Errorf("the stick is authorised as %q, %v", text, err)
+				t.Errorf("authorized = %q, %v, want 1", text, err)
 			}
 		})
 	}

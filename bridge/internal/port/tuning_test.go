@@ -42,7 +42,7 @@ func TestRS485(t *testing.T) {
 	}
 	_, path := stick(t)
 	if _, err := port.Open(port.Config{Path: path, RS485: line.RS485{On: true}}); !errors.Is(err, port.ErrNoRS485) {
-		t.Errorf("RS-485 on a PTY: %v", err)
+		t.Errorf("Open with RS-485 on a PTY = %v, want ErrNoRS485", err)
 	}
 	open(t, port.Config{Path: path})
 }
@@ -57,7 +57,7 @@ func TestLatencyTimer(t *testing.T) {
 	p := open(t, port.Config{Path: link, SysfsRoot: t.TempDir()})
 	root := t.TempDir()
 	if err := port.LowLatency(p, root); err == nil {
-		t.Error("set without a flag or a timer")
+		t.Error("LowLatency succeeded without a flag or a timer, want an error")
 	}
 	dir := filepath.Join(root, "bus", "usb-serial", "devices", filepath.Base(path))
 	timer := filepath.Join(dir, "latency_timer")
@@ -68,7 +68,7 @@ func TestLatencyTimer(t *testing.T) {
 		t.Error(err)
 	}
 	if text, err := os.ReadFile(timer); err != nil || string(text) != "1" {
-		t.Errorf("the timer has %q, %v", text, err)
+		t.Errorf("latency_timer = %q, %v, want 1", text, err)
 	}
 }
 
@@ -96,7 +96,7 @@ func TestInterrupt(t *testing.T) {
 			t.Fatal(err)
 		}
 		if b := <-read; b != 7 {
-			t.Errorf("read %d", b)
+			t.Errorf("read %d, want 7", b)
 		}
 		if err := stop(); err != nil {
 			t.Error(err)
@@ -114,7 +114,7 @@ func TestInterrupt(t *testing.T) {
 	}
 	<-called
 	if err := stop(); !errors.Is(err, unix.ENOTTY) {
-		t.Errorf("a call that fails: %v", err)
+		t.Errorf("stop after a failed call = %v, want ENOTTY", err)
 	}
 }
 
@@ -123,6 +123,6 @@ func TestLogger(t *testing.T) {
 	_, path := stick(t)
 	open(t, port.Config{Path: path, Logger: slog.New(slog.NewTextHandler(&text, &slog.HandlerOptions{Level: slog.LevelDebug}))})
 	if !strings.Contains(text.String(), "low latency not set") {
-		t.Errorf("the log has %q", text.String())
+		t.Errorf("log = %q, want a note that low latency was not set", text.String())
 	}
 }

@@ -25,7 +25,7 @@ import (
 func TestLook(t *testing.T) {
 	_, path := stick(t)
 	if err := port.Look(path); err != nil {
-		t.Errorf("a free tty: %v", err)
+		t.Errorf("Look at a free tty = %v, want nil", err)
 	}
 	holder := exec.Command(os.Args[0], "-test.run", "^TestRealHold$", "-tty", path, "-hold", "flock")
 	out, err := holder.StdoutPipe()
@@ -38,7 +38,7 @@ func TestLook(t *testing.T) {
 	defer func() { _ = holder.Wait() }()
 	defer func() { _ = holder.Process.Kill() }()
 	if said, err := bufio.NewReader(out).ReadString('\n'); said != "held\n" {
-		t.Fatalf("the other program says %q, %v", said, err)
+		t.Fatalf("the helper process printed %q, %v, want held", said, err)
 	}
 	want := fmt.Sprintf("port %s is in use by port.test (pid %d)", path, holder.Process.Pid)
 	_, opened := port.Open(port.Config{Path: path})
@@ -48,10 +48,10 @@ func TestLook(t *testing.T) {
 		}
 	}
 	if err := port.Look(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("no such path: %v", err)
+		t.Errorf("Look at a missing path = %v, want fs.ErrNotExist", err)
 	}
 	if err := port.Look("/dev/null"); !errors.Is(err, port.ErrNotTTY) {
-		t.Errorf("/dev/null: %v", err)
+		t.Errorf("Look at /dev/null = %v, want ErrNotTTY", err)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestGroupToJoin(t *testing.T) {
 		_, opened := port.Open(port.Config{Path: path})
 		for how, err := range map[string]error{"look": port.Look(path), "open": opened} {
 			if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), `the group tty has access: run "usermod -aG tty nobody" as root`) {
-				t.Errorf("%s: %v", how, err)
+				t.Errorf("%s: got %v, want a permission error that suggests joining the group tty", how, err)
 			}
 		}
 		return
@@ -106,7 +106,7 @@ func TestProgramOf(t *testing.T) {
 			}
 		}
 		if have := port.ProgramOf(dir); have != test.want {
-			t.Errorf("%s: %q, want %q", name, have, test.want)
+			t.Errorf("%s: ProgramOf = %q, want %q", name, have, test.want)
 		}
 	}
 }

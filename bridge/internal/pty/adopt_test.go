@@ -45,7 +45,7 @@ func TestAdoptWithState(t *testing.T) {
 	write(t, f, []byte("first"))
 	buf := make([]byte, 4096)
 	if _, e, err := p.Read(buf); e.What != pty.Opened || err != nil {
-		t.Fatalf("Read = %+v, %v", e, err)
+		t.Fatalf("Read = %+v, %v, want Opened", e, err)
 	}
 	reads := func(want string) {
 		t.Helper()
@@ -57,15 +57,15 @@ func TestAdoptWithState(t *testing.T) {
 	write(t, f, []byte("second"))
 	change(t, f, baud(unix.B19200, 19200))
 	if n, _, err := p.Read(buf[:4]); string(buf[:n]) != "seco" || err != nil {
-		t.Fatalf("Read = %q, %v", buf[:n], err)
+		t.Fatalf("Read = %q, %v, want seco", buf[:n], err)
 	}
 	p.Interrupt()
 	reads("nd")
 	if _, e, err := p.Read(buf); e.What != pty.LineChanged || e.Line.Baud != 19200 || err != nil {
-		t.Fatalf("Read = %+v, %v", e, err)
+		t.Fatalf("Read = %+v, %v, want LineChanged to 19200 baud", e, err)
 	}
 	if n, e, err := p.Read(buf); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("Read = %d, %+v, %v", n, e, err)
+		t.Fatalf("Read = %d, %+v, %v, want ErrDeadlineExceeded", n, e, err)
 	}
 	master := another(t, p)
 	state := suspend(t, p)
@@ -80,11 +80,11 @@ func TestAdoptWithState(t *testing.T) {
 	reads("third")
 	write(t, p, []byte("answer"))
 	if n, err := f.Read(buf); string(buf[:n]) != "answer" || err != nil {
-		t.Fatalf("the app reads %q, %v", buf[:n], err)
+		t.Fatalf("the program read %q, %v, want answer", buf[:n], err)
 	}
 	_ = f.Close()
 	if _, e, err := p.Read(buf); e.What != pty.Closed || err != nil {
-		t.Fatalf("Read = %+v, %v", e, err)
+		t.Fatalf("Read = %+v, %v, want Closed", e, err)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestOpenAfterInterrupt(t *testing.T) {
 	write(t, app(t, p.Path()), []byte("hello"))
 	buf := make([]byte, 4096)
 	if _, e, err := p.Read(buf); e.What != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("Read = %+v, %v", e, err)
+		t.Fatalf("Read = %+v, %v, want ErrDeadlineExceeded and no event", e, err)
 	}
 	master := another(t, p)
 	state := suspend(t, p)
@@ -108,7 +108,7 @@ func TestOpenAfterInterrupt(t *testing.T) {
 	}
 	defer func() { _ = p.Close() }()
 	if _, e, err := p.Read(buf); e.What != pty.Opened || err != nil {
-		t.Fatalf("Read = %+v, %v", e, err)
+		t.Fatalf("Read = %+v, %v, want Opened", e, err)
 	}
 }
 
@@ -164,6 +164,6 @@ func TestAdoptFromAnotherMountNamespace(t *testing.T) {
 	write(t, p, []byte("fresh"))
 	buf := make([]byte, 100)
 	if n, err := f.Read(buf); string(buf[:n]) != "fresh" || err != nil {
-		t.Fatalf("the next app reads %q, %v", buf[:n], err)
+		t.Fatalf("the next program read %q, %v, want fresh", buf[:n], err)
 	}
 }

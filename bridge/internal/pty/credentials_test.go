@@ -74,14 +74,14 @@ func TestLinkRights(t *testing.T) {
 			}
 			p, err := pty.Open(pty.Config{Link: pty.Link{Path: at(test.link), User: test.user, Groups: test.groups, MakeDirs: test.makes}})
 			if (err != nil) != test.refused {
-				t.Fatalf("Open = %v", err)
+				t.Fatalf("Open = %v; want an error: %v", err, test.refused)
 			}
 			if err != nil {
 				if test.user > 0 && (!errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "user 1234")) {
-					t.Errorf("it does not say why: %v", err)
+					t.Errorf("Open = %v, want a permission error that names the user", err)
 				}
 				if _, err := os.Lstat(at(test.link)); err == nil {
-					t.Error("the link is there")
+					t.Error("the link exists although Open failed")
 				}
 				return
 			}
@@ -90,7 +90,7 @@ func TestLinkRights(t *testing.T) {
 				t.Fatal(err)
 			}
 			if owner := int(info.Sys().(*syscall.Stat_t).Uid); test.user != 0 && owner != test.user {
-				t.Errorf("the link is user %d's", owner)
+				t.Errorf("link owner = %d, want %d", owner, test.user)
 			}
 			if err := p.Close(); err != nil {
 				t.Error(err)

@@ -48,12 +48,12 @@ func TestExclusiveEndsWithTheLastClose(t *testing.T) {
 	claim(t, l.app)
 	_ = app(t, l.Path()).Close()
 	if l.pass(); !isExclusive(t, l.app) {
-		t.Error("the close of a second app has ended it")
+		t.Error("TIOCEXCL was cleared when a second program closed the PTY")
 	}
 	_ = l.app.Close()
 	l.until(pty.Closed)
 	if isExclusive(t, app(t, l.Path())) {
-		t.Error("it has outlasted its app")
+		t.Error("TIOCEXCL is still set after the last close")
 	}
 }
 
@@ -81,7 +81,7 @@ func TestExclusiveWithoutAdmin(t *testing.T) {
 		next := readLate(t, p)
 		next.app = l.app
 		if next.pass(); !isExclusive(t, l.app) {
-			t.Error("the restart has ended it")
+			t.Error("TIOCEXCL was cleared by the restart")
 		}
 		write(t, l.app, []byte{1})
 		_ = l.app.Close()

@@ -106,7 +106,7 @@ func TestUnreadLinesDoNotReachTheNextApp(t *testing.T) {
 		change(t, f, func(t *unix.Termios) { t.Lflag |= unix.ICANON })
 		r.want(pty.LineChanged)
 		if n, err := r.pty.TryWrite(stale); n == 0 || err != nil {
-			t.Fatalf("TryWrite = %d, %v", n, err)
+			t.Fatalf("TryWrite = %d, %v, want some bytes written", n, err)
 		}
 		_ = f.Close()
 		r.want(pty.Closed)
@@ -131,7 +131,7 @@ func TestParityOpensAgain(t *testing.T) {
 			}
 			defer func() { _ = p.Close() }()
 			if isClear(modesOf(t, p)) != (initial == meter) {
-				t.Errorf("a new terminal for %v has the modes %+v", initial, modesOf(t, p))
+				t.Errorf("termios of a new PTY for %v = %+v, want CLOCAL clear only with parity", initial, modesOf(t, p))
 			}
 			p.MarkTouched()
 			p.Show(meter)
@@ -158,7 +158,7 @@ func TestClearedCLOCALIsNoApp(t *testing.T) {
 	r.pty.Show(line.Default()) // wakes up Read
 	select {
 	case g := <-r.c:
-		t.Errorf("Read gives %+v", g)
+		t.Errorf("Read returned %+v, want no event", g)
 	case <-time.After(20 * time.Millisecond):
 	}
 }
@@ -178,7 +178,7 @@ func TestWantedParity(t *testing.T) {
 	} {
 		change(t, f, func(t *unix.Termios) { t.Iflag, t.Cflag = tt.iflag, t.Cflag&^(unix.PARODD|unix.CMSPAR)|tt.cflag })
 		if e := r.want(pty.LineChanged); e.WantedParity != tt.want || e.Line != line.Default() {
-			t.Errorf("modes %+v give the event %+v", tt, e)
+			t.Errorf("modes %+v: event = %+v, want WantedParity %v and the default line", tt, e, tt.want)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestLink(t *testing.T) {
 				}
 				after, err := os.Lstat(link)
 				if err != nil || !os.SameFile(before, after) || !before.ModTime().Equal(after.ModTime()) {
-					t.Fatalf("what stood there was touched: %v, %v", after, err)
+					t.Fatalf("the existing file was modified: %v, %v", after, err)
 				}
 				return
 			}
@@ -61,7 +61,7 @@ func TestLink(t *testing.T) {
 				t.Fatal(err)
 			}
 			if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
-				t.Errorf("Close leaves %v, %v", left, err)
+				t.Errorf("directory after Close = %v, %v, want it empty", left, err)
 			}
 		})
 	}
@@ -130,14 +130,14 @@ func TestOwnDevpts(t *testing.T) {
 		b := make([]byte, 4096)
 		for n := 0; n == 0; {
 			if n, _, err = p.Read(b); err != nil || n > 0 && b[0] != 'x' {
-				t.Fatalf("%q, %v", b[:n], err)
+				t.Fatalf("Read = %q, %v, want x", b[:n], err)
 			}
 		}
 		if err := p.Close(); err != nil {
 			t.Error(err)
 		}
 		if _, err := os.Lstat(link.Path); !os.IsNotExist(err) {
-			t.Errorf("the link is left: %v", err)
+			t.Errorf("Lstat of the link after Close = %v, want it removed", err)
 		}
 	}
 }

@@ -41,12 +41,12 @@ func TestLinkedTerminalsHaveHighNumbers(t *testing.T) {
 	}
 	for _, p := range all {
 		if number, _ := strconv.Atoi(filepath.Base(p.Node())); number < 128 {
-			t.Errorf("%s leads to %s", p.Path(), p.Node())
+			t.Errorf("%s points to %s, want a number of at least 128", p.Path(), p.Node())
 		}
 		_ = p.Close()
 	}
 	if left := openFiles(t) - before; left > 0 {
-		t.Errorf("%d descriptors stay open", left)
+		t.Errorf("%d file descriptors leaked", left)
 	}
 }
 

@@ -139,12 +139,12 @@ func TestBytesKeepTheirSpeed(t *testing.T) {
 		for _, before := range orders {
 			for _, calls := range orders {
 				if !l.plays(before, edit) || !l.plays(calls, edit) {
-					t.Errorf("%s: %q, then %q: a byte has another speed", name, before, calls)
+					t.Errorf("%s: %q, then %q: a byte was read with the wrong baud rate", name, before, calls)
 				}
 			}
 		}
 		if err := l.OrderProblem(); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: OrderProblem = %v, want nil", name, err)
 		}
 	}
 }
@@ -157,11 +157,11 @@ func TestOrderWithoutTheSlave(t *testing.T) {
 	pty.AwaitEvents(t) // a late event for closing the slave would clear the EBUSY error
 	for _, calls := range []string{"set write", "write drain set", "write drain flush set"} {
 		if !l.plays(calls, keepModes) || l.OrderProblem() != nil {
-			t.Errorf("%q: a byte has another speed, or %v", calls, l.OrderProblem())
+			t.Errorf("%q: wrong baud rate, or OrderProblem = %v, want nil", calls, l.OrderProblem())
 		}
 	}
 	if isRight := l.plays("flush set write", keepModes); !isRight || !errors.Is(l.OrderProblem(), unix.EBUSY) {
-		t.Errorf("after a flush: the byte has its speed: %v; the doubt is %v", isRight, l.OrderProblem())
+		t.Errorf("after a flush: right baud rate = %v, OrderProblem = %v, want true and EBUSY", isRight, l.OrderProblem())
 	}
 }
 
@@ -173,14 +173,14 @@ func TestOrderOfTooManyTerminals(t *testing.T) {
 	}
 	last := all[pty.MaxRecorders]
 	if !last.plays("write drain set", keepModes) || last.OrderProblem() == nil {
-		t.Errorf("without a recorder: a byte has another speed, or the doubt is %v", last.OrderProblem())
+		t.Errorf("without a recorder: wrong baud rate, or OrderProblem = %v, want an error", last.OrderProblem())
 	}
 	for _, l := range []*late{all[0], last} {
 		_ = l.app.Close()
 		l.until(pty.Closed)
 	}
 	if last.begin(); !last.plays("set write", keepModes) || last.OrderProblem() != nil {
-		t.Errorf("with a free recorder: a byte has another speed, or %v", last.OrderProblem())
+		t.Errorf("with a free recorder: wrong baud rate, or OrderProblem = %v, want nil", last.OrderProblem())
 	}
 }
 

@@ -196,7 +196,7 @@ func TestUnreadBytesDoNotReachTheNextApp(t *testing.T) {
 	f := r.openApp()
 	stale := bytes.Repeat([]byte("stale"), 3000)
 	if n, err := r.pty.TryWrite(stale); n == 0 || err != nil {
-		t.Fatalf("TryWrite = %d, %v", n, err)
+		t.Fatalf("TryWrite = %d, %v, want some bytes written", n, err)
 	}
 	_ = f.Close()
 	r.want(pty.Closed)
@@ -204,7 +204,7 @@ func TestUnreadBytesDoNotReachTheNextApp(t *testing.T) {
 	write(t, r.pty, []byte("fresh"))
 	buf := make([]byte, 100)
 	if n, err := f.Read(buf); string(buf[:n]) != "fresh" || err != nil {
-		t.Fatalf("the next app reads %q, %v", buf[:n], err)
+		t.Fatalf("the next program read %q, %v, want fresh", buf[:n], err)
 	}
 }
 
@@ -234,7 +234,7 @@ func TestLineChange(t *testing.T) {
 		change(t, f, tt.edit)
 		e := r.want(pty.LineChanged)
 		if e.Line.String() != tt.want || e.HangUpOnClose != tt.hupcl || e.LinesOff != tt.linesOff {
-			t.Errorf("%s: %+v, want %s", tt.name, e, tt.want)
+			t.Errorf("%s: event = %+v, want %s, HangUpOnClose %v, LinesOff %v", tt.name, e, tt.want, tt.hupcl, tt.linesOff)
 		}
 	}
 	change(t, f, func(*unix.Termios) {}) // without a change there is no LineChanged
@@ -263,12 +263,12 @@ func TestBytesPassSignalsAndXON(t *testing.T) {
 	var group sync.WaitGroup
 	group.Go(func() {
 		if n, err := r.pty.Write(data); n != len(data) || err != nil {
-			t.Errorf("Write = %d, %v", n, err)
+			t.Errorf("Write = %d, %v, want %d, nil", n, err, len(data))
 		}
 	})
 	have := make([]byte, len(data))
 	if _, err := io.ReadFull(f, have); err != nil || !bytes.Equal(have, data) {
-		t.Errorf("the app reads other bytes, %v", err)
+		t.Errorf("the program did not read the bytes that were written (error %v)", err)
 	}
 	group.Wait()
 	write(t, f, []byte("not stopped"))
@@ -285,34 +285,34 @@ func TestLineChangeComesAfterBytesBefore(t *testing.T) {
 	write(t, f, []byte("hello"))
 	buf := make([]byte, 4096)
 	if _, e, err := p.Read(buf); e.What != pty.Opened || err != nil {
-		t.Fatalf("Read = %+v, %v", e, err)
+		t.Fatalf("Read = %+v, %v, want Opened", e, err)
 	}
 	if n, _, err := p.Read(buf); string(buf[:n]) != "hello" || err != nil {
-		t.Fatalf("Read = %q, %v", buf[:n], err)
+		t.Fatalf("Read = %q, %v, want hello", buf[:n], err)
 	}
 	write(t, f, []byte("old settings"))
 	change(t, f, baud(unix.B19200, 19200))
 	if n, _, err := p.Read(buf[:5]); string(buf[:n]) != "old s" || err != nil {
-		t.Fatalf("Read = %q, %v", buf[:n], err)
+		t.Fatalf("Read = %q, %v, want %q", buf[:n], err, "old s")
 	}
 	// These bytes are between the two changes.
 	write(t, f, []byte("new settings"))
 	change(t, f, baud(unix.B9600, 9600))
 	if n, _, err := p.Read(buf); string(buf[:n]) != "ettings" || err != nil {
-		t.Fatalf("Read = %q, %v", buf[:n], err)
+		t.Fatalf("Read = %q, %v, want %q", buf[:n], err, "ettings")
 	}
 	if _, e, err := p.Read(buf); e.What != pty.LineChanged || e.Line.Baud != 19200 || err != nil {
-		t.Fatalf("Read = %+v, %v", e, err)
+		t.Fatalf("Read = %+v, %v, want LineChanged to 19200 baud", e, err)
 	}
 	if n, _, err := p.Read(buf); string(buf[:n]) != "new settings" || err != nil {
-		t.Fatalf("Read = %q, %v", buf[:n], err)
+		t.Fatalf("Read = %q, %v, want %q", buf[:n], err, "new settings")
 	}
 	if _, e, err := p.Read(buf); e.What != pty.LineChanged || e.Line.Baud != 9600 || err != nil {
-		t.Fatalf("Read = %+v, %v", e, err)
+		t.Fatalf("Read = %+v, %v, want LineChanged to 9600 baud", e, err)
 	}
 	_ = f.Close()
 	if _, e, err := p.Read(buf); e.What != pty.Closed || e.Line.Baud != 9600 || err != nil {
-		t.Fatalf("Read = %+v, %v", e, err)
+		t.Fatalf("Read = %+v, %v, want Closed at 9600 baud", e, err)
 	}
 }
 
@@ -404,7 +404,7 @@ func TestPurges(t *testing.T) {
 			f := app(t, p.Path())
 			buf := make([]byte, 4096)
 			if _, e, err := p.Read(buf); e.What != pty.Opened || err != nil {
-				t.Fatalf("Read = %+v, %v", e, err)
+				t.Fatalf("Read = %+v, %v, want Opened", e, err)
 			}
 			if err := unix.IoctlSetInt(int(f.Fd()), unix.TCFLSH, tt.queue); err != nil {
 				t.Fatal(err)
@@ -415,10 +415,10 @@ func TestPurges(t *testing.T) {
 				t.Fatalf("Read = %d, %+v, %v, want %d", n, e, err, tt.want)
 			}
 			if _, e, err := p.Read(buf); e.What != pty.LineChanged || err != nil {
-				t.Fatalf("Read = %+v, %v", e, err)
+				t.Fatalf("Read = %+v, %v, want LineChanged", e, err)
 			}
 			if n, _, err := p.Read(buf); string(buf[:n]) != "after" || err != nil {
-				t.Fatalf("Read = %q, %v", buf[:n], err)
+				t.Fatalf("Read = %q, %v, want after", buf[:n], err)
 			}
 		})
 	}
@@ -445,18 +445,18 @@ func TestEveryByteBothWays(t *testing.T) {
 			defer group.Wait()
 			group.Go(func() {
 				if n, err := f.Write(data); n != len(data) || err != nil {
-					t.Errorf("app's Write = %d, %v", n, err)
+					t.Errorf("program's Write = %d, %v, want %d, nil", n, err, len(data))
 				}
 			})
 			group.Go(func() {
 				if n, err := r.pty.Write(data); n != len(data) || err != nil {
-					t.Errorf("Write = %d, %v", n, err)
+					t.Errorf("Write = %d, %v, want %d, nil", n, err, len(data))
 				}
 			})
 			group.Go(func() {
 				have := make([]byte, len(data))
 				if _, err := io.ReadFull(f, have); err != nil || !bytes.Equal(have, data) {
-					t.Errorf("app reads other bytes, %v", err)
+					t.Errorf("the program did not read the bytes that were written (error %v)", err)
 				}
 			})
 			r.wantBytes(data)
@@ -470,18 +470,18 @@ func TestFullQueue(t *testing.T) {
 	block := make([]byte, 64<<10)
 	n, err := r.pty.TryWrite(block)
 	if n == 0 || n == len(block) || err != nil {
-		t.Fatalf("TryWrite of more than fits = %d, %v", n, err)
+		t.Fatalf("oversized TryWrite = %d, %v, want a partial write", n, err)
 	}
 	for total := n; n > 0; total += n {
 		if n, err = r.pty.TryWrite(block); err != nil || total > len(block) {
-			t.Fatalf("TryWrite = %d, %v", n, err)
+			t.Fatalf("TryWrite = %d, %v after %d bytes, want the queue to fill without an error", n, err, total)
 		}
 	}
 	if err := r.pty.SetWriteDeadline(time.Now().Add(-time.Second)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.pty.Write(block); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("Write after the deadline = %v", err)
+		t.Fatalf("Write after the deadline = %v, want ErrDeadlineExceeded", err)
 	}
 	if err := r.pty.SetWriteDeadline(time.Time{}); err != nil {
 		t.Fatal(err)
@@ -522,26 +522,26 @@ func TestClose(t *testing.T) {
 			<-r.done
 			g := <-r.c
 			if !errors.Is(g.err, pty.ErrClosed) || !errors.Is(g.err, net.ErrClosed) {
-				t.Fatalf("Read after Close = %+v", g)
+				t.Fatalf("Read after Close = %+v, want ErrClosed", g)
 			}
 			if err := <-blocked; !errors.Is(err, net.ErrClosed) {
-				t.Fatalf("blocked Write after Close = %v", err)
+				t.Fatalf("blocked Write after Close = %v, want ErrClosed", err)
 			}
 			if _, err := r.pty.TryWrite([]byte("x")); !errors.Is(err, pty.ErrClosed) {
-				t.Errorf("TryWrite after Close = %v", err)
+				t.Errorf("TryWrite after Close = %v, want ErrClosed", err)
 			}
 			if _, err := r.pty.Write([]byte("x")); !errors.Is(err, pty.ErrClosed) {
-				t.Errorf("Write after Close = %v", err)
+				t.Errorf("Write after Close = %v, want ErrClosed", err)
 			}
 			if err := r.pty.SetWriteDeadline(time.Time{}); !errors.Is(err, pty.ErrClosed) {
-				t.Errorf("SetWriteDeadline after Close = %v", err)
+				t.Errorf("SetWriteDeadline after Close = %v, want ErrClosed", err)
 			}
 			if err := r.pty.Close(); err != nil {
 				t.Errorf("second Close = %v", err)
 			}
 			if f != nil {
 				if n, err := io.Copy(io.Discard, f); err != nil && !errors.Is(err, unix.EIO) {
-					t.Errorf("the app reads %d bytes, %v after the hangup", n, err)
+					t.Errorf("after the hang-up the program read %d bytes, %v, want EOF or EIO", n, err)
 				}
 			}
 		})
@@ -581,23 +581,23 @@ func TestNode(t *testing.T) {
 	}
 	if p, err := pty.Open(pty.Config{UID: 1}); err == nil {
 		_ = p.Close()
-		t.Error("giving the node away without root works")
+		t.Error("Open with another user's UID succeeded without root, want an error")
 	}
 }
 
 func TestOpenRefuses(t *testing.T) {
 	if _, err := pty.Open(pty.Config{Line: line.Settings{Baud: 1}}); !errors.Is(err, line.ErrSettings) {
-		t.Errorf("Open with half settings = %v", err)
+		t.Errorf("Open with incomplete settings = %v, want ErrSettings", err)
 	}
 	if _, err := pty.Open(pty.Config{Link: pty.Link{Path: "relative"}}); err == nil {
-		t.Error("Open with a relative link works")
+		t.Error("Open with a relative link succeeded, want an error")
 	}
 	if _, err := pty.Open(pty.Config{Link: pty.Link{Path: filepath.Join(t.TempDir(), "missing", "link")}}); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("Open with a link in no directory = %v", err)
+		t.Errorf("Open with a link in a missing directory = %v, want ErrNotExist", err)
 	}
 	r := open(t, pty.Config{})
 	if _, _, err := r.pty.Read(make([]byte, 1)); !errors.Is(err, io.ErrShortBuffer) {
-		t.Errorf("Read into one byte = %v", err)
+		t.Errorf("Read into one byte = %v, want ErrShortBuffer", err)
 	}
 }
 
@@ -620,15 +620,15 @@ func TestNoAllocations(t *testing.T) {
 	f := app(t, p.Path())
 	buf, message, have := make([]byte, 4096), []byte("0123456789abcdef"), make([]byte, 16)
 	if _, e, err := p.Read(buf); e.What != pty.Opened || err != nil {
-		t.Fatalf("Read = %+v, %v", e, err)
+		t.Fatalf("Read = %+v, %v, want Opened", e, err)
 	}
 	allocations := testing.AllocsPerRun(200, func() {
 		write(t, f, message)
 		if n, _, err := p.Read(buf); n != 16 || err != nil {
-			t.Fatalf("Read = %d, %v", n, err)
+			t.Fatalf("Read = %d, %v, want 16, nil", n, err)
 		}
 		if n, err := p.TryWrite(message); n != 16 || err != nil {
-			t.Fatalf("TryWrite = %d, %v", n, err)
+			t.Fatalf("TryWrite = %d, %v, want 16, nil", n, err)
 		}
 		if _, err := io.ReadFull(f, have); err != nil {
 			t.Fatal(err)
@@ -639,7 +639,7 @@ func TestNoAllocations(t *testing.T) {
 		}
 	})
 	if allocations != 0 {
-		t.Errorf("%v allocations per round trip", allocations)
+		t.Errorf("%v allocations per round trip, want 0", allocations)
 	}
 }
 

@@ -142,7 +142,7 @@ func TestInterruptBeforeTheRepair(t *testing.T) {
 		r.want(pty.LineChanged)
 		r.pty.Interrupt()
 		if g := wait.Receive(t, "the end of Read", r.c); !errors.Is(g.err, os.ErrDeadlineExceeded) {
-			t.Fatalf("Read after Interrupt = %+v", g)
+			t.Fatalf("Read after Interrupt = %+v, want ErrDeadlineExceeded", g)
 		}
 	}
 }

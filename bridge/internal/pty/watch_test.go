@@ -32,7 +32,7 @@ func TestManyShareOneInstance(t *testing.T) {
 		readers[i] = open(t, pty.Config{})
 	}
 	if n := instances(t) - before; n != 1 {
-		t.Errorf("%d inotify instances for %d terminals", n, len(readers))
+		t.Errorf("%d inotify instances for %d PTYs, want 1", n, len(readers))
 	}
 	for i, r := range readers {
 		if i%3 == 1 { // close every third terminal

@@ -63,6 +63,6 @@ func TestOnlyOneListener(t *testing.T) {
 	defer l.Close()
 	l.Do(func() { _, _, err = install([]uint32{0x5401}, true) })
 	if !errors.Is(err, ErrNested) {
-		t.Errorf("a second filter on the thread: %v", err)
+		t.Errorf("installing a second filter = %v, want ErrNested", err)
 	}
 }

@@ -32,7 +32,7 @@ func TestWriteWaits(t *testing.T) {
 		s := slot.New()
 		w := s.NewWriter()
 		if n := w.TryWrite([]byte("one")); n != 0 {
-			t.Errorf("%d bytes went nowhere", n)
+			t.Errorf("TryWrite to an empty slot = %d, want 0", n)
 		}
 		written := make(chan error, 1)
 		go func() {
@@ -46,16 +46,16 @@ func TestWriteWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 		if have := take(t, port); have != "one" {
-			t.Errorf("the device got %q", have)
+			t.Errorf("the device got %q, want one", have)
 		}
 		s.Remove()
 		if s.Current() != nil || s.IsDead() {
-			t.Error("a port in an empty slot")
+			t.Error("after Remove the slot has a port or is dead, want it empty")
 		}
 		w.SetDeadline(time.Now().Add(time.Second))
 		began := time.Now()
 		if n, err := w.Write([]byte("two")); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != time.Second {
-			t.Errorf("%d, %v after %v; want the deadline after 1s", n, err, time.Since(began))
+			t.Errorf("Write = %d, %v after %v, want ErrDeadlineExceeded after 1s", n, err, time.Since(began))
 		}
 		_ = port.Close()
 	})
@@ -70,11 +70,11 @@ func TestTurns(t *testing.T) {
 		fill := make([]byte, 4096)
 		a, b := s.NewWriter(), s.NewWriter()
 		if n := a.TryWrite(append(fill, "rest"...)); n != len(fill) {
-			t.Fatalf("the driver took %d bytes", n)
+			t.Fatalf("TryWrite = %d, want %d", n, len(fill))
 		}
 		take(t, port)
 		if n := b.TryWrite([]byte("b")); n != 0 {
-			t.Error("b wrote into what a had begun")
+			t.Error("b wrote in the middle of a's write")
 		}
 		done := make(chan struct{})
 		go func() {
@@ -83,16 +83,16 @@ func TestTurns(t *testing.T) {
 		}()
 		synctest.Wait()
 		if n := a.TryWrite([]byte("rest")); n != 4 {
-			t.Error("a could not go on")
+			t.Error("a could not finish its write")
 		}
 		a.Yield()
 		<-done
 		if have := take(t, port); have != "restb" {
-			t.Errorf("the device got %q", have)
+			t.Errorf("the device got %q, want restb", have)
 		}
 		b.Leave()
 		if n := a.TryWrite([]byte("a")); n != 1 {
-			t.Error("nobody waits, and a may not write")
+			t.Error("a cannot write although no other writer is waiting")
 		}
 		s.Remove()
 		_ = port.Close()
@@ -117,7 +117,7 @@ func TestUncertain(t *testing.T) {
 				s.Put(port, func() {})
 				w := s.NewWriter()
 				if n := w.TryWrite([]byte("bytes")); n != 5 {
-					t.Fatal(n)
+					t.Fatalf("TryWrite = %d, want 5", n)
 				}
 				take(t, port)
 				time.Sleep(test.waits)
@@ -125,7 +125,7 @@ func TestUncertain(t *testing.T) {
 					t.Errorf("%d bytes in doubt, want %d", have, test.want)
 				}
 				if again := s.Remove(); again != 0 {
-					t.Errorf("%d bytes in doubt again", again)
+					t.Errorf("second Remove = %d, want 0", again)
 				}
 				_ = port.Close()
 			})

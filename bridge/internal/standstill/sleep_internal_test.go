@@ -19,7 +19,7 @@ func TestSleepClock(t *testing.T) {
 			time.Sleep(time.Minute)
 			slept, delay = slept+next.sleep, next.delay
 			if got := step(); got != next.sleep {
-				t.Errorf("%+v counts as %v of sleep", next, got)
+				t.Errorf("%+v: measured %v of sleep, want %v", next, got, next.sleep)
 			}
 		}
 	})
@@ -31,7 +31,7 @@ func TestSleepClockIsOffInVirtualTime(t *testing.T) {
 		for began := bootTime(); began != 0 && bootTime() < began+5*time.Millisecond; { // only real time passes
 		}
 		if slept := clock(); slept != 0 {
-			t.Errorf("%v of sleep", slept)
+			t.Errorf("measured %v of sleep, want 0", slept)
 		}
 	})
 }

@@ -28,7 +28,7 @@ func TestWatchesWakeTogether(t *testing.T) {
 		}
 		running.Wait()
 		if len(woke[0]) != 5 || !slices.EqualFunc(woke[0], woke[1], time.Time.Equal) {
-			t.Errorf("they woke at %v", woke)
+			t.Errorf("wake-up times = %v, want the same 5 for both watches", woke)
 		}
 	})
 }

@@ -39,7 +39,7 @@ func TestWhatCountsAsARefusal(t *testing.T) {
 			t.Errorf("%+v: the event is %d, the result %v, the problem %v", row.failed, e.Kind, r.Err, now.Problem)
 		}
 		if r.Err != nil && (now.Driven != 0 || now.IsBreaking) {
-			t.Errorf("%+v: a refused wish stays: %+v", row.failed, now)
+			t.Errorf("%+v: status = %+v, want the refused change reverted", row.failed, now)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestFramelessKeepsTheDevicesFrame(t *testing.T) {
 	r := s.Sent(uart.SetLine(line.Settings{Baud: 57600, DataBits: 8}), 1, 0)
 	s.Received(session.Control{Kind: session.KindFailed, Line: "57553e71"}, 0)
 	if got := s.Status().Line.String(); got != "57600e71" || r.Err != nil {
-		t.Errorf("the line is %s, the result %v", got, r.Err)
+		t.Errorf("line = %s with error %v, want 57600e71 and nil", got, r.Err)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestWhatIsNotSent(t *testing.T) {
 		{reader, uart.Drain(), session.KindMark, nil},
 	} {
 		if c, err := row.state.Prepare(row.c); c.Kind != row.want || err != row.err || row.state.Status().Problem != err {
-			t.Errorf("%+v becomes %+v, %v", row.c, c, err)
+			t.Errorf("Prepare(%+v) = %+v, %v, want kind %v and error %v, also as the problem", row.c, c, err, row.want, row.err)
 		}
 	}
 }

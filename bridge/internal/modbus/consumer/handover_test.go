@@ -183,7 +183,7 @@ func TestDeadlines(t *testing.T) {
 		"answer_within":         {limited, consumer.Numbered, read, 300 * ms, 300 * ms},
 	} {
 		if send, answer := test.bus.Deadlines(test.way, test.request); send != test.send || answer != test.answer {
-			t.Errorf("%s: %v and %v, want %v and %v", name, send, answer, test.send, test.answer)
+			t.Errorf("%s: Deadlines = %v, %v, want %v, %v", name, send, answer, test.send, test.answer)
 		}
 	}
 }

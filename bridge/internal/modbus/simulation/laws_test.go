@@ -54,7 +54,7 @@ func TestLaws(t *testing.T) {
 		t.Logf("%s: %d worlds %v; %d with a control %v, directly %v", name, s.worlds, s.all, s.controls, s.alone, s.direct)
 	}
 	if s := scores["bus"]; s.controls >= 20 && s.direct.wrong == 0 {
-		t.Error("no program on a cable got a wrong value, so these worlds show nothing")
+		t.Error("no control run got a wrong value, so the simulated faults are too mild")
 	}
 }
 
@@ -193,7 +193,7 @@ func (w *world) checkService(t *testing.T) {
 			}
 		}
 		if calmed.failed > 3 && calmed.failed > calmed.right {
-			t.Errorf("program %d after the storm: %+v%s", p.number, calmed, w.wire.before(w.wire.began.Add(worldEnd)))
+			t.Errorf("program %d after the faults stopped: %+v, want mostly right responses%s", p.number, calmed, w.wire.before(w.wire.began.Add(worldEnd)))
 		}
 	}
 }
@@ -286,14 +286,14 @@ func (w *world) checkCounts(t *testing.T) {
 	sent := 0
 	for _, unit := range w.Publisher.ModbusUnits() {
 		if sent += int(unit.Requests); unit.Unit != 0 && unit.Requests != unit.Answers+unit.Timeouts+unit.CRCErrors {
-			t.Errorf("the owner counts %+v", unit)
+			t.Errorf("owner's counts = %+v, want requests to equal responses plus timeouts and CRC errors", unit)
 		}
 	}
 	if len(w.plan.Faults) == 0 && w.server == nil && sent != w.wire.requests {
 		t.Errorf("the owner counts %d requests, and the wire %d", sent, w.wire.requests)
 	}
 	if echoes := w.plan.Echoes && !w.plan.KnowsEcho; slices.Contains(codes, problem.ModbusEcho) != echoes && (echoes || w.plan.IsCalm) {
-		t.Errorf("problems: %v", codes)
+		t.Errorf("problems = %v; want an echo problem: %v", codes, echoes)
 	}
 	isHealthy := w.plan.IsCalm && !slices.ContainsFunc(w.plan.Programs, func(h habits) bool { return h.Timeout < time.Second || h.Sleeps }) &&
 		!slices.ContainsFunc(w.plan.Units, func(u simUnit) bool { return u.Kind == dead || u.Kind == sleeping }) &&

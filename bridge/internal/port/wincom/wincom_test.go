@@ -81,10 +81,10 @@ func TestState(t *testing.T) {
 		}
 	}
 	if have := (wincom.State{}).Line(); !have.IsZero() {
-		t.Errorf("an empty state reads as %v", have)
+		t.Errorf("Line of an empty state = %v, want zero", have)
 	}
 	if have := wincom.Inputs(0x90); have != line.CTS|line.DCD {
-		t.Errorf("MS_CTS_ON and MS_RLSD_ON are %v", have)
+		t.Errorf("Inputs(MS_CTS_ON|MS_RLSD_ON) = %v, want CTS and DCD", have)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestQueueKeepsEveryByte(t *testing.T) {
 		}
 		q.Purge()
 		if q.End(batch, s, time.Time{}); q.Len() != 0 {
-			t.Fatalf("%d bytes have outlived a purge", q.Len())
+			t.Fatalf("Len after Purge = %d, want 0", q.Len())
 		}
 	}
 }
@@ -145,7 +145,7 @@ func TestQueueWaitsForTheChip(t *testing.T) {
 		t.Error("10 characters must take 100 ms")
 	}
 	if write(4000); q.IsSent(now.Add(5*time.Second)) || !q.IsSent(now.Add(5120*time.Millisecond)) {
-		t.Error("no chip holds more than 512 characters")
+		t.Error("a long write must count as sent after 5.12 s, the time for 512 characters in the chip")
 	}
 }
 

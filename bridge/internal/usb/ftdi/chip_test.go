@@ -77,7 +77,7 @@ func TestBaudRates(t *testing.T) {
 		5, 45, 50, 56, 75, 100, 110, 134, 150, 200, 300, 1200, 9600, 10400, 31250, 57600, 62500, 74880, 100000, 115200, 230400, 250000, 460800, 921600, 1000000, 1500000, 1843200, 2000000, 3000000,
 	} {
 		if have := baudFor(t, c, rate); have != rate {
-			t.Errorf("%d became %d", rate, have)
+			t.Errorf("baud rate = %d, want %d", have, rate)
 		}
 	}
 	var lost []uint32
@@ -87,12 +87,12 @@ func TestBaudRates(t *testing.T) {
 		}
 	}
 	if want := []uint32{3, 20, 26, 30, 60, 61, 89, 90, 91, 166, 172, 173, 174, 175, 176, 177, 178, 179, 180, 181, 182, 183}; !slices.Equal(lost, want) { // docs/usb.md lists them
-		t.Errorf("the rates %v became others, want only %v", lost, want)
+		t.Errorf("rates that were not preserved = %v, want %v", lost, want)
 	}
 	for rate := uint32(300); rate <= 3_000_000; rate += rate/97 + 1 {
 		// Rates that map to the same divisor differ by at most one divisor step.
 		if have := baudFor(t, c, rate); float64(max(have, rate))/float64(min(have, rate)) > 1.005+1.6*float64(rate)/24e6 {
-			t.Errorf("%d became %d", rate, have)
+			t.Errorf("baud rate = %d, want close to %d", have, rate)
 		}
 	}
 }
@@ -107,10 +107,10 @@ func TestDescriptorsHaveOnlyTheName(t *testing.T) {
 		out := c.Output()[48:]
 		text := make([]uint16, len(out)/2-1)
 		if _, err := binary.Decode(out[2:], binary.LittleEndian, text); err != nil || int(out[0]) != len(out) || string(utf16.Decode(text)) != want {
-			t.Errorf("%q has the product % x", device, out)
+			t.Errorf("%q: product descriptor = % x, want %q", device, out, want)
 		}
 		if !regexp.MustCompile(`^usb-SerialSpan_`+want+`_[0-9A-F]{8}-if00-port0$`).MatchString(identity.Entry()) || identity == ftdi.NewIdentity(device, "/b") {
-			t.Errorf("%q has the entry %s", device, identity.Entry())
+			t.Errorf("%q: by-id entry = %s, want %q and a serial number that depends on the path", device, identity.Entry(), want)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestUnlinkedWriteGetsNoReply(t *testing.T) {
 	input(t, c, unlink(5, 3), unlink(6, 4))
 	c.Output()
 	if all := events(c); len(all) != 1 || string(all[0].Data) != "taken" || len(c.Output()) != 0 {
-		t.Errorf("a second reply, or events %+v", all)
+		t.Errorf("events = %+v, want only the first write, and no further reply", all)
 	}
 }
 
@@ -132,7 +132,7 @@ func TestLateReadIsNoOpen(t *testing.T) {
 	c.Receive([]byte("x"))
 	input(t, c, unlink(3, 2), read(4), unlink(5, 4))
 	if all := events(c); len(all) != 1 || all[0].Kind != ftdi.Closed {
-		t.Errorf("events are %+v", all)
+		t.Errorf("events = %+v, want only Closed", all)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestFiveDataBits(t *testing.T) {
 	c := openChip(t)
 	input(t, c, request(4, 2<<11, 0), request(2, 0, 0))
 	if all := events(c); len(all) != 1 || all[0].Line.String() != "9600n51.5" {
-		t.Errorf("events are %+v", all)
+		t.Errorf("events = %+v, want one with 9600n51.5", all)
 	}
 }
 
@@ -149,7 +149,7 @@ func TestOutputsAfterALookAtTheInputsAreThePrograms(t *testing.T) {
 	c := openChip(t)
 	input(t, c, request(2, 0, 0), message([]byte{0xc0, 5, 0, 0, 0, 0, 2, 0}, 1, 3, 1, 1, 0, 0, 2), request(1, 0x0300, 0))
 	if all := events(c); len(all) != 2 || all[1].Kind != ftdi.Driven {
-		t.Errorf("events are %+v", all)
+		t.Errorf("events = %+v, want two, ending with Driven", all)
 	}
 }
 
@@ -158,7 +158,7 @@ func TestFlowBeforeAQuietCloseIsThePrograms(t *testing.T) {
 	c := openChip(t)
 	input(t, c, request(2, 0x1311, 0x0400), request(2, 0, 0), unlink(3, 1))
 	if all := events(c); len(all) != 3 || all[0].Line.Flow != line.FlowXONXOFF || all[1].Line.String() != "9600n81" {
-		t.Errorf("events are %+v", all)
+		t.Errorf("events = %+v, want three, starting with XON/XOFF on and then off", all)
 	}
 }
 
@@ -167,7 +167,7 @@ func TestBounds(t *testing.T) {
 		"a huge transfer": message(nil, 1, 1, 1, 0, 2, 0, 1<<31), "a reply": message(nil, 3), "no direction": message(nil, 1, 1, 1, 2),
 	} {
 		if err := openChip(t).Input(0, b); !errors.Is(err, ftdi.ErrProtocol) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Input = %v, want ErrProtocol", name, err)
 		}
 	}
 	c := openChip(t)
@@ -184,7 +184,7 @@ func TestBounds(t *testing.T) {
 		c.ReportInputs(line.ModemLines(i) << 2)
 	}
 	if saved, err := c.Save(); err != nil || len(saved) > 200_000 {
-		t.Errorf("the state has %d bytes, %v", len(saved), err)
+		t.Errorf("Save = %d bytes, %v, want at most 200000", len(saved), err)
 	}
 }
 
@@ -215,7 +215,7 @@ func FuzzInput(f *testing.F) {
 			c.Receive(b)
 			for _, e := range events(c) {
 				if e.Kind == ftdi.LineSet && e.Line.Check() != nil {
-					t.Errorf("line settings %+v", e.Line)
+					t.Errorf("event has invalid line settings %+v", e.Line)
 				}
 			}
 		}

@@ -73,7 +73,7 @@ func TestPlugTakesAFreePortOfAnyController(t *testing.T) {
 	}
 	defer socket.Close()
 	if text, _ := os.ReadFile(filepath.Join(c.Root, controller, "attach")); port != 2 || !strings.HasPrefix(string(text), "2 ") {
-		t.Errorf("port %d, the kernel got %q", port, text)
+		t.Errorf("port = %d and attach file = %q, want port 2 in both", port, text)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestModeComesAfterThatOfUdev(t *testing.T) {
 		}
 		<-time.After(time.Minute)
 		if info, err := os.Stat(filepath.Join(c.Root, vhci.EntryDir, entry)); err != nil || info.Mode() != 0o600 {
-			t.Errorf("%v, %v", info, err)
+			t.Errorf("Stat = %v, %v, want mode 0600", info, err)
 		}
 	})
 }
@@ -115,6 +115,6 @@ func TestRemoveStale(t *testing.T) {
 	})
 	c.RemoveStale()
 	if all, _ := os.ReadDir(filepath.Join(c.Root, vhci.EntryDir)); len(all) != 2 || all[0].Name() != real || all[1].Name() != entry {
-		t.Errorf("entries are %v", all)
+		t.Errorf("entries = %v, want %s and %s", all, real, entry)
 	}
 }

@@ -97,7 +97,7 @@ func (b *bench) reset() {
 	b.fromStick(rstack[3:])
 	b.want("a reset", rstack, rst)
 	if !b.near.IsOn() || !b.far.IsOn() {
-		b.t.Fatal("there is no run after a reset")
+		b.t.Fatal("the assist is not active after a reset")
 	}
 }
 
@@ -171,11 +171,11 @@ func TestGoldenBytes(t *testing.T) {
 		wire(0x00, "\x00\x00\x00\x08"): "\x00\x42\x21\xa8\x5c\x2c\xa0\x7e", // the command "version"
 	} {
 		if have != want {
-			t.Errorf("%x, want %x", have, want)
+			t.Errorf("encoded frame = %x, want %x", have, want)
 		}
 	}
 	if have := hex.EncodeToString(record{Count: 300, Command: 2, Frame: []byte(answer)}.encode(126 * time.Millisecond)); have != "ac02027d5e078001340000a1167e" {
-		t.Errorf("record %s", have)
+		t.Errorf("encoded record = %s, want ac02027d5e078001340000a1167e", have)
 	}
 }
 
@@ -361,7 +361,7 @@ func TestTwoRSTACKs(t *testing.T) {
 			b.exchange(unlock, answer)
 		}
 		if !b.near.IsOn() || !b.far.IsOn() {
-			t.Errorf("the host takes the first RSTACK: %v; there is no run", takesFirst)
+			t.Errorf("the assist is not active (host accepts the first RSTACK: %v)", takesFirst)
 		}
 	}
 }
@@ -418,7 +418,7 @@ func TestFullSession(t *testing.T) {
 	b.up.isFull = false
 	b.settle()
 	if b.near.s.Count != maxOutbox {
-		t.Errorf("%d frames have arrived", b.near.s.Count)
+		t.Errorf("%d frames arrived, want %d", b.near.s.Count, maxOutbox)
 	}
 }
 
@@ -452,7 +452,7 @@ func TestSavedStatesOpen(t *testing.T) {
 		text, err := os.ReadFile("testdata/" + name + ".hex")
 		state, notHex := hex.DecodeString(strings.TrimSpace(string(text)))
 		if err != nil || notHex != nil {
-			t.Fatal(err, notHex)
+			t.Fatalf("load saved state %s: read error %v, hex error %v", name, err, notHex)
 		}
 		return state
 	}
@@ -474,7 +474,7 @@ func TestFailures(t *testing.T) {
 	var w Failures
 	for i, p := range []string{ack1 + failed[:4], failed[4:], failed, rstack, failed} {
 		if have := w.Find([]byte(p)); have != (i == 1 || i == 4) {
-			t.Errorf("piece %d: %v", i, have)
+			t.Errorf("piece %d: Find = %v, want %v", i, have, !have)
 		}
 	}
 }
@@ -524,7 +524,7 @@ func FuzzHalves(f *testing.F) {
 			}
 			b.settle()
 			if held := max(len(b.near.s.FromHost.Held), len(b.near.s.FromOwner.Held), len(b.far.fromStick.Held)); held > maxHeld || len(b.far.commands) > maxCommands {
-				t.Fatalf("%d bytes and %d commands are held", held, len(b.far.commands))
+				t.Fatalf("%d bytes and %d commands are buffered, want at most %d and %d", held, len(b.far.commands), maxHeld, maxCommands)
 			}
 		}
 	})

@@ -59,7 +59,7 @@ func FuzzRest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, before, after []byte) {
 		n, _ := zigbeeframe.Rest(append(bytes.Clone(before), after...), len(before))
 		if n < 0 || n > len(after) || n >= zigbeeframe.MaxFrame {
-			t.Errorf("%d of %d bytes", n, len(after))
+			t.Errorf("Rest = %d, want 0 to %d and less than MaxFrame", n, len(after))
 		}
 	})
 }
