@@ -78,8 +78,14 @@ func TestClientRefusedAndSuspended(t *testing.T) {
 	c := rfc2217.NewClient()
 	c.Output(nil)
 	got := c.Decode(nil, []byte("a\xff\xfe\x2c\xff\xfd\x18b\xff\xfa\x2c\x6c\xff\xf0")) // DONT COM-PORT, DO TERMINAL-TYPE, SUSPEND
-	if answered, agreed := c.ComPort(); !answered || agreed || !c.Suspended() || string(got) != "ab" {
-		t.Errorf("answered %v, agreed %v, suspended %v, data %q", answered, agreed, c.Suspended(), got)
+	if answered, agreed := c.ComPort(); !answered || agreed {
+		t.Errorf("ComPort = %v, %v, want answered but not agreed", answered, agreed)
+	}
+	if !c.Suspended() {
+		t.Error("Suspended = false, want true")
+	}
+	if string(got) != "ab" {
+		t.Errorf("data = %q, want ab", got)
 	}
 	if answer := c.Output(nil); string(answer) != "\xff\xfc\x18" {
 		t.Errorf("answer % x, want WONT TERMINAL-TYPE", answer)

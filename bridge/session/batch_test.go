@@ -258,8 +258,17 @@ func TestBytesBecomeStaleBehindAFullLine(t *testing.T) {
 	}
 	w.run(10*time.Second, 0)
 	// The wait can exceed max_stale, because a 250 ms burst is always completed once it has started.
-	if wait := slices.Max(a.waits); wait > 4*time.Second || b.skipped == 0 || uint64(b.skipped) != a.Dropped() || b.skipped+len(a.waits) != len(a.written) {
-		t.Errorf("of %d bytes %d left, after up to %v; %d were dropped, and the peer counts %d", len(a.written), len(a.waits), wait, a.Dropped(), b.skipped)
+	if wait := slices.Max(a.waits); wait > 4*time.Second {
+		t.Errorf("longest wait = %v, want at most 4s", wait)
+	}
+	if b.skipped == 0 {
+		t.Error("the peer skipped no bytes, want some dropped as stale")
+	}
+	if uint64(b.skipped) != a.Dropped() {
+		t.Errorf("the peer skipped %d bytes, want the %d that were dropped", b.skipped, a.Dropped())
+	}
+	if b.skipped+len(a.waits) != len(a.written) {
+		t.Errorf("skipped %d bytes and sent %d, want %d in total", b.skipped, len(a.waits), len(a.written))
 	}
 }
 
@@ -284,9 +293,17 @@ func TestShortfall(t *testing.T) {
 			_, told := b.Shortfalls(w.now)
 			for _, short := range []session.Shortfall{own, told} {
 				written := uint32(test.piece * 1000 / 16)
-				isRight := short.Written > written*9/10 && short.Written < written*11/10 && short.Carried > 850 && short.Carried < 1050
-				if test.want && !isRight || !test.want && short != (session.Shortfall{}) {
-					t.Errorf("the shortfall is %+v", short)
+				if !test.want {
+					if short != (session.Shortfall{}) {
+						t.Errorf("shortfall = %+v, want none", short)
+					}
+					continue
+				}
+				if short.Written <= written*9/10 || short.Written >= written*11/10 {
+					t.Errorf("Written = %d, want within 10%% of %d", short.Written, written)
+				}
+				if short.Carried <= 850 || short.Carried >= 1050 {
+					t.Errorf("Carried = %d, want between 850 and 1050", short.Carried)
 				}
 			}
 			a.rate = 0

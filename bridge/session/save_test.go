@@ -78,8 +78,20 @@ func TestSaveGolden(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if end.Next() != 5 || end.Acknowledged() != 12 || end.Sent() != 12+5+1+5 || end.Dropped() != 5 || end.Undelivered() != 0 {
-		t.Errorf("next %d, acknowledged %d, sent %d, dropped %d, undelivered %d", end.Next(), end.Acknowledged(), end.Sent(), end.Dropped(), end.Undelivered())
+	if got := end.Next(); got != 5 {
+		t.Errorf("Next = %d, want 5", got)
+	}
+	if got := end.Acknowledged(); got != 12 {
+		t.Errorf("Acknowledged = %d, want 12", got)
+	}
+	if got := end.Sent(); got != 12+5+1+5 {
+		t.Errorf("Sent = %d, want 23", got)
+	}
+	if got := end.Dropped(); got != 5 {
+		t.Errorf("Dropped = %d, want 5", got)
+	}
+	if got := end.Undelivered(); got != 0 {
+		t.Errorf("Undelivered = %d, want 0", got)
 	}
 	if err := end.Connect(3*time.Second, 12, 1000); err != nil {
 		t.Fatal(err)
@@ -98,8 +110,9 @@ func TestSaveGolden(t *testing.T) {
 			types, out = append(types, f.Type), out[n:]
 		}
 	}
-	if len(types) != 4 || types[0] != session.TypeAck || types[1] != session.TypeSkip || types[2] != session.TypeControl || types[3] != session.TypeData {
-		t.Errorf("goes on with %v, want the ACK, the gap, the control, the data", types)
+	wantTypes := [4]session.Type{session.TypeAck, session.TypeSkip, session.TypeControl, session.TypeData}
+	if len(types) != 4 || [4]session.Type(types) != wantTypes {
+		t.Errorf("frames after the restore = %v, want ACK, SKIP, CONTROL and DATA", types)
 	}
 }
 

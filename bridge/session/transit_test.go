@@ -54,8 +54,17 @@ func TestHeldUpBytes(t *testing.T) {
 			delay += c.heldUp
 			consumer.Write(w.now, []byte("open"))
 			err := send()
-			if errors.Is(err, session.ErrLate) != c.isLate || errors.Is(err, session.ErrProtocol) || (data == 0) != c.isLate || owner.Next() != uint64(data) {
-				t.Errorf("the owner takes %d bytes, expects offset %d, and says %v", data, owner.Next(), err)
+			if errors.Is(err, session.ErrLate) != c.isLate {
+				t.Errorf("Input = %v; want ErrLate: %v", err, c.isLate)
+			}
+			if errors.Is(err, session.ErrProtocol) {
+				t.Errorf("Input = %v, want no protocol error", err)
+			}
+			if (data == 0) != c.isLate {
+				t.Errorf("the owner accepted %d bytes; want none: %v", data, c.isLate)
+			}
+			if owner.Next() != uint64(data) {
+				t.Errorf("Next = %d, want %d", owner.Next(), data)
 			}
 		})
 	}

@@ -239,8 +239,16 @@ func TestModbusUnitThatSleeps(t *testing.T) {
 		for range 40 {
 			<-askTCP(u, request(3, 1))
 		}
-		if all := w.Publisher.Diagnose(); len(all) != 1 || !all[0].Code.IsNote() || !record.Problem().IsZero() || len(events) != 1 || <-events != "unit 1 stopped responding" {
-			t.Errorf("%+v, %v, %d more events", all, record.Problem(), len(events))
+		if all := w.Publisher.Diagnose(); len(all) != 1 || !all[0].Code.IsNote() {
+			t.Errorf("owner's problems = %+v, want one note", all)
+		}
+		if got := record.Problem(); !got.IsZero() {
+			t.Errorf("consumer's problem = %v, want none", got)
+		}
+		if len(events) != 1 {
+			t.Errorf("got %d events, want 1", len(events))
+		} else if got, want := <-events, "unit 1 stopped responding"; got != want {
+			t.Errorf("event = %q, want %q", got, want)
 		}
 	})
 }

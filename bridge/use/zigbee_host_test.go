@@ -216,12 +216,27 @@ func (z *zigbeeScene) settle(what string, resets int) {
 	z.isQuiet, z.isIdle = true, true
 	z.run(2 * zigbeeTick)
 	z.isQuiet, z.isIdle = wasQuiet, false
-	if z.stick.resets != resets || len(p.faults) > 0 || len(z.stick.carriedOut[p.wished]) != 1 || z.use.Status().Assist != use.AssistOn {
-		z.t.Fatalf("%s: %d resets, want %d; faults %q; the last command ran %d times; %+v", what, z.stick.resets, resets, p.faults, len(z.stick.carriedOut[p.wished]), z.use.Status())
+	if z.stick.resets != resets {
+		z.t.Fatalf("%s: %d resets, want %d; status: %+v", what, z.stick.resets, resets, z.use.Status())
+	}
+	if len(p.faults) > 0 {
+		z.t.Fatalf("%s: the program saw the faults %q, want none", what, p.faults)
+	}
+	if runs := len(z.stick.carriedOut[p.wished]); runs != 1 {
+		z.t.Fatalf("%s: the last command ran %d times, want 1; status: %+v", what, runs, z.use.Status())
+	}
+	if s := z.use.Status(); s.Assist != use.AssistOn {
+		z.t.Fatalf("%s: status = %+v, want the assist on", what, s)
 	}
 	for n, at := range z.stick.carriedOut {
-		if failed, ok := p.failed[n]; len(at) > 1 || ok && at[0].After(failed) || at[0].Sub(p.wishes[n]) > 8*time.Second {
-			z.t.Fatalf("%s: command %d was wished at %v, failed at %v, and ran at %v", what, n, p.wishes[n], failed, at)
+		if len(at) > 1 {
+			z.t.Fatalf("%s: command %d ran at %v, want once", what, n, at)
+		}
+		if failed, ok := p.failed[n]; ok && at[0].After(failed) {
+			z.t.Fatalf("%s: command %d ran at %v, after it had failed at %v", what, n, at[0], failed)
+		}
+		if delay := at[0].Sub(p.wishes[n]); delay > 8*time.Second {
+			z.t.Fatalf("%s: command %d ran %v after it was queued, want at most 8s", what, n, delay)
 		}
 	}
 	if !slices.IsSorted(p.reports) || len(slices.Compact(slices.Clone(p.reports))) != len(p.reports) {

@@ -129,8 +129,16 @@ func TestLostAcceptAfterRestart(t *testing.T) {
 				peer := w.DialOwner(open)
 				synctest.Wait()
 				gaps := peer.Told(session.KindGap)
-				if peer.Accept.Resumed != test.resumed || len(peer.Ended) > 0 || len(gaps) != 1 || !gaps[0].Unknown || int(gaps[0].Lost)+len(peer.Got()) != 3 {
-					t.Errorf("resumed %v, ended %v, gaps %+v, got %q", peer.Accept.Resumed, len(peer.Ended) > 0, gaps, peer.Got())
+				if peer.Accept.Resumed != test.resumed {
+					t.Errorf("Resumed = %v, want %v", peer.Accept.Resumed, test.resumed)
+				}
+				if len(peer.Ended) > 0 {
+					t.Error("the session has ended, want it open")
+				}
+				if len(gaps) != 1 || !gaps[0].Unknown {
+					t.Errorf("gaps = %+v, want one of unknown size", gaps)
+				} else if int(gaps[0].Lost)+len(peer.Got()) != 3 {
+					t.Errorf("received %q and lost %d bytes, want 3 bytes in total", peer.Got(), gaps[0].Lost)
 				}
 			})
 		})

@@ -86,8 +86,11 @@ func TestPortLacksSettingsOfRule(t *testing.T) {
 					time.Sleep(time.Second)
 					all := w.Publisher.Diagnose()
 					isReported := len(all) == 1 && all[0].Code == problem.DeviceSettings && strings.HasSuffix(all[0].Cause, want)
-					if (want == "" && len(all) > 0) || (want != "" && !isReported) {
-						t.Errorf("%s: the problems are %q, want %q", when, all, want)
+					if want == "" && len(all) > 0 {
+						t.Errorf("%s: problems = %q, want none", when, all)
+					}
+					if want != "" && !isReported {
+						t.Errorf("%s: problems = %q, want one DeviceSettings problem ending in %q", when, all, want)
 					}
 				}
 				wantCause("before the first open", "")

@@ -63,8 +63,17 @@ func TestFirstUse(t *testing.T) {
 					t.Errorf("open by a node without access: got %v, want CodeRefused", err)
 				}
 				d := w.Device("garage-board")
-				if n := opensOf(w); n != 0 || d.State != registry.StateAvailable || len(d.Capabilities) != 2 || d.Line != "74880n81" {
-					t.Errorf("before anybody asks: opened %d times, %+v", n, d)
+				if n := opensOf(w); n != 0 {
+					t.Errorf("port opened %d times before its first use, want 0", n)
+				}
+				if d.State != registry.StateAvailable {
+					t.Errorf("state before the first use = %v, want available", d.State)
+				}
+				if len(d.Capabilities) != 2 {
+					t.Errorf("capabilities = %v, want 2", d.Capabilities)
+				}
+				if d.Line != "74880n81" {
+					t.Errorf("line = %s, want 74880n81", d.Line)
 				}
 				w.Unplug()
 				time.Sleep(time.Minute)

@@ -151,9 +151,17 @@ func TestCauseOfFailure(t *testing.T) {
 			w.Port(bridgetest.Pinned.Path).Fail(test.fault)
 			peer.Control(test.ask)
 			own, another := last(peer, &seen), last(other, &seenByOther)
-			if own.Cause != test.own || another.Cause != test.another || own.Cause != 0 && own.Line != test.line ||
-				another.Cause != 0 && (another.Line != test.line || !strings.HasPrefix(another.Text, "set by ")) {
-				t.Errorf("%+v with %v: the consumer is told %+v, the other %+v", test.ask, test.fault, own, another)
+			if own.Cause != test.own {
+				t.Errorf("%+v with fault %v: the sender got cause %v, want %v", test.ask, test.fault, own.Cause, test.own)
+			}
+			if another.Cause != test.another {
+				t.Errorf("%+v with fault %v: the other consumer got cause %v, want %v", test.ask, test.fault, another.Cause, test.another)
+			}
+			if own.Cause != 0 && own.Line != test.line {
+				t.Errorf("%+v with fault %v: the sender got line %q, want %q", test.ask, test.fault, own.Line, test.line)
+			}
+			if another.Cause != 0 && (another.Line != test.line || !strings.HasPrefix(another.Text, "set by ")) {
+				t.Errorf("%+v with fault %v: the other consumer got %+v, want line %q and who set it", test.ask, test.fault, another, test.line)
 			}
 		}
 		w.Unplug()

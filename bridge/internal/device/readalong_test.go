@@ -111,8 +111,15 @@ func TestCutWhileAway(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		if s := w.Only(); s.ID != first.ID || s.Resumed != 2 || s.Lost != 0 || s.Gaps != 2 {
-			t.Errorf("%+v", s)
+		s := w.Only()
+		if s.ID != first.ID {
+			t.Errorf("session ID = %v, want %v", s.ID, first.ID)
+		}
+		if s.Resumed != 2 {
+			t.Errorf("Resumed = %d, want 2", s.Resumed)
+		}
+		if s.Lost != 0 || s.Gaps != 2 {
+			t.Errorf("lost %d bytes in %d gaps, want 0 in 2", s.Lost, s.Gaps)
 		}
 		_ = r.Close()
 		synctest.Wait()

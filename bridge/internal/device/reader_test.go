@@ -53,8 +53,17 @@ func TestLoneReaderChangesNothing(t *testing.T) {
 			reader.Close()
 			time.Sleep(time.Minute)
 			queued, _ := tty.Queued()
-			if tty.Line().String() != "9600e71/xonxoff" || !slices.Equal(tty.Settings(), settings) || !slices.Equal(tty.Happened(), outputs) || queued != len("held") {
-				t.Errorf("%s: settings %v, were %v; outputs %v, were %v; %d bytes wait", kind, tty.Settings(), settings, tty.Happened(), outputs, queued)
+			if got := tty.Line().String(); got != "9600e71/xonxoff" {
+				t.Errorf("%s: line = %s, want 9600e71/xonxoff", kind, got)
+			}
+			if got := tty.Settings(); !slices.Equal(got, settings) {
+				t.Errorf("%s: applied settings = %v, want %v", kind, got, settings)
+			}
+			if got := tty.Happened(); !slices.Equal(got, outputs) {
+				t.Errorf("%s: output changes = %v, want %v", kind, got, outputs)
+			}
+			if queued != len("held") {
+				t.Errorf("%s: %d bytes are queued, want %d", kind, queued, len("held"))
 			}
 		})
 	}

@@ -68,8 +68,11 @@ func TestSessionOutlivesPort(t *testing.T) {
 				if test.sent > 4096 {
 					atMost += uint64(test.taken)
 				}
-				if s.ID != first.ID || s.Resumed != 0 || s.Lost < uint64(inDriver) || s.Lost > atMost {
-					t.Errorf("%+v, want %d to %d lost", s, inDriver, atMost)
+				if s.ID != first.ID || s.Resumed != 0 {
+					t.Errorf("session %v was resumed %d times, want %v without a resume", s.ID, s.Resumed, first.ID)
+				}
+				if s.Lost < uint64(inDriver) || s.Lost > atMost {
+					t.Errorf("Lost = %d, want %d to %d", s.Lost, inDriver, atMost)
 				}
 				if _, err := w.Port(test.back.Path).FromDevice.Write([]byte("hello")); err != nil {
 					t.Fatal(err)

@@ -122,8 +122,11 @@ func TestShareSlow(t *testing.T) {
 			t.Errorf("the slow consumer got %d bytes and gaps %+v, want the final bytes and one gap for all missing ones", len(have), gaps)
 		}
 		for _, s := range w.Publisher.Sessions() {
-			if wrong := s.Peer == (identity.NodeID{1}) && len(gaps) == 1 && s.Lost != gaps[0].Lost || s.Peer == (identity.NodeID{2}) && s.Lost != 0; wrong {
-				t.Errorf("%+v", s)
+			if s.Peer == (identity.NodeID{1}) && len(gaps) == 1 && s.Lost != gaps[0].Lost {
+				t.Errorf("slow session: Lost = %d, want %d", s.Lost, gaps[0].Lost)
+			}
+			if s.Peer == (identity.NodeID{2}) && s.Lost != 0 {
+				t.Errorf("fast session: Lost = %d, want 0", s.Lost)
 			}
 		}
 		slow.Close()

@@ -109,8 +109,10 @@ func TestSignalsOfSession(t *testing.T) {
 		}
 		c.Control(session.Control{Kind: session.KindReset, Text: "nothing"})
 		synctest.Wait()
-		if told := c.Told(session.KindFailed); len(told) != 1 || told[0].Text == "" || told[0].Mask != uint64(line.ModemOutputs) || told[0].Bits != 0 {
-			t.Errorf("of a recipe that there is not: %+v", told)
+		if told := c.Told(session.KindFailed); len(told) != 1 || told[0].Text == "" {
+			t.Errorf("unknown recipe: failures = %+v, want one with a text", told)
+		} else if told[0].Mask != uint64(line.ModemOutputs) || told[0].Bits != 0 {
+			t.Errorf("unknown recipe: failure = %+v, want it to report DTR and RTS as off", told[0])
 		}
 		c.Control(session.Control{Kind: session.KindBreak, Bits: 1})
 		synctest.Wait()

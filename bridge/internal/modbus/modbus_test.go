@@ -165,8 +165,14 @@ func TestTCP(t *testing.T) {
 		}
 	}
 	id, rtu, size, err := modbus.ParseTCP(append(request, 0xff))
-	if id != 0x1234 || !bytes.Equal(rtu, frame("01 03 0000 000a")) || size != len(request) || err != nil {
-		t.Errorf("%x, % x, %d, %v", id, rtu, size, err)
+	if id != 0x1234 {
+		t.Errorf("transaction ID = %#x, want 0x1234", id)
+	}
+	if want := frame("01 03 0000 000a"); !bytes.Equal(rtu, want) {
+		t.Errorf("RTU frame = % x, want % x", rtu, want)
+	}
+	if size != len(request) || err != nil {
+		t.Errorf("ParseTCP: size %d, error %v, want %d and nil", size, err, len(request))
 	}
 	if got := modbus.TCP(id, modbus.Exception(rtu, modbus.NoAnswer)); !bytes.Equal(got, raw("1234 0000 0003 01 83 0b")) {
 		t.Errorf("exception = % x, want 12 34 00 00 00 03 01 83 0b", got)
@@ -223,8 +229,22 @@ func FuzzFrames(f *testing.F) {
 			b.hear(time.Duration(piece)*ms/4, p)
 		}
 		b.pass(time.Minute)
-		if a := b.answer; len(b.events) != 2 || a != nil && (!modbus.IsFrame(a) || !bytes.Contains(stream, a) || a[0] != request[0] && !slices.ContainsFunc([]byte{a[0], request[0]}, func(unit byte) bool { return unit == 0 || unit == 255 }) || a[1]|0x80 != request[1]|0x80) {
-			t.Fatalf("%v, answer % x", b.events, a)
+		if len(b.events) != 2 {
+			t.Fatalf("events = %v, want 2", b.events)
+		}
+		a := b.answer
+		if a == nil {
+			return
+		}
+		if !modbus.IsFrame(a) || !bytes.Contains(stream, a) {
+			t.Fatalf("response % x is not a valid frame from the input", a)
+		}
+		hasWildcardUnit := slices.ContainsFunc([]byte{a[0], request[0]}, func(unit byte) bool { return unit == 0 || unit == 255 })
+		if a[0] != request[0] && !hasWildcardUnit {
+			t.Fatalf("response % x is from unit %d, want %d", a, a[0], request[0])
+		}
+		if a[1]|0x80 != request[1]|0x80 {
+			t.Fatalf("response % x has function %d, want %d or its exception", a, a[1], request[1])
 		}
 	})
 }

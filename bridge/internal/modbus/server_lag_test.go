@@ -120,8 +120,12 @@ func TestLagEnds(t *testing.T) {
 					isSettled, before := g.SettledAt() <= g.now, g.requests
 					reads := g.poll(t, 5, 0, g.now+5*time.Second)
 					showsPattern := test.addresses > 1 && (values == "distinct" || values == "one changing")
-					if showsPattern && test.keeps == 0 && (!isSettled || g.requests-before != reads) {
-						t.Errorf("%d reads are sent as %d; settled: %v", reads, g.requests-before, isSettled)
+					mustRecover := showsPattern && test.keeps == 0
+					if mustRecover && !isSettled {
+						t.Error("the bus has not settled")
+					}
+					if mustRecover && g.requests-before != reads {
+						t.Errorf("%d reads caused %d requests, want one each", reads, g.requests-before)
 					}
 				})
 				if test.hiccup == 0 || values != "distinct" {

@@ -132,8 +132,18 @@ func FuzzServerWire(f *testing.F) {
 				if h.Kind != HeardResponse {
 					continue
 				}
-				if answers++; answers > 1 || !IsFrame(h.Frame) || h.Frame[0] != 1 || h.Frame[1]&^exceptionBit != 3 || !bytes.Contains(all, h.Frame[1:len(h.Frame)-crcSize]) {
-					t.Fatalf("answer %d is % x", answers, h.Frame)
+				answers++
+				if answers > 1 {
+					t.Fatalf("got a second response, % x, want at most one", h.Frame)
+				}
+				if !IsFrame(h.Frame) {
+					t.Fatalf("response % x is not a valid frame", h.Frame)
+				}
+				if h.Frame[0] != 1 || h.Frame[1]&^exceptionBit != 3 {
+					t.Fatalf("response = % x, want unit 1 and function 3", h.Frame)
+				}
+				if !bytes.Contains(all, h.Frame[1:len(h.Frame)-crcSize]) {
+					t.Fatalf("response % x does not occur in the input", h.Frame)
 				}
 			}
 		}

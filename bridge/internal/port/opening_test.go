@@ -15,12 +15,12 @@ import (
 func TestWatchModemWithout(t *testing.T) {
 	_, path := stick(t)
 	p := open(t, port.Config{Path: path})
-	err := p.WatchModem(context.Background(), func(on line.ModemLines) { t.Errorf("told %v", on) })
+	err := p.WatchModem(context.Background(), func(on line.ModemLines) { t.Errorf("unexpected report of modem lines %v", on) })
 	if !errors.Is(err, port.ErrNoModemLines) {
 		t.Errorf("WatchModem on a PTY = %v, want ErrNoModemLines", err)
 	}
 	_ = p.Close()
-	if err := p.WatchModem(context.Background(), func(on line.ModemLines) { t.Errorf("told %v", on) }); err != nil {
+	if err := p.WatchModem(context.Background(), func(on line.ModemLines) { t.Errorf("unexpected report of modem lines %v", on) }); err != nil {
 		t.Errorf("WatchModem on a closed port = %v, want nil", err)
 	}
 }

@@ -74,8 +74,14 @@ func TestOpenSettings(t *testing.T) {
 		t.Errorf("Line = %v, want the default", p.Line())
 	}
 	got := termios(t, device)
-	if got.Iflag != 0 || got.Oflag != 0 || got.Lflag != 0 || got.Cflag&unix.HUPCL != 0 || got.Cflag&(unix.CLOCAL|unix.CREAD) != unix.CLOCAL|unix.CREAD {
-		t.Errorf("terminal is %+v", got)
+	if got.Iflag != 0 || got.Oflag != 0 || got.Lflag != 0 {
+		t.Errorf("iflag, oflag, lflag = %#x, %#x, %#x, want all 0", got.Iflag, got.Oflag, got.Lflag)
+	}
+	if got.Cflag&unix.HUPCL != 0 {
+		t.Errorf("cflag = %#x, want HUPCL clear", got.Cflag)
+	}
+	if got.Cflag&(unix.CLOCAL|unix.CREAD) != unix.CLOCAL|unix.CREAD {
+		t.Errorf("cflag = %#x, want CLOCAL and CREAD set", got.Cflag)
 	}
 	if got.Cc[unix.VMIN] != 1 || got.Cc[unix.VTIME] != 0 {
 		t.Errorf("VMIN, VTIME = %d, %d, want 1, 0", got.Cc[unix.VMIN], got.Cc[unix.VTIME])

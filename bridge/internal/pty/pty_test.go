@@ -571,8 +571,14 @@ func TestNode(t *testing.T) {
 			if err := unix.Stat(r.pty.Node(), &stat); err != nil {
 				t.Fatal(err)
 			}
-			if os.FileMode(stat.Mode&0o777) != tt.mode || stat.Uid != tt.uid || tt.gid != 0 && stat.Gid != tt.gid {
-				t.Errorf("node has mode %o, owner %d:%d", stat.Mode&0o777, stat.Uid, stat.Gid)
+			if mode := os.FileMode(stat.Mode & 0o777); mode != tt.mode {
+				t.Errorf("mode = %o, want %o", mode, tt.mode)
+			}
+			if stat.Uid != tt.uid {
+				t.Errorf("UID = %d, want %d", stat.Uid, tt.uid)
+			}
+			if tt.gid != 0 && stat.Gid != tt.gid {
+				t.Errorf("GID = %d, want %d", stat.Gid, tt.gid)
 			}
 		})
 	}

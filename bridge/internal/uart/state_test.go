@@ -35,8 +35,14 @@ func TestWhatCountsAsARefusal(t *testing.T) {
 		r := s.Sent(row.sent, 1, 0)
 		row.failed.Kind = session.KindFailed
 		e, now := s.Received(row.failed, 0), s.Status()
-		if e.Kind != row.want || errors.Is(r.Err, uart.ErrRefused) != (row.want == uart.Refused) || e.Err != r.Err || now.Problem != r.Err {
-			t.Errorf("%+v: the event is %d, the result %v, the problem %v", row.failed, e.Kind, r.Err, now.Problem)
+		if e.Kind != row.want {
+			t.Errorf("%+v: event kind = %d, want %d", row.failed, e.Kind, row.want)
+		}
+		if want := row.want == uart.Refused; errors.Is(r.Err, uart.ErrRefused) != want {
+			t.Errorf("%+v: request error = %v; want ErrRefused: %v", row.failed, r.Err, want)
+		}
+		if e.Err != r.Err || now.Problem != r.Err {
+			t.Errorf("%+v: event error = %v and problem = %v, want %v for both", row.failed, e.Err, now.Problem, r.Err)
 		}
 		if r.Err != nil && (now.Driven != 0 || now.IsBreaking) {
 			t.Errorf("%+v: status = %+v, want the refused change reverted", row.failed, now)
@@ -54,8 +60,13 @@ func TestOnlyTheLastSetterRestatesTheLine(t *testing.T) {
 		var open session.Open
 		s.Describe(&open)
 		s.Accepted(session.Accept{Line: "1200n81"}, 0)
-		if open.Line != ours.Line || s.IsDue() != want || want && s.Due() != ours {
-			t.Errorf("after %q, OPEN has %q, and a control is due: %v", others, open.Line, s.IsDue())
+		if open.Line != ours.Line {
+			t.Errorf("after %q: line in OPEN = %q, want %q", others, open.Line, ours.Line)
+		}
+		if s.IsDue() != want {
+			t.Errorf("after %q: IsDue = %v, want %v", others, s.IsDue(), want)
+		} else if want && s.Due() != ours {
+			t.Errorf("after %q: Due = %+v, want %+v", others, s.Due(), ours)
 		}
 	}
 }

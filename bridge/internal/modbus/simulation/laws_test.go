@@ -99,8 +99,10 @@ func (s *score) play(t *testing.T, pl *plan) {
 				}
 			}
 		}
-		if cable, agents := w.sum(p.tries, isHealthy), through.sum(own, isHealthy); pl.IsCalm && pl.Server == nil && cable.failed == 0 && agents.failed > lost {
-			t.Errorf("fast units through the agents: %+v; on a cable: %+v\n%+v%s", agents, cable, *pl, through.before(through.began.Add(worldEnd)))
+		cable, agents := w.sum(p.tries, isHealthy), through.sum(own, isHealthy)
+		isComparable := pl.IsCalm && pl.Server == nil && cable.failed == 0
+		if isComparable && agents.failed > lost {
+			t.Errorf("fast units through the agents: %+v, want at most %d failed; on a cable: %+v\n%+v%s", agents, lost, cable, *pl, through.before(through.began.Add(worldEnd)))
 		}
 	})
 }
@@ -182,9 +184,10 @@ func (w *world) checkService(t *testing.T) {
 		var calmed tally
 		for _, try := range p.tries {
 			is, kind := w.wire.judge(try), w.plan.kindOf(try)
+			isHealthy := kind == fast || kind == odd
 			switch isRead := modbus.IsRead(try.request); {
 			case !isRead && len(w.wire.writes[string(try.request)]) == 0 && w.wire.meetsFirstSilence(try):
-			case w.plan.IsCalm && (kind == fast || kind == odd) && is.failed > 0:
+			case w.plan.IsCalm && isHealthy && is.failed > 0:
 				t.Errorf("a healthy unit is not served: %s", w.describe(p, try))
 			case w.plan.IsCalm && !isRead && len(w.wire.writes[string(try.request)]) == 0:
 				t.Errorf("a write is not sent: %s", w.describe(p, try))

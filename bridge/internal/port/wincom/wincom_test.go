@@ -122,8 +122,17 @@ func TestQueueKeepsEveryByte(t *testing.T) {
 			sent = append(sent, batch[:n]...)
 			q.End(batch[n:], s, time.Time{})
 			batch = q.Begin(buffer, s, time.Time{})
-			if !bytes.HasPrefix(taken[len(sent):], batch) || q.Len() != len(taken)-len(sent) || q.Len() > wincom.QueueSize || len(batch) < min(q.Len(), 256) {
-				t.Fatalf("%d bytes taken, %d sent, %d queued, and a batch of %d", len(taken), len(sent), q.Len(), len(batch))
+			if !bytes.HasPrefix(taken[len(sent):], batch) {
+				t.Fatalf("the batch of %d bytes does not continue after the %d sent", len(batch), len(sent))
+			}
+			if want := len(taken) - len(sent); q.Len() != want {
+				t.Fatalf("Len = %d, want %d", q.Len(), want)
+			}
+			if q.Len() > wincom.QueueSize {
+				t.Fatalf("Len = %d, want at most %d", q.Len(), wincom.QueueSize)
+			}
+			if least := min(q.Len(), 256); len(batch) < least {
+				t.Fatalf("the batch has %d bytes, want at least %d", len(batch), least)
 			}
 		}
 		q.Purge()
