@@ -39,6 +39,7 @@ func TestClientWithServer(t *testing.T) {
 			return wanted
 		},
 	})
+
 	if answered, _ := c.ComPort(); answered {
 		t.Error("COM-PORT counts as answered before any answer")
 	}
@@ -46,6 +47,7 @@ func TestClientWithServer(t *testing.T) {
 	if answered, agreed := c.ComPort(); !answered || !agreed {
 		t.Fatalf("ComPort = %v, %v, want answered and agreed", answered, agreed)
 	}
+
 	for _, row := range [][2]string{{"9600e71/rtscts", "9600e71/rtscts"}, {"65535n82", "65535n82"}, {"300m81", "300n81"}} {
 		asked, _ := line.Parse(row[0])
 		want, _ := line.Parse(row[1])
@@ -58,6 +60,7 @@ func TestClientWithServer(t *testing.T) {
 			t.Errorf("asked for %v: client has %v (confirmed: %v), server has %v; want %v", asked, got, confirmed, server.State().Line, want)
 		}
 	}
+
 	c.SetOutputs(line.ModemOutputs, 0)
 	c.SetBreak(line.DriveOn)
 	server.Modem(line.DCD | line.RI)
@@ -97,18 +100,21 @@ func TestClientRefusedAndSuspended(t *testing.T) {
 func FuzzClient(f *testing.F) {
 	f.Add([]byte("\xff\xfd\x2cab\xff\xff\xff\xfa\x2c\x65\x00\x00\xff\xff\xff\xff\xff\xf0"), uint8(1))
 	f.Add([]byte("\xff\xfa\x2c\x66\x09\xff\xf0\xff\xfa\x2c\x6b\xb0\xff\xfb\x01\xff\xfa\x2c\x69\x09\xff\xf0"), uint8(3))
+
 	f.Fuzz(func(t *testing.T, p []byte, piece uint8) {
 		whole, cut := rfc2217.NewClient(), rfc2217.NewClient()
 		for _, c := range []*rfc2217.Client{whole, cut} {
 			c.SetLine(line.Default())
 			c.Output(nil)
 		}
+
 		want := whole.Decode(nil, p)
 		var got []byte
 		for rest := p; len(rest) > 0; {
 			n := min(len(rest), int(piece)+1)
 			got, rest = cut.Decode(got, rest[:n]), rest[n:]
 		}
+
 		answers := whole.Output(nil)
 		if !bytes.Equal(got, want) || !bytes.Equal(cut.Output(nil), answers) || len(want)+len(answers) > len(p) {
 			t.Errorf("decoded % x whole and % x in pieces, with replies % x; want equal results no larger than the input", want, got, answers)
@@ -117,6 +123,7 @@ func FuzzClient(f *testing.F) {
 		if two, _ := cut.Line(); one != two || one.Check() != nil {
 			t.Errorf("line = %v whole and %v in pieces, want equal and valid settings", one, two)
 		}
+
 		sender := rfc2217.NewClient()
 		sender.Output(nil)
 		sender.Send(p)

@@ -50,6 +50,7 @@ func binaryMachine(t testing.TB, binary bool) *rfc2217.Machine {
 func FuzzData(f *testing.F) {
 	f.Add([]byte("hello\r\n\r\x00\xff\xff\xf0\xff"), 3, true)
 	f.Add([]byte("\r\r\n\xff\r\x00\x00"), 1, false)
+
 	f.Fuzz(func(t *testing.T, data []byte, cut int, binary bool) {
 		m := binaryMachine(t, binary)
 		sent := encode(data, binary)
@@ -57,6 +58,7 @@ func FuzzData(f *testing.F) {
 		if len(sent) > 0 {
 			at = int(uint(cut) % uint(len(sent)))
 		}
+
 		var got []byte
 		for _, part := range [][]byte{sent[:at], sent[at:]} {
 			for len(part) > 0 {
@@ -74,6 +76,7 @@ func FuzzData(f *testing.F) {
 		if out := m.Output(nil); len(out) > 0 {
 			t.Fatalf("data is answered with %v", out)
 		}
+
 		if len(data) > 0 {
 			at = int(uint(cut) % uint(len(data)))
 		}
@@ -101,10 +104,12 @@ func FuzzNext(f *testing.F) {
 		}
 		f.Add(all, 7)
 	}
+
 	f.Fuzz(func(t *testing.T, p []byte, cut int) {
 		whole, parts := rfc2217.New(rfc2217.Config{Modem: line.CTS}), rfc2217.New(rfc2217.Config{Modem: line.CTS})
 		opening := len(whole.Output(nil))
 		parts.Output(nil)
+
 		var requests []string
 		for rest := p; len(rest) > 0; {
 			r, n := whole.Next(rest)
@@ -119,11 +124,13 @@ func FuzzNext(f *testing.F) {
 				requests = append(requests, describe(r))
 			}
 		}
+
 		out := whole.Output(nil)
 		if len(out) > 8*len(p)+opening {
 			t.Fatalf("%d bytes are answered with %d", len(p), len(out))
 		}
 		sequences(t, out)
+
 		at := 0
 		if len(p) > 0 {
 			at = int(uint(cut) % uint(len(p)))

@@ -43,6 +43,7 @@ func TestGrant(t *testing.T) {
 		wanted.Break = inForce.Break
 		return wanted
 	}
+
 	for _, tt := range []struct{ name, client, server, requests string }{
 		{"granted", "IAC SB 44 1 0 14 16 0 IAC SE", "IAC SB 44 101 0 14 16 0 IAC SE", "line 921600n81"},
 		{"rate too high", "IAC SB 44 1 0 15 66 64 IAC SE", "IAC SB 44 101 0 1 194 0 IAC SE", ""},
@@ -63,6 +64,7 @@ func TestGrant(t *testing.T) {
 			expect(t, m, "answer", tt.server)
 		})
 	}
+
 	t.Run("nonsense granted", func(t *testing.T) {
 		m := active(t, rfc2217.Config{Grant: func(_, _ rfc2217.State) rfc2217.State { return rfc2217.State{Line: line.Settings{Parity: 77}} }})
 		feed(m, wire(t, "IAC SB 44 3 2 IAC SE IAC SB 44 3 0 IAC SE"))
@@ -132,6 +134,7 @@ func TestModem(t *testing.T) {
 	expect(t, m, "not active", "")
 	feed(m, wire(t, agree))
 	expect(t, m, "unasked after activation, without marks", "IAC SB 44 107 128 IAC SE")
+
 	for _, step := range []struct {
 		what, client string
 		lines        line.ModemLines
@@ -178,6 +181,7 @@ func TestBinary(t *testing.T) {
 	m.Output(nil)
 	send := func(p string) string { return string(m.AppendData(nil, []byte(p))) }
 	receive := func(p string) string { return strings.Join(joined(feed(m, []byte(p))), ", ") }
+
 	if got := send("a\rb\r\nc\xff\r"); got != "a\r\x00b\r\nc\xff\xff\r\x00" {
 		t.Errorf("sent %q, want NUL after each bare CR, and IAC doubled", got)
 	}
@@ -187,6 +191,7 @@ func TestBinary(t *testing.T) {
 	if got := receive("\x00\x00d\r\xff\xf1\x00"); got != "data 0 'd' 13 0" {
 		t.Errorf("received %s, want data 0 'd' 13 0", got)
 	}
+
 	feed(m, wire(t, "IAC WILL 0"))
 	if got := receive("a\r\x00"); got != "data 'a' 13 0" {
 		t.Errorf("received %s with BINARY, want data 'a' 13 0", got)
@@ -194,6 +199,7 @@ func TestBinary(t *testing.T) {
 	if got := send("\r"); got != "\r\x00" {
 		t.Errorf("sent %q before BINARY, want CR NUL", got)
 	}
+
 	feed(m, wire(t, "IAC DO 0"))
 	if got := send("\r\x00\xff\xff\r"); got != "\r\x00\xff\xff\xff\xff\r" {
 		t.Errorf("sent %q with BINARY, want only IAC doubled", got)
@@ -258,6 +264,7 @@ func TestDataAllocates(t *testing.T) {
 	data := bytes.Repeat([]byte("0123456789abcde\r"), 256)
 	escaped := bytes.Repeat([]byte("0123456789abcd\xff\xff"), 256)
 	out := make([]byte, 0, 2*len(data))
+
 	if n := testing.AllocsPerRun(100, func() {
 		r, n := m.Next(data)
 		if n != len(data) || &r.Data[0] != &data[0] || len(r.Data) != len(data) {

@@ -52,6 +52,7 @@ func serve(conn net.Conn) ([]string, error) {
 	m := rfc2217.New(rfc2217.Config{Modem: loop(0), Grant: upTo3M})
 	var requests []string
 	out, in := m.Output(nil), make([]byte, 700)
+
 	for {
 		if _, err := conn.Write(out); err != nil {
 			return requests, nil
@@ -60,6 +61,7 @@ func serve(conn net.Conn) ([]string, error) {
 		if err != nil {
 			return requests, nil
 		}
+
 		out = out[:0]
 		for p := in[:n]; len(p) > 0; {
 			r, n := m.Next(p)
@@ -97,6 +99,7 @@ func TestPyserial(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer listener.Close()
+
 			asked := make(chan []string, 1)
 			go func() {
 				conn, err := listener.Accept()
@@ -107,6 +110,7 @@ func TestPyserial(t *testing.T) {
 				requests, _ := serve(conn)
 				asked <- requests
 			}()
+
 			url := "rfc2217://" + listener.Addr().String() + tt.options
 			cmd := exec.CommandContext(t.Context(), interpreter, append([]string{"testdata/client.py", url}, tt.args...)...)
 			report, err := cmd.CombinedOutput()
@@ -115,6 +119,7 @@ func TestPyserial(t *testing.T) {
 			if err != nil {
 				t.Fatalf("client: %v\n%s\nrequests %q", err, report, requests)
 			}
+
 			t.Logf("%s", report)
 			first, _, _ := strings.Cut(string(report), "\n")
 			if took, err := time.ParseDuration(strings.TrimPrefix(first, "open ") + "s"); err != nil || tt.openWithin > 0 && took > tt.openWithin {
@@ -144,6 +149,7 @@ func checkAsked(t *testing.T, requests []string, all bool) {
 	}
 	want = append(want, "outputs dtr", "outputs none", "outputs rts", "outputs dtr+rts", "outputs dtr", "outputs none",
 		"break on", "break off", "break on", "break off", "purge 1", "purge 2")
+
 	if !slices.Equal(requests, want) {
 		t.Errorf("the port was asked\n%q, want\n%q", requests, want)
 	}

@@ -130,6 +130,7 @@ func transcript(t testing.TB, file string) []stanza {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stanzas := []stanza{{}}
 	for i, row := range strings.Split(string(text), "\n") {
 		kind, rest, _ := strings.Cut(row, " ")
@@ -155,6 +156,7 @@ func TestTranscripts(t *testing.T) {
 	if err != nil || len(files) < 4 {
 		t.Fatalf("found %d transcripts (error %v), want at least 4", len(files), err)
 	}
+
 	for _, file := range files {
 		for _, size := range []int{1 << 16, 1, 3} {
 			t.Run(fmt.Sprintf("%s/%d", strings.TrimSuffix(filepath.Base(file), ".txt"), size), func(t *testing.T) {
@@ -164,6 +166,7 @@ func TestTranscripts(t *testing.T) {
 					for part := range slices.Chunk(s.client, size) {
 						requests = append(requests, feed(m, part)...)
 					}
+
 					want := s.requests
 					if size != 1<<16 {
 						requests, want = joined(requests), joined(want)

@@ -18,10 +18,12 @@ func TestAckNow(t *testing.T) {
 	}
 	a, b := connected(), connected()
 	const now = 5 * time.Millisecond
+
 	b.end.AckNow(now)
 	if b.end.Due(now) {
 		t.Error("an ACK is due and nothing was received")
 	}
+
 	if ok, err := a.end.Control(session.Control{Kind: session.KindMark}); !ok || err != nil {
 		t.Fatalf("Control = %v, %v, want true, nil", ok, err)
 	}
@@ -33,6 +35,7 @@ func TestAckNow(t *testing.T) {
 	if b.end.Due(now) {
 		t.Error("the ACK is due immediately, want it delayed")
 	}
+
 	b.end.AckNow(now)
 	if !b.end.Due(now) {
 		t.Error("the ACK still waits after AckNow")
@@ -52,11 +55,13 @@ func TestAckAfterWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	a.end.Write(0, []byte("?"))
 	a.flush(0)
 	if err := b.arrive(0, a, len(a.wire)); err != nil {
 		t.Fatal(err)
 	}
+
 	const old = 3 * session.MaxFrame
 	b.end.Write(0, make([]byte, old))
 	b.end.AckAfterWritten()
@@ -65,6 +70,7 @@ func TestAckAfterWritten(t *testing.T) {
 	b.end.Write(0, []byte("new"))
 	b.end.AckAfterReport()
 	b.flush(0)
+
 	for a.end.Unacknowledged() > 0 && len(b.wire) > 0 {
 		if err := a.arrive(0, b, 1); err != nil {
 			t.Fatal(err)

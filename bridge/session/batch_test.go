@@ -76,6 +76,7 @@ func (w *wire) flush(s *side) {
 		if len(out) == 0 {
 			return
 		}
+
 		before := len(s.waits)
 		w.each(out, func(f session.Frame) {
 			if f.Type == session.TypeData {
@@ -87,6 +88,7 @@ func (w *wire) flush(s *side) {
 		if len(s.waits) > before {
 			s.packets++
 		}
+
 		if s.rate > 0 {
 			s.busyUntil = w.now + time.Duration(len(out))*time.Second/time.Duration(s.rate)
 		}
@@ -155,10 +157,12 @@ func TestGatheringOfAStream(t *testing.T) {
 			if test.duplex {
 				writers = append(writers, b)
 			}
+
 			w.run(time.Second, 16, writers...)
 			if wait := slices.Max(a.waits); test.pace.Gap == 0 && wait > 0 {
 				t.Errorf("bytes waited for %v in the first second", wait)
 			}
+
 			a.packets = 0
 			w.run(10*time.Second, 16, writers...)
 			packets := a.packets
@@ -252,10 +256,12 @@ func TestBytesBecomeStaleBehindAFullLine(t *testing.T) {
 	w, a, b := newWire(t, session.Pace{Gap: 500 * milli}, 90*milli)
 	a.SetMaxStale(2 * time.Second)
 	a.rate = 1000
+
 	w.run(30*time.Second, 32, a)
 	if own, _ := a.Shortfalls(w.now); own.Written < 1900 || own.Carried > 1000 {
 		t.Errorf("shortfall = %+v, want at least 1900 written and at most 1000 carried", own)
 	}
+
 	w.run(10*time.Second, 0)
 	// The wait can exceed max_stale, because a 250 ms burst is always completed once it has started.
 	if wait := slices.Max(a.waits); wait > 4*time.Second {
@@ -289,6 +295,7 @@ func TestShortfall(t *testing.T) {
 			w, a, b := newWire(t, session.Pace{Gap: 500 * milli}, 90*milli)
 			a.rate, b.isStuck = test.rate, test.isStuck
 			w.run(40*time.Second, test.piece, a)
+
 			own, _ := a.Shortfalls(w.now)
 			_, told := b.Shortfalls(w.now)
 			for _, short := range []session.Shortfall{own, told} {
@@ -306,6 +313,7 @@ func TestShortfall(t *testing.T) {
 					t.Errorf("Carried = %d, want between 850 and 1050", short.Carried)
 				}
 			}
+
 			a.rate = 0
 			w.run(8*time.Second, test.piece, a)
 			own, _ = a.Shortfalls(w.now)
@@ -321,6 +329,7 @@ func TestPaceOnTheWire(t *testing.T) {
 	if got := hex.EncodeToString(frame); got != "800005000001f401" {
 		t.Errorf("frame = %s, want 800005000001f401", got)
 	}
+
 	w, a, _ := newWire(t, session.Pace{}, 0)
 	for _, payload := range [][]byte{nil, {1, 2, 3, 4}} {
 		w.input(a, session.Frame{Type: 128, Payload: payload})
@@ -329,6 +338,7 @@ func TestPaceOnTheWire(t *testing.T) {
 	if _, told := a.Shortfalls(w.now); a.IsLineFull() || told != (session.Shortfall{}) {
 		t.Error("a truncated frame took effect, want it ignored")
 	}
+
 	w.input(a, session.Frame{Type: 128, Payload: []byte{255, 255, 255, 255, 0, 9}})
 	w.isCut = true
 	w.run(1500*milli, 1, a)

@@ -28,6 +28,7 @@ func TestFailure(t *testing.T) {
 			t.Errorf("%s: got %d, want %d", name, got, row.want)
 		}
 	}
+
 	if got := (session.Control{Kind: session.KindPort, Text: "device is gone"}).Failure(); got != 0 {
 		t.Errorf("Failure of a KindPort control = %d, want 0", got)
 	}
@@ -44,6 +45,7 @@ func TestKeysOfTheUARTOnTheWire(t *testing.T) {
 		}
 		return end.Output(0, nil)
 	}
+
 	open, _ := session.AppendOpen(nil, session.Open{Protocol: 1, Device: "d", ID: session.ID{1}, Window: 1, Unopened: true, Restates: 3})
 	accept, _ := session.AppendAccept(nil, session.Accept{Protocol: 1, ID: session.ID{1}, Window: 1, FollowsOpen: true, Raises: 2})
 	for end, frame := range map[string][]byte{

@@ -52,6 +52,7 @@ func (p *peer) arrive(now time.Duration, from *peer, n int) error {
 	n = min(n, len(from.wire))
 	p.partial = append(p.partial, from.wire[:n]...)
 	from.wire = from.wire[n:]
+
 	for {
 		f, size, err := session.Decode(p.partial)
 		if err != nil || size == 0 {
@@ -61,6 +62,7 @@ func (p *peer) arrive(now time.Duration, from *peer, n int) error {
 		if err != nil {
 			return err
 		}
+
 		if len(event.Data) > 0 {
 			p.queue = append(p.queue, item{data: bytes.Clone(event.Data)})
 		}
@@ -86,12 +88,14 @@ func (p *peer) deliver(now time.Duration, from *peer, n int) {
 			p.queue = p.queue[1:]
 			continue
 		}
+
 		if head.control.Kind != 0 {
 			p.seen = append(p.seen, placedControl{len(p.got), head.control.Millis})
 			p.end.Delivered(now, 1)
 			p.queue, n = p.queue[1:], n-1
 			continue
 		}
+
 		k := min(n, len(head.data))
 		p.got = append(p.got, head.data[:k]...)
 		p.end.Delivered(now, k)
@@ -130,6 +134,7 @@ func TestModel(t *testing.T) {
 			b.end.SetMaxStale(2 * time.Second)
 		}
 		connect(t, now, a, b)
+
 		up := true
 		next := byte(0)
 		side := func() (*peer, *peer) {
@@ -139,6 +144,7 @@ func TestModel(t *testing.T) {
 			return b, a
 		}
 		size := rapid.IntRange(0, 2*window+3)
+
 		t.Repeat(map[string]func(*rapid.T){
 			"write": func(t *rapid.T) {
 				p, _ := side()
@@ -212,6 +218,7 @@ func TestModel(t *testing.T) {
 				}
 			},
 		})
+
 		settle(t, &now, a, b, up)
 	})
 }
@@ -222,6 +229,7 @@ func settle(t *rapid.T, now *time.Duration, a, b *peer, up bool) {
 	if !up {
 		connect(t, *now, a, b)
 	}
+
 	for range 100000 {
 		for _, pair := range [][2]*peer{{a, b}, {b, a}} {
 			pair[0].flush(*now)
@@ -235,6 +243,7 @@ func settle(t *rapid.T, now *time.Duration, a, b *peer, up bool) {
 			break
 		}
 	}
+
 	for _, pair := range [][2]*peer{{a, b}, {b, a}} {
 		p, q := pair[0], pair[1]
 		if !bytes.Equal(p.wrote, q.got) || p.end.Unacknowledged() != 0 || q.end.Undelivered() != 0 {
@@ -254,6 +263,7 @@ func settle(t *rapid.T, now *time.Duration, a, b *peer, up bool) {
 func TestPingPongCostsNoACK(t *testing.T) {
 	a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
 	connect(t, 0, a, b)
+
 	var now time.Duration
 	for range 50 {
 		for _, pair := range [][2]*peer{{a, b}, {b, a}} {
@@ -263,6 +273,7 @@ func TestPingPongCostsNoACK(t *testing.T) {
 			if more := p.end.Output(now, nil); len(more) != 0 {
 				t.Fatalf("second Output = %x, want nothing", more)
 			}
+
 			p.wire = out
 			if err := q.arrive(now, p, len(out)); err != nil {
 				t.Fatal(err)
@@ -274,6 +285,7 @@ func TestPingPongCostsNoACK(t *testing.T) {
 			now += 100 * time.Microsecond
 		}
 	}
+
 	if n := a.end.Unacknowledged(); n > 16 {
 		t.Fatalf("%d bytes unacknowledged, want at most 16", n)
 	}
@@ -291,6 +303,7 @@ func TestAckAlone(t *testing.T) {
 		{"one byte after 200 ms", 1, 200 * time.Millisecond, true},
 		{"16 KiB at once", 16384, 0, true},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
@@ -300,6 +313,7 @@ func TestAckAlone(t *testing.T) {
 			if err := b.arrive(0, a, 1<<20); err != nil {
 				t.Fatal(err)
 			}
+
 			b.deliver(0, a, test.bytes)
 			if due := b.end.Due(test.after); due != test.due {
 				t.Fatalf("due %v, want %v", due, test.due)
@@ -307,6 +321,7 @@ func TestAckAlone(t *testing.T) {
 			if wake := b.end.Wake(); wake != 200*time.Millisecond {
 				t.Fatalf("wake at %v, want 200ms", wake)
 			}
+
 			b.flush(200 * time.Millisecond)
 			if err := a.arrive(0, b, 1<<20); err != nil || a.end.Unacknowledged() != 0 {
 				t.Fatalf("Unacknowledged = %d with error %v, want 0 and nil", a.end.Unacknowledged(), err)
@@ -324,6 +339,7 @@ func TestLiveness(t *testing.T) {
 	if a.end.Wake() != session.PingAfter {
 		t.Fatalf("Wake = %v, want %v", a.end.Wake(), session.PingAfter)
 	}
+
 	a.flush(session.PingAfter)
 	if err := b.arrive(session.PingAfter, a, 100); err != nil {
 		t.Fatal(err)
@@ -335,6 +351,7 @@ func TestLiveness(t *testing.T) {
 	if err := a.end.Check(session.DeadAfter); err != nil {
 		t.Fatalf("Check after a PONG = %v, want nil", err)
 	}
+
 	last := session.PingAfter + session.DeadAfter
 	if err := a.end.Check(last); !errors.Is(err, session.ErrSilent) {
 		t.Fatalf("Check with a silent peer = %v, want ErrSilent", err)
@@ -342,6 +359,7 @@ func TestLiveness(t *testing.T) {
 	if a.end.Wake() > last {
 		t.Fatalf("Wake = %v, want at most %v", a.end.Wake(), last)
 	}
+
 	a.end.Disconnect()
 	if err := a.end.Check(last); err != nil {
 		t.Fatalf("Check without a stream = %v, want nil", err)
@@ -361,6 +379,7 @@ func TestCannotResume(t *testing.T) {
 	if err := a.arrive(time.Second, b, 100); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, next := range []uint64{0, 9, 11, 1 << 63} {
 		if err := a.end.Connect(0, next, 1); !errors.Is(err, session.CodeCannotResume) {
 			t.Errorf("resume at %d: got %v, want CodeCannotResume", next, err)
@@ -404,6 +423,7 @@ func TestWrittenBeforeConnect(t *testing.T) {
 	if n := a.end.Write(0, a.wrote); n != 1000 {
 		t.Fatalf("Write = %d, want 1000", n)
 	}
+
 	a.end.PrepareSave() // from now on End accepts more than its window
 	for range session.MaxControls + 10 {
 		if ok, err := a.end.Control(session.Control{Kind: session.KindMark}); !ok || err != nil {
@@ -414,6 +434,7 @@ func TestWrittenBeforeConnect(t *testing.T) {
 		t.Fatalf("Write after PrepareSave = %d, want 1000", n)
 	}
 	a.wrote = append(a.wrote, a.wrote...)
+
 	var err error
 	if a.end, err = session.Restore(1000, a.end.Save()); err != nil {
 		t.Fatal(err)
@@ -421,6 +442,7 @@ func TestWrittenBeforeConnect(t *testing.T) {
 	if n := a.end.Room(); n != 0 {
 		t.Errorf("Room = %d, want 0", n)
 	}
+
 	connect(t, 0, a, b)
 	var have []byte
 	for now := time.Duration(0); len(have) < len(a.wrote); now += time.Second {
@@ -446,6 +468,7 @@ func TestWrittenBeforeConnect(t *testing.T) {
 		if places == 0 || places > 100 {
 			t.Fatalf("received %d bytes and controls in one window, want 1 to 100", places)
 		}
+
 		b.end.Delivered(now, places)
 		for ack := b.end.Output(now+time.Second/2, nil); len(ack) > 0; {
 			f, size, err := session.Decode(ack)
@@ -458,6 +481,7 @@ func TestWrittenBeforeConnect(t *testing.T) {
 			}
 		}
 	}
+
 	if !bytes.Equal(have, a.wrote) {
 		t.Error("the received bytes differ from those written")
 	}

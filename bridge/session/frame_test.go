@@ -65,6 +65,7 @@ func frames(t testing.TB) map[string][]byte {
 	all := map[string][]byte{
 		"open": open, "open-replaces": replaces, "open-assist": assist, "open-history": history, "accept": accept, "close": session.AppendClose(nil, closeAll),
 	}
+
 	// The remaining frames are produced by an End.
 	a, b := session.NewEnd(0), session.NewEnd(0)
 	if err := errors.Join(a.Connect(0, 0, 1<<18), b.Connect(0, 0, 1<<18)); err != nil {
@@ -86,10 +87,12 @@ func frames(t testing.TB) map[string][]byte {
 			wire = wire[n:]
 		}
 	}
+
 	a.Write(0, []byte{0x01, 0x03, 0x00, 0x20, 0xdc})
 	all["data"] = a.Output(0, nil)
 	feed(b, all["data"])
 	all["ack"] = b.Output(session.PingAfter/2, nil)
+
 	for name, c := range map[string]session.Control{
 		"control-line":  {Kind: session.KindLine, Line: "460800n81/rtscts"},
 		"control-purge": {Kind: session.KindPurge, Bits: session.PurgeReceive | session.PurgeTransmit},
@@ -107,6 +110,7 @@ func frames(t testing.TB) map[string][]byte {
 		}
 		all[name] = c1.Output(0, nil)
 	}
+
 	stale := session.NewEnd(0)
 	stale.SetMaxStale(time.Second)
 	stale.Write(0, make([]byte, 300))
@@ -114,6 +118,7 @@ func frames(t testing.TB) map[string][]byte {
 		t.Fatal(err)
 	}
 	all["skip"] = stale.Output(time.Minute, nil)
+
 	all["ping"] = a.Output(session.PingAfter, nil)
 	feed(b, all["ping"])
 	all["pong"] = b.Output(0, nil)
@@ -151,6 +156,7 @@ func TestBodies(t *testing.T) {
 		}
 		return f.Payload
 	}
+
 	if open, err := session.ParseOpen(payload("open")); err != nil || !reflect.DeepEqual(open, openAll) {
 		t.Errorf("ParseOpen = %+v, %v, want %+v", open, err, openAll)
 	}
@@ -203,6 +209,7 @@ func TestDecodeRefuses(t *testing.T) {
 		{"CONTROL without body", []byte{5, 0, 8}},
 		{"unknown and too long", []byte{200, 0xff, 0xff}},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			if _, _, err := session.Decode(test.frame); !errors.Is(err, session.ErrProtocol) {
@@ -231,6 +238,7 @@ func TestInputRefuses(t *testing.T) {
 		f.Payload = append(f.Payload, make([]byte, length)...)
 		return f
 	}
+
 	tests := []struct {
 		name  string
 		frame session.Frame
@@ -245,6 +253,7 @@ func TestInputRefuses(t *testing.T) {
 		{"CLOSE of code 0", session.Frame{Type: session.TypeClose, Payload: []byte{0xa1, 1, 0}}},
 		{"CLOSE that is no CBOR", session.Frame{Type: session.TypeClose, Payload: []byte{0xff}}},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			if _, err := session.NewEnd(100).Input(0, test.frame); !errors.Is(err, session.ErrProtocol) {
@@ -270,6 +279,7 @@ func TestOpenRefuses(t *testing.T) {
 		{"too many replaced", func(o *session.Open) { o.Replaces = make([]session.ID, session.MaxReplaces+1) }},
 		{"long line settings", func(o *session.Open) { o.Line = strings.Repeat("9", 65) }},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			o := openAll
@@ -320,6 +330,7 @@ func TestTextsArePrintable(t *testing.T) {
 	if closed, err := session.ParseClose(f.Payload); err != nil || closed.Text != want {
 		t.Errorf("CLOSE text = %q, %v, want %q", closed.Text, err, want)
 	}
+
 	end := session.NewEnd(0)
 	if _, err := end.Control(session.Control{Kind: session.KindUsers, Text: text}); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ func FuzzDecode(f *testing.F) {
 	for _, frame := range frames(f) {
 		f.Add(frame)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		end := session.NewEnd(1000)
 		if err := end.Connect(0, 0, 1000); err != nil {
@@ -21,6 +22,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		end.Write(0, make([]byte, 100))
 		end.Output(0, nil)
+
 		for {
 			frame, n, err := session.Decode(b)
 			if err != nil || n == 0 {
@@ -32,6 +34,7 @@ func FuzzDecode(f *testing.F) {
 			if n != session.HeaderSize+len(frame.Payload) || n > len(b) || n > session.MaxFrame {
 				t.Fatalf("inconsistent frame size %d for a payload of %d and an input of %d bytes", n, len(frame.Payload), len(b))
 			}
+
 			event, err := end.Input(0, frame)
 			if err != nil {
 				if !errors.Is(err, session.ErrProtocol) {
@@ -39,6 +42,7 @@ func FuzzDecode(f *testing.F) {
 				}
 				return
 			}
+
 			end.Delivered(0, len(event.Data)+event.Skipped)
 			if event.Control.Kind != 0 {
 				end.Delivered(0, 1)

@@ -31,6 +31,7 @@ func TestOutage(t *testing.T) {
 		if _, err := e.Input(test.heard, session.Frame{Type: session.TypePing, Payload: make([]byte, 8)}); err != nil {
 			t.Fatal(err)
 		}
+
 		if have := e.Outage(17*time.Second, test.next); have != test.want {
 			t.Errorf("%s: the outage is %v, want %v", test.name, have, test.want)
 		}

@@ -32,6 +32,7 @@ func TestPatientWait(t *testing.T) {
 			owner.SetPingAfter(session.MeteredPing)
 			owner.SetMaxStale(c.maxStale)
 			owner.SetRoundTrip(c.roundTrip)
+
 			w.isCut = true
 			w.write(owner, 16)
 			if before, at := owner.Check(w.now+c.want-milli), owner.Check(w.now+c.want); before != nil || at == nil {

@@ -25,11 +25,13 @@ func TestDeadlinesFollowRoundTrip(t *testing.T) {
 			t.Errorf("the stream is not given up at %v", at)
 		}
 	}
+
 	for _, p := range []*peer{a, b} {
 		if err := p.end.Connect(0, 0, session.DefaultWindow); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	a.end.Ping()
 	a.end.Write(0, []byte("x"))
 	pass(0, a, b)

@@ -21,11 +21,13 @@ func fullEnd(t testing.TB) *session.End {
 			t.Fatalf("%d of %d bytes taken", n, len(text))
 		}
 	}
+
 	write(0, "acknowledged")
 	if err := end.Connect(0, 0, 1000); err != nil {
 		t.Fatal(err)
 	}
 	end.Output(0, nil)
+
 	for _, text := range []string{
 		"04 0008 000000000000000c",            // ACK 12
 		"03 000d 0000000000000000 68656c6c6f", // DATA at 0
@@ -44,10 +46,12 @@ func fullEnd(t testing.TB) *session.End {
 		}
 	}
 	end.Delivered(0, 5)
+
 	write(time.Millisecond, "stale")
 	if _, err := end.Control(session.Control{Kind: session.KindLine, Line: "9600n81"}); err != nil {
 		t.Fatal(err)
 	}
+
 	end.Disconnect()
 	if err := end.Connect(2*time.Second, 12, 1000); err != nil {
 		t.Fatal(err)
@@ -66,6 +70,7 @@ func TestSaveGolden(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -74,6 +79,7 @@ func TestSaveGolden(t *testing.T) {
 	if err != nil || !bytes.Equal(saved, want) {
 		t.Fatalf("have %x\nwant %x (%v)", saved, want, err)
 	}
+
 	end, err := session.Restore(1000, want)
 	if err != nil {
 		t.Fatal(err)
@@ -93,6 +99,7 @@ func TestSaveGolden(t *testing.T) {
 	if got := end.Undelivered(); got != 0 {
 		t.Errorf("Undelivered = %d, want 0", got)
 	}
+
 	if err := end.Connect(3*time.Second, 12, 1000); err != nil {
 		t.Fatal(err)
 	}
@@ -110,6 +117,7 @@ func TestSaveGolden(t *testing.T) {
 			types, out = append(types, f.Type), out[n:]
 		}
 	}
+
 	wantTypes := [4]session.Type{session.TypeAck, session.TypeSkip, session.TypeControl, session.TypeData}
 	if len(types) != 4 || [4]session.Type(types) != wantTypes {
 		t.Errorf("frames after the restore = %v, want ACK, SKIP, CONTROL and DATA", types)
@@ -130,11 +138,13 @@ func TestRestoreRefuses(t *testing.T) {
 func FuzzRestore(f *testing.F) {
 	f.Add(fullEnd(f).Save())
 	f.Add(session.NewEnd(0).Save())
+
 	f.Fuzz(func(t *testing.T, saved []byte) {
 		end, err := session.Restore(1000, saved)
 		if err != nil {
 			return
 		}
+
 		again, err := session.Restore(1000, end.Save())
 		if err != nil {
 			t.Fatal(err)
@@ -142,6 +152,7 @@ func FuzzRestore(f *testing.F) {
 		if !bytes.Equal(end.Save(), again.Save()) {
 			t.Fatalf("%x became %x", end.Save(), again.Save())
 		}
+
 		if err := end.Connect(time.Hour, end.Acknowledged(), 1000); err != nil {
 			t.Fatal(err)
 		}

@@ -32,11 +32,13 @@ func TestMaxStale(t *testing.T) {
 		{"what has begun is completed", []write{{ms(0), "abc"}, {ms(100), "def"}}, 1, ms(9000), "abc"},
 		{"controls stay", []write{{ms(0), "ab"}, {ms(0), "!"}, {ms(5), "cd"}, {ms(900), "!"}, {ms(1000), "ef"}}, 0, ms(1600), "!!ef"},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
 			a.end.SetMaxStale(limit)
 			connect(t, old, a, b)
+
 			arrived := false
 			for _, w := range test.writes {
 				if w.text == "!" {
@@ -52,12 +54,14 @@ func TestMaxStale(t *testing.T) {
 					arrived = true
 				}
 			}
+
 			var have bytes.Buffer
 			have.WriteString(string(a.wrote[:test.arrive]))
 			for range 2 { // the first new stream breaks before anything arrives
 				a.end.Disconnect()
 				connect(t, test.resume, a, b)
 			}
+
 			lost := 0
 			for wire := a.end.Output(test.resume, nil); len(wire) > 0; {
 				f, size, err := session.Decode(wire)
@@ -75,6 +79,7 @@ func TestMaxStale(t *testing.T) {
 				}
 				lost += event.Skipped
 			}
+
 			if have.String() != test.want {
 				t.Errorf("the receiver has %q, want %q", have.String(), test.want)
 			}
@@ -149,6 +154,7 @@ func TestPatience(t *testing.T) {
 	a.WriteWithin(0, []byte("short"), 10*time.Second)
 	a.WriteWithin(0, []byte("LONG"), 40*time.Second)
 	a.Write(0, []byte("none"))
+
 	for _, step := range []struct {
 		at   time.Duration
 		want string
@@ -161,6 +167,7 @@ func TestPatience(t *testing.T) {
 		if err := a.Connect(step.at, 0, session.DefaultWindow); err != nil {
 			t.Fatal(err)
 		}
+
 		have := ""
 		receiver := session.NewEnd(0)
 		for wire := a.Output(step.at, nil); len(wire) > 0; {
@@ -175,11 +182,13 @@ func TestPatience(t *testing.T) {
 			}
 			have += string(event.Data)
 		}
+
 		if have != step.want {
 			t.Errorf("at %v the receiver gets %q, want %q", step.at, have, step.want)
 		}
 		a.Disconnect()
 	}
+
 	if a.Dropped() != 17 {
 		t.Errorf("%d bytes given up, want 17", a.Dropped())
 	}

@@ -35,6 +35,7 @@ func TestHeldUpBytes(t *testing.T) {
 			consumer.SetMaxStale(c.maxStale)
 			consumer.SetRoundTrip(2 * way)
 			owner.SetRoundTrip(2 * way)
+
 			delay, data := 2*way, 0 // includes the one-way delay of ACCEPT
 			send := func() (err error) {
 				w.each(consumer.Output(w.now, nil), func(f session.Frame) {
@@ -44,6 +45,7 @@ func TestHeldUpBytes(t *testing.T) {
 				})
 				return err
 			}
+
 			step := max(10*time.Second, c.rest/8640)
 			for until := w.now + c.rest; w.now < until; w.now, delay = w.now+step, delay+c.drift {
 				consumer.Ping()
@@ -51,9 +53,11 @@ func TestHeldUpBytes(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			delay += c.heldUp
 			consumer.Write(w.now, []byte("open"))
 			err := send()
+
 			if errors.Is(err, session.ErrLate) != c.isLate {
 				t.Errorf("Input = %v; want ErrLate: %v", err, c.isLate)
 			}

@@ -46,6 +46,7 @@ func TestFramesEndWithWrites(t *testing.T) {
 					}
 				}
 			}
+
 			if test.sent > 0 {
 				e.Write(0, make([]byte, test.sent))
 				lengths()
@@ -60,6 +61,7 @@ func TestFramesEndWithWrites(t *testing.T) {
 					}
 				}
 			}
+
 			if have := lengths(); !slices.Equal(have, test.want) {
 				t.Errorf("frames of %v bytes, want %v", have, test.want)
 			}

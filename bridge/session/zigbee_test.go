@@ -19,6 +19,7 @@ func TestZigbeeOnTheWire(t *testing.T) {
 	if _, err := session.AppendOpen(nil, open); err == nil {
 		t.Error("AppendOpen accepted AssistZigbee, want an error")
 	}
+
 	frame, err := session.AppendAccept(nil, session.Accept{Protocol: 1, ID: open.ID, Window: 1, NoZigbee: "a\x1bb"})
 	if !bytes.HasSuffix(frame, []byte("\x18\x28\x63a\x1bb")) {
 		t.Fatalf("AppendAccept = %x, %v, want it to end with 182863611b62", frame, err)
@@ -26,6 +27,7 @@ func TestZigbeeOnTheWire(t *testing.T) {
 	if accept, err := session.ParseAccept(frame[session.HeaderSize:]); accept.NoZigbee != "a b" {
 		t.Errorf("ParseAccept = %+v, %v, want NoZigbee %q", accept, err, "a b")
 	}
+
 	end := session.NewEnd(0)
 	if err := end.Connect(0, 0, session.DefaultWindow); err != nil {
 		t.Fatal(err)

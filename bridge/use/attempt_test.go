@@ -26,6 +26,7 @@ func TestReasonOutlastsTheHoldTime(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Hold: hold}, bridgetest.Zwave)
 		defer w.Close()
 		synctest.Wait()
+
 		var isAway atomic.Bool
 		errAway := errors.New("it is unplugged")
 		uses := w.Uses(1, hold)
@@ -40,11 +41,13 @@ func TestReasonOutlastsTheHoldTime(t *testing.T) {
 			<-ctx.Done()
 			return use.Target{}, ctx.Err()
 		}
+
 		port, err := client.New(client.Config{Sessions: &uses}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer port.Close()
+
 		isAway.Store(true)
 		w.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeGone})
 		time.AfterFunc(hold-500*time.Millisecond, w.Changed) // triggers one more attempt
@@ -81,6 +84,7 @@ func TestResumeWaitsForASlowPath(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
 		synctest.Wait()
+
 		uses := w.Uses(1, session.DefaultHold)
 		resolve, dial := uses.Resolve, uses.Dial
 		uses.Resolve = func(ctx context.Context, query string) (use.Target, error) {
@@ -92,11 +96,13 @@ func TestResumeWaitsForASlowPath(t *testing.T) {
 			conn, err := dial(ctx, owner)
 			return &lateConn{Conn: conn, late: roundTrip}, err
 		}
+
 		port, err := client.New(client.Config{Sessions: &uses}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer port.Close()
+
 		w.Cut()
 		time.Sleep(2 * roundTrip)
 		if s := port.Status(); s.State != use.Connected || s.Resumed != 1 {

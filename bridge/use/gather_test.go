@@ -66,6 +66,7 @@ func TestGather(t *testing.T) {
 				defer w.Close()
 				to := &pieces{began: time.Now()}
 				u := startUse(w, to, use.NewRight(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
+
 				for range c.writes {
 					_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, c.size))
 					time.Sleep(3 * time.Millisecond)
@@ -73,6 +74,7 @@ func TestGather(t *testing.T) {
 				if c.then != nil {
 					c.then(u)
 				}
+
 				time.Sleep(time.Second)
 				synctest.Wait()
 				if !slices.Equal(to.all, c.want) {
@@ -126,11 +128,13 @@ func TestListenerYields(t *testing.T) {
 				_, err := w.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave", Take: session.TakePolite})
 				return err
 			}
+
 			u.SetListening(true)
 			u.SetListening(false)
 			if other() == nil {
 				t.Errorf("%s: a use that sends again has lost the device", busy)
 			}
+
 			time.Sleep(time.Minute) // let the other consumer's place in the queue expire
 			u.SetListening(true)
 			if err := other(); err != nil {

@@ -60,6 +60,7 @@ func TestModbusExceptionSaysWhetherItWasSent(t *testing.T) {
 				u, _ := w.start(use.Options{})
 				test.before(w)
 				synctest.Wait()
+
 				began, got := time.Now(), askTCP(u, write)
 				test.after(w)
 				if answer := <-got; !bytes.Equal(answer, modbus.Exception(write, test.code)) || time.Since(began) > time.Second {
@@ -80,6 +81,7 @@ func TestModbusClientHearsOfAStallWithinASecond(t *testing.T) {
 				_, _ = w.port.FromDevice.Write(value(uint16(asked[3])))
 			}
 		})
+
 		wants := func(what string, stall time.Duration, want []byte, within time.Duration) {
 			t.Helper()
 			time.Sleep(time.Second)
@@ -89,6 +91,7 @@ func TestModbusClientHearsOfAStallWithinASecond(t *testing.T) {
 				t.Errorf("%s: response = % x after %v, want % x within %v", what, got, time.Since(began), want, within)
 			}
 		}
+
 		wants("no stall", 0, value(1), time.Second)
 		wants("a short stall", 800*time.Millisecond, value(1), time.Second)
 		wants("a long stall", 1500*time.Millisecond, modbus.Exception(request(3, 1), modbus.NoAnswer), time.Second)
@@ -181,6 +184,7 @@ func TestModbusProblemsOfAProgram(t *testing.T) {
 			time.Sleep(every)
 		}
 	}
+
 	for name, test := range map[string]struct {
 		play func(w *busWorld, u *use.Use)
 		want problem.Code
@@ -199,6 +203,7 @@ func TestModbusProblemsOfAProgram(t *testing.T) {
 				u, record := w.start(use.Options{})
 				w.swallow()
 				test.play(w, u)
+
 				now := record.Problem()
 				if time.Sleep(61 * time.Second); now.Code != test.want || !record.Problem().IsZero() {
 					t.Errorf("problem = %v, and %v a minute later; want %q and then none", now, record.Problem(), test.want)
@@ -233,12 +238,14 @@ func TestModbusUnitThatSleeps(t *testing.T) {
 		w.port = w.Port(bridgetest.Zwave.Path)
 		u, record := w.start(use.Options{})
 		w.swallow()
+
 		askTCP(u, request(3, 1))
 		synctest.Wait()
 		w.says(value(1))
 		for range 40 {
 			<-askTCP(u, request(3, 1))
 		}
+
 		if all := w.Publisher.Diagnose(); len(all) != 1 || !all[0].Code.IsNote() {
 			t.Errorf("owner's problems = %+v, want one note", all)
 		}

@@ -36,6 +36,7 @@ func TestPlainModbusIsANote(t *testing.T) {
 			if test.isEarly {
 				w.stall(100 * time.Millisecond)
 			}
+
 			u, record := w.start(use.Options{Line: "19200e81"})
 			for _, p := range test.writes {
 				_ = u.Send(p)
@@ -44,6 +45,7 @@ func TestPlainModbusIsANote(t *testing.T) {
 			if !u.IsModbus() {
 				w.wire(test.writes...)
 			}
+
 			u.Finish(time.Second, nil)
 			time.Sleep(5 * time.Minute)
 			note := consumer.NotesOf(record).Current()

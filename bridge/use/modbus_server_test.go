@@ -43,6 +43,7 @@ func TestModbusServerDeadlines(t *testing.T) {
 			}()
 			return near, nil
 		}
+
 		rule := profile.Rule{Match: profile.Match{Path: "modbus://inverter:502"}, Name: busName, Hold: time.Minute}
 		w := &busWorld{World: bridgetest.NewWorld(t, publish.Config{Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
 		defer w.Close()
@@ -54,6 +55,7 @@ func TestModbusServerDeadlines(t *testing.T) {
 		u := use.New(new(w.Uses(1, time.Minute)), w.Logger("consumer"), deafSink{}, use.NewRight(session.TakeNormal), use.Options{Device: busName})
 		u.Start(w.Ctx, &w.Running, func(error) {})
 		time.Sleep(time.Second)
+
 		ask := func(frame []byte) <-chan []byte {
 			got := make(chan []byte, 1)
 			u.AskModbus(frame, func(answer []byte) { got <- answer })
@@ -65,6 +67,7 @@ func TestModbusServerDeadlines(t *testing.T) {
 				t.Errorf("%s gets % x, want % x", what, answer, want)
 			}
 		}
+
 		first, second := ask(request(3, 1)), ask(request(3, 2))
 		gets("the first read", first, value(1))
 		time.Sleep(time.Second)
@@ -92,6 +95,7 @@ func TestModbusServerWaitIsANote(t *testing.T) {
 		defer w.Close()
 		time.Sleep(time.Second)
 		u, record := w.start(use.Options{})
+
 		for _, frame := range [][]byte{request(3, 1), request(6, 1)} {
 			if note := consumer.NotesOf(record).Current(); note.Code != problem.NoteModbusWaits {
 				t.Errorf("consumer's note during the wait = %+v, want NoteModbusWaits", note)
@@ -105,6 +109,7 @@ func TestModbusServerWaitIsANote(t *testing.T) {
 				t.Errorf("owner's problems during the wait = %+v, want only NoteModbusWaits", all)
 			}
 		}
+
 		time.Sleep(2 * time.Second)
 		if all := w.Publisher.Diagnose(); len(all) != 0 {
 			t.Errorf("owner's problems after the wait = %+v, want none", all)

@@ -288,6 +288,7 @@ func TestModbusThroughOutages(t *testing.T) {
 			var polling sync.WaitGroup
 			defer polling.Wait()
 			defer stop()
+
 			var right [3]atomic.Int64
 			for i := range right {
 				p := w.program(client.PortOptions{})
@@ -304,6 +305,7 @@ func TestModbusThroughOutages(t *testing.T) {
 					}
 				})
 			}
+
 			w.Running.Go(func() {
 				for {
 					asked, err := bridgetest.ReadExactly(w.port.ToDevice, 8)
@@ -314,6 +316,7 @@ func TestModbusThroughOutages(t *testing.T) {
 					_, _ = w.port.FromDevice.Write(value(binary.BigEndian.Uint16(asked[2:])))
 				}
 			})
+
 			for _, n := range random.Perm(20) {
 				length := time.Duration(n)*time.Second + time.Duration(random.Int64N(int64(time.Second)))
 				switch random.IntN(3) {
@@ -328,6 +331,7 @@ func TestModbusThroughOutages(t *testing.T) {
 				}
 				time.Sleep(length)
 				w.Set(func() { w.Down, w.Silent = false, false })
+
 				for i := range right {
 					right[i].Store(0)
 				}

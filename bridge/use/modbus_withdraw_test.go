@@ -40,6 +40,7 @@ func (s *slowServer) dial(context.Context, string, string) (net.Conn, error) {
 			if err != nil {
 				return
 			}
+
 			number, answer, _, _ := modbus.ParseTCP(p)
 			takes := 20 * time.Millisecond
 			if answer[3] == slowAddress {
@@ -194,6 +195,7 @@ func TestModbusWithdrawnWrites(t *testing.T) {
 				defer s.Close()
 				test.play(s, new(use.ModbusConnection))
 				time.Sleep(time.Minute)
+
 				s.mu.Lock()
 				defer s.mu.Unlock()
 				if !slices.EqualFunc(s.writes, test.want, bytes.Equal) {
@@ -213,6 +215,7 @@ func TestModbusWithdrawsTheLatestWriteFirst(t *testing.T) {
 		s.block()
 		monitor := s.DialOwner(session.Open{Device: busName, ReadOnly: true, Kind: capture.SessionKind})
 		defer monitor.Close()
+
 		u, _ := s.start(use.Options{})
 		var c use.ModbusConnection
 		c.Ask(u, request(6, 1), func([]byte) {})
@@ -220,6 +223,7 @@ func TestModbusWithdrawsTheLatestWriteFirst(t *testing.T) {
 		time.Sleep(time.Second)
 		c.Disconnect(u)
 		time.Sleep(10 * time.Second)
+
 		got := monitor.Got()
 		first, second := strings.Index(got, modbus.DescribeRequest(request(6, 1))), strings.Index(got, modbus.DescribeRequest(request(6, 2)))
 		if second < 0 || first < second {
@@ -237,12 +241,14 @@ func TestModbusBusWithdrawsNoWrite(t *testing.T) {
 		w.says(value(1))
 		askTCP(u, request(6, 9))
 		w.wire(request(6, 9))
+
 		var c use.ModbusConnection
 		for range 2 {
 			c.Ask(u, request(6, 1), func([]byte) {})
 			time.Sleep(modbus.MinClientTimeout)
 		}
 		c.Disconnect(u)
+
 		w.says(request(6, 9))
 		for range 2 {
 			w.wire(request(6, 1))

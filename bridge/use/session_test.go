@@ -36,6 +36,7 @@ func both(t *testing.T, seed uint64, w *bridgetest.World, stream interface {
 		}
 		done <- struct{}{}
 	}
+
 	receive := func(who string, read bridgetest.ReadFunc, want []byte) {
 		have, err := bridgetest.ReadExactly(read, len(want))
 		if err != nil || !bytes.Equal(have, want) {
@@ -43,6 +44,7 @@ func both(t *testing.T, seed uint64, w *bridgetest.World, stream interface {
 		}
 		done <- struct{}{}
 	}
+
 	w.Running.Go(func() { send(stream.Write, down, rand.New(rand.NewPCG(seed, 2))) })
 	w.Running.Go(func() { send(port.FromDevice.Write, up, rand.New(rand.NewPCG(seed, 3))) })
 	w.Running.Go(func() { receive("device", port.ToDevice.Read, down) })
@@ -62,6 +64,7 @@ func TestResumeAfterRandomCuts(t *testing.T) {
 			}
 			n := w.Consumer(1, 0)
 			r := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
+
 			down, up := bridgetest.Noise(2*seed, 300000), bridgetest.Noise(2*seed+1, 300000)
 			done := both(t, seed, w, r, w.Port(bridgetest.Zwave.Path), down, up, 3000)
 			cuts, stuck := 0, time.After(time.Hour)
@@ -80,6 +83,7 @@ func TestResumeAfterRandomCuts(t *testing.T) {
 					t.Fatal("the transfer did not finish within an hour")
 				}
 			}
+
 			s := w.Publisher.Sessions()
 			if len(s) != 1 || s[0].Resumed == 0 || s[0].Lost != 0 {
 				t.Errorf("sessions after %d outages = %+v, want one that resumed without loss", cuts, s)
@@ -98,12 +102,14 @@ func TestResumeUnanswered(t *testing.T) {
 		defer w.Close()
 		n := w.Consumer(1, hold)
 		r := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
+
 		w.Set(func() { w.Serve = func(net.Conn) {} }) // dials succeed, but no OPEN is answered
 		w.Cut()
 		if _, err := io.WriteString(r, "kept"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second) // the resume attempt is now waiting for a response
+
 		w.Set(func() { w.Serve = nil })
 		time.Sleep(hold)
 		if n := w.Port(bridgetest.Zwave.Path).ToDevice.Len(); n != len("kept") {

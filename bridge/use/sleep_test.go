@@ -88,6 +88,7 @@ func TestCommandsAgeDuringSuspend(t *testing.T) {
 		s.consumer.suspend(d)
 		s.owner.suspend(d)
 	}
+
 	for name, test := range map[string]struct {
 		rule    profile.Rule
 		assist  session.Assist
@@ -126,10 +127,12 @@ func TestCommandsAgeDuringSuspend(t *testing.T) {
 						}
 						return bytes.Contains(got, test.command)
 					}
+
 					test.play(s, test.command, d)
 					if got := arrives(); got != (d == 0) {
 						t.Errorf("command arrived = %v, want %v", got, d == 0)
 					}
+
 					s.send(test.command)
 					if !arrives() {
 						t.Error("the next command is lost")
@@ -162,6 +165,7 @@ func TestZigbeeCommandAgesDuringSuspend(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "", func(z *zigbeeScene) { z.owner.Slept = z.sleep.total })
 			z.settle("start", 1)
+
 			z.isIdle = true
 			z.cut(func() {
 				z.program.wish()
@@ -172,6 +176,7 @@ func TestZigbeeCommandAgesDuringSuspend(t *testing.T) {
 			if got := len(z.stick.carriedOut[z.program.wished]); got != want {
 				t.Errorf("after %v of sleep, the command ran %d times, want %d", slept, got, want)
 			}
+
 			z.isIdle = false
 			z.settle("after the suspend", 1)
 		})

@@ -26,6 +26,7 @@ func TestZigbeeOutage(t *testing.T) {
 		pause time.Duration // delay before the write
 		text  string        // an empty text starts the outage
 	}
+
 	for _, test := range []struct {
 		name     string
 		maxStale time.Duration // the rule's max_stale
@@ -54,6 +55,7 @@ func TestZigbeeOutage(t *testing.T) {
 				defer w.Close()
 				w.Kind = "zigbee"
 				program, stick := w.OpenRaw(w.Consumer(1, 0), "radio", session.TakeNormal), w.Port(path)
+
 				for _, step := range append(test.writes, write{pause: test.rest, text: "mend"}, write{s, "."}) {
 					time.Sleep(step.pause)
 					switch step.text {
@@ -69,6 +71,7 @@ func TestZigbeeOutage(t *testing.T) {
 					}
 					synctest.Wait()
 				}
+
 				wantUntilDot(t, "the stick", bridgetest.ReadFunc(stick.ToDevice.Read), test.toStick)
 				wantUntilDot(t, "the program", program, test.toHost)
 			})

@@ -36,12 +36,14 @@ func (s *restartScene) start(from *use.Saved, unknownFor time.Duration) {
 	}
 	config.Look = config.Resolve
 	config.Report = func(i use.Incident) { s.w.Set(func() { s.events = append(s.events, i.Text) }) }
+
 	s.use = use.New(&config, s.w.Logger("consumer"), new(inbox), use.NewRight(session.TakeNormal), use.Options{Device: "garage-zigbee", SurvivesRestart: true})
 	if from != nil {
 		if err := s.use.Resume(from); err != nil {
 			s.w.T.Fatal(err)
 		}
 	}
+
 	ctx, stop := context.WithCancelCause(s.w.Ctx)
 	s.stop = stop
 	s.use.Start(ctx, &s.w.Running, func(error) {})
@@ -60,6 +62,7 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 		meanwhile()
 		s.w.Set(func() { s.w.Down = false })
 	}
+
 	for name, c := range map[string]struct {
 		fault    func(s *restartScene, restart func())
 		isHungUp bool
@@ -88,6 +91,7 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 				defer s.w.Close()
 				synctest.Wait()
 				s.start(nil, 0)
+
 				c.fault(s, func() {
 					if record == "" {
 						time.Sleep(time.Second)
@@ -101,15 +105,18 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 					}
 					s.start(saved, 2*time.Second)
 				})
+
 				time.Sleep(10 * time.Second)
 				s.w.Set(func() { events = slices.Clone(s.events) })
 			})
 			return events
 		}
+
 		want := play("")
 		if isHungUp := strings.Contains(strings.Join(want, "\n"), "lost power"); isHungUp != c.isHungUp {
 			t.Errorf("%s: events without a restart = %q; want a hang-up for lost power: %v", name, want, c.isHungUp)
 		}
+
 		for _, record := range []string{"this version", "0.3.0"} {
 			got := play(record)
 			if record == "0.3.0" { // state saved by 0.3.0 does not record how the last session ended

@@ -70,6 +70,7 @@ func TestFixedLinesIgnoreOpenAndClose(t *testing.T) {
 			port.Drive(line.RTS, rule.RTS != line.DriveOff)
 			synctest.Wait()
 			u.Finish(time.Second, nil)
+
 			u = beginUse(w, use.Options{})
 			synctest.Wait()
 			u.Control(uart.Closed())
@@ -125,6 +126,7 @@ func TestDeviceThatIsAwayRefusesNoSetting(t *testing.T) {
 			}
 		}})
 		synctest.Wait()
+
 		w.Unplug()
 		synctest.Wait()
 		settings := line.Settings{Baud: 57600, DataBits: 8}
@@ -136,6 +138,7 @@ func TestDeviceThatIsAwayRefusesNoSetting(t *testing.T) {
 				t.Errorf("Do(%+v) while unplugged = %v, want nil", c, err)
 			}
 		}
+
 		w.Plug(bridgetest.Pinned)
 		<-time.After(5 * time.Second)
 		if got, want := happened(w), "rts, break on"; got != want || w.Port(bridgetest.Pinned.Path).Line() != settings {
@@ -154,18 +157,21 @@ func TestWishesReachARestartedOwner(t *testing.T) {
 		u := beginUse(w, use.Options{})
 		u.Control(uart.BeginBreak())
 		synctest.Wait()
+
 		w.Set(func() { w.Down = true })
 		w.Cut()
 		lost := u.Begin(t.Context(), uart.Drive(line.ModemOutputs, line.RTS))
 		once := u.Begin(t.Context(), uart.Drain())
 		w.RestartOwner(pinnedWith(profile.Rule{}))
 		w.Set(func() { w.Down = false })
+
 		if err := lost.Wait(t.Context()); err != nil || happened(w) != "rts, break on" {
 			t.Errorf("Wait = %v with outputs %q, want nil and %q", err, happened(w), "rts, break on")
 		}
 		if err := once.Wait(t.Context()); err == nil {
 			t.Error("a drain succeeds, though its session is lost")
 		}
+
 		u.Drive(line.DTR, line.DTR)
 		u.Finish(time.Second, nil)
 		if got, want := happened(w), "rts, break on, dtr+rts, break off"; got != want {
@@ -197,6 +203,7 @@ func TestOutputsStayOffUntilTheOpen(t *testing.T) {
 		defer w.Close()
 		u := beginUse(w, use.Options{Unopened: true})
 		synctest.Wait()
+
 		for _, c := range []session.Control{uart.Drain(), uart.Opened(), uart.Closed()} {
 			want := line.ModemLines(0)
 			if c.AtOpen {
@@ -209,6 +216,7 @@ func TestOutputsStayOffUntilTheOpen(t *testing.T) {
 			if on, _ := w.Port(bridgetest.Pinned.Path).Modem(); on&line.ModemOutputs != want {
 				t.Errorf("after %+v: lines = %v, want the outputs %v", c, on, want)
 			}
+
 			w.RestartOwner(config) // a driver raises DTR when the new owner opens the port
 			<-time.After(5 * time.Second)
 			if got := happened(w); (got == "none") != (want == 0) {

@@ -22,17 +22,20 @@ func TestKickedWaitsPolitely(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Hold: time.Minute}, bridgetest.Zwave)
 		defer w.Close()
 		first, second := w.Consumer(1, 0), w.Consumer(2, 0)
+
 		one := w.OpenRaw(first, "garage-zwave", session.TakeNormal)
 		two := w.OpenRaw(second, "garage-zwave", session.TakeNormal)
 		time.Sleep(30 * time.Second)
 		if d := w.Device("garage-zwave"); d.User != second.ID {
 			t.Errorf("user = %v, want the second consumer", d.User)
 		}
+
 		_ = two.Close()
 		time.Sleep(3 * time.Second)
 		if d := w.Device("garage-zwave"); d.User != first.ID {
 			t.Errorf("user after the release = %v (state %v), want the first consumer", d.User, d.State)
 		}
+
 		if _, err := one.Write([]byte("on")); err != nil {
 			t.Error(err)
 		}
@@ -49,6 +52,7 @@ func TestHoldExpires(t *testing.T) {
 		defer w.Close()
 		n := w.Consumer(1, 0)
 		r := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
+
 		w.Set(func() { w.Down = true })
 		began := time.Now()
 		w.Cut()
@@ -56,12 +60,14 @@ func TestHoldExpires(t *testing.T) {
 		if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
 			t.Errorf("state within the hold time = %v, want in use", d.State)
 		}
+
 		if _, err := r.Read(make([]byte, 1)); err == nil || errors.Is(err, io.EOF) {
 			t.Errorf("read after the hold time: got %v, want an error other than EOF", err)
 		}
 		if took := time.Since(began); took < session.DefaultHold || took > session.DefaultHold+time.Second {
 			t.Errorf("hung up after %v, want about %v", took, session.DefaultHold)
 		}
+
 		time.Sleep(time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
 			t.Errorf("state after the hold time = %v, want available", d.State)
@@ -77,14 +83,17 @@ func TestSilentPeer(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
 		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+
 		time.Sleep(time.Hour) // pings keep an idle session alive
 		if s := w.Publisher.Sessions(); len(s) != 1 || s[0].Resumed != 0 {
 			t.Errorf("sessions after an idle hour = %+v, want one without a resume", s)
 		}
+
 		w.Freeze()
 		if _, err := r.Write([]byte("through")); err != nil {
 			t.Fatal(err)
 		}
+
 		began := time.Now()
 		have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 7)
 		if err != nil || string(have) != "through" {
@@ -105,12 +114,14 @@ func TestPathIsBack(t *testing.T) {
 			w := bridgetest.NewWorld(t, publish.Config{Hold: time.Minute}, bridgetest.Zwave)
 			defer w.Close()
 			r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+
 			w.Set(func() { w.Silent = true })
 			w.Freeze()
 			if _, err := r.Write([]byte("through")); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(20*time.Second + time.Duration(after)*200*time.Millisecond)
+
 			w.Set(func() { w.Silent = false })
 			w.Cut()
 			began := time.Now()
@@ -133,6 +144,7 @@ func TestConsumerNoticesFirst(t *testing.T) {
 		defer w.Close()
 		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 		port := w.Port(bridgetest.Zwave.Path)
+
 		for range 5 {
 			w.Set(func() {
 				s := w.Streams[len(w.Streams)-1]
@@ -145,6 +157,7 @@ func TestConsumerNoticesFirst(t *testing.T) {
 				t.Fatal(err)
 			}
 			synctest.Wait()
+
 			w.Set(func() { w.Streams[len(w.Streams)-1].In.Close(bridgetest.ErrCut, true) })
 			began := time.Now()
 			if have, err := bridgetest.ReadExactly(r, 2); err != nil || string(have) != "up" {
@@ -158,6 +171,7 @@ func TestConsumerNoticesFirst(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 		}
+
 		if s := w.Publisher.Sessions(); len(s) != 1 || s[0].Resumed != 5 || s[0].Lost != 0 {
 			t.Errorf("sessions = %+v, want one with 5 resumes and no loss", s)
 		}
@@ -173,6 +187,7 @@ func TestProgramLearnsOfStaleBytes(t *testing.T) {
 		defer w.Close()
 		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 		defer r.Close()
+
 		w.Set(func() { w.Down = true })
 		w.Cut()
 		if _, err := r.Write([]byte("open")); err != nil {
@@ -182,6 +197,7 @@ func TestProgramLearnsOfStaleBytes(t *testing.T) {
 		w.Set(func() { w.Down = false })
 		w.Changed()
 		time.Sleep(3 * time.Second)
+
 		if lost, got := r.(*client.Port).Losses(), w.Port(bridgetest.Zwave.Path).ToDevice.Len(); lost != (client.Losses{Gaps: 1, ToDevice: 4}) || got != 0 {
 			t.Errorf("the device got %d bytes and Losses = %+v, want 0 and one gap of 4 bytes", got, lost)
 		}
@@ -196,15 +212,18 @@ func TestOwnerRestart(t *testing.T) {
 		defer w.Close()
 		n := w.Consumer(1, 0)
 		r := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
+
 		w.Set(func() { w.Down = true })
 		w.Cut()
 		if _, err := r.Write([]byte("lost with the old owner")); err != nil {
 			t.Fatal(err)
 		}
+
 		w.RestartOwner(publish.Config{})
 		w.Set(func() { w.Down = false })
 		w.Changed()
 		time.Sleep(3 * time.Second)
+
 		if _, err := r.Write([]byte("new")); err != nil {
 			t.Fatal(err)
 		}
@@ -212,6 +231,7 @@ func TestOwnerRestart(t *testing.T) {
 		if err != nil || string(have) != "new" {
 			t.Errorf("the device read %q, %v, want new", have, err)
 		}
+
 		if s := w.Publisher.Sessions(); len(s) != 1 || s[0].Lost != 23 {
 			t.Errorf("the owner was not told of 23 lost bytes: %+v", s)
 		}

@@ -27,10 +27,12 @@ func TestWaitsInBusyRegistry(t *testing.T) {
 			Hold:   10 * time.Second,
 			Window: session.DefaultWindow,
 		}
+
 		u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewRight(session.TakeNormal), use.Options{Device: "lab"})
 		var workers sync.WaitGroup
 		over := make(chan struct{})
 		u.Start(t.Context(), &workers, func(error) { close(over) })
+
 		for waits := true; waits; {
 			select {
 			case <-time.After(time.Millisecond):
@@ -43,6 +45,7 @@ func TestWaitsInBusyRegistry(t *testing.T) {
 			}
 		}
 		workers.Wait()
+
 		if asked < 50 || asked > 150 {
 			t.Errorf("Resolve was called %d times in 10 s, want 50 to 150", asked)
 		}

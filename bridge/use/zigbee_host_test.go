@@ -216,6 +216,7 @@ func (z *zigbeeScene) settle(what string, resets int) {
 	z.isQuiet, z.isIdle = true, true
 	z.run(2 * zigbeeTick)
 	z.isQuiet, z.isIdle = wasQuiet, false
+
 	if z.stick.resets != resets {
 		z.t.Fatalf("%s: %d resets, want %d; status: %+v", what, z.stick.resets, resets, z.use.Status())
 	}
@@ -228,6 +229,7 @@ func (z *zigbeeScene) settle(what string, resets int) {
 	if s := z.use.Status(); s.Assist != use.AssistOn {
 		z.t.Fatalf("%s: status = %+v, want the assist on", what, s)
 	}
+
 	for n, at := range z.stick.carriedOut {
 		if len(at) > 1 {
 			z.t.Fatalf("%s: command %d ran at %v, want once", what, n, at)
@@ -239,6 +241,7 @@ func (z *zigbeeScene) settle(what string, resets int) {
 			z.t.Fatalf("%s: command %d ran %v after it was queued, want at most 8s", what, n, delay)
 		}
 	}
+
 	if !slices.IsSorted(p.reports) || len(slices.Compact(slices.Clone(p.reports))) != len(p.reports) {
 		z.t.Fatalf("%s: reports are doubled or out of order: %v", what, p.reports)
 	}
@@ -255,6 +258,7 @@ func TestZigbeeAssistOutlasts(t *testing.T) {
 			upTo := func(seconds int) func() {
 				return func() { z.run(time.Duration(random.IntN(10*seconds)+1) * zigbeeTick) }
 			}
+
 			type event struct {
 				name   string
 				resets int
@@ -278,6 +282,7 @@ func TestZigbeeAssistOutlasts(t *testing.T) {
 				{"a crash of the owner", 1, func() { z.restartOwner(true) }},
 				{"a crash of the consumer", 1, func() { z.restartConsumer(true, upTo(3)) }},
 			}
+
 			resets := 1
 			z.settle("the start", resets)
 			for _, i := range random.Perm(len(events)) {
@@ -286,6 +291,7 @@ func TestZigbeeAssistOutlasts(t *testing.T) {
 				upTo(1)()
 				e.happen()
 				resets += e.resets
+
 				z.settle(e.name, resets)
 				if lost := z.stick.reports - len(z.program.reports) - missing; e.resets == 0 && lost != 0 {
 					t.Fatalf("%s: %d reports are lost", e.name, lost)
@@ -294,6 +300,7 @@ func TestZigbeeAssistOutlasts(t *testing.T) {
 					t.Fatalf("%s: %d gaps reported, want gaps only after a crash; events: %q", e.name, n, z.events)
 				}
 			}
+
 			if n := z.eventsWith("the assist lost sync"); n != 2 {
 				t.Errorf("%d lost-sync events, want one for each of 2 crashes", n)
 			}
@@ -365,6 +372,7 @@ func TestZigbeeOwnerRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "")
 		z.settle("the start", 1)
+
 		old := make(chan *bridgetest.Peer, 1)
 		z.w.Set(func() {
 			z.w.Serve = func(conn net.Conn) {
@@ -376,6 +384,7 @@ func TestZigbeeOwnerRolledBack(t *testing.T) {
 		z.w.Cut()
 		peer := <-old
 		defer peer.Close()
+
 		z.run(time.Second)
 		if s := z.use.Status(); s.Assist != use.AssistRefused || !strings.Contains(s.AssistReason, "older version") || peer.Got() != ashRST {
 			t.Errorf("the owner got %x with status %+v, want RST and the assist refused by an older version", peer.Got(), s)

@@ -74,6 +74,7 @@ func (a *ashPeer) frames(p []byte, yield func(control byte, data []byte)) {
 				body = append(body, c)
 			}
 		}
+
 		if len(body) < 3 {
 			continue
 		}
@@ -90,6 +91,7 @@ func (a *ashPeer) take(control byte) (isNew bool) {
 	if acknowledged > 0 && !isVoid {
 		a.flight, a.oldest, a.timeouts, a.sentAt = a.flight[acknowledged:], control&7, 0, time.Now()
 	}
+
 	switch {
 	case control >= 0xa0 && !isVoid:
 		a.repeat()
@@ -213,11 +215,13 @@ func (h *zigbeeProgram) step(p []byte) {
 	if burst > 5 {
 		h.faults = append(h.faults, fmt.Sprint(burst, " frames in one read"))
 	}
+
 	if h.isUp && h.current == 0 && h.asked < h.wished {
 		h.asked++
 		h.current, h.askedAt = h.asked, time.Now()
 		h.queued = append(h.queued, ezsp(byte(h.current), 0, 0x34, h.current))
 	}
+
 	if !h.isUp && time.Since(h.resetAt) > 15*time.Second || h.isUp && (!h.send() || h.current != 0 && time.Since(h.askedAt) > 10*time.Second) {
 		h.restart()
 	}

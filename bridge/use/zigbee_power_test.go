@@ -42,6 +42,7 @@ func TestZigbeeStickWithoutPower(t *testing.T) {
 		z.run(3 * time.Second) // the program gets ERROR, and sends RST
 		z.w.Plug(present...)
 	}
+
 	const assist = session.AssistZigbee
 	for name, c := range map[string]struct {
 		kind    string
@@ -67,9 +68,11 @@ func TestZigbeeStickWithoutPower(t *testing.T) {
 				z := newZigbeeScene(t, c.assist, "ezsp", "", func(z *zigbeeScene) { z.kind, z.owner.Policy.Profiles[0].Hold = c.kind, 2*time.Minute })
 				z.isQuiet = true
 				z.run(3 * time.Second)
+
 				c.happen(z)
 				time.Sleep(10 * time.Second)
 				synctest.Wait()
+
 				if got := z.eventsWith("was hung up"); got != c.hangUps || z.eventsWith("lost power") != c.hangUps {
 					t.Errorf("%d hang-ups, want %d for the stick's power; events: %q", got, c.hangUps, z.events)
 				}

@@ -83,6 +83,7 @@ func TestZigbeeStickStartsAnew(t *testing.T) {
 		z.w.Plug(present...)
 		time.Sleep(5 * time.Second)
 	}
+
 	for name, happen := range map[string]func(*zigbeeScene){
 		"a replug":          replug,
 		"a replug in a cut": func(z *zigbeeScene) { z.cut(func() { replug(z) }) },
@@ -110,12 +111,14 @@ func TestZigbeeStickStartsAnew(t *testing.T) {
 				z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "")
 				z.isQuiet = true
 				z.settle("the start", 1)
+
 				z.isIdle, z.stick.ashPeer = true, ashPeer{}
 				happen(z)
 				z.run(10 * time.Second)
 				if z.stick.resets != 2 {
 					t.Fatalf("the program has not reset the stick: %+v", z.use.Status())
 				}
+
 				z.isIdle = false
 				z.settle("afterwards", 2)
 			})

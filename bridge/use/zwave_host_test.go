@@ -159,9 +159,11 @@ func TestAssistBootLoader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZwaveTalk(t, publish.Config{})
 		defer z.w.Close()
+
 		const menu, block = "\r\nGecko Bootloader v1.12.1\r\n", "\x01\x05\xfaabcdefgh"
 		z.says(menu)
 		z.wants("the menu", menu)
+
 		for range 2 {
 			z.writes("1")
 			z.gets("a choice", "1")
@@ -173,6 +175,7 @@ func TestAssistBootLoader(t *testing.T) {
 			z.w.RestartOwner(publish.Config{})
 			time.Sleep(5 * time.Second)
 		}
+
 		if s := z.port.Status(); s.Assist.String() != "off" {
 			t.Errorf("assist = %v, want off", s.Assist)
 		}
@@ -231,12 +234,14 @@ func TestAssistGivenUp(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				z := newZwaveTalk(t, publish.Config{})
 				defer z.w.Close()
+
 				z.reach(false)
 				z.writes(zwaveOpen)
 				time.Sleep(10 * time.Second)
 				z.writes(abort)
 				z.writes(row.next)
 				time.Sleep(5 * time.Second)
+
 				z.reach(true)
 				time.Sleep(time.Second)
 				z.gets("after 15 s", row.want)
@@ -255,6 +260,7 @@ func TestAssistLostSession(t *testing.T) {
 		sent     = "\x01\x05\x00\x13\x01\x00\xe8"
 		failed   = "\x01\x16\x00\x13\x01\x02\x00\x00\x00\x7f\x7f\x7f\x7f\x7f\x00\x00\x00\x00\x00\x00\x00\x00\x00\x86"
 	)
+
 	for what, row := range map[string]struct {
 		stick, program string // sent by each side after the command
 		away           time.Duration
@@ -275,6 +281,7 @@ func TestAssistLostSession(t *testing.T) {
 				z.wants("the command", zwaveACK)
 				z.says(zwaveACK + row.stick)
 				z.wants("the stick's answers", row.stick)
+
 				z.reach(false)
 				z.writes(row.program)
 				z.wants("in the outage", strings.Repeat(zwaveACK, strings.Count(row.program, "\x01")))
@@ -282,6 +289,7 @@ func TestAssistLostSession(t *testing.T) {
 				time.Sleep(row.away)
 				z.reach(true)
 				time.Sleep(3 * time.Second)
+
 				z.wants("in the new session", row.want)
 				z.gets("in the new session", "")
 				z.writes(zwaveOpen)

@@ -14,6 +14,7 @@ func TestResetACK(t *testing.T) {
 	for half := range 16 {
 		damaged := []byte{byte(half<<4 | 6)}
 		what := fmt.Sprintf("%x", damaged)
+
 		s := zwave.Stick{Repeats: true}
 		want(t, what, s.FromNode(0, []byte(reset+next)), reset)
 		answer, forward := s.FromStick(ms, damaged)
@@ -21,6 +22,7 @@ func TestResetACK(t *testing.T) {
 		if _, _ = s.FromStick(2*ms, damaged); half > 0 && s.Waiting() == 0 {
 			t.Errorf("%s acknowledges another frame", what)
 		}
+
 		var plain zwave.Stick
 		plain.FromNode(0, []byte(reset))
 		_, forward = plain.FromStick(ms, damaged)
@@ -56,6 +58,7 @@ func TestStrayBytes(t *testing.T) {
 					answer, forward := s.FromStick(0, data)
 					answers, have = append(answers, answer...), append(have, h.FromNode(forward)...)
 				}
+
 				if s.IsOff() != row.isOther || h.IsOff() != row.isOther {
 					t.Fatalf("IsOff = %v for Stick and %v for Host, want %v", s.IsOff(), h.IsOff(), row.isOther)
 				}

@@ -52,13 +52,16 @@ func TestAcknowledges(t *testing.T) {
 	answer, forward = s.FromStick(ms, []byte(a[3:]+b))
 	want(t, "answer", answer, ack+ack)
 	want(t, "to the program", forward, a+b)
+
 	want(t, "the program's ACK", s.FromNode(2*ms, []byte(ack+ack+frame(0x13, 1))), frame(0x13, 1))
 	answer, forward = s.FromStick(3*ms, []byte(ack+nak+can))
 	want(t, "answers of the stick", append(answer, forward...), ack+nak+can)
+
 	broken := []byte(a)
 	broken[4] ^= 1
 	answer, forward = s.FromStick(4*ms, broken)
 	want(t, "a broken frame", append(answer, forward...), nak)
+
 	answer, _ = s.FromStick(5*ms, []byte(a[:4]))
 	want(t, "a frame that ends", answer, "")
 	answer, _ = s.FromStick(1600*ms, []byte(a))
@@ -75,17 +78,20 @@ func TestOther(t *testing.T) {
 	want(t, "what waited for the stick", answer, frame(8, 2))
 	want(t, "the menu", forward, menu)
 	want(t, "the menu at the program", h.FromNode(forward), menu)
+
 	answer, passed := h.FromProgram(2*ms, []byte("1"), zwave.Near)
 	if len(answer) > 0 || len(passed) != 1 || string(passed[0]) != "1" {
 		t.Errorf("menu choice: replied %x and forwarded %x, want only 31 forwarded", answer, passed)
 	}
 	want(t, "choice at the stick", s.FromNode(3*ms, passed[0]), "1")
+
 	for _, part := range []string{"C", ack, nak, can} {
 		_, forward = s.FromStick(4*ms, []byte(part))
 		want(t, "answers of XMODEM", h.FromNode(forward), part)
 	}
 	_, passed = h.FromProgram(5*ms, []byte(block), zwave.Near)
 	want(t, "a block", s.FromNode(6*ms, passed[0]), block)
+
 	s, h = zwave.Stick{}, zwave.Host{} // a partial frame in the other direction must not be lost
 	s.FromNode(0, []byte("\x01\x08"))
 	s.FromStick(0, []byte("menu"))
@@ -112,12 +118,14 @@ func TestPieces(t *testing.T) {
 	if wanted := []string{ack, answer, can, "\r\nm", "enu"}; !slices.Equal(have, wanted) {
 		t.Errorf("pieces = %q, want %q", have, wanted)
 	}
+
 	if home, ok := zwave.Home([]byte(answer)); !ok || home != 0xc0ffee01 {
 		t.Errorf("Home = %x, %v, want c0ffee01, true", home, ok)
 	}
 	if _, ok := zwave.Home(zwave.AskHome()); ok {
 		t.Error("Home accepted the request as a response")
 	}
+
 	for _, frame := range [][]byte{zwave.AskHome(), zwave.SoftReset()} {
 		var s zwave.Stick
 		if answer, _ := s.FromStick(0, frame); string(answer) != ack {
@@ -134,6 +142,7 @@ func TestRepeats(t *testing.T) {
 	want(t, "first", s.FromNode(0, []byte(a+b)), a)
 	_, forward := s.FromStick(10*ms, []byte(can))
 	want(t, "to the program", forward, "")
+
 	for _, step := range []struct {
 		at   time.Duration
 		want string
@@ -145,6 +154,7 @@ func TestRepeats(t *testing.T) {
 	} {
 		want(t, fmt.Sprint("at ", step.at), s.Tick(step.at), step.want)
 	}
+
 	answer, _ := s.FromStick(8111*ms, []byte(ack))
 	want(t, "nothing is left", answer, "")
 	if _, ok := s.Deadline(); ok || s.Waiting() != 0 {
@@ -181,6 +191,7 @@ func TestUnplugged(t *testing.T) {
 		cannot   = summed(1, 4, 1, 0x13, 0)
 		notSent  = summed(append([]byte{1, 22, 0, 0x13, 7, 2, 0, 0, 0, 0x7f, 0x7f, 0x7f, 0x7f, 0x7f}, make([]byte, 9)...)...)
 	)
+
 	for _, row := range []struct {
 		name, said string
 		after      time.Duration
@@ -208,6 +219,7 @@ func TestUnplugged(t *testing.T) {
 			})
 		}
 	}
+
 	s := zwave.Stick{Repeats: true}
 	other := frame(4, 1)
 	s.FromNode(0, []byte(command+other))
@@ -264,6 +276,7 @@ func play(r *rand.Rand) error {
 	next, reports := 0, 0
 	silentFrom := time.Duration(r.IntN(60)) * time.Second
 	silentTo := silentFrom + time.Duration(r.IntN(35))*time.Second
+
 	// stick handles bytes that are written to the stick.
 	stick := func(now time.Duration, data []byte) {
 		for len(data) > 0 {
@@ -286,6 +299,7 @@ func play(r *rand.Rand) error {
 			}
 		}
 	}
+
 	for now := time.Duration(0); now < total; now += step {
 		if next < commands && r.IntN(40) == 0 {
 			answer, forward := h.FromProgram(now, []byte(frame(0x13, next)), zwave.Near)
@@ -295,6 +309,7 @@ func play(r *rand.Rand) error {
 			toStick = append(toStick, parcel{now, forward[0]})
 			next++
 		}
+
 		if r.IntN(50) == 0 {
 			unanswered++
 			answer, forward := s.FromStick(now, []byte(frame(4, reports)))
@@ -305,6 +320,7 @@ func play(r *rand.Rand) error {
 		if unanswered != 0 {
 			return fmt.Errorf("at %v the stick waits for %d ACKs", now, unanswered)
 		}
+
 		if now < silentFrom || now >= silentTo {
 			for _, p := range toStick {
 				if now-p.sent < zwave.Patience(p.data) {
@@ -323,6 +339,7 @@ func play(r *rand.Rand) error {
 		}
 		stick(now, s.Tick(now))
 	}
+
 	for i := 1; i < len(done); i++ {
 		if done[i] <= done[i-1] {
 			return fmt.Errorf("the stick did %v", done)
@@ -342,6 +359,7 @@ func play(r *rand.Rand) error {
 func FuzzStick(f *testing.F) {
 	f.Add([]byte(frame(4, 1)+ack+frame(0x13, 2)+can+"\r\nmenu"), uint8(2), true)
 	f.Add([]byte("\x01\x02\x03"), uint8(0), false)
+
 	f.Fuzz(func(t *testing.T, data []byte, size uint8, repeats bool) {
 		run := func(size int) string {
 			s, h, node := zwave.Stick{Repeats: repeats}, zwave.Host{}, zwave.Host{}
@@ -355,6 +373,7 @@ func FuzzStick(f *testing.F) {
 			}
 			return fmt.Sprintf("%x", out)
 		}
+
 		s := zwave.Stick{Repeats: repeats}
 		s.FromNode(0, data)
 		s.Tick(time.Hour)

@@ -46,6 +46,7 @@ func TestLoopOutlastsErrors(t *testing.T) {
 		var loop accept.Loop
 		from, served, ended := newScripted(), make(chan net.Conn), make(chan error)
 		go func() { ended <- loop.Run(ctx, from, func(c net.Conn) { served <- c }) }()
+
 		for _, failure := range []error{syscall.EMFILE, syscall.ENOBUFS, syscall.EPERM} {
 			began := time.Now()
 			for range 20 {
@@ -55,17 +56,20 @@ func TestLoopOutlastsErrors(t *testing.T) {
 			if text := loop.Problem(); !strings.Contains(text, failure.Error()) || time.Since(began) < 5*time.Second {
 				t.Errorf("20 failures with %v took %v and the problem is %q, want at least 5s and that error", failure, time.Since(began), text)
 			}
+
 			from.results <- nil
 			<-served
 			if text := loop.Problem(); text != "" {
 				t.Errorf("problem after a successful accept = %q, want none", text)
 			}
 		}
+
 		from.results <- syscall.EMFILE
 		time.Sleep(3 * time.Second)
 		if text := loop.Problem(); text != "" {
 			t.Errorf("problem while waiting for a client = %q, want none", text)
 		}
+
 		cancel()
 		if err := <-ended; err != nil {
 			t.Error(err)

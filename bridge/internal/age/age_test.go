@@ -152,11 +152,13 @@ func TestStalledReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	program, err := net.Dial("tcp", listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer program.Close()
+
 	conn, err := listener.AcceptTCP()
 	if err != nil {
 		t.Fatal(err)

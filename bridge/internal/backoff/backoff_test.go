@@ -58,9 +58,11 @@ func TestWait(t *testing.T) {
 				if test.done {
 					cancel()
 				}
+
 				began := time.Now()
 				b := backoff.Backoff{First: time.Minute, Max: time.Hour}
 				b.Wait(ctx, test.spent, ready[test.sooner])
+
 				waits := !test.sooner && !test.done && test.spent == 0
 				if took := time.Since(began); (took >= 30*time.Second) != waits {
 					t.Errorf("Wait took %v; want a full pause: %v", took, waits)

@@ -31,6 +31,7 @@ func TestArbitration(t *testing.T) {
 		{"refuse, polite", bridgetest.Refusing(), session.TakePolite, session.CodeBusy},
 		{"refuse, force", bridgetest.Refusing(), session.TakeForce, nil},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -39,10 +40,12 @@ func TestArbitration(t *testing.T) {
 				first, second := w.Consumer(1, 0), w.Consumer(2, 0)
 				r := w.OpenRaw(first, "garage-zwave", session.TakeNormal)
 				defer r.Close()
+
 				other, err := second.Open("garage-zwave", client.PortOptions{Take: test.take})
 				if !errors.Is(err, test.want) {
 					t.Fatalf("second open: got %v, want %v", err, test.want)
 				}
+
 				holder := first
 				if err == nil {
 					holder = second
@@ -70,28 +73,33 @@ func TestClaim(t *testing.T) {
 			return err
 		}
 		user := func() string { return w.Publisher.Sessions()[0].User }
+
 		if err := open(1, "", session.TakeNormal); err != nil {
 			t.Fatal(err)
 		}
 		if err := open(2, "home/first", session.TakeNormal); err != nil || user() != "claim home/first" {
 			t.Fatalf("open with a claim: error %v, user %q, want the claim to get the device", err, user())
 		}
+
 		for _, take := range []session.Take{session.TakeNormal, session.TakeForce} {
 			if err := open(1, "", take); !errors.Is(err, session.CodeBusy) || !strings.Contains(err.Error(), "(claim home/first, which must end first)") {
 				t.Errorf("open with take %v: got %v, want a busy error that names the claim", take, err)
 			}
 		}
+
 		if err := open(3, "home/second", session.TakeNormal); err != nil {
 			t.Errorf("the next pod has not got the device: %v", err)
 		}
 		if err := open(2, "home/first", session.TakePolite); !errors.Is(err, session.CodeBusy) { // a kicked consumer retries with TakePolite
 			t.Errorf("open by the previous pod: got %v, want busy", err)
 		}
+
 		w.Cut()
 		time.Sleep(session.ClaimHold - time.Second)
 		if len(w.Publisher.Sessions()) != 1 {
 			t.Error("the session ended before ClaimHold")
 		}
+
 		time.Sleep(2 * time.Second)
 		if len(w.Publisher.Sessions()) != 0 {
 			t.Error("the session is still held after ClaimHold")
@@ -106,6 +114,7 @@ func TestRefusals(t *testing.T) {
 		w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
 		defer w.Close()
 		allowed, stranger := w.Consumer(1, 0), w.Consumer(2, 0)
+
 		for name, want := range map[string]error{
 			"garage-zwave": session.CodeRefused, "garage-zigbee": session.CodeNotFound, "nowhere": registry.ErrNotFound,
 		} {
@@ -114,6 +123,7 @@ func TestRefusals(t *testing.T) {
 			}
 		}
 		_ = w.OpenRaw(allowed, "garage-zwave", session.TakeNormal).Close()
+
 		said := func() int {
 			return strings.Count(w.Logs(), `msg="open refused, access is not allowed" node=owner device=garage-zwave node=`+stranger.ID.String())
 		}
@@ -127,6 +137,7 @@ func TestRefusals(t *testing.T) {
 		if said() != 1 {
 			t.Errorf("the refusal was logged %d times, want 1", said())
 		}
+
 		w.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0658"}, Allow: []identity.NodeID{{3}}}}})
 		synctest.Wait()
 		if _, err := w.TryOwner(stranger.ID, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeRefused) || said() != 2 {
@@ -145,6 +156,7 @@ func TestHoldOfRule(t *testing.T) {
 				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Zwave)
 				defer w.Close()
 				r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+
 				w.Set(func() { w.Down = true })
 				w.Cut()
 				time.Sleep(hold - time.Second)
@@ -156,6 +168,7 @@ func TestHoldOfRule(t *testing.T) {
 				if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 1); err != nil || string(have) != "a" {
 					t.Fatalf("after reconnecting within the hold time, the device read %q, %v, want a", have, err)
 				}
+
 				w.Set(func() { w.Down = true })
 				began := time.Now()
 				w.Cut()
@@ -182,14 +195,17 @@ func TestWriterAfterReader(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		writer := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal, Line: "9600e71"})
 		if have := w.Port(bridgetest.Zwave.Path).Line().String(); have != "9600e71" || writer.Accept.Line != have {
 			t.Errorf("the port has %s and ACCEPT has %s, want 9600e71 in both", have, writer.Accept.Line)
 		}
+
 		second := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeForce})
 		if have := second.Accept.Line; have != "115200n81" {
 			t.Errorf("line after the takeover = %s, want 115200n81", have)
 		}
+
 		watcher.Close()
 		writer.Close()
 		second.Close()

@@ -60,6 +60,7 @@ func TestAssistStick(t *testing.T) {
 		if p.Accept.Assist != session.AssistStick {
 			t.Errorf("assist mode = %d, want AssistStick", p.Accept.Assist)
 		}
+
 		port := w.Port(bridgetest.Zwave.Path)
 		p.Write([]byte(askHome))
 		if have := hears(t, port); have != askHome {
@@ -68,6 +69,7 @@ func TestAssistStick(t *testing.T) {
 		if have := says(t, port, ack+home); have != ack {
 			t.Errorf("stick received %x after its response, want an ACK", have)
 		}
+
 		p.Write([]byte(ack))
 		if have := hears(t, port); have != "" {
 			t.Errorf("stick received %x after the program's ACK, want nothing", have)
@@ -75,6 +77,7 @@ func TestAssistStick(t *testing.T) {
 		if have := p.Got(); have != ack+home {
 			t.Errorf("program received %x, want %x", have, ack+home)
 		}
+
 		const menu = "\r\nGecko Bootloader"
 		if have := says(t, port, menu+ack); have != "" || p.Got() != ack+home+menu+ack {
 			t.Errorf("boot loader received %x and program %x, want nothing and %x", have, p.Got(), ack+home+menu+ack)
@@ -95,6 +98,7 @@ func TestAssistBoth(t *testing.T) {
 		defer w.Close()
 		p := assisted(t, w, 1, session.AssistBoth)
 		port := w.Port(bridgetest.Zwave.Path)
+
 		p.Write([]byte(askHome))
 		if have := hears(t, port) + says(t, port, can); have != askHome {
 			t.Errorf("stick received %x, want %x", have, askHome)
@@ -103,11 +107,13 @@ func TestAssistBoth(t *testing.T) {
 		if have := hears(t, port); have != askHome {
 			t.Errorf("stick received %x after 100 ms, want the retransmission %x", have, askHome)
 		}
+
 		says(t, port, ack+home)
 		time.Sleep(time.Minute)
 		if have := hears(t, port); have != "" || p.Got() != home {
 			t.Errorf("after its ACK, stick received %x and program %x, want nothing and %x", have, p.Got(), home)
 		}
+
 		p.Write([]byte(askHome))
 		synctest.Wait()
 		p.Close()
@@ -124,6 +130,7 @@ func TestAssistAway(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
 		p := assisted(t, w, 1, session.AssistStick)
+
 		w.Unplug()
 		synctest.Wait()
 		p.Write([]byte(askHome))
@@ -131,6 +138,7 @@ func TestAssistAway(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		w.Plug(bridgetest.Zwave)
 		time.Sleep(10 * time.Second)
+
 		if have := hears(t, w.Port(bridgetest.Zwave.Path)); have != "" {
 			t.Errorf("stick received %x after the replug, want nothing", have)
 		}
@@ -149,6 +157,7 @@ func TestAssistUnplugged(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
 		p := assisted(t, w, 1, session.AssistBoth)
+
 		p.Write([]byte(command))
 		says(t, w.Port(bridgetest.Zwave.Path), ack)
 		w.Unplug()
@@ -156,11 +165,13 @@ func TestAssistUnplugged(t *testing.T) {
 		if have := p.Got(); have != cannot {
 			t.Errorf("program received %x, want the failure response %x", have, cannot)
 		}
+
 		p.Write([]byte(command))
 		synctest.Wait()
 		if have := p.Got(); have != cannot+cannot {
 			t.Errorf("program received %x, want two failure responses", have)
 		}
+
 		w.Plug(bridgetest.Zwave)
 		time.Sleep(10 * time.Second)
 		if have := hears(t, w.Port(bridgetest.Zwave.Path)); have != "" {

@@ -22,9 +22,11 @@ func TestSlowReader(t *testing.T) {
 		n := w.Consumer(1, 0)
 		slow := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
 		fast := w.OpenRaw(n, "garage-zigbee", session.TakeNormal)
+
 		data := bridgetest.Noise(1, 1<<20)
 		w.Running.Go(func() { _, _ = w.Ports[bridgetest.Zwave.Path].FromDevice.Write(data) })
 		synctest.Wait() // wait until all buffers are full
+
 		other := bridgetest.Noise(2, 1<<20)
 		w.Running.Go(func() { _, _ = w.Ports[zigbee.Path].FromDevice.Write(other) })
 		began := time.Now()
@@ -34,6 +36,7 @@ func TestSlowReader(t *testing.T) {
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("the fast session took %v, want at most 1s", took)
 		}
+
 		time.Sleep(time.Minute) // the slow session's stream must stay up throughout
 		if have, err := bridgetest.ReadExactly(slow, len(data)); err != nil || string(have) != string(data) {
 			t.Error("the slow session lost bytes", err)
@@ -43,6 +46,7 @@ func TestSlowReader(t *testing.T) {
 				t.Errorf("session was resumed, want an unbroken stream: %+v", s)
 			}
 		}
+
 		_ = slow.Close()
 		_ = fast.Close()
 	})
@@ -58,6 +62,7 @@ func TestNothingFromBefore(t *testing.T) {
 		if _, err := port.FromDevice.Write([]byte("before")); err != nil {
 			t.Fatal(err)
 		}
+
 		first, second := w.Consumer(1, 0), w.Consumer(2, 0)
 		one := w.OpenRaw(first, "garage-zwave", session.TakeNormal)
 		if _, err := port.FromDevice.Write([]byte("one")); err != nil {
@@ -66,6 +71,7 @@ func TestNothingFromBefore(t *testing.T) {
 		if have, err := bridgetest.ReadExactly(one, 3); err != nil || string(have) != "one" {
 			t.Errorf("first consumer read %q, %v, want one", have, err)
 		}
+
 		two := w.OpenRaw(second, "garage-zwave", session.TakeNormal)
 		if _, err := port.FromDevice.Write([]byte("two")); err != nil {
 			t.Fatal(err)
@@ -73,6 +79,7 @@ func TestNothingFromBefore(t *testing.T) {
 		if have, err := bridgetest.ReadExactly(two, 3); err != nil || string(have) != "two" {
 			t.Errorf("second consumer read %q, %v, want two", have, err)
 		}
+
 		_ = one.Close()
 		_ = two.Close()
 	})
@@ -89,16 +96,19 @@ func TestNothingTakenBefore(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		taken, letGo := port.Slow()
 		if _, err := port.FromDevice.Write([]byte("stale ")); err != nil {
 			t.Fatal(err)
 		}
 		<-taken
+
 		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 		if _, err := port.FromDevice.Write([]byte("fresh")); err != nil {
 			t.Fatal(err)
 		}
 		close(letGo)
+
 		have, err := bridgetest.ReadExactly(r, 5)
 		if err != nil || string(have) != "fresh" {
 			t.Errorf("new session read %q, %v, want fresh", have, err)
@@ -107,6 +117,7 @@ func TestNothingTakenBefore(t *testing.T) {
 		if have := watcher.Got(); have != "stale fresh" {
 			t.Errorf("older session read %q, want %q", have, "stale fresh")
 		}
+
 		_ = r.Close()
 		watcher.Close()
 	})
@@ -120,17 +131,20 @@ func TestNothingLostAfter(t *testing.T) {
 		defer w.Close()
 		_ = w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal).Close()
 		synctest.Wait()
+
 		port := w.Port(bridgetest.Zwave.Path)
 		port.Stall(100 * time.Millisecond)
 		if _, err := port.FromDevice.Write([]byte("stale")); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
+
 		program, err := w.TryOwner(identity.NodeID{3}, session.Open{Device: "garage-zwave"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer program.Close()
+
 		if _, err := port.FromDevice.Write([]byte("fresh")); err != nil {
 			t.Fatal(err)
 		}

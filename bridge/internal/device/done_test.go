@@ -23,6 +23,7 @@ func TestDone(t *testing.T) {
 			w.T.Errorf("another consumer: %v", err)
 		}
 	}
+
 	for _, test := range []struct {
 		name    string
 		waited  func(*bridgetest.World, *bridgetest.Peer) // makes another program wait for the device; may be nil
@@ -48,6 +49,7 @@ func TestDone(t *testing.T) {
 					w.Unplug()
 					synctest.Wait()
 				}
+
 				p.Write(bridgetest.Noise(1, wrote))
 				p.Control(session.Control{Kind: session.KindLine, Line: "9600n81"})
 				p.Control(session.Control{Kind: session.KindDone})
@@ -59,6 +61,7 @@ func TestDone(t *testing.T) {
 					time.Sleep(5 * time.Second)
 					w.Plug(bridgetest.Zwave)
 				}
+
 				port := w.Port(bridgetest.Zwave.Path)
 				for port.ToDevice.Len() == 0 {
 					time.Sleep(10 * time.Millisecond)
@@ -73,6 +76,7 @@ func TestDone(t *testing.T) {
 					taken += len(have)
 					synctest.Wait()
 				}
+
 				time.Sleep(time.Second)
 				lost := 0
 				for _, c := range p.Told(session.KindLoss) {

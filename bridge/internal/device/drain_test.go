@@ -41,6 +41,7 @@ func TestDrainEndsAtAStall(t *testing.T) {
 					peer, port := w.DialOwner(session.Open{Device: "garage-zwave", Line: test.line}), w.Port(bridgetest.Zwave.Path)
 					port.Pace()
 					peer.Write(bridgetest.Noise(1, wrote))
+
 					began := time.Now()
 					follow(peer)
 					w.Running.Go(func() {
@@ -49,6 +50,7 @@ func TestDrainEndsAtAStall(t *testing.T) {
 							_, _ = port.ToDevice.Read(make([]byte, test.piece))
 						}
 					})
+
 					for _, closed := port.Queued(); closed == nil && port.Line().Baud != 9600 && time.Since(began) < time.Minute; _, closed = port.Queued() {
 						time.Sleep(100 * time.Millisecond)
 					}
@@ -70,6 +72,7 @@ func TestDrainBesideAnotherWriter(t *testing.T) {
 		defer w.Close()
 		setter, other, port := w.As(1), w.As(2), w.Port(bridgetest.Zwave.Path)
 		port.Pace()
+
 		setter.Write(make([]byte, 100))
 		setter.Control(session.Control{Kind: session.KindLine, Line: "9600n81"})
 		for sent := 0; sent < 120; sent += 10 {
@@ -81,6 +84,7 @@ func TestDrainBesideAnotherWriter(t *testing.T) {
 			_, _ = port.ToDevice.Read(make([]byte, 10))
 			time.Sleep(time.Second)
 		}
+
 		if port.Line().Baud != 9600 {
 			t.Error("the settings wait for later bytes")
 		}
@@ -95,6 +99,7 @@ func TestBytesInTheChip(t *testing.T) {
 		return session.Control{Kind: session.KindModem, Mask: uint64(line.RTS), Bits: uint64(on)}
 	}
 	speed, drain := session.Control{Kind: session.KindLine, Line: "9600n81"}, session.Control{Kind: session.KindModem}
+
 	for _, test := range []struct {
 		name, line   string
 		holds, pause time.Duration
@@ -115,6 +120,7 @@ func TestBytesInTheChip(t *testing.T) {
 				_, _ = port.ToDevice.Read(make([]byte, 400))
 				port.HoldInChip(test.holds)
 				time.Sleep(test.pause)
+
 				began := time.Now()
 				for _, c := range test.controls {
 					peer.Control(c)
@@ -122,6 +128,7 @@ func TestBytesInTheChip(t *testing.T) {
 				for peer.Unconfirmed() > 0 && time.Since(began) < time.Minute {
 					time.Sleep(10 * time.Millisecond)
 				}
+
 				if took := time.Since(began); took < test.least || took > test.most {
 					t.Errorf("the controls took %v, want %v to %v", took, test.least, test.most)
 				}
@@ -139,6 +146,7 @@ func TestSessionEndsDuringADrain(t *testing.T) {
 			_ = port.SetModem(line.ModemOutputs, line.ModemOutputs)
 			port.Pace()
 			peer.Write([]byte("x"))
+
 			c, want := session.Control{Kind: session.KindModem, AtClose: true}, line.ModemLines(0)
 			if round%2 == 1 {
 				c, want = session.Control{Kind: session.KindModem, Mask: uint64(line.DTR)}, line.ModemOutputs
@@ -149,6 +157,7 @@ func TestSessionEndsDuringADrain(t *testing.T) {
 			peer.Control(c)
 			time.Sleep(time.Second)
 			peer.Close()
+
 			if on, _ := port.Modem(); on&line.ModemOutputs != want || port.Line() != line.Default() {
 				t.Fatalf("after %+v the line is %v, and the outputs are %v, want %v", c, port.Line(), on&line.ModemOutputs, want)
 			}

@@ -42,6 +42,7 @@ func TestHoldEnds(t *testing.T) {
 		w.Running.Go(func() { _ = w.Publisher.Serve(w.OwnerCtx, b, identity.NodeID{1}) })
 		return a
 	}
+
 	for _, test := range []struct {
 		name string
 		lose func(t *testing.T, w *bridgetest.World)
@@ -71,12 +72,14 @@ func TestHoldEnds(t *testing.T) {
 				w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
 				defer w.Close()
 				synctest.Wait()
+
 				test.lose(t, w)
 				synctest.Wait()
 				other := session.Open{Device: "garage-zwave"}
 				if _, err := w.TryOwner(identity.NodeID{2}, other); !errors.Is(err, session.CodeBusy) {
 					t.Fatalf("the session is not held: %v", err)
 				}
+
 				time.Sleep(session.DefaultHold + session.DeadAfter)
 				if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
 					t.Errorf("after the hold time the device is %v (%s), want available", d.State, d.Detail)
@@ -113,6 +116,7 @@ func TestLostAcceptAfterRestart(t *testing.T) {
 				w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
 				defer w.Close()
 				synctest.Wait()
+
 				open := session.Open{Device: "garage-zwave", ID: session.ID{1}, Resume: true, Next: test.first, Attempt: 1}
 				near, far := bridgetest.NewStreams(65536)
 				_, _ = near.Write(openFrame(t, open))
@@ -124,10 +128,12 @@ func TestLostAcceptAfterRestart(t *testing.T) {
 				_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte("abc"))
 				synctest.Wait()
 				_ = near.Close()
+
 				time.Sleep(test.pause)
 				open.Next, open.Attempt = test.next, 2
 				peer := w.DialOwner(open)
 				synctest.Wait()
+
 				gaps := peer.Told(session.KindGap)
 				if peer.Accept.Resumed != test.resumed {
 					t.Errorf("Resumed = %v, want %v", peer.Accept.Resumed, test.resumed)

@@ -31,6 +31,7 @@ func TestFull(t *testing.T) {
 				w := bridgetest.NewWorld(t, busy(profile.BusyShare), bridgetest.Zwave)
 				defer w.Close()
 				synctest.Wait()
+
 				var last *bridgetest.Peer
 				for node := byte(1); node <= inAll/ofNode; node++ {
 					for range ofNode {
@@ -45,14 +46,17 @@ func TestFull(t *testing.T) {
 						t.Errorf("node %d over its limit: got %v, want CodeFull with %q", node, err, test.text)
 					}
 				}
+
 				if _, err := w.TryOwner(identity.NodeID{99}, test.open); !errors.Is(err, session.CodeFull) || !strings.Contains(err.Error(), "has 64 sessions") {
 					t.Errorf("over the total limit: got %v, want CodeFull with the limit of 64", err)
 				}
+
 				other := test.open
 				other.ReadOnly = !other.ReadOnly
 				if _, err := w.TryOwner(identity.NodeID{1}, other); err != nil {
 					t.Errorf("open with the other access mode failed: %v", err)
 				}
+
 				last.Close()
 				if _, err := w.TryOwner(identity.NodeID{99}, test.open); err != nil {
 					t.Errorf("open failed after a session was closed: %v", err)
@@ -76,6 +80,7 @@ func TestQuickReaders(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		const seconds = 5
 		for range seconds {
 			for range 200 {
@@ -90,6 +95,7 @@ func TestQuickReaders(t *testing.T) {
 		if told := len(writer.Told(session.KindUsers)); told == 0 || told > 2*seconds+1 {
 			t.Errorf("the writer got %d user notifications in %d s, want 1 to %d", told, seconds, 2*seconds+1)
 		}
+
 		away.Resume, away.Attempt = true, 1
 		if _, err := w.TryOwner(identity.NodeID{1}, away); !errors.Is(err, session.CodeKicked) {
 			t.Errorf("resuming the kicked session: got %v, want CodeKicked", err)

@@ -77,10 +77,12 @@ func TestPortLacksSettingsOfRule(t *testing.T) {
 					}
 					return profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: row.port.Hardware.VID}, Name: "meter", Line: settings}}}
 				}
+
 				w := bridgetest.NewWorld(t, publish.Config{})
 				defer w.Close()
 				w.Publisher = publish.New(publish.Config{Policy: policy(row.rule), Ports: drivenPorts(row.port, row.driver)})
 				w.Running.Go(func() { _ = w.Publisher.Run(w.Ctx) })
+
 				wantCause := func(when, want string) {
 					t.Helper()
 					time.Sleep(time.Second)
@@ -93,9 +95,11 @@ func TestPortLacksSettingsOfRule(t *testing.T) {
 						t.Errorf("%s: problems = %q, want one DeviceSettings problem ending in %q", when, all, want)
 					}
 				}
+
 				wantCause("before the first open", "")
 				peer := w.DialOwner(session.Open{Device: "meter", Line: row.program})
 				wantCause("during a session", row.want)
+
 				if row.want != "" && !t.Failed() {
 					_, advice, _ := strings.Cut(w.Publisher.Diagnose()[0].Next, "works with ")
 					advised, _, _ := strings.Cut(advice, ",")
@@ -125,6 +129,7 @@ func TestPTYDoesNotHideMissingParity(t *testing.T) {
 		w.Publisher = publish.New(publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}, Ports: drivenPorts(bridgetest.Pinned, miniUART)})
 		w.Running.Go(func() { _ = w.Publisher.Run(w.Ctx) })
 		time.Sleep(time.Second)
+
 		peer := w.DialOwner(session.Open{Device: "meter", Frameless: true})
 		defer peer.Close()
 		for _, text := range []string{"9600n81", "19200n81"} {

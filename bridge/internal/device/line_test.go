@@ -24,6 +24,7 @@ func TestEarlierSessionKeepsItsLine(t *testing.T) {
 				first.Write([]byte("UNLOCK"))
 				synctest.Wait()
 				first.Close()
+
 				port := w.Port(bridgetest.Zwave.Path)
 				w.Running.Go(func() {
 					for i := range taken {
@@ -34,6 +35,7 @@ func TestEarlierSessionKeepsItsLine(t *testing.T) {
 						_, _ = port.ToDevice.Read(make([]byte, 1))
 					}
 				})
+
 				began := time.Now()
 				second := w.DialOwner(session.Open{Device: "garage-zwave", Line: "9600n81"})
 				if have, took := port.Line(), time.Since(began); have.Baud != 9600 || took > time.Second {
@@ -71,6 +73,7 @@ func TestLineAfterChangeOfRule(t *testing.T) {
 					peer.Control(session.Control{Kind: session.KindLine, Line: test.sets})
 				}
 				synctest.Wait()
+
 				rule := line.Settings{Baud: 9600, DataBits: 7, Parity: line.ParityEven}
 				w.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0658"}, Line: rule}}})
 				time.Sleep(time.Second)
@@ -108,11 +111,13 @@ func TestRoundedRate(t *testing.T) {
 		defer w.Close()
 		port := w.Port(bridgetest.Zwave.Path)
 		port.Divide(24_000_000)
+
 		peer := w.DialOwner(session.Open{Device: "garage-zwave", Line: "115200n81"})
 		defer peer.Close()
 		if peer.Accept.Line != "115200n81" || len(port.Settings()) != 0 {
 			t.Errorf("ACCEPT has %s and the port was set to %v, want 115200n81 and no change", peer.Accept.Line, port.Settings())
 		}
+
 		for _, test := range []struct {
 			asked   string
 			chip    uint32

@@ -58,6 +58,7 @@ func TestFirstUse(t *testing.T) {
 				rules := []profile.Rule{{Match: profile.Match{VID: "303a"}, Allow: []identity.NodeID{me}}}
 				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards, Rules: rules}}, bridgetest.Pinned)
 				defer w.Close()
+
 				time.Sleep(time.Hour)
 				if _, err := w.TryOwner(identity.NodeID{2}, open); !errors.Is(err, session.CodeRefused) {
 					t.Errorf("open by a node without access: got %v, want CodeRefused", err)
@@ -75,6 +76,7 @@ func TestFirstUse(t *testing.T) {
 				if d.Line != "74880n81" {
 					t.Errorf("line = %s, want 74880n81", d.Line)
 				}
+
 				w.Unplug()
 				time.Sleep(time.Minute)
 				if d := w.Device("garage-board"); d.State != registry.StateAway {
@@ -85,16 +87,19 @@ func TestFirstUse(t *testing.T) {
 				if n := opensOf(w); n != 0 {
 					t.Errorf("a replug opened the unused port %d times, want 0", n)
 				}
+
 				if err := test.use(w); err != nil {
 					t.Fatal(err)
 				}
 				if spec := w.Port(bridgetest.Pinned.Path).Spec(); spec.DTR != line.DriveOff || spec.RTS != line.DriveOff {
 					t.Errorf("port opened with %+v, want DTR and RTS off", spec)
 				}
+
 				time.Sleep(time.Hour)
 				if err := test.use(w); err != nil || opensOf(w) != 1 {
 					t.Errorf("port opened %d times for two uses (error %v), want 1", opensOf(w), err)
 				}
+
 				w.Unplug()
 				time.Sleep(time.Minute)
 				w.Plug(bridgetest.Pinned)
@@ -118,6 +123,7 @@ func TestPortInUse(t *testing.T) {
 		set(&port.BusyError{Path: bridgetest.Zwave.Path, By: "zigbee2mqtt (pid 812)"})
 		open := session.Open{Device: "garage-zwave", Take: session.TakeForce}
 		synctest.Wait()
+
 		for range 2 {
 			began := time.Now()
 			_, err := w.TryOwner(identity.NodeID{1}, open)
@@ -128,20 +134,24 @@ func TestPortInUse(t *testing.T) {
 				t.Errorf("device is %v with detail %q, want in use with %q", d.State, d.Detail, text)
 			}
 		}
+
 		err := w.Publisher.Signal(w.Ctx, "garage-zwave", []profile.Step{{DTR: line.DriveOff}})
 		if !errors.Is(err, session.CodeOccupied) || !strings.Contains(err.Error(), text) {
 			t.Errorf("Signal: got %v, want CodeOccupied with %q", err, text)
 		}
+
 		time.Sleep(time.Hour)
 		if n := opensOf(w); n != 3 {
 			t.Errorf("tried %d times, want 3: as often as somebody asked", n)
 		}
+
 		set(nil)
 		time.Sleep(10 * time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || opensOf(w) != 3 {
 			t.Errorf("after the program ended, the device is %v (%q) with %d opens, want available with 3", d.State, d.Detail, opensOf(w))
 		}
 		w.DialOwner(open).Close()
+
 		// After a replug, another program opens the port first while the device has no session.
 		w.Unplug()
 		time.Sleep(time.Minute)
@@ -165,6 +175,7 @@ func TestBusyPortOpenedSeldom(t *testing.T) {
 		ctx, cancel := context.WithTimeout(w.Ctx, time.Minute)
 		defer cancel()
 		synctest.Wait()
+
 		asked := 0
 		for ; ctx.Err() == nil; time.Sleep(time.Second) {
 			asked++
@@ -175,6 +186,7 @@ func TestBusyPortOpenedSeldom(t *testing.T) {
 				t.Errorf("state is %v after %d attempts, want in use", d.State, asked)
 			}
 		}
+
 		if n := opensOf(w); n > 7 {
 			t.Errorf("port opened %d times for %d requests in a minute, want at most 7", n, asked)
 		}

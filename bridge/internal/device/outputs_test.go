@@ -34,6 +34,7 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 	controls := map[string]session.Control{
 		"open": {AtOpen: true}, "close": {AtClose: true}, "drain": {}, "off": {Mask: both}, "on": {Mask: both, Bits: both},
 	}
+
 	for _, test := range []struct {
 		name        string
 		rule        profile.Rule
@@ -62,6 +63,7 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 				}
 				_ = pins.SetModem(line.ModemOutputs, atOpen)
 				pins.Drive(line.DSR, true) // makes the owner reread all modem lines
+
 				var peer *bridgetest.Peer
 				var have []string
 				for step := range strings.FieldsSeq(test.steps) {
@@ -76,6 +78,7 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 					} else {
 						peer.Close()
 					}
+
 					synctest.Wait()
 					on, _ := pins.Modem()
 					have = append(have, map[line.ModemLines]string{0: "-", line.DTR: "D", line.RTS: "R", line.ModemOutputs: "DR"}[on&line.ModemOutputs])
@@ -86,6 +89,7 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 						t.Errorf("%s: failures %+v, output changes %q, ACCEPT %+v; want no failure, at most one change, and FollowsOpen", step, failed, pins.Happened()[moves:], peer.Accept)
 					}
 				}
+
 				if test.rule.Protocol == profile.ProtocolModbus {
 					atOpen = 0
 				}
@@ -134,6 +138,7 @@ func TestCauseOfFailure(t *testing.T) {
 			}
 			return c
 		}
+
 		var seen, seenByOther int
 		for _, test := range []struct {
 			fault        error
@@ -164,12 +169,14 @@ func TestCauseOfFailure(t *testing.T) {
 				t.Errorf("%+v with fault %v: the other consumer got %+v, want line %q and who set it", test.ask, test.fault, another, test.line)
 			}
 		}
+
 		w.Unplug()
 		time.Sleep(time.Second)
 		peer.Control(session.Control{Kind: session.KindBreak, Millis: 10})
 		if c := last(peer, &seen); c.Cause != session.CauseAway {
 			t.Errorf("break while unplugged: got %+v, want CauseAway", c)
 		}
+
 		w.Plug(bridgetest.Pinned)
 		time.Sleep(3 * time.Second)
 		if spec := w.Port(bridgetest.Pinned.Path).Spec(); spec.Line.Baud != 4800 || spec.RTS != line.DriveOff || spec.DTR == line.DriveOff {

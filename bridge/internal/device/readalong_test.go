@@ -25,6 +25,7 @@ func TestReadAlong(t *testing.T) {
 		config.Policy.Rules[0].AllowRead = []identity.NodeID{{2}}
 		w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
 		defer w.Close()
+
 		read := session.Open{Device: "garage-zwave", ReadOnly: true, Line: "9600n81"}
 		synctest.Wait()
 		for n, want := range map[byte]error{2: nil, 3: session.CodeRefused} {
@@ -36,10 +37,12 @@ func TestReadAlong(t *testing.T) {
 				p.Close()
 			}
 		}
+
 		write := session.Open{Device: "garage-zwave", Take: session.TakeForce}
 		if _, err := w.TryOwner(identity.NodeID{2}, write); !errors.Is(err, session.CodeRefused) {
 			t.Errorf("open for writing with read access only: got %v, want CodeRefused", err)
 		}
+
 		reader, err := w.TryOwner(identity.NodeID{2}, read)
 		if err != nil {
 			t.Fatal(err)
@@ -47,6 +50,7 @@ func TestReadAlong(t *testing.T) {
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || d.Detail != "monitored by 1" {
 			t.Errorf("device is %v with detail %q, want available and monitored by 1", d.State, d.Detail)
 		}
+
 		writer := w.As(1)
 		port := w.Port(bridgetest.Zwave.Path)
 		reader.Write([]byte("not for the device"))
@@ -62,6 +66,7 @@ func TestReadAlong(t *testing.T) {
 		if have := last(writer.Told(session.KindUsers)); !strings.HasSuffix(have, "(read-only)") {
 			t.Errorf("users reported to the writer = %q, want a read-only user", have)
 		}
+
 		reader.Deafen()
 		data := bridgetest.Noise(1, 50000)
 		w.Running.Go(func() { _, _ = port.FromDevice.Write(data) })
@@ -72,6 +77,7 @@ func TestReadAlong(t *testing.T) {
 		if have := reader.Got(); have == "" || have != string(data[:len(have)]) || len(have) > 8192 {
 			t.Errorf("the reader got %d bytes, want the first 1 to 8192 bytes of the data", len(have))
 		}
+
 		writer.Close()
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
 			t.Errorf("state after the writer closed = %v, want available", d.State)
@@ -87,6 +93,7 @@ func TestCutWhileAway(t *testing.T) {
 		defer w.Close()
 		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 		first := w.Only()
+
 		for _, pathFirst := range []bool{true, false} {
 			w.Unplug()
 			w.Set(func() { w.Down = true })
@@ -94,6 +101,7 @@ func TestCutWhileAway(t *testing.T) {
 			if _, err := r.Write([]byte("meanwhile")); err != nil {
 				t.Fatal(err)
 			}
+
 			back := []func(){
 				func() { w.Plug(bridgetest.Zwave) },
 				func() { w.Set(func() { w.Down = false }); w.Changed() },
@@ -105,12 +113,14 @@ func TestCutWhileAway(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				f()
 			}
+
 			time.Sleep(3 * time.Second)
 			if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 9); err != nil || string(have) != "meanwhile" {
 				t.Errorf("the device read %q, %v, want meanwhile", have, err)
 			}
 			time.Sleep(time.Second)
 		}
+
 		s := w.Only()
 		if s.ID != first.ID {
 			t.Errorf("session ID = %v, want %v", s.ID, first.ID)
@@ -121,6 +131,7 @@ func TestCutWhileAway(t *testing.T) {
 		if s.Lost != 0 || s.Gaps != 2 {
 			t.Errorf("lost %d bytes in %d gaps, want 0 in 2", s.Lost, s.Gaps)
 		}
+
 		_ = r.Close()
 		synctest.Wait()
 		want := device.Totals{ToDevice: 18, Gaps: 2} // totals include closed sessions

@@ -27,6 +27,7 @@ func TestLoneReaderChangesNothing(t *testing.T) {
 			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Pinned)
 			defer w.Close()
 			synctest.Wait()
+
 			writer := w.DialOwner(session.Open{Device: "board", Line: "9600e71/xonxoff"})
 			writer.Control(session.Control{Kind: session.KindModem, Mask: uint64(line.DTR)})
 			writer.Write([]byte("held"))
@@ -52,6 +53,7 @@ func TestLoneReaderChangesNothing(t *testing.T) {
 			time.Sleep(time.Second)
 			reader.Close()
 			time.Sleep(time.Minute)
+
 			queued, _ := tty.Queued()
 			if got := tty.Line().String(); got != "9600e71/xonxoff" {
 				t.Errorf("%s: line = %s, want 9600e71/xonxoff", kind, got)
@@ -98,6 +100,7 @@ func TestUnseenLock(t *testing.T) {
 		defer w.Close()
 		w.Set(func() { w.Broken = &port.BusyError{Path: bridgetest.Zwave.Path, MovedLines: true} })
 		synctest.Wait()
+
 		for range 3 {
 			if _, err := w.TryOwner(identity.NodeID{1}, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeOccupied) {
 				t.Fatal(err)
@@ -107,6 +110,7 @@ func TestUnseenLock(t *testing.T) {
 				t.Errorf("device is %v and used by %q, want in use by another program", d.State, user)
 			}
 		}
+
 		w.Set(func() { w.Broken = nil })
 		time.Sleep(20 * time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || w.Opens != 3 {

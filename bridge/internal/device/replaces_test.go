@@ -20,6 +20,7 @@ func TestKickedWhileAway(t *testing.T) {
 		defer w.Close()
 		first, second := w.Consumer(1, time.Minute), w.Consumer(2, time.Minute)
 		one := w.OpenRaw(first, "garage-zwave", session.TakeNormal)
+
 		w.Set(func() { w.Down = true })
 		w.Cut()
 		time.Sleep(10 * time.Second)
@@ -29,6 +30,7 @@ func TestKickedWhileAway(t *testing.T) {
 		if d := w.Device("garage-zwave"); d.User != second.ID {
 			t.Errorf("user = %v, want the second consumer", d.User)
 		}
+
 		_ = two.Close()
 		time.Sleep(3 * time.Second)
 		if d := w.Device("garage-zwave"); d.User != first.ID {
@@ -51,6 +53,7 @@ func TestESPHomeAfterCrash(t *testing.T) {
 		if _, err := w.TryOwner(me, open(1, "esphome")); err != nil {
 			t.Fatal(err)
 		}
+
 		_, whileConnected := w.TryOwner(me, open(2, "esphome"))
 		w.Cut()
 		synctest.Wait()
@@ -61,6 +64,7 @@ func TestESPHomeAfterCrash(t *testing.T) {
 				t.Errorf("open %d: %v, want busy", i+2, err)
 			}
 		}
+
 		if _, err := w.TryOwner(me, open(5, "esphome")); err != nil {
 			t.Errorf("the next client is refused: %v", err)
 		}
@@ -76,6 +80,7 @@ func TestDisconnectedBrowser(t *testing.T) {
 		open := func(id byte, kind string) session.Open {
 			return session.Open{Device: "garage-zwave", ID: session.ID{id}, Kind: kind, Take: session.TakePolite}
 		}
+
 		if _, err := w.TryOwner(me, open(1, "browser")); err != nil {
 			t.Fatal(err)
 		}
@@ -83,11 +88,13 @@ func TestDisconnectedBrowser(t *testing.T) {
 		if _, err := w.TryOwner(other, open(2, "pty")); !errors.Is(err, session.CodeBusy) {
 			t.Errorf("while the tab is connected: %v, want busy", err)
 		}
+
 		w.Cut()
 		synctest.Wait()
 		if _, err := w.TryOwner(other, open(3, "pty")); err != nil {
 			t.Errorf("the disconnected tab keeps a program out: %v", err)
 		}
+
 		w.Cut()
 		synctest.Wait()
 		if _, err := w.TryOwner(me, open(4, "browser")); !errors.Is(err, session.CodeBusy) {
@@ -109,12 +116,14 @@ func TestOvertakenOpen(t *testing.T) {
 		}
 		w.Cut()
 		synctest.Wait()
+
 		if _, err := w.TryOwner(other, session.Open{Device: "garage-zwave", ID: session.ID{4}, Replaces: []session.ID{old}}); !errors.Is(err, session.CodeBusy) {
 			t.Errorf("replacing another node's session: got %v, want busy", err)
 		}
 		if _, err := w.TryOwner(me, session.Open{Device: "garage-zwave", ID: now, Replaces: []session.ID{old, late}}); err != nil {
 			t.Fatalf("replacing the node's own session failed: %v", err)
 		}
+
 		w.Update(profile.Policy{}) // by default, a new session kicks the old one
 		synctest.Wait()
 		for _, open := range []session.Open{{ID: old, Resume: true}, {ID: old}, {ID: late}} {
@@ -123,6 +132,7 @@ func TestOvertakenOpen(t *testing.T) {
 				t.Errorf("delayed OPEN of a replaced session: got %v, want CodeKicked", err)
 			}
 		}
+
 		// The live session accepts only a later attempt.
 		again := session.Open{Device: "garage-zwave", ID: now, Resume: true, Attempt: 3}
 		if _, err := w.TryOwner(me, again); err != nil {

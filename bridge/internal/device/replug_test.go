@@ -37,6 +37,7 @@ func TestSessionOutlivesPort(t *testing.T) {
 				defer w.Close()
 				r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 				first, port := w.Only(), w.Port(bridgetest.Zwave.Path)
+
 				data := bridgetest.Noise(1, 30000)
 				if _, err := r.Write(data[:test.sent]); err != nil {
 					t.Fatal(err)
@@ -45,6 +46,7 @@ func TestSessionOutlivesPort(t *testing.T) {
 				if err != nil || string(have) != string(data[:test.taken]) {
 					t.Fatal("the device did not get what was written", err)
 				}
+
 				time.Sleep(time.Second) // let the slot poll the driver's queue length
 				inDriver := port.ToDevice.Len()
 				w.Unplug()
@@ -52,6 +54,7 @@ func TestSessionOutlivesPort(t *testing.T) {
 				if d := w.Device("garage-zwave"); d.State != registry.StateAway || !strings.Contains(d.Detail, "held") {
 					t.Errorf("while unplugged, the device is %v (%q), want away with a held session", d.State, d.Detail)
 				}
+
 				if _, err := r.Write(data[test.sent:]); err != nil {
 					t.Fatal(err)
 				}
@@ -62,6 +65,7 @@ func TestSessionOutlivesPort(t *testing.T) {
 				if err != nil || string(have) != string(data[arrived:]) {
 					t.Error("the device did not get the rest, once", err)
 				}
+
 				s := w.Only()
 				// A blocked write reports its progress only when it returns, so the loss may be overestimated.
 				atMost := uint64(inDriver)
@@ -74,6 +78,7 @@ func TestSessionOutlivesPort(t *testing.T) {
 				if s.Lost < uint64(inDriver) || s.Lost > atMost {
 					t.Errorf("Lost = %d, want %d to %d", s.Lost, inDriver, atMost)
 				}
+
 				if _, err := w.Port(test.back.Path).FromDevice.Write([]byte("hello")); err != nil {
 					t.Fatal(err)
 				}
@@ -95,6 +100,7 @@ func TestLostPortIsOneGap(t *testing.T) {
 		p := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal})
 		defer p.Close()
 		port := w.Port(bridgetest.Zwave.Path)
+
 		p.Write(bridgetest.Noise(1, 20000))
 		synctest.Wait()
 		const sent = 64 // the blocked write refills the freed space
@@ -103,6 +109,7 @@ func TestLostPortIsOneGap(t *testing.T) {
 		}
 		synctest.Wait()
 		taken := uint64(sent + port.ToDevice.Len())
+
 		port.FromDevice.Close(io.ErrUnexpectedEOF, true) // the reader notices first
 		for _, wait := range []time.Duration{10 * time.Millisecond, 5 * time.Second} {
 			time.Sleep(wait)
@@ -123,6 +130,7 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Window: 1024}, bridgetest.Zwave)
 		defer w.Close()
 		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+
 		data := bridgetest.Noise(1, 1<<20)
 		port := w.Port(bridgetest.Zwave.Path)
 		w.Running.Go(func() { _, _ = port.FromDevice.Write(data) })
@@ -135,6 +143,7 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 		if sent == 0 || lost == 0 {
 			t.Fatalf("%d bytes sent and %d in the driver, want some of each", sent, lost)
 		}
+
 		w.Unplug()
 		w.Plug(bridgetest.Zwave) // before discovery notices
 		time.Sleep(2 * time.Second)
@@ -146,6 +155,7 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 4); err != nil || string(have) != "down" {
 			t.Errorf("the new port read %q, %v, want down", have, err)
 		}
+
 		all := make([]byte, 0, len(data))
 		for !strings.HasSuffix(string(all), "after") {
 			var buf [4096]byte
@@ -172,16 +182,19 @@ func TestEverythingSetAgain(t *testing.T) {
 		c.Control(session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), Bits: uint64(line.RTS)})
 		c.Control(session.Control{Kind: session.KindLine, Line: "9600n82"})
 		synctest.Wait()
+
 		w.Unplug()
 		c.Write([]byte("x"))
 		time.Sleep(time.Second)
 		w.Plug(bridgetest.Pinned)
 		time.Sleep(3 * time.Second)
+
 		spec := w.Port(bridgetest.Pinned.Path).Spec()
 		if spec.Line.String() != "9600n82" || spec.DTR != line.DriveOff || spec.RTS != line.DriveOn {
 			t.Errorf("port reopened with %+v, want 9600n82, DTR off and RTS on", spec)
 		}
 		c.Close()
+
 		// The next session has the device's own settings again.
 		c = w.DialOwner(session.Open{Device: "lab", Take: session.TakeNormal})
 		if have := w.Port(bridgetest.Pinned.Path).Line().String(); have != "115200n81" {

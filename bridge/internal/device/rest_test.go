@@ -74,12 +74,14 @@ func TestRest(t *testing.T) {
 				})
 				r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 				defer r.Close()
+
 				time.Sleep(time.Second)
 				writes.Store(0)
 				time.Sleep(20 * c.ping)
 				if n := writes.Load(); n != 20 {
 					t.Errorf("the owner wrote %d times in %v, want 20 PONGs", n, 20*c.ping)
 				}
+
 				for writes.Store(0); writes.Load() == 0; {
 					time.Sleep(10 * time.Millisecond)
 				}
@@ -91,6 +93,7 @@ func TestRest(t *testing.T) {
 					}
 				}
 				w.Set(func() { w.Down = true })
+
 				const margin = 50 * time.Millisecond
 				for _, step := range []struct {
 					after           time.Duration
@@ -127,6 +130,7 @@ func TestPlaceOnAMeteredLine(t *testing.T) {
 				defer w.Close()
 				holder := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 				time.Sleep(time.Second)
+
 				ask := func(host byte) error {
 					w.Set(func() {
 						w.Serve = func(conn net.Conn) {
@@ -140,9 +144,11 @@ func TestPlaceOnAMeteredLine(t *testing.T) {
 					}
 					return err
 				}
+
 				if busy, ok := errors.AsType[*session.CloseError](ask(2)); !ok || busy.KeepsPlace != c.metered {
 					t.Fatalf("refusal = %+v, want KeepsPlace %v", busy, c.metered)
 				}
+
 				time.Sleep(c.held)
 				holder.Close()
 				time.Sleep(c.free)

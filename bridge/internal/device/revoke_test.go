@@ -26,6 +26,7 @@ func TestRevoke(t *testing.T) {
 			}
 			defer p.Close()
 		}
+
 		for _, step := range []struct {
 			what        string
 			allow, read []identity.NodeID

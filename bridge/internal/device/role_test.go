@@ -40,6 +40,7 @@ func TestAssistChangesNothingForOthers(t *testing.T) {
 			rule := profile.Rule{Match: profile.Match{VID: "0658"}, History: 4096}
 			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
 			defer w.Close()
+
 			var readers, monitors []*bridgetest.Peer
 			join := func() {
 				open := session.Open{Device: "garage-zwave", ReadOnly: true}
@@ -52,12 +53,14 @@ func TestAssistChangesNothingForOthers(t *testing.T) {
 			join()
 			program := w.DialOwner(session.Open{Device: "garage-zwave", Assist: assist})
 			join()
+
 			sent := ""
 			for _, piece := range []string{"\x06", "\x15", "\x18", damaged, frame[:2], frame[2:]} {
 				_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte(piece))
 				sent += piece
 			}
 			time.Sleep(time.Second)
+
 			if got := program.Got(); got != programGets {
 				t.Errorf("assist %v: the program got % x, want % x", assist, got, programGets)
 			}
@@ -101,6 +104,7 @@ func TestRoleAfterChangeOfRule(t *testing.T) {
 				if test.from.Protocol == profile.ProtocolModbus && peer.Accept.Assist != session.AssistNone {
 					t.Errorf("assist on a Modbus bus = %v, want none", peer.Accept.Assist)
 				}
+
 				w.Update(profile.Policy{Rules: []profile.Rule{test.to}})
 				var err error
 				select {

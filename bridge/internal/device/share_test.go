@@ -37,6 +37,7 @@ func TestShare(t *testing.T) {
 		defer w.Close()
 		one, two := w.As(1), w.As(2)
 		short := func(n byte) string { return identity.NodeID{n}.Short() }
+
 		synctest.Wait()
 		if have := last(one.Told(session.KindUsers)); have != short(2) {
 			t.Errorf("users reported to the first consumer = %q, want %q", have, short(2))
@@ -47,6 +48,7 @@ func TestShare(t *testing.T) {
 		if d := w.Device("garage-zwave"); d.State != registry.StateInUse || d.User != (identity.NodeID{1}) || d.Detail != "shared by 2" {
 			t.Errorf("device is %v, user %v, detail %q; want in use by node 1 and shared by 2", d.State, d.User, d.Detail)
 		}
+
 		port := w.Port(bridgetest.Zwave.Path)
 		var want []string
 		for i := range 20 {
@@ -56,6 +58,7 @@ func TestShare(t *testing.T) {
 				p.Write([]byte(text))
 			}
 		}
+
 		total := len(strings.Join(want, ""))
 		have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(port.ToDevice.Read), total)
 		if err != nil {
@@ -68,6 +71,7 @@ func TestShare(t *testing.T) {
 		if !slices.Equal(writes, want) {
 			t.Error("the device did not receive every write intact")
 		}
+
 		if _, err := port.FromDevice.Write([]byte("hello")); err != nil {
 			t.Fatal(err)
 		}
@@ -75,11 +79,13 @@ func TestShare(t *testing.T) {
 		if one.Got() != "hello" || two.Got() != "hello" {
 			t.Errorf("the consumers got %q and %q, want hello for both", one.Got(), two.Got())
 		}
+
 		one.Control(session.Control{Kind: session.KindLine, Line: "9600n81"})
 		synctest.Wait()
 		if all := two.Told(session.KindFailed); len(all) != 1 || all[0].Line != "9600n81" || all[0].Text != "set by "+short(1) {
 			t.Errorf("the second consumer got %+v, want one notice that the first set 9600n81", all)
 		}
+
 		one.Close()
 		time.Sleep(time.Second)
 		if have := last(two.Told(session.KindUsers)); have != "" {
@@ -99,6 +105,7 @@ func TestShareSlow(t *testing.T) {
 		defer w.Close()
 		slow, fast := w.As(1), w.As(2)
 		slow.Deafen()
+
 		port := w.Port(bridgetest.Zwave.Path)
 		data := bridgetest.Noise(1, 100000)
 		w.Running.Go(func() {
@@ -111,6 +118,7 @@ func TestShareSlow(t *testing.T) {
 		if have := fast.Got(); have != string(data) {
 			t.Errorf("the fast one got %d bytes of %d", len(have), len(data))
 		}
+
 		slow.Listen()
 		synctest.Wait()
 		if _, err := port.FromDevice.Write([]byte("end")); err != nil {
@@ -121,6 +129,7 @@ func TestShareSlow(t *testing.T) {
 		if !strings.HasSuffix(have, "end") || len(gaps) != 1 || len(have)-3+int(gaps[0].Lost) != len(data) {
 			t.Errorf("the slow consumer got %d bytes and gaps %+v, want the final bytes and one gap for all missing ones", len(have), gaps)
 		}
+
 		for _, s := range w.Publisher.Sessions() {
 			if s.Peer == (identity.NodeID{1}) && len(gaps) == 1 && s.Lost != gaps[0].Lost {
 				t.Errorf("slow session: Lost = %d, want %d", s.Lost, gaps[0].Lost)
@@ -129,6 +138,7 @@ func TestShareSlow(t *testing.T) {
 				t.Errorf("fast session: Lost = %d, want 0", s.Lost)
 			}
 		}
+
 		slow.Close()
 		fast.Close()
 	})
@@ -147,6 +157,7 @@ func TestShareFair(t *testing.T) {
 		config.Window = window
 		w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
 		defer w.Close()
+
 		var sent [flooders]atomic.Int64
 		for n := range flooders {
 			r := w.OpenRaw(w.Consumer(byte(n+1), 0), "garage-zwave", session.TakeNormal)
@@ -161,11 +172,13 @@ func TestShareFair(t *testing.T) {
 				}
 			})
 		}
+
 		short := w.OpenRaw(w.Consumer(9, 0), "garage-zwave", session.TakeNormal)
 		defer short.Close()
 		stalled := w.As(10) // writes once and never reads
 		stalled.Deafen()
 		stalled.Write([]byte("<s s>"))
+
 		port := w.Port(bridgetest.Zwave.Path)
 		var have []byte
 		drain := func(n int) {
@@ -185,9 +198,11 @@ func TestShareFair(t *testing.T) {
 			}
 			return all
 		}
+
 		drain(50) // skip the start, when one writer filled the driver's queue alone
 		early := took()
 		drain(200)
+
 		for range 5 {
 			if _, err := short.Write([]byte("<9 hello>")); err != nil {
 				t.Fatal(err)
@@ -202,6 +217,7 @@ func TestShareFair(t *testing.T) {
 				t.Errorf("a short write waited for %d bytes of others", waited*1000)
 			}
 		}
+
 		shares := took()
 		for n, taken := range shares {
 			if ahead := int(sent[n].Load()) - taken; ahead > 2*window+4096+2000 {
@@ -213,12 +229,14 @@ func TestShareFair(t *testing.T) {
 		if slices.Max(shares[:])-slices.Min(shares[:]) > 2*(drainedAtOnce+longest) {
 			t.Errorf("bytes per writer = %v, want roughly equal shares", shares)
 		}
+
 		writes := strings.SplitAfter(string(have), ">")
 		for _, text := range writes[:len(writes)-1] {
 			if strings.LastIndex(text, "<") != 0 || strings.Trim(text[3:len(text)-1], text[3:4]) != "" && text != "<9 hello>" {
 				t.Errorf("a write was cut: %.20q of %d bytes", text, len(text))
 			}
 		}
+
 		port.Unplug(bridgetest.ErrCut)
 		stalled.Close()
 	})
@@ -231,11 +249,13 @@ func TestShareTurn(t *testing.T) {
 		defer w.Close()
 		one, two := w.As(1), w.As(2)
 		port := w.Port(bridgetest.Zwave.Path)
+
 		one.Write(bridgetest.Noise(1, 10000)) // more than the driver's buffer holds
 		synctest.Wait()
 		two.Write([]byte("after"))
 		synctest.Wait()
 		one.Control(session.Control{Kind: session.KindPurge, Bits: session.PurgeTransmit})
+
 		until := func(end string) {
 			t.Helper()
 			var all []byte
@@ -253,6 +273,7 @@ func TestShareTurn(t *testing.T) {
 			}
 		}
 		until("after")
+
 		one.Write(bridgetest.Noise(1, 10000))
 		synctest.Wait()
 		one.Close() // in the middle of a write
@@ -268,6 +289,7 @@ func TestWait(t *testing.T) {
 		w := bridgetest.NewWorld(t, busy(profile.BusyWait), bridgetest.Zwave)
 		defer w.Close()
 		holder := w.As(1)
+
 		type answer struct {
 			n   byte
 			p   *bridgetest.Peer
@@ -289,10 +311,12 @@ func TestWait(t *testing.T) {
 				}
 			})
 		}
+
 		ask(2)
 		time.Sleep(time.Second)
 		ask(3)
 		time.Sleep(20 * time.Second)
+
 		for _, want := range []byte{2, 3} {
 			if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
 				t.Errorf("state = %v, want in use", d.State)
@@ -308,6 +332,7 @@ func TestWait(t *testing.T) {
 			}
 			holder = a.p
 		}
+
 		if _, err := w.TryOwner(identity.NodeID{4}, session.Open{Device: "garage-zwave", Take: session.TakeForce}); err != nil {
 			t.Errorf("forced open failed: %v", err)
 		}

@@ -26,6 +26,7 @@ func TestSignal(t *testing.T) {
 		if want := []string{session.CapabilityModem, session.CapabilityReset + "bootloader"}; !reflect.DeepEqual(d.Capabilities, want) {
 			t.Errorf("capabilities %q, want %q", d.Capabilities, want)
 		}
+
 		port := w.Port(bridgetest.Pinned.Path)
 		steps := []profile.Step{
 			{DTR: line.DriveOn}, {Break: line.DriveOn, Wait: 250 * time.Millisecond}, {Break: line.DriveOff, RTS: line.DriveOn},
@@ -43,12 +44,14 @@ func TestSignal(t *testing.T) {
 		if have := port.Happened(); !reflect.DeepEqual(have, want) {
 			t.Errorf("the device saw %q, want %q", have, want)
 		}
+
 		ctx, cancel := context.WithTimeout(w.Ctx, time.Second)
 		defer cancel()
 		err := w.Publisher.Signal(ctx, "garage-board", []profile.Step{{Break: line.DriveOn, Wait: 5 * time.Second}, {Break: line.DriveOff}})
 		if have := port.Happened(); !errors.Is(err, context.DeadlineExceeded) || have[len(have)-1] != "1.4s break off" {
 			t.Errorf("interrupted break: got %v and %q, want a timeout and the break off at 1.4s", err, have)
 		}
+
 		for _, test := range []struct {
 			name string
 			err  error
@@ -64,6 +67,7 @@ func TestSignal(t *testing.T) {
 				t.Errorf("%s: %v, want %v", test.name, test.err, test.want)
 			}
 		}
+
 		w.Unplug()
 		time.Sleep(2 * time.Second)
 		if err := w.Publisher.Signal(w.Ctx, "garage-board", steps); !errors.Is(err, session.CodeGone) {
@@ -82,6 +86,7 @@ func TestSignalsOfSession(t *testing.T) {
 		if have := time.Duration(c.Accept.StaleMillis) * time.Millisecond; have != 1500*time.Millisecond || c.Accept.HoldMillis != 7000 || c.Accept.Line != "74880n81" {
 			t.Errorf("ACCEPT = %+v, want stale 1500 ms, hold 7000 ms and line 74880n81", c.Accept)
 		}
+
 		const all = uint64(line.DTR | line.RTS | line.CTS | line.DSR | line.DCD | line.RI)
 		expect := func(what string, on line.ModemLines) {
 			t.Helper()
@@ -91,12 +96,14 @@ func TestSignalsOfSession(t *testing.T) {
 				t.Errorf("%s: told %+v, want %v", what, told, on)
 			}
 		}
+
 		expect("at the start", line.CTS)
 		port := w.Port(bridgetest.Pinned.Path)
 		port.Drive(line.DCD, true)
 		expect("an input", line.CTS|line.DCD)
 		c.Control(session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), Bits: uint64(line.DTR)})
 		expect("an output", line.CTS|line.DCD|line.DTR)
+
 		c.Control(session.Control{Kind: session.KindBreak, Millis: 20})
 		c.Control(session.Control{Kind: session.KindReset, Text: "bootloader"})
 		c.Write([]byte("sync"))
@@ -107,6 +114,7 @@ func TestSignalsOfSession(t *testing.T) {
 		if have := port.Happened(); !reflect.DeepEqual(have, want) {
 			t.Errorf("the device saw %q, want %q", have, want)
 		}
+
 		c.Control(session.Control{Kind: session.KindReset, Text: "nothing"})
 		synctest.Wait()
 		if told := c.Told(session.KindFailed); len(told) != 1 || told[0].Text == "" {
@@ -114,6 +122,7 @@ func TestSignalsOfSession(t *testing.T) {
 		} else if told[0].Mask != uint64(line.ModemOutputs) || told[0].Bits != 0 {
 			t.Errorf("unknown recipe: failure = %+v, want it to report DTR and RTS as off", told[0])
 		}
+
 		c.Control(session.Control{Kind: session.KindBreak, Bits: 1})
 		synctest.Wait()
 		c.Close()
@@ -155,6 +164,7 @@ func TestOutputsAtBegin(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				open := session.Open{Device: "lab", Take: session.TakeNormal}
 				first := w.DialOwner(open)
 				if test.did.Mask != 0 {
@@ -164,6 +174,7 @@ func TestOutputsAtBegin(t *testing.T) {
 				synctest.Wait()
 				first.Close()
 				synctest.Wait()
+
 				second := w.DialOwner(open)
 				var have []string
 				for _, h := range port.Happened() {
@@ -205,6 +216,7 @@ func TestProfiles(t *testing.T) {
 				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards, Rules: test.rules}}, bridgetest.Pinned, chip)
 				defer w.Close()
 				w.DialOwner(session.Open{Device: "garage-" + test.kind, Take: session.TakeNormal}).Close()
+
 				test.want.Path = bridgetest.Pinned.Path
 				if have := w.Port(bridgetest.Pinned.Path).Spec(); have != test.want {
 					t.Errorf("opened with %+v, want %+v", have, test.want)
@@ -237,6 +249,7 @@ func TestProfilePolicy(t *testing.T) {
 				test.rule.Match = profile.Match{VID: "303a"}
 				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards, Rules: []profile.Rule{test.rule}}}, bridgetest.Pinned)
 				defer w.Close()
+
 				open := session.Open{Device: "garage-board", Take: session.TakeNormal}
 				first := w.DialOwner(open)
 				second, err := w.TryOwner([16]byte{2}, open)

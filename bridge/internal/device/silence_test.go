@@ -179,6 +179,7 @@ func TestReplugSparesBootloaders(t *testing.T) {
 		return func(_ *meter, p *bridgetest.Peer) { p.Control(c) }
 	}
 	known := profile.Profile{Recipes: []profile.Recipe{{Name: "run", Steps: []profile.Step{{RTS: line.DriveOff}, {RTS: line.DriveOn}}}}}
+
 	for name, c := range map[string]struct {
 		act  func(*meter, *bridgetest.Peer)
 		want []string

@@ -47,6 +47,7 @@ func TestStallConditions(t *testing.T) {
 	control := func(c session.Control) action { return func(_ *meter, p *bridgetest.Peer) { p.Control(c) } }
 	reset := func(m *meter, _ *bridgetest.Peer) { _ = m.Publisher.Reset(m.Ctx, "meter", "run") }
 	const expect = 30 * time.Second
+
 	for name, c := range map[string]struct {
 		rule    profile.Rule
 		known   profile.Profile
@@ -85,6 +86,7 @@ func TestStallConditions(t *testing.T) {
 				}
 				time.Sleep(c.pause)
 				wantReopens(m.World, 0)
+
 				c.next.Device, c.next.Take = "meter", session.TakeForce
 				m.DialOwner(c.next)
 				wantReopens(m.World, c.reopens)
@@ -124,11 +126,13 @@ func TestStallReopenIsLikeFirstOpen(t *testing.T) {
 		first.Control(session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), Bits: uint64(line.DTR)})
 		time.Sleep(10 * time.Minute)
 		writeUnanswered(first, 3)
+
 		second := m.open()
 		wantReopens(m.World, 1)
 		if port := m.Port(bridgetest.Pinned.Path); port.Spec() != want || len(port.Happened()) > 0 {
 			m.T.Errorf("reopened with %+v, then %v; want %+v", port.Spec(), port.Happened(), want)
 		}
+
 		m.sends("pong")
 		m.after(5*time.Minute, "")
 		if second.Got() != "pong" || reader.Got() != "pong" {

@@ -30,6 +30,7 @@ func TestStoppedPort(t *testing.T) {
 				first.Write([]byte("UNLOCK "))
 				synctest.Wait()
 				first.Close()
+
 				port := w.Port(bridgetest.Zwave.Path)
 				w.Running.Go(func() {
 					time.Sleep(100 * time.Millisecond)
@@ -37,6 +38,7 @@ func TestStoppedPort(t *testing.T) {
 						t.Error(err)
 					}
 				})
+
 				second := w.DialOwner(open)
 				second.Write([]byte("LOCK"))
 				synctest.Wait()
@@ -44,6 +46,7 @@ func TestStoppedPort(t *testing.T) {
 				if err != nil || string(have) != test.want {
 					t.Errorf("the device got %q, %v; want %q", have, err, test.want)
 				}
+
 				var set []string
 				for _, s := range port.Settings() {
 					set = append(set, s.String())

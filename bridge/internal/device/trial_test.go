@@ -41,6 +41,7 @@ func TestBrowserBaudRate(t *testing.T) {
 				}
 				logger := open(1, "tcp", "")
 				peers := map[string]*bridgetest.Peer{"program": open(2, "console", ""), "tab": open(3, "browser", ""), "tab2": open(4, "browser", "")}
+
 				for step := range strings.SplitSeq(script, ", ") {
 					switch who, what, _ := strings.Cut(step, " "); {
 					case what == "leaves":
@@ -55,6 +56,7 @@ func TestBrowserBaudRate(t *testing.T) {
 					}
 					time.Sleep(300 * time.Millisecond)
 				}
+
 				if have := w.Device("garage-zwave").Line; have != want {
 					t.Errorf("the device has %s, want %s", have, want)
 				}
@@ -77,6 +79,7 @@ func TestBrowserBaudRateDrains(t *testing.T) {
 		tab.Write(make([]byte, 300))
 		synctest.Wait()
 		tab.Close()
+
 		for range 10 {
 			time.Sleep(time.Second)
 			if have := port.Line(); have.Baud != 300 {
@@ -84,6 +87,7 @@ func TestBrowserBaudRateDrains(t *testing.T) {
 			}
 			_, _ = port.ToDevice.Read(make([]byte, 30))
 		}
+
 		time.Sleep(time.Second)
 		if have := port.Line(); have.Baud != 115200 {
 			t.Errorf("line after draining = %v, want 115200 baud", have)

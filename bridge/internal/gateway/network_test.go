@@ -36,6 +36,7 @@ func TestLoops(t *testing.T) {
 	if err := os.Symlink(socket, link); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, row := range []struct {
 		to, own string
 		isLoop  bool
@@ -54,6 +55,7 @@ func TestLoops(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		network := gateway.Network{Own: func() []string { return []string{fill(row.own)} }}
 		opened, err := (&gateway.Dialer{Dial: network.Dial}).Open(context.Background(), gateway.Spec{Gateway: g})
 		if err == nil {

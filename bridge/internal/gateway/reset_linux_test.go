@@ -14,6 +14,7 @@ func TestResetAbortsTheConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	near, err := net.Dial("tcp", listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -25,6 +26,7 @@ func TestResetAbortsTheConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer far.Close()
+
 	p.Reset()
 	if _, err := far.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the gateway reads %v, want a reset", err)

@@ -35,6 +35,7 @@ func TestControlFlood(t *testing.T) {
 		if err := l.Connect(x, 0, window); err != nil {
 			t.Fatal(err)
 		}
+
 		ended := make(chan error, 1)
 		go func() { ended <- l.Serve(x, link.NewFrameReader(x)) }()
 		told := make(chan error, 1)
@@ -53,6 +54,7 @@ func TestControlFlood(t *testing.T) {
 				}
 			}
 		}()
+
 		// The local side does not accept this byte, so the controls after it have to wait.
 		if _, err := y.Write(frame(t, func(e *session.End) { e.Write(0, []byte{1}) })); err != nil {
 			t.Fatal(err)
@@ -63,6 +65,7 @@ func TestControlFlood(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
+
 		sent := 0
 		for ; sent < window-1; sent++ {
 			binary.BigEndian.PutUint64(control[session.HeaderSize:], uint64(1+sent))
@@ -70,12 +73,14 @@ func TestControlFlood(t *testing.T) {
 				break
 			}
 		}
+
 		if err := <-ended; !errors.Is(err, session.ErrProtocol) || sent > session.MaxControls+1 {
 			t.Errorf("ended by %v after %d controls, at most %d may wait", err, sent, session.MaxControls)
 		}
 		if err := <-told; !errors.Is(err, session.CodeProtocol) || !strings.Contains(err.Error(), "more than 256 unacknowledged controls") {
 			t.Errorf("the peer received %v, want a protocol error about too many controls", err)
 		}
+
 		l.Close(session.CloseError{})
 		l.Wait()
 	})
@@ -91,6 +96,7 @@ func TestControlsWithinLimit(t *testing.T) {
 			far := newLocal(0)
 			a, b := newLink(newLocal(0)), newLink(far)
 			_, ends := join(t, a, b)
+
 			for range 2000 {
 				does := random.IntN(8)
 				if stuck && does > 5 {
@@ -112,10 +118,12 @@ func TestControlsWithinLimit(t *testing.T) {
 					synctest.Wait()
 				}
 			}
+
 			far.let(1 << 20)
 			if !a.WaitDelivered(t.Context(), time.Minute) {
 				t.Errorf("seed %d: not everything was confirmed", seed)
 			}
+
 			a.Close(session.CloseError{Code: session.CodeNormal})
 			if _, err := ends(); !errors.Is(err, session.CodeNormal) {
 				t.Errorf("seed %d: session ended with %v, want CodeNormal", seed, err)

@@ -118,6 +118,7 @@ func TestLink(t *testing.T) {
 		far := newLocal(4)
 		a, b := newLink(newLocal(0)), newLink(far)
 		cut, ends := join(t, a, b)
+
 		if n, err := a.Send([]byte("one ")); n != 4 || err != nil {
 			t.Fatalf("Send = %d, %v, want 4, nil", n, err)
 		}
@@ -129,6 +130,7 @@ func TestLink(t *testing.T) {
 		if have, controls := far.have(); have != "one " || controls != 0 {
 			t.Errorf("%q, %d controls; want the first four bytes and no control", have, controls)
 		}
+
 		cut()
 		if errA, errB := ends(); errA == nil || errB == nil {
 			t.Errorf("Serve returned %v and %v on a broken stream, want two errors", errA, errB)
@@ -137,6 +139,7 @@ func TestLink(t *testing.T) {
 		if _, connected := a.View(); connected {
 			t.Error("connected without a stream")
 		}
+
 		_, ends = join(t, a, b)
 		far.let(100)
 		if !a.WaitDelivered(t.Context(), time.Minute) {
@@ -145,6 +148,7 @@ func TestLink(t *testing.T) {
 		if have, controls := far.have(); have != "one two three" || controls != 1 {
 			t.Errorf("received %q and %d controls, want %q and 1", have, controls, "one two three")
 		}
+
 		if lost := a.Close(session.CloseError{Code: session.CodeKicked}); lost != 0 {
 			t.Errorf("Close lost %d bytes, want 0", lost)
 		}
@@ -155,6 +159,7 @@ func TestLink(t *testing.T) {
 		if _, err := a.Send([]byte("more")); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("Send on a closed link: got %v, want net.ErrClosed", err)
 		}
+
 		b.Close(session.CloseError{})
 		a.Wait()
 		b.Wait()
@@ -168,6 +173,7 @@ func TestSuspend(t *testing.T) {
 		near, far := newLocal(4), newLocal(100)
 		a, b := newLink(near), newLink(far)
 		_, ends := join(t, a, b)
+
 		_, _ = b.Send([]byte("one two"))
 		synctest.Wait()
 		words := bytes.Repeat([]byte("more than there is room for"), 2*window/27)
@@ -178,6 +184,7 @@ func TestSuspend(t *testing.T) {
 			sending <- err
 		}()
 		synctest.Wait()
+
 		a.Suspend()
 		a.Suspend()
 		if err := <-sending; err != nil {
@@ -185,11 +192,13 @@ func TestSuspend(t *testing.T) {
 		}
 		_, _ = ends()
 		a.Wait()
+
 		saved, born := a.Save()
 		a, err := link.Restore(id, window, saved, born, near, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		near.let(100)
 		far.let(len(words))
 		_, ends = join(t, a, b)
@@ -202,6 +211,7 @@ func TestSuspend(t *testing.T) {
 		if have, _ := far.have(); have != string(words) {
 			t.Errorf("%d of %d bytes sent", len(have), len(words))
 		}
+
 		a.Close(session.CloseError{Code: session.CodeNormal})
 		_, _ = ends()
 		b.Close(session.CloseError{})
@@ -215,6 +225,7 @@ func TestFrameReader(t *testing.T) {
 	for _, code := range []session.Code{session.CodeNormal, session.CodeKicked} {
 		stream = session.AppendClose(stream, session.CloseError{Code: code, Text: "because"})
 	}
+
 	for _, test := range []struct {
 		name   string
 		from   io.Reader

@@ -37,6 +37,7 @@ func TestGatheredBytesLeaveBeforeClose(t *testing.T) {
 			var serving sync.WaitGroup
 			serving.Go(func() { _ = a.Serve(x, link.NewFrameReader(x)) })
 			serving.Go(func() { _ = b.Serve(y, link.NewFrameReader(y)) })
+
 			for range 100 {
 				time.Sleep(16 * time.Millisecond)
 				_, _ = a.Send([]byte("."))
@@ -44,9 +45,11 @@ func TestGatheredBytesLeaveBeforeClose(t *testing.T) {
 			a.Close(session.CloseError{Code: session.CodeNormal})
 			serving.Wait()
 			synctest.Wait()
+
 			if got, _ := program.have(); got != strings.Repeat(".", 100) {
 				t.Errorf("%+v: %d of 100 bytes have arrived", pace, len(got))
 			}
+
 			b.Close(session.CloseError{Code: session.CodeNormal})
 			a.Wait()
 			b.Wait()
@@ -86,6 +89,7 @@ func TestOnlyARequestOnAFreeLANLeavesBeforeTheLineIsMeasured(t *testing.T) {
 			var serving sync.WaitGroup
 			serving.Go(func() { _ = a.Serve(x, link.NewFrameReader(x)) })
 			serving.Go(func() { _ = b.Serve(y, link.NewFrameReader(y)) })
+
 			time.Sleep(100 * ms)
 			_, _ = a.Send([]byte("."))
 			time.Sleep(c.pause)
@@ -94,9 +98,11 @@ func TestOnlyARequestOnAFreeLANLeavesBeforeTheLineIsMeasured(t *testing.T) {
 			synctest.Wait()
 			first := x.asked.Load()
 			time.Sleep(session.UnackedPingAfter + ms)
+
 			if (first > 0) != c.asksFirst || x.asked.Load() == 0 {
 				t.Errorf("%s: Gap was called %d times during Send and %d in total; want at least one call, and one during Send: %v", name, first, x.asked.Load(), c.asksFirst)
 			}
+
 			a.Close(session.CloseError{Code: session.CodeNormal})
 			b.Close(session.CloseError{Code: session.CodeNormal})
 			serving.Wait()
@@ -138,11 +144,13 @@ func TestSilentStreamIsKeptWhileThePeerIsHeard(t *testing.T) {
 			if err := l.Connect(conn, 0, window); err != nil {
 				t.Fatal(err)
 			}
+
 			_, _ = l.Send([]byte("."))
 			err := l.Serve(conn, link.NewFrameReader(conn))
 			if took := time.Since(began); !errors.Is(err, session.ErrSilent) || took.Round(s/10) != c.want {
 				t.Errorf("%s: %v after %v, want %v", name, err, took, c.want)
 			}
+
 			l.Close(session.CloseError{Code: session.CodeNormal})
 			l.Wait()
 		})

@@ -45,11 +45,13 @@ func TestPurgeEndsOldBytes(t *testing.T) {
 				}
 				synctest.Wait()
 				device.Wait()
+
 				_, _ = owner.Send([]byte("new"))
 				synctest.Wait()
 				if got, _ := program.have(); got != "new" {
 					t.Errorf("after the purge the program got %d bytes, %.10q, want new", len(got), got)
 				}
+
 				for _, l := range []*link.Link{consumer, owner} {
 					l.Close(session.CloseError{Code: session.CodeNormal})
 					l.Wait()

@@ -320,6 +320,7 @@ func TestBusToAServer(t *testing.T) {
 		b := newServerBus()
 		test.play(b)
 		b.pass(time.Minute)
+
 		if got := strings.Join(b.events, ", "); got != test.events || test.answer != nil && !bytes.Equal(b.answer, test.answer) {
 			t.Errorf("%s:\ngot  %s, last answer % x\nwant %s", name, got, b.answer, test.events)
 		}

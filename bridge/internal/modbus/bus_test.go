@@ -104,6 +104,7 @@ func TestBus(t *testing.T) {
 	one, two, wide := readOf(1, 1, 1), readOf(1, 2, 1), readOf(1, 3, 2)
 	wideValue, written := frame("01 03 04 0003 0004"), frame("01 10 0000 0001")
 	block := func(value byte) []byte { return modbus.Seal([]byte{1, 16, 0, 0, 0, 1, 2, 0, value}) }
+
 	for name, test := range map[string]struct {
 		config modbus.Config
 		play   func(b *bus)
@@ -374,6 +375,7 @@ func TestBus(t *testing.T) {
 		b := newBus(test.config)
 		test.play(b)
 		b.pass(time.Minute)
+
 		if got := strings.Join(b.events, ", "); got != test.events || test.answer != nil && !bytes.Equal(b.answer, test.answer) {
 			t.Errorf("%s:\ngot  %s, last answer % x\nwant %s", name, got, b.answer, test.events)
 		}
@@ -402,6 +404,7 @@ func TestShareOfUnitsThatAreDown(t *testing.T) {
 		if knows {
 			b.know(1, 2, 3, 4, 5)
 		}
+
 		start := b.now
 		var down time.Duration // time spent on timeouts from 30 s to 90 s, when all units recover
 		var answerAt time.Duration
@@ -410,6 +413,7 @@ func TestShareOfUnitsThatAreDown(t *testing.T) {
 		for unit := range byte(6) {
 			b.Add(b.now, request{From: fmt.Sprint(unit), Frame: readOf(unit+1, 0, 1), Until: modbus.Never})
 		}
+
 		for b.now < start+2*time.Minute {
 			report, wake := b.Step(b.now, func([]byte) bool { return true })
 			since := b.now - start
@@ -422,6 +426,7 @@ func TestShareOfUnitsThatAreDown(t *testing.T) {
 				b.Add(b.now, r.Request)
 				wake = min(wake, b.now+ms)
 			}
+
 			if r := report.Sent; r != nil && (r.Frame[0] == 6 || since > 90*time.Second) {
 				answer, answerAt = valueOf(r.Frame[0], 0), b.now+30*ms
 			}
@@ -431,6 +436,7 @@ func TestShareOfUnitsThatAreDown(t *testing.T) {
 				answer = nil
 			}
 		}
+
 		if share := float64(down) / float64(time.Minute); share > 0.21 || share < 0.15 {
 			t.Errorf("known %v: dead units take %.2f of the bus time, want 0.15 to 0.21", knows, share)
 		}
@@ -453,6 +459,7 @@ func TestFaults(t *testing.T) {
 			b.pass(1500*ms - after)
 		}
 	}
+
 	for name, test := range map[string]struct {
 		play func(b *bus)
 		want []modbus.FaultKind
@@ -477,6 +484,7 @@ func TestFaults(t *testing.T) {
 	} {
 		b := newBus(modbus.Config{})
 		test.play(b)
+
 		kinds := func(after time.Duration) (all []modbus.FaultKind) {
 			b.pass(after)
 			for _, f := range b.Faults(b.now) {

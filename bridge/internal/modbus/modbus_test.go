@@ -64,6 +64,7 @@ func TestReadHidesNoWrite(t *testing.T) {
 			break
 		}
 	}
+
 	for name, request := range map[string][]byte{
 		"a write as the payload":        modbus.Seal(slices.Concat(raw("09 14 08"), write)),
 		"a write in well-formed parts":  modbus.Seal(inParts),
@@ -111,10 +112,12 @@ func TestEachFunctionInAnyPieces(t *testing.T) {
 		if modbus.IsRead(request) != e.isRead {
 			t.Errorf("%s: IsRead = %v, want %v", e.request, !e.isRead, e.isRead)
 		}
+
 		for size := 1; size <= len(request); size++ {
 			if got, dropped := split(ms, slices.Collect(slices.Chunk(request, size))...); len(got) != 1 || !bytes.Equal(got[0], request) || dropped > 0 {
 				t.Errorf("%s in pieces of %d: got % x with %d bytes dropped, want just the request", e.request, size, got, dropped)
 			}
+
 			for _, echo := range []bool{false, true} {
 				b := newBus(modbus.Config{Baud: 9600, Echo: echo})
 				b.add("a", 1, request)
@@ -139,6 +142,7 @@ func TestSplitterFindsItsWayBack(t *testing.T) {
 	for address := byte(1); zero[7] != 0; address++ {
 		zero = modbus.Seal([]byte{1, 3, 0, address, 0, 1})
 	}
+
 	for name, c := range map[string]struct {
 		pieces, want [][]byte
 		dropped      int
@@ -164,6 +168,7 @@ func TestTCP(t *testing.T) {
 			t.Errorf("ParseTCP of the first %d bytes: size %d, error %v, want 0 and nil", n, size, err)
 		}
 	}
+
 	id, rtu, size, err := modbus.ParseTCP(append(request, 0xff))
 	if id != 0x1234 {
 		t.Errorf("transaction ID = %#x, want 0x1234", id)
@@ -174,9 +179,11 @@ func TestTCP(t *testing.T) {
 	if size != len(request) || err != nil {
 		t.Errorf("ParseTCP: size %d, error %v, want %d and nil", size, err, len(request))
 	}
+
 	if got := modbus.TCP(id, modbus.Exception(rtu, modbus.NoAnswer)); !bytes.Equal(got, raw("1234 0000 0003 01 83 0b")) {
 		t.Errorf("exception = % x, want 12 34 00 00 00 03 01 83 0b", got)
 	}
+
 	for _, wrong := range []string{"0001 0001 0006", "0001 0000 0001", "0001 0000 00ff", "01 03 0000 0100"} {
 		if _, _, _, err := modbus.ParseTCP(raw(wrong)); err == nil {
 			t.Errorf("ParseTCP accepted the invalid header %s", wrong)
@@ -204,6 +211,7 @@ func FuzzFrames(f *testing.F) {
 		f.Add(raw(e.request), frame(e.answer), uint8(3))
 		f.Add(raw(e.answer), modbus.TCP(1, frame(e.request)), uint8(200))
 	}
+
 	f.Fuzz(func(t *testing.T, body, stream []byte, piece uint8) {
 		pieces := slices.Collect(slices.Chunk(stream, int(piece)+1))
 		requests, total := split(time.Duration(piece%8)*ms, pieces...)
@@ -215,20 +223,24 @@ func FuzzFrames(f *testing.F) {
 		if total != len(stream) {
 			t.Fatalf("%d of %d bytes are requests or dropped", total, len(stream))
 		}
+
 		if id, r, size, _ := modbus.ParseTCP(stream); size > 0 && (!modbus.IsFrame(r) || !bytes.Equal(modbus.TCP(id, r), stream[:size])) {
 			t.Fatalf("TCP request % x is invalid or does not encode back to the input", r)
 		}
+
 		request := modbus.Seal(slices.Clone(body))
 		if !modbus.IsFrame(request) {
 			return
 		}
 		_, _, _ = modbus.DescribeRequest(request), modbus.DescribeResponse(request), modbus.IsRead(request)
+
 		b := newBus(modbus.Config{Baud: 9600, Echo: piece%2 == 0})
 		b.add("a", 1, request)
 		for _, p := range pieces {
 			b.hear(time.Duration(piece)*ms/4, p)
 		}
 		b.pass(time.Minute)
+
 		if len(b.events) != 2 {
 			t.Fatalf("events = %v, want 2", b.events)
 		}

@@ -48,6 +48,7 @@ func (s *pickyServer) poll(t *testing.T, lasts, pause time.Duration) (rounds int
 			for timeout := s.now + 3*time.Second; s.answer == nil && s.now < timeout; {
 				s.tick()
 			}
+
 			if bytes.Equal(s.answer, s.value(address)) {
 				values[address]++
 			} else if s.answer != nil {
@@ -55,6 +56,7 @@ func (s *pickyServer) poll(t *testing.T, lasts, pause time.Duration) (rounds int
 			}
 			s.leaves(0, "a")
 		}
+
 		for next := s.now + pause; s.now < next; {
 			s.tick()
 		}
@@ -79,6 +81,7 @@ func TestIgnoredRegister(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := &test.server
 			s.serverBus = newServerBus()
+
 			rounds, values := s.poll(t, 20*time.Minute, test.pause)
 			t.Logf("%d rounds, values by address: %v", rounds, values)
 			for address, n := range values {
@@ -89,6 +92,7 @@ func TestIgnoredRegister(t *testing.T) {
 			if all := s.Faults(s.now); len(all) != 1 || all[0].Kind != modbus.Ignores || !slices.Contains(s.ignores, all[0].Request[3]) {
 				t.Errorf("faults = %+v, want one Ignores fault for an ignored address", all)
 			}
+
 			s.ignores = nil
 			s.poll(t, 130*time.Second, test.pause)
 			if rounds, values = s.poll(t, time.Minute, test.pause); slices.Min(values[:]) != rounds || len(s.Faults(s.now)) > 0 {

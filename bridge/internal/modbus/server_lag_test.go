@@ -114,9 +114,11 @@ func TestLagEnds(t *testing.T) {
 						}
 						return max(think, test.think)
 					}
+
 					g.meet(g.says)
 					g.add("b", 1, readOf(1, 1, 1))
 					g.poll(t, test.addresses, test.gap, 75*time.Second+80*test.think) // enough time for 40 reads that are sent twice
+
 					isSettled, before := g.SettledAt() <= g.now, g.requests
 					reads := g.poll(t, 5, 0, g.now+5*time.Second)
 					showsPattern := test.addresses > 1 && (values == "distinct" || values == "one changing")
@@ -128,6 +130,7 @@ func TestLagEnds(t *testing.T) {
 						t.Errorf("%d reads caused %d requests, want one each", reads, g.requests-before)
 					}
 				})
+
 				if test.hiccup == 0 || values != "distinct" {
 					break
 				}

@@ -32,6 +32,7 @@ func (g *bufferingGateway) tick() {
 		g.buffer, g.redials = nil, g.redials+1
 		g.reopen(g.refusesFor)
 	}
+
 	g.pass(30 * ms)
 	number, request, size, _ := modbus.ParseTCP(g.sent)
 	if size <= 0 {
@@ -41,6 +42,7 @@ func (g *bufferingGateway) tick() {
 	if !modbus.IsRead(request) {
 		g.writes++
 	}
+
 	if !g.ignores {
 		g.buffer = append(g.buffer, g.responseTo(request))
 	}
@@ -93,6 +95,7 @@ func TestPauseAfterAnUnansweredRead(t *testing.T) {
 					g.ask(two)
 					g.isLate, g.ignores = isLate, !isLate
 					g.ask(one)
+
 					for range 4 {
 						g.rest(pause)
 						for _, read := range test.reads {
@@ -101,6 +104,7 @@ func TestPauseAfterAnUnansweredRead(t *testing.T) {
 							}
 						}
 					}
+
 					if g.redials > 1 || !isLate && g.redials > 0 {
 						t.Errorf("reconnected %d times, want at most once, and only after a late response", g.redials)
 					}

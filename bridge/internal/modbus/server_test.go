@@ -101,11 +101,13 @@ func TestServerWireNumbers(t *testing.T) {
 		w.Begin(0, request)
 		w.GiveUp(0)
 	}
+
 	w.Receive(0, fromHex("fffe 0000 0005 01"))
 	w.Reopen(0) // discards the partial frame
 	if got, want := hearInPieces(w, fromHex("0001 0000 0003 01 83 02"), 9), "late 018302 after 11s; "; got != want {
 		t.Errorf("decoded %q after the reopen, want %q", got, want)
 	}
+
 	for range 3 * maxTransactions {
 		w.Begin(0, request)
 		w.GiveUp(0)
@@ -119,6 +121,7 @@ func FuzzServerWire(f *testing.F) {
 	for _, test := range serverBytes {
 		f.Add(fromHex(test.bytes), uint8(3))
 	}
+
 	f.Fuzz(func(t *testing.T, all []byte, size uint8) {
 		w, answers := askedTwice(Seal(fromHex("01 03 002a 0001"))), 0
 		now := 10 * time.Second
@@ -127,6 +130,7 @@ func FuzzServerWire(f *testing.F) {
 			if w.Receive(now, piece); len(w.partial) >= tcpHeader+maxFrame-crcSize || len(w.unnumbered.recent) > maxTransactions+1 {
 				t.Fatalf("the wire keeps %d bytes and %d recent entries, want both within their limits", len(w.partial), len(w.unnumbered.recent))
 			}
+
 			heard, _ := w.Listen(now)
 			for _, h := range heard {
 				if h.Kind != HeardResponse {

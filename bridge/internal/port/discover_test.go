@@ -22,6 +22,7 @@ func sysfs(t *testing.T, description string) string {
 		if text == "" {
 			continue
 		}
+
 		path, value, isFile := strings.Cut(text, " = ")
 		if !isFile {
 			path, value, _ = strings.Cut(text, " -> ")
@@ -30,6 +31,7 @@ func sysfs(t *testing.T, description string) string {
 		if err := os.MkdirAll(filepath.Dir(full), 0o700); err != nil {
 			t.Fatal(err)
 		}
+
 		var err error
 		if isFile {
 			err = os.WriteFile(full, []byte(strings.ReplaceAll(value, `\n`, "\n")+"\n"), 0o600)
@@ -149,6 +151,7 @@ func TestDiscover(t *testing.T) {
 		{Name: "ttyUSB2", Path: "/dev/ttyUSB2", VID: "9710", PID: "7820", Interface: "00", Class: "ff", Release: "0102", PortPath: "2-4", PortNumber: "1", Driver: "mos7840"},
 		{Name: "ttyUSB10", Path: "/dev/ttyUSB10", VID: "10c4", PID: "ea60", Product: "CP2102N USB to UART", Interface: "00", PortPath: "2-3", PortNumber: "0", Driver: "cp210x"},
 	}
+
 	tree := strings.NewReplacer(`\x`, "\x1b\xff", `\t`, "\t").Replace(machine)
 	have, err := port.Discover(sysfs(t, tree))
 	if err != nil {

@@ -20,6 +20,7 @@ devices/usb1/1-5/1-5:1.0/tty/usb!tty0/device -> devices/usb1/1-5/1-5:1.0
 	if err != nil || len(all) != 10 {
 		t.Fatalf("Discover gives %+v, %v; want 10 ports", all, err)
 	}
+
 	for _, want := range all {
 		if have := host.At(want.Path); !slices.Equal(have, []port.Candidate{want}) {
 			t.Errorf("at %s is %+v, want %+v", want.Path, have, want)
@@ -42,6 +43,7 @@ devices/pci0000:00/0000:00:14.0/usb10/version =  3.10
 devices/pci0000:00/0000:00:14.0/usb2/version =  2.00
 devices/platform/usb0/fe800000.usb/xhci-hcd.7.auto/usb3/version =  2.00
 `)
+
 	want := []port.Bus{
 		{Controller: "pci0000:00/0000:00:14.0", Version: "2", Number: 2},
 		{Controller: "platform/usb0/fe800000.usb/xhci-hcd", Version: "2", Number: 3},
@@ -50,6 +52,7 @@ devices/platform/usb0/fe800000.usb/xhci-hcd.7.auto/usb3/version =  2.00
 	if have := (port.Host{Sysfs: root}).Buses(); !slices.Equal(have, want) {
 		t.Errorf("buses %+v, want %+v", have, want)
 	}
+
 	want = []port.Bus{{Controller: "pci0000:00/0000:00:14.0", Number: 1}}
 	if have := (port.Host{Sysfs: sysfs(t, machine)}).Buses(); !slices.Equal(have, want) {
 		t.Errorf("without /sys/bus: %+v, want %+v", have, want)

@@ -46,6 +46,7 @@ func TestWithOutputs(t *testing.T) {
 			t.Errorf("%s: WithOutputs = %#x, want %#x", tt.name, got, tt.want)
 		}
 	}
+
 	if got := port.LinesOf(inputs | unix.TIOCM_DSR | unix.TIOCM_RI | unix.TIOCM_RTS); got != line.CTS|line.DCD|line.DSR|line.RI|line.RTS {
 		t.Errorf("LinesOf = %v, want CTS, DCD, DSR, RI and RTS", got)
 	}
@@ -65,6 +66,7 @@ func TestOutputsAtOnce(t *testing.T) {
 				seen = append(seen, now)
 				return nil
 			}
+
 			want := others
 			if dtr != line.DriveOff {
 				want |= unix.TIOCM_DTR
@@ -72,12 +74,14 @@ func TestOutputsAtOnce(t *testing.T) {
 			if rts != line.DriveOff {
 				want |= unix.TIOCM_RTS
 			}
+
 			mask, on := port.Drives(dtr, rts)
 			if err := port.SetOutputs(get, set, mask, on); err != nil || len(seen) != 1 || seen[0] != want {
 				t.Errorf("dtr %v, rts %v: set %#x, %v, want %#x once", dtr, rts, seen, err, want)
 			}
 		}
 	}
+
 	if err := port.SetOutputs(func() (int, error) { return 0, unix.ENOTTY }, nil, line.DTR, 0); err != unix.ENOTTY {
 		t.Errorf("SetOutputs without modem lines = %v, want ENOTTY", err)
 	}

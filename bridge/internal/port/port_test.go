@@ -91,6 +91,7 @@ func TestOpenSettings(t *testing.T) {
 func TestSetLine(t *testing.T) {
 	device, path := stick(t)
 	p := open(t, port.Config{Path: path, Line: line.Settings{Baud: 9600, DataBits: 8}})
+
 	for _, tt := range []struct {
 		text  string
 		force string // effective settings on a PTY, if they differ from text
@@ -116,12 +117,14 @@ func TestSetLine(t *testing.T) {
 		if err := p.SetLine(wanted); err != nil {
 			t.Fatalf("SetLine(%s) = %v", tt.text, err)
 		}
+
 		if tt.force == "" {
 			tt.force = tt.text
 		}
 		if got := p.Line().String(); got != tt.force {
 			t.Errorf("Line after %s = %s, want %s", tt.text, got, tt.force)
 		}
+
 		got := termios(t, device)
 		if got.Cflag&tt.cflag != tt.cflag || got.Ospeed != wanted.Baud || got.Cflag&unix.HUPCL != 0 {
 			t.Errorf("%s: termios = %+v, want that speed, cflag bits %#x and no HUPCL", tt.text, got, tt.cflag)
@@ -130,6 +133,7 @@ func TestSetLine(t *testing.T) {
 			t.Errorf("%s: iflag = %#x, want IXON only with xonxoff, and no INPCK", tt.text, got.Iflag)
 		}
 	}
+
 	if err := p.SetLine(line.Settings{}); !errors.Is(err, line.ErrSettings) {
 		t.Errorf("SetLine with zero settings = %v, want ErrSettings", err)
 	}
@@ -143,6 +147,7 @@ func TestEveryByteBothWays(t *testing.T) {
 		data[i] = byte(i)
 	}
 	rand.New(rand.NewPCG(1, 2)).Shuffle(len(data), func(i, j int) { data[i], data[j] = data[j], data[i] })
+
 	var group sync.WaitGroup
 	for _, end := range []struct {
 		name string
@@ -169,6 +174,7 @@ func TestExclusive(t *testing.T) {
 	if _, err := port.Open(port.Config{Path: path}); !errors.Is(err, port.ErrBusy) {
 		t.Fatalf("second Open = %v, want ErrBusy", err)
 	}
+
 	// The refused open must not have changed the first port.
 	if _, err := first.Write([]byte("x")); err != nil {
 		t.Fatal(err)
@@ -176,6 +182,7 @@ func TestExclusive(t *testing.T) {
 	if _, err := port.Open(port.Config{Path: path}); !errors.Is(err, port.ErrBusy) {
 		t.Fatalf("third Open = %v, want ErrBusy", err)
 	}
+
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -183,6 +190,7 @@ func TestExclusive(t *testing.T) {
 	if err := second.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	// Another program has set TIOCEXCL, without flock. Root's open ignores TIOCEXCL.
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -204,6 +212,7 @@ func TestOpenRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, path := stick(t)
+
 	for _, tt := range []struct {
 		name   string
 		config port.Config
@@ -219,6 +228,7 @@ func TestOpenRefuses(t *testing.T) {
 			t.Errorf("%s: Open = %v, want %v", tt.name, err, tt.want)
 		}
 	}
+
 	if have, err := os.ReadFile(file); string(have) != "precious" || err != nil {
 		t.Errorf("file contents = %q, %v, want them unchanged", have, err)
 	}
@@ -232,12 +242,14 @@ func TestGone(t *testing.T) {
 		_, err := p.Read(make([]byte, 16))
 		read <- err
 	}()
+
 	if err := device.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-read; !errors.Is(err, port.ErrGone) {
 		t.Errorf("Read = %v, want ErrGone", err)
 	}
+
 	_, writeErr := p.Write([]byte("x"))
 	_, tryErr := p.TryWrite([]byte("x"))
 	_, modemErr := p.Modem()
@@ -248,6 +260,7 @@ func TestGone(t *testing.T) {
 			t.Errorf("%s = %v, want ErrGone", name, err)
 		}
 	}
+
 	if err := p.Close(); err != nil {
 		t.Errorf("Close = %v", err)
 	}
@@ -265,6 +278,7 @@ func TestClose(t *testing.T) {
 		_, err := p.Write(make([]byte, 1<<20))
 		results <- err
 	}()
+
 	// Wait until the writer has filled the queue. Then each of the two calls either
 	// blocks, or begins after Close. The result must be the same.
 	for {
@@ -276,6 +290,7 @@ func TestClose(t *testing.T) {
 			break
 		}
 	}
+
 	if err := p.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -284,6 +299,7 @@ func TestClose(t *testing.T) {
 			t.Errorf("unblocked with %v, want ErrClosed", err)
 		}
 	}
+
 	_, readErr := p.Read(make([]byte, 1))
 	_, tryErr := p.TryWrite([]byte("x"))
 	_, modemErr := p.Modem()
@@ -296,6 +312,7 @@ func TestClose(t *testing.T) {
 			t.Errorf("%s after Close = %v, want ErrClosed", name, err)
 		}
 	}
+
 	if err := p.Close(); err != nil {
 		t.Errorf("second Close = %v", err)
 	}
@@ -308,10 +325,12 @@ func TestTryWriteAndDeadline(t *testing.T) {
 	for i := range block {
 		block[i] = byte(i * 7)
 	}
+
 	total, err := p.TryWrite(block)
 	if total == 0 || total == len(block) || err != nil {
 		t.Fatalf("oversized TryWrite = %d, %v, want a partial write", total, err)
 	}
+
 	if err := p.SetWriteDeadline(time.Now().Add(-time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -324,6 +343,7 @@ func TestTryWriteAndDeadline(t *testing.T) {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("Write after the deadline = %v, want ErrDeadlineExceeded", err)
 	}
+
 	have := make([]byte, total)
 	if _, err := io.ReadFull(device, have); err != nil || !bytes.Equal(have, block[:total]) {
 		t.Errorf("the device did not read the bytes that were written (error %v)", err)
@@ -340,6 +360,7 @@ func TestPurgeInput(t *testing.T) {
 	if _, err := p.Read(buf[:1]); err != nil { // wait until the bytes have arrived
 		t.Fatal(err)
 	}
+
 	if err := p.PurgeInput(); err != nil {
 		t.Fatal(err)
 	}
@@ -349,6 +370,7 @@ func TestPurgeInput(t *testing.T) {
 	if n, err := p.Read(buf); string(buf[:n]) != "fresh" || err != nil {
 		t.Errorf("Read = %q, %v, want fresh", buf[:n], err)
 	}
+
 	if err := p.PurgeOutput(); err != nil {
 		t.Error(err)
 	}
@@ -359,6 +381,7 @@ func TestPurgeInput(t *testing.T) {
 func TestWithoutModemLines(t *testing.T) {
 	device, path := stick(t)
 	p := open(t, port.Config{Path: path})
+
 	if _, err := p.Modem(); !errors.Is(err, port.ErrNoModemLines) {
 		t.Errorf("Modem = %v, want ErrNoModemLines", err)
 	}
@@ -371,6 +394,7 @@ func TestWithoutModemLines(t *testing.T) {
 	if err := p.Drain(t.Context()); err != nil {
 		t.Errorf("Drain = %v", err)
 	}
+
 	if _, err := device.Write([]byte("alive")); err != nil {
 		t.Fatal(err)
 	}
@@ -385,6 +409,7 @@ func TestWithoutModemLines(t *testing.T) {
 func TestReadOutlivesVMIN0(t *testing.T) {
 	device, path := stick(t)
 	p := open(t, port.Config{Path: path})
+
 	changed := termios(t, device)
 	changed.Cc[unix.VMIN] = 0
 	raw, err := device.SyscallConn()
@@ -394,6 +419,7 @@ func TestReadOutlivesVMIN0(t *testing.T) {
 	if controlErr := raw.Control(func(fd uintptr) { err = unix.IoctlSetTermios(int(fd), unix.TCSETS2, changed) }); controlErr != nil || err != nil {
 		t.Fatalf("set termios: %v", errors.Join(controlErr, err))
 	}
+
 	if _, err := device.Write([]byte("a")); err != nil {
 		t.Fatal(err)
 	}
@@ -401,6 +427,7 @@ func TestReadOutlivesVMIN0(t *testing.T) {
 	if n, err := p.Read(buf); string(buf[:n]) != "a" || err != nil {
 		t.Fatalf("Read = %q, %v, want a", buf[:n], err)
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -430,6 +457,7 @@ func TestShortReadsLeaveNothingBehind(t *testing.T) {
 			p := open(t, port.Config{Path: path})
 			limit := time.AfterFunc(wait.Limit, func() { _ = p.Close() })
 			defer limit.Stop()
+
 			changed := termios(t, device)
 			test.stty(changed)
 			raw, err := device.SyscallConn()
@@ -439,6 +467,7 @@ func TestShortReadsLeaveNothingBehind(t *testing.T) {
 			if controlErr := raw.Control(func(fd uintptr) { err = unix.IoctlSetTermios(int(fd), unix.TCSETS2, changed) }); controlErr != nil || err != nil {
 				t.Fatalf("set termios: %v", errors.Join(controlErr, err))
 			}
+
 			if _, err := device.WriteString(test.burst); err != nil {
 				t.Fatal(err)
 			}
@@ -468,6 +497,7 @@ func TestNoAllocations(t *testing.T) {
 	device, path := stick(t)
 	p := open(t, port.Config{Path: path})
 	message, buf := []byte("0123456789abcdef"), make([]byte, 4096)
+
 	allocations := testing.AllocsPerRun(200, func() {
 		if n, err := p.TryWrite(message); n != 16 || err != nil {
 			t.Fatalf("TryWrite = %d, %v, want 16, nil", n, err)
@@ -502,6 +532,7 @@ func BenchmarkPingPong16(b *testing.B) {
 			_, _ = p.TryWrite(buf[:n])
 		}
 	}()
+
 	buf := make([]byte, 16)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -512,6 +543,7 @@ func BenchmarkPingPong16(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+
 	_ = p.Close()
 	<-done
 }

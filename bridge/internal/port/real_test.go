@@ -33,6 +33,7 @@ func TestRealModem(t *testing.T) {
 	if *realTTY == "" {
 		return // tests/vm_hotplug_test.go runs it in a guest with real drivers
 	}
+
 	p := open(t, port.Config{Path: *realTTY, DTR: line.DriveOff, RTS: line.DriveOff})
 	told := make(chan line.ModemLines, 100)
 	ended := make(chan error, 1)
@@ -42,6 +43,7 @@ func TestRealModem(t *testing.T) {
 	for range *realChanges + 1 {
 		fmt.Fprintf(os.Stdout, "modem %v\n", wait.Receive(t, "a change of the lines", told))
 	}
+
 	began := time.Now()
 	if err := p.Close(); err != nil && !errors.Is(err, port.ErrClosed) {
 		t.Error(err)
@@ -60,6 +62,7 @@ func TestRealHold(t *testing.T) {
 	if *realTTY == "" {
 		return // tests/vm_alone_test.go runs it in a guest with real drivers
 	}
+
 	fd := int(openPlain(t, *realTTY).Fd())
 	var err error
 	if *realHold == "flock" {
@@ -76,6 +79,7 @@ func TestRealHold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// Wait for a signal, because blocking forever would trigger Go's deadlock detector.
 	killed := make(chan os.Signal, 1)
 	signal.Notify(killed, unix.SIGTERM)

@@ -75,6 +75,7 @@ func TestReplug(t *testing.T) {
 				}
 				return strings.Join(off, " ")
 			}
+
 			var off string
 			usb := port.USB{
 				Sysfs: root, Pause: func(time.Duration) { off = disabled() },
@@ -84,6 +85,7 @@ func TestReplug(t *testing.T) {
 			if !errors.Is(err, test.err) || switched != (test.off != "") || off != test.off {
 				t.Errorf("switched: %v, off: %q, %v; want %q, %v", switched, off, err, test.off, test.err)
 			}
+
 			if left := disabled(); left != "" {
 				t.Errorf("ports left without power: %s, want none", left)
 			}

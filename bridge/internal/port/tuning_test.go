@@ -40,6 +40,7 @@ func TestRS485(t *testing.T) {
 			t.Errorf("%s: %x, want %x and zeroes", tt.name, have, want)
 		}
 	}
+
 	_, path := stick(t)
 	if _, err := port.Open(port.Config{Path: path, RS485: line.RS485{On: true}}); !errors.Is(err, port.ErrNoRS485) {
 		t.Errorf("Open with RS-485 on a PTY = %v, want ErrNoRS485", err)
@@ -55,10 +56,12 @@ func TestLatencyTimer(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := open(t, port.Config{Path: link, SysfsRoot: t.TempDir()})
+
 	root := t.TempDir()
 	if err := port.LowLatency(p, root); err == nil {
 		t.Error("LowLatency succeeded without a flag or a timer, want an error")
 	}
+
 	dir := filepath.Join(root, "bus", "usb-serial", "devices", filepath.Base(path))
 	timer := filepath.Join(dir, "latency_timer")
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(timer, []byte("16\n"), 0o600)); err != nil {
@@ -80,6 +83,7 @@ func TestInterrupt(t *testing.T) {
 		if err := unix.Pipe2(pipe[:], unix.O_CLOEXEC); err != nil {
 			t.Fatal(err)
 		}
+
 		read := make(chan byte, 1)
 		stop, err := port.Interruptible(func() error {
 			var b [1]byte
@@ -92,18 +96,21 @@ func TestInterrupt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if _, err := unix.Write(pipe[1], []byte{7}); err != nil {
 			t.Fatal(err)
 		}
 		if b := <-read; b != 7 {
 			t.Errorf("read %d, want 7", b)
 		}
+
 		if err := stop(); err != nil {
 			t.Error(err)
 		}
 		_ = unix.Close(pipe[0])
 		_ = unix.Close(pipe[1])
 	}
+
 	called := make(chan struct{})
 	stop, err := port.Interruptible(func() error {
 		close(called)

@@ -27,6 +27,7 @@ func TestLook(t *testing.T) {
 	if err := port.Look(path); err != nil {
 		t.Errorf("Look at a free tty = %v, want nil", err)
 	}
+
 	holder := exec.Command(os.Args[0], "-test.run", "^TestRealHold$", "-tty", path, "-hold", "flock")
 	out, err := holder.StdoutPipe()
 	if err != nil {
@@ -40,6 +41,7 @@ func TestLook(t *testing.T) {
 	if said, err := bufio.NewReader(out).ReadString('\n'); said != "held\n" {
 		t.Fatalf("the helper process printed %q, %v, want held", said, err)
 	}
+
 	want := fmt.Sprintf("port %s is in use by port.test (pid %d)", path, holder.Process.Pid)
 	_, opened := port.Open(port.Config{Path: path})
 	for how, err := range map[string]error{"look": port.Look(path), "open": opened} {
@@ -47,6 +49,7 @@ func TestLook(t *testing.T) {
 			t.Errorf("%s: %v, want %s", how, err, want)
 		}
 	}
+
 	if err := port.Look(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("Look at a missing path = %v, want fs.ErrNotExist", err)
 	}
@@ -66,9 +69,11 @@ func TestGroupToJoin(t *testing.T) {
 		}
 		return
 	}
+
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to be another user")
 	}
+
 	_, path := stick(t)
 	tty, err := user.LookupGroup("tty")
 	if err != nil {
@@ -78,6 +83,7 @@ func TestGroupToJoin(t *testing.T) {
 	if err := errors.Join(err, os.Chown(path, 0, gid), os.Chmod(path, 0o660)); err != nil {
 		t.Fatal(err)
 	}
+
 	// The child changes its user while it still shares our memory, so the kernel marks us as not dumpable.
 	// Later tests would then need CAP_SYS_PTRACE to inspect their own children.
 	defer func() { _ = unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0) }()

@@ -25,6 +25,7 @@ func TestWatchModemCorrectsAnotherRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var bits atomic.Uint32
 	var serving sync.WaitGroup
 	defer serving.Wait()
@@ -35,6 +36,7 @@ func TestWatchModemCorrectsAnotherRead(t *testing.T) {
 			call.Respond(0)
 		}
 	})
+
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	var seen []line.ModemLines
@@ -50,6 +52,7 @@ func TestWatchModemCorrectsAnotherRead(t *testing.T) {
 			bits.Store(0)
 		})
 	})
+
 	if want := []line.ModemLines{0, line.DCD, 0}; err != nil || !slices.Equal(seen, want) {
 		t.Errorf("the lines were %v, want %v; the error is %v", seen, want, err)
 	}

@@ -41,6 +41,7 @@ func TestAdoptWithState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f := app(t, p.Path())
 	write(t, f, []byte("first"))
 	buf := make([]byte, 4096)
@@ -53,12 +54,14 @@ func TestAdoptWithState(t *testing.T) {
 			t.Fatalf("Read = %q, %v, want %q", buf[:n], err, want)
 		}
 	}
+
 	reads("first")
 	write(t, f, []byte("second"))
 	change(t, f, baud(unix.B19200, 19200))
 	if n, _, err := p.Read(buf[:4]); string(buf[:n]) != "seco" || err != nil {
 		t.Fatalf("Read = %q, %v, want seco", buf[:n], err)
 	}
+
 	p.Interrupt()
 	reads("nd")
 	if _, e, err := p.Read(buf); e.What != pty.LineChanged || e.Line.Baud != 19200 || err != nil {
@@ -67,21 +70,25 @@ func TestAdoptWithState(t *testing.T) {
 	if n, e, err := p.Read(buf); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("Read = %d, %+v, %v, want ErrDeadlineExceeded", n, e, err)
 	}
+
 	master := another(t, p)
 	state := suspend(t, p)
 	if _, err := p.Suspend(); !errors.Is(err, pty.ErrClosed) {
 		t.Errorf("second Suspend = %v, want ErrClosed", err)
 	}
+
 	write(t, f, []byte("third"))
 	if p, err = pty.Adopt(config, master, &state); err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = p.Close() }()
 	reads("third")
+
 	write(t, p, []byte("answer"))
 	if n, err := f.Read(buf); string(buf[:n]) != "answer" || err != nil {
 		t.Fatalf("the program read %q, %v, want answer", buf[:n], err)
 	}
+
 	_ = f.Close()
 	if _, e, err := p.Read(buf); e.What != pty.Closed || err != nil {
 		t.Fatalf("Read = %+v, %v, want Closed", e, err)
@@ -95,12 +102,14 @@ func TestOpenAfterInterrupt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p.Interrupt()
 	write(t, app(t, p.Path()), []byte("hello"))
 	buf := make([]byte, 4096)
 	if _, e, err := p.Read(buf); e.What != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("Read = %+v, %v, want ErrDeadlineExceeded and no event", e, err)
 	}
+
 	master := another(t, p)
 	state := suspend(t, p)
 	if p, err = pty.Adopt(config, master, &state); err != nil {
@@ -118,6 +127,7 @@ func TestAdoptFromAnotherMountNamespace(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root for a mount namespace")
 	}
+
 	config := pty.Config{Link: pty.Link{Path: filepath.Join(t.TempDir(), "tty")}}
 	type left struct {
 		master *os.File
@@ -142,6 +152,7 @@ func TestAdoptFromAnotherMountNamespace(t *testing.T) {
 		_, err = p.Suspend()
 		done <- left{master, err}
 	}()
+
 	l := <-done
 	if errors.Is(l.err, syscall.EPERM) {
 		t.Skip("may not make mount namespaces here")
@@ -149,6 +160,7 @@ func TestAdoptFromAnotherMountNamespace(t *testing.T) {
 	if l.err != nil {
 		t.Fatal(l.err)
 	}
+
 	p, err := pty.Adopt(config, l.master, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -157,6 +169,7 @@ func TestAdoptFromAnotherMountNamespace(t *testing.T) {
 	f := r.openApp()
 	write(t, f, []byte("hello"))
 	r.wantBytes([]byte("hello"))
+
 	write(t, p, []byte("unread"))
 	_ = f.Close()
 	r.want(pty.Closed)

@@ -18,6 +18,7 @@ func TestLinkRights(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to take the rights of others")
 	}
+
 	const one, two, group = 12345, 12346, 12347 // IDs that no real user or group has
 	for _, test := range []struct {
 		name    string
@@ -72,6 +73,7 @@ func TestLinkRights(t *testing.T) {
 			if err := errors.Join(errs...); err != nil {
 				t.Fatal(err)
 			}
+
 			p, err := pty.Open(pty.Config{Link: pty.Link{Path: at(test.link), User: test.user, Groups: test.groups, MakeDirs: test.makes}})
 			if (err != nil) != test.refused {
 				t.Fatalf("Open = %v; want an error: %v", err, test.refused)
@@ -85,6 +87,7 @@ func TestLinkRights(t *testing.T) {
 				}
 				return
 			}
+
 			info, err := os.Lstat(at(test.link))
 			if err != nil {
 				t.Fatal(err)
@@ -92,6 +95,7 @@ func TestLinkRights(t *testing.T) {
 			if owner := int(info.Sys().(*syscall.Stat_t).Uid); test.user != 0 && owner != test.user {
 				t.Errorf("link owner = %d, want %d", owner, test.user)
 			}
+
 			if err := p.Close(); err != nil {
 				t.Error(err)
 			}
@@ -100,6 +104,7 @@ func TestLinkRights(t *testing.T) {
 			}
 		})
 	}
+
 	// The process must still have root's permissions.
 	if err := os.WriteFile(filepath.Join(t.TempDir(), "x"), nil, 0o600); err != nil {
 		t.Error(err)

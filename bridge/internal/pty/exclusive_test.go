@@ -65,10 +65,12 @@ func TestExclusiveWithoutAdmin(t *testing.T) {
 			t.Errorf("Read = %d, %+v, %v, want ErrExclusive", n, e, err)
 		}
 	}
+
 	for _, isKilled := range []bool{false, true} {
 		l := openLocked(t)
 		l.begin()
 		claim(t, l.app)
+
 		master := another(t, l.PTY)
 		state := new(suspend(t, l.PTY))
 		if isKilled {
@@ -78,17 +80,20 @@ func TestExclusiveWithoutAdmin(t *testing.T) {
 		if err != nil {
 			t.Fatalf("killed %v: %v", isKilled, err)
 		}
+
 		next := readLate(t, p)
 		next.app = l.app
 		if next.pass(); !isExclusive(t, l.app) {
 			t.Error("TIOCEXCL was cleared by the restart")
 		}
+
 		write(t, l.app, []byte{1})
 		_ = l.app.Close()
 		next.until(0)
 		next.until(pty.Closed)
 		wantEnd(next)
 	}
+
 	unnoticed := openLocked(t)
 	f := app(t, unnoticed.Path())
 	claim(t, f)

@@ -18,6 +18,7 @@ func TestOpensFindsUnreportedApps(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = p.Close() }()
+
 	terminal := app(t, p.Path())
 	for _, script := range []string{"echo; read x", "(echo; read x); :"} {
 		cmd := exec.Command("sh", "-c", script)
@@ -35,6 +36,7 @@ func TestOpensFindsUnreportedApps(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	wait.For(t, "two opens", func() error {
 		if n := p.Opens(); n != 2 {
 			return fmt.Errorf("there are %d", n)

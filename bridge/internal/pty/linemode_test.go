@@ -64,6 +64,7 @@ func TestLineMode(t *testing.T) {
 					t.Cc[unix.VMIN] = uint8(len(tt.read))
 				})
 				r.want(pty.LineChanged)
+
 				write(t, r.pty, []byte("a\x7fb\r\nc"))
 				wantRead(t, f, tt.read)
 				r.wantBytes([]byte(tt.echo))
@@ -133,6 +134,7 @@ func TestParityOpensAgain(t *testing.T) {
 			if isClear(modesOf(t, p)) != (initial == meter) {
 				t.Errorf("termios of a new PTY for %v = %+v, want CLOCAL clear only with parity", initial, modesOf(t, p))
 			}
+
 			p.MarkTouched()
 			p.Show(meter)
 			for range 3 {

@@ -37,6 +37,7 @@ func TestLink(t *testing.T) {
 			if err != nil && !errors.Is(err, os.ErrNotExist) {
 				t.Fatal(err)
 			}
+
 			p, err := pty.Open(pty.Config{Link: pty.Link{Path: link}})
 			if tt.refused {
 				if !errors.Is(err, pty.ErrLinkTaken) {
@@ -51,12 +52,14 @@ func TestLink(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			if p.Path() != link {
 				t.Errorf("Path = %q, want %q", p.Path(), link)
 			}
 			if target, err := os.Readlink(link); err != nil || target != p.Node() {
 				t.Errorf("the link points to %q, %v, want %q", target, err, p.Node())
 			}
+
 			if err := p.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -77,12 +80,14 @@ func TestCloseLeavesAnothersLink(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if target, err := os.Readlink(link); err != nil || target != second.Node() {
 		t.Fatalf("the link points to %q, %v, want %q", target, err, second.Node())
 	}
+
 	if err := os.Remove(link); err != nil {
 		t.Fatal(err)
 	}
@@ -97,6 +102,7 @@ func TestOwnDevpts(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root mounts file systems")
 	}
+
 	dir, seen := t.TempDir(), t.TempDir()
 	link := pty.Link{Path: filepath.Join(dir, "tty"), Devpts: filepath.Join(dir, ".tty")}
 	if err := os.Mkdir(link.Devpts, 0o755); err != nil {
@@ -114,6 +120,7 @@ func TestOwnDevpts(t *testing.T) {
 		}
 		defer func() { _ = unix.Unmount(m.to, unix.MNT_DETACH) }()
 	}
+
 	for range 2 {
 		p, err := pty.Open(pty.Config{Link: link})
 		if err != nil {
@@ -124,6 +131,7 @@ func TestOwnDevpts(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer app.Close() // keep it open so that the next PTY gets a different number
+
 		if _, err := app.Write([]byte("x")); err != nil {
 			t.Error(err)
 		}
@@ -133,6 +141,7 @@ func TestOwnDevpts(t *testing.T) {
 				t.Fatalf("Read = %q, %v, want x", b[:n], err)
 			}
 		}
+
 		if err := p.Close(); err != nil {
 			t.Error(err)
 		}

@@ -25,6 +25,7 @@ func openFiles(t *testing.T) int {
 func TestLinkedTerminalsHaveHighNumbers(t *testing.T) {
 	open(t, pty.Config{}) // opens the inotify instance
 	before, dir := openFiles(t), t.TempDir()
+
 	all := make([]*pty.PTY, 8)
 	var opening sync.WaitGroup
 	for i := range all {
@@ -39,6 +40,7 @@ func TestLinkedTerminalsHaveHighNumbers(t *testing.T) {
 	if t.Failed() {
 		return
 	}
+
 	for _, p := range all {
 		if number, _ := strconv.Atoi(filepath.Base(p.Node())); number < 128 {
 			t.Errorf("%s points to %s, want a number of at least 128", p.Path(), p.Node())

@@ -115,6 +115,7 @@ func (l *late) plays(calls string, edit func(*unix.Termios)) bool {
 			l.t.Fatal(err)
 		}
 	}
+
 	l.until(0)
 	isRight := l.baud == written
 	if l.baud != rate {
@@ -200,6 +201,7 @@ func TestLastCloseWithTheSlave(t *testing.T) {
 		l.until(0)
 		l.until(pty.Closed)
 	}
+
 	l.begin()
 	l.awaitSlave()
 	holder := exec.Command("sleep", "600")
@@ -207,6 +209,7 @@ func TestLastCloseWithTheSlave(t *testing.T) {
 	if err := holder.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	l.pass()
 	_ = l.app.Close()
 	_ = holder.Process.Kill()
@@ -252,6 +255,7 @@ func BenchmarkOrder(b *testing.B) {
 	apps, spent := make([]int, len(kinds)), make([]int64, len(kinds))
 	var echoes sync.WaitGroup
 	defer echoes.Wait()
+
 	for i, kind := range kinds {
 		p, err := pty.Open(pty.Config{})
 		if err != nil {
@@ -262,6 +266,7 @@ func BenchmarkOrder(b *testing.B) {
 			b.Fatal(err)
 		}
 		defer unix.Close(apps[i])
+
 		echoes.Go(func() {
 			buf := make([]byte, 4096)
 			for {
@@ -277,6 +282,7 @@ func BenchmarkOrder(b *testing.B) {
 			}
 		})
 	}
+
 	used := func() int64 {
 		var now unix.Timespec
 		_ = unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &now)
@@ -295,6 +301,7 @@ func BenchmarkOrder(b *testing.B) {
 			spent[i] += used() - began
 		}
 	}
+
 	for i, kind := range kinds {
 		b.ReportMetric(float64(spent[i])/float64(b.N*turn), "cpu-ns/"+kind)
 	}

@@ -50,6 +50,7 @@ func follow(t *testing.T, p *pty.PTY) *reader {
 	t.Helper()
 	p.Dedicate()
 	r := &reader{t: t, pty: p, c: make(chan got, 4096), done: make(chan struct{})}
+
 	go func() {
 		defer close(r.done)
 		buf := make([]byte, 4096)
@@ -65,6 +66,7 @@ func follow(t *testing.T, p *pty.PTY) *reader {
 			}
 		}
 	}()
+
 	t.Cleanup(func() {
 		_ = p.Close()
 		<-r.done
@@ -159,14 +161,17 @@ func TestOpenCloseEvents(t *testing.T) {
 	if n, err := r.pty.Write([]byte("x")); n != 0 || !errors.Is(err, pty.ErrNotOpen) {
 		t.Errorf("Write before open = %d, %v, want ErrNotOpen", n, err)
 	}
+
 	for range 20 {
 		first := r.openApp()
 		second := app(t, r.pty.Path())
 		write(t, second, []byte("second"))
 		r.wantBytes([]byte("second"))
+
 		_ = first.Close()
 		write(t, second, []byte("still there"))
 		r.wantBytes([]byte("still there"))
+
 		write(t, second, []byte("last words"))
 		_ = second.Close()
 		r.wantBytes([]byte("last words"))
@@ -215,6 +220,7 @@ func TestLineChange(t *testing.T) {
 	if e := r.want(pty.Opened); e.Line != want || e.HangUpOnClose || e.LinesOff {
 		t.Fatalf("Opened with %+v, want %v", e, want)
 	}
+
 	for _, tt := range []struct {
 		name     string
 		edit     func(*unix.Termios)
@@ -237,6 +243,7 @@ func TestLineChange(t *testing.T) {
 			t.Errorf("%s: event = %+v, want %s, HangUpOnClose %v, LinesOff %v", tt.name, e, tt.want, tt.hupcl, tt.linesOff)
 		}
 	}
+
 	change(t, f, func(*unix.Termios) {}) // without a change there is no LineChanged
 	write(t, f, []byte("x"))
 	r.wantBytes([]byte("x"))
@@ -255,11 +262,13 @@ func TestBytesPassSignalsAndXON(t *testing.T) {
 		termios.Cc[unix.VINTR], termios.Cc[unix.VEOF], termios.Cc[unix.VERASE] = 0x03, 0x04, 0x7f
 	})
 	r.want(pty.LineChanged)
+
 	data := make([]byte, 64<<10) // more than the line discipline buffers; see repaired
 	for i := range data {
 		data[i] = byte(i)
 	}
 	data[len(data)-1] = 0x13
+
 	var group sync.WaitGroup
 	group.Go(func() {
 		if n, err := r.pty.Write(data); n != len(data) || err != nil {
@@ -271,6 +280,7 @@ func TestBytesPassSignalsAndXON(t *testing.T) {
 		t.Errorf("the program did not read the bytes that were written (error %v)", err)
 	}
 	group.Wait()
+
 	write(t, f, []byte("not stopped"))
 	r.wantBytes([]byte("not stopped"))
 }
@@ -281,6 +291,7 @@ func TestLineChangeComesAfterBytesBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = p.Close() }()
+
 	f := app(t, p.Path())
 	write(t, f, []byte("hello"))
 	buf := make([]byte, 4096)
@@ -290,11 +301,13 @@ func TestLineChangeComesAfterBytesBefore(t *testing.T) {
 	if n, _, err := p.Read(buf); string(buf[:n]) != "hello" || err != nil {
 		t.Fatalf("Read = %q, %v, want hello", buf[:n], err)
 	}
+
 	write(t, f, []byte("old settings"))
 	change(t, f, baud(unix.B19200, 19200))
 	if n, _, err := p.Read(buf[:5]); string(buf[:n]) != "old s" || err != nil {
 		t.Fatalf("Read = %q, %v, want %q", buf[:n], err, "old s")
 	}
+
 	// These bytes are between the two changes.
 	write(t, f, []byte("new settings"))
 	change(t, f, baud(unix.B9600, 9600))
@@ -310,6 +323,7 @@ func TestLineChangeComesAfterBytesBefore(t *testing.T) {
 	if _, e, err := p.Read(buf); e.What != pty.LineChanged || e.Line.Baud != 9600 || err != nil {
 		t.Fatalf("Read = %+v, %v, want LineChanged to 9600 baud", e, err)
 	}
+
 	_ = f.Close()
 	if _, e, err := p.Read(buf); e.What != pty.Closed || e.Line.Baud != 9600 || err != nil {
 		t.Fatalf("Read = %+v, %v, want Closed at 9600 baud", e, err)
@@ -363,6 +377,7 @@ func TestStty(t *testing.T) {
 	if err != nil {
 		t.Skip("no stty here")
 	}
+
 	r := open(t, pty.Config{Link: pty.Link{Path: filepath.Join(t.TempDir(), "tty")}})
 	for _, tt := range []struct {
 		args []string
@@ -375,6 +390,7 @@ func TestStty(t *testing.T) {
 		if out, err := exec.Command(stty, append([]string{"-F", r.pty.Path()}, tt.args...)...).CombinedOutput(); err != nil {
 			t.Fatalf("stty %v: %v: %s", tt.args, err, out)
 		}
+
 		r.want(pty.Opened)
 		var last pty.Event
 		for last = r.next().event; last.What == pty.LineChanged; last = r.next().event {
@@ -406,11 +422,13 @@ func TestPurges(t *testing.T) {
 			if _, e, err := p.Read(buf); e.What != pty.Opened || err != nil {
 				t.Fatalf("Read = %+v, %v, want Opened", e, err)
 			}
+
 			if err := unix.IoctlSetInt(int(f.Fd()), unix.TCFLSH, tt.queue); err != nil {
 				t.Fatal(err)
 			}
 			change(t, f, baud(unix.B9600, 9600))
 			write(t, f, []byte("after"))
+
 			if n, e, err := p.Read(buf); n != 0 || e.What != tt.want || err != nil {
 				t.Fatalf("Read = %d, %+v, %v, want %d", n, e, err, tt.want)
 			}
@@ -436,11 +454,13 @@ func TestEveryByteBothWays(t *testing.T) {
 				change(t, f, func(t *unix.Termios) { t.Iflag |= tt.iflag })
 				r.want(pty.LineChanged)
 			}
+
 			data := make([]byte, 64<<10)
 			for i := range data {
 				data[i] = byte(i)
 			}
 			rand.New(rand.NewPCG(1, 2)).Shuffle(len(data), func(i, j int) { data[i], data[j] = data[j], data[i] })
+
 			var group sync.WaitGroup
 			defer group.Wait()
 			group.Go(func() {
@@ -477,6 +497,7 @@ func TestFullQueue(t *testing.T) {
 			t.Fatalf("TryWrite = %d, %v after %d bytes, want the queue to fill without an error", n, err, total)
 		}
 	}
+
 	if err := r.pty.SetWriteDeadline(time.Now().Add(-time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -486,6 +507,7 @@ func TestFullQueue(t *testing.T) {
 	if err := r.pty.SetWriteDeadline(time.Time{}); err != nil {
 		t.Fatal(err)
 	}
+
 	blocked := make(chan error)
 	go func() {
 		_, err := r.pty.Write(block)
@@ -516,6 +538,7 @@ func TestClose(t *testing.T) {
 			} else {
 				blocked <- net.ErrClosed
 			}
+
 			if err := r.pty.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -527,6 +550,7 @@ func TestClose(t *testing.T) {
 			if err := <-blocked; !errors.Is(err, net.ErrClosed) {
 				t.Fatalf("blocked Write after Close = %v, want ErrClosed", err)
 			}
+
 			if _, err := r.pty.TryWrite([]byte("x")); !errors.Is(err, pty.ErrClosed) {
 				t.Errorf("TryWrite after Close = %v, want ErrClosed", err)
 			}
@@ -539,6 +563,7 @@ func TestClose(t *testing.T) {
 			if err := r.pty.Close(); err != nil {
 				t.Errorf("second Close = %v", err)
 			}
+
 			if f != nil {
 				if n, err := io.Copy(io.Discard, f); err != nil && !errors.Is(err, unix.EIO) {
 					t.Errorf("after the hang-up the program read %d bytes, %v, want EOF or EIO", n, err)
@@ -566,6 +591,7 @@ func TestNode(t *testing.T) {
 			if tt.asRoot && !root {
 				t.Skip("giving files away needs root")
 			}
+
 			r := open(t, tt.config)
 			var stat unix.Stat_t
 			if err := unix.Stat(r.pty.Node(), &stat); err != nil {
@@ -582,6 +608,7 @@ func TestNode(t *testing.T) {
 			}
 		})
 	}
+
 	if root {
 		return
 	}
@@ -628,6 +655,7 @@ func TestNoAllocations(t *testing.T) {
 	if _, e, err := p.Read(buf); e.What != pty.Opened || err != nil {
 		t.Fatalf("Read = %+v, %v, want Opened", e, err)
 	}
+
 	allocations := testing.AllocsPerRun(200, func() {
 		write(t, f, message)
 		if n, _, err := p.Read(buf); n != 16 || err != nil {
@@ -660,6 +688,7 @@ func BenchmarkPingPong16(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer func() { _ = unix.Close(fd) }()
+
 	done := make(chan struct{})
 	go func() { // echo, as the bridge would
 		defer close(done)
@@ -674,6 +703,7 @@ func BenchmarkPingPong16(b *testing.B) {
 			}
 		}
 	}()
+
 	message := make([]byte, 16)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -688,6 +718,7 @@ func BenchmarkPingPong16(b *testing.B) {
 			have += n
 		}
 	}
+
 	_ = p.Close()
 	<-done
 }

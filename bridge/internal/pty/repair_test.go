@@ -32,6 +32,7 @@ func TestSecondChangeIsKept(t *testing.T) {
 		}
 		change(t, f, baud(unix.BOTHER, rate))
 		write(t, f, []byte("x"))
+
 		var last pty.Event
 		for g := r.next(); len(g.bytes) == 0; g = r.next() {
 			last = g.event
@@ -39,10 +40,12 @@ func TestSecondChangeIsKept(t *testing.T) {
 		if last.Line.Baud != rate {
 			lost++
 		}
+
 		_ = f.Close()
 		for r.next().event.What != pty.Closed {
 		}
 	}
+
 	if lost > 0 {
 		t.Errorf("the first byte had the old baud rate in %d of %d rounds", lost, rounds)
 	}
@@ -59,11 +62,13 @@ func TestChangesAroundARepair(t *testing.T) {
 			t.Fatalf("event with %v, want %d", e.Line, rate)
 		}
 	}
+
 	set(300)
 	set(250000)
 	awaitRepair(t, f)
 	write(t, f, []byte("x"))
 	r.wantBytes([]byte("x"))
+
 	set(1234567)
 	start := time.Now()
 	set(57600)
@@ -100,12 +105,14 @@ func TestBytesPassBeforeTheRepair(t *testing.T) {
 				t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0x11, 0x13
 			})
 			r.want(pty.LineChanged)
+
 			const data = "a\x03\x7f\x13\x11\xff\r\n"
 			write(t, r.pty, []byte(data+"more, so that the read ends if bytes are dropped\n"))
 			have := make([]byte, len(data))
 			if _, err := io.ReadFull(f, have); err != nil || string(have) != data {
 				t.Errorf("the app reads %q, %v, want %q", have, err, data)
 			}
+
 			write(t, f, []byte("no echo"))
 			r.wantBytes([]byte("no echo"))
 		})

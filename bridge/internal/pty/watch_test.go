@@ -34,12 +34,14 @@ func TestManyShareOneInstance(t *testing.T) {
 	if n := instances(t) - before; n != 1 {
 		t.Errorf("%d inotify instances for %d PTYs, want 1", n, len(readers))
 	}
+
 	for i, r := range readers {
 		if i%3 == 1 { // close every third terminal
 			_ = r.pty.Close()
 			<-r.done
 		}
 	}
+
 	for range 2 {
 		for i, r := range readers {
 			if i%3 == 1 {
@@ -52,6 +54,7 @@ func TestManyShareOneInstance(t *testing.T) {
 			r.want(pty.Closed)
 		}
 	}
+
 	for _, r := range readers {
 		_ = r.pty.Close()
 		<-r.done
@@ -59,6 +62,7 @@ func TestManyShareOneInstance(t *testing.T) {
 	if n := instances(t); n != before {
 		t.Errorf("%d inotify instances are left", n-before)
 	}
+
 	again := open(t, pty.Config{})
 	again.openApp()
 }

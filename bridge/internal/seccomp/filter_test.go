@@ -34,11 +34,13 @@ func TestFilter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ioctls := map[uint32]uint32{0xc000003e: 16, 0x40000003: 54, 0xc00000b7: 29, 0x40000028: 54, 0xc00000f3: 0} // the last is RISC-V
 	for arch, ioctl := range ioctls {
 		if arch == ownArch() && ioctl != unix.SYS_IOCTL {
 			t.Errorf("ioctl is call %d here, not %d", unix.SYS_IOCTL, ioctl)
 		}
+
 		for _, number := range []uint32{1, 16, 29, 54} {
 			for request, listed := range map[uint32]bool{0x5401: true, 0x802c542a: true, 0x5402: false, 0: false} {
 				words, _ := binary.Append(nil, binary.BigEndian, [16]uint32{0: number, 1: arch, 6: request, 7: 0xffffffff})

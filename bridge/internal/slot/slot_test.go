@@ -34,6 +34,7 @@ func TestWriteWaits(t *testing.T) {
 		if n := w.TryWrite([]byte("one")); n != 0 {
 			t.Errorf("TryWrite to an empty slot = %d, want 0", n)
 		}
+
 		written := make(chan error, 1)
 		go func() {
 			_, err := w.Write([]byte("one"))
@@ -48,6 +49,7 @@ func TestWriteWaits(t *testing.T) {
 		if have := take(t, port); have != "one" {
 			t.Errorf("the device got %q, want one", have)
 		}
+
 		s.Remove()
 		if s.Current() != nil || s.IsDead() {
 			t.Error("after Remove the slot has a port or is dead, want it empty")
@@ -69,6 +71,7 @@ func TestTurns(t *testing.T) {
 		s.Put(port, func() {})
 		fill := make([]byte, 4096)
 		a, b := s.NewWriter(), s.NewWriter()
+
 		if n := a.TryWrite(append(fill, "rest"...)); n != len(fill) {
 			t.Fatalf("TryWrite = %d, want %d", n, len(fill))
 		}
@@ -76,6 +79,7 @@ func TestTurns(t *testing.T) {
 		if n := b.TryWrite([]byte("b")); n != 0 {
 			t.Error("b wrote in the middle of a's write")
 		}
+
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
@@ -90,10 +94,12 @@ func TestTurns(t *testing.T) {
 		if have := take(t, port); have != "restb" {
 			t.Errorf("the device got %q, want restb", have)
 		}
+
 		b.Leave()
 		if n := a.TryWrite([]byte("a")); n != 1 {
 			t.Error("a cannot write although no other writer is waiting")
 		}
+
 		s.Remove()
 		_ = port.Close()
 	})
@@ -119,6 +125,7 @@ func TestUncertain(t *testing.T) {
 				if n := w.TryWrite([]byte("bytes")); n != 5 {
 					t.Fatalf("TryWrite = %d, want 5", n)
 				}
+
 				take(t, port)
 				time.Sleep(test.waits)
 				if have := s.Remove(); have != test.want {
@@ -156,6 +163,7 @@ func TestRemoveEndsAWrite(t *testing.T) {
 		w := s.NewWriter()
 		go func() { _, _ = w.Write(append(make([]byte, 4096), "rest"...)) }()
 		synctest.Wait()
+
 		removed := make(chan uint64)
 		go func() { removed <- s.Remove() }()
 		synctest.Wait()
@@ -165,6 +173,7 @@ func TestRemoveEndsAWrite(t *testing.T) {
 		if taken := first.ToDevice.Len(); uncertain != uint64(taken) {
 			t.Errorf("%d bytes in doubt, but the driver has %d", uncertain, taken)
 		}
+
 		s.Put(next, func() {})
 		if have := take(t, next); have != "rest" {
 			t.Errorf("the next port got %d bytes, want the rest", len(have))

@@ -161,6 +161,7 @@ func (h *history) owner() {
 	c := h.toOwner[0]
 	h.toOwner = h.toOwner[1:]
 	h.note("owner %+v", c)
+
 	c.AtOpen = c.AtOpen && !h.isOld
 	if c.Kind == session.KindLine {
 		s, _ := line.Parse(c.Line)
@@ -176,6 +177,7 @@ func (h *history) owner() {
 			h.tell(session.Control{Kind: session.KindFailed, Cause: session.CauseAway, Text: "device is gone"})
 		}
 	}
+
 	h.applied++
 	if h.tell(session.Control{}); c.Kind == session.KindModem && !h.isAway {
 		h.tellModem()
@@ -214,11 +216,13 @@ func (h *history) beginSession() {
 	open := session.Open{Resume: h.hasSession}
 	h.state.Describe(&open)
 	h.note("OPEN: resume %v, line %q, unopened %v, restates %v", open.Resume, open.Line, open.Unopened, open.Restates)
+
 	wanted, isQuiet := h.cable.on, h.hasSession
 	for h.hasBegun && h.random.IntN(3) == 0 {
 		h.program()
 		isQuiet = false
 	}
+
 	if h.hasSession {
 		h.endSession()
 	}
@@ -226,6 +230,7 @@ func (h *history) beginSession() {
 	if s, err := line.Parse(open.Line); err == nil {
 		h.setLine(s)
 	}
+
 	accept := session.Accept{Line: h.line.String(), Capabilities: []string{session.CapabilityModem}}
 	before := h.port.on
 	if h.port.on = h.port.raises(); !h.isOld {
@@ -238,6 +243,7 @@ func (h *history) beginSession() {
 			h.fail("the new session makes a pulse: %v", h.port.on)
 		}
 	}
+
 	h.hasSession = true
 	h.state.Accepted(accept, 0)
 	h.catchUp()
@@ -263,6 +269,7 @@ func (h *history) rest() {
 	if h.isAway {
 		h.replug()
 	}
+
 	for len(h.toOwner)+len(h.toConsumer) > 0 {
 		if len(h.toOwner) > 0 {
 			h.owner()
@@ -270,6 +277,7 @@ func (h *history) rest() {
 			h.consumer()
 		}
 	}
+
 	s := h.state.Status()
 	switch {
 	case h.port != h.cable:
@@ -322,6 +330,7 @@ func TestHistoriesEndAsOnACable(t *testing.T) {
 		h.port = h.cable
 		h.rest() // a program starts only after the owner has reported the modem lines
 		h.hasBegun = true
+
 		for range 60 {
 			switch n := random.IntN(40); {
 			case n < 14:
@@ -345,6 +354,7 @@ func TestHistoriesEndAsOnACable(t *testing.T) {
 				h.rest()
 			}
 		}
+
 		h.rest()
 	}
 }

@@ -35,6 +35,7 @@ func TestWhatCountsAsARefusal(t *testing.T) {
 		r := s.Sent(row.sent, 1, 0)
 		row.failed.Kind = session.KindFailed
 		e, now := s.Received(row.failed, 0), s.Status()
+
 		if e.Kind != row.want {
 			t.Errorf("%+v: event kind = %d, want %d", row.failed, e.Kind, row.want)
 		}
@@ -60,6 +61,7 @@ func TestOnlyTheLastSetterRestatesTheLine(t *testing.T) {
 		var open session.Open
 		s.Describe(&open)
 		s.Accepted(session.Accept{Line: "1200n81"}, 0)
+
 		if open.Line != ours.Line {
 			t.Errorf("after %q: line in OPEN = %q, want %q", others, open.Line, ours.Line)
 		}

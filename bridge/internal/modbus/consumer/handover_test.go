@@ -168,6 +168,7 @@ func TestDeadlines(t *testing.T) {
 	bus := consumer.Bus{Config: modbus.Config{Baud: 11_000, Timeout: 2 * time.Second}, RoundTrip: 100 * ms} // 1 ms per byte
 	limited, old := bus, bus
 	limited.AnswerWithin, old.IsOldOwner = 300*ms, true
+
 	for name, test := range map[string]struct {
 		bus          consumer.Bus
 		way          consumer.Way

@@ -35,6 +35,7 @@ func TestLaws(t *testing.T) {
 			plans = append(plans, newServerPlan(3*seed+i, servers[(3*seed+i)%uint64(len(servers))]))
 		}
 		plans = append(plans, newServerPlan(seed, ailingServers[seed%uint64(len(ailingServers))]))
+
 		for _, pl := range plans {
 			if scores[pl.Name] == nil {
 				scores[pl.Name] = new(score)
@@ -43,11 +44,13 @@ func TestLaws(t *testing.T) {
 				scores[pl.Name].play(t, pl)
 			}
 		}
+
 		for i := range uint64(4) {
 			worlds++
 			synctest.Test(t, func(t *testing.T) { playBehindSlowRead(t, 4*seed+i) })
 		}
 	}
+
 	t.Logf("%d worlds; each tally is {right failed wrong}", worlds)
 	for _, name := range slices.Sorted(maps.Keys(scores)) {
 		s := scores[name]
@@ -80,15 +83,18 @@ func (s *score) play(t *testing.T, pl *plan) {
 			}
 		})
 	})
+
 	hasControl := pl.Server == nil && pl.Programs[0].Way != consumer.Numbered || pl.Server != nil && pl.IsCalm
 	if len(pl.Programs) > 1 || !hasControl || t.Failed() {
 		return
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		p, w := playOnCable(*pl)
 		s.controls++
 		s.alone.add(through.sum(own, everything))
 		s.direct.add(w.sum(p.tries, everything))
+
 		isHealthy := func(t try) bool { return pl.kindOf(t) == fast }
 		lost := 0
 		if pl.Programs[0].Sleeps { // a sleeping script misses responses until the agent has learned its sleep time
@@ -99,6 +105,7 @@ func (s *score) play(t *testing.T, pl *plan) {
 				}
 			}
 		}
+
 		cable, agents := w.sum(p.tries, isHealthy), through.sum(own, isHealthy)
 		isComparable := pl.IsCalm && pl.Server == nil && cable.failed == 0
 		if isComparable && agents.failed > lost {
@@ -152,12 +159,14 @@ func (w *world) checkWrites(t *testing.T) {
 	if w.server != nil {
 		limit += modbus.Config{Server: true}.ResponseTimeout() // the write may wait for the request in progress
 	}
+
 	for _, p := range w.programs {
 		var last time.Time
 		for i, first := range p.tries {
 			if modbus.IsRead(first.request) || i > 0 && &p.tries[i-1].request[0] == &first.request[0] {
 				continue
 			}
+
 			tries := p.tries[i:min(i+2, len(p.tries))]
 			tries = slices.DeleteFunc(slices.Clone(tries), func(t try) bool {
 				return &t.request[0] != &first.request[0] || t.answer != nil && t.answer[1] >= 0x80 && t.answer[2] == modbus.PathUnavailable
@@ -181,6 +190,7 @@ func (w *world) checkService(t *testing.T) {
 		if p.Timeout < 5*time.Second || p.Way == consumer.Stream {
 			continue
 		}
+
 		var calmed tally
 		for _, try := range p.tries {
 			is, kind := w.wire.judge(try), w.plan.kindOf(try)
@@ -195,6 +205,7 @@ func (w *world) checkService(t *testing.T) {
 				calmed.add(is)
 			}
 		}
+
 		if calmed.failed > 3 && calmed.failed > calmed.right {
 			t.Errorf("program %d after the faults stopped: %+v, want mostly right responses%s", p.number, calmed, w.wire.before(w.wire.began.Add(worldEnd)))
 		}
@@ -254,12 +265,14 @@ func (w *world) checkSingleReads(t *testing.T) {
 	if keepsLosing || keepsClosing || keepsMisleading || recoversLate {
 		return
 	}
+
 	calm, unmatched := w.wire.began.Add(serverEnd-20*time.Second), map[string][]time.Time{}
 	for _, p := range w.programs { // each program uses its own addresses
 		for _, attempt := range p.tries {
 			unmatched[string(attempt.request)] = append(unmatched[string(attempt.request)], attempt.at)
 		}
 	}
+
 	for _, got := range s.received {
 		if attempts := unmatched[string(got.request)]; len(attempts) > 0 && !attempts[0].After(got.at) {
 			unmatched[string(got.request)] = attempts[1:]
@@ -277,6 +290,7 @@ func (w *world) checkCounts(t *testing.T) {
 	for _, found := range w.Publisher.Diagnose() {
 		codes = append(codes, found.Code)
 	}
+
 	for _, p := range w.programs {
 		c := p.record.Counts()
 		if sum := c.Answered + c.Unanswered + c.Unsent + c.Cancelled + c.Late; sum != uint64(len(p.tries)) {
@@ -286,6 +300,7 @@ func (w *world) checkCounts(t *testing.T) {
 			codes = append(codes, found.Code)
 		}
 	}
+
 	sent := 0
 	for _, unit := range w.Publisher.ModbusUnits() {
 		if sent += int(unit.Requests); unit.Unit != 0 && unit.Requests != unit.Answers+unit.Timeouts+unit.CRCErrors {
@@ -295,9 +310,11 @@ func (w *world) checkCounts(t *testing.T) {
 	if len(w.plan.Faults) == 0 && w.server == nil && sent != w.wire.requests {
 		t.Errorf("the owner counts %d requests, and the wire %d", sent, w.wire.requests)
 	}
+
 	if echoes := w.plan.Echoes && !w.plan.KnowsEcho; slices.Contains(codes, problem.ModbusEcho) != echoes && (echoes || w.plan.IsCalm) {
 		t.Errorf("problems = %v; want an echo problem: %v", codes, echoes)
 	}
+
 	isHealthy := w.plan.IsCalm && !slices.ContainsFunc(w.plan.Programs, func(h habits) bool { return h.Timeout < time.Second || h.Sleeps }) &&
 		!slices.ContainsFunc(w.plan.Units, func(u simUnit) bool { return u.Kind == dead || u.Kind == sleeping }) &&
 		(w.server == nil || w.server.IsServed && !slices.ContainsFunc(w.plan.Programs, func(h habits) bool { return h.Timeout < 3*time.Second || h.Way == consumer.Stream }))

@@ -139,12 +139,14 @@ func (p *program) run(pl *plan, exchange func(request []byte) (answer []byte)) {
 		case pl.Units[0].AtZero && time.Since(began) < stormEnd && random.IntN(20) == 0:
 			request = readOf(0, address, 1)
 		}
+
 		switch {
 		case pl.Server != nil && request[0] == 0:
 			continue
 		case pl.General != 0 && request[0] == pl.General && (pl.Server != nil || n%2 == 1):
 			request = modbus.Seal(append([]byte{255}, request[1:len(request)-2]...))
 		}
+
 		for again := p.Repeats && request[0] != 0; ; again = false {
 			t := try{request: request, at: time.Now()}
 			if answer := exchange(request); modbus.IsFrame(answer) && (answer[0] == request[0] || request[0] == 255) && answer[1]&0x7f == request[1] {
@@ -154,6 +156,7 @@ func (p *program) run(pl *plan, exchange func(request []byte) (answer []byte)) {
 				break
 			}
 		}
+
 		hasJustFailed := slices.ContainsFunc(p.tries[max(len(p.tries)-3, 0):], func(t try) bool { return t.answer == nil || t.answer[1] >= 0x80 })
 		if pl.Server != nil && pl.Server.Rests && hasJustFailed && random.IntN(2) == 0 {
 			time.Sleep(time.Duration(20+random.IntN(20)) * time.Second)
@@ -188,6 +191,7 @@ func (p *program) runAtAgent(pl *plan) {
 		p.run(pl, p.byTCP)
 		return
 	}
+
 	calls := make(chan []byte, 16)
 	var agent sync.WaitGroup
 	defer agent.Wait()
@@ -202,6 +206,7 @@ func (p *program) runAtAgent(pl *plan) {
 			p.in.countUnseen(-1)
 		}
 	})
+
 	p.run(pl, p.byRTU(func(request []byte) {
 		p.in.countUnseen(+1)
 		calls <- request
@@ -228,10 +233,12 @@ func (w *wire) judge(t try) (is tally) {
 	if address == 0 {
 		return is
 	}
+
 	right := w.units[address-1].answerOf(address, t.request)
 	if w.plan.Server != nil { // the response must carry the unit ID from the request
 		right = modbus.Seal(append([]byte{t.request[0]}, right[1:len(right)-2]...))
 	}
+
 	switch {
 	case t.answer == nil, t.answer[1] >= 0x80 && t.answer[2] >= modbus.PathUnavailable:
 		is.failed++

@@ -140,6 +140,7 @@ func newServerPlan(seed uint64, q quirks) *plan {
 	if q.Asked255 {
 		p.General = 1
 	}
+
 	if r.IntN(2) == 0 {
 		p.Programs = p.Programs[:1]
 	}
@@ -149,9 +150,11 @@ func newServerPlan(seed uint64, q quirks) *plan {
 			h.Way, h.Sleeps, h.Timeout = consumer.Numbered, false, oneOf(r, time.Second, 3*time.Second, 15*time.Second)
 		}
 	}
+
 	for n := 1 + r.IntN(4); n > 0 && !p.IsCalm; n-- {
 		p.Faults = append(p.Faults, oneOf(r, cut, silence, stall, ownerRestart, ownerCrash, consumerRestart))
 	}
+
 	if q.Gapless {
 		p.Programs = []habits{{Way: consumer.Numbered, Timeout: oneOf(r, time.Second, 3*time.Second, 15*time.Second), Pause: ms}}
 		p.Units[0].Think += 50 * ms // fewer requests keep the test quick
@@ -209,6 +212,7 @@ func (s *server) accept() (*bridgetest.Stream, *serverConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.newest = c
+
 	go func() {
 		for {
 			head, err := bridgetest.ReadExactly(far, 6)
@@ -248,6 +252,7 @@ func (s *server) close(c *serverConn, within time.Duration) {
 func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now, wakes := time.Now(), s.began.Add(stormEnd+10*time.Second)
 	if c.isDeaf {
 		if c == s.firstClosed && !modbus.IsRead(request) {
@@ -255,10 +260,12 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 		}
 		return
 	}
+
 	if s.latest, c.active = number, now; !modbus.IsRead(request) {
 		s.writes[string(request)] = append(s.writes[string(request)], now)
 	}
 	s.received = append(s.received, try{request: request, at: now})
+
 	address := s.plan.addressOf(request)
 	u := &s.units[address-1]
 	think := u.Think + s.upTo(u.Think/4)
@@ -266,6 +273,7 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 		c.fetchUntil = now.Add(500 * ms)
 		s.after(ms, func() { s.fetch(c) })
 	}
+
 	if s.IgnoresAddress && request[3] == ignoredAddress {
 		return
 	}
@@ -281,6 +289,7 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	if age := now.Sub(s.began); s.Slows && age > 3*time.Second && age < stormEnd {
 		think = time.Second + s.upTo(100*ms)
 	}
+
 	if (s.IgnoresOne || s.DelaysOne) && !s.hasFailed && now.Sub(s.began) > 3*time.Second {
 		s.hasFailed, think = true, min(s.plan.Programs[0].Timeout, 10*time.Second)+200*ms
 		if s.IgnoresOne {
@@ -291,6 +300,7 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	if s.DelaysAgain && !s.delayAt.IsZero() && now.After(s.delayAt) {
 		s.delayAt, think = time.Time{}, 3*u.Think+s.upTo(2*time.Second)
 	}
+
 	if now.Before(s.free) {
 		if think += s.free.Sub(now); s.Drops || think > 28*time.Second { // the guarantees only cover delays of up to three timeouts
 			return
@@ -299,6 +309,7 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	if s.Ignores && s.chance(25) || s.Sleeps && now.Sub(s.began) > 5*time.Second && c.began.Before(wakes) {
 		return
 	}
+
 	s.free, s.done[string(request)] = now.Add(think), true
 	if s.ClosesEarly && s.chance(10) {
 		s.close(c, u.Think)
@@ -317,6 +328,7 @@ func (s *server) answer(c *serverConn, number uint16, answer []byte) {
 		s.fetch(c)
 		return
 	}
+
 	frame := s.frame(number, answer)
 	if s.CutsByte && s.chance(25) {
 		frame = frame[:len(frame)-1]
@@ -324,6 +336,7 @@ func (s *server) answer(c *serverConn, number uint16, answer []byte) {
 	if s.send(c, frame); s.Doubles > 0 && s.chance(s.Doubles) {
 		s.after(s.upTo(oneOf(s.random, 5*ms, 400*ms)), func() { s.send(c, frame) })
 	}
+
 	if c.answers++; c.answers == s.ClosesAfter {
 		s.close(c, 150*ms)
 	}
@@ -392,9 +405,11 @@ func (s *server) direct(timeout time.Duration) (exchange func(request []byte) []
 		if isClosed {
 			conn, far = s.accept()
 		}
+
 		number++
 		_, _ = conn.Write(modbus.TCP(number, request))
 		_ = conn.SetReadDeadline(time.Now().Add(timeout))
+
 		for {
 			head, err := bridgetest.ReadExactly(conn, 9)
 			var rest []byte

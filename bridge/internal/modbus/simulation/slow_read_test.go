@@ -64,6 +64,7 @@ func (w *writer) run() {
 		}
 		time.Sleep(s.Pause)
 	}
+
 	switch {
 	case !w.Closes:
 	case w.Way == consumer.PTY:
@@ -96,6 +97,7 @@ func (w *writer) fates() []fate {
 			outstanding++
 		}
 	}
+
 	hasGivenUp := w.Closes && w.Steps[len(w.Steps)-1].Pause >= modbus.MinClientTimeout
 	for i, s := range w.Steps {
 		if hasGivenUp && fates[i] == executed && !modbus.IsRead(s.Request) {
@@ -110,12 +112,14 @@ func (w *writer) fates() []fate {
 func (w *writer) check(t *testing.T, received []try) (cancelled uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	var got, want [][]byte
 	for _, r := range received {
 		if !modbus.IsRead(r.request) && int(r.request[3]) == w.number {
 			got = append(got, r.request)
 		}
 	}
+
 	for i, fate := range w.fates() {
 		request := w.Steps[i].Request
 		if modbus.IsRead(request) {
@@ -131,6 +135,7 @@ func (w *writer) check(t *testing.T, received []try) (cancelled uint64) {
 			t.Errorf("request %d of program %d gets % x, want % x", i, w.number, w.responses[i], response)
 		}
 	}
+
 	if !slices.EqualFunc(got, want, bytes.Equal) {
 		t.Errorf("the server has received % x from program %d, want % x", got, w.number, want)
 	}
@@ -151,16 +156,19 @@ func playBehindSlowRead(t *testing.T, seed uint64) {
 	for range 3 {
 		pl.Programs = append(pl.Programs, habits{Way: oneOf(r, consumer.Numbered, consumer.Numbered, consumer.PTY)})
 	}
+
 	inWorld(t, pl, func(w *world) {
 		programs := programsOf(pl)
 		for _, p := range programs {
 			w.attach(p)
 		}
 		time.Sleep(time.Second)
+
 		var running sync.WaitGroup
 		running.Go(func() { programs[0].byTCP(readOf(1, slowAddress, 1)) })
 		latest := time.Now().Add(slowRead + time.Second)
 		time.Sleep(500 * ms)
+
 		var writers []*writer
 		for _, p := range programs[1:] {
 			writers = append(writers, newWriter(r, p))

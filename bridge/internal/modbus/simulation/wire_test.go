@@ -130,6 +130,7 @@ func (w *wire) drive(frame []byte, isHeard bool, arrived func([]byte)) {
 	if w.driving++; w.driving > 1 {
 		w.overlaps++
 	}
+
 	var send func(rest []byte)
 	send = func(rest []byte) {
 		piece := bytes.Clone(rest[:min(len(rest), w.plan.Baud*16/10_000)]) // a USB adapter delivers bytes every 16 ms
@@ -169,11 +170,13 @@ func (w *wire) serve(request []byte) {
 		case u.Kind == hiccups && w.random.IntN(15) == 0:
 			think = time.Duration(500+w.random.IntN(2200)) * ms
 		}
+
 		if now.Before(u.free) {
 			if think += u.free.Sub(now); !u.Queues || think > 2800*ms { // the guarantees only cover delays of up to three timeouts
 				continue
 			}
 		}
+
 		answer := u.answerOf(address, request)
 		if w.plan.AddsZero {
 			answer = append(answer, 0)

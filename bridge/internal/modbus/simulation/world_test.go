@@ -66,6 +66,7 @@ func newPlan(seed uint64) *plan {
 	chance := func(n int) bool { return r.IntN(n) == 0 }
 	p := &plan{Name: "bus", Seed: seed, Baud: oneOf(r, 9600, 9600, 38400), Gateway: chance(3), Echoes: chance(5), AddsZero: chance(6), IsCalm: chance(3)}
 	p.KnowsEcho, p.OtherMaster = p.Echoes && chance(2), !p.IsCalm && chance(3)
+
 	for i := range 2 + r.IntN(4) {
 		u := simUnit{Kind: oneOf(r, fast, dead, sleeping, odd), Think: time.Duration(5+r.IntN(40)) * ms, Queues: chance(2)}
 		if i == 0 {
@@ -78,6 +79,7 @@ func newPlan(seed uint64) *plan {
 		}
 		p.Units = append(p.Units, u)
 	}
+
 	for range oneOf(r, 1, 1, 2, 3, 4) {
 		h := habits{
 			Way: oneOf(r, consumer.PTY, consumer.PTY, consumer.Stream, consumer.Numbered), Timeout: oneOf(r, 500*ms, 500*ms, time.Second, 5*time.Second),
@@ -89,12 +91,14 @@ func newPlan(seed uint64) *plan {
 		h.Sleeps = h.Way == consumer.PTY && h.Timeout <= time.Second && chance(6)
 		p.Programs = append(p.Programs, h)
 	}
+
 	for n := r.IntN(5); n > 0 && !p.IsCalm; n-- {
 		fault := oneOf(r, cut, silence, stall, gatewayStall, gatewayStall, ownerRestart, ownerCrash, consumerRestart)
 		if fault != ownerRestart || !p.OtherMaster { // the guarantees only cover a second master that the agent has already seen
 			p.Faults = append(p.Faults, fault)
 		}
 	}
+
 	return p
 }
 
@@ -116,6 +120,7 @@ func newOddBusPlan(seed uint64) *plan {
 	default:
 		p.Name, p.Pushes, p.IsCalm = "bus: a vendor's frames", true, false
 	}
+
 	if p.OtherMaster {
 		p.Name += ", second master"
 	}
@@ -205,6 +210,7 @@ func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
 		w.Set(func() { w.far = far })
 		return near, nil
 	}
+
 	near, far := net.Pipe()
 	answers, ended := make(chan []byte, 4096), make(chan struct{})
 	w.wire.connect(func(p []byte) {
@@ -213,6 +219,7 @@ func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
 		default: // the connection is closed
 		}
 	})
+
 	w.Running.Go(func() {
 		for {
 			select {
@@ -224,6 +231,7 @@ func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
 			}
 		}
 	})
+
 	w.Running.Go(func() {
 		defer close(ended)
 		for buf := make([]byte, 256); ; {
@@ -237,6 +245,7 @@ func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
 			}
 		}
 	})
+
 	return near, nil
 }
 
@@ -245,11 +254,13 @@ func (w *world) plugPort() {
 	if w.plan.Gateway {
 		return
 	}
+
 	port := bridgetest.NewPort()
 	w.port = port
 	w.Set(func() { w.Ports[bridgetest.Zwave.Path] = port })
 	w.ports = append(w.ports, port)
 	all := w.ports
+
 	w.wire.connect(func(p []byte) {
 		for _, port := range all {
 			if port.WasOpened() {
@@ -257,6 +268,7 @@ func (w *world) plugPort() {
 			}
 		}
 	})
+
 	w.Running.Go(func() {
 		for buf := make([]byte, 256); ; {
 			n, err := port.ToDevice.Read(buf)
@@ -317,6 +329,7 @@ func (w *world) suffer(fault string, r *rand.Rand) {
 		w.restartOwner(fault == ownerCrash)
 		return
 	}
+
 	time.Sleep(length)
 	w.Set(func() { w.Down, w.Silent = false, false })
 }
@@ -333,6 +346,7 @@ func (w *world) restartOwner(crashes bool) {
 			w.port.Unplug(net.ErrClosed)
 		}
 	}
+
 	w.Set(func() { w.Down = true })
 	w.RestartOwnerWith(func() publish.Config {
 		config := w.config()
@@ -346,6 +360,7 @@ func (w *world) restartOwner(crashes bool) {
 		}
 		return config
 	})
+
 	w.plugPort()
 	w.Set(func() { w.Down, w.Broken = false, nil })
 }
@@ -356,6 +371,7 @@ func inWorld(t *testing.T, pl *plan, run func(*world)) {
 	if pl.Server != nil {
 		w.server = newServer(w.wire)
 	}
+
 	var hardware []profile.Candidate
 	if !pl.Gateway {
 		hardware = append(hardware, bridgetest.Zwave)
@@ -368,6 +384,7 @@ func inWorld(t *testing.T, pl *plan, run func(*world)) {
 			port.Unplug(net.ErrClosed)
 		}
 	}()
+
 	w.Set(func() {
 		w.Serve = func(conn net.Conn) { _ = w.Publisher.Serve(w.OwnerCtx, heldConn{conn, &w.network}, identity.NodeID{1}) }
 	})
@@ -390,11 +407,13 @@ func (w *world) runPrograms() {
 	for _, p := range w.programs {
 		w.attach(p)
 	}
+
 	w.wire.begin()
 	var running sync.WaitGroup
 	for _, p := range w.programs {
 		running.Go(func() { p.runAtAgent(pl) })
 	}
+
 	r := rand.New(rand.NewPCG(pl.Seed, 2))
 	for _, fault := range pl.Faults {
 		time.Sleep(time.Duration(r.Int64N(int64(stormEnd) / int64(2*len(pl.Faults)))))
@@ -402,6 +421,7 @@ func (w *world) runPrograms() {
 			w.suffer(fault, r)
 		}
 	}
+
 	running.Wait()
 	time.Sleep(15 * time.Second)
 	if w.server != nil { // a read on a PTY may wait for five server timeouts

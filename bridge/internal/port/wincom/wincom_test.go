@@ -31,6 +31,7 @@ func TestIdentify(t *testing.T) {
 	} {
 		usb[n.ID] = n
 	}
+
 	cases := map[string]struct {
 		node wincom.Node
 		want string // VID, PID, interface, serial number and product
@@ -51,6 +52,7 @@ func TestIdentify(t *testing.T) {
 	for name, c := range cases {
 		ports[name] = c.node
 	}
+
 	found := wincom.Identify(ports, usb)
 	for name, c := range cases {
 		p := found[name]
@@ -58,6 +60,7 @@ func TestIdentify(t *testing.T) {
 			t.Errorf("%s is %s %s, want %s", name, p.Name, have, c.want)
 		}
 	}
+
 	ports["COM12"] = wincom.Node{ID: `FTDIBUS\VID_0403+PID_6001+AB0K1234B\0000`, Parent: ft232}
 	if found = wincom.Identify(ports, usb); found["COM6"].Serial != "" || found["COM12"].Serial != "" {
 		t.Errorf("one serial number stands for two ports: %+v and %+v", found["COM6"], found["COM12"])
@@ -80,6 +83,7 @@ func TestState(t *testing.T) {
 			t.Errorf("%v with %v is %+v, and reads as %v; want %+v", c.line, c.outputs, have, have.Line(), c.want)
 		}
 	}
+
 	if have := (wincom.State{}).Line(); !have.IsZero() {
 		t.Errorf("Line of an empty state = %v, want zero", have)
 	}
@@ -122,6 +126,7 @@ func TestQueueKeepsEveryByte(t *testing.T) {
 			sent = append(sent, batch[:n]...)
 			q.End(batch[n:], s, time.Time{})
 			batch = q.Begin(buffer, s, time.Time{})
+
 			if !bytes.HasPrefix(taken[len(sent):], batch) {
 				t.Fatalf("the batch of %d bytes does not continue after the %d sent", len(batch), len(sent))
 			}
@@ -135,6 +140,7 @@ func TestQueueKeepsEveryByte(t *testing.T) {
 				t.Fatalf("the batch has %d bytes, want at least %d", len(batch), least)
 			}
 		}
+
 		q.Purge()
 		if q.End(batch, s, time.Time{}); q.Len() != 0 {
 			t.Fatalf("Len after Purge = %d, want 0", q.Len())

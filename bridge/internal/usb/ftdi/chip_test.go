@@ -80,6 +80,7 @@ func TestBaudRates(t *testing.T) {
 			t.Errorf("baud rate = %d, want %d", have, rate)
 		}
 	}
+
 	var lost []uint32
 	for rate := uint32(1); rate < 300; rate++ {
 		if baudFor(t, c, rate) != rate {
@@ -89,6 +90,7 @@ func TestBaudRates(t *testing.T) {
 	if want := []uint32{3, 20, 26, 30, 60, 61, 89, 90, 91, 166, 172, 173, 174, 175, 176, 177, 178, 179, 180, 181, 182, 183}; !slices.Equal(lost, want) { // docs/usb.md lists them
 		t.Errorf("rates that were not preserved = %v, want %v", lost, want)
 	}
+
 	for rate := uint32(300); rate <= 3_000_000; rate += rate/97 + 1 {
 		// Rates that map to the same divisor differ by at most one divisor step.
 		if have := baudFor(t, c, rate); float64(max(have, rate))/float64(min(have, rate)) > 1.005+1.6*float64(rate)/24e6 {
@@ -170,6 +172,7 @@ func TestBounds(t *testing.T) {
 			t.Errorf("%s: Input = %v, want ErrProtocol", name, err)
 		}
 	}
+
 	c := openChip(t)
 	for i := range uint32(10_000) {
 		input(t, c, read(i), message([]byte{0xc0, 5}, 1, i, 1, 1, 0, 0, 2))
@@ -183,6 +186,7 @@ func TestBounds(t *testing.T) {
 	for i := range 10_000 {
 		c.ReportInputs(line.ModemLines(i) << 2)
 	}
+
 	if saved, err := c.Save(); err != nil || len(saved) > 200_000 {
 		t.Errorf("Save = %d bytes, %v, want at most 200000", len(saved), err)
 	}
@@ -194,6 +198,7 @@ func FuzzInput(f *testing.F) {
 	f.Add(slices.Concat(request(0, 0, 0), read(1), read(2), request(1, 0x0303, 0), request(4, 0x4207, 0), request(3, 0x4138, 0), write(3, "text"),
 		request(2, 0, 0), request(1, 0x0300, 0), unlink(4, 1)), uint16(333))
 	f.Add(message([]byte{0x80, 6, 0, 2, 0, 0, 9, 0}, 1, 1, 1, 1, 0, 0, 9), uint16(5))
+
 	f.Fuzz(func(t *testing.T, b []byte, at uint16) {
 		b = b[:min(len(b), 48_000)]
 		identity, cut := ftdi.NewIdentity("lab", "/lab"), min(int(at), len(b))
@@ -201,6 +206,7 @@ func FuzzInput(f *testing.F) {
 		if whole.Input(0, b) != nil {
 			return
 		}
+
 		input := first.Input(0, b[:cut])
 		out := bytes.Clone(first.Output())
 		saved, err := first.Save()
@@ -211,6 +217,7 @@ func FuzzInput(f *testing.F) {
 		if err := second.Input(0, b[cut:]); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, c := range []*ftdi.Chip{whole, second} {
 			c.Receive(b)
 			for _, e := range events(c) {
@@ -222,6 +229,7 @@ func FuzzInput(f *testing.F) {
 		if want := whole.Output(); !bytes.Equal(append(out, second.Output()...), want) || len(want) > 7*len(b) {
 			t.Errorf("the replies differ, or have %d bytes for %d", len(want), len(b))
 		}
+
 		if c, err := ftdi.Restore(identity, b); err == nil {
 			c.Receive(b)
 			events(c)

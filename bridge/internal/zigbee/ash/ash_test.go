@@ -219,12 +219,14 @@ func TestOtherProtocolsPass(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			before(b)
+
 			for _, p := range []string{spinel, "1", block, "\x04"} {
 				b.fromHost(p)
 				b.want("to the stick", "", p)
 				b.fromStick(menu + spinel + "\x13\x06")
 				b.want("to the host", menu+spinel+"\x13\x06", "")
 			}
+
 			b.reset()
 			b.exchange(unlock, answer)
 		})
@@ -349,6 +351,7 @@ func TestTwoRSTACKs(t *testing.T) {
 			b.fromHost(wire(0x00, unlock))
 			b.want("an early command", ack1, wire(0x00, unlock))
 		}
+
 		b.wait(firstRepeat / 2)
 		b.fromStick(rstack[:3])
 		b.fromStick(rstack[3:])
@@ -360,6 +363,7 @@ func TestTwoRSTACKs(t *testing.T) {
 		} else {
 			b.exchange(unlock, answer)
 		}
+
 		if !b.near.IsOn() || !b.far.IsOn() {
 			t.Errorf("the assist is not active (host accepts the first RSTACK: %v)", takesFirst)
 		}
@@ -386,6 +390,7 @@ func TestDeadline(t *testing.T) {
 		b := newRun(t)
 		b.wait(test.idle)
 		b.ownerAhead += test.drift
+
 		b.isHeld = true
 		b.fromHost(wire(0x00, test.command))
 		b.wait(test.held)
@@ -456,11 +461,13 @@ func TestSavedStatesOpen(t *testing.T) {
 		}
 		return state
 	}
+
 	b := newBench(t)
 	var err error
 	if b.near, b.now, err = RestoreNear(saved("near"), 0); err != nil {
 		t.Fatal(err)
 	}
+
 	b.handover = saved("far")
 	b.near.Accepted(b.now, session.Accept{Zigbee: true})
 	b.settle()
@@ -486,6 +493,7 @@ func FuzzHalves(f *testing.F) {
 	f.Add([]byte(step(0, wire(0, unlock)) + step(1, wire(1, answer)) + step(4, "") + step(5, "") + step(1, menu) + step(2, "xx")))
 	f.Add([]byte(step(3, "") + step(6, "\x00"+unlock) + step(7, "\x00"+report) + step(2, "0123456789") + step(5, "") + step(3, "")))
 	f.Add([]byte(step(8, string(record{Frame: []byte(report)}.encode(0))) + step(9, "\x06\x01") + step(0, rst) + step(1, rstack)))
+
 	f.Fuzz(func(t *testing.T, script []byte) {
 		b := newRun(t)
 		for len(script) >= 2 {
@@ -522,6 +530,7 @@ func FuzzHalves(f *testing.F) {
 				b.near.Control(b.now, c)
 				b.far.Control(c)
 			}
+
 			b.settle()
 			if held := max(len(b.near.s.FromHost.Held), len(b.near.s.FromOwner.Held), len(b.far.fromStick.Held)); held > maxHeld || len(b.far.commands) > maxCommands {
 				t.Fatalf("%d bytes and %d commands are buffered, want at most %d and %d", held, len(b.far.commands), maxHeld, maxCommands)
@@ -539,6 +548,7 @@ func FuzzDecoders(f *testing.F) {
 	for _, seed := range [][]byte{b.near.Save(0), b.far.Handover(), []byte(wire(0x25, unlock)), record{Command: 1, Frame: []byte(answer)}.encode(0)} {
 		f.Add(seed)
 	}
+
 	f.Fuzz(func(t *testing.T, p []byte) {
 		raw := append(slices.Clone(p), flag)
 		if have, ok := parse(raw); ok {
@@ -551,6 +561,7 @@ func FuzzDecoders(f *testing.F) {
 				t.Errorf("record %v became %v", have, again)
 			}
 		}
+
 		b := newBench(t)
 		if near, now, err := RestoreNear(p, 0); err == nil {
 			b.near, b.now = near, now
