@@ -215,7 +215,7 @@ func TestAnswerInAMeteredStreamDoesNotWait(t *testing.T) {
 	}
 }
 
-func TestWhatEndsTheWait(t *testing.T) {
+func TestBatchFlushTriggers(t *testing.T) {
 	for name, end := range map[string]func(*wire, *side){
 		"a control":     func(_ *wire, s *side) { _, _ = s.Control(session.Control{Kind: session.KindMark}) },
 		"a full packet": func(w *wire, s *side) { s.Write(w.now, make([]byte, 800)) },

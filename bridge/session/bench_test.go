@@ -59,16 +59,16 @@ func BenchmarkExchange(b *testing.B) {
 				if one.Write(now, data) != size || other.Write(now, data) != size {
 					b.Fatal("short Write: the window is full")
 				}
-				wire = hand(b, now, one, other, wire)
-				wire = hand(b, now, other, one, wire)
+				wire = transfer(b, now, one, other, wire)
+				wire = transfer(b, now, other, one, wire)
 			}
 		})
 	}
 }
 
-// hand transfers all pending frames from one End to the other and marks them delivered. It returns the wire buffer
+// transfer moves all pending frames from one End to the other and marks them delivered. It returns the wire buffer
 // for reuse.
-func hand(tb testing.TB, now time.Duration, from, to *session.End, wire []byte) []byte {
+func transfer(tb testing.TB, now time.Duration, from, to *session.End, wire []byte) []byte {
 	wire = from.Output(now, wire[:0])
 	for rest := wire; len(rest) > 0; {
 		f, n, err := session.Decode(rest)

@@ -401,8 +401,8 @@ func TestNoAllocation(t *testing.T) {
 			if a.Write(now, buf) != size || b.Write(now, buf) != size {
 				t.Fatal("short Write: the window is full")
 			}
-			wire = hand(t, now, a, b, wire)
-			wire = hand(t, now, b, a, wire)
+			wire = transfer(t, now, a, b, wire)
+			wire = transfer(t, now, b, a, wire)
 		}
 		for range 20 {
 			round() // let the ring buffers grow to their final size

@@ -145,9 +145,9 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestPatience checks that bytes written with WriteWithin expire at their own age limit, regardless of their order
+// TestWriteWithinExpiry checks that bytes written with WriteWithin expire at their own age limit, regardless of their order
 // and of max_stale.
-func TestPatience(t *testing.T) {
+func TestWriteWithinExpiry(t *testing.T) {
 	a := session.NewEnd(0)
 	a.SetMaxStale(time.Second)
 	a.WriteWithin(0, []byte("long"), 40*time.Second)

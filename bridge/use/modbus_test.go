@@ -116,7 +116,7 @@ func (w *busWorld) gets(p io.Reader, want []byte) {
 	}
 }
 
-func TestModbusAnswersOnlyWhoWaits(t *testing.T) {
+func TestModbusRespondsOnlyToWaitingProgram(t *testing.T) {
 	for name, test := range map[string]func(w *busWorld, p *client.Port){
 		"another program": func(w *busWorld, p *client.Port) {
 			other := w.program(client.PortOptions{})

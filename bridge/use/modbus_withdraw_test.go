@@ -85,7 +85,7 @@ func (s *slowServer) startUse(ctx context.Context) *use.Use {
 	return u
 }
 
-// TestModbusWithdrawnWrites checks which queued writes reach a slow server, in cases that TestLaws does not cover.
+// TestModbusWithdrawnWrites checks which queued writes reach a slow server, in cases that TestSimulatedGuarantees does not cover.
 func TestModbusWithdrawnWrites(t *testing.T) {
 	const timeout = 500 * time.Millisecond
 	one, two, slow := request(6, 1), request(6, 2), request(6, slowAddress)

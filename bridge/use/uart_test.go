@@ -150,7 +150,7 @@ func TestDeviceThatIsAwayRefusesNoSetting(t *testing.T) {
 	})
 }
 
-func TestWishesReachARestartedOwner(t *testing.T) {
+func TestPendingControlsReachRestartedOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, pinnedWith(profile.Rule{}), bridgetest.Pinned)
 		defer w.Close()
@@ -180,7 +180,7 @@ func TestWishesReachARestartedOwner(t *testing.T) {
 	})
 }
 
-func TestDoEndsWithItsContextInAJam(t *testing.T) {
+func TestDoHonoursContextWhenQueueIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, pinnedWith(profile.Rule{}), bridgetest.Pinned)
 		defer w.Close()

@@ -247,9 +247,9 @@ func (z *zigbeeScene) settle(what string, resets int) {
 	}
 }
 
-// TestZigbeeAssistOutlasts checks that outages and clean restarts cause no reset and lose no reports, and that a
+// TestZigbeeAssistSurvivesOutagesAndRestarts checks that outages and clean restarts cause no reset and lose no reports, and that a
 // crash causes exactly one reset. No command may run late or twice, or get the wrong response.
-func TestZigbeeAssistOutlasts(t *testing.T) {
+func TestZigbeeAssistSurvivesOutagesAndRestarts(t *testing.T) {
 	for seed := range seeds.Few(t, 6) {
 		cryptotest.SetGlobalRandom(t, seed)
 		synctest.Test(t, func(t *testing.T) {

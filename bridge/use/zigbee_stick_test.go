@@ -73,9 +73,9 @@ func TestZigbeeStickAway(t *testing.T) {
 	})
 }
 
-// TestZigbeeStickStartsAnew checks that even an idle program resets a stick that has lost its ASH state. Such a
+// TestZigbeeStickLosesState checks that even an idle program resets a stick that has lost its ASH state. Such a
 // stick sends no reports until it is reinitialised.
-func TestZigbeeStickStartsAnew(t *testing.T) {
+func TestZigbeeStickLosesState(t *testing.T) {
 	replug := func(z *zigbeeScene) {
 		present := z.w.Present
 		z.w.Unplug()

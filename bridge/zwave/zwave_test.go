@@ -68,9 +68,9 @@ func TestAcknowledges(t *testing.T) {
 	want(t, "it comes again", answer, ack)
 }
 
-// TestOther checks that a boot loader's menu turns the assist off, so that XMODEM blocks pass unchanged although
+// TestBootLoaderPassesThrough checks that a boot loader's menu turns the assist off, so that XMODEM blocks pass unchanged although
 // they start like frames.
-func TestOther(t *testing.T) {
+func TestBootLoaderPassesThrough(t *testing.T) {
 	const menu, block = "\r\nGecko Bootloader v1.12.1\r\n1. upload gbl\r\n", "\x01\x01\xfe0123456789"
 	s, h := zwave.Stick{Repeats: true}, zwave.Host{}
 	want(t, "a command", s.FromNode(0, []byte(frame(8, 1)+frame(8, 2))), frame(8, 1))

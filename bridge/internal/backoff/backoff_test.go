@@ -22,8 +22,8 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// TestLeast checks that Wait still pauses for Min when the wake-up channel is always ready.
-func TestLeast(t *testing.T) {
+// TestMinimumPause checks that Wait still pauses for Min when the wake-up channel is always ready.
+func TestMinimumPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ready := make(chan struct{})
 		close(ready)

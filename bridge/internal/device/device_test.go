@@ -52,9 +52,9 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
-// TestNothingFromBefore checks that a session does not receive bytes that the device sent before the open, or
+// TestNewSessionGetsNoOldBytes checks that a session does not receive bytes that the device sent before the open, or
 // during another consumer's session.
-func TestNothingFromBefore(t *testing.T) {
+func TestNewSessionGetsNoOldBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
@@ -85,9 +85,9 @@ func TestNothingFromBefore(t *testing.T) {
 	})
 }
 
-// TestNothingTakenBefore starts a session after the port's reader has read bytes but before it delivers them. Only
+// TestNewSessionSkipsBytesAlreadyRead starts a session after the port's reader has read bytes but before it delivers them. Only
 // the older session may receive those bytes.
-func TestNothingTakenBefore(t *testing.T) {
+func TestNewSessionSkipsBytesAlreadyRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
@@ -123,9 +123,9 @@ func TestNothingTakenBefore(t *testing.T) {
 	})
 }
 
-// TestNothingLostAfter starts a session while the port's reader is stalled just before its read call. The session
+// TestNewSessionWithStalledPortReader starts a session while the port's reader is stalled just before its read call. The session
 // must receive what the device sends after the open.
-func TestNothingLostAfter(t *testing.T) {
+func TestNewSessionWithStalledPortReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()

@@ -14,9 +14,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestFull checks a device's session limits: 16 writers and 16 readers per node, and 64 of each in total. Closing
+// TestSessionLimits checks a device's session limits: 16 writers and 16 readers per node, and 64 of each in total. Closing
 // a session frees a slot.
-func TestFull(t *testing.T) {
+func TestSessionLimits(t *testing.T) {
 	const ofNode, inAll = 16, 64
 	for _, test := range []struct {
 		name string

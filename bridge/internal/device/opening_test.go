@@ -193,8 +193,8 @@ func TestBusyPortOpenedSeldom(t *testing.T) {
 	})
 }
 
-// TestAskedWhileReplugged checks that a consumer's open waits while the owner is reopening the port.
-func TestAskedWhileReplugged(t *testing.T) {
+// TestOpenDuringReplug checks that a consumer's open waits while the owner is reopening the port.
+func TestOpenDuringReplug(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()

@@ -172,8 +172,8 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 	})
 }
 
-// TestEverythingSetAgain checks that the session's line settings and modem outputs are restored after a replug.
-func TestEverythingSetAgain(t *testing.T) {
+// TestReplugRestoresSettings checks that the session's line settings and modem outputs are restored after a replug.
+func TestReplugRestoresSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rules := []profile.Rule{{Match: profile.Match{VID: "303a"}, Name: "lab", DTR: line.DriveOff, RTS: line.DriveOff}}
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Pinned)
@@ -204,8 +204,8 @@ func TestEverythingSetAgain(t *testing.T) {
 	})
 }
 
-// TestHoldOfAway checks that a session ends once its device has been unplugged for the hold time.
-func TestHoldOfAway(t *testing.T) {
+// TestHoldExpiresWhileUnplugged checks that a session ends once its device has been unplugged for the hold time.
+func TestHoldExpiresWhileUnplugged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rules := []profile.Rule{{Match: profile.Match{VID: "0658"}, Hold: 4 * time.Second}}
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Zwave)

@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// A scene tests one rule of the specification. It lists a sequence of events and the expected decision for each.
-type scene struct {
+// A scenario tests one rule of the specification. It lists a sequence of events and the expected decision for each.
+type scenario struct {
 	rule   string
 	config Config
 	from   State
@@ -56,7 +56,7 @@ func sessionClosed(code session.Code) Ended {
 // sessionAfter is a new session at the same owner, after an outage.
 func sessionAfter(outage time.Duration) Accepted { return Accepted{Owner: shed, Outage: outage} }
 
-var outages = []scene{
+var outages = []scenario{
 	{rule: "a program that starts in an outage is hung up after the hold time", steps: []step{
 		{0, ready, "connect within 15s"},
 		{5, unreachable, "retry"},
@@ -106,7 +106,7 @@ var outages = []scene{
 	}},
 }
 
-var refusals = []scene{
+var refusals = []scenario{
 	{rule: "a program gets a new session after the owner has ended the last one", steps: []step{
 		{0, ready, "connect within 15s"},
 		{0, newSession, "continue"},
@@ -141,7 +141,7 @@ var refusals = []scene{
 	}},
 }
 
-var jobs = []scene{
+var jobs = []scenario{
 	{rule: "a job waits without limit for a device in use, and never takes it", config: job, steps: []step{
 		{0, ready, "connect politely within 15s"},
 		{14, refusal(session.CodeBusy), "end session, retry after a full pause, queued"},
@@ -207,7 +207,7 @@ var jobs = []scene{
 // gaveUp is a program that closes 4 s after a request, in an outage.
 var gaveUp = ProgramClosed{Unanswered: 4 * time.Second, Silence: 5 * time.Second}
 
-var lastBytes = []scene{
+var lastBytes = []scenario{
 	{rule: "the request of a program that gave up in an outage is not sent for the next program", steps: []step{
 		{10, gaveUp, "continue"},
 		{11, NextProgram{Silence: 6 * time.Second}, "abandon"},
@@ -254,7 +254,7 @@ var lastBytes = []scene{
 	}},
 }
 
-var lossOfPower = []scene{
+var lossOfPower = []scenario{
 	{rule: "a replug does not hang up an ordinary device", steps: []step{
 		{0, plainDevice, "continue"},
 		{0, newSession, "continue"},
@@ -316,7 +316,7 @@ var (
 	never  = Config{Hangup: HangupNever}
 )
 
-var hangupValues = []scene{
+var hangupValues = []scenario{
 	{rule: "replug hangs up when any device is back", config: replug, steps: []step{
 		{0, plainDevice, "continue"},
 		{0, newSession, "continue"},
@@ -397,14 +397,14 @@ var hangupValues = []scene{
 
 // TestSpecification runs the scenario for each rule of the Machine.
 func TestSpecification(t *testing.T) {
-	for _, scenes := range [][]scene{outages, refusals, jobs, lastBytes, lossOfPower, hangupValues} {
-		for _, s := range scenes {
+	for _, scenarios := range [][]scenario{outages, refusals, jobs, lastBytes, lossOfPower, hangupValues} {
+		for _, s := range scenarios {
 			t.Run(s.rule, s.play)
 		}
 	}
 }
 
-func (s scene) play(t *testing.T) {
+func (s scenario) play(t *testing.T) {
 	s.config.LongestPause = 2 * time.Second
 	m := New(s.config, s.from)
 	for _, step := range s.steps {

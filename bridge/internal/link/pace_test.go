@@ -67,7 +67,7 @@ type askedConn struct {
 func (c askedConn) RoundTrip() time.Duration { return c.roundTrip }
 func (c askedConn) Gap() time.Duration       { c.asked.Add(1); return c.pace.Gap }
 
-func TestOnlyARequestOnAFreeLANLeavesBeforeTheLineIsMeasured(t *testing.T) {
+func TestOnlyIdleLANRequestsSkipCongestionCheck(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
 		roundTrip, gap, pause time.Duration

@@ -39,8 +39,8 @@ func (b serverBus) reopen(after time.Duration) {
 	b.step()
 }
 
-// meet completes a first read, advances the clock to 10 s and clears the recorded events.
-func (b serverBus) meet(says func(time.Duration, []byte)) {
+// warmUp completes a first read, advances the clock to 10 s and clears the recorded events.
+func (b serverBus) warmUp(says func(time.Duration, []byte)) {
 	b.add("", 0, readOf(1, 0, 1))
 	says(10*ms, valueOf(1, 0))
 	if b.wire.LacksNumbers() {
@@ -72,13 +72,13 @@ func TestBusToAServer(t *testing.T) {
 			}
 		}, events: "0s send a1, 10s timeout a1, 10s send b1, 10.01s answered b1"},
 		"nor one that is under way": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.add("a", 1, one)
 			b.hear(10*ms, modbus.TCP(0x1202, valueOf(1, 1))[:10])
 			b.hear(10*ms, modbus.TCP(0x7777, valueOf(1, 2)))
 		}, events: "10s send a1, 20s timeout a1"},
 		"a client has left, and the next read is sent twice": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.add("a", 1, one)
 			b.leaves(time.Second, "a")
 			b.add("b", 1, two)
@@ -86,7 +86,7 @@ func TestBusToAServer(t *testing.T) {
 			b.says(110*ms, valueOf(1, 2))
 		}, events: "10s send a1, 11s timeout a1, 11s send b1, 11.01s send b1, 11.12s answered b1", answer: valueOf(1, 2)},
 		"the answer to the repeat counts, however slow it is": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.add("a", 1, one)
 			b.leaves(time.Second, "a")
 			b.add("b", 1, two)
@@ -94,7 +94,7 @@ func TestBusToAServer(t *testing.T) {
 			b.says(3*time.Second, valueOf(1, 2))
 		}, events: "10s send a1, 11s timeout a1, 11s send b1, 13s send b1, 16s answered b1", answer: valueOf(1, 2)},
 		"requests do not pile up at a server that stalls": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			for _, from := range []string{"a", "b", "c"} {
 				b.add(from, 1, one)
 				b.leaves(time.Second, from)
@@ -110,7 +110,7 @@ func TestBusToAServer(t *testing.T) {
 			b.says(1900*ms, valueOf(1, 2))
 		}, events: "0s send a1, 10s timeout a1, 10s send b1, 20s timeout b1, 20s send a2, 20.21s send a2, 22.01s timeout a2"},
 		"two rivals cost one connection, and a waiting write is sent once, after connect_pause": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.wire.ConnectPause = 2 * time.Second
 			b.add("a", 1, one)
 			b.leaves(time.Second, "a")
@@ -123,7 +123,7 @@ func TestBusToAServer(t *testing.T) {
 			b.says(10*ms, valueOf(1, 2))
 		}, events: "10s send a1, 11s timeout a1, 11s send b1, 21s timeout b1, 21s send c1, 24s send d1, 24.01s answered d1, 24.01s send c1, 24.02s answered c1", answer: valueOf(1, 2)},
 		"a gateway stalls again before it has caught up": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.add("a", 1, one)
 			b.leaves(time.Second, "a")
 			b.add("b", 1, one)
@@ -137,7 +137,7 @@ func TestBusToAServer(t *testing.T) {
 			b.says(8*time.Second, valueOf(1, 2))
 		}, events: "10s send a1, 11s timeout a1, 11s send b1, 21s timeout b1, 21s send c1, 21.01s answered c1, 22s send d1, 32s send d1, 32.02s answered d1", answer: valueOf(1, 2)},
 		"a stall ends just before a timeout, and the gateway still gets time to catch up": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.add("a", 1, one)
 			b.leaves(time.Second, "a")
 			b.add("b", 1, one)
@@ -149,7 +149,7 @@ func TestBusToAServer(t *testing.T) {
 			b.says(150*ms, valueOf(1, 2))
 		}, events: "10s send a1, 11s timeout a1, 11s send b1, 21s timeout b1, 21s send c1, 31.05s send c1, 31.2s answered c1", answer: valueOf(1, 2)},
 		"the older of two rivals still counts after three timeouts": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.add("a", 1, one)
 			b.leaves(3*time.Second, "a")
 			b.add("b", 1, two)
@@ -160,7 +160,7 @@ func TestBusToAServer(t *testing.T) {
 			b.says(10*ms, valueOf(1, 2))
 		}, events: "10s send a1, 13s timeout a1, 13s send b1, 23s timeout b1, 41s send c1, 42s send c1, 42.01s answered c1", answer: valueOf(1, 2)},
 		"a slow answer to a repeat leaves the other one owed": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.next("a", 1, one)
 			b.pass(time.Second)
 			b.next("a", 2, one)
@@ -169,7 +169,7 @@ func TestBusToAServer(t *testing.T) {
 			b.says(9100*ms, valueOf(1, 1))
 		}, events: "10s send a1, 11s timeout a1, 11s send a2, 12s answered a2, 12s send b1, 21.1s send b1, 31.1s timeout b1"},
 		"so does a prompt one, until an answer of another size": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.next("a", 1, one)
 			b.pass(time.Second)
 			b.next("a", 2, one)
@@ -184,7 +184,7 @@ func TestBusToAServer(t *testing.T) {
 		}, events: "10s send a1, 11s timeout a1, 11s send a2, 11.05s answered a2, 11.05s send b1, 12.05s send b1, 12.06s answered b1, " +
 			"12.06s send c1, 12.07s answered c1, 12.07s send d1, 12.08s answered d1"},
 		"no read is overtaken while another answer is owed": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			for n := range uint64(2) {
 				b.next("a", 2*n+1, one)
 				b.pass(time.Second)
@@ -193,14 +193,14 @@ func TestBusToAServer(t *testing.T) {
 			}
 		}, events: "10s send a1, 11s timeout a1, 11s send a2, 11.01s answered a2, 11.01s send a3, 21.01s timeout a3, 21.01s send a4, 22.02s answered a4"},
 		"a client asks again": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.queue(request{From: "a", Client: 1, Number: 1, Frame: one})
 			b.pass(time.Second)
 			b.queue(request{From: "a", Client: 1, Number: 2, Frame: one})
 			b.says(10*ms, valueOf(1, 1))
 		}, events: "10s send a1, 11s timeout a1, 11s send a2, 11.01s answered a2"},
 		"a client with several open requests still waits": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			for n, pause := range []time.Duration{0, 0, time.Second} {
 				b.pass(pause)
 				b.queue(request{From: "a", Client: 1, Number: uint64(n + 1), Frame: one, Until: 12 * time.Second})
@@ -208,7 +208,7 @@ func TestBusToAServer(t *testing.T) {
 			b.says(2*time.Second, valueOf(1, 1))
 		}, events: "10s send a1, 12s unsent a2, 12s unsent a3, 13s answered a1"},
 		"a write is awaited although its client has left": {play: func(b serverBus) {
-			b.meet(b.says)
+			b.warmUp(b.says)
 			b.add("a", 1, writeOf(1, 1))
 			b.leaves(time.Second, "a")
 			b.add("b", 1, one)
@@ -268,13 +268,13 @@ func TestBusToAServer(t *testing.T) {
 			b.hear(2*time.Second, modbus.TCP(8, valueOf(1, 3)))
 		}, events: "0s send a1, 510ms send a1, 2.26s timeout a1"},
 		"without numbers, a copy comes before the answer": {play: func(b serverBus) {
-			b.meet(b.saysZero)
+			b.warmUp(b.saysZero)
 			b.add("a", 1, two)
 			b.saysZero(ms, valueOf(1, 0))
 			b.saysZero(10*ms, valueOf(1, 2))
 		}, events: "10s send a1, 10.011s answered a1", answer: valueOf(1, 2)},
 		"without numbers, a server that doubles gets time for its copy": {play: func(b serverBus) {
-			b.meet(b.saysZero)
+			b.warmUp(b.saysZero)
 			b.saysZero(0, valueOf(1, 0))
 			b.add("a", 1, one)
 			b.add("a", 2, two)
@@ -282,18 +282,18 @@ func TestBusToAServer(t *testing.T) {
 			b.saysZero(300*ms, valueOf(1, 1))
 		}, events: "10s send a1, 10.01s answered a1, 10.31s send a2, 20.31s timeout a2"},
 		"without numbers, nothing counts after another client's answer": {play: func(b serverBus) {
-			b.meet(b.saysZero)
+			b.warmUp(b.saysZero)
 			b.saysZero(0, valueOf(1, 9))
 			b.add("a", 1, one)
 			b.saysZero(10*ms, valueOf(1, 8))
 		}, events: "10s send a1, 20s timeout a1"},
 		"without numbers, the size must fit": {play: func(b serverBus) {
-			b.meet(b.saysZero)
+			b.warmUp(b.saysZero)
 			b.add("a", 1, two)
 			b.saysZero(10*ms, frame("01 03 04 0003 0004"))
 		}, events: "10s send a1, 20s timeout a1"},
 		"without numbers, a late answer comes on the next connection": {play: func(b serverBus) {
-			b.meet(b.saysZero)
+			b.warmUp(b.saysZero)
 			b.add("a", 1, one)
 			b.add("b", 1, two)
 			b.reopen(10100 * ms)
@@ -301,7 +301,7 @@ func TestBusToAServer(t *testing.T) {
 			b.saysZero(10*ms, valueOf(1, 2))
 		}, events: "10s send a1, 20s timeout a1, 25.1s send b1, 25.11s answered b1", answer: valueOf(1, 2)},
 		"without numbers, a request that is given up ends the connection": {play: func(b serverBus) {
-			b.meet(b.saysZero)
+			b.warmUp(b.saysZero)
 			b.add("a", 1, one)
 			b.add("b", 1, readOf(2, 1, 1))
 			b.reopen(11 * time.Second)
@@ -327,9 +327,9 @@ func TestBusToAServer(t *testing.T) {
 	}
 }
 
-func TestLateAnswerThatNames255(t *testing.T) {
+func TestLateResponseFromUnit255(t *testing.T) {
 	b := newBus(modbus.Config{})
-	b.know(1, 2, 255)
+	b.warmUpUnits(1, 2, 255)
 	b.add("a", 1, readOf(1, 1, 1))
 	b.add("b", 1, readOf(2, 1, 1))
 	b.hear(1100*ms, valueOf(255, 11))

@@ -82,9 +82,9 @@ func (b *bus) hear(after time.Duration, p []byte) {
 	b.step()
 }
 
-// know makes each unit respond to one read after 10 ms. It then advances the clock to 10 s and clears the recorded
+// warmUpUnits makes each unit respond to one read after 10 ms. It then advances the clock to 10 s and clears the recorded
 // events.
-func (b *bus) know(units ...byte) {
+func (b *bus) warmUpUnits(units ...byte) {
 	for _, unit := range units {
 		b.add("", 0, readOf(unit, 0, 1))
 		b.hear(10*ms, valueOf(unit, 0))
@@ -129,7 +129,7 @@ func TestBus(t *testing.T) {
 			}
 		}, events: "0s send a1, 10ms answered a1, 15ms send a3, 20ms answered a3, 25ms send a2, 30ms answered a2"},
 		"a request expires in the queue": {play: func(b *bus) {
-			b.know(1)
+			b.warmUpUnits(1)
 			b.add("a", 1, one)
 			b.queue(request{From: "b", Number: 1, Frame: one, Until: b.now + 900*ms})
 		}, events: "10s send a1, 10.9s unsent b1, 11s timeout a1"},
@@ -146,13 +146,13 @@ func TestBus(t *testing.T) {
 			b.hear(20*ms, valueOf(1, 2))
 		}, events: "0s send a1, 1s timeout a1, 3s send b1, 3.52s answered b1", answer: valueOf(1, 2)},
 		"a lost answer delays the next by a moment": {play: func(b *bus) {
-			b.know(1)
+			b.warmUpUnits(1)
 			b.add("a", 1, one)
 			b.add("b", 1, two)
 			b.hear(3010*ms, valueOf(1, 2))
 		}, events: "10s send a1, 11s timeout a1, 13s send b1, 13.11s answered b1", answer: valueOf(1, 2)},
 		"another size goes on, and its answer ends the wait": {play: func(b *bus) {
-			b.know(1)
+			b.warmUpUnits(1)
 			b.add("a", 1, one)
 			b.add("b", 1, two)
 			b.add("c", 1, wide)
@@ -160,7 +160,7 @@ func TestBus(t *testing.T) {
 			b.hear(10*ms, valueOf(1, 2))
 		}, events: "10s send a1, 11s timeout a1, 11.001s send c1, 11.01s answered c1, 11.011s send b1, 11.02s answered b1"},
 		"the same read goes on once while another waits": {play: func(b *bus) {
-			b.know(1)
+			b.warmUpUnits(1)
 			b.add("a", 1, one)
 			b.add("b", 1, two)
 			b.add("a", 2, one)
@@ -170,7 +170,7 @@ func TestBus(t *testing.T) {
 			b.hear(110*ms, valueOf(1, 1))
 		}, events: "10s send a1, 11s timeout a1, 11.001s send a2, 11.01s answered a2, 14.001s send b1, 14.11s answered b1, 14.111s send a3, 14.12s answered a3"},
 		"a late exception is not that of the next read": {play: func(b *bus) {
-			b.know(1)
+			b.warmUpUnits(1)
 			b.add("a", 1, one)
 			b.add("b", 1, wide)
 			b.hear(1010*ms, frame("01 83 02"))
@@ -213,7 +213,7 @@ func TestBus(t *testing.T) {
 			b.hear(2*time.Second, valueOf(1, 2))
 		}, events: "3s send a1, 4s timeout a1"},
 		"a stall of the port prolongs the doubts": {play: func(b *bus) {
-			b.know(1, 2)
+			b.warmUpUnits(1, 2)
 			b.add("a", 1, one)
 			b.add("b", 1, two)
 			b.add("c", 1, readOf(2, 1, 1))
@@ -298,7 +298,7 @@ func TestBus(t *testing.T) {
 			b.hear(10*ms, frame("01 03 02 0003 0004"))
 		}, events: "0s send a1, 30ms answered a1", answer: frame("01 03 02 0003 0004")},
 		"an unusual byte count that is another's": {play: func(b *bus) {
-			b.know(1)
+			b.warmUpUnits(1)
 			b.add("a", 1, wide)
 			b.add("b", 1, one)
 			b.hear(1010*ms, wideValue)
@@ -326,7 +326,7 @@ func TestBus(t *testing.T) {
 			}
 		}, events: "0s send a1, 3.55s answered a1"},
 		"a new request cancels a read, and a repeat replaces a write": {play: func(b *bus) {
-			b.know(1)
+			b.warmUpUnits(1)
 			b.add("x", 1, writeOf(1, 9))
 			for n, r := range [][]byte{one, writeOf(1, 1), writeOf(1, 1), writeOf(1, 2), writeOf(0, 3), writeOf(0, 3)} {
 				b.next("a", uint64(n+1), r)
@@ -402,7 +402,7 @@ func TestShareOfUnitsThatAreDown(t *testing.T) {
 	for _, knows := range []bool{false, true} {
 		b := newBus(modbus.Config{})
 		if knows {
-			b.know(1, 2, 3, 4, 5)
+			b.warmUpUnits(1, 2, 3, 4, 5)
 		}
 
 		start := b.now
@@ -471,10 +471,10 @@ func TestFaults(t *testing.T) {
 		"an echo":              {func(b *bus) { poll(b, 1, one, 10*ms, slices.Concat(one, valueOf(1, 1))) }, []modbus.FaultKind{modbus.Echoes}},
 		"unit 0 answers":       {func(b *bus) { poll(b, 1, readOf(0, 1, 1), 10*ms, valueOf(0, 1)) }, []modbus.FaultKind{modbus.AnswersAtZero}},
 		"another unit answers": {func(b *bus) { poll(b, 10, one, 10*ms, valueOf(2, 1)) }, []modbus.FaultKind{modbus.Misfit}},
-		"a unit sleeps":        {func(b *bus) { b.know(1); poll(b, 30, one, 0, nil) }, []modbus.FaultKind{modbus.Asleep}},
-		"a wrong address":      {func(b *bus) { b.know(2); poll(b, 15, one, 0, nil) }, []modbus.FaultKind{modbus.Silent}},
-		"not for 20 s":         {func(b *bus) { b.know(2); poll(b, 13, one, 0, nil) }, nil},
-		"answers with noise":   {func(b *bus) { b.know(1); poll(b, 15, one, 10*ms, raw("01 03 02 002a 0000")) }, []modbus.FaultKind{modbus.Garbled}},
+		"a unit sleeps":        {func(b *bus) { b.warmUpUnits(1); poll(b, 30, one, 0, nil) }, []modbus.FaultKind{modbus.Asleep}},
+		"a wrong address":      {func(b *bus) { b.warmUpUnits(2); poll(b, 15, one, 0, nil) }, []modbus.FaultKind{modbus.Silent}},
+		"not for 20 s":         {func(b *bus) { b.warmUpUnits(2); poll(b, 13, one, 0, nil) }, nil},
+		"answers with noise":   {func(b *bus) { b.warmUpUnits(1); poll(b, 15, one, 10*ms, raw("01 03 02 002a 0000")) }, []modbus.FaultKind{modbus.Garbled}},
 		"the bus is never silent": {func(b *bus) {
 			for range 2200 {
 				b.hear(10*ms, []byte{0x55})
@@ -500,7 +500,7 @@ func TestFaults(t *testing.T) {
 
 func TestSleepIsReportedOnce(t *testing.T) {
 	b := newBus(modbus.Config{})
-	b.know(1)
+	b.warmUpUnits(1)
 	for range 5 {
 		b.add("a", 1, readOf(1, 1, 1))
 		b.pass(5 * time.Second)

@@ -136,7 +136,7 @@ func TestEachFunctionInAnyPieces(t *testing.T) {
 	}
 }
 
-func TestSplitterFindsItsWayBack(t *testing.T) {
+func TestSplitterResynchronises(t *testing.T) {
 	read, own := frame("01 03 0000 0001"), frame("01 41 07")
 	zero := read
 	for address := byte(1); zero[7] != 0; address++ {

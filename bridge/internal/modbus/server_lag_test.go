@@ -115,7 +115,7 @@ func TestLagEnds(t *testing.T) {
 						return max(think, test.think)
 					}
 
-					g.meet(g.says)
+					g.warmUp(g.says)
 					g.add("b", 1, readOf(1, 1, 1))
 					g.poll(t, test.addresses, test.gap, 75*time.Second+80*test.think) // enough time for 40 reads that are sent twice
 

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-func TestWatchModemWithout(t *testing.T) {
+func TestWatchModemWithoutModemLines(t *testing.T) {
 	_, path := stick(t)
 	p := open(t, port.Config{Path: path})
 	err := p.WatchModem(context.Background(), func(on line.ModemLines) { t.Errorf("unexpected report of modem lines %v", on) })

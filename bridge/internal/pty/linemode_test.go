@@ -147,9 +147,9 @@ func TestParityOpensAgain(t *testing.T) {
 	}
 }
 
-// TestClearedCLOCALIsNoApp checks that clearing CLOCAL produces no event, although the kernel reports it like a
+// TestClearingCLOCALCausesNoEvent checks that clearing CLOCAL produces no event, although the kernel reports it like a
 // change made by a program.
-func TestClearedCLOCALIsNoApp(t *testing.T) {
+func TestClearingCLOCALCausesNoEvent(t *testing.T) {
 	r := open(t, pty.Config{Line: line.Settings{Baud: 9600, DataBits: 8, Parity: line.ParityEven}})
 	f := r.openApp()
 	change(t, f, func(t *unix.Termios) { t.Cflag |= unix.CLOCAL })

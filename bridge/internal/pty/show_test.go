@@ -82,9 +82,9 @@ func TestEqualSettings(t *testing.T) {
 	p.want(0, "three")
 }
 
-// TestRepairIsNoSetting checks that restoring EXTPROC produces no event, although the kernel reports it like a
+// TestRestoringEXTPROCCausesNoEvent checks that restoring EXTPROC produces no event, although the kernel reports it like a
 // program's tcsetattr.
-func TestRepairIsNoSetting(t *testing.T) {
+func TestRestoringEXTPROCCausesNoEvent(t *testing.T) {
 	p := openStepped(t)
 	f := app(t, p.Path())
 	p.want(pty.Opened, "115200n81")

@@ -13,8 +13,8 @@ const (
 	answer = "1234567"
 )
 
-// scene wraps a Handover with a fake clock and a fake PTY.
-type scene struct {
+// fixture wraps a Handover with a fake clock and a fake PTY.
+type fixture struct {
 	consumer.Handover
 	t               *testing.T
 	now, wake       time.Duration
@@ -23,14 +23,14 @@ type scene struct {
 	late            int
 }
 
-func (s *scene) Unread() (int, bool, bool) { return len(s.input), s.isBusy, !s.isBlind }
+func (s *fixture) Unread() (int, bool, bool) { return len(s.input), s.isBusy, !s.isBlind }
 
-func (s *scene) TakeBack() int {
+func (s *fixture) TakeBack() int {
 	defer func() { s.input = nil }()
 	return len(s.input)
 }
 
-func (s *scene) pass(d time.Duration) {
+func (s *fixture) pass(d time.Duration) {
 	end := s.now + d
 	for ; s.wake <= end; s.wake = s.Step(s.now) {
 		s.now = s.wake
@@ -39,7 +39,7 @@ func (s *scene) pass(d time.Duration) {
 }
 
 // exchange simulates a request whose response arrives after the given delay.
-func (s *scene) exchange(took time.Duration) {
+func (s *fixture) exchange(took time.Duration) {
 	s.NoteWrite(s.now)
 	s.NoteRequest(s.now)
 	asked := s.now
@@ -53,7 +53,7 @@ func (s *scene) exchange(took time.Duration) {
 }
 
 // reads advances the clock and checks what the program can read.
-func (s *scene) reads(after time.Duration, want string) {
+func (s *fixture) reads(after time.Duration, want string) {
 	s.t.Helper()
 	if s.pass(after); string(s.input) != want {
 		s.t.Fatalf("at %v the program reads %q, want %q", s.now, s.input, want)
@@ -62,7 +62,7 @@ func (s *scene) reads(after time.Duration, want string) {
 }
 
 // bePrompt runs two fast exchanges in which the program reads the response immediately.
-func (s *scene) bePrompt() {
+func (s *fixture) bePrompt() {
 	for range 2 {
 		s.exchange(30 * ms)
 		s.reads(0, answer)
@@ -72,24 +72,24 @@ func (s *scene) bePrompt() {
 
 func TestHandover(t *testing.T) {
 	for name, test := range map[string]struct {
-		play func(s *scene)
+		play func(s *fixture)
 		late int
 	}{
-		"a fast answer waits whole for a script": {func(s *scene) {
+		"a fast answer waits whole for a script": {func(s *fixture) {
 			s.exchange(200 * ms)
 			s.reads(time.Second, answer)
 		}, 0},
-		"a slow answer for a program that waits": {func(s *scene) {
+		"a slow answer for a program that waits": {func(s *fixture) {
 			s.exchange(2 * time.Second)
 			s.reads(0, answer[:1])
 			s.reads(ms, answer[1:])
 		}, 0},
-		"a program that has given up": {func(s *scene) {
+		"a program that has given up": {func(s *fixture) {
 			s.bePrompt()
 			s.exchange(700 * ms)
 			s.reads(300*ms, "")
 		}, 1},
-		"the first byte is read after the next request": {func(s *scene) {
+		"the first byte is read after the next request": {func(s *fixture) {
 			s.exchange(700 * ms)
 			s.isBusy = true
 			s.reads(100*ms, answer[:1])
@@ -98,7 +98,7 @@ func TestHandover(t *testing.T) {
 			s.exchange(30 * ms) // the stray byte may have made it stop reading
 			s.reads(0, answer[:1])
 		}, 1},
-		"a stray byte makes no second one": {func(s *scene) {
+		"a stray byte makes no second one": {func(s *fixture) {
 			s.exchange(1200 * ms) // the program times out after a second
 			s.pass(800 * ms)
 			s.exchange(600 * ms) // the program reads the stray byte, then waits 500 ms for the next
@@ -107,20 +107,20 @@ func TestHandover(t *testing.T) {
 			s.reads(0, answer[:1])
 			s.reads(ms, answer[1:])
 		}, 2},
-		"a request that the agent has read late": {func(s *scene) {
+		"a request that the agent has read late": {func(s *fixture) {
 			s.bePrompt()
 			s.exchange(30 * ms)
 			s.reads(20*ms, answer[:1])
 			s.reads(20*ms, answer[1:])
 		}, 0},
-		"a script shows how long it sleeps": {func(s *scene) {
+		"a script shows how long it sleeps": {func(s *fixture) {
 			s.exchange(500 * ms)
 			s.reads(500*ms, answer[:1])
 			s.pass(time.Second) // the script does not read the rest
 			s.exchange(500 * ms)
 			s.reads(500*ms, answer)
 		}, 0},
-		"a script that repeats a failed request at once": {func(s *scene) {
+		"a script that repeats a failed request at once": {func(s *fixture) {
 			s.exchange(500 * ms)
 			s.reads(500*ms, answer[:1])
 			s.exchange(30 * ms)
@@ -129,32 +129,32 @@ func TestHandover(t *testing.T) {
 			s.exchange(30 * ms)
 			s.reads(970*ms, answer)
 		}, 1},
-		"a program that flushes before each request": {func(s *scene) {
+		"a program that flushes before each request": {func(s *fixture) {
 			for _, want := range []string{answer[:1], answer} { // the first flush is ignored, because any program may flush on open
 				s.NoteFlush()
 				s.exchange(700 * ms)
 				s.reads(0, want)
 			}
 		}, 1},
-		"a program that waits very briefly": {func(s *scene) {
+		"a program that waits very briefly": {func(s *fixture) {
 			s.NoteTimeout(100 * ms)
 			s.exchange(120 * ms)
 			s.reads(0, answer[:1])
 		}, 0},
-		"a terminal that cannot be seen": {func(s *scene) {
+		"a terminal that cannot be seen": {func(s *fixture) {
 			s.isBlind = true
 			s.exchange(890 * ms)
 			s.reads(0, answer)
 			s.exchange(910 * ms)
 			s.reads(time.Second, "")
 		}, 1},
-		"nobody reads": {func(s *scene) {
+		"nobody reads": {func(s *fixture) {
 			s.exchange(700 * ms)
 			s.reads(5*time.Second, "")
 		}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &scene{t: t, wake: modbus.Never}
+			s := &fixture{t: t, wake: modbus.Never}
 			s.Terminal, s.Write = s, func(p []byte) { s.input = append(s.input, p...) }
 			if test.play(s); s.late != test.late {
 				t.Errorf("%d late answers, want %d", s.late, test.late)

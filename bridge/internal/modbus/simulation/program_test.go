@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// habits configures the behaviour of a simulated program.
-type habits struct {
+// programConfig configures the behaviour of a simulated program.
+type programConfig struct {
 	Way     consumer.Way
 	Timeout time.Duration
 	Flushes bool          // discards its input before each request
@@ -102,7 +102,7 @@ type try struct {
 
 // program is a simulated master.
 type program struct {
-	habits
+	programConfig
 	number int
 	in     *inbox
 	record use.ModbusRecord
@@ -136,7 +136,7 @@ func (p *program) run(pl *plan, exchange func(request []byte) (answer []byte)) {
 			request = modbus.Seal(append([]byte{unit, 16, 0, address % 2, 0, 1, 2}, value...))
 		case p.Writes && random.IntN(40) == 0:
 			request = modbus.Seal(append([]byte{0, 6, 0, address % 2}, value...))
-		case pl.Units[0].AtZero && time.Since(began) < stormEnd && random.IntN(20) == 0:
+		case pl.Units[0].AtZero && time.Since(began) < faultsEnd && random.IntN(20) == 0:
 			request = readOf(0, address, 1)
 		}
 

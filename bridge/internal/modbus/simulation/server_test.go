@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 )
 
-// serverEnd replaces worldEnd in simulations of a server, which has a longer timeout.
+// serverEnd replaces simulationEnd in simulations of a server, which has a longer timeout.
 const serverEnd = 100 * time.Second
 
 // Ways in which a simulated server gets the transaction ID wrong.
@@ -116,8 +116,8 @@ var servers = []quirks{
 	{Name: "gapless: behind, and late again", Gapless: true, Number: latest, DelaysOne: true, DelaysAgain: true, ToNewest: true},
 }
 
-// ailingServers is a separate list because changing the length of servers would change what each seed simulates.
-var ailingServers = []quirks{
+// stallingServers is a separate list because changing the length of servers would change what each seed simulates.
+var stallingServers = []quirks{
 	{Name: "gapless: buffers, and stalls", Gapless: true, Number: latest, Buffers: true, Stalls: true},
 	{Name: "gapless: buffers, stalls, and refuses connections", Gapless: true, Number: latest, Buffers: true, Stalls: true, Refuses: true},
 	{Name: "gapless: stalls, with the latest number", Gapless: true, Number: latest, Stalls: true, ToNewest: true},
@@ -156,7 +156,7 @@ func newServerPlan(seed uint64, q quirks) *plan {
 	}
 
 	if q.Gapless {
-		p.Programs = []habits{{Way: consumer.Numbered, Timeout: oneOf(r, time.Second, 3*time.Second, 15*time.Second), Pause: ms}}
+		p.Programs = []programConfig{{Way: consumer.Numbered, Timeout: oneOf(r, time.Second, 3*time.Second, 15*time.Second), Pause: ms}}
 		p.Units[0].Think += 50 * ms // fewer requests keep the test quick
 		p.IsCalm, p.Faults = true, nil
 	}
@@ -253,7 +253,7 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	now, wakes := time.Now(), s.began.Add(stormEnd+10*time.Second)
+	now, wakes := time.Now(), s.began.Add(faultsEnd+10*time.Second)
 	if c.isDeaf {
 		if c == s.firstClosed && !modbus.IsRead(request) {
 			s.metFirstClose = request
@@ -286,7 +286,7 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	if s.Hiccups && modbus.IsRead(request) && s.chance(25) {
 		think = 500*ms + s.upTo(oneOf(s.random, 3*time.Second, 24*time.Second))
 	}
-	if age := now.Sub(s.began); s.Slows && age > 3*time.Second && age < stormEnd {
+	if age := now.Sub(s.began); s.Slows && age > 3*time.Second && age < faultsEnd {
 		think = time.Second + s.upTo(100*ms)
 	}
 

@@ -152,12 +152,12 @@ func (w *writer) check(t *testing.T, received []try) (cancelled uint64) {
 func playBehindSlowRead(t *testing.T, seed uint64) {
 	r := rand.New(rand.NewPCG(seed, 5))
 	pl := &plan{Seed: seed, Gateway: true, Server: &quirks{IsSlowAtAddress: true}, Units: []simUnit{{Kind: fast, Think: 20 * ms}}}
-	pl.Programs = []habits{{Way: consumer.Numbered, Timeout: time.Minute}}
+	pl.Programs = []programConfig{{Way: consumer.Numbered, Timeout: time.Minute}}
 	for range 3 {
-		pl.Programs = append(pl.Programs, habits{Way: oneOf(r, consumer.Numbered, consumer.Numbered, consumer.PTY)})
+		pl.Programs = append(pl.Programs, programConfig{Way: oneOf(r, consumer.Numbered, consumer.Numbered, consumer.PTY)})
 	}
 
-	inWorld(t, pl, func(w *world) {
+	withFixture(t, pl, func(w *fixture) {
 		programs := programsOf(pl)
 		for _, p := range programs {
 			w.attach(p)

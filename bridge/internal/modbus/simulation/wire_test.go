@@ -162,7 +162,7 @@ func (w *wire) serve(request []byte) {
 		switch {
 		case w.plan.addressOf(request) != address && (request[0] != 0 || !u.AtZero || request[1] != 3):
 			continue
-		case u.Kind == dead, u.Kind == sleeping && age > 5*time.Second && age < stormEnd, u.Kind == lossy && w.random.IntN(15) == 0:
+		case u.Kind == dead, u.Kind == sleeping && age > 5*time.Second && age < faultsEnd, u.Kind == lossy && w.random.IntN(15) == 0:
 			if u.Kind == sleeping && u.fellSilent.IsZero() {
 				u.fellSilent = now
 			}
@@ -203,7 +203,7 @@ func (w *wire) otherMaster() {
 	}
 	unit := 1 + w.random.IntN(2)
 	w.drive(readOf(byte(unit), byte(240+w.random.IntN(8)), 1), true, w.serve)
-	if time.Since(w.began) < stormEnd { // leave time for the response before the next read
+	if time.Since(w.began) < faultsEnd { // leave time for the response before the next read
 		w.after(2*w.units[unit-1].Think+time.Duration(200_000+w.random.IntN(900_000))*time.Microsecond, w.otherMaster)
 	}
 }

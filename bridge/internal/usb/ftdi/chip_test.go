@@ -147,7 +147,7 @@ func TestFiveDataBits(t *testing.T) {
 }
 
 // avrdude begins its reset pulse with tcsetattr, TIOCMGET and TIOCMSET.
-func TestOutputsAfterALookAtTheInputsAreThePrograms(t *testing.T) {
+func TestOutputChangeAfterTIOCMGETIsReported(t *testing.T) {
 	c := openChip(t)
 	input(t, c, request(2, 0, 0), message([]byte{0xc0, 5, 0, 0, 0, 0, 2, 0}, 1, 3, 1, 1, 0, 0, 2), request(1, 0x0300, 0))
 	if all := events(c); len(all) != 2 || all[1].Kind != ftdi.Driven {
@@ -156,7 +156,7 @@ func TestOutputsAfterALookAtTheInputsAreThePrograms(t *testing.T) {
 }
 
 // This is what "stty -ixon" sends on a tty without HUPCL. The flow control change must be reported.
-func TestFlowBeforeAQuietCloseIsThePrograms(t *testing.T) {
+func TestFlowChangeBeforeCloseIsReported(t *testing.T) {
 	c := openChip(t)
 	input(t, c, request(2, 0x1311, 0x0400), request(2, 0, 0), unlink(3, 1))
 	if all := events(c); len(all) != 3 || all[0].Line.Flow != line.FlowXONXOFF || all[1].Line.String() != "9600n81" {

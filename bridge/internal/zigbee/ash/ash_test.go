@@ -65,8 +65,8 @@ func (p *pipe) take() (all []message) {
 	return all
 }
 
-// bench connects the two halves of the assist. The test acts as both the host and the stick.
-type bench struct {
+// fixture connects the two halves of the assist. The test acts as both the host and the stick.
+type fixture struct {
 	t               testing.TB
 	now, ownerAhead time.Duration
 	near            *Near
@@ -77,20 +77,20 @@ type bench struct {
 	host, stick     []byte // bytes received by the host and the stick
 }
 
-func newBench(t testing.TB) *bench {
-	b := &bench{t: t, near: &Near{IsConnected: true}, far: NewFar(1), ownerAhead: time.Hour}
+func newFixture(t testing.TB) *fixture {
+	b := &fixture{t: t, near: &Near{IsConnected: true}, far: NewFar(1), ownerAhead: time.Hour}
 	b.near.Accepted(0, session.Accept{Zigbee: true, ClockMillis: millis(b.ownerAhead)})
 	return b
 }
 
-// newRun returns a fixture that has completed an ASH reset, so the assist is active.
-func newRun(t testing.TB) *bench {
-	b := newBench(t)
+// newActiveFixture returns a fixture that has completed an ASH reset, so the assist is active.
+func newActiveFixture(t testing.TB) *fixture {
+	b := newFixture(t)
 	b.reset()
 	return b
 }
 
-func (b *bench) reset() {
+func (b *fixture) reset() {
 	b.t.Helper()
 	b.fromHost(rst)
 	b.fromStick(rstack[:3])
@@ -101,7 +101,7 @@ func (b *bench) reset() {
 	}
 }
 
-func (b *bench) settle() {
+func (b *fixture) settle() {
 	for owner := b.now + b.ownerAhead; ; {
 		b.near.Flush(b.now, &b.down)
 		b.host = append(b.host, b.near.ToHost()...)
@@ -123,20 +123,20 @@ func (b *bench) settle() {
 	}
 }
 
-func (b *bench) fromHost(p string) {
+func (b *fixture) fromHost(p string) {
 	if b.near.FromHost(b.now, []byte(p)) {
 		b.down.messages = append(b.down.messages, message{plain: []byte(p)})
 	}
 	b.settle()
 }
 
-func (b *bench) fromStick(p string) {
+func (b *fixture) fromStick(p string) {
 	b.far.FromStick(b.now+b.ownerAhead, []byte(p))
 	b.settle()
 }
 
 // wait advances the clock, running the two halves only at the wake-up times they request.
-func (b *bench) wait(d time.Duration) {
+func (b *fixture) wait(d time.Duration) {
 	b.t.Helper()
 	for end := b.now + d; b.now < end; b.settle() {
 		next := min(end, b.near.Wake(b.now), b.far.Wake(b.now+b.ownerAhead)-b.ownerAhead)
@@ -147,7 +147,7 @@ func (b *bench) wait(d time.Duration) {
 	}
 }
 
-func (b *bench) want(what, host, stick string) {
+func (b *fixture) want(what, host, stick string) {
 	b.t.Helper()
 	if string(b.host) != host || string(b.stick) != stick {
 		b.t.Fatalf("%s:\nthe host got  %x\nwant          %x\nthe stick got %x\nwant          %x", what, b.host, host, b.stick, stick)
@@ -156,7 +156,7 @@ func (b *bench) want(what, host, stick string) {
 }
 
 // exchange sends the first command after a reset and delivers its response.
-func (b *bench) exchange(command, answer string) {
+func (b *fixture) exchange(command, answer string) {
 	b.t.Helper()
 	b.fromHost(wire(0x00, command))
 	b.want("a command", ack1, wire(0x00, command))
@@ -184,40 +184,40 @@ func TestGoldenBytes(t *testing.T) {
 func TestOtherProtocolsPass(t *testing.T) {
 	const spinel = "\x7e\x81\x02\x02\x5e\x80\x7e"
 	block := "\x01\x01\xfe" + strings.Repeat("\x11\x7d\xff", 300) + "\x7e" + wire(0x00, unlock) + rst + ack1 + rstack + "\x1a\x1a"
-	for name, before := range map[string]func(*bench){
-		"at first": func(*bench) {},
-		"after the command": func(b *bench) {
+	for name, before := range map[string]func(*fixture){
+		"at first": func(*fixture) {},
+		"after the command": func(b *fixture) {
 			b.reset()
 			b.exchange("\x01\x00\x01\x8f\x00\x01", "\x01\x80\x01\x8f\x00\x00")
 			b.fromStick(wire(0x11, report)) // the stick's last ASH frame
 			b.want("the end of the run", "", "")
 		},
-		"after a button": func(b *bench) {
+		"after a button": func(b *fixture) {
 			b.reset()
 			b.fromStick(menu)
 			b.fromHost("\r\n")
 			b.wait(strayAfter)
 			b.want("the menu", menu, "\r\n")
 		},
-		"after a key": func(b *bench) {
+		"after a key": func(b *fixture) {
 			b.reset()
 			b.fromHost("\r\n")
 			b.wait(strayAfter)
 			b.want("the key", "", "\r\n")
 		},
-		"after a probe": func(b *bench) {
+		"after a probe": func(b *fixture) {
 			b.reset()
 			b.fromHost(spinel[1:])
 			b.want("the probe", "", spinel[1:])
 		},
-		"after a crash": func(b *bench) {
+		"after a crash": func(b *fixture) {
 			b.near.AssumeUnknownRun()
 			b.fromHost(block[:700])
 			b.want("a block", "", block[:700])
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t)
+			b := newFixture(t)
 			before(b)
 
 			for _, p := range []string{spinel, "1", block, "\x04"} {
@@ -236,7 +236,7 @@ func TestOtherProtocolsPass(t *testing.T) {
 // TestNoiseKeepsTheRun checks that the assist stays active despite flow control bytes, corrupted frames from the
 // stick and a slow host.
 func TestNoiseKeepsTheRun(t *testing.T) {
-	b := newRun(t)
+	b := newActiveFixture(t)
 	command := wire(0x00, unlock)
 	b.fromHost("\x11\xff")
 	b.fromStick("\x13\x11")
@@ -259,7 +259,7 @@ func TestNoiseKeepsTheRun(t *testing.T) {
 // TestTextKeepsTheRun checks that a line of text from the stick causes just one retransmission, as it would on a
 // cable.
 func TestTextKeepsTheRun(t *testing.T) {
-	b := newRun(t)
+	b := newActiveFixture(t)
 	b.fromStick("\r\nassertion: the neighbour table is full\r\n")
 	b.wait(time.Minute)
 	b.fromStick(wire(0x00, report))
@@ -268,10 +268,10 @@ func TestTextKeepsTheRun(t *testing.T) {
 	b.want("its repeat", wire(0x00, report), ack1)
 }
 
-// TestPartedNumbers has the stick keep sending ASH frames after the assist has stopped. The host must get ERROR
+// TestASHAfterAssistStopsNeedsReset has the stick keep sending ASH frames after the assist has stopped. The host must get ERROR
 // frames until it resets the stick.
-func TestPartedNumbers(t *testing.T) {
-	b := newRun(t)
+func TestASHAfterAssistStopsNeedsReset(t *testing.T) {
+	b := newActiveFixture(t)
 	b.exchange(unlock, answer)
 	b.fromHost("\r")
 	b.wait(time.Second)
@@ -291,7 +291,7 @@ func TestPartedNumbers(t *testing.T) {
 // TestFramesGoBeforeTheReset checks that the host receives all queued frames, five at a time, before an
 // unsolicited RSTACK.
 func TestFramesGoBeforeTheReset(t *testing.T) {
-	b := newRun(t)
+	b := newActiveFixture(t)
 	var frames []string
 	b.fromHost(wire(controlACK|bitNotReady, ""))
 	for i := range byte(7) {
@@ -311,7 +311,7 @@ func TestFramesGoBeforeTheReset(t *testing.T) {
 }
 
 func TestAnswerPassesNotReady(t *testing.T) {
-	b := newRun(t)
+	b := newActiveFixture(t)
 	b.fromHost(wire(controlACK|bitNotReady, "") + wire(0x00, unlock))
 	b.host, b.stick = nil, nil
 	b.fromStick(wire(0x01, report) + wire(0x11, answer))
@@ -322,7 +322,7 @@ func TestAnswerPassesNotReady(t *testing.T) {
 // a second RST must reach the stick.
 func TestBytesCrossTheRSTACK(t *testing.T) {
 	for late, stick := range map[string]string{ack1: "", rst: rst} {
-		b := newBench(t)
+		b := newFixture(t)
 		b.fromHost(rst)
 		b.isHeld = true
 		b.fromHost(late)
@@ -343,7 +343,7 @@ func TestBytesCrossTheRSTACK(t *testing.T) {
 func TestTwoRSTACKs(t *testing.T) {
 	powerOn := "\x1a" + wire(controlRSTACK, "\x02\x02")
 	for _, takesFirst := range []bool{false, true} {
-		b := newBench(t)
+		b := newFixture(t)
 		b.fromHost(rst)
 		b.fromStick(powerOn)
 		b.want("the power-on", powerOn, rst)
@@ -387,7 +387,7 @@ func TestDeadline(t *testing.T) {
 		{"an old header, in time", "\x00\x00\x00\x08", 0, 8 * time.Second, 0, "", wire(0x00, "\x00\x00\x00\x08")},
 		{"an old header, too late", "\x00\x00\x00\x08", 0, 9 * time.Second, 0, failed, ""},
 	} {
-		b := newRun(t)
+		b := newActiveFixture(t)
 		b.wait(test.idle)
 		b.ownerAhead += test.drift
 
@@ -400,9 +400,9 @@ func TestDeadline(t *testing.T) {
 	}
 }
 
-// TestDeafStick: a command is repeated only until its deadline, and then the host gets ERROR.
-func TestDeafStick(t *testing.T) {
-	b := newRun(t)
+// TestUnresponsiveStick: a command is repeated only until its deadline, and then the host gets ERROR.
+func TestUnresponsiveStick(t *testing.T) {
+	b := newActiveFixture(t)
 	b.fromHost(wire(0x00, unlock))
 	b.wait(Patience + repeatMargin)
 	b.want("before the deadline", ack1, wire(0x00, unlock)+strings.Repeat("\x1a"+wire(0x08, unlock), 3))
@@ -413,7 +413,7 @@ func TestDeafStick(t *testing.T) {
 
 // TestFullSession checks that the stick's frame is not acknowledged when there is no room to buffer it.
 func TestFullSession(t *testing.T) {
-	b := newRun(t)
+	b := newActiveFixture(t)
 	b.up.isFull = true
 	for i := range byte(maxOutbox + 1) {
 		b.stick = nil
@@ -429,7 +429,7 @@ func TestFullSession(t *testing.T) {
 
 // TestMissingRecord checks that the host gets an ERROR frame if a report is lost on the way to it.
 func TestMissingRecord(t *testing.T) {
-	b := newRun(t)
+	b := newActiveFixture(t)
 	b.isHeld = true
 	b.fromStick(wire(0x00, report) + wire(0x10, report))
 	b.up.messages, b.isHeld = b.up.messages[1:], false
@@ -440,7 +440,7 @@ func TestMissingRecord(t *testing.T) {
 // TestOldCommandAfterRestart checks that the first command after a long agent restart is refused, because it may
 // have been waiting throughout.
 func TestOldCommandAfterRestart(t *testing.T) {
-	b := newRun(t)
+	b := newActiveFixture(t)
 	var err error
 	if b.near, b.now, err = RestoreNear(b.near.Save(b.now), 7*time.Second); err != nil {
 		t.Fatal(err)
@@ -462,7 +462,7 @@ func TestSavedStatesOpen(t *testing.T) {
 		return state
 	}
 
-	b := newBench(t)
+	b := newFixture(t)
 	var err error
 	if b.near, b.now, err = RestoreNear(saved("near"), 0); err != nil {
 		t.Fatal(err)
@@ -495,7 +495,7 @@ func FuzzHalves(f *testing.F) {
 	f.Add([]byte(step(8, string(record{Frame: []byte(report)}.encode(0))) + step(9, "\x06\x01") + step(0, rst) + step(1, rstack)))
 
 	f.Fuzz(func(t *testing.T, script []byte) {
-		b := newRun(t)
+		b := newActiveFixture(t)
 		for len(script) >= 2 {
 			action, p := script[0]%10, script[2:min(2+int(script[1]), len(script))]
 			script = script[2+len(p):]
@@ -541,7 +541,7 @@ func FuzzHalves(f *testing.F) {
 
 // FuzzDecoders checks that frames and records round-trip, and that restoring arbitrary state does not panic.
 func FuzzDecoders(f *testing.F) {
-	b := newRun(f)
+	b := newActiveFixture(f)
 	b.isHeld = true
 	b.fromHost(wire(0x00, unlock))
 	b.fromStick(wire(0x00, report))
@@ -562,7 +562,7 @@ func FuzzDecoders(f *testing.F) {
 			}
 		}
 
-		b := newBench(t)
+		b := newFixture(t)
 		if near, now, err := RestoreNear(p, 0); err == nil {
 			b.near, b.now = near, now
 		}

@@ -15,9 +15,9 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestReadAlong checks that a read-only session receives the device's output, but cannot change anything or slow
+// TestReadOnlySession checks that a read-only session receives the device's output, but cannot change anything or slow
 // down the writer.
-func TestReadAlong(t *testing.T) {
+func TestReadOnlySession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := bridgetest.Refusing()
 		config.Window = 8192

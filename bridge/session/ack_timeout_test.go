@@ -7,8 +7,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestPatientWait checks how long a sender waits for an ACK before it abandons the stream.
-func TestPatientWait(t *testing.T) {
+// TestAckTimeout checks how long a sender waits for an ACK before it abandons the stream.
+func TestAckTimeout(t *testing.T) {
 	const s = time.Second
 	full := session.Pace{Gap: 500 * milli}
 	for name, c := range map[string]struct {

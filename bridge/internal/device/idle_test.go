@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// paidLine is the owner's end of a stream. It counts the owner's writes.
-type paidLine struct {
+// meteredConn is the owner's end of a stream. It counts the owner's writes.
+type meteredConn struct {
 	net.Conn
 	metered bool
 	writes  atomic.Int64
@@ -25,16 +25,16 @@ type paidLine struct {
 	closing sync.Once
 }
 
-func (c *paidLine) IsMetered() bool { return c.metered }
+func (c *meteredConn) IsMetered() bool { return c.metered }
 
-func (c *paidLine) Write(p []byte) (int, error) {
+func (c *meteredConn) Write(p []byte) (int, error) {
 	if c.writes.Add(1); c.cut.Load() {
 		return len(p), nil
 	}
 	return c.Conn.Write(p)
 }
 
-func (c *paidLine) Read(p []byte) (int, error) {
+func (c *meteredConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.cut.Load() {
 		<-c.closed
@@ -43,14 +43,14 @@ func (c *paidLine) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (c *paidLine) Close() error {
+func (c *meteredConn) Close() error {
 	c.closing.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
-// TestRest checks the PING interval of an idle session. It then cuts the link just after a PING, and checks when
+// TestIdleSessionTimeouts checks the PING interval of an idle session. It then cuts the link just after a PING, and checks when
 // the owner drops the stream and the session.
-func TestRest(t *testing.T) {
+func TestIdleSessionTimeouts(t *testing.T) {
 	for name, c := range map[string]struct {
 		metered, asked      bool
 		ping, givenUp, hold time.Duration
@@ -64,7 +64,7 @@ func TestRest(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
 				defer w.Close()
-				line := &paidLine{metered: c.metered, closed: make(chan struct{})}
+				line := &meteredConn{metered: c.metered, closed: make(chan struct{})}
 				writes := &line.writes
 				w.Set(func() {
 					w.Serve = func(conn net.Conn) {
@@ -109,9 +109,9 @@ func TestRest(t *testing.T) {
 	}
 }
 
-// TestPlaceOnAMeteredLine checks how long a host keeps its place in the queue. Host 2 requests a busy device once,
+// TestQueuePositionOnMeteredLink checks how long a host keeps its place in the queue. Host 2 requests a busy device once,
 // and host 3 requests it after its release.
-func TestPlaceOnAMeteredLine(t *testing.T) {
+func TestQueuePositionOnMeteredLink(t *testing.T) {
 	for name, c := range map[string]struct {
 		metered    bool
 		held, free time.Duration
@@ -134,7 +134,7 @@ func TestPlaceOnAMeteredLine(t *testing.T) {
 				ask := func(host byte) error {
 					w.Set(func() {
 						w.Serve = func(conn net.Conn) {
-							line := &paidLine{Conn: conn, metered: c.metered, closed: make(chan struct{})}
+							line := &meteredConn{Conn: conn, metered: c.metered, closed: make(chan struct{})}
 							_ = w.Publisher.Serve(w.OwnerCtx, line, identity.NodeID{host})
 						}
 					})

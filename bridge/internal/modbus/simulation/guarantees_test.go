@@ -19,42 +19,42 @@ import (
 // score accumulates the results of one kind of simulation. Only simulations with a single program have a control
 // run.
 type score struct {
-	worlds, controls   int
-	all, alone, direct tally
+	simulations, controls int
+	all, alone, direct    tally
 }
 
-// TestLaws runs seeded simulations of an owner and its consumers with default settings, and checks the four
+// TestSimulatedGuarantees runs seeded simulations of an owner and its consumers with default settings, and checks the four
 // guarantees in docs/modbus.md. Simulations with a single program may be repeated without the agents, as a
 // control.
-func TestLaws(t *testing.T) {
-	scores, worlds := map[string]*score{}, 0
+func TestSimulatedGuarantees(t *testing.T) {
+	scores, simulations := map[string]*score{}, 0
 	for seed := range seeds.Few(t, 48) {
 		cryptotest.SetGlobalRandom(t, seed)
 		plans := []*plan{newPlan(seed), newOddBusPlan(seed)}
 		for i := range uint64(3) {
 			plans = append(plans, newServerPlan(3*seed+i, servers[(3*seed+i)%uint64(len(servers))]))
 		}
-		plans = append(plans, newServerPlan(seed, ailingServers[seed%uint64(len(ailingServers))]))
+		plans = append(plans, newServerPlan(seed, stallingServers[seed%uint64(len(stallingServers))]))
 
 		for _, pl := range plans {
 			if scores[pl.Name] == nil {
 				scores[pl.Name] = new(score)
 			}
-			if worlds++; !t.Failed() {
+			if simulations++; !t.Failed() {
 				scores[pl.Name].play(t, pl)
 			}
 		}
 
 		for i := range uint64(4) {
-			worlds++
+			simulations++
 			synctest.Test(t, func(t *testing.T) { playBehindSlowRead(t, 4*seed+i) })
 		}
 	}
 
-	t.Logf("%d worlds; each tally is {right failed wrong}", worlds)
+	t.Logf("%d simulations; each tally is {right failed wrong}", simulations)
 	for _, name := range slices.Sorted(maps.Keys(scores)) {
 		s := scores[name]
-		t.Logf("%s: %d worlds %v; %d with a control %v, directly %v", name, s.worlds, s.all, s.controls, s.alone, s.direct)
+		t.Logf("%s: %d simulations %v; %d with a control %v, directly %v", name, s.simulations, s.all, s.controls, s.alone, s.direct)
 	}
 	if s := scores["bus"]; s.controls >= 20 && s.direct.wrong == 0 {
 		t.Error("no control run got a wrong value, so the simulated faults are too mild")
@@ -66,8 +66,8 @@ func (s *score) play(t *testing.T, pl *plan) {
 	var own []try
 	var through *wire
 	synctest.Test(t, func(t *testing.T) {
-		play(t, pl, func(w *world) {
-			s.worlds, own, through = s.worlds+1, w.programs[0].tries, w.wire
+		play(t, pl, func(w *fixture) {
+			s.simulations, own, through = s.simulations+1, w.programs[0].tries, w.wire
 			s.all.add(w.checkAnswers(t))
 			w.checkWrites(t)
 			if pl.Server != nil {
@@ -109,7 +109,7 @@ func (s *score) play(t *testing.T, pl *plan) {
 		cable, agents := w.sum(p.tries, isHealthy), through.sum(own, isHealthy)
 		isComparable := pl.IsCalm && pl.Server == nil && cable.failed == 0
 		if isComparable && agents.failed > lost {
-			t.Errorf("fast units through the agents: %+v, want at most %d failed; on a cable: %+v\n%+v%s", agents, lost, cable, *pl, through.before(through.began.Add(worldEnd)))
+			t.Errorf("fast units through the agents: %+v, want at most %d failed; on a cable: %+v\n%+v%s", agents, lost, cable, *pl, through.before(through.began.Add(simulationEnd)))
 		}
 	})
 }
@@ -132,12 +132,12 @@ func (w *wire) sum(tries []try, counts func(try) bool) (all tally) {
 	return all
 }
 
-func (w *world) describe(p *program, t try) string {
+func (w *fixture) describe(p *program, t try) string {
 	return fmt.Sprintf("program %d at %v asks % x, and gets % x", p.number, t.at.Sub(w.wire.began), t.request, t.answer)
 }
 
 // checkAnswers checks that no program receives the response to a different request.
-func (w *world) checkAnswers(t *testing.T) (all tally) {
+func (w *fixture) checkAnswers(t *testing.T) (all tally) {
 	for _, p := range w.programs {
 		for _, try := range p.tries {
 			is := w.wire.judge(try)
@@ -151,7 +151,7 @@ func (w *world) checkAnswers(t *testing.T) (all tally) {
 
 // checkWrites checks that each write attempt is executed at most once, in order and on time, and never if it was
 // rejected with exception 0A.
-func (w *world) checkWrites(t *testing.T) {
+func (w *fixture) checkWrites(t *testing.T) {
 	limit := consumer.TypicalTimeout + ms
 	if w.plan.Gateway {
 		limit += 300 * ms // a gateway has extra time to acknowledge a write sent at its deadline
@@ -185,7 +185,7 @@ func (w *world) checkWrites(t *testing.T) {
 
 // checkService checks that healthy units are served. Without faults, a program with a long timeout gets every
 // response from a fast unit, and all its writes are sent. With faults, it must get responses again once they stop.
-func (w *world) checkService(t *testing.T) {
+func (w *fixture) checkService(t *testing.T) {
 	for _, p := range w.programs {
 		if p.Timeout < 5*time.Second || p.Way == consumer.Stream {
 			continue
@@ -201,20 +201,20 @@ func (w *world) checkService(t *testing.T) {
 				t.Errorf("a healthy unit is not served: %s", w.describe(p, try))
 			case w.plan.IsCalm && !isRead && len(w.wire.writes[string(try.request)]) == 0:
 				t.Errorf("a write is not sent: %s", w.describe(p, try))
-			case kind == fast && try.at.Sub(w.wire.began) > stormEnd+10*time.Second:
+			case kind == fast && try.at.Sub(w.wire.began) > faultsEnd+10*time.Second:
 				calmed.add(is)
 			}
 		}
 
 		if calmed.failed > 3 && calmed.failed > calmed.right {
-			t.Errorf("program %d after the faults stopped: %+v, want mostly right responses%s", p.number, calmed, w.wire.before(w.wire.began.Add(worldEnd)))
+			t.Errorf("program %d after the faults stopped: %+v, want mostly right responses%s", p.number, calmed, w.wire.before(w.wire.began.Add(simulationEnd)))
 		}
 	}
 }
 
 // checkServer is like checkService for a Modbus TCP server. A program with a long timeout must get every response
 // if IsServed is set, and must recover after the server has slept or stalled.
-func (w *world) checkServer(t *testing.T) {
+func (w *fixture) checkServer(t *testing.T) {
 	for _, p := range w.programs {
 		if p.Timeout < 5*time.Second || p.Way == consumer.Stream || !w.plan.IsCalm {
 			continue
@@ -224,7 +224,7 @@ func (w *world) checkServer(t *testing.T) {
 				continue // the agent cannot foresee that close, and never repeats a write
 			}
 			recovers := w.server.Sleeps || w.server.Stalls && !w.server.IgnoresAddress && !w.server.Rests // a pause in polling postpones the refused connection
-			isAwake := recovers && try.at.Sub(w.wire.began) > stormEnd+time.Minute
+			isAwake := recovers && try.at.Sub(w.wire.began) > faultsEnd+time.Minute
 			if (w.server.IsServed || isAwake) && w.wire.judge(try).failed > 0 {
 				t.Errorf("a server's answer is lost: %s%s", w.describe(p, try), w.wire.before(try.at.Add(time.Second)))
 				break
@@ -235,12 +235,12 @@ func (w *world) checkServer(t *testing.T) {
 
 // checkWaits checks that requests received during the owner's waiting period never reach the server. Every later
 // request at the server must match an attempt made after that period.
-func (w *world) checkWaits(t *testing.T) {
+func (w *fixture) checkWaits(t *testing.T) {
 	if len(w.waits) == 0 {
 		return
 	}
 	last := w.waits[len(w.waits)-1]
-	if last.to.Sub(w.wire.began) < stormEnd+10*time.Second { // a restart interrupted the waiting period
+	if last.to.Sub(w.wire.began) < faultsEnd+10*time.Second { // a restart interrupted the waiting period
 		return
 	}
 	for _, got := range w.server.received {
@@ -256,7 +256,7 @@ func (w *world) checkWaits(t *testing.T) {
 }
 
 // checkSingleReads: after the faults have stopped, each read reaches the server once.
-func (w *world) checkSingleReads(t *testing.T) {
+func (w *fixture) checkSingleReads(t *testing.T) {
 	s := w.server
 	keepsLosing := s.Ignores || s.Hiccups || s.CutsByte || s.OtherClient || s.IgnoresAddress
 	keepsClosing := s.ClosesAfter > 0 || s.ClosesIdle || s.ClosesEarly
@@ -285,7 +285,7 @@ func (w *world) checkSingleReads(t *testing.T) {
 
 // checkCounts checks that each request is counted under exactly one outcome, that an unexpected echo is reported
 // as a problem, and that a healthy bus reports nothing else.
-func (w *world) checkCounts(t *testing.T) {
+func (w *fixture) checkCounts(t *testing.T) {
 	var codes []problem.Code
 	for _, found := range w.Publisher.Diagnose() {
 		codes = append(codes, found.Code)
@@ -315,9 +315,9 @@ func (w *world) checkCounts(t *testing.T) {
 		t.Errorf("problems = %v; want an echo problem: %v", codes, echoes)
 	}
 
-	isHealthy := w.plan.IsCalm && !slices.ContainsFunc(w.plan.Programs, func(h habits) bool { return h.Timeout < time.Second || h.Sleeps }) &&
+	isHealthy := w.plan.IsCalm && !slices.ContainsFunc(w.plan.Programs, func(h programConfig) bool { return h.Timeout < time.Second || h.Sleeps }) &&
 		!slices.ContainsFunc(w.plan.Units, func(u simUnit) bool { return u.Kind == dead || u.Kind == sleeping }) &&
-		(w.server == nil || w.server.IsServed && !slices.ContainsFunc(w.plan.Programs, func(h habits) bool { return h.Timeout < 3*time.Second || h.Way == consumer.Stream }))
+		(w.server == nil || w.server.IsServed && !slices.ContainsFunc(w.plan.Programs, func(h programConfig) bool { return h.Timeout < 3*time.Second || h.Way == consumer.Stream }))
 	if codes = slices.DeleteFunc(codes, func(c problem.Code) bool { return c == problem.ModbusEcho }); isHealthy && len(codes) > 0 {
 		t.Errorf("a healthy bus has the problems %v", codes)
 	}

@@ -23,10 +23,10 @@ import (
 
 const ms = time.Millisecond
 
-// Faults happen until stormEnd, and programs run until worldEnd.
+// Faults happen until faultsEnd, and programs run until simulationEnd.
 const (
-	stormEnd = 20 * time.Second
-	worldEnd = 45 * time.Second
+	faultsEnd     = 20 * time.Second
+	simulationEnd = 45 * time.Second
 )
 
 // Faults that a simulation can inject.
@@ -45,7 +45,7 @@ type plan struct {
 	Seed                                 uint64
 	Baud                                 int
 	Units                                []simUnit // the first unit is always fast
-	Programs                             []habits
+	Programs                             []programConfig
 	Faults                               []string
 	Gateway, Echoes, KnowsEcho, AddsZero bool
 	OtherMaster                          bool
@@ -81,7 +81,7 @@ func newPlan(seed uint64) *plan {
 	}
 
 	for range oneOf(r, 1, 1, 2, 3, 4) {
-		h := habits{
+		h := programConfig{
 			Way: oneOf(r, consumer.PTY, consumer.PTY, consumer.Stream, consumer.Numbered), Timeout: oneOf(r, 500*ms, 500*ms, time.Second, 5*time.Second),
 			Flushes: chance(3), Repeats: chance(2), Writes: chance(2), Pause: oneOf(r, 50*ms, 300*ms, time.Second),
 		}
@@ -139,7 +139,7 @@ func (p *plan) end() time.Duration {
 	if p.Server != nil {
 		return serverEnd
 	}
-	return worldEnd
+	return simulationEnd
 }
 
 // hold blocks callers of wait until a deadline.
@@ -168,8 +168,8 @@ func (c heldConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// world is a running simulation with an owner and its consumers.
-type world struct {
+// fixture is a running simulation with an owner and its consumers.
+type fixture struct {
 	*bridgetest.World
 	plan     *plan
 	wire     *wire
@@ -187,7 +187,7 @@ type period struct{ from, to time.Time }
 
 func (p period) contains(t time.Time) bool { return t.After(p.from) && t.Before(p.to) }
 
-func (w *world) config() publish.Config {
+func (w *fixture) config() publish.Config {
 	settings := line.Default()
 	settings.Baud = uint32(w.plan.Baud)
 	rule := profile.Rule{Match: profile.Match{VID: "0658"}, Name: "bus", Line: settings, Protocol: profile.ProtocolModbus, Hold: time.Minute}
@@ -201,7 +201,7 @@ func (w *world) config() publish.Config {
 }
 
 // dialGateway connects to an in-memory gateway or server. Writes to a gateway block until it reads them.
-func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
+func (w *fixture) dialGateway(context.Context, string, string) (net.Conn, error) {
 	if w.server != nil {
 		if w.server.isRefusing() {
 			return nil, syscall.ECONNREFUSED
@@ -250,7 +250,7 @@ func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
 }
 
 // plugPort connects a new port to the wire, for the next owner to open.
-func (w *world) plugPort() {
+func (w *fixture) plugPort() {
 	if w.plan.Gateway {
 		return
 	}
@@ -282,7 +282,7 @@ func (w *world) plugPort() {
 
 // attach starts a new Use for a program. As the manual requires, it sets answer_within for an RTU-over-TCP program
 // whose timeout is under 900 ms.
-func (w *world) attach(p *program) {
+func (w *fixture) attach(p *program) {
 	config, options := w.Uses(byte(1+p.number), time.Minute), use.Options{Device: "bus", ModbusRecord: &p.record}
 	var sink link.Sink = p.in
 	if p.Way == consumer.PTY {
@@ -300,8 +300,8 @@ func (w *world) attach(p *program) {
 	p.use = u
 }
 
-// suffer injects a fault and returns when it is over.
-func (w *world) suffer(fault string, r *rand.Rand) {
+// inject injects a fault and returns when it is over.
+func (w *fixture) inject(fault string, r *rand.Rand) {
 	length := time.Duration(100_000+r.IntN(oneOf(r, 1_500_000, 4_500_000))) * time.Microsecond
 	switch fault {
 	case cut:
@@ -334,7 +334,7 @@ func (w *world) suffer(fault string, r *rand.Rand) {
 	w.Set(func() { w.Down, w.Silent = false, false })
 }
 
-func (w *world) restartOwner(crashes bool) {
+func (w *fixture) restartOwner(crashes bool) {
 	if crashes { // drop the port and streams first, so the owner cannot shut down cleanly
 		w.Set(func() {
 			if w.Down, w.Broken = true, net.ErrClosed; w.far != nil {
@@ -365,9 +365,9 @@ func (w *world) restartOwner(crashes bool) {
 	w.Set(func() { w.Down, w.Broken = false, nil })
 }
 
-// inWorld sets up a simulation, starts its owner and calls run.
-func inWorld(t *testing.T, pl *plan, run func(*world)) {
-	w := &world{plan: pl, wire: newWire(pl)}
+// withFixture sets up a simulation, starts its owner and calls run.
+func withFixture(t *testing.T, pl *plan, run func(*fixture)) {
+	w := &fixture{plan: pl, wire: newWire(pl)}
 	if pl.Server != nil {
 		w.server = newServer(w.wire)
 	}
@@ -394,14 +394,14 @@ func inWorld(t *testing.T, pl *plan, run func(*world)) {
 }
 
 // play runs the programs of a plan through agents. It calls check when all requests have ended.
-func play(t *testing.T, pl *plan, check func(*world)) {
-	inWorld(t, pl, func(w *world) {
+func play(t *testing.T, pl *plan, check func(*fixture)) {
+	withFixture(t, pl, func(w *fixture) {
 		w.runPrograms()
 		check(w)
 	})
 }
 
-func (w *world) runPrograms() {
+func (w *fixture) runPrograms() {
 	pl := w.plan
 	w.programs = programsOf(pl)
 	for _, p := range w.programs {
@@ -416,9 +416,9 @@ func (w *world) runPrograms() {
 
 	r := rand.New(rand.NewPCG(pl.Seed, 2))
 	for _, fault := range pl.Faults {
-		time.Sleep(time.Duration(r.Int64N(int64(stormEnd) / int64(2*len(pl.Faults)))))
-		if time.Since(w.wire.began) < stormEnd-5*time.Second {
-			w.suffer(fault, r)
+		time.Sleep(time.Duration(r.Int64N(int64(faultsEnd) / int64(2*len(pl.Faults)))))
+		if time.Since(w.wire.began) < faultsEnd-5*time.Second {
+			w.inject(fault, r)
 		}
 	}
 
@@ -432,7 +432,7 @@ func (w *world) runPrograms() {
 
 func programsOf(pl *plan) (all []*program) {
 	for i, h := range pl.Programs {
-		all = append(all, &program{habits: h, number: i, in: &inbox{arrived: make(chan struct{}, 1)}})
+		all = append(all, &program{programConfig: h, number: i, in: &inbox{arrived: make(chan struct{}, 1)}})
 	}
 	return all
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestDone checks that the device still receives all bytes after the program has closed it. If the device stops
+// TestPendingBytesAfterClose checks that the device still receives all bytes after the program has closed it. If the device stops
 // reading while another program is waiting, the remaining bytes are dropped and counted as lost.
-func TestDone(t *testing.T) {
+func TestPendingBytesAfterClose(t *testing.T) {
 	const wrote = 20000
 	byNext := func(_ *bridgetest.World, p *bridgetest.Peer) {
 		p.Control(session.Control{Kind: session.KindDone, Bits: session.DoneOthersWait})

@@ -318,7 +318,7 @@ func (h *history) restart() {
 	h.tellModem()
 }
 
-func TestHistoriesEndAsOnACable(t *testing.T) {
+func TestStateMatchesCableModel(t *testing.T) {
 	for seed := range seeds.Few(t, 4000) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		h := &history{T: t, random: random, isOld: seed%2 == 0, state: uart.NewState(uart.Config{Unopened: true})}
