@@ -34,7 +34,7 @@ func startAccepted(t *testing.T, target use.Target, options use.Options, accept 
 
 	config := w.Uses(1, time.Minute)
 	config.Resolve = func(context.Context, string) (use.Target, error) { return target, nil }
-	u := use.New(&config, w.Logger("consumer"), new(heard), use.NewRight(session.TakeNormal), options)
+	u := use.New(&config, w.Logger("consumer"), new(countingSink), use.NewRight(session.TakeNormal), options)
 	u.Start(w.Ctx, &w.Running, func(error) {})
 	synctest.Wait()
 	return u

@@ -21,9 +21,9 @@ import (
 )
 
 // start starts a Use of the bus and returns it with its ModbusRecord.
-func (w *busWorld) start(o use.Options) (*use.Use, *use.ModbusRecord) {
+func (w *busFixture) start(o use.Options) (*use.Use, *use.ModbusRecord) {
 	o.Device, o.ModbusRecord = busName, new(use.ModbusRecord)
-	u := use.New(new(w.Uses(1, time.Minute)), w.Logger("consumer"), new(heard), use.NewRight(session.TakeNormal), o)
+	u := use.New(new(w.Uses(1, time.Minute)), w.Logger("consumer"), new(countingSink), use.NewRight(session.TakeNormal), o)
 	u.Start(w.Ctx, &w.Running, func(error) {})
 	synctest.Wait()
 	return u, o.ModbusRecord
@@ -37,7 +37,7 @@ func askTCP(u *use.Use, frame []byte) <-chan []byte {
 }
 
 // swallow discards all requests without responding.
-func (w *busWorld) swallow() {
+func (w *busFixture) swallow() {
 	w.Running.Go(func() {
 		for _, err := w.port.ToDevice.Read(make([]byte, 256)); err == nil; _, err = w.port.ToDevice.Read(make([]byte, 256)) {
 		}
@@ -47,16 +47,16 @@ func (w *busWorld) swallow() {
 func TestModbusExceptionSaysWhetherItWasSent(t *testing.T) {
 	write := request(6, 1)
 	for name, test := range map[string]struct {
-		before, after func(w *busWorld)
+		before, after func(w *busFixture)
 		code          byte
 	}{
-		"no stream":             {func(w *busWorld) { w.Set(func() { w.Down = true }); w.Cut() }, func(w *busWorld) { w.wire() }, modbus.PathUnavailable},
-		"no device":             {func(w *busWorld) { w.Unplug() }, func(w *busWorld) { w.wire() }, modbus.PathUnavailable},
-		"the unit is silent":    {func(*busWorld) {}, func(w *busWorld) { w.wire(write) }, modbus.NoAnswer},
-		"the answer is cut off": {func(*busWorld) {}, func(w *busWorld) { w.wire(write); w.Set(func() { w.Down = true }); w.Cut() }, modbus.NoAnswer},
+		"no stream":             {func(w *busFixture) { w.Set(func() { w.Down = true }); w.Cut() }, func(w *busFixture) { w.wire() }, modbus.PathUnavailable},
+		"no device":             {func(w *busFixture) { w.Unplug() }, func(w *busFixture) { w.wire() }, modbus.PathUnavailable},
+		"the unit is silent":    {func(*busFixture) {}, func(w *busFixture) { w.wire(write) }, modbus.NoAnswer},
+		"the answer is cut off": {func(*busFixture) {}, func(w *busFixture) { w.wire(write); w.Set(func() { w.Down = true }); w.Cut() }, modbus.NoAnswer},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+			onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 				u, _ := w.start(use.Options{})
 				test.before(w)
 				synctest.Wait()
@@ -74,7 +74,7 @@ func TestModbusExceptionSaysWhetherItWasSent(t *testing.T) {
 // A stall must be reported within a second. That is a common libmodbus timeout, and libmodbus never recovers from
 // a response that arrives later.
 func TestModbusClientHearsOfAStallWithinASecond(t *testing.T) {
-	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+	onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 		u, record := w.start(use.Options{})
 		w.Running.Go(func() {
 			for asked, err := bridgetest.ReadExactly(w.port.ToDevice, 8); err == nil; asked, err = bridgetest.ReadExactly(w.port.ToDevice, 8) {
@@ -105,7 +105,7 @@ func TestModbusClientHearsOfAStallWithinASecond(t *testing.T) {
 func TestModbusUnitZeroAnswers(t *testing.T) {
 	rule := busRule()
 	rule.Modbus.UnitZero = profile.UnitZeroAnswers
-	onBus(t, rule, func(t *testing.T, w *busWorld) {
+	onBus(t, rule, func(t *testing.T, w *busFixture) {
 		u, _ := w.start(use.Options{})
 		read, want := modbus.Seal([]byte{0, 3, 0, 1, 0, 1}), modbus.Seal([]byte{0, 3, 2, 0, 1})
 		got := askTCP(u, read)
@@ -117,7 +117,7 @@ func TestModbusUnitZeroAnswers(t *testing.T) {
 }
 
 func TestModbusReadOnlyRefusesAHiddenWrite(t *testing.T) {
-	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+	onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 		u, _ := w.start(use.Options{ReadOnly: true})
 		hidden := modbus.Seal(append([]byte{9, 20, 8}, request(6, 1)...))
 		if answer := <-askTCP(u, hidden); !bytes.Equal(answer, modbus.Exception(hidden, modbus.IllegalFunction)) {
@@ -131,7 +131,7 @@ func TestModbusReadOnlyRefusesAHiddenWrite(t *testing.T) {
 
 // A replaced write must not be reported as unsent, because a 0.2.0 consumer would send it again.
 func TestModbusReplacedWriteIsNotReturned(t *testing.T) {
-	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+	onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 		old := w.DialOwner(session.Open{Device: busName, Modbus: true})
 		defer old.Close()
 		for i, frame := range [][]byte{request(3, 1), request(6, 2), request(6, 2)} {
@@ -149,7 +149,7 @@ func TestModbusReplacedWriteIsNotReturned(t *testing.T) {
 }
 
 func TestModbusStopWaitsForTheRequest(t *testing.T) {
-	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+	onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 		u, _ := w.start(use.Options{})
 		askTCP(u, request(3, 1))
 		w.wire(request(3, 1))
@@ -163,7 +163,7 @@ func TestModbusStopWaitsForTheRequest(t *testing.T) {
 }
 
 func TestModbusMonitorDecodesASecondMaster(t *testing.T) {
-	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+	onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 		monitor := w.DialOwner(session.Open{Device: busName, ReadOnly: true, Kind: capture.SessionKind})
 		defer monitor.Close()
 		w.says(request(3, 12))
@@ -186,20 +186,20 @@ func TestModbusProblemsOfAProgram(t *testing.T) {
 	}
 
 	for name, test := range map[string]struct {
-		play func(w *busWorld, u *use.Use)
+		play func(w *busFixture, u *use.Use)
 		want problem.Code
 	}{
-		"a silent unit is the owner's to report": {func(w *busWorld, u *use.Use) { polls(u, 1500*time.Millisecond, request(3, 1)) }, ""},
-		"it waits less than the deadline":        {func(w *busWorld, u *use.Use) { polls(u, 500*time.Millisecond, request(3, 1)) }, problem.ModbusImpatient},
-		"it speaks ASCII":                        {func(w *busWorld, u *use.Use) { polls(u, 1500*time.Millisecond, []byte(":010300000001FB\r\n")) }, problem.ModbusNotServed},
-		"an answer after the deadline": {func(w *busWorld, u *use.Use) {
+		"a silent unit is the owner's to report": {func(w *busFixture, u *use.Use) { polls(u, 1500*time.Millisecond, request(3, 1)) }, ""},
+		"it waits less than the deadline":        {func(w *busFixture, u *use.Use) { polls(u, 500*time.Millisecond, request(3, 1)) }, problem.ModbusImpatient},
+		"it speaks ASCII":                        {func(w *busFixture, u *use.Use) { polls(u, 1500*time.Millisecond, []byte(":010300000001FB\r\n")) }, problem.ModbusNotServed},
+		"an answer after the deadline": {func(w *busFixture, u *use.Use) {
 			_ = u.Send(request(3, 1))
 			time.Sleep(950 * time.Millisecond)
 			w.says(value(1))
 		}, problem.ModbusAnswerLate},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+			onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 				u, record := w.start(use.Options{})
 				w.swallow()
 				test.play(w, u)
@@ -214,7 +214,7 @@ func TestModbusProblemsOfAProgram(t *testing.T) {
 }
 
 func TestModbusBusThatNeverAnswers(t *testing.T) {
-	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+	onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 		p := w.program(client.PortOptions{})
 		w.swallow()
 		_ = p.SetLine(line.Settings{Baud: 9600, DataBits: 8}.WithFrameOf(line.Default()))
@@ -231,7 +231,7 @@ func TestModbusBusThatNeverAnswers(t *testing.T) {
 func TestModbusUnitThatSleeps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events := make(chan string, 16)
-		w := &busWorld{World: bridgetest.NewWorld(t, publish.Config{
+		w := &busFixture{World: bridgetest.NewWorld(t, publish.Config{
 			Policy: profile.Policy{Rules: []profile.Rule{busRule()}}, Report: func(i use.Incident) { events <- i.Text },
 		}, bridgetest.Zwave)}
 		defer w.Close()

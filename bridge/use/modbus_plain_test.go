@@ -32,7 +32,7 @@ func TestPlainModbusIsANote(t *testing.T) {
 		"a bus":                {rule: busRule(), writes: polls, isEarly: true},
 	} {
 		test.rule.Match = busRule().Match
-		onBus(t, test.rule, func(t *testing.T, w *busWorld) {
+		onBus(t, test.rule, func(t *testing.T, w *busFixture) {
 			if test.isEarly {
 				w.stall(100 * time.Millisecond)
 			}

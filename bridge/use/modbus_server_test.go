@@ -45,14 +45,14 @@ func TestModbusServerDeadlines(t *testing.T) {
 		}
 
 		rule := profile.Rule{Match: profile.Match{Path: "modbus://inverter:502"}, Name: busName, Hold: time.Minute}
-		w := &busWorld{World: bridgetest.NewWorld(t, publish.Config{Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
+		w := &busFixture{World: bridgetest.NewWorld(t, publish.Config{Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
 		defer w.Close()
 		w.stall(0)
 		w.Set(func() {
 			w.Serve = func(conn net.Conn) { _ = w.Publisher.Serve(w.OwnerCtx, stalling{conn, w}, identity.NodeID{1}) }
 		})
 		time.Sleep(time.Second)
-		u := use.New(new(w.Uses(1, time.Minute)), w.Logger("consumer"), deafSink{}, use.NewRight(session.TakeNormal), use.Options{Device: busName})
+		u := use.New(new(w.Uses(1, time.Minute)), w.Logger("consumer"), discardSink{}, use.NewRight(session.TakeNormal), use.Options{Device: busName})
 		u.Start(w.Ctx, &w.Running, func(error) {})
 		time.Sleep(time.Second)
 
@@ -91,7 +91,7 @@ func TestModbusServerWaitIsANote(t *testing.T) {
 			return near, nil
 		}
 		rule := profile.Rule{Match: profile.Match{Path: "modbus://inverter:502"}, Name: busName}
-		w := &busWorld{World: bridgetest.NewWorld(t, publish.Config{AfterCrash: true, Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
+		w := &busFixture{World: bridgetest.NewWorld(t, publish.Config{AfterCrash: true, Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
 		defer w.Close()
 		time.Sleep(time.Second)
 		u, record := w.start(use.Options{})

@@ -40,8 +40,8 @@ func value(address uint16) []byte {
 	return modbus.Seal([]byte{1, 3, 2, byte(address >> 8), byte(address)})
 }
 
-// busWorld is a fixture with a Modbus bus. The test acts as the unit and can stall the owner's streams.
-type busWorld struct {
+// busFixture is a fixture with a Modbus bus. The test acts as the unit and can stall the owner's streams.
+type busFixture struct {
 	*bridgetest.World
 	port    *bridgetest.Port
 	stalled atomic.Pointer[time.Time] // the owner's streams are stalled until this time
@@ -50,7 +50,7 @@ type busWorld struct {
 // stalling is a connection that can be stalled without breaking.
 type stalling struct {
 	net.Conn
-	w *busWorld
+	w *busFixture
 }
 
 func (s stalling) wait() { time.Sleep(time.Until(*s.w.stalled.Load())) }
@@ -65,11 +65,11 @@ func (s stalling) Write(p []byte) (int, error) {
 	return s.Conn.Write(p)
 }
 
-func (w *busWorld) stall(d time.Duration) { w.stalled.Store(new(time.Now().Add(d))) }
+func (w *busFixture) stall(d time.Duration) { w.stalled.Store(new(time.Now().Add(d))) }
 
-func onBus(t *testing.T, rule profile.Rule, test func(t *testing.T, w *busWorld)) {
+func onBus(t *testing.T, rule profile.Rule, test func(t *testing.T, w *busFixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &busWorld{World: bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)}
+		w := &busFixture{World: bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)}
 		defer w.Close()
 		w.stall(0)
 		w.Set(func() {
@@ -80,7 +80,7 @@ func onBus(t *testing.T, rule profile.Rule, test func(t *testing.T, w *busWorld)
 	})
 }
 
-func (w *busWorld) program(o client.PortOptions) *client.Port {
+func (w *busFixture) program(o client.PortOptions) *client.Port {
 	w.T.Helper()
 	p, err := w.Consumer(1, 0).Open(busName, o)
 	if err != nil {
@@ -91,7 +91,7 @@ func (w *busWorld) program(o client.PortOptions) *client.Port {
 }
 
 // wire checks what the unit has received since the last call.
-func (w *busWorld) wire(want ...[]byte) {
+func (w *busFixture) wire(want ...[]byte) {
 	w.T.Helper()
 	synctest.Wait()
 	got, _ := bridgetest.ReadExactly(w.port.ToDevice, w.port.ToDevice.Len())
@@ -101,13 +101,13 @@ func (w *busWorld) wire(want ...[]byte) {
 }
 
 // says sends a frame from the unit and waits for the inter-frame gap.
-func (w *busWorld) says(frame []byte) {
+func (w *busFixture) says(frame []byte) {
 	_, _ = w.port.FromDevice.Write(frame)
 	time.Sleep(5 * time.Millisecond)
 }
 
 // gets checks what a program has received since the last call.
-func (w *busWorld) gets(p io.Reader, want []byte) {
+func (w *busFixture) gets(p io.Reader, want []byte) {
 	w.T.Helper()
 	synctest.Wait()
 	buf := make([]byte, 512)
@@ -117,8 +117,8 @@ func (w *busWorld) gets(p io.Reader, want []byte) {
 }
 
 func TestModbusRespondsOnlyToWaitingProgram(t *testing.T) {
-	for name, test := range map[string]func(w *busWorld, p *client.Port){
-		"another program": func(w *busWorld, p *client.Port) {
+	for name, test := range map[string]func(w *busFixture, p *client.Port){
+		"another program": func(w *busFixture, p *client.Port) {
 			other := w.program(client.PortOptions{})
 			_, _ = other.Write(request(3, 2))
 			w.wire()
@@ -128,18 +128,18 @@ func TestModbusRespondsOnlyToWaitingProgram(t *testing.T) {
 			w.gets(p, value(1))
 			w.gets(other, value(2))
 		},
-		"just in time": func(w *busWorld, p *client.Port) {
+		"just in time": func(w *busFixture, p *client.Port) {
 			time.Sleep(899 * time.Millisecond)
 			w.says(value(1))
 			w.gets(p, value(1))
 		},
-		"too late": func(w *busWorld, p *client.Port) {
+		"too late": func(w *busFixture, p *client.Port) {
 			w.stall(901 * time.Millisecond)
 			w.says(value(1))
 			time.Sleep(time.Second)
 			w.gets(p, nil)
 		},
-		"newer requests": func(w *busWorld, p *client.Port) {
+		"newer requests": func(w *busFixture, p *client.Port) {
 			_, _ = p.Write(bytes.Join([][]byte{request(3, 2), request(6, 3), request(3, 4)}, nil))
 			w.wire()
 			w.says(value(1))
@@ -150,7 +150,7 @@ func TestModbusRespondsOnlyToWaitingProgram(t *testing.T) {
 			w.says(value(4))
 			w.gets(p, value(4))
 		},
-		"half of a newer request": func(w *busWorld, p *client.Port) {
+		"half of a newer request": func(w *busFixture, p *client.Port) {
 			_, _ = p.Write(request(3, 2)[:3])
 			w.says(value(1))
 			w.gets(p, nil)
@@ -159,12 +159,12 @@ func TestModbusRespondsOnlyToWaitingProgram(t *testing.T) {
 				w.T.Errorf("losses = %+v, want 3 bytes to the device", lost)
 			}
 		},
-		"flush": func(w *busWorld, p *client.Port) {
+		"flush": func(w *busFixture, p *client.Port) {
 			_ = p.ResetInputBuffer()
 			w.says(value(1))
 			w.gets(p, nil)
 		},
-		"a write that the network delays": func(w *busWorld, p *client.Port) {
+		"a write that the network delays": func(w *busFixture, p *client.Port) {
 			w.says(value(1))
 			w.stall(time.Second)
 			_, _ = p.Write(request(6, 2))
@@ -174,14 +174,14 @@ func TestModbusRespondsOnlyToWaitingProgram(t *testing.T) {
 				w.T.Errorf("unit counts = %+v, want 1 expired and 1 request", units)
 			}
 		},
-		"a write after a delayed answer": func(w *busWorld, p *client.Port) {
+		"a write after a delayed answer": func(w *busFixture, p *client.Port) {
 			w.stall(1500 * time.Millisecond) // makes the consumer's estimate of the owner's clock lag
 			w.says(value(1))
 			time.Sleep(1500 * time.Millisecond)
 			_, _ = p.Write(request(6, 2))
 			w.wire(request(6, 2))
 		},
-		"a write whose answer is cut off": func(w *busWorld, p *client.Port) {
+		"a write whose answer is cut off": func(w *busFixture, p *client.Port) {
 			w.says(value(1))
 			_, _ = p.Write(request(6, 2))
 			w.wire(request(6, 2))
@@ -189,19 +189,19 @@ func TestModbusRespondsOnlyToWaitingProgram(t *testing.T) {
 			time.Sleep(time.Minute)
 			w.wire()
 		},
-		"a write before a close": func(w *busWorld, p *client.Port) {
+		"a write before a close": func(w *busFixture, p *client.Port) {
 			_, _ = p.Write(request(6, 2))
 			_ = p.Close()
 			w.says(value(1))
 			w.wire(request(6, 2))
 		},
-		"an unknown function before a close": func(w *busWorld, p *client.Port) {
+		"an unknown function before a close": func(w *busFixture, p *client.Port) {
 			_, _ = p.Write(request(0x41, 2))
 			_ = p.Close()
 			w.says(value(1))
 			w.wire(request(0x41, 2))
 		},
-		"a request that waits in the port": func(w *busWorld, p *client.Port) {
+		"a request that waits in the port": func(w *busFixture, p *client.Port) {
 			w.says(value(1))
 			_, _ = p.Write(request(3, 2))
 			time.Sleep(3 * time.Second)
@@ -213,14 +213,14 @@ func TestModbusRespondsOnlyToWaitingProgram(t *testing.T) {
 			time.Sleep(20 * time.Millisecond) // the bus waits for silence after an unexpected frame
 			w.wire(request(3, 3))
 		},
-		"settings": func(w *busWorld, p *client.Port) {
+		"settings": func(w *busFixture, p *client.Port) {
 			if err := p.SetLine(line.Settings{Baud: 300, DataBits: 8}.WithFrameOf(line.Default())); err == nil || w.port.Line() != line.Default() {
 				w.T.Errorf("line = %v and SetLine = %v, want the default line and an error", w.port.Line(), err)
 			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBus(t, busRule(), func(_ *testing.T, w *busWorld) {
+			onBus(t, busRule(), func(_ *testing.T, w *busFixture) {
 				p := w.program(client.PortOptions{})
 				_, _ = p.Write(request(3, 1))
 				w.wire(request(3, 1))
@@ -234,7 +234,7 @@ func TestModbusRespondsOnlyToWaitingProgram(t *testing.T) {
 func TestModbusOlderConsumerThatMayOnlyRead(t *testing.T) {
 	rule := busRule()
 	rule.Allow, rule.AllowRead = []identity.NodeID{{9}}, []identity.NodeID{{1}}
-	onBus(t, rule, func(t *testing.T, w *busWorld) {
+	onBus(t, rule, func(t *testing.T, w *busFixture) {
 		old := w.DialOwner(session.Open{Device: busName, ReadOnly: true})
 		defer old.Close()
 		old.Write(bytes.Join([][]byte{request(6, 1), request(3, 2), request(3, 3)[:5]}, nil))
@@ -251,7 +251,7 @@ func TestModbusOlderConsumerThatMayOnlyRead(t *testing.T) {
 }
 
 func TestModbusLastRequestOfAnOlderConsumer(t *testing.T) {
-	onBus(t, busRule(), func(_ *testing.T, w *busWorld) {
+	onBus(t, busRule(), func(_ *testing.T, w *busFixture) {
 		old := w.DialOwner(session.Open{Device: busName})
 		old.Write(request(0x41, 1))
 		synctest.Wait()
@@ -263,7 +263,7 @@ func TestModbusLastRequestOfAnOlderConsumer(t *testing.T) {
 func TestModbusFollowsTheRule(t *testing.T) {
 	plain := busRule()
 	plain.Protocol = ""
-	onBus(t, plain, func(_ *testing.T, w *busWorld) {
+	onBus(t, plain, func(_ *testing.T, w *busFixture) {
 		p := w.program(client.PortOptions{})
 		for i, rule := range []profile.Rule{busRule(), plain} {
 			w.Update(profile.Policy{Rules: []profile.Rule{rule}})
@@ -282,7 +282,7 @@ func TestModbusFollowsTheRule(t *testing.T) {
 func TestModbusThroughOutages(t *testing.T) {
 	for seed := range seeds.Few(t, 2) {
 		cryptotest.SetGlobalRandom(t, seed)
-		onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+		onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			ctx, stop := context.WithCancel(t.Context())
 			var polling sync.WaitGroup
@@ -346,19 +346,19 @@ func TestModbusThroughOutages(t *testing.T) {
 	}
 }
 
-// heard is a Sink that counts its bytes.
-type heard struct{ atomic.Int64 }
+// countingSink is a Sink that counts its bytes.
+type countingSink struct{ atomic.Int64 }
 
-func (h *heard) Write(p []byte) (int, error)          { return h.TryWrite(p) }
-func (h *heard) TryWrite(p []byte) (int, error)       { h.Add(int64(len(p))); return len(p), nil }
-func (*heard) SetWriteDeadline(time.Time) error       { return nil }
-func (*heard) Apply(context.Context, session.Control) {}
-func (*heard) Purge(uint64)                           {}
+func (h *countingSink) Write(p []byte) (int, error)          { return h.TryWrite(p) }
+func (h *countingSink) TryWrite(p []byte) (int, error)       { h.Add(int64(len(p))); return len(p), nil }
+func (*countingSink) SetWriteDeadline(time.Time) error       { return nil }
+func (*countingSink) Apply(context.Context, session.Control) {}
+func (*countingSink) Purge(uint64)                           {}
 
 // Requests that waited in the PTY while the agent was down must be dropped, because their age is unknown.
 func TestModbusAfterARestart(t *testing.T) {
-	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
-		config, program := w.Uses(1, time.Minute), new(heard)
+	onBus(t, busRule(), func(t *testing.T, w *busFixture) {
+		config, program := w.Uses(1, time.Minute), new(countingSink)
 		u := use.New(&config, w.Logger("consumer"), program, use.NewRight(session.TakeNormal), use.Options{Device: busName})
 		u.Replace(session.ID{1})
 		u.Start(w.Ctx, &w.Running, func(error) {})

@@ -27,7 +27,7 @@ const slowAddress = 200
 
 // slowServer is a fixture with a Modbus TCP server that records the writes it receives.
 type slowServer struct {
-	*busWorld
+	*busFixture
 	mu     sync.Mutex
 	writes [][]byte
 }
@@ -62,10 +62,12 @@ func (s *slowServer) dial(context.Context, string, string) (net.Conn, error) {
 func newSlowServer(t *testing.T) *slowServer {
 	s := new(slowServer)
 	rule := profile.Rule{Match: profile.Match{Path: "modbus://inverter:502"}, Name: busName, Hold: time.Minute}
-	s.busWorld = &busWorld{World: bridgetest.NewWorld(t, publish.Config{Ports: publish.Ports{Dial: s.dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
+	s.busFixture = &busFixture{World: bridgetest.NewWorld(t, publish.Config{Ports: publish.Ports{Dial: s.dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
 	s.stall(0)
 	s.Set(func() {
-		s.Serve = func(conn net.Conn) { _ = s.Publisher.Serve(s.OwnerCtx, stalling{conn, s.busWorld}, identity.NodeID{1}) }
+		s.Serve = func(conn net.Conn) {
+			_ = s.Publisher.Serve(s.OwnerCtx, stalling{conn, s.busFixture}, identity.NodeID{1})
+		}
 	})
 	time.Sleep(time.Second)
 	return s
@@ -80,7 +82,7 @@ func (s *slowServer) block() {
 
 // startUse returns a use without waiting for its session. Its requests may wait for the slow read, as on a PTY.
 func (s *slowServer) startUse(ctx context.Context) *use.Use {
-	u := use.New(new(s.Uses(2, time.Minute)), s.Logger("consumer"), new(heard), use.NewRight(session.TakeNormal), use.Options{Device: busName, AnswerWithin: 15 * time.Second})
+	u := use.New(new(s.Uses(2, time.Minute)), s.Logger("consumer"), new(countingSink), use.NewRight(session.TakeNormal), use.Options{Device: busName, AnswerWithin: 15 * time.Second})
 	u.Start(ctx, &s.Running, func(error) {})
 	return u
 }
@@ -234,7 +236,7 @@ func TestModbusWithdrawsTheLatestWriteFirst(t *testing.T) {
 
 // Writes are not withdrawn on a serial bus, where they have a short deadline instead.
 func TestModbusBusWithdrawsNoWrite(t *testing.T) {
-	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+	onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 		u, _ := w.start(use.Options{AnswerWithin: 15 * time.Second})
 		askTCP(u, request(3, 1))
 		w.wire(request(3, 1))

@@ -28,21 +28,21 @@ func (h *hostSleep) suspend(d time.Duration) {
 	time.Sleep(50 * time.Millisecond)
 }
 
-// sleepScene is a program and a device on two hosts that can be suspended.
-type sleepScene struct {
-	busWorld
+// sleepFixture is a program and a device on two hosts that can be suspended.
+type sleepFixture struct {
+	busFixture
 	consumer, owner hostSleep
 	use             *use.Use
 }
 
-func newSleepScene(t *testing.T, rule profile.Rule, assist session.Assist) *sleepScene {
-	s := new(sleepScene)
+func newSleepFixture(t *testing.T, rule profile.Rule, assist session.Assist) *sleepFixture {
+	s := new(sleepFixture)
 	s.World = bridgetest.NewWorld(t, publish.Config{Slept: s.owner.total, Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
 	t.Cleanup(s.Close)
 	s.stall(0)
 	s.Set(func() {
 		s.Serve = func(conn net.Conn) {
-			_ = s.Publisher.Serve(s.OwnerCtx, stalling{conn, &s.busWorld}, identity.NodeID{1})
+			_ = s.Publisher.Serve(s.OwnerCtx, stalling{conn, &s.busFixture}, identity.NodeID{1})
 		}
 	})
 	s.owner.suspend(time.Hour) // before the session, so it must not count
@@ -56,14 +56,14 @@ func newSleepScene(t *testing.T, rule profile.Rule, assist session.Assist) *slee
 	return s
 }
 
-func (s *sleepScene) send(p []byte) {
+func (s *sleepFixture) send(p []byte) {
 	if err := s.use.Send(p); err != nil {
 		s.T.Fatal(err)
 	}
 	synctest.Wait()
 }
 
-func (s *sleepScene) duringOutage(f func()) {
+func (s *sleepFixture) duringOutage(f func()) {
 	s.Set(func() { s.Down = true })
 	s.Cut()
 	synctest.Wait()
@@ -76,13 +76,13 @@ func (s *sleepScene) duringOutage(f func()) {
 func TestCommandsAgeDuringSuspend(t *testing.T) {
 	limited := profile.Rule{Match: profile.Match{VID: "0658"}, MaxStale: 2 * time.Second}
 	getVersion := []byte{0x01, 0x03, 0x00, 0x15, 0xe9}
-	waitsAtConsumer := func(s *sleepScene, command []byte, d time.Duration) {
+	waitsAtConsumer := func(s *sleepFixture, command []byte, d time.Duration) {
 		s.duringOutage(func() {
 			s.send(command)
 			s.consumer.suspend(d)
 		})
 	}
-	isInFlight := func(s *sleepScene, command []byte, d time.Duration) {
+	isInFlight := func(s *sleepFixture, command []byte, d time.Duration) {
 		s.stall(300 * time.Millisecond)
 		s.send(command)
 		s.consumer.suspend(d)
@@ -93,13 +93,13 @@ func TestCommandsAgeDuringSuspend(t *testing.T) {
 		rule    profile.Rule
 		assist  session.Assist
 		command []byte
-		play    func(s *sleepScene, command []byte, d time.Duration)
+		play    func(s *sleepFixture, command []byte, d time.Duration)
 	}{
 		"bytes at the consumer":        {limited, session.AssistNone, []byte("open"), waitsAtConsumer},
 		"bytes in flight":              {limited, session.AssistNone, []byte("open"), isInFlight},
 		"Modbus write at the consumer": {busRule(), session.AssistNone, request(6, 1), waitsAtConsumer},
 		"Modbus write in flight":       {busRule(), session.AssistNone, request(6, 1), isInFlight},
-		"Modbus write at the owner": {busRule(), session.AssistNone, request(6, 1), func(s *sleepScene, command []byte, d time.Duration) {
+		"Modbus write at the owner": {busRule(), session.AssistNone, request(6, 1), func(s *sleepFixture, command []byte, d time.Duration) {
 			s.send(request(3, 1))
 			s.wire(request(3, 1))
 			s.send(command)
@@ -108,7 +108,7 @@ func TestCommandsAgeDuringSuspend(t *testing.T) {
 			s.says(value(1))
 		}},
 		"Z-Wave frame at the consumer": {limited, session.AssistBoth, getVersion, waitsAtConsumer},
-		"Z-Wave repeat at the owner": {limited, session.AssistBoth, getVersion, func(s *sleepScene, command []byte, d time.Duration) {
+		"Z-Wave repeat at the owner": {limited, session.AssistBoth, getVersion, func(s *sleepFixture, command []byte, d time.Duration) {
 			s.send(command)
 			s.wire(command)
 			s.owner.suspend(d)
@@ -117,7 +117,7 @@ func TestCommandsAgeDuringSuspend(t *testing.T) {
 		for _, d := range []time.Duration{0, 100 * time.Second} {
 			t.Run(fmt.Sprint(name, "/", d), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					s := newSleepScene(t, test.rule, test.assist)
+					s := newSleepFixture(t, test.rule, test.assist)
 					arrives := func() bool {
 						var got []byte
 						for range 150 { // keep reading, because a Modbus write left in the port is withdrawn
@@ -145,7 +145,7 @@ func TestCommandsAgeDuringSuspend(t *testing.T) {
 
 func TestBytesWrittenAfterSuspendAreFresh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSleepScene(t, profile.Rule{Match: profile.Match{VID: "0658"}, MaxStale: 2 * time.Second}, session.AssistNone)
+		s := newSleepFixture(t, profile.Rule{Match: profile.Match{VID: "0658"}, MaxStale: 2 * time.Second}, session.AssistNone)
 		s.duringOutage(func() {
 			s.send([]byte("old"))
 			s.consumer.suspend(time.Hour)
@@ -163,7 +163,7 @@ func TestBytesWrittenAfterSuspendAreFresh(t *testing.T) {
 func TestZigbeeCommandAgesDuringSuspend(t *testing.T) {
 	for slept, want := range map[time.Duration]int{0: 1, time.Minute: 0} {
 		synctest.Test(t, func(t *testing.T) {
-			z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "", func(z *zigbeeScene) { z.owner.Slept = z.sleep.total })
+			z := newZigbeeFixture(t, session.AssistZigbee, "ezsp", "", func(z *zigbeeFixture) { z.owner.Slept = z.sleep.total })
 			z.settle("start", 1)
 
 			z.isIdle = true

@@ -17,8 +17,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// restartScene is a program on a Zigbee stick, whose agent has an empty registry for some time after each restart.
-type restartScene struct {
+// restartFixture is a program on a Zigbee stick, whose agent has an empty registry for some time after each restart.
+type restartFixture struct {
 	w      *bridgetest.World
 	owner  publish.Config
 	use    *use.Use
@@ -26,7 +26,7 @@ type restartScene struct {
 	events []string // guarded by w.Set
 }
 
-func (s *restartScene) start(from *use.Saved, unknownFor time.Duration) {
+func (s *restartFixture) start(from *use.Saved, unknownFor time.Duration) {
 	config, began := s.w.Uses(1, session.DefaultHold), time.Now()
 	config.Resolve = func(_ context.Context, query string) (use.Target, error) {
 		if time.Since(began) < unknownFor {
@@ -54,7 +54,7 @@ func (s *restartScene) start(from *use.Saved, unknownFor time.Duration) {
 // consumer's agent is restarted.
 func TestRestartChangesNothingAfterwards(t *testing.T) {
 	stick := bridgetest.USB(zigbeePath, "1cf1", "0030", "", "1-1")
-	ownerAway := func(s *restartScene, meanwhile func()) {
+	ownerAway := func(s *restartFixture, meanwhile func()) {
 		s.w.Set(func() { s.w.Down = true })
 		s.w.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeShuttingDown})
 		synctest.Wait()
@@ -64,20 +64,20 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 	}
 
 	for name, c := range map[string]struct {
-		fault    func(s *restartScene, restart func())
+		fault    func(s *restartFixture, restart func())
 		isHungUp bool
 	}{
-		"a replug": {isHungUp: true, fault: func(s *restartScene, restart func()) {
+		"a replug": {isHungUp: true, fault: func(s *restartFixture, restart func()) {
 			restart()
 			time.Sleep(5 * time.Second)
 			s.w.Unplug()
 			time.Sleep(3 * time.Second)
 			s.w.Plug(stick)
 		}},
-		"a reboot of the owner around the restart": {isHungUp: true, fault: func(s *restartScene, restart func()) {
+		"a reboot of the owner around the restart": {isHungUp: true, fault: func(s *restartFixture, restart func()) {
 			ownerAway(s, func() { time.Sleep(6 * time.Second); restart(); time.Sleep(5 * time.Second) })
 		}},
-		"a restart of the owner": {fault: func(s *restartScene, restart func()) {
+		"a restart of the owner": {fault: func(s *restartFixture, restart func()) {
 			restart()
 			time.Sleep(20 * time.Second)
 			ownerAway(s, func() { time.Sleep(2 * time.Second) })
@@ -85,7 +85,7 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 	} {
 		play := func(record string) (events []string) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &restartScene{}
+				s := &restartFixture{}
 				s.owner.Policy.Rules = []profile.Rule{{Match: profile.Match{VID: "1cf1"}, Name: "garage-zigbee", Hold: 2 * time.Minute}}
 				s.w = bridgetest.NewWorld(t, s.owner, stick)
 				defer s.w.Close()
@@ -137,7 +137,7 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 func TestReplugBeforeTheRegistryKnows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stick := bridgetest.USB(zigbeePath, "1cf1", "0030", "", "1-1")
-		s := &restartScene{w: bridgetest.NewWorld(t, publish.Config{}, stick)}
+		s := &restartFixture{w: bridgetest.NewWorld(t, publish.Config{}, stick)}
 		defer s.w.Close()
 		synctest.Wait()
 		s.start(nil, 0)

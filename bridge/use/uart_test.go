@@ -19,14 +19,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// deafSink drops all bytes and controls.
-type deafSink struct{}
+// discardSink drops all bytes and controls.
+type discardSink struct{}
 
-func (deafSink) Write(b []byte) (int, error)            { return len(b), nil }
-func (deafSink) TryWrite(b []byte) (int, error)         { return len(b), nil }
-func (deafSink) SetWriteDeadline(time.Time) error       { return nil }
-func (deafSink) Apply(context.Context, session.Control) {}
-func (deafSink) Purge(uint64)                           {}
+func (discardSink) Write(b []byte) (int, error)            { return len(b), nil }
+func (discardSink) TryWrite(b []byte) (int, error)         { return len(b), nil }
+func (discardSink) SetWriteDeadline(time.Time) error       { return nil }
+func (discardSink) Apply(context.Context, session.Control) {}
+func (discardSink) Purge(uint64)                           {}
 
 func pinnedWith(rule profile.Rule) publish.Config {
 	rule.Name, rule.Match = "dev", profile.Match{Path: bridgetest.Pinned.Path}
@@ -38,7 +38,7 @@ func beginUse(w *bridgetest.World, o use.Options) *use.Use {
 	synctest.Wait()
 	config := w.Uses(1, time.Minute)
 	o.Device = "dev"
-	u := use.New(&config, slog.New(slog.DiscardHandler), deafSink{}, use.NewRight(session.TakeNormal), o)
+	u := use.New(&config, slog.New(slog.DiscardHandler), discardSink{}, use.NewRight(session.TakeNormal), o)
 	u.Start(w.Ctx, &w.Running, func(error) {})
 	return u
 }

@@ -16,7 +16,7 @@ import (
 // reports, which the assist only finds out later. The connection must then fail with ErrGap.
 func TestZigbeeLateGapEndsDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "")
+		z := newZigbeeFixture(t, session.AssistZigbee, "ezsp", "")
 		z.stop(use.ErrLocalClosed)
 		z.use.Wait()
 		z.use = nil

@@ -54,8 +54,8 @@ func (*inbox) SetWriteDeadline(time.Time) error       { return nil }
 func (*inbox) Apply(context.Context, session.Control) {}
 func (*inbox) Purge(uint64)                           {}
 
-// zigbeeScene connects a simulated Zigbee program and stick through two agents that can be restarted.
-type zigbeeScene struct {
+// zigbeeFixture connects a simulated Zigbee program and stick through two agents that can be restarted.
+type zigbeeFixture struct {
 	t       *testing.T
 	w       *bridgetest.World
 	owner   publish.Config
@@ -77,8 +77,8 @@ type zigbeeScene struct {
 	events    []string
 }
 
-func newZigbeeScene(t *testing.T, assist session.Assist, radio string, busy profile.Busy, changes ...func(*zigbeeScene)) *zigbeeScene {
-	z := &zigbeeScene{t: t, assist: assist}
+func newZigbeeFixture(t *testing.T, assist session.Assist, radio string, busy profile.Busy, changes ...func(*zigbeeFixture)) *zigbeeFixture {
+	z := &zigbeeFixture{t: t, assist: assist}
 	z.stick.carriedOut, z.program.wishes, z.program.failed = map[int][]time.Time{}, map[int]time.Time{}, map[int]time.Time{}
 	z.owner = publish.Config{Report: z.note, OnHandovers: func(all map[string][]byte) { z.handovers = all }}
 	z.owner.Policy.Profiles = []profile.Profile{{Name: "a-radio", Kind: "zigbee", Radio: radio, Busy: busy, MaxStale: 2 * time.Second, Matches: []profile.Match{{VID: "10c4", PID: "ea60"}}}}
@@ -94,7 +94,7 @@ func newZigbeeScene(t *testing.T, assist session.Assist, radio string, busy prof
 	return z
 }
 
-func (z *zigbeeScene) note(i incident.Incident) {
+func (z *zigbeeFixture) note(i incident.Incident) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	z.events = append(z.events, i.Text)
@@ -103,13 +103,13 @@ func (z *zigbeeScene) note(i incident.Incident) {
 	}
 }
 
-func (z *zigbeeScene) eventsWith(text string) int {
+func (z *zigbeeFixture) eventsWith(text string) int {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	return strings.Count(strings.Join(z.events, "\n"), text)
 }
 
-func (z *zigbeeScene) startConsumer(prepare func(*use.Use)) {
+func (z *zigbeeFixture) startConsumer(prepare func(*use.Use)) {
 	config := z.w.Uses(1, session.DefaultHold)
 	config.Report, config.Slept = z.note, z.sleep.total
 	z.use = use.New(&config, z.w.Logger("consumer"), &z.inbox, use.NewRight(session.TakeNormal), use.Options{Device: "garage-zigbee", Assist: z.assist, SurvivesRestart: true})
@@ -121,7 +121,7 @@ func (z *zigbeeScene) startConsumer(prepare func(*use.Use)) {
 }
 
 // feedStick passes the owner's output to the stick, and returns a writer for the stick's replies.
-func (z *zigbeeScene) feedStick() io.Writer {
+func (z *zigbeeFixture) feedStick() io.Writer {
 	if z.gateway != nil {
 		synctest.Wait()
 		z.stick.step(z.gateway.toStick.read())
@@ -134,7 +134,7 @@ func (z *zigbeeScene) feedStick() io.Writer {
 }
 
 // exchange runs one step of the stick and the program, and reports whether either sent any bytes.
-func (z *zigbeeScene) exchange() bool {
+func (z *zigbeeFixture) exchange() bool {
 	toOwner := z.feedStick()
 	z.program.step(z.inbox.read())
 	moved := len(z.stick.out) > 0
@@ -150,7 +150,7 @@ func (z *zigbeeScene) exchange() bool {
 }
 
 // run advances the simulation by d, with five reports and one command per second.
-func (z *zigbeeScene) run(d time.Duration) {
+func (z *zigbeeFixture) run(d time.Duration) {
 	for range d / zigbeeTick {
 		for z.exchange() {
 		}
@@ -165,7 +165,7 @@ func (z *zigbeeScene) run(d time.Duration) {
 }
 
 // cut runs f during a silent network outage. Existing streams drop all data and never recover.
-func (z *zigbeeScene) cut(f func()) {
+func (z *zigbeeFixture) cut(f func()) {
 	z.w.Set(func() {
 		z.w.Down = true
 		for _, s := range z.w.Streams {
@@ -178,7 +178,7 @@ func (z *zigbeeScene) cut(f func()) {
 	z.w.Changed()
 }
 
-func (z *zigbeeScene) restartOwner(isCrash bool) {
+func (z *zigbeeFixture) restartOwner(isCrash bool) {
 	z.feedStick()
 	z.handovers = nil
 	z.w.RestartOwnerWith(func() publish.Config {
@@ -191,7 +191,7 @@ func (z *zigbeeScene) restartOwner(isCrash bool) {
 }
 
 // restartConsumer stops the consumer's agent, calls meanwhile, and starts the agent again.
-func (z *zigbeeScene) restartConsumer(isCrash bool, meanwhile func()) {
+func (z *zigbeeFixture) restartConsumer(isCrash bool, meanwhile func()) {
 	z.stop(use.ErrShutdown)
 	z.use.Wait()
 	saved, stopped := z.use.Save(), time.Now()
@@ -209,7 +209,7 @@ func (z *zigbeeScene) restartConsumer(isCrash bool, meanwhile func()) {
 
 // settle lets pending traffic arrive, then checks the number of resets and the invariants for commands and
 // reports.
-func (z *zigbeeScene) settle(what string, resets int) {
+func (z *zigbeeFixture) settle(what string, resets int) {
 	z.t.Helper()
 	z.run(5 * time.Second)
 	p, wasQuiet := &z.program, z.isQuiet
@@ -254,7 +254,7 @@ func TestZigbeeAssistSurvivesOutagesAndRestarts(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed)
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
-			z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "")
+			z := newZigbeeFixture(t, session.AssistZigbee, "ezsp", "")
 			upTo := func(seconds int) func() {
 				return func() { z.run(time.Duration(random.IntN(10*seconds)+1) * zigbeeTick) }
 			}
@@ -312,7 +312,7 @@ func TestZigbeeAssistSurvivesOutagesAndRestarts(t *testing.T) {
 // the session outlives the default hold time.
 func TestZigbeeRefusalsAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		z := newZigbeeScene(t, session.AssistZigbee, "", "")
+		z := newZigbeeFixture(t, session.AssistZigbee, "", "")
 		z.isQuiet = true
 		z.settle("the start", 1)
 		z.cut(func() { z.run(5 * time.Second) })
@@ -332,7 +332,7 @@ func TestZigbeeRefusalsAreCounted(t *testing.T) {
 // not when the stick fails by itself.
 func TestZigbeeFailureNamesAssist(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		z := newZigbeeScene(t, session.AssistNone, "ezsp", "")
+		z := newZigbeeFixture(t, session.AssistNone, "ezsp", "")
 		z.isIdle = true
 		z.run(time.Second)
 		z.stick.out = append(z.stick.out, ashERROR...)
@@ -356,7 +356,7 @@ func TestZigbeeAssistRefused(t *testing.T) {
 		"Texas Instruments": {Radio: "znp"}, "speaks deconz": {Radio: "deconz"}, "is shared": {Radio: "ezsp", Busy: profile.BusyShare},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			z := newZigbeeScene(t, session.AssistZigbee, device.Radio, device.Busy)
+			z := newZigbeeFixture(t, session.AssistZigbee, device.Radio, device.Busy)
 			z.run(3 * time.Second)
 			z.run(zigbeeTick)
 			if s := z.use.Status(); s.Assist != use.AssistRefused || !strings.Contains(s.AssistReason, reason) || len(z.program.reports) != z.stick.reports {
@@ -370,7 +370,7 @@ func TestZigbeeAssistRefused(t *testing.T) {
 // be reported as refused, and the program must reset the stick.
 func TestZigbeeOwnerRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "")
+		z := newZigbeeFixture(t, session.AssistZigbee, "ezsp", "")
 		z.settle("the start", 1)
 
 		old := make(chan *bridgetest.Peer, 1)

@@ -12,17 +12,17 @@ import (
 // TestZigbeeStickWithoutPower checks that the program is hung up when its stick may have lost power, as on a
 // cable, so that it reinitialises the stick. An active assist makes this unnecessary.
 func TestZigbeeStickWithoutPower(t *testing.T) {
-	replug := func(z *zigbeeScene) {
+	replug := func(z *zigbeeFixture) {
 		present := z.w.Present
 		z.w.Unplug()
 		time.Sleep(3 * time.Second)
 		z.w.Plug(present...)
 	}
-	restart := func(takes time.Duration) func(*zigbeeScene) {
-		return func(z *zigbeeScene) { z.cut(func() { z.restartOwner(true); time.Sleep(takes) }) }
+	restart := func(takes time.Duration) func(*zigbeeFixture) {
+		return func(z *zigbeeFixture) { z.cut(func() { z.restartOwner(true); time.Sleep(takes) }) }
 	}
-	isOff := func(then func(*zigbeeScene)) func(*zigbeeScene) {
-		return func(z *zigbeeScene) {
+	isOff := func(then func(*zigbeeFixture)) func(*zigbeeFixture) {
+		return func(z *zigbeeFixture) {
 			z.isIdle = true
 			z.run(time.Second)
 			z.program.out = []byte("\r\n") // non-ASH bytes turn the assist off
@@ -30,13 +30,13 @@ func TestZigbeeStickWithoutPower(t *testing.T) {
 			then(z)
 		}
 	}
-	afterCrash := func(z *zigbeeScene) {
+	afterCrash := func(z *zigbeeFixture) {
 		z.isIdle = true
 		z.cut(func() { z.restartConsumer(true, func() {}); z.restartOwner(true) }) // both agents lose the assist's state
 		time.Sleep(5 * time.Second)
 		replug(z)
 	}
-	resetsAtOnce := func(z *zigbeeScene) {
+	resetsAtOnce := func(z *zigbeeFixture) {
 		present := z.w.Present
 		z.w.Unplug()
 		z.run(3 * time.Second) // the program gets ERROR, and sends RST
@@ -47,14 +47,14 @@ func TestZigbeeStickWithoutPower(t *testing.T) {
 	for name, c := range map[string]struct {
 		kind    string
 		assist  session.Assist
-		happen  func(*zigbeeScene)
+		happen  func(*zigbeeFixture)
 		hangUps int
 	}{
 		"a replug":                               {kind: "zigbee", happen: replug, hangUps: 1},
-		"a replug in a cut":                      {kind: "zigbee", happen: func(z *zigbeeScene) { z.cut(func() { replug(z) }) }, hangUps: 1},
+		"a replug in a cut":                      {kind: "zigbee", happen: func(z *zigbeeFixture) { z.cut(func() { replug(z) }) }, hangUps: 1},
 		"a reboot":                               {kind: "zigbee", happen: restart(20 * time.Second), hangUps: 1},
 		"a restart of the agent":                 {kind: "zigbee", happen: restart(3 * time.Second)},
-		"a cut":                                  {kind: "zigbee", happen: func(z *zigbeeScene) { z.cut(func() { time.Sleep(20 * time.Second) }) }},
+		"a cut":                                  {kind: "zigbee", happen: func(z *zigbeeFixture) { z.cut(func() { time.Sleep(20 * time.Second) }) }},
 		"a replug with the assist":               {kind: "zigbee", assist: assist, happen: replug},
 		"a replug that the program has heard of": {kind: "zigbee", assist: assist, happen: resetsAtOnce},
 		"a reboot with the assist":               {kind: "zigbee", assist: assist, happen: restart(20 * time.Second)},
@@ -65,7 +65,7 @@ func TestZigbeeStickWithoutPower(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				z := newZigbeeScene(t, c.assist, "ezsp", "", func(z *zigbeeScene) { z.kind, z.owner.Policy.Profiles[0].Hold = c.kind, 2*time.Minute })
+				z := newZigbeeFixture(t, c.assist, "ezsp", "", func(z *zigbeeFixture) { z.kind, z.owner.Policy.Profiles[0].Hold = c.kind, 2*time.Minute })
 				z.isQuiet = true
 				z.run(3 * time.Second)
 

@@ -58,7 +58,7 @@ func (g *zigbeeGateway) setAway(isAway bool) {
 // and run late, and the stick must not be reset.
 func TestZigbeeStickAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "", func(z *zigbeeScene) {
+		z := newZigbeeFixture(t, session.AssistZigbee, "ezsp", "", func(z *zigbeeFixture) {
 			z.gateway = new(zigbeeGateway)
 			z.owner.Ports.Dial, z.owner.Policy.Profiles = z.gateway.dial, nil
 			z.owner.Policy.Rules = []profile.Rule{{Match: profile.Match{Path: "tcp://slzb:6638"}, Name: "garage-zigbee", Kind: "zigbee"}}
@@ -76,7 +76,7 @@ func TestZigbeeStickAway(t *testing.T) {
 // TestZigbeeStickLosesState checks that even an idle program resets a stick that has lost its ASH state. Such a
 // stick sends no reports until it is reinitialised.
 func TestZigbeeStickLosesState(t *testing.T) {
-	replug := func(z *zigbeeScene) {
+	replug := func(z *zigbeeFixture) {
 		present := z.w.Present
 		z.w.Unplug()
 		time.Sleep(3 * time.Second)
@@ -84,13 +84,13 @@ func TestZigbeeStickLosesState(t *testing.T) {
 		time.Sleep(5 * time.Second)
 	}
 
-	for name, happen := range map[string]func(*zigbeeScene){
+	for name, happen := range map[string]func(*zigbeeFixture){
 		"a replug":          replug,
-		"a replug in a cut": func(z *zigbeeScene) { z.cut(func() { replug(z) }) },
-		"a replug after a restart of the owner": func(z *zigbeeScene) {
+		"a replug in a cut": func(z *zigbeeFixture) { z.cut(func() { replug(z) }) },
+		"a replug after a restart of the owner": func(z *zigbeeFixture) {
 			z.cut(func() { z.restartOwner(false); replug(z) })
 		},
-		"another stick at the next start": func(z *zigbeeScene) {
+		"another stick at the next start": func(z *zigbeeFixture) {
 			z.w.RestartOwnerWith(func() publish.Config {
 				z.w.Plug(bridgetest.USB(zigbeePath, "10c4", "ea60", "another", "1-1"))
 				config := z.owner
@@ -98,7 +98,7 @@ func TestZigbeeStickLosesState(t *testing.T) {
 				return config
 			})
 		},
-		"a reset by another consumer": func(z *zigbeeScene) {
+		"a reset by another consumer": func(z *zigbeeFixture) {
 			other := z.w.OpenRaw(z.w.Consumer(2, time.Minute), "garage-zigbee", session.TakeForce)
 			time.Sleep(time.Second)
 			_, _ = z.w.Port(zigbeePath).FromDevice.Write([]byte(ashRSTACK)) // as after a pulse on RTS
@@ -108,7 +108,7 @@ func TestZigbeeStickLosesState(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "")
+				z := newZigbeeFixture(t, session.AssistZigbee, "ezsp", "")
 				z.isQuiet = true
 				z.settle("the start", 1)
 
@@ -130,7 +130,7 @@ func TestZigbeeStickLosesState(t *testing.T) {
 // loses reports. A quick restart does not.
 func TestZigbeeSlowRestartIsAGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "")
+		z := newZigbeeFixture(t, session.AssistZigbee, "ezsp", "")
 		z.settle("the start", 1)
 		z.restartOwner(false)
 		z.settle("a quick restart", 1)

@@ -20,25 +20,25 @@ const (
 	zwaveACK  = "\x06"
 )
 
-// zwaveTalk is a program that has a Z-Wave stick open with assist.
-type zwaveTalk struct {
+// zwaveFixture is a program that has a Z-Wave stick open with assist.
+type zwaveFixture struct {
 	t    *testing.T
 	w    *bridgetest.World
 	port *client.Port
 }
 
-func newZwaveTalk(t *testing.T, config publish.Config) *zwaveTalk {
+func newZwaveFixture(t *testing.T, config publish.Config) *zwaveFixture {
 	w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
 	synctest.Wait()
 	port, err := w.Consumer(1, 0).Open("garage-zwave", client.PortOptions{Assist: session.AssistBoth})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &zwaveTalk{t, w, port}
+	return &zwaveFixture{t, w, port}
 }
 
 // wants fails the test unless the program reads exactly want within a second.
-func (z *zwaveTalk) wants(what, want string) {
+func (z *zwaveFixture) wants(what, want string) {
 	z.t.Helper()
 	have := ""
 	for buf := make([]byte, 512); ; {
@@ -57,7 +57,7 @@ func (z *zwaveTalk) wants(what, want string) {
 	}
 }
 
-func (z *zwaveTalk) writes(text string) {
+func (z *zwaveFixture) writes(text string) {
 	z.t.Helper()
 	if _, err := z.port.Write([]byte(text)); err != nil {
 		z.t.Fatal(err)
@@ -65,7 +65,7 @@ func (z *zwaveTalk) writes(text string) {
 }
 
 // gets fails the test unless the stick has received exactly want.
-func (z *zwaveTalk) gets(what, want string) {
+func (z *zwaveFixture) gets(what, want string) {
 	z.t.Helper()
 	to := z.w.Port(bridgetest.Zwave.Path).ToDevice
 	have, err := bridgetest.ReadExactly(to, to.Len())
@@ -74,7 +74,7 @@ func (z *zwaveTalk) gets(what, want string) {
 	}
 }
 
-func (z *zwaveTalk) says(text string) {
+func (z *zwaveFixture) says(text string) {
 	z.t.Helper()
 	if _, err := z.w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte(text)); err != nil {
 		z.t.Fatal(err)
@@ -83,7 +83,7 @@ func (z *zwaveTalk) says(text string) {
 }
 
 // reach restores or cuts the network between the consumer and the owner.
-func (z *zwaveTalk) reach(there bool) {
+func (z *zwaveFixture) reach(there bool) {
 	z.w.Set(func() { z.w.Down = !there })
 	if there {
 		z.w.Changed()
@@ -97,7 +97,7 @@ func (z *zwaveTalk) reach(there bool) {
 // times out. Older commands must never reach the stick.
 func TestAssistOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		z := newZwaveTalk(t, publish.Config{})
+		z := newZwaveFixture(t, publish.Config{})
 		defer z.w.Close()
 		z.writes(zwaveAsk)
 		z.wants("a question", zwaveACK)
@@ -139,7 +139,7 @@ func TestAssistOutage(t *testing.T) {
 // and they never reach a stick that is plugged in later.
 func TestAssistUnplugged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		z := newZwaveTalk(t, publish.Config{})
+		z := newZwaveFixture(t, publish.Config{})
 		defer z.w.Close()
 		z.w.Unplug()
 		time.Sleep(time.Second)
@@ -157,7 +157,7 @@ func TestAssistUnplugged(t *testing.T) {
 // TestAssistBootLoader checks that XMODEM traffic passes unchanged, even after the owner restarts.
 func TestAssistBootLoader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		z := newZwaveTalk(t, publish.Config{})
+		z := newZwaveFixture(t, publish.Config{})
 		defer z.w.Close()
 
 		const menu, block = "\r\nGecko Bootloader v1.12.1\r\n", "\x01\x05\xfaabcdefgh"
@@ -187,7 +187,7 @@ func TestAssistRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shared := bridgetest.Refusing()
 		shared.Policy.Rules[0].Busy = "share"
-		z := newZwaveTalk(t, shared)
+		z := newZwaveFixture(t, shared)
 		defer z.w.Close()
 		z.writes(zwaveAsk)
 		z.wants("a question", "")
@@ -204,7 +204,7 @@ func TestAssistRefused(t *testing.T) {
 // sends at startup. The assist must stay on and must not repeat the reset.
 func TestAssistResetACK(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		z := newZwaveTalk(t, publish.Config{})
+		z := newZwaveFixture(t, publish.Config{})
 		defer z.w.Close()
 		const reset = "\x01\x03\x00\x08\xf4"
 		z.writes(reset)
@@ -232,7 +232,7 @@ func TestAssistGivenUp(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				z := newZwaveTalk(t, publish.Config{})
+				z := newZwaveFixture(t, publish.Config{})
 				defer z.w.Close()
 
 				z.reach(false)
@@ -275,7 +275,7 @@ func TestAssistLostSession(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				z := newZwaveTalk(t, publish.Config{})
+				z := newZwaveFixture(t, publish.Config{})
 				defer z.w.Close()
 				z.writes(zwaveOpen)
 				z.wants("the command", zwaveACK)

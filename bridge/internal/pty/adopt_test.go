@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
-// another returns a second descriptor of the master, which stays open after the PTY is closed.
-func another(t *testing.T, p *pty.PTY) *os.File {
+// dupMaster returns a second descriptor of the master, which stays open after the PTY is closed.
+func dupMaster(t *testing.T, p *pty.PTY) *os.File {
 	t.Helper()
 	fd, err := rawio.Duplicate(p)
 	if err != nil {
@@ -71,7 +71,7 @@ func TestAdoptWithState(t *testing.T) {
 		t.Fatalf("Read = %d, %+v, %v, want ErrDeadlineExceeded", n, e, err)
 	}
 
-	master := another(t, p)
+	master := dupMaster(t, p)
 	state := suspend(t, p)
 	if _, err := p.Suspend(); !errors.Is(err, pty.ErrClosed) {
 		t.Errorf("second Suspend = %v, want ErrClosed", err)
@@ -110,7 +110,7 @@ func TestOpenAfterInterrupt(t *testing.T) {
 		t.Fatalf("Read = %+v, %v, want ErrDeadlineExceeded and no event", e, err)
 	}
 
-	master := another(t, p)
+	master := dupMaster(t, p)
 	state := suspend(t, p)
 	if p, err = pty.Adopt(config, master, &state); err != nil {
 		t.Fatal(err)
@@ -148,7 +148,7 @@ func TestAdoptFromAnotherMountNamespace(t *testing.T) {
 			done <- left{err: err}
 			return
 		}
-		master := another(t, p)
+		master := dupMaster(t, p)
 		_, err = p.Suspend()
 		done <- left{master, err}
 	}()

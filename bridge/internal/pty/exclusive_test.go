@@ -71,7 +71,7 @@ func TestExclusiveWithoutAdmin(t *testing.T) {
 		l.begin()
 		claim(t, l.app)
 
-		master := another(t, l.PTY)
+		master := dupMaster(t, l.PTY)
 		state := new(suspend(t, l.PTY))
 		if isKilled {
 			state = nil

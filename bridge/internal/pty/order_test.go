@@ -235,7 +235,7 @@ func TestSuspendClosesTheSlave(t *testing.T) {
 	l := openLate(t)
 	l.begin()
 	l.awaitSlave()
-	master := another(t, l.PTY)
+	master := dupMaster(t, l.PTY)
 	defer master.Close()
 	suspend(t, l.PTY)
 	_ = l.app.Close()
