@@ -89,7 +89,7 @@ func TestHostileFarewell(t *testing.T) {
 }
 
 // maxThirdPartyBytes limits the bytes that agents may send to a third party whose address fake members advertise. It
-// allows for a few datagrams.
+// allows for a few datagrams from each agent.
 const maxThirdPartyBytes = 64 << 10
 
 // TestHostileFakeMembers lets a member announce thousands of fake members at a third party's address. The agents must

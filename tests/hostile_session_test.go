@@ -110,7 +110,7 @@ func TestHostileReaders(t *testing.T) {
 }
 
 // TestHostileControls floods a device with control messages faster than it can apply them. The owner's memory use
-// must stay bounded.
+// must stay bounded, as it does for queued data.
 func TestHostileControls(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)

@@ -146,6 +146,7 @@ func TestJoinThroughPortForward(t *testing.T) {
 }
 
 // TestJoinViaRelease checks that `join --via HOST` works when the inviting host runs the previous release.
+// The flag needs no support from that host.
 func TestJoinViaRelease(t *testing.T) {
 	t.Parallel()
 	newest := promisedReleases[len(promisedReleases)-1]

@@ -295,7 +295,7 @@ func (r *recipe) console(answer string) {
 	r.t.Logf("%s$ %s\n%s", s.machine, s.command, screen)
 }
 
-// awaitPrinted waits until the result of text contains want.
+// awaitPrinted waits until the result of text contains want. That can be slow: a hang-up alone takes 30 s.
 func awaitPrinted(t *testing.T, what string, text func() string, want string) {
 	t.Helper()
 	wait.For(t, what, wait.Every(500*time.Millisecond, func() error {
