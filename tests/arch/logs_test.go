@@ -112,7 +112,7 @@ func logAttributes(p *typed) (keys []string, found []finding) {
 		}
 		k := constant.StringVal(v)
 		if keys = append(keys, k); logKeys[k] == "" {
-			found = append(found, p.find(e, "key "+k, "log key %q is not in logKeys of arch_logs_test.go", k))
+			found = append(found, p.find(e, "key "+k, "log key %q is not in logKeys of tests/arch/logs_test.go", k))
 		}
 	}
 
