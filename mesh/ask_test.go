@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// ask asks and returns who was silent, and how long that took.
+// ask probes the given nodes. It returns those that did not respond, and how long the call took.
 func ask(from *meshtest.Node, nodes ...*meshtest.Node) ([]identity.NodeID, time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), 900*time.Millisecond)
 	defer cancel()
@@ -29,9 +29,8 @@ func ids(nodes ...*meshtest.Node) (all []identity.NodeID) {
 	return all
 }
 
-// TestAsk has a member that vanished without a word found by a question, long
-// before gossip has it dead, and nobody else: whatever routers are between, however
-// long it was idle, and with a session open or not.
+// Ask detects a crashed member while gossip still lists it as alive, and never reports a live member. This must
+// hold behind each kind of NAT, after any idle time, and with or without an open session.
 func TestAsk(t *testing.T) {
 	for _, kind := range []meshtest.NATKind{meshtest.NoNAT, meshtest.Cone, meshtest.Symmetric} {
 		for _, inUse := range []bool{false, true} {
@@ -72,7 +71,7 @@ func TestAsk(t *testing.T) {
 						t.Errorf("members right there answered after %v", took)
 					}
 					b.Crash()
-					time.Sleep(50 * time.Millisecond) // a datagram that is still under way would count as an answer
+					time.Sleep(50 * time.Millisecond) // a datagram that is still in flight would count as a response
 					silent, took := ask(a, hub, b)
 					if !slices.Equal(silent, []identity.NodeID{b.Self()}) || took > time.Second || a.State(b) != mesh.Alive {
 						t.Errorf("after a crash: silent: %v after %v; gossip has it %v", silent, took, a.State(b))

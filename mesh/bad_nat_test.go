@@ -8,8 +8,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// A router's bad entry swallows a flow until that has been idle for a minute. The site behind it
-// recovers by itself, and a working flow is never paused.
+// A broken NAT entry drops all packets of a flow until the flow has been idle for a minute. The host behind the
+// NAT must pause its retries to let the entry expire, but must never pause a working flow.
 func TestBadNATEntryExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)

@@ -13,9 +13,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// BenchmarkIdle measures the processor time of members that have nothing to
-// say: real sockets on the loopback, real time, all in one process, a minute
-// after they have met. Run it with -benchtime 1x; it takes two minutes a size.
+// BenchmarkIdle measures the CPU usage of idle members, starting a minute after they have joined. All members run
+// in one process, in real time, on loopback sockets. Run it with -benchtime 1x. Each cluster size takes two
+// minutes.
 func BenchmarkIdle(b *testing.B) {
 	for _, members := range []int{3, 10, 50} {
 		b.Run(fmt.Sprintf("members=%d", members), func(b *testing.B) {
@@ -40,7 +40,7 @@ func BenchmarkIdle(b *testing.B) {
 	}
 }
 
-// loopback starts members on the loopback and waits until all see all alive.
+// loopback starts members on the loopback interface, and waits until they all see each other as alive.
 func loopback(b *testing.B, ctx context.Context, members int, done chan<- error) (nodes []*mesh.Mesh) {
 	b.Helper()
 	secret, err := identity.NewSecret()

@@ -21,11 +21,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// cloning is a cluster in which the disk of shed gets cloned. server talks with shed.
+// cloning is a cluster in which tests clone the disk of shed. The server opens streams to shed.
 type cloning struct {
 	t                   *testing.T
 	net                 *meshtest.Network
-	options             meshtest.Options // of shed
+	options             meshtest.Options // used to start shed and its clones
 	cloud, server, shed *meshtest.Node
 }
 
@@ -56,14 +56,15 @@ func (c *cloning) disk() string {
 	return dir
 }
 
-// boot starts another machine from a disk.
+// boot starts a new host from a copied state directory.
 func (c *cloning) boot(disk string, otherBoard bool) *meshtest.Node {
 	o := c.options
 	o.StateDir, o.OtherBoard = disk, otherBoard
 	return c.serve(c.net.Start("shed", o))
 }
 
-// serve makes a machine answer each byte of a stream with the last byte of its address.
+// serve makes a host respond to each byte on a stream with the last byte of its IP address, so that tests can tell
+// clones apart.
 func (c *cloning) serve(n *meshtest.Node) *meshtest.Node {
 	go func() {
 		for {
@@ -86,7 +87,7 @@ func (c *cloning) serve(n *meshtest.Node) *meshtest.Node {
 
 func markOf(n *meshtest.Node) byte { return n.Addr.Addr().As4()[3] }
 
-// answerer returns the mark of the machine that answers on a stream, 0 if none does.
+// answerer returns the last address byte of the host that responds on conn, or 0 if there is no response.
 func answerer(conn net.Conn) byte {
 	conn.SetDeadline(time.Now().Add(5 * time.Second))
 	b := make([]byte, 1)
@@ -96,7 +97,7 @@ func answerer(conn net.Conn) byte {
 	return b[0]
 }
 
-// reaches reports whether a new stream from server to shed's identity leads to a machine.
+// reaches returns a condition that holds when the server dials n's NodeID and n itself responds.
 func (c *cloning) reaches(n *meshtest.Node) func() bool {
 	return func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -115,7 +116,7 @@ func yielded(n *meshtest.Node) bool {
 	return is
 }
 
-// named reports whether all these nodes know of exactly these copies.
+// named returns a condition that holds when each of the nodes lists exactly the given clones.
 func named(nodes []*meshtest.Node, copies ...*meshtest.Node) func() bool {
 	return func() bool {
 		for _, n := range nodes {
@@ -133,8 +134,8 @@ func named(nodes []*meshtest.Node, copies ...*meshtest.Node) func() bool {
 	}
 }
 
-// The copies of a machine that runs disturb none of its streams, and all members know of them. One
-// takes over when the machine is gone, but not while its agent restarts.
+// Clones of a running host do not disturb its streams, and all members list them. A clone takes over when the
+// original crashes, but not while the original's agent restarts.
 func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 	for name, router := range routers {
 		if !scope.HasCase(t, router == meshtest.Cone) {
@@ -187,8 +188,8 @@ func TestCopiesYieldToTheMachineThatRunsAtFullSize(t *testing.T) {
 	TestCopiesYieldToTheMachineThatRuns(t)
 }
 
-// The recorded board takes its identity from a copy that started first, and gets it back after an
-// outage. So does the process that ran first.
+// The host on the original hardware reclaims its identity from a clone that started first, and again after an
+// outage. If both have accepted their hardware, the process that ran first reclaims it.
 func TestCopyGivesTheIdentityBack(t *testing.T) {
 	for name, router := range routers {
 		if !scope.HasCase(t, router == meshtest.Symmetric) {
@@ -199,7 +200,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 				c := newCloning(t, newNetwork(t, lan), router)
 				c.shed.Stop()
 				other := c.boot(c.disk(), true)
-				for range 3 { // so that its epoch is the later one
+				for range 3 { // give the clone a higher epoch than the original
 					other.Stop()
 					other = c.serve(other.Restart())
 				}
@@ -220,7 +221,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 					c.net.Heal([]*meshtest.Node{c.shed}, rest)
 					c.net.WaitFor(45*time.Second, "the original to be back", c.reaches(c.shed))
 					wait.InVirtualTime(t, 20*time.Second, "the copy to yield", func() bool { return yielded(other) })
-					other.AcceptBoard() // in the second round the boards are alike
+					other.AcceptBoard() // in the second round, the hardware no longer decides
 				}
 			})
 		})
@@ -229,7 +230,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 
 func TestCopyGivesTheIdentityBackAtFullSize(t *testing.T) { TestCopyGivesTheIdentityBack(t) }
 
-// Somebody clones the only machine of a cluster, to make a second one.
+// The only host of a cluster is cloned to create a second one. The clone must yield to the original.
 func TestCopyOfTheOnlyMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -244,7 +245,7 @@ func TestCopyOfTheOnlyMember(t *testing.T) {
 	})
 }
 
-// However machines with one identity start, and whatever is lost, one of them ends up with it.
+// Several clones start at random times on a lossy network. Exactly one must end up with the identity.
 func TestOneOfManyCopiesWins(t *testing.T) {
 	for seed := range seeds.Few(t, 6) {
 		synctest.Test(t, func(t *testing.T) {
@@ -277,7 +278,7 @@ func TestOneOfManyCopiesWins(t *testing.T) {
 	}
 }
 
-// A start waits for no earlier process, unless that may still run at another address.
+// A restarted host rejoins without delay, unless its previous process may still be running at a different address.
 func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
 	const quick, asked = 500 * time.Millisecond, 2 * time.Second
 	for _, row := range []struct {

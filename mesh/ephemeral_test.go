@@ -18,7 +18,8 @@ func startJob(net *meshtest.Network, members ...*meshtest.Node) *meshtest.Node {
 	return job
 }
 
-// The job does not honour the removal, because there are no administrators. So it stays in touch with both sides.
+// An ephemeral member must not pass a new secret to a removed host. The cluster has no administrators, so the
+// ephemeral member ignores the removal and stays connected to both hosts.
 func TestEphemeralMemberPassesNoSecretOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -84,7 +85,8 @@ func TestEphemeralIdentityCannotTradeOldSecretAtFullSize(t *testing.T) {
 	TestEphemeralIdentityCannotTradeOldSecret(t)
 }
 
-// Nobody saves a job or looks for it, so it has to come back by itself.
+// Other hosts neither save an ephemeral member nor try to reach it, so it must reconnect by itself after an
+// outage.
 func TestRunningJobOutlivesOutages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)

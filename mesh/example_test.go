@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Two nodes on the loopback: garage accepts streams, shed joins through it,
-// waits until it knows it, and dials.
+// This example runs two nodes on the loopback interface. The first, garage, accepts streams. The second, shed,
+// joins through garage, waits until it is listed as alive, and opens a stream to it.
 func Example() {
 	secret, err := identity.NewSecret()
 	if err != nil {
@@ -57,7 +57,7 @@ func Example() {
 	nodes.Go(func() {
 		conn, _, err := garage.Accept(ctx, "greeting/1")
 		if err != nil {
-			return // ctx has ended
+			return // ctx was cancelled
 		}
 		defer conn.Close()
 		fmt.Fprint(conn, "hello")
@@ -82,7 +82,7 @@ func Example() {
 	// Output: hello
 }
 
-// knows tells whether a member is alive as the node sees it.
+// knows reports whether m lists the member as alive.
 func knows(m *mesh.Mesh, id identity.NodeID) bool {
 	for _, member := range m.Members() {
 		if member.ID == id && member.State == mesh.Alive {

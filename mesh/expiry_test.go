@@ -8,8 +8,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// The two ends of an unused connection end it after 30 s, but not at the same moment. A stream that is opened
-// in between must not get lost.
+// Both sides close an unused connection after 30 s, but not at the same moment. A stream that is opened between
+// those two moments must not be lost.
 func TestStreamAtTheEndOfAnUnusedConnection(t *testing.T) {
 	for pause := 29990 * time.Millisecond; pause < 30120*time.Millisecond; pause += 20 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
@@ -19,7 +19,7 @@ func TestStreamAtTheEndOfAnUnusedConnection(t *testing.T) {
 			o.Join = []*meshtest.Node{a}
 			b := net.Start("b", o)
 			net.WaitFor(10*time.Second, "all to see all alive", allAlive(a, b))
-			time.Sleep(2 * time.Minute) // the connection of the join ends
+			time.Sleep(2 * time.Minute) // let the connection from the join expire
 			say(t, b, a)
 			time.Sleep(pause)
 			if first := say(t, a, b); first > time.Second {

@@ -11,17 +11,16 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Hear takes a record that somebody passed on.
+// Hear handles a record as if another member had forwarded it.
 func (m *Mesh) Hear(s roster.Signed) { m.members.HandleRecord(s) }
 
-// HearAlive takes a record that somebody passed on, of a member that is alive as
-// others say.
+// HearAlive is like Hear, and also marks the member as alive in gossip.
 func (m *Mesh) HearAlive(s roster.Signed) {
 	m.Hear(s)
 	m.members.HandleLiveness([]gossip.Member{{ID: s.ID(), State: gossip.Alive}})
 }
 
-// Contact sends a member a packet of gossip that means nothing.
+// Contact sends a dummy gossip packet to a member.
 func (m *Mesh) Contact(id identity.NodeID) error {
 	_, err := m.paths.Gossip().WriteTo([]byte{0}, plane.Addr{ID: id})
 	return err
@@ -39,20 +38,21 @@ func (m *Mesh) HasQUICPeer(id identity.NodeID) bool { return m.quic.HasPeer(id) 
 // RemoveIdlePeers removes the WireGuard peers without a session at once.
 func (m *Mesh) RemoveIdlePeers() { m.paths.RemoveIdle(0) }
 
-// Misunderstand makes gossip seal and open with a key that nobody else has.
+// Misunderstand switches gossip to an encryption key that no other member has.
 func (m *Mesh) Misunderstand() error { return m.gossip.SetKeys([][32]byte{{1}}) }
 
-// DeadInGossip reports whether a member is dead for gossip.
+// DeadInGossip reports whether gossip considers a member dead.
 func (m *Mesh) DeadInGossip(id identity.NodeID) bool {
 	return !slices.Contains(m.members.Alive(), id)
 }
 
-// DialUnchecked is Dial, also for a member that was removed.
+// DialUnchecked is like Dial, but does not check whether the member has been removed.
 func (m *Mesh) DialUnchecked(ctx context.Context, id identity.NodeID, protocol string) (net.Conn, error) {
 	return m.quic.Dial(ctx, id, protocol)
 }
 
-// SeeNewKey shows the paths a member with another WireGuard key, as after its restart, and then the true one again.
+// SeeNewKey simulates a member's restart by giving paths a different WireGuard key for it, and then restoring the
+// real key.
 func (m *Mesh) SeeNewKey(id identity.NodeID) {
 	record := m.RecordOf(id).Record()
 	restarted := record

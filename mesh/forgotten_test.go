@@ -12,11 +12,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// day stands for a day in these tests, since a real week takes minutes even in virtual time.
+// day is a scaled-down day, because simulating a real week takes minutes even in virtual time.
 const day = 15 * time.Second
 
-// cutOffSite starts a cloud server and a site without join addresses, and cuts them apart until each has
-// forgotten the other. meanwhile is called on the second day.
+// cutOffSite starts a cloud server and a site without join addresses, and partitions them until each has forgotten
+// the other. It calls meanwhile two days into the partition.
 func cutOffSite(t *testing.T, hosts int, meanwhile func(*meshtest.Network, *meshtest.Node)) (net *meshtest.Network, cloud *meshtest.Node, site []*meshtest.Node) {
 	net = newNetwork(t, lan)
 	o := meshtest.Options{ForgetAfter: 7 * day, PassThrough: true}

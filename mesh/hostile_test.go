@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// A path that answers outweighs what gossip says: a member whose gossip nobody
-// understands is dead for memberlist, and alive as long as it can be reached.
+// A working path overrides gossip. If a member's gossip cannot be decrypted, memberlist declares it dead, but it
+// must stay listed as alive for as long as it is reachable.
 func TestPathOutweighsGossip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -38,7 +38,7 @@ func TestPathOutweighsGossip(t *testing.T) {
 	})
 }
 
-// invent makes up a member: its record is sound, and nobody is there.
+// invent returns a validly signed record for a member that does not exist.
 func invent(t *testing.T, cluster identity.ClusterID, number int) roster.Signed {
 	t.Helper()
 	seed := [32]byte{31: 1}
@@ -52,9 +52,8 @@ func invent(t *testing.T, cluster identity.ClusterID, number int) roster.Signed 
 	return signed
 }
 
-// A node that has heard of as many members as it keeps, all alive as others say,
-// has room for each that shows itself; and few of the others take a place in its
-// tunnel.
+// A node's roster is filled with fake members that gossip reports as alive. Real members must still be able to
+// join, and only a few of the fake ones may become WireGuard peers.
 func TestInventedMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -63,7 +62,7 @@ func TestInventedMakeRoom(t *testing.T) {
 			signed := invent(t, net.Secret().Cluster, i)
 			hub.HearAlive(signed)
 			if i < 200 {
-				_ = hub.Contact(signed.ID()) // it may have made room already
+				_ = hub.Contact(signed.ID()) // the member may already have been evicted
 			}
 		}
 		if peers := hub.Status().Peers; peers < 10 || peers > 20 {
@@ -71,7 +70,7 @@ func TestInventedMakeRoom(t *testing.T) {
 		}
 		join := meshtest.Options{Join: []*meshtest.Node{hub}}
 		edge, consumer := net.Start("edge", join), net.Start("consumer", join)
-		time.Sleep(5 * time.Second) // a look at so many members takes its time
+		time.Sleep(5 * time.Second) // sleep, because polling this many members is slow
 		if !allAlive(hub, edge, consumer)() {
 			t.Errorf("the hub has the edge as %v and the consumer as %v", hub.State(edge), hub.State(consumer))
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// The hub keeps running and takes all sites for dead. They must not believe that when it returns.
+// The hub loses its link and marks all sites as dead. When the link returns, the sites must not adopt that stale
+// view of each other.
 func TestHubLinkCut(t *testing.T) {
 	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
 		reconnect := s.disconnect(s.hub)
@@ -28,7 +29,7 @@ func TestHubLinkCut(t *testing.T) {
 
 func TestHubOffConeSitesConnect(t *testing.T) {
 	inStar(t, meshtest.Cone, func(t *testing.T, s *star) {
-		time.Sleep(3 * time.Minute) // the routers forget any flows between the sites
+		time.Sleep(3 * time.Minute) // let the NAT mappings between the sites expire
 		s.hub.Crash()
 		time.Sleep(70 * time.Second)
 		for i, site := range s.sites {
@@ -99,7 +100,7 @@ func TestHubsWithDisjointFollowers(t *testing.T) {
 func TestHubHasBackup(t *testing.T) {
 	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
 		second := s.start("second", meshtest.Options{Hub: true, Join: []*meshtest.Node{s.hub}})
-		time.Sleep(5 * time.Second) // the sites know it before they get its address
+		time.Sleep(5 * time.Second) // the sites learn of the second hub before it becomes a join address
 		for _, site := range s.sites {
 			site.SetJoin([]string{s.hub.Addr.String(), second.Addr.String()})
 		}
@@ -147,7 +148,7 @@ func TestHubMissesFailure(t *testing.T) {
 	})
 }
 
-// The same holds if the hub still hears a worker next to it.
+// This is like TestHubLinkCut, except that the hub can still reach a worker on its own network.
 func TestHubLinkCutBesideWorker(t *testing.T) {
 	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
 		cloud := []*meshtest.Node{s.hub, s.start("worker", joining(s.hub))}
@@ -161,7 +162,8 @@ func TestHubLinkCutBesideWorker(t *testing.T) {
 	})
 }
 
-// An offline site must still block a rotation, and be removable by name, on a follower that has never met it.
+// A follower remembers an offline site across restarts, even if they never connected. The site must still block a
+// rotation, and be removable by name.
 func TestFollowerRemembersOfflineSite(t *testing.T) {
 	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
 		site, offline := s.sites[0], s.sites[1]
@@ -177,7 +179,8 @@ func TestFollowerRemembersOfflineSite(t *testing.T) {
 	})
 }
 
-// A hub neither drops a burst of news for many sites, nor repairs them only one at a time.
+// A hub delivers a burst of broadcasts to many sites without loss. If all sites miss an update, it resynchronises
+// them in parallel.
 func TestHubKeepsManySitesInformed(t *testing.T) {
 	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
 		const messages = 40
@@ -201,7 +204,7 @@ func TestHubKeepsManySitesInformed(t *testing.T) {
 		}
 
 		for _, site := range s.sites {
-			s.SetDirection(s.hub, site, meshtest.Link{Delay: lan.Delay, MTU: 250}) // loses records, but no probes
+			s.SetDirection(s.hub, site, meshtest.Link{Delay: lan.Delay, MTU: 250}) // drops records, but lets probes through
 		}
 		late := s.start("late", joining(s.hub))
 		time.Sleep(time.Second)

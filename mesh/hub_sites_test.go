@@ -17,7 +17,7 @@ func TestHubWithSeveralHostsPerSite(t *testing.T) {
 		o := joining(s.hub)
 		o.NAT.LAN = "plant"
 		a := s.startSite("a", o)
-		o.Join = []*meshtest.Node{s.hub, a} // there are no beacons here
+		o.Join = []*meshtest.Node{s.hub, a} // the simulated network has no LAN discovery
 		b := s.startSite("b", o)
 		o.Join = []*meshtest.Node{a}
 		inner := s.startSite("inner", o, s.all()...)
@@ -33,7 +33,8 @@ func TestHubWithSeveralHostsPerSite(t *testing.T) {
 		b.Crash()
 		s.want(time.Minute, b, isDead, a)
 
-		// The inner host follows no hub, so it accuses the other sites. That must not spread.
+		// The inner host follows no hub, so it marks the other sites as dead. The followers must not adopt that
+		// view.
 		s.want(10*time.Minute, s.sites[0], isDead, inner)
 		followers := slices.Concat(s.sites, []*meshtest.Node{a})
 		s.wantMutual(0, isUncertain, followers...)
@@ -75,11 +76,12 @@ func TestHubOverWebSocket(t *testing.T) {
 			Hub: true, Addr: s.hub.Addr, StateDir: s.hub.Dir, WebSocket: mesh.WebSocket{Listener: p.listen(), URL: hubURL},
 		})
 		s.wantFollowers(time.Minute, s.hub, a, b)
-		s.wantStream(b, s.sites[1]) // a connection from before the outage would be renewed, which ends its streams
+		s.wantStream(b, s.sites[1]) // use a new pair, since a connection from before the outage would be replaced and lose its streams
 	})
 }
 
-// A disk is cloned, and the copy starts at a different site.
+// A clone of a host starts at a different site. It must yield while the original runs, and take over when the
+// original crashes.
 func TestHubWithClone(t *testing.T) {
 	for name, outage := range map[string]time.Duration{"hub on": 0, "hub off at first": time.Minute} {
 		t.Run(name, func(t *testing.T) {
@@ -111,15 +113,15 @@ func TestHubWithClone(t *testing.T) {
 					t.Fatalf("yielded: copy %v, original %v; a site knows the copies %v", yielded(clone), yielded(c.shed), s.sites[3].Copies())
 				}
 				c.shed.Crash()
-				// The copy sees the last response up to 4 s late, waits 20 s, asks for 1.5 s, and then joins.
+				// The clone sees the last response up to 4 s late, waits 20 s, probes for 1.5 s, and then joins.
 				s.WaitFor(27*time.Second, "the copy to take over", c.reaches(clone))
 			})
 		})
 	}
 }
 
-// A host without internet access cannot reach the other sites. It may suspect each once as a stranger, and
-// then only at the pace of its regular pings, because every refutation is flooded to all sites.
+// A host without internet access cannot reach the other sites. It may suspect each site once on first learning of
+// it. After that, it may do so only once per ping interval, because every refutation is flooded to all sites.
 func TestHubWithUnreachableStrangers(t *testing.T) {
 	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
 		o := joining(s.hub)

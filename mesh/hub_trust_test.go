@@ -22,13 +22,13 @@ func TestHubFlagOfGuest(t *testing.T) {
 		s.want(0, guest, isDistant, s.sites...)
 		s.hub.Crash()
 		throughout(90*time.Second, func() { s.want(0, guest, func(m mesh.Member) bool { return m.Hub && !m.Followed }, s.sites...) })
-		s.wantStream(s.sites[0], s.sites[1]) // it still serves as an ordinary relay
+		s.wantStream(s.sites[0], s.sites[1]) // the guest still works as an ordinary relay
 	})
 }
 
 func TestHubWithholdsItsRemoval(t *testing.T) {
 	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
-		if err := s.hub.Misunderstand(); err != nil { // so it forwards no gossip
+		if err := s.hub.Misunderstand(); err != nil { // stop the hub from forwarding gossip
 			t.Fatal(err)
 		}
 		s.remove(s.hub)

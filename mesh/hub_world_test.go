@@ -22,7 +22,7 @@ type star struct {
 	hub   *meshtest.Node
 	sites []*meshtest.Node
 	admin atomic.Pointer[identity.NodeID]
-	hosts byte // how many private addresses are taken
+	hosts byte // number of private addresses assigned so far
 }
 
 // inStar runs a test in virtual time, once all sites follow the hub.
@@ -64,7 +64,7 @@ func (s *star) startSite(name string, o meshtest.Options, blocked ...*meshtest.N
 	return s.start(name, o)
 }
 
-// all returns the hub, the sites and further hosts.
+// all returns the hub, the sites and the given additional hosts.
 func (s *star) all(more ...*meshtest.Node) []*meshtest.Node {
 	return slices.Concat([]*meshtest.Node{s.hub}, s.sites, more)
 }
@@ -81,7 +81,7 @@ func (s *star) awaitAgreement(limit time.Duration, nodes ...*meshtest.Node) {
 	s.t.Logf("all agree after %v", until(s.t, limit, "all to agree", func() string { return disagreement(nodes) }))
 }
 
-// memberCheck is a condition on what one host knows of another.
+// memberCheck is a condition on one host's view of another member.
 type memberCheck func(mesh.Member) bool
 
 func isFollowed(m mesh.Member) bool  { return m.Followed && m.State == mesh.Alive }
@@ -93,7 +93,7 @@ func isDead(m mesh.Member) bool      { return m.State == mesh.Dead }
 func hasLeft(m mesh.Member) bool     { return m.State == mesh.Left }
 func isUnlisted(m mesh.Member) bool  { return m.ID.IsZero() }
 
-// want waits until a check of the subject holds on all other viewers. A limit of 0 checks once.
+// want waits until check holds for the subject as each viewer sees it. With a limit of 0, it checks only once.
 func (s *star) want(limit time.Duration, subject *meshtest.Node, check memberCheck, viewers ...*meshtest.Node) {
 	s.t.Helper()
 	took := until(s.t, limit, "the state of "+subject.Name, func() string {
@@ -109,7 +109,7 @@ func (s *star) want(limit time.Duration, subject *meshtest.Node, check memberChe
 	}
 }
 
-// wantMutual is want for each pair of hosts.
+// wantMutual calls want for each pair of hosts.
 func (s *star) wantMutual(limit time.Duration, check memberCheck, nodes ...*meshtest.Node) {
 	s.t.Helper()
 	deadline := time.Now().Add(limit)
@@ -118,7 +118,7 @@ func (s *star) wantMutual(limit time.Duration, check memberCheck, nodes ...*mesh
 	}
 }
 
-// wantFollowers waits until the sites follow a hub, and leave each other to it.
+// wantFollowers waits until the sites follow the hub and treat each other as distant members.
 func (s *star) wantFollowers(limit time.Duration, hub *meshtest.Node, sites ...*meshtest.Node) {
 	s.t.Helper()
 	deadline := time.Now().Add(limit)
@@ -142,7 +142,7 @@ func (s *star) remove(n *meshtest.Node) {
 	}
 }
 
-// throughout runs a check every second for a while.
+// throughout calls check once a second for the given duration.
 func throughout(length time.Duration, check func()) {
 	for range length / time.Second {
 		time.Sleep(time.Second)

@@ -13,22 +13,22 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// overhead of a datagram on the wire: IPv4 and UDP headers, bytes.
+// overhead is the size of a datagram's IPv4 and UDP headers, in bytes.
 const overhead = 20 + 8
 
-// kinds are the first bytes of datagrams: WireGuard's of section 5.4 of its
-// white paper, ours of packages join and probe.
+// kinds names each datagram type by its first byte. Types 1 to 4 are from section 5.4 of the WireGuard white
+// paper, and the rest are from packages join and probe.
 var kinds = map[byte]string{
 	1: "initiation", 2: "response", 3: "cookie", 4: "data", 5: "join 1", 6: "join 2", 7: "join 3", 8: "probe",
 }
 
-// traffic is what nodes send together, per member and second.
+// traffic is the average amount that one member sends per second.
 type traffic struct {
-	datagrams, bytes float64 // with overhead
+	datagrams, bytes float64 // bytes includes the IP and UDP headers
 	kinds            string
 }
 
-// measure counts what living members send during so long.
+// measure returns the average traffic that the nodes send over the given duration.
 func measure(nodes []*meshtest.Node, during time.Duration) traffic {
 	total := func() map[byte]meshtest.Traffic {
 		sum := make(map[byte]meshtest.Traffic)
@@ -56,8 +56,7 @@ func measure(nodes []*meshtest.Node, during time.Duration) traffic {
 	return all
 }
 
-// crowd starts n nodes that join through the first, and waits for one
-// membership.
+// crowd starts n nodes that join through the first one, and waits until they agree on the membership.
 func crowd(t *testing.T, net *meshtest.Network, n int, o meshtest.Options) []*meshtest.Node {
 	t.Helper()
 	nodes := []*meshtest.Node{net.Start("m0", o)}
@@ -69,11 +68,11 @@ func crowd(t *testing.T, net *meshtest.Network, n int, o meshtest.Options) []*me
 	return nodes
 }
 
-// idleMost bounds what a member sends that has nothing to say, bytes per second:
-// a fifth of the 2 kB/s that it may at 1,000 members.
+// idleMost is the most that an idle member may send, in bytes per second. It is a fifth of the 2 kB/s budget for a
+// cluster of 1,000 members.
 const idleMost = 400
 
-// TestIdleTraffic bounds what members send that have nothing to say.
+// TestIdleTraffic checks that idle members send no more than idleMost.
 func TestIdleTraffic(t *testing.T) {
 	for _, members := range sizes(t, []int{3, 10}, 50) {
 		if !scope.HasCase(t, members == 3) {
@@ -96,7 +95,7 @@ func TestIdleTraffic(t *testing.T) {
 
 func TestIdleTrafficAtFullSize(t *testing.T) { TestIdleTraffic(t) }
 
-// TestTrafficToTheDead bounds what members send when half of all are gone.
+// TestTrafficToTheDead crashes half of the members, and checks that the survivors' retry traffic stays bounded.
 func TestTrafficToTheDead(t *testing.T) {
 	for _, members := range sizes(t, []int{4, 12}, 20) {
 		if !scope.HasCase(t, members == 4) {
@@ -114,8 +113,8 @@ func TestTrafficToTheDead(t *testing.T) {
 				t.Logf("first 10 minutes: %.0f bytes/s, %.2f datagrams/s per member (%s)", first.bytes, first.datagrams, first.kinds)
 				then := measure(nodes, 10*time.Minute)
 				t.Logf("then: %.0f bytes/s, %.2f datagrams/s per member (%s)", then.bytes, then.datagrams, then.kinds)
-				// A join message of 1,200 bytes twice a minute to each of the gone, of
-				// whom at most eight are tried at a time.
+				// Each dead member gets a 1,200-byte join message twice a minute, and at most eight members are
+				// retried at a time.
 				if most := idleMost + float64(min(members/2, 8))*(1200+overhead)*2/60*1.25; then.bytes > most {
 					t.Errorf("%.0f bytes/s per member, more than %.0f", then.bytes, most)
 				}

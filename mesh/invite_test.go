@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// TestInvite: over a path that loses every other datagram a machine gets the secret for
-// an invitation, once, and only in time.
+// A host exchanges an invitation for the secret, even with 50 % packet loss. An invitation works only once, and
+// only until it expires.
 func TestInvite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, meshtest.Link{Delay: 10 * time.Millisecond, Loss: 0.5})
@@ -34,7 +34,7 @@ func TestInvite(t *testing.T) {
 			return i
 		}
 		i := invite()
-		i.Addrs = append([]netip.AddrPort{netip.MustParseAddrPort("192.0.2.99:51821")}, i.Addrs...) // that one does not answer
+		i.Addrs = append([]netip.AddrPort{netip.MustParseAddrPort("192.0.2.99:51821")}, i.Addrs...) // the first address is unreachable
 		if given, from, err := ask(i); err != nil || given != net.Secret() || from != hub.Addr {
 			t.Errorf("given %v from %v, %v", given, from, err)
 		}

@@ -12,12 +12,12 @@ import (
 
 var distant = meshtest.Link{Delay: 50 * time.Millisecond}
 
-// connected starts two nodes whose kept connection has rested for two minutes.
+// connected starts two nodes whose kept connection has been idle for two minutes.
 func connected(t *testing.T, o meshtest.Options) (net *meshtest.Network, desk, shed *meshtest.Node) {
 	t.Helper()
 	net, o.Protocols = newNetwork(t, distant), []string{"chat/1"}
 	nodes := start(net, o, "desk", "shed")
-	time.Sleep(5 * time.Second) // both have dialed at the join, and one of these connections ends
+	time.Sleep(5 * time.Second) // both sides dialed during the join, so let the extra connection close
 	if err := nodes[0].Connect(t.Context(), nodes[1].Self()); err != nil {
 		t.Fatal(err)
 	}
@@ -37,12 +37,12 @@ func TestWhatEndsAKeptConnection(t *testing.T) {
 					if _, err := desk.Remove(shed.Self(), "shed"); err != nil {
 						t.Fatal(err)
 					}
-				case "a restart": // of a member that has left the tunnel, as it does in a large cluster
+				case "a restart": // the member restarts after its idle WireGuard peer was removed, as in a large cluster
 					desk.RemoveIdlePeers()
 					desk.SeeNewKey(shed.Self())
 				}
 				time.Sleep(90 * time.Second)
-				// On a connection that exists, a dial takes no time.
+				// Dialing takes no virtual time if the connection still exists.
 				began := time.Now()
 				conn, err := desk.DialUnchecked(t.Context(), shed.Self(), "chat/1")
 				if err == nil {
@@ -56,7 +56,8 @@ func TestWhatEndsAKeptConnection(t *testing.T) {
 	}
 }
 
-// The side that accepts notices no outage while its connection rests.
+// The receiving side of an idle kept connection does not notice an outage. A stream that was opened during the
+// outage must still not be delivered afterwards.
 func TestKeptConnectionDeliversNothingAfterACut(t *testing.T) {
 	for _, cut := range []time.Duration{20 * time.Second, time.Minute, 10 * time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
@@ -82,12 +83,13 @@ func TestKeptConnectionDeliversNothingAfterACut(t *testing.T) {
 	}
 }
 
-// The path's return ends the connection that was kept, so a stream must wait for a new one.
+// When a path comes back after an outage, the kept connection is replaced. The first stream must wait for the new
+// connection instead of failing.
 func TestFirstStreamAfterACut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, desk, shed := connected(t, meshtest.Options{})
 		net.SetLink(desk, shed, meshtest.Link{Loss: 1})
-		time.Sleep(12 * time.Minute) // past the pause for bad NAT entries
+		time.Sleep(12 * time.Minute) // outlast the send pause that lets bad NAT entries expire
 		net.SetLink(desk, shed, distant)
 		if err := desk.Ping(t.Context(), shed.Self(), 1, 0, func(mesh.Pong) bool { return true }); err != nil {
 			t.Error(err)

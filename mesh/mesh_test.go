@@ -47,8 +47,7 @@ func allAlive(nodes ...*meshtest.Node) func() bool {
 	}
 }
 
-// say opens a stream from one node to another, and returns how long it took
-// until the other had the first byte.
+// say opens a stream from one node to another, and returns how long the first byte took to arrive.
 func say(t *testing.T, from, to *meshtest.Node) time.Duration {
 	t.Helper()
 	start := time.Now()
@@ -69,7 +68,7 @@ func say(t *testing.T, from, to *meshtest.Node) time.Duration {
 		arrived <- time.Since(start)
 	}()
 	conn, err := from.Dial(ctx, to.Self(), "chat/1")
-	for err != nil && ctx.Err() == nil { // as those who dial do; the time counts
+	for err != nil && ctx.Err() == nil { // retry as real callers do; the retries count towards the result
 		conn, err = from.Dial(ctx, to.Self(), "chat/1")
 	}
 	if err != nil {
@@ -82,6 +81,8 @@ func say(t *testing.T, from, to *meshtest.Node) time.Duration {
 	return <-arrived
 }
 
+// Two nodes that are given only the address of a third must discover each other through gossip. Their first stream
+// must deliver a byte within 200 ms, and a second one must need no new handshake.
 func TestThreeNodesJoinAndTalk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -105,8 +106,8 @@ func TestThreeNodesJoinAndTalk(t *testing.T) {
 	})
 }
 
-// TestSetJoin: a node that began alone is told later whom to join; an address that is
-// taken out is no problem any more.
+// A node that started alone joins once SetJoin gives it an address. An address that is removed from the list is no
+// longer reported as failing.
 func TestSetJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -121,9 +122,8 @@ func TestSetJoin(t *testing.T) {
 	})
 }
 
-// The edge loses its power and comes back with a new WireGuard key and epoch;
-// the others follow it without a restart, and nowhere does a handshake wait for
-// WireGuard's 5 s retry.
+// A node crashes, and restarts with a new WireGuard key and epoch. The others must reach it again without
+// restarting, and without waiting for WireGuard's 5 s handshake retry.
 func TestCrashedNodeComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -169,8 +169,7 @@ func TestLeavingIsToldFromCrashing(t *testing.T) {
 	})
 }
 
-// A node that starts before anybody it could join keeps trying, and is in soon
-// after they are there.
+// A node whose seed is down keeps retrying, and joins soon after the seed comes up.
 func TestJoinIsRetriedForEver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -190,7 +189,7 @@ func TestJoinIsRetriedForEver(t *testing.T) {
 	})
 }
 
-// A node that has lost all others tries to reach them often, also after hours among them.
+// A node that loses all other members retries frequently, even if it had been connected for an hour.
 func TestTriesOftenAfterOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -238,7 +237,7 @@ func TestJunkIsCountedAndNeverAnswered(t *testing.T) {
 			for j := range d {
 				d[j] = byte(source.Uint32())
 			}
-			d[0] = byte(i % 12) // every type there is, and some that there are not
+			d[0] = byte(i % 12) // all valid datagram types, and some invalid ones
 			if d[0] >= 5 && d[0] <= 7 && i%2 == 0 {
 				d = append(d, make([]byte, 1200)...)[:1200]
 			}
@@ -252,7 +251,7 @@ func TestJunkIsCountedAndNeverAnswered(t *testing.T) {
 		after := hub.Status()
 		counted := after.Joins.Junk - before.Joins.Junk + after.Joins.Limited - before.Joins.Limited + after.Joins.Stray - before.Joins.Stray +
 			after.Strangers - before.Strangers + after.Dropped - before.Dropped
-		// Types 1 to 4 are WireGuard's, which counts nothing; the rest is ours.
+		// Types 1 to 4 go to WireGuard, which keeps no counters. The other 8 of the 12 types must be counted.
 		if want := uint64(10000 * 8 / 12); counted < want {
 			t.Errorf("%d junk datagrams counted; want at least %d: %+v", counted, want, after)
 		}
@@ -284,7 +283,7 @@ func TestBroadcastReachesAll(t *testing.T) {
 	})
 }
 
-// A lossy link: everything still comes up.
+// Joining and opening a stream both work with 20 % packet loss.
 func TestJoinOverLossyLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, meshtest.Link{Delay: 30 * time.Millisecond, Jitter: 20 * time.Millisecond, Loss: 0.2})
@@ -298,7 +297,7 @@ func TestJoinOverLossyLink(t *testing.T) {
 	})
 }
 
-// A mesh that is cut apart for long has no WireGuard peers left.
+// The WireGuard peer of a crashed member is eventually removed.
 func TestPeersOfTheDeadAreRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -313,7 +312,7 @@ func TestPeersOfTheDeadAreRemoved(t *testing.T) {
 	})
 }
 
-// A seed that is gone is not needed: a node comes back through anybody it knew.
+// If its seed is down, a restarted node rejoins through any member that it knew before.
 func TestComesBackThroughAnyMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -328,8 +327,8 @@ func TestComesBackThroughAnyMember(t *testing.T) {
 	})
 }
 
-// A state directory restored from a backup: the node jumps over its own later
-// records instead of being taken for older.
+// A state directory restored from a backup has an old epoch. The node must skip past the epoch that the cluster
+// knows, so that its new record is not ignored as outdated.
 func TestRestoredStateDirectoryJumpsAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -354,8 +353,8 @@ func TestRestoredStateDirectoryJumpsAhead(t *testing.T) {
 	})
 }
 
-// Once the idle WireGuard peers were removed on both sides, the first byte from
-// either side is there at once all the same.
+// After both sides have removed their idle WireGuard peers, a new stream in either direction still starts
+// promptly.
 func TestIdlePeersAreRemovedAndComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -378,10 +377,9 @@ func TestIdlePeersAreRemovedAndComeBack(t *testing.T) {
 	})
 }
 
-// The wall clock of one node goes back by ten years while it is in touch with
-// the others, after both sides have initiated handshakes. Its WireGuard key is
-// burnt then: WireGuard itself would never speak to it again. (That it would
-// is shown with a real clock in tests/; here the clock is ours.)
+// One node's wall clock jumps back ten years while it is connected. WireGuard would then reject its handshakes as
+// replays, so the node must switch to a new key if it is the initiator. This test fakes only the mesh's clock. The
+// tests under tests/ cover a real clock change.
 func TestClockGoesBack(t *testing.T) {
 	for _, who := range []string{"a", "b"} {
 		t.Run(who, func(t *testing.T) {
@@ -407,7 +405,7 @@ func TestClockGoesBack(t *testing.T) {
 				o.Join = []*meshtest.Node{a}
 				b := net.Start("b", o)
 				net.WaitFor(2*time.Second, "both to see each other", allAlive(a, b))
-				time.Sleep(5 * time.Minute) // rekeys happen
+				time.Sleep(5 * time.Minute) // let WireGuard rekey a few times
 				stepped := map[string]*meshtest.Node{"a": a, "b": b}[who]
 				before := stepped.Status()
 				back.Store(true)
@@ -420,7 +418,7 @@ func TestClockGoesBack(t *testing.T) {
 				if who == "a" {
 					other = b
 				}
-				// Of a pair only the smaller NodeID initiates, so only its clock matters.
+				// Only the smaller NodeID initiates handshakes, so only its clock matters.
 				initiates := stepped.Self().Compare(other.Self()) < 0
 				if after := stepped.Status(); initiates != (after.Sequence > before.Sequence) {
 					t.Errorf("initiates: %v; record went from sequence %d to %d", initiates, before.Sequence, after.Sequence)
@@ -454,7 +452,7 @@ func TestPingShowsRoundTripAndSkew(t *testing.T) {
 	})
 }
 
-// A member that claims the WireGuard key of another gets nothing by it.
+// A record that claims another member's WireGuard key is rejected, and does not disturb that member.
 func TestKeyOfAnotherCannotBeClaimed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -491,7 +489,7 @@ func TestKeyOfAnotherCannotBeClaimed(t *testing.T) {
 	})
 }
 
-// A seed that came back by joining us is no problem any more.
+// If a failed seed comes back by joining this node itself, its join error is cleared.
 func TestSeedThatJoinsUsIsFine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -509,8 +507,7 @@ func TestSeedThatJoinsUsIsFine(t *testing.T) {
 	})
 }
 
-// A node with many addresses that are dead still gets in through the one that
-// is not: none pushes another out.
+// A node with 100 dead join addresses still joins through the one that works.
 func TestManyDeadAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)

@@ -12,15 +12,14 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// TestNATKinds has two members behind routers of every kind reach each other,
-// through a third where the routers leave no other way, and again at once after
-// they were silent for longer than the routers remember them.
+// Two members behind each combination of NATs reach each other, through a relay if necessary. They must do so
+// again after being idle for longer than the NAT timeout.
 func TestNATKinds(t *testing.T) {
 	const none, cone, symmetric = meshtest.NoNAT, meshtest.Cone, meshtest.Symmetric
 	for _, c := range []struct {
 		name string
 		a, b meshtest.NATKind
-		path string // of a and b in use, a prefix
+		path string // expected prefix of the path while a session is open
 	}{
 		{"one behind a cone", none, cone, "direct"},
 		{"one behind a symmetric", none, symmetric, "direct"},
@@ -29,7 +28,7 @@ func TestNATKinds(t *testing.T) {
 		{"both behind symmetric", symmetric, symmetric, "via hub"},
 	} {
 		for _, timeout := range []time.Duration{30 * time.Second, 8 * time.Second} {
-			forgets := timeout < 25*time.Second // sooner than probes keep it
+			forgets := timeout < 25*time.Second // mappings expire between two keepalive probes
 			if !scope.HasCase(t, c.a == cone && c.b == cone) {
 				continue
 			}
@@ -53,8 +52,8 @@ func TestNATKinds(t *testing.T) {
 						t.Logf("idle for %v: first byte %s to %s after %v, %q", idle, from.Name, to.Name, first, path(from, to))
 						bound := time.Second
 						if forgets {
-							// It comes back with what gossip sends every 5 s, and by then
-							// dials have given up and are made again.
+							// Gossip restores the mapping every 5 s. By then the first dial may have timed out,
+							// and has to be retried.
 							bound = 20 * time.Second
 						}
 						if first > bound {
@@ -63,11 +62,11 @@ func TestNATKinds(t *testing.T) {
 					}
 					settled := func() bool {
 						if forgets && path(a, b) == "via hub" && path(b, a) == "via hub" {
-							return true // the two have to look at once, and look each minute
+							return true // hole punching needs simultaneous probes, but each side probes only once a minute
 						}
 						return strings.HasPrefix(path(a, b), c.path) && strings.HasPrefix(path(b, a), c.path)
 					}
-					// The pause between looks for a straight path grows to a minute.
+					// The interval between attempts to find a direct path grows to a minute.
 					pump(t, a, b, func() { net.WaitFor(90*time.Second, "path "+c.path, settled) })
 					if !settled() {
 						t.Errorf("paths %q and %q", path(a, b), path(b, a))
@@ -80,9 +79,8 @@ func TestNATKinds(t *testing.T) {
 
 func TestNATKindsAtFullSize(t *testing.T) { TestNATKinds(t) }
 
-// TestNATIsKeptOpen has a member behind a router keep the flow to a relay alive,
-// by which those reach it that the router does not let in: in a larger mesh a
-// pair meets too rarely for the router to remember it.
+// A member behind a NAT keeps its mapping to a relay alive, so that others can reach it through that relay. In a
+// large mesh, gossip between any two members is too infrequent to do that.
 func TestNATIsKeptOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -108,7 +106,7 @@ func TestNATIsKeptOpen(t *testing.T) {
 				t.Errorf("first byte after %v", first)
 			}
 		}
-		// A member without a router sends when gossip has something for the hub.
+		// For comparison, a member without a NAT sends only when it has gossip for the hub.
 		kept, other := edge.Silence(hub), all[1].Silence(hub)
 		t.Logf("the edge was silent to the hub for %v, a member without a router for %v", kept, other)
 		if kept > 27*time.Second {

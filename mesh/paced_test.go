@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// request makes n round trips of 16 bytes, one every 50 ms or as soon as the last is back, and
-// returns how long each took, the shortest first.
+// request makes n sequential round trips of 16 bytes, at most one every 50 ms. It returns their durations in
+// ascending order.
 func request(t *testing.T, conn net.Conn, n int) (took []time.Duration) {
 	t.Helper()
 	next := time.Now()
@@ -36,7 +36,7 @@ func request(t *testing.T, conn net.Conn, n int) (took []time.Duration) {
 	return took
 }
 
-// echoing returns a stream to a node that sends back what it gets.
+// echoing returns a stream to a node that echoes all data.
 func echoing(t *testing.T, from, to *meshtest.Node) net.Conn {
 	t.Helper()
 	go func() {
@@ -56,18 +56,18 @@ func echoing(t *testing.T, from, to *meshtest.Node) net.Conn {
 	return conn
 }
 
-// TestPacedRequests: where packets are lost a request is answered almost as fast as on a line
-// that loses none, and there no datagram is sent for it.
+// On a lossy link, sending duplicates keeps request latency close to that of a clean link. On a clean link, no
+// duplicates are sent.
 //
-// A row fails if 20 of its 2,000 requests take longer than p99. On average 4 do at most, so by
-// chance a row fails less than once in 10,000 runs. Without repeats QUIC needs 29 ms and more.
+// A case fails if 20 of its 2,000 requests take longer than p99. At most 4 do on average, so a case fails by
+// chance less than once in 10,000 runs. Without duplicates, QUIC needs 29 ms or more.
 func TestPacedRequests(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		loss   float64       // each way, at random
-		bursts time.Duration // all is lost for 20 ms, so often on average
+		loss   float64       // random loss in each direction
+		bursts time.Duration // average interval between 20 ms outages
 		p99    time.Duration
-		most   float64 // datagrams each way for a request
+		most   float64 // maximum datagrams per request in each direction
 	}{
 		{"nothing lost", 0, 0, time.Millisecond, 1.1},
 		{"1 %", 0.01, 0, 3 * time.Millisecond, 5},
@@ -87,7 +87,7 @@ func TestPacedRequests(t *testing.T) {
 				consumer := world.Start("consumer", meshtest.Options{Join: []*meshtest.Node{edge}})
 				world.WaitFor(time.Minute, "both to be alive", allAlive(edge, consumer))
 				conn := echoing(t, consumer, edge)
-				request(t, conn, 1000) // the line was good for long
+				request(t, conn, 1000) // start with a long loss-free history
 				bad := link
 				bad.Loss = c.loss
 				world.SetLink(edge, consumer, bad)
@@ -109,7 +109,7 @@ func TestPacedRequests(t *testing.T) {
 						}
 					}()
 				}
-				request(t, conn, 400) // until that is known
+				request(t, conn, 400) // let the nodes measure the loss
 				const n = 2000
 				before, _ := edge.Traffic()
 				took := request(t, conn, n)
@@ -121,7 +121,7 @@ func TestPacedRequests(t *testing.T) {
 				}
 				member, _ := consumer.Member(edge)
 				for way, lost := range map[string]float64{"to": member.Lost.To, "from": member.Lost.From} {
-					// A line that loses 1 % looks clean in 2 of 100 runs.
+					// A link with 1 % loss measures as clean in 2 of 100 runs.
 					if c.bursts == 0 && c.loss != 0.01 && (lost < c.loss/3 || lost > 2*c.loss) {
 						t.Errorf("%.3f are said to be lost on the way %s the edge, want %.2f", lost, way, c.loss)
 					}
@@ -133,7 +133,7 @@ func TestPacedRequests(t *testing.T) {
 
 func TestPacedRequestsAtFullSize(t *testing.T) { TestPacedRequests(t) }
 
-// Whoever sends repeats, a relay passes on what it gets.
+// Duplicates also keep latency low through a relay. The relay forwards them, and adds none of its own.
 func TestPacedRequestsThroughRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := meshtest.Link{Delay: 500 * time.Microsecond}
@@ -143,7 +143,7 @@ func TestPacedRequestsThroughRelay(t *testing.T) {
 		link.Loss = 0.05
 		world.SetLink(r1, edge, link)
 		world.SetLink(r2, edge, link)
-		request(t, conn, 400) // until that is known
+		request(t, conn, 400) // let the nodes measure the loss
 		passed := func() uint64 { return r1.Status().RelayPassed + r2.Status().RelayPassed }
 		const n = 2000
 		before := passed()

@@ -11,10 +11,9 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// TestPartitionHeals splits a mesh into halves that are healthy for an hour, in
-// which members restart, leave, die and are forgotten, and joins the halves:
-// one membership again, with the newest records, and none of those that are
-// gone comes back. The partition lasts an hour only at full size.
+// The mesh is split into two halves, in which members restart, leave, crash and are forgotten. After the partition
+// heals, all must agree on the newest records, and no departed member may reappear. At full size, the partition
+// lasts an hour.
 func TestPartitionHeals(t *testing.T) {
 	for _, half := range sizes(t, []int{3}, 10) {
 		t.Run(fmt.Sprintf("%d+%d", half, half), func(t *testing.T) {
@@ -27,7 +26,7 @@ func TestPartitionHeals(t *testing.T) {
 
 func TestPartitionHealsAtFullSize(t *testing.T) { TestPartitionHeals(t) }
 
-// gone are members that must stay what they are.
+// gone lists the departed members, which must not reappear.
 type gone struct {
 	forgotten *meshtest.Node // died before the split, longer ago than ForgetAfter
 	dead      *meshtest.Node // died during the split, in the first half
@@ -35,11 +34,11 @@ type gone struct {
 	restarted map[*meshtest.Node]bool
 }
 
-// problem returns what has come back from the dead, "" for nothing.
+// problem describes a departed member that has reappeared, or returns "" if there is none.
 func (g gone) problem(nodes []*meshtest.Node) string {
 	for _, n := range nodes {
-		// One that has restarted since may remember it from its disk, and begins
-		// to count anew: no clock tells it for how long it was off itself.
+		// A restarted node may have loaded the forgotten member from disk. It restarts the ForgetAfter timer,
+		// because it cannot tell how long it was down.
 		if m, known := n.Member(g.forgotten); known && !(m.State == mesh.Known && g.restarted[n]) {
 			return fmt.Sprintf("%s knows the forgotten one, as %v", n.Name, m.State)
 		}
@@ -91,7 +90,7 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 	g.left.Stop()
 	for half := range halves {
 		halves[half] = halves[half][:size]
-		// New epoch and key, of which the other half hears nothing.
+		// The restart changes the epoch and the key, without the other half learning of it.
 		i := random.IntN(size)
 		halves[half][i].Crash()
 		halves[half][i] = halves[half][i].Restart()
@@ -109,7 +108,7 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 		}
 	}
 
-	// So that the join does not come at the same moment of all timers.
+	// Heal at a random time, so that the timers are in a different phase for each seed.
 	time.Sleep(time.Duration(random.Int64N(int64(time.Minute))))
 	net.Heal(halves[0], halves[1])
 	all = append(append([]*meshtest.Node{}, halves[0]...), halves[1]...)
@@ -124,9 +123,9 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 	return took
 }
 
-// requireHealthy checks that each node sees all nodes as alive now. Then it waits until all
-// have the newest records. A record can be on its way at any time: after a lost ping the
-// others suspect a member, and that member answers with a new record.
+// requireHealthy checks that all nodes see each other as alive, and then waits until all have the newest records.
+// It has to wait because a lost ping can trigger a suspicion at any time, which the member refutes with a new
+// record.
 func requireHealthy(t *testing.T, what string, nodes []*meshtest.Node) {
 	t.Helper()
 	for _, viewer := range nodes {

@@ -12,9 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// TestRelaysOfALargeMesh has two members behind symmetric NATs reach each other
-// at once after they were silent for long: there are more relays than each keeps
-// a path to, and its router lets in no others.
+// Two members behind symmetric NATs must reach each other promptly after a long idle time. The mesh has more
+// relays than each member keeps a path to, and the NAT blocks all the other relays.
 func TestRelaysOfALargeMesh(t *testing.T) {
 	overSeeds(t, 1, "first byte", func(t *testing.T, seed uint64) (worst time.Duration) {
 		net := meshtest.NewSeeded(t, lan, seed)
@@ -38,13 +37,13 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 		a, b := all[members-2], all[members-1]
 		until(t, time.Minute, "one membership", func() string { return disagreement(all) })
 		for round := range rounds {
-			time.Sleep(75 * time.Second) // a record may change each minute
+			time.Sleep(75 * time.Second) // the home relays in a record may change once a minute
 			if round%2 == 1 {
 				a.Crash()
 				a = a.Restart()
 				until(t, time.Minute, "a and b to know each other", func() string { return disagreement([]*meshtest.Node{a, b}) })
 			}
-			// In a mesh of hundreds, gossip would not have met the others for long.
+			// In a mesh of hundreds, gossip would be too infrequent to keep the other NAT mappings alive.
 			b.ForgetFlows(doors(t, b, all[:relays])...)
 			first := say(t, a, b)
 			t.Logf("first byte after %v, %q and %q", first, path(a, b), path(b, a))
@@ -60,8 +59,7 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 
 func TestRelaysOfALargeMeshAtFullSize(t *testing.T) { TestRelaysOfALargeMesh(t) }
 
-// doors returns the relays that a member's record names, of which there must be
-// three.
+// doors returns the home relays in a member's record, and checks that there are MaxHomeRelays of them.
 func doors(t *testing.T, n *meshtest.Node, relays []*meshtest.Node) (doors []*meshtest.Node) {
 	t.Helper()
 	through := n.RecordOf(n.Self()).Record().HomeRelays

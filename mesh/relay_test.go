@@ -13,8 +13,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// relayed starts two relays, and two more nodes that cannot reach each other
-// straight.
+// relayed starts two relays, and two more nodes that cannot reach each other directly.
 func relayed(t *testing.T, net *meshtest.Network) (r1, r2, a, b *meshtest.Node) {
 	t.Helper()
 	r1 = net.Start("relay1", meshtest.Options{})
@@ -62,8 +61,8 @@ func TestRelayThenDirect(t *testing.T) {
 	})
 }
 
-// pump sends a byte every 10 ms over one stream and returns the longest pause
-// between arrivals, while during runs. All bytes must arrive, in order.
+// pump sends a byte every 10 ms on one stream while during runs, and returns the longest pause between arrivals.
+// All bytes must arrive in order.
 func pump(t *testing.T, from, to *meshtest.Node, during func()) (pause time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -121,7 +120,7 @@ func pump(t *testing.T, from, to *meshtest.Node, during func()) (pause time.Dura
 	return pause
 }
 
-// The straight path dies under a running stream: a relay takes over.
+// If the direct path fails while a stream is running, a relay takes over.
 func TestDirectToRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -140,7 +139,7 @@ func TestDirectToRelay(t *testing.T) {
 	})
 }
 
-// The relay dies under a running stream: another takes over.
+// If the relay crashes while a stream is running, the other relay takes over.
 func TestRelayDies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -183,11 +182,11 @@ func TestRelayOffRefuses(t *testing.T) {
 	})
 }
 
-// The path is silent, not for long enough to be given up: what is on its way goes
-// on with the first probe that is answered, not with QUIC's next probe time-out.
+// An outage is too short for the path to be declared down. Lost data must be retransmitted as soon as a probe
+// succeeds, without waiting for QUIC's next probe timeout.
 func TestShortSilence(t *testing.T) {
 	var waits []time.Duration
-	// In more than 500 ms three probes may go unanswered, which gives it up.
+	// An outage of more than 500 ms could lose three probes, which takes the path down.
 	for length := 300 * time.Millisecond; length < 500*time.Millisecond; length += 12 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
 			net := newNetwork(t, lan)
@@ -214,7 +213,7 @@ func TestShortSilence(t *testing.T) {
 			time.Sleep(time.Second)
 			one, other := []*meshtest.Node{a}, []*meshtest.Node{b}
 			net.Cut(one, other)
-			tell(t, conn) // once, as who waits for an answer does
+			tell(t, conn) // write only once, like a client that waits for a response
 			time.Sleep(length)
 			net.Heal(one, other)
 			mended := time.Now()
@@ -225,7 +224,7 @@ func TestShortSilence(t *testing.T) {
 	slices.Sort(waits)
 	worst := waits[len(waits)-1]
 	t.Logf("after the silence: median %v, worst %v", waits[len(waits)/2], worst)
-	if worst > 350*time.Millisecond { // a gap between probes, and some round trips
+	if worst > 350*time.Millisecond { // one probe interval plus a few round trips
 		t.Errorf("%v until data flowed again", worst)
 	}
 }

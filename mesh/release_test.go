@@ -10,8 +10,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// A host forgets a stopped job, a killed job, a suspended job and a permanent member, which all had kept
-// connections. It must release only the jobs, and streams must work in both directions when the suspended job returns.
+// A host forgets a permanent member and three ephemeral jobs: one stopped, one killed and one suspended. All had
+// kept connections. The host must release the QUIC state of the jobs only, and streams must work in both
+// directions when the suspended job returns.
 func TestForgottenJobsAreReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)

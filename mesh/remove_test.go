@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// out reports whether nobody of nodes has the removed one among its members.
+// out returns a condition that holds when none of the nodes lists removed as a member.
 func out(removed *meshtest.Node, nodes ...*meshtest.Node) func() bool {
 	return func() bool {
 		for _, n := range nodes {
@@ -27,9 +27,8 @@ func out(removed *meshtest.Node, nodes ...*meshtest.Node) func() bool {
 	}
 }
 
-// An administrator removes a member that has a stream open: it is out at once
-// everywhere, its stream ends with the reason, and it stays out over its own
-// restarts and those of the others, whatever is replayed.
+// An administrator removes a member that has an open stream. All members must drop it promptly, and its stream
+// must end with an error that gives the reason. It must stay removed after every node has restarted.
 func TestRemove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newNetwork(t, lan)
@@ -66,7 +65,7 @@ func TestRemove(t *testing.T) {
 				t.Errorf("%s dials it: %v", n.Name, err)
 			}
 		}
-		time.Sleep(5 * time.Minute) // it knocks, gossips and probes all that while
+		time.Sleep(5 * time.Minute) // the removed host keeps sending joins, gossip and probes
 		if !out(lost, rest...)() {
 			t.Fatal("it is a member again")
 		}
@@ -91,8 +90,8 @@ func TestRemove(t *testing.T) {
 	})
 }
 
-// A member that was cut off while another was removed learns it from whomever it
-// meets, and parts with it, though the two never lost each other.
+// A member misses a removal during a partition, and stays connected to the removed host. When the partition heals,
+// it learns of the removal from any member, and drops that host.
 func TestRemoveReachesTheOtherHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newNetwork(t, lan)
@@ -109,7 +108,7 @@ func TestRemoveReachesTheOtherHalf(t *testing.T) {
 		if out(nodes[3], nodes[2])() {
 			t.Fatal("the other half knows of it")
 		}
-		nodes[0].Stop() // the others have the statement from it
+		nodes[0].Stop() // so the removal must come from b, not from its issuer
 		network.Heal(nodes[:2], nodes[2:])
 		took := network.WaitFor(time.Minute, "the other half to part with it", out(nodes[3], nodes[1:3]...))
 		t.Logf("out in the other half %v after the halves met", took)
@@ -117,7 +116,7 @@ func TestRemoveReachesTheOtherHalf(t *testing.T) {
 	})
 }
 
-// Whoever is no administrator removes a member for itself alone.
+// A removal by a host that is not an administrator takes effect only on that host.
 func TestRemoveByAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newNetwork(t, lan)
@@ -138,15 +137,15 @@ func TestRemoveByAnother(t *testing.T) {
 		if _, err := nodes[1].Remove(nodes[1].Self(), ""); !errors.Is(err, mesh.ErrRemoveSelf) {
 			t.Errorf("b removes itself: %v", err)
 		}
-		// Made an administrator later, its word counts.
+		// Once b becomes an administrator, its earlier removal is honoured.
 		admins = []identity.NodeID{nodes[1].Self()}
 		nodes[0].AdminsChanged()
 		network.WaitFor(3*time.Second, "a to part with c", out(nodes[2], nodes[0]))
 	})
 }
 
-// Removed and then rotated: the removed member has an old secret, and so has the
-// new node that its owner makes of it. Neither gets the new one.
+// A host is removed, and then the secret is rotated. Neither the removed host nor a new identity with the old
+// secret may get the new one.
 func TestRemovedGetsNoNewSecret(t *testing.T) {
 	for _, admission := range []string{"secret", "allowlist"} {
 		t.Run(admission, func(t *testing.T) {
@@ -184,7 +183,7 @@ func TestRemovedGetsNoNewSecret(t *testing.T) {
 	}
 }
 
-// Streams between members go on while the secret changes.
+// An open stream is neither interrupted nor delayed by a rotation of the secret.
 func TestStreamSurvivesRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newNetwork(t, lan)

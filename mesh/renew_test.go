@@ -9,8 +9,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// A sudden queue of 1.4 s costs a fast path. A new connection would fill the line even more, so the stream
-// stays. After a cut it must end, also if a queue follows: it would deliver an old command.
+// A sudden queueing delay of 1.4 s makes a fast path time out. The stream must survive, because a new connection
+// would add to the congestion. After a real outage, the stream must end even if a queue follows, or it would
+// deliver a stale command.
 func TestOnlyAnOutageEndsStreams(t *testing.T) {
 	for cut, stays := range map[time.Duration]bool{0: true, 3 * time.Second: false} {
 		synctest.Test(t, func(t *testing.T) {

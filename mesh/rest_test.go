@@ -22,14 +22,14 @@ import (
 // wan has a round trip of 50 ms.
 var wan = meshtest.Link{Delay: 25 * time.Millisecond}
 
-// sites are two members behind routers, and a relay that both reach.
+// sites is two members behind NATs, and a relay that both can reach.
 type sites struct {
 	*meshtest.Network
 	hub, edge, consumer *meshtest.Node
 }
 
-// newSites returns when the consumer's path to the edge is direct, or relayed behind symmetric
-// routers. o are the edge's options.
+// newSites starts the three nodes, and waits until all are alive. The edge and the consumer both use the options
+// o, except that only the edge can be metered.
 func newSites(t *testing.T, link meshtest.Link, nat meshtest.NATKind, o meshtest.Options) sites {
 	t.Helper()
 	s := sites{Network: newNetwork(t, link)}
@@ -75,7 +75,7 @@ func roundTrip(t *testing.T, conn net.Conn, size int) time.Duration {
 	return time.Since(began)
 }
 
-// rest does for so long what a session does in which nobody sends.
+// rest simulates an idle session for the given length of time, by exchanging a small frame at each ping interval.
 func rest(t *testing.T, conn net.Conn, ping, length time.Duration) {
 	t.Helper()
 	const pingFrame = 11
@@ -110,12 +110,13 @@ func TestLeastMTUCarriesAll(t *testing.T) {
 	}
 }
 
-// The bounds leave room for the registry's comparisons, which an agent adds.
+// TestTrafficAtRest checks the daily traffic of an idle session. The limits leave room for the registry
+// synchronisation that a full agent adds.
 func TestTrafficAtRest(t *testing.T) {
 	for _, c := range []struct {
 		way     string
 		metered bool
-		most    float64 // MB a day
+		most    float64 // limit in MB per day
 	}{{"direct", false, 27}, {"via hub", false, 32}, {"direct", true, 6}, {"via hub", true, 6}} {
 		if !scope.HasCase(t, c.way == "via hub" && c.metered) {
 			continue
@@ -148,7 +149,8 @@ func TestTrafficAtRest(t *testing.T) {
 
 func TestTrafficAtRestAtFullSize(t *testing.T) { TestTrafficAtRest(t) }
 
-// Z-Wave waits 1.6 s for the answer.
+// The direct path of an idle session fails silently. The next request must still get its response within a second,
+// because Z-Wave waits only 1.6 s.
 func TestFirstAnswerAfterSilentDeath(t *testing.T) {
 	for name, c := range map[string]struct {
 		metered bool
@@ -202,7 +204,7 @@ func TestMeteredNode(t *testing.T) {
 	})
 }
 
-// The relay watches a metered node for the members that have no session with it.
+// Members that have no session with a metered node do not ping it. They rely on its relay to detect a failure.
 func TestRelayWatchesMeteredNodeForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSites(t, wan, meshtest.Symmetric, meshtest.Options{Metered: true})
@@ -214,7 +216,7 @@ func TestRelayWatchesMeteredNodeForOthers(t *testing.T) {
 		passed := func() uint64 { return s.hub.Status().RelayPassed }
 		before := passed()
 		time.Sleep(8 * time.Minute)
-		if n := passed() - before; n >= 16 { // a ping and its answer each minute
+		if n := passed() - before; n >= 16 { // one ping and one response per minute would make 16
 			t.Errorf("%d datagrams passed the relay in 8 minutes", n)
 		} else {
 			t.Logf("%d datagrams passed the relay", n)
@@ -229,10 +231,11 @@ func TestRelayWatchesMeteredNodeForOthers(t *testing.T) {
 	})
 }
 
-// A member that is switched off costs a metered node few handshakes, and is still found when it is back.
+// A metered node sends only a few join handshakes to a member that is switched off. They must still reconnect when
+// the member returns.
 func TestMeteredNodeSparesDeadMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const joinFirst = 5 // first byte of the datagram
+		const joinFirst = 5 // datagram type of join message 1
 		s := newSites(t, wan, meshtest.Cone, meshtest.Options{Metered: true})
 		s.consumer.Crash()
 		time.Sleep(6 * time.Minute)
@@ -246,7 +249,7 @@ func TestMeteredNodeSparesDeadMember(t *testing.T) {
 }
 
 func TestRelayGetsNewAddress(t *testing.T) {
-	for _, lag := range []time.Duration{0, 6 * time.Second} { // of the name
+	for _, lag := range []time.Duration{0, 6 * time.Second} { // delay until DNS returns the new address
 		t.Run(lag.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var at atomic.Pointer[netip.Addr]
@@ -271,9 +274,9 @@ func TestRelayGetsNewAddress(t *testing.T) {
 	}
 }
 
-// A lossy line gets repeats and reports of its loss, but not at rest, and not if it is metered.
+// A lossy link causes duplicate packets and loss reports only while data flows. A metered link gets no duplicates.
 func TestLossCostsOnlyWhileBusy(t *testing.T) {
-	const probe, data = 8, 4 // first bytes of datagrams
+	const probe, data = 8, 4 // datagram types
 	for _, metered := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSites(t, wan, meshtest.Cone, meshtest.Options{Metered: metered})

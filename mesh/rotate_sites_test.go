@@ -25,8 +25,8 @@ type estate struct {
 	t       *testing.T
 	admin   *meshtest.Node
 	adminID identity.NodeID
-	hubs    []string // addresses
-	hosts   byte     // how many private addresses are taken
+	hubs    []string // join addresses of the hubs
+	hosts   byte     // number of private addresses assigned so far
 }
 
 // overAWeek is long enough for a failed host to be noticed and then forgotten.
@@ -46,7 +46,7 @@ func newEstate(t *testing.T, net *meshtest.Network) *estate {
 	return e
 }
 
-// options returns those of a new host, which has the current secret.
+// options returns the options for a new host with the current secret.
 func (e *estate) options(listsAdmin bool) meshtest.Options {
 	o := meshtest.Options{ForgetAfter: 7 * day, PassThrough: true, JoinAddress: slices.Clone(e.hubs)}
 	if e.admin != nil {
@@ -136,7 +136,7 @@ func TestRetiredSiteGetsNoSecretFromMembersWithoutAdmins(t *testing.T) {
 		e.rotate(1, mesh.RotateOptions{})
 		e.awaitJoined(time.Minute, second)
 
-		// This host has the new secret from its file, and meets only a member that is not the issuer.
+		// The laptop reads the new secret from its file, and cannot reach the admin that issued it.
 		o := e.options(false)
 		o.JoinAddress = []string{second.Addr.String()}
 		o.Addr = e.Addr()
@@ -152,7 +152,8 @@ func TestRetiredSiteGetsNoSecretFromMembersWithoutAdmins(t *testing.T) {
 	})
 }
 
-// A stolen host has made the secret in use, and has signed removals of the other members.
+// A stolen host has issued the current secret, and has removed another member. Once the stolen host is itself
+// removed, that member must receive new secrets again.
 func TestRemovedIssuerExcludesNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -258,7 +259,8 @@ func TestRestoredHubCatchesUp(t *testing.T) {
 	})
 }
 
-// A WebSocket request shows only the four newest keys of the host that dials.
+// A WebSocket request is authenticated with only the four newest keys of the dialing host. A site can therefore be
+// eight rotations behind, but a hub only three.
 func TestOldKeysThroughWebSocket(t *testing.T) {
 	for _, row := range []struct {
 		name                 string
@@ -293,21 +295,22 @@ func TestOldKeysThroughWebSocket(t *testing.T) {
 	}
 }
 
-// routine does the operator's work on an estate with two hubs, and knows what the manual promises.
+// routine performs random maintenance operations on a cluster with two hubs, and tracks what the manual guarantees
+// after each.
 type routine struct {
 	*estate
 	random  *rand.Rand
 	second  *meshtest.Node
 	online  []*routineSite
 	offline []*routineSite
-	retired map[*meshtest.Node]uint32 // with the key in use at the removal; these sites stay switched on
+	retired map[*meshtest.Node]uint32 // removed sites that keep running, with the key number at their removal
 	oldest  uint32                    // the oldest key that may work
 }
 
 type routineSite struct {
 	*meshtest.Node
 	options   meshtest.Options
-	reconnect func() // if it is offline, and its agent is running; else nil
+	reconnect func() // restores the link of a disconnected site; nil otherwise
 }
 
 // TestSitesOverAYear checks that a removed host never gets a later key, that a dropped key never works again,

@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// start starts nodes of these names that join through the first.
+// start runs one node for each name, joins them through the first, and waits until all are alive.
 func start(net *meshtest.Network, o meshtest.Options, names ...string) []*meshtest.Node {
 	var nodes []*meshtest.Node
 	for _, name := range names {
@@ -27,7 +27,7 @@ func start(net *meshtest.Network, o meshtest.Options, names ...string) []*meshte
 	return nodes
 }
 
-// onKey reports whether all nodes use one secret of this key number.
+// onKey returns a condition that holds when all nodes use the same secret, with the given key number.
 func onKey(number uint32, nodes ...*meshtest.Node) func() bool {
 	return func() bool {
 		for _, n := range nodes {
@@ -49,8 +49,7 @@ func rotate(t *testing.T, net *meshtest.Network, on *meshtest.Node, o mesh.Rotat
 	return number
 }
 
-// problems returns what a node says of the cluster secret and of how joining
-// goes.
+// problems returns a node's key problems and join errors as one string.
 func problems(n *meshtest.Node) string {
 	all := strings.Join(n.Keys().Problems, "\n")
 	for _, j := range n.Joins() {
@@ -59,9 +58,8 @@ func problems(n *meshtest.Node) string {
 	return all
 }
 
-// A member is away during some rotations, with the secret of before in its
-// file and its state directory: it comes back as long as its secret is accepted,
-// then it is told that it is too old, and at last it is a stranger.
+// A member is offline during several rotations, and returns with its old secret. Up to AcceptedAge rotations, it
+// rejoins. Up to AnsweredAge, it is told that its secret is too old. Beyond that, it gets no response.
 func TestRotateWhileOneIsAway(t *testing.T) {
 	for _, rotations := range []uint32{1, 3, 8, 9, 13} {
 		if !scope.HasCase(t, rotations == 1 || rotations == 9) {
@@ -130,8 +128,8 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 
 func TestRotateWhileOneIsAwayAtFullSize(t *testing.T) { TestRotateWhileOneIsAway(t) }
 
-// Whoever got hold of an old secret makes no new member with it, and is told;
-// with --drop-old even a former member does not come back.
+// A new host with an old secret is refused, and is told why. After a rotation with --drop-old, even a former
+// member is refused.
 func TestOldSecretMakesNoNewMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -154,8 +152,8 @@ func TestOldSecretMakesNoNewMembers(t *testing.T) {
 	})
 }
 
-// Both halves of a partition rotate; one does so twice. When they meet, all end
-// with one secret, in both orders of who is asked and who asks.
+// One or both halves of a partitioned cluster rotate the secret, up to twice. After the partition heals, all
+// members must converge on one secret.
 func TestRotateDuringPartition(t *testing.T) {
 	for _, turns := range [][2]int{{1, 0}, {1, 1}, {0, 2}, {2, 1}} {
 		if !scope.HasCase(t, turns == [2]int{1, 1}) {
@@ -187,7 +185,7 @@ func TestRotateDuringPartition(t *testing.T) {
 
 func TestRotateDuringPartitionAtFullSize(t *testing.T) { TestRotateDuringPartition(t) }
 
-// Two members rotate at the same moment: one of the two secrets counts.
+// If two members rotate at the same time, all members converge on one of the two new secrets.
 func TestRotateTwiceAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -205,8 +203,8 @@ func TestRotateTwiceAtOnce(t *testing.T) {
 	})
 }
 
-// The member that rotates loses its power at every step; what it began comes to
-// an end when it is back, and nobody is lost.
+// The rotating member crashes at various points of a rotation. After its restart, the rotation must complete
+// without losing any member.
 func TestRotationSurvivesACrash(t *testing.T) {
 	for _, after := range []time.Duration{0, 15, 35, 55, 75, 120, 1500} {
 		if !scope.HasCase(t, after == 35 || after == 75) {
@@ -232,8 +230,7 @@ func TestRotationSurvivesACrash(t *testing.T) {
 
 func TestRotationSurvivesACrashAtFullSize(t *testing.T) { TestRotationSurvivesACrash(t) }
 
-// Where there are administrators, new secrets of others are refused and said to
-// be.
+// If administrators are configured, a new secret from any other member is refused, and both sides report that.
 func TestRotateByAdminsOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
@@ -260,8 +257,7 @@ func TestRotateByAdminsOnly(t *testing.T) {
 	})
 }
 
-// Nobody uses the new secret before everybody that can be reached has it, on bad
-// links too.
+// No member uses the new secret before all reachable members have it, even on lossy links.
 func TestHandedOutBeforeUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)

@@ -16,12 +16,12 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// seededTests has each *testing.T that has seeded crypto/rand. To seed it again would give a second
-// world the keys of the first.
+// seededTests holds the tests that have already seeded crypto/rand. Seeding twice would give a test's second
+// network the same keys as its first.
 var seededTests sync.Map
 
-// newNetwork makes a network whose keys and NodeIDs follow from the seed and the test's name. The name
-// gives different tests different orders of NodeIDs.
+// newNetwork creates a network whose keys and NodeIDs are derived from the seed and the test's name. Including the
+// name varies the order of NodeIDs between tests.
 func newNetwork(t *testing.T, link meshtest.Link) *meshtest.Network {
 	t.Helper()
 	if _, isSeeded := seededTests.LoadOrStore(t, true); !isSeeded {
@@ -31,10 +31,9 @@ func newNetwork(t *testing.T, link meshtest.Link) *meshtest.Network {
 	return meshtest.New(t, link)
 }
 
-// overSeeds runs f in a bubble for each of a number of seeds, and logs the
-// median and the worst of what f measures. The seed draws keys, NodeIDs and the
-// network's losses; the scheduler and Go's own random numbers are not in its
-// hand, so a failing seed may need a few runs to fail again.
+// overSeeds runs f in virtual time for several seeds, and logs the median and the maximum of its results. The seed
+// determines keys, NodeIDs and packet loss. It does not control the scheduler or the runtime's randomness, so a
+// failure may take a few runs to reproduce.
 func overSeeds(t *testing.T, few int, what string, f func(t *testing.T, seed uint64) time.Duration) {
 	t.Helper()
 	var took []time.Duration
@@ -56,7 +55,7 @@ func overSeeds(t *testing.T, few int, what string, f func(t *testing.T, seed uin
 	}
 }
 
-// sizes adds the large ones in a soak.
+// sizes returns the cluster sizes to test. The large ones are included only in a soak test.
 func sizes(t *testing.T, daily []int, large ...int) []int {
 	t.Helper()
 	if seeds.IsSoak(t) {
@@ -65,9 +64,8 @@ func sizes(t *testing.T, daily []int, large ...int) []int {
 	return daily
 }
 
-// until waits for problem to return "", looking every 50 ms of virtual time:
-// many nodes cost too much to be looked at each millisecond. It fails the test
-// after limit, with the problem, and returns how long it took.
+// until waits for problem to return "", and returns how long that took. After limit, it fails the test with the
+// last problem. It polls every 50 ms of virtual time, because polling many nodes every millisecond is too slow.
 func until(t *testing.T, limit time.Duration, what string, problem func() string) time.Duration {
 	t.Helper()
 	start := time.Now()
@@ -84,8 +82,8 @@ func until(t *testing.T, limit time.Duration, what string, problem func() string
 	}
 }
 
-// disagreement returns in what a node's view differs from all nodes being alive
-// with their newest records, "" for nothing.
+// disagreement returns "" if every node lists all nodes as alive and has their newest records. Otherwise it
+// describes the first difference.
 func disagreement(nodes []*meshtest.Node) string {
 	for _, viewer := range nodes {
 		states := make(map[string]mesh.State)

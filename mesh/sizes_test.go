@@ -11,9 +11,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-const fullSize = 1120 // the largest that is not cut in halves
+const fullSize = 1120 // the largest datagram that is not split in two
 
-// trySize tries the path and returns what was found and how long it took.
+// trySize calls TryPathSize, and returns the result and how long it took.
 func trySize(t *testing.T, from, to *meshtest.Node) (mesh.PathSize, time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -31,7 +31,7 @@ func TestPathSize(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		there, back meshtest.Link
-		want        mesh.PathSize // without the path
+		want        mesh.PathSize // only There and Back; the test fills in the other fields
 		within      time.Duration
 	}{
 		{"all get through", meshtest.Link{}, meshtest.Link{}, mesh.PathSize{There: fullSize, Back: fullSize}, 2 * delay},
@@ -54,7 +54,7 @@ func TestPathSize(t *testing.T) {
 				have, took := trySize(t, a, b)
 				test.want.Path, test.want.Endpoint, test.want.Headers = "direct", b.Addr.String(), 28
 				test.want.Data, test.want.Full = fullSize, fullSize
-				test.want.Seen = have.Seen // TestSeen's subject
+				test.want.Seen = have.Seen // covered by TestSeen
 				if have != test.want || took > test.within+time.Millisecond {
 					t.Errorf("have %+v after %v; want %+v within %v", have, took, test.want, test.within)
 				}
@@ -63,20 +63,21 @@ func TestPathSize(t *testing.T) {
 	}
 }
 
-// Through a relay it is the narrower of two legs that counts. Long messages pass it in halves.
+// The size of a relayed path is limited by the leg with the smaller MTU. Long messages are split in two on each
+// leg.
 func TestPathSizeThroughRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
 		r1, r2, a, b := relayed(t, net)
 		say(t, a, b)
-		const uncut = 1024 - 16 // with the NodeID for the relay
+		const uncut = 1024 - 16 // minus the NodeID in the relay header
 		whole := mesh.PathSize{Path: path(a, b), Data: uncut, Full: uncut, There: uncut, Back: uncut}
 		if have, _ := trySize(t, a, b); have != whole {
 			t.Errorf("have %+v; want %+v", have, whole)
 		}
 		const (
-			uplink  = 600 // of a relay to b: too little even for halves
-			largest = 495 // 16 bytes of NodeID, 49 of headers, 32 of WireGuard's: 592
+			uplink  = 600 // MTU from the relays to b; too small even for a split message
+			largest = 495 // plus 16 bytes of NodeID, 49 of headers and 32 for WireGuard makes 592
 		)
 		for _, relay := range []*meshtest.Node{r1, r2} {
 			net.SetDirection(relay, b, meshtest.Link{Delay: lan.Delay, MTU: uplink})
@@ -102,7 +103,7 @@ func TestPathSizeWithoutPath(t *testing.T) {
 	})
 }
 
-// Two members outside tell which kind of router a node is behind.
+// The addresses at which two public members see a node reveal which kind of NAT it is behind.
 func TestSeen(t *testing.T) {
 	for _, test := range []struct {
 		name             string

@@ -12,7 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// A program that enters a network namespace locks its goroutine to a thread.
+// After Run returns, a goroutine that is locked to its thread can read from the socket. Programs lock a thread to
+// enter a network namespace.
 func TestLockedGoroutineReadsTheSocketAfterRun(t *testing.T) {
 	store, err := mesh.OpenStore(t.TempDir(), "machine")
 	if err != nil {

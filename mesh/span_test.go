@@ -11,16 +11,16 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// TestKubeSpan has three nodes of a KubeSpan and two plain ones in a mesh. The
-// KubeSpan dies in silence under running streams, which lose nothing; it comes
-// back, vanishes from one node and comes back with another address. Talos forces what its nodes send to
-// each other into it all the while: without the right to mark their datagrams
-// they go through a plain one.
+// The mesh has three KubeSpan nodes and two plain ones. KubeSpan fails silently under a running stream, which must
+// lose no data. After it recovers, one node leaves it and returns with a new address.
+//
+// Talos routes all traffic between its nodes into KubeSpan, even while that is down. Nodes that may not mark their
+// datagrams must therefore use a plain node as a relay.
 func TestKubeSpan(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		unprivileged bool
-		without      string // path without the KubeSpan, a prefix
+		without      string // expected prefix of the path while KubeSpan is down
 	}{{"may mark", false, "direct"}, {"may not mark", true, "via p"}} {
 		t.Run(c.name, func(t *testing.T) {
 			overSeeds(t, 1, "longest pause when the KubeSpan dies", func(t *testing.T, seed uint64) (worst time.Duration) {
@@ -42,11 +42,11 @@ func TestKubeSpan(t *testing.T) {
 
 					a, b = w.pair()
 					for _, change := range []func(*meshtest.Node){w.span.Leave, w.span.Enter, w.span.Enter} {
-						time.Sleep(time.Minute + 10*time.Second) // sooner would be flapping
+						time.Sleep(time.Minute + 10*time.Second) // faster changes would count as flapping
 						change(b)
-						// Bare datagrams from an address that the other has not yet proved are
-						// dropped: if a probe is lost, until the next, and then
-						// until QUIC's time-out, which has doubled meanwhile.
+						// Datagrams from the new address are dropped until a probe verifies it. If that probe is
+						// lost, the data waits for the next one, and then for QUIC's retransmission timeout, which
+						// has doubled by then.
 						if first := w.reach(t, a, b); first > 5*time.Second {
 							t.Errorf("first byte %v after a node's address changed", first)
 						}
@@ -65,12 +65,11 @@ type spanWorld struct {
 	net    *meshtest.Network
 	span   *meshtest.KubeSpan
 	random *rand.Rand
-	nodes  []*meshtest.Node // of the KubeSpan
+	nodes  []*meshtest.Node // the KubeSpan nodes
 }
 
-// newSpanWorld starts two plain nodes, one of the KubeSpan that joins through
-// them, and two more that know nothing but the secret, if they can read the
-// KubeSpan's peers.
+// newSpanWorld starts two plain nodes and three KubeSpan nodes. If the KubeSpan nodes are privileged, only the
+// first gets a join address, and the others find the cluster through KubeSpan's peer list.
 func newSpanWorld(t *testing.T, seed uint64, unprivileged bool) *spanWorld {
 	random := rand.New(rand.NewPCG(seed, 2))
 	link := meshtest.Link{Delay: time.Duration(1+random.IntN(30)) * time.Millisecond, Loss: 0.01 * random.Float64()}
@@ -92,15 +91,14 @@ func newSpanWorld(t *testing.T, seed uint64, unprivileged bool) *spanWorld {
 	return w
 }
 
-// pair returns two nodes of the KubeSpan.
+// pair returns two random KubeSpan nodes.
 func (w *spanWorld) pair() (a, b *meshtest.Node) {
 	i := w.random.Perm(len(w.nodes))
 	return w.nodes[i[0]], w.nodes[i[1]]
 }
 
-// reach has one node send another a byte, on as many streams as it takes, and
-// returns how long that took: a stream does not outlive the loss of its path by
-// more than 300 ms.
+// reach sends one byte from a to b, and returns how long that took. It retries on new streams, because a stream
+// ends if its path is down for more than 300 ms.
 func (w *spanWorld) reach(t *testing.T, a, b *meshtest.Node) time.Duration {
 	t.Helper()
 	start := time.Now()
@@ -125,7 +123,7 @@ func (w *spanWorld) reach(t *testing.T, a, b *meshtest.Node) time.Duration {
 			t.Fatal(err)
 		}
 		if _, err := conn.Write([]byte("x")); err == nil {
-			_, _ = conn.Read(make([]byte, 1)) // ends with the stream
+			_, _ = conn.Read(make([]byte, 1)) // blocks until the stream ends
 		}
 		conn.Close()
 		select {
@@ -136,8 +134,7 @@ func (w *spanWorld) reach(t *testing.T, a, b *meshtest.Node) time.Duration {
 	}
 }
 
-// settle waits until all nodes of the KubeSpan reach each other by a path and
-// returns how long that took.
+// settle waits until all KubeSpan nodes use the given path to each other, and returns how long that took.
 func (w *spanWorld) settle(t *testing.T, want string, limit time.Duration) time.Duration {
 	t.Helper()
 	return until(t, limit, "path "+want, func() string {

@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// TestStallsFollowTheSeed: the seed alone decides the lengths. Traffic between the stalls does not.
+// The lengths of stalls depend only on the seed, and not on the traffic between them.
 func TestStallsFollowTheSeed(t *testing.T) {
 	lengths := func(seed uint64, datagrams int) (all []time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
@@ -65,14 +65,15 @@ func segmentFlow(from, to net.Conn) flow {
 	}
 }
 
-// The packets of a flow. The shortest stall holds more of them than a receive queue has room for.
+// The number and spacing of a flow's packets. Even the shortest stall holds back more of them than fit in a
+// receive queue.
 const (
 	flowPackets = 4000
 	packetGap   = 50 * time.Microsecond
 )
 
-// check sends numbered packets. They must arrive in order, each at the time that due gives for the time
-// when it was to be sent. Both times count from the call.
+// check sends numbered packets, and verifies that they arrive in order and on time. due maps a packet's scheduled
+// send time to its expected arrival time, both relative to the start of the call.
 func (f flow) check(t *testing.T, name string, due func(sent time.Duration) time.Duration) {
 	start := time.Now()
 	go func() {
@@ -95,8 +96,8 @@ func (f flow) check(t *testing.T, name string, due func(sent time.Duration) time
 	}
 }
 
-// TestStallHoldsPackets: the packets of the stalled host wait for the end, also those that are on their
-// way to it. None is lost or reordered. Without a stall, and between other hosts, nothing waits.
+// Packets to and from a stalled host, including those in flight to it, are held until the stall ends. None is lost
+// or reordered, and other traffic is not delayed.
 func TestStallHoldsPackets(t *testing.T) {
 	const begin = 25*time.Millisecond + packetGap/2
 	for name, stalls := range map[string]int{"no stall": 0, "one stall": 1, "stalls that overlap": 5} {

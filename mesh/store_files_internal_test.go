@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// damages are what power failures and worn flash do to a file.
+// damages simulates the ways in which power failures and worn flash corrupt a file.
 var damages = map[string]func([]byte) []byte{
 	"empty":        func([]byte) []byte { return nil },
 	"halved":       func(b []byte) []byte { return b[:len(b)/2] },
@@ -50,7 +50,7 @@ func startStore(t *testing.T, dir string) (identity.NodeID, []string) {
 	return s.id.ID(), s.Problems()
 }
 
-// startOlder counts the epoch up as 0.1.0 does, without the second copy.
+// startOlder simulates a run of release 0.1.0, which raises the epoch without updating the second copy.
 func startOlder(t *testing.T, dir string) {
 	changeFile(t, filepath.Join(dir, epochFile), func([]byte) []byte { return []byte("77\n") })
 }
@@ -76,7 +76,7 @@ func TestDamagedIdentity(t *testing.T) {
 			before, _ := startStore(t, dir)
 			changeFile(t, path, damage)
 			wantOne(t, CheckStateDir(dir, identity.ClusterID{}), path, "start the agent, which restores it")
-			for range 2 { // the notice lasts
+			for range 2 { // the notice must persist across restarts
 				id, problems := startStore(t, dir)
 				if id != before {
 					t.Errorf("node is %s, was %s", id, before)
@@ -87,7 +87,7 @@ func TestDamagedIdentity(t *testing.T) {
 				t.Errorf("the file itself is not restored: %v, %v", origin, err)
 			}
 			if name == "one digit" {
-				return // only the second copy shows it
+				return // this damage cannot be detected without an intact second copy
 			}
 
 			if err := os.Remove(path + healedSuffix); err != nil {
@@ -95,7 +95,7 @@ func TestDamagedIdentity(t *testing.T) {
 			}
 			changeFile(t, path, damage)
 			changeFile(t, path+copySuffix, changeSeed)
-			for range 2 { // the first try must not make room for a new identity
+			for range 2 { // the first failure must not let the next start create a new identity
 				if _, err := OpenStore(dir, "this machine"); err == nil || !strings.Contains(err.Error(), path) {
 					t.Fatalf("both copies are damaged: %v", err)
 				}
@@ -105,7 +105,7 @@ func TestDamagedIdentity(t *testing.T) {
 	}
 }
 
-// TestIdentityByPerson: a person removes the identity, or restores another one. The second copy follows.
+// If a user deletes the identity file or restores it from a backup, the second copy is updated to match.
 func TestIdentityByPerson(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, identityFile)
@@ -130,7 +130,8 @@ func TestIdentityByPerson(t *testing.T) {
 	}
 }
 
-// TestCopiesAfterDowngrade: 0.1.0 may have rewritten a file, so its second copy does not count.
+// Release 0.1.0 rewrites files without updating their second copies. After it has run, those copies must not be
+// restored automatically.
 func TestCopiesAfterDowngrade(t *testing.T) {
 	dir := t.TempDir()
 	open := func(name string) *StateFile { return NewStateFile(dir, name, "it is lost", checkLastLine) }
@@ -171,11 +172,12 @@ func TestCopiesAfterDowngrade(t *testing.T) {
 	}
 }
 
-// TestCopyIsNeverOlder: a second copy that cannot be replaced is reported, and written later.
+// A failed write must not leave an outdated second copy. A copy that cannot be written is reported as a problem,
+// and Retry writes it later.
 func TestCopyIsNeverOlder(t *testing.T) {
 	dir := t.TempDir()
 	f := NewStateFile(dir, "file", "it is lost", checkLastLine)
-	// The name of a temporary file is too long, so no write succeeds.
+	// Use a name so long that creating the temporary file fails.
 	f.name = strings.Repeat("n", 255-len(copySuffix)-1)
 	if err := os.WriteFile(f.path(copySuffix), encodeCopy([]byte("old\n")), 0o600); err != nil {
 		t.Fatal(err)

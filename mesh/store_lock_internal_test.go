@@ -14,7 +14,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// Version 0.5.0 locks the file, or the directory if the disk is read-only. Either agent may start first.
+// Release 0.5.0 locks the lock file, or the directory on a read-only disk. An old and a new agent must exclude
+// each other, whichever starts first.
 func TestLockExcludesOlderAgents(t *testing.T) {
 	dir := t.TempDir()
 	older := map[string]int{filepath.Join(dir, "lock"): os.O_CREATE | os.O_RDWR}

@@ -14,9 +14,8 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// TestTimeToMember measures from the start of an agent to its being alive at
-// all members and they at it: the first start, and one after a loss of power
-// with a boot counter and a wall clock of years ago.
+// TestTimeToMember measures the time from a node's start until it and all other members see each other as alive.
+// It covers a first start, and a restart after a power cut with an old epoch and a clock that is ten years behind.
 func TestTimeToMember(t *testing.T) {
 	for _, c := range []struct {
 		loss  float64
@@ -24,7 +23,7 @@ func TestTimeToMember(t *testing.T) {
 	}{
 		{0, 2 * time.Second},
 		{0.05, 10 * time.Second},
-		// Every other try of the join fails, and pauses grow to 5 s: twelve tries.
+		// Half of the join attempts fail, and the backoff grows to 5 s, so this allows twelve attempts.
 		{0.30, time.Minute},
 	} {
 		link := lan
@@ -44,7 +43,7 @@ func TestTimeToMember(t *testing.T) {
 						Join: nodes[:1], Wall: func() time.Time { return time.Now().AddDate(-int(years.Load()), 0, 0) },
 					})
 					if again {
-						for range 3 { // epochs to fall behind
+						for range 3 { // raise the epoch, so that the restored one is outdated
 							until(t, 3*time.Minute, "the edge to be in", func() string { return disagreement(append(nodes, edge)) })
 							edge.Crash()
 							edge = edge.Restart()
@@ -69,14 +68,13 @@ func TestTimeToMember(t *testing.T) {
 
 func TestTimeToMemberAtFullSize(t *testing.T) { TestTimeToMember(t) }
 
-// TestBadWeather has members on a network that loses, doubles and
-// reorders datagrams, with clocks that step: all stay members, whom one takes
-// for dead is alive again soon, and what each says arrives everywhere.
+// The network drops, duplicates and reorders datagrams, while clocks jump and members restart. All members must
+// converge on the newest records, and a member that is wrongly marked as dead must recover within 30 s.
 func TestBadWeather(t *testing.T) {
 	for _, c := range []struct {
 		loss   float64
-		settle time.Duration // for one membership to be there
-		daily  []int         // sizes
+		settle time.Duration // time allowed for the membership to converge
+		daily  []int         // cluster sizes to test outside a soak test
 	}{{0.01, 30 * time.Second, []int{10}}, {0.05, time.Minute, nil}, {0.10, time.Minute, []int{10}}, {0.30, 3 * time.Minute, []int{10}}} {
 		for _, members := range sizes(t, c.daily, 50) {
 			if !scope.HasCase(t, c.loss == 0.10) {
@@ -110,7 +108,7 @@ func weather(t *testing.T, seed uint64, members int, loss float64, settle time.D
 	t.Logf("first membership after %v", first)
 	deaths, longest := 0, time.Duration(0)
 	for range 2 {
-		// A clock steps either way by up to three years, and a member restarts.
+		// One clock jumps forward or back by up to three years, and one member restarts.
 		steps[random.IntN(members)].Add(int64((random.Float64() - 0.5) * float64(6*365*24*time.Hour)))
 		i := 1 + random.IntN(members-1)
 		nodes[i].Crash()
@@ -127,8 +125,8 @@ func weather(t *testing.T, seed uint64, members int, loss float64, settle time.D
 	return worst
 }
 
-// falseDeaths watches for so long how many pairs there are of which one takes
-// the other, who lives, for dead, and how long that lasted.
+// falseDeaths watches the nodes for the given duration. It returns how often a node wrongly listed another as not
+// alive, and the longest time that this lasted.
 func falseDeaths(nodes []*meshtest.Node, during time.Duration) (deaths int, longest time.Duration) {
 	type pair struct{ viewer, other string }
 	since := make(map[pair]time.Time)

@@ -22,15 +22,15 @@ import (
 
 const hubURL = "ws://hub.test/serialspan"
 
-// proxy is a reverse proxy in memory, and the listener of the hub behind it. It closes a connection
-// after 60 s of silence in one direction.
+// proxy is an in-memory reverse proxy, which also provides the listener for the hub behind it. It closes a
+// connection after 60 s of silence in either direction.
 type proxy struct {
 	accepted chan net.Conn
 
 	mu    sync.Mutex
-	down  chan struct{} // closed with the listener
+	down  chan struct{} // closed when the listener is closed
 	dials int
-	open  map[net.Conn]bool // false: its bytes vanish
+	open  map[net.Conn]bool // if false, the proxy silently discards the connection's data
 }
 
 type proxyListener struct {
@@ -106,7 +106,7 @@ func (p *proxy) counts() (dials, open int) {
 
 func (p *proxy) isIdle() bool { _, open := p.counts(); return open == 0 }
 
-// each calls f with each open connection, and the lock held.
+// each calls f for every open connection, with the lock held.
 func (p *proxy) each(f func(net.Conn)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,7 +115,7 @@ func (p *proxy) each(f func(net.Conn)) {
 	}
 }
 
-// webWorld has a hub with a WebSocket, and a server that reaches it by UDP.
+// webWorld has a hub that accepts WebSockets, and a server that reaches the hub over UDP.
 type webWorld struct {
 	*meshtest.Network
 	proxy       *proxy
@@ -130,7 +130,7 @@ func newWebWorld(t *testing.T) *webWorld {
 	return w
 }
 
-// start starts a node that has no UDP with some others.
+// start runs a node whose UDP traffic to and from the blocked nodes is dropped.
 func (w *webWorld) start(name string, o meshtest.Options, blocked ...*meshtest.Node) *meshtest.Node {
 	o.Protocols, o.WebSocket.Dial = []string{"chat/1"}, w.proxy.dial
 	if !o.Addr.IsValid() {
@@ -142,7 +142,7 @@ func (w *webWorld) start(name string, o meshtest.Options, blocked ...*meshtest.N
 	return w.Start(name, o)
 }
 
-// startBlocked starts a node without any UDP, which joins through the URL.
+// startBlocked runs a node that cannot use UDP, and joins it through the hub's WebSocket URL.
 func (w *webWorld) startBlocked(name string) *meshtest.Node {
 	n := w.start(name, meshtest.Options{JoinAddress: []string{hubURL}}, w.hub, w.server)
 	w.WaitFor(10*time.Second, name+" to join", allAlive(w.hub, w.server, n))
@@ -153,7 +153,7 @@ func (w *webWorld) waitPath(limit time.Duration, a, b *meshtest.Node, want strin
 	return w.WaitFor(limit, a.Name+" and "+b.Name+" to have the path "+want, func() bool { return path(a, b) == want && path(b, a) == want })
 }
 
-// answersWithin fails unless a node answers another within limit.
+// answersWithin probes one node from another, and fails the test if there is no response within limit.
 func answersWithin(t *testing.T, limit time.Duration, from, to *meshtest.Node, when string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -188,7 +188,7 @@ func TestWebSocketThenDirect(t *testing.T) {
 		}
 		echo.Close()
 
-		time.Sleep(12 * time.Minute) // past the pause for bad NAT entries
+		time.Sleep(12 * time.Minute) // outlast the send pause that lets bad NAT entries expire
 		if dials, open := w.proxy.counts(); dials != 1 || open != 1 {
 			t.Errorf("after 12 idle minutes %d dials, %d connections; want the first one", dials, open)
 		}
@@ -210,7 +210,7 @@ func TestWebSocketThenDirect(t *testing.T) {
 	})
 }
 
-// A learned URL is the last resort: after the direct path, and after a relay.
+// A WebSocket URL from a member's record is used only if neither a direct path nor a relay works.
 func TestLearnedURL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWebWorld(t)
@@ -234,7 +234,7 @@ func TestLearnedURL(t *testing.T) {
 			t.Errorf("%d dials, %d connections; want one that is closed", dials, open)
 		}
 
-		// After a restart the stored record has the URL.
+		// After a restart, the node finds the URL in the saved record.
 		stick.Crash()
 		w.Cut(one, server)
 		stick = stick.Restart()
@@ -243,9 +243,10 @@ func TestLearnedURL(t *testing.T) {
 	})
 }
 
-// A node at rest notices the loss of UDP only with its next ping, so little is left of hold.
+// An idle session notices that UDP is blocked only at its next ping, when much of the hold time has passed. The
+// fallback to a WebSocket must therefore be quick.
 func TestUDPEndsInSession(t *testing.T) {
-	for _, offset := range []time.Duration{0, 3 * time.Second, 7 * time.Second} { // against gossip's pings
+	for _, offset := range []time.Duration{0, 3 * time.Second, 7 * time.Second} { // vary the timing relative to gossip's pings
 		synctest.Test(t, func(t *testing.T) {
 			w := newWebWorld(t)
 			stick := w.start("stick", meshtest.Options{Join: []*meshtest.Node{w.hub}})
@@ -260,7 +261,8 @@ func TestUDPEndsInSession(t *testing.T) {
 	}
 }
 
-// Two blocked nodes of one site relay for each other, but each needs a WebSocket of its own.
+// Two nodes at a site that blocks outgoing UDP reach each other directly, but each needs its own WebSocket to the
+// hub.
 func TestWebSocketsOfNeighbours(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWebWorld(t)
@@ -340,7 +342,8 @@ func TestOwnURLAsSeed(t *testing.T) {
 	})
 }
 
-// The hub's UDP address as a second seed is no fault while the WebSocket works.
+// A node has both the hub's URL and its blocked UDP address as seeds. Neither reports an error while the WebSocket
+// works.
 func TestBlockedSeedBesideURL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWebWorld(t)
@@ -354,8 +357,8 @@ func TestBlockedSeedBesideURL(t *testing.T) {
 	})
 }
 
-// A node without seeds can tell a member that does not answer from one that it has not tried yet,
-// and from one that has stopped.
+// Member.Unanswered lists the addresses of a member that does not respond, even on a node without seeds. It is
+// empty for a member that has not been tried yet, or that stopped cleanly.
 func TestUnansweredMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, lan)
@@ -391,7 +394,7 @@ func TestRemovedNodeLosesWebSocket(t *testing.T) {
 	})
 }
 
-// A member that loses datagrams gets repeats, but not if a WebSocket is on the way.
+// Packet loss normally triggers duplicate packets, but not on a path that includes a WebSocket.
 func TestNoRepeatsInWebSocket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWebWorld(t)
@@ -402,7 +405,7 @@ func TestNoRepeatsInWebSocket(t *testing.T) {
 		request(t, echo, 200)
 		before := stick.Status().Traffic
 		request(t, echo, 200)
-		// A request costs up to 800 bytes each way here, and 1,400 with repeats.
+		// A request costs up to 800 bytes in each direction here, and 1,400 with duplicates.
 		if after := stick.Status().Traffic; (after.Sent-before.Sent)/200 > 1100 || (after.Received-before.Received)/200 > 1100 || after.Sent == before.Sent {
 			t.Errorf("200 requests took the traffic from %+v to %+v", before, after)
 		}

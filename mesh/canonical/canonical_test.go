@@ -47,8 +47,8 @@ func TestEncoderSortsKeys(t *testing.T) {
 	}
 }
 
-// FuzzDecoder: whatever the decoder accepts can be encoded. The decoder accepts that
-// form too, and encoding it again gives the same bytes.
+// FuzzDecoder checks that every decoded value can be encoded, and that a second round trip produces the same
+// bytes.
 func FuzzDecoder(f *testing.F) {
 	f.Add([]byte{0xa2, 1, 0x61, 'x', 2, 0x82, 1, 2})
 	encoder, decoder := canonical.Encoder(), canonical.Decoder(canonical.Limits{Levels: 4, Elements: 16, Pairs: 16})

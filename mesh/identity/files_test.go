@@ -69,7 +69,8 @@ func TestIdentityFile(t *testing.T) {
 	}
 }
 
-// TestCopiedStateDirectory: two machines must never have the same NodeID.
+// A state directory that is copied to a different machine gets a new identity, because two machines must never
+// share a NodeID.
 func TestCopiedStateDirectory(t *testing.T) {
 	home, copied := t.TempDir(), t.TempDir()
 	first := load(t, home, "m1", identity.Created)
@@ -90,7 +91,7 @@ func TestCopiedStateDirectory(t *testing.T) {
 	if again := load(t, home, "m1", identity.Kept); again.ID() != first.ID() {
 		t.Error("the original changed")
 	}
-	// Copied once more, from the copy.
+	// A copy of the copy also gets a new identity.
 	if third := load(t, copied, "m3", identity.Replaced); third.ID() == second.ID() || third.ID() == first.ID() {
 		t.Error("the copy of the copy has an identity of before")
 	}
@@ -119,7 +120,7 @@ func TestLoadRefuses(t *testing.T) {
 			if err := os.WriteFile(path, []byte(row.text), row.mode); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.Chmod(path, row.mode); err != nil { // past the umask
+			if err := os.Chmod(path, row.mode); err != nil { // override the umask
 				t.Fatal(err)
 			}
 			id, _, err := identity.Load(filepath.Dir(path), "m1")
@@ -148,7 +149,7 @@ func TestLoadRefuses(t *testing.T) {
 			t.Error("no error")
 		}
 	})
-	t.Run("a FIFO in its place", func(t *testing.T) { // must not wait for a writer
+	t.Run("a FIFO in its place", func(t *testing.T) { // Load must not block waiting for a writer
 		dir := t.TempDir()
 		if err := syscall.Mkfifo(filepath.Join(dir, "identity"), 0o600); err != nil {
 			t.Skipf("make a FIFO: %v", err)

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// rfc8032 is the seed and public key of RFC 8032 section 7.1, test 1.
+// These are the seed and the public key from RFC 8032 section 7.1, test 1.
 const (
 	rfc8032Seed   = "9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60"
 	rfc8032Public = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"
@@ -33,8 +33,8 @@ func vector(t testing.TB) *identity.Identity {
 	return identity.FromSeed([32]byte(unhex(t, rfc8032Seed)))
 }
 
-// TestVectors pins values that all members must compute alike. If one changes, new agents
-// cannot be in one cluster with older ones.
+// TestVectors pins the values that all members must compute identically. If one changes, new agents can no longer
+// share a cluster with older ones.
 func TestVectors(t *testing.T) {
 	id := vector(t)
 	if got := hex.EncodeToString(id.Public()); got != rfc8032Public {

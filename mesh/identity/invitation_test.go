@@ -25,8 +25,7 @@ func newInvitation(t testing.TB, addrs ...string) identity.Invitation {
 	return i
 }
 
-// TestInvitationForgives: an invitation can be read after the usual changes by people
-// and mail programs.
+// An invitation still parses after the changes that retyping, pasting and mail programs typically make.
 func TestInvitationForgives(t *testing.T) {
 	i := newInvitation(t, "192.168.1.5:51821", "203.0.113.7:4000", "[2001:db8::1]:51821")
 	text := i.Text()
@@ -50,8 +49,8 @@ func TestInvitationForgives(t *testing.T) {
 	}
 }
 
-// TestInvitationTyped: each single typing error is found or does no harm. Some do no
-// harm because not all bits of the last letter are used.
+// Every single-character typo is either detected or harmless. A typo in the last character can be harmless,
+// because some of its bits are unused.
 func TestInvitationTyped(t *testing.T) {
 	i := newInvitation(t, "192.168.1.5:51821")
 	text := i.Text()
@@ -93,8 +92,7 @@ func TestInvitationNotPrinted(t *testing.T) {
 	}
 }
 
-// FuzzParseInvitation: no input panics, and whatever parses has a text that parses to
-// the same.
+// FuzzParseInvitation checks that parsing never panics, and that every parsed invitation survives a round trip.
 func FuzzParseInvitation(f *testing.F) {
 	f.Add(newInvitation(f, "192.168.1.5:51821", "[2001:db8::1]:1").Text())
 	f.Add("ssi1" + strings.Repeat("a", 200))

@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestLaterForm: who pastes what a later version has made is told to update.
+// A secret or an invitation in the format of a newer release is rejected with ErrLater.
 func TestLaterForm(t *testing.T) {
 	letters := strings.Repeat("abcd2345", 8)
 	for text, later := range map[string]bool{

@@ -14,8 +14,8 @@ func secretOf(number uint32, which byte) identity.Secret {
 	return identity.SecretOf(identity.ClusterID{1}, number, [32]byte{which})
 }
 
-// The file has the new secret, the old one is kept, and there are no other files. A failure
-// changes nothing.
+// ReplaceSecretFile writes the new secret, keeps the previous one as a backup, and leaves no other files behind.
+// If it fails, the secret is unchanged.
 func TestReplaceSecretFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "cluster.secret")
@@ -56,7 +56,7 @@ func TestReplaceSecretFile(t *testing.T) {
 	if have := names(); len(have) != 2 {
 		t.Errorf("left about: %v", have)
 	}
-	// A folder has the name of the copy, so that making it fails.
+	// Put a directory at the backup's path, so that writing the backup fails.
 	if err := os.Remove(path + identity.PreviousSuffix); err != nil {
 		t.Fatal(err)
 	}

@@ -110,10 +110,10 @@ func TestParseSecretRefuses(t *testing.T) {
 	}
 }
 
-// TestNeverPrinted formats each type that holds a secret key in all ways in which a log may
-// do so.
+// Types that hold a secret key must not reveal it through fmt, JSON or slog, even when they are nested in other
+// values.
 func TestNeverPrinted(t *testing.T) {
-	key := [32]byte(bytes.Repeat([]byte{0xd3}, 32)) // 211
+	key := [32]byte(bytes.Repeat([]byte{0xd3}, 32)) // 0xd3 is 211 in decimal and 323 in octal
 	secret := identity.SecretOf(identity.ClusterID{1}, 1, key)
 	id := identity.FromSeed(key)
 	wireGuard, err := identity.WireGuardPrivateFrom(key)
@@ -182,7 +182,8 @@ func TestParseSecretAsSaved(t *testing.T) {
 	}
 }
 
-// FuzzParseSecret: what parses has the letters and digits of one text form, and no input panics.
+// FuzzParseSecret checks that parsing never panics, and that the letters and digits of any accepted input match
+// the secret's canonical text.
 func FuzzParseSecret(f *testing.F) {
 	s := identity.SecretOf(identity.ClusterID{1, 2}, 3, [32]byte{4})
 	f.Add(s.Text())
@@ -208,7 +209,7 @@ func FuzzParseSecret(f *testing.F) {
 	})
 }
 
-// FuzzParseNodeID: whatever parses has one text form, apart from upper and lower case.
+// FuzzParseNodeID checks that any accepted input equals the NodeID's canonical text, ignoring case.
 func FuzzParseNodeID(f *testing.F) {
 	f.Add(identity.NodeID{1, 2, 3}.String())
 	f.Add(strings.Repeat("\n", 26))

@@ -13,7 +13,7 @@ func TestDetect(t *testing.T) {
 	for name, row := range map[string]struct {
 		link  link
 		addrs []string
-		why   string // empty: present
+		why   string // empty if KubeSpan must be detected
 	}{
 		"as Talos makes it":      {good, []string{ula}, ""},
 		"beside others":          {good, []string{"fe80::1/64", "192.0.2.1/24", ula}, ""},

@@ -54,7 +54,7 @@ func (n *namespace) start(r *Reader) {
 	})
 }
 
-// dropPrivileges makes the calling thread nobody's.
+// dropPrivileges switches the calling thread to the user nobody.
 func dropPrivileges() error {
 	const nobody = 65534
 	if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, nobody, nobody, nobody); errno != 0 {
@@ -63,7 +63,7 @@ func dropPrivileges() error {
 	return nil
 }
 
-// await waits until the state is as wanted. It looks again only when the reader reports a change.
+// await waits until the reader's state satisfies want. It checks again only when the reader reports a change.
 func await(t *testing.T, r *Reader, what string, want func(State) bool) State {
 	t.Helper()
 	for {
@@ -74,9 +74,9 @@ func await(t *testing.T, r *Reader, what string, want func(State) bool) State {
 	}
 }
 
-// TestKernelLinks follows a link of this kernel as it appears, changes and vanishes, without
-// privileges. One reader says that it is no WireGuard link. The other one takes links of its kind
-// for KubeSpan's. Interval is an hour, so they see changes only by notifications.
+// Unprivileged readers track a real veth interface as it appears, changes and disappears. The strict reader
+// rejects it because it is not WireGuard, and the other is set up to accept a veth. They poll only once an hour,
+// so they must see each change through a netlink notification.
 func TestKernelLinks(t *testing.T) {
 	n := newNamespace(t)
 	strict, r := New(Config{Interval: time.Hour}), New(Config{Interval: time.Hour})
@@ -99,7 +99,7 @@ func TestKernelLinks(t *testing.T) {
 	if s.Address.String() != ourULA || s.Prefix.String() != "fd7f:175a:b97c:5602::/64" || s.MTU != 1420 || s.Link == 0 || !s.Rule || s.Forced {
 		t.Errorf("%+v", s)
 	}
-	// A route does not cause a notification, so the MTU changes, too.
+	// Adding a route sends no notification, so change the MTU as well.
 	n.ip("-4 rule add pref 32500 fwmark 0x40/0x60 lookup 180 protocol static")
 	n.ip("-4 route add default dev kubespan table 180 metric 1")
 	n.ip("link set kubespan mtu 1400")
@@ -114,7 +114,7 @@ func TestKernelLinks(t *testing.T) {
 	await(t, r, "address removed", why("no address"))
 	n.ip("-6 addr add fd7f:175a:b97c:5602::2/64 dev kubespan nodad")
 	await(t, r, "another address", func(s State) bool { return s.Address.String() == "fd7f:175a:b97c:5602::2" })
-	n.ip("link set other down") // no carrier
+	n.ip("link set other down") // the other end loses its carrier
 	await(t, r, "no carrier", why("not up"))
 	n.ip("link set other up")
 	await(t, r, "carrier", func(s State) bool { return s.Present })
@@ -132,7 +132,7 @@ func TestKernelLinks(t *testing.T) {
 	await(t, r, "an alternative name only", why("no link named kubespan"))
 }
 
-// keys are made for one test.
+// keys is a WireGuard key pair.
 type keys struct{ private, public wgtypes.Key }
 
 func newKeys(t *testing.T) keys {
@@ -144,15 +144,16 @@ func newKeys(t *testing.T) keys {
 	return keys{private, private.PublicKey()}
 }
 
-// serve answers wgctrl for a userspace device as wireguard-go's command does.
+// serve listens on the control socket of a userspace WireGuard device, as the wireguard-go command does, so that
+// wgctrl can query it.
 func serve(t *testing.T, name string, handle func(net.Conn)) {
 	t.Helper()
-	const dir = "/var/run/wireguard" // wgctrl looks nowhere else
+	const dir = "/var/run/wireguard" // hard-coded in wgctrl
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Skipf("needs %s: %v", dir, err)
 	}
 	path := filepath.Join(dir, name+".sock")
-	_ = os.Remove(path) // of a run that was killed
+	_ = os.Remove(path) // may be left over from a killed test run
 	l, err := net.Listen("unix", path)
 	if err != nil {
 		t.Fatal(err)
@@ -170,7 +171,7 @@ func serve(t *testing.T, name string, handle func(net.Conn)) {
 	t.Cleanup(func() { l.Close(); wait.Wait() })
 }
 
-// newDevice makes a WireGuard device and returns its UDP port.
+// newDevice starts a userspace WireGuard device, and returns it with its UDP port.
 func newDevice(t *testing.T, tunnel tun.Device, own keys, config string) (*device.Device, string) {
 	t.Helper()
 	d := device.NewDevice(tunnel, conn.NewDefaultBind(), device.NewLogger(device.LogLevelSilent, ""))
@@ -190,12 +191,11 @@ func newDevice(t *testing.T, tunnel tun.Device, own keys, config string) (*devic
 	return d, port
 }
 
-// TestUserspaceDevice reads the peers of a real WireGuard device whose link is
-// a TUN: detection says no to that, and a reader that takes a TUN for KubeSpan
-// reads them. What it shows holds no key but public ones.
+// A real userspace WireGuard device runs on a TUN interface. The default reader rejects that interface, and a
+// reader that accepts TUNs reads its peers. Neither the state nor the log may contain a private or preshared key.
 func TestUserspaceDevice(t *testing.T) {
 	n := newNamespace(t)
-	name := fmt.Sprintf("ksp%d", os.Getpid()%1000000) // its socket's name is the machine's
+	name := fmt.Sprintf("ksp%d", os.Getpid()%1000000) // unique, because all namespaces share the socket directory
 	us, peer, psk := newKeys(t), newKeys(t), newKeys(t).private
 	var tunnel tun.Device
 	if err := n.do(func() (err error) { tunnel, err = tun.CreateTUN(name, 1420); return err }); err != nil {
@@ -237,8 +237,8 @@ func TestUserspaceDevice(t *testing.T) {
 	wantNoKeysIn(t, s, us.private, psk)
 }
 
-// TestAnswersThatMakeNoSense: the library quotes malformed answers in its errors. They may
-// contain a key.
+// wgctrl quotes malformed responses in its errors, and those may contain a key. Our errors must not include that
+// text.
 func TestAnswersThatMakeNoSense(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root for /var/run/wireguard")
@@ -270,7 +270,7 @@ func TestAnswersThatMakeNoSense(t *testing.T) {
 	}
 }
 
-// TestKeysAreZeroed: the keys are overwritten in the structures of the library.
+// samplesOf wipes the private and preshared keys in the structure that wgctrl returned.
 func TestKeysAreZeroed(t *testing.T) {
 	us, psk := newKeys(t), newKeys(t).private
 	d := &wgtypes.Device{PrivateKey: us.private, PublicKey: us.public, Peers: []wgtypes.Peer{{PresharedKey: psk}, {PresharedKey: psk}}}
@@ -282,7 +282,7 @@ func TestKeysAreZeroed(t *testing.T) {
 	wantNoKeysIn(t, d, us.private, psk)
 }
 
-// wantNoKeysIn prints v in every way it may end up in a log or a dump.
+// wantNoKeysIn formats v in every way that a log or a dump might, and fails if any secret appears.
 func wantNoKeysIn(t *testing.T, v any, secrets ...wgtypes.Key) {
 	t.Helper()
 	for how, text := range printed(t, v) {
@@ -306,14 +306,14 @@ func printed(t *testing.T, v any) map[string]string {
 	return all
 }
 
-// leaks reports whether part of a key is in a text in any form.
+// leaks reports whether text contains part of a key in any common encoding.
 func leaks(text string, secrets ...wgtypes.Key) bool {
 	for _, k := range secrets {
-		part := k[3:9] // whole groups of base64
+		part := k[3:9] // aligned to base64's 3-byte groups
 		decimal := strings.Trim(fmt.Sprint(part), "[]")
 		text64 := base64.StdEncoding.EncodeToString(part)
 		for _, form := range []string{
-			text64, fmt.Sprintf("%x", text64), fmt.Sprintf("%X", text64), fmt.Sprintf("% x", text64), // of a type with String
+			text64, fmt.Sprintf("%x", text64), fmt.Sprintf("%X", text64), fmt.Sprintf("% x", text64), // for types with a String method
 			string(part), fmt.Sprintf("%x", part), fmt.Sprintf("%X", part), fmt.Sprintf("% x", part),
 			decimal, strings.ReplaceAll(decimal, " ", ","), strings.TrimSuffix(strings.TrimPrefix(fmt.Sprintf("%#v", part), "[]byte{"), "}"),
 		} {
@@ -325,7 +325,7 @@ func leaks(text string, secrets ...wgtypes.Key) bool {
 	return false
 }
 
-// TestLeaksAreSeen: the check finds a key in each of the ways that it looks at.
+// TestLeaksAreSeen tests the leaks helper itself. It must find a key in every format, without false positives.
 func TestLeaksAreSeen(t *testing.T) {
 	k := newKeys(t)
 	for how, text := range printed(t, wgtypes.Device{PrivateKey: k.private}) {
@@ -338,7 +338,8 @@ func TestLeaksAreSeen(t *testing.T) {
 	}
 }
 
-// TestTunnel: packets that bypass the KubeSpan may run into another tunnel.
+// Packets that bypass KubeSpan may be routed into a different tunnel, such as a VPN. tunnel must return that
+// interface's name.
 func TestTunnel(t *testing.T) {
 	n := newNamespace(t)
 	n.ip("tuntap add dev vpn mode tun")

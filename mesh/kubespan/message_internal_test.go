@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// golden reads messages as the kernel sent them.
+// golden reads captured netlink messages from testdata.
 func golden(t testing.TB, name string) []syscall.NetlinkMessage {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", name))
@@ -33,8 +33,8 @@ func golden(t testing.TB, name string) []syscall.NetlinkMessage {
 	return all
 }
 
-// TestParseGolden reads what a kernel (6.18, amd64) sent of a veth named
-// kubespan, of its addresses and of the routing rules that Talos sets.
+// TestParseGolden parses netlink messages captured from Linux 6.18 on amd64. They describe a veth named kubespan,
+// its addresses, and the routing rules that Talos sets.
 func TestParseGolden(t *testing.T) {
 	if binary.NativeEndian.Uint16([]byte{1, 0}) != 1 {
 		t.Skip("the bytes are of a little-endian machine")
@@ -75,7 +75,7 @@ func TestParseGolden(t *testing.T) {
 	}
 }
 
-// TestPointToPoint: of the two addresses of such a link the one in IFA_LOCAL is ours.
+// A point-to-point link has two addresses. The local one is IFA_LOCAL, not IFA_ADDRESS.
 func TestPointToPoint(t *testing.T) {
 	attributes := netlink.NewAttributeEncoder()
 	attributes.Bytes(unix.IFA_LOCAL, netip.MustParseAddr("fd00::1").AsSlice())
@@ -90,7 +90,8 @@ func TestPointToPoint(t *testing.T) {
 	}
 }
 
-// FuzzParse reads anything as each kind of message.
+// FuzzParse feeds arbitrary bytes to each netlink parser. None may panic, and links and addresses must be zero on
+// error.
 func FuzzParse(f *testing.F) {
 	for _, name := range []string{"link.hex", "addresses.hex", "rules.hex"} {
 		for _, m := range golden(f, name) {

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/need"
 )
 
-// namespace is a network namespace of its own, which ends with the test.
+// namespace is a private network namespace that is removed when the test ends.
 type namespace struct {
 	t    *testing.T
 	file *os.File
@@ -40,7 +40,7 @@ func newNamespace(t *testing.T) *namespace {
 	return n
 }
 
-// do runs f in the namespace and returns when it has.
+// do runs f in the namespace, and waits for it to return.
 func (n *namespace) do(f func() error) error {
 	done := make(chan error)
 	go func() {

@@ -18,14 +18,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// fake is a source that a test edits.
+// fake is a source whose results the test controls.
 type fake struct {
 	mu      sync.Mutex
 	found   bool
 	l       link
 	addrs   []netip.Prefix
 	samples []sample
-	err     error // of peers
+	err     error // returned by peers
 	linkErr error
 	changed chan<- struct{}
 	looks   int
@@ -36,14 +36,14 @@ func newFake() *fake {
 		addrs: []netip.Prefix{netip.MustParsePrefix("fd7f:175a:b97c:5602::1/64")}}
 }
 
-// set changes what the fake says.
+// set modifies the fake without notifying the reader.
 func (f *fake) set(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change()
 }
 
-// edit changes what the fake says, and sends a notification.
+// edit modifies the fake, and notifies the reader.
 func (f *fake) edit(change func()) {
 	f.set(change)
 	select {
@@ -78,7 +78,7 @@ func (f *fake) tunnel(netip.Addr) (string, error)             { return "", nil }
 func (f *fake) follow(int)                                    {}
 func (f *fake) close()                                        {}
 
-// run runs a Reader on a fake in a bubble of virtual time.
+// run calls test with a Reader that runs on the fake, in virtual time.
 func run(t *testing.T, f *fake, test func(*Reader)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Config{})
@@ -114,7 +114,8 @@ func TestEveryFieldHasADefault(t *testing.T) {
 }
 
 func TestLivenessIsJudgedFromChanges(t *testing.T) {
-	// One handshake was in 2106, one in 1970 and one never. Only changes of the time count.
+	// The last handshake is far in the future, in 1970, or missing. Its absolute time must not matter, only
+	// whether it changes.
 	for name, handshake := range map[string]int64{"future": 1 << 62, "past": 1, "never": 0} {
 		t.Run(name, func(t *testing.T) {
 			f := newFake()
@@ -139,7 +140,7 @@ func TestLivenessIsJudgedFromChanges(t *testing.T) {
 				alive(Alive, "275 s less 10 s later")
 				time.Sleep(15 * time.Second)
 				alive(Silent, "275 s later")
-				f.set(func() { f.samples[0].handshake = handshake - 1e9 }) // a clock that went back
+				f.set(func() { f.samples[0].handshake = handshake - 1e9 }) // the clock went backwards
 				time.Sleep(defaultInterval)
 				alive(Alive, "another handshake")
 				f.set(func() { f.samples[0].rx, f.samples[0].handshake = 0, 0 })
@@ -240,7 +241,7 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 	})
 }
 
-// TestStormOfNotifications: a busy host does not make the reader busy.
+// A flood of notifications causes only about 50 reads per second.
 func TestStormOfNotifications(t *testing.T) {
 	f := newFake()
 	run(t, f, func(r *Reader) {

@@ -53,11 +53,11 @@ func peerConfig(public, psk wgtypes.Key, endpoint string, allowed ...string) wgt
 	return c
 }
 
-// TestKernelWireGuard reads what a Talos node has: a WireGuard device of the
-// kernel, with a peer that answers and later does not.
+// TestKernelWireGuard reads a kernel WireGuard device that is set up as on a Talos node. It checks the state with
+// a live peer, without privileges, and after the device is removed.
 func TestKernelWireGuard(t *testing.T) {
 	if !*kernelHasWireGuard {
-		return // tests/vm_kubespan_test.go runs it in a guest whose kernel has it
+		return // a VM test runs this with -kernel, in a guest that has WireGuard
 	}
 	here, there := newNamespace(t), newNamespace(t)
 	us, peer, psk := newKeys(t), newKeys(t), newKeys(t).private
@@ -96,7 +96,7 @@ func TestKernelWireGuard(t *testing.T) {
 	if s.Address.String() != ourULA || s.Privileged || s.Peers != nil || !strings.Contains(s.Why, "NET_ADMIN") {
 		t.Errorf("without privileges: %+v", s)
 	}
-	// The peer is removed and the link taken away.
+	// Remove the peer's device, and then our own.
 	there.ip("link del kubespan")
 	here.ip("link set kubespan down")
 	await(t, r, "down", func(s State) bool { return !s.Present && strings.Contains(s.Why, "not up") })

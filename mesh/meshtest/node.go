@@ -61,11 +61,11 @@ type NAT struct {
 type NATKind int
 
 const (
-	// NoNAT: there is no router.
+	// NoNAT means that the node is not behind a router.
 	NoNAT NATKind = iota
-	// Cone: all members see the node at the same port (endpoint-independent mapping).
+	// Cone shows the node at the same port to all members (endpoint-independent mapping).
 	Cone
-	// Symmetric: each member sees the node at a different port.
+	// Symmetric shows the node at a different port to each member.
 	Symmetric
 )
 

@@ -15,8 +15,7 @@ var (
 	ula2 = netip.MustParseAddrPort("[fd7f:175a:b97c:5602::8]:51821")
 )
 
-// spanned returns a world in which the path to the member is a KubeSpan and a session
-// is in use.
+// spanned returns a world with an open session on a KubeSpan path.
 func spanned(t *testing.T) *world {
 	t.Helper()
 	w := newWorld(home)
@@ -33,7 +32,7 @@ func spanned(t *testing.T) *world {
 	return w
 }
 
-// die makes the KubeSpan lose everything for d.
+// die makes KubeSpan drop all packets, and advances the time by d.
 func (w *world) die(d time.Duration) {
 	w.answers[ula], w.heardAlways = false, false
 	w.run(d)
@@ -88,7 +87,7 @@ func TestLostProbeDoesNotDelayTheMoveToARelay(t *testing.T) {
 	w.do(w.SetRelays(w.now, []identity.NodeID{relay}))
 	w.answers[home], w.vias = false, map[identity.NodeID]time.Duration{relay: w.rtt}
 	w.die(510 * ms)
-	w.pending = w.pending[1:] // the first answer through the relay
+	w.pending = w.pending[1:] // drop the first response through the relay
 	w.die(w.rtt)
 	if !w.path.IsRelay() {
 		t.Errorf("on %v; want the relay", w.path)
@@ -106,7 +105,7 @@ func TestKubeSpanThatIsGoneIsLeftAtOnce(t *testing.T) {
 	if len(w.log) != 2 {
 		t.Errorf("paths: %v; want down, up", w.log)
 	}
-	// It appears again, at another address.
+	// The member returns to KubeSpan with a different address.
 	w.answers[ula2] = true
 	w.do(w.SetKubeSpan(w.now, peer, []netip.AddrPort{ula2}))
 	w.run(5 * time.Second)
@@ -136,8 +135,7 @@ func TestKubeSpanHasToBeSteadyBeforeItIsUsedAgain(t *testing.T) {
 	}
 }
 
-// A KubeSpan that is up for eight seconds and down for two, for ever, is soon not used
-// any more.
+// A KubeSpan that keeps flapping, eight seconds up and two down, is soon avoided.
 func TestKubeSpanThatFlaps(t *testing.T) {
 	w := spanned(t)
 	for range 60 {
@@ -168,8 +166,7 @@ func TestRestartIsNoDeathOfTheKubeSpan(t *testing.T) {
 	}
 }
 
-// Two members that both wait for their KubeSpan to be steady do not probe each
-// other back and forth.
+// Two members that are both waiting for KubeSpan to stabilise must not trigger each other's probes in a loop.
 func TestRequestsByAKubeSpanThatIsNotSteady(t *testing.T) {
 	w := spanned(t)
 	w.die(time.Second)
@@ -187,7 +184,7 @@ func TestRequestsByAKubeSpanThatIsNotSteady(t *testing.T) {
 	}
 }
 
-// ProbeBack is limited, whether its probes are answered or not.
+// ProbeBack is rate-limited, whether or not its probes get a response.
 func TestProbeBackIsLimited(t *testing.T) {
 	for _, answered := range []bool{false, true} {
 		w := spanned(t)
@@ -211,7 +208,7 @@ func TestProbeBackWaitsForAProbeUnderWay(t *testing.T) {
 	}
 }
 
-// New endpoints in the record leave the address in the KubeSpan alone.
+// New endpoints in a member's record do not replace its KubeSpan address.
 func TestSetCandidatesKeepsTheKubeSpan(t *testing.T) {
 	w := spanned(t)
 	w.SetCandidates(peer, []netip.AddrPort{away})
@@ -231,8 +228,8 @@ func TestSetCandidatesKeepsTheKubeSpan(t *testing.T) {
 	}
 }
 
-// The first probe of a path is answered late, because everything has just started.
-// Later probes must not wait that long for an answer.
+// The first probe on a path gets a slow response, as can happen during start-up. That must not inflate the timeout
+// of later probes.
 func TestSlowFirstAnswer(t *testing.T) {
 	w := newWorld(home)
 	w.rtt = 2 * time.Second

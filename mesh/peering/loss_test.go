@@ -10,11 +10,12 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// doubted is a machine with a session through the relay ours, whose data has just gone unanswered.
+// doubted is a machine with a session through the relay named ours. It has just sent data that was not
+// acknowledged.
 type doubted struct {
 	*peering.Machine
 	now      time.Duration
-	toLose   map[identity.NodeID]int // so many of the next probes to each member get lost
+	toLose   map[identity.NodeID]int // number of upcoming probes to drop, by member
 	heard    time.Duration
 	lostPath bool
 }
@@ -60,7 +61,7 @@ func TestPathOutlivesRandomLoss(t *testing.T) {
 	const all = 1000
 	for _, c := range []struct {
 		name              string
-		toMember, toRelay int // lost probes
+		toMember, toRelay int // number of probes to drop
 		isHeard, isLost   bool
 	}{
 		{name: "four probes in a row", toMember: 4},
@@ -83,7 +84,7 @@ func TestPathOutlivesRandomLoss(t *testing.T) {
 	}
 }
 
-// The line of a slow path may be full.
+// A slow path gets no extra probes, because its link may be congested.
 func TestOnlyAFastPathGetsMoreProbes(t *testing.T) {
 	const all = 1000
 	for roundTrip, want := range map[time.Duration]int{20 * ms: 5, 200 * ms: 3} {

@@ -21,14 +21,14 @@ var (
 	away = netip.MustParseAddrPort("198.51.100.1:51821")
 )
 
-// world runs a machine against a member whose addresses answer or not. Time
-// passes in steps of one millisecond; answers take rtt.
+// world runs a Machine against one simulated member, and controls which of its addresses respond. Time advances in
+// 1 ms steps, and each response takes rtt.
 type world struct {
 	*peering.Machine
 	now          time.Duration
 	rtt          time.Duration
 	answers      map[netip.AddrPort]bool
-	vias         map[identity.NodeID]time.Duration // round trips through relays that answer
+	vias         map[identity.NodeID]time.Duration // round-trip time through each working relay
 	sent, heard  time.Duration
 	heardAlways  bool
 	pending      []answer
@@ -128,7 +128,7 @@ func TestSearchSchedule(t *testing.T) {
 			rounds = append(rounds, w.now-ms-time.Second)
 		}
 	}
-	// The first round left with Want; the search ends a minute after it.
+	// Want itself sent the first round. The search ends a minute later.
 	want := []time.Duration{100, 300, 700, 1500, 3100, 6300, 12700, 25500, 50500}
 	for i := range want {
 		want[i] *= ms
@@ -136,7 +136,7 @@ func TestSearchSchedule(t *testing.T) {
 	if !slices.Equal(rounds, want) {
 		t.Errorf("rounds at %v; want %v", rounds, want)
 	}
-	// Two candidates: with the second round, and then at least 2 s apart.
+	// Both candidates get a join handshake with the second round, and then at most one every 2 s.
 	if len(w.introduced) < 4 || w.introduced[0]-time.Second != 100*ms || w.introduced[2]-time.Second != 3100*ms {
 		t.Errorf("introduced at %v; want with the second round and at least 2 s apart", w.introduced)
 	}
@@ -161,7 +161,7 @@ func TestIdleMemberIsLeftAlone(t *testing.T) {
 	}
 }
 
-// Our path to a home relay, through a NAT on our side, gets a probe every 25 s.
+// A keepalive path, such as the one through our NAT to a home relay, is probed every 25 s while it is idle.
 func TestKeepalive(t *testing.T) {
 	w := newWorld(home)
 	w.do(w.Want(w.now, peer))
@@ -176,7 +176,7 @@ func TestKeepalive(t *testing.T) {
 		t.Errorf("paths: %v", w.log)
 	}
 	for range 20 {
-		w.sent, w.heard = w.now, w.now // it is not silent
+		w.sent, w.heard = w.now, w.now // simulate traffic in both directions
 		w.run(20 * time.Second)
 	}
 	if n := w.requests - before; n > 25 {
@@ -190,7 +190,7 @@ func TestKeepalive(t *testing.T) {
 	}
 }
 
-// A relay looks for a member only at the member's own addresses, and not for ever.
+// WantDirect, which a relay uses, probes only the member's own addresses and eventually gives up.
 func TestWantDirectAsksNoRelays(t *testing.T) {
 	w := newWorld(home)
 	w.answers = nil
@@ -259,8 +259,8 @@ func TestSessionNoticesDeadPathWithinASecondAndReturns(t *testing.T) {
 	}
 }
 
-// The owner of a device closes a silent stream but holds the session for a while. The
-// search for a path must go on as fast.
+// During an outage, a device's owner closes the stream but holds the session for a while. The search for a path
+// must continue at full speed during that time.
 func TestHeldSessionFindsItsPath(t *testing.T) {
 	w := newWorld(home)
 	w.do(w.SetInUse(w.now, peer, true))
@@ -283,8 +283,8 @@ func TestHeldSessionFindsItsPath(t *testing.T) {
 	}
 }
 
-// A path is silent, but not long enough to be given up. The effect PathBack follows
-// when it answers again, and only then.
+// A path goes silent, but not for long enough to be declared down. PathBack must be emitted once, when it responds
+// again.
 func TestSilenceThatEnds(t *testing.T) {
 	w := newWorld(home)
 	w.do(w.SetInUse(w.now, peer, true))
@@ -298,7 +298,7 @@ func TestSilenceThatEnds(t *testing.T) {
 	}
 }
 
-// The same, but data arrives before the next probe is due. So that probe is not sent.
+// This is like TestSilenceThatEnds, but data ends the silence before the next probe is due.
 func TestSilenceThatEndsWithData(t *testing.T) {
 	w := newWorld(home)
 	w.do(w.SetInUse(w.now, peer, true))
@@ -324,8 +324,8 @@ func TestOtherCandidateTakesOver(t *testing.T) {
 	}
 }
 
-// A member that roams goes on sending from its new address, so its data is
-// heard all the time. Its requests from there must still move our path.
+// A roaming member keeps sending from its new address, so we never stop receiving its data. Its probes from that
+// address must still move our path.
 func TestRoamingMemberIsFollowed(t *testing.T) {
 	w := newWorld(home)
 	w.heardAlways = true
@@ -369,7 +369,7 @@ func TestRequestIsAnsweredWhereItCameFromAndAskedBack(t *testing.T) {
 	if want := []peering.EffectKind{peering.SendAnswer, peering.Initiate, peering.SendRequest, peering.ReplyRoute}; !slices.Equal(kinds, want) {
 		t.Errorf("effects %v; want %v", kinds, want)
 	}
-	// Nobody answers our request: the way back is not known to work.
+	// Our own probe gets no response, so the temporary reply route expires after a second.
 	w.now += 900 * ms
 	if effects, _ := w.Tick(w.now, w.activity); slices.ContainsFunc(effects, isReplyRoute) {
 		t.Errorf("effects %+v after 900 ms", effects)

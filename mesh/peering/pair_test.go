@@ -10,15 +10,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// two runs two machines against each other. Each has two addresses, of IPv4 and
-// of IPv6, with a delay for each family.
+// two connects two machines. Each has an IPv4 and an IPv6 address, and each address family has its own delay.
 type two struct {
 	now     time.Duration
 	side    [2]*peering.Machine
 	id      [2]identity.NodeID
-	addrs   [2][2]netip.AddrPort // side, family
-	delay   [2]time.Duration     // of a family, one way
-	cut     [2]bool              // of a family
+	addrs   [2][2]netip.AddrPort // indexed by side, then by address family
+	delay   [2]time.Duration     // one-way delay, by address family
+	cut     [2]bool              // whether each address family is down
 	post    []letter
 	probes  int
 	changes [2]int
@@ -70,8 +69,7 @@ func (p *two) do(side int, effects []peering.Effect) {
 	}
 }
 
-// run lets time pass. Both sides send data all the time, which is heard as long
-// as the sender's path is not cut.
+// run advances the time by d. Both sides send data continuously, which arrives unless the sender's path is down.
 func (p *two) run(d time.Duration) {
 	for end := p.now + d; p.now < end; p.now += ms {
 		post := p.post
@@ -99,8 +97,7 @@ func (p *two) run(d time.Duration) {
 	}
 }
 
-// Two members with two addresses each must not answer each other's probes with
-// more probes, whatever the delays and losses.
+// Two members with two addresses each must not cause a probe storm, regardless of delays and outages.
 func TestTwoAddressesDoNotStorm(t *testing.T) {
 	for _, delays := range [][2]time.Duration{{ms, ms}, {10 * ms, 25 * ms}, {25 * ms, 10 * ms}, {100 * ms, 150 * ms}} {
 		for _, inUse := range []bool{false, true} {
@@ -112,7 +109,7 @@ func TestTwoAddressesDoNotStorm(t *testing.T) {
 				}
 				for range 5 {
 					p.run(5 * time.Second)
-					p.cut = [2]bool{true, true} // a loss of 800 ms
+					p.cut = [2]bool{true, true} // an 800 ms outage
 					p.run(800 * ms)
 					p.cut = [2]bool{}
 				}
@@ -133,7 +130,7 @@ func TestTwoAddressesDoNotStorm(t *testing.T) {
 	}
 }
 
-// One family dies for good: both sides end on the other.
+// If one address family fails permanently, both sides switch to the other.
 func TestOtherFamilyTakesOver(t *testing.T) {
 	for family := range 2 {
 		p := newTwo(10*ms, 15*ms)

@@ -9,14 +9,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// relayed runs two machines against each other that have nothing but relays
-// between them, and hear each other's data all the time.
+// relayed connects two machines through relays only. Each receives the other's data continuously.
 type relayed struct {
 	now      time.Duration
 	side     [2]*peering.Machine
 	id       [2]identity.NodeID
-	delay    map[identity.NodeID]time.Duration // through a relay, one way
-	deaf     [2]map[identity.NodeID]bool       // a relay that does not reach the side any more
+	delay    map[identity.NodeID]time.Duration // one-way delay through each relay
+	deaf     [2]map[identity.NodeID]bool       // for each side, the relays that can no longer reach it
 	loss     float64
 	random   *rand.Rand
 	post     []relayedLetter
@@ -95,10 +94,9 @@ func (p *relayed) run(d time.Duration) {
 	}
 }
 
-// Members in use try all relays each minute. That must not move their paths, nor
-// make them probe each other on and on, where now and then a datagram is lost.
-// The seeds are fixed, also in a soak: with some, three probes in a row are lost, and
-// then a path rightly moves.
+// Members with an open session probe all relays every minute. With occasional packet loss, that must neither move
+// their paths nor cause a probe storm. The seeds are fixed even in a soak test, because some seeds lose three
+// probes in a row, which is a valid reason to move.
 func TestGoodRelaysAreKept(t *testing.T) {
 	for _, c := range []struct {
 		loss   float64
@@ -121,8 +119,8 @@ func TestGoodRelaysAreKept(t *testing.T) {
 	}
 }
 
-// A relay does not reach one of the two any more. That side uses another relay, by
-// which the other side hears it all the time. Both must end on that relay.
+// A relay can no longer reach one side, which switches to a second relay. The other side never stops receiving
+// data, but must switch too.
 func TestRelayThatReachesOneSideOnly(t *testing.T) {
 	for _, delays := range [][]time.Duration{{20 * ms, 30 * ms}, {200 * ms, 250 * ms}} {
 		p := newRelayed(delays...)
@@ -132,7 +130,7 @@ func TestRelayThatReachesOneSideOnly(t *testing.T) {
 			t.Fatalf("paths %v, want the same relay", p.path)
 		}
 		p.deaf[0][first] = true
-		p.do(0, p.side[0].Reset(p.now, p.id[1])) // as when it found its path silent
+		p.do(0, p.side[0].Reset(p.now, p.id[1])) // as if side 0 had detected the dead path
 		p.run(3 * time.Second)
 		if other := p.path[0].Via; other == first || other.IsZero() || p.path[1].Via != other {
 			t.Errorf("%v: paths %v, want both on the other relay", delays, p.path)

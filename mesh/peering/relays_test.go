@@ -33,7 +33,7 @@ func TestHomeRelaysComeFirst(t *testing.T) {
 	}
 }
 
-// In use, the path moves to a relay that is clearly faster, and stays there.
+// While a session is open, the path moves to a relay that is significantly faster, and stays there.
 func TestFasterRelayIsTaken(t *testing.T) {
 	for _, c := range []struct {
 		name         string
@@ -49,7 +49,7 @@ func TestFasterRelayIsTaken(t *testing.T) {
 			w.do(w.Want(w.now, peer))
 			w.run(10 * time.Minute)
 			log := []string{fmt.Sprintf("%v up via %s", 100*ms+c.theirs, theirs.Short())}
-			w.want(t, log...) // without a session, no faster relay is looked for
+			w.want(t, log...) // without a session, the path stays on the first relay
 			w.do(w.SetInUse(w.now, peer, true))
 			used := w.now
 			w.run(10 * time.Minute)
@@ -64,9 +64,8 @@ func TestFasterRelayIsTaken(t *testing.T) {
 	}
 }
 
-// A member does not hear us through our relay any more, so it uses another one. We
-// hear it all the time; its requests must still move our path. If both relays work,
-// requests by the other one move nothing.
+// Our relay no longer reaches a member, so the member switches to a different one. We keep receiving its data, but
+// its probes must still move our path. If both relays work, the path must not move.
 func TestMemberOnAnotherRelayIsFollowed(t *testing.T) {
 	for name, works := range map[string]bool{"path is dead": false, "path is alive": true} {
 		t.Run(name, func(t *testing.T) {
@@ -96,8 +95,8 @@ func TestMemberOnAnotherRelayIsFollowed(t *testing.T) {
 	}
 }
 
-// When a relay path is used again after a long silence, all other routes are probed
-// with it: routers may have forgotten it.
+// When a relay path is used again after a long idle time, its NAT mappings may have expired. All other routes are
+// therefore probed at the same time.
 func TestStaleRelayIsRaced(t *testing.T) {
 	for _, c := range []struct {
 		idle, bound time.Duration
@@ -119,7 +118,7 @@ func TestStaleRelayIsRaced(t *testing.T) {
 	}
 }
 
-// After a long silence, one probe goes before the data, on a direct path only.
+// RefreshNAT sends one probe on a direct path that has been idle for a long time, and none on a relay path.
 func TestRefreshNAT(t *testing.T) {
 	w := newWorld(home)
 	w.do(w.Want(w.now, peer))
@@ -144,10 +143,11 @@ func TestRefreshNAT(t *testing.T) {
 	if s := relayed.Status(peer); s.Route.Via != ours || relayed.RefreshNAT(relayed.now, peer) != nil {
 		t.Errorf("on %v: a probe through a relay; want none", s.Route)
 	}
-	var _ []peering.Effect = relayed.RefreshNAT(relayed.now, other) // never heard of
+	var _ []peering.Effect = relayed.RefreshNAT(relayed.now, other) // must not panic for an unknown member
 }
 
-// The member reaches us through another relay, so its data says nothing of ours.
+// Our relay fails while the member's data keeps arriving through a different one. That data must not keep us on
+// the dead relay.
 func TestDeadRelayIsLeftThoughTheMemberIsHeard(t *testing.T) {
 	w := newWorld()
 	w.vias = map[identity.NodeID]time.Duration{ours: 20 * ms, theirs: 22 * ms}
@@ -156,7 +156,7 @@ func TestDeadRelayIsLeftThoughTheMemberIsHeard(t *testing.T) {
 	ticked, _ := w.Tick(w.now, w.activity)
 	for _, e := range append(asked, ticked...) {
 		if e.Kind == peering.SendRequest {
-			w.Answer(w.now, ours, e.Route, e.Token) // its later probes get no answer
+			w.Answer(w.now, ours, e.Route, e.Token) // the relay responds only to this first round
 		}
 	}
 	w.SetRelays(w.now, []identity.NodeID{ours, theirs})

@@ -9,8 +9,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// What happens to one member does not make Tick look at all the others. What is due for
-// them still happens.
+// Events for one member must not make Tick scan all the others. The others' timers must still fire.
 func TestTickLooksOnlyAtMembersConcerned(t *testing.T) {
 	const members = 500
 	tokens := uint64(0)
@@ -20,7 +19,7 @@ func TestTickLooksOnlyAtMembersConcerned(t *testing.T) {
 		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, byte(i >> 8), byte(i)}), 51821)
 	}
 	now := time.Second
-	for i := range members { // all have a path
+	for i := range members { // give every member a path
 		m.SetCandidates(id(i), []netip.AddrPort{addr(i)})
 		for _, e := range m.Want(now, id(i)) {
 			m.Answer(now, id(i), e.Route, e.Token)
@@ -39,7 +38,7 @@ func TestTickLooksOnlyAtMembersConcerned(t *testing.T) {
 	answered := now
 	asked, sent = 0, now+ms
 	doubted := time.Duration(0)
-	for i := range 2000 { // probes of one member, 20 s long
+	for i := range 2000 { // one member sends probes for 20 s
 		now += 10 * ms
 		m.Request(now, id(0), peering.Route{Remote: addr(0)}, uint64(i), false)
 		effects, _ := m.Tick(now, activity)

@@ -29,7 +29,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// Parse loses nothing of a line, but a separator at its start or end.
+// FuzzParse checks that Parse and String preserve a line, except for leading and trailing separators.
 func FuzzParse(f *testing.F) {
 	for _, line := range []string{"a: b; c", "a.yaml:1: key: b; c; d", `a: "; " b`, "a", ": ", "a: ; ", ""} {
 		f.Add(line)

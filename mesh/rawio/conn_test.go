@@ -76,7 +76,8 @@ func TestConnDeadlinesAndClose(t *testing.T) {
 	}
 }
 
-// TestConnOrdersMemory fails under the race detector if that can't see that a write precedes its read.
+// The race detector must see a happens-before edge from a Write to the matching Read. Otherwise this test fails
+// with -race.
 func TestConnOrdersMemory(t *testing.T) {
 	ends := connPair(t)
 	said := ""

@@ -15,11 +15,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// pipeReader reads a pipe, which a short read has drained.
+// pipeReader reads from a pipe, and calls Drained after each short read.
 type pipeReader struct {
 	*rawio.File
 	t     *testing.T
-	in    int // the pipe's other end
+	in    int // the write end of the pipe
 	tries int
 }
 
@@ -78,12 +78,12 @@ func TestDrainedSavesTheEmptyTry(t *testing.T) {
 		time.AfterFunc(time.Millisecond, func() { r.send("a") })
 		r.want("a")
 	}
-	if r.tries > rounds+2 { // the first Read tries at once, and may leave a report unused
+	if r.tries > rounds+2 { // the first Read tries immediately, and may leave a stale readiness event
 		t.Errorf("%d tries for %d bytes", r.tries, rounds)
 	}
 }
 
-// The runtime's poller reports the byte during the sleep, while nobody waits for it.
+// The runtime's poller reports a byte while no Read is waiting. The next Read must still return that byte.
 func TestBytesBetweenTwoReadsAreNotMissed(t *testing.T) {
 	r := newPipeReader(t)
 	for range 3 {
@@ -123,7 +123,7 @@ func TestNoBurstIsLeftWaiting(t *testing.T) {
 }
 
 func TestDeadlineOfADedicatedFile(t *testing.T) {
-	for _, first := range []string{"a", "abcd"} { // drained, and not
+	for _, first := range []string{"a", "abcd"} { // a short read marks the file as drained, and a full read does not
 		r := newPipeReader(t)
 		r.send(first)
 		r.want(first)
@@ -154,7 +154,7 @@ func TestReleaseLetsALockedGoroutineRead(t *testing.T) {
 	r.want("b")
 }
 
-// TestMain finds the coroutine if it is left behind.
+// Dedicate on a closed file must not leak its coroutine. The leak check in TestMain would detect that.
 func TestDedicateAfterClose(t *testing.T) {
 	r := newPipeReader(t)
 	_ = r.Close()
@@ -178,7 +178,7 @@ func TestCloseOfADedicatedFile(t *testing.T) {
 			go read()
 			time.Sleep(10 * time.Millisecond)
 		}
-		runtime.LockOSThread() // only readers must not
+		runtime.LockOSThread() // unlike Read, Close may be called on a locked thread
 		err := r.Close()
 		runtime.UnlockOSThread()
 		if !isWaiting {

@@ -102,7 +102,7 @@ func TestWriteWaitsForRoom(t *testing.T) {
 			return err == nil
 		})
 	}
-	for range 2 { // a second wait arms the same instance again
+	for range 2 { // the second round checks that the wait can be re-armed
 		fill()
 		if err := f.SetWriteDeadline(time.Now().Add(-time.Second)); err != nil {
 			t.Fatal(err)
@@ -115,7 +115,7 @@ func TestWriteWaitsForRoom(t *testing.T) {
 		}
 		done := make(chan error, 1)
 		go func() { done <- write() }()
-		// The kernel reports room when three quarters are free.
+		// The kernel reports a socket as writable only when three quarters of its buffer are free.
 		buf := make([]byte, 16)
 		for n := 1; n > 0; {
 			n, _, _ = unix.Recvfrom(peer, buf, unix.MSG_DONTWAIT)

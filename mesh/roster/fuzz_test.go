@@ -8,8 +8,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// FuzzParse: whatever parses is within the limits, and its wire form stays the same.
-// The test signs the body, so that the fuzzer reaches the code behind the signature.
+// FuzzParse checks that every accepted record is within the limits and keeps its encoding. It signs each input, so
+// that the fuzzer reaches the code after the signature check.
 func FuzzParse(f *testing.F) {
 	seed := func(r roster.Record) {
 		wire := sign(f, node(1), r).Wire()
@@ -17,7 +17,7 @@ func FuzzParse(f *testing.F) {
 	}
 	seed(plain(1, 2, 3))
 	seed(full())
-	later := sign(f, node(1), full()).Wire() // a later version sets another flag of the claim
+	later := sign(f, node(1), full()).Wire() // base for a seed with an unknown claim flag, as from a newer release
 	f.Add(bytes.Replace(later[:len(later)-64], []byte("\x0e\x58\x19\x07"), []byte("\x0e\x58\x19\x0f"), 1))
 	f.Add([]byte{})
 	f.Add(canonical(f, map[uint64]any{1: "a", 20: []any{1, "x"}}))
@@ -39,7 +39,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			t.Fatalf("a parsed record cannot be signed: %v", err)
 		}
-		if !reflect.DeepEqual(r.Claim, roster.Claim{}) { // Parse drops the flags of later versions
+		if !reflect.DeepEqual(r.Claim, roster.Claim{}) { // Parse drops unknown claim flags, so the bytes may differ
 			if s, err = roster.Parse(cluster, again.Wire()); err != nil || !reflect.DeepEqual(s.Record().Claim, r.Claim) {
 				t.Fatalf("the claim %+v does not come back: %v", r.Claim, err)
 			}
@@ -49,8 +49,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// FuzzUnmarshal: no input panics or exceeds the limits, and whatever is read can be
-// written again.
+// FuzzUnmarshal checks that no input panics or exceeds the limits, and that the parsed records can be written and
+// read again.
 func FuzzUnmarshal(f *testing.F) {
 	f.Add(members(f, 0))
 	f.Add(members(f, 3))

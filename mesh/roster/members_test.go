@@ -12,7 +12,7 @@ import (
 
 const header = "serialspan members 1\n"
 
-// members returns a list of n records, our own (node 1) not among them.
+// members returns a marshalled list of n records. It does not include our own record, which is node 1.
 func members(t testing.TB, n int) []byte {
 	r := roster.New(sign(t, node(1), plain(1, 1, 1)))
 	for i := range n {
@@ -43,7 +43,7 @@ func TestMembersRoundTrip(t *testing.T) {
 
 func TestUnmarshalDamaged(t *testing.T) {
 	sound := members(t, 3)
-	record := (len(sound) - len(header)) / 3 // all of one length
+	record := (len(sound) - len(header)) / 3 // all records have the same length
 	altered := slices.Clone(sound)
 	altered[len(header)+record+40] ^= 1
 	length := slices.Clone(sound)

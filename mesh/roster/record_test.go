@@ -41,7 +41,7 @@ func plain(start byte, epoch, sequence uint64) roster.Record {
 	}
 }
 
-// full returns a record with every field as long as it may be.
+// full returns a record with its fields at their maximum length.
 func full() roster.Record {
 	r := roster.Record{
 		Name: strings.Repeat("n", roster.MaxName), WireGuard: identity.WireGuardKey{9}, Start: roster.Start{1},
@@ -200,7 +200,7 @@ func TestSignRefuses(t *testing.T) {
 	}
 }
 
-// forge signs any CBOR map as a record of cluster.
+// forge signs an arbitrary body as a record of the test cluster.
 func forge(t testing.TB, id *identity.Identity, body []byte) []byte {
 	t.Helper()
 	message := append(slices.Clone(cluster[:]), body...)
@@ -325,8 +325,8 @@ func TestParseSignature(t *testing.T) {
 	}
 }
 
-// TestLaterVersion reads the largest record of a later version, with which this one
-// can't speak.
+// A record from a newer, incompatible release has the maximum size and unknown fields. It must be parsed, and
+// stored without changes.
 func TestLaterVersion(t *testing.T) {
 	f := fields()
 	f[13], f[100], f[200] = roster.Level+1, strings.Repeat("x", 256), []any{1, map[int]bool{2: true}}

@@ -9,7 +9,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Members refuse a record of more than MaxWire bytes, so the last endpoints make room for a URL.
+// Members reject a record of more than MaxWire bytes, so Sign drops the last endpoints to make room for a
+// WebSocket URL.
 func TestURLFits(t *testing.T) {
 	r := full()
 	r.WebSocket = strings.Repeat("u", roster.MaxURL)

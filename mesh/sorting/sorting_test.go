@@ -10,11 +10,11 @@ import (
 	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
-// The results are those of package slices.
+// Sorted and Stable must give the same results as their counterparts in package slices.
 func TestSameAsSlices(t *testing.T) {
 	byLastDigit := func(a, b int) int { return a%10 - b%10 }
 	rapid.Check(t, func(t *rapid.T) {
-		n := rapid.IntRange(0, 100).Draw(t, "length") // any sort keeps the order in a short slice
+		n := rapid.IntRange(0, 100).Draw(t, "length") // include long slices, since even an unstable sort is stable on short ones
 		numbers := rapid.SliceOfN(rapid.IntRange(0, 999), n, n).Draw(t, "numbers")
 		values := slices.Values(numbers)
 		if got, want := sorting.Sorted(values, cmp.Compare), slices.Sorted(values); !slices.Equal(got, want) {

@@ -14,14 +14,14 @@ import (
 	"time"
 )
 
-// segment is a link between hosts, in memory.
+// segment is an in-memory LAN segment.
 type segment struct {
 	mu    sync.Mutex
 	hosts []*host
-	heard [][]byte // everything that was sent
+	heard [][]byte // all datagrams sent on the segment
 }
 
-// host is a medium; a host is on one segment.
+// host is a fake medium that is attached to one segment.
 type host struct {
 	segment *segment
 	mu      sync.Mutex
@@ -147,7 +147,7 @@ func (a *agent) end(t *testing.T) {
 	}
 }
 
-// peers returns the addresses that OnPeer got since the last call, each once.
+// peers returns the distinct addresses passed to OnPeer since the last call.
 func (a *agent) peers() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -177,8 +177,8 @@ func TestAgentsFindEachOther(t *testing.T) {
 		time.Sleep(time.Minute)
 		a.peers()
 		b.peers()
-		// A third starts later, on another port. The others find it at once. It finds them when
-		// they answer, which may take responseGap and more.
+		// A third agent starts later, on a different port. The others find it immediately. It finds them when they
+		// respond, which can take longer than responseGap.
 		c := start(t, lan.add("192.0.2.3/24"), 7000, nil, 1)
 		time.Sleep(responseGap + responseMin + responseSpread)
 		if got := a.peers(); !strings.Contains(got, "192.0.2.3:7000") {
@@ -187,7 +187,7 @@ func TestAgentsFindEachOther(t *testing.T) {
 		if got := c.peers(); got != "192.0.2.1:51821 192.0.2.2:51821" {
 			t.Errorf("the third found %q", got)
 		}
-		// At rest: one beacon each in 30 s.
+		// In the steady state, each agent sends one beacon every 30 s.
 		time.Sleep(time.Minute)
 		before := lan.count()
 		time.Sleep(time.Hour)
@@ -210,13 +210,13 @@ func TestStrangers(t *testing.T) {
 			t.Errorf("agents with other secrets found %q", got)
 		}
 		b.end(t)
-		// What a recorded beacon from an address off the link suggests: nothing.
+		// A valid beacon is ignored if its source address is not on the local link.
 		datagram, err := Seal([32]byte{1}, Hello{Port: 51821, Start: Start{9}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for from, want := range map[string]string{
-			"198.51.100.9": "", "2001:db8::1": "", "::ffff:192.0.2.9": "", // the kernel's medium unmaps
+			"198.51.100.9": "", "2001:db8::1": "", "::ffff:192.0.2.9": "", // the real medium never delivers IPv4-mapped addresses
 			"192.0.2.9": "192.0.2.9:51821", "fe80::9": "[fe80::9%eth0]:51821",
 		} {
 			lan.carry(netip.MustParseAddr(from), datagram)
@@ -229,8 +229,8 @@ func TestStrangers(t *testing.T) {
 	})
 }
 
-// TestRecorded sends a recorded beacon again and again for a minute, from each address of the
-// link. It counts maxCopies times at most.
+// A captured beacon is replayed for a minute from many addresses on the link. It must be accepted at most
+// maxCopies times.
 func TestRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lan segment
@@ -263,8 +263,8 @@ func TestRecorded(t *testing.T) {
 	})
 }
 
-// TestRotation: one agent has only the older secret, the other has both and seals with the
-// newer one. The second finds the first.
+// One agent has only the old secret. The other has both, and encrypts with the new one. Only the second agent can
+// discover the first.
 func TestRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lan segment
@@ -299,7 +299,7 @@ func TestLinksComeAndGo(t *testing.T) {
 		if got := a.peers() + " " + b.peers(); got != "192.0.2.2:51821 192.0.2.1:51821" {
 			t.Errorf("after the cable was plugged: found %q", got)
 		}
-		// Another address: a change of the link, and the old one is left.
+		// A new address counts as a link change, so the agent announces itself again.
 		moved := []link{{index: 2, name: "eth0", v6: true, prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.77/24")}}}
 		eth0.set(func() { eth0.all = moved })
 		time.Sleep(pollEvery + settleTime + responseGap + responseMin + responseSpread)
@@ -324,8 +324,8 @@ func TestLinksComeAndGo(t *testing.T) {
 	})
 }
 
-// TestNoSockets: sockets cannot be opened, then they can, then they cannot again. Run goes on and
-// logs each failure once.
+// Opening the sockets fails, then succeeds, and then fails again. Run must keep running, and log one warning for
+// each period of failure.
 func TestNoSockets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lan segment

@@ -23,7 +23,7 @@ func unhex(t testing.TB, s string) []byte {
 	return b
 }
 
-// golden returns a beacon that another implementation sealed, after doc.go.
+// golden returns a beacon that an independent implementation produced from the description in doc.go.
 func golden(t testing.TB) (key [32]byte, datagram []byte, h Hello) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/beacon.hex")
@@ -77,7 +77,7 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-// sealBody seals any 32 bytes.
+// sealBody encrypts an arbitrary 32-byte body as a beacon.
 func sealBody(t testing.TB, key [32]byte, body [bodyLen]byte) []byte {
 	t.Helper()
 	aead, err := chacha20poly1305.NewX(key[:])
@@ -116,14 +116,14 @@ func TestSealNeverRepeats(t *testing.T) {
 	}
 }
 
-// FuzzOpen: no panic; what opens was sealed with the key.
+// FuzzOpen checks that Open never panics, and accepts only beacons that were encrypted with the key.
 func FuzzOpen(f *testing.F) {
 	key, datagram, _ := golden(f)
 	f.Add(datagram, false)
 	f.Add(datagram[24:56], true)
 	f.Add([]byte{1, 0, 0, 1}, true)
 	f.Fuzz(func(t *testing.T, b []byte, inside bool) {
-		if inside { // b is what a holder of the key sealed
+		if inside { // use b as the plaintext of a correctly encrypted beacon
 			var body [bodyLen]byte
 			copy(body[:], b)
 			h, err := Open(key, sealBody(t, key, body))

@@ -18,7 +18,7 @@ func noJitter(time.Duration) time.Duration { return 0 }
 
 func newMachine() *beacon.Machine { return beacon.NewMachine(beacon.Start{1}, noJitter) }
 
-// sends runs the schedule from where it is until the end.
+// sends advances the machine until end, and returns the times at which it sent beacons.
 func sends(m *beacon.Machine, end time.Duration) []time.Duration {
 	var all []time.Duration
 	for m.Next() < end {
@@ -67,8 +67,8 @@ func TestHeard(t *testing.T) {
 	const s = time.Second
 	for name, row := range map[string]struct {
 		at    []time.Duration
-		start []byte // of each beacon
-		want  []bool // told of each
+		start []byte // the Start value of each beacon
+		want  []bool // whether each beacon is reported as a peer
 	}{
 		"our own":                {[]time.Duration{0, 5 * s}, []byte{1, 1}, []bool{false, false}},
 		"new":                    {[]time.Duration{0}, []byte{2}, []bool{true}},
@@ -91,7 +91,7 @@ func TestHeard(t *testing.T) {
 
 func TestAnswerToWhoIsNew(t *testing.T) {
 	m := newMachine()
-	sends(m, 20*time.Second) // the next is due at 26.75 s
+	sends(m, 20*time.Second) // the next beacon is due at 26.75 s
 	m.Heard(20*time.Second, lan, hello(2))
 	if got := m.Next(); got != 20050*time.Millisecond {
 		t.Fatalf("answer at %v, want 50 ms later", got)
@@ -109,8 +109,8 @@ func TestAnswerToWhoIsNew(t *testing.T) {
 	}
 }
 
-// TestReplayer replays a thousand beacons a second from new addresses: the
-// suggestions, the answers and the memory stay within bounds.
+// An attacker replays 1,000 beacons a second from new addresses. The number of reported peers, the responses and
+// the memory use must stay bounded.
 func TestReplayer(t *testing.T) {
 	m := newMachine()
 	told, sent := 0, 0
@@ -137,7 +137,7 @@ func TestReplayer(t *testing.T) {
 	}
 }
 
-// TestForgetsSilentPeers: a peer that sends beacons stays known while others come and go.
+// A peer that keeps sending beacons is not evicted while many other peers come and go.
 func TestForgetsSilentPeers(t *testing.T) {
 	m := newMachine()
 	m.Heard(0, lan, hello(2))

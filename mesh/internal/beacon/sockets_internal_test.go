@@ -19,7 +19,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// namespace is a network namespace of its own, which ends with the test.
+// namespace is a private network namespace that is removed when the test ends.
 type namespace struct {
 	t    *testing.T
 	file *os.File
@@ -46,7 +46,7 @@ func newNamespace(t *testing.T) *namespace {
 	return n
 }
 
-// do runs f in the namespace and returns when it has.
+// do runs f in the namespace, and waits for it to return.
 func (n *namespace) do(f func() error) error {
 	done := make(chan error)
 	go func() {
@@ -75,7 +75,7 @@ func (n *namespace) ip(args string) {
 	}
 }
 
-// cable joins two namespaces by a veth, without addresses.
+// cable connects two namespaces with a veth pair. It assigns no addresses.
 func cable(t *testing.T, a, b *namespace) {
 	t.Helper()
 	a.ip(fmt.Sprintf("link add lan type veth peer name lan netns /proc/%d/fd/%d", os.Getpid(), b.file.Fd()))
@@ -83,8 +83,8 @@ func cable(t *testing.T, a, b *namespace) {
 	b.ip("link set lan up")
 }
 
-// found runs a Beacon in the namespace until the test ends. The channel gets the addresses
-// that it finds.
+// found runs a Beacon in the namespace until the test ends, and returns a channel of the addresses that it
+// discovers.
 func (n *namespace) found(cfg Config) <-chan netip.AddrPort {
 	n.t.Helper()
 	told := make(chan netip.AddrPort, 100)
@@ -106,7 +106,8 @@ func (n *namespace) found(cfg Config) <-chan netip.AddrPort {
 	return told
 }
 
-// await waits until an address is found. Its limit is below period, so a later regular beacon does not count.
+// await waits until an address is discovered. The timeout is shorter than period, so the next periodic beacon
+// would be too late.
 func await(t *testing.T, told <-chan netip.AddrPort, want string) {
 	t.Helper()
 	timeout := time.After(15 * time.Second)
@@ -124,7 +125,7 @@ func await(t *testing.T, told <-chan netip.AddrPort, want string) {
 	}
 }
 
-// TestTwoHosts: over a real link, each family alone and both.
+// Two hosts on a veth link discover each other over IPv4, IPv6 or both.
 func TestTwoHosts(t *testing.T) {
 	for name, row := range map[string]struct{ a, b []string }{
 		"IPv4": {[]string{"192.0.2.1/24"}, []string{"192.0.2.2/24"}},
@@ -155,7 +156,7 @@ func TestTwoHosts(t *testing.T) {
 	}
 }
 
-// linkLocal returns the fe80 address of lan.
+// linkLocal returns the IPv6 link-local address of the interface "lan".
 func (n *namespace) linkLocal() (found string) {
 	n.t.Helper()
 	if err := n.do(func() error {
@@ -176,7 +177,7 @@ func (n *namespace) linkLocal() (found string) {
 	return found
 }
 
-// TestTwoAgentsOfOneHost: they share the port, and each finds the other.
+// Two agents on the same host share the beacon port, and discover each other.
 func TestTwoAgentsOfOneHost(t *testing.T) {
 	a, b := newNamespace(t), newNamespace(t)
 	cable(t, a, b)
@@ -187,7 +188,7 @@ func TestTwoAgentsOfOneHost(t *testing.T) {
 	await(t, toldSecond, "192.0.2.1:51821")
 }
 
-// TestPortIsTaken: another program has the port, so open fails and the error names the port.
+// If another program is using the beacon port, open fails with an error that names the port.
 func TestPortIsTaken(t *testing.T) {
 	a, b := newNamespace(t), newNamespace(t)
 	cable(t, a, b)
@@ -207,8 +208,7 @@ func TestPortIsTaken(t *testing.T) {
 	s.close()
 }
 
-// TestOnlyGroupsAreHeard: what is sent to the host's own address is not
-// delivered, and gets no answer.
+// Only multicast beacons are accepted. A beacon sent to the host's unicast address is ignored.
 func TestOnlyGroupsAreHeard(t *testing.T) {
 	a, b := newNamespace(t), newNamespace(t)
 	cable(t, a, b)
@@ -244,7 +244,7 @@ func TestOnlyGroupsAreHeard(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.close()
-	// Through the group it is heard, once the other side has joined it.
+	// A multicast beacon is received as soon as the other side has joined the group.
 	l := link{index: b.index("lan"), name: "lan", prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.2/24")}}
 	wait.Until(t, "a beacon to be heard", func() bool {
 		if err := s.send(l, datagram(9)); err != nil {
@@ -271,7 +271,8 @@ func (n *namespace) index(name string) (index int) {
 	return index
 }
 
-// TestLinksLeftOut: of a host with all kinds of links only one is of use.
+// A host has loopback, tunnel, link-local-only and disabled interfaces besides its LAN. Only the LAN interface
+// must be used.
 func TestLinksLeftOut(t *testing.T) {
 	a, b := newNamespace(t), newNamespace(t)
 	cable(t, a, b)

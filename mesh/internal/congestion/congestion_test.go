@@ -10,16 +10,16 @@ import (
 
 const ms = time.Millisecond
 
-// line gives a Gauge a packet every 16 ms.
+// line simulates a network link, and feeds its Gauge one packet every 16 ms by default.
 type line struct {
 	congestion.Gauge
 	now    time.Duration
 	sample congestion.Sample
 	random *rand.Rand
-	every  time.Duration // between packets, at least 16 ms
+	every  time.Duration // interval between packets; at least 16 ms is used
 
 	gap, largest time.Duration
-	fulls        int // since the last finding of a free line
+	fulls        int // number of Full findings since the last Free
 }
 
 func newLine() *line {
@@ -86,7 +86,8 @@ func TestGapFollowsTheQueue(t *testing.T) {
 	}
 }
 
-// On a full line, the first acknowledgement of a new connection can take many seconds.
+// On a congested link, a new connection can wait many seconds for its first acknowledgement. The gap must stay in
+// place until then.
 func TestConnectionWithoutARoundTripKeepsTheGap(t *testing.T) {
 	l := newLine()
 	l.run(500*ms, 600*ms, ms, 0)
@@ -103,7 +104,7 @@ func TestLongerRouteIsNoQueue(t *testing.T) {
 			for _, jitter := range []time.Duration{ms, 80 * ms} {
 				l := &line{sample: congestion.Sample{Shortest: before}, random: rand.New(rand.NewPCG(1, 2))}
 				l.run(time.Second, before, ms, 0)
-				l.run(step/2, before+step/2, ms, 0) // these packets were on their way back
+				l.run(step/2, before+step/2, ms, 0) // packets in flight take the longer route only on the way back
 				l.run(5*time.Second, before+step, jitter, 0.05)
 				l.largest = 0
 				if l.run(time.Minute, before+step, jitter, 0.05); l.largest > 0 || l.fulls > 0 {
@@ -136,7 +137,8 @@ func TestRouteThatGrowsOnAFullLineIsNoQueueForLong(t *testing.T) {
 	}
 }
 
-// A line with a short queue shows only loss. Repeats get their time first, since the loss may be random.
+// On a link with a short queue, loss is the only sign of congestion. The loss may also be random, so the gauge
+// reports Full only after sending duplicates has had time to help.
 func TestHeavyLoss(t *testing.T) {
 	l := newLine()
 	if l.run(2*time.Second, 200*ms, ms, 0.7); l.gap == 0 || l.fulls > 0 {
@@ -169,7 +171,8 @@ func TestOnlyAShortQueueGetsARate(t *testing.T) {
 	}
 }
 
-// Hosts that are short of processor time answer late for a while.
+// On a LAN, hosts that are short of CPU time respond late for a while. That must not count as congestion, but a
+// persistent queue must.
 func TestBusyHostsOnALAN(t *testing.T) {
 	l := &line{sample: congestion.Sample{Shortest: ms}, random: rand.New(rand.NewPCG(1, 2))}
 	for range 10 {

@@ -32,7 +32,8 @@ func TestPolicer(t *testing.T) {
 	}
 }
 
-// A small packet every 125 ms is 13 kbit/s, less than the thinnest line carries.
+// One small packet every 125 ms is 13 kbit/s, which even the slowest link can carry. Heavy loss at that rate
+// therefore rules out a policer.
 func TestLossOfFewPacketsRefutesAPolicer(t *testing.T) {
 	for loss, isPoliced := range map[float64]bool{0: true, 0.05: true, 0.3: false} {
 		l := newLine()
@@ -61,7 +62,8 @@ func TestPolicerIsRefutedOnlyOnce(t *testing.T) {
 	}
 }
 
-// The policer is lifted, and its rate ends. Then the line gets a short queue, whose rate must outlast the suspicion.
+// A policer is removed, and pacing stops. Then a short queue sets a new pacing rate, which must stay when the
+// gauge forgets the policer.
 func TestEndOfASuspicionKeepsTheRateOfAQueue(t *testing.T) {
 	l := newLine()
 	l.run(5*time.Second, 200*ms, ms, 0.7)
@@ -75,7 +77,8 @@ func TestEndOfASuspicionKeepsTheRateOfAQueue(t *testing.T) {
 	}
 }
 
-// With few packets in a count, chance alone often takes half of them.
+// In a small sample, 30 % random loss often hits half of the packets by chance. That must not be mistaken for a
+// policer.
 func TestRandomLossIsNoPolicer(t *testing.T) {
 	for _, every := range []time.Duration{16 * ms, 100 * ms} {
 		l := newLine()

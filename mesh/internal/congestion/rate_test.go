@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/congestion"
 )
 
-// ratedLine returns a line whose short queue has just overflowed.
+// ratedLine returns a link whose short queue has just overflowed, so that it has a pacing rate.
 func ratedLine(t *testing.T) *line {
 	t.Helper()
 	l := newLine()
@@ -18,9 +18,10 @@ func ratedLine(t *testing.T) *line {
 	return l
 }
 
-// bulk sends packets of 1000 bytes at the gauge's rate, on a line that carries so many bytes/s. They have
-// waited for that rate for 0.9 s. With each one, so many others are dropped before the line. bulk ends
-// early if the rate does, and returns the highest rate and the share that the line has lost.
+// bulk sends 1000-byte packets at the gauge's pacing rate, over a link with a capacity of carries bytes/s. The
+// pacer delays each packet by 0.9 s, and discards dropped packets for each one that it sends.
+//
+// bulk stops early if pacing ends. It returns the highest rate, and the fraction of packets that the link lost.
 func (l *line) bulk(d time.Duration, carries int, dropped uint64) (highest int, loss float64) {
 	var sent, lost, room float64
 	for until := l.now + d; l.now < until && l.Rate() > 0; sent++ {
@@ -67,7 +68,7 @@ func TestRateStaysNearThatOfTheLine(t *testing.T) {
 	}
 }
 
-// QUIC counts no loss while nothing is acknowledged.
+// QUIC reports no loss while nothing is acknowledged. The gauge must not take that as a reason to raise the rate.
 func TestRateDoesNotClimbOnADeadLine(t *testing.T) {
 	l := ratedLine(t)
 	l.bulk(ms, 1e9, 0)
@@ -83,10 +84,10 @@ func TestRateDoesNotClimbOnADeadLine(t *testing.T) {
 	}
 }
 
-// After a short outage, a busy host sees many losses and few round trips, all of them late.
+// After a short outage, a busy host sees many losses and a few slow round trips. That must not trigger pacing.
 func TestOutageIsNoShortQueue(t *testing.T) {
 	for name, test := range map[string]struct {
-		packets uint64 // that the line has carried in each of the seconds before
+		packets uint64 // packets per second before the outage
 		outages int
 	}{"one": {20, 1}, "several on a fast line": {1000, 4}} {
 		l := &line{sample: congestion.Sample{Shortest: ms}, random: rand.New(rand.NewPCG(1, 2))}
@@ -111,7 +112,7 @@ func TestOutageIsNoShortQueue(t *testing.T) {
 	}
 }
 
-// The last answer before the pause was late, as on a line with jitter.
+// A burst after a pause must not trigger pacing, even if jitter delayed the last response before the pause.
 func TestBurstAfterAPauseGetsNoRate(t *testing.T) {
 	for _, pause := range []time.Duration{950 * ms, 5 * time.Second} {
 		var g congestion.Gauge
@@ -127,7 +128,8 @@ func TestBurstAfterAPauseGetsNoRate(t *testing.T) {
 	}
 }
 
-// Silence after a late answer may be a queue that lets no long packet pass, but a cut is far more common.
+// Silence after a late response could mean a queue that drops all large packets. An outage is far more likely, so
+// the gauge must not start pacing.
 func TestCutOfALineWithJitterGetsNoRate(t *testing.T) {
 	var g congestion.Gauge
 	s := congestion.Sample{Shortest: 40 * ms}
@@ -143,7 +145,8 @@ func TestCutOfALineWithJitterGetsNoRate(t *testing.T) {
 	}
 }
 
-// Each burst waits for the rate, which looks like a queue. QUIC measures only one round trip for it.
+// Pacing delays each burst, which looks like a queue, and QUIC takes only one round-trip sample per burst. Pacing
+// must end nevertheless.
 func TestRateEndsUnderBursts(t *testing.T) {
 	l := ratedLine(t)
 	for until := l.now + 2*time.Minute; l.now < until && l.Rate() > 0; l.now += 4 * time.Second {

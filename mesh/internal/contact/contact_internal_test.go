@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestSeeds follows seeds whose names resolve or do not, and whose members come and go.
+// TestSeeds checks which seed addresses are contacted, and their status, as DNS lookups fail and members respond.
 func TestSeeds(t *testing.T) {
 	names := map[string]string{"cloud": "192.0.2.1", "shed": "192.0.2.2"}
 	member := identity.NodeID{1}
@@ -53,7 +53,7 @@ func TestSeeds(t *testing.T) {
 
 	delete(names, "shed")
 	c.SetSeeds([]string{"cloud", "shed:7"})
-	targets(cloud, shed) // where it was last
+	targets(cloud, shed) // shed keeps its last resolved address
 	if s := c.Seeds()[1]; s.Err == nil || s.Err.Error() != `resolve join address "shed:7": no such host` {
 		t.Errorf("status of the shed: %v", s.Err)
 	}

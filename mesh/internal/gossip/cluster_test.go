@@ -23,13 +23,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// record is a stand-in for the signed node record: version, key, signature.
+// record returns a simplified node record, which consists of a version, a public key and a signature.
 func record(id *identity.Identity, version byte) []byte {
 	body := append([]byte{version}, id.Public()...)
 	return append(body, id.Sign("test record", body)...)
 }
 
-// leaving is the version of a member's last record.
+// leaving is the record version that marks a member as leaving.
 const leaving = 200
 
 func verify(meta []byte) (gossip.Record, error) {
@@ -50,7 +50,7 @@ func meshAddress(id identity.NodeID) netip.Addr {
 	return netip.AddrFrom16(a)
 }
 
-// cluster has a network for packets and one for streams. cut and heal change both.
+// cluster is a set of nodes with separate in-memory networks for packets and for streams. cut affects both.
 type cluster struct {
 	t                *testing.T
 	packets, streams *memnet.Hub
@@ -72,8 +72,8 @@ type node struct {
 }
 
 func newCluster(t *testing.T, link memnet.Link) *cluster {
-	// memberlist's last pings time out within a minute. Virtual time ends with the test, so
-	// the test waits for them.
+	// memberlist's outstanding pings take up to a minute to time out. Wait for them, because virtual time stops
+	// when the test ends.
 	t.Cleanup(func() { time.Sleep(time.Minute) })
 	cryptotest.SetGlobalRandom(t, seeds.One(t))
 	return &cluster{
@@ -83,7 +83,7 @@ func newCluster(t *testing.T, link memnet.Link) *cluster {
 	}
 }
 
-// start runs a node with the identity of the index and a record of the version.
+// start runs a node whose identity is derived from index, with the given record version.
 func (c *cluster) start(index int, version byte, change func(*gossip.Config)) *node {
 	c.t.Helper()
 	id := identity.FromSeed([32]byte{byte(index), 7})
@@ -121,7 +121,7 @@ func (c *cluster) start(index int, version byte, change func(*gossip.Config)) *n
 		},
 		OnMessage: func(m []byte) { n.mu.Lock(); defer n.mu.Unlock(); n.messages[string(m)]++ },
 		OnChange: func([]gossip.Member) {
-			_ = n.Members() // calls are allowed here
+			_ = n.Members() // OnChange may call back into Gossip
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			n.changes++
@@ -159,13 +159,13 @@ func (c *cluster) start(index int, version byte, change func(*gossip.Config)) *n
 	return n
 }
 
-// stop ends a node without Leave.
+// stop shuts the node down without calling Leave.
 func (n *node) stop() {
 	n.cancel()
 	<-n.ended
 }
 
-// Leave says that the node leaves.
+// Leave switches to the leaving record, and announces the node's departure.
 func (n *node) Leave(timeout time.Duration) error {
 	n.mu.Lock()
 	n.meta = record(n.identity, leaving)
@@ -252,7 +252,7 @@ func allAlive(nodes []*node) func() bool {
 	}
 }
 
-// grown starts count nodes, each joining through the one before.
+// grown starts count nodes, each joining through the previous one, and waits until all are alive.
 func grown(t *testing.T, count int, link memnet.Link) *cluster {
 	t.Helper()
 	c := newCluster(t, link)
@@ -265,7 +265,7 @@ func grown(t *testing.T, count int, link memnet.Link) *cluster {
 		}
 	}
 	within(t, 20*time.Second, "everybody knows everybody", allAlive(c.nodes))
-	synctest.Wait() // the callbacks run on goroutines of their own
+	synctest.Wait() // the callbacks run on separate goroutines
 	return c
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 )
 
-// required is a configuration without anything that has a default.
+// required returns a Config with only the required fields set.
 func required(self identity.NodeID) Config {
 	return Config{
 		Self:         self,
@@ -28,7 +28,7 @@ func required(self identity.NodeID) Config {
 	}
 }
 
-// TestConfigDefaults walks all fields, so that none is forgotten.
+// TestConfigDefaults uses reflection to check that every Config field is either required or has a default.
 func TestConfigDefaults(t *testing.T) {
 	required := required(identity.NodeID{1})
 	full, err := required.withDefaults()

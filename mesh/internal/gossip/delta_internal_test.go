@@ -41,7 +41,7 @@ func TestDeltaUpdates(t *testing.T) {
 		theirs    listing
 		peer      identity.NodeID
 		wasCutOff bool
-		want      []byte // types of messages
+		want      []byte // expected message types
 	}{
 		"same":                       {state: Alive, theirs: same},
 		"unknown there":              {state: Alive, want: []byte{typeAlive}},
@@ -77,7 +77,8 @@ func TestDeltaUpdates(t *testing.T) {
 	}
 }
 
-// A follower starts no timeout for a distant member, neither for its hub's suspicion nor for a ping of its own.
+// A follower never starts a suspicion timer for a distant member, whether the hub suspects that member or the
+// follower pings it.
 func TestFollowerSuspectsNoDistantMember(t *testing.T) {
 	g := newVetted(t)
 	g.cfg.Hubs = &fixedHubs{view: topology.View{Hubs: []identity.NodeID{vetSender}}}
@@ -92,7 +93,7 @@ func TestFollowerSuspectsNoDistantMember(t *testing.T) {
 	}
 }
 
-// Only a followed hub can declare a member dead without a suspicion here, and only a distant one.
+// A dead message takes effect immediately only if it comes from a followed hub and concerns a distant member.
 func TestVerdictOfAHub(t *testing.T) {
 	hub, other := []identity.NodeID{vetSender}, []identity.NodeID{vetUnknown}
 	for name, c := range map[string]struct {
@@ -101,7 +102,7 @@ func TestVerdictOfAHub(t *testing.T) {
 	}{
 		"distant member":  {topology.View{Hubs: hub}, [][]byte{deadMessage(vetAlive, 5, vetSender)}},
 		"local member":    {topology.View{Hubs: hub, Members: map[identity.NodeID]topology.Member{vetAlive: {IsLocal: true}}}, [][]byte{suspectMessage(vetAlive, 5, vetSender)}},
-		"not our hub":     {topology.View{Hubs: other}, nil}, // it goes to our hub instead
+		"not our hub":     {topology.View{Hubs: other}, nil}, // forwarded to our hub instead
 		"our hub is down": {topology.View{Hubs: other, Uplink: topology.Interrupted}, nil},
 	} {
 		g := newVetted(t)
@@ -112,7 +113,8 @@ func TestVerdictOfAHub(t *testing.T) {
 	}
 }
 
-// FuzzDelta serves anything that a member may send in a delta exchange.
+// FuzzDelta feeds arbitrary bytes to the server side of a delta exchange. The member list must not grow faster
+// than the input.
 func FuzzDelta(f *testing.F) {
 	sender := delta{gossip: newVetted(f)}
 	f.Add(sender.appendUpdates(sender.appendListing(nil), nil))

@@ -60,7 +60,7 @@ func TestCrashIsDeadAndLeaveIsLeft(t *testing.T) {
 		})
 		t.Logf("dead after %v", took)
 
-		// A member that joins later learns the same from the others.
+		// A member that joins later must not list the departed member as alive or dead.
 		late := c.start(9, 1, nil)
 		if err := late.Join(t.Context(), rest[0].id); err != nil {
 			t.Fatal(err)
@@ -84,8 +84,7 @@ func TestCrashIsDeadAndLeaveIsLeft(t *testing.T) {
 	})
 }
 
-// TestLeaveWithNewRecord: a record changes just before Leave, so two goroutines send records
-// at the same time. The last record wins.
+// A record changes just before Leave, so two goroutines send records concurrently. The leaving record must win.
 func TestLeaveWithNewRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := grown(t, 8, lan)
@@ -100,7 +99,7 @@ func TestLeaveWithNewRecord(t *testing.T) {
 	})
 }
 
-// TestMissedLeave: a member that was cut off while another left learns it at Join.
+// A member that was disconnected while another one left learns of the departure when it calls Join.
 func TestMissedLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := grown(t, 4, lan)
@@ -134,12 +133,12 @@ func TestMetaUpdateReachesAll(t *testing.T) {
 	})
 }
 
-// TestNewRecordIsSentOnce: for a new record each member sends a few packets, however large the
-// cluster is. Those that memberlist would send to random members do not leave.
+// A new record costs each member only a few packets, regardless of the cluster's size. The copies that memberlist
+// would send to random members are suppressed.
 func TestNewRecordIsSentOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := grown(t, 30, lan)
-		time.Sleep(time.Minute) // the start is over
+		time.Sleep(time.Minute) // let the start-up traffic die down
 		during := func(what func()) float64 {
 			before := c.packets.Stats().Sent
 			what()
@@ -154,8 +153,8 @@ func TestNewRecordIsSentOnce(t *testing.T) {
 				return !slices.ContainsFunc(c.nodes, func(o *node) bool { return o.metaOf(c.nodes[3].id) != string(want) })
 			})
 		})
-		// A member has 6 neighbours and sends the record to each of them at most. Digests
-		// are sent more often for a while.
+		// Each member sends the record at most once to each of its 6 neighbours. It also sends digests more often
+		// for a while.
 		if more := told - quiet; more < 1 || more > 6+4 {
 			t.Errorf("%.1f packets a member, of which %.1f are of no change", told, quiet)
 		}
@@ -188,7 +187,7 @@ func TestBroadcastReachesAll(t *testing.T) {
 					return true
 				})
 				t.Logf("after %v", took)
-				time.Sleep(20 * time.Second) // the rumour has ended
+				time.Sleep(20 * time.Second) // let the retransmissions finish
 				for _, n := range c.nodes {
 					if n.got(big) > 1 || n.got("version 4") > 1 {
 						t.Error("a message was told twice")
@@ -214,8 +213,8 @@ func TestBroadcastReachesAll(t *testing.T) {
 	}
 }
 
-// TestKnownIsNotPassedOn: a message that most members know already is passed on only by those
-// that do not know it.
+// A member does not forward a message that it already knows. If most members know it, flooding it costs far fewer
+// packets.
 func TestKnownIsNotPassedOn(t *testing.T) {
 	sentBy := func(known bool) (packets uint64) {
 		synctest.Test(t, func(t *testing.T) {

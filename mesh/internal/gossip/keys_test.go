@@ -9,9 +9,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 )
 
-// TestKeyRotation: all members get a new key in second place, then put it first, one after the
-// other, and then drop the old one. No message is lost meanwhile. A member that did not get
-// the key is none any more.
+// The members rotate their key one at a time: they add the new key, make it the primary, and then drop the old
+// one. No message may be lost during the rotation. Afterwards, a member with only the old key cannot join.
 func TestKeyRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, memnet.Link{Delay: 10 * time.Millisecond})
@@ -55,7 +54,7 @@ func TestKeyRotation(t *testing.T) {
 		if want := said * (len(nodes) - 1); heard != want {
 			t.Errorf("%d of %d messages arrived while the key changed", heard, want)
 		}
-		// The last member goes back to the old key alone. The others cannot open its packets.
+		// The last member reverts to only the old key, so the others cannot decrypt its packets.
 		if err := last.SetKeys([][32]byte{before}); err != nil {
 			t.Fatal(err)
 		}
@@ -68,8 +67,7 @@ func TestKeyRotation(t *testing.T) {
 	})
 }
 
-// TestExpel: a member that was expelled is off the list at once, and does not come back when
-// others send its record.
+// An expelled member is unlisted immediately, and does not come back when others send its record.
 func TestExpel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, memnet.Link{Delay: 10 * time.Millisecond})

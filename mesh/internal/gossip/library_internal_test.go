@@ -20,7 +20,8 @@ import (
 
 var soloSelf, soloPeer = identity.NodeID{1}, identity.NodeID{2}
 
-// soloList is a real memberlist with our configuration, and also its transport. Its packets reach nobody.
+// soloList is a real memberlist with our configuration. It acts as its own transport, which records packets
+// instead of delivering them.
 type soloList struct {
 	wiretapEnd
 	list *memberlist.Memberlist
@@ -51,7 +52,7 @@ func startSoloList(t *testing.T, id identity.NodeID, change func(*memberlist.Con
 	}
 	t.Cleanup(func() {
 		_ = s.list.Shutdown()
-		time.Sleep(time.Minute) // its last pings time out
+		time.Sleep(time.Minute) // let outstanding pings time out
 	})
 	return s
 }

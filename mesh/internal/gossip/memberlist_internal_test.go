@@ -17,7 +17,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// wiretap connects real memberlists and keeps what they send.
+// wiretap connects real memberlist instances, and records their traffic.
 type wiretap struct {
 	mu      sync.Mutex
 	ends    map[string]*wiretapEnd // by name
@@ -63,7 +63,7 @@ func (e *wiretapEnd) DialAddressTimeout(to memberlist.Address, _ time.Duration) 
 	return e.tap.listen(near), nil
 }
 
-// tappedStream is a stream of which one side's bytes are kept.
+// tappedStream records the bytes that are written to a stream.
 type tappedStream struct {
 	net.Conn
 	sent *bytes.Buffer
@@ -79,7 +79,7 @@ func (w *wiretap) listen(conn net.Conn) net.Conn {
 
 func tappedAddress(id identity.NodeID) netip.Addr { return netip.AddrFrom16(id) }
 
-// start runs the real memberlist as Gossip does.
+// start runs a real memberlist with the configuration that Gossip uses.
 func (w *wiretap) start(t *testing.T, id identity.NodeID) *memberlist.Memberlist {
 	t.Helper()
 	cfg := required(id)
@@ -99,11 +99,11 @@ func (w *wiretap) start(t *testing.T, id identity.NodeID) *memberlist.Memberlist
 	return list
 }
 
-// TestRealMessages has the real memberlist make each kind of message that this package reads.
-// If an update of memberlist changes them, this fails.
+// TestRealMessages makes the real memberlist produce every type of message that this package parses. It fails if a
+// memberlist upgrade changes the wire format.
 func TestRealMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // its last pings time out
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // let outstanding pings time out
 		w := &wiretap{ends: make(map[string]*wiretapEnd)}
 		a, b, silent := identity.NodeID{1}, identity.NodeID{2}, identity.NodeID{3}
 		list := w.start(t, a)
@@ -121,12 +121,12 @@ func TestRealMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		if err := silentList.Shutdown(); err != nil { // without a farewell
+		if err := silentList.Shutdown(); err != nil { // simulate a crash by not calling Leave
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Minute)
 
-		// A stream of an unknown kind is answered by an error.
+		// memberlist responds to an unknown stream type with an error message.
 		stream, err := w.ends[a.String()].DialAddressTimeout(full(b), time.Second)
 		if err != nil {
 			t.Fatal(err)
@@ -179,7 +179,7 @@ func (w *wiretap) checkPackets(t *testing.T, a, b, silent identity.NodeID) {
 					t.Errorf("a ping is read as %+v", s)
 				}
 			}
-			// Rumours are recognised by their bytes, whoever made them.
+			// Rumours are deduplicated by their bytes, so our encoding must match memberlist's exactly.
 			if isRumour(m) && !bytes.Equal(m, again) {
 				t.Errorf("memberlist sends %x, and we %x", m, again)
 			}
@@ -194,7 +194,7 @@ func (w *wiretap) checkPackets(t *testing.T, a, b, silent identity.NodeID) {
 	}
 }
 
-// checkStreams looks at the exchanges of the joins: the second has all members.
+// checkStreams parses and re-encodes the state exchanges of the two joins. At least one must list several members.
 func (w *wiretap) checkStreams(t *testing.T, all ...identity.NodeID) {
 	most := 0
 	for _, sent := range w.streams[:4] {
@@ -229,7 +229,7 @@ func messages(sizes ...int) [][]byte {
 	return all
 }
 
-// TestPackets: messages share packets as long as they fit, in their order.
+// Messages are packed in order, and share a packet for as long as they fit.
 func TestPackets(t *testing.T) {
 	rows := map[string]struct {
 		messages [][]byte
@@ -257,7 +257,7 @@ func TestPackets(t *testing.T) {
 	}
 }
 
-// FuzzMessagesIn reads anything; what it finds can be put into packets again.
+// FuzzMessagesIn parses arbitrary packets, and checks that the messages survive being packed and parsed again.
 func FuzzMessagesIn(f *testing.F) {
 	f.Add(packets(messages(3, 4))[0])
 	f.Add([]byte{typeChecked, 0, 0, 0, 0, typeAlive, 1})
@@ -269,7 +269,7 @@ func FuzzMessagesIn(f *testing.F) {
 		all := messagesIn(b)
 		var again [][]byte
 		for _, p := range packets(all) {
-			// A single message that looks like a packet of several is one.
+			// A lone message is sent unwrapped, so do not unpack it even if it looks like a compound packet.
 			if len(all) == 1 || p[0] != typeCompound && p[0] != typeChecked {
 				again = append(again, p)
 			} else {

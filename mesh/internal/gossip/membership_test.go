@@ -111,8 +111,8 @@ func TestPartitionHealsByJoin(t *testing.T) {
 	})
 }
 
-// TestMissedNewsIsRepaired: a member that was cut off while records changed notices it by a
-// digest. While all agree, there are no streams.
+// A member that missed updates while disconnected notices this from a digest, and catches up. No streams are
+// opened while all members agree.
 func TestMissedNewsIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := grown(t, 4, lan)
@@ -134,7 +134,7 @@ func TestMissedNewsIsRepaired(t *testing.T) {
 		}
 		took := within(t, 30*time.Second, "the deaf node knows", func() bool { return deaf.state(late.id) == gossip.Alive })
 		t.Logf("after %v", took)
-		time.Sleep(2 * time.Minute) // QUIC connections have ended
+		time.Sleep(2 * time.Minute) // let the QUIC connections expire
 		before := c.streams.Stats().Sent
 		time.Sleep(10 * time.Minute)
 		if sent := c.streams.Stats().Sent - before; sent > 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestOverlay looks at the graphs of clusters of several sizes: everybody
-// reaches everybody, in few hops, and edges go both ways.
+// For several cluster sizes, the neighbour graph must be symmetric and connected, and reach every member in a few
+// hops.
 func TestOverlay(t *testing.T) {
 	for _, row := range []struct{ members, hops int }{{1, 0}, {2, 1}, {3, 1}, {7, 2}, {30, 4}, {100, 5}, {1000, 7}} {
 		var all []identity.NodeID

@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestRumoursAreRememberedForAWhile: not for longer, and not too many.
+// The rumour cache keeps entries that are in use, expires old ones, and is limited in size.
 func TestRumoursAreRememberedForAWhile(t *testing.T) {
 	var r rumours
 	now := time.Now()
@@ -31,8 +31,8 @@ func TestRumoursAreRememberedForAWhile(t *testing.T) {
 	}
 }
 
-// TestDivert: memberlist sends a packet to a member of a large cluster. The rumours in it go
-// to the neighbours instead, once, and the rest goes to the member.
+// When memberlist sends a packet in a large cluster, its rumours are redirected to the neighbours, once each. The
+// rest of the packet goes to the original recipient.
 func TestDivert(t *testing.T) {
 	alive, ping := []byte{typeAlive, 1}, []byte{0, 2}
 	both := packets([][]byte{ping, alive})[0]

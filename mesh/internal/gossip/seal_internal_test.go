@@ -51,7 +51,7 @@ func TestSealPacket(t *testing.T) {
 			t.Errorf("opens with byte %d changed", i)
 		}
 	}
-	// The nonce is random, so the golden bytes are opened and not compared.
+	// The nonce is random, so decrypt the golden packet instead of comparing bytes.
 	text, err := os.ReadFile(filepath.Join("testdata", "sealed.hex"))
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func TestSealPacket(t *testing.T) {
 	}
 }
 
-// chunksOf returns what one side of a stream writes.
+// chunksOf returns the encrypted bytes that one side of a stream produces for the given writes.
 func chunksOf(t testing.TB, s *sealer, dialed bool, writes ...[]byte) []byte {
 	t.Helper()
 	var out recorder
@@ -81,7 +81,7 @@ func chunksOf(t testing.TB, s *sealer, dialed bool, writes ...[]byte) []byte {
 	return out.Bytes()
 }
 
-// recorder is a net.Conn that keeps what is written and reads it again.
+// recorder is a net.Conn backed by a bytes.Buffer.
 type recorder struct {
 	net.Conn
 	bytes.Buffer
@@ -90,15 +90,15 @@ type recorder struct {
 func (r *recorder) Read(b []byte) (int, error)  { return r.Buffer.Read(b) }
 func (r *recorder) Write(b []byte) (int, error) { return r.Buffer.Write(b) }
 
-// readStream reads what the accepting side of a stream is given.
+// readStream decrypts chunks as the accepting side of a stream.
 func readStream(s *sealer, chunks []byte) ([]byte, error) {
 	var in recorder
 	in.Buffer.Write(chunks)
 	return io.ReadAll(newSealedConn(&in, s, false))
 }
 
-// TestSealStream: a stream arrives as it was sent. It ends at a chunk that is missing, doubled,
-// in the wrong place, sent back to its sender, or of another cluster.
+// An encrypted stream arrives intact. Reading fails if a chunk is missing, duplicated, truncated, reflected back
+// to its sender, or from a different cluster.
 func TestSealStream(t *testing.T) {
 	s := newSealer(t, "one", 1)
 	big := bytes.Repeat([]byte("0123456789"), maxChunk/5)
@@ -125,7 +125,7 @@ func TestSealStream(t *testing.T) {
 	}
 }
 
-// FuzzSealedStream reads any bytes: nothing comes out, because they are not sealed.
+// FuzzSealedStream checks that input without valid encryption never yields any plaintext.
 func FuzzSealedStream(f *testing.F) {
 	s := newSealer(f, "one", 1)
 	f.Add(chunksOf(f, newSealer(f, "one", 2), true, []byte("first")))

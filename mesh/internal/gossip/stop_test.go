@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/gossip"
 )
 
-// TestStopIsQuick: probes that wait for dead members do not delay the end.
+// Outstanding probes of unreachable members must not delay shutdown.
 func TestStopIsQuick(t *testing.T) {
 	for _, wait := range []time.Duration{0, 5 * time.Second, 11 * time.Second, 17 * time.Second} {
 		t.Run(wait.String(), func(t *testing.T) {
@@ -124,7 +124,7 @@ func TestLogsGoThroughSlogAtDebug(t *testing.T) {
 	})
 }
 
-// counter is a slog.Handler that counts.
+// counter is a slog.Handler that counts records, and tracks the longest attribute.
 type counter struct {
 	level                   slog.Level
 	mu                      sync.Mutex

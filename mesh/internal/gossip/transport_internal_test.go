@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestServedStreams: some members open many streams and send nothing. Each gets only a few, and
-// after a few seconds others get their places.
+// Some members open many streams and send nothing. Each member is limited to a few streams, and after minServeTime
+// those can be evicted to make room for other members.
 func TestServedStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newVetted(t)

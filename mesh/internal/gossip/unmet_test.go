@@ -12,13 +12,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/topology"
 )
 
-// TestInventedMembers: somebody has made up many more members than there are. Messages still
-// reach the real members, which stay alive, and the others are gone after some minutes.
+// A node announces far more fake members than there are real ones. Broadcasts must still reach the real members,
+// which stay alive, and the fake ones must expire within minutes.
 func TestInventedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { checkInvented(t, grown(t, 5, lan)) })
 }
 
-// TestInventedMembersWithHub: a follower tells its hub of the invented members.
+// This is like TestInventedMembers, but a follower announces the fake members to its hub.
 func TestInventedMembersWithHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, views, existing := newCluster(t, lan), make([]starView, 5), map[identity.NodeID]topology.Member{}
@@ -47,7 +47,8 @@ func (v *starView) View() *topology.View          { return v.Load() }
 func (v *starView) Probe(id identity.NodeID) bool { return !v.Load().Members[id].HasPath }
 func (v *starView) WantDirect(identity.NodeID)    {}
 
-// checkInvented makes the first of five nodes announce invented members to the second.
+// checkInvented makes the first of five nodes announce fake members to the second, and checks the cluster until
+// they expire.
 func checkInvented(t *testing.T, c *cluster) {
 	const invented = 300
 	var records [][]byte

@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// testRecord is a record in these tests: NodeID, order, leaving.
+// testRecord returns an unsigned record that consists of the NodeID, the order and the leaving flag.
 func testRecord(id identity.NodeID, order, leaving byte) []byte {
 	return append(id[:], order, leaving)
 }
@@ -26,8 +26,7 @@ var (
 	vetUnknown                   = identity.NodeID{4}
 )
 
-// newVetted returns a Gossip that does not run and has a member, whose record has
-// order 5.
+// newVetted returns a Gossip that is not running. It knows one member, vetAlive, whose record has order 5.
 func newVetted(t testing.TB) *Gossip {
 	t.Helper()
 	cfg := required(vetSelf)
@@ -47,7 +46,7 @@ func newVetted(t testing.TB) *Gossip {
 	return g
 }
 
-// said is a message as another member may send it.
+// said encodes a memberlist message with the given type and fields.
 func said(kind byte, f ...field) []byte { return fields(f).append([]byte{kind}) }
 
 func saidAlive(id identity.NodeID, incarnation uint64, meta []byte) []byte {
@@ -59,7 +58,7 @@ func saidGone(kind byte, id, from identity.NodeID, incarnation uint64) []byte {
 	return said(kind, text("From", from.String()), number("Incarnation", incarnation), text("Node", id.String()))
 }
 
-// TestVetPacket: what memberlist gets of the messages in a packet.
+// TestVetPacket checks which incoming messages are passed to memberlist, and how they are rewritten.
 func TestVetPacket(t *testing.T) {
 	g := newVetted(t)
 	alive := func(id identity.NodeID, order, leaving byte) []byte {
@@ -111,9 +110,9 @@ func TestVetPacket(t *testing.T) {
 	}
 }
 
-const exchangedLeft = 3 // a state that memberlist is never given
+const exchangedLeft = 3 // this state is never passed on to memberlist
 
-// saidExchange is what a member sends on a stream: a header and members.
+// saidExchange encodes a state exchange, which is a header followed by the members' states.
 func saidExchange(nodes, users uint64, states ...fields) []byte {
 	b := said(typeExchange, field{name: "Join", kind: isBool, number: 1}, number("Nodes", nodes), number("UserStateLen", users))
 	for _, s := range states {
@@ -129,8 +128,7 @@ func saidState(id identity.NodeID, incarnation, state uint64, meta []byte) field
 	}
 }
 
-// TestVetExchange: what memberlist gets of an exchange of memberships, as states
-// and incarnations.
+// TestVetExchange checks which states and incarnations from an incoming state exchange are passed to memberlist.
 func TestVetExchange(t *testing.T) {
 	type got struct{ state, incarnation uint64 }
 	for name, row := range map[string]struct {
@@ -179,7 +177,7 @@ func TestVetExchange(t *testing.T) {
 	}
 }
 
-// allocated returns how many bytes f takes from the heap.
+// allocated returns the number of heap bytes that f allocates.
 func allocated(f func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -188,7 +186,7 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// TestAnnouncedTakesNothing: a length in a message takes no memory if the bytes do not follow.
+// A huge length prefix must not cause a large allocation if the data does not follow.
 func TestAnnouncedTakesNothing(t *testing.T) {
 	g := newVetted(t)
 	huge := []byte{typeAlive, 0x81, 0xa4, 'M', 'e', 't', 'a', 0xdb, 0x7f, 0xff, 0xff, 0xff, 1, 2, 3}
@@ -202,7 +200,7 @@ func TestAnnouncedTakesNothing(t *testing.T) {
 	}
 }
 
-// FuzzVetPacket reads any packet: memberlist gets only messages of the types that it may get.
+// FuzzVetPacket checks that only well-formed messages of the allowed types reach memberlist.
 func FuzzVetPacket(f *testing.F) {
 	f.Add(saidAlive(vetUnknown, 1, testRecord(vetUnknown, 1, 1)))
 	f.Add(saidGone(typeDead, vetAlive, vetSender, 5))
@@ -223,7 +221,7 @@ func FuzzVetPacket(f *testing.F) {
 	})
 }
 
-// FuzzVetExchange reads anything that a member may send on a stream.
+// FuzzVetExchange checks that arbitrary stream input produces bounded output and a bounded member list.
 func FuzzVetExchange(f *testing.F) {
 	f.Add(saidExchange(2, 0, saidState(vetUnknown, 1, exchangedAlive, testRecord(vetUnknown, 1, 0)), saidState(vetAlive, 5, exchangedLeft, testRecord(vetAlive, 6, 1))))
 	f.Add(said(typeError, text("Error", "why")))
@@ -239,14 +237,14 @@ func FuzzVetExchange(f *testing.F) {
 	})
 }
 
-// TestTooManyRecords: one member sends forged records without end. Some thousand are verified,
-// and then only a few a second. Records of another member are still verified.
+// One member floods us with forged records. After an initial burst, only updateRate of them are verified per
+// second. Records from other members are not affected.
 func TestTooManyRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newVetted(t)
 		looked, honest := 0, g.cfg.Verify
 		g.cfg.Verify = func(meta []byte) (Record, error) { looked++; return honest(meta) }
-		// tell sends forged records, and returns how many of them were looked at.
+		// tell sends forged records, and returns how many of them were passed to Verify.
 		tell := func(from identity.NodeID, records int) int {
 			before := looked
 			for i := range records {
@@ -268,8 +266,8 @@ func TestTooManyRecords(t *testing.T) {
 	})
 }
 
-// TestListIsFull: the list takes only so many members that others announce, but each member
-// that announces itself.
+// The list holds at most maxUnmet members that only others have announced. A member that contacts us directly is
+// still added.
 func TestListIsFull(t *testing.T) {
 	g := newVetted(t)
 	told := func(from identity.NodeID, number int) int {

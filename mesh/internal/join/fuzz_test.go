@@ -7,11 +7,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/join"
 )
 
-// FuzzRaw feeds any bytes: only a recorded datagram may have an effect. The other targets
-// encrypt a payload with the right keys, so that the fuzzer reaches the code behind the
-// cryptography.
+// FuzzRaw uses raw bytes, of which only a recorded datagram may have an effect. The other targets encrypt their
+// input with the right keys, so that the fuzzer reaches the code that runs after decryption.
 
-// FuzzRaw feeds a machine that waits for a message 2 and a message 3.
+// FuzzRaw feeds arbitrary datagrams to machines that are waiting for message 1, 2 or 3.
 func FuzzRaw(f *testing.F) {
 	joiner, member := newPeer(f, secret, 1, 1), newPeer(f, secret, 2, 1)
 	first := joiner.begin(f, 0, memberAddr)
@@ -21,8 +20,8 @@ func FuzzRaw(f *testing.F) {
 		f.Add(datagram)
 	}
 	f.Fuzz(func(t *testing.T, datagram []byte) {
-		// Both ends draw the same random bytes as above, so the recorded
-		// datagrams fit these machines.
+		// Both sides use the same deterministic random source as above, so the recorded datagrams are valid for
+		// these machines.
 		joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 		begun := joiner.begin(t, 0, memberAddr)
 		if r := member.Handle(0, joinerAddr, datagram); (r.Reply != nil || r.Done != nil || r.Refused != nil) &&
@@ -34,8 +33,8 @@ func FuzzRaw(f *testing.F) {
 		if r := answered.Handle(0, joinerAddr, datagram); r.Reply != nil || r.Done != nil && !bytes.Equal(datagram, third) {
 			t.Fatalf("waiting member: reply %v, done %v", r.Reply, r.Done)
 		}
-		// Ids are not encrypted: the member's id only tells the joiner what to put into
-		// message 3.
+		// The handshake IDs are not encrypted, so the comparison skips them. The joiner only copies the member's
+		// ID into message 3.
 		if r := joiner.Handle(0, memberAddr, datagram); (r.Reply != nil || r.Done != nil || r.Refused != nil) &&
 			!bytes.Equal(datagram[min(9, len(datagram)):], second[9:]) && !bytes.Equal(datagram[min(5, len(datagram)):], first[5:]) {
 			t.Fatalf("joiner: reply %v, done %v, refused %v", r.Reply, r.Done, r.Refused)
@@ -49,7 +48,7 @@ func FuzzRaw(f *testing.F) {
 	})
 }
 
-// FuzzFirst: any payload in a message 1 that opens.
+// FuzzFirst sends arbitrary payloads in a correctly encrypted message 1.
 func FuzzFirst(f *testing.F) {
 	record := newPeer(f, secret, 1, 1).record.Wire()
 	f.Add(encode(f, map[uint64]any{1: 1, 2: record}))
@@ -70,7 +69,7 @@ func FuzzFirst(f *testing.F) {
 	})
 }
 
-// FuzzSecond: any payload in a message 2 that opens.
+// FuzzSecond sends arbitrary payloads in a correctly encrypted message 2.
 func FuzzSecond(f *testing.F) {
 	member := newPeer(f, secret, 2, 1)
 	record, held := member.record.Wire(), newPeer(f, secret, 1, 2).record.Wire()
@@ -93,7 +92,7 @@ func FuzzSecond(f *testing.F) {
 	})
 }
 
-// FuzzThird: any payload in a message 3 that opens.
+// FuzzThird sends arbitrary payloads in a correctly encrypted message 3.
 func FuzzThird(f *testing.F) {
 	f.Add(encode(f, map[uint64]any{3: []byte{1, 2, 3, 4, 5, 6}}))
 	f.Add(encode(f, map[uint64]any{}))

@@ -61,18 +61,18 @@ func TestReplayedFirst(t *testing.T) {
 	if s := member.Stats(); s.Replayed != 10 || s.Answered != 1 || s.Junk != 0 {
 		t.Errorf("counted %+v", s)
 	}
-	handshake(t, 1000*time.Hour, joiner, member) // a new message 1 is answered
+	handshake(t, 1000*time.Hour, joiner, member) // a fresh message 1 still gets a response
 }
 
 func TestLostAndRepeatedThird(t *testing.T) {
 	joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 	second := member.answer(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
 	lost := joiner.answer(t, 0, memberAddr, second)
-	repeat := joiner.Handle(0, memberAddr, second) // message 2 came twice
+	repeat := joiner.Handle(0, memberAddr, second) // a duplicate of message 2
 	if !slices.Equal(repeat.Reply, lost) || repeat.Done != nil {
 		t.Fatal("message 3 is not repeated byte for byte, or the peer is told twice")
 	}
-	joiner.silent(t, 0, joinerAddr, second) // from another address: an answer could hit a victim there
+	joiner.silent(t, 0, joinerAddr, second) // a response to a different address could be used for a reflection attack
 	if r := member.Handle(0, joinerAddr, repeat.Reply); r.Done == nil {
 		t.Fatal("not done")
 	}
@@ -85,14 +85,14 @@ func TestLostAndRepeatedThird(t *testing.T) {
 	altered := slices.Clone(lost)
 	altered[20] ^= 1
 	member.silent(t, 0, joinerAddr, altered)
-	// Every message 3 was lost: the joiner begins again, and both sides complete.
+	// If every message 3 is lost, the joiner starts over. That handshake must complete on both sides.
 	handshake(t, time.Second, joiner, member)
 }
 
-// TestStrayInputEndsNothing alters, cuts and forges messages of a handshake under way. The
-// genuine message must still complete it afterwards.
+// Corrupted, truncated and forged messages must not abort a handshake in progress. The genuine message still
+// completes it afterwards.
 func TestStrayInputEndsNothing(t *testing.T) {
-	zeroKey := func(d []byte, at int) []byte { // a point of low order: X25519 fails
+	zeroKey := func(d []byte, at int) []byte { // a low-order point, which makes X25519 fail
 		out := slices.Clone(d)
 		clear(out[at : at+32])
 		return out
@@ -176,8 +176,7 @@ func TestJunkIsNotAnswered(t *testing.T) {
 	handshake(t, time.Second, newPeer(t, secret, 3, 1), member)
 }
 
-// TestJunkFromOneSource: the machine drops all junk. When the junk stops, a genuine
-// joiner at the same address gets through.
+// A flood of junk from one address is dropped. Once it stops, a genuine joiner at the same address gets through.
 func TestJunkFromOneSource(t *testing.T) {
 	joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 	junk := make([]byte, join.FirstLen)
@@ -195,8 +194,7 @@ func TestJunkFromOneSource(t *testing.T) {
 	handshake(t, 10*time.Millisecond, joiner, member)
 }
 
-// TestFloodOfGenuine: even with valid messages, a holder of the secret gets only so
-// many answers.
+// Responses are rate-limited, even for valid messages from a host that has the secret.
 func TestFloodOfGenuine(t *testing.T) {
 	answered := func(n int, from func(int) netip.AddrPort) int {
 		joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)

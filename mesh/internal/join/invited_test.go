@@ -25,8 +25,8 @@ func guest(t testing.TB, key identity.Secret, n uint64) (*join.Guest, []byte) {
 	return g, datagram
 }
 
-// TestInvitation: the first machine that shows an invitation gets the secret, even if
-// the first answer is lost. A second machine learns that the invitation was used.
+// The first host that presents an invitation gets the secret, even if the first response is lost. A second host is
+// told that the invitation has been used.
 func TestInvitation(t *testing.T) {
 	member := newPeer(t, secret, 2, 1)
 	member.Invite(0, oneTime)
@@ -49,8 +49,7 @@ func TestInvitation(t *testing.T) {
 		t.Errorf("given %v, %v", given, err)
 	}
 
-	// A thief has the invitation and a record of all datagrams. That does not give him
-	// the secret.
+	// An attacker with the invitation and a capture of all datagrams still cannot obtain the secret.
 	thief, stolen := guest(t, oneTime, 200)
 	if _, err := thief.Open(memberAddr, r.Reply); !errors.Is(err, join.ErrStray) {
 		t.Errorf("the recorded answer: %v", err)
@@ -64,8 +63,7 @@ func TestInvitation(t *testing.T) {
 	}
 }
 
-// TestInvitationExpires: an expired or unknown invitation, and the oldest of too many, get
-// no answer.
+// An invitation gets no response if it is unknown, has expired, or has been evicted by newer ones.
 func TestInvitationExpires(t *testing.T) {
 	member := newPeer(t, secret, 2, 1)
 	show := func(now time.Duration, key identity.Secret, n uint64) join.Result {
@@ -91,7 +89,7 @@ func TestInvitationExpires(t *testing.T) {
 	}
 }
 
-// TestInvitationAfterRotation: a guest is given the secret in use.
+// After a rotation, an invited host receives the current secret.
 func TestInvitationAfterRotation(t *testing.T) {
 	inUse := identity.SecretOf(secret.Cluster, 2, [32]byte{7})
 	record := newPeer(t, secret, 2, 1).record
@@ -103,7 +101,7 @@ func TestInvitationAfterRotation(t *testing.T) {
 	}
 }
 
-// TestInvitationFlood: a guest gets only so many answers.
+// Responses to an invited host are rate-limited.
 func TestInvitationFlood(t *testing.T) {
 	member := newPeer(t, secret, 2, 1)
 	member.Invite(0, oneTime)
@@ -120,7 +118,7 @@ func TestInvitationFlood(t *testing.T) {
 	}
 }
 
-// FuzzGuest: any payload in a message 1 that opens with an invitation.
+// FuzzGuest sends arbitrary payloads in a message 1 that is encrypted with an invitation's key.
 func FuzzGuest(f *testing.F) {
 	f.Add(encode(f, map[uint64]any{1: 1, 7: "shed"}))
 	f.Add(encode(f, map[uint64]any{1: 2}))
@@ -139,7 +137,7 @@ func FuzzGuest(f *testing.F) {
 	})
 }
 
-// FuzzGiven: any payload in a message 2 to a guest.
+// FuzzGiven sends arbitrary payloads in a message 2 to an invited host.
 func FuzzGiven(f *testing.F) {
 	f.Add(encode(f, map[uint64]any{1: 1, 8: []byte(secret.Text())}))
 	f.Add(encode(f, map[uint64]any{1: 1, 5: 6}))

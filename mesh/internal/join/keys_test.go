@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/join"
 )
 
-// key returns the join key of a key number of the cluster.
+// key returns the test cluster's join key with the given number.
 func key(number uint32, use join.Use) join.Key {
 	return join.Key{Number: number, PSK: of(number).JoinKey(), Use: use}
 }
@@ -18,16 +18,17 @@ func of(number uint32) identity.Secret {
 	return identity.SecretOf(secret.Cluster, number, [32]byte{byte(number)})
 }
 
-// TestOlderSecrets: after some rotations, nodes with older secrets try to join.
+// After several rotations, hosts try to join with secrets of different ages. A recent secret admits only known
+// members, and an older one is refused or ignored.
 func TestOlderSecrets(t *testing.T) {
 	ring := []join.Key{key(5, join.UseCurrent), key(6, join.UseCurrent), key(4, join.UseOld), key(2, join.UseTooOld)}
 	for _, row := range []struct {
 		name   string
 		number uint32
 		known  bool
-		want   error // nil: it joins
+		want   error // nil if the join succeeds
 		text   string
-		stray  bool // no answer
+		stray  bool // the member does not respond
 		old    bool
 	}{
 		{name: "the one in use", number: 5},
@@ -71,8 +72,8 @@ func TestOlderSecrets(t *testing.T) {
 	}
 }
 
-// TestBeginWith: a joiner whose secret is newer than the member's tries an older
-// one, with the same rules.
+// A joiner whose secret is newer than the member's can retry with an older one. That also works only if it already
+// knows the member.
 func TestBeginWith(t *testing.T) {
 	for _, known := range []bool{true, false} {
 		joiner, member := newPeer(t, of(5), 1, 1), newPeer(t, of(4), 2, 1)
@@ -102,7 +103,7 @@ func TestBeginWith(t *testing.T) {
 	}
 }
 
-// TestRotationUnderWay: a handshake goes on with the key that it began with.
+// If the keys are rotated during a handshake, it completes with the key that it started with.
 func TestRotationUnderWay(t *testing.T) {
 	joiner, member := newPeer(t, of(4), 1, 1), newPeer(t, of(4), 2, 1)
 	second := member.answer(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
@@ -118,7 +119,7 @@ func TestRotationUnderWay(t *testing.T) {
 	}
 }
 
-// TestRemoved: either side refuses a node that was removed, whatever its secret.
+// A removed host is refused even though it has the current secret.
 func TestRemoved(t *testing.T) {
 	joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 	member.removed = func(id identity.NodeID) bool { return id == joiner.id.ID() }
@@ -127,7 +128,7 @@ func TestRemoved(t *testing.T) {
 	if !strings.Contains(err.Error(), "removed from the cluster") {
 		t.Errorf("told %q", err)
 	}
-	// Nor does it get in if the other side begins the handshake.
+	// The host is also refused if the member initiates the handshake.
 	second := joiner.answer(t, 0, memberAddr, member.begin(t, 0, joinerAddr))
 	if _, reply := refused(t, member, joinerAddr, second, join.ErrRemoved, join.Here); reply != nil {
 		t.Error("message 3 was sent")

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// A key that comes again and again, such as that of a recorded message 1, stays among
-// any number of other keys.
+// A key that is used repeatedly, such as that of a replayed message 1, is never evicted by other keys.
 func TestLRU(t *testing.T) {
 	const limit = 8
 	r := newLRU[int, int](limit)

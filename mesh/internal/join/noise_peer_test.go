@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/join"
 )
 
-// noisePeer is a second implementation of the wire format, from the description in
-// doc.go. It can send wrong messages that a Machine never sends.
+// noisePeer is an independent implementation of the wire format described in doc.go. It can send invalid messages
+// that a Machine would never produce.
 type noisePeer struct {
 	t     testing.TB
 	state *noise.HandshakeState
@@ -56,7 +56,7 @@ func (p *noisePeer) read(message []byte) map[uint64]any {
 	return m
 }
 
-// first makes a message 1 with any payload of up to 1147 bytes.
+// first builds a message 1 with the given payload of up to 1147 bytes.
 func (p *noisePeer) first(payload []byte) []byte {
 	p.t.Helper()
 	padded := make([]byte, join.FirstLen-1-4-32-16)
@@ -64,14 +64,14 @@ func (p *noisePeer) first(payload []byte) []byte {
 	return p.write(append([]byte{5}, p.id...), padded)
 }
 
-// second answers a message 1 with any payload.
+// second reads a message 1, and builds a message 2 with the given payload.
 func (p *noisePeer) second(first, payload []byte) []byte {
 	p.t.Helper()
 	p.read(first[5:])
 	return p.write(append(append([]byte{6}, first[1:5]...), p.id...), payload)
 }
 
-// third answers a message 2 with any payload.
+// third reads a message 2, and builds a message 3 with the given payload.
 func (p *noisePeer) third(second, payload []byte) []byte {
 	p.t.Helper()
 	p.read(second[9:])

@@ -11,7 +11,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// refused gives the peer a datagram that it must refuse with the error want.
+// refused passes a datagram to the peer, and checks that it is refused with the given error and side. It returns
+// the error and the reply.
 func refused(t *testing.T, p *peer, from netip.AddrPort, datagram []byte, want error, side join.Side) (*join.RefusedError, []byte) {
 	t.Helper()
 	before := p.Stats().Refused
@@ -100,8 +101,7 @@ func TestVersionMismatch(t *testing.T) {
 	}
 }
 
-// TestWrongKey: nobody can join with the record of another node, because its WireGuard
-// key is missing.
+// A host cannot join with another host's record, because it lacks the matching WireGuard private key.
 func TestWrongKey(t *testing.T) {
 	victim := newPeer(t, secret, 3, 1)
 	t.Run("joiner", func(t *testing.T) {
@@ -201,12 +201,12 @@ func TestJoinSelf(t *testing.T) {
 	if reply != nil || err.Addr != memberAddr {
 		t.Errorf("reply %v, address %s; want the address that was tried", reply != nil, err.Addr)
 	}
-	// An attacker may have sent our message back to us: the handshake goes on.
+	// An attacker could have reflected our message, so the handshake must still be able to complete.
 	member := newPeer(t, secret, 2, 1)
 	p.answer(t, 0, memberAddr, member.answer(t, 0, joinerAddr, first))
 }
 
-// TestDuplicateIdentity runs one identity on two machines. Both notice it.
+// Two hosts have the same identity. Both the initiator and the responder of a handshake must detect that.
 func TestDuplicateIdentity(t *testing.T) {
 	a, b := newPeer(t, secret, 1, 1), newPeer(t, secret, 1, 2)
 	second := b.answer(t, 0, joinerAddr, a.begin(t, 0, memberAddr))
@@ -222,8 +222,7 @@ func TestDuplicateIdentity(t *testing.T) {
 	}
 }
 
-// TestOldFirstAfterRestart: a recorded message 1 from an earlier start of this node is
-// not taken for a second machine with its identity.
+// A replayed message 1 from this host's previous run must not be mistaken for a clone.
 func TestOldFirstAfterRestart(t *testing.T) {
 	recorded := newPeer(t, secret, 1, 1).begin(t, 0, memberAddr)
 	restarted := newPeer(t, secret, 1, 2)

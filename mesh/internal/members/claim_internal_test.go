@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// process is a claim with its record, driven as rivals.go does.
+// process simulates one agent process. It drives a claim and updates its own record, as rivals.go does.
 type process struct {
 	claim
 	own roster.Record
@@ -38,8 +38,8 @@ func (p *process) passes(d time.Duration) {
 	}
 }
 
-// A bad member can show old records of a node, and say anything about them. That delays the node's
-// start by some seconds at most, and a node that waits no longer than its waitTimeout.
+// A malicious member can replay a host's old records and lie about them. That may delay the host's start by a few
+// seconds at most. Replaying a winning record must not keep the host waiting for longer than winnerTimeout.
 func TestOldRecordsSilenceNobody(t *testing.T) {
 	p := newProcess(1, 200)
 	for i := range 100 {
@@ -61,8 +61,9 @@ func TestOldRecordsSilenceNobody(t *testing.T) {
 	}
 }
 
-// Members of 0.1.0 forward no challenges. A clone that can't reach the original then takes its place,
-// but serves nobody until the original has taken it back. It tries that less and less often.
+// Members running 0.1.0 do not forward challenges. A clone that cannot reach the original therefore takes over,
+// but must not serve streams before the original has had time to reclaim the identity. The clone retries with
+// exponential backoff.
 func TestMembersThatPassNothingOn(t *testing.T) {
 	original, clone := newProcess(1, 5), newProcess(2, 6)
 	original.noteMemberMet(0)
@@ -84,7 +85,8 @@ func TestMembersThatPassNothingOn(t *testing.T) {
 	}
 }
 
-// An original of 0.1.0 responds to handshakes, but not to challenges.
+// An original running 0.1.0 responds to handshakes, but not to challenges. The clone must wait for as long as
+// those responses arrive.
 func TestRivalThatAnswersOnlyHandshakes(t *testing.T) {
 	original, clone := newProcess(1, 5), newProcess(2, 6)
 	clone.sees(sighting{record: original.own, isHeld: true})
@@ -99,7 +101,8 @@ func TestRivalThatAnswersOnlyHandshakes(t *testing.T) {
 	}
 }
 
-// Two that are nearly of one age each take themselves for the older, since records take time.
+// If two processes have nearly the same age, network delay makes each believe that it is the older one. Exactly
+// one of them must yield anyway.
 func TestEqualAgesAreDecided(t *testing.T) {
 	for lead := -3 * time.Second; lead <= 3*time.Second; lead += 150 * time.Millisecond {
 		for _, delay := range []time.Duration{50 * time.Millisecond, time.Second} {
@@ -107,7 +110,7 @@ func TestEqualAgesAreDecided(t *testing.T) {
 			one.noteMemberMet(0)
 			two.noteMemberMet(0)
 			one.now, two.now = time.Minute+lead, time.Minute
-			for range 12 { // their records cross each time
+			for range 12 { // both send their records at the same time
 				ofOne, ofTwo := one.own, two.own
 				one.passes(delay)
 				two.passes(delay)

@@ -13,13 +13,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/join"
 )
 
-// reached returns a completed handshake that this node began with another.
+// reached returns the result of a completed handshake that this host initiated with the given node.
 func (w *world) reached(node byte) *join.Peer {
 	return &join.Peer{Record: w.sign(node, 10+node, 1), Initiator: true}
 }
 
-// A host meets both halves of a split LAN at once. It gets the member list of each half from a few
-// members only, and still compares secrets with all.
+// A host reaches both halves of a partitioned LAN at the same time. It must fetch the full member list from only a
+// few members, but still compare secrets with all of them.
 func TestExchangesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

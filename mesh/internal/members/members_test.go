@@ -25,24 +25,24 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// world is what Members is connected with: the disk, the paths, and what it has said to others.
+// world fakes the store and the paths that Members depends on, and records its callbacks.
 type world struct {
 	t       *testing.T
 	cluster identity.ClusterID
 	files   map[string]string
 	roster  *roster.Roster
-	answers map[identity.NodeID]bool // the path to a member answers
+	answers map[identity.NodeID]bool // whether the path to a member works
 	refused identity.NodeID          // the only host that is not admitted
 
-	delay    time.Duration                                      // of SetEpoch
-	exchange func(context.Context, identity.NodeID, bool) error // nil: only the first exchange fails
+	delay    time.Duration                                      // how long SetEpoch blocks
+	exchange func(context.Context, identity.NodeID, bool) error // if nil, the first exchange fails and later ones succeed
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	epoch     uint64
 	keys      map[identity.WireGuardKey]identity.NodeID
 	verified  map[identity.NodeID]bool
-	spread    int               // records of this node
-	exchanged []identity.NodeID // memberships, with whom
+	spread    int               // number of GossipRecord calls
+	exchanged []identity.NodeID // the member of each Exchange call
 	outdated  int
 	writes    int
 }
@@ -115,7 +115,7 @@ func (w *world) Forget(id identity.NodeID) {
 	maps.DeleteFunc(w.keys, func(_ identity.WireGuardKey, holder identity.NodeID) bool { return holder == id })
 }
 
-// start runs Members of node 0 until the test ends or stop is called.
+// start runs Members as node 0, until the test ends or stop is called.
 func (w *world) start() (m *members.Members, stop func()) {
 	w.t.Helper()
 	w.roster = roster.New(roster.Signed{})
@@ -160,7 +160,7 @@ func (w *world) start() (m *members.Members, stop func()) {
 	})
 }
 
-// sign returns a record of a node, with a WireGuard key of this number.
+// sign returns a signed record for the given node. key is the first byte of its WireGuard key.
 func (w *world) sign(node, key byte, epoch uint64) roster.Signed {
 	w.t.Helper()
 	signed, err := roster.Sign(identity.FromSeed([32]byte{node}), w.cluster, roster.Record{
@@ -172,7 +172,8 @@ func (w *world) sign(node, key byte, epoch uint64) roster.Signed {
 	return signed
 }
 
-// Nobody gets a member's key by claiming it, but whoever shows that it holds the key does.
+// A record that claims another member's WireGuard key is rejected, unless its host proves in a handshake that it
+// holds the key.
 func TestKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -200,7 +201,7 @@ func TestKeys(t *testing.T) {
 	})
 }
 
-// A node that others take for dead shows them that it lives.
+// A host that is suspected of being dead refutes the suspicion by publishing a newer record.
 func TestRefute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -229,8 +230,8 @@ func TestRefute(t *testing.T) {
 	})
 }
 
-// A member that gossip takes for dead is alive as long as its path answers. Once it is dead it is
-// forgotten after a while, and the others are known again after a restart.
+// A member that gossip reports as dead stays alive for as long as its path works. When the path fails too, the
+// member is eventually forgotten. The remaining members are remembered across a restart.
 func TestLiveness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Changes to the set of verified members reach the disk within seconds, in batches. Nothing else does.
+// Changes to the set of verified members are saved within seconds, in batches. Other changes cause no write.
 func TestListIsSavedSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -50,7 +50,8 @@ func TestListIsSavedSoon(t *testing.T) {
 	})
 }
 
-// A member knows a later epoch than the state directory does. The handshake does not wait until that is stored.
+// A handshake reveals a higher epoch than the one in the state directory. The handshake must not wait for the new
+// epoch to be written to disk.
 func TestEpochIsSavedInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 )
 
-// TestFinalizersAreOff: a cleanup runs after the garbage collection, a finalizer does not.
+// Creating a hub disables finalizers, but cleanups from runtime.AddCleanup still run.
 func TestFinalizersAreOff(t *testing.T) {
 	memnet.New(memnet.Config{})
 	var finalized atomic.Bool

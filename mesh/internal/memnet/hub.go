@@ -147,7 +147,7 @@ func (h *Hub) Stats() Stats {
 	return h.stats
 }
 
-// link returns the link of a direction; mu is held.
+// link returns the Link for a direction. The caller must hold mu.
 func (h *Hub) link(d direction) Link {
 	if l, ok := h.links[d]; ok {
 		return l
@@ -164,14 +164,14 @@ func (h *Hub) send(o outgoing) {
 	}
 }
 
-// depart routes and transmits a datagram; mu is held.
+// depart routes and transmits a datagram. The caller must hold mu.
 func (h *Hub) depart(o outgoing) {
 	w := h.deliveryOf(o)
 	w.isHeld = o.isHeld
 	h.transmit(w, o.to, o.data)
 }
 
-// deliveryOf returns how a datagram travels; mu is held.
+// deliveryOf returns the route of a datagram. The caller must hold mu.
 func (h *Hub) deliveryOf(o outgoing) delivery {
 	to, isUDP := o.to.(UDPAddr)
 	if o.udp != nil {

@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// udpHeaders is what IPv4 and UDP add to a datagram, bytes.
+// udpHeaders is the size of the IPv4 and UDP headers, in bytes.
 const udpHeaders = 28
 
 // Shape describes how a Line behaves in each direction. The zero value delivers everything immediately.
 type Shape struct {
-	Rate  int           // bit/s, with IP headers; 0: no limit
+	Rate  int           // in bit/s, including IP headers; 0 means unlimited
 	Queue time.Duration // a packet that would wait longer is dropped
 	Delay time.Duration // one-way delay
 	Loss  float64       // probability that a packet is lost after the queue

@@ -125,11 +125,11 @@ func TestRestartBehindTheSameAddress(t *testing.T) {
 		hub := memnet.New(memnet.Config{})
 		udp := func(port int) net.Addr { return &net.UDPAddr{IP: net.IPv4(192, 0, 2, 1), Port: port} }
 		first, other := hub.Conn(udp(1)), hub.Conn(udp(2))
-		second := hub.Conn(udp(1)) // equal, not identical
+		second := hub.Conn(udp(1)) // the same address, but a different pointer
 		if _, _, err := first.ReadFrom(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("the first process reads: %v", err)
 		}
-		_ = first.Close() // must not take the second off the hub
+		_ = first.Close() // must not remove the second endpoint from the hub
 		_, _ = other.WriteTo([]byte("x"), udp(1))
 		if n, from, err := second.ReadFrom(make([]byte, 9)); n != 1 || err != nil || from.String() != "192.0.2.1:2" {
 			t.Errorf("the second process reads %d bytes from %v, %v", n, from, err)
@@ -139,8 +139,8 @@ func TestRestartBehindTheSameAddress(t *testing.T) {
 	})
 }
 
-// A router lets in answers to the port that it has assigned for the destination, as
-// long as it remembers that. Nothing reaches the private address directly.
+// A NAT forwards responses to a mapped port until the mapping expires. The private address is never reachable
+// directly.
 func TestNAT(t *testing.T) {
 	inside, outside := netip.MustParseAddrPort("192.168.1.2:51821"), netip.MustParseAddr("198.18.1.2")
 	one, other := netip.MustParseAddrPort("192.0.2.1:51821"), netip.MustParseAddrPort("192.0.2.2:51821")

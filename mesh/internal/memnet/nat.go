@@ -109,7 +109,7 @@ func (r *router) alive(port uint16, now time.Time) (alive bool) {
 	return alive
 }
 
-// in returns the endpoint behind the router if the router lets in a datagram, else nil.
+// in returns the endpoint behind the router, or nil if the router drops the incoming datagram.
 func (r *router) in(from, to netip.AddrPort, now time.Time) *Conn {
 	f := flow{to.Port(), from}
 	at, ok := r.flows[f]
@@ -120,7 +120,7 @@ func (r *router) in(from, to netip.AddrPort, now time.Time) *Conn {
 	return r.inside.Conn
 }
 
-// lanOf returns NAT.LAN of an endpoint; mu is held.
+// lanOf returns the name of an endpoint's LAN. The caller must hold mu.
 func (h *Hub) lanOf(c *Conn) string {
 	for _, r := range h.routers {
 		if r.inside.Conn == c {
@@ -130,7 +130,7 @@ func (h *Hub) lanOf(c *Conn) string {
 	return ""
 }
 
-// route returns how a datagram travels when there are routers; mu is held.
+// route returns the route of a datagram in a network with routers. The caller must hold mu.
 func (h *Hub) route(from *Conn, to UDPAddr, now time.Time) delivery {
 	if lan := h.lanOf(from); lan != "" && lan == h.lanOf(h.conns[key(to)]) {
 		return delivery{receiver: h.conns[key(to)], source: from.addr.(UDPAddr), direction: direction{key(from.addr), key(to)}}

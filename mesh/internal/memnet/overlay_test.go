@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 )
 
-// TestOverlay sends between two endpoints in an overlay and one outside.
+// TestOverlay checks the routing among three endpoints, of which two are in an overlay network.
 func TestOverlay(t *testing.T) {
 	var plain, inner [3]netip.AddrPort
 	for i := range plain {
@@ -31,9 +31,9 @@ func TestOverlay(t *testing.T) {
 		from         int
 		to           netip.AddrPort
 		mark, dead   bool
-		left         bool // the sender is not in it
-		want         seen // zero: lost
-		at           int  // endpoint that gets it
+		left         bool // the sender has left the overlay
+		want         seen // zero if the datagram is lost
+		at           int  // index of the receiving endpoint
 		fromOverlay  error
 		unprivileged bool
 	}{

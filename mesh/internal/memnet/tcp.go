@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// tcpHeaders is what IPv4 and TCP with timestamps add to a segment, and tlsRecord what TLS adds.
+	// tcpHeaders is the size of the IPv4 and TCP headers with timestamps, and tlsRecord is the overhead of a TLS
+	// record.
 	tcpHeaders, tlsRecord = 52, 22
 	maxSegment            = 1400
 	// minRetransmitTimeout is Linux's minimum delay before it retransmits a segment.

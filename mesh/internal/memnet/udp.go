@@ -148,7 +148,7 @@ func (u *UDP) SetOverlay(addr netip.Addr) {
 	}
 }
 
-// throughOverlay returns how a datagram travels if it goes through an overlay; mu is held.
+// throughOverlay returns the route of a datagram, and whether it goes through an overlay. The caller must hold mu.
 func (h *Hub) throughOverlay(u *UDP, to netip.AddrPort) (delivery, bool) {
 	own, ok := h.overlay[u.Conn]
 	if !ok {
@@ -167,8 +167,7 @@ func (h *Hub) throughOverlay(u *UDP, to netip.AddrPort) (delivery, bool) {
 			return w, true
 		}
 	}
-	// Nobody has this address. If it is in the overlay, the datagram is dropped, as
-	// WireGuard does.
+	// No endpoint has this address. If it is in the overlay's range, drop the datagram, as WireGuard does.
 	return delivery{}, network.Contains(to.Addr())
 }
 

@@ -20,17 +20,17 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// step is something that one of two members does.
+// step is one action by one of the two members.
 type step struct {
-	by    int           // 0: the smaller NodeID, 1: the larger
-	bytes int           // of the payload it sends; 0: it initiates; less: it gets a new key
-	pause time.Duration // afterwards
+	by    int           // 0 for the member with the smaller NodeID, 1 for the other
+	bytes int           // payload size to send, 0 to start a handshake, or newKey to change the key
+	pause time.Duration // how long to wait after the step
 }
 
 const newKey = -1
 
-// observe has two members do the steps, and returns what arrives when, and what each has sent
-// after each step.
+// observe runs the steps on two members. It returns a log of each delivery with its time, and of both members'
+// traffic counters after each step.
 func observe(t *testing.T, newDevice tunnel.NewDevice, steps []step) (seen []string) {
 	synctest.Test(t, func(t *testing.T) {
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: 10 * time.Millisecond}})
@@ -108,8 +108,7 @@ func observe(t *testing.T, newDevice tunnel.NewDevice, steps []step) (seen []str
 	return seen
 }
 
-// TestAsWireGuard: on the network, and for those who use the tunnel, the Device behaves as
-// wireguard-go does.
+// The fake Device must produce the same network traffic and the same deliveries as wireguard-go.
 func TestAsWireGuard(t *testing.T) {
 	for name, steps := range map[string][]step{
 		"the smaller begins":        {{0, 5, time.Second}, {1, 1200, time.Second}, {0, tunnel.MaxPayload, 12 * time.Second}},

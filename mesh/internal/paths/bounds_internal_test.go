@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestBudget: an address gets its share, all of them together theirs, and both fill up again.
+// The budget limits the traffic to each address and the total traffic, and refills over time.
 func TestBudget(t *testing.T) {
 	const size = 1200
 	var b budget
@@ -45,7 +45,7 @@ func TestBudget(t *testing.T) {
 	}
 }
 
-// TestRelayQuota: a pair gets its share, whatever others send, and few pairs are counted.
+// A relay limits each pair of members to its burst, and tracks only a bounded number of pairs.
 func TestRelayQuota(t *testing.T) {
 	var r forwarder
 	pair := relayPair{identity.NodeID{1}, identity.NodeID{2}}
@@ -65,15 +65,14 @@ func TestRelayQuota(t *testing.T) {
 	}
 }
 
-// TestAcrossRouter tells members that see us at an address of this host from those beyond a
-// router.
+// TestAcrossRouter checks whether a NAT is detected from the address at which a member sees this host.
 func TestAcrossRouter(t *testing.T) {
 	s := &Self{base: &base{cfg: Config{Advertise: []netip.AddrPort{netip.MustParseAddrPort("203.0.113.1:51821")}}}}
 	s.addrs = []netip.Addr{netip.MustParseAddr("192.168.1.5")}
 	for at, across := range map[string]bool{
 		"192.168.1.5:51821":  false,
-		"192.168.1.5:40000":  false, // the socket was opened anew
-		"[fe80::1]:51821":    false, // on our link
+		"192.168.1.5:40000":  false, // the socket was reopened on a different port
+		"[fe80::1]:51821":    false, // link-local
 		"127.0.0.1:51821":    false,
 		"203.0.113.1:51821":  false, // a forwarded port
 		"203.0.113.1:40000":  true,

@@ -21,7 +21,7 @@ func TestWhoGetsHalves(t *testing.T) {
 	for _, addr := range []string{"192.168.1.8:1", "[fe80::8%eth0]:1", "192.168.2.8:1", "192.168.1.9:1"} {
 		c.peers[updated].noteNear(at(addr), true)
 	}
-	c.peers[updated].noteNear(at("192.168.1.9:1"), false) // its router
+	c.peers[updated].noteNear(at("192.168.1.9:1"), false) // this address turns out to be the member's router
 	for route, want := range map[peering.Route]bool{
 		at("192.168.1.8:1"): false, at("[fe80::8%eth0]:1"): false, at("192.168.2.8:1"): true, at("192.168.1.9:1"): true, {Via: old}: true,
 	} {

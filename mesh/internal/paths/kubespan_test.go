@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// span is what a node sees of its KubeSpan.
+// span is a fake source of a node's KubeSpan state.
 type span struct {
 	state   atomic.Pointer[kubespan.State]
 	changes chan struct{}
@@ -32,7 +32,7 @@ func (s *span) State() kubespan.State {
 	return kubespan.State{}
 }
 
-// enter gives a node an address in the KubeSpan, in place of the old one if there is one.
+// enter sets or replaces the node's KubeSpan address.
 func (n *node) enter(host string) {
 	addr := netip.MustParseAddr("fd7f:175a:b97c:5602::" + host)
 	n.socket.SetOverlay(addr)
@@ -41,8 +41,8 @@ func (n *node) enter(host string) {
 	synctest.Wait()
 }
 
-// onKubeSpan returns two nodes whose only way to each other is their KubeSpan. So no probe by
-// another route makes a path suspect.
+// onKubeSpan returns two nodes that can reach each other only through KubeSpan. This keeps probes on other routes
+// from making the path suspect.
 func onKubeSpan(t *testing.T) (a, b *node) {
 	cryptotest.SetGlobalRandom(t, seeds.One(t))
 	hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: delay}})
@@ -61,7 +61,8 @@ func onKubeSpan(t *testing.T) (a, b *node) {
 	return a, b
 }
 
-// A node with a new address keeps its paths, but has to prove the members' addresses again.
+// A node whose KubeSpan address changes keeps its paths, but has to verify the members' addresses again. It must
+// then receive their datagrams.
 func TestKubeSpanNewAddressReceives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := onKubeSpan(t)
@@ -73,8 +74,8 @@ func TestKubeSpanNewAddressReceives(t *testing.T) {
 	})
 }
 
-// The record with a node's new address travels in the node's bare datagrams, so the members must
-// accept these without it.
+// A node sends the record with its new KubeSpan address from that address. Members must therefore accept its
+// datagrams before they have the record.
 func TestKubeSpanNewAddressSendsBeforeItsRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := onKubeSpan(t)
@@ -86,8 +87,8 @@ func TestKubeSpanNewAddressSendsBeforeItsRecord(t *testing.T) {
 	})
 }
 
-// A node forgets the address of a member that has a new key. If the member is idle, the path to it
-// stays. The member's next probe must be enough to prove the address again.
+// When a member changes its key, its KubeSpan address is no longer verified, although an idle member keeps its
+// path. The member's next probe must be enough to verify the address again.
 func TestKubeSpanProbeProvesItsSender(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := onKubeSpan(t)

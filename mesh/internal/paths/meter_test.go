@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/paths"
 )
 
-// sink is a socket that takes every datagram.
+// sink is a socket that discards all datagrams.
 type sink struct{ paths.Socket }
 
 func (sink) WriteTo([]byte, netip.AddrPort, netip.Addr) error { return nil }
@@ -19,7 +19,7 @@ func TestMeterForgetsAfterADay(t *testing.T) {
 		m := paths.NewMeter(sink{})
 		for _, c := range []struct {
 			to          string
-			size, hours int // a datagram each minute
+			size, hours int // one datagram of this size is sent every minute
 			want        uint64
 		}{{"192.0.2.1:1", 972, 2, 1440 * 1000}, {"[2001:db8::1]:1", 52, 25, 1440 * 100}} {
 			for range 60 * c.hours {

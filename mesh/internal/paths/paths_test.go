@@ -27,9 +27,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const delay = 10 * time.Millisecond // one way
+const delay = 10 * time.Millisecond // one-way delay
 
-// node is Paths with what package mesh has around it: records are handed over at once.
+// node wraps Paths with a minimal stand-in for package mesh, which delivers records to the other nodes
+// immediately.
 type node struct {
 	*paths.Paths
 	t       *testing.T
@@ -45,7 +46,7 @@ type node struct {
 	changes []paths.Change
 }
 
-// start starts nodes that know each other's records, each with an address of its own.
+// start runs n nodes that have separate addresses and know each other's records.
 func start(t *testing.T, hub *memnet.Hub, n int) []*node {
 	var nodes []*node
 	for i := range n {
@@ -98,7 +99,7 @@ func (n *node) newKey() identity.WireGuardPrivate {
 	return private
 }
 
-// publish gives the others a new record.
+// publish signs a new record, and passes it to the other nodes.
 func (n *node) publish() {
 	n.mu.Lock()
 	n.epoch++
@@ -119,8 +120,8 @@ func (n *node) publish() {
 	}
 }
 
-// sends reports whether a datagram gets from one node to another within a time. It may need
-// several: without a path they are dropped.
+// sends reports whether a datagram from n reaches the other node within the given time. It retries, because
+// datagrams are dropped until there is a path.
 func (n *node) sends(to *node, within time.Duration) bool {
 	conn := to.Gossip()
 	for end := time.Now().Add(within); time.Now().Before(end); {
@@ -147,7 +148,7 @@ func (n *node) takeChanges() []paths.Change {
 	return changes
 }
 
-// TestPath follows a path from the first datagram over an outage and a restart of the member.
+// TestPath checks a path's status and events through the first datagram, an outage, and a restart of the member.
 func TestPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seeds.One(t))
@@ -217,7 +218,7 @@ func TestPath(t *testing.T) {
 	})
 }
 
-// TestRelay: two nodes that cannot reach each other use a third one.
+// Two nodes that cannot reach each other directly use a third node as a relay.
 func TestRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seeds.One(t))

@@ -12,7 +12,7 @@ func TestPauses(t *testing.T) {
 	public := netip.MustParseAddrPort("203.0.113.1:51821")
 	for name, c := range map[string]struct {
 		to                netip.AddrPort
-		heard, renumbered int // the second in which it happens
+		heard, renumbered int // the second at which a packet arrives, and at which our address changes
 		idleUntil         int // nothing is sent between second 0 and this one
 		want              []int
 	}{

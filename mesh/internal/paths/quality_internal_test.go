@@ -8,7 +8,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// A member of 0.2.0 would carry out the old commands of a connection that is kept.
+// Only members that support timestamps get the longer RenewAfter. A member running 0.2.0 would execute stale
+// commands from a connection that survived an outage.
 func TestOnlyMembersWithStampsKeepAConnectionLonger(t *testing.T) {
 	const ms = time.Millisecond
 	updated, old := identity.NodeID{1}, identity.NodeID{2}

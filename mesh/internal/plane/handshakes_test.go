@@ -70,8 +70,8 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 	}
 }
 
-// TestRepeatDoesNotDisplaceTheAnswer: QUIC's timer fires after the member's flight has arrived, and before QUIC
-// has read it.
+// QUIC's retransmission timer fires after the peer's handshake packets have arrived, but before QUIC has read
+// them. The retransmission must not cause the real response to be dropped as a duplicate.
 func TestRepeatDoesNotDisplaceTheAnswer(t *testing.T) {
 	const start, sourceAt = "\x00\x00\x00\x01\x01d\x01s", 8
 	initial := func(tokenAndLength string, payload int) []byte {
@@ -107,7 +107,7 @@ func TestRepeatDoesNotDisplaceTheAnswer(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			p.Deliver(to, plane.QUIC, hello)
 			send([][]byte{hello, padded, answer, answer}, len(hello), len(answer))
-			time.Sleep(5 * time.Second) // the answer was lost, and both sides repeat at once
+			time.Sleep(5 * time.Second) // the response was lost, and both sides retransmit at the same time
 			p.Deliver(to, plane.QUIC, hello)
 			send([][]byte{hello, hello, finished, finished}, len(hello), len(finished))
 		}

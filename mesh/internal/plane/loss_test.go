@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/plane"
 )
 
-// lossy returns two planes that number their datagrams, and how many a has sent. A
-// datagram from a to b is lost when lose returns true.
+// lossy returns two planes that use sequence numbers, and a counter of the datagrams that a sends. A datagram from
+// a to b is dropped when lose returns true.
 func lossy(lose func() bool) (a, b *plane.Plane, sent *atomic.Int64) {
 	ida, idb := identity.NodeID{1}, identity.NodeID{2}
 	sent = new(atomic.Int64)
@@ -36,8 +36,8 @@ func write(t *testing.T, p *plane.Plane, size int) {
 	}
 }
 
-// The receiver counts losses, both random ones and bursts. An outage, a datagram that was
-// overtaken and a restart of the sender are no losses.
+// The receiver measures both random and bursty loss. Outages, reordering and a restart of the sender do not count
+// as loss.
 func TestLossIsSeen(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	n := 0
@@ -76,7 +76,7 @@ func TestLossIsSeen(t *testing.T) {
 	b := plane.New(plane.Config{})
 	a := plane.New(plane.Config{Send: func(_ identity.NodeID, k plane.Kind, _ []byte, _ bool) error {
 		late = append(late, []byte{byte(k)})
-		if len(late) == 3 { // the last comes first
+		if len(late) == 3 { // deliver each group of three in reverse order
 			for i := range late {
 				b.Deliver(identity.NodeID{1}, plane.Kind(late[len(late)-1-i][0]), nil)
 			}
@@ -94,13 +94,13 @@ func TestLossIsSeen(t *testing.T) {
 	}
 }
 
-// While the other side loses 1 %, small QUIC packets are sent three times, and a fourth
-// time if nothing comes back. The rate of the repeats is limited.
+// Once the peer reports at least 1 % loss, small QUIC packets are sent three times, and a fourth time if there is
+// no response. These extra copies are rate-limited.
 func TestRepeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, sent := lossy(func() bool { return false })
 		other := identity.NodeID{2}
-		// each returns how often a packet of that size goes.
+		// each writes one packet of the given size, and returns how many copies were sent.
 		each := func(size int) int64 {
 			t.Helper()
 			before := sent.Load()

@@ -95,7 +95,7 @@ func TestDeadlines(t *testing.T) {
 			result <- err
 		}()
 		synctest.Wait()
-		c.SetReadDeadline(time.Now()) // wakes a reader that had none
+		c.SetReadDeadline(time.Now()) // wakes the reader, which blocked without a deadline
 		if err := <-result; !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("woken read: %v", err)
 		}
@@ -121,8 +121,8 @@ func TestPassedOnMessages(t *testing.T) {
 	a, c := identity.NodeID{1}, identity.NodeID{3}
 	p.Deliver(a, plane.Relay, append(c[:], "to c"...))
 	p.Deliver(a, plane.Relayed, append(c[:], "from c"...))
-	p.Deliver(a, plane.Relay, c[:])    // nothing in it
-	p.Deliver(a, plane.Relayed, c[:5]) // cut
+	p.Deliver(a, plane.Relay, c[:])    // empty message
+	p.Deliver(a, plane.Relayed, c[:5]) // truncated NodeID
 	if len(relay) != 1 || relay[0] != (call{a, c, "to c"}) || len(relayed) != 1 || relayed[0] != (call{a, c, "from c"}) {
 		t.Errorf("relay %v, relayed %v", relay, relayed)
 	}

@@ -11,8 +11,8 @@ import (
 
 func TestProbeLoopIsSilenced(t *testing.T) {
 	for name, test := range map[string]struct {
-		between func(p *plane.Plane, to identity.NodeID) // two rounds
-		left    int                                      // of 20 packets
+		between func(p *plane.Plane, to identity.NodeID) // runs before each round
+		left    int                                      // how many of the 20 packets must be sent
 	}{
 		"a loop":            {func(*plane.Plane, identity.NodeID) {}, 12},
 		"a stream is read":  {func(p *plane.Plane, to identity.NodeID) { p.StreamMoved(to, 0) }, 20},

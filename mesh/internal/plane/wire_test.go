@@ -14,15 +14,14 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// heard is a datagram as it came out of a plane.
+// heard is a datagram that a plane has delivered.
 type heard struct {
 	kind        plane.Kind
-	from, other identity.NodeID // other: of a message to pass on, or passed on
+	from, other identity.NodeID // other is the third member in a Relay or Relayed message
 	payload     string
 }
 
-// listen makes a plane, and a function that returns the datagrams that came out of it since
-// the last call.
+// listen returns a new plane, and a function that returns the datagrams delivered since its last call.
 func listen(t testing.TB) (*plane.Plane, func() []heard) {
 	t.Helper()
 	var passed []heard
@@ -37,7 +36,7 @@ func listen(t testing.TB) (*plane.Plane, func() []heard) {
 		passed = nil
 		for kind, conn := range map[plane.Kind]*plane.Conn{plane.Gossip: p.Gossip(), plane.QUIC: p.QUIC()} {
 			for {
-				// The end of what is queued: a packet of our own.
+				// Queue an end marker, so that the read cannot block.
 				p.Deliver(identity.NodeID{}, kind, []byte("end"))
 				buffer := make([]byte, 2000)
 				n, from, err := conn.ReadFrom(buffer)
@@ -48,7 +47,7 @@ func listen(t testing.TB) (*plane.Plane, func() []heard) {
 					break
 				} else {
 					all = append(all, heard{kind: kind, from: id, payload: string(buffer[:n])})
-					if _, _, err := conn.ReadFrom(buffer); err != nil { // the end mark
+					if _, _, err := conn.ReadFrom(buffer); err != nil { // discard the end marker
 						t.Fatal(err)
 					}
 				}
@@ -58,8 +57,8 @@ func listen(t testing.TB) (*plane.Plane, func() []heard) {
 	}
 }
 
-// TestGolden has an example of each datagram in the package comment: one kind byte,
-// then what belongs to that kind.
+// TestGolden pins one example of each datagram format in the package comment. Each is a kind byte followed by the
+// payload for that kind.
 func TestGolden(t *testing.T) {
 	var sent []byte
 	sender := plane.New(plane.Config{Send: func(_ identity.NodeID, kind plane.Kind, payload []byte, _ bool) error {
@@ -119,8 +118,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// FuzzDeliver: any datagram from a member either reaches the reader of its kind once
-// and whole, or is dropped and counted.
+// FuzzDeliver checks that every datagram is either delivered once and intact to the reader for its kind, or
+// dropped and counted.
 func FuzzDeliver(f *testing.F) {
 	f.Add(byte(plane.Gossip), []byte("x"))
 	f.Add(byte(plane.QUIC), make([]byte, 1401))

@@ -6,7 +6,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestAllFlags: no bit of the flags makes a probe malformed.
+// A probe with all flag bits set is still valid.
 func TestAllFlags(t *testing.T) {
 	var keys [2]identity.WireGuardPrivate
 	for i := range keys {

@@ -16,10 +16,9 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// TestAfterAnyTrouble cuts, renews, forgets and restarts at random while both sides
-// dial. Then the network is back, and both sides call Renew, as the mesh does. Data
-// must flow within a few round trips, and later both sides must use the same
-// connection.
+// Both sides dial during a random sequence of outages, restarts, and calls to Renew and Forget. Then the network
+// recovers, and both call Renew, as the mesh does. Data must flow within a few round trips, and both sides must
+// settle on the same connection.
 func TestAfterAnyTrouble(t *testing.T) {
 	for seed := range seeds.Few(t, 25) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {

@@ -51,10 +51,11 @@ func FuzzHeader(f *testing.F) {
 	})
 }
 
-// Any age is judged, and only one that fits the connection's own is on time.
+// FuzzAge checks that a stream header counts as late unless its age is within 15 s of the connection's real age of
+// one day.
 func FuzzAge(f *testing.F) {
 	const day = 24 * 60 * 60
-	for _, seconds := range []uint32{0, day - 16, day - 9, day, day + 9, day + 16, 1<<32 - 1} { // 9 s a day are 100 ppm
+	for _, seconds := range []uint32{0, day - 16, day - 9, day, day + 9, day + 16, 1<<32 - 1} { // 9 s per day is a clock drift of 100 ppm
 		f.Add(seconds)
 	}
 	f.Fuzz(func(t *testing.T, seconds uint32) {
@@ -96,8 +97,8 @@ func TestParseRoundName(t *testing.T) {
 	}
 }
 
-// TestCertificateKnowsNoClock: a certificate is valid at any date, and crypto/tls never
-// gets the real time.
+// Certificates must not depend on the system clock. They are valid at any date, and crypto/tls is never given the
+// real time.
 func TestCertificateKnowsNoClock(t *testing.T) {
 	own := newInstance()
 	c, err := certificate(identity.FromSeed([32]byte{1}), own)
@@ -123,7 +124,7 @@ func TestCertificateKnowsNoClock(t *testing.T) {
 	}
 }
 
-// TestVerifyPeer: only the key in a certificate counts.
+// verifyPeer requires exactly one certificate with the expected key, and ignores its dates.
 func TestVerifyPeer(t *testing.T) {
 	mine, other := identity.FromSeed([32]byte{1}), identity.FromSeed([32]byte{2})
 	leaf := func(id *identity.Identity) *x509.Certificate {

@@ -19,7 +19,8 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// TestConfigDefaults walks all fields, so that none is forgotten.
+// TestConfigDefaults uses reflection to check that every Config field except KeptProtocols is either required or
+// has a default.
 func TestConfigDefaults(t *testing.T) {
 	id := identity.FromSeed([32]byte{1})
 	required := Config{
@@ -51,13 +52,13 @@ func TestConfigDefaults(t *testing.T) {
 	}
 }
 
-// TestHandshakeIgnoresDatesAndClocks makes connections with certificates that have
-// expired or are not valid yet, between nodes in 1970 and 2100.
+// The handshake succeeds even if a node's certificate has expired or is not yet valid, and its clock is set to
+// 1970 or 2100.
 func TestHandshakeIgnoresDatesAndClocks(t *testing.T) {
 	year := func(y int) time.Time { return time.Date(y, 1, 1, 0, 0, 0, 0, time.UTC) }
 	rows := []struct {
 		name               string
-		from, until, clock time.Time // of one node; the other has the usual ones
+		from, until, clock time.Time // certificate validity and clock of the first node
 	}{
 		{"over, clock in 1970", year(1971), year(1972), year(1970)},
 		{"over, clock in 2100", year(1971), year(1972), year(2100)},
@@ -93,7 +94,7 @@ func TestHandshakeIgnoresDatesAndClocks(t *testing.T) {
 				for _, n := range nets {
 					wg.Go(func() { _ = n.Run(ctx) })
 				}
-				for i, n := range nets { // the odd one as client, then as server
+				for i, n := range nets { // the modified node is first the client, then the server
 					if err := nets[1-i].Listen("x"); err != nil {
 						t.Fatal(err)
 					}
@@ -113,7 +114,7 @@ func TestHandshakeIgnoresDatesAndClocks(t *testing.T) {
 					}
 					_, _ = c.Close(), s.Close()
 					n.Renew(nets[1-i].self)
-					time.Sleep(time.Second) // until both know
+					time.Sleep(time.Second) // let both sides see the connection close
 				}
 				cancel()
 				wg.Wait()

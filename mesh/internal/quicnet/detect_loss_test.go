@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// TestDetectLoss: bytes that were lost during a cut arrive a few round trips after
-// DetectLoss. Without it the connection would wait for its back-off.
+// Data lost during an outage arrives within a few round trips of DetectLoss. Without that call, it would wait for
+// QUIC's retransmission backoff.
 func TestDetectLoss(t *testing.T) {
 	after := func(nudge bool) (took time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
@@ -26,7 +26,7 @@ func TestDetectLoss(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			a.DetectLoss(ids[1].ID(), "no such \x00 protocol") // does nothing
+			a.DetectLoss(ids[1].ID(), "no such \x00 protocol") // an invalid protocol name is ignored
 			roundTrip(t, c, "before")
 			one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
 			hub.Cut(one, other)
@@ -50,8 +50,8 @@ func TestDetectLoss(t *testing.T) {
 	}
 }
 
-// TestDetectLossOnBothConnections: two members have dialed each other at the same time. Streams
-// on the connection that drains are helped too.
+// Two members dial each other at the same time. DetectLoss must also speed up the streams on the connection that
+// is draining.
 func TestDetectLossOnBothConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hub, a, b := two(t)
@@ -88,7 +88,7 @@ func TestDetectLossOnBothConnections(t *testing.T) {
 	})
 }
 
-// TestDetectLossWithoutConnection: DetectLoss makes no new connection.
+// DetectLoss does not open a connection if there is none.
 func TestDetectLossWithoutConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seeds.One(t))
@@ -103,8 +103,8 @@ func TestDetectLossWithoutConnection(t *testing.T) {
 	})
 }
 
-// TestDetectLossDuringDial: the datagrams of a dial were lost. After DetectLoss it does
-// not wait for its next time-out.
+// If the handshake packets of a dial are lost, DetectLoss retries immediately instead of waiting for the next
+// timeout.
 func TestDetectLossDuringDial(t *testing.T) {
 	const oneWay, cut = 10 * time.Millisecond, 700 * time.Millisecond
 	for _, nudge := range []bool{false, true} {

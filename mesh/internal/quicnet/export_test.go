@@ -10,12 +10,12 @@ import (
 // Connection describes the connection to one member.
 type Connection struct {
 	Node     identity.NodeID
-	Dialed   bool          // by this node
-	Age      time.Duration // since the handshake
+	Dialed   bool          // this node initiated the connection
+	Age      time.Duration // time since the handshake
 	RTT      time.Duration // smoothed; 0 until measured
-	Streams  int           // open, or waiting for Accept
-	Draining int           // other connections to the member, which only finish their streams
-	Sent     uint64        // bytes of QUIC packets, repeats included
+	Streams  int           // streams that are open or waiting for Accept
+	Draining int           // number of superseded connections that are still finishing their streams
+	Sent     uint64        // bytes of QUIC packets, including retransmissions
 	Received uint64        // bytes of QUIC packets
 }
 
@@ -48,7 +48,7 @@ func (n *Net) Connections() []Connection {
 	return out
 }
 
-// BeOld makes a node that does not run yet offer what a member of 0.3.0 offers.
+// BeOld makes the node offer the ALPN name and idle timeout of release 0.3.0. Call it before Run.
 func (n *Net) BeOld() {
 	n.tls.NextProtos, n.quic.MaxIdleTimeout = []string{alpnFirst}, idleTimeout
 }

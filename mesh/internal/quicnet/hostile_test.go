@@ -16,16 +16,15 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// A CONNECTION_CLOSE frame may announce a reason of 2 GiB. On machines with an int of
-// 32 bits, quic-go 0.65.0 read that as a negative length and panicked. Every member
-// could send such a frame before any handshake, because the keys of a first packet are
-// public.
+// A CONNECTION_CLOSE frame that claims a 2 GiB reason must not crash the node. On 32-bit platforms, quic-go 0.65.0
+// read that as a negative length and panicked. Any member can send such a frame before the handshake, because the
+// keys of an Initial packet are public.
 func TestConnectionCloseWithHugeReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hub, a, b := two(t)
 		hostile := hub.Conn(memnet.AddrOf(identities(t, 3)[2].ID()))
 		defer hostile.Close()
-		frame := []byte{0x1c, 0, 0} // transport close, no error, no frame
+		frame := []byte{0x1c, 0, 0} // CONNECTION_CLOSE with error code 0 and frame type 0
 		frame = binary.BigEndian.AppendUint64(frame, 3<<62|1<<31)
 		if _, err := hostile.WriteTo(firstPacket(t, frame), memnet.AddrOf(b.id)); err != nil {
 			t.Fatal(err)
@@ -71,7 +70,7 @@ func firstPacket(t *testing.T, frames []byte) []byte {
 	const size, numberLen = 1200, 4
 	p := []byte{0xc0 | numberLen - 1, 0, 0, 0, 1, byte(len(connID))}
 	p = append(p, connID...)
-	p = append(p, 0, 0) // no connection ID of its own, no token
+	p = append(p, 0, 0) // empty source connection ID and token
 	p = binary.BigEndian.AppendUint16(p, 1<<14|uint16(size-len(p)-2))
 	number := len(p)
 	p = append(p, make([]byte, numberLen)...) // packet 0, so the nonce is the IV
@@ -88,7 +87,7 @@ func firstPacket(t *testing.T, frames []byte) []byte {
 	return p
 }
 
-// A peer that opens more and more streams is slowed down. Other peers are not.
+// A peer that keeps opening streams is throttled, while other peers are still served.
 func TestStreamsWithoutEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seeds.One(t))

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
 )
 
-// keptPair starts two nodes whose connection has rested for ten minutes.
+// keptPair starts two nodes whose kept connection has been idle for ten minutes.
 func keptPair(t *testing.T) (*memnet.Hub, *node, *node) {
 	t.Helper()
 	hub, a, b := two(t)
@@ -33,7 +33,7 @@ func wantConnections(t *testing.T, want int, nodes ...*node) {
 	}
 }
 
-// echoTime returns how long a new stream takes for an echo.
+// echoTime returns how long it takes to open a stream and receive an echo.
 func echoTime(t *testing.T, from, to *node) time.Duration {
 	t.Helper()
 	began := time.Now()
@@ -65,7 +65,7 @@ func TestWhichConnectionsAreKept(t *testing.T) {
 				})
 				echoTime(t, a, b)
 				time.Sleep(5 * time.Second)
-				sent := hub.Stats().Sent // a connection that ends sends nothing either
+				sent := hub.Stats().Sent // an idle connection sends nothing, even when it expires
 				time.Sleep(29 * time.Second)
 				wantConnections(t, test.connections, a, b)
 				if test.isOld || test.connections > 0 {
@@ -96,7 +96,8 @@ func TestKeptConnectionEndsAfterADay(t *testing.T) {
 	})
 }
 
-// Only a connection at rest outlasts a cut. Any other would hang its reader, or repeat its bytes for a day.
+// A kept connection survives an outage only if it is idle. One with an open stream or unacknowledged data must
+// time out. Otherwise it would block its reader, or retransmit for a day.
 func TestKeptConnectionThatWaitsEndsInACut(t *testing.T) {
 	for _, isClosed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -118,7 +119,8 @@ func TestKeptConnectionThatWaitsEndsInACut(t *testing.T) {
 	}
 }
 
-// WireGuard keeps packets while it has no keys, and a proxy keeps those of a WebSocket.
+// A stream that arrives more than 15 s late is refused. Such delays happen when WireGuard queues packets during a
+// handshake, or a proxy buffers a WebSocket.
 func TestHeldUpStreamIsRefused(t *testing.T) {
 	for delay, arrives := range map[time.Duration]bool{13 * time.Second: true, 17 * time.Second: false, 10 * time.Minute: false} {
 		synctest.Test(t, func(t *testing.T) {

@@ -66,7 +66,7 @@ func TestAcknowledgementsAreSmall(t *testing.T) {
 		}
 		defer stream.Close()
 		time.Sleep(time.Second)
-		recorder.popSent() // the handshake
+		recorder.popSent() // discard the handshake packets
 
 		const messages = 200 // from 64 on, an acknowledged packet number takes a second byte
 		for range messages {

@@ -23,7 +23,7 @@ func TestPairAdopt(t *testing.T) {
 		name     string
 		arrivals []arrival
 		current  string
-		left     []string // in order of adoption
+		left     []string // remaining connections, in the order in which they were added
 	}{
 		{"tie, smaller first", []arrival{{"s", connectionKey{old, 1, 1, small}}, {"l", connectionKey{old, 1, 1, large}}}, "s", []string{"s", "l"}},
 		{"tie, larger first", []arrival{{"l", connectionKey{old, 1, 1, large}}, {"s", connectionKey{old, 1, 1, small}}}, "s", []string{"l", "s"}},
@@ -81,8 +81,8 @@ func TestPairNextGivesUpWhatCameAbout(t *testing.T) {
 	check("after round 1 of a fresh instance", 9, 2, instance{2})
 }
 
-// TestPairsAgree: several connections are made at the same time. Both sides choose the
-// same one, whatever the order in which each side sees them.
+// If several connections are established at the same time, both sides choose the same one, regardless of the order
+// in which they see them.
 func TestPairsAgree(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
@@ -112,8 +112,7 @@ func TestPairsAgree(t *testing.T) {
 	}
 }
 
-// TestPairIsBounded: a peer that dials again and again, with any rounds, gets no more
-// connections than an honest one.
+// A peer that keeps dialing holds no more connections than a well-behaved one, whichever round numbers it uses.
 func TestPairIsBounded(t *testing.T) {
 	for name, round := range map[string]func(i int) uint64{
 		"falling": func(i int) uint64 { return uint64(100 - i) },

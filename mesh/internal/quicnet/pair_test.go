@@ -58,7 +58,7 @@ func TestSimultaneousDial(t *testing.T) {
 func TestPeerRestart(t *testing.T) {
 	rows := []struct {
 		name     string
-		crash    bool // without telling
+		crash    bool // the peer stops without notifying the survivor
 		redialer func(a, b *node) (from, to *node)
 	}{
 		{"stopped, survivor dials", false, func(a, b *node) (*node, *node) { return a, b }},
@@ -115,7 +115,7 @@ func TestPeerRestart(t *testing.T) {
 	}
 }
 
-// endOf reads until an error and returns when that came.
+// endOf reads from c in the background, and sends the time at which the stream ends.
 func endOf(c net.Conn) <-chan time.Time {
 	ended := make(chan time.Time, 1)
 	go func() {
@@ -125,9 +125,8 @@ func endOf(c net.Conn) <-chan time.Time {
 	return ended
 }
 
-// TestRenewIsSeenThoughItsCloseIsLost: the close of the old connection is lost. The new
-// connection alone tells the peer that the old one was given up, whichever side had
-// dialed that.
+// The packet that closes the old connection is lost. The new connection must be enough to tell the peer to drop
+// the old one, whichever side had dialed it.
 func TestRenewIsSeenThoughItsCloseIsLost(t *testing.T) {
 	for _, row := range []string{"dialed by the renewer", "dialed by the other"} {
 		t.Run(row, func(t *testing.T) {
@@ -216,10 +215,9 @@ func TestRenewAfterOutage(t *testing.T) {
 	}
 }
 
-// TestRenewRestartsWaitingDial: a dial that began during an outage must not wait for
-// the back-off of its handshake. Nor must a dial that began right before the end of the
-// outage wait until QUIC repeats its first packet; the other side's Renew causes such
-// dials.
+// Renew restarts a pending dial. A dial that began early in an outage must not wait for its handshake backoff. One
+// that began just before the outage ended, as the peer's Renew can cause, must not wait for QUIC's first
+// retransmission.
 func TestRenewRestartsWaitingDial(t *testing.T) {
 	const outage = 4 * time.Second
 	for _, early := range []time.Duration{outage, oneWay} {
@@ -257,7 +255,7 @@ func TestForget(t *testing.T) {
 			t.Errorf("stream to a forgotten peer: %v, want a LostError", err)
 		}
 		_ = c.Close()
-		again := dial(t, a, b) // it may come back
+		again := dial(t, a, b) // a forgotten peer can be dialed again
 		roundTrip(t, again, "hello")
 		_ = again.Close()
 

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const oneWay = 5 * time.Millisecond
 
-// identities makes identities; their NodeIDs grow with the index.
+// identities returns count identities, sorted by NodeID.
 func identities(t *testing.T, count int) []*identity.Identity {
 	t.Helper()
 	var ids []*identity.Identity
@@ -42,13 +42,13 @@ type node struct {
 	stop func()
 }
 
-// start runs a node at the address of a NodeID, which need not be the node's own.
+// start runs a node at the address addr. Tests of impostors pass an address that differs from the node's own ID.
 func start(t *testing.T, hub *memnet.Hub, id *identity.Identity, addr identity.NodeID, change func(*quicnet.Config)) *node {
 	t.Helper()
 	return startPrepared(t, hub, id, addr, change, func(*quicnet.Net) {})
 }
 
-// startPrepared is start, and calls prepare before the node runs.
+// startPrepared is like start, but calls prepare before running the node.
 func startPrepared(t *testing.T, hub *memnet.Hub, id *identity.Identity, addr identity.NodeID, change func(*quicnet.Config), prepare func(*quicnet.Net)) *node {
 	t.Helper()
 	conn := hub.Conn(memnet.AddrOf(addr))
@@ -205,7 +205,7 @@ func TestWrongIdentityIsRefused(t *testing.T) {
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
 		ids := identities(t, 3)
 		a := start(t, hub, ids[0], ids[0].ID(), nil)
-		impostor := start(t, hub, ids[2], ids[1].ID(), nil) // another key behind b's address
+		impostor := start(t, hub, ids[2], ids[1].ID(), nil) // runs at the address of ids[1], with the key of ids[2]
 
 		_, err := a.Dial(t.Context(), impostor.id, "echo")
 		var refused *quicnet.IdentityError

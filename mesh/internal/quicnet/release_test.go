@@ -22,8 +22,8 @@ func wantReleased(t *testing.T, host, job *node) {
 	}
 }
 
-// A job is suspended with a kept connection of a high round, and the host releases it. When the job returns, both
-// must agree on one new connection, whichever side dials.
+// An ephemeral member is suspended while it has a kept connection with a high round number, and the host releases
+// its state. When it returns, both must agree on one new connection, whichever side dials.
 func TestReleasedJobReturns(t *testing.T) {
 	for _, dialer := range []string{"host", "job"} {
 		t.Run("old connection dialed by the "+dialer, func(t *testing.T) {

@@ -11,9 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// TestSimultaneousDialAfterRestart: one node restarts. Its peer goes on counting
-// rounds, the new process begins again at 1. Both dial at once, and no stream may be
-// lost.
+// After one node restarts, its round numbers begin at 1 again, while its peer's continue. If both then dial at the
+// same time, no stream may be lost.
 func TestSimultaneousDialAfterRestart(t *testing.T) {
 	for _, skew := range []time.Duration{-2 * oneWay, -oneWay, -time.Millisecond, 0, time.Millisecond, oneWay, 2 * oneWay} {
 		for restarted := range 2 {

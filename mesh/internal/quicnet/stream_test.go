@@ -28,7 +28,7 @@ func TestUnknownProtocol(t *testing.T) {
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, quicnet.ErrUnknownProtocol) {
 			t.Errorf("Read: %v, want ErrUnknownProtocol", err)
 		}
-		time.Sleep(time.Second) // each direction is refused by a frame of its own
+		time.Sleep(time.Second) // each direction is refused in a separate frame
 		if _, err := c.Write([]byte("x")); !errors.Is(err, quicnet.ErrUnknownProtocol) || !errors.Is(err, net.ErrClosed) {
 			t.Errorf("Write: %v, want ErrUnknownProtocol and net.ErrClosed", err)
 		}
@@ -99,7 +99,7 @@ func TestCloseUnblocks(t *testing.T) {
 		errs := make(chan error, 2)
 		go func() { _, err := c.Read(make([]byte, 1)); errs <- err }()
 		go func() { _, err := c.Write(make([]byte, 4<<20)); errs <- err }()
-		time.Sleep(time.Second) // both are blocked: nobody reads
+		time.Sleep(time.Second) // let both calls block, since the peer neither reads nor writes
 		_ = c.Close()
 		for range 2 {
 			if err := <-errs; !errors.Is(err, net.ErrClosed) {
@@ -145,8 +145,8 @@ func TestCloseDeliversWhatWasWritten(t *testing.T) {
 	})
 }
 
-// TestCloseDeliversOnOldConnection: two members have dialed each other at the same time. The last
-// stream of the connection that is not needed any more ends, and its last bytes arrive too.
+// Two members dial each other at the same time, so one connection is left to drain. When its last stream is
+// closed, the final bytes must still arrive.
 func TestCloseDeliversOnOldConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, a, b := two(t)
@@ -161,7 +161,7 @@ func TestCloseDeliversOnOldConnection(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		time.Sleep(5 * time.Second) // the old connection waits for its stream alone
+		time.Sleep(5 * time.Second) // now only its stream keeps the draining connection open
 		for i, to := range []*node{b, a} {
 			s, _, err := to.Accept(t.Context(), "sink")
 			if err != nil {
@@ -209,7 +209,7 @@ func TestDeadlines(t *testing.T) {
 		}
 		go func() {
 			time.Sleep(time.Second)
-			_ = c.SetReadDeadline(time.Now()) // unblocks
+			_ = c.SetReadDeadline(time.Now()) // unblocks the Read below
 		}()
 		if _, err := c.Read(make([]byte, 1)); err == nil {
 			t.Error("read was not unblocked")
@@ -217,7 +217,7 @@ func TestDeadlines(t *testing.T) {
 	})
 }
 
-// TestStreamsAreGivenBack: closed and refused streams do not count for ever.
+// Closed and refused streams no longer count towards MaxIncomingStreams.
 func TestStreamsAreGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seeds.One(t))
@@ -234,7 +234,7 @@ func TestStreamsAreGivenBack(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_ = c.Close() // whether or not the refusal has come
+			_ = c.Close() // the refusal may or may not have arrived yet
 		}
 		time.Sleep(time.Second)
 		for _, n := range []*node{a, b} {

@@ -15,10 +15,10 @@ func TestTake(t *testing.T) {
 		n    float64
 		want bool
 	}{
-		{0, 11, false}, {0, 4, true}, {0, 6, true}, {0, 1, false}, // all at once
-		{time.Second, 2, true}, {time.Second, 1, false}, // what became free in a second
-		{500 * time.Millisecond, 1, false},                                 // a clock that goes back gives nothing
-		{time.Hour, 10, true}, {time.Hour, 1, false}, {time.Hour, 0, true}, // never more than burst
+		{0, 11, false}, {0, 4, true}, {0, 6, true}, {0, 1, false}, // the initial burst
+		{time.Second, 2, true}, {time.Second, 1, false}, // one second refills two tokens
+		{500 * time.Millisecond, 1, false},                                 // no refill if the clock goes backwards
+		{time.Hour, 10, true}, {time.Hour, 1, false}, {time.Hour, 0, true}, // the refill is capped at burst
 	} {
 		if got := q.Take(step.at, step.n, rate, burst); got != step.want {
 			t.Errorf("step %d: %v, want %v", i, got, step.want)

@@ -11,7 +11,7 @@ func TestDistant(t *testing.T) {
 	hub, id := identity.NodeID{1}, identity.NodeID{2}
 	for name, row := range map[string]struct {
 		member  topology.Member
-		distant [3]bool // by Uplink
+		distant [3]bool // indexed by Uplink
 		news    [3]bool
 	}{
 		"never contacted":        {topology.Member{}, [3]bool{true, true, true}, [3]bool{}},

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// cluster is some nodes with nothing but Trust; pipes connect them.
+// cluster is a set of nodes that run only Trust, connected by in-memory pipes.
 type cluster struct {
 	t      *testing.T
 	secret identity.Secret
@@ -36,14 +36,14 @@ type node struct {
 	*trust.Trust
 	cluster *cluster
 	id      identity.NodeID
-	secret  identity.Secret // in its file
+	secret  identity.Secret // contents of the node's secret file
 	dialed  chan stream
 	files   files
 	admins  []identity.NodeID
 	away    atomic.Bool
 	metered bool
 	dials   atomic.Int32
-	steps   []string // in which it disconnected from removed nodes; guarded by cluster.mu
+	steps   []string // callbacks that ran to disconnect removed nodes; guarded by cluster.mu
 }
 
 func (n *node) stepsTaken() []string {
@@ -57,13 +57,13 @@ type stream struct {
 	from identity.NodeID
 }
 
-// files are a state directory in memory.
+// files is an in-memory state directory.
 type files struct {
 	mu   sync.Mutex
 	all  map[string]string
 	full bool
 
-	delay time.Duration // of each write
+	delay time.Duration // how long each write blocks
 }
 
 func (f *files) Read(name string) ([]byte, error) {
@@ -91,7 +91,7 @@ func newCluster(t *testing.T) *cluster {
 	return &cluster{t: t, secret: identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{2})}
 }
 
-// start starts a node until the test ends. prepare is called before New.
+// start runs a node until the test ends. If prepare is not nil, it is called before trust.New.
 func (c *cluster) start(prepare func(*node)) *node {
 	c.t.Helper()
 	identified := identity.FromSeed([32]byte{byte(len(c.nodes) + 1)})
@@ -191,7 +191,7 @@ func (n *node) dial(ctx context.Context, id identity.NodeID) (net.Conn, error) {
 	return nil, errors.New("no path")
 }
 
-// TestRotation: all members get the new secret, one that was away when its path is back.
+// A rotation delivers the new secret to all members. An offline member gets it when its path returns.
 func TestRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -220,7 +220,7 @@ func TestRotation(t *testing.T) {
 	})
 }
 
-// A turn to compare secrets comes after 7.5 to 22.5 minutes. On a metered line every 16th is used.
+// Members compare secrets every 7.5 to 22.5 minutes. On a metered link, they skip 15 of every 16 comparisons.
 func TestMeteredComparisonsAreEven(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -242,8 +242,8 @@ func TestMeteredComparisonsAreEven(t *testing.T) {
 	})
 }
 
-// TestRemoval: every member that honours a removal takes leave in steps, and gives the removed
-// node nothing any more.
+// Each member that honours a removal ends the sessions, disconnects, and forgets the host, in that order. It no
+// longer compares secrets with that host.
 func TestRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -271,8 +271,8 @@ func TestRemoval(t *testing.T) {
 	})
 }
 
-// TestDisk: what cannot be saved is used nevertheless, and a person is told. What is damaged is
-// given again by others.
+// A secret that cannot be saved is still used, and the failure is reported as a problem. A host with damaged state
+// files reports that too, and still follows a rotation.
 func TestDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -299,7 +299,7 @@ func TestDisk(t *testing.T) {
 	})
 }
 
-// TestHints: hints that somebody makes up cost no more than the comparisons that are allowed.
+// A flood of forged hints must not keep a member from following a real rotation.
 func TestHints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -340,8 +340,8 @@ func TestRemovalDoesNotWaitForTheDisk(t *testing.T) {
 	})
 }
 
-// A host that joins with the secret file learns who made that secret and which keys are accepted, even from
-// a member that did not make it.
+// A host that joins with the secret file learns who issued that secret and which keys are accepted. It can learn
+// this from any member, not only from the issuer.
 func TestNewcomerGetsTheRotationsStatement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)

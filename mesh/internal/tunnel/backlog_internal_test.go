@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestBacklog: a full backlog waits for a message to come out. If none does, it waits once, and
-// then lets a flood pass.
+// When the backlog is full, add blocks until a message is done. If none is, add times out once, and then lets
+// bypassCount messages through without waiting.
 func TestBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBacklog()
@@ -18,7 +18,7 @@ func TestBacklog(t *testing.T) {
 			}
 			return time.Since(began)
 		}
-		b.done() // a handshake leaves wireguard-go too, and makes no room in advance
+		b.done() // done is also called for handshakes, which must not create extra room
 		if took := adding(maxBacklog); took != 0 {
 			t.Errorf("%d messages waited %v", maxBacklog, took)
 		}

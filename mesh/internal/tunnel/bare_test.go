@@ -22,8 +22,8 @@ import (
 type bareNode struct {
 	*tunnel.Tunnel
 	socket *underlay.Socket
-	at     netip.AddrPort // on ::1
-	got    chan string    // datagrams delivered, and "control"
+	at     netip.AddrPort // the node's address on ::1
+	got    chan string    // each delivered datagram, or "control" for a control datagram
 }
 
 func newBareNode(t *testing.T, n byte) *bareNode {
@@ -58,8 +58,8 @@ func newBareNode(t *testing.T, n byte) *bareNode {
 	return b
 }
 
-// Bare datagrams are accepted only by the KubeSpan's interface, to our address there, from
-// a known address. The loopback interface plays the KubeSpan.
+// Bare datagrams, which skip WireGuard, are accepted only on the KubeSpan interface, at our KubeSpan address, and
+// from a known member. The loopback interface stands in for KubeSpan.
 func TestBare(t *testing.T) {
 	lo, err := net.InterfaceByName("lo")
 	if err != nil {
@@ -119,7 +119,7 @@ func TestBare(t *testing.T) {
 	}
 }
 
-// A change of these bytes breaks older versions on other machines.
+// TestBareGolden pins the format of a bare datagram. Changing it would break compatibility with older releases.
 func TestBareGolden(t *testing.T) {
 	us := newBareNode(t, 1)
 	other, err := underlay.Listen("[::1]:0")

@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// sizes of payloads: a serial frame in QUIC, and a full QUIC packet.
+// sizes are two typical payload sizes: a serial frame in QUIC, and a full QUIC packet.
 var sizes = []int{64, 1200}
 
 // still is a socket that always receives the same datagram, and drops what is sent.
@@ -29,8 +29,8 @@ func (s *still) WriteTo([]byte, netip.AddrPort, netip.Addr) error   { return nil
 func (s *still) WriteFrom([]byte, netip.AddrPort, netip.Addr) error { return nil }
 func (s *still) SetReadDeadline(time.Time) error                    { return nil }
 
-// parts are an endpoint and a Bind without wireguard-go between them. Tests call them as
-// wireguard-go does.
+// parts holds a tunnel's endpoint and Bind without wireguard-go between them. Tests call them directly, as
+// wireguard-go would.
 type parts struct {
 	t        *Tunnel
 	device   tun.Device
@@ -41,7 +41,7 @@ type parts struct {
 	bufs     [][]byte
 	sizes    []int
 	eps      []conn.Endpoint
-	got      int // payloads delivered
+	got      int // number of payloads delivered
 }
 
 func newParts(tb testing.TB, self, peer byte, size int) *parts {
@@ -70,8 +70,8 @@ func newParts(tb testing.TB, self, peer byte, size int) *parts {
 	return p
 }
 
-// steps are the steps of a datagram outside of wireguard-go. Each function does one step
-// and reports whether it worked.
+// steps returns one function for each stage that a datagram passes outside wireguard-go. Each runs its stage once,
+// and reports whether it succeeded.
 func steps(tb testing.TB, size int) map[string]func() bool {
 	p, other := newParts(tb, 1, 2, size), newParts(tb, 2, 1, size)
 	payload := make([]byte, size)
@@ -124,7 +124,7 @@ func BenchmarkEndpointDeliver(b *testing.B) { benchmarkStep(b, "EndpointDeliver"
 func BenchmarkBindSend(b *testing.B)        { benchmarkStep(b, "BindSend") }
 func BenchmarkBindReceive(b *testing.B)     { benchmarkStep(b, "BindReceive") }
 
-// Steps that allocate nothing for a datagram must stay so.
+// These stages of the data path must not allocate.
 func TestAllocations(t *testing.T) {
 	for _, size := range sizes {
 		all := steps(t, size)

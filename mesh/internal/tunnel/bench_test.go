@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// loopback starts a tunnel on a real socket; got has each payload's length.
+// loopback starts a tunnel on a real socket. got receives the length of each delivered payload.
 func loopback(b *testing.B, n byte) (t *tunnel.Tunnel, key identity.WireGuardKey, at netip.AddrPort, got chan int) {
 	b.Helper()
 	private, err := identity.NewWireGuardPrivate()
@@ -49,8 +49,7 @@ func loopback(b *testing.B, n byte) (t *tunnel.Tunnel, key identity.WireGuardKey
 	return t, private.Public(), socket.LocalAddr(), got
 }
 
-// BenchmarkPingPong is a round trip through two tunnels, wireguard-go and
-// sockets on loopback, between goroutines above them.
+// BenchmarkPingPong measures a round trip between two tunnels, including wireguard-go and loopback sockets.
 func BenchmarkPingPong(b *testing.B) {
 	for _, size := range []int{64, 1200} {
 		b.Run(fmt.Sprintf("%dB", size), func(b *testing.B) {
@@ -67,14 +66,14 @@ func BenchmarkPingPong(b *testing.B) {
 			payload := make([]byte, size)
 			late := time.NewTimer(wait.Limit)
 			defer late.Stop()
-			again := time.NewTicker(time.Second) // the first one may come before the tunnel runs
+			again := time.NewTicker(time.Second) // retry, since the first datagram may be sent before the tunnel runs
 			defer again.Stop()
 			send := func(from *tunnel.Tunnel, to byte, payload []byte) {
 				if err := from.Send(identity.NodeID{to}, 2, payload); err != nil {
 					b.Fatal(err)
 				}
 			}
-			hello := payload[:1] // one that comes late is no answer to anything
+			hello := payload[:1] // a distinct size, so that a late hello is not counted as a response
 			send(one, 2, hello)
 			for waiting := true; waiting; {
 				select {

@@ -17,7 +17,8 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// On the wire of these tests: what a member passes on, and what it was asked to.
+// The datagram kinds and the link delay of these tests. kindPass asks a relay to forward a message, and kindPassed
+// carries the forwarded message.
 const (
 	kindData    = 2
 	kindPass    = 3
@@ -25,13 +26,13 @@ const (
 	cookieDelay = 10 * time.Millisecond
 )
 
-// member is a tunnel on a hub that passes messages on.
+// member is a tunnel on an in-memory network. It can act as a relay.
 type member struct {
 	*Tunnel
 	id      identity.NodeID
 	private identity.WireGuardPrivate
 	addr    netip.AddrPort
-	got     chan identity.NodeID // who data came from
+	got     chan identity.NodeID // the sender of each data message
 }
 
 func startMember(t *testing.T, hub *memnet.Hub, n byte) *member {
@@ -81,8 +82,8 @@ func meet(t *testing.T, a, b *member) {
 	}
 }
 
-// loadedLongAgo puts wireguard-go into the state in which it is when its wall clock goes
-// back by years right after a load: it demands cookies until the old time comes again.
+// loadedLongAgo simulates the wall clock jumping back ten years just after wireguard-go was under load. It then
+// demands cookies until the clock catches up.
 func loadedLongAgo(m *member) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -90,8 +91,8 @@ func loadedLongAgo(m *member) {
 	(*atomic.Int64)(unsafe.Pointer(until.UnsafeAddr())).Store(time.Now().AddDate(10, 0, 0).UnixNano())
 }
 
-// Under real load, cookies are sent to the peers. A direct peer then waits for WireGuard's
-// next try.
+// Under real load, cookie replies are sent to the peer. The handshake then completes on WireGuard's next retry,
+// after 5 s.
 func TestCookiesUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seeds.One(t))
@@ -128,8 +129,8 @@ func TestCookiesUnderLoad(t *testing.T) {
 	})
 }
 
-// A member whose clock went back after a load demands cookies for years. Handshakes with it
-// must not fail, nor wait 5 s for WireGuard's next try.
+// If a member's clock jumps back after a period of load, it demands cookies for years. Handshakes with it must
+// still succeed, without waiting 5 s for WireGuard's retry.
 func TestNobodyIsLockedOutByALoadOfAnotherTime(t *testing.T) {
 	for _, row := range []struct {
 		name               string
@@ -147,7 +148,7 @@ func TestNobodyIsLockedOutByALoadOfAnotherTime(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cryptotest.SetGlobalRandom(t, seeds.One(t))
 				hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: cookieDelay}})
-				a, b := startMember(t, hub, 1), startMember(t, hub, 2) // a is the smaller: it initiates
+				a, b := startMember(t, hub, 1), startMember(t, hub, 2) // a has the smaller NodeID, so it initiates
 				meet(t, a, b)
 				if row.relayed {
 					relay := startMember(t, hub, 3)

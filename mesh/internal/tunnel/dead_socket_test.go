@@ -32,12 +32,12 @@ func (f *failing) ReadFrom(b []byte) (int, netip.AddrPort, netip.Addr, int, erro
 	return n, from, local, link, err
 }
 
-// A tunnel ends when its socket is dead. Errors that pass within seconds do not end it.
+// Run returns an error if the socket fails permanently, but survives errors that last only a few seconds.
 func TestDeadSocketEndsTheTunnel(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		err   error
-		lasts time.Duration // 0: for ever, which ends Run
+		lasts time.Duration // 0 means that the error is permanent
 	}{
 		{"closed", net.ErrClosed, 0},
 		{"refused for ever", syscall.EACCES, 0},
@@ -70,7 +70,7 @@ func TestDeadSocketEndsTheTunnel(t *testing.T) {
 					}
 				}
 				socket.err.Store(&c.err)
-				tell() // wakes the read under way
+				tell() // wakes the blocked read
 				if c.lasts > 0 {
 					time.Sleep(c.lasts)
 					socket.err.Store(nil)

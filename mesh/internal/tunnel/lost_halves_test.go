@@ -9,7 +9,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 )
 
-// A half takes 0.36 s at 16 kbit/s, so the short queue drops the second one.
+// Each half of a split datagram takes 0.36 s at 16 kbit/s, so a short queue drops the second half. Only that half
+// must be sent again.
 func TestOnlyALostHalfIsSentAgain(t *testing.T) {
 	for queue, want := range map[time.Duration]uint64{100 * time.Millisecond: 4, time.Second: 2} {
 		synctest.Test(t, func(t *testing.T) {

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// At 2000 bytes/s, half of a full packet takes 0.37 s with its headers.
+// At a pacing rate of 2000 bytes/s, the second half of a full packet waits 0.37 s, which is the time for the first
+// half and its headers.
 func TestLongPacketsAreSpread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -22,7 +23,7 @@ func TestLongPacketsAreSpread(t *testing.T) {
 			}
 			return (<-b.got).at - sent
 		}
-		takes(1) // the handshake
+		takes(1) // complete the handshake
 		a.SetRate(b.id, 2000)
 		if got := takes(1200) - oneWay; got < 350*time.Millisecond || got > 400*time.Millisecond {
 			t.Errorf("the second half has waited for %v", got)
@@ -37,7 +38,8 @@ func TestLongPacketsAreSpread(t *testing.T) {
 	})
 }
 
-// Ten packets of 800 bytes take more than 4 s at 2000 bytes/s, so only the first five are kept.
+// Ten 800-byte packets would take over 4 s at 2000 bytes/s, so the pacer drops the last five. When the rate is
+// raised or removed, the queued packets must speed up.
 func TestPacketsThatWaitFollowTheRate(t *testing.T) {
 	for rate, within := range map[int]time.Duration{0: 0, 20000: 700 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
@@ -51,7 +53,7 @@ func TestPacketsThatWaitFollowTheRate(t *testing.T) {
 				}
 			}
 			time.Sleep(time.Second)
-			send(1) // the handshake
+			send(1) // complete the handshake
 			<-b.got
 			a.SetRate(b.id, 2000)
 			sent := time.Since(l.start)

@@ -30,10 +30,10 @@ const oneWay = 10 * time.Millisecond
 type arrival struct {
 	from    identity.NodeID
 	payload string
-	at      time.Duration // since the lab's start
+	at      time.Duration // time since the start of the test
 }
 
-// node is a tunnel on the lab's hub.
+// node is a tunnel on the in-memory network.
 type node struct {
 	*tunnel.Tunnel
 	id      identity.NodeID
@@ -42,7 +42,7 @@ type node struct {
 	sock    *memnet.UDP
 	got     chan arrival
 	control atomic.Int64
-	newKeys atomic.Int64 // calls of NeedNewKey
+	newKeys atomic.Int64 // number of NeedNewKey calls
 	onWant  func(identity.NodeID)
 	deliver func(identity.NodeID, byte, []byte)
 }
@@ -58,7 +58,7 @@ func newLab(t *testing.T) *lab {
 	return &lab{t: t, start: time.Now(), hub: memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})}
 }
 
-// node starts the n-th node; NodeIDs grow with n.
+// node starts node number n. A higher n gives a larger NodeID.
 func (l *lab) node(n byte) *node {
 	private, err := identity.NewWireGuardPrivate()
 	if err != nil {
@@ -89,7 +89,7 @@ func (l *lab) node(n byte) *node {
 	go func() { done <- nd.Run(ctx) }()
 	l.t.Cleanup(func() {
 		cancel()
-		// One whose address another has taken has lost its socket.
+		// A node's socket is closed if a new node takes over its address.
 		if err := <-done; err != nil && !errors.Is(err, net.ErrClosed) {
 			l.t.Error(err)
 		}
@@ -138,7 +138,7 @@ func TestFirstData(t *testing.T) {
 		most     time.Duration
 	}{
 		{"the smaller NodeID sends", 1, 2, 3 * oneWay},
-		// ask, initiation, response, the confirmation a responder must have, data
+		// Five one-way trips: handshake request, initiation, response, key confirmation and data.
 		{"the larger NodeID sends and asks", 2, 1, 5 * oneWay},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -154,7 +154,7 @@ func TestFirstData(t *testing.T) {
 				a.send(t, b, "hello")
 				if row.from > row.to {
 					<-asked
-					time.Sleep(oneWay) // the probe that asks
+					time.Sleep(oneWay) // travel time of the probe that requests a handshake
 					b.Initiate(a.id)
 				}
 				if got := b.wait(t, time.Second); got.payload != "hello" || got.from != a.id || got.at > row.most {
@@ -179,9 +179,8 @@ func TestDataWithoutAskingWaitsForTheSmallerThenGoesAnyway(t *testing.T) {
 	})
 }
 
-// Both sides send at the same time. Only one initiates, so no handshake fails because of
-// another.
-// On a slow path the larger NodeID gets its first route before it knows the round trip.
+// Both sides have data to send, and the larger NodeID gets its route before it learns that the round trip is long.
+// Only one side may initiate, because simultaneous handshakes both fail.
 func TestInitiationsDoNotCrossOnASlowPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const oneWay = 1500 * time.Millisecond
@@ -202,7 +201,8 @@ func TestInitiationsDoNotCrossOnASlowPath(t *testing.T) {
 	})
 }
 
-// The larger NodeID's wait for the smaller one runs out during an outage. Then both get a route at once.
+// During an outage, the larger NodeID times out waiting for the smaller one to initiate. When both then get a
+// route at the same time, the handshake must complete quickly.
 func TestHandshakeAfterAnOutage(t *testing.T) {
 	for _, row := range []struct {
 		name         string
@@ -225,7 +225,7 @@ func TestHandshakeAfterAnOutage(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				larger.SetRoundTrip(smaller.id, 2*oneWay)
 				l.routes(smaller, larger)
-				larger.SetRoundTrip(smaller.id, 2*oneWay) // as after every answered probe
+				larger.SetRoundTrip(smaller.id, 2*oneWay) // this happens after every probe response
 				smaller.wait(t, row.most)
 			})
 		})
@@ -251,8 +251,8 @@ func TestBothSendAtOnce(t *testing.T) {
 	})
 }
 
-// Handshake messages that arrive twice at once, as on two paths, leave both sides
-// with the same keys.
+// Every handshake message arrives twice, as it would on two paths. Both sides must still end up with the same
+// keys.
 func TestHandshakeOnTwoPaths(t *testing.T) {
 	for range 200 {
 		synctest.Test(t, func(t *testing.T) {
@@ -276,8 +276,8 @@ func TestHandshakeOnTwoPaths(t *testing.T) {
 	}
 }
 
-// Only the larger NodeID has data, so one keepalive confirms the new key. If that is lost, the next
-// request for a handshake must bring it, and not the one after 5 s.
+// Only the responder has data, so the initiator confirms the new key with a single keepalive. If that is lost, the
+// next handshake request must resend it, instead of waiting 5 s for a new handshake.
 func TestConfirmationLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -291,7 +291,7 @@ func TestConfirmationLost(t *testing.T) {
 		b.send(t, a, "hello")
 		synctest.Wait()
 		a.Initiate(b.id)
-		time.Sleep(oneWay / 2) // the initiation has left
+		time.Sleep(oneWay / 2) // the initiation is now in flight
 		cut(true)
 		time.Sleep(200 * time.Millisecond)
 		cut(false)
@@ -305,8 +305,8 @@ func TestConfirmationLost(t *testing.T) {
 	})
 }
 
-// The path comes up after the initiation was made, and packets get lost on it. In no case
-// may the handshake wait 5 s for WireGuard's next try.
+// The initiation or the response is lost, or the route comes up late. In each case, the handshake must complete
+// without waiting 5 s for WireGuard's retry.
 func TestHandshakePacketsLost(t *testing.T) {
 	for _, row := range []struct {
 		name string
@@ -351,7 +351,7 @@ func TestHandshakePacketsLost(t *testing.T) {
 	}
 }
 
-// A stranger who recorded an initiation and replays it learns nothing.
+// An attacker who captures and replays an initiation gets no response.
 func TestReplayedInitiationIsNotAnsweredToTheStranger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -361,7 +361,7 @@ func TestReplayedInitiationIsNotAnsweredToTheStranger(t *testing.T) {
 		synctest.Wait()
 		l.peer(a, b)
 		b.SetRoute(a.id, route(a))
-		a.SetRoute(b.id, peering.Route{Remote: tapped.LocalAddr()}) // the stranger reads along
+		a.SetRoute(b.id, peering.Route{Remote: tapped.LocalAddr()}) // let the attacker capture the initiation
 		a.send(t, b, "hello")
 		buf := make([]byte, 2000)
 		n, _, _, _, err := tapped.ReadFrom(buf)
@@ -416,9 +416,8 @@ func TestNewKeyReplacesTheOld(t *testing.T) {
 	})
 }
 
-// A peer is removed and added again at once. So it gets two initiations with the same wall
-// time. The tunnel must not take this for a clock that went back: a new key would end the
-// sessions of all other peers.
+// A peer that is removed and immediately added again gets two initiations with the same timestamp. The tunnel must
+// not mistake this for a clock that went backwards, because a new key would end the sessions with all other peers.
 func TestPeerComesAndGoes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -440,8 +439,8 @@ func TestPeerComesAndGoes(t *testing.T) {
 	})
 }
 
-// A relay sends what it receives through its own tunnel again. If all queues are full,
-// nothing may wait for room: wireguard-go's goroutines would wait for each other for ever.
+// A relay sends what it receives back through its own tunnel. It must not block when the queues are full, or
+// wireguard-go's goroutines would deadlock.
 func TestRelayShapedLoadDoesNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
@@ -453,7 +452,7 @@ func TestRelayShapedLoadDoesNotBlock(t *testing.T) {
 		l.routes(relay, c)
 		var forwarded atomic.Int64
 		relay.deliver = func(from identity.NodeID, kind byte, payload []byte) {
-			// One in, many out, both ways: the queue is always full.
+			// Send many copies in both directions to keep the queue full.
 			for range 8 {
 				relay.TrySend(c.id, kind, payload)
 				relay.TrySend(a.id, kind, payload)
@@ -508,7 +507,7 @@ func TestSendErrors(t *testing.T) {
 	})
 }
 
-// WireSize is the size of the datagrams that really leave.
+// WireSize must match the size of the datagrams that are actually sent.
 func TestWireSize(t *testing.T) {
 	for _, payload := range []int{200, 1200, 1312, tunnel.MaxPayload} {
 		synctest.Test(t, func(t *testing.T) {

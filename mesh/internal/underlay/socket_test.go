@@ -29,8 +29,8 @@ func open(t *testing.T, address string) *underlay.Socket {
 	return s
 }
 
-// A socket on all addresses answers from the address to which the datagram came. All of
-// 127.0.0.0/8 is ours on Linux.
+// A wildcard socket replies from the address that received the datagram. The test relies on all of 127.0.0.0/8
+// being local on Linux.
 func TestReplyLeavesFromTheSameAddress(t *testing.T) {
 	loopback, err := net.InterfaceByName("lo")
 	if err != nil {
@@ -64,7 +64,7 @@ func TestReplyLeavesFromTheSameAddress(t *testing.T) {
 
 func TestSourceAddressThatHasGone(t *testing.T) {
 	server, client := open(t, ":0"), open(t, "127.0.0.1:0")
-	gone := netip.MustParseAddr("192.0.2.77") // TEST-NET-1, not ours
+	gone := netip.MustParseAddr("192.0.2.77") // in TEST-NET-1, so not a local address
 	if err := server.WriteTo([]byte("x"), client.LocalAddr(), gone); err != nil {
 		t.Fatalf("write pinned to an address that is not ours: %v; want it sent anyway", err)
 	}
@@ -131,7 +131,7 @@ func TestPathMTU(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := open(t, ":0")
-	const longest = 1<<16 - 1 // packet of IPv4
+	const longest = 1<<16 - 1 // maximum size of an IPv4 packet
 	for to, want := range map[string]int{
 		"127.0.0.1:9": min(loopback.MTU, longest), "[::ffff:127.0.0.1]:9": min(loopback.MTU, longest), "[::1]:9": loopback.MTU,
 	} {

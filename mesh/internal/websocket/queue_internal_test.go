@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 )
 
-// oneConn is a listener that accepts the connections of a channel.
+// oneConn is a listener that accepts connections from a channel.
 type oneConn struct {
 	conns  chan net.Conn
 	closed context.Context

@@ -25,8 +25,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// proxyListener is what HTTPS_PROXY names. net/http reads the variable once, and never uses a proxy
-// for loopback.
+// proxyListener listens at the address in HTTPS_PROXY. It is global because net/http reads that variable only
+// once. Other tests are unaffected, since loopback addresses bypass the proxy.
 var proxyListener net.Listener
 
 func TestMain(m *testing.M) {
@@ -47,7 +47,7 @@ type arrival struct {
 	from     netip.AddrPort
 }
 
-// run runs Links with key until the test ends.
+// run starts Links with the test key, and stops it when the test ends.
 func run(t *testing.T, cfg Config) (*Links, <-chan arrival) {
 	arrivals := make(chan arrival, 256)
 	cfg.DialKeys, cfg.AcceptKeys = func() [][32]byte { return [][32]byte{{9}, key} }, func() [][32]byte { return [][32]byte{key} }
@@ -116,7 +116,7 @@ func TestProxy(t *testing.T) {
 		io.Copy(front, back)
 		front.Close()
 	})}
-	file, _ := proxyListener.(*net.TCPListener).File() // a copy, so that the test can run again
+	file, _ := proxyListener.(*net.TCPListener).File() // duplicate the listener, so that the test can run more than once
 	defer file.Close()
 	listener, err := net.FileListener(file)
 	if err != nil {
@@ -166,7 +166,7 @@ func TestNoRedirect(t *testing.T) {
 	}
 }
 
-// pipes is a listener in memory.
+// pipes is an in-memory listener.
 type pipes struct {
 	conns  chan net.Conn
 	closed chan struct{}
@@ -234,7 +234,7 @@ func TestStrangersAreFewSmallAndShort(t *testing.T) {
 		}
 		isOpen := func(conn net.Conn) bool {
 			synctest.Wait()
-			return conn.SetDeadline(time.Time{}) == nil // a pipe refuses that once either end is closed
+			return conn.SetDeadline(time.Time{}) == nil // SetDeadline fails once either end of a pipe is closed
 		}
 		for i, conn := range conns {
 			if isOpen(conn) != (i >= 2) {
@@ -296,7 +296,8 @@ func TestLinksOfOneMember(t *testing.T) {
 	})
 }
 
-// The other side reads nothing. Send drops and counts, and the link ends for want of a pong.
+// If the peer stops reading, Send drops and counts datagrams instead of blocking. The link is closed when a ping
+// gets no pong.
 func TestFullBufferDrops(t *testing.T) {
 	inBubble(t, func(t *testing.T, h bubbleHub) {
 		_, addr := h.upgrade(t)
@@ -315,7 +316,7 @@ func TestFullBufferDrops(t *testing.T) {
 	})
 }
 
-// Without any datagram, pings keep both directions from 60 s of silence.
+// Pings keep an idle link open through a proxy that has a 60 s read timeout.
 func TestIdleLinkPings(t *testing.T) {
 	inBubble(t, func(t *testing.T, h bubbleHub) {
 		const url = "ws://hub.test"
@@ -334,7 +335,8 @@ func TestIdleLinkPings(t *testing.T) {
 	})
 }
 
-// A metered node sends a datagram 25 s after the last answer. That needs no ping beside it.
+// A metered node sends a datagram 25 s after the last response. That keeps the link alive, so no pings must be
+// sent.
 func TestMeteredLinkNeedsNoPings(t *testing.T) {
 	inBubble(t, func(t *testing.T, h bubbleHub) {
 		const url, rounds = "ws://hub.test", 10
@@ -372,7 +374,7 @@ func (c counted) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// impatient is a connection with the read timeout of a proxy.
+// impatient is a connection whose reads time out after a minute, like those of a proxy.
 type impatient struct{ net.Conn }
 
 func (c impatient) Read(b []byte) (int, error) {
@@ -397,7 +399,7 @@ func TestDialsAreLimited(t *testing.T) {
 	})
 }
 
-// goldenHeader is made with key and a nonce of zeros.
+// goldenHeader is the key header for the test key and an all-zero nonce.
 const goldenHeader = "000000000000000000000000000000004e11bc66ee69cb65ddd179df23ee339b"
 
 func FuzzHeader(f *testing.F) {

@@ -75,7 +75,7 @@ func frames(t testing.TB) map[string][]byte {
 	return out
 }
 
-// The bytes of each message, as older and newer versions know them.
+// TestGoldenBytes pins the encoding of each message, which must stay the same across releases.
 func TestGoldenBytes(t *testing.T) {
 	for name, frame := range frames(t) {
 		path := "testdata/" + name + ".hex"
@@ -137,8 +137,8 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// Another version is told apart from nonsense; what this one does not know in a
-// message of its own version is passed over.
+// An unsupported version and a malformed message give different errors. Unknown fields in the current version are
+// ignored.
 func TestVersions(t *testing.T) {
 	encode := func(fields map[int]any) []byte {
 		data, err := cbor.Marshal(fields)
@@ -192,7 +192,7 @@ func TestWhatIsMissing(t *testing.T) {
 	}
 }
 
-// A proof is good for one exchange, one side and one secret.
+// A proof is valid only for the transcript, the side and the secret that it was made for.
 func TestProof(t *testing.T) {
 	secret, other := key(t, 2, 0, true).Secret, key(t, 2, 1, true).Secret
 	p := transcript().Prove(secret, admission.Dialer)
@@ -246,7 +246,7 @@ func FuzzHandOver(f *testing.F) {
 	})
 }
 
-// fuzz reads a frame; what is read must survive being written.
+// fuzz parses a frame as M. If that succeeds, the message must survive a round trip.
 func fuzz[M admission.Hello | admission.Proof | admission.KeyUpdate](t *testing.T, frame []byte) {
 	m, err := admission.Parse[M](frame)
 	if err != nil {
@@ -262,7 +262,7 @@ func fuzz[M admission.Hello | admission.Proof | admission.KeyUpdate](t *testing.
 	}
 	wire, err := admission.Append(nil, m)
 	if err != nil {
-		return // it would be too long with canonical lengths
+		return // the canonical encoding exceeds the size limit
 	}
 	if n := binary.BigEndian.Uint32(wire); int(n) != len(wire)-4 {
 		t.Errorf("length %d of %d bytes", n, len(wire)-4)

@@ -21,8 +21,7 @@ var update = flag.Bool("update", false, "write testdata")
 
 var cluster = identity.ClusterID{1, 2, 3}
 
-// made returns a secret of this key number, made by node n; which tells those
-// of one number apart.
+// made returns a key with the given number, signed by node n. which distinguishes keys that have the same number.
 func made(t testing.TB, number uint32, which, n byte, oldest uint32) keyring.Key {
 	t.Helper()
 	secret := identity.SecretOf(cluster, number, [32]byte{byte(number), which})
@@ -45,7 +44,7 @@ func numbers(r *keyring.Ring) (all []uint32) {
 	return all
 }
 
-// Statements of 0.6.0 name no oldest key, so two old keys are accepted.
+// Statements from 0.6.0 do not specify the oldest accepted key, so the ring accepts the two previous keys.
 func TestRotations(t *testing.T) {
 	r := keyring.New(made(t, 1, 0, 1, 0))
 	member := identity.NodeID{7}
@@ -87,7 +86,7 @@ func TestRotations(t *testing.T) {
 	}
 }
 
-// rotate adds the next key as a rotation signs it.
+// rotate puts the next key in use, with the statement that a real rotation would sign.
 func rotate(t *testing.T, r *keyring.Ring) {
 	t.Helper()
 	number := r.Current().Secret.KeyNumber + 1
@@ -137,7 +136,8 @@ func TestDroppedKeyStaysDropped(t *testing.T) {
 	}
 }
 
-// A host signs the secret in its file itself. The rotation's statement may be stricter or less strict.
+// A host signs its own statement for the secret in its file. The statement from the rotation replaces that one,
+// whether it is more or less strict, and is never replaced itself.
 func TestRotationsStatementReplacesOwn(t *testing.T) {
 	for _, oldest := range []uint32{1, 6} {
 		r := keyring.New(made(t, 5, 0, 2, 0))
@@ -149,7 +149,7 @@ func TestRotationsStatementReplacesOwn(t *testing.T) {
 				t.Errorf("oldest %d: the rotation's statement was replaced", oldest)
 			}
 		}
-		if want := max(oldest, 3); r.Oldest() != want { // key 5 implies 3
+		if want := max(oldest, 3); r.Oldest() != want { // the statement for key 5 already rules out keys below 3
 			t.Errorf("oldest is %d, want %d", r.Oldest(), want)
 		}
 	}
@@ -198,8 +198,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// Whatever members hear of rotations, in whatever order and how often: those
-// that heard the same hold the same.
+// Rings that receive the same keys end up identical, regardless of the order and of duplicates.
 func TestMergeDoesNotDependOnOrder(t *testing.T) {
 	var keys []keyring.Key
 	for n := uint32(2); n <= 5; n++ {
@@ -285,11 +284,11 @@ func TestStatement(t *testing.T) {
 	}
 }
 
-// TestLaterVersion: a statement with more in it counts, and is passed on as it is.
+// A statement with unknown fields from a newer release is valid, and its bytes are preserved for forwarding.
 func TestLaterVersion(t *testing.T) {
 	k := made(t, 4, 0, 1, 2)
 	wire := k.Statement.Wire()
-	text := append(wire[:len(wire)-ed25519.SignatureSize], 0x18, 99, 0xf5) // 99: true
+	text := append(wire[:len(wire)-ed25519.SignatureSize], 0x18, 99, 0xf5) // append the CBOR map entry 99: true
 	text[0]++
 	wire = append(text, identity.FromSeed([32]byte{1}).Sign("serialspan key statement v1", append(cluster[:], text...))...)
 	if s, err := keyring.ParseStatement(cluster, wire); err != nil || !bytes.Equal(s.Wire(), wire) || !s.Matches(k.Secret) {

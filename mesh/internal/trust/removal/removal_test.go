@@ -58,10 +58,10 @@ func TestStatement(t *testing.T) {
 	}
 }
 
-// TestLaterVersion: a statement with more in it counts, and is passed on as it is.
+// A statement with unknown fields from a newer release is valid, and its bytes are preserved for forwarding.
 func TestLaterVersion(t *testing.T) {
 	wire := says(t, 1, 2, "garage").Wire()
-	text := append(wire[:len(wire)-ed25519.SignatureSize], 0x18, 99, 0xf5) // 99: true
+	text := append(wire[:len(wire)-ed25519.SignatureSize], 0x18, 99, 0xf5) // append the CBOR map entry 99: true
 	text[0]++
 	wire = append(text, node(1).Sign("serialspan removal v1", append(cluster[:], text...))...)
 	if s, err := removal.Parse(cluster, wire); err != nil || !bytes.Equal(s.Wire(), wire) || s.Name() != "garage" {
@@ -112,7 +112,7 @@ func TestWhoseWordCounts(t *testing.T) {
 	}
 }
 
-// Whoever does not count cannot fill the set, and one that does finds room.
+// Statements from untrusted issuers cannot fill the set, so there is still room for one from a trusted issuer.
 func TestSetIsBounded(t *testing.T) {
 	var s removal.Set
 	var full error
