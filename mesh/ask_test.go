@@ -63,18 +63,18 @@ func TestAsk(t *testing.T) {
 						silent, took := ask(a, hub, b)
 						t.Logf("idle for %v: all answered after %v", idle, took)
 						if len(silent) > 0 {
-							t.Errorf("idle for %v: silent: %v", idle, silent)
+							t.Errorf("after being idle for %v, these members did not respond: %v", idle, silent)
 						}
 					}
 					session()
 					if _, took := ask(a, hub, b); kind == meshtest.NoNAT && took > 25*time.Millisecond {
-						t.Errorf("members right there answered after %v", took)
+						t.Errorf("members on the same LAN responded after %v, want at most 25ms", took)
 					}
 					b.Crash()
 					time.Sleep(50 * time.Millisecond) // a datagram that is still in flight would count as a response
 					silent, took := ask(a, hub, b)
 					if !slices.Equal(silent, []identity.NodeID{b.Self()}) || took > time.Second || a.State(b) != mesh.Alive {
-						t.Errorf("after a crash: silent: %v after %v; gossip has it %v", silent, took, a.State(b))
+						t.Errorf("after b crashed, Ask returned %v in %v and b is %v in gossip; want only b, within 1s, while it is still alive", silent, took, a.State(b))
 					}
 				})
 			})

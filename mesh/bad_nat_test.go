@@ -29,7 +29,7 @@ func TestBadNATEntryExpires(t *testing.T) {
 			return ""
 		})
 		if took < 10*time.Minute {
-			t.Errorf("the retries paused after only %v", took)
+			t.Errorf("the retries paused after %v, want at least 10m", took)
 		}
 		net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{server})
 		// The idle time includes the gap before the pause, so most of the pause may still be ahead.

@@ -152,15 +152,15 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 				one, two := c.boot(c.disk(), false), c.boot(c.disk(), false)
 				for range 300 {
 					if got := answerer(conn); got != markOf(c.shed) {
-						t.Fatalf("machine %d answers on the open stream, want %d", got, markOf(c.shed))
+						t.Fatalf("host %d responded on the open stream, want %d", got, markOf(c.shed))
 					}
 					time.Sleep(200 * time.Millisecond)
 				}
 				if !named([]*meshtest.Node{c.cloud, c.server, c.shed}, one, two)() || !one.Status().Duplicate || !c.shed.Status().Duplicate {
-					t.Errorf("the server knows the copies %v, the original %v", c.server.Copies(), c.shed.Copies())
+					t.Errorf("the server lists the clones %v and the original lists %v; want both clones listed everywhere, and Duplicate set", c.server.Copies(), c.shed.Copies())
 				}
 				if at, is := one.YieldedTo(); !is || at[0] != c.shed.Addr.Addr() || c.shed.Status().Epoch != 1 {
-					t.Errorf("the copy has yielded to %v; the original is in epoch %d", at, c.shed.Status().Epoch)
+					t.Errorf("the clone yielded to %v and the original is in epoch %d, want %v and epoch 1", at, c.shed.Status().Epoch, c.shed.Addr.Addr())
 				}
 
 				c.shed.Stop()
@@ -177,7 +177,7 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 				took := c.net.WaitFor(25*time.Second, "the copy to take over", c.reaches(one))
 				t.Logf("the copy answers %v after the original's end", took)
 				if len(c.server.Copies()) > 0 || one.Status().Duplicate {
-					t.Errorf("copies at the end: %v", c.server.Copies())
+					t.Errorf("after the takeover, the server lists the clones %v; want none, and Duplicate cleared", c.server.Copies())
 				}
 			})
 		})
@@ -210,7 +210,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 				c.net.WaitFor(2*time.Second, "the recorded board to answer", c.reaches(c.shed))
 				wait.InVirtualTime(t, 20*time.Second, "the other board to yield", named([]*meshtest.Node{c.cloud, c.server, c.shed}, other))
 				if !c.server.Copies()[0].OtherBoard {
-					t.Errorf("the server knows %v", c.server.Copies())
+					t.Errorf("the server lists the clones %v, want OtherBoard set", c.server.Copies())
 				}
 
 				for range 2 {
@@ -240,7 +240,7 @@ func TestCopyOfTheOnlyMember(t *testing.T) {
 		other := c.boot(c.disk(), false)
 		time.Sleep(time.Minute)
 		if !yielded(other) || !named([]*meshtest.Node{c.shed}, other)() {
-			t.Errorf("the copy has yielded: %v; the original knows %v", yielded(other), c.shed.Copies())
+			t.Errorf("clone yielded = %v, and the original lists %v; want true, and the clone listed", yielded(other), c.shed.Copies())
 		}
 	})
 }
@@ -266,13 +266,13 @@ func TestOneOfManyCopiesWins(t *testing.T) {
 			time.Sleep(time.Minute)
 			holders := slices.DeleteFunc(slices.Clone(all), yielded)
 			if len(holders) != 1 || len(recorded) > 0 && !slices.Contains(recorded, holders[0]) {
-				t.Fatalf("%d of %d machines hold the identity, or one on another board does", len(holders), len(all))
+				t.Fatalf("%d of %d hosts hold the identity; want 1, on the original hardware if any has it", len(holders), len(all))
 			}
 			epoch := holders[0].Status().Epoch
 			time.Sleep(time.Minute)
 			c.net.WaitFor(10*time.Second, "the winner to answer", c.reaches(holders[0]))
 			if now := holders[0].Status().Epoch; now != epoch {
-				t.Errorf("the winner went from epoch %d to %d: the machines still fight", epoch, now)
+				t.Errorf("the winner went from epoch %d to %d, so the clones are still competing", epoch, now)
 			}
 		})
 	}

@@ -35,7 +35,7 @@ func TestEphemeralMemberPassesNoSecretOn(t *testing.T) {
 		job = net.Start("job", meshtest.Options{Ephemeral: true, StateDir: job.Dir, Secret: cloud.Secret(), Join: nodes})
 		time.Sleep(5 * time.Minute)
 		if m, _ := job.Member(retired); m.Heard < 0 || cloud.State(job) != mesh.Alive {
-			t.Fatalf("the job is not in touch with both: %+v", job.Members())
+			t.Fatalf("the job's members are %+v, want it connected to both hosts", job.Members())
 		}
 		if retired.Secret() == cloud.Secret() {
 			t.Error("the removed host has the new secret")
@@ -71,10 +71,10 @@ func TestEphemeralIdentityCannotTradeOldSecret(t *testing.T) {
 				job = net.Start("job", meshtest.Options{Ephemeral: row.keepsFlag, StateDir: job.Dir, Addr: job.Addr, Join: []*meshtest.Node{cloud}})
 				time.Sleep(time.Minute)
 				if told := problems(job); job.Secret() == cloud.Secret() || !strings.Contains(told, "copy the secret file") {
-					t.Errorf("the job has key %d, and reports %q", job.Secret().KeyNumber, told)
+					t.Errorf("the job has key %d and reports %q, want the old key and advice to copy the secret file", job.Secret().KeyNumber, told)
 				}
 				if !out(job, cloud)() || len(cloud.Forgotten()) > 0 {
-					t.Errorf("members: %+v; forgotten: %+v", cloud.Members(), cloud.Forgotten())
+					t.Errorf("members = %+v, forgotten = %+v; want the job unlisted and nobody forgotten", cloud.Members(), cloud.Forgotten())
 				}
 			})
 		})

@@ -23,7 +23,7 @@ func TestStreamAtTheEndOfAnUnusedConnection(t *testing.T) {
 			say(t, b, a)
 			time.Sleep(pause)
 			if first := say(t, a, b); first > time.Second {
-				t.Errorf("after a pause of %v, the first byte takes %v", pause, first)
+				t.Errorf("after a pause of %v, the first byte took %v, want at most 1s", pause, first)
 			}
 		})
 	}

@@ -108,7 +108,7 @@ func TestForgottenSiteIsToldOfRotation(t *testing.T) {
 		net.Heal(site, []*meshtest.Node{cloud})
 		time.Sleep(2 * time.Minute)
 		if told := problems(shed); !strings.Contains(told, "copy the secret file") || shed.Secret() == cloud.Secret() {
-			t.Fatalf("the site has key %d, and reports %q", shed.Secret().KeyNumber, told)
+			t.Fatalf("the site has key %d and reports %q, want the old key and advice to copy the secret file", shed.Secret().KeyNumber, told)
 		}
 		shed.Stop()
 		shed = net.Start("shed", meshtest.Options{StateDir: shed.Dir, Secret: cloud.Secret(), PassThrough: true})
@@ -125,7 +125,7 @@ func TestRemovedMemberIsNotTried(t *testing.T) {
 		before, _ := site[0].Traffic()
 		time.Sleep(3 * time.Minute)
 		if after, _ := site[0].Traffic(); after != before {
-			t.Errorf("%d datagrams after the removal", after-before)
+			t.Errorf("the site sent %d datagrams after the removal, want 0", after-before)
 		}
 	})
 }

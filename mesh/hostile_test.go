@@ -25,12 +25,12 @@ func TestPathOutweighsGossip(t *testing.T) {
 		}
 		for range 3 * 60 * 10 {
 			if state := hub.State(edge); state != mesh.Alive {
-				t.Fatalf("the edge is %v", state)
+				t.Fatalf("the edge is %v, want alive", state)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		if !hub.DeadInGossip(edge.Self()) {
-			t.Fatal("gossip has it alive; the test shows nothing")
+			t.Fatal("gossip still considers the edge alive, so the test proves nothing")
 		}
 		net.Cut([]*meshtest.Node{hub}, []*meshtest.Node{edge})
 		took := net.WaitFor(30*time.Second, "the edge to be dead", func() bool { return hub.State(edge) == mesh.Dead })
@@ -66,13 +66,13 @@ func TestInventedMakeRoom(t *testing.T) {
 			}
 		}
 		if peers := hub.Status().Peers; peers < 10 || peers > 20 {
-			t.Errorf("%d members that nobody met are WireGuard peers", peers)
+			t.Errorf("%d fake members are WireGuard peers, want 10 to 20", peers)
 		}
 		join := meshtest.Options{Join: []*meshtest.Node{hub}}
 		edge, consumer := net.Start("edge", join), net.Start("consumer", join)
 		time.Sleep(5 * time.Second) // sleep, because polling this many members is slow
 		if !allAlive(hub, edge, consumer)() {
-			t.Errorf("the hub has the edge as %v and the consumer as %v", hub.State(edge), hub.State(consumer))
+			t.Errorf("the hub lists the edge as %v and the consumer as %v, want all members alive", hub.State(edge), hub.State(consumer))
 		}
 		if known := len(hub.Members()); known != roster.MaxRecords+1 {
 			t.Errorf("%d members are known, want %d", known, roster.MaxRecords+1)

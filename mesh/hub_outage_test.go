@@ -173,7 +173,7 @@ func TestFollowerRemembersOfflineSite(t *testing.T) {
 			site = site.Restart()
 			s.want(time.Minute, s.hub, isFollowed, site)
 			if m, _ := site.Member(offline); m.Name != offline.Name || m.Verified || isAlive(m) {
-				t.Fatalf("after a restart, the offline site is %+v", m)
+				t.Fatalf("after a restart, the offline site is %+v; want it listed by name, unverified and not alive", m)
 			}
 		}
 	})

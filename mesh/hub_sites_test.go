@@ -110,7 +110,7 @@ func TestHubWithClone(t *testing.T) {
 				}
 				throughout(time.Minute, wantOriginal)
 				if !yielded(clone) || yielded(c.shed) || !named(s.all(), clone)() {
-					t.Fatalf("yielded: copy %v, original %v; a site knows the copies %v", yielded(clone), yielded(c.shed), s.sites[3].Copies())
+					t.Fatalf("yielded: clone %v, original %v; a site lists the clones %v; want only the clone to yield, and to be listed everywhere", yielded(clone), yielded(c.shed), s.sites[3].Copies())
 				}
 				c.shed.Crash()
 				// The clone sees the last response up to 4 s late, waits 20 s, probes for 1.5 s, and then joins.
@@ -139,7 +139,7 @@ func TestHubWithUnreachableStrangers(t *testing.T) {
 		before := records()
 		time.Sleep(length)
 		if added := records() - before; added > uint64(length/pingInterval) {
-			t.Errorf("the sites published %d records in %v", added, length)
+			t.Errorf("the sites published %d records in %v, want at most one every %v", added, length, pingInterval)
 		}
 	})
 }

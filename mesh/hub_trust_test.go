@@ -34,7 +34,7 @@ func TestHubWithholdsItsRemoval(t *testing.T) {
 		s.remove(s.hub)
 		s.want(25*time.Second, s.hub, isUnlisted, s.sites...)
 		if all := s.hub.Removals(); len(all) > 0 {
-			t.Errorf("the hub has %+v, so it may have told the sites", all)
+			t.Errorf("the hub knows the removals %+v, want none: it may have forwarded them to the sites", all)
 		}
 	})
 }
@@ -147,7 +147,7 @@ func TestHubDownDuringRotation(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if r := admin.Keys().Rotation; r.Phase != mesh.PhaseDone || len(r.Has) > 0 {
-			t.Fatalf("without the hub, the rotation is %+v", r)
+			t.Fatalf("without the hub, the rotation is %+v; want it done, with no other member holding the secret", r)
 		}
 		reconnect()
 		s.sites[1].Restart()

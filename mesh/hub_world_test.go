@@ -130,7 +130,7 @@ func (s *star) wantFollowers(limit time.Duration, hub *meshtest.Node, sites ...*
 func (s *star) wantStream(from, to *meshtest.Node) {
 	s.t.Helper()
 	if took := say(s.t, from, to); took > 5*time.Second {
-		s.t.Errorf("%s reaches %s only after %v", from.Name, to.Name, took)
+		s.t.Errorf("the first byte from %s to %s took %v, want at most 5s", from.Name, to.Name, took)
 	}
 }
 

@@ -86,7 +86,7 @@ func TestIdleTraffic(t *testing.T) {
 				got := measure(nodes, 10*time.Minute)
 				t.Logf("%.0f bytes/s, %.2f datagrams/s per member (%s)", got.bytes, got.datagrams, got.kinds)
 				if got.bytes > idleMost {
-					t.Errorf("%.0f bytes/s per member, more than %d", got.bytes, idleMost)
+					t.Errorf("each member sends %.0f bytes/s, want at most %d", got.bytes, idleMost)
 				}
 			})
 		})
@@ -116,7 +116,7 @@ func TestTrafficToTheDead(t *testing.T) {
 				// Each dead member gets a 1,200-byte join message twice a minute, and at most eight members are
 				// retried at a time.
 				if most := idleMost + float64(min(members/2, 8))*(1200+overhead)*2/60*1.25; then.bytes > most {
-					t.Errorf("%.0f bytes/s per member, more than %.0f", then.bytes, most)
+					t.Errorf("each member sends %.0f bytes/s, want at most %.0f", then.bytes, most)
 				}
 			})
 		})

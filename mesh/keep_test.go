@@ -49,7 +49,7 @@ func TestWhatEndsAKeptConnection(t *testing.T) {
 					conn.Close()
 				}
 				if isKept := err == nil && time.Since(began) == 0; isKept != (cause == "nothing" || cause == "a rotation") {
-					t.Errorf("a dial takes %v: %v", time.Since(began), err)
+					t.Errorf("connection kept = %v, want %v (the dial took %v, error: %v)", isKept, !isKept, time.Since(began), err)
 				}
 			})
 		})

@@ -63,7 +63,7 @@ func say(t *testing.T, from, to *meshtest.Node) time.Duration {
 		}
 		defer conn.Close()
 		if _, err := io.ReadFull(conn, make([]byte, 1)); err != nil || who != from.Self() {
-			t.Errorf("read from %v: %v", who, err)
+			t.Errorf("read a stream from %v: %v; want one byte from %v", who, err, from.Self())
 		}
 		arrived <- time.Since(start)
 	}()
@@ -117,7 +117,7 @@ func TestSetJoin(t *testing.T) {
 		edge.SetJoin([]string{hub.Addr.String()})
 		took := net.WaitFor(time.Second, "both to be alive", allAlive(hub, edge))
 		if joins := edge.Joins(); len(joins) != 1 || joins[0].Err != nil {
-			t.Errorf("after %v: %+v", took, joins)
+			t.Errorf("after %v, Joins = %+v, want one address without an error", took, joins)
 		}
 	})
 }
@@ -144,7 +144,7 @@ func TestCrashedNodeComesBack(t *testing.T) {
 		})
 		first := say(t, consumer, edge)
 		if first > 300*time.Millisecond {
-			t.Errorf("first byte to the restarted node after %v", first)
+			t.Errorf("the first byte to the restarted node took %v, want at most 300ms", first)
 		}
 		t.Logf("new record known after %v, first byte after %v more", knows, first)
 		net.WaitFor(10*time.Second, "all to see all alive again", allAlive(hub, edge, consumer))
@@ -178,13 +178,13 @@ func TestJoinIsRetriedForEver(t *testing.T) {
 		early := net.Start("early", meshtest.Options{Join: []*meshtest.Node{hub}})
 		time.Sleep(time.Hour)
 		if err := early.Joins()[0].Err; err == nil {
-			t.Error("an hour without an answer, and no problem is shown")
+			t.Error("the join address reports no error after an hour without a response")
 		}
 		hub = hub.Restart()
 		took := net.WaitFor(time.Minute, "the early node to be in", allAlive(hub, early))
 		t.Logf("in %v after the hub came up", took)
 		if err := early.Joins()[0].Err; err != nil {
-			t.Errorf("joined, but still shows: %v", err)
+			t.Errorf("after the join, the address reports %v, want no error", err)
 		}
 	})
 }
@@ -221,7 +221,7 @@ func TestWrongSecretGetsNoAnswerAndLeavesNoState(t *testing.T) {
 			t.Errorf("hub's counters: %+v", s)
 		}
 		if err := stranger.Joins()[0].Err; !errors.Is(err, mesh.ErrNoAnswer) || !strings.Contains(err.Error(), "serialspan secret id") {
-			t.Errorf("the stranger is told: %v", err)
+			t.Errorf("the stranger's join error is %v, want ErrNoAnswer with advice to run serialspan secret id", err)
 		}
 	})
 }
@@ -246,7 +246,7 @@ func TestJunkIsCountedAndNeverAnswered(t *testing.T) {
 		before := hub.Status()
 		answers := net.Inject(netip.MustParseAddrPort("203.0.113.66:6666"), hub, junk, 10*time.Second)
 		if answers != 0 {
-			t.Errorf("%d answers to junk", answers)
+			t.Errorf("the hub sent %d responses to junk, want 0", answers)
 		}
 		after := hub.Status()
 		counted := after.Joins.Junk - before.Joins.Junk + after.Joins.Limited - before.Joins.Limited + after.Joins.Stray - before.Joins.Stray +
@@ -371,7 +371,7 @@ func TestIdlePeersAreRemovedAndComeBack(t *testing.T) {
 				t.Fatalf("%d peers were not removed", left)
 			}
 			if first := say(t, pair[0], pair[1]); first > 250*time.Millisecond {
-				t.Errorf("first byte from %s after the peers were removed took %v", pair[0].Name, first)
+				t.Errorf("after the peers were removed, the first byte from %s took %v, want at most 250ms", pair[0].Name, first)
 			}
 		}
 	})
@@ -411,7 +411,7 @@ func TestClockGoesBack(t *testing.T) {
 				back.Store(true)
 				time.Sleep(10 * time.Minute)
 				if first := say(t, a, b); first > 300*time.Millisecond {
-					t.Errorf("first byte ten minutes after the step took %v", first)
+					t.Errorf("ten minutes after the clock change, the first byte took %v, want at most 300ms", first)
 				}
 				say(t, b, a)
 				other := a
@@ -421,10 +421,10 @@ func TestClockGoesBack(t *testing.T) {
 				// Only the smaller NodeID initiates handshakes, so only its clock matters.
 				initiates := stepped.Self().Compare(other.Self()) < 0
 				if after := stepped.Status(); initiates != (after.Sequence > before.Sequence) {
-					t.Errorf("initiates: %v; record went from sequence %d to %d", initiates, before.Sequence, after.Sequence)
+					t.Errorf("the record's sequence went from %d to %d, want a new record: %v", before.Sequence, after.Sequence, initiates)
 				}
 				if a.State(b) != mesh.Alive || b.State(a) != mesh.Alive {
-					t.Error("they lost each other")
+					t.Errorf("the nodes list each other as %v and %v, want alive", a.State(b), b.State(a))
 				}
 			})
 		})
@@ -441,10 +441,10 @@ func TestPingShowsRoundTripAndSkew(t *testing.T) {
 		var pongs []mesh.Pong
 		err := a.Ping(t.Context(), b.Self(), 3, time.Second, func(p mesh.Pong) bool { pongs = append(pongs, p); return true })
 		if err != nil || len(pongs) != 3 {
-			t.Fatalf("%d answers, %v", len(pongs), err)
+			t.Fatalf("Ping got %d responses and the error %v, want 3 and nil", len(pongs), err)
 		}
 		if p := pongs[2]; p.RoundTrip != 20*time.Millisecond || (p.Skew+behind).Abs() > time.Second || p.Path != "direct" {
-			t.Errorf("%+v; want 20 ms, skew %v, direct", p, -behind)
+			t.Errorf("pong = %+v; want a round trip of 20ms, skew %v and a direct path", p, -behind)
 		}
 		if m, _ := a.Member(b); !m.SkewKnown || (m.Skew+behind).Abs() > time.Second {
 			t.Errorf("members show skew %v, %v; want %v", m.Skew, m.SkewKnown, -behind)
@@ -479,11 +479,11 @@ func TestKeyOfAnotherCannotBeClaimed(t *testing.T) {
 			hub.Hear(signed)
 		}
 		if !hub.RecordOf(thief.ID()).IsZero() {
-			t.Error("the hub took the thief's record")
+			t.Error("the hub accepted the thief's record")
 		}
 		time.Sleep(10 * time.Minute)
 		if hub.State(victim) != mesh.Alive {
-			t.Errorf("the victim is %v", hub.State(victim))
+			t.Errorf("the victim is %v, want alive", hub.State(victim))
 		}
 		say(t, hub, victim)
 	})
@@ -502,7 +502,7 @@ func TestSeedThatJoinsUsIsFine(t *testing.T) {
 		net.WaitFor(time.Minute, "both to see each other", allAlive(hub, edge))
 		time.Sleep(time.Minute)
 		if err := edge.Joins()[0].Err; err != nil {
-			t.Errorf("the edge still says: %v", err)
+			t.Errorf("the edge's join error is %v, want nil", err)
 		}
 	})
 }
@@ -532,10 +532,10 @@ func TestNotAdmitted(t *testing.T) {
 		thief := net.Start("thief", meshtest.Options{Join: []*meshtest.Node{hub}})
 		time.Sleep(time.Minute)
 		if len(hub.Members()) != 1 {
-			t.Errorf("the hub knows %d members", len(hub.Members()))
+			t.Errorf("the hub knows %d members, want only itself", len(hub.Members()))
 		}
 		if err := thief.Joins()[0].Err; err == nil || !strings.Contains(err.Error(), "cluster.allow") {
-			t.Errorf("the one that was not admitted is told: %v", err)
+			t.Errorf("the refused node's join error is %v, want it to mention cluster.allow", err)
 		}
 	})
 }
@@ -552,12 +552,12 @@ func TestGoneMemberIsForgotten(t *testing.T) {
 		knows := func(n *meshtest.Node) func() bool { return func() bool { _, ok := n.Member(c); return ok } }
 		time.Sleep(50 * time.Minute)
 		if !knows(a)() || !knows(b)() {
-			t.Error("forgotten too early")
+			t.Error("the crashed member was forgotten within 50 minutes, want an hour")
 		}
 		wait.InVirtualTime(t, 15*time.Minute, "a and b to forget c", func() bool { return !knows(a)() && !knows(b)() })
 		time.Sleep(10 * time.Minute)
 		if knows(a)() || knows(b)() {
-			t.Error("it was raised from the dead")
+			t.Error("the forgotten member is listed again")
 		}
 		c = c.Restart()
 		net.WaitFor(time.Minute, "c to be back", allAlive(a, b, c))

@@ -57,7 +57,7 @@ func TestNATKinds(t *testing.T) {
 							bound = 20 * time.Second
 						}
 						if first > bound {
-							t.Errorf("idle for %v: first byte after %v", idle, first)
+							t.Errorf("after being idle for %v, the first byte took %v, want at most %v", idle, first, bound)
 						}
 					}
 					settled := func() bool {
@@ -69,7 +69,7 @@ func TestNATKinds(t *testing.T) {
 					// The interval between attempts to find a direct path grows to a minute.
 					pump(t, a, b, func() { net.WaitFor(90*time.Second, "path "+c.path, settled) })
 					if !settled() {
-						t.Errorf("paths %q and %q", path(a, b), path(b, a))
+						t.Errorf("the paths are %q and %q, want %q", path(a, b), path(b, a), c.path)
 					}
 				})
 			})
@@ -103,14 +103,14 @@ func TestNATIsKeptOpen(t *testing.T) {
 			first := say(t, n, edge)
 			t.Logf("%s to the edge: first byte after %v, %q", n.Name, first, path(n, edge))
 			if first > time.Second {
-				t.Errorf("first byte after %v", first)
+				t.Errorf("the first byte took %v, want at most 1s", first)
 			}
 		}
 		// For comparison, a member without a NAT sends only when it has gossip for the hub.
 		kept, other := edge.Silence(hub), all[1].Silence(hub)
 		t.Logf("the edge was silent to the hub for %v, a member without a router for %v", kept, other)
 		if kept > 27*time.Second {
-			t.Errorf("the edge was silent to the hub for %v; a probe goes each 25 s", kept)
+			t.Errorf("the edge sent nothing to the hub for %v, want a probe every 25s", kept)
 		}
 	})
 }

@@ -102,7 +102,7 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 		for _, n := range one {
 			for _, other := range halves[1-half] {
 				if n.State(other) == mesh.Alive {
-					t.Fatalf("%s takes %s for alive, whom it cannot reach", n.Name, other.Name)
+					t.Fatalf("%s lists %s as alive across the partition", n.Name, other.Name)
 				}
 			}
 		}
@@ -115,7 +115,7 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 	took := until(t, time.Minute, "one membership again", func() string { return disagreement(all) })
 	for range 6 {
 		if p := g.problem(all); p != "" {
-			t.Error(p)
+			t.Errorf("after the partition healed: %s", p)
 		}
 		time.Sleep(30 * time.Second)
 	}
@@ -131,7 +131,7 @@ func requireHealthy(t *testing.T, what string, nodes []*meshtest.Node) {
 	for _, viewer := range nodes {
 		for _, n := range nodes {
 			if s := viewer.State(n); s != mesh.Alive {
-				t.Fatalf("%s: %s is %v at %s", what, n.Name, s, viewer.Name)
+				t.Fatalf("%s: %s lists %s as %v, want alive", what, viewer.Name, n.Name, s)
 			}
 		}
 	}

@@ -51,7 +51,7 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 			a, b = b, a
 		}
 		if worst > time.Second {
-			t.Errorf("first byte after %v", worst)
+			t.Errorf("the slowest first byte took %v, want at most 1s", worst)
 		}
 		return worst
 	})
@@ -69,7 +69,7 @@ func doors(t *testing.T, n *meshtest.Node, relays []*meshtest.Node) (doors []*me
 		}
 	}
 	if len(doors) < roster.MaxHomeRelays {
-		t.Errorf("%s names %d relays", n.Name, len(doors))
+		t.Errorf("%s has %d home relays, want %d", n.Name, len(doors), roster.MaxHomeRelays)
 	}
 	return doors
 }

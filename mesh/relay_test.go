@@ -42,14 +42,14 @@ func TestRelayThenDirect(t *testing.T) {
 		r1, _, a, b := relayed(t, net)
 		first := say(t, a, b)
 		if first > 500*time.Millisecond {
-			t.Errorf("first byte through a relay after %v", first)
+			t.Errorf("the first byte through a relay took %v, want at most 500ms", first)
 		}
 		t.Logf("first byte after %v, path %q", first, path(a, b))
 		if !strings.HasPrefix(path(a, b), "via relay") || !strings.HasPrefix(path(b, a), "via relay") {
 			t.Errorf("paths %q and %q; want through a relay", path(a, b), path(b, a))
 		}
 		if again := say(t, b, a); again > 30*time.Millisecond {
-			t.Errorf("first byte on the open connection through the relay after %v", again)
+			t.Errorf("the first byte on the open connection took %v, want at most 30ms", again)
 		}
 		_ = r1
 		net.Heal([]*meshtest.Node{a}, []*meshtest.Node{b})
@@ -88,7 +88,7 @@ func pump(t *testing.T, from, to *meshtest.Node, during func()) (pause time.Dura
 				return
 			}
 			if buf[0] != byte(arrived) {
-				t.Errorf("byte %d arrived where byte %d should", buf[0], byte(arrived))
+				t.Errorf("received byte %d, want %d", buf[0], byte(arrived))
 			}
 			arrived++
 			pause = max(pause, time.Since(last))
@@ -131,7 +131,7 @@ func TestDirectToRelay(t *testing.T) {
 		pause := pump(t, a, b, func() { net.Cut([]*meshtest.Node{a}, []*meshtest.Node{b}) })
 		t.Logf("longest pause %v, then %q", pause, path(a, b))
 		if pause > 1500*time.Millisecond {
-			t.Errorf("the stream paused for %v", pause)
+			t.Errorf("the stream paused for %v, want at most 1.5s", pause)
 		}
 		if !strings.HasPrefix(path(a, b), "via relay") {
 			t.Errorf("path %q; want through a relay", path(a, b))
@@ -148,13 +148,13 @@ func TestRelayDies(t *testing.T) {
 		pause := pump(t, a, b, func() {
 			dead := map[string]*meshtest.Node{"via relay1": r1, "via relay2": r2}[path(a, b)]
 			if dead == nil {
-				t.Fatalf("path %q", path(a, b))
+				t.Fatalf("the path is %q, want a relay", path(a, b))
 			}
 			dead.Crash()
 		})
 		t.Logf("longest pause %v, then %q", pause, path(a, b))
 		if pause > 1500*time.Millisecond {
-			t.Errorf("the stream paused for %v", pause)
+			t.Errorf("the stream paused for %v, want at most 1.5s", pause)
 		}
 	})
 }
@@ -177,7 +177,7 @@ func TestRelayOffRefuses(t *testing.T) {
 			t.Errorf("dialed through a node that does not relay, path %q", path(a, b))
 		}
 		if s := hub.Status(); s.RelayPassed != 0 {
-			t.Errorf("the hub passed on %d messages", s.RelayPassed)
+			t.Errorf("the hub relayed %d messages, want 0", s.RelayPassed)
 		}
 	})
 }
@@ -225,7 +225,7 @@ func TestShortSilence(t *testing.T) {
 	worst := waits[len(waits)-1]
 	t.Logf("after the silence: median %v, worst %v", waits[len(waits)/2], worst)
 	if worst > 350*time.Millisecond { // one probe interval plus a few round trips
-		t.Errorf("%v until data flowed again", worst)
+		t.Errorf("data flowed again after %v, want at most 350ms", worst)
 	}
 }
 

@@ -52,25 +52,25 @@ func TestRemove(t *testing.T) {
 
 		removed, err := rest[0].Remove(lost.Self(), "lost")
 		if err != nil || !removed.Honoured {
-			t.Fatalf("remove: %+v, %v", removed, err)
+			t.Fatalf("Remove = %+v, %v; want an honoured removal", removed, err)
 		}
 		took := network.WaitFor(3*time.Second, "all to part with it", out(lost, rest...))
 		t.Logf("out everywhere after %v", took)
 		conn.SetReadDeadline(time.Now().Add(time.Second))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "the peer has removed this host") {
-			t.Errorf("its stream ended with %v", err)
+			t.Errorf("the removed host's stream ended with %v, want an error that mentions the removal", err)
 		}
 		for _, n := range rest {
 			if _, err := n.Dial(t.Context(), lost.Self(), "chat/1"); !errors.Is(err, mesh.ErrRemoved) {
-				t.Errorf("%s dials it: %v", n.Name, err)
+				t.Errorf("%s: dialing the removed host returned %v, want ErrRemoved", n.Name, err)
 			}
 		}
 		time.Sleep(5 * time.Minute) // the removed host keeps sending joins, gossip and probes
 		if !out(lost, rest...)() {
-			t.Fatal("it is a member again")
+			t.Fatal("the removed host is a member again")
 		}
 		if !strings.Contains(problems(lost), "removed from the cluster") {
-			t.Errorf("it is not told: %q", problems(lost))
+			t.Errorf("the removed host reports %q, want it to mention the removal", problems(lost))
 		}
 		for i := range rest {
 			rest[i].Stop()
@@ -82,7 +82,7 @@ func TestRemove(t *testing.T) {
 		lost = lost.Restart()
 		time.Sleep(5 * time.Minute)
 		if !out(lost, rest...)() || !allAlive(rest...)() {
-			t.Error("after restarts it is a member again, or others are not")
+			t.Errorf("after the restarts, the removed host is unlisted: %v, the others are alive: %v; want both true", out(lost, rest...)(), allAlive(rest...)())
 		}
 		if all := rest[2].Removals(); len(all) != 1 || all[0].ID != lost.Self() || all[0].By != admin || !all[0].Honoured || all[0].Name != "lost" {
 			t.Errorf("removed nodes: %+v", all)
@@ -106,7 +106,7 @@ func TestRemoveReachesTheOtherHalf(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if out(nodes[3], nodes[2])() {
-			t.Fatal("the other half knows of it")
+			t.Fatal("the removal reached the other half during the partition")
 		}
 		nodes[0].Stop() // so the removal must come from b, not from its issuer
 		network.Heal(nodes[:2], nodes[2:])
@@ -129,13 +129,13 @@ func TestRemoveByAnother(t *testing.T) {
 		network.WaitFor(3*time.Second, "b to part with c", out(nodes[2], nodes[1]))
 		time.Sleep(5 * time.Minute)
 		if nodes[0].State(nodes[2]) != mesh.Alive || nodes[0].State(nodes[1]) != mesh.Alive || !out(nodes[2], nodes[1])() {
-			t.Error("a parted with c, or b did not stay parted")
+			t.Errorf("a lists c as %v and b as %v, b has dropped c: %v; want alive, alive and true", nodes[0].State(nodes[2]), nodes[0].State(nodes[1]), out(nodes[2], nodes[1])())
 		}
 		if all := nodes[0].Removals(); len(all) != 1 || all[0].Honoured {
 			t.Errorf("a knows of %+v, want a removal that is not honoured", all)
 		}
 		if _, err := nodes[1].Remove(nodes[1].Self(), ""); !errors.Is(err, mesh.ErrRemoveSelf) {
-			t.Errorf("b removes itself: %v", err)
+			t.Errorf("removing itself returned %v, want ErrRemoveSelf", err)
 		}
 		// Once b becomes an administrator, its earlier removal is honoured.
 		admins = []identity.NodeID{nodes[1].Self()}
@@ -173,10 +173,10 @@ func TestRemovedGetsNoNewSecret(t *testing.T) {
 				again := network.Start("lost", meshtest.Options{Join: nodes[:2]})
 				time.Sleep(5 * time.Minute)
 				if !onKey(2, nodes[:2]...)() || lost.Secret().KeyNumber != 1 || again.Secret().KeyNumber != 1 {
-					t.Errorf("key %d at the removed one, %d at its successor", lost.Secret().KeyNumber, again.Secret().KeyNumber)
+					t.Errorf("the removed host has key %d and its new identity key %d; want 1 for both, and 2 on the members", lost.Secret().KeyNumber, again.Secret().KeyNumber)
 				}
 				if !out(lost, nodes[:2]...)() || !out(again, nodes[:2]...)() {
-					t.Error("one of the two is a member")
+					t.Error("the removed host or its new identity is listed as a member")
 				}
 			})
 		})
@@ -220,7 +220,7 @@ func TestStreamSurvivesRotation(t *testing.T) {
 			slowest = max(slowest, time.Since(began))
 		}
 		if slowest > 25*time.Millisecond {
-			t.Errorf("slowest round trip %v while the secret changed twice", slowest)
+			t.Errorf("the slowest round trip during two rotations took %v, want at most 25ms", slowest)
 		}
 		if !onKey(3, nodes...)() {
 			t.Error("the secret did not change twice")

@@ -37,7 +37,7 @@ func TestOnlyAnOutageEndsStreams(t *testing.T) {
 				_, err = conn.Write(command)
 			}
 			if (err == nil) != stays {
-				t.Errorf("after a cut of %v, the stream's error is %v", cut, err)
+				t.Errorf("after an outage of %v, the stream's error is %v, want it to survive: %v", cut, err, stays)
 			}
 		})
 	}

@@ -70,7 +70,7 @@ func roundTrip(t *testing.T, conn net.Conn, size int) time.Duration {
 	_ = conn.SetDeadline(began.Add(20 * time.Second))
 	go conn.Write(sent)
 	if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, sent) {
-		t.Fatalf("echo of %d bytes after %v: %v", size, time.Since(began), err)
+		t.Fatalf("the echo of %d bytes failed or differed after %v (error: %v)", size, time.Since(began), err)
 	}
 	return time.Since(began)
 }
@@ -140,7 +140,7 @@ func TestTrafficAtRest(t *testing.T) {
 				}
 				s.wantWay(t, c.way)
 				if !allAlive(s.hub, s.edge, s.consumer)() {
-					t.Error("not all are alive")
+					t.Error("not all members are alive after the idle period")
 				}
 			})
 		})
@@ -178,7 +178,7 @@ func TestFirstAnswerAfterSilentDeath(t *testing.T) {
 				took := roundTrip(t, conn, 20)
 				t.Logf("answer after %v, %s", took, path(s.consumer, s.edge))
 				if took > time.Second {
-					t.Errorf("the answer took %v", took)
+					t.Errorf("the response took %v, want at most 1s", took)
 				}
 			})
 		})
@@ -191,10 +191,10 @@ func TestMeteredNode(t *testing.T) {
 		s.Start("spare", meshtest.Options{Relay: mesh.RelayOn, Join: []*meshtest.Node{s.hub}})
 		time.Sleep(5 * time.Minute)
 		if r := s.hub.RecordOf(s.edge.Self()).Record(); !r.Metered || r.Relay || len(r.HomeRelays) != 1 {
-			t.Errorf("its record says metered %v, relay %v, %d home relays", r.Metered, r.Relay, len(r.HomeRelays))
+			t.Errorf("the edge's record has Metered %v, Relay %v and %d home relays; want true, false and 1", r.Metered, r.Relay, len(r.HomeRelays))
 		}
 		if !s.hub.IsMetered(s.edge.Self()) || !s.edge.IsMetered(s.hub.Self()) || s.hub.IsMetered(s.consumer.Self()) {
-			t.Error("not just the lines to the edge count as metered")
+			t.Error("IsMetered must be true between the hub and the edge, and false from the hub to the consumer")
 		}
 		s.edge.Crash()
 		t.Log("dead after", s.WaitFor(150*time.Second, "the edge to be dead", func() bool {
@@ -217,7 +217,7 @@ func TestRelayWatchesMeteredNodeForOthers(t *testing.T) {
 		before := passed()
 		time.Sleep(8 * time.Minute)
 		if n := passed() - before; n >= 16 { // one ping and one response per minute would make 16
-			t.Errorf("%d datagrams passed the relay in 8 minutes", n)
+			t.Errorf("the relay forwarded %d datagrams in 8 minutes, want fewer than 16", n)
 		} else {
 			t.Logf("%d datagrams passed the relay", n)
 		}
@@ -290,11 +290,11 @@ func TestLossCostsOnlyWhileBusy(t *testing.T) {
 			}
 			busy := s.consumer.Sent()
 			if each := float64(busy[data].Datagrams-before[data].Datagrams) / requests; each > 2.2 == metered {
-				t.Errorf("metered %v: %.1f datagrams for a request", metered, each)
+				t.Errorf("metered %v: %.1f datagrams per request, want more than 2.2 only if not metered", metered, each)
 			}
 			rest(t, conn, 10*time.Second, 100*time.Second)
 			if n := s.consumer.Sent()[probe].Datagrams - busy[probe].Datagrams; n > 50 {
-				t.Errorf("metered %v: %d probes in 100 s of rest", metered, n)
+				t.Errorf("metered %v: %d probes in 100s of idling, want at most 50", metered, n)
 			}
 		})
 	}

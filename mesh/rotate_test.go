@@ -81,7 +81,7 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 						t.Logf("rotation took %v", time.Since(began))
 						r := on.Keys().Rotation
 						if len(r.Has) != 3 || !strings.HasPrefix(r.Missing[away.Self()], "away") {
-							t.Errorf("rotation says %+v, want 3 that have it, and one away", r)
+							t.Errorf("rotation = %+v, want 3 members updated and one away", r)
 						}
 					}
 				}
@@ -100,26 +100,26 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 						return len(r.Has) == 4 && len(r.Missing) == 0
 					})
 					if p := problems(away); strings.Contains(p, "secret") {
-						t.Errorf("it says %q", p)
+						t.Errorf("the returning member reports %q, want no problem with its secret", p)
 					}
 				case rotations <= keyring.AnsweredAge:
 					word := fmt.Sprintf("this member's secret is %d rotations old", rotations)
 					net.WaitFor(5*time.Second, "it to be told", func() bool { return strings.Contains(problems(away), word) })
 					if !strings.Contains(problems(away), "next step: copy the secret file") {
-						t.Errorf("it is not told what to do: %q", problems(away))
+						t.Errorf("the returning member reports %q, want advice to copy the secret file", problems(away))
 					}
 				default:
 					time.Sleep(time.Minute)
 					after := there[0].Status()
 					if after.Joins.Answered != before.Joins.Answered || after.Joins.Junk == before.Joins.Junk {
-						t.Errorf("a stranger was answered %d times, %d messages did not open", after.Joins.Answered-before.Joins.Answered, after.Joins.Junk-before.Joins.Junk)
+						t.Errorf("the hub answered %d joins and counted %d as junk, want 0 and more than 0", after.Joins.Answered-before.Joins.Answered, after.Joins.Junk-before.Joins.Junk)
 					}
 					if !strings.Contains(problems(away), "no response") {
-						t.Errorf("it says %q", problems(away))
+						t.Errorf("the returning member reports %q, want \"no response\"", problems(away))
 					}
 				}
 				if rotations > keyring.AcceptedAge && away.Secret().KeyNumber != 1 {
-					t.Errorf("it was given key %d", away.Secret().KeyNumber)
+					t.Errorf("the refused member has key %d, want 1", away.Secret().KeyNumber)
 				}
 			})
 		})
@@ -241,18 +241,18 @@ func TestRotateByAdminsOnly(t *testing.T) {
 		net.WaitFor(10*time.Second, "all to see all alive", allAlive(append(nodes, open)...))
 		admins = []identity.NodeID{nodes[0].Self()}
 		if _, err := nodes[1].Rotate(mesh.RotateOptions{}); !errors.Is(err, mesh.ErrNotAdmin) {
-			t.Errorf("rotation by another: %v", err)
+			t.Errorf("Rotate on a non-administrator = %v, want ErrNotAdmin", err)
 		}
 		rotate(t, net, open, mesh.RotateOptions{}) // its own configuration has no administrators
 		if onKey(2, nodes...)() || !strings.Contains(problems(nodes[1]), "not in cluster.admins on this host") {
-			t.Errorf("a secret of a node that is no administrator was taken, or not spoken of: %q", problems(nodes[1]))
+			t.Errorf("b has key %d and reports %q, want the non-administrator's secret refused and reported", nodes[1].Secret().KeyNumber, problems(nodes[1]))
 		}
 		if text := open.Keys().Rotation.Missing[nodes[1].Self()]; !strings.Contains(text, "refused") {
-			t.Errorf("the rotating node says of the one that refused: %q", text)
+			t.Errorf("the rotating node reports %q for b, want \"refused\"", text)
 		}
 		rotate(t, net, nodes[0], mesh.RotateOptions{})
 		if !onKey(2, nodes...)() {
-			t.Error("the administrator's secret was not taken")
+			t.Error("the administrator's secret was not accepted")
 		}
 	})
 }
@@ -285,7 +285,7 @@ func TestHandedOutBeforeUse(t *testing.T) {
 		rotate(t, net, nodes[3], mesh.RotateOptions{})
 		t.Logf("with 20 %% loss the rotation took %v", time.Since(began))
 		if first || len(lacking) > 0 {
-			t.Errorf("the new secret was used (%v) while %v lacked it", !first, lacking)
+			t.Errorf("the new secret is in use: %v, and %v lacked it at first use; want true and none", !first, lacking)
 		}
 		net.WaitFor(10*time.Second, "all to use it", onKey(2, nodes...))
 	})

@@ -56,7 +56,7 @@ func TestPathSize(t *testing.T) {
 				test.want.Data, test.want.Full = fullSize, fullSize
 				test.want.Seen = have.Seen // covered by TestSeen
 				if have != test.want || took > test.within+time.Millisecond {
-					t.Errorf("have %+v after %v; want %+v within %v", have, took, test.want, test.within)
+					t.Errorf("TryPathSize = %+v after %v; want %+v within %v", have, took, test.want, test.within)
 				}
 			})
 		})
@@ -73,7 +73,7 @@ func TestPathSizeThroughRelay(t *testing.T) {
 		const uncut = 1024 - 16 // minus the NodeID in the relay header
 		whole := mesh.PathSize{Path: path(a, b), Data: uncut, Full: uncut, There: uncut, Back: uncut}
 		if have, _ := trySize(t, a, b); have != whole {
-			t.Errorf("have %+v; want %+v", have, whole)
+			t.Errorf("TryPathSize = %+v, want %+v", have, whole)
 		}
 		const (
 			uplink  = 600 // MTU from the relays to b; too small even for a split message
@@ -83,7 +83,7 @@ func TestPathSizeThroughRelay(t *testing.T) {
 			net.SetDirection(relay, b, meshtest.Link{Delay: lan.Delay, MTU: uplink})
 		}
 		if have, _ := trySize(t, a, b); have.There != largest || have.Headers != 0 {
-			t.Errorf("over a leg of %d: have %+v; want %d to get there", uplink, have, largest)
+			t.Errorf("with an MTU of %d on one leg, TryPathSize = %+v; want There %d and Headers 0", uplink, have, largest)
 		}
 		want := mesh.PathSize{Path: "direct", Endpoint: b.Addr.String(), Data: fullSize, Full: fullSize, There: uplink, Headers: 28}
 		want.Seen = r1.Addr
@@ -98,7 +98,7 @@ func TestPathSizeWithoutPath(t *testing.T) {
 		net := newNetwork(t, lan)
 		a := net.Start("a", meshtest.Options{})
 		if _, err := a.TryPathSize(t.Context(), a.Self()); !errors.Is(err, mesh.ErrNoPath) {
-			t.Errorf("have %v; want ErrNoPath", err)
+			t.Errorf("TryPathSize = %v, want ErrNoPath", err)
 		}
 	})
 }

@@ -52,6 +52,6 @@ func TestLockedGoroutineReadsTheSocketAfterRun(t *testing.T) {
 	}
 	buf := make([]byte, 16)
 	if n, _, _, _, err := socket.ReadFrom(buf); string(buf[:n]) != "hello" || err != nil {
-		t.Errorf("read %q, %v", buf[:n], err)
+		t.Errorf("ReadFrom = %q, %v; want \"hello\"", buf[:n], err)
 	}
 }

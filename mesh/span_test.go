@@ -34,7 +34,7 @@ func TestKubeSpan(t *testing.T) {
 						t.Errorf("in a dead KubeSpan: paths %q and %q, want %s", path(a, b), path(b, a), c.without)
 					}
 					if pause > time.Second {
-						t.Errorf("a stream paused for %v when the KubeSpan died", pause)
+						t.Errorf("the stream paused for %v when KubeSpan failed, want at most 1s", pause)
 					}
 					time.Sleep(time.Duration(w.random.Int64N(int64(10 * time.Minute))))
 					w.span.Revive()
@@ -48,7 +48,7 @@ func TestKubeSpan(t *testing.T) {
 						// lost, the data waits for the next one, and then for QUIC's retransmission timeout, which
 						// has doubled by then.
 						if first := w.reach(t, a, b); first > 5*time.Second {
-							t.Errorf("first byte %v after a node's address changed", first)
+							t.Errorf("after an address change, the first byte took %v, want at most 5s", first)
 						}
 					}
 					w.settle(t, "kubespan", 30*time.Second)

@@ -79,12 +79,12 @@ func TestDamagedIdentity(t *testing.T) {
 			for range 2 { // the notice must persist across restarts
 				id, problems := startStore(t, dir)
 				if id != before {
-					t.Errorf("node is %s, was %s", id, before)
+					t.Errorf("the NodeID is %s, want %s", id, before)
 				}
 				wantOne(t, problems, "nothing was lost", path+healedSuffix)
 			}
 			if id, origin, err := identity.Load(dir, "this machine"); err != nil || origin != identity.Kept || id.ID() != before {
-				t.Errorf("the file itself is not restored: %v, %v", origin, err)
+				t.Errorf("Load = origin %v, %v; want the restored identity", origin, err)
 			}
 			if name == "one digit" {
 				return // this damage cannot be detected without an intact second copy
@@ -97,7 +97,7 @@ func TestDamagedIdentity(t *testing.T) {
 			changeFile(t, path+copySuffix, changeSeed)
 			for range 2 { // the first failure must not let the next start create a new identity
 				if _, err := OpenStore(dir, "this machine"); err == nil || !strings.Contains(err.Error(), path) {
-					t.Fatalf("both copies are damaged: %v", err)
+					t.Fatalf("with both copies damaged, OpenStore = %v, want an error that names %s", err, path)
 				}
 			}
 			wantOne(t, CheckStateDir(dir, identity.ClusterID{}), path, "the agent cannot start", newIdentity)
@@ -116,7 +116,7 @@ func TestIdentityByPerson(t *testing.T) {
 	}
 	second, problems := startStore(t, dir)
 	if second == first || len(problems) > 0 {
-		t.Fatalf("without the file the node is %s, was %s; problems %q", second, first, problems)
+		t.Fatalf("without the file, the NodeID is %s (was %s) with the problems %q; want a new ID and none", second, first, problems)
 	}
 	changeFile(t, path, damages["NULs"])
 	if id, _ := startStore(t, dir); id != second {
@@ -148,7 +148,7 @@ func TestCopiesAfterDowngrade(t *testing.T) {
 	path := filepath.Join(dir, identityFile)
 	changeFile(t, path, damages["NULs"])
 	if _, err := OpenStore(dir, "this machine"); err == nil || !strings.Contains(err.Error(), "copy identity.copy over it") {
-		t.Fatalf("damaged identity: %v", err)
+		t.Fatalf("with a damaged identity, OpenStore = %v, want advice to restore identity.copy", err)
 	}
 	second, err := os.ReadFile(path + copySuffix)
 	if err != nil {
@@ -156,17 +156,17 @@ func TestCopiesAfterDowngrade(t *testing.T) {
 	}
 	changeFile(t, path, func([]byte) []byte { return second })
 	if id, _ := startStore(t, dir); id != before {
-		t.Errorf("after following the advice the node is %s, was %s", id, before)
+		t.Errorf("after restoring the copy, the NodeID is %s, want %s", id, before)
 	}
 
 	f := open("damaged")
 	if content, err := f.Read(); err == nil {
-		t.Errorf("the damaged file became %q", content)
+		t.Errorf("Read of the damaged file = %q, want an error", content)
 	}
 	wantOne(t, f.Problems(), "no usable second copy, so it is lost", f.path(brokenSuffix))
 	for range 2 {
 		if content, err := open("rewritten").Read(); err != nil || string(content) != "new\n" {
-			t.Errorf("the rewritten file has %q, %v", content, err)
+			t.Errorf("Read of the rewritten file = %q, %v; want \"new\\n\"", content, err)
 		}
 		changeFile(t, filepath.Join(dir, "rewritten"), damages["NULs"])
 	}
@@ -200,7 +200,7 @@ func TestCopyIsNeverOlder(t *testing.T) {
 	}
 	f.Retry()
 	if second := readCopy(f.path(copySuffix)); string(second) != "new\n" || len(f.Problems()) > 0 {
-		t.Errorf("the copy has %q; problems %q", second, f.Problems())
+		t.Errorf("after Retry, the copy is %q with the problems %q; want \"new\\n\" and none", second, f.Problems())
 	}
 }
 
@@ -209,10 +209,10 @@ func FuzzDecodeCopy(f *testing.F) {
 	f.Add([]byte("# SerialSpan second copy 2 00\n1\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if content := decodeCopy(data); content != nil && !bytes.Equal(encodeCopy(content), data) {
-			t.Errorf("%q was taken for a copy of %q", data, content)
+			t.Errorf("decodeCopy(%q) = %q, want nil", data, content)
 		}
 		if content := decodeCopy(encodeCopy(data)); !bytes.Equal(content, data) {
-			t.Errorf("%q became %q", data, content)
+			t.Errorf("round trip = %q, want %q", content, data)
 		}
 	})
 }

@@ -28,7 +28,7 @@ func TestLockExcludesOlderAgents(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := openLocked(path, flag); !errors.Is(err, system.ErrLocked) {
-			t.Errorf("locking %s beside an open store: %v", path, err)
+			t.Errorf("locking %s while the store is open = %v, want ErrLocked", path, err)
 		}
 		s.Close()
 		held, err := openLocked(path, flag)
@@ -36,7 +36,7 @@ func TestLockExcludesOlderAgents(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := OpenStore(dir, ""); !errors.Is(err, ErrStoreInUse) {
-			t.Errorf("opening the store while %s is locked: %v", path, err)
+			t.Errorf("OpenStore while %s is locked = %v, want ErrStoreInUse", path, err)
 		}
 		held.Close()
 	}
@@ -48,15 +48,15 @@ func TestStuckWriteIsReported(t *testing.T) {
 		f.writing.Lock()
 		time.Sleep(19 * time.Second)
 		if all := f.Diagnose(); len(all) > 0 {
-			t.Errorf("after 19 s: %v", all)
+			t.Errorf("after 19s, Diagnose = %v, want no problems", all)
 		}
 		time.Sleep(time.Second)
 		if all := f.Diagnose(); len(all) != 1 || all[0].Code != problem.StateNotWritten || !strings.Contains(all[0].Cause, "including access") {
-			t.Errorf("after 20 s: %v", all)
+			t.Errorf("after 20s, Diagnose = %v, want one StateNotWritten that mentions access", all)
 		}
 		f.endWrite()
 		if all := f.Diagnose(); len(all) > 0 {
-			t.Errorf("after the write: %v", all)
+			t.Errorf("after the write, Diagnose = %v, want no problems", all)
 		}
 	})
 }

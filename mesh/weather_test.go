@@ -119,7 +119,7 @@ func weather(t *testing.T, seed uint64, members int, loss float64, settle time.D
 	}
 	t.Logf("%d times a living member was taken for dead by another, for %v at most", deaths, longest)
 	if longest > 30*time.Second {
-		t.Errorf("a living member was taken for dead for %v", longest)
+		t.Errorf("a live member was listed as dead for %v, want at most 30s", longest)
 	}
 	until(t, settle, "one membership at the end", func() string { return disagreement(nodes) })
 	return worst

@@ -173,10 +173,10 @@ func TestWebSocketThenDirect(t *testing.T) {
 		w.waitPath(time.Second, stick, w.hub, "websocket")
 		w.waitPath(time.Second, stick, w.server, "via hub")
 		if m, _ := stick.Member(w.hub); m.Endpoint != hubURL || m.WebSocket != hubURL || stick.Joins()[0].Err != nil {
-			t.Errorf("the hub is %+v, the join %+v", m, stick.Joins())
+			t.Errorf("the hub is listed as %+v with the joins %+v, want the endpoint %s and no join error", m, stick.Joins(), hubURL)
 		}
 		if m, _ := w.hub.Member(stick); m.Endpoint != "" {
-			t.Errorf("the hub shows the stick at %q, which is the proxy", m.Endpoint)
+			t.Errorf("the hub lists the stick's endpoint as %q, want none because it sees only the proxy", m.Endpoint)
 		}
 
 		echo, sent := echoing(t, w.server, stick), make([]byte, 200<<10)
@@ -184,17 +184,17 @@ func TestWebSocketThenDirect(t *testing.T) {
 		go echo.Write(sent)
 		got := make([]byte, len(sent))
 		if _, err := io.ReadFull(echo, got); err != nil || !bytes.Equal(got, sent) {
-			t.Errorf("bulk data came back changed, or with %v", err)
+			t.Errorf("the echo of 200 KiB failed or differed (error: %v)", err)
 		}
 		echo.Close()
 
 		time.Sleep(12 * time.Minute) // outlast the send pause that lets bad NAT entries expire
 		if dials, open := w.proxy.counts(); dials != 1 || open != 1 {
-			t.Errorf("after 12 idle minutes %d dials, %d connections; want the first one", dials, open)
+			t.Errorf("after 12 idle minutes: %d dials and %d open connections, want 1 and 1", dials, open)
 		}
 		for _, n := range []*meshtest.Node{w.hub, stick} {
 			if m, _ := w.server.Member(n); !slices.Equal(m.Endpoints, []netip.AddrPort{n.Addr}) {
-				t.Errorf("%s advertises %v", n.Name, m.Endpoints)
+				t.Errorf("%s advertises %v, want only %v", n.Name, m.Endpoints, n.Addr)
 			}
 		}
 
@@ -205,7 +205,7 @@ func TestWebSocketThenDirect(t *testing.T) {
 			w.WaitFor(10*time.Second, "the WebSocket to be closed", w.proxy.isIdle)
 		})
 		if pause > 100*time.Millisecond {
-			t.Errorf("the way back to UDP held bytes up for %v", pause)
+			t.Errorf("switching back to UDP paused the stream for %v, want at most 100ms", pause)
 		}
 	})
 }
@@ -222,7 +222,7 @@ func TestLearnedURL(t *testing.T) {
 		w.waitPath(time.Minute, stick, w.hub, "via server")
 		time.Sleep(time.Minute)
 		if dials, _ := w.proxy.counts(); dials != 0 {
-			t.Errorf("%d dials while UDP works", dials)
+			t.Errorf("%d WebSocket dials while a relay works, want 0", dials)
 		}
 		w.Cut(one, server)
 		answersWithin(t, 4*time.Second, stick, w.hub, "no UDP")
@@ -272,7 +272,7 @@ func TestWebSocketsOfNeighbours(t *testing.T) {
 		say(t, w.server, second)
 		time.Sleep(5 * time.Minute)
 		if dials, open := w.proxy.counts(); dials != 2 || open != 2 || path(first, second) != "direct" {
-			t.Errorf("%d dials, %d connections, path %q between the two", dials, open, path(first, second))
+			t.Errorf("got %d dials, %d open connections and the path %q; want 2, 2 and direct", dials, open, path(first, second))
 		}
 	})
 }
@@ -305,7 +305,7 @@ func TestWebSocketComesBack(t *testing.T) {
 		before, _ := w.proxy.counts()
 		time.Sleep(10 * time.Minute)
 		if dials, _ := w.proxy.counts(); dials-before > 2*55 {
-			t.Errorf("%d dials of two nodes in 10 minutes", dials-before)
+			t.Errorf("two nodes dialed %d times in 10 minutes, want at most %d", dials-before, 2*55)
 		}
 		m, _ := stick.Member(w.hub)
 		for _, err := range []error{m.WebSocketErr, stick.Joins()[0].Err} {
@@ -337,7 +337,7 @@ func TestOwnURLAsSeed(t *testing.T) {
 		w.hub.SetJoin([]string{hubURL})
 		time.Sleep(5 * time.Minute)
 		if dials, open := w.proxy.counts(); dials != 1 || open != 0 || w.hub.Joins()[0].Err != nil {
-			t.Errorf("%d dials, %d connections, joins %+v", dials, open, w.hub.Joins())
+			t.Errorf("got %d dials, %d open connections and the joins %+v; want 1, 0 and no error", dials, open, w.hub.Joins())
 		}
 	})
 }
@@ -351,7 +351,7 @@ func TestBlockedSeedBesideURL(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, j := range stick.Joins() {
 			if j.Err != nil || j.Node != w.hub.Self() {
-				t.Errorf("join %+v", j)
+				t.Errorf("join status = %+v, want the hub and no error", j)
 			}
 		}
 	})
@@ -372,11 +372,11 @@ func TestUnansweredMember(t *testing.T) {
 		stick = stick.Restart()
 		unanswered := func(other *meshtest.Node) []netip.AddrPort { m, _ := stick.Member(other); return m.Unanswered }
 		if addrs := unanswered(hub); len(addrs) > 0 {
-			t.Errorf("unanswered at the start: %v", addrs)
+			t.Errorf("Unanswered right after the start = %v, want none", addrs)
 		}
 		time.Sleep(10 * time.Second)
 		if !slices.Equal(unanswered(hub), []netip.AddrPort{hub.Addr}) || len(unanswered(gone)) > 0 {
-			t.Errorf("unanswered are %v of the blocked member, and %v of the stopped one", unanswered(hub), unanswered(gone))
+			t.Errorf("Unanswered = %v for the blocked member and %v for the stopped one, want [%v] and none", unanswered(hub), unanswered(gone), hub.Addr)
 		}
 		n.Heal([]*meshtest.Node{stick}, []*meshtest.Node{hub})
 		n.WaitFor(10*time.Second, "the hub to answer", func() bool { return len(unanswered(hub)) == 0 })
@@ -407,7 +407,7 @@ func TestNoRepeatsInWebSocket(t *testing.T) {
 		request(t, echo, 200)
 		// A request costs up to 800 bytes in each direction here, and 1,400 with duplicates.
 		if after := stick.Status().Traffic; (after.Sent-before.Sent)/200 > 1100 || (after.Received-before.Received)/200 > 1100 || after.Sent == before.Sent {
-			t.Errorf("200 requests took the traffic from %+v to %+v", before, after)
+			t.Errorf("200 requests raised the traffic from %+v to %+v, want an increase of at most 1100 bytes each per direction", before, after)
 		}
 	})
 }

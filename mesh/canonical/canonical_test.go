@@ -19,7 +19,7 @@ func TestDecoderRefuses(t *testing.T) {
 	} {
 		var v any
 		if err := d.Unmarshal(wire, &v); err == nil {
-			t.Errorf("%s is taken: %v", name, v)
+			t.Errorf("%s: decoded as %v, want an error", name, v)
 		}
 	}
 	for name, wire := range map[string][]byte{
@@ -28,7 +28,7 @@ func TestDecoderRefuses(t *testing.T) {
 	} {
 		var v any
 		if err := d.Unmarshal(wire, &v); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("decode %s: %v", name, err)
 		}
 	}
 }
@@ -43,7 +43,7 @@ func pairs(n byte) (b []byte) {
 func TestEncoderSortsKeys(t *testing.T) {
 	got, err := canonical.Encoder().Marshal(map[int]int{3: 1, 1: 1, 2: 1})
 	if want := []byte{0xa3, 1, 1, 2, 1, 3, 1}; err != nil || !bytes.Equal(got, want) {
-		t.Errorf("% x, %v; want % x", got, err, want)
+		t.Errorf("Marshal = % x, %v; want % x", got, err, want)
 	}
 }
 
@@ -63,10 +63,10 @@ func FuzzDecoder(f *testing.F) {
 		}
 		var again any
 		if err := decoder.Unmarshal(once, &again); err != nil {
-			t.Fatalf("% x: %v", once, err)
+			t.Fatalf("decode the re-encoded value % x: %v", once, err)
 		}
 		if twice, err := encoder.Marshal(again); err != nil || !bytes.Equal(once, twice) {
-			t.Errorf("% x became % x, %v", once, twice, err)
+			t.Errorf("second encoding = % x, %v; want % x", twice, err, once)
 		}
 	})
 }

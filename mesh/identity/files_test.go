@@ -47,7 +47,7 @@ func TestLoadKeeps(t *testing.T) {
 			dir := t.TempDir()
 			first := load(t, dir, machines[0], identity.Created)
 			if again := load(t, dir, machines[1], identity.Kept); again.ID() != first.ID() || !again.Private().Equal(first.Private()) {
-				t.Error("another identity")
+				t.Error("the second Load returned a different identity")
 			}
 		})
 	}
@@ -93,7 +93,7 @@ func TestCopiedStateDirectory(t *testing.T) {
 	}
 	// A copy of the copy also gets a new identity.
 	if third := load(t, copied, "m3", identity.Replaced); third.ID() == second.ID() || third.ID() == first.ID() {
-		t.Error("the copy of the copy has an identity of before")
+		t.Error("the copy of the copy reuses an earlier identity")
 	}
 }
 
@@ -137,7 +137,7 @@ func TestLoadRefuses(t *testing.T) {
 	}
 	t.Run("no directory", func(t *testing.T) {
 		if _, _, err := identity.Load(filepath.Join(t.TempDir(), "none"), ""); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%v, want fs.ErrNotExist", err)
+			t.Errorf("Load = %v, want fs.ErrNotExist", err)
 		}
 	})
 	t.Run("a directory in its place", func(t *testing.T) {
@@ -146,7 +146,7 @@ func TestLoadRefuses(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, _, err := identity.Load(dir, ""); err == nil {
-			t.Error("no error")
+			t.Error("Load succeeded, want an error")
 		}
 	})
 	t.Run("a FIFO in its place", func(t *testing.T) { // Load must not block waiting for a writer
@@ -155,7 +155,7 @@ func TestLoadRefuses(t *testing.T) {
 			t.Skipf("make a FIFO: %v", err)
 		}
 		if _, _, err := identity.Load(dir, ""); err == nil {
-			t.Error("no error")
+			t.Error("Load succeeded, want an error")
 		}
 	})
 }
@@ -167,30 +167,30 @@ func TestSecretFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := identity.ReadSecretFile(path); err != nil || got != s {
-		t.Fatalf("read back: %v", err)
+		t.Fatalf("ReadSecretFile did not return the secret that was written (error: %v)", err)
 	}
 	info, err := os.Stat(path)
 	if err != nil || info.Mode() != 0o600 {
 		t.Errorf("mode %v, %v; want 0600", info.Mode(), err)
 	}
 	if err := identity.WriteSecretFile(path, newSecret(t)); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("written over: %v, want fs.ErrExist", err)
+		t.Errorf("overwriting the file returned %v, want fs.ErrExist", err)
 	}
 	if got, err := identity.ReadSecretFile(path); err != nil || got != s {
 		t.Error("the secret was replaced")
 	}
 	if entries, err := os.ReadDir(filepath.Dir(path)); err != nil || len(entries) != 1 {
-		t.Errorf("temporary files stay: %v, %v", entries, err)
+		t.Errorf("the directory contains %v, %v; want only the secret file", entries, err)
 	}
 	if err := os.Chmod(path, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	_, err = identity.ReadSecretFile(path)
 	if !errors.Is(err, identity.ErrExposed) || !strings.Contains(err.Error(), "chmod 600 ") {
-		t.Errorf("%v, want ErrExposed and what to do", err)
+		t.Errorf("reading a world-readable file returned %v, want ErrExposed with a chmod hint", err)
 	}
 	if _, err := identity.ReadSecretFile(path + "x"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("%v, want fs.ErrNotExist", err)
+		t.Errorf("reading a missing file returned %v, want fs.ErrNotExist", err)
 	}
 	bad := filepath.Join(t.TempDir(), "bad.secret")
 	if err := os.WriteFile(bad, []byte(s.Text()[:80]), 0o600); err != nil {
@@ -198,6 +198,6 @@ func TestSecretFile(t *testing.T) {
 	}
 	_, err = identity.ReadSecretFile(bad)
 	if !errors.Is(err, identity.ErrSecret) || strings.Contains(err.Error(), s.Text()[10:30]) {
-		t.Errorf("%v, want ErrSecret without the text", err)
+		t.Errorf("reading a truncated secret returned %v, want an ErrSecret that does not quote it", err)
 	}
 }

@@ -74,7 +74,7 @@ func TestParseNodeID(t *testing.T) {
 	id := vector(t).ID()
 	for _, text := range []string{id.String(), strings.ToUpper(id.String())} {
 		if got, err := identity.ParseNodeID(text); err != nil || got != id {
-			t.Errorf("parse %q: %v, %v", text, got, err)
+			t.Errorf("ParseNodeID(%q) = %v, %v; want %v", text, got, err, id)
 		}
 	}
 	s := id.String()
@@ -102,10 +102,10 @@ func TestNodeIDJSON(t *testing.T) {
 	}
 	var back map[identity.NodeID]identity.NodeID
 	if err := json.Unmarshal(data, &back); err != nil || back[id] != id {
-		t.Errorf("read back %v, %v", back, err)
+		t.Errorf("Unmarshal = %v, %v; want %v as key and value", back, err, id)
 	}
 	if err := new(identity.NodeID).UnmarshalText([]byte("x")); !errors.Is(err, identity.ErrNodeID) {
-		t.Errorf("%v, want ErrNodeID", err)
+		t.Errorf("UnmarshalText = %v, want ErrNodeID", err)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestNodeIDOrder(t *testing.T) {
 		t.Error("NodeIDs are not ordered as big-endian numbers")
 	}
 	if !(identity.NodeID{}).IsZero() || a.IsZero() {
-		t.Error("IsZero")
+		t.Error("IsZero must be true for the zero NodeID only")
 	}
 }
 
@@ -141,7 +141,7 @@ func TestVerify(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if got := identity.Verify(row.key, row.context, []byte(row.message), row.signature); got != row.want {
-				t.Errorf("verifies: %v", got)
+				t.Errorf("Verify = %v, want %v", got, row.want)
 			}
 		})
 	}
@@ -156,18 +156,18 @@ func TestWireGuardKeys(t *testing.T) {
 	}
 	public := alice.Public()
 	if got := hex.EncodeToString(public[:]); got != "8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a" {
-		t.Errorf("public key %s", got)
+		t.Errorf("public key = %s, want Alice's key from RFC 7748", got)
 	}
 	if alice.Bytes() != private {
-		t.Error("other private bytes")
+		t.Error("Bytes does not return the private key that was passed in")
 	}
 	bob := identity.WireGuardKey(unhex(t, "de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f"))
 	shared, err := alice.SharedSecret(bob)
 	if err != nil || hex.EncodeToString(shared[:]) != "4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742" {
-		t.Errorf("shared secret %x, %v", shared, err)
+		t.Errorf("SharedSecret = %x, %v; want the secret from RFC 7748", shared, err)
 	}
 	if _, err := alice.SharedSecret(identity.WireGuardKey{}); err == nil {
-		t.Error("a key of low order was used")
+		t.Error("SharedSecret accepted a low-order key")
 	}
 	if got := bob.String(); got != "3p7bfXt9wbTTW2HC7OQ1Nz+DQ8hbeGdNrfx+FG+IK08=" {
 		t.Errorf("text form %s, want that of wg(8)", got)
@@ -183,9 +183,9 @@ func TestGenerate(t *testing.T) {
 	a, errA := identity.Generate()
 	b, errB := identity.Generate()
 	if errA != nil || errB != nil || a.ID() == b.ID() {
-		t.Error("new identities are not new")
+		t.Errorf("Generate did not return two distinct identities (errors: %v, %v)", errA, errB)
 	}
 	if !a.Private().Public().(ed25519.PublicKey).Equal(a.Public()) || identity.NodeIDOf(a.Public()) != a.ID() {
-		t.Error("the parts do not belong together")
+		t.Error("the private key, the public key and the NodeID do not match")
 	}
 }

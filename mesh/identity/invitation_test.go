@@ -41,11 +41,11 @@ func TestInvitationForgives(t *testing.T) {
 		"with a word joined to it": text + "abc",
 	} {
 		if have, err := identity.ParseInvitation(pasted); err != nil || !reflect.DeepEqual(have, i) {
-			t.Errorf("%s: %v, %v", name, have, err)
+			t.Errorf("%s: ParseInvitation = %v, %v; want %v", name, have, err, i)
 		}
 	}
 	if short := newInvitation(t, "192.168.1.5:51821", "10.0.0.7:51821").Text(); len(short) > 56 {
-		t.Errorf("%d characters: too long for a line of 80 with its command", len(short))
+		t.Errorf("the invitation has %d characters, want at most 56 so that the command fits in 80 columns", len(short))
 	}
 }
 
@@ -67,7 +67,7 @@ func TestInvitationTyped(t *testing.T) {
 				continue
 			}
 			if !errors.Is(err, identity.ErrInvitation) || strings.Contains(err.Error(), text[4:12]) {
-				t.Errorf("%s at %d: %v", name, at, err)
+				t.Errorf("%s at %d: got %v, want an ErrInvitation that does not quote the text", name, at, err)
 			}
 		}
 	}
@@ -88,7 +88,7 @@ func TestInvitationGolden(t *testing.T) {
 func TestInvitationNotPrinted(t *testing.T) {
 	i := newInvitation(t, "192.168.1.5:51821")
 	if shown := fmt.Sprintf("%v %+v %#v", i, i, i); strings.Contains(shown, i.Text()[8:20]) || !strings.Contains(shown, "192.168.1.5") {
-		t.Error(shown)
+		t.Errorf("the invitation is formatted as %q, want its address but not its key", shown)
 	}
 }
 
@@ -105,7 +105,7 @@ func FuzzParseInvitation(f *testing.F) {
 			return
 		}
 		if again, err := identity.ParseInvitation(i.Text()); err != nil || !reflect.DeepEqual(again, i) || len(i.Addrs) > identity.MaxInvitationAddrs {
-			t.Fatalf("%v, %v, %v", i, again, err)
+			t.Fatalf("round trip = %v, %v; want %v, with at most MaxInvitationAddrs addresses", again, err, i)
 		}
 	})
 }

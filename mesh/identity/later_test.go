@@ -15,14 +15,14 @@ func TestLaterForm(t *testing.T) {
 		"ssp2" + letters: true, "SSP3" + letters: true, "ssp1" + letters: false, "ssi2" + letters: false, "garage": false, "": false,
 	} {
 		if _, err := identity.ParseSecret(text); !errors.Is(err, identity.ErrSecret) || errors.Is(err, identity.ErrLater) != later {
-			t.Errorf("secret %q: %v", text, err)
+			t.Errorf("ParseSecret(%q) = %v, want ErrSecret (and ErrLater: %v)", text, err, later)
 		}
 	}
 	for text, later := range map[string]bool{
 		"join ssi2" + letters: true, "ssi1" + letters: false, "ssi2.garage.example.net": false, "ssi2": false,
 	} {
 		if _, err := identity.ParseInvitation(text); !errors.Is(err, identity.ErrInvitation) || errors.Is(err, identity.ErrLater) != later {
-			t.Errorf("invitation %q: %v", text, err)
+			t.Errorf("ParseInvitation(%q) = %v, want ErrInvitation (and ErrLater: %v)", text, err, later)
 		}
 	}
 }

@@ -25,11 +25,11 @@ func TestReplaceSecretFile(t *testing.T) {
 		}
 		have, err := identity.ReadSecretFile(path)
 		if err != nil || have != secretOf(n, 0) {
-			t.Errorf("replaced by %d: %v, %v", n, have, err)
+			t.Errorf("ReadSecretFile = %v, %v; want secret %d", have, err, n)
 		}
 		if n > 1 {
 			if before, err := identity.ReadSecretFile(path + identity.PreviousSuffix); err != nil || before != secretOf(n-1, 0) {
-				t.Errorf("the one before %d: %v, %v", n, before, err)
+				t.Errorf("the backup contains %v, %v; want secret %d", before, err, n-1)
 			}
 		}
 	}
@@ -41,10 +41,10 @@ func TestReplaceSecretFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if have, err := identity.ReadSecretFile(path); err != nil || have.KeyNumber != 4 {
-		t.Errorf("through a link: %v, %v", have, err)
+		t.Errorf("after replacing through a symlink, the file contains %v, %v; want secret 4", have, err)
 	}
 	if info, err := os.Lstat(link); err != nil || info.Mode()&fs.ModeSymlink == 0 {
-		t.Errorf("the link is none any more: %v", err)
+		t.Errorf("the symlink was not preserved (error: %v)", err)
 	}
 	names := func() (all []string) {
 		entries, _ := os.ReadDir(dir)
@@ -54,7 +54,7 @@ func TestReplaceSecretFile(t *testing.T) {
 		return all
 	}
 	if have := names(); len(have) != 2 {
-		t.Errorf("left about: %v", have)
+		t.Errorf("the directory contains %v, want only the secret and its backup", have)
 	}
 	// Put a directory at the backup's path, so that writing the backup fails.
 	if err := os.Remove(path + identity.PreviousSuffix); err != nil {
@@ -64,23 +64,23 @@ func TestReplaceSecretFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := identity.ReplaceSecretFile(path, secretOf(5, 0)); err == nil {
-		t.Error("it did not fail")
+		t.Error("ReplaceSecretFile succeeded although the backup cannot be written")
 	}
 	if have, err := identity.ReadSecretFile(path); err != nil || have.KeyNumber != 4 || len(names()) != 2 {
-		t.Errorf("after a failure: %v, %v, %v", have, err, names())
+		t.Errorf("after the failure, the secret is %v, %v and the files are %v; want secret 4 and two files", have, err, names())
 	}
 	if err := identity.ReplaceSecretFile(filepath.Join(dir, "no", "such"), secretOf(1, 0)); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("in a folder that is not there: %v", err)
+		t.Errorf("replacing in a missing directory returned %v, want fs.ErrNotExist", err)
 	}
 }
 
 func TestSecretOrder(t *testing.T) {
 	one, other := secretOf(7, 1), secretOf(7, 2)
 	if one.Compare(other) == 0 || one.Compare(other) != -other.Compare(one) || one.Compare(one) != 0 {
-		t.Error("of one number: no order")
+		t.Error("Compare does not consistently order secrets with the same key number")
 	}
 	if secretOf(8, 1).Compare(one) <= 0 || secretOf(8, 1).Compare(other) <= 0 {
-		t.Error("the larger number is not newer")
+		t.Error("a secret with a higher key number does not compare as newer")
 	}
 	next, err := one.Renewed(8)
 	if err != nil || next.Cluster != one.Cluster || next.KeyNumber != 8 || next.JoinKey() == one.JoinKey() {

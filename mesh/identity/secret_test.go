@@ -24,11 +24,11 @@ func newSecret(t testing.TB) identity.Secret {
 func TestSecretRoundTrip(t *testing.T) {
 	s := newSecret(t)
 	if s.KeyNumber != 1 || s == newSecret(t) {
-		t.Error("a new secret is not new")
+		t.Errorf("NewSecret did not return a unique secret with key number 1 (key number: %d)", s.KeyNumber)
 	}
 	for _, text := range []string{s.Text(), "\t" + s.Text() + " \r\n", strings.ToUpper(s.Text())} {
 		if got, err := identity.ParseSecret(text); err != nil || got != s {
-			t.Errorf("parse: %v, the same: %v", err, got == s)
+			t.Errorf("ParseSecret: error %v, equal to the original %v; want nil and true", err, got == s)
 		}
 	}
 	if n := len(s.Text()); n != 94 {
@@ -52,15 +52,15 @@ func TestSecretsDiffer(t *testing.T) {
 		"key":        identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{2}),
 	} {
 		if s == other || s.Fingerprint() == other.Fingerprint() || s.Text() == other.Text() {
-			t.Errorf("another %s is not told apart", name)
+			t.Errorf("secrets with a different %s have the same value, fingerprint or text", name)
 		}
 		if name != "key number" && (s.JoinKey() == other.JoinKey() || s.GossipKey() == other.GossipKey()) {
-			t.Errorf("another %s derives the same keys", name)
+			t.Errorf("secrets with a different %s derive the same keys", name)
 		}
 	}
 	var zero identity.Secret
 	if got, err := identity.ParseSecret(zero.Text()); err != nil || got.Text() != zero.Text() {
-		t.Errorf("the zero secret: %v", err)
+		t.Errorf("the zero secret does not survive a round trip (error: %v)", err)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestParseSecretRefuses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, err := identity.ParseSecret(bad)
 			if !errors.Is(err, identity.ErrSecret) {
-				t.Fatalf("%v, want ErrSecret", err)
+				t.Fatalf("ParseSecret = %v, want ErrSecret", err)
 			}
 			if len(bad) > 40 && strings.Contains(err.Error(), bad[10:30]) {
 				t.Error("the error quotes the secret")
@@ -104,7 +104,7 @@ func TestParseSecretRefuses(t *testing.T) {
 				continue
 			}
 			if _, err := identity.ParseSecret(bad); err == nil {
-				t.Fatalf("character %d mistyped: accepted", i)
+				t.Fatalf("ParseSecret accepted a typo in character %d", i)
 			}
 		}
 	}
@@ -161,7 +161,7 @@ func TestNeverPrinted(t *testing.T) {
 		check(fmt.Sprintf("slog of %T", v), log.String())
 	}
 	if got := secret.String(); !strings.Contains(got, secret.Fingerprint()) {
-		t.Errorf("%q does not name the secret", got)
+		t.Errorf("String = %q, want it to contain the fingerprint", got)
 	}
 }
 
@@ -177,7 +177,7 @@ func TestParseSecretAsSaved(t *testing.T) {
 		"PowerShell":    "\xff\xfe" + strings.Join(strings.Split(text+"\r\n", ""), "\x00") + "\x00",
 	} {
 		if have, err := identity.ParseSecret(saved); err != nil || have != want {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: ParseSecret did not return the saved secret (error: %v)", name, err)
 		}
 	}
 }
@@ -193,7 +193,7 @@ func FuzzParseSecret(f *testing.F) {
 		s, err := identity.ParseSecret(text)
 		if err != nil {
 			if !errors.Is(err, identity.ErrSecret) || s != (identity.Secret{}) {
-				t.Fatalf("%v", err)
+				t.Fatalf("ParseSecret = %v, %v; want the zero secret and ErrSecret", s, err)
 			}
 			return
 		}
@@ -204,7 +204,7 @@ func FuzzParseSecret(f *testing.F) {
 			return -1
 		}, strings.ToLower(text))
 		if s.Text() != letters {
-			t.Fatalf("%q is another text form of a secret", text)
+			t.Fatalf("ParseSecret accepted the non-canonical text %q", text)
 		}
 	})
 }

@@ -39,13 +39,13 @@ func TestDetect(t *testing.T) {
 			}
 			s := detect(row.link, wireGuardKind, addrs)
 			if s.Present != (row.why == "") || !strings.Contains(s.Why, row.why) || (s.Why == "") != s.Present {
-				t.Errorf("%+v, want why %q", s, row.why)
+				t.Errorf("detect = %+v, want Why to contain %q, and Present only if that is empty", s, row.why)
 			}
 			if s.Link != 9 || s.MTU != 1280 || s.Address.IsValid() != s.Present {
-				t.Errorf("%+v", s)
+				t.Errorf("detect = %+v, want link 9, MTU 1280, and an address only if present", s)
 			}
 			if s.Present && (netip.PrefixFrom(s.Address, 64).String() != ula || s.Prefix.String() != "fd7f:175a:b97c:5602::/64") {
-				t.Errorf("address %v, prefix %v", s.Address, s.Prefix)
+				t.Errorf("got address %v and prefix %v, want those of %s", s.Address, s.Prefix, ula)
 			}
 		})
 	}

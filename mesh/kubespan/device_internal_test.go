@@ -105,7 +105,7 @@ func TestKernelLinks(t *testing.T) {
 	n.ip("link set kubespan mtu 1400")
 	await(t, r, "forced", func(s State) bool { return s.Forced })
 	if s.Privileged || len(s.Peers) != 0 || s.Why == "" {
-		t.Errorf("peers of a veth: %+v", s)
+		t.Errorf("state = %+v, want it unprivileged, without peers, and with a reason", s)
 	}
 	await(t, strict, "address", why("of kind veth, not wireguard"))
 	n.ip("link set kubespan mtu 1280")
@@ -259,7 +259,7 @@ func TestAnswersThatMakeNoSense(t *testing.T) {
 		samples, err := w.peers(name)
 		w.close()
 		if !errors.Is(err, errResponse) || samples != nil {
-			t.Errorf("%q: %v, %v; want errResponse", answer, samples, err)
+			t.Errorf("response %q: peers = %v, %v; want errResponse", answer, samples, err)
 		}
 		wantNoKeysIn(t, fmt.Sprint(err, whyNoPeers(name, err)), us.private)
 	}
@@ -276,7 +276,7 @@ func TestKeysAreZeroed(t *testing.T) {
 	d := &wgtypes.Device{PrivateKey: us.private, PublicKey: us.public, Peers: []wgtypes.Peer{{PresharedKey: psk}, {PresharedKey: psk}}}
 	samples := samplesOf(d)
 	if d.PrivateKey != (wgtypes.Key{}) || d.Peers[0].PresharedKey != (wgtypes.Key{}) || d.Peers[1].PresharedKey != (wgtypes.Key{}) {
-		t.Error("a key is still there")
+		t.Error("samplesOf did not zero the private key and both preshared keys")
 	}
 	wantNoKeysIn(t, samples, us.private, psk)
 	wantNoKeysIn(t, d, us.private, psk)
@@ -333,7 +333,7 @@ func TestLeaksAreSeen(t *testing.T) {
 			t.Errorf("%s: the key was not found in %s", how, text)
 		}
 		if leaks(text, newKeys(t).private) {
-			t.Errorf("%s: a key found that is not there", how)
+			t.Errorf("%s: leaks reported a key that is not in the text", how)
 		}
 	}
 }
@@ -357,7 +357,7 @@ func TestTunnel(t *testing.T) {
 			return err
 		})
 		if name != want || err != nil {
-			t.Errorf("%s by %q, %v; want %q", to, name, err, want)
+			t.Errorf("tunnel(%s) = %q, %v; want %q", to, name, err, want)
 		}
 	}
 }

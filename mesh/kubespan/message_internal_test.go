@@ -60,7 +60,7 @@ func TestParseGolden(t *testing.T) {
 				rules = append(rules, talos)
 			}
 			if err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("parse %s: %v", name, err)
 			}
 		}
 	}
@@ -70,7 +70,7 @@ func TestParseGolden(t *testing.T) {
 		{rules, []bool{false, true, false, false}},
 	} {
 		if !reflect.DeepEqual(row.got, row.want) {
-			t.Errorf("%v, want %v", row.got, row.want)
+			t.Errorf("parsed %v, want %v", row.got, row.want)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func TestPointToPoint(t *testing.T) {
 	}
 	header := binary.NativeEndian.AppendUint32([]byte{unix.AF_INET6, 64, 0, 0}, 9)
 	if on, address, err := parseAddress(append(header, encoded...)); on != 9 || address.String() != "fd00::1/64" || err != nil {
-		t.Errorf("%v on link %d, %v", address, on, err)
+		t.Errorf("parseAddress = %v on link %d, %v; want fd00::1/64 on link 9", address, on, err)
 	}
 }
 
@@ -101,11 +101,11 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		l, err := parseLink(data)
 		if err != nil && l != (link{}) {
-			t.Errorf("a link beside an error: %+v", l)
+			t.Errorf("parseLink = %+v, %v; want a zero link with the error", l, err)
 		}
 		on, address, err := parseAddress(data)
 		if err != nil && (on != 0 || address.IsValid()) {
-			t.Errorf("address %v on link %d beside an error", address, on)
+			t.Errorf("parseAddress = %v on link %d, %v; want zero values with the error", address, on, err)
 		}
 		_ = detect(l, wireGuardKind, []netip.Prefix{address})
 		_, _ = isTalosRule(data)

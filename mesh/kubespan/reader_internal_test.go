@@ -125,7 +125,7 @@ func TestLivenessIsJudgedFromChanges(t *testing.T) {
 					t.Helper()
 					synctest.Wait()
 					if got := r.State().Peers[0].Alive; got != want {
-						t.Errorf("%s: %v, want %v", when, got, want)
+						t.Errorf("%s: liveness = %v, want %v", when, got, want)
 					}
 				}
 				alive(Unknown, "at first sight")
@@ -156,7 +156,7 @@ func TestChangesTellOfMoreThanCounters(t *testing.T) {
 	f.samples = []sample{{key: identity.WireGuardKey{1}, rx: 1}}
 	run(t, f, func(r *Reader) {
 		if !changed(r) {
-			t.Fatal("no change at first sight")
+			t.Fatal("no change was reported after the first read")
 		}
 		f.set(func() { f.samples[0].rx = 2 })
 		time.Sleep(defaultInterval + time.Second)
@@ -170,7 +170,7 @@ func TestChangesTellOfMoreThanCounters(t *testing.T) {
 			t.Error("a change was reported for counters only")
 		}
 		if p := r.State().Peers[0]; p.RxBytes != 3 || p.TxBytes != 4 {
-			t.Errorf("counters %+v", p)
+			t.Errorf("peer = %+v, want RxBytes 3 and TxBytes 4", p)
 		}
 		for _, row := range []struct {
 			name   string
@@ -197,7 +197,7 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 		netip.MustParsePrefix("fd7f:175a:b97c:5602::7/128")}}}
 	run(t, f, func(r *Reader) {
 		if s := r.State(); s.Present || s.Why != "no link named kubespan" || s.Link != 0 {
-			t.Fatalf("%+v", s)
+			t.Fatalf("initial state = %+v, want no link", s)
 		}
 		soon := func(change func()) State {
 			f.edit(change)
@@ -210,33 +210,33 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 		}
 		p := s.Peers[0]
 		if p.Address.String() != "fd7f:175a:b97c:5602::7" || len(p.NodeAddresses) != 2 || p.NodeAddresses[0].String() != "192.0.2.7/32" {
-			t.Errorf("peer %+v", p)
+			t.Errorf("peer = %+v, want address fd7f:175a:b97c:5602::7 and two node addresses, 192.0.2.7/32 first", p)
 		}
 		if s = soon(func() { f.addrs = []netip.Prefix{netip.MustParsePrefix("fd7f:175a:b97c:5602::2/64")} }); s.Address.String() != "fd7f:175a:b97c:5602::2" {
-			t.Errorf("address changed: %+v", s)
+			t.Errorf("after the change, the address is %v, want fd7f:175a:b97c:5602::2", s.Address)
 		}
 		if s = soon(func() { f.err = syscall.EPERM }); !s.Present || s.Privileged || s.Peers != nil || !strings.Contains(s.Why, "NET_ADMIN") {
 			t.Errorf("without the capability: %+v", s)
 		}
 		if s = soon(func() { f.err = errResponse }); !s.Present || s.Privileged || !strings.Contains(s.Why, errResponse.Error()) {
-			t.Errorf("unreadable: %+v", s)
+			t.Errorf("after a malformed response, state = %+v; want present, unprivileged and with the error in Why", s)
 		}
 		if s = soon(func() { f.err = nil }); !s.Present || !s.Privileged || len(s.Peers) != 1 || s.Why != "" {
 			t.Errorf("readable again: %+v", s)
 		}
 		if s = soon(func() { f.err = errResponse }); !s.Privileged || len(s.Peers) != 1 || !strings.Contains(s.Why, errResponse.Error()) {
-			t.Errorf("unreadable for once: %+v, want what was read before", s)
+			t.Errorf("after a transient error, state = %+v, want the previous state with the error in Why", s)
 		}
 		f.set(func() { f.err = nil })
 		if s = soon(func() { f.linkErr = syscall.EMFILE }); !s.Present || len(s.Peers) != 1 || !strings.Contains(s.Why, "read link kubespan") {
-			t.Errorf("without sockets: %+v, want what was read before", s)
+			t.Errorf("after EMFILE, state = %+v, want the previous state with the error in Why", s)
 		}
 		f.set(func() { f.linkErr = nil })
 		if s = soon(func() { f.err, f.addrs = nil, nil }); s.Present || s.Peers != nil || s.Link != 9 {
-			t.Errorf("without an address: %+v", s)
+			t.Errorf("without an address, state = %+v, want link 9 but not present and no peers", s)
 		}
 		if s = soon(func() { f.found, f.l = false, link{} }); s.Present || s.Link != 0 {
-			t.Errorf("without the link: %+v", s)
+			t.Errorf("without the link, state = %+v, want not present and link 0", s)
 		}
 	})
 }
@@ -253,7 +253,7 @@ func TestStormOfNotifications(t *testing.T) {
 		}
 		f.set(func() { after = f.looks })
 		if looks := after - before; looks > 60 || looks < 40 {
-			t.Errorf("%d looks in a second, want 50", looks)
+			t.Errorf("%d reads in a second, want 40 to 60", looks)
 		}
 	})
 }
@@ -267,7 +267,7 @@ func TestSealedErrorsKeepNoText(t *testing.T) {
 		"enoent": {&os.PathError{Op: "open", Path: secret, Err: syscall.ENOENT}, syscall.ENOENT},
 	} {
 		if got := withoutKeys(row.in); got != row.want || strings.Contains(got.Error(), secret) {
-			t.Errorf("%s: %v, want %v", name, got, row.want)
+			t.Errorf("%s: withoutKeys = %v, want %v", name, got, row.want)
 		}
 	}
 }
@@ -288,6 +288,6 @@ func TestLoggerOfChanges(t *testing.T) {
 		<-done
 	})
 	if n := strings.Count(log.String(), "\n"); n != 2 || !strings.Contains(log.String(), "kubespan found") || !strings.Contains(log.String(), "kubespan gone") {
-		t.Errorf("%d lines: %s", n, log.String())
+		t.Errorf("logged %d lines, want one for found and one for gone: %s", n, log.String())
 	}
 }

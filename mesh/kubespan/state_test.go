@@ -13,11 +13,11 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestNewStartsNothing(t *testing.T) {
 	r := kubespan.New(kubespan.Config{})
 	if s := r.State(); s.Present || s.Privileged || s.Why == "" {
-		t.Errorf("before Run: %+v", s)
+		t.Errorf("state before Run = %+v, want not present, unprivileged and with a reason", s)
 	}
 	select {
 	case <-r.Changes():
-		t.Error("a change before Run")
+		t.Error("a change was reported before Run")
 	default:
 	}
 }

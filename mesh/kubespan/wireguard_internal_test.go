@@ -88,7 +88,7 @@ func TestKernelWireGuard(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	if got := fmt.Sprint(p.NodeAddresses); got != "[10.244.3.0/24 192.0.2.7/32 2001:db8::7/128]" {
-		t.Errorf("node addresses %s", got)
+		t.Errorf("node addresses = %s, want the peer's other three allowed IPs, sorted", got)
 	}
 	wantNoKeysIn(t, s, us.private, psk)
 
@@ -103,6 +103,6 @@ func TestKernelWireGuard(t *testing.T) {
 	here.ip("link del kubespan")
 	await(t, r, "removed", func(s State) bool { return s.Link == 0 })
 	if _, err := new(wireGuard).peers("kubespan-none"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("no device: %v", err)
+		t.Errorf("peers of a missing device = %v, want os.ErrNotExist", err)
 	}
 }

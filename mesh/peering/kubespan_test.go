@@ -26,7 +26,7 @@ func spanned(t *testing.T) *world {
 	w.heardAlways = true
 	w.run(time.Second)
 	if w.path.Remote != ula || !w.path.KubeSpan || len(w.log) > 2 {
-		t.Fatalf("on %v after %v; want the KubeSpan", w.path, w.log)
+		t.Fatalf("the path is %v after the events %v, want KubeSpan", w.path, w.log)
 	}
 	w.log = nil
 	return w
@@ -59,12 +59,12 @@ func TestKubeSpanIsPreferredToRelay(t *testing.T) {
 	w.vias = map[identity.NodeID]time.Duration{relay: w.rtt}
 	w.run(2 * time.Second)
 	if !w.path.IsRelay() {
-		t.Fatalf("on %v; want the relay", w.path)
+		t.Fatalf("the path is %v, want the relay", w.path)
 	}
 	w.do(w.SetKubeSpan(w.now, peer, []netip.AddrPort{ula}))
 	w.run(100 * ms)
 	if !w.path.KubeSpan {
-		t.Errorf("on %v; want the KubeSpan", w.path)
+		t.Errorf("the path is %v, want KubeSpan", w.path)
 	}
 }
 
@@ -73,11 +73,11 @@ func TestDeadKubeSpanIsLeftWithinASecond(t *testing.T) {
 	died := w.now
 	w.die(time.Second)
 	if w.path.Remote != home || len(w.log) != 1 {
-		t.Fatalf("%v after the KubeSpan died: %v", w.now-died, w.log)
+		t.Fatalf("%v after KubeSpan failed, the path events are %v, want one move to %v", w.now-died, w.log, home)
 	}
 	w.run(30 * time.Second)
 	if len(w.log) != 1 {
-		t.Errorf("paths changed on: %v", w.log)
+		t.Errorf("path events = %v, want no further change", w.log)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestLostProbeDoesNotDelayTheMoveToARelay(t *testing.T) {
 	w.pending = w.pending[1:] // drop the first response through the relay
 	w.die(w.rtt)
 	if !w.path.IsRelay() {
-		t.Errorf("on %v; want the relay", w.path)
+		t.Errorf("the path is %v, want the relay", w.path)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestKubeSpanThatIsGoneIsLeftAtOnce(t *testing.T) {
 	w.do(w.SetKubeSpan(w.now, peer, nil))
 	w.run(21 * ms)
 	if w.path.Remote != home {
-		t.Errorf("on %v: %v", w.path, w.log)
+		t.Errorf("the path is %v, want %v (events: %v)", w.path, home, w.log)
 	}
 	w.run(time.Minute)
 	if len(w.log) != 2 {
@@ -110,7 +110,7 @@ func TestKubeSpanThatIsGoneIsLeftAtOnce(t *testing.T) {
 	w.do(w.SetKubeSpan(w.now, peer, []netip.AddrPort{ula2}))
 	w.run(5 * time.Second)
 	if w.path.Remote != ula2 {
-		t.Errorf("on %v: %v", w.path, w.log)
+		t.Errorf("the path is %v, want %v (events: %v)", w.path, ula2, w.log)
 	}
 }
 
@@ -127,11 +127,11 @@ func TestKubeSpanHasToBeSteadyBeforeItIsUsedAgain(t *testing.T) {
 			first = w.now
 		}
 		if w.now-first > time.Minute && first > 0 {
-			t.Fatal("never back")
+			t.Fatal("the path did not return to KubeSpan within a minute")
 		}
 	}
 	if took := w.now - first; took < 2*time.Second || took > 3*time.Second {
-		t.Errorf("back %v after the first probe that is answered; want three answers, a second apart", took)
+		t.Errorf("the path returned %v after the first successful probe, want 2s to 3s for three probes", took)
 	}
 }
 
@@ -148,11 +148,11 @@ func TestKubeSpanThatFlaps(t *testing.T) {
 			w.run(2 * time.Second)
 		}
 		if w.path.IsZero() {
-			t.Fatal("no path")
+			t.Fatal("the member has no path while KubeSpan flaps")
 		}
 	}
 	if n := len(w.log); n > 6 {
-		t.Errorf("%d changes in ten minutes: %s", n, strings.Join(w.log, ", "))
+		t.Errorf("%d path changes in ten minutes, want at most 6: %s", n, strings.Join(w.log, ", "))
 	}
 }
 
@@ -162,7 +162,7 @@ func TestRestartIsNoDeathOfTheKubeSpan(t *testing.T) {
 	w.do(w.Want(w.now, peer))
 	w.run(100 * ms)
 	if w.path.Remote != ula {
-		t.Errorf("on %v after %v; want the KubeSpan", w.path, w.log)
+		t.Errorf("the path is %v after the events %v, want KubeSpan", w.path, w.log)
 	}
 }
 
@@ -180,7 +180,7 @@ func TestRequestsByAKubeSpanThatIsNotSteady(t *testing.T) {
 		w.now += 5 * ms
 	}
 	if back != 1 {
-		t.Errorf("asked back %d times in half a second", back)
+		t.Errorf("sent %d probes in return within 500ms, want 1", back)
 	}
 }
 
@@ -204,7 +204,7 @@ func TestProbeBackWaitsForAProbeUnderWay(t *testing.T) {
 	w := spanned(t)
 	w.do(w.ProbeOnce(w.now, peer))
 	if effects := w.ProbeBack(w.now, peer, w.path); len(effects) > 0 {
-		t.Errorf("a second probe: %+v", effects)
+		t.Errorf("ProbeBack = %+v, want no effects while a probe is in flight", effects)
 	}
 }
 
@@ -214,7 +214,7 @@ func TestSetCandidatesKeepsTheKubeSpan(t *testing.T) {
 	w.SetCandidates(peer, []netip.AddrPort{away})
 	w.run(time.Second)
 	if w.path.Remote != ula || len(w.log) != 0 {
-		t.Errorf("on %v after %v", w.path, w.log)
+		t.Errorf("the path is %v after the events %v, want KubeSpan and no events", w.path, w.log)
 	}
 	routes := 0
 	w.do(w.Reset(w.now, peer))
@@ -242,10 +242,10 @@ func TestSlowFirstAnswer(t *testing.T) {
 	w.heardAlways = true
 	w.run(time.Second)
 	if w.path.Remote != ula {
-		t.Fatalf("on %v", w.path)
+		t.Fatalf("the path is %v, want KubeSpan", w.path)
 	}
 	w.die(time.Second)
 	if w.path.Remote != home {
-		t.Errorf("on %v a second after the KubeSpan died: %v", w.path, w.log)
+		t.Errorf("a second after KubeSpan failed, the path is %v, want %v (events: %v)", w.path, home, w.log)
 	}
 }

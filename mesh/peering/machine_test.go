@@ -112,7 +112,7 @@ func TestPathUpAfterOneRoundTrip(t *testing.T) {
 	w.run(time.Second)
 	w.want(t, "20ms up 192.0.2.1:51821")
 	if s := w.Status(peer); s.RoundTrip != 20*ms {
-		t.Errorf("round trip %v", s.RoundTrip)
+		t.Errorf("RoundTrip = %v, want 20ms", s.RoundTrip)
 	}
 }
 
@@ -138,7 +138,7 @@ func TestSearchSchedule(t *testing.T) {
 	}
 	// Both candidates get a join handshake with the second round, and then at most one every 2 s.
 	if len(w.introduced) < 4 || w.introduced[0]-time.Second != 100*ms || w.introduced[2]-time.Second != 3100*ms {
-		t.Errorf("introduced at %v; want with the second round and at least 2 s apart", w.introduced)
+		t.Errorf("sent joins at %v, want the first with the second round, and then at least 2s apart", w.introduced)
 	}
 	before := w.requests
 	w.do(w.Want(w.now, peer))
@@ -154,10 +154,10 @@ func TestIdleMemberIsLeftAlone(t *testing.T) {
 	before := w.requests
 	w.run(10 * time.Minute)
 	if w.requests != before {
-		t.Errorf("%d probes to an idle member", w.requests-before)
+		t.Errorf("sent %d probes to an idle member, want 0", w.requests-before)
 	}
 	if got := w.log; len(got) != 1 {
-		t.Errorf("paths: %v", got)
+		t.Errorf("path events = %v, want only the first", got)
 	}
 }
 
@@ -173,20 +173,20 @@ func TestKeepalive(t *testing.T) {
 		t.Errorf("%d probes in ten minutes; want one every 25 s", n)
 	}
 	if len(w.log) != 1 {
-		t.Errorf("paths: %v", w.log)
+		t.Errorf("path events = %v, want only the first", w.log)
 	}
 	for range 20 {
 		w.sent, w.heard = w.now, w.now // simulate traffic in both directions
 		w.run(20 * time.Second)
 	}
 	if n := w.requests - before; n > 25 {
-		t.Errorf("%d probes of a path that is used", n-24)
+		t.Errorf("sent %d probes in total, want at most 25 since a busy path needs none", n)
 	}
 	w.SetKeepalive(nil)
 	before = w.requests
 	w.run(10 * time.Minute)
 	if w.requests != before {
-		t.Errorf("%d probes of a path that is not kept any more", w.requests-before)
+		t.Errorf("sent %d probes after the keepalive was turned off, want 0", w.requests-before)
 	}
 }
 
@@ -200,11 +200,11 @@ func TestWantDirectAsksNoRelays(t *testing.T) {
 	w.run(3 * time.Minute)
 	for _, e := range w.lastRequests {
 		if e.Route.IsRelay() {
-			t.Fatalf("probed through %v", e.Route)
+			t.Fatalf("sent a probe on the route %v, want no relays", e.Route)
 		}
 	}
 	if w.requests < 5 || w.requests > 12 || len(w.introduced) != 0 {
-		t.Errorf("%d probes, introduced at %v", w.requests, w.introduced)
+		t.Errorf("sent %d probes, and joins at %v; want 5 to 12 probes and no joins", w.requests, w.introduced)
 	}
 	w.do(w.Want(w.now, peer))
 	w.run(time.Second)
@@ -252,10 +252,10 @@ func TestSessionNoticesDeadPathWithinASecondAndReturns(t *testing.T) {
 	}
 	down, up := at(w.log[1]), at(w.log[2])
 	if down < 500*ms || down > 1600*ms {
-		t.Errorf("path dead after %v; the member went silent at 0.5 s", down)
+		t.Errorf("the path went down at %v, want between 500ms and 1.6s", down)
 	}
 	if up > 6600*ms {
-		t.Errorf("path back after %v; the member was back at 5.5 s", up)
+		t.Errorf("the path came back at %v, want by 6.6s since the member returned at 5.5s", up)
 	}
 }
 
@@ -279,7 +279,7 @@ func TestHeldSessionFindsItsPath(t *testing.T) {
 	w.run(time.Minute)
 	before := w.requests
 	if w.run(10 * time.Second); w.requests > before+1 {
-		t.Errorf("%d probes in 10 s for a member that nobody wants", w.requests-before)
+		t.Errorf("sent %d probes in 10s to an unused member, want at most 1", w.requests-before)
 	}
 }
 
@@ -372,16 +372,16 @@ func TestRequestIsAnsweredWhereItCameFromAndAskedBack(t *testing.T) {
 	// Our own probe gets no response, so the temporary reply route expires after a second.
 	w.now += 900 * ms
 	if effects, _ := w.Tick(w.now, w.activity); slices.ContainsFunc(effects, isReplyRoute) {
-		t.Errorf("effects %+v after 900 ms", effects)
+		t.Errorf("after 900ms, the effects are %+v, want no ReplyRoute", effects)
 	}
 	w.now += 100 * ms
 	effects, _ = w.Tick(w.now, w.activity)
 	if i := slices.IndexFunc(effects, isReplyRoute); i < 0 || !effects[i].Route.IsZero() {
-		t.Errorf("effects %+v after a second, want an end of replies", effects)
+		t.Errorf("after 1s, the effects are %+v, want a ReplyRoute that clears the route", effects)
 	}
 	for _, e := range w.Request(w.now, other, peering.Route{Remote: ula, KubeSpan: true}, 43, false) {
 		if e.Kind == peering.ReplyRoute {
-			t.Errorf("%+v, by a KubeSpan that is not known to answer", e)
+			t.Errorf("got %+v, want no ReplyRoute through an unverified KubeSpan", e)
 		}
 	}
 }
@@ -394,7 +394,7 @@ func TestAnnounceAsksForAHandshake(t *testing.T) {
 	w.run(100 * ms)
 	effects := w.AnnounceHandshake(w.now, peer, true)
 	if len(effects) != 1 || !effects[0].Initiate || effects[0].Route.Remote != home {
-		t.Errorf("asked with %+v", effects)
+		t.Errorf("AnnounceHandshake = %+v, want one probe to %v with Initiate set", effects, home)
 	}
 }
 
@@ -419,6 +419,6 @@ func TestCandidatesAreBounded(t *testing.T) {
 		t.Errorf("%d probes; want %d", w.requests, peering.MaxCandidates)
 	}
 	if !slices.ContainsFunc(w.lastRequests, func(e peering.Effect) bool { return e.Route.Remote == home }) {
-		t.Error("what the member says of itself was pushed out")
+		t.Error("the member's advertised address was evicted from the candidates")
 	}
 }

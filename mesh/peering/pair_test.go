@@ -117,13 +117,13 @@ func TestTwoAddressesDoNotStorm(t *testing.T) {
 				before, changed := p.probes, p.changes
 				p.run(10 * time.Second)
 				if n := p.probes - before; n > 10*20 {
-					t.Errorf("%d probes in 10 s of peace", n)
+					t.Errorf("sent %d probes in 10s on a stable network, want at most 200", n)
 				}
 				if p.changes != changed {
-					t.Errorf("paths changed in peace: %v, then %v", changed, p.changes)
+					t.Errorf("the path change counts went from %v to %v on a stable network, want no change", changed, p.changes)
 				}
 				if p.probes > 35*60 {
-					t.Errorf("%d probes in 39 s", p.probes)
+					t.Errorf("sent %d probes in total, want at most %d", p.probes, 35*60)
 				}
 			})
 		}
@@ -142,7 +142,7 @@ func TestOtherFamilyTakesOver(t *testing.T) {
 		p.run(3 * time.Second)
 		for i := range 2 {
 			if is6 := p.path[i].Remote.Addr().Is6(); p.path[i].IsZero() || is6 != (family == 0) {
-				t.Errorf("family %d cut: side %d is on %v", family, i, p.path[i])
+				t.Errorf("with family %d down, side %d uses %v, want the other family", family, i, p.path[i])
 			}
 		}
 	}

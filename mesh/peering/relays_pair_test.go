@@ -110,10 +110,10 @@ func TestGoodRelaysAreKept(t *testing.T) {
 			requests, moves := p.requests, p.moves
 			p.run(time.Hour)
 			if p.moves != moves {
-				t.Errorf("seed %d, %+v: %d moves, on %v", seed, c, p.moves-moves, p.path)
+				t.Errorf("seed %d, %+v: the paths moved %d times, want 0 (now %v)", seed, c, p.moves-moves, p.path)
 			}
 			if n := p.requests - requests; n > 1000 {
-				t.Errorf("seed %d, %+v: %d requests in an hour", seed, c, n)
+				t.Errorf("seed %d, %+v: %d probes in an hour, want at most 1000", seed, c, n)
 			}
 		}
 	}

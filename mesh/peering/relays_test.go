@@ -58,7 +58,7 @@ func TestFasterRelayIsTaken(t *testing.T) {
 				return
 			}
 			if s := w.Status(peer); s.Route.Via != ours || len(w.log) != 2 || s.Since-used > time.Minute+time.Second {
-				t.Errorf("%q, on %v since %v", w.log, s.Route, s.Since-used)
+				t.Errorf("the path is %v after %v (events: %q), want one move to the faster relay within 61s", s.Route, s.Since-used, w.log)
 			}
 		})
 	}
@@ -129,11 +129,11 @@ func TestRefreshNAT(t *testing.T) {
 		return w.requests - before
 	}
 	if n := refresh(); n != 0 {
-		t.Errorf("%d probes on a path that was probed just before", n)
+		t.Errorf("sent %d probes on a recently probed path, want 0", n)
 	}
 	w.run(25 * time.Second)
 	if first, second := refresh(), refresh(); first != 1 || second != 0 {
-		t.Errorf("%d and %d probes, want one", first, second)
+		t.Errorf("two calls sent %d and %d probes, want 1 and 0", first, second)
 	}
 	relayed := newWorld()
 	relayed.vias = map[identity.NodeID]time.Duration{ours: 50 * ms}
@@ -141,7 +141,7 @@ func TestRefreshNAT(t *testing.T) {
 	relayed.do(relayed.Want(relayed.now, peer))
 	relayed.run(time.Minute)
 	if s := relayed.Status(peer); s.Route.Via != ours || relayed.RefreshNAT(relayed.now, peer) != nil {
-		t.Errorf("on %v: a probe through a relay; want none", s.Route)
+		t.Errorf("the path is %v; want the relay, and no probe from RefreshNAT", s.Route)
 	}
 	var _ []peering.Effect = relayed.RefreshNAT(relayed.now, other) // must not panic for an unknown member
 }
@@ -164,7 +164,7 @@ func TestDeadRelayIsLeftThoughTheMemberIsHeard(t *testing.T) {
 	w.do(w.SetInUse(w.now, peer, true))
 	w.run(2300 * ms) // between two comparisons of the relays
 	if w.Status(peer).Route.Via != ours || w.Status(ours).Route.IsZero() {
-		t.Fatalf("the path is %v, and that to the relay %v", w.Status(peer).Route, w.Status(ours).Route)
+		t.Fatalf("the paths to the member and the relay are %v and %v, want both up and the first via the relay", w.Status(peer).Route, w.Status(ours).Route)
 	}
 	delete(w.vias, ours)
 	w.sent = w.now
@@ -172,6 +172,6 @@ func TestDeadRelayIsLeftThoughTheMemberIsHeard(t *testing.T) {
 	w.run(300 * ms)
 	w.heardAlways = true
 	if w.run(300 * ms); w.Status(peer).Route.Via != theirs {
-		t.Errorf("the path is still %v: %q", w.Status(peer).Route, w.log)
+		t.Errorf("the path is %v, want the other relay (events: %q)", w.Status(peer).Route, w.log)
 	}
 }

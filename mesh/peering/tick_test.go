@@ -49,9 +49,9 @@ func TestTickLooksOnlyAtMembersConcerned(t *testing.T) {
 		}
 	}
 	if asked > 2000+5*members+100 {
-		t.Errorf("%d looks at %d members in 20 s and 2,000 events of one", asked, members)
+		t.Errorf("Tick called activity %d times for %d members, want at most %d", asked, members, 2000+5*members+100)
 	}
 	if doubted < 10*time.Second || doubted > 15*time.Second {
-		t.Errorf("the silent member is doubted after %v, want 10 to 15 s", doubted)
+		t.Errorf("the silent member was probed after %v, want 10s to 15s", doubted)
 	}
 }

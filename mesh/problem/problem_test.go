@@ -24,7 +24,7 @@ func TestParse(t *testing.T) {
 	for _, want := range all {
 		p := problem.Parse(problem.DeviceBusy, want.object+": "+want.cause+"; "+want.next)
 		if have := (parts{p.Object, p.Cause, p.Next}); have != want {
-			t.Errorf("have %q\nwant %q", have, want)
+			t.Errorf("Parse = %q\nwant %q", have, want)
 		}
 	}
 }
@@ -38,7 +38,7 @@ func FuzzParse(f *testing.F) {
 		p := problem.Parse(problem.DeviceBusy, line)
 		have := p.String()
 		if p.IsZero() != (line == "") || strings.Trim(have, ":; ") != strings.Trim(line, ":; ") {
-			t.Errorf("%q became %q", line, have)
+			t.Errorf("Parse(%q) formats as %q (IsZero: %v), want the same text", line, have, p.IsZero())
 		}
 	})
 }

@@ -27,7 +27,7 @@ func connPair(t *testing.T) (ends [2]net.Conn) {
 			t.Fatal(err)
 		}
 		if ends[i] = rawio.Conn(plain); ends[i] == plain {
-			t.Fatal("the socket stays a net.UnixConn")
+			t.Fatal("rawio.Conn returned the net.UnixConn unwrapped")
 		}
 		t.Cleanup(func() { ends[i].Close() })
 	}
@@ -42,10 +42,10 @@ func TestConnCarriesAllBytesAndThenEnds(t *testing.T) {
 		_, _ = ends[0].Write(sent)
 	}()
 	if got, err := io.ReadAll(ends[1]); err != nil || !bytes.Equal(got, sent) {
-		t.Errorf("%d of %d bytes arrive: %v", len(got), len(sent), err)
+		t.Errorf("read %d bytes, %v; want the %d bytes that were sent", len(got), err, len(sent))
 	}
 	if _, err := ends[1].Write(sent); !errors.Is(err, unix.EPIPE) {
-		t.Errorf("a write to the closed peer: %v", err)
+		t.Errorf("Write to a closed peer = %v, want EPIPE", err)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestConnDeadlinesAndClose(t *testing.T) {
 		for name, call := range calls {
 			_ = c.SetDeadline(time.Now().Add(ahead))
 			if n, err := call(b); !errors.Is(err, os.ErrDeadlineExceeded) || ahead < 0 && n > 0 {
-				t.Errorf("%s with a deadline in %v: %d, %v", name, ahead, n, err)
+				t.Errorf("%s with a deadline in %v = %d, %v; want os.ErrDeadlineExceeded, and 0 bytes if it had passed", name, ahead, n, err)
 			}
 		}
 	}
@@ -71,7 +71,7 @@ func TestConnDeadlinesAndClose(t *testing.T) {
 	c.Close()
 	for range calls {
 		if err := <-results; !errors.Is(err, net.ErrClosed) {
-			t.Errorf("a call ends with %v at Close", err)
+			t.Errorf("a call interrupted by Close returned %v, want net.ErrClosed", err)
 		}
 	}
 }
@@ -86,6 +86,6 @@ func TestConnOrdersMemory(t *testing.T) {
 		_, _ = ends[0].Write([]byte{1})
 	}()
 	if _, err := ends[1].Read(make([]byte, 1)); err != nil || said != "before the byte" {
-		t.Errorf("after the byte the reader sees %q, %v", said, err)
+		t.Errorf("after Read, the variable is %q (error: %v), want \"before the byte\"", said, err)
 	}
 }

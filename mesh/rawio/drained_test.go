@@ -79,7 +79,7 @@ func TestDrainedSavesTheEmptyTry(t *testing.T) {
 		r.want("a")
 	}
 	if r.tries > rounds+2 { // the first Read tries immediately, and may leave a stale readiness event
-		t.Errorf("%d tries for %d bytes", r.tries, rounds)
+		t.Errorf("%d read attempts for %d bytes, want at most %d", r.tries, rounds, rounds+2)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestNoBurstIsLeftWaiting(t *testing.T) {
 			for got := 0; got < pieces; {
 				text, err := r.read()
 				if got += len(text); err != nil {
-					t.Fatalf("after %d of %d bytes: %v", got, pieces, err)
+					t.Fatalf("read failed after %d of %d bytes: %v", got, pieces, err)
 				}
 			}
 			<-done
@@ -133,7 +133,7 @@ func TestDeadlineOfADedicatedFile(t *testing.T) {
 		}
 		for range 2 {
 			if got, err := r.read(); !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("after %q, past the deadline: %q, %v", first, got, err)
+				t.Errorf("after %q, a read past the deadline = %q, %v; want os.ErrDeadlineExceeded", first, got, err)
 			}
 		}
 		if err := r.SetReadDeadline(time.Now().Add(wait.Limit)); err != nil {
@@ -160,7 +160,7 @@ func TestDedicateAfterClose(t *testing.T) {
 	_ = r.Close()
 	r.Dedicate()
 	if _, err := r.read(); !errors.Is(err, rawio.ErrClosed) {
-		t.Errorf("Read: %v", err)
+		t.Errorf("Read = %v, want ErrClosed", err)
 	}
 }
 
@@ -185,7 +185,7 @@ func TestCloseOfADedicatedFile(t *testing.T) {
 			read()
 		}
 		if readErr := <-ended; err != nil || !errors.Is(readErr, rawio.ErrClosed) {
-			t.Errorf("waiting %v: Close gives %v, and Read %v", isWaiting, err, readErr)
+			t.Errorf("reader waiting %v: Close = %v, Read = %v; want nil and ErrClosed", isWaiting, err, readErr)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func TestReadersWaitForDataOnly(t *testing.T) {
 				t.Fatal(err)
 			}
 			if n, err := unix.Read(peer, buf); n != 3 || err != nil {
-				t.Fatal(n, err)
+				t.Fatalf("the peer's read = %d, %v; want 3, nil", n, err)
 			}
 		}
 		if _, err := unix.Write(peer, []byte("data")); err != nil {
@@ -108,7 +108,7 @@ func TestWriteWaitsForRoom(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := write(); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("write without room past the deadline: %v", err)
+			t.Fatalf("Write to a full socket past the deadline = %v, want os.ErrDeadlineExceeded", err)
 		}
 		if err := f.SetWriteDeadline(time.Time{}); err != nil {
 			t.Fatal(err)
@@ -176,7 +176,7 @@ func TestReadDeadline(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := f.Read(func(uintptr) bool { return false }); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("read past the deadline: %v", err)
+		t.Errorf("Read past the deadline = %v, want os.ErrDeadlineExceeded", err)
 	}
 }
 
@@ -191,6 +191,6 @@ func TestWaitingAllocatesNothing(t *testing.T) {
 		_, _ = unix.Write(peer, buf)
 		_ = f.Read(read)
 	}); n != 0 {
-		t.Errorf("%v allocations for a read", n)
+		t.Errorf("Read allocates %v times, want 0", n)
 	}
 }

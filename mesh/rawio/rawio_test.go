@@ -21,7 +21,7 @@ func TestReadWrite(t *testing.T) {
 		t.Errorf("read of an empty pipe: %d, %v; want EAGAIN", n, err)
 	}
 	if n, err := rawio.Write(w, []byte("four")); n != 4 || err != nil {
-		t.Errorf("write: %d, %v", n, err)
+		t.Errorf("Write = %d, %v; want 4, nil", n, err)
 	}
 	if n, err := rawio.Read(r, buf); string(buf[:n]) != "four" || err != nil {
 		t.Errorf("read %q, %v; want four", buf[:n], err)

@@ -41,10 +41,10 @@ func FuzzParse(f *testing.F) {
 		}
 		if !reflect.DeepEqual(r.Claim, roster.Claim{}) { // Parse drops unknown claim flags, so the bytes may differ
 			if s, err = roster.Parse(cluster, again.Wire()); err != nil || !reflect.DeepEqual(s.Record().Claim, r.Claim) {
-				t.Fatalf("the claim %+v does not come back: %v", r.Claim, err)
+				t.Fatalf("the claim %+v does not survive a round trip (error: %v)", r.Claim, err)
 			}
 		} else if len(again.Wire()) == len(wire) && !bytes.Equal(again.Wire(), wire) {
-			t.Fatal("two encodings of one record")
+			t.Fatalf("re-encoded record = %x, want %x", again.Wire(), wire)
 		}
 	})
 }
@@ -58,14 +58,14 @@ func FuzzUnmarshal(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		records, err := roster.Unmarshal(cluster, data)
 		if len(records) > roster.MaxRecords || err == nil && !bytes.HasPrefix(data, []byte(header)) {
-			t.Fatalf("%d records, %v", len(records), err)
+			t.Fatalf("Unmarshal = %d records, %v; want at most %d, and an error if the header is missing", len(records), err, roster.MaxRecords)
 		}
 		r := roster.New(roster.Signed{})
 		for _, s := range records {
 			r.Merge(s)
 		}
 		if again, err := roster.Unmarshal(cluster, r.Marshal()); err != nil || len(again) > len(records) {
-			t.Fatalf("written again: %d records, %v", len(again), err)
+			t.Fatalf("round trip = %d records, %v; want at most %d", len(again), err, len(records))
 		}
 	})
 }

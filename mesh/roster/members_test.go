@@ -26,7 +26,7 @@ func TestMembersRoundTrip(t *testing.T) {
 		data := members(t, n)
 		records, err := roster.Unmarshal(cluster, data)
 		if err != nil || len(records) != n {
-			t.Fatalf("%d records: read %d, %v", n, len(records), err)
+			t.Fatalf("Unmarshal = %d records, %v; want %d", len(records), err, n)
 		}
 		r := roster.New(roster.Signed{})
 		for _, s := range records {
@@ -36,7 +36,7 @@ func TestMembersRoundTrip(t *testing.T) {
 			r.Merge(s)
 		}
 		if !bytes.Equal(r.Marshal(), data) {
-			t.Error("another list after a round trip")
+			t.Error("the list changed in a round trip")
 		}
 	}
 }
@@ -72,13 +72,13 @@ func TestUnmarshalDamaged(t *testing.T) {
 	t.Run("another cluster", func(t *testing.T) {
 		records, err := roster.Unmarshal([16]byte{7}, sound)
 		if !errors.Is(err, roster.ErrMembers) || len(records) != 0 {
-			t.Errorf("%d records, %v", len(records), err)
+			t.Errorf("Unmarshal = %d records, %v; want 0 and ErrMembers", len(records), err)
 		}
 	})
 	t.Run("too many", func(t *testing.T) {
 		junk := append([]byte(header), make([]byte, 2*(roster.MaxRecords+1))...) // records of length 0
 		if _, err := roster.Unmarshal(cluster, junk); !errors.Is(err, roster.ErrMembers) {
-			t.Errorf("%v, want ErrMembers", err)
+			t.Errorf("Unmarshal = %v, want ErrMembers", err)
 		}
 	})
 }
@@ -92,7 +92,7 @@ func TestRosterIsBounded(t *testing.T) {
 			first = s
 		}
 		if got := r.Merge(s); got != roster.Added {
-			t.Fatalf("record %d: %s", i, got)
+			t.Fatalf("Merge of record %d = %s, want added", i, got)
 		}
 	}
 	if got := r.Merge(sign(t, node(1<<20), plain(1, 1, 1))); got != roster.Full {
@@ -105,6 +105,6 @@ func TestRosterIsBounded(t *testing.T) {
 		t.Errorf("older of a known node: %s, want older", got)
 	}
 	if n := len(r.Marshal()); n > roster.MaxMembers {
-		t.Errorf("list of %d bytes", n)
+		t.Errorf("the full list has %d bytes, want at most %d", n, roster.MaxMembers)
 	}
 }

@@ -70,7 +70,7 @@ func TestTwoMachinesFindOut(t *testing.T) {
 					return
 				}
 			}
-			t.Error("neither found out")
+			t.Error("neither machine detected the duplicate identity in 8 turns")
 		})
 	}
 }

@@ -89,10 +89,10 @@ func TestRecordRoundTrip(t *testing.T) {
 				t.Errorf("parsed %+v, want %+v", got, want)
 			}
 			if parsed.ID() != node(1).ID() || parsed.Hash() != sha256.Sum256(signed.Wire()) {
-				t.Error("NodeID or hash differ")
+				t.Errorf("got ID %v and hash %x, want %v and %x", parsed.ID(), parsed.Hash(), node(1).ID(), sha256.Sum256(signed.Wire()))
 			}
 			if roster.Compare(parsed, signed) != 0 {
-				t.Error("parsed and signed differ in order")
+				t.Errorf("Compare(parsed, signed) = %d, want 0", roster.Compare(parsed, signed))
 			}
 		})
 	}
@@ -118,7 +118,7 @@ func TestRecordGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("wire form\n%s, golden\n%s", got, want)
+		t.Errorf("got the encoding\n%swant\n%s", got, want)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestSignNormalizes(t *testing.T) {
 	r.Endpoints = []netip.AddrPort{netip.MustParseAddrPort("[::ffff:192.0.2.1]:7")}
 	s := sign(t, node(1), r)
 	if got := s.Record().Endpoints[0]; got != netip.MustParseAddrPort("192.0.2.1:7") {
-		t.Errorf("endpoint %s", got)
+		t.Errorf("endpoint = %s, want 192.0.2.1:7", got)
 	}
 	if r.Endpoints[0].Addr().Is4() {
 		t.Error("Sign changed its argument")
@@ -152,7 +152,7 @@ func TestSignedIsImmutable(t *testing.T) {
 	}
 	clear(wire)
 	if !bytes.Equal(parsed.Wire(), want) {
-		t.Error("Parse kept its argument")
+		t.Error("the parsed record aliases Parse's input")
 	}
 }
 
@@ -239,7 +239,7 @@ func TestParseRefuses(t *testing.T) {
 	}
 	sound := canonical(t, fields())
 	if _, err := roster.Parse(cluster, forge(t, node(1), sound)); err != nil {
-		t.Fatalf("the sound body: %v", err)
+		t.Fatalf("Parse of the valid body: %v", err)
 	}
 	for name, body := range map[string][]byte{
 		"empty map":           {0xa0},
@@ -334,10 +334,10 @@ func TestLaterVersion(t *testing.T) {
 	wire := forge(t, node(1), canonical(t, f))
 	s, err := roster.Parse(cluster, wire)
 	if err != nil || len(wire) != roster.MaxWire {
-		t.Fatalf("%d bytes: %v", len(wire), err)
+		t.Fatalf("Parse of a record of %d bytes = %v, want %d bytes and no error", len(wire), err, roster.MaxWire)
 	}
 	if got := s.Record().Requires; got != roster.Level+1 {
-		t.Errorf("requires level %d", got)
+		t.Errorf("Requires = %d, want %d", got, roster.Level+1)
 	}
 	if !bytes.Equal(s.Wire(), wire) {
 		t.Error("the wire form changed")
@@ -346,6 +346,6 @@ func TestLaterVersion(t *testing.T) {
 	r.Merge(s)
 	kept, err := roster.Unmarshal(cluster, r.Marshal())
 	if err != nil || len(kept) != 1 || !bytes.Equal(kept[0].Wire(), wire) {
-		t.Errorf("persisted: %v", err)
+		t.Errorf("Unmarshal = %d records, %v; want the unchanged record", len(kept), err)
 	}
 }

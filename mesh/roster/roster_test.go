@@ -30,10 +30,10 @@ func TestCompare(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			if roster.Compare(row.older, row.newer) >= 0 || roster.Compare(row.newer, row.older) <= 0 {
-				t.Error("wrong order")
+				t.Errorf("Compare = %d, and %d reversed; want negative and positive", roster.Compare(row.older, row.newer), roster.Compare(row.newer, row.older))
 			}
 			if roster.Compare(row.older, row.older) != 0 {
-				t.Error("not equal to itself")
+				t.Error("a record does not compare equal to itself")
 			}
 		})
 	}
@@ -60,20 +60,20 @@ func TestMergeOutcomes(t *testing.T) {
 		{"an earlier life ahead of us", sign(t, node(1), plain(9, 6, 0)), roster.Own},
 	} {
 		if got := r.Merge(row.give); got != row.want {
-			t.Errorf("%s: %s, want %s", row.name, got, row.want)
+			t.Errorf("%s: Merge = %s, want %s", row.name, got, row.want)
 		}
 	}
 	if got, _ := r.Get(node(1).ID()); roster.Compare(got, self) != 0 {
 		t.Error("our own record was replaced")
 	}
 	if got, _ := r.Get(node(2).ID()); roster.Compare(got, newer) != 0 {
-		t.Error("not the newest record is kept")
+		t.Error("Get did not return the newest record")
 	}
 	if len(r.All()) != 2 {
 		t.Errorf("%d records, want 2", len(r.All()))
 	}
 	if !r.Remove(node(2).ID()) || r.Remove(node(2).ID()) || r.Remove(node(1).ID()) {
-		t.Error("Remove reports wrongly")
+		t.Error("Remove must return true once for another node, and false for our own")
 	}
 	if got := r.Merge(first); got != roster.Added {
 		t.Errorf("after removal: %s, want added", got)
@@ -100,7 +100,7 @@ func TestMergeConverges(t *testing.T) {
 			b.Merge(s)
 		}
 		if !bytes.Equal(a.Marshal(), b.Marshal()) {
-			t.Fatal("two orders of arrival gave two rosters")
+			t.Fatal("the roster depends on the order in which records are merged")
 		}
 	})
 }
@@ -120,7 +120,7 @@ func TestSetSelf(t *testing.T) {
 		t.Error("our own record is not found")
 	}
 	if _, ok := r.Get(identity.NodeID{}); ok {
-		t.Error("a record of nobody")
+		t.Error("Get found a record for the zero NodeID")
 	}
 }
 
@@ -130,6 +130,6 @@ func TestAllIsSorted(t *testing.T) {
 		r.Merge(sign(t, node(n), plain(1, 1, 1)))
 	}
 	if !slices.IsSortedFunc(r.All(), func(a, b roster.Signed) int { return a.ID().Compare(b.ID()) }) {
-		t.Error("not sorted by NodeID")
+		t.Error("All is not sorted by NodeID")
 	}
 }

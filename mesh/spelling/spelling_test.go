@@ -13,7 +13,7 @@ func TestDuration(t *testing.T) {
 		"": 0, "15": 0, "1h 30": 0, "1,500 s": 0, "1 month": 0, "s": 0, "1:30": 0, "- 1 s": 0, "99999999 days": 0,
 	} {
 		if have, ok := spelling.Duration(text); have != want || ok != (want != 0) {
-			t.Errorf("%q: have %v, %v, want %v", text, have, ok, want)
+			t.Errorf("Duration(%q) = %v, %v; want %v", text, have, ok, want)
 		}
 	}
 }
@@ -24,7 +24,7 @@ func TestSize(t *testing.T) {
 		"": 0, "kB": 0, "1,500 kB": 0, "1 Mbit": 0, "1k 1k": 0, "-1k": 0, "5000MB": 0,
 	} {
 		if have, ok := spelling.Size(text); have != want || ok != (want != 0) {
-			t.Errorf("%q: have %v, %v, want %v", text, have, ok, want)
+			t.Errorf("Size(%q) = %v, %v; want %v", text, have, ok, want)
 		}
 	}
 }
@@ -38,10 +38,10 @@ func FuzzSpelling(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		have, ok := spelling.Duration(text)
 		if want, err := time.ParseDuration(text); err == nil && (!ok || have != want) {
-			t.Errorf("%q: have %v, want %v", text, have, want)
+			t.Errorf("Duration(%q) = %v, %v; want %v", text, have, ok, want)
 		}
 		if n, _ := spelling.Size(text); n < 0 {
-			t.Errorf("%q: size %d", text, n)
+			t.Errorf("Size(%q) = %d, want at least 0", text, n)
 		}
 		spelling.DurationAdvice(text, "1s")
 		spelling.Listen(spelling.Hex(spelling.Unquote(string(spelling.Text([]byte(text)))), 4), "", "tcp")

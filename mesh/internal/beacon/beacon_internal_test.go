@@ -168,11 +168,11 @@ func TestAgentsFindEachOther(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
 		if got := a.peers() + ", " + b.peers(); got != "192.0.2.2:51821, 192.0.2.1:51821" && got != "192.0.2.2:51821, " && got != ", 192.0.2.1:51821" {
-			t.Errorf("after 1 ms: %q", got)
+			t.Errorf("after 1ms, the agents found %q, want at least one to have found the other", got)
 		}
 		time.Sleep(2 * time.Second)
 		if lan.count() > 8 {
-			t.Errorf("%d beacons of two agents in 2 s", lan.count())
+			t.Errorf("two agents sent %d beacons in 2s, want at most 8", lan.count())
 		}
 		time.Sleep(time.Minute)
 		a.peers()
@@ -182,10 +182,10 @@ func TestAgentsFindEachOther(t *testing.T) {
 		c := start(t, lan.add("192.0.2.3/24"), 7000, nil, 1)
 		time.Sleep(responseGap + responseMin + responseSpread)
 		if got := a.peers(); !strings.Contains(got, "192.0.2.3:7000") {
-			t.Errorf("the first found %q", got)
+			t.Errorf("the first agent found %q, want 192.0.2.3:7000 among them", got)
 		}
 		if got := c.peers(); got != "192.0.2.1:51821 192.0.2.2:51821" {
-			t.Errorf("the third found %q", got)
+			t.Errorf("the third agent found %q, want both other agents", got)
 		}
 		// In the steady state, each agent sends one beacon every 30 s.
 		time.Sleep(time.Minute)
@@ -207,7 +207,7 @@ func TestStrangers(t *testing.T) {
 		b := start(t, lan.add("192.0.2.2/24"), 51821, nil, 2)
 		time.Sleep(time.Minute)
 		if got := a.peers() + b.peers(); got != "" {
-			t.Errorf("agents with other secrets found %q", got)
+			t.Errorf("agents with different secrets found %q, want nothing", got)
 		}
 		b.end(t)
 		// A valid beacon is ignored if its source address is not on the local link.
@@ -254,10 +254,10 @@ func TestRecorded(t *testing.T) {
 		suggested := len(a.told)
 		a.mu.Unlock()
 		if suggested > maxCopies {
-			t.Errorf("it has suggested %d addresses", suggested)
+			t.Errorf("the replayed beacon produced %d peers, want at most %d", suggested, maxCopies)
 		}
 		if sent := lan.count() - own - 60*50; sent > 6 {
-			t.Errorf("it has drawn %d beacons", sent)
+			t.Errorf("the agent sent %d beacons during the replay, want at most 6", sent)
 		}
 		a.end(t)
 	})
@@ -272,10 +272,10 @@ func TestRotation(t *testing.T) {
 		newer := start(t, lan.add("192.0.2.2/24"), 51821, nil, 2, 1)
 		time.Sleep(time.Minute)
 		if got := newer.peers(); got != "192.0.2.1:51821" {
-			t.Errorf("found %q", got)
+			t.Errorf("the agent with both secrets found %q, want 192.0.2.1:51821", got)
 		}
 		if got := older.peers(); got != "" {
-			t.Errorf("found %q by a beacon that it cannot open", got)
+			t.Errorf("the agent with the old secret found %q, want nothing", got)
 		}
 		older.end(t)
 		newer.end(t)
@@ -292,32 +292,32 @@ func TestLinksComeAndGo(t *testing.T) {
 		b := start(t, lan.add("192.0.2.2/24"), 51821, nil, 1)
 		time.Sleep(time.Minute)
 		if got := a.peers() + b.peers(); got != "" {
-			t.Fatalf("without a link: found %q", got)
+			t.Fatalf("without a link, the agents found %q, want nothing", got)
 		}
 		eth0.set(func() { eth0.all = wired })
 		time.Sleep(pollEvery + settleTime + responseGap + responseMin + responseSpread)
 		if got := a.peers() + " " + b.peers(); got != "192.0.2.2:51821 192.0.2.1:51821" {
-			t.Errorf("after the cable was plugged: found %q", got)
+			t.Errorf("after the link came up, the agents found %q, want each other", got)
 		}
 		// A new address counts as a link change, so the agent announces itself again.
 		moved := []link{{index: 2, name: "eth0", v6: true, prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.77/24")}}}
 		eth0.set(func() { eth0.all = moved })
 		time.Sleep(pollEvery + settleTime + responseGap + responseMin + responseSpread)
 		if got := b.peers(); !strings.Contains(got, "192.0.2.77:51821") {
-			t.Errorf("after a change of address: found %q", got)
+			t.Errorf("after the address changed, the other agent found %q, want 192.0.2.77:51821", got)
 		}
 		var before, after int
 		eth0.set(func() { before = eth0.joins })
 		time.Sleep(10 * time.Minute)
 		eth0.set(func() { after = eth0.joins })
 		if n := after - before; n != 5 {
-			t.Errorf("joined %d times in 10 minutes, want every 2", n)
+			t.Errorf("joined the group %d times in 10 minutes, want 5", n)
 		}
 		eth0.set(func() { eth0.all = nil })
 		time.Sleep(pollEvery)
 		synctest.Wait()
 		if len(eth0.joined) != 0 {
-			t.Errorf("joined %v", eth0.joined)
+			t.Errorf("after the link went down, the joined links are %v, want none", eth0.joined)
 		}
 		a.end(t)
 		b.end(t)
@@ -340,7 +340,7 @@ func TestNoSockets(t *testing.T) {
 		time.Sleep(time.Minute)
 		a.end(t)
 		if n := strings.Count(text.String(), "level=WARN"); n != 2 {
-			t.Errorf("%d warnings, want one each time: %s", n, text.String())
+			t.Errorf("logged %d warnings, want 2: %s", n, text.String())
 		}
 	})
 }

@@ -96,7 +96,7 @@ func TestVersions(t *testing.T) {
 	}
 	grown := [bodyLen]byte{0: 1, 1: 0xff, 2: 1, 3: 1, 4: 9, 20: 1, 31: 1}
 	if h, err := Open(key, sealBody(t, key, grown)); err != nil || h != (Hello{Port: 257, Start: Start{9}}) {
-		t.Errorf("version 1 with more in it: %+v, %v", h, err)
+		t.Errorf("Open of version 1 with reserved bytes set = %+v, %v; want port 257 and start 9", h, err)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestSealNeverRepeats(t *testing.T) {
 	for range 1000 {
 		b, err := Seal([32]byte{1}, Hello{Port: 1})
 		if err != nil || len(b) != Len {
-			t.Fatalf("%d bytes, %v", len(b), err)
+			t.Fatalf("Seal = %d bytes, %v; want %d bytes", len(b), err, Len)
 		}
 		for _, part := range []string{string(b[:24]), string(b[24:56]), string(b[56:])} {
 			if seen[part] {
@@ -133,7 +133,7 @@ func FuzzOpen(f *testing.F) {
 			return
 		}
 		if h, err := Open(key, b); err == nil && !bytes.Equal(b, datagram) {
-			t.Fatalf("%x opens: %+v", b, h)
+			t.Fatalf("Open(%x) = %+v, want an error", b, h)
 		}
 	})
 }

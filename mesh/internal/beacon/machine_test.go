@@ -50,7 +50,7 @@ func TestJitter(t *testing.T) {
 		t.Errorf("longest gap %v, want just under 37.5 s", gap)
 	}
 	if n := len(all); n < 96 || n > 104 {
-		t.Errorf("%d beacons in an hour", n)
+		t.Errorf("sent %d beacons in an hour, want 96 to 104", n)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestAnswerToWhoIsNew(t *testing.T) {
 	before := m.Next()
 	m.Heard(25*time.Second, lan, hello(3))
 	if m.Next() != before {
-		t.Error("an answer to somebody known")
+		t.Error("the machine scheduled a response to a known peer")
 	}
 }
 
@@ -133,7 +133,7 @@ func TestReplayer(t *testing.T) {
 		t.Errorf("%d beacons in 100 s, want at most one a second", sent)
 	}
 	if n := beacon.Remembered(m); n > 256 {
-		t.Errorf("%d addresses remembered", n)
+		t.Errorf("the machine remembers %d addresses, want at most 256", n)
 	}
 }
 
@@ -153,6 +153,6 @@ func TestForgetsSilentPeers(t *testing.T) {
 	before := m.Next()
 	m.Heard(now, lan, hello(2))
 	if m.Next() != before {
-		t.Error("the peer that spoke all the time was taken for new")
+		t.Error("a peer that kept sending beacons was treated as new")
 	}
 }

@@ -120,7 +120,7 @@ func await(t *testing.T, told <-chan netip.AddrPort, want string) {
 			}
 			other = append(other, p.String())
 		case <-timeout:
-			t.Fatalf("not found: %s, but %v", want, other)
+			t.Fatalf("discovered %v, want %s", other, want)
 		}
 	}
 }
@@ -203,7 +203,7 @@ func TestPortIsTaken(t *testing.T) {
 	defer other.Close()
 	s := &sockets{}
 	if err := a.do(func() error { return s.open(func(received) {}) }); err == nil || !strings.Contains(err.Error(), "51822") {
-		t.Errorf("open beside another program: %v", err)
+		t.Errorf("open = %v, want an error that names port 51822", err)
 	}
 	s.close()
 }
@@ -253,7 +253,7 @@ func TestOnlyGroupsAreHeard(t *testing.T) {
 		return len(told) > 0
 	})
 	if p := <-told; p.String() != "192.0.2.2:9" {
-		t.Errorf("found %v, which was sent to the host's own address", p)
+		t.Errorf("discovered %v, want 192.0.2.2:9 from the multicast beacon", p)
 	}
 }
 

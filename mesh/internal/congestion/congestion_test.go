@@ -64,7 +64,7 @@ func TestFreeLines(t *testing.T) {
 		l := newLine()
 		play(l)
 		if l.run(time.Second, 200*ms, ms, 0); l.largest > 0 || l.fulls > 0 {
-			t.Errorf("%s: a gap of %v, full %d times", name, l.largest, l.fulls)
+			t.Errorf("%s: the largest gap is %v with %d Full findings, want neither", name, l.largest, l.fulls)
 		}
 	}
 }
@@ -72,17 +72,17 @@ func TestFreeLines(t *testing.T) {
 func TestGapFollowsTheQueue(t *testing.T) {
 	l := newLine()
 	if l.run(500*ms, 600*ms, ms, 0); l.gap.Round(10*ms) != 400*ms || l.fulls == 0 {
-		t.Errorf("a queue of 400 ms gives a gap of %v, full %d times", l.gap, l.fulls)
+		t.Errorf("with a 400ms queue, the gap is %v with %d Full findings; want 400ms and at least one", l.gap, l.fulls)
 	}
 	if l.run(time.Second, 5*time.Second, ms, 0); l.gap != congestion.MaxGap {
-		t.Errorf("a long queue gives a gap of %v", l.gap)
+		t.Errorf("with a long queue, the gap is %v, want MaxGap", l.gap)
 	}
 	l.sample = congestion.Sample{Connection: 1, RoundTrip: 2 * time.Second, Shortest: 2 * time.Second}
 	if l.run(10*time.Second, 2*time.Second, ms, 0); l.gap != congestion.MaxGap {
-		t.Errorf("a connection that was made in the queue gives a gap of %v", l.gap)
+		t.Errorf("after reconnecting during congestion, the gap is %v, want MaxGap", l.gap)
 	}
 	if l.run(15*time.Second, 200*ms, ms, 0); l.gap != 0 {
-		t.Errorf("the line is free, and the gap %v", l.gap)
+		t.Errorf("after the congestion ended, the gap is %v, want 0", l.gap)
 	}
 }
 
@@ -94,7 +94,7 @@ func TestConnectionWithoutARoundTripKeepsTheGap(t *testing.T) {
 	l.run(time.Second, 5*time.Second, ms, 0)
 	l.sample = congestion.Sample{Connection: 1}
 	if l.run(10*time.Second, 0, 1, 0); l.gap != congestion.MaxGap {
-		t.Errorf("the gap is %v", l.gap)
+		t.Errorf("the gap is %v, want MaxGap", l.gap)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestLongerRouteIsNoQueue(t *testing.T) {
 				l.run(5*time.Second, before+step, jitter, 0.05)
 				l.largest = 0
 				if l.run(time.Minute, before+step, jitter, 0.05); l.largest > 0 || l.fulls > 0 {
-					t.Errorf("%v after %v, jitter %v: a gap of %v, full %d times", before+step, before, jitter, l.largest, l.fulls)
+					t.Errorf("round trip rose to %v from %v, jitter %v: the largest gap is %v with %d Full findings, want neither", before+step, before, jitter, l.largest, l.fulls)
 				}
 			}
 		}
@@ -124,7 +124,7 @@ func TestQueueIsNoLongerRoute(t *testing.T) {
 		l := newLine()
 		l.run(300*ms, 600*ms, ms, 0)
 		if play(l); l.gap == 0 || l.fulls == 0 {
-			t.Errorf("%s: a gap of %v, full %d times", name, l.gap, l.fulls)
+			t.Errorf("%s: the gap is %v with %d Full findings, want both above 0", name, l.gap, l.fulls)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestRouteThatGrowsOnAFullLineIsNoQueueForLong(t *testing.T) {
 	l := newLine()
 	l.run(500*ms, time.Second, ms, 0)
 	if l.run(80*time.Second, 500*ms, ms, 0); l.gap != 0 {
-		t.Errorf("the gap is %v", l.gap)
+		t.Errorf("after 80s on the longer route, the gap is %v, want 0", l.gap)
 	}
 }
 
@@ -142,10 +142,10 @@ func TestRouteThatGrowsOnAFullLineIsNoQueueForLong(t *testing.T) {
 func TestHeavyLoss(t *testing.T) {
 	l := newLine()
 	if l.run(2*time.Second, 200*ms, ms, 0.7); l.gap == 0 || l.fulls > 0 {
-		t.Errorf("after 2 s the gap is %v, full %d times", l.gap, l.fulls)
+		t.Errorf("after 2s, the gap is %v with %d Full findings; want a gap but no finding", l.gap, l.fulls)
 	}
 	if l.run(time.Minute, 200*ms, ms, 0.7); l.largest != congestion.MaxGap || l.fulls != 1 {
-		t.Errorf("after a minute the gap is %v, full %d times", l.largest, l.fulls)
+		t.Errorf("after a minute, the largest gap is %v with %d Full findings, want MaxGap and 1", l.largest, l.fulls)
 	}
 }
 
@@ -163,10 +163,10 @@ func TestOnlyAShortQueueGetsARate(t *testing.T) {
 		l := newLine()
 		l.run(5*time.Second, test.roundTrip, ms, test.loss)
 		if l.Rate() > 0 != test.hasRate {
-			t.Errorf("%s: the rate is %d", test.name, l.Rate())
+			t.Errorf("%s: the rate is %d, want a rate: %v", test.name, l.Rate(), test.hasRate)
 		}
 		if l.run(time.Minute, 200*ms, ms, 0); l.Rate() != 0 {
-			t.Errorf("%s: on the free line, the rate is %d", test.name, l.Rate())
+			t.Errorf("%s: after the congestion ended, the rate is %d, want 0", test.name, l.Rate())
 		}
 	}
 }
@@ -180,13 +180,13 @@ func TestBusyHostsOnALAN(t *testing.T) {
 		l.run(1500*ms, 200*ms, time.Second, 0)
 	}
 	if l.largest > 0 || l.fulls > 0 {
-		t.Errorf("a gap of %v, full %d times", l.largest, l.fulls)
+		t.Errorf("the largest gap is %v with %d Full findings, want neither", l.largest, l.fulls)
 	}
 	for queue := 400 * ms; queue < 3400*ms; queue += 200 * ms {
 		l.run(200*ms, queue, ms, 0)
 	}
 	if l.gap == 0 {
-		t.Error("a lasting queue gives no gap")
+		t.Error("with a persistent queue, the gap is 0, want more")
 	}
 }
 
@@ -197,7 +197,7 @@ func TestQuietSessionBehindTheQueueOfOthers(t *testing.T) {
 		l.run(ms, 900*ms, ms, 0)
 	}
 	if l.largest > 0 || l.fulls > 0 {
-		t.Errorf("a gap of %v, full %d times", l.largest, l.fulls)
+		t.Errorf("the largest gap is %v with %d Full findings, want neither", l.largest, l.fulls)
 	}
 }
 
@@ -205,6 +205,6 @@ func TestGapIsForgotten(t *testing.T) {
 	l := newLine()
 	l.run(time.Second, 2*time.Second, ms, 0)
 	if gap, _ := l.Observe(l.now+time.Hour, l.sample); l.gap == 0 || gap > 0 {
-		t.Errorf("the gap is %v, and %v an hour later", l.gap, gap)
+		t.Errorf("the gap is %v, and %v an hour later; want a gap that then drops to 0", l.gap, gap)
 	}
 }

@@ -27,7 +27,7 @@ func TestPolicer(t *testing.T) {
 			l.run(spell.lasts, 200*ms, ms, spell.loss)
 		}
 		if rate := l.Rate(); (rate > 0) != c.isPoliced || c.isPoliced && l.fulls == 0 {
-			t.Errorf("%s: the rate is %d, full %d times", name, rate, l.fulls)
+			t.Errorf("%s: the rate is %d with %d Full findings, want a policer detected: %v", name, rate, l.fulls, c.isPoliced)
 		}
 	}
 }
@@ -41,7 +41,7 @@ func TestLossOfFewPacketsRefutesAPolicer(t *testing.T) {
 		l.every = 125 * ms
 		l.run(10*time.Second, 200*ms, ms, loss)
 		if rate := l.Rate(); (rate > 0) != isPoliced || (l.fulls > 0) != isPoliced {
-			t.Errorf("at a loss of %v the rate is %d, full %d times", loss, rate, l.fulls)
+			t.Errorf("loss %v: the rate is %d with %d Full findings, want a policer detected: %v", loss, rate, l.fulls, isPoliced)
 		}
 	}
 }
@@ -57,7 +57,7 @@ func TestPolicerIsRefutedOnlyOnce(t *testing.T) {
 		l.every = 125 * ms
 		l.run(10*time.Second, 200*ms, ms, 0.3)
 		if rate := l.Rate(); (rate > 0) != (round%10 > 0) {
-			t.Errorf("in round %d the rate is %d", round, rate)
+			t.Errorf("round %d: the rate is %d, want 0 in rounds 0 and 10 only", round, rate)
 		}
 	}
 }
@@ -68,12 +68,12 @@ func TestEndOfASuspicionKeepsTheRateOfAQueue(t *testing.T) {
 	l := newLine()
 	l.run(5*time.Second, 200*ms, ms, 0.7)
 	if l.run(50*time.Second, 200*ms, ms, 0); l.Rate() > 0 {
-		t.Fatalf("the rate of the policer is still %d", l.Rate())
+		t.Fatalf("after the policer was removed, the rate is %d, want 0", l.Rate())
 	}
 	l.run(time.Second, 400*ms, ms, 0)
 	l.run(3*time.Second, 400*ms, ms, 0.5)
 	if l.run(15*time.Second, 300*ms, ms, 0); l.Rate() == 0 {
-		t.Error("the short queue has no rate")
+		t.Error("with a short queue, the rate is 0, want more")
 	}
 }
 
@@ -85,7 +85,7 @@ func TestRandomLossIsNoPolicer(t *testing.T) {
 		l.every = every
 		for range 3600 {
 			if l.run(time.Second, 200*ms, ms, 0.3); l.Rate() > 0 {
-				t.Fatalf("a packet every %v: a rate after %v", every, l.now)
+				t.Fatalf("with a packet every %v, a rate was set after %v, want none", every, l.now)
 			}
 		}
 	}

@@ -50,7 +50,7 @@ func TestRateEndsWhenTheLineIsFast(t *testing.T) {
 	for _, dropped := range []uint64{0, 3} {
 		l := ratedLine(t)
 		if l.bulk(10*time.Second, 1e9, dropped); l.Rate() > 0 {
-			t.Errorf("with %d of its own drops for each packet, the rate is still %d", dropped, l.Rate())
+			t.Errorf("with %d pacer drops per packet, the rate is %d, want 0", dropped, l.Rate())
 		}
 	}
 }
@@ -60,10 +60,10 @@ func TestRateStaysNearThatOfTheLine(t *testing.T) {
 		l := ratedLine(t)
 		highest, loss := l.bulk(5*time.Minute, carries, 0)
 		if rate := l.Rate(); rate < carries/2 || highest > 3*carries || loss > 0.3 {
-			t.Errorf("on a line of %d bytes/s the rate is %d, was up to %d, and %.0f %% are lost", carries, rate, highest, 100*loss)
+			t.Errorf("capacity %d bytes/s: rate %d, peak %d, loss %.0f %%; want at least half, at most triple, and at most 30 %%", carries, rate, highest, 100*loss)
 		}
 		if l.bulk(25*time.Second, 1e9, 0); l.Rate() > 0 {
-			t.Errorf("a line of %d bytes/s has become fast, and the rate is still %d", carries, l.Rate())
+			t.Errorf("after a link of %d bytes/s became fast, the rate is %d, want 0", carries, l.Rate())
 		}
 	}
 }
@@ -80,7 +80,7 @@ func TestRateDoesNotClimbOnADeadLine(t *testing.T) {
 		return l.Rate()
 	}
 	if before, after := wait(3*time.Second), wait(20*time.Second); after != before {
-		t.Errorf("the rate has gone from %d to %d", before, after)
+		t.Errorf("the rate changed from %d to %d, want no change", before, after)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestOutageIsNoShortQueue(t *testing.T) {
 			count(600*ms, 95*ms, 26, 19, 1)
 		}
 		if rate := l.Rate(); rate > 0 {
-			t.Errorf("%s: a rate of %d bytes/s", name, rate)
+			t.Errorf("%s: the rate is %d bytes/s, want 0", name, rate)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func TestBurstAfterAPauseGetsNoRate(t *testing.T) {
 			g.Observe(now, s)
 		}
 		if rate := g.Rate(); rate > 0 {
-			t.Errorf("after %v: a rate of %d bytes/s", pause, rate)
+			t.Errorf("after a pause of %v, the rate is %d bytes/s, want 0", pause, rate)
 		}
 	}
 }
@@ -141,7 +141,7 @@ func TestCutOfALineWithJitterGetsNoRate(t *testing.T) {
 		g.Observe(now, s)
 	}
 	if rate := g.Rate(); rate > 0 {
-		t.Errorf("a rate of %d bytes/s", rate)
+		t.Errorf("the rate is %d bytes/s, want 0", rate)
 	}
 }
 
@@ -155,6 +155,6 @@ func TestRateEndsUnderBursts(t *testing.T) {
 		l.Observe(l.now, l.sample)
 	}
 	if rate := l.Rate(); rate > 0 {
-		t.Errorf("the rate is still %d", rate)
+		t.Errorf("the rate is %d, want 0", rate)
 	}
 }

@@ -55,7 +55,7 @@ func TestSeeds(t *testing.T) {
 	c.SetSeeds([]string{"cloud", "shed:7"})
 	targets(cloud, shed) // shed keeps its last resolved address
 	if s := c.Seeds()[1]; s.Err == nil || s.Err.Error() != `resolve join address "shed:7": no such host` {
-		t.Errorf("status of the shed: %v", s.Err)
+		t.Errorf("the error for shed is %v, want a failed lookup", s.Err)
 	}
 
 	c.noteNoResponse([]netip.AddrPort{netip.MustParseAddrPort(cloud)})
@@ -64,14 +64,14 @@ func TestSeeds(t *testing.T) {
 		c.noteNoResponse([]netip.AddrPort{netip.MustParseAddrPort(cloud)})
 	}
 	if n := strings.Count(log.String(), "no response from cloud"); n != 1 {
-		t.Errorf("one failure is logged %d times", n)
+		t.Errorf("a repeated failure was logged %d times, want once", n)
 	}
 
 	c.noteResponse(member, netip.MustParseAddrPort(cloud))
 	alive = []identity.NodeID{member}
 	targets(shed)
 	if s := c.Seeds()[0]; s.Node != member || s.Err != nil {
-		t.Errorf("status of the cloud: %+v", s)
+		t.Errorf("the status of cloud is %+v, want node %v and no error", s, member)
 	}
 	c.handleRefusal(&join.RefusedError{Addr: netip.MustParseAddrPort(shed), Err: join.ErrSelf})
 	targets()
@@ -92,7 +92,7 @@ func TestGuestAddrs(t *testing.T) {
 			got = append(got, a.String())
 		}
 		if strings.Join(got, " ") != want {
-			t.Errorf("%s: %v, want %s", in, got, want)
+			t.Errorf("guestAddrs(%s) = %v, want %s", in, got, want)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func TestSplitAddress(t *testing.T) {
 	} {
 		host, port, err := SplitAddress(address)
 		if got := fmt.Sprint(host, " ", port); got != want && (err == nil || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%q: %s, %v; want %s", address, got, err, want)
+			t.Errorf("SplitAddress(%q) = %s, %v; want %s", address, got, err, want)
 		}
 	}
 }

@@ -14,10 +14,10 @@ func TestOutdatedHostsAreBounded(t *testing.T) {
 		hosts.add(0, OutdatedHost{ID: identity.NodeID{byte(i + 1)}, Key: 3})
 	}
 	if all := hosts.list(0, nobody); len(all) != maxOutdated || all[0].ID != (identity.NodeID{1}) {
-		t.Fatalf("listed are %v, want the first %d", all, maxOutdated)
+		t.Fatalf("list = %v, want the first %d hosts", all, maxOutdated)
 	}
 	hosts.add(time.Minute, OutdatedHost{ID: identity.NodeID{2}, Key: 2})
 	if all := hosts.list(outdatedMemory, nobody); len(all) != 1 || all[0].Key != 3 {
-		t.Errorf("listed are %v, want only the host that still tries, with its newest key", all)
+		t.Errorf("list = %v, want only the host that is still retrying, with its newest key", all)
 	}
 }

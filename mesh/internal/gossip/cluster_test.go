@@ -232,7 +232,7 @@ func within(t *testing.T, limit time.Duration, what string, cond func() bool) ti
 	begin := time.Now()
 	for !cond() {
 		if time.Since(begin) >= limit {
-			t.Fatalf("not within %v: %s", limit, what)
+			t.Fatalf("timed out after %v waiting for: %s", limit, what)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}

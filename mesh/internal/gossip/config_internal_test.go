@@ -50,7 +50,7 @@ func TestConfigDefaults(t *testing.T) {
 		}
 		v.SetZero()
 		if _, err := c.withDefaults(); err == nil {
-			t.Errorf("%s may be missing", field.Name)
+			t.Errorf("a Config without %s was accepted, want an error", field.Name)
 		}
 	}
 }

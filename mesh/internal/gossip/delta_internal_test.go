@@ -29,7 +29,7 @@ func TestDeltaGolden(t *testing.T) {
 		t.Fatalf("the listing is %s, want %s", got, want)
 	}
 	if read, err := readListing(bytes.NewReader(b[1:])); err != nil || read[vetAlive].Order != 5 {
-		t.Errorf("read %v, %v", read, err)
+		t.Errorf("readListing = %v, %v; want the member with order 5", read, err)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestDeltaUpdates(t *testing.T) {
 		for range count {
 			update, err := readUpdate(r)
 			if err != nil {
-				t.Fatalf("%s: %v", name, err)
+				t.Fatalf("%s: read update: %v", name, err)
 			}
 			got = append(got, update[0])
 		}
@@ -83,12 +83,12 @@ func TestFollowerSuspectsNoDistantMember(t *testing.T) {
 	g := newVetted(t)
 	g.cfg.Hubs = &fixedHubs{view: topology.View{Hubs: []identity.NodeID{vetSender}}}
 	if got := g.vetPacket(vetSender, suspectMessage(vetAlive, 5, vetSender)); len(got) > 0 {
-		t.Errorf("memberlist gets %q", got)
+		t.Errorf("memberlist got %q, want nothing", got)
 	}
 	g.notePingRequest(vetAlive)
 	for i, want := range []bool{true, false} {
 		if isSent := g.ackLocally(vetAlive, said(typePing, number("SeqNo", 1))) != nil; isSent != want {
-			t.Errorf("after one request, ping %d is sent: %v", i+1, isSent)
+			t.Errorf("after one request, ping %d sent = %v, want %v", i+1, isSent, want)
 		}
 	}
 }
@@ -125,7 +125,7 @@ func FuzzDelta(f *testing.F) {
 		close(g.transport.stop) // no memberlist reads the queue
 		_ = delta{gossip: g, peer: vetSender, r: bufio.NewReader(bytes.NewReader(b)), w: io.Discard}.serve()
 		if len(g.members) > 3+len(b)/identity.NodeIDLen {
-			t.Errorf("%d bytes made %d members", len(b), len(g.members))
+			t.Errorf("%d bytes of input created %d members, more than it has room for", len(b), len(g.members))
 		}
 	})
 }

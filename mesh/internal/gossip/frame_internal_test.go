@@ -50,7 +50,7 @@ func TestFrameLimits(t *testing.T) {
 		"body too long": append(bytes.Clone(full), 0),
 	} {
 		if _, err := parseMessage(b); err == nil {
-			t.Errorf("%s: was taken", name)
+			t.Errorf("%s: parseMessage succeeded, want an error", name)
 		}
 	}
 }
@@ -62,11 +62,11 @@ func FuzzFrame(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if m, err := parseMessage(b); err == nil {
 			if again, err := m.encode(); err != nil || !bytes.Equal(again, b) {
-				t.Errorf("message %x came back as %x, %v", b, again, err)
+				t.Errorf("re-encoded message = %x, %v; want %x", again, err, b)
 			}
 		}
 		if d, err := parseDigest(b); err == nil && !bytes.Equal(d.encode(), b[:digestSize]) {
-			t.Errorf("digest %x came back otherwise", b)
+			t.Errorf("re-encoded digest = %x, want %x", d.encode(), b[:digestSize])
 		}
 	})
 }
@@ -86,7 +86,7 @@ func TestSeenIsBoundedAndRemembers(t *testing.T) {
 		}
 	}
 	if n := len(s.current) + len(s.previous); n > 2*seenLimit {
-		t.Errorf("%d frames are remembered", n)
+		t.Errorf("%d frames are remembered, want at most %d", n, 2*seenLimit)
 	}
 	last := name(3*seenLimit - 1)
 	if s.add(now.Add(seenFor), last, nil) {
@@ -109,7 +109,7 @@ func TestOlderMessageDoesNotReplaceNewer(t *testing.T) {
 		g.receive(identity.NodeID{1}, append([]byte{typeUser}, frame...))
 	}
 	if len(g.pending.messages) != 2 {
-		t.Errorf("%d messages are told, want both", len(g.pending.messages))
+		t.Errorf("%d messages are pending delivery, want 2", len(g.pending.messages))
 	}
 	queued := (*delegate)(g).GetBroadcasts(3, 1000)
 	if len(queued) != 1 || queued[0][len(queued[0])-1] != 2 {

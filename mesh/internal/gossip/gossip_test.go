@@ -23,16 +23,16 @@ func TestClusterForms(t *testing.T) {
 					n.mu.Lock()
 					delete(n.records, n.id)
 					if len(n.records) != row.count-1 || n.changes == 0 {
-						t.Errorf("%d records of others were told, %d changes; want %d records", len(n.records), n.changes, row.count-1)
+						t.Errorf("got %d records of other members and %d changes, want %d records and some changes", len(n.records), n.changes, row.count-1)
 					}
 					n.mu.Unlock()
 					members := n.Members()
 					if len(members) != row.count || !slices.IsSortedFunc(members, func(a, b gossip.Member) int { return a.ID.Compare(b.ID) }) {
-						t.Errorf("members are not %d in order", row.count)
+						t.Errorf("Members = %v, want %d members sorted by ID", members, row.count)
 					}
 				}
 				if s := c.packets.Stats(); s.Largest > gossip.MaxPacket {
-					t.Errorf("largest packet has %d bytes", s.Largest)
+					t.Errorf("the largest packet has %d bytes, want at most %d", s.Largest, gossip.MaxPacket)
 				}
 			})
 		})
@@ -47,7 +47,7 @@ func TestCrashIsDeadAndLeaveIsLeft(t *testing.T) {
 			t.Errorf("Leave: %v", err)
 		}
 		if s := left.state(left.id); s != gossip.Left {
-			t.Errorf("the leaver calls itself %v", s)
+			t.Errorf("the member that left lists itself as %v, want left", s)
 		}
 		left.stop()
 		took := within(t, 3*time.Second, "left", func() bool {
@@ -67,17 +67,17 @@ func TestCrashIsDeadAndLeaveIsLeft(t *testing.T) {
 		}
 		within(t, 5*time.Second, "late joiner is known", allAlive(append(rest, late)))
 		if s := late.state(left.id); s == gossip.Alive || s == gossip.Dead {
-			t.Errorf("late joiner calls the leaver %v", s)
+			t.Errorf("the late joiner lists the departed member as %v, want left or unknown", s)
 		}
 
 		rest[0].Forget(left.id)
 		rest[0].Forget(rest[1].id)
 		if rest[0].state(left.id) != 0 || rest[0].state(rest[1].id) != 0 || rest[0].state(rest[2].id) != gossip.Alive {
-			t.Error("Forget took the wrong members")
+			t.Error("Forget did not remove exactly the two given members")
 		}
 		time.Sleep(time.Second)
 		if s := rest[2].state(rest[1].id); s != gossip.Alive {
-			t.Errorf("one that another has forgotten is %v", s)
+			t.Errorf("a member that a different node forgot is %v here, want alive", s)
 		}
 		rest[1].setMeta(record(rest[1].identity, 2))
 		within(t, time.Second, "back with a newer record", allAlive(rest))
@@ -156,7 +156,7 @@ func TestNewRecordIsSentOnce(t *testing.T) {
 		// Each member sends the record at most once to each of its 6 neighbours. It also sends digests more often
 		// for a while.
 		if more := told - quiet; more < 1 || more > 6+4 {
-			t.Errorf("%.1f packets a member, of which %.1f are of no change", told, quiet)
+			t.Errorf("each member sent %.1f packets, against %.1f when idle; want 1 to 10 more", told, quiet)
 		}
 	})
 }
@@ -190,14 +190,14 @@ func TestBroadcastReachesAll(t *testing.T) {
 				time.Sleep(20 * time.Second) // let the retransmissions finish
 				for _, n := range c.nodes {
 					if n.got(big) > 1 || n.got("version 4") > 1 {
-						t.Error("a message was told twice")
+						t.Error("a message was delivered twice")
 					}
 					if n.got("version 0") != 0 {
-						t.Error("a message was sent that had been replaced before")
+						t.Error("a superseded message was delivered")
 					}
 				}
 				if c.nodes[4].got(big) != 0 {
-					t.Error("a message was told to its sender")
+					t.Error("a message was delivered to its own sender")
 				}
 				if s := c.packets.Stats(); s.Largest > gossip.MaxPacket {
 					t.Errorf("largest packet has %d bytes, limit %d", s.Largest, gossip.MaxPacket)
@@ -206,7 +206,7 @@ func TestBroadcastReachesAll(t *testing.T) {
 				time.Sleep(time.Minute)
 				perNode := float64(c.packets.Stats().Sent-before) / 20 / 60
 				if row.link.Loss == 0 && perNode > 1 {
-					t.Errorf("%.2f packets a second and node without news", perNode)
+					t.Errorf("each idle node sends %.2f packets/s, want at most 1", perNode)
 				}
 			})
 		})
@@ -249,7 +249,7 @@ func TestKnownIsNotPassedOn(t *testing.T) {
 	flooded, stopped := sentBy(false), sentBy(true)
 	t.Logf("%d packets, %d where it is known", flooded, stopped)
 	if stopped > flooded/4 {
-		t.Errorf("%d packets for what is known, %d for news", stopped, flooded)
+		t.Errorf("a known message cost %d packets, want at most a quarter of the %d for a new one", stopped, flooded)
 	}
 }
 
@@ -258,10 +258,10 @@ func TestBroadcastLimits(t *testing.T) {
 		c := newCluster(t, lan)
 		n := c.start(0, 1, nil)
 		if err := n.Broadcast("x", make([]byte, gossip.MaxMessage+1)); err == nil {
-			t.Error("a message too long was taken")
+			t.Error("Broadcast accepted a message longer than MaxMessage")
 		}
 		if err := n.Broadcast(string(make([]byte, gossip.MaxName+1)), nil); err == nil {
-			t.Error("a name too long was taken")
+			t.Error("Broadcast accepted a name longer than MaxName")
 		}
 	})
 }

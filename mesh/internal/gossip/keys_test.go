@@ -59,10 +59,10 @@ func TestKeyRotation(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := last.Join(t.Context(), nodes[0].id); err == nil {
-			t.Error("a holder of a key that was dropped exchanges memberships")
+			t.Error("Join succeeded with a key that the others have dropped")
 		}
 		if err := last.SetKeys(nil); err == nil {
-			t.Error("no key at all was taken")
+			t.Error("SetKeys accepted an empty key list")
 		}
 	})
 }
@@ -92,7 +92,7 @@ func TestExpel(t *testing.T) {
 		}
 		for range 60 {
 			if listed() {
-				t.Fatal("it is on the list")
+				t.Fatal("the expelled member is still listed")
 			}
 			time.Sleep(time.Second)
 		}
@@ -101,11 +101,11 @@ func TestExpel(t *testing.T) {
 		}
 		_ = nodes[2].Join(t.Context(), nodes[0].id)
 		if listed() {
-			t.Error("it came back by others, or by itself")
+			t.Error("the expelled member is listed again after a Join")
 		}
 		nodes[0].mu.Lock()
 		if _, told := nodes[0].records[nodes[2].id]; told {
-			t.Error("its record is told")
+			t.Error("the expelled member's record was applied")
 		}
 		nodes[0].mu.Unlock()
 		if state := func() gossip.State {
@@ -116,7 +116,7 @@ func TestExpel(t *testing.T) {
 			}
 			return 0
 		}(); state != gossip.Alive {
-			t.Errorf("the other member is %v", state)
+			t.Errorf("the remaining member is %v, want alive", state)
 		}
 	})
 }

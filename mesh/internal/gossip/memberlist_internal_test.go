@@ -134,7 +134,7 @@ func TestRealMessages(t *testing.T) {
 		_, _ = stream.Write([]byte{10})
 		answer, _ := io.ReadAll(stream)
 		if _, err := readExchange(bufio.NewReader(bytes.NewReader(answer))); err == nil || len(answer) == 0 || answer[0] != typeError {
-			t.Errorf("an error is read as %v", err)
+			t.Errorf("the response is %x and readExchange returned %v, want an error message and an error", answer, err)
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -159,13 +159,13 @@ func (w *wiretap) checkPackets(t *testing.T, a, b, silent identity.NodeID) {
 			seen[m[0]] = true
 			if m[0] == typeUser {
 				if string(m[1:]) != "frame" {
-					t.Errorf("a frame is read as %q", m[1:])
+					t.Errorf("the user message is %q, want \"frame\"", m[1:])
 				}
 				continue
 			}
 			s, err := readStatement(m)
 			if err != nil {
-				t.Errorf("%x: %v", m, err)
+				t.Errorf("readStatement(%x): %v", m, err)
 			}
 			var again []byte
 			switch s.kind {
@@ -176,12 +176,12 @@ func (w *wiretap) checkPackets(t *testing.T, a, b, silent identity.NodeID) {
 				again[0] = s.kind
 			case typePing, typeIndirectPing:
 				if all := []identity.NodeID{a, b, silent}; !slices.Contains(all, s.member) || !slices.Contains(all, s.author) || s.author == s.member {
-					t.Errorf("a ping is read as %+v", s)
+					t.Errorf("parsed a ping as %+v, want two different known members", s)
 				}
 			}
 			// Rumours are deduplicated by their bytes, so our encoding must match memberlist's exactly.
 			if isRumour(m) && !bytes.Equal(m, again) {
-				t.Errorf("memberlist sends %x, and we %x", m, again)
+				t.Errorf("we encode the rumour as %x, want memberlist's %x", again, m)
 			}
 		}
 	}
@@ -201,7 +201,7 @@ func (w *wiretap) checkStreams(t *testing.T, all ...identity.NodeID) {
 		r := bufio.NewReader(bytes.NewReader(sent.Bytes()))
 		e, err := readExchange(r)
 		if err != nil || !e.join {
-			t.Fatalf("%x is read as %+v, %v", sent.Bytes(), e, err)
+			t.Fatalf("readExchange(%x) = %+v, %v; want a join", sent.Bytes(), e, err)
 		}
 		again := e.append(nil)
 		for range e.count {
@@ -212,7 +212,7 @@ func (w *wiretap) checkStreams(t *testing.T, all ...identity.NodeID) {
 			again = s.appendMember(again, tappedAddress(s.member))
 		}
 		if !bytes.Equal(again, sent.Bytes()) {
-			t.Errorf("memberlist sends %x, and we %x", sent.Bytes(), again)
+			t.Errorf("we encode the exchange as %x, want memberlist's %x", again, sent.Bytes())
 		}
 		most = max(most, int(e.count))
 	}
@@ -247,7 +247,7 @@ func TestPackets(t *testing.T) {
 		var again [][]byte
 		for _, p := range all {
 			if len(p) > packetBudget {
-				t.Errorf("%s: a packet of %d bytes", name, len(p))
+				t.Errorf("%s: a packet has %d bytes, want at most %d", name, len(p), packetBudget)
 			}
 			again = append(again, messagesIn(p)...)
 		}
@@ -277,7 +277,7 @@ func FuzzMessagesIn(f *testing.F) {
 			}
 		}
 		if len(all) < maxCompound && !slices.EqualFunc(again, all, bytes.Equal) {
-			t.Errorf("%x is read as %x, and that as %x", b, all, again)
+			t.Errorf("packet %x: the repacked messages are %x, want %x", b, again, all)
 		}
 	})
 }

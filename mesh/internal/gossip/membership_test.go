@@ -32,7 +32,7 @@ func TestRestartWithNewerRecord(t *testing.T) {
 				t.Logf("after %v", took)
 				time.Sleep(2 * time.Minute)
 				if !allAlive(nodes)() {
-					t.Error("not everybody is alive later")
+					t.Error("not all members are alive two minutes after the restart")
 				}
 			})
 		})
@@ -73,7 +73,7 @@ func TestInvalidRecordIsVetoed(t *testing.T) {
 				time.Sleep(30 * time.Second)
 				for _, n := range c.nodes[:3] {
 					if got := n.metaOf(bad.id); got != string(good) {
-						t.Errorf("the invalid record was taken: %x", got)
+						t.Errorf("the member's record is %x, want its last valid record %x", got, good)
 					}
 				}
 				if !allAlive(c.nodes[:3])() {
@@ -127,7 +127,7 @@ func TestMissedNewsIsRepaired(t *testing.T) {
 		}
 		time.Sleep(4 * time.Second)
 		if deaf.state(late.id) != 0 {
-			t.Fatal("the deaf node has heard; the test shows nothing")
+			t.Fatal("the disconnected node already knows the new member, so the test proves nothing")
 		}
 		for _, n := range append(c.nodes[:3:3], late) {
 			c.packets.SetDirection(memnet.AddrOf(n.id), memnet.AddrOf(deaf.id), lan)
@@ -138,7 +138,7 @@ func TestMissedNewsIsRepaired(t *testing.T) {
 		before := c.streams.Stats().Sent
 		time.Sleep(10 * time.Minute)
 		if sent := c.streams.Stats().Sent - before; sent > 0 {
-			t.Errorf("%d packets of streams while all agree", sent)
+			t.Errorf("sent %d stream packets while all members agree, want 0", sent)
 		}
 	})
 }

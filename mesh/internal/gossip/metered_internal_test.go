@@ -21,7 +21,7 @@ func TestDigestsOnAMeteredLine(t *testing.T) {
 			}
 		}
 		if sent != want {
-			t.Errorf("left to its relay: %v; %d digests in four hours, want %d", isLeftToRelay, sent, want)
+			t.Errorf("IsLeftToRelay = %v: sent %d digests in four hours, want %d", isLeftToRelay, sent, want)
 		}
 	}
 }

@@ -22,13 +22,13 @@ func TestOverlay(t *testing.T) {
 		for _, id := range all {
 			edges[id] = neighbours(id, all)
 			if n := len(edges[id]); n > 2*rings || n < min(2, row.members-1) {
-				t.Errorf("%d members: %d neighbours", row.members, n)
+				t.Errorf("%d members: a member has %d neighbours, want %d to %d", row.members, n, min(2, row.members-1), 2*rings)
 			}
 		}
 		for id, near := range edges {
 			for _, other := range near {
 				if !slices.Contains(edges[other], id) {
-					t.Fatalf("%d members: an edge goes one way", row.members)
+					t.Fatalf("%d members: %v has the neighbour %v, but not the reverse", row.members, id, other)
 				}
 			}
 		}

@@ -23,11 +23,11 @@ func TestRumoursAreRememberedForAWhile(t *testing.T) {
 		r.get(now.Add(10*rumourFor), []byte{byte(i), byte(i >> 8), byte(i >> 16)})
 	}
 	if n := len(r.current) + len(r.previous); n > 2*rumourLimit {
-		t.Errorf("%d rumours are remembered", n)
+		t.Errorf("%d rumours are remembered, want at most %d", n, 2*rumourLimit)
 	}
 	r.expire(now.Add(20 * rumourFor))
 	if r.current != nil || r.previous != nil {
-		t.Error("rumours are kept when nothing is sent any more")
+		t.Error("expire did not free the idle rumour cache")
 	}
 }
 
@@ -68,7 +68,7 @@ func TestDivert(t *testing.T) {
 		}
 		for _, m := range flood {
 			if len(m) != 1 || !bytes.Equal(m[0], alive) {
-				t.Errorf("%s: a neighbour gets %x", name, m)
+				t.Errorf("%s: a neighbour gets %x, want only %x", name, m, alive)
 			}
 		}
 	}

@@ -28,7 +28,7 @@ func TestSealPacket(t *testing.T) {
 	plain := []byte("what memberlist says")
 	sealed := newSealer(t, "one", 1).seal(nil, plain, []byte("one"))
 	if len(sealed) != len(plain)+sealOverhead {
-		t.Errorf("%d bytes more, want %d", len(sealed)-len(plain), sealOverhead)
+		t.Errorf("sealing added %d bytes, want %d", len(sealed)-len(plain), sealOverhead)
 	}
 	for name, row := range map[string]struct {
 		s     *sealer
@@ -41,14 +41,14 @@ func TestSealPacket(t *testing.T) {
 	} {
 		got, err := row.s.open(sealed, row.s.label)
 		if (err == nil) != row.opens || row.opens && !bytes.Equal(got, plain) {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: open = %q, %v; want the plaintext: %v", name, got, err, row.opens)
 		}
 	}
 	for i := range sealed {
 		changed := bytes.Clone(sealed)
 		changed[i] ^= 1
 		if _, err := newSealer(t, "one", 1).open(changed, []byte("one")); err == nil {
-			t.Errorf("opens with byte %d changed", i)
+			t.Errorf("open accepted a packet with byte %d changed", i)
 		}
 	}
 	// The nonce is random, so decrypt the golden packet instead of comparing bytes.
@@ -61,10 +61,10 @@ func TestSealPacket(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := newSealer(t, "one", 1).open(wire, []byte("one")); err != nil || !bytes.Equal(got, plain) {
-		t.Errorf("golden packet: %q, %v", got, err)
+		t.Errorf("open of the golden packet = %q, %v; want %q", got, err, plain)
 	}
 	if err := (&sealer{}).set(nil); err == nil {
-		t.Error("no keys were taken")
+		t.Error("set accepted an empty key list")
 	}
 }
 
@@ -120,7 +120,7 @@ func TestSealStream(t *testing.T) {
 		"a plain stream": []byte("hello, this is not sealed at all, not at all"),
 	} {
 		if _, err := readStream(s, chunks); err == nil {
-			t.Errorf("%s: was taken", name)
+			t.Errorf("%s: readStream succeeded, want an error", name)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func FuzzSealedStream(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 40, 1, 2, 3})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if got, _ := readStream(s, b); len(got) > 0 {
-			t.Errorf("%x is read as %x", b, got)
+			t.Errorf("readStream(%x) = %x, want nothing", b, got)
 		}
 	})
 }

@@ -26,7 +26,7 @@ func TestStopIsQuick(t *testing.T) {
 					begin := time.Now()
 					n.stop()
 					if d := time.Since(begin); d > 200*time.Millisecond {
-						t.Errorf("Run ended after %v", d)
+						t.Errorf("Run returned after %v, want at most 200ms", d)
 					}
 				}
 			})
@@ -45,19 +45,19 @@ func TestStopDuringJoinAndLeave(t *testing.T) {
 		begin := time.Now()
 		a.stop()
 		if err := <-done; err == nil {
-			t.Error("Join of nobody succeeded")
+			t.Error("Join of a nonexistent member succeeded")
 		}
 		if d := time.Since(begin); d > 100*time.Millisecond {
-			t.Errorf("ended after %v", d)
+			t.Errorf("Run and Join returned after %v, want at most 100ms", d)
 		}
 		if err := a.Join(t.Context(), silent); !errors.Is(err, gossip.ErrNotRunning) {
-			t.Errorf("Join after Run: %v", err)
+			t.Errorf("Join after Run = %v, want ErrNotRunning", err)
 		}
 		if err := a.Leave(time.Second); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("Leave after Run: %v", err)
+			t.Errorf("Leave after Run = %v, want net.ErrClosed", err)
 		}
 		if err := a.Run(t.Context()); err == nil {
-			t.Error("Run ran twice")
+			t.Error("a second Run succeeded, want an error")
 		}
 		a.UpdateMeta()
 		_ = a.Broadcast("x", []byte("y"))
@@ -76,7 +76,7 @@ func TestJoinEndsWithItsContext(t *testing.T) {
 			t.Error("Join over a cut succeeded")
 		}
 		if d := time.Since(begin); d != time.Second {
-			t.Errorf("after %v, want 1s", d)
+			t.Errorf("Join returned after %v, want 1s", d)
 		}
 		if err := a.Join(t.Context(), a.id); err != nil {
 			t.Errorf("Join of itself: %v", err)
@@ -95,11 +95,11 @@ func TestOtherKeyOrLabelStaysOut(t *testing.T) {
 				c := grown(t, 2, lan)
 				stranger := c.start(8, 1, change)
 				if err := stranger.Join(t.Context(), c.nodes[0].id); err == nil {
-					t.Error("Join succeeded")
+					t.Error("Join succeeded, want an error")
 				}
 				time.Sleep(10 * time.Second)
 				if c.nodes[0].state(stranger.id) != 0 || stranger.state(c.nodes[0].id) != 0 {
-					t.Error("the stranger is known")
+					t.Error("the stranger and the member list each other, want neither listed")
 				}
 			})
 		})

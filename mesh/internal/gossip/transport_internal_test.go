@@ -27,11 +27,11 @@ func TestServedStreams(t *testing.T) {
 		for from := range byte(maxServed / maxServedMember) {
 			for range maxServedMember {
 				if open(from) == nil {
-					t.Fatalf("member %d has too few streams", from)
+					t.Fatalf("member %d was refused a stream below its limit of %d", from, maxServedMember)
 				}
 			}
 			if open(from) != nil {
-				t.Errorf("member %d has more streams than it may", from)
+				t.Errorf("member %d got more than %d streams", from, maxServedMember)
 			}
 		}
 		if open(99) != nil {
@@ -39,7 +39,7 @@ func TestServedStreams(t *testing.T) {
 		}
 		time.Sleep(minServeTime)
 		if open(99) == nil {
-			t.Errorf("there is no room for another after %v", minServeTime)
+			t.Errorf("a new member was still refused a stream after %v", minServeTime)
 		}
 		if n := count(); n != maxServed {
 			t.Errorf("%d streams are open, want %d", n, maxServed)
@@ -47,7 +47,7 @@ func TestServedStreams(t *testing.T) {
 		time.Sleep(2 * streamTimeout)
 		synctest.Wait()
 		if n := count(); n > 0 {
-			t.Errorf("%d streams are open for ever", n)
+			t.Errorf("%d streams are open after the timeout, want 0", n)
 		}
 	})
 }

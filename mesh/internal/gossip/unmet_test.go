@@ -70,7 +70,7 @@ func checkInvented(t *testing.T, c *cluster) {
 	began, said, worst := time.Now(), 0, time.Duration(0)
 	for count(c.nodes[4]) > len(c.nodes) {
 		if time.Since(began) > 20*time.Minute {
-			t.Fatalf("%d members are alive after %v", count(c.nodes[4]), time.Since(began))
+			t.Fatalf("%d members are alive after %v, want %d", count(c.nodes[4]), time.Since(began), len(c.nodes))
 		}
 		said++
 		news := fmt.Sprint("news ", said)
@@ -86,7 +86,7 @@ func checkInvented(t *testing.T, c *cluster) {
 			return true
 		}))
 		if !allAlive(c.nodes)() {
-			t.Fatalf("one who exists is dead after %v", time.Since(began))
+			t.Fatalf("a real member is no longer alive after %v", time.Since(began))
 		}
 		time.Sleep(5 * time.Second)
 	}

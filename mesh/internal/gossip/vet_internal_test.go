@@ -161,13 +161,13 @@ func TestVetExchange(t *testing.T) {
 		r := bytes.NewReader(passed[1:])
 		header, err := readFields(r)
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: read header: %v", name, err)
 		}
 		var have []got
 		for range header.get("Nodes").number {
 			f, err := readFields(r)
 			if err != nil {
-				t.Fatalf("%s: %v", name, err)
+				t.Fatalf("%s: read member: %v", name, err)
 			}
 			have = append(have, got{f.get("State").number, f.get("Incarnation").number})
 		}
@@ -196,7 +196,7 @@ func TestAnnouncedTakesNothing(t *testing.T) {
 		_, _ = g.vetExchange(vetSender, bufio.NewReader(bytes.NewReader(stream)))
 	})
 	if took > 64<<10 {
-		t.Errorf("%d bytes are taken for %d", took, len(huge)+len(stream))
+		t.Errorf("allocated %d bytes for %d bytes of input, want at most 64 KiB", took, len(huge)+len(stream))
 	}
 }
 
@@ -212,10 +212,10 @@ func FuzzVetPacket(f *testing.F) {
 		g := newVetted(t)
 		for _, m := range g.vetPacket(vetSender, b) {
 			if !slices.Contains([]byte{typePing, typeIndirectPing, typeAck, typeNack, typeAlive, typeSuspect, typeDead}, m[0]) {
-				t.Errorf("a message of type %d came through", m[0])
+				t.Errorf("a message of the disallowed type %d reached memberlist", m[0])
 			}
 			if again, err := readFields(bytes.NewReader(m[1:])); err != nil {
-				t.Errorf("%x is not read again: %v, %v", m, again, err)
+				t.Errorf("readFields of the vetted message %x = %v, %v; want no error", m, again, err)
 			}
 		}
 	})
@@ -229,10 +229,10 @@ func FuzzVetExchange(f *testing.F) {
 		g := newVetted(t)
 		passed, err := g.vetExchange(vetSender, bufio.NewReader(bytes.NewReader(b)))
 		if err == nil && (passed[0] != typeExchange || len(passed) > 3*len(b)+100) {
-			t.Errorf("%d bytes became %d: %x", len(b), len(passed), passed)
+			t.Errorf("%d bytes of input became %d bytes, want an exchange of at most %d: %x", len(b), len(passed), 3*len(b)+100, passed)
 		}
 		if len(g.members) > 1+roster.MaxRecords {
-			t.Errorf("%d members are known", len(g.members))
+			t.Errorf("%d members are known, want at most %d", len(g.members), 1+roster.MaxRecords)
 		}
 	})
 }
@@ -254,14 +254,14 @@ func TestTooManyRecords(t *testing.T) {
 			return looked - before
 		}
 		if got := tell(vetSender, updateBurst+100); got != updateBurst {
-			t.Errorf("%d records were looked at, want %d", got, updateBurst)
+			t.Errorf("%d records were verified, want %d", got, updateBurst)
 		}
 		if tell(vetAlive, 1) != 1 {
-			t.Error("another member is not heard")
+			t.Error("a record from a different member was not verified")
 		}
 		time.Sleep(time.Second)
 		if got := tell(vetSender, 100); got != updateRate {
-			t.Errorf("%d records were looked at a second later, want %d", got, updateRate)
+			t.Errorf("%d records were verified a second later, want %d", got, updateRate)
 		}
 	})
 }
@@ -279,11 +279,11 @@ func TestListIsFull(t *testing.T) {
 		passed += told(vetSender, i)
 	}
 	if len(g.members) != maxUnmet || passed < maxUnmet-3 {
-		t.Errorf("%d members are on the list, memberlist got %d", len(g.members), passed)
+		t.Errorf("%d members are listed and memberlist got %d, want %d and at least %d", len(g.members), passed, maxUnmet, maxUnmet-3)
 	}
 	newcomer := identity.NodeID{5, 255, 255}
 	g.markMet(newcomer)
 	if told(newcomer, 1<<16-1) != 1 {
-		t.Error("one that came by itself has no room")
+		t.Error("a member that announced itself was not added")
 	}
 }

@@ -31,7 +31,7 @@ func FuzzRaw(f *testing.F) {
 		answered := newPeer(t, secret, 2, 1)
 		reply := answered.answer(t, 0, joinerAddr, begun)
 		if r := answered.Handle(0, joinerAddr, datagram); r.Reply != nil || r.Done != nil && !bytes.Equal(datagram, third) {
-			t.Fatalf("waiting member: reply %v, done %v", r.Reply, r.Done)
+			t.Fatalf("waiting member: reply %v, done %v; want the datagram ignored", r.Reply, r.Done)
 		}
 		// The handshake IDs are not encrypted, so the comparison skips them. The joiner only copies the member's
 		// ID into message 3.
@@ -43,7 +43,7 @@ func FuzzRaw(f *testing.F) {
 			return
 		}
 		if r := joiner.Handle(0, memberAddr, reply); r.Done == nil {
-			t.Fatal("the joiner no longer takes the genuine message 2")
+			t.Fatal("the joiner no longer accepts the genuine message 2")
 		}
 	})
 }
@@ -64,7 +64,7 @@ func FuzzFirst(f *testing.F) {
 			t.Fatalf("reply of %d bytes, done %v, refused %v", len(r.Reply), r.Done, r.Refused)
 		}
 		if r.Refused == nil && !bytes.Contains(payload, record) {
-			t.Fatal("answered without the record")
+			t.Fatal("the member accepted a payload without the joiner's record")
 		}
 	})
 }
@@ -84,10 +84,10 @@ func FuzzSecond(f *testing.F) {
 		raw := newNoisePeer(t, secret, wireGuard(t, 2, 1), false)
 		r := joiner.Handle(0, memberAddr, raw.second(joiner.begin(t, 0, memberAddr), payload))
 		if (r.Done == nil) == (r.Refused == nil) || (r.Done == nil) != (r.Reply == nil) {
-			t.Fatalf("reply %v, done %v, refused %v", r.Reply, r.Done, r.Refused)
+			t.Fatalf("reply %v, done %v, refused %v; want either done with a reply, or only refused", r.Reply, r.Done, r.Refused)
 		}
 		if r.Done != nil && !bytes.Contains(payload, record) {
-			t.Fatal("done without the record")
+			t.Fatal("the joiner accepted a payload without the member's record")
 		}
 	})
 }
@@ -105,7 +105,7 @@ func FuzzThird(f *testing.F) {
 		raw := newNoisePeer(t, secret, wireGuard(t, 1, 1), true)
 		second := member.answer(t, 0, joinerAddr, raw.first(encode(t, map[uint64]any{1: 1, 2: record})))
 		if r := member.Handle(0, joinerAddr, raw.third(second, payload)); r.Reply != nil || (r.Done == nil) == (r.Refused == nil) {
-			t.Fatalf("reply %v, done %v, refused %v", r.Reply, r.Done, r.Refused)
+			t.Fatalf("reply %v, done %v, refused %v; want no reply, and either done or refused", r.Reply, r.Done, r.Refused)
 		}
 	})
 }

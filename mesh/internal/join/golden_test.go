@@ -37,6 +37,6 @@ func TestGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text.String() != string(want) {
-		t.Errorf("datagrams\n%s, golden\n%s", text.String(), want)
+		t.Errorf("got the datagrams\n%swant\n%s", text.String(), want)
 	}
 }

@@ -43,7 +43,7 @@ func TestWrongSecret(t *testing.T) {
 				t.Errorf("counted %+v", stats)
 			}
 			if silent := joiner.Expire(join.Lifetime); len(silent) != 1 || silent[0] != memberAddr {
-				t.Errorf("silent %v", silent)
+				t.Errorf("Expire = %v, want only %v", silent, memberAddr)
 			}
 		})
 	}
@@ -59,7 +59,7 @@ func TestReplayedFirst(t *testing.T) {
 		member.silent(t, now, joinerAddr, withID(first, uint32(i)))
 	}
 	if s := member.Stats(); s.Replayed != 10 || s.Answered != 1 || s.Junk != 0 {
-		t.Errorf("counted %+v", s)
+		t.Errorf("stats = %+v, want 10 replayed, 1 answered and 0 junk", s)
 	}
 	handshake(t, 1000*time.Hour, joiner, member) // a fresh message 1 still gets a response
 }
@@ -70,11 +70,11 @@ func TestLostAndRepeatedThird(t *testing.T) {
 	lost := joiner.answer(t, 0, memberAddr, second)
 	repeat := joiner.Handle(0, memberAddr, second) // a duplicate of message 2
 	if !slices.Equal(repeat.Reply, lost) || repeat.Done != nil {
-		t.Fatal("message 3 is not repeated byte for byte, or the peer is told twice")
+		t.Fatal("a duplicate message 2 must resend the same message 3, without completing the handshake again")
 	}
 	joiner.silent(t, 0, joinerAddr, second) // a response to a different address could be used for a reflection attack
 	if r := member.Handle(0, joinerAddr, repeat.Reply); r.Done == nil {
-		t.Fatal("not done")
+		t.Fatal("the resent message 3 did not complete the handshake")
 	}
 	for range 3 {
 		member.silent(t, 0, joinerAddr, lost)
@@ -122,13 +122,13 @@ func TestStrayInputEndsNothing(t *testing.T) {
 			}
 			r := joiner.Handle(0, memberAddr, second)
 			if r.Done == nil {
-				t.Fatal("the joiner no longer takes message 2")
+				t.Fatal("the joiner no longer accepts the genuine message 2")
 			}
 			for range 5 {
 				member.silent(t, 0, joinerAddr, breakIt(r.Reply, 5))
 			}
 			if last := member.Handle(0, joinerAddr, r.Reply); last.Done == nil || last.Done.SeenAs != memberAddr {
-				t.Fatal("the member no longer takes message 3")
+				t.Fatal("the member no longer accepts the genuine message 3")
 			}
 		})
 	}
@@ -139,7 +139,7 @@ func TestStrayInputEndsNothing(t *testing.T) {
 			joiner.silent(t, 0, memberAddr, flip(second, len(second)-1))
 		}
 		if s := joiner.Stats(); s.Junk != 8 || s.Stray != 12 {
-			t.Errorf("counted %+v, want 8 tries to open", s)
+			t.Errorf("stats = %+v, want 8 junk (decryption attempts) and 12 stray", s)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestJunkIsNotAnswered(t *testing.T) {
 		t.Errorf("of %d packets: %+v", packets, s)
 	}
 	if len(s.Sources) > 1024 {
-		t.Errorf("%d sources kept", len(s.Sources))
+		t.Errorf("%d junk sources are tracked, want at most 1024", len(s.Sources))
 	}
 	if !slices.IsSortedFunc(s.Sources, func(a, b join.SourceJunk) int { return int(b.Junk) - int(a.Junk) }) {
 		t.Error("sources are not sorted by junk")
@@ -188,7 +188,7 @@ func TestJunkFromOneSource(t *testing.T) {
 	}
 	s := member.Stats()
 	if s.Junk+s.Limited != packets || s.Junk != 400 || s.Sources[0].Junk != s.Junk {
-		t.Errorf("counted %+v", s)
+		t.Errorf("stats = %+v, want 400 junk from one source, and the rest limited", s)
 	}
 	member.silent(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
 	handshake(t, 10*time.Millisecond, joiner, member)
@@ -201,12 +201,12 @@ func TestFloodOfGenuine(t *testing.T) {
 		for i := range n {
 			r := member.Handle(0, from(i), joiner.begin(t, 0, memberAddr))
 			if r.Reply == nil && (r.Done != nil || r.Refused != nil) {
-				t.Fatal("a word about what was dropped")
+				t.Fatalf("a dropped message was reported: done %v, refused %v", r.Done, r.Refused)
 			}
 		}
 		s := member.Stats()
 		if int(s.Answered+s.Limited) != n || s.Junk != 0 {
-			t.Errorf("counted %+v of %d", s, n)
+			t.Errorf("stats = %+v, want all %d messages answered or limited, and no junk", s, n)
 		}
 		return int(s.Answered)
 	}

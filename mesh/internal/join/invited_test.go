@@ -33,33 +33,33 @@ func TestInvitation(t *testing.T) {
 	first, shown := guest(t, oneTime, 100)
 	r := member.Handle(time.Minute, joinerAddr, shown)
 	if r.Guest != "shed" || len(r.Reply) == 0 || len(r.Reply) >= len(shown)/4 {
-		t.Fatalf("%q, a reply of %d bytes", r.Guest, len(r.Reply))
+		t.Fatalf("got guest %q and a reply of %d bytes, want shed and a reply shorter than %d bytes", r.Guest, len(r.Reply), len(shown)/4)
 	}
 	again := member.Handle(time.Minute, joinerAddr, shown)
 	if again.Guest != "" || !bytes.Equal(again.Reply, r.Reply) {
-		t.Errorf("the same message again: %q, %d bytes", again.Guest, len(again.Reply))
+		t.Errorf("a retransmission gave guest %q and %d bytes, want no guest and the same reply", again.Guest, len(again.Reply))
 	}
 	if _, err := first.Open(memberAddr, []byte("junk")); !errors.Is(err, join.ErrStray) {
-		t.Errorf("junk: %v", err)
+		t.Errorf("Open of junk = %v, want ErrStray", err)
 	}
 	if _, err := first.Open(memberAddr, append(bytes.Clone(r.Reply[:50]), make([]byte, 100)...)); !errors.Is(err, join.ErrStray) {
-		t.Errorf("a forged answer: %v", err)
+		t.Errorf("Open of a forged response = %v, want ErrStray", err)
 	}
 	if given, err := first.Open(memberAddr, again.Reply); err != nil || given != secret {
-		t.Errorf("given %v, %v", given, err)
+		t.Errorf("Open = %v, %v; want %v", given, err, secret)
 	}
 
 	// An attacker with the invitation and a capture of all datagrams still cannot obtain the secret.
 	thief, stolen := guest(t, oneTime, 200)
 	if _, err := thief.Open(memberAddr, r.Reply); !errors.Is(err, join.ErrStray) {
-		t.Errorf("the recorded answer: %v", err)
+		t.Errorf("Open of the captured response = %v, want ErrStray", err)
 	}
 	r = member.Handle(2*time.Minute, joinerAddr, stolen)
 	if !errors.Is(r.Refused, join.ErrUsed) {
-		t.Errorf("shown twice: %+v", r)
+		t.Errorf("the second use gave %+v, want ErrUsed", r)
 	}
 	if given, err := thief.Open(memberAddr, r.Reply); !errors.Is(err, join.ErrUsed) || given != (identity.Secret{}) {
-		t.Errorf("the second is told %v, %v", given, err)
+		t.Errorf("the second guest's Open = %v, %v; want no secret and ErrUsed", given, err)
 	}
 }
 
@@ -73,7 +73,7 @@ func TestInvitationExpires(t *testing.T) {
 	silent := func(what string, r join.Result) {
 		t.Helper()
 		if r.Reply != nil || r.Guest != "" || r.Refused != nil {
-			t.Errorf("%s: %+v", what, r)
+			t.Errorf("%s: got %+v, want the invitation ignored", what, r)
 		}
 	}
 	silent("before there is one", show(0, oneTime, 100))
@@ -85,7 +85,7 @@ func TestInvitationExpires(t *testing.T) {
 	}
 	silent("one of too many", show(time.Hour, oneTime, 300))
 	if r := show(time.Hour, identity.SecretOf(identity.ClusterID{3}, 1, [32]byte{3, 1}), 400); r.Guest != "shed" {
-		t.Errorf("the last: %+v", r)
+		t.Errorf("the newest invitation gave %+v, want guest shed", r)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestInvitationAfterRotation(t *testing.T) {
 	member.Invite(0, oneTime)
 	g, datagram := guest(t, oneTime, 100)
 	if given, err := g.Open(memberAddr, member.Handle(0, joinerAddr, datagram).Reply); err != nil || given != inUse {
-		t.Errorf("given %v, %v", given, err)
+		t.Errorf("Open = %v, %v; want %v", given, err, inUse)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestInvitationFlood(t *testing.T) {
 		}
 	}
 	if answers == 0 || answers > 56 {
-		t.Errorf("%d answers at once", answers)
+		t.Errorf("sent a burst of %d responses, want 1 to 56", answers)
 	}
 }
 
@@ -148,7 +148,7 @@ func FuzzGiven(f *testing.F) {
 		g, datagram := guest(t, oneTime, 100)
 		given, err := g.Open(memberAddr, newNoisePeer(t, oneTime, wireGuard(t, 2, 1), false).second(datagram, payload))
 		if (err == nil) != (given != identity.Secret{}) || err == nil && !bytes.Contains(bytes.ToLower(payload), []byte(given.Text())) {
-			t.Fatalf("given %v, %v", given, err)
+			t.Fatalf("Open = %v, %v; want either a secret from the payload or an error", given, err)
 		}
 	})
 }

@@ -49,19 +49,19 @@ func TestOlderSecrets(t *testing.T) {
 			case row.stray:
 				member.silent(t, 0, joinerAddr, first)
 				if member.Stats().Junk != 1 {
-					t.Error("not counted as junk")
+					t.Errorf("junk count = %d, want 1", member.Stats().Junk)
 				}
 			case row.want != nil:
 				_, reply := refused(t, member, joinerAddr, first, row.want, join.Here)
 				err, _ := refused(t, joiner, memberAddr, reply, row.want, join.There)
 				if err.Key != row.number || err.Newest != 5 || !strings.Contains(err.Error(), row.text) {
-					t.Errorf("told %q (%d, %d), want %q", err, err.Key, err.Newest, row.text)
+					t.Errorf("the error is %q with keys %d and %d, want %q with keys %d and 5", err, err.Key, err.Newest, row.text, row.number)
 				}
 			default:
 				second := member.answer(t, 0, joinerAddr, first)
 				done := joiner.Handle(0, memberAddr, second)
 				if done.Done == nil || done.Done.Old {
-					t.Fatalf("joiner: %+v, %v", done.Done, done.Refused)
+					t.Fatalf("joiner: done %+v, refused %v; want done without Old", done.Done, done.Refused)
 				}
 				last := member.Handle(0, joinerAddr, done.Reply)
 				if last.Done == nil || last.Done.Old != row.old {
@@ -80,12 +80,12 @@ func TestBeginWith(t *testing.T) {
 		joiner.SetKeys([]join.Key{key(5, join.UseCurrent), key(4, join.UseOld), key(2, join.UseTooOld)})
 		joiner.known = func(id identity.NodeID) bool { return known && id == member.id.ID() }
 		if n := joiner.KeyCount(); n != 2 {
-			t.Fatalf("%d keys to begin with, want 2", n)
+			t.Fatalf("KeyCount = %d, want 2", n)
 		}
 		member.silent(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
 		for _, none := range []int{2, 3} {
 			if first, err := joiner.BeginWith(0, memberAddr, none); first != nil || err != nil {
-				t.Errorf("key %d: %d bytes, %v", none, len(first), err)
+				t.Errorf("BeginWith(key %d) = %d bytes, %v; want nil, nil", none, len(first), err)
 			}
 		}
 		first, err := joiner.BeginWith(0, memberAddr, 1)
@@ -98,7 +98,7 @@ func TestBeginWith(t *testing.T) {
 			continue
 		}
 		if r := joiner.Handle(0, memberAddr, second); r.Done == nil || !r.Done.Old || !r.Done.Initiator {
-			t.Errorf("joiner: %+v, %v", r.Done, r.Refused)
+			t.Errorf("joiner: done %+v, refused %v; want done with Old and Initiator", r.Done, r.Refused)
 		}
 	}
 }
@@ -112,10 +112,10 @@ func TestRotationUnderWay(t *testing.T) {
 	}
 	r := joiner.Handle(0, memberAddr, second)
 	if r.Done == nil {
-		t.Fatalf("joiner: %v", r.Refused)
+		t.Fatalf("the joiner did not complete the handshake (refused: %v)", r.Refused)
 	}
 	if r = member.Handle(0, joinerAddr, r.Reply); r.Done == nil {
-		t.Errorf("member: %v", r.Refused)
+		t.Errorf("the member did not complete the handshake (refused: %v)", r.Refused)
 	}
 }
 
@@ -126,14 +126,14 @@ func TestRemoved(t *testing.T) {
 	_, reply := refused(t, member, joinerAddr, joiner.begin(t, 0, memberAddr), join.ErrRemoved, join.Here)
 	err, _ := refused(t, joiner, memberAddr, reply, join.ErrRemoved, join.There)
 	if !strings.Contains(err.Error(), "removed from the cluster") {
-		t.Errorf("told %q", err)
+		t.Errorf("the error is %q, want it to mention the removal", err)
 	}
 	// The host is also refused if the member initiates the handshake.
 	second := joiner.answer(t, 0, memberAddr, member.begin(t, 0, joinerAddr))
 	if _, reply := refused(t, member, joinerAddr, second, join.ErrRemoved, join.Here); reply != nil {
-		t.Error("message 3 was sent")
+		t.Error("the member sent message 3 to the removed host")
 	}
 	if !errors.Is(err, join.ErrRemoved) {
-		t.Error(err)
+		t.Errorf("the error is %v, want ErrRemoved", err)
 	}
 }

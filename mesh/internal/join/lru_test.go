@@ -10,12 +10,12 @@ func TestLRU(t *testing.T) {
 	const limit = 8
 	r := newLRU[int, int](limit)
 	if r.has(1) {
-		t.Error("knows a key it never saw")
+		t.Error("an empty cache has key 1")
 	}
 	v, known := r.use(-1)
 	*v = 7
 	if known {
-		t.Error("the first use is known")
+		t.Error("use reported a new key as known")
 	}
 	for i := range 100 {
 		r.use(i)
@@ -23,14 +23,14 @@ func TestLRU(t *testing.T) {
 			t.Fatalf("forgot a key in use after %d others", i)
 		}
 		if len(r.items) > limit || r.order.Len() != len(r.items) {
-			t.Fatalf("%d items, %d in order", len(r.items), r.order.Len())
+			t.Fatalf("the map has %d items and the list has %d, want the same number and at most %d", len(r.items), r.order.Len(), limit)
 		}
 	}
 	if v, known := r.use(-1); !known || *v != 7 {
-		t.Error("lost a value")
+		t.Errorf("use(-1) = %d, %v; want 7, true", *v, known)
 	}
 	if r.has(50) {
-		t.Error("keeps a key that is long unused")
+		t.Error("key 50 was not evicted")
 	}
 	var order []int
 	r.each(func(k int, _ *int) { order = append(order, k) })

@@ -22,7 +22,7 @@ func refused(t *testing.T, p *peer, from netip.AddrPort, datagram []byte, want e
 		t.Fatalf("refused %v, done %v; want %v, %s", r.Refused, r.Done != nil, want, side)
 	}
 	if p.Stats().Refused != before+1 {
-		t.Error("not counted")
+		t.Errorf("the Refused counter is %d, want %d", p.Stats().Refused, before+1)
 	}
 	return err, r.Reply
 }
@@ -33,14 +33,14 @@ func TestNotAdmitted(t *testing.T) {
 		member.admit = func(id identity.NodeID) bool { return id != joiner.id.ID() }
 		err, reply := refused(t, member, joinerAddr, joiner.begin(t, 0, memberAddr), join.ErrNotAdmitted, join.Here)
 		if err.Node != joiner.id.ID() || err.Addr != joinerAddr {
-			t.Errorf("%+v", err)
+			t.Errorf("the member refused %v at %v, want %v at %v", err.Node, err.Addr, joiner.id.ID(), joinerAddr)
 		}
 		err, last := refused(t, joiner, memberAddr, reply, join.ErrNotAdmitted, join.There)
 		if last != nil || err.Addr != memberAddr {
-			t.Errorf("%+v", err)
+			t.Errorf("the joiner's error names %v and its reply has %d bytes, want %v and no reply", err.Addr, len(last), memberAddr)
 		}
 		if got := joiner.Expire(join.Lifetime); got != nil {
-			t.Errorf("a refusal is an answer, yet silent: %v", got)
+			t.Errorf("Expire = %v, want nil because a refusal counts as a response", got)
 		}
 	})
 	t.Run("member by joiner", func(t *testing.T) {
@@ -48,7 +48,7 @@ func TestNotAdmitted(t *testing.T) {
 		joiner.admit = func(id identity.NodeID) bool { return false }
 		second := member.answer(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
 		if _, reply := refused(t, joiner, memberAddr, second, join.ErrNotAdmitted, join.Here); reply != nil {
-			t.Error("message 3 was sent")
+			t.Error("the joiner sent message 3, want no reply")
 		}
 	})
 	t.Run("says nothing of the member", func(t *testing.T) {
@@ -70,10 +70,10 @@ func TestVersionMismatch(t *testing.T) {
 		first := raw.first(encode(t, map[uint64]any{1: 2, 2: "of another type", 3: true}))
 		err, reply := refused(t, member, joinerAddr, first, join.ErrVersion, join.Here)
 		if err.Version != 2 {
-			t.Errorf("version %d", err.Version)
+			t.Errorf("Version = %d, want 2", err.Version)
 		}
 		if m := raw.read(reply[9:]); len(m) != 2 || m[1] != uint64(1) || m[5] != uint64(1) {
-			t.Errorf("payload %v", m)
+			t.Errorf("payload = %v, want only version 1 and refusal code 1", m)
 		}
 	})
 	for _, row := range []struct {
@@ -95,7 +95,7 @@ func TestVersionMismatch(t *testing.T) {
 			second := raw.second(joiner.begin(t, 0, memberAddr), encode(t, row.payload))
 			err, reply := refused(t, joiner, memberAddr, second, row.want, row.side)
 			if err.Version != row.version || reply != nil {
-				t.Errorf("%+v", err)
+				t.Errorf("got version %d and a reply of %d bytes, want version %d and no reply", err.Version, len(reply), row.version)
 			}
 		})
 	}
@@ -110,7 +110,7 @@ func TestWrongKey(t *testing.T) {
 		second := member.answer(t, 0, joinerAddr, raw.first(encode(t, map[uint64]any{1: 1, 2: victim.record.Wire()})))
 		third := raw.third(second, encode(t, map[uint64]any{}))
 		if _, reply := refused(t, member, joinerAddr, third, join.ErrKey, join.Here); reply != nil {
-			t.Error("answered")
+			t.Error("the member replied, want no reply")
 		}
 		member.silent(t, 0, joinerAddr, third)
 	})
@@ -119,7 +119,7 @@ func TestWrongKey(t *testing.T) {
 		raw := newNoisePeer(t, secret, wireGuard(t, 2, 1), false)
 		second := raw.second(joiner.begin(t, 0, memberAddr), encode(t, map[uint64]any{1: 1, 2: victim.record.Wire()}))
 		if _, reply := refused(t, joiner, memberAddr, second, join.ErrKey, join.Here); reply != nil {
-			t.Error("answered")
+			t.Error("the joiner replied, want no reply")
 		}
 	})
 }
@@ -149,7 +149,7 @@ func TestBadRecord(t *testing.T) {
 			raw = newNoisePeer(t, secret, wireGuard(t, 2, 1), false)
 			r := joiner.Handle(0, memberAddr, raw.second(joiner.begin(t, 0, memberAddr), payload))
 			if r.Reply != nil || r.Done != nil || r.Refused == nil {
-				t.Errorf("joiner: reply %v, refused %v", r.Reply != nil, r.Refused)
+				t.Errorf("joiner: reply %v, done %v, refused %v; want only a refusal", r.Reply != nil, r.Done, r.Refused)
 			}
 		})
 	}
@@ -168,7 +168,7 @@ func TestUnknownPayloadKeys(t *testing.T) {
 	second := member.answer(t, 0, joinerAddr, raw.first(encode(t, map[uint64]any{1: 1, 2: record, 77: "later"})))
 	third := raw.third(second, encode(t, map[uint64]any{78: 1}))
 	if r := member.Handle(0, joinerAddr, third); r.Done == nil {
-		t.Errorf("refused %v", r.Refused)
+		t.Errorf("the handshake did not complete (refused: %v)", r.Refused)
 	}
 }
 
@@ -188,7 +188,7 @@ func TestOddSeenAs(t *testing.T) {
 			payload := encode(t, map[uint64]any{1: 1, 2: newPeer(t, secret, 2, 1).record.Wire(), 3: row.give})
 			r := joiner.Handle(0, memberAddr, raw.second(joiner.begin(t, 0, memberAddr), payload))
 			if r.Done == nil || r.Done.SeenAs != row.want {
-				t.Errorf("%+v, %v", r.Done, r.Refused)
+				t.Errorf("done %+v, refused %v; want done with SeenAs %v", r.Done, r.Refused, row.want)
 			}
 		})
 	}
@@ -212,13 +212,13 @@ func TestDuplicateIdentity(t *testing.T) {
 	second := b.answer(t, 0, joinerAddr, a.begin(t, 0, memberAddr))
 	err, reply := refused(t, a, memberAddr, second, join.ErrDuplicateIdentity, join.Here)
 	if reply != nil || roster.Compare(err.DuplicateRecord, b.record) != 0 {
-		t.Errorf("%+v", err)
+		t.Errorf("the initiator got %+v and replied with %d bytes, want the other host's record and no reply", err, len(reply))
 	}
 	raw := newNoisePeer(t, secret, wireGuard(t, 1, 2), true)
 	second = a.answer(t, 0, joinerAddr, raw.first(encode(t, map[uint64]any{1: 1, 2: b.record.Wire()})))
 	err, _ = refused(t, a, joinerAddr, raw.third(second, encode(t, map[uint64]any{})), join.ErrDuplicateIdentity, join.Here)
 	if roster.Compare(err.DuplicateRecord, b.record) != 0 {
-		t.Errorf("%+v", err)
+		t.Errorf("the responder got %+v, want the other host's record", err)
 	}
 }
 
@@ -227,7 +227,7 @@ func TestOldFirstAfterRestart(t *testing.T) {
 	recorded := newPeer(t, secret, 1, 1).begin(t, 0, memberAddr)
 	restarted := newPeer(t, secret, 1, 2)
 	if r := restarted.Handle(0, joinerAddr, recorded); r.Refused != nil || r.Done != nil {
-		t.Errorf("refused %v, done %v", r.Refused, r.Done)
+		t.Errorf("refused %v, done %v; want neither", r.Refused, r.Done)
 	}
 }
 
@@ -240,7 +240,7 @@ func TestRecordThatDoesNotFit(t *testing.T) {
 	}
 	member.record = member.sign(t, secret.Cluster, wireGuard(t, 2, 9), 1, 2)
 	if _, reply := refused(t, member, joinerAddr, first, join.ErrOwnRecord, join.Here); reply != nil {
-		t.Error("answered")
+		t.Error("the member replied, want no reply")
 	}
 }
 
@@ -256,7 +256,7 @@ func TestRefusedErrorText(t *testing.T) {
 		{join.RefusedError{Addr: joinerAddr, Node: identity.NodeID{1}, Err: join.ErrKey}, identity.NodeID{1}.Short()},
 	} {
 		if got := row.err.Error(); !strings.Contains(got, row.want) || strings.Contains(got, secret.Text()) {
-			t.Errorf("%q has no %q", got, row.want)
+			t.Errorf("Error = %q, want it to contain %q and not the secret", got, row.want)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func TestOldRecordsSilenceNobody(t *testing.T) {
 		old.Claim = roster.Claim{Met: true, Age: time.Hour, Rivals: []roster.StartHint{{2}}}
 		p.sees(sighting{record: old, isHeld: true, isForwarded: true})
 		if p.passes(time.Second); p.now > maxUnanswered*2*challengeTimeout && !p.mayServe(p.now) {
-			t.Fatalf("after %v the node does not serve", p.now)
+			t.Fatalf("after %v, the host still may not serve streams", p.now)
 		}
 	}
 
@@ -55,7 +55,7 @@ func TestOldRecordsSilenceNobody(t *testing.T) {
 	for i := range 2 * int(winnerTimeout/time.Second) {
 		p.sees(sighting{record: winner, isHeld: true, isForwarded: true})
 		if (p.state == waiting) != (i < int(winnerTimeout/time.Second)) {
-			t.Fatalf("%d s after the only answer the standing is %d", i, p.state)
+			t.Fatalf("%d s after the winner's only record, the state is %d; want waiting for exactly %v", i, p.state, winnerTimeout)
 		}
 		p.passes(time.Second)
 	}
@@ -73,13 +73,13 @@ func TestMembersThatPassNothingOn(t *testing.T) {
 		clone.passes(challengeTimeout)
 		clone.noteMemberMet(clone.now)
 		if clone.passes(2 * time.Second); clone.state != active || clone.mayServe(clone.now) || clone.own.Epoch <= original.own.Epoch {
-			t.Fatalf("standing %d, serves %v, epoch %d", clone.state, clone.mayServe(clone.now), clone.own.Epoch)
+			t.Fatalf("clone: state %d, serving %v, epoch %d; want active, not serving, and an epoch above %d", clone.state, clone.mayServe(clone.now), clone.own.Epoch, original.own.Epoch)
 		}
 		original.sees(sighting{record: clone.own, isHeld: true})
 		clone.sees(sighting{record: original.own, isHeld: true})
 		clone.passes(patience - time.Second)
 		if clone.state != waiting || original.state != active || original.own.Epoch <= clone.own.Epoch {
-			t.Fatalf("the copy's standing is %d, the original's %d", clone.state, original.state)
+			t.Fatalf("the clone's state is %d and the original's is %d; want waiting, and active with the higher epoch", clone.state, original.state)
 		}
 		clone.passes(time.Second)
 	}
@@ -93,11 +93,11 @@ func TestRivalThatAnswersOnlyHandshakes(t *testing.T) {
 	for range 60 {
 		clone.sees(sighting{record: original.own, isFromHandshake: true})
 		if clone.passes(time.Second); clone.state == active {
-			t.Fatalf("the copy holds the identity after %v", clone.now)
+			t.Fatalf("the clone became active after %v, although the original responds", clone.now)
 		}
 	}
 	if clone.passes(winnerTimeout); !clone.mayServe(clone.now) {
-		t.Error("the copy does not go on when the original is gone")
+		t.Error("the clone did not take over after the original stopped responding")
 	}
 }
 
@@ -118,7 +118,7 @@ func TestEqualAgesAreDecided(t *testing.T) {
 				two.sees(sighting{record: ofOne, isHeld: true})
 			}
 			if (one.state == waiting) == (two.state == waiting) || lead.Abs() > delay && (two.state == waiting) != (lead > 0) {
-				t.Errorf("lead %v, delay %v: the standings are %d and %d", lead, delay, one.state, two.state)
+				t.Errorf("lead %v, delay %v: the states are %d and %d; want exactly one waiting, the younger if the lead exceeds the delay", lead, delay, one.state, two.state)
 			}
 		}
 	}
@@ -149,7 +149,7 @@ func TestHadSameAddress(t *testing.T) {
 		{"another site, by IPv6", at(home, "[2001:db8::1]:51821"), at(home), "[2001:db8:1::2]:51821", false},
 	} {
 		if got := hadSameAddress(row.earlier, row.own, netip.MustParseAddrPort(row.seenAs)); got != row.same {
-			t.Errorf("%s: %v", row.what, got)
+			t.Errorf("%s: hadSameAddress = %v, want %v", row.what, got, row.same)
 		}
 	}
 }

@@ -73,7 +73,7 @@ func TestSilentMembersDoNotBlockExchanges(t *testing.T) {
 		select {
 		case <-done:
 		case <-time.After(1100 * time.Millisecond):
-			t.Error("the healthy member is still waiting")
+			t.Error("the exchange with the healthy member did not start within 1.1s")
 		}
 	})
 }

@@ -219,13 +219,13 @@ func TestRefute(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if order() != was {
-			t.Error("a suspicion that is older than the record was contradicted")
+			t.Error("a suspicion of an older record was refuted, want it ignored")
 		}
 		m.Suspected(was)
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if order() <= was || w.spread != 1 {
-			t.Errorf("order %d after a suspicion of %d, spread %d times", order(), was, w.spread)
+			t.Errorf("the order is %d, want more than %d; the record was gossiped %d times, want once", order(), was, w.spread)
 		}
 	})
 }
@@ -244,14 +244,14 @@ func TestLiveness(t *testing.T) {
 		}
 		m.HandleLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Alive}, {ID: two.ID(), State: gossip.Alive}})
 		if got := m.Alive(); len(got) != 2 {
-			t.Fatalf("alive are %v, want both", got)
+			t.Fatalf("Alive = %v, want both members", got)
 		}
 		w.answers[one.ID()] = true
 		m.HandleLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Dead}})
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
 		if got := m.AliveByPath(); !slices.Equal(got, []identity.NodeID{one.ID()}) {
-			t.Fatalf("only their path shows that %v are alive, want the first", got)
+			t.Fatalf("AliveByPath = %v, want only the first member", got)
 		}
 		w.answers[one.ID()] = false
 		m.PathLost(one.ID())

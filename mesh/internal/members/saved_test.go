@@ -63,7 +63,7 @@ func TestEpochIsSavedInTheBackground(t *testing.T) {
 		peer, began := w.reached(1), time.Now()
 		peer.TheirRecordOfUs, peer.TheirStateOfUs = new(w.sign(0, 7, 9)), join.HeldDead
 		if !m.MayComplete(peer) || time.Since(began) > 0 || !m.IsStateOutdated() {
-			t.Errorf("the handshake took %v; the state is outdated: %t", time.Since(began), m.IsStateOutdated())
+			t.Errorf("the handshake took %v and IsStateOutdated = %t; want it to complete immediately, and true", time.Since(began), m.IsStateOutdated())
 		}
 		stop()
 		if w.epoch != 10 {

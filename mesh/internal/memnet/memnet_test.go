@@ -32,7 +32,7 @@ func TestDelayAndOrder(t *testing.T) {
 		for i := range 100 {
 			p[0] = byte(i)
 			if n, err := from.WriteTo(p, b); n != 1 || err != nil {
-				t.Fatal(n, err)
+				t.Fatalf("WriteTo = %d, %v; want 1, nil", n, err)
 			}
 		}
 		buf := make([]byte, 10)
@@ -43,7 +43,7 @@ func TestDelayAndOrder(t *testing.T) {
 			}
 		}
 		if d := time.Since(begin); d != 10*time.Millisecond {
-			t.Errorf("after %v, want 10ms", d)
+			t.Errorf("the datagrams arrived after %v, want 10ms", d)
 		}
 	})
 }
@@ -101,7 +101,7 @@ func TestDeadlineAndClose(t *testing.T) {
 			_ = c.SetReadDeadline(time.Now())
 		}()
 		if _, _, err := c.ReadFrom(buf); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("deadline set while blocked: %v", err)
+			t.Errorf("ReadFrom with a deadline set while blocked = %v, want os.ErrDeadlineExceeded", err)
 		}
 		_ = c.SetDeadline(time.Time{})
 		go func() {
@@ -109,13 +109,13 @@ func TestDeadlineAndClose(t *testing.T) {
 			_ = c.Close()
 		}()
 		if _, _, err := c.ReadFrom(buf); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("closed while blocked: %v", err)
+			t.Errorf("ReadFrom closed while blocked = %v, want net.ErrClosed", err)
 		}
 		if _, err := c.WriteTo(buf, b); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("write after close: %v", err)
+			t.Errorf("WriteTo after Close = %v, want net.ErrClosed", err)
 		}
 		if err := c.Close(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("second close: %v", err)
+			t.Errorf("second Close = %v, want net.ErrClosed", err)
 		}
 	})
 }
@@ -127,12 +127,12 @@ func TestRestartBehindTheSameAddress(t *testing.T) {
 		first, other := hub.Conn(udp(1)), hub.Conn(udp(2))
 		second := hub.Conn(udp(1)) // the same address, but a different pointer
 		if _, _, err := first.ReadFrom(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("the first process reads: %v", err)
+			t.Errorf("ReadFrom on the replaced endpoint = %v, want net.ErrClosed", err)
 		}
 		_ = first.Close() // must not remove the second endpoint from the hub
 		_, _ = other.WriteTo([]byte("x"), udp(1))
 		if n, from, err := second.ReadFrom(make([]byte, 9)); n != 1 || err != nil || from.String() != "192.0.2.1:2" {
-			t.Errorf("the second process reads %d bytes from %v, %v", n, from, err)
+			t.Errorf("the new endpoint read %d bytes from %v, %v; want 1 byte from 192.0.2.1:2", n, from, err)
 		}
 		_ = second.Close()
 		_ = other.Close()
@@ -166,11 +166,11 @@ func TestNAT(t *testing.T) {
 			seen := got(a)
 			send(in, other)
 			if same := got(b) == seen; seen.Addr() != outside || same == symmetric {
-				t.Errorf("symmetric %v: seen at %v by one, at the same by the other: %v", symmetric, seen, same)
+				t.Errorf("symmetric %v: mapped to %v, same mapping for both destinations %v; want address %v and %v", symmetric, seen, same, outside, !symmetric)
 			}
 			send(a, seen)
 			if got(in) != one {
-				t.Error("an answer was not let in")
+				t.Error("the NAT did not forward a response")
 			}
 			send(a, inside)
 			if got(in).IsValid() {
@@ -179,13 +179,13 @@ func TestNAT(t *testing.T) {
 			if symmetric {
 				send(b, seen)
 				if got(in).IsValid() {
-					t.Error("let in from elsewhere")
+					t.Error("the NAT forwarded a datagram from a host that the mapping is not for")
 				}
 			}
 			time.Sleep(10 * time.Second)
 			send(a, seen)
 			if got(in).IsValid() {
-				t.Error("let in after it was forgotten")
+				t.Error("the NAT forwarded a datagram after the mapping expired")
 			}
 		})
 	}

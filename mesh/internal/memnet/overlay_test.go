@@ -70,7 +70,7 @@ func TestOverlay(t *testing.T) {
 				}
 				if c.mark {
 					if err := ends[c.from].SetMark(0x20); errors.Is(err, os.ErrPermission) != c.unprivileged {
-						t.Errorf("mark: %v", err)
+						t.Errorf("SetMark = %v, want a permission error: %v", err, c.unprivileged)
 					}
 				}
 				if err := ends[c.from].WriteTo([]byte("x"), c.to, netip.Addr{}); err != nil {

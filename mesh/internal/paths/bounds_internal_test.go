@@ -23,7 +23,7 @@ func TestBudget(t *testing.T) {
 		t.Errorf("%d datagrams to one address, want %d", n, perAddrBurst/size)
 	}
 	if n := sent(time.Minute, first); n != 1 && n != 2 {
-		t.Errorf("%d more after a minute", n)
+		t.Errorf("%d more datagrams were allowed after a minute, want 1 or 2", n)
 	}
 	all, to := 0, first
 	for range 100 {
@@ -38,10 +38,10 @@ func TestBudget(t *testing.T) {
 		b.allow(time.Minute, to, size)
 	}
 	if len(b.byAddr) > maxBudgetAddrs {
-		t.Errorf("%d addresses are counted", len(b.byAddr))
+		t.Errorf("%d addresses are tracked, want at most %d", len(b.byAddr), maxBudgetAddrs)
 	}
 	if n := sent(time.Hour, first); n != perAddrBurst/size {
-		t.Errorf("%d datagrams an hour later", n)
+		t.Errorf("%d datagrams were allowed an hour later, want %d", n, perAddrBurst/size)
 	}
 }
 
@@ -51,7 +51,7 @@ func TestRelayQuota(t *testing.T) {
 	pair := relayPair{identity.NodeID{1}, identity.NodeID{2}}
 	for sent := 0; sent < relayBurst; sent += 1 << 10 {
 		if !r.allow(0, pair, 1<<10) {
-			t.Fatalf("refused after %d bytes", sent)
+			t.Fatalf("refused after %d bytes, want a burst of %d", sent, relayBurst)
 		}
 	}
 	if r.allow(0, pair, 1<<10) {
@@ -61,7 +61,7 @@ func TestRelayQuota(t *testing.T) {
 		r.allow(time.Second, relayPair{identity.NodeID{3, byte(i), byte(i >> 8)}, identity.NodeID{4}}, 1)
 	}
 	if len(r.pairs) > maxRelayPairs {
-		t.Errorf("%d pairs are counted", len(r.pairs))
+		t.Errorf("%d pairs are tracked, want at most %d", len(r.pairs), maxRelayPairs)
 	}
 }
 
@@ -80,7 +80,7 @@ func TestAcrossRouter(t *testing.T) {
 		"198.51.100.1:51821": true,
 	} {
 		if s.isAcrossNAT(netip.MustParseAddrPort(at)) != across {
-			t.Errorf("seen at %s: want %v", at, across)
+			t.Errorf("isAcrossNAT(%s) = %v, want %v", at, !across, across)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func TestWhoGetsHalves(t *testing.T) {
 		at("192.168.1.8:1"): false, at("[fe80::8%eth0]:1"): false, at("192.168.2.8:1"): true, at("192.168.1.9:1"): true, {Via: old}: true,
 	} {
 		if c.shouldSplit(updated, route) != want || c.shouldSplit(old, route) {
-			t.Errorf("on %v: cut for an updated member %v, for an old one %v", route, c.shouldSplit(updated, route), c.shouldSplit(old, route))
+			t.Errorf("route %v: shouldSplit = %v for an updated member and %v for an old one, want %v and false", route, c.shouldSplit(updated, route), c.shouldSplit(old, route), want)
 		}
 	}
 }

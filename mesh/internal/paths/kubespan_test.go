@@ -52,11 +52,11 @@ func onKubeSpan(t *testing.T) (a, b *node) {
 	a.enter("1")
 	b.enter("2")
 	if silent := a.Ask(t.Context(), []identity.NodeID{b.id.ID()}); len(silent) > 0 {
-		t.Fatal("the member is silent")
+		t.Fatal("the member does not respond over KubeSpan")
 	}
 	time.Sleep(2 * time.Second)
 	if one, other := a.Status(b.id.ID()).Path, b.Status(a.id.ID()).Path; one != "kubespan" || other != "kubespan" {
-		t.Fatalf("paths %q and %q", one, other)
+		t.Fatalf("the paths are %q and %q, want kubespan for both", one, other)
 	}
 	return a, b
 }

@@ -132,7 +132,7 @@ func (n *node) sends(to *node, within time.Duration) bool {
 		buf := make([]byte, 10)
 		if size, from, err := conn.ReadFrom(buf); err == nil && from == (plane.Addr{ID: n.id.ID()}) {
 			if string(buf[:size]) != "hello" {
-				n.t.Errorf("got %q", buf[:size])
+				n.t.Errorf("received %q, want \"hello\"", buf[:size])
 			}
 			return true
 		}
@@ -157,7 +157,7 @@ func TestPath(t *testing.T) {
 		a, b := nodes[0], nodes[1]
 		member := b.id.ID()
 		if !a.sends(b, time.Second) {
-			t.Fatal("nothing arrives")
+			t.Fatal("no datagram arrived within 1s")
 		}
 		if s := a.Status(member); s.Path != "direct" || s.Endpoint != b.socket.LocalAddr().String() || !s.Verified || s.InUse {
 			t.Errorf("status %+v", s)
@@ -173,15 +173,15 @@ func TestPath(t *testing.T) {
 		hub.Cut(at(a), at(b))
 		time.Sleep(3 * time.Second)
 		if c := a.takeChanges(); len(c) > 0 {
-			t.Errorf("changes %+v; want no probes at rest", c)
+			t.Errorf("changes = %+v, want none while the session is idle", c)
 		}
 		a.Wrote(member)
 		time.Sleep(3 * time.Second)
 		if c := a.takeChanges(); len(c) != 1 || c[0].Event != paths.Lost {
-			t.Errorf("changes %+v; want that the path is lost", c)
+			t.Errorf("changes = %+v, want one Lost event", c)
 		}
 		if silent := a.Ask(t.Context(), nil); len(silent) > 0 {
-			t.Errorf("nobody was asked, but %v are silent", silent)
+			t.Errorf("Ask without members = %v, want none", silent)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -190,7 +190,7 @@ func TestPath(t *testing.T) {
 		}
 		hub.Heal(at(a), at(b))
 		if silent := a.Ask(t.Context(), []identity.NodeID{member}); len(silent) > 0 {
-			t.Errorf("%v are silent", silent)
+			t.Errorf("Ask after the outage = %v, want no silent members", silent)
 		}
 		time.Sleep(4 * delay)
 		if c := a.takeChanges(); len(c) != 1 || c[0].Event != paths.Up || c[0].Outage < 2*time.Second {
@@ -201,11 +201,11 @@ func TestPath(t *testing.T) {
 		b.Rekey(b.private, 1)
 		b.publish()
 		if !a.sends(b, time.Second) {
-			t.Error("nothing arrives after the member has another key")
+			t.Error("no datagram arrived after the member changed its key")
 		}
 		synctest.Wait()
 		if c := a.takeChanges(); !slices.ContainsFunc(c, func(c paths.Change) bool { return c.Event == paths.Rekeyed }) {
-			t.Errorf("changes %+v; want that the member has another key", c)
+			t.Errorf("changes = %+v, want a Rekeyed event", c)
 		}
 		a.Quality.Observe(member, congestion.Sample{})
 		a.Forget(member)
@@ -213,7 +213,7 @@ func TestPath(t *testing.T) {
 			t.Errorf("%d gauges remain after Forget, want none", n)
 		}
 		if s := a.Status(member); s.Verified || s.Path != "" {
-			t.Errorf("status after Forget: %+v", s)
+			t.Errorf("status after Forget = %+v, want unverified and no path", s)
 		}
 	})
 }
@@ -233,10 +233,10 @@ func TestRelay(t *testing.T) {
 			t.Fatal("nothing arrives through the relay")
 		}
 		if s := a.Status(b.id.ID()); s.Path != "via node192.0.2.3" {
-			t.Errorf("path %q", s.Path)
+			t.Errorf("path = %q, want \"via node192.0.2.3\"", s.Path)
 		}
 		if c := relay.Counters(); c.RelayPassed == 0 || c.RelayRefused > 0 {
-			t.Errorf("counters of the relay: %+v", c)
+			t.Errorf("the relay's counters are %+v, want some datagrams passed and none refused", c)
 		}
 	})
 }

@@ -17,7 +17,7 @@ func TestOnlyMembersWithStampsKeepAConnectionLonger(t *testing.T) {
 		b := &base{cfg: Config{StreamRoundTrip: func(identity.NodeID) time.Duration { return roundTrip }}}
 		p := &Quality{base: b, core: &core{base: b, peering: peering.New(nil), peers: map[identity.NodeID]*peer{updated: {supportsStamps: true}, old: {}}}}
 		if p.RenewAfter(updated) != want || p.RenewAfter(old) != 300*ms {
-			t.Errorf("at %v: %v for an updated member, %v for an old one", roundTrip, p.RenewAfter(updated), p.RenewAfter(old))
+			t.Errorf("round trip %v: RenewAfter = %v for an updated member and %v for an old one, want %v and 300ms", roundTrip, p.RenewAfter(updated), p.RenewAfter(old), want)
 		}
 	}
 }

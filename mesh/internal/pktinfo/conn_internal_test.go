@@ -29,7 +29,7 @@ func TestOnlyWildcardSocketsSetASource(t *testing.T) {
 		}
 		control, err := conn.controlFor(netip.MustParseAddr(row.local))
 		if (control != nil) != row.hasSource || (err != nil) != row.fails {
-			t.Errorf("%+v: control message %x, error %v", row, control, err)
+			t.Errorf("controlFor = %x, %v; want %+v", control, err, row)
 		}
 		conn.Close()
 	}

@@ -64,7 +64,7 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 			send("answer", initial(1))
 			send("twin", initial(1))
 			if got := strings.Join(left, " "); got != c.want {
-				t.Errorf("on a %s line of %v these leave: %s\nwant: %s", c.line, c.roundTrip, got, c.want)
+				t.Errorf("%s link with a round trip of %v: sent %s\nwant: %s", c.line, c.roundTrip, got, c.want)
 			}
 		})
 	}
@@ -100,7 +100,7 @@ func TestRepeatDoesNotDisplaceTheAnswer(t *testing.T) {
 					}
 				}
 				if !slices.Equal(left, want) {
-					t.Errorf("handshake %d: datagrams of %v bytes leave, want %v", i, left, want)
+					t.Errorf("handshake %d: sent datagrams of %v bytes, want %v", i, left, want)
 				}
 			}
 			send([][]byte{hello}, len(hello))

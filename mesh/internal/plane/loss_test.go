@@ -60,7 +60,7 @@ func TestLossIsSeen(t *testing.T) {
 			write(t, a, 10)
 		}
 		if got, _ := b.Loss(identity.NodeID{1}); got < c.from || got > c.to {
-			t.Errorf("%s: %.3f is seen, want %.2f to %.2f", c.name, got, c.from, c.to)
+			t.Errorf("%s: the measured loss is %.3f, want %.3f to %.3f", c.name, got, c.from, c.to)
 		}
 		a.SetNumbered(identity.NodeID{2}, false)
 		a.SetNumbered(identity.NodeID{2}, true)
@@ -68,7 +68,7 @@ func TestLossIsSeen(t *testing.T) {
 		write(t, a, 10)
 		write(t, a, 10)
 		if got, _ := b.Loss(identity.NodeID{1}); got != before {
-			t.Errorf("%s: a sender that began anew made %.3f of %.3f", c.name, got, before)
+			t.Errorf("%s: after the sender restarted, the loss is %.3f, want %.3f as before", c.name, got, before)
 		}
 	}
 
@@ -90,7 +90,7 @@ func TestLossIsSeen(t *testing.T) {
 		write(t, a, 10)
 	}
 	if got, _ := b.Loss(identity.NodeID{1}); got > 0.01 {
-		t.Errorf("of datagrams in another order %.3f are taken for lost", got)
+		t.Errorf("with reordered datagrams, the measured loss is %.3f, want at most 0.01", got)
 	}
 }
 

@@ -49,7 +49,7 @@ func TestKindsDoNotMix(t *testing.T) {
 	}
 	b.Deliver(identity.NodeID{1}, 77, []byte("from the future"))
 	if _, unknown := b.Dropped(); unknown != 1 {
-		t.Errorf("unknown kinds counted: %d", unknown)
+		t.Errorf("counted %d datagrams of unknown kinds, want 1", unknown)
 	}
 }
 
@@ -68,14 +68,14 @@ func TestSlowReaderDropsAndCounts(t *testing.T) {
 func TestWriteErrors(t *testing.T) {
 	a, _ := pair()
 	if _, err := a.QUIC().WriteTo(nil, &net.UDPAddr{}); !errors.Is(err, plane.ErrNotMember) {
-		t.Errorf("write to a UDP address: %v", err)
+		t.Errorf("write to a UDP address = %v, want ErrNotMember", err)
 	}
 	if _, err := a.QUIC().WriteTo(nil, plane.Addr{ID: identity.NodeID{9}}); !errors.Is(err, plane.ErrNotMember) {
-		t.Errorf("write to a stranger: %v", err)
+		t.Errorf("write to an unknown member = %v, want ErrNotMember", err)
 	}
 	a.QUIC().Close()
 	if _, err := a.QUIC().WriteTo(nil, plane.Addr{ID: identity.NodeID{2}}); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("write after close: %v", err)
+		t.Errorf("write after Close = %v, want net.ErrClosed", err)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestDeadlines(t *testing.T) {
 		start := time.Now()
 		c.SetReadDeadline(start.Add(time.Second))
 		if _, _, err := c.ReadFrom(buf); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) != time.Second {
-			t.Errorf("read: %v after %v", err, time.Since(start))
+			t.Errorf("ReadFrom = %v after %v, want os.ErrDeadlineExceeded after 1s", err, time.Since(start))
 		}
 		c.SetReadDeadline(time.Time{})
 		result := make(chan error, 1)
@@ -97,11 +97,11 @@ func TestDeadlines(t *testing.T) {
 		synctest.Wait()
 		c.SetReadDeadline(time.Now()) // wakes the reader, which blocked without a deadline
 		if err := <-result; !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("woken read: %v", err)
+			t.Errorf("the blocked ReadFrom = %v, want os.ErrDeadlineExceeded", err)
 		}
 		c.Close()
 		if _, _, err := c.ReadFrom(buf); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("read after close: %v", err)
+			t.Errorf("ReadFrom after Close = %v, want net.ErrClosed", err)
 		}
 	})
 }

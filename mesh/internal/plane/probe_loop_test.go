@@ -39,11 +39,11 @@ func TestProbeLoopIsSilenced(t *testing.T) {
 				time.Sleep(50 * time.Millisecond)
 			}
 			if left != test.left {
-				t.Errorf("%s: %d packets have left, want %d", name, left, test.left)
+				t.Errorf("%s: %d packets were sent, want %d", name, left, test.left)
 			}
 			p.StreamMoved(to, 1)
 			if send(); left != test.left+1 {
-				t.Errorf("%s: the packet of a write has not left", name)
+				t.Errorf("%s: the packet after a stream write was not sent", name)
 			}
 		})
 	}

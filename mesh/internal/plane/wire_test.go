@@ -113,7 +113,7 @@ func TestGolden(t *testing.T) {
 		}
 		receiver.Deliver(member, plane.Kind(datagram[0]), datagram[1:])
 		if got := out(); len(got) != 1 || got[0] != rows[i].want {
-			t.Errorf("%s: %v came out, want %v", rows[i].name, got, rows[i].want)
+			t.Errorf("%s: delivered %v, want %v", rows[i].name, got, rows[i].want)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func FuzzDeliver(f *testing.F) {
 		slow, unknown := p.Dropped()
 		got := out()
 		if slow+unknown+uint64(len(got)) != 1 {
-			t.Fatalf("%d came out, %d + %d were counted", len(got), slow, unknown)
+			t.Fatalf("%d delivered, %d dropped as slow and %d as unknown; want 1 in total", len(got), slow, unknown)
 		}
 		if len(got) == 0 {
 			return
@@ -145,7 +145,7 @@ func FuzzDeliver(f *testing.F) {
 			whole = string(got[0].other[:]) + whole
 		}
 		if got[0].kind != plane.Kind(kind&7) || got[0].from != member || whole != string(payload) {
-			t.Errorf("%v came out of kind %d %x", got[0], kind, payload)
+			t.Errorf("delivered %v, want kind %d with payload %x", got[0], kind&7, payload)
 		}
 	})
 }

@@ -80,7 +80,7 @@ func trouble(t *testing.T, rng *rand.Rand) {
 				}
 				var lost *quicnet.LostError
 				if err != nil && !errors.As(err, &lost) {
-					t.Errorf("after the trouble: %v", err)
+					t.Errorf("after the network recovered, got %v, want success or a LostError", err)
 				}
 				if err == nil {
 					return

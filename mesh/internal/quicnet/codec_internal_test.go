@@ -46,7 +46,7 @@ func FuzzHeader(f *testing.F) {
 			t.Fatalf("parsed %q, not encodable: %v", name, err)
 		}
 		if back, err := parseHeader([headerSize]byte(again)); err != nil || back != name {
-			t.Fatalf("%q came back as %q, %v", name, back, err)
+			t.Fatalf("round trip = %q, %v; want %q", back, err, name)
 		}
 	})
 }
@@ -64,7 +64,7 @@ func FuzzAge(f *testing.F) {
 			time.Sleep(day * time.Second)
 			isLate := c.isLate([ageSize]byte(binary.BigEndian.AppendUint32(nil, seconds)))
 			if isLate != (seconds < day-15 || seconds > day+15) {
-				t.Errorf("an age of %d s after a day is late: %v", seconds, isLate)
+				t.Errorf("isLate(%d s) after a day = %v, want %v", seconds, isLate, !isLate)
 			}
 		})
 	})
@@ -77,7 +77,7 @@ func FuzzRoundName(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		round, floor, acceptor, err := parseRoundName(s)
 		if err == nil && (roundName(round, floor, acceptor) != s || floor > round) {
-			t.Fatalf("%q was taken as %d-%d", s, round, floor)
+			t.Fatalf("parseRoundName accepted %q as round %d and floor %d, want an error", s, round, floor)
 		}
 	})
 }
@@ -92,7 +92,7 @@ func TestParseRoundName(t *testing.T) {
 		"1-1-1", "1-1-0000000A", "1-1-0000000g", "g-1-00000000", "1-1-00000000-1",
 	} {
 		if _, _, _, err := parseRoundName(s); err == nil {
-			t.Errorf("%q was taken", s)
+			t.Errorf("parseRoundName(%q) succeeded, want an error", s)
 		}
 	}
 }
@@ -112,11 +112,11 @@ func TestCertificateKnowsNoClock(t *testing.T) {
 	for _, year := range []int{1970, 2016, 2100, 9999} {
 		at := time.Date(year, 2, 3, 0, 0, 0, 0, time.UTC)
 		if at.Before(parsed.NotBefore) || at.After(parsed.NotAfter) {
-			t.Errorf("not valid in %d", year)
+			t.Errorf("the certificate is not valid in %d", year)
 		}
 	}
 	if instanceOf(parsed) != own {
-		t.Error("the instance is not its serial number")
+		t.Errorf("the certificate's instance is %x, want %x", instanceOf(parsed), own)
 	}
 	a, b := baseTLS(c).Time(), baseTLS(c).Time()
 	if !a.Equal(b) || a.Equal(time.Now()) || !baseTLS(c).SessionTicketsDisabled || baseTLS(c).ClientSessionCache != nil {
@@ -159,7 +159,7 @@ func TestVerifyPeer(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			err := verifyPeer(tls.ConnectionState{PeerCertificates: row.certs}, mine.ID())
 			if (err == nil) != row.ok {
-				t.Errorf("error %v, want none: %v", err, row.ok)
+				t.Errorf("verifyPeer = %v, want success: %v", err, row.ok)
 			}
 		})
 	}

@@ -47,7 +47,7 @@ func TestConfigDefaults(t *testing.T) {
 		}
 		field.SetZero()
 		if _, err := c.withDefaults(); err == nil {
-			t.Errorf("%s may be missing", v.Type().Field(i).Name)
+			t.Errorf("a Config without %s was accepted, want an error", v.Type().Field(i).Name)
 		}
 	}
 }

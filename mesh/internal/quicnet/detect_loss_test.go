@@ -46,7 +46,7 @@ func TestDetectLoss(t *testing.T) {
 	alone, nudged := after(false), after(true)
 	t.Logf("back %v after a cut of 520 ms, %v when nudged", alone, nudged)
 	if nudged > 6*oneWay || nudged >= alone {
-		t.Errorf("back %v after the cut, want at most %v", nudged, 6*oneWay)
+		t.Errorf("with DetectLoss, the stream recovered in %v, want at most %v and less than the %v without it", nudged, 6*oneWay, alone)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestDetectLossOnBothConnections(t *testing.T) {
 			roundTrip(t, s, "before")
 		}
 		if c := b.Connections(); len(c) != 1 || c[0].Draining != 1 {
-			t.Fatalf("connections: %+v, want one more that drains", c)
+			t.Fatalf("connections = %+v, want one current and one draining", c)
 		}
 		const cut = 520 * time.Millisecond
 		one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
@@ -98,7 +98,7 @@ func TestDetectLossWithoutConnection(t *testing.T) {
 		a.DetectLoss(ids[1].ID(), "sink")
 		synctest.Wait()
 		if sent := hub.Stats().Sent; sent != 0 {
-			t.Errorf("%d datagrams sent", sent)
+			t.Errorf("sent %d datagrams, want 0", sent)
 		}
 	})
 }
@@ -131,7 +131,7 @@ func TestDetectLossDuringDial(t *testing.T) {
 			took := time.Since(begin) - cut
 			t.Logf("connected %v after the cut, nudged: %v", took, nudge)
 			if nudge && took > 4*oneWay {
-				t.Errorf("connected %v after the cut", took)
+				t.Errorf("connected %v after the outage, want at most %v", took, 4*oneWay)
 			}
 			roundTrip(t, c, "through")
 		})

@@ -28,15 +28,15 @@ func TestDialErrors(t *testing.T) {
 			t.Errorf("dial without an answer: %v, want a time-out", err)
 		}
 		if d := time.Since(begin); d != 5*time.Second {
-			t.Errorf("after %v, want 5s", d)
+			t.Errorf("Dial timed out after %v, want 5s", d)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := a.Dial(ctx, b.id, "echo"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("dial with a deadline: %v", err)
+			t.Errorf("Dial with a deadline = %v, want context.DeadlineExceeded", err)
 		}
 		if _, err := a.Dial(t.Context(), a.id, "echo"); err == nil {
-			t.Error("a node has dialed itself")
+			t.Error("dialing the node's own ID succeeded, want an error")
 		}
 		go func() {
 			time.Sleep(time.Second)
@@ -52,7 +52,7 @@ func TestDialErrors(t *testing.T) {
 			t.Errorf("accept after Run: %v, want net.ErrClosed", err)
 		}
 		if err := a.Run(t.Context()); err == nil {
-			t.Error("Run ran twice")
+			t.Error("a second Run succeeded, want an error")
 		}
 	})
 }
@@ -98,7 +98,7 @@ func TestLossyNetwork(t *testing.T) {
 					}()
 					got, err := io.ReadAll(c)
 					if err != nil || !bytes.Equal(got, want) {
-						t.Errorf("read %d bytes, %v", len(got), err)
+						t.Errorf("read %d bytes, %v; want the %d bytes that were sent", len(got), err, len(want))
 					}
 				})
 			}

@@ -113,7 +113,7 @@ func TestStreamsWithoutEnd(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if opened > 3000 {
-			t.Errorf("%d streams were opened in 10 s", opened)
+			t.Errorf("%d streams were opened in 10s, want at most 3000", opened)
 		}
 		t.Logf("%d streams in 10 s", opened)
 	})

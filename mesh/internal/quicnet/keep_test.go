@@ -74,7 +74,7 @@ func TestWhichConnectionsAreKept(t *testing.T) {
 				}
 				time.Sleep(20 * time.Hour)
 				if n := hub.Stats().Sent - sent; n > 0 || a.RoundTrip(b.id) != 0 {
-					t.Errorf("%d packets at rest, and a round trip of %v", n, a.RoundTrip(b.id))
+					t.Errorf("while idle, %d packets were sent and RoundTrip = %v; want 0 for both", n, a.RoundTrip(b.id))
 				}
 				if took, want := echoTime(t, b, a), time.Duration(4-2*test.connections)*oneWay; took != want {
 					t.Errorf("an echo takes %v, want %v", took, want)
@@ -139,7 +139,7 @@ func TestHeldUpStreamIsRefused(t *testing.T) {
 				late.Close()
 			}
 			if (err == nil) != arrives {
-				t.Errorf("held up for %v: %v", delay, err)
+				t.Errorf("after a delay of %v, Accept = %v, want success: %v", delay, err, arrives)
 			}
 		})
 	}
@@ -151,7 +151,7 @@ func TestConnectTriesOnce(t *testing.T) {
 		one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
 		hub.Cut(one, other)
 		if _, is := errors.AsType[*quicnet.HandshakeError](a.Connect(t.Context(), b.id)); !is {
-			t.Error("the first attempt does not fail")
+			t.Error("Connect during the outage did not return a HandshakeError")
 		}
 		hub.Heal(one, other)
 		_ = a.Connect(t.Context(), b.id)

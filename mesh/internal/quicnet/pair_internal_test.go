@@ -52,12 +52,12 @@ func TestPairAdopt(t *testing.T) {
 			}
 			for _, a := range row.arrivals {
 				if gone[a.name] == slices.Contains(left, a.name) {
-					t.Errorf("%q: lost %v, left %v", a.name, gone[a.name], left)
+					t.Errorf("connection %q: closed = %v, remaining = %v; want it either closed or remaining", a.name, gone[a.name], left)
 				}
 			}
 			p.remove(row.current)
 			if current, ok := p.current(); ok != (len(left) > 1) || current == row.current {
-				t.Errorf("after removal: %q, %v", current, ok)
+				t.Errorf("after removing %q, current = %q, %v; want the other connection of %v, if any", row.current, current, ok, left)
 			}
 		})
 	}
@@ -107,7 +107,7 @@ func TestPairsAgree(t *testing.T) {
 			return keys[i]
 		}
 		if a, b := choose(), choose(); a != b {
-			t.Fatalf("of %v one side uses %v, the other %v", keys, a, b)
+			t.Fatalf("from %v, the two sides chose %v and %v, want the same", keys, a, b)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func TestPairIsBounded(t *testing.T) {
 				closed += len(p.add(i, connectionKey{round: round(i), dialer: small}))
 			}
 			if len(p.connections) != 2 || closed != 99 {
-				t.Errorf("%d connections live, %d closed", len(p.connections), closed)
+				t.Errorf("%d connections are open and %d closed, want 2 and 99", len(p.connections), closed)
 			}
 		})
 	}

@@ -35,11 +35,11 @@ func TestSimultaneousDial(t *testing.T) {
 				roundTrip(t, streams[1], "here")
 				ca, cb := a.Connections(), b.Connections()
 				if len(ca) != 1 || len(cb) != 1 || ca[0].Dialed == cb[0].Dialed {
-					t.Fatalf("connections: %+v, %+v", ca, cb)
+					t.Fatalf("connections = %+v and %+v, want one on each side and exactly one dialer", ca, cb)
 				}
 				if both := skew > -2*oneWay && skew < 2*oneWay; both && skew.Abs() < oneWay {
 					if !ca[0].Dialed {
-						t.Error("the connection of the larger NodeID is in use")
+						t.Error("the connection dialed by the larger NodeID won, want the smaller")
 					}
 				}
 				for _, s := range streams {
@@ -99,7 +99,7 @@ func TestPeerRestart(t *testing.T) {
 						}
 						var lost *quicnet.LostError
 						if !errors.As(err, &lost) {
-							t.Fatalf("stream to a restarted peer: %v", err)
+							t.Fatalf("a stream to the restarted peer failed with %v, want a LostError", err)
 						}
 					}
 					if d := time.Since(begin); d > 8*oneWay {

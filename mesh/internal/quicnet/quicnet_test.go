@@ -171,11 +171,11 @@ func TestFirstBytesAfterOneRoundTrip(t *testing.T) {
 		}
 		for _, n := range []*node{a, b} {
 			if got := n.Connections(); len(got) != 1 || got[0].Draining != 0 || got[0].Dialed != (n == a) {
-				t.Errorf("connections: %+v", got)
+				t.Errorf("connections = %+v, want one, dialed by a, and none draining", got)
 			}
 		}
 		if c.RemoteAddr() != memnet.AddrOf(b.id) || c.LocalAddr() != memnet.AddrOf(a.id) {
-			t.Errorf("addresses %v, %v", c.LocalAddr(), c.RemoteAddr())
+			t.Errorf("the stream's addresses are %v and %v, want %v and %v", c.LocalAddr(), c.RemoteAddr(), a.id, b.id)
 		}
 	})
 }
@@ -210,7 +210,7 @@ func TestWrongIdentityIsRefused(t *testing.T) {
 		_, err := a.Dial(t.Context(), impostor.id, "echo")
 		var refused *quicnet.IdentityError
 		if !errors.As(err, &refused) || refused.Remote || refused.Node != impostor.id {
-			t.Errorf("dial of an impostor: %v, want an IdentityError of ours", err)
+			t.Errorf("dialing an impostor returned %v, want a local IdentityError", err)
 		}
 		// The dialing side learns of the refusal with its first read.
 		c, err := impostor.Dial(t.Context(), a.id, "echo")
@@ -222,7 +222,7 @@ func TestWrongIdentityIsRefused(t *testing.T) {
 			t.Error("an impostor's stream was served")
 		}
 		if got := a.Connections(); len(got) != 0 {
-			t.Errorf("connections of the honest node: %+v", got)
+			t.Errorf("the honest node has the connections %+v, want none", got)
 		}
 	})
 }

@@ -34,7 +34,7 @@ func TestUnknownProtocol(t *testing.T) {
 		}
 		for _, bad := range []string{"", "has space", string(make([]byte, 32)), "a name that is longer than thirty-one"} {
 			if _, err := a.Dial(t.Context(), b.id, bad); err == nil {
-				t.Errorf("protocol %q was taken", bad)
+				t.Errorf("Dial accepted the invalid protocol name %q", bad)
 			}
 		}
 	})
@@ -115,10 +115,10 @@ func TestCloseUnblocks(t *testing.T) {
 		}
 		_ = s.Close()
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("read after Close: %v", err)
+			t.Errorf("Read after Close = %v, want net.ErrClosed", err)
 		}
 		if _, err := c.Write([]byte("x")); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("write after Close: %v", err)
+			t.Errorf("Write after Close = %v, want net.ErrClosed", err)
 		}
 	})
 }
@@ -172,7 +172,7 @@ func TestCloseDeliversOnOldConnection(t *testing.T) {
 			}
 			_ = streams[i].Close()
 			if text, err := io.ReadAll(s); string(text) != "farewell" || err != nil {
-				t.Errorf("stream %d: the peer read %q, %v", i, text, err)
+				t.Errorf("stream %d: the peer read %q, %v; want \"farewell\"", i, text, err)
 			}
 			_ = s.Close()
 		}
@@ -249,7 +249,7 @@ func TestStreamsAreGivenBack(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := a.Dial(ctx, b.id, "echo"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a stream too many: %v, want to wait for one", err)
+			t.Errorf("Dial beyond the stream limit = %v, want context.DeadlineExceeded", err)
 		}
 		for _, c := range open {
 			_ = c.Close()

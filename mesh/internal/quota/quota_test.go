@@ -21,7 +21,7 @@ func TestTake(t *testing.T) {
 		{time.Hour, 10, true}, {time.Hour, 1, false}, {time.Hour, 0, true}, // the refill is capped at burst
 	} {
 		if got := q.Take(step.at, step.n, rate, burst); got != step.want {
-			t.Errorf("step %d: %v, want %v", i, got, step.want)
+			t.Errorf("step %d: Take = %v, want %v", i, got, step.want)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func TestDistant(t *testing.T) {
 		for _, uplink := range []topology.Uplink{topology.Connected, topology.Interrupted, topology.Stranded} {
 			v := topology.View{Hubs: []identity.NodeID{hub}, Uplink: uplink, Members: members}
 			if v.IsDistant(id) != row.distant[uplink] || v.SharesNews(id) != row.news[uplink] {
-				t.Errorf("%s, uplink %d: distant %v, shares news %v", name, uplink, v.IsDistant(id), v.SharesNews(id))
+				t.Errorf("%s, uplink %d: IsDistant = %v, SharesNews = %v; want %v, %v", name, uplink, v.IsDistant(id), v.SharesNews(id), row.distant[uplink], row.news[uplink])
 			}
 			if v.IsDistant(hub) {
 				t.Errorf("uplink %d: the hub is distant", uplink)

@@ -199,23 +199,23 @@ func TestRotation(t *testing.T) {
 		late.away.Store(true)
 		number, err := a.Rotate(trust.RotateOptions{})
 		if err != nil || number != 2 {
-			t.Fatalf("key %d, %v", number, err)
+			t.Fatalf("Rotate = %d, %v; want key 2", number, err)
 		}
 		time.Sleep(time.Minute)
 		if a.Secret() != b.Secret() || a.Secret().KeyNumber != 2 || late.Secret().KeyNumber != 1 {
-			t.Errorf("keys %d, %d and %d in use", a.Secret().KeyNumber, b.Secret().KeyNumber, late.Secret().KeyNumber)
+			t.Errorf("the members use keys %d, %d and %d; want the same key 2 twice, and 1", a.Secret().KeyNumber, b.Secret().KeyNumber, late.Secret().KeyNumber)
 		}
 		if r := a.Keys().Rotation; r.Phase != trust.PhaseDone || !slices.Equal(r.Has, []identity.NodeID{b.id}) || len(r.Missing) != 1 {
-			t.Errorf("rotation %+v", r)
+			t.Errorf("rotation = %+v, want it done, with b updated and one member missing", r)
 		}
 		late.away.Store(false)
 		a.PathBack(late.id, time.Minute)
 		time.Sleep(5 * time.Second)
 		if late.Secret() != a.Secret() {
-			t.Errorf("the member that was away uses key %d", late.Secret().KeyNumber)
+			t.Errorf("the member that was offline uses key %d, want 2", late.Secret().KeyNumber)
 		}
 		if r := a.Keys().Rotation; len(r.Has) != 2 || len(r.Missing) != 0 {
-			t.Errorf("rotation %+v", r)
+			t.Errorf("rotation = %+v, want two members updated and none missing", r)
 		}
 	})
 }
@@ -230,7 +230,7 @@ func TestMeteredComparisonsAreEven(t *testing.T) {
 		time.Sleep(2*time.Hour - time.Second)
 		for _, n := range c.nodes {
 			if dials := n.dials.Load(); dials != 0 {
-				t.Errorf("%d comparisons within two hours", dials)
+				t.Errorf("%d comparisons within two hours, want 0", dials)
 			}
 		}
 		time.Sleep(4 * time.Hour)
@@ -251,18 +251,18 @@ func TestRemoval(t *testing.T) {
 		honours := func(n *node) { n.admins = []identity.NodeID{a.id} }
 		b, other, gone := c.start(honours), c.start(nil), c.start(nil)
 		if _, err := a.Remove(a.id, "a"); !errors.Is(err, trust.ErrRemoveSelf) {
-			t.Errorf("removes itself: %v", err)
+			t.Errorf("removing itself returned %v, want ErrRemoveSelf", err)
 		}
 		if r, err := a.Remove(gone.id, "gone"); err != nil || !r.Honoured || r.By != a.id {
-			t.Fatalf("removal %+v, %v", r, err)
+			t.Fatalf("Remove = %+v, %v; want an honoured removal by %v", r, err, a.id)
 		}
 		time.Sleep(10 * time.Second)
 		if !b.IsRemoved(gone.id) || other.IsRemoved(gone.id) || len(other.Removals()) != 1 {
-			t.Error("who honours the removal is not decided by cluster.admins")
+			t.Errorf("IsRemoved = %v with the admin and %v without, %d removals known; want true, false and 1", b.IsRemoved(gone.id), other.IsRemoved(gone.id), len(other.Removals()))
 		}
 		for _, n := range []*node{a, b} {
 			if got := strings.Join(n.stepsTaken(), ", "); got != "end sessions, disconnect, forget" {
-				t.Errorf("steps: %s", got)
+				t.Errorf("steps = %q, want end sessions, disconnect, forget", got)
 			}
 		}
 		if err := b.Compare(t.Context(), gone.id); err == nil {
@@ -280,17 +280,17 @@ func TestDisk(t *testing.T) {
 		full := c.start(func(n *node) { n.files.full = true })
 		damaged := c.start(func(n *node) { n.files.all["keys"], n.files.all["removed"] = "key", "xyz" })
 		if p := fmt.Sprint(damaged.Keys().Problems); !strings.Contains(p, "not older keys") || !strings.Contains(p, "other members will send it again") {
-			t.Errorf("damaged files: problems %s", p)
+			t.Errorf("with damaged files, the problems are %s, want one for the keys and one for the removals", p)
 		}
 		if _, err := a.Rotate(trust.RotateOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
 		if full.Secret() != a.Secret() || damaged.Secret() != a.Secret() {
-			t.Error("a member has another secret")
+			t.Error("a member with a full disk or damaged files did not get the new secret")
 		}
 		if p := fmt.Sprint(full.Keys().Problems); !strings.Contains(p, "no space left on device; free up space or repair the disk") {
-			t.Errorf("full disk: problems %s", p)
+			t.Errorf("with a full disk, the problems are %s, want the write error and advice", p)
 		}
 		again := c.start(func(n *node) { n.files.all = a.files.all })
 		if again.Secret() != a.Secret() {

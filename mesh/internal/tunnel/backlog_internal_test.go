@@ -20,11 +20,11 @@ func TestBacklog(t *testing.T) {
 		}
 		b.done() // done is also called for handshakes, which must not create extra room
 		if took := adding(maxBacklog); took != 0 {
-			t.Errorf("%d messages waited %v", maxBacklog, took)
+			t.Errorf("adding %d messages took %v, want 0", maxBacklog, took)
 		}
 		time.AfterFunc(time.Millisecond, b.done)
 		if took := adding(1); took != time.Millisecond {
-			t.Errorf("one more waited %v, want until one came out", took)
+			t.Errorf("adding to a full backlog took %v, want 1ms", took)
 		}
 		if took := adding(bypassCount); took != backlogTimeout {
 			t.Errorf("a flood waited %v, want %v", took, backlogTimeout)

@@ -106,10 +106,10 @@ func TestBare(t *testing.T) {
 			}
 			if text := wait.Receive(t, "a datagram", us.got); text == "control" {
 				if row.refused+row.unknown == 0 {
-					t.Error("dropped")
+					t.Error("the datagram was dropped, want it delivered")
 				}
 			} else if text != "2 2 hello" || row.refused+row.unknown > 0 || wait.Receive(t, "a datagram", us.got) != "control" {
-				t.Errorf("delivered %q", text)
+				t.Errorf("delivered %q, want \"2 2 hello\" once if the datagram is valid, and otherwise nothing", text)
 			}
 			refused, unknown = us.Stats().BareRefused.Load()-refused, us.Stats().BareUnknown.Load()-unknown
 			if refused != row.refused || unknown != row.unknown {
@@ -145,9 +145,9 @@ func TestBareGolden(t *testing.T) {
 	n, from, _, _, err := other.ReadFrom(buf)
 	want, _ := os.ReadFile("testdata/bare.hex")
 	if err != nil || from != us.at || fmt.Sprintf("%x\n", buf[:n]) != string(want) {
-		t.Errorf("%x from %v, %v; want %s", buf[:n], from, err, want)
+		t.Errorf("read %x from %v, %v; want %s from %v", buf[:n], from, err, want, us.at)
 	}
 	if err := us.Send(member, 2, make([]byte, tunnel.MaxPayload+1)); !errors.Is(err, tunnel.ErrTooLong) {
-		t.Errorf("too long: %v", err)
+		t.Errorf("Send of an oversized payload = %v, want ErrTooLong", err)
 	}
 }

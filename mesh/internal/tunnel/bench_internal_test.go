@@ -79,7 +79,7 @@ func steps(tb testing.TB, size int) map[string]func() bool {
 		tb.Fatal(err)
 	}
 	if n, err := other.device.Read(other.bufs, other.sizes, 0); n != 1 || err != nil {
-		tb.Fatal(n, err)
+		tb.Fatalf("Read = %d, %v; want 1, nil", n, err)
 	}
 	arrived := [][]byte{bytes.Clone(other.bufs[0][:other.sizes[0]])}
 	message := [][]byte{bytes.Clone(p.t.cfg.Socket.(*still).datagram)}
@@ -112,7 +112,7 @@ func benchmarkStep(b *testing.B, name string) {
 			b.SetBytes(int64(size))
 			for b.Loop() {
 				if !step() {
-					b.Fatal("not done")
+					b.Fatalf("%s failed", name)
 				}
 			}
 		})
@@ -132,10 +132,10 @@ func TestAllocations(t *testing.T) {
 			step := all[name]
 			if n := testing.AllocsPerRun(1000, func() {
 				if !step() {
-					t.Fatalf("%s of %d bytes was not done", name, size)
+					t.Fatalf("%s of %d bytes failed", name, size)
 				}
 			}); n != 0 {
-				t.Errorf("%s of %d bytes allocates %v times", name, size, n)
+				t.Errorf("%s of %d bytes allocates %v times, want 0", name, size, n)
 			}
 		}
 	}

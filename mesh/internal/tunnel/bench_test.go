@@ -82,7 +82,7 @@ func BenchmarkPingPong(b *testing.B) {
 				case <-again.C:
 					send(one, 2, hello)
 				case <-late.C:
-					b.Fatal("no handshake")
+					b.Fatal("timed out waiting for the handshake")
 				}
 			}
 			trip := func() {
@@ -96,7 +96,7 @@ func BenchmarkPingPong(b *testing.B) {
 						select {
 						case n = <-way.got:
 						case <-late.C:
-							b.Fatal("nothing came")
+							b.Fatal("timed out waiting for a datagram")
 						}
 					}
 				}

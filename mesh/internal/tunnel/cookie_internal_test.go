@@ -121,10 +121,10 @@ func TestCookiesUnderLoad(t *testing.T) {
 			}
 		}
 		if took := time.Since(began); took < 5*time.Second || took > 6*time.Second {
-			t.Errorf("first data after %v; want that of the second initiation, with the cookie", took)
+			t.Errorf("the first data arrived after %v, want 5s to 6s", took)
 		}
 		if met := b.stats.CookiesMet.Load(); met != 0 {
-			t.Errorf("%d cookies were kept from those they are for", met)
+			t.Errorf("%d cookies were handled locally, want all sent to the peer", met)
 		}
 	})
 }
@@ -182,7 +182,7 @@ func TestNobodyIsLockedOutByALoadOfAnotherTime(t *testing.T) {
 						t.Errorf("first data after %v, want %v", took, most)
 					}
 				case <-time.After(time.Minute):
-					t.Error("locked out for a minute")
+					t.Error("no data arrived within a minute")
 				}
 			})
 		})

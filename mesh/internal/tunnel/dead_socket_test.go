@@ -81,13 +81,13 @@ func TestDeadSocketEndsTheTunnel(t *testing.T) {
 				select {
 				case err := <-done:
 					if c.lasts > 0 || !errors.Is(err, c.err) {
-						t.Errorf("Run ended: %v", err)
+						t.Errorf("Run returned %v, want it to return only if %v is permanent", err, c.err)
 					}
 				default:
 					if c.lasts == 0 {
-						t.Error("Run goes on without a socket")
+						t.Error("Run is still running after its socket failed permanently")
 					} else if heard.Load() == 0 {
-						t.Error("nothing is heard after the trouble")
+						t.Error("no datagram was received after the socket recovered")
 					}
 				}
 			})

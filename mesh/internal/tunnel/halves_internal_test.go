@@ -25,7 +25,7 @@ func TestHalvesOnTheWire(t *testing.T) {
 
 func TestLongestWholeFitsIPv6ThroughARelay(t *testing.T) {
 	if got := 48 + WireSize(16+WireSize(MaxWhole)); got > 1280 {
-		t.Errorf("the packet has %d bytes", got)
+		t.Errorf("the packet has %d bytes, want at most 1280", got)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestAskForAHalf(t *testing.T) {
 	j.join(3, halfOf(firstHalf, 7, "ab"), nil)
 	j.join(4, halfOf(secondHalf, 8, "cd"), nil)
 	if request, next := j.request(requestAfter); request != nil || next != 3 {
-		t.Errorf("too early: %q, and again after %v", request, next)
+		t.Errorf("before the timeout, request = %q, %v; want nil, 3ns", request, next)
 	}
 	for _, want := range []string{"\x82\x00\x00\x00\x07", "\x81\x00\x00\x00\x08", ""} {
 		if request, _ := j.request(2 * requestAfter); string(request) != want {
@@ -90,7 +90,7 @@ func TestAskForAHalf(t *testing.T) {
 		}
 	}
 	if whole, _ := j.join(requestedTimeout, halfOf(secondHalf, 7, "cd"), nil); string(whole) != "abcd" {
-		t.Errorf("the answer gives %q", whole)
+		t.Errorf("the resent half gives %q, want \"abcd\"", whole)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestOnlyARecentHalfIsSentAgainAndOnlyOnce(t *testing.T) {
 		want   string
 	}{{1 + keptDatagrams, 0, ""}, {1, 11, ""}, {1, 10, "one"}, {1, 10, ""}} {
 		if got := s.remove(c.number, c.after); string(got) != c.want {
-			t.Errorf("%+v: %q", c, got)
+			t.Errorf("remove(%d, %v) = %q, want %q", c.number, c.after, got, c.want)
 		}
 	}
 }

@@ -22,13 +22,13 @@ func TestFailoverFromKubeSpanNeedsNoHandshake(t *testing.T) {
 			time.Sleep(10 * time.Second)
 		}
 		if sent := l.hub.Stats().Sent; sent != 5*3 {
-			t.Errorf("%d datagrams in ten minutes; want five handshakes of three", sent)
+			t.Errorf("sent %d datagrams in ten minutes, want 15 for five handshakes", sent)
 		}
 		l.routes(a, b)
 		sent := time.Since(l.start)
 		b.send(t, a, "x")
 		if took := a.wait(t, time.Minute).at - sent; took != oneWay {
-			t.Errorf("the first datagram takes %v", took)
+			t.Errorf("the first datagram after the failover took %v, want %v", took, oneWay)
 		}
 	})
 }

@@ -26,21 +26,21 @@ func TestOnlyALostHalfIsSentAgain(t *testing.T) {
 			before, text := l.hub.Stats().Sent, strings.Repeat("1234567", 171)
 			a.send(t, b, text)
 			if got := b.wait(t, 1500*time.Millisecond); got.payload != text {
-				t.Errorf("queue %v: %q has arrived", queue, got.payload)
+				t.Errorf("queue %v: received %q, want the text that was sent", queue, got.payload)
 			}
 			time.Sleep(5 * time.Second)
 			if sent := l.hub.Stats().Sent - before; sent != want || len(b.got) > 0 {
-				t.Errorf("queue %v: %d packets, want %d; %d more datagrams have arrived", queue, sent, want, len(b.got))
+				t.Errorf("queue %v: sent %d packets, want %d; received %d extra datagrams, want 0", queue, sent, want, len(b.got))
 			}
 			first := b.HalvesApart(a.id)
 			a.send(t, b, text)
 			b.wait(t, 1500*time.Millisecond)
 			if second := b.HalvesApart(a.id); (first == 0) != (queue < time.Second) || second < 350*time.Millisecond {
-				t.Errorf("queue %v: the halves count as %v apart, and then as %v", queue, first, second)
+				t.Errorf("queue %v: HalvesApart = %v and then %v; want the first 0 only with a short queue, and the second at least 350ms", queue, first, second)
 			}
 			time.Sleep(5 * time.Minute)
 			if old := b.HalvesApart(a.id); old != 0 {
-				t.Errorf("queue %v: after five minutes the halves still count as %v apart", queue, old)
+				t.Errorf("queue %v: after five minutes, HalvesApart = %v, want 0", queue, old)
 			}
 		})
 	}

@@ -26,14 +26,14 @@ func TestLongPacketsAreSpread(t *testing.T) {
 		takes(1) // complete the handshake
 		a.SetRate(b.id, 2000)
 		if got := takes(1200) - oneWay; got < 350*time.Millisecond || got > 400*time.Millisecond {
-			t.Errorf("the second half has waited for %v", got)
+			t.Errorf("the second half was delayed by %v, want 350ms to 400ms", got)
 		}
 		if got := takes(800); got != oneWay {
-			t.Errorf("a packet on the idle line takes %v", got)
+			t.Errorf("a packet on the idle link took %v, want %v", got, oneWay)
 		}
 		time.Sleep(30 * time.Second)
 		if got := takes(1200); got != oneWay {
-			t.Errorf("after the rate has ended, a full packet takes %v", got)
+			t.Errorf("after the rate expired, a full packet took %v, want %v", got, oneWay)
 		}
 	})
 }
@@ -68,7 +68,7 @@ func TestPacketsThatWaitFollowTheRate(t *testing.T) {
 			}
 			for range 5 {
 				if took := (<-b.got).at - sent - oneWay; took > within {
-					t.Errorf("rate %d: a packet has waited for %v", rate, took)
+					t.Errorf("rate %d: a packet was delayed by %v, want at most %v", rate, took, within)
 				}
 			}
 		})

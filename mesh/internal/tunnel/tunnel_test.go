@@ -158,7 +158,7 @@ func TestFirstData(t *testing.T) {
 					b.Initiate(a.id)
 				}
 				if got := b.wait(t, time.Second); got.payload != "hello" || got.from != a.id || got.at > row.most {
-					t.Errorf("%q from %v after %v; want hello from %v within %v", got.payload, got.from, got.at, a.id, row.most)
+					t.Errorf("got %q from %v after %v; want hello from %v within %v", got.payload, got.from, got.at, a.id, row.most)
 				}
 			})
 		})
@@ -243,10 +243,10 @@ func TestBothSendAtOnce(t *testing.T) {
 		a.send(t, b, "from a")
 		b.send(t, a, "from b")
 		if got := b.wait(t, time.Second); got.at > 3*oneWay {
-			t.Errorf("a's data took %v", got.at)
+			t.Errorf("a's data took %v, want at most %v", got.at, 3*oneWay)
 		}
 		if got := a.wait(t, time.Second); got.at > 4*oneWay {
-			t.Errorf("b's data took %v", got.at)
+			t.Errorf("b's data took %v, want at most %v", got.at, 4*oneWay)
 		}
 	})
 }
@@ -266,7 +266,7 @@ func TestHandshakeOnTwoPaths(t *testing.T) {
 			l.routes(a, b)
 			a.send(t, b, "from a")
 			if got := b.wait(t, time.Second); got.at > 3*oneWay {
-				t.Errorf("a's data took %v", got.at)
+				t.Errorf("a's data took %v, want at most %v", got.at, 3*oneWay)
 			}
 			b.send(t, a, "from b")
 			a.wait(t, time.Second)
@@ -300,7 +300,7 @@ func TestConfirmationLost(t *testing.T) {
 		}
 		a.Initiate(b.id)
 		if got := a.wait(t, 3*oneWay); got.payload != "hello" {
-			t.Errorf("got %q", got.payload)
+			t.Errorf("got %q, want \"hello\"", got.payload)
 		}
 	})
 }
@@ -411,7 +411,7 @@ func TestNewKeyReplacesTheOld(t *testing.T) {
 		begin := time.Since(l.start)
 		restarted.send(t, b, "after")
 		if got := b.wait(t, time.Second); got.payload != "after" || got.at-begin > 3*oneWay {
-			t.Errorf("%q after %v", got.payload, got.at-begin)
+			t.Errorf("got %q after %v, want \"after\" within %v", got.payload, got.at-begin, 3*oneWay)
 		}
 	})
 }
@@ -430,7 +430,7 @@ func TestPeerComesAndGoes(t *testing.T) {
 			a.RemovePeer(b.id)
 		}
 		if n := a.newKeys.Load(); n > 0 {
-			t.Errorf("the tunnel asked for %d new keys", n)
+			t.Errorf("the tunnel asked for %d new keys, want 0", n)
 		}
 		l.peer(a, b)
 		l.routes(a, b)
@@ -480,7 +480,7 @@ func TestRelayShapedLoadDoesNotBlock(t *testing.T) {
 			t.Errorf("got %d bytes; want the new datagram", len(got.payload))
 		}
 		if relay.Stats().SendQueueFull.Load() == 0 {
-			t.Error("the queue never filled: the test did not test it")
+			t.Error("the queue never filled, so the test proves nothing")
 		}
 	})
 }
@@ -491,18 +491,18 @@ func TestSendErrors(t *testing.T) {
 		a, b := l.node(1), l.node(2)
 		synctest.Wait()
 		if err := a.Send(b.id, 1, nil); err != tunnel.ErrNoPeer {
-			t.Errorf("send to a stranger: %v", err)
+			t.Errorf("Send to an unknown peer = %v, want ErrNoPeer", err)
 		}
 		l.peer(a, b)
 		if err := a.Send(b.id, 1, make([]byte, tunnel.MaxPayload+1)); err != tunnel.ErrTooLong {
-			t.Errorf("send too much: %v", err)
+			t.Errorf("Send of an oversized payload = %v, want ErrTooLong", err)
 		}
 		if err := a.SetPeer(identity.NodeID{2, 0, 0, 0, 0, 0, 0, 0, 1}, b.key.Public()); err == nil {
 			t.Error("two members with one mesh address were accepted")
 		}
 		a.RemovePeer(b.id)
 		if err := a.Send(b.id, 1, nil); err != tunnel.ErrNoPeer {
-			t.Errorf("send to a removed peer: %v", err)
+			t.Errorf("Send to a removed peer = %v, want ErrNoPeer", err)
 		}
 	})
 }
@@ -519,7 +519,7 @@ func TestWireSize(t *testing.T) {
 			a.send(t, b, strings.Repeat("x", payload))
 			b.wait(t, time.Second)
 			if have, want := l.hub.Stats().Largest, tunnel.WireSize(payload); have != want {
-				t.Errorf("a payload of %d bytes left as %d, want %d", payload, have, want)
+				t.Errorf("a payload of %d bytes was sent as %d bytes, want %d", payload, have, want)
 			}
 		})
 	}

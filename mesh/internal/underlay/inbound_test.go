@@ -44,7 +44,7 @@ func TestDedicatedSocketReadsBursts(t *testing.T) {
 			got[datagram{string(buf[:n]), from, local}] = true
 		}
 		if !maps.Equal(got, want) {
-			t.Fatalf("got %v, want %v", got, want)
+			t.Fatalf("received the datagrams %v, want %v", got, want)
 		}
 	}
 }

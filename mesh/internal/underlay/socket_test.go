@@ -121,7 +121,7 @@ func TestReadDeadline(t *testing.T) {
 	s := open(t, "127.0.0.1:0")
 	s.SetReadDeadline(time.Now().Add(-time.Second))
 	if _, _, _, _, err := s.ReadFrom(make([]byte, 10)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("read past the deadline: %v", err)
+		t.Fatalf("ReadFrom after the deadline = %v, want os.ErrDeadlineExceeded", err)
 	}
 }
 
@@ -140,11 +140,11 @@ func TestPathMTU(t *testing.T) {
 				need.IPv6(t)
 			}
 			if have, err := s.PathMTU(netip.MustParseAddrPort(to)); err != nil || have != want {
-				t.Errorf("to %s: %d, %v; want that of the loopback, %d", to, have, err, want)
+				t.Errorf("PathMTU(%s) = %d, %v; want %d", to, have, err, want)
 			}
 		})
 	}
 	if have, err := s.PathMTU(netip.MustParseAddrPort("255.255.255.255:9")); err == nil {
-		t.Errorf("to where no datagram may go: %d", have)
+		t.Errorf("PathMTU of the broadcast address = %d, want an error", have)
 	}
 }

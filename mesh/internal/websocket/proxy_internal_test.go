@@ -14,10 +14,10 @@ func TestBrokenProxyPassword(t *testing.T) {
 		t.Setenv("https_proxy", "")
 		t.Setenv("HTTPS_PROXY", proxy)
 		if have := hasBrokenProxy("wss://hub.test"); have != want {
-			t.Errorf("%q is broken: %v", proxy, have)
+			t.Errorf("hasBrokenProxy with %q = %v, want %v", proxy, have, want)
 		}
 	}
 	if text := explain("wss://hub.test", errProxyPassword).Error(); !strings.Contains(text, "; encode those characters as %23") {
-		t.Errorf("the advice is %q", text)
+		t.Errorf("the error is %q, want advice to percent-encode the password", text)
 	}
 }

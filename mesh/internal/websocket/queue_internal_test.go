@@ -58,7 +58,7 @@ func TestFullLineDropsOldDatagrams(t *testing.T) {
 			before++
 		}
 		if took := time.Since(sent); took > 2*time.Second || before == 0 || before+int(node.Dropped()) != 100 {
-			t.Errorf("the last datagram took %v, after %d others; %d were dropped", took, before, node.Dropped())
+			t.Errorf("the last datagram took %v, want at most 2s; %d others arrived and %d were dropped, want some to arrive and 100 in total", took, before, node.Dropped())
 		}
 	})
 }

@@ -76,7 +76,7 @@ func next(t *testing.T, arrivals <-chan arrival) arrival {
 	case a := <-arrivals:
 		return a
 	case <-time.After(time.Minute):
-		t.Fatal("no datagram")
+		t.Fatal("no datagram arrived within a minute")
 		return arrival{}
 	}
 }
@@ -90,7 +90,7 @@ func roundTrip(t *testing.T, hub *Links, atHub <-chan arrival, url string) {
 	there := next(t, atHub)
 	hub.Send([]byte("back"), there.from)
 	if back := next(t, atNode); there.datagram != "there" || back != (arrival{"back", AddrOf(url)}) {
-		t.Errorf("%s: got %v and %v", url, there, back)
+		t.Errorf("%s: the hub got %v and the node got %v, want \"there\" and \"back\"", url, there, back)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestProxy(t *testing.T) {
 	defer proxy.Close()
 	roundTrip(t, hub, arrivals, "wss://hub.test/serialspan")
 	if got := <-asked; got != "CONNECT hub.test:443 Basic bWU6c2VjcmV0" {
-		t.Errorf("the proxy got %q", got)
+		t.Errorf("the proxy got %q, want an authenticated CONNECT to hub.test:443", got)
 	}
 }
 
@@ -147,7 +147,7 @@ func TestStrangersGet404(t *testing.T) {
 			body, _ := io.ReadAll(answer.Body)
 			answer.Body.Close()
 			if answer.StatusCode != 404 || string(body) != "404 page not found\n" || !answer.Close {
-				t.Errorf("%s with %q: %s %q %v", scheme, header, answer.Status, body, answer.Header)
+				t.Errorf("%s with key header %q: got %s %q %v, want a plain 404 that closes the connection", scheme, header, answer.Status, body, answer.Header)
 			}
 		}
 	}
@@ -162,7 +162,7 @@ func TestNoRedirect(t *testing.T) {
 	defer server.Close()
 	err := Exchange(t.Context(), "ws"+strings.TrimPrefix(server.URL, "http"), key, []byte{5}, nil)
 	if err == nil || !strings.Contains(err.Error(), "302 Found; use the final URL") || requests.Load() != 1 {
-		t.Errorf("%d requests, error %v", requests.Load(), err)
+		t.Errorf("got %d requests and the error %v, want 1 request and advice to use the final URL", requests.Load(), err)
 	}
 }
 
@@ -238,18 +238,18 @@ func TestStrangersAreFewSmallAndShort(t *testing.T) {
 		}
 		for i, conn := range conns {
 			if isOpen(conn) != (i >= 2) {
-				t.Errorf("connection %d is open: %v; the oldest two should have made room", i, isOpen(conn))
+				t.Errorf("connection %d: open = %v, want only the two oldest closed", i, isOpen(conn))
 			}
 		}
 		go conns[2].Write([]byte("GET / HTTP/1.1\r\nHost: " + strings.Repeat("x", 9<<10)))
 		status := make([]byte, len("HTTP/1.1 431"))
 		if io.ReadFull(conns[2], status); string(status) != "HTTP/1.1 431" {
-			t.Errorf("a large header got %q", status)
+			t.Errorf("an oversized header got %q, want HTTP/1.1 431", status)
 		}
 		conns[2].Close()
 		time.Sleep(requestWithin + time.Second)
 		if isOpen(conns[3]) || !h.has(upgraded) {
-			t.Errorf("a silent connection is open: %v, the upgraded one: %v", isOpen(conns[3]), h.has(upgraded))
+			t.Errorf("after the timeout, the silent connection is open: %v, the upgraded one: %v; want false and true", isOpen(conns[3]), h.has(upgraded))
 		}
 	})
 }
@@ -265,7 +265,7 @@ func TestUnprovenAreFewSmallAndShort(t *testing.T) {
 			conns, addrs = append(conns, conn), append(addrs, addr)
 		}
 		if h.has(addrs[0]) || !h.has(addrs[1]) {
-			t.Error("not the oldest unproven link has made room")
+			t.Errorf("the two oldest unproven links are open: %v, %v; want only the oldest evicted", h.has(addrs[0]), h.has(addrs[1]))
 		}
 		conns[1].CloseRead(t.Context())
 		conns[1].Write(t.Context(), ws.MessageBinary, make([]byte, maxDatagram+1))
@@ -273,11 +273,11 @@ func TestUnprovenAreFewSmallAndShort(t *testing.T) {
 			conns[2].Write(t.Context(), ws.MessageBinary, []byte{5})
 		}
 		if h.has(addrs[1]) || h.has(addrs[2]) || !h.has(addrs[3]) {
-			t.Error("a link that sends too much stays")
+			t.Errorf("open links: oversized %v, flooding %v, quiet %v; want only the quiet one", h.has(addrs[1]), h.has(addrs[2]), h.has(addrs[3]))
 		}
 		time.Sleep(proveWithin)
 		if h.has(addrs[3]) || !h.has(proven) {
-			t.Errorf("after %v the unproven link is open: %v, the proven one: %v", proveWithin, h.has(addrs[3]), h.has(proven))
+			t.Errorf("after %v, the unproven link is open: %v, the proven one: %v; want false and true", proveWithin, h.has(addrs[3]), h.has(proven))
 		}
 	})
 }
@@ -291,7 +291,7 @@ func TestLinksOfOneMember(t *testing.T) {
 			addrs = append(addrs, addr)
 		}
 		if h.has(addrs[0]) || !h.has(addrs[1]) {
-			t.Error("not the member's oldest link has made room")
+			t.Errorf("the member's two oldest links are open: %v, %v; want only the oldest evicted", h.has(addrs[0]), h.has(addrs[1]))
 		}
 	})
 }
@@ -308,10 +308,10 @@ func TestFullBufferDrops(t *testing.T) {
 			synctest.Wait()
 		}
 		if waited := time.Since(start); waited > 0 || h.Dropped() != 1000-maxQueued-1 {
-			t.Errorf("Send waited %v and dropped %d", waited, h.Dropped())
+			t.Errorf("Send blocked for %v and dropped %d datagrams, want 0 and %d", waited, h.Dropped(), 1000-maxQueued-1)
 		}
 		if time.Sleep(acceptedPingAfter + pongWithin); h.has(addr) {
-			t.Error("the link stays")
+			t.Error("the link is still open after the pong timeout")
 		}
 	})
 }
@@ -358,7 +358,7 @@ func TestMeteredLinkNeedsNoPings(t *testing.T) {
 			h.Send([]byte{5}, addr)
 		}
 		if n := writes.Load() - rounds; n != 0 || !h.has(addr) {
-			t.Errorf("%d pings, link open: %v", n, h.has(addr))
+			t.Errorf("sent %d pings, link open: %v; want 0 and true", n, h.has(addr))
 		}
 	})
 }
@@ -394,7 +394,7 @@ func TestDialsAreLimited(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		if n := dials.Load(); n < 40 || n > 55 {
-			t.Errorf("%d dials in 10 minutes", n)
+			t.Errorf("%d dials in 10 minutes, want 40 to 55", n)
 		}
 	})
 }

@@ -50,7 +50,7 @@ func TestForeignAccountsHaveNumbersOfTheirOwn(t *testing.T) {
 		for _, sid := range []string{anna, "S-1-5-21-7-8-9-1001", host + "3-1001", host + "-0", host + "-1-1001", "S-1-5-19", "S-1-12-1-5-6-7-1001"} {
 			number := winrights.Token{User: sid}.Number(known)
 			if other, ok := seen[number]; ok || number < 0 {
-				t.Errorf("%s has the number %d, as %q", sid, number, other)
+				t.Errorf("%s has the number %d (also used by %q), want a unique positive number", sid, number, other)
 			}
 			seen[number] = sid
 		}
@@ -123,13 +123,13 @@ func TestNewAccessLists(t *testing.T) {
 
 func TestPipeName(t *testing.T) {
 	if have := winrights.PipeName(`\\.\PIPE\mine`); have != `\\.\PIPE\mine` {
-		t.Errorf("a pipe became %s", have)
+		t.Errorf("PipeName of a local pipe = %s, want it unchanged", have)
 	}
 	one := winrights.PipeName(`C:\a\agent.sock`)
 	if one != winrights.PipeName(`c:\A\agent.sock`) || one == winrights.PipeName(`C:\b\agent.sock`) {
 		t.Error("paths must have the same pipe if they differ in case, and only then")
 	}
 	if have := winrights.PipeName(`\\other\pipe\serialspan`); !strings.HasPrefix(have, `\\.\pipe\serialspan-`) {
-		t.Errorf("a pipe of another host became %s", have)
+		t.Errorf("PipeName of a remote pipe = %s, want a local pipe", have)
 	}
 }

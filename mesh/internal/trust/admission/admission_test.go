@@ -86,7 +86,7 @@ func TestGoldenBytes(t *testing.T) {
 		}
 		want, err := os.ReadFile(path)
 		if err != nil || strings.TrimSpace(string(want)) != hex.EncodeToString(frame) {
-			t.Errorf("%s: %v; have %x", path, err, frame)
+			t.Errorf("%s: got %x, want %s (read error: %v)", path, frame, want, err)
 		}
 	}
 }
@@ -102,38 +102,38 @@ func TestRoundTrip(t *testing.T) {
 	}
 	h, err := admission.Parse[admission.Hello](read("hello"))
 	if err != nil || !reflect.DeepEqual(h, hello(t, key(t, 3, 0, false), key(t, 2, 0, true))) {
-		t.Errorf("hello: %+v, %v", h, err)
+		t.Errorf("parsed Hello = %+v, %v; want the original", h, err)
 	}
 	if h.Newest() != 2 {
 		t.Errorf("newest in use: %d, want 2", h.Newest())
 	}
 	p, err := admission.Parse[admission.Proof](read("proof"))
 	if err != nil || p != transcript().Prove(key(t, 2, 0, true).Secret, admission.Dialer) {
-		t.Errorf("proof: %v", err)
+		t.Errorf("the parsed Proof differs from the original (error: %v)", err)
 	}
 	g, err := admission.Parse[admission.KeyUpdate](read("gift"))
 	if err != nil || len(g.Keys) != 2 || len(g.Removals) != 1 {
-		t.Fatalf("gift: %v, %v", g, err)
+		t.Fatalf("parsed KeyUpdate = %v, %v; want 2 keys and 1 removal", g, err)
 	}
 	if k, err := g.Keys[0].Key(cluster); err != nil || k != key(t, 3, 0, false) {
-		t.Errorf("key of the gift: %v, %v", k, err)
+		t.Errorf("the KeyUpdate's first key = %v, %v; want key 3", k, err)
 	}
 	if text := fmt.Sprintf("%v %+v %#v %s", g, g, g, &g); strings.Contains(text, "ssp1") {
-		t.Errorf("a gift prints its secrets: %s", text)
+		t.Errorf("formatting a KeyUpdate reveals its secrets: %s", text)
 	}
 	if _, err := admission.Parse[admission.KeyUpdate](read("hello")); !errors.Is(err, admission.ErrMessage) {
-		t.Errorf("hello as gift: %v", err)
+		t.Errorf("parsing a Hello as a KeyUpdate = %v, want ErrMessage", err)
 	}
 	r, err := admission.ParseBroadcast(cluster, all["hint"])
 	if err != nil || r.Hint == nil || *r.Hint != (admission.Hint{From: identity.NodeID{7}, Digest: [8]byte{8}, Number: 3}) {
-		t.Errorf("hint: %+v, %v", r, err)
+		t.Errorf("parsed hint = %+v, %v; want the original", r, err)
 	}
 	r, err = admission.ParseBroadcast(cluster, all["removal"])
 	if err != nil || r.Removal == nil || *r.Removal != removed(t) {
-		t.Errorf("removal: %+v, %v", r, err)
+		t.Errorf("parsed removal = %+v, %v; want the original", r, err)
 	}
 	if cbor.Wellformed(all["hint"]) == nil || cbor.Wellformed(all["removal"]) == nil {
-		t.Error("a broadcast may be taken for a message in CBOR")
+		t.Error("a broadcast is well-formed CBOR, so it could be mistaken for a CBOR message")
 	}
 }
 
@@ -148,15 +148,15 @@ func TestVersions(t *testing.T) {
 		return append([]byte{byte(admission.TypeHello)}, data...)
 	}
 	if _, err := admission.Parse[admission.Hello](encode(map[int]any{1: 2, 3: "something else"})); !errors.Is(err, admission.ErrVersion) {
-		t.Errorf("version 2: %v", err)
+		t.Errorf("Parse of version 2 = %v, want ErrVersion", err)
 	}
 	full := map[int]any{1: 1, 2: make([]byte, 16), 3: []map[int]any{{1: 4, 2: make([]byte, 8), 3: true, 9: "new"}}, 4: make([]byte, 32), 99: "new"}
 	if h, err := admission.Parse[admission.Hello](encode(full)); err != nil || h.Newest() != 4 {
-		t.Errorf("with more in it: %+v, %v", h, err)
+		t.Errorf("Parse with unknown fields = %+v, %v; want a Hello with key 4", h, err)
 	}
 	full[3] = []map[int]any{}
 	if _, err := admission.Parse[admission.Hello](encode(full)); !errors.Is(err, admission.ErrMessage) {
-		t.Errorf("without keys: %v", err)
+		t.Errorf("Parse without keys = %v, want ErrMessage", err)
 	}
 }
 
@@ -176,7 +176,7 @@ func TestWhatIsMissing(t *testing.T) {
 		theirs := hello(t, row.theirs...)
 		secret, ok := admission.Common(ours, theirs)
 		if ok != (row.common > 0) || ok && secret.KeyNumber != row.common {
-			t.Errorf("%s: in common %v, %v", name, secret, ok)
+			t.Errorf("%s: Common = %v, %v; want key %d (0 means none)", name, secret, ok, row.common)
 		}
 		gift := ""
 		for _, g := range admission.Missing(ours, theirs) {
@@ -187,7 +187,7 @@ func TestWhatIsMissing(t *testing.T) {
 			gift += fmt.Sprint(k.Secret.KeyNumber) + map[bool]string{true: "+ ", false: " "}[k.InUse]
 		}
 		if gift != row.gift {
-			t.Errorf("%s: gift %q, want %q", name, gift, row.gift)
+			t.Errorf("%s: Missing = %q, want %q", name, gift, row.gift)
 		}
 	}
 }
@@ -197,10 +197,10 @@ func TestProof(t *testing.T) {
 	secret, other := key(t, 2, 0, true).Secret, key(t, 2, 1, true).Secret
 	p := transcript().Prove(secret, admission.Dialer)
 	if !transcript().Verify(secret, admission.Dialer, p) {
-		t.Error("it is not taken")
+		t.Error("Verify rejected a valid proof")
 	}
 	if transcript().Verify(secret, admission.Accepter, p) || transcript().Verify(other, admission.Dialer, p) {
-		t.Error("it is taken for the other side, or another secret")
+		t.Error("Verify accepted the proof for the wrong side or the wrong secret")
 	}
 	for i, change := range []func(*admission.Transcript){
 		func(x *admission.Transcript) { x.Dialer[0]++ },
@@ -211,7 +211,7 @@ func TestProof(t *testing.T) {
 	} {
 		x := transcript()
 		if change(&x); x.Verify(secret, admission.Dialer, p) {
-			t.Errorf("it is taken in another exchange (%d)", i)
+			t.Errorf("Verify accepted the proof for modified transcript %d", i)
 		}
 	}
 }
@@ -228,7 +228,7 @@ func TestReadFrameIsBounded(t *testing.T) {
 		"cut off":   {"\x00\x0f\x00\x00xyz", io.ErrUnexpectedEOF},
 	} {
 		if _, err := admission.ReadFrame(strings.NewReader(row.data)); !errors.Is(err, row.want) {
-			t.Errorf("%s: %v, want %v", name, err, row.want)
+			t.Errorf("%s: ReadFrame = %v, want %v", name, err, row.want)
 		}
 	}
 }
@@ -251,7 +251,7 @@ func fuzz[M admission.Hello | admission.Proof | admission.KeyUpdate](t *testing.
 	m, err := admission.Parse[M](frame)
 	if err != nil {
 		if !errors.Is(err, admission.ErrMessage) && !errors.Is(err, admission.ErrVersion) {
-			t.Errorf("error %v", err)
+			t.Errorf("Parse = %v, want ErrMessage or ErrVersion", err)
 		}
 		return
 	}
@@ -265,11 +265,11 @@ func fuzz[M admission.Hello | admission.Proof | admission.KeyUpdate](t *testing.
 		return // the canonical encoding exceeds the size limit
 	}
 	if n := binary.BigEndian.Uint32(wire); int(n) != len(wire)-4 {
-		t.Errorf("length %d of %d bytes", n, len(wire)-4)
+		t.Errorf("the length prefix is %d, want %d", n, len(wire)-4)
 	}
 	again, err := admission.Parse[M](wire[4:])
 	if err != nil || fmt.Sprintf("%#v", again) != fmt.Sprintf("%#v", m) {
-		t.Errorf("what was written is not read the same: %v", err)
+		t.Errorf("round trip = %#v, %v; want %#v", again, err, m)
 	}
 }
 

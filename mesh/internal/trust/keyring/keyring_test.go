@@ -53,36 +53,36 @@ func TestRotations(t *testing.T) {
 			r.RememberMembers([]identity.NodeID{member})
 		}
 		if changed, err := r.Add(made(t, n, 0, 1, 0)); !changed || err != nil {
-			t.Fatalf("offer %d: %v, %v", n, changed, err)
+			t.Fatalf("Add of offered key %d = %v, %v; want true, nil", n, changed, err)
 		}
 		if next, ok := r.Next(); !ok || next.Secret.KeyNumber != n || r.Current().Secret.KeyNumber != n-1 {
-			t.Fatalf("offered %d: next %v, in use %d", n, ok, r.Current().Secret.KeyNumber)
+			t.Fatalf("after offering key %d: has next %v, current %d; want that key next and %d current", n, ok, r.Current().Secret.KeyNumber, n-1)
 		}
 		if changed, err := r.Add(inUse(made(t, n, 0, 1, 0))); !changed || err != nil {
-			t.Fatalf("use %d: %v, %v", n, changed, err)
+			t.Fatalf("Add of key %d in use = %v, %v; want true, nil", n, changed, err)
 		}
 		if changed, _ := r.Add(made(t, n, 0, 1, 0)); changed {
-			t.Errorf("what is in use was offered: the ring changed")
+			t.Errorf("offering key %d again changed the ring, although it is in use", n)
 		}
 		if _, ok := r.Next(); ok || r.Current().Secret.KeyNumber != n {
-			t.Fatalf("%d is not in use", n)
+			t.Fatalf("the current key is %d (has next: %v), want %d and no next key", r.Current().Secret.KeyNumber, ok, n)
 		}
 		if knows := r.WasMember(member); knows != (n <= 3) {
-			t.Errorf("in use %d: a member of key 1 is known: %v", n, knows)
+			t.Errorf("with key %d in use, WasMember of a member under key 1 = %v, want %v", n, knows, n <= 3)
 		}
 	}
 	if have := numbers(r); !slices.Equal(have, []uint32{7, 6, 5}) || r.Oldest() != 5 {
-		t.Errorf("accepted %v, oldest %d", have, r.Oldest())
+		t.Errorf("the accepted keys are %v and the oldest is %d, want [7 6 5] and 5", have, r.Oldest())
 	}
 	var tooOld []uint32
 	for _, n := range r.TooOld() {
 		tooOld = append(tooOld, n.Number)
 		if n.JoinKey != made(t, n.Number, 0, 1, 0).Secret.JoinKey() {
-			t.Errorf("key %d has another join key", n.Number)
+			t.Errorf("too-old key %d has the wrong join key", n.Number)
 		}
 	}
 	if !slices.Equal(tooOld, []uint32{4, 3, 2, 1}) {
-		t.Errorf("too old: %v", tooOld)
+		t.Errorf("TooOld = %v, want [4 3 2 1]", tooOld)
 	}
 }
 
@@ -159,13 +159,13 @@ func TestStatementDropsOldKeys(t *testing.T) {
 	r := keyring.New(made(t, 1, 0, 1, 0))
 	strict := made(t, 2, 0, 1, 2)
 	if _, err := r.Add(strict); err != nil || r.Oldest() != 0 {
-		t.Fatalf("offered: %v, oldest %d", err, r.Oldest())
+		t.Fatalf("after the offer: error %v, oldest %d; want nil and 0", err, r.Oldest())
 	}
 	if _, err := r.Add(inUse(strict)); err != nil || r.Oldest() != 2 || len(r.Keys()) != 1 || len(r.TooOld()) != 1 {
 		t.Errorf("in use: %v, %v", err, numbers(r))
 	}
 	if _, err := r.Add(made(t, 1, 0, 1, 0)); !errors.Is(err, keyring.ErrOld) {
-		t.Errorf("the old one again: %v", err)
+		t.Errorf("Add of the dropped key = %v, want ErrOld", err)
 	}
 }
 
@@ -190,11 +190,11 @@ func TestRefused(t *testing.T) {
 		"offered, and older":     {made(t, 4, 0, 1, 0), nil},
 	} {
 		if _, err := r.Clone().Add(row.key); !errors.Is(err, row.want) {
-			t.Errorf("%s: %v, want %v", name, err, row.want)
+			t.Errorf("%s: Add = %v, want %v", name, err, row.want)
 		}
 	}
 	if changed, _ := r.Add(made(t, 4, 0, 1, 0)); changed {
-		t.Error("what was offered and is overtaken is kept")
+		t.Error("an offered key that is older than the current one was kept")
 	}
 }
 
@@ -240,7 +240,7 @@ func TestFile(t *testing.T) {
 	golden(t, "ring.txt", text)
 	back, err := keyring.Unmarshal(text)
 	if err != nil || !bytes.Equal(back.Marshal(), text) || back.Cluster() != cluster {
-		t.Fatalf("read back: %v", err)
+		t.Fatalf("the ring does not survive a round trip (error: %v)", err)
 	}
 	secret := made(t, 3, 0, 1, 0).Secret.Text()
 	for name, text := range map[string]string{
@@ -253,7 +253,7 @@ func TestFile(t *testing.T) {
 	} {
 		_, err := keyring.Unmarshal([]byte(text))
 		if !errors.Is(err, keyring.ErrFile) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Unmarshal = %v, want ErrFile", name, err)
 		}
 		if err != nil && strings.Contains(err.Error(), "ssp1") {
 			t.Errorf("%s: the error quotes a secret", name)
@@ -270,16 +270,16 @@ func TestStatement(t *testing.T) {
 		t.Fatalf("read back: %+v, %v", back, err)
 	}
 	if back.Matches(made(t, 4, 1, 1, 2).Secret) || (keyring.Statement{}).Matches(identity.Secret{}) {
-		t.Error("it fits another secret")
+		t.Error("a statement matches a secret that it was not signed for")
 	}
 	if _, err := keyring.ParseStatement(identity.ClusterID{9}, wire); !errors.Is(err, keyring.ErrStatement) {
-		t.Errorf("in another cluster: %v", err)
+		t.Errorf("ParseStatement for a different cluster = %v, want ErrStatement", err)
 	}
 	for i := range wire {
 		bad := bytes.Clone(wire)
 		bad[i] ^= 1
 		if _, err := keyring.ParseStatement(cluster, bad); !errors.Is(err, keyring.ErrStatement) {
-			t.Fatalf("with byte %d changed: %v", i, err)
+			t.Fatalf("ParseStatement with byte %d changed = %v, want ErrStatement", i, err)
 		}
 	}
 }
@@ -292,7 +292,7 @@ func TestLaterVersion(t *testing.T) {
 	text[0]++
 	wire = append(text, identity.FromSeed([32]byte{1}).Sign("serialspan key statement v1", append(cluster[:], text...))...)
 	if s, err := keyring.ParseStatement(cluster, wire); err != nil || !bytes.Equal(s.Wire(), wire) || !s.Matches(k.Secret) {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("ParseStatement = %+v, %v; want a matching statement with unchanged bytes", s, err)
 	}
 }
 
@@ -318,10 +318,10 @@ func FuzzParseStatement(f *testing.F) {
 	f.Fuzz(func(t *testing.T, wire []byte) {
 		s, err := keyring.ParseStatement(cluster, wire)
 		if err == nil && !bytes.Equal(s.Wire(), wire) {
-			t.Error("it does not keep its bytes")
+			t.Errorf("Wire = %x, want the input %x", s.Wire(), wire)
 		}
 		if err != nil && !errors.Is(err, keyring.ErrStatement) {
-			t.Errorf("error %v", err)
+			t.Errorf("ParseStatement = %v, want ErrStatement", err)
 		}
 	})
 }
@@ -335,14 +335,14 @@ func FuzzUnmarshal(f *testing.F) {
 		r, err := keyring.Unmarshal(text)
 		if err != nil {
 			if !errors.Is(err, keyring.ErrFile) {
-				t.Errorf("error %v", err)
+				t.Errorf("Unmarshal = %v, want ErrFile", err)
 			}
 			return
 		}
 		r.Current()
 		again, err := keyring.Unmarshal(r.Marshal())
 		if err != nil || !bytes.Equal(again.Marshal(), r.Marshal()) {
-			t.Errorf("what was written is not read the same: %v", err)
+			t.Errorf("the ring does not survive a round trip (error: %v)", err)
 		}
 	})
 }

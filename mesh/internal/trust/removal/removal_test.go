@@ -34,27 +34,27 @@ func TestStatement(t *testing.T) {
 	s := says(t, 1, 2, "garage")
 	want, err := os.ReadFile("testdata/statement.hex")
 	if err != nil || hex.EncodeToString(s.Wire()) != strings.TrimSpace(string(want)) {
-		t.Errorf("testdata/statement.hex: %v; have %x", err, s.Wire())
+		t.Errorf("Wire = %x, want %s from testdata/statement.hex (read error: %v)", s.Wire(), want, err)
 	}
 	back, err := removal.Parse(cluster, s.Wire())
 	if err != nil || back != s || s.Name() != "garage" || s.Node() != node(2).ID() || s.Issuer() != node(1).ID() {
 		t.Fatalf("read back: %+v, %v", back, err)
 	}
 	if _, err := removal.Parse(identity.ClusterID{9}, s.Wire()); !errors.Is(err, removal.ErrStatement) {
-		t.Errorf("in another cluster: %v", err)
+		t.Errorf("Parse for a different cluster = %v, want ErrStatement", err)
 	}
 	for i := range s.Wire() {
 		bad := s.Wire()
 		bad[i] ^= 1
 		if _, err := removal.Parse(cluster, bad); !errors.Is(err, removal.ErrStatement) {
-			t.Fatalf("with byte %d changed: %v", i, err)
+			t.Fatalf("Parse with byte %d changed = %v, want ErrStatement", i, err)
 		}
 	}
 	if _, err := removal.Sign(node(1), cluster, node(1).ID(), ""); !errors.Is(err, removal.ErrStatement) {
-		t.Errorf("of itself: %v", err)
+		t.Errorf("signing the issuer's own removal = %v, want ErrStatement", err)
 	}
 	if long := says(t, 1, 2, strings.Repeat("x", 64)); long.Name() != "" || len(long.Wire()) > removal.MaxWire {
-		t.Errorf("a name that is too long: %q, %d bytes", long.Name(), len(long.Wire()))
+		t.Errorf("an overlong name gave %q in %d bytes, want no name and at most %d bytes", long.Name(), len(long.Wire()), removal.MaxWire)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestLaterVersion(t *testing.T) {
 	text[0]++
 	wire = append(text, node(1).Sign("serialspan removal v1", append(cluster[:], text...))...)
 	if s, err := removal.Parse(cluster, wire); err != nil || !bytes.Equal(s.Wire(), wire) || s.Name() != "garage" {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("Parse = %+v, %v; want a statement for garage with unchanged bytes", s, err)
 	}
 }
 
@@ -85,11 +85,11 @@ func TestSetGrowsInAnyOrder(t *testing.T) {
 			want = s.Digest()
 		}
 		if s.Digest() != want || len(s.All()) != 4 {
-			t.Fatalf("seed %d: another digest, or %d statements, want 4", seed, len(s.All()))
+			t.Fatalf("seed %d: digest %x with %d statements, want %x with 4", seed, s.Digest(), len(s.All()), want)
 		}
 		var back removal.Set
 		if err := back.Unmarshal(cluster, s.Marshal(), everybody); err != nil || back.Digest() != want {
-			t.Fatalf("read back: %v", err)
+			t.Fatalf("the set does not survive a round trip (error: %v)", err)
 		}
 	}
 }
@@ -101,14 +101,14 @@ func TestWhoseWordCounts(t *testing.T) {
 	for i, want := range map[byte]string{1: "x", 2: "y"} {
 		only := func(id identity.NodeID) bool { return id == node(i).ID() }
 		if found, ok := s.Find(node(3).ID(), only); !ok || found.Name() != want {
-			t.Errorf("where only %d counts: %q, %v", i, found.Name(), ok)
+			t.Errorf("Find with only issuer %d honoured = %q, %v; want %q", i, found.Name(), ok, want)
 		}
 	}
 	if _, ok := s.Find(node(3).ID(), nobody); ok {
-		t.Error("removed where nobody counts")
+		t.Error("Find returned a removal although no issuer is honoured")
 	}
 	if _, ok := s.Find(node(1).ID(), everybody); ok {
-		t.Error("a node of which nothing is said is removed")
+		t.Error("Find returned a removal for a node that was never removed")
 	}
 }
 
@@ -127,15 +127,15 @@ func TestSetIsBounded(t *testing.T) {
 		}
 	}
 	if !errors.Is(full, removal.ErrFull) || len(s.All()) > 256 {
-		t.Errorf("%d statements that do not count, %v", len(s.All()), full)
+		t.Errorf("the set has %d untrusted statements and Add = %v, want at most 256 and ErrFull", len(s.All()), full)
 	}
 	if added, err := s.Add(says(t, 1, 2, ""), everybody); !added || err != nil {
-		t.Errorf("one that counts: %v, %v", added, err)
+		t.Errorf("Add of a trusted statement = %v, %v; want true, nil", added, err)
 	}
 	damaged := bytes.Replace(s.Marshal(), []byte("a4"), []byte("a5"), 1)
 	var back removal.Set
 	if err := back.Unmarshal(cluster, damaged, everybody); !errors.Is(err, removal.ErrStatement) || len(back.All()) < 250 {
-		t.Errorf("of a damaged file %d are left, %v", len(back.All()), err)
+		t.Errorf("a damaged file gave %d statements and %v, want at least 250 and ErrStatement", len(back.All()), err)
 	}
 }
 
@@ -145,10 +145,10 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, wire []byte) {
 		s, err := removal.Parse(cluster, wire)
 		if err == nil && !bytes.Equal(s.Wire(), wire) {
-			t.Error("it does not keep its bytes")
+			t.Errorf("Wire = %x, want the input %x", s.Wire(), wire)
 		}
 		if err != nil && !errors.Is(err, removal.ErrStatement) {
-			t.Errorf("error %v", err)
+			t.Errorf("Parse = %v, want ErrStatement", err)
 		}
 	})
 }
@@ -161,7 +161,7 @@ func FuzzUnmarshal(f *testing.F) {
 		var s, back removal.Set
 		_ = s.Unmarshal(cluster, text, everybody)
 		if err := back.Unmarshal(cluster, s.Marshal(), everybody); err != nil || back.Digest() != s.Digest() {
-			t.Errorf("what was written is not read the same: %v", err)
+			t.Errorf("the set does not survive a round trip (error: %v)", err)
 		}
 	})
 }
