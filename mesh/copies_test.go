@@ -167,8 +167,14 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				c.shed = c.serve(c.shed.Restart())
 				time.Sleep(time.Minute)
-				if !yielded(one) || !yielded(two) || !c.reaches(c.shed)() || !named([]*meshtest.Node{c.server}, one, two)() {
-					t.Errorf("after a restart of the original: copies %v", c.server.Copies())
+				if !yielded(one) || !yielded(two) {
+					t.Errorf("after the original restarted, the clones have yielded = %v and %v, want both true", yielded(one), yielded(two))
+				}
+				if !c.reaches(c.shed)() {
+					t.Error("the server cannot reach the restarted original")
+				}
+				if !named([]*meshtest.Node{c.server}, one, two)() {
+					t.Errorf("after the original restarted, the server lists the clones %v, want both", c.server.Copies())
 				}
 
 				two.Crash()

@@ -217,8 +217,12 @@ func TestWrongSecretGetsNoAnswerAndLeavesNoState(t *testing.T) {
 		if members := hub.Members(); len(members) != 1 {
 			t.Errorf("the hub knows %d members; want itself", len(members))
 		}
-		if s := hub.Status(); s.Joins.Answered != 0 || s.Joins.Junk == 0 || len(s.Joins.Sources) != 1 || s.Joins.Sources[0].Source.Addr() != stranger.Addr.Addr() {
-			t.Errorf("hub's counters: %+v", s)
+		joins := hub.Status().Joins
+		if joins.Answered != 0 || joins.Junk == 0 {
+			t.Errorf("the hub answered %d joins and counted %d as junk, want 0 and more than 0", joins.Answered, joins.Junk)
+		}
+		if len(joins.Sources) != 1 || joins.Sources[0].Source.Addr() != stranger.Addr.Addr() {
+			t.Errorf("junk sources = %+v, want only %v", joins.Sources, stranger.Addr.Addr())
 		}
 		if err := stranger.Joins()[0].Err; !errors.Is(err, mesh.ErrNoAnswer) || !strings.Contains(err.Error(), "serialspan secret id") {
 			t.Errorf("the stranger's join error is %v, want ErrNoAnswer with advice to run serialspan secret id", err)

@@ -122,8 +122,12 @@ func TestPacedRequests(t *testing.T) {
 				member, _ := consumer.Member(edge)
 				for way, lost := range map[string]float64{"to": member.Lost.To, "from": member.Lost.From} {
 					// A link with 1 % loss measures as clean in 2 of 100 runs.
-					if c.bursts == 0 && c.loss != 0.01 && (lost < c.loss/3 || lost > 2*c.loss) {
-						t.Errorf("%.3f are said to be lost on the way %s the edge, want %.2f", lost, way, c.loss)
+					isMeasurable := c.bursts == 0 && c.loss != 0.01
+					if !isMeasurable {
+						continue
+					}
+					if lost < c.loss/3 || lost > 2*c.loss {
+						t.Errorf("the reported loss %s the edge is %.3f, want about %.2f", way, lost, c.loss)
 					}
 				}
 			})

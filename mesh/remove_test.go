@@ -84,8 +84,16 @@ func TestRemove(t *testing.T) {
 		if !out(lost, rest...)() || !allAlive(rest...)() {
 			t.Errorf("after the restarts, the removed host is unlisted: %v, the others are alive: %v; want both true", out(lost, rest...)(), allAlive(rest...)())
 		}
-		if all := rest[2].Removals(); len(all) != 1 || all[0].ID != lost.Self() || all[0].By != admin || !all[0].Honoured || all[0].Name != "lost" {
-			t.Errorf("removed nodes: %+v", all)
+		all := rest[2].Removals()
+		if len(all) != 1 {
+			t.Errorf("Removals = %+v, want one", all)
+			return
+		}
+		if all[0].ID != lost.Self() || all[0].Name != "lost" {
+			t.Errorf("the removed host is %v (%q), want %v (\"lost\")", all[0].ID, all[0].Name, lost.Self())
+		}
+		if all[0].By != admin || !all[0].Honoured {
+			t.Errorf("removal = %+v, want it honoured and issued by %v", all[0], admin)
 		}
 	})
 }

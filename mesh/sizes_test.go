@@ -125,8 +125,14 @@ func TestSeen(t *testing.T) {
 				})
 				first, _ := trySize(t, c, a)
 				second, _ := trySize(t, c, b)
-				if !first.Seen.IsValid() || first.Translated != test.translated || second.Translated != test.translated || (first.Seen == second.Seen) != test.same {
-					t.Errorf("seen at %v and %v, translated %v and %v; want translated %v, the same %v", first.Seen, second.Seen, first.Translated, second.Translated, test.translated, test.same)
+				if !first.Seen.IsValid() {
+					t.Error("Seen is not set for a direct path")
+				}
+				if first.Translated != test.translated || second.Translated != test.translated {
+					t.Errorf("Translated = %v and %v, want %v", first.Translated, second.Translated, test.translated)
+				}
+				if (first.Seen == second.Seen) != test.same {
+					t.Errorf("seen at %v and %v, want the same address: %v", first.Seen, second.Seen, test.same)
 				}
 			})
 		})

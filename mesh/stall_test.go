@@ -40,8 +40,11 @@ func TestStallsFollowTheSeed(t *testing.T) {
 		t.Error("two seeds give the same stalls")
 	}
 	least, most := slices.Min(first), slices.Max(first)
-	if least < 100*time.Millisecond || least > 200*time.Millisecond || most < 2900*time.Millisecond || most > 3*time.Second {
-		t.Errorf("the stalls last from %v to %v, want 0.1 to 3 s", least, most)
+	if least < 100*time.Millisecond || least > 200*time.Millisecond {
+		t.Errorf("the shortest stall lasts %v, want 100ms to 200ms", least)
+	}
+	if most < 2900*time.Millisecond || most > 3*time.Second {
+		t.Errorf("the longest stall lasts %v, want 2.9s to 3s", most)
 	}
 }
 

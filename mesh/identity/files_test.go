@@ -124,8 +124,14 @@ func TestLoadRefuses(t *testing.T) {
 				t.Fatal(err)
 			}
 			id, _, err := identity.Load(filepath.Dir(path), "m1")
-			if err == nil || id != nil || row.want != nil && !errors.Is(err, row.want) {
-				t.Fatalf("%v, want an error", err)
+			if err == nil {
+				t.Fatal("Load succeeded, want an error")
+			}
+			if id != nil {
+				t.Fatalf("Load returned an identity along with the error %v", err)
+			}
+			if row.want != nil && !errors.Is(err, row.want) {
+				t.Fatalf("Load = %v, want %v", err, row.want)
 			}
 			if strings.Contains(err.Error(), seed[:16]) {
 				t.Errorf("the error quotes the seed: %v", err)

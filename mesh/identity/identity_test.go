@@ -174,8 +174,10 @@ func TestWireGuardKeys(t *testing.T) {
 	}
 	a, errA := identity.NewWireGuardPrivate()
 	b, errB := identity.NewWireGuardPrivate()
-	if errA != nil || errB != nil || a.Public() == b.Public() || a.Public().IsZero() {
-		t.Error("new keys are not new")
+	if errA != nil || errB != nil {
+		t.Errorf("generate two keys: %v, %v", errA, errB)
+	} else if a.Public() == b.Public() || a.Public().IsZero() {
+		t.Errorf("generated the public keys %v and %v, want distinct non-zero keys", a.Public(), b.Public())
 	}
 }
 

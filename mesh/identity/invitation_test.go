@@ -79,9 +79,17 @@ func TestInvitationGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	joinKey := i.Key.JoinKey()
-	if i.Text() != goldenInvitation || hex.EncodeToString(i.Key.Cluster[:]) != goldenInvitationCluster || hex.EncodeToString(joinKey[:]) != goldenInvitationJoinKey ||
-		fmt.Sprint(i.Addrs) != "[192.0.2.1:51821 [2001:db8::2]:4000]" {
-		t.Errorf("%s, %v, cluster %x, join key %x", i.Text(), i.Addrs, i.Key.Cluster, joinKey)
+	if got := i.Text(); got != goldenInvitation {
+		t.Errorf("text = %s, want %s", got, goldenInvitation)
+	}
+	if got := hex.EncodeToString(i.Key.Cluster[:]); got != goldenInvitationCluster {
+		t.Errorf("cluster = %s, want %s", got, goldenInvitationCluster)
+	}
+	if got := hex.EncodeToString(joinKey[:]); got != goldenInvitationJoinKey {
+		t.Errorf("join key = %s, want %s", got, goldenInvitationJoinKey)
+	}
+	if got, want := fmt.Sprint(i.Addrs), "[192.0.2.1:51821 [2001:db8::2]:4000]"; got != want {
+		t.Errorf("addresses = %s, want %s", got, want)
 	}
 }
 

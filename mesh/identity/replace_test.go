@@ -83,7 +83,14 @@ func TestSecretOrder(t *testing.T) {
 		t.Error("a secret with a higher key number does not compare as newer")
 	}
 	next, err := one.Renewed(8)
-	if err != nil || next.Cluster != one.Cluster || next.KeyNumber != 8 || next.JoinKey() == one.JoinKey() {
-		t.Errorf("renewed: %v, %v", next, err)
+	if err != nil {
+		t.Errorf("Renewed: %v", err)
+		return
+	}
+	if next.Cluster != one.Cluster || next.KeyNumber != 8 {
+		t.Errorf("Renewed = %v, want the same cluster and key number 8", next)
+	}
+	if next.JoinKey() == one.JoinKey() {
+		t.Error("the renewed secret has the old join key")
 	}
 }

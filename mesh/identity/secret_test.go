@@ -215,8 +215,11 @@ func FuzzParseNodeID(f *testing.F) {
 	f.Add(strings.Repeat("\n", 26))
 	f.Fuzz(func(t *testing.T, text string) {
 		id, err := identity.ParseNodeID(text)
-		if err == nil && id.String() != strings.ToLower(text) || err != nil && !errors.Is(err, identity.ErrNodeID) {
-			t.Fatalf("parse %q: %v, %v", text, id, err)
+		if err == nil && id.String() != strings.ToLower(text) {
+			t.Fatalf("ParseNodeID(%q) = %v, want the same text in lower case", text, id)
+		}
+		if err != nil && !errors.Is(err, identity.ErrNodeID) {
+			t.Fatalf("ParseNodeID(%q) failed with %v, want ErrNodeID", text, err)
 		}
 	})
 }

@@ -96,8 +96,14 @@ func TestKernelLinks(t *testing.T) {
 	n.ip("-6 rule add pref 32500 fwmark 0x40/0x60 lookup 180 protocol static")
 	n.ip("-6 addr add " + ourULA + "/64 dev kubespan nodad")
 	s := await(t, r, "address", func(s State) bool { return s.Present })
-	if s.Address.String() != ourULA || s.Prefix.String() != "fd7f:175a:b97c:5602::/64" || s.MTU != 1420 || s.Link == 0 || !s.Rule || s.Forced {
-		t.Errorf("%+v", s)
+	if s.Address.String() != ourULA || s.Prefix.String() != "fd7f:175a:b97c:5602::/64" {
+		t.Errorf("got address %v and prefix %v, want %s and its /64", s.Address, s.Prefix, ourULA)
+	}
+	if s.MTU != 1420 || s.Link == 0 {
+		t.Errorf("got MTU %d and link index %d, want 1420 and a non-zero index", s.MTU, s.Link)
+	}
+	if !s.Rule || s.Forced {
+		t.Errorf("Rule = %v, Forced = %v; want true, false", s.Rule, s.Forced)
 	}
 	// Adding a route sends no notification, so change the MTU as well.
 	n.ip("-4 rule add pref 32500 fwmark 0x40/0x60 lookup 180 protocol static")
@@ -225,9 +231,20 @@ func TestUserspaceDevice(t *testing.T) {
 
 	s := await(t, r, "a live peer", func(s State) bool { return len(s.Peers) == 1 && s.Peers[0].Alive == Alive })
 	p := s.Peers[0]
-	if !s.Present || !s.Privileged || s.Why != "" || wgtypes.Key(p.PublicKey) != peer.public || p.Address.String() != peerULA ||
-		p.Endpoint.String() != "127.0.0.1:"+port || len(p.NodeAddresses) != 1 || p.RxBytes == 0 || p.TxBytes == 0 {
-		t.Errorf("%+v", s)
+	if !s.Present || !s.Privileged || s.Why != "" {
+		t.Errorf("Present = %v, Privileged = %v, Why = %q; want true, true and no reason", s.Present, s.Privileged, s.Why)
+	}
+	if wgtypes.Key(p.PublicKey) != peer.public {
+		t.Errorf("peer key = %v, want %v", p.PublicKey, peer.public)
+	}
+	if p.Address.String() != peerULA || p.Endpoint.String() != "127.0.0.1:"+port {
+		t.Errorf("peer address = %v, endpoint = %v; want %s, 127.0.0.1:%s", p.Address, p.Endpoint, peerULA, port)
+	}
+	if len(p.NodeAddresses) != 1 {
+		t.Errorf("node addresses = %v, want one", p.NodeAddresses)
+	}
+	if p.RxBytes == 0 || p.TxBytes == 0 {
+		t.Errorf("RxBytes = %d, TxBytes = %d; want both above 0", p.RxBytes, p.TxBytes)
 	}
 	stop()
 	if err := <-done; err != nil {

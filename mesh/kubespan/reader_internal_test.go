@@ -205,8 +205,14 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 			return r.State()
 		}
 		s := soon(func() { f.found = true })
-		if !s.Present || !s.Privileged || !s.Rule || s.Why != "" || s.Address.String() != "fd7f:175a:b97c:5602::1" || s.Link != 9 || s.MTU != 1420 {
-			t.Fatalf("%+v", s)
+		if !s.Present || s.Why != "" {
+			t.Fatalf("after the link appeared, Present = %v, Why = %q; want true and no reason", s.Present, s.Why)
+		}
+		if !s.Privileged || !s.Rule {
+			t.Fatalf("Privileged = %v, Rule = %v; want both true", s.Privileged, s.Rule)
+		}
+		if s.Address.String() != "fd7f:175a:b97c:5602::1" || s.Link != 9 || s.MTU != 1420 {
+			t.Fatalf("got address %v, link %d, MTU %d; want fd7f:175a:b97c:5602::1, 9, 1420", s.Address, s.Link, s.MTU)
 		}
 		p := s.Peers[0]
 		if p.Address.String() != "fd7f:175a:b97c:5602::7" || len(p.NodeAddresses) != 2 || p.NodeAddresses[0].String() != "192.0.2.7/32" {
@@ -215,14 +221,22 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 		if s = soon(func() { f.addrs = []netip.Prefix{netip.MustParsePrefix("fd7f:175a:b97c:5602::2/64")} }); s.Address.String() != "fd7f:175a:b97c:5602::2" {
 			t.Errorf("after the change, the address is %v, want fd7f:175a:b97c:5602::2", s.Address)
 		}
-		if s = soon(func() { f.err = syscall.EPERM }); !s.Present || s.Privileged || s.Peers != nil || !strings.Contains(s.Why, "NET_ADMIN") {
-			t.Errorf("without the capability: %+v", s)
+		s = soon(func() { f.err = syscall.EPERM })
+		if !s.Present || s.Privileged || s.Peers != nil {
+			t.Errorf("after EPERM, state = %+v; want present, unprivileged and without peers", s)
+		}
+		if !strings.Contains(s.Why, "NET_ADMIN") {
+			t.Errorf("after EPERM, Why = %q, want it to mention NET_ADMIN", s.Why)
 		}
 		if s = soon(func() { f.err = errResponse }); !s.Present || s.Privileged || !strings.Contains(s.Why, errResponse.Error()) {
 			t.Errorf("after a malformed response, state = %+v; want present, unprivileged and with the error in Why", s)
 		}
-		if s = soon(func() { f.err = nil }); !s.Present || !s.Privileged || len(s.Peers) != 1 || s.Why != "" {
-			t.Errorf("readable again: %+v", s)
+		s = soon(func() { f.err = nil })
+		if !s.Present || !s.Privileged || s.Why != "" {
+			t.Errorf("after the error cleared, state = %+v; want present, privileged and no reason", s)
+		}
+		if len(s.Peers) != 1 {
+			t.Errorf("after the error cleared, there are %d peers, want 1", len(s.Peers))
 		}
 		if s = soon(func() { f.err = errResponse }); !s.Privileged || len(s.Peers) != 1 || !strings.Contains(s.Why, errResponse.Error()) {
 			t.Errorf("after a transient error, state = %+v, want the previous state with the error in Why", s)

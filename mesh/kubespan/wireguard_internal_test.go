@@ -83,9 +83,20 @@ func TestKernelWireGuard(t *testing.T) {
 
 	s := await(t, r, "a live peer", func(s State) bool { return len(s.Peers) == 1 && s.Peers[0].Alive == Alive })
 	p := s.Peers[0]
-	if !s.Present || !s.Privileged || s.Why != "" || s.MTU != 1280 || s.Address.String() != ourULA || wgtypes.Key(p.PublicKey) != peer.public ||
-		p.Address.String() != peerULA || p.Endpoint.String() != "192.0.2.7:51820" || p.RxBytes == 0 || p.TxBytes == 0 {
-		t.Errorf("%+v", s)
+	if !s.Present || !s.Privileged || s.Why != "" {
+		t.Errorf("Present = %v, Privileged = %v, Why = %q; want true, true and no reason", s.Present, s.Privileged, s.Why)
+	}
+	if s.MTU != 1280 || s.Address.String() != ourULA {
+		t.Errorf("got MTU %d and address %v, want 1280 and %s", s.MTU, s.Address, ourULA)
+	}
+	if wgtypes.Key(p.PublicKey) != peer.public {
+		t.Errorf("peer key = %v, want %v", p.PublicKey, peer.public)
+	}
+	if p.Address.String() != peerULA || p.Endpoint.String() != "192.0.2.7:51820" {
+		t.Errorf("peer address = %v, endpoint = %v; want %s, 192.0.2.7:51820", p.Address, p.Endpoint, peerULA)
+	}
+	if p.RxBytes == 0 || p.TxBytes == 0 {
+		t.Errorf("RxBytes = %d, TxBytes = %d; want both above 0", p.RxBytes, p.TxBytes)
 	}
 	if got := fmt.Sprint(p.NodeAddresses); got != "[10.244.3.0/24 192.0.2.7/32 2001:db8::7/128]" {
 		t.Errorf("node addresses = %s, want the peer's other three allowed IPs, sorted", got)
@@ -93,8 +104,11 @@ func TestKernelWireGuard(t *testing.T) {
 	wantNoKeysIn(t, s, us.private, psk)
 
 	s = await(t, nobody, "without privileges", func(s State) bool { return s.Present })
-	if s.Address.String() != ourULA || s.Privileged || s.Peers != nil || !strings.Contains(s.Why, "NET_ADMIN") {
-		t.Errorf("without privileges: %+v", s)
+	if s.Address.String() != ourULA || s.Privileged || s.Peers != nil {
+		t.Errorf("without privileges, state = %+v; want address %s, unprivileged and no peers", s, ourULA)
+	}
+	if !strings.Contains(s.Why, "NET_ADMIN") {
+		t.Errorf("without privileges, Why = %q, want it to mention NET_ADMIN", s.Why)
 	}
 	// Remove the peer's device, and then our own.
 	there.ip("link del kubespan")

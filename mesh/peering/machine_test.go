@@ -362,8 +362,11 @@ func TestRequestIsAnsweredWhereItCameFromAndAskedBack(t *testing.T) {
 	kinds := []peering.EffectKind{}
 	for _, e := range effects {
 		kinds = append(kinds, e.Kind)
-		if e.Kind == peering.SendAnswer && (e.Token != 42 || e.Route.Remote != away || e.Route.Local != home.Addr()) {
-			t.Errorf("answer %+v", e)
+		if e.Kind != peering.SendAnswer {
+			continue
+		}
+		if e.Token != 42 || e.Route.Remote != away || e.Route.Local != home.Addr() {
+			t.Errorf("response = %+v, want token 42, to %v from %v", e, away, home.Addr())
 		}
 	}
 	if want := []peering.EffectKind{peering.SendAnswer, peering.Initiate, peering.SendRequest, peering.ReplyRoute}; !slices.Equal(kinds, want) {

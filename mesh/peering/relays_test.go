@@ -83,13 +83,16 @@ func TestMemberOnAnotherRelayIsFollowed(t *testing.T) {
 			asked, before := w.now, w.requests
 			w.run(time.Second)
 			s := w.Status(peer)
-			switch {
-			case works && (s.Route.Via != ours || len(w.log) != 1 || s.Doubt):
-				t.Errorf("paths: %v; want %v all the time", w.log, ours.Short())
-			case works && w.requests-before > 0:
-				t.Errorf("%d probes after the first two", w.requests-before)
-			case !works && (s.Route.Via != theirs || s.Since-asked > 650*ms):
-				t.Errorf("on %v after %v: %v; want %v within 0.65 s", s.Route, s.Since-asked, w.log, theirs.Short())
+			if !works {
+				if s.Route.Via != theirs || s.Since-asked > 650*ms {
+					t.Errorf("the path is %v after %v (events: %v), want %v within 650ms", s.Route, s.Since-asked, w.log, theirs.Short())
+				}
+				return
+			}
+			if s.Route.Via != ours || len(w.log) != 1 || s.Doubt {
+				t.Errorf("path events = %v, suspect = %v; want a healthy path via %v throughout", w.log, s.Doubt, ours.Short())
+			} else if w.requests-before > 0 {
+				t.Errorf("sent %d probes after the first two, want 0", w.requests-before)
 			}
 		})
 	}

@@ -164,8 +164,11 @@ func TestCloseEndsWaiters(t *testing.T) {
 		"SetReadDeadline":  f.SetReadDeadline(time.Now()),
 		"SetWriteDeadline": f.SetWriteDeadline(time.Now()),
 	} {
-		if name == "Close" && err != nil || name != "Close" && !errors.Is(err, rawio.ErrClosed) {
-			t.Errorf("%s after Close: %v", name, err)
+		if name == "Close" && err != nil {
+			t.Errorf("second Close = %v, want nil", err)
+		}
+		if name != "Close" && !errors.Is(err, rawio.ErrClosed) {
+			t.Errorf("%s after Close = %v, want ErrClosed", name, err)
 		}
 	}
 }

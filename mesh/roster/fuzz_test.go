@@ -31,9 +31,20 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		r := s.Record()
-		if !bytes.Equal(s.Wire(), wire) || len(wire) > roster.MaxWire || !roster.ValidName(r.Name) ||
-			len(r.Endpoints) > roster.MaxEndpoints || s.ID() != node(1).ID() {
-			t.Fatalf("accepted %+v", r)
+		if !bytes.Equal(s.Wire(), wire) {
+			t.Fatalf("Wire = %x, want the input %x", s.Wire(), wire)
+		}
+		if len(wire) > roster.MaxWire {
+			t.Fatalf("accepted a record of %d bytes, want at most %d", len(wire), roster.MaxWire)
+		}
+		if !roster.ValidName(r.Name) {
+			t.Fatalf("accepted the invalid name %q", r.Name)
+		}
+		if len(r.Endpoints) > roster.MaxEndpoints {
+			t.Fatalf("accepted %d endpoints, want at most %d", len(r.Endpoints), roster.MaxEndpoints)
+		}
+		if s.ID() != node(1).ID() {
+			t.Fatalf("ID = %v, want %v", s.ID(), node(1).ID())
 		}
 		again, err := roster.Sign(node(1), cluster, r)
 		if err != nil {

@@ -82,11 +82,27 @@ func TestRecordRoundTrip(t *testing.T) {
 			}
 			got, want := parsed.Record(), r
 			want.Key = node(1).Public()
-			if got.Name != want.Name || !got.Key.Equal(want.Key) || got.WireGuard != want.WireGuard || got.Start != want.Start ||
-				got.Epoch != want.Epoch || got.Sequence != want.Sequence || got.KubeSpan != want.KubeSpan ||
-				!slices.Equal(got.Endpoints, want.Endpoints) || got.Version != want.Version ||
-				got.Hub != want.Hub || got.Relay != want.Relay || !slices.Equal(got.HomeRelays, want.HomeRelays) || !reflect.DeepEqual(got.Claim, want.Claim) {
-				t.Errorf("parsed %+v, want %+v", got, want)
+			for _, field := range []struct {
+				name    string
+				isEqual bool
+			}{
+				{"Name", got.Name == want.Name},
+				{"Key", got.Key.Equal(want.Key)},
+				{"WireGuard", got.WireGuard == want.WireGuard},
+				{"Start", got.Start == want.Start},
+				{"Epoch", got.Epoch == want.Epoch},
+				{"Sequence", got.Sequence == want.Sequence},
+				{"KubeSpan", got.KubeSpan == want.KubeSpan},
+				{"Endpoints", slices.Equal(got.Endpoints, want.Endpoints)},
+				{"Version", got.Version == want.Version},
+				{"Hub", got.Hub == want.Hub},
+				{"Relay", got.Relay == want.Relay},
+				{"HomeRelays", slices.Equal(got.HomeRelays, want.HomeRelays)},
+				{"Claim", reflect.DeepEqual(got.Claim, want.Claim)},
+			} {
+				if !field.isEqual {
+					t.Errorf("%s differs: parsed %+v, want %+v", field.name, got, want)
+				}
 			}
 			if parsed.ID() != node(1).ID() || parsed.Hash() != sha256.Sum256(signed.Wire()) {
 				t.Errorf("got ID %v and hash %x, want %v and %x", parsed.ID(), parsed.Hash(), node(1).ID(), sha256.Sum256(signed.Wire()))

@@ -127,8 +127,11 @@ func FuzzOpen(f *testing.F) {
 			var body [bodyLen]byte
 			copy(body[:], b)
 			h, err := Open(key, sealBody(t, key, body))
-			if (err == nil) != (body[0] == version && h.Port != 0) || err != nil && h != (Hello{}) {
-				t.Fatalf("%x: %+v, %v", body, h, err)
+			if isValid := body[0] == version && h.Port != 0; (err == nil) != isValid {
+				t.Fatalf("Open of body %x = %+v, %v; want success only for the current version with a port", body, h, err)
+			}
+			if err != nil && h != (Hello{}) {
+				t.Fatalf("Open of body %x = %+v, %v; want a zero Hello with the error", body, h, err)
 			}
 			return
 		}

@@ -81,8 +81,14 @@ func TestHeard(t *testing.T) {
 			m := newMachine()
 			for i, at := range row.at {
 				where, told := m.Heard(at, lan, hello(row.start[i]))
-				if told != row.want[i] || told && where != from || !told && where.IsValid() {
-					t.Errorf("at %v: %v, %v; want %v", at, where, told, row.want[i])
+				if told != row.want[i] {
+					t.Errorf("at %v: peer reported = %v, want %v", at, told, row.want[i])
+				}
+				if told && where != from {
+					t.Errorf("at %v: address = %v, want %v", at, where, from)
+				}
+				if !told && where.IsValid() {
+					t.Errorf("at %v: address = %v, want none", at, where)
 				}
 			}
 		})

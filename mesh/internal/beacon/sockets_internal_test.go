@@ -296,7 +296,14 @@ func TestLinksLeftOut(t *testing.T) {
 		}
 		return nil
 	})
-	if l := links[0]; len(links) != 1 || l.name != "lan" || len(l.prefixes) != 1 || l.prefixes[0].String() != "192.0.2.1/24" || l.index != a.index("lan") {
-		t.Errorf("links %+v, want only lan", links)
+	l := links[0]
+	if len(links) != 1 || l.name != "lan" {
+		t.Errorf("links = %+v, want only lan", links)
+	}
+	if len(l.prefixes) != 1 || l.prefixes[0].String() != "192.0.2.1/24" {
+		t.Errorf("prefixes = %v, want only 192.0.2.1/24", l.prefixes)
+	}
+	if want := a.index("lan"); l.index != want {
+		t.Errorf("interface index = %d, want %d", l.index, want)
 	}
 }

@@ -180,7 +180,10 @@ func TestBroadcastReachesAll(t *testing.T) {
 				}
 				took := within(t, 5*time.Second, "messages", func() bool {
 					for i, n := range c.nodes {
-						if i != 4 && n.got(big) == 0 || i != 7 && n.got("version 4") == 0 {
+						if i != 4 && n.got(big) == 0 {
+							return false
+						}
+						if i != 7 && n.got("version 4") == 0 {
 							return false
 						}
 					}
@@ -239,8 +242,13 @@ func TestKnownIsNotPassedOn(t *testing.T) {
 			time.Sleep(200 * time.Millisecond)
 			packets = uint64(c.packets.Stats().Sent - before)
 			for i, n := range c.nodes {
-				if got := n.got("of yesterday"); got > 0 && (i == 0 || known && i%10 != 0) || !known && i > 0 && got != 1 {
-					t.Errorf("node %d was told %d times, known: %v", i, got, known)
+				got := n.got("of yesterday")
+				alreadyKnows := i == 0 || (known && i%10 != 0)
+				if alreadyKnows && got > 0 {
+					t.Errorf("known = %v: node %d got the message %d times, want 0", known, i, got)
+				}
+				if !known && i > 0 && got != 1 {
+					t.Errorf("node %d got the new message %d times, want 1", i, got)
 				}
 			}
 		})

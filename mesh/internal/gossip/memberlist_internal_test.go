@@ -206,8 +206,14 @@ func (w *wiretap) checkStreams(t *testing.T, all ...identity.NodeID) {
 		again := e.append(nil)
 		for range e.count {
 			s, err := readMember(r)
-			if err != nil || s.kind != typeAlive || !slices.Contains(all, s.member) || !bytes.Equal(s.record, testRecord(s.member, 1, 0)) {
-				t.Errorf("a member is read as %+v, %v", s, err)
+			if err != nil || s.kind != typeAlive {
+				t.Errorf("readMember = %+v, %v; want an alive member", s, err)
+			}
+			if !slices.Contains(all, s.member) {
+				t.Errorf("member = %v, want one of %v", s.member, all)
+			}
+			if want := testRecord(s.member, 1, 0); !bytes.Equal(s.record, want) {
+				t.Errorf("record = %x, want %x", s.record, want)
 			}
 			again = s.appendMember(again, tappedAddress(s.member))
 		}

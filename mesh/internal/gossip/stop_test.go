@@ -118,8 +118,14 @@ func TestLogsGoThroughSlogAtDebug(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.records == 0 || h.records > 20 || h.above > 0 || h.longest > 300 {
-			t.Errorf("%d records in ten quiet minutes, %d above debug, longest %d bytes", h.records, h.above, h.longest)
+		if h.records == 0 || h.records > 20 {
+			t.Errorf("logged %d records in ten idle minutes, want 1 to 20", h.records)
+		}
+		if h.above > 0 {
+			t.Errorf("logged %d records above debug level, want 0", h.above)
+		}
+		if h.longest > 300 {
+			t.Errorf("the longest attribute has %d bytes, want at most 300", h.longest)
 		}
 	})
 }

@@ -24,9 +24,12 @@ func FuzzRaw(f *testing.F) {
 		// these machines.
 		joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 		begun := joiner.begin(t, 0, memberAddr)
-		if r := member.Handle(0, joinerAddr, datagram); (r.Reply != nil || r.Done != nil || r.Refused != nil) &&
-			!(len(datagram) == join.FirstLen && bytes.Equal(datagram[5:], first[5:])) {
-			t.Fatalf("member: reply %v, done %v, refused %v", r.Reply, r.Done, r.Refused)
+		hasEffect := func(r join.Result) bool { return r.Reply != nil || r.Done != nil || r.Refused != nil }
+		isFirst := func() bool { return bytes.Equal(datagram[min(5, len(datagram)):], first[5:]) }
+		if r := member.Handle(0, joinerAddr, datagram); hasEffect(r) {
+			if len(datagram) != join.FirstLen || !isFirst() {
+				t.Fatalf("member: reply %v, done %v, refused %v; want the datagram ignored", r.Reply, r.Done, r.Refused)
+			}
 		}
 		answered := newPeer(t, secret, 2, 1)
 		reply := answered.answer(t, 0, joinerAddr, begun)
@@ -35,9 +38,10 @@ func FuzzRaw(f *testing.F) {
 		}
 		// The handshake IDs are not encrypted, so the comparison skips them. The joiner only copies the member's
 		// ID into message 3.
-		if r := joiner.Handle(0, memberAddr, datagram); (r.Reply != nil || r.Done != nil || r.Refused != nil) &&
-			!bytes.Equal(datagram[min(9, len(datagram)):], second[9:]) && !bytes.Equal(datagram[min(5, len(datagram)):], first[5:]) {
-			t.Fatalf("joiner: reply %v, done %v, refused %v", r.Reply, r.Done, r.Refused)
+		if r := joiner.Handle(0, memberAddr, datagram); hasEffect(r) {
+			if !bytes.Equal(datagram[min(9, len(datagram)):], second[9:]) && !isFirst() {
+				t.Fatalf("joiner: reply %v, done %v, refused %v; want the datagram ignored", r.Reply, r.Done, r.Refused)
+			}
 		}
 		if bytes.Equal(datagram[min(9, len(datagram)):], second[9:]) {
 			return
@@ -60,8 +64,14 @@ func FuzzFirst(f *testing.F) {
 		}
 		member := newPeer(t, secret, 2, 1)
 		r := member.Handle(0, joinerAddr, newNoisePeer(t, secret, wireGuard(t, 1, 1), true).first(payload))
-		if r.Done != nil || (r.Reply == nil) && (r.Refused == nil) || len(r.Reply) >= join.FirstLen {
-			t.Fatalf("reply of %d bytes, done %v, refused %v", len(r.Reply), r.Done, r.Refused)
+		if r.Done != nil {
+			t.Fatalf("message 1 completed the handshake: %v", r.Done)
+		}
+		if r.Reply == nil && r.Refused == nil {
+			t.Fatal("message 1 was ignored, want a reply or a refusal")
+		}
+		if len(r.Reply) >= join.FirstLen {
+			t.Fatalf("the reply has %d bytes, want fewer than %d", len(r.Reply), join.FirstLen)
 		}
 		if r.Refused == nil && !bytes.Contains(payload, record) {
 			t.Fatal("the member accepted a payload without the joiner's record")

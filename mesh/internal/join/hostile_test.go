@@ -38,9 +38,12 @@ func TestWrongSecret(t *testing.T) {
 				member.silent(t, 0, joinerAddr, first)
 			}
 			stats := member.Stats()
-			if stats.Junk != 3 || stats.Answered != 0 || len(stats.Sources) != 1 ||
-				stats.Sources[0] != (join.SourceJunk{Source: netip.MustParsePrefix("192.0.2.1/32"), Junk: 3}) {
-				t.Errorf("counted %+v", stats)
+			if stats.Junk != 3 || stats.Answered != 0 {
+				t.Errorf("stats = %+v, want 3 junk and 0 answered", stats)
+			}
+			want := join.SourceJunk{Source: netip.MustParsePrefix("192.0.2.1/32"), Junk: 3}
+			if len(stats.Sources) != 1 || stats.Sources[0] != want {
+				t.Errorf("junk sources = %+v, want only %+v", stats.Sources, want)
 			}
 			if silent := joiner.Expire(join.Lifetime); len(silent) != 1 || silent[0] != memberAddr {
 				t.Errorf("Expire = %v, want only %v", silent, memberAddr)
@@ -79,8 +82,12 @@ func TestLostAndRepeatedThird(t *testing.T) {
 	for range 3 {
 		member.silent(t, 0, joinerAddr, lost)
 	}
-	if s := member.Stats(); s.Repeated != 3 || s.Stray != 0 || s.Junk != 0 || s.Completed != 1 {
-		t.Errorf("member counts %+v", s)
+	s := member.Stats()
+	if s.Repeated != 3 || s.Completed != 1 {
+		t.Errorf("stats = %+v, want 3 repeated and 1 completed", s)
+	}
+	if s.Stray != 0 || s.Junk != 0 {
+		t.Errorf("stats = %+v, want no stray or junk datagrams", s)
 	}
 	altered := slices.Clone(lost)
 	altered[20] ^= 1
@@ -164,8 +171,11 @@ func TestJunkIsNotAnswered(t *testing.T) {
 		member.silent(t, time.Duration(i)*10*time.Microsecond, from, datagram)
 	}
 	s := member.Stats()
-	if s.Junk+s.Stray+s.Limited != packets || s.Answered != 1 || s.Completed != 0 || s.Refused != 0 {
-		t.Errorf("of %d packets: %+v", packets, s)
+	if dropped := s.Junk + s.Stray + s.Limited; dropped != packets {
+		t.Errorf("dropped %d packets, want %d: %+v", dropped, packets, s)
+	}
+	if s.Answered != 1 || s.Completed != 0 || s.Refused != 0 {
+		t.Errorf("stats = %+v, want 1 answered, 0 completed and 0 refused", s)
 	}
 	if len(s.Sources) > 1024 {
 		t.Errorf("%d junk sources are tracked, want at most 1024", len(s.Sources))

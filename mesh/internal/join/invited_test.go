@@ -131,8 +131,17 @@ func FuzzGuest(f *testing.F) {
 		visitor := newNoisePeer(t, oneTime, wireGuard(t, 1, 1), true)
 		visitor.id = oneTime.Cluster[:4]
 		r := member.Handle(0, joinerAddr, visitor.first(payload))
-		if r.Done != nil || (r.Guest == "") == (r.Refused == nil) || r.Guest != "" && !bytes.Contains(payload, []byte(r.Guest)) || strings.ContainsAny(r.Guest, "\n\x1b/") {
-			t.Fatalf("guest %q, done %v, refused %v", r.Guest, r.Done, r.Refused)
+		if r.Done != nil {
+			t.Fatalf("an invitation completed a join handshake: %v", r.Done)
+		}
+		if (r.Guest == "") == (r.Refused == nil) {
+			t.Fatalf("guest %q, refused %v; want exactly one of them", r.Guest, r.Refused)
+		}
+		if r.Guest != "" && !bytes.Contains(payload, []byte(r.Guest)) {
+			t.Fatalf("the guest name %q is not in the payload", r.Guest)
+		}
+		if strings.ContainsAny(r.Guest, "\n\x1b/") {
+			t.Fatalf("the guest name %q contains a newline, an escape or a slash", r.Guest)
 		}
 	})
 }

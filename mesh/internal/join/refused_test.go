@@ -18,8 +18,14 @@ func refused(t *testing.T, p *peer, from netip.AddrPort, datagram []byte, want e
 	before := p.Stats().Refused
 	r := p.Handle(0, from, datagram)
 	var err *join.RefusedError
-	if !errors.As(r.Refused, &err) || !errors.Is(err, want) || err.Side != side || r.Done != nil {
-		t.Fatalf("refused %v, done %v; want %v, %s", r.Refused, r.Done != nil, want, side)
+	if !errors.As(r.Refused, &err) || !errors.Is(err, want) {
+		t.Fatalf("Refused = %v, want a RefusedError for %v", r.Refused, want)
+	}
+	if err.Side != side {
+		t.Fatalf("Side = %s, want %s", err.Side, side)
+	}
+	if r.Done != nil {
+		t.Fatal("the handshake completed although it was refused")
 	}
 	if p.Stats().Refused != before+1 {
 		t.Errorf("the Refused counter is %d, want %d", p.Stats().Refused, before+1)
@@ -142,8 +148,11 @@ func TestBadRecord(t *testing.T) {
 			member := newPeer(t, secret, 3, 1)
 			raw := newNoisePeer(t, secret, wireGuard(t, 2, 1), true)
 			err := member.Handle(0, joinerAddr, raw.first(payload))
-			if err.Reply != nil && !errors.Is(err.Refused, join.ErrVersion) || err.Done != nil || err.Refused == nil {
-				t.Errorf("member: reply %v, refused %v", err.Reply != nil, err.Refused)
+			if err.Reply != nil && !errors.Is(err.Refused, join.ErrVersion) {
+				t.Errorf("the member replied after refusing with %v, want a reply only for ErrVersion", err.Refused)
+			}
+			if err.Done != nil || err.Refused == nil {
+				t.Errorf("member: done %v, refused %v; want only a refusal", err.Done, err.Refused)
 			}
 			joiner := newPeer(t, secret, 1, 1)
 			raw = newNoisePeer(t, secret, wireGuard(t, 2, 1), false)

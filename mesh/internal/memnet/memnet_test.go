@@ -38,8 +38,11 @@ func TestDelayAndOrder(t *testing.T) {
 		buf := make([]byte, 10)
 		for i := range 100 {
 			n, sender, err := to.ReadFrom(buf)
-			if n != 1 || sender != a || err != nil || buf[0] != byte(i) {
-				t.Fatalf("datagram %d: %v from %v, %v", i, buf[:n], sender, err)
+			if err != nil {
+				t.Fatalf("read datagram %d: %v", i, err)
+			}
+			if n != 1 || sender != a || buf[0] != byte(i) {
+				t.Fatalf("read %v from %v, want [%d] from %v", buf[:n], sender, i, a)
 			}
 		}
 		if d := time.Since(begin); d != 10*time.Millisecond {
@@ -62,8 +65,11 @@ func TestLossCutAndLimits(t *testing.T) {
 		hub.SetDirection(a, b, memnet.Link{Loss: 0.5})
 		send(200, 10)
 		s := hub.Stats()
-		if s.Sent != 200 || s.Lost+s.Delivered != 200 || s.Lost < 60 || s.Lost > 140 {
-			t.Errorf("half lost: %+v", s)
+		if s.Sent != 200 || s.Lost+s.Delivered != 200 {
+			t.Errorf("stats = %+v, want 200 sent, each lost or delivered", s)
+		}
+		if s.Lost < 60 || s.Lost > 140 {
+			t.Errorf("lost %d of 200 datagrams, want 60 to 140", s.Lost)
 		}
 		hub.SetLink(a, b, memnet.Link{})
 		hub.Cut([]net.Addr{a}, []net.Addr{b})
@@ -92,8 +98,11 @@ func TestDeadlineAndClose(t *testing.T) {
 		_ = c.SetReadDeadline(begin.Add(time.Second))
 		_, _, err := c.ReadFrom(buf)
 		var ne net.Error
-		if !errors.Is(err, os.ErrDeadlineExceeded) || !errors.As(err, &ne) || !ne.Timeout() || time.Since(begin) != time.Second {
-			t.Errorf("deadline: %v after %v", err, time.Since(begin))
+		if !errors.Is(err, os.ErrDeadlineExceeded) || !errors.As(err, &ne) || !ne.Timeout() {
+			t.Errorf("ReadFrom = %v, want os.ErrDeadlineExceeded as a net.Error timeout", err)
+		}
+		if took := time.Since(begin); took != time.Second {
+			t.Errorf("ReadFrom returned after %v, want 1s", took)
 		}
 		_ = c.SetReadDeadline(time.Time{})
 		go func() {

@@ -159,8 +159,12 @@ func TestPath(t *testing.T) {
 		if !a.sends(b, time.Second) {
 			t.Fatal("no datagram arrived within 1s")
 		}
-		if s := a.Status(member); s.Path != "direct" || s.Endpoint != b.socket.LocalAddr().String() || !s.Verified || s.InUse {
-			t.Errorf("status %+v", s)
+		status := a.Status(member)
+		if status.Path != "direct" || status.Endpoint != b.socket.LocalAddr().String() {
+			t.Errorf("the path is %q to %s, want direct to %v", status.Path, status.Endpoint, b.socket.LocalAddr())
+		}
+		if !status.Verified || status.InUse {
+			t.Errorf("status = %+v, want verified and not in use", status)
 		}
 		if c := a.takeChanges(); len(c) != 1 || c[0] != (paths.Change{Member: member, Event: paths.Up}) {
 			t.Errorf("changes %+v; want a first path", c)

@@ -123,8 +123,11 @@ func TestPassedOnMessages(t *testing.T) {
 	p.Deliver(a, plane.Relayed, append(c[:], "from c"...))
 	p.Deliver(a, plane.Relay, c[:])    // empty message
 	p.Deliver(a, plane.Relayed, c[:5]) // truncated NodeID
-	if len(relay) != 1 || relay[0] != (call{a, c, "to c"}) || len(relayed) != 1 || relayed[0] != (call{a, c, "from c"}) {
-		t.Errorf("relay %v, relayed %v", relay, relayed)
+	if want := (call{a, c, "to c"}); len(relay) != 1 || relay[0] != want {
+		t.Errorf("Relay calls = %v, want only %v", relay, want)
+	}
+	if want := (call{a, c, "from c"}); len(relayed) != 1 || relayed[0] != want {
+		t.Errorf("Relayed calls = %v, want only %v", relayed, want)
 	}
 	if _, unknown := p.Dropped(); unknown != 2 {
 		t.Errorf("%d malformed messages counted; want 2", unknown)

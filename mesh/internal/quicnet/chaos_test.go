@@ -95,7 +95,9 @@ func trouble(t *testing.T, rng *rand.Rand) {
 	wg.Wait()
 	time.Sleep(15 * time.Second)
 	a, b := nodes[0].Connections(), nodes[1].Connections()
-	if len(a) != 1 || len(b) != 1 || a[0].Dialed == b[0].Dialed || a[0].Draining+b[0].Draining != 0 {
-		t.Errorf("connections: %+v, %+v", a, b)
+	if len(a) != 1 || len(b) != 1 {
+		t.Errorf("connections = %+v and %+v, want one on each side", a, b)
+	} else if a[0].Dialed == b[0].Dialed || a[0].Draining+b[0].Draining != 0 {
+		t.Errorf("connections = %+v and %+v, want exactly one dialer and none draining", a, b)
 	}
 }

@@ -84,8 +84,11 @@ func FuzzRoundName(f *testing.F) {
 
 func TestParseRoundName(t *testing.T) {
 	round, floor, acceptor, err := parseRoundName("ff-10-0102030a")
-	if err != nil || round != 255 || floor != 16 || acceptor != (tag{1, 2, 3, 10}) {
-		t.Errorf("%d-%d-%x, %v", round, floor, acceptor, err)
+	if err != nil {
+		t.Errorf("parseRoundName: %v", err)
+	}
+	if round != 255 || floor != 16 || acceptor != (tag{1, 2, 3, 10}) {
+		t.Errorf("got round %d, floor %d, tag %x; want 255, 16, 0102030a", round, floor, acceptor)
 	}
 	for _, s := range []string{
 		"", "1-0", "1-2-00000000", "01-1-00000000", "A-1-00000000", "+1-1-00000000",
@@ -119,8 +122,11 @@ func TestCertificateKnowsNoClock(t *testing.T) {
 		t.Errorf("the certificate's instance is %x, want %x", instanceOf(parsed), own)
 	}
 	a, b := baseTLS(c).Time(), baseTLS(c).Time()
-	if !a.Equal(b) || a.Equal(time.Now()) || !baseTLS(c).SessionTicketsDisabled || baseTLS(c).ClientSessionCache != nil {
-		t.Error("the TLS configuration depends on the clock")
+	if !a.Equal(b) || a.Equal(time.Now()) {
+		t.Errorf("the TLS clock returned %v and %v, want a fixed time", a, b)
+	}
+	if !baseTLS(c).SessionTicketsDisabled || baseTLS(c).ClientSessionCache != nil {
+		t.Error("TLS session resumption is enabled, want it disabled because it depends on the clock")
 	}
 }
 

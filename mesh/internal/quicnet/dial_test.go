@@ -67,8 +67,11 @@ func TestIdleTimeoutIsALoss(t *testing.T) {
 		_, err := c.Read(make([]byte, 1))
 		var lost *quicnet.LostError
 		var ne net.Error
-		if !errors.As(err, &lost) || !errors.Is(err, net.ErrClosed) || errors.As(err, &ne) && ne.Timeout() {
-			t.Errorf("read: %v, want a LostError and no time-out of the caller's", err)
+		if !errors.As(err, &lost) || !errors.Is(err, net.ErrClosed) {
+			t.Errorf("Read = %v, want a LostError that matches net.ErrClosed", err)
+		}
+		if errors.As(err, &ne) && ne.Timeout() {
+			t.Errorf("Read = %v, want an error that does not report a timeout", err)
 		}
 	})
 }

@@ -47,8 +47,11 @@ func TestSimultaneousDial(t *testing.T) {
 				}
 				time.Sleep(10 * time.Second)
 				ca, cb = a.Connections(), b.Connections()
-				if len(ca) != 1 || len(cb) != 1 || ca[0].Draining != 0 || cb[0].Draining != 0 {
-					t.Errorf("connections after draining: %+v, %+v", ca, cb)
+				if len(ca) != 1 || ca[0].Draining != 0 {
+					t.Errorf("a's connections = %+v, want one and none draining", ca)
+				}
+				if len(cb) != 1 || cb[0].Draining != 0 {
+					t.Errorf("b's connections = %+v, want one and none draining", cb)
 				}
 			})
 		})

@@ -67,8 +67,14 @@ func FuzzJoin(f *testing.F) {
 		var j reassembler
 		for half := range bytes.SplitSeq(data, []byte{0xff}) {
 			whole, ok := j.join(0, half, nil)
-			if len(whole) > 1+MaxPayload || (whole != nil && (!ok || len(whole) < 2)) || len(j.waiting) > maxHalves {
-				t.Fatalf("%x gives %d bytes, %v; %d halves wait", half, len(whole), ok, len(j.waiting))
+			if len(whole) > 1+MaxPayload {
+				t.Fatalf("join(%x) returned %d bytes, want at most %d", half, len(whole), 1+MaxPayload)
+			}
+			if whole != nil && (!ok || len(whole) < 2) {
+				t.Fatalf("join(%x) = %d bytes, %v; want at least 2 bytes and true", half, len(whole), ok)
+			}
+			if len(j.waiting) > maxHalves {
+				t.Fatalf("%d halves are waiting, want at most %d", len(j.waiting), maxHalves)
 			}
 		}
 	})
@@ -113,8 +119,14 @@ func FuzzParseAsk(f *testing.F) {
 	f.Add(halfOf(requestFlag, 7, ""))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		part, number, ok := parseHalfRequest(data)
-		if ok && ((part != firstHalf && part != secondHalf) || !bytes.Equal(halfOf(requestFlag|part, number, ""), data)) {
-			t.Fatalf("%x gives part %d of datagram %d", data, part, number)
+		if !ok {
+			return
+		}
+		if part != firstHalf && part != secondHalf {
+			t.Fatalf("parseHalfRequest(%x) returned part %d, want %d or %d", data, part, firstHalf, secondHalf)
+		}
+		if again := halfOf(requestFlag|part, number, ""); !bytes.Equal(again, data) {
+			t.Fatalf("re-encoded request = %x, want %x", again, data)
 		}
 	})
 }

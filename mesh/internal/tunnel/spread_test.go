@@ -63,8 +63,11 @@ func TestPacketsThatWaitFollowTheRate(t *testing.T) {
 			a.SetRate(b.id, rate)
 			time.Sleep(time.Minute)
 			passed, dropped := a.Spread(b.id)
-			if dropped != 5 || len(b.got) != 5 || passed < 5*800 || passed > 5*950 {
-				t.Fatalf("rate %d: %d packets have arrived, %d bytes have passed, and %d packets are dropped", rate, len(b.got), passed, dropped)
+			if dropped != 5 || len(b.got) != 5 {
+				t.Fatalf("rate %d: %d packets arrived and %d were dropped, want 5 and 5", rate, len(b.got), dropped)
+			}
+			if passed < 5*800 || passed > 5*950 {
+				t.Fatalf("rate %d: the pacer passed %d bytes, want %d to %d", rate, passed, 5*800, 5*950)
 			}
 			for range 5 {
 				if took := (<-b.got).at - sent - oneWay; took > within {

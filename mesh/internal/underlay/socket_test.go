@@ -47,8 +47,14 @@ func TestReplyLeavesFromTheSameAddress(t *testing.T) {
 				}
 				buf := make([]byte, 100)
 				n, from, local, link, err := server.ReadFrom(buf)
-				if err != nil || string(buf[:n]) != "hello" || from != client.LocalAddr() || local.String() != target || link != loopback.Index {
-					t.Fatalf("server read %q from %v at %v of link %d, %v; want hello from %v at %v of link %d", buf[:n], from, local, link, err, client.LocalAddr(), target, loopback.Index)
+				if err != nil || string(buf[:n]) != "hello" {
+					t.Fatalf("server read %q, %v; want hello", buf[:n], err)
+				}
+				if from != client.LocalAddr() {
+					t.Fatalf("source address = %v, want %v", from, client.LocalAddr())
+				}
+				if local.String() != target || link != loopback.Index {
+					t.Fatalf("received at %v on interface %d, want %v on %d", local, link, target, loopback.Index)
 				}
 				if err := server.WriteTo([]byte("answer"), from, local); err != nil {
 					t.Fatal(err)

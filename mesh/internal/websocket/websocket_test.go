@@ -407,8 +407,12 @@ func FuzzHeader(f *testing.F) {
 	f.Add(strings.Repeat("0", 200))
 	f.Fuzz(func(t *testing.T, header string) {
 		hasTag := bytes.Contains(bytes.ToLower([]byte(header)), []byte(goldenHeader[2*nonceLen:]))
-		if fits := headerMatches(header, [][32]byte{key}); (fits && !hasTag) || (!fits && header == goldenHeader) {
-			t.Errorf("%q fits: %v", header, fits)
+		matches := headerMatches(header, [][32]byte{key})
+		if matches && !hasTag {
+			t.Errorf("headerMatches(%q) = true, want false without the valid tag", header)
+		}
+		if !matches && header == goldenHeader {
+			t.Error("headerMatches(goldenHeader) = false, want true")
 		}
 	})
 }

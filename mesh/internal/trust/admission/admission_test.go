@@ -279,8 +279,13 @@ func FuzzReadFrame(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		frame, err := admission.ReadFrame(bytes.NewReader(data))
-		if err == nil && (len(frame) == 0 || len(frame) > admission.MaxFrame || !bytes.Equal(frame, data[4:4+len(frame)])) {
-			t.Error("it is not what was sent")
+		if err != nil {
+			return
+		}
+		if len(frame) == 0 || len(frame) > admission.MaxFrame {
+			t.Errorf("the frame has %d bytes, want 1 to %d", len(frame), admission.MaxFrame)
+		} else if want := data[4 : 4+len(frame)]; !bytes.Equal(frame, want) {
+			t.Errorf("ReadFrame = %x, want %x", frame, want)
 		}
 	})
 }
@@ -292,8 +297,10 @@ func FuzzBroadcast(f *testing.F) {
 		r, err := admission.ParseBroadcast(cluster, wire)
 		switch {
 		case err != nil:
-		case r.Hint != nil && !bytes.Equal(r.Hint.Encode(), wire), r.Removal != nil && !bytes.Equal(admission.EncodeRemoval(*r.Removal), wire):
-			t.Error("what was written is not read the same")
+		case r.Hint != nil && !bytes.Equal(r.Hint.Encode(), wire):
+			t.Errorf("re-encoded hint = %x, want %x", r.Hint.Encode(), wire)
+		case r.Removal != nil && !bytes.Equal(admission.EncodeRemoval(*r.Removal), wire):
+			t.Errorf("re-encoded removal = %x, want %x", admission.EncodeRemoval(*r.Removal), wire)
 		}
 	})
 }

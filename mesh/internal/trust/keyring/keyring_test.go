@@ -161,8 +161,11 @@ func TestStatementDropsOldKeys(t *testing.T) {
 	if _, err := r.Add(strict); err != nil || r.Oldest() != 0 {
 		t.Fatalf("after the offer: error %v, oldest %d; want nil and 0", err, r.Oldest())
 	}
-	if _, err := r.Add(inUse(strict)); err != nil || r.Oldest() != 2 || len(r.Keys()) != 1 || len(r.TooOld()) != 1 {
-		t.Errorf("in use: %v, %v", err, numbers(r))
+	if _, err := r.Add(inUse(strict)); err != nil {
+		t.Errorf("put key 2 in use: %v", err)
+	}
+	if r.Oldest() != 2 || len(r.Keys()) != 1 || len(r.TooOld()) != 1 {
+		t.Errorf("oldest %d, accepted %v, %d too old; want 2, one key and 1", r.Oldest(), numbers(r), len(r.TooOld()))
 	}
 	if _, err := r.Add(made(t, 1, 0, 1, 0)); !errors.Is(err, keyring.ErrOld) {
 		t.Errorf("Add of the dropped key = %v, want ErrOld", err)
@@ -266,8 +269,14 @@ func TestStatement(t *testing.T) {
 	wire := k.Statement.Wire()
 	golden(t, "statement.hex", []byte(hex.EncodeToString(wire)+"\n"))
 	back, err := keyring.ParseStatement(cluster, wire)
-	if err != nil || back != k.Statement || !back.Matches(k.Secret) || back.Issuer() != identity.FromSeed([32]byte{1}).ID() {
-		t.Fatalf("read back: %+v, %v", back, err)
+	if err != nil || back != k.Statement {
+		t.Fatalf("ParseStatement = %+v, %v; want %+v", back, err, k.Statement)
+	}
+	if !back.Matches(k.Secret) {
+		t.Fatal("the statement does not match its own secret")
+	}
+	if want := identity.FromSeed([32]byte{1}).ID(); back.Issuer() != want {
+		t.Fatalf("Issuer = %v, want %v", back.Issuer(), want)
 	}
 	if back.Matches(made(t, 4, 1, 1, 2).Secret) || (keyring.Statement{}).Matches(identity.Secret{}) {
 		t.Error("a statement matches a secret that it was not signed for")

@@ -37,8 +37,14 @@ func TestStatement(t *testing.T) {
 		t.Errorf("Wire = %x, want %s from testdata/statement.hex (read error: %v)", s.Wire(), want, err)
 	}
 	back, err := removal.Parse(cluster, s.Wire())
-	if err != nil || back != s || s.Name() != "garage" || s.Node() != node(2).ID() || s.Issuer() != node(1).ID() {
-		t.Fatalf("read back: %+v, %v", back, err)
+	if err != nil || back != s {
+		t.Fatalf("Parse = %+v, %v; want %+v", back, err, s)
+	}
+	if s.Name() != "garage" {
+		t.Fatalf("Name = %q, want \"garage\"", s.Name())
+	}
+	if s.Node() != node(2).ID() || s.Issuer() != node(1).ID() {
+		t.Fatalf("Node = %v, Issuer = %v; want %v, %v", s.Node(), s.Issuer(), node(2).ID(), node(1).ID())
 	}
 	if _, err := removal.Parse(identity.ClusterID{9}, s.Wire()); !errors.Is(err, removal.ErrStatement) {
 		t.Errorf("Parse for a different cluster = %v, want ErrStatement", err)
